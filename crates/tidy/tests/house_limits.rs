@@ -49,6 +49,11 @@ fn sentences_name_their_subject() {
 }
 
 #[test]
+fn sentences_begin_with_their_subject() {
+    expect_none("pronoun-opening", prose::pronoun_openings(&tree::read()));
+}
+
+#[test]
 fn modules_do_not_import_each_other_in_circles() {
     expect_none("import-circle", module_rules::import_circles(&code_rules::scan(&tree::read())));
 }
