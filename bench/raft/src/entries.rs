@@ -94,7 +94,8 @@ fn count_round<N: Node>(group: &mut Group<N>, nanos: f64) -> Cost {
 impl Row {
     /// Our part of theirs: processor time, allocations, bytes.
     pub fn ratios(&self) -> [f64; 3] {
-        let (ours, theirs) = (self.ours, self.theirs);
+        let ours = self.ours;
+        let theirs = self.theirs;
         [self.time_ratio, ours.allocations / theirs.allocations, ours.bytes / theirs.bytes]
     }
 
@@ -121,7 +122,8 @@ pub fn print_head() {
 /// Prints a row.
 pub fn print(row: &Row) {
     let [time, allocations, bytes] = row.ratios();
-    let (ours, theirs) = (row.ours, row.theirs);
+    let ours = row.ours;
+    let theirs = row.theirs;
     println!(
         "{:<30} {:>6.0} /{:>6.0} = {time:<4.2} {:>6.2} /{:>6.2} = {allocations:<4.2} {:>6.0} \
          /{:>6.0} = {bytes:<4.2} {}",

@@ -28,7 +28,8 @@ impl Node for Ours {
         let storage = MemoryStorage::new((1..=voters).map(PeerId));
         let config = Config { pre_vote: false, ..Config::new(PeerId(id)) };
         let node = RawNode::new(config, Box::new(storage.clone())).expect("it starts");
-        let (ready, compaction) = (Ready::default(), Compaction::default());
+        let ready = Ready::default();
+        let compaction = Compaction::default();
         Self { node, storage, ready, compaction, commands: 0 }
     }
 

@@ -46,8 +46,8 @@ mod tests {
         assert_eq!(between("key-1", "key-2"), encoded(b"key-1"));
         assert_eq!(between("user0001/a", "user0002/a"), encoded(b"user0001"));
         assert_eq!(between("user0001/a", "user0001/b"), None);
-        let (lower, upper) =
-            (codec::encode_bytes(b"user0001/a"), codec::encode_bytes(b"user0001/b"));
+        let lower = codec::encode_bytes(b"user0001/a");
+        let upper = codec::encode_bytes(b"user0001/b");
         assert_eq!(border_between(&lower, &upper), Some(upper.into()), "encoded keys are borders");
     }
 

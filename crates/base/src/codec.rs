@@ -121,8 +121,10 @@ mod tests {
             (0..prng.below(20)).map(|_| [0, 1, 0xfe, 0xff][prng.below(4) as usize]).collect()
         };
         for _ in 0..20_000 {
-            let (a, b) = (random(), random());
-            let (x, y) = (encode_bytes(&a), encode_bytes(&b));
+            let a = random();
+            let b = random();
+            let x = encode_bytes(&a);
+            let y = encode_bytes(&b);
             assert_eq!(x.cmp(&y), a.cmp(&b), "{a:?} {b:?}");
             assert_eq!(x.len(), encoded_len(a.len()));
             let mut long = x.clone();

@@ -102,7 +102,8 @@ mod tests {
             for e1 in ends {
                 for s2 in ends {
                     for e2 in ends {
-                        let (x, y) = (range(s1, e1), range(s2, e2));
+                        let x = range(s1, e1);
+                        let y = range(s2, e2);
                         if x.is_empty() || y.is_empty() {
                             continue;
                         }

@@ -57,7 +57,8 @@ impl RawRow {
             if bytes.len() < HEAD {
                 return None;
             }
-            let (key, value) = (bytes.get_u32_le() as usize, bytes.get_u32_le() as usize);
+            let key = bytes.get_u32_le() as usize;
+            let value = bytes.get_u32_le() as usize;
             let expiry_s = bytes.get_u64_le();
             if bytes.len() < key + value {
                 return None;
@@ -75,7 +76,8 @@ mod tests {
     #[test]
     fn rows_come_back_and_what_is_cut_off_is_none() {
         let rows = [("", "", 0), ("k", "value", 0), ("key", "", u64::MAX)];
-        let (mut bytes, mut ends) = (Vec::new(), vec![0]);
+        let mut bytes = Vec::new();
+        let mut ends = vec![0];
         for (key, value, expiry_s) in rows {
             RawRow::encode(key.as_bytes(), value.as_bytes(), expiry_s, &mut bytes);
             ends.push(bytes.len());

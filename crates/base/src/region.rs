@@ -132,7 +132,8 @@ impl PeerChange {
 impl Region {
     /// The first region of a cluster: all keys, one voter, epoch 1/1.
     pub fn first(id: RegionId, peer: Peer) -> Self {
-        let (range, peers) = (KeyRange::all(), vec![peer]);
+        let range = KeyRange::all();
+        let peers = vec![peer];
         Self { id, range, epoch: INIT_EPOCH, peers, flashback: None }
     }
 
@@ -154,7 +155,8 @@ impl Region {
             }
             let peers = self.peers.iter().zip(peer_ids).map(|(peer, &id)| Peer { id, ..*peer });
             let range = KeyRange { start: start.clone(), end: key.clone() };
-            let (id, peers) = (*region_id, peers.collect());
+            let id = *region_id;
+            let peers = peers.collect();
             new_regions.push(Region { id, range, epoch, peers, flashback: None });
             start = key.clone();
         }

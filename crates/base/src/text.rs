@@ -95,7 +95,8 @@ mod tests {
 
     #[test]
     fn all_encodings_give_the_same_text() {
-        let (little, big) = (utf16(u16::to_le_bytes), utf16(u16::to_be_bytes));
+        let little = utf16(u16::to_le_bytes);
+        let big = utf16(u16::to_be_bytes);
         for file in [
             TEXT.as_bytes().to_vec(),
             [&b"\xef\xbb\xbf"[..], TEXT.as_bytes()].concat(),

@@ -18,7 +18,8 @@ const UNITS: [(&str, u64); 7] = [
 /// expected.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let wrong = || format!("{text:?} is no time such as 10s");
-    let (mut rest, mut sum) = (text.trim(), Duration::ZERO);
+    let mut rest = text.trim();
+    let mut sum = Duration::ZERO;
     if rest.is_empty() {
         return Err(wrong());
     }
@@ -40,7 +41,8 @@ fn times(number: &str, unit_nanos: u64) -> Option<Duration> {
     // More digits than these make no difference.
     let fraction = fraction.get(..9).unwrap_or(fraction);
     let digits = u32::try_from(fraction.len()).ok()?;
-    let (whole, part): (u64, u64) = (whole.parse().ok()?, fraction.parse().ok()?);
+    let whole: u64 = whole.parse().ok()?;
+    let part: u64 = fraction.parse().ok()?;
     let part = u128::from(unit_nanos) * u128::from(part) / 10u128.pow(digits);
     let nanos = unit_nanos.checked_mul(whole)?.checked_add(u64::try_from(part).ok()?)?;
     Some(Duration::from_nanos(nanos))

@@ -46,7 +46,8 @@ mod tests {
 
     #[test]
     fn waits_double_and_end() {
-        let (mut now, mut prng) = (Instant(7), Prng::new(1));
+        let mut now = Instant(7);
+        let mut prng = Prng::new(1);
         let mut backoff = Backoff::until(now + Duration::from_secs(3));
         let mut waits = Vec::new();
         while let Some(wait) = backoff.next_wait(now, &mut prng) {

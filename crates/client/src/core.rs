@@ -52,7 +52,8 @@ pub(crate) struct Core<L> {
 impl<L: Link> Core<L> {
     pub(crate) fn new(link: L, version: ApiVersion, patience: Duration) -> Self {
         let prng = Mutex::new(Prng::new(link.seed()));
-        let (cache, decided) = (Mutex::default(), Mutex::default());
+        let cache = Mutex::default();
+        let decided = Mutex::default();
         Self { link, version, patience, cache, prng, decided }
     }
 
@@ -114,7 +115,8 @@ impl<L: Link> Core<L> {
         region: &Arc<CachedRegion>,
         mut request: StoreRequest,
     ) -> Result<Result<StoreReply, Passing>, ClientError> {
-        let (call, is_repeatable) = (request.name(), calls::is_repeatable(&request));
+        let call = request.name();
+        let is_repeatable = calls::is_repeatable(&request);
         let writes_raw = calls::writes_raw(&request);
         self.fill(region, request.context_mut());
         // Boxed, as other calls are that take long anyway: futures stay small.
@@ -177,7 +179,8 @@ impl<L: Link> Core<L> {
             loop {
                 let region = self.locate(keys, data_key, side).await?;
                 let request = build(&region);
-                let (call, writes_raw) = (request.name(), calls::writes_raw(&request));
+                let call = request.name();
+                let writes_raw = calls::writes_raw(&request);
                 match self.send(&region, request).await? {
                     Ok(reply) => return Ok((reply, region)),
                     Err(passing) => {
@@ -296,7 +299,8 @@ impl<L: Link> Core<L> {
     /// Asks the placement driver until it answers without an error that passes: every call here
     /// may be repeated.
     async fn ask(&self, mut request: PlacementRequest) -> Result<PlacementReply, ClientError> {
-        let (call, cluster_id) = (request.name(), self.link.cluster_id());
+        let call = request.name();
+        let cluster_id = self.link.cluster_id();
         request.set_header(RequestHeader { cluster_id, ..Default::default() });
         let mut backoff = self.backoff();
         loop {
@@ -396,7 +400,8 @@ impl<L: Link> Core<L> {
         sorted: &[Bytes],
         build: &(dyn Fn(&[Bytes]) -> StoreRequest + Sync),
     ) -> Result<Vec<(Vec<Bytes>, StoreReply)>, ClientError> {
-        let (mut left, mut replies) = (sorted, Vec::new());
+        let mut left = sorted;
+        let mut replies = Vec::new();
         let mut backoff = self.backoff();
         while !left.is_empty() {
             let group = self.first_group(keys, left, KEYS_A_CALL).await?;
@@ -422,7 +427,8 @@ impl<L: Link> Core<L> {
         sorted: &[Bytes],
         build: &(dyn Fn(&[Bytes]) -> StoreRequest + Sync),
     ) -> Result<Vec<(Vec<Bytes>, StoreReply)>, ClientError> {
-        let (mut left, mut parts) = (sorted, Vec::new());
+        let mut left = sorted;
+        let mut parts = Vec::new();
         while !left.is_empty() {
             let group = self.first_group(keys, left, KEYS_A_CALL).await?;
             let (these, rest) = left.split_at(group.count);

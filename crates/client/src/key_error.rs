@@ -33,7 +33,8 @@ pub(crate) fn typed(keys: Keys, call: &'static str, error: KeyError) -> ClientEr
         return ClientError::Deadlock { key: keys.user_key(&key) };
     }
     if let Some(lock) = error.locked {
-        let (key, holder) = (keys.user_key(&lock.key), TimeStamp(lock.lock_version));
+        let key = keys.user_key(&lock.key);
+        let holder = TimeStamp(lock.lock_version);
         return ClientError::Locked { key, holder };
     }
     let is_gone = error.txn_lock_not_found.is_some() || error.txn_not_found.is_some();

@@ -131,7 +131,8 @@ impl Keys {
 
     /// The data keys that lie both in a region of these placement keys and in `range`.
     pub(crate) fn within(&self, region: &KeyRange, range: &KeyRange) -> KeyRange {
-        let (start, end) = (self.data_bound(&region.start), self.data_bound(&region.end));
+        let start = self.data_bound(&region.start);
+        let end = self.data_bound(&region.end);
         KeyRange::new(start, end).intersect(range)
     }
 }

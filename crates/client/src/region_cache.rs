@@ -35,7 +35,8 @@ impl CachedRegion {
     }
 
     fn is_older_than(&self, other: &CachedRegion) -> bool {
-        let (a, b) = (&self.epoch, &other.epoch);
+        let a = &self.epoch;
+        let b = &other.epoch;
         a.version < b.version || (a.version == b.version && a.conf_ver < b.conf_ver)
     }
 }

@@ -39,7 +39,8 @@ pub struct Snapshot<L> {
 
 impl<L> Clone for Snapshot<L> {
     fn clone(&self) -> Self {
-        let (core, passed_by) = (self.core.clone(), self.passed_by.clone());
+        let core = self.core.clone();
+        let passed_by = self.passed_by.clone();
         Self { core, keys: self.keys, ts: self.ts, passed_by, is_aside: self.is_aside }
     }
 }
@@ -140,7 +141,8 @@ impl<L: Link> Snapshot<L> {
     ) -> Result<BTreeMap<Bytes, Bytes>, ClientError> {
         keys.sort();
         keys.dedup();
-        let (mut found, mut backoff) = (BTreeMap::new(), self.core.backoff());
+        let mut found = BTreeMap::new();
+        let mut backoff = self.core.backoff();
         while !keys.is_empty() {
             let build = |keys: &[Bytes]| {
                 let mut request = StoreRequest::KvBatchGet(kvrpcpb::BatchGetRequest {
@@ -152,7 +154,8 @@ impl<L: Link> Snapshot<L> {
                 request
             };
             let replies = self.core.all_regions(self.keys, &keys, &build).await?;
-            let (mut again, mut errors) = (Vec::new(), Vec::new());
+            let mut again = Vec::new();
+            let mut errors = Vec::new();
             for (asked, reply) in replies {
                 let StoreReply::KvBatchGet(reply) = reply else {
                     return Err(other_kind("KvBatchGet"));
@@ -208,7 +211,8 @@ impl<L: Link> Snapshot<L> {
             let (key, side) = pages.next();
             let (reply, region) = self.core.run(self.keys, key, side, build).await?;
             let StoreReply::KvScan(reply) = reply else { return Err(other_kind("KvScan")) };
-            let (mut pairs, mut errors) = (Vec::new(), Vec::from_iter(reply.error));
+            let mut pairs = Vec::new();
+            let mut errors = Vec::from_iter(reply.error);
             for pair in reply.pairs {
                 match pair.error {
                     None => pairs.push(Pair { key: pair.key, value: pair.value }),

@@ -69,7 +69,8 @@ impl<L: Link> Txn<L> {
     ) -> Self {
         let keys = Keys::of_transactions(core.version);
         let snapshot = Snapshot::new(core.clone(), start_ts);
-        let (primary, ttl) = (Bytes::new(), options.lock_ttl);
+        let primary = Bytes::new();
+        let ttl = options.lock_ttl;
         let life = Life { keys, primary, start_ts, begun, ttl };
         Self {
             core,
@@ -104,7 +105,8 @@ impl<L: Link> Txn<L> {
         &self,
         keys: &[K],
     ) -> Result<BTreeMap<Bytes, Bytes>, ClientError> {
-        let (mut found, mut asked) = (BTreeMap::new(), Vec::new());
+        let mut found = BTreeMap::new();
+        let mut asked = Vec::new();
         for key in keys {
             let key = self.keys.data_key(key.as_ref());
             match self.buffer.value(&key) {
@@ -175,7 +177,8 @@ impl<L: Link> Txn<L> {
 
     /// Writes `value`.
     pub async fn put(&mut self, key: &[u8], value: impl Into<Bytes>) -> Result<(), ClientError> {
-        let (key, value) = (self.keys.data_key(key), value.into());
+        let key = self.keys.data_key(key);
+        let value = value.into();
         self.lock_to_write(&key, false).await?;
         self.buffer.entry(&key).write = Some(Write::Put(value));
         Ok(())
@@ -193,7 +196,8 @@ impl<L: Link> Txn<L> {
     /// Writes `value` to a key that must have none: found out now in a pessimistic transaction, by
     /// the commit in an optimistic one.
     pub async fn insert(&mut self, key: &[u8], value: impl Into<Bytes>) -> Result<(), ClientError> {
-        let (key, value) = (self.keys.data_key(key), value.into());
+        let key = self.keys.data_key(key);
+        let value = value.into();
         match self.buffer.value(&key) {
             Some(Some(_)) => {
                 return Err(ClientError::AlreadyExists { key: self.keys.user_key(&key) });

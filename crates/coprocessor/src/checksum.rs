@@ -56,7 +56,8 @@ pub fn checksum(request: &Request, source: &mut dyn Source) -> Result<Answer> {
         Ok(())
     };
     while scanner.read(usize::MAX, &mut take)? {}
-    let (data, pairs) = (sum.encode_to_vec(), sum.total_kvs);
+    let data = sum.encode_to_vec();
+    let pairs = sum.total_kvs;
     Ok(Answer { data, pairs, can_be_kept: true, ..Answer::default() })
 }
 

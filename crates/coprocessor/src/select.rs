@@ -89,7 +89,8 @@ pub fn select(
         },
         ..tipb::SelectResponse::default()
     };
-    let (data, pairs) = (response.encode_to_vec(), pairs(&run));
+    let data = response.encode_to_vec();
+    let pairs = pairs(&run);
     let steps = steps.iter().map(step_name).collect();
     Ok(Answer { data, covered, pairs, can_be_kept: is_whole, steps })
 }
@@ -151,7 +152,8 @@ fn collect(
         tipb::IntermediateOutput { encode_type, ..tipb::IntermediateOutput::default() }
     };
     let mut outputs: Vec<_> = encoders.iter().map(output).collect();
-    let (mut rows, mut bytes) = (0, 0);
+    let mut rows = 0;
+    let mut bytes = 0;
     while let Some(batch) = last.next(run)? {
         if batch.rows > 0 {
             for (encoder, output) in encoders.iter().zip(&mut outputs) {

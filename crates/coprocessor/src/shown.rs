@@ -130,7 +130,8 @@ pub fn untyped(value: &[u8], quote: Quote<'_>) -> Result<Vec<(i64, String)>> {
         Record::Old(mut data) => {
             let mut shown = Vec::new();
             while !data.is_empty() {
-                let (id, value) = (take_datum(&mut data)?, take_datum(&mut data)?);
+                let id = take_datum(&mut data)?;
+                let value = take_datum(&mut data)?;
                 let id = codec::read_varint(&id[1..]).map_or(0, |(id, _)| id);
                 shown.push((id, one_datum(value, quote).unwrap_or_else(|| quote(value))));
             }

@@ -147,7 +147,8 @@ impl Bucket {
         };
         let path = sign::encode(&path, "/");
         let request = Request { method, host: &self.host, path: &path, query, headers, body };
-        let (mut tries, mut wait) = (1, FIRST_WAIT);
+        let mut tries = 1;
+        let mut wait = FIRST_WAIT;
         let answer = loop {
             let head = self.head(&request);
             let answer = exchange(&self.dialer, &self.address, (&head, body), TIMEOUT).await;

@@ -88,7 +88,9 @@ fn read(bytes: &[u8]) -> Option<RawAnswer> {
     let rest = &bytes[end + 4..];
     let mut lines = head.split("\r\n");
     let status = lines.next()?.split(' ').nth(1)?.parse().ok()?;
-    let (mut location, mut length, mut chunked) = (None, None, false);
+    let mut location = None;
+    let mut length = None;
+    let mut chunked = false;
     for (name, value) in lines.filter_map(|line| line.split_once(':')) {
         let value = value.trim();
         match &name.to_ascii_lowercase()[..] {

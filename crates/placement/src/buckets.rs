@@ -89,7 +89,8 @@ impl Bucket {
             self.tokens -= needed;
             return Grant { tokens: needed, over: Duration::ZERO };
         }
-        let (share, end) = (rate / parts, now + period);
+        let share = rate / parts;
+        let end = now + period;
         let lent = (needed - free).min(share * end.since(lent_until).as_secs_f64());
         let lent_until = lent_until + Duration::from_secs_f64(lent / share);
         self.clients.insert(client, Client { asked_at: now, lent_until });

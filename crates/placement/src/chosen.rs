@@ -270,7 +270,9 @@ mod tests {
 
     #[test]
     fn a_pace_is_kept_over_minutes() {
-        let (mut pace, mut now, mut begun) = (Pace::default(), Instant::ZERO, 0);
+        let mut pace = Pace::default();
+        let mut now = Instant::ZERO;
+        let mut begun = 0;
         for _ in 0..10_000 {
             now = now + Duration::from_millis(700);
             if pace.allows(now) {

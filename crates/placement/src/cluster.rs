@@ -131,7 +131,9 @@ impl Cluster {
             }
             None => {
                 let heard_at = self.loaded_at;
-                let (stats, up_since, min_resolved_ts) = (None, heard_at, 0);
+                let stats = None;
+                let up_since = heard_at;
+                let min_resolved_ts = 0;
                 let slowness = Slowness::default();
                 let store =
                     StoreInfo { meta, stats, heard_at, up_since, min_resolved_ts, slowness };

@@ -69,7 +69,8 @@ impl Placement {
     ) -> Result<Change<pdpb::AdvanceTxnSafePointResponse>, PlacementError> {
         self.check_bootstrapped(request.header.as_ref())?;
         let keyspace = self.own_keyspace(request.keyspace_scope.as_ref())?;
-        let (old, target) = (self.gc.safe_points(keyspace), request.target);
+        let old = self.gc.safe_points(keyspace);
+        let target = request.target;
         if target < old.txn {
             let text = format!("the txn safe point cannot go back from {} to {target}", old.txn);
             return Err(coded("ErrDecreasingTxnSafePoint", &text));
@@ -103,7 +104,8 @@ impl Placement {
     ) -> Result<Change<pdpb::AdvanceGcSafePointResponse>, PlacementError> {
         self.check_bootstrapped(request.header.as_ref())?;
         let keyspace = self.own_keyspace(request.keyspace_scope.as_ref())?;
-        let (old, gc) = (self.gc.safe_points(keyspace), request.target);
+        let old = self.gc.safe_points(keyspace);
+        let gc = request.target;
         if gc < old.gc || gc > old.txn {
             let code = match gc < old.gc {
                 true => "ErrDecreasingGCSafePoint",
@@ -134,7 +136,9 @@ impl Placement {
     ) -> Result<Change<pdpb::SetGcBarrierResponse>, PlacementError> {
         self.check_bootstrapped(request.header.as_ref())?;
         let keyspace = self.state_keyspace(request.keyspace_scope.as_ref())?;
-        let (id, ts, ttl_s) = (&request.barrier_id, request.barrier_ts, request.ttl_seconds);
+        let id = &request.barrier_id;
+        let ts = request.barrier_ts;
+        let ttl_s = request.ttl_seconds;
         check_barrier(id, ts, ttl_s)?;
         check_in_time(ts, self.gc.safe_points(keyspace).txn, "ErrGCBarrierTSBehindTxnSafePoint")?;
         let barrier = Barrier::new(ts, ttl_s, time_ms);
@@ -170,7 +174,9 @@ impl Placement {
         time_ms: u64,
     ) -> Result<Change<pdpb::SetGlobalGcBarrierResponse>, PlacementError> {
         self.check_bootstrapped(request.header.as_ref())?;
-        let (id, ts, ttl_s) = (&request.barrier_id, request.barrier_ts, request.ttl_seconds);
+        let id = &request.barrier_id;
+        let ts = request.barrier_ts;
+        let ttl_s = request.ttl_seconds;
         check_barrier(id, ts, ttl_s)?;
         let safe_point = self.gc.highest_txn_safe_point();
         check_in_time(ts, safe_point, "ErrGlobalGCBarrierTSBehindTxnSafePoint")?;

@@ -40,7 +40,8 @@ impl Placement {
         let mut oldest = None;
         for kv in self.etcd.with_prefix(&prefix) {
             let start_ts = number(&kv.value).ok_or_else(|| {
-                let (key, value) = (kv.key.escape_ascii(), kv.value.escape_ascii());
+                let key = kv.key.escape_ascii();
+                let value = kv.value.escape_ascii();
                 let text = format!("etcd's key {key} holds \"{value}\", which is no timestamp");
                 PlacementError::refused(format!("[PD:strconv:ErrStrconvParseUint]{text}"))
             })?;

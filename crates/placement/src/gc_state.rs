@@ -76,13 +76,15 @@ impl Barrier {
 
     /// As it travels.
     pub(crate) fn to_wire(self, id: &str, time_ms: u64) -> pdpb::GcBarrierInfo {
-        let (barrier_ts, ttl_seconds) = (self.ts, self.ttl_s(time_ms));
+        let barrier_ts = self.ts;
+        let ttl_seconds = self.ttl_s(time_ms);
         pdpb::GcBarrierInfo { barrier_id: id.to_owned(), barrier_ts, ttl_seconds }
     }
 
     /// As it travels, if it holds for all keyspaces.
     pub(crate) fn to_global_wire(self, id: &str, time_ms: u64) -> pdpb::GlobalGcBarrierInfo {
-        let (barrier_ts, ttl_seconds) = (self.ts, self.ttl_s(time_ms));
+        let barrier_ts = self.ts;
+        let ttl_seconds = self.ttl_s(time_ms);
         pdpb::GlobalGcBarrierInfo { barrier_id: id.to_owned(), barrier_ts, ttl_seconds }
     }
 
@@ -109,8 +111,8 @@ impl GcStates {
         let barrier = Barrier { ts: first, ends_at_ms: second };
         match row {
             RowKey::GcState(keyspace) => {
-                let (old, new) =
-                    (self.safe_points(*keyspace), SafePoints { txn: first, gc: second });
+                let old = self.safe_points(*keyspace);
+                let new = SafePoints { txn: first, gc: second };
                 if new.txn < old.txn || new.gc < old.gc || new.gc > new.txn {
                     return Err(row.bad(format!("safe points go from {old:?} to {new:?}")));
                 }

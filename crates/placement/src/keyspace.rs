@@ -23,7 +23,8 @@ impl Placement {
     ) -> Result<keyspacepb::LoadKeyspaceResponse, PlacementError> {
         self.check_cluster(request.header.as_ref())?;
         let keyspace = self.keyspace_named(&request.name)?;
-        let (header, keyspace) = (Some(self.header()), Some(keyspace));
+        let header = Some(self.header());
+        let keyspace = Some(keyspace);
         Ok(keyspacepb::LoadKeyspaceResponse { header, keyspace })
     }
 
@@ -49,7 +50,8 @@ impl Placement {
             Some(Keyspace::Id(id)) => id,
             Some(Keyspace::KeyspaceIdentity(identity)) => identity.keyspace_id,
         };
-        let (header, keyspace) = (Some(self.header()), Some(self.keyspace_with(id)?));
+        let header = Some(self.header());
+        let keyspace = Some(self.keyspace_with(id)?);
         Ok(keyspacepb::LoadKeyspaceResponse { header, keyspace })
     }
 
@@ -115,7 +117,8 @@ impl Placement {
             keyspace.state_changed_at = seconds(wall_ms);
             rows.put(&RowKey::Keyspace(id), without_config(&keyspace).encode_to_vec());
         }
-        let (header, keyspace) = (Some(self.header()), Some(keyspace));
+        let header = Some(self.header());
+        let keyspace = Some(keyspace);
         let reply = keyspacepb::UpdateKeyspaceStateResponse { header, keyspace };
         Ok(Change { rows, reply })
     }

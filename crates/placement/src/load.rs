@@ -71,14 +71,16 @@ impl Load {
 
     /// The load after another report.
     pub(crate) fn after(self, flow: Flow, now: Instant) -> Self {
-        let (sum, passed) = (self.sum.combine(flow, u64::saturating_add), now.since(self.since));
+        let sum = self.sum.combine(flow, u64::saturating_add);
+        let passed = now.since(self.since);
         if passed < WINDOW_MIN {
             return Self { sum, ..self };
         }
         let seconds = passed.as_secs_f64();
         let weight = seconds / (seconds + f64::from(self.measured));
         let mixed = |old: u64, sum: u64| {
-            let (old, new) = (old as f64, sum as f64 / seconds);
+            let old = old as f64;
+            let new = sum as f64 / seconds;
             let mean = old + (new - old) * weight;
             // Towards the new one: the last steps are smaller than one.
             (if new > old { mean.ceil() } else { mean.floor() }) as u64
@@ -109,7 +111,8 @@ mod tests {
     #[test]
     fn rates_follow_what_is_reported_and_not_how_often() {
         for step in [1, 5, 60] {
-            let (mut load, mut now) = (Load::new(Instant::ZERO), Instant::ZERO);
+            let mut load = Load::new(Instant::ZERO);
+            let mut now = Instant::ZERO;
             for _ in 0..600 / step {
                 now = now + Duration::from_secs(step);
                 let flow = Flow { read_keys: 100 * step, written_keys: step, ..Flow::default() };

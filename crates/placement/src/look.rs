@@ -249,7 +249,8 @@ impl Placement {
 
     /// Whether nobody has paused, removed or halted it.
     fn may_do(&self, scheduler: &Scheduler, act: Option<&Act>, now: Instant) -> bool {
-        let (pauses, chosen) = (&self.operators.pauses, &self.operators.chosen);
+        let pauses = &self.operators.pauses;
+        let chosen = &self.operators.chosen;
         let is_forbidden = match act {
             Some(Act::Need(need)) => pauses.forbid(*need, now),
             _ => pauses.any(scheduler.rests_with, now),
@@ -312,7 +313,8 @@ impl Placement {
 
     /// What schedulers go by.
     pub(crate) fn view(&self, now: Instant) -> View<'_> {
-        let (operators, settings) = (&self.operators, self.operators.chosen.settings());
+        let operators = &self.operators;
+        let settings = self.operators.chosen.settings();
         let stores = self.stores().map(|store| self.store_view(store, now)).collect();
         let mut view = View {
             now,
@@ -369,8 +371,10 @@ impl Placement {
     }
 
     fn store_view(&self, store: &StoreInfo, now: Instant) -> (StoreId, StoreView) {
-        let (id, index) = (StoreId(store.meta.id), self.regions.by_store());
-        let (load, chosen) = (index.load(id), &self.operators.chosen);
+        let id = StoreId(store.meta.id);
+        let index = self.regions.by_store();
+        let load = index.load(id);
+        let chosen = &self.operators.chosen;
         let padding = match counts_empty_regions(&self.regions) {
             true => index.padding(id),
             false => 0,
@@ -412,7 +416,8 @@ impl Placement {
     pub(crate) fn fitness(&self, store: &StoreInfo, regions: u64, now: Instant) -> Fitness {
         let serves = store.meta.state() == metapb::StoreState::Up
             && store.meta.node_state() == metapb::NodeState::Serving;
-        let (silent, settings) = (now.since(store.heard_at), self.operators.chosen.settings());
+        let silent = now.since(store.heard_at);
+        let settings = self.operators.chosen.settings();
         if !serves || silent >= settings.max_store_down {
             return Fitness::Lost;
         }

@@ -229,7 +229,8 @@ impl Operators {
         if let Goal::TransferPeer(from, to) | Goal::TransferLearner(from, to) = goal {
             let cost = move_cost(region.approximate_size);
             let limit = |id| self.chosen.store(id);
-            let (removes, adds) = (limit(from).remove_limit, limit(to).add_limit);
+            let removes = limit(from).remove_limit;
+            let adds = limit(to).add_limit;
             self.paces.entry(from).or_default().1.spend(cost, removes, now);
             self.paces.entry(to).or_default().0.spend(cost, adds, now);
         }

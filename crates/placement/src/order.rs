@@ -86,7 +86,8 @@ impl Order {
                 response.change_peer_v2 = Some(pdpb::ChangePeerV2 { changes });
             }
             Step::TransferLeader(to) => {
-                let (peer, peers) = (Some(peer_to_proto(to)), Vec::new());
+                let peer = Some(peer_to_proto(to));
+                let peers = Vec::new();
                 response.transfer_leader = Some(pdpb::TransferLeader { peer, peers });
             }
             Step::Split(keys) => {
@@ -94,7 +95,8 @@ impl Order {
                     true => pdpb::CheckPolicy::Approximate,
                     false => pdpb::CheckPolicy::Usekey,
                 };
-                let (policy, keys) = (policy.into(), keys.clone());
+                let policy = policy.into();
+                let keys = keys.clone();
                 response.split_region = Some(pdpb::SplitRegion { policy, keys });
             }
             Step::Merge(target) => {

@@ -185,7 +185,8 @@ pub(crate) struct Stale {
 
 impl fmt::Display for Stale {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ((id, epoch, term), (known_id, known_epoch, known_term)) = (self.reported, self.known);
+        let (id, epoch, term) = self.reported;
+        let (known_id, known_epoch, known_term) = self.known;
         write!(
             f,
             "region is stale: region {id} epoch {epoch} term {term}, \

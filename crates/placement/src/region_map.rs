@@ -36,7 +36,8 @@ fn rest(old: &RegionInfo, new: &RegionInfo) -> Option<RegionInfo> {
     if old.id() == new.id() || old.epoch().version >= new.epoch().version {
         return None;
     }
-    let (mut range, taken) = (old.range(), new.range());
+    let mut range = old.range();
+    let taken = new.range();
     let mut began_at = old.began_at.clone();
     if !taken.end.is_empty() && range.is_before_end(&taken.end) {
         began_at.get_or_insert(range.start);
@@ -53,7 +54,8 @@ fn rest(old: &RegionInfo, new: &RegionInfo) -> Option<RegionInfo> {
 
 /// The keys that none of these regions has, which are in the order of their start keys.
 pub(crate) fn holes<'a>(regions: impl Iterator<Item = &'a metapb::Region>) -> Vec<(Bytes, Bytes)> {
-    let (mut holes, mut next) = (Vec::new(), Some(Bytes::new()));
+    let mut holes = Vec::new();
+    let mut next = Some(Bytes::new());
     for region in regions {
         let Some(from) = next.take() else { break };
         if from < region.start_key {
@@ -174,7 +176,8 @@ impl RegionMap {
                 region.approximate_keys = region.approximate_keys.max(known.approximate_keys);
             }
         }
-        let (id, epoch) = (region.id(), region.epoch());
+        let id = region.id();
+        let epoch = region.epoch();
         self.put(region);
         assert!(self.get(id).is_some_and(|known| known.epoch() == epoch), "it is on the map");
         Ok(is_news)
@@ -198,8 +201,9 @@ impl RegionMap {
     /// The load of a region that was not known: that of the others which were cut off with it, or a
     /// part of that from which it was.
     fn guess(&self, region: &RegionInfo, now: Instant) -> Load {
-        let (start, end, version) =
-            (&region.meta.start_key, &region.meta.end_key, region.epoch().version);
+        let start = &region.meta.start_key;
+        let end = &region.meta.end_key;
+        let version = region.epoch().version;
         if let Some(whole) = self.find(start).filter(|whole| whole.id() != region.id()) {
             return whole.load.part(version.saturating_sub(whole.epoch().version) + 1, now);
         }
@@ -222,7 +226,8 @@ impl RegionMap {
         if !is_same {
             return Some(region);
         }
-        let (old, region) = (known.clone(), Arc::new(region));
+        let old = known.clone();
+        let region = Arc::new(region);
         self.by_store.update(&old, &region);
         self.size = self.size - old.approximate_size + region.approximate_size;
         *known = region.clone();

@@ -36,7 +36,8 @@ impl Removals {
         self.0.retain(|id, _| leaving.contains(id));
         for id in leaving {
             let load = regions.by_store().load(id);
-            let (bytes, copies) = (load.region_size, load.regions);
+            let bytes = load.region_size;
+            let copies = load.regions;
             let new = Removal { all: (bytes, copies), before: (bytes, now), speed: 0.0 };
             let removal = self.0.entry(id).or_insert(new);
             // Leaders may have told of more since.

@@ -98,7 +98,9 @@ impl Placement {
             }
         }
         let step = self.rescue.as_ref().map_or(1, |before| before.step + 1);
-        let (lost, until, reports) = (lost.to_vec(), now + patience, BTreeMap::new());
+        let lost = lost.to_vec();
+        let until = now + patience;
+        let reports = BTreeMap::new();
         self.rescue = Some(Rescue { lost, step, is_confirmed, until, reports, plan: None });
         Ok(())
     }
@@ -201,7 +203,8 @@ impl Placement {
                 let epoch = |region: &metapb::Region| {
                     epoch_from_proto(&region.region_epoch.unwrap_or_default())
                 };
-                let (ours, theirs) = (epoch(region), epoch(&known.region));
+                let ours = epoch(region);
+                let theirs = epoch(&known.region);
                 if ours == theirs {
                     known.left.push(*store);
                 } else if theirs.is_behind(&ours) {

@@ -86,7 +86,8 @@ fn hold<'a>(
     limit: usize,
 ) -> bool {
     // All keys of the range below this one are held.
-    let (mut held_to, mut looked_at) = (&range.start, 0);
+    let mut held_to = &range.start;
+    let mut looked_at = 0;
     for region in regions.take(limit) {
         if region.meta.start_key > *held_to {
             return false;

@@ -26,7 +26,8 @@ impl Placement {
         now: Instant,
     ) -> Vec<(RegionId, String)> {
         let mut of_group = self.operators.scattered.take(group, now);
-        let (mut begun, mut failed) = (Vec::new(), Vec::new());
+        let mut begun = Vec::new();
+        let mut failed = Vec::new();
         let mut view = self.view(now);
         for id in regions {
             match scattered(&view, &mut of_group, *id) {
@@ -131,7 +132,8 @@ fn scattered(view: &View<'_>, group: &mut Group, id: RegionId) -> Result<Option<
     // The copies of TiFlash and the like stay, and so do those beside them.
     let copies = if learns { site.copies.clone() } else { group.places(view, &site) };
     let leader = group.add(view, &site, &copies);
-    let (now, leads) = (region.leader_store(), leader.or(region.leader_store()));
+    let now = region.leader_store();
+    let leads = leader.or(region.leader_store());
     let Some(leader) = leads else { return Err(format!("region {id} has no leader")) };
     if copies == site.copies {
         return Ok((now != Some(leader)).then_some(Goal::TransferLeader(leader)));

@@ -277,7 +277,9 @@ pub(crate) fn span(text: &str) -> Result<Duration, String> {
 /// Writes a span of time as Go does, in whole seconds: `1h0m0s`.
 pub(crate) fn span_text(span: Duration) -> String {
     let seconds = span.as_secs();
-    let (hours, minutes, seconds) = (seconds / 3_600, seconds / 60 % 60, seconds % 60);
+    let hours = seconds / 3_600;
+    let minutes = seconds / 60 % 60;
+    let seconds = seconds % 60;
     match (hours, minutes) {
         (0, 0) => format!("{seconds}s"),
         (0, _) => format!("{minutes}m{seconds}s"),

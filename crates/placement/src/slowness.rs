@@ -57,7 +57,8 @@ mod tests {
 
     #[test]
     fn a_store_is_slow_soon_and_well_late() {
-        let (mut slowness, mut now) = (Slowness::default(), Instant::ZERO);
+        let mut slowness = Slowness::default();
+        let mut now = Instant::ZERO;
         let mut hear = |score: u64, others: bool, seconds: u64| {
             for _ in 0..seconds / 10 {
                 slowness.hear(score, others, now);

@@ -155,7 +155,8 @@ impl Goals {
             _ => GOAL_TIMEOUT.max(COPY_TIME.saturating_mul(mib)),
         };
         *self.counts.entry((goal.name(), "create")).or_default() += 1;
-        let (began, range) = (region.epoch(), region.range());
+        let began = region.epoch();
+        let range = region.range();
         let standing = Standing { goal, by, began, range, until: now + time, waits: String::new() };
         let other = self.standing.insert(region.id(), standing);
         assert!(other.is_none(), "two goals for one region: {other:?}");
@@ -169,7 +170,8 @@ impl Goals {
         detail: String,
     ) -> Option<Standing> {
         let standing = self.standing.remove(&region_id)?;
-        let (by, goal) = (standing.by, standing.goal.clone());
+        let by = standing.by;
+        let goal = standing.goal.clone();
         tracing::info!(region = %region_id, ?goal, by, status = status.name(), detail, "goal over");
         *self.counts.entry((goal.name(), status.event())).or_default() += 1;
         if self.records.len() == RECORDS_MAX {
@@ -210,7 +212,8 @@ impl Standing {
     }
 
     pub(crate) fn record(&self, region_id: RegionId) -> Record {
-        let (goal, detail) = (self.goal.clone(), self.waits.clone());
+        let goal = self.goal.clone();
+        let detail = self.waits.clone();
         Record { region_id, goal, by: self.by, status: RecordStatus::Running, detail }
     }
 }

@@ -116,7 +116,8 @@ impl StoreIndex {
 
     /// The region, as it was inserted, leaves the map.
     pub(crate) fn remove(&mut self, region: &RegionInfo) {
-        let (id, size) = (region.id(), region.approximate_size);
+        let id = region.id();
+        let size = region.approximate_size;
         for peer in &region.meta.peers {
             let held = self.held(StoreId(peer.store_id));
             held.load.regions -= 1;
@@ -145,14 +146,16 @@ impl StoreIndex {
 
     /// The region has other numbers, and nothing else has changed.
     pub(crate) fn update(&mut self, old: &RegionInfo, new: &RegionInfo) {
-        let (before, after) = (old.approximate_size, new.approximate_size);
+        let before = old.approximate_size;
+        let after = new.approximate_size;
         if before == after && old.load == new.load {
             return;
         }
         let padding = |size: u64| EMPTY_REGION_MAX.saturating_sub(size);
         for peer in &new.meta.peers {
             let store = StoreId(peer.store_id);
-            let (less, more) = (old.work_on(store), new.work_on(store));
+            let less = old.work_on(store);
+            let more = new.work_on(store);
             let held = self.held(store);
             held.load.region_size = held.load.region_size - before + after;
             held.padding = held.padding - padding(before) + padding(after);

@@ -112,7 +112,8 @@ fn add(sum: &mut Consumption, more: &Consumption) {
         // A client may say anything.
         *sum += if more.is_finite() { more.max(0.0) } else { 0.0 };
     }
-    let (read, write) = (more.read_cross_az_traffic_bytes, more.write_cross_az_traffic_bytes);
+    let read = more.read_cross_az_traffic_bytes;
+    let write = more.write_cross_az_traffic_bytes;
     sum.read_cross_az_traffic_bytes = sum.read_cross_az_traffic_bytes.saturating_add(read);
     sum.write_cross_az_traffic_bytes = sum.write_cross_az_traffic_bytes.saturating_add(write);
 }

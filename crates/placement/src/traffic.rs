@@ -81,7 +81,8 @@ impl Traffic {
         if region.flow == Flow::default() {
             return;
         }
-        let (round, passed) = (now.0 / ROUND_NS, now.0 % ROUND_NS);
+        let round = now.0 / ROUND_NS;
+        let passed = now.0 % ROUND_NS;
         if !self.rounds.contains_key(&round) {
             self.begin(round);
         }
@@ -196,7 +197,8 @@ mod tests {
 
     fn region(id: u64, start: String, end: String, written_keys: u64) -> RegionInfo {
         let region_epoch = Some(metapb::RegionEpoch { conf_ver: 1, version: 1 });
-        let (start_key, end_key) = (start.into(), end.into());
+        let start_key = start.into();
+        let end_key = end.into();
         let meta = metapb::Region { id, start_key, end_key, region_epoch, ..Default::default() };
         let flow = Flow { written_keys, ..Flow::default() };
         RegionInfo { flow, ..RegionInfo::new(meta).expect("a region") }
@@ -228,7 +230,8 @@ mod tests {
 
     #[test]
     fn nothing_is_lost_and_nothing_grows_when_there_are_many_regions() {
-        let (mut traffic, mut regions) = (Traffic::default(), RegionMap::default());
+        let mut traffic = Traffic::default();
+        let mut regions = RegionMap::default();
         let key = |number: u64| if number == 0 { String::new() } else { format!("{number:06}") };
         for number in 0..10_000 {
             let region = region(number * 4 + 2, key(number), key((number + 1) % 10_000), 60);

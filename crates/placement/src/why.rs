@@ -40,7 +40,8 @@ impl Placement {
             Some(store) => format!("led on store {store}"),
             None => "without a known leader".to_owned(),
         };
-        let (count, wanted) = (stores.len(), wanted(&view, region));
+        let count = stores.len();
+        let wanted = wanted(&view, region);
         let summary = format!("{count} of {wanted} copies, on {}, {leader}", stores.join(", "));
         let mut reasons = Vec::new();
         if region.leader.is_none() {
@@ -162,7 +163,8 @@ impl Placement {
         let info = self.known_store(id.0)?;
         let view = self.view(now);
         let store = &view.stores[&id];
-        let (leaders, space) = (leaders::levels(&view), space::levels(&view, store.exclusive));
+        let leaders = leaders::levels(&view);
+        let space = space::levels(&view, store.exclusive);
         let summary = format!(
             "{} regions, {} of them led here{}",
             store.copies,
@@ -233,7 +235,8 @@ impl Placement {
         scheduler: &str,
     ) -> Option<String> {
         let order = levels.high_first();
-        let (highest, lowest) = (*order.first()?, *order.last()?);
+        let highest = *order.first()?;
+        let lowest = *order.last()?;
         let more = levels.are_uneven(id, lowest);
         if !more && !levels.are_uneven(highest, id) {
             return None;
@@ -260,7 +263,8 @@ impl Placement {
 
     /// Why a balancing scheduler does nothing at all.
     fn idle(&self, scheduler: &str, now: Instant) -> Option<String> {
-        let (chosen, settings) = (&self.operators.chosen, self.settings());
+        let chosen = &self.operators.chosen;
+        let settings = self.settings();
         let is_leaders = scheduler == BALANCE_LEADER;
         let limit = if is_leaders { settings.leader_limit } else { settings.region_limit };
         Some(if chosen.is_removed(scheduler) {
@@ -335,8 +339,9 @@ fn lacks(view: &View<'_>, region: &RegionInfo) -> Vec<String> {
 
 /// What a region has that it should not have, where nothing else is amiss.
 fn misfits(region: &RegionInfo, view: &View<'_>) -> Vec<String> {
-    let (site, count, wanted) =
-        (Site::of(view, region), stores_of(region).len(), wanted(view, region));
+    let site = Site::of(view, region);
+    let count = stores_of(region).len();
+    let wanted = wanted(view, region);
     let mut misfits = Vec::new();
     if count > wanted {
         misfits.push(format!("it has {count} copies and needs {wanted}: the others go in turn"));
@@ -359,7 +364,8 @@ fn misfits(region: &RegionInfo, view: &View<'_>) -> Vec<String> {
 
 /// Whether its copies could be farther apart, and why they are not.
 fn place(region: &RegionInfo, view: &View<'_>) -> Option<String> {
-    let (site, stores) = (Site::of(view, region), stores_of(region));
+    let site = Site::of(view, region);
+    let stores = stores_of(region);
     if site.isolation() >= view.reachable(region) || stores.len() < wanted(view, region) {
         return None;
     }

@@ -44,7 +44,8 @@ struct Call<'a> {
 impl<'a> Call<'a> {
     /// `None`: it is a stream, or not for a region.
     fn of(method: &'a Method, messages: &Messages) -> Option<Self> {
-        let (request, reply) = (&method.input_proto_type, &method.output_proto_type);
+        let request = &method.input_proto_type;
+        let reply = &method.output_proto_type;
         let is_unary = !method.client_streaming && !method.server_streaming;
         let has_context = field(&messages[request], "context").is_some();
         let has_region_error = field(&messages[reply], "region_error").is_some();

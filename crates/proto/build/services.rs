@@ -41,7 +41,9 @@ impl ServiceGenerator for Services {
 }
 
 fn client(service: &Service) -> String {
-    let (name, full_name, module) = (&service.name, full_name(service), snake_case(&service.name));
+    let name = &service.name;
+    let full_name = full_name(service);
+    let module = snake_case(&service.name);
     let methods = lines(&service.methods, |method| client_method(&full_name, method));
     format!(
         r#"
@@ -66,9 +68,11 @@ pub mod {module}_client {{
 }
 
 fn client_method(service: &str, method: &Method) -> String {
-    let (comment, shape, name) = (comment(method), shape(method), &method.name);
-    let (request, reply) =
-        (from_service_module(&method.input_type), from_service_module(&method.output_type));
+    let comment = comment(method);
+    let shape = shape(method);
+    let name = &method.name;
+    let request = from_service_module(&method.input_type);
+    let reply = from_service_module(&method.output_type);
     let (request, into) = match method.client_streaming {
         true => (format!("IntoStreamingRequest<Message = {request}>"), "into_streaming_request"),
         false => (format!("IntoRequest<{request}>"), "into_request"),
@@ -89,7 +93,9 @@ fn client_method(service: &str, method: &Method) -> String {
 }
 
 fn server(service: &Service) -> String {
-    let (name, full_name, module) = (&service.name, full_name(service), snake_case(&service.name));
+    let name = &service.name;
+    let full_name = full_name(service);
+    let module = snake_case(&service.name);
     let mut comment = String::new();
     service.comments.append_with_indent(1, &mut comment);
     let signatures = lines(&service.methods, signature);
@@ -128,9 +134,10 @@ pub mod {module}_server {{
 
 /// The method of the trait.
 fn signature(method: &Method) -> String {
-    let (comment, name) = (comment(method), &method.name);
-    let (request, reply) =
-        (from_service_module(&method.input_type), from_service_module(&method.output_type));
+    let comment = comment(method);
+    let name = &method.name;
+    let request = from_service_module(&method.input_type);
+    let reply = from_service_module(&method.output_type);
     let request = if method.client_streaming { format!("Streaming<{request}>") } else { request };
     let reply = if method.server_streaming { format!("BoxStream<{reply}>") } else { reply };
     format!(
@@ -150,7 +157,8 @@ fn signature(method: &Method) -> String {
 fn dispatch(service: &Service, full_name: &str) -> String {
     let name = &service.name;
     let calls = lines(&service.methods, |method| {
-        let (shape, path) = (shape(method), &method.proto_name);
+        let shape = shape(method);
+        let path = &method.proto_name;
         let method = format!("|service, request| service.{}(request)", method.name);
         format!("\"/{full_name}/{path}\" => call.{shape}(self, {method}),")
     });

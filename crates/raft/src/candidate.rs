@@ -41,7 +41,8 @@ impl Candidate {
                 // An own vote that a crash could forget would be worth nothing, and its answers
                 // would be counted for a log that the crash cut.
                 false => {
-                    let (priority, released) = (common.config.priority, self.released);
+                    let priority = common.config.priority;
+                    let released = self.released;
                     common.respond(to, Body::Vote { last, priority, released });
                 }
             }

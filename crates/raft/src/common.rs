@@ -184,7 +184,8 @@ impl Common {
 
     /// Asks whether `to` would vote for this node in the next term.
     pub(crate) fn ask_pre_vote(&mut self, to: PeerId, last: LogPos) {
-        let (term, priority) = (self.term + 1, self.config.priority);
+        let term = self.term + 1;
+        let priority = self.config.priority;
         let body = Body::PreVote { last, priority };
         let message = Message { from: self.id(), to, term, body };
         self.outbox().messages.push(message);

@@ -135,7 +135,9 @@ pub(crate) fn majority_value(voters: &[PeerId], reached: impl Fn(PeerId) -> Inde
         [] => 0,
         [only] => reached(*only),
         [a, b, c] => {
-            let (a, b, c) = (reached(*a), reached(*b), reached(*c));
+            let a = reached(*a);
+            let b = reached(*b);
+            let c = reached(*c);
             a.min(b).max(a.max(b).min(c))
         }
         _ => {

@@ -323,7 +323,8 @@ impl Config {
 
     fn check_times(&self) -> Result<(), ConfigError> {
         let second = Duration::from_secs(1);
-        let (range, rule) = (Interval(second / 10)..=Interval(3_600 * second), "100ms to 1h");
+        let range = Interval(second / 10)..=Interval(3_600 * second);
+        let rule = "100ms to 1h";
         in_range("raft.safe-ts-interval", self.raft.safe_ts_interval, range.clone(), rule)?;
         let slow = self.slow_log_threshold;
         let any = Interval(second / 1_000)..=Interval(3_600 * second);
@@ -337,7 +338,8 @@ impl Config {
     /// Whether every value is in its range.
     pub fn check(&self) -> Result<(), ConfigError> {
         self.memory_limit.check()?;
-        let (storage, raft) = (&self.storage, &self.raft);
+        let storage = &self.storage;
+        let raft = &self.raft;
         in_range("storage.block-cache-mib", storage.block_cache_mib, 0..=1 << 20, "up to 1048576")?;
         in_range("storage.write-buffer-mib", storage.write_buffer_mib, 0..=4096, "up to 4096")?;
         in_range("storage.background-jobs", storage.background_jobs, 1..=64, "1 to 64")?;
@@ -355,7 +357,8 @@ impl Config {
         self.check_security()?;
         self.check_split()?;
         in_range("raft.log-mib-max", raft.log_mib_max, 1..=1 << 20, "1 to 1048576")?;
-        let (log_store, rule) = (raft.log_store_mib_max, "4 to 1048576");
+        let log_store = raft.log_store_mib_max;
+        let rule = "4 to 1048576";
         in_range("raft.log-store-mib-max", log_store, 4..=1 << 20, rule)?;
         self.check_times()?;
         in_range(
@@ -419,7 +422,8 @@ mod tests {
         let (text, _) = block.split_once("```").expect("the file ends");
         let (config, unknown) = Config::from_text(text).expect("valid");
         assert_eq!(unknown, Vec::<String>::new());
-        let (all, mut absent) = (Config::all_keys(BTreeMap::new()), Vec::new());
+        let all = Config::all_keys(BTreeMap::new());
+        let mut absent = Vec::new();
         unknown_keys(&all, &toml::from_str(text).expect("valid"), "", &mut absent);
         assert_eq!(absent, Vec::<String>::new());
         assert_eq!(format!("{:?}", config.split()), format!("{:?}", Config::default().split()));
@@ -474,8 +478,8 @@ mod tests {
     #[test]
     fn what_clients_cannot_reach_is_not_advertised() {
         let check = |listen: &str, advertise: Option<&str>| {
-            let (listen, advertise) =
-                (listen.parse().expect("valid"), advertise.map(str::to_owned));
+            let listen = listen.parse().expect("valid");
+            let advertise = advertise.map(str::to_owned);
             Config { listen, advertise, ..Config::default() }.check().map_err(|e| e.to_string())
         };
         for (listen, advertise) in [

@@ -74,7 +74,8 @@ impl DiskWatch {
                 continue;
             }
             known = room;
-            let (folder, reserve_mib) = (folder.display(), self.reserve_bytes >> 20);
+            let folder = folder.display();
+            let reserve_mib = self.reserve_bytes >> 20;
             match room {
                 DiskRoom::Enough => tracing::info!(%folder, "disk has space again"),
                 DiskRoom::Short => {

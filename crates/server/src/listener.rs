@@ -80,7 +80,8 @@ impl Services {
         config: &Config,
         closed: watch::Receiver<bool>,
     ) -> Self {
-        let (store, members) = (link.host().store().clone(), forwarder.members().clone());
+        let store = link.host().store().clone();
+        let members = forwarder.members().clone();
         Self {
             grpc: services::router(calls, (link, members.dialer()), etcd, &closed),
             http: web::router(
@@ -108,7 +109,8 @@ impl Services {
             return self.http.oneshot(request).await;
         }
         let call = request.uri().clone();
-        let (method, begun) = (Method::at(call.path()), Begun::default());
+        let method = Method::at(call.path());
+        let begun = Begun::default();
         let mut request = request.map(|body| match method {
             Some(_) => Body::new(begun.watch(body)),
             None => Body::new(body),
@@ -123,7 +125,8 @@ impl Services {
         let mut response = self.grpc.oneshot(request).await?;
         if let Some(method) = method {
             let status = response.headers().get(Status::GRPC_STATUS);
-            let (times, failed) = ((began, clock.now()), status.is_some_and(|s| s != "0"));
+            let times = (began, clock.now());
+            let failed = status.is_some_and(|s| s != "0");
             let long = self.store.metrics().call(method, times, failed, begun.get());
             if let Some(call) = long {
                 let store = self.store.clone();
@@ -168,7 +171,8 @@ fn shorten(text: &mut HeaderValue) {
 
 /// Connections that may be open at once.
 fn connections_max(config: &Config) -> usize {
-    let (wanted, possible) = (config.server.connections_max, OpenFiles::now().connections);
+    let wanted = config.server.connections_max;
+    let possible = OpenFiles::now().connections;
     if possible < wanted {
         tracing::warn!(possible, wanted, "fewer connections: too few files may be open");
     }

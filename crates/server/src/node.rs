@@ -125,7 +125,8 @@ impl Node {
         let Core { store, threads, sweeper, link, members, .. } = core;
         let record = store_record(&store, &reach.advertise, &folder, clock.unix_seconds(), &config);
         let disk = disk_watch(&config, &folder);
-        let (mut tasks, (closing, closed)) = (JoinSet::new(), watch::channel(false));
+        let mut tasks = JoinSet::new();
+        let (closing, closed) = watch::channel(false);
         let reporter = reporter(&link, &record, &disk);
         let stopping = reporter.stopping();
         let (reporting, accepted) = reporter.start(core.reports, core.on_fatal.clone());
@@ -242,7 +243,9 @@ impl Node {
             tracing::info!("calls still in progress are cut off");
         }
         self.tasks.shutdown().await;
-        let (threads, sweeper, lock_waits) = (self.threads, self.sweeper, self.lock_waits);
+        let threads = self.threads;
+        let sweeper = self.sweeper;
+        let lock_waits = self.lock_waits;
         let engine = self.store.engine().clone();
         let ended = tokio::task::spawn_blocking(move || {
             drop((sweeper, threads));

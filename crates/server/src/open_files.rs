@@ -27,7 +27,8 @@ impl OpenFiles {
     }
 
     fn within(limit: usize) -> Self {
-        let (tables, others) = ((limit / 4).min(TABLES_MAX), (limit / 4).min(OTHERS));
+        let tables = (limit / 4).min(TABLES_MAX);
+        let others = (limit / 4).min(OTHERS);
         Self { tables, connections: limit - tables - others }
     }
 }

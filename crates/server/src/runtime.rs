@@ -258,7 +258,9 @@ impl Others<'_> {
             stopping: self.stopping.clone(),
             on_fatal: self.parts.on_fatal.clone(),
         };
-        let (build, check, range) = (thread(build), thread(check), thread(range));
+        let build = thread(build);
+        let check = thread(check);
+        let range = thread(range);
         let mut running = vec![spawn_aside("range", move || range.run())?];
         running.push(spawn_aside("check", move || check.run())?);
         for number in 0..BUILDS_MAX {

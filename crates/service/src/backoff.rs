@@ -39,7 +39,8 @@ mod tests {
 
     #[test]
     fn pauses_grow_up_to_the_longest() {
-        let (first, longest) = (Duration::from_millis(50), Duration::from_secs(1));
+        let first = Duration::from_millis(50);
+        let longest = Duration::from_secs(1);
         let mut backoff = Backoff::new(first, longest, 1);
         let pauses: Vec<_> = (0..20).map(|_| backoff.pause()).collect();
         assert!(pauses[0] <= first && pauses[0] >= first * 3 / 4);

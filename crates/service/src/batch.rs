@@ -73,8 +73,12 @@ pub(crate) fn serve<S: Inbound>(
     closed: watch::Receiver<bool>,
 ) -> impl Stream<Item = Result<BatchCommandsResponse, Status>> + Send {
     let (sender, done) = mpsc::unbounded_channel();
-    let (ready, jobs, gets) = (Ready::default(), Vec::new(), Vec::new());
-    let (waiting, failed, told) = (0, false, None);
+    let ready = Ready::default();
+    let jobs = Vec::new();
+    let gets = Vec::new();
+    let waiting = 0;
+    let failed = false;
+    let told = None;
     let awaited = Awaited::default();
     let batch = Batch {
         raw,
@@ -230,7 +234,8 @@ impl Batch {
         self.awaited.begin(&message, self.runtime().now());
         let BatchCommandsRequest { requests, request_ids, .. } = message;
         if requests.len() != request_ids.len() {
-            let (requests, ids) = (requests.len(), request_ids.len());
+            let requests = requests.len();
+            let ids = request_ids.len();
             let text = format!("a batch of {requests} requests with {ids} request ids");
             return Err(Status::invalid_argument(text));
         }
@@ -392,7 +397,8 @@ impl Batch {
                 return ids.try_for_each(|id| self.refuse_get(id, error.clone().into()));
             }
         };
-        let (before, mut missed) = (self.ready.len(), Vec::new());
+        let before = self.ready.len();
+        let mut missed = Vec::new();
         for (id, request) in requests {
             match self.raw.get_cached(&guard, &request) {
                 Some(answer) => self.ready.push(id, Some(Answer::RawGet(answer?))),
@@ -516,7 +522,8 @@ fn has_wishes(request: &kvrpcpb::RawGetRequest) -> bool {
 /// The answer of the request's own method. A call that is not served is told so in an answer of its
 /// own kind: those of others go on.
 async fn call(service: &dyn Tikv, request: StoreRequest) -> Result<Answer, Status> {
-    let (name, mut refused) = (request.name(), request.empty_reply());
+    let name = request.name();
+    let mut refused = request.empty_reply();
     let reply = match request.call_for_the_wire(service).await {
         Err(status) if status.code() == Code::Unimplemented => {
             refused.fields().set_error_text(format!("{name} is not served"));

@@ -101,8 +101,10 @@ impl Deadlock for DeadlockService {
         if !self.txn.detects() {
             return Err(elsewhere());
         }
-        let (txn, closed) = (self.txn.clone(), self.closed.clone());
-        let (inbound, look_at) = (request.into_inner(), txn.runtime().now() + LOOK_INTERVAL);
+        let txn = self.txn.clone();
+        let closed = self.closed.clone();
+        let inbound = request.into_inner();
+        let look_at = txn.runtime().now() + LOOK_INTERVAL;
         let reports = Reports { txn, inbound, closed, look_at, left: Vec::new().into_iter() };
         let answers = stream::try_unfold(reports, |mut reports| async move {
             Ok(reports.next().await?.map(|answer| (answer, reports)))

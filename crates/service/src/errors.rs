@@ -147,7 +147,8 @@ pub(crate) fn max_ts_not_synced(region: RegionId) -> errorpb::Error {
 
 /// Refuses a call that names another cluster.
 pub(crate) fn check_cluster(context: &kvrpcpb::Context, cluster: ClusterId) -> Result<(), Refusal> {
-    let (requested, actual) = (context.cluster_id, cluster.0);
+    let requested = context.cluster_id;
+    let actual = cluster.0;
     if requested == 0 || requested == actual {
         return Ok(());
     }

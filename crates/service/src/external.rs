@@ -76,7 +76,8 @@ impl Storage {
         }
         let path = self.path(name)?;
         let read = move || -> io::Result<Bytes> {
-            let (mut file, mut bytes) = (File::open(path)?, Vec::new());
+            let mut file = File::open(path)?;
+            let mut bytes = Vec::new();
             file.seek(SeekFrom::Start(part.start))?;
             file.take(part.end - part.start).read_to_end(&mut bytes)?;
             Ok(bytes.into())

@@ -62,7 +62,8 @@ pub fn identity(
     match found {
         Some(found) if found == api_version => Ok(Some(ident)),
         Some(found) => {
-            let (found, asked) = (found.name(), api_version.name());
+            let found = found.name();
+            let asked = api_version.name();
             Err(FoundingError::ApiVersion { found, asked })
         }
         None => Err(FoundingError::UnknownApiVersion(ident.api_version)),
@@ -176,7 +177,8 @@ impl Founding<'_> {
             Action::AllocId => Ok(Event::Id(self.link.alloc_id(CALL_BUDGET).await?)),
             Action::Bootstrap(region) => {
                 let region = Some(proto::region_to_proto(&region));
-                let (header, store) = (self.link.header(), Some(self.store.clone()));
+                let header = self.link.header();
+                let store = Some(self.store.clone());
                 let request = pdpb::BootstrapRequest { header, store, region };
                 match self.link.bootstrap(request, CALL_BUDGET).await {
                     Err(LinkError::Refused(e)) if is_already_bootstrapped(&e) => {

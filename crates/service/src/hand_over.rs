@@ -34,12 +34,14 @@ pub async fn hand_over(store: &StoreHandle) {
         view.is_leader() || view.leader.is_none() && led.contains(&view.region.id)
     };
     let count = || store.views().all().iter().filter(shared).filter(is_left).count();
-    let (runtime, before) = (store.runtime(), led.len());
+    let runtime = store.runtime();
+    let before = led.len();
     if before == 0 || store.tell(ShardInput::HandOver).is_err() {
         return;
     }
     let started = runtime.now();
-    let (mut left, mut changed) = (before, started);
+    let mut left = before;
+    let mut changed = started;
     while left > 0 && runtime.now().since(started) < TIMEOUT && runtime.now().since(changed) < STALL
     {
         runtime.sleep(LOOK_INTERVAL).await;

@@ -69,7 +69,8 @@ pub fn server(txn: &TxnService, link: &PlacementLink) -> ImportSstServer<ImportS
         tracing::warn!(%error, "half-written files of imports stay for now");
     }
     download::drop_readings(&folder);
-    let (claimed, guards) = (Mutex::default(), Guards::default());
+    let claimed = Mutex::default();
+    let guards = Guards::default();
     let shared = Shared { txn: txn.clone(), link: link.clone(), folder, claimed, guards };
     ImportSstServer::new(ImportService { shared: Arc::new(shared) })
         .accept_compressed(CompressionEncoding::Gzip)
@@ -84,7 +85,8 @@ pub async fn sweep(store: StoreHandle, mut closed: watch::Receiver<bool>) {
             () = store.runtime().sleep(SWEEP_INTERVAL) => {}
             _ = closed.wait_for(|closed| *closed) => return,
         }
-        let (folder, engine) = (folder.clone(), store.engine().clone());
+        let folder = folder.clone();
+        let engine = store.engine().clone();
         match store.runtime().block(move || folder.sweep(&*engine)).await {
             Some(Ok(0)) | None => {}
             Some(Ok(count)) => {
@@ -198,7 +200,8 @@ impl ImportSst for ImportService {
             request.into_inner();
         let seconds = if should_suspend_imports { duration_in_secs } else { 0 };
         tracing::info!(seconds, caller, "imports stand still");
-        let (lasts, now) = (Duration::from_secs(seconds), self.store().runtime().now());
+        let lasts = Duration::from_secs(seconds);
+        let now = self.store().runtime().now();
         let already_suspended = self.shared.guards.pause(lasts, now);
         Ok(Response::new(wire::SuspendImportRpcResponse { already_suspended }))
     }

@@ -76,7 +76,8 @@ impl Keyspace for KeyspaceService {
         &self,
         request: Request<keyspacepb::UpdateKeyspaceStateRequest>,
     ) -> Result<Response<keyspacepb::UpdateKeyspaceStateResponse>, Status> {
-        let (request, wall_ms) = (request.into_inner(), self.pd.host.wall_ms());
+        let request = request.into_inner();
+        let wall_ms = self.pd.host.wall_ms();
         let plan = |placement: &Placement| placement.update_keyspace_state(&request, wall_ms);
         let refused = |header| keyspacepb::UpdateKeyspaceStateResponse { header, keyspace: None };
         let response = self.pd.write(plan, refused).await?;

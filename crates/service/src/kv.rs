@@ -59,7 +59,8 @@ impl KvService {
         inbound: S,
     ) -> impl Stream<Item = Result<BatchCommandsResponse, Status>> + Send + use<S> {
         let services = (self.raw.clone(), self.txn.clone());
-        let (service, closed) = (Arc::new(self.clone()), self.closed.clone());
+        let service = Arc::new(self.clone());
+        let closed = self.closed.clone();
         batch::serve(services, service, self.health.clone(), inbound, closed)
     }
 }

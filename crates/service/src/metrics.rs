@@ -265,8 +265,10 @@ impl Metrics {
 
     /// What the boards of TiKV ask for.
     fn series(&self) -> Vec<Series> {
-        let (unreachable, sent) = (self.transport.unreachable.get(), self.transport.sent.get());
-        let (dropped, reads) = (self.transport.dropped.get(), get(&self.raw_reads));
+        let unreachable = self.transport.unreachable.get();
+        let sent = self.transport.sent.get();
+        let dropped = self.transport.dropped.get();
+        let reads = get(&self.raw_reads);
         let reads = (reads + get(&self.txn_reads)).saturating_sub(get(&self.read_index));
         let messages = [("accept", sent), ("drop", dropped)].map(|(status, count)| {
             let labels = vec![("type", "all".to_owned()), ("status", status.to_owned())];

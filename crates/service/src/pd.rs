@@ -167,7 +167,8 @@ impl Pd for PdService {
         &self,
         request: Request<pdpb::BootstrapRequest>,
     ) -> Result<Response<pdpb::BootstrapResponse>, Status> {
-        let (request, wall_ms) = (request.into_inner(), self.host.wall_ms());
+        let request = request.into_inner();
+        let wall_ms = self.host.wall_ms();
         let refused = |header| pdpb::BootstrapResponse { header, ..Default::default() };
         self.write(|placement| placement.bootstrap(&request, wall_ms), refused).await
     }
@@ -228,7 +229,8 @@ impl Pd for PdService {
         request: Request<pdpb::StoreHeartbeatRequest>,
     ) -> Result<Response<pdpb::StoreHeartbeatResponse>, Status> {
         let request = request.into_inner();
-        let (now, wall_ms) = (self.host.now(), self.host.wall_ms());
+        let now = self.host.now();
+        let wall_ms = self.host.wall_ms();
         let refused = |header| pdpb::StoreHeartbeatResponse { header, ..Default::default() };
         self.update(|placement| placement.store_heartbeat(&request, now, wall_ms), refused)
     }
@@ -394,7 +396,8 @@ impl Pd for PdService {
         request: Request<pdpb::SplitAndScatterRegionsRequest>,
     ) -> Result<Response<pdpb::SplitAndScatterRegionsResponse>, Status> {
         let request = request.into_inner();
-        let (header, keys) = (request.header, request.split_keys);
+        let header = request.header;
+        let keys = request.split_keys;
         let refused =
             |header| pdpb::SplitAndScatterRegionsResponse { header, ..Default::default() };
         let outcome = match split::split(&self.host, header.as_ref(), keys).await {
@@ -447,7 +450,8 @@ impl Pd for PdService {
         &self,
         request: Request<pdpb::UpdateGcSafePointRequest>,
     ) -> Result<Response<pdpb::UpdateGcSafePointResponse>, Status> {
-        let (request, time_ms) = (request.into_inner(), self.host.time_ms().await);
+        let request = request.into_inner();
+        let time_ms = self.host.time_ms().await;
         let refused = |header| pdpb::UpdateGcSafePointResponse { header, ..Default::default() };
         self.write(|placement| placement.update_gc_safe_point(&request, time_ms), refused).await
     }
@@ -456,7 +460,8 @@ impl Pd for PdService {
         &self,
         request: Request<pdpb::UpdateServiceGcSafePointRequest>,
     ) -> Result<Response<pdpb::UpdateServiceGcSafePointResponse>, Status> {
-        let (request, time_ms) = (request.into_inner(), self.host.time_ms().await);
+        let request = request.into_inner();
+        let time_ms = self.host.time_ms().await;
         let refused =
             |header| pdpb::UpdateServiceGcSafePointResponse { header, ..Default::default() };
         let plan =
@@ -468,7 +473,8 @@ impl Pd for PdService {
         &self,
         request: Request<pdpb::GetGcStateRequest>,
     ) -> Result<Response<pdpb::GetGcStateResponse>, Status> {
-        let (request, time_ms) = (request.into_inner(), self.host.time_ms().await);
+        let request = request.into_inner();
+        let time_ms = self.host.time_ms().await;
         let refused = |header| pdpb::GetGcStateResponse { header, ..Default::default() };
         self.read(|placement| placement.get_gc_state(&request, time_ms), refused)
     }
@@ -477,7 +483,8 @@ impl Pd for PdService {
         &self,
         request: Request<pdpb::GetAllKeyspacesGcStatesRequest>,
     ) -> Result<Response<pdpb::GetAllKeyspacesGcStatesResponse>, Status> {
-        let (request, time_ms) = (request.into_inner(), self.host.time_ms().await);
+        let request = request.into_inner();
+        let time_ms = self.host.time_ms().await;
         let refused =
             |header| pdpb::GetAllKeyspacesGcStatesResponse { header, ..Default::default() };
         self.read(|placement| placement.get_all_keyspaces_gc_states(&request, time_ms), refused)
@@ -487,7 +494,8 @@ impl Pd for PdService {
         &self,
         request: Request<pdpb::AdvanceTxnSafePointRequest>,
     ) -> Result<Response<pdpb::AdvanceTxnSafePointResponse>, Status> {
-        let (request, time_ms) = (request.into_inner(), self.host.time_ms().await);
+        let request = request.into_inner();
+        let time_ms = self.host.time_ms().await;
         let refused = |header| pdpb::AdvanceTxnSafePointResponse { header, ..Default::default() };
         self.write(|placement| placement.advance_txn_safe_point(&request, time_ms), refused).await
     }
@@ -505,7 +513,8 @@ impl Pd for PdService {
         &self,
         request: Request<pdpb::SetGcBarrierRequest>,
     ) -> Result<Response<pdpb::SetGcBarrierResponse>, Status> {
-        let (request, time_ms) = (request.into_inner(), self.host.time_ms().await);
+        let request = request.into_inner();
+        let time_ms = self.host.time_ms().await;
         let refused = |header| pdpb::SetGcBarrierResponse { header, ..Default::default() };
         self.write(|placement| placement.set_gc_barrier(&request, time_ms), refused).await
     }
@@ -514,7 +523,8 @@ impl Pd for PdService {
         &self,
         request: Request<pdpb::DeleteGcBarrierRequest>,
     ) -> Result<Response<pdpb::DeleteGcBarrierResponse>, Status> {
-        let (request, time_ms) = (request.into_inner(), self.host.time_ms().await);
+        let request = request.into_inner();
+        let time_ms = self.host.time_ms().await;
         let refused = |header| pdpb::DeleteGcBarrierResponse { header, ..Default::default() };
         self.write(|placement| placement.delete_gc_barrier(&request, time_ms), refused).await
     }
@@ -523,7 +533,8 @@ impl Pd for PdService {
         &self,
         request: Request<pdpb::SetGlobalGcBarrierRequest>,
     ) -> Result<Response<pdpb::SetGlobalGcBarrierResponse>, Status> {
-        let (request, time_ms) = (request.into_inner(), self.host.time_ms().await);
+        let request = request.into_inner();
+        let time_ms = self.host.time_ms().await;
         let refused = |header| pdpb::SetGlobalGcBarrierResponse { header, ..Default::default() };
         self.write(|placement| placement.set_global_gc_barrier(&request, time_ms), refused).await
     }
@@ -532,7 +543,8 @@ impl Pd for PdService {
         &self,
         request: Request<pdpb::DeleteGlobalGcBarrierRequest>,
     ) -> Result<Response<pdpb::DeleteGlobalGcBarrierResponse>, Status> {
-        let (request, time_ms) = (request.into_inner(), self.host.time_ms().await);
+        let request = request.into_inner();
+        let time_ms = self.host.time_ms().await;
         let refused = |header| pdpb::DeleteGlobalGcBarrierResponse { header, ..Default::default() };
         self.write(|placement| placement.delete_global_gc_barrier(&request, time_ms), refused).await
     }
@@ -552,7 +564,8 @@ impl Pd for PdService {
         &self,
         request: Request<pdpb::SetExternalTimestampRequest>,
     ) -> Result<Response<pdpb::SetExternalTimestampResponse>, Status> {
-        let (request, present) = (request.into_inner(), self.present().await?);
+        let request = request.into_inner();
+        let present = self.present().await?;
         let refused = |header| pdpb::SetExternalTimestampResponse { header };
         self.write(|placement| placement.set_external_timestamp(&request, present), refused).await
     }

@@ -122,7 +122,8 @@ impl PlacementHost {
     /// back does not move it. That of the wall clock, if the placement driver does not run here.
     pub async fn time_ms(&self) -> u64 {
         self.wait_until_loaded().await;
-        let (now, wall_ms) = (self.now(), self.wall_ms());
+        let now = self.now();
+        let wall_ms = self.wall_ms();
         self.read(|placement| placement.time_ms(now, wall_ms)).unwrap_or(wall_ms)
     }
 
@@ -185,7 +186,8 @@ impl PlacementHost {
         if patience.is_zero() || !lacks() {
             return;
         }
-        let (mut reports, mut leads) = (self.reports(), self.leads());
+        let mut reports = self.reports();
+        let mut leads = self.leads();
         let known = async { while lacks() && reports.changed().await.is_ok() {} };
         tokio::select! {
             biased;
@@ -296,7 +298,8 @@ impl PlacementHost {
         let began = self.now();
         self.wait_until_loaded().await;
         loop {
-            let (now, wall_ms) = (self.now(), self.wall_ms());
+            let now = self.now();
+            let wall_ms = self.wall_ms();
             let (term, taken) = self.take_timestamps(now, wall_ms, count)?;
             match taken {
                 // Made sure of after they were taken: whoever leads now in that term led then. Not

@@ -154,7 +154,8 @@ impl PlacementLink {
         id: RegionId,
         budget: Duration,
     ) -> Result<pdpb::GetRegionResponse, LinkError> {
-        let (header, region_id) = (self.header(), id.0);
+        let header = self.header();
+        let region_id = id.0;
         let request = pdpb::GetRegionByIdRequest { header, region_id, ..Default::default() };
         let answer = self.call(Call::GetRegionById(request), budget).await?;
         let Answer::GetRegionById(answer) = answer else { unreachable!("{OF_ITS_KIND}") };
@@ -268,7 +269,8 @@ impl PlacementHost {
                 Answer::PutStore(self.write(|p| p.put_store(request)).await?)
             }
             Call::StoreHeartbeat(request) => {
-                let (now, wall_ms) = (self.now(), self.wall_ms());
+                let now = self.now();
+                let wall_ms = self.wall_ms();
                 let taken = self.update(|p| p.store_heartbeat(request, now, wall_ms));
                 Answer::StoreHeartbeat(taken??)
             }

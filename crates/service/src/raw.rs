@@ -81,7 +81,8 @@ impl Target {
         let deadline = (wait_ms != 0).then(|| began + Duration::from_millis(wait_ms));
         let busy_threshold = Duration::from_millis(context.busy_threshold_ms.into());
         let busy_threshold = Some(busy_threshold).filter(|threshold| !threshold.is_zero());
-        let (header, insists) = (RequestHeader::of(context), context.disk_full_opt != 0);
+        let header = RequestHeader::of(context);
+        let insists = context.disk_full_opt != 0;
         let fills_cache = !context.not_fill_cache;
         let is_low = context.priority == kvrpcpb::CommandPri::Low as i32;
         Self { header, from, began, deadline, busy_threshold, insists, fills_cache, is_low }
@@ -296,7 +297,8 @@ impl RawService {
             true => self.read_little(&target, read).await?,
             false => self.read(&target, read).await?,
         };
-        let (count, bytes) = (pairs.len(), pairs.byte_size());
+        let count = pairs.len();
+        let bytes = pairs.byte_size();
         let response = replies::scan(pairs);
         self.count(&target, (count, bytes), || ends(&response.encoded.clone().into_values()));
         Ok(response)
@@ -317,10 +319,12 @@ impl RawService {
     ) -> Result<kvrpcpb::RawBatchScanResponse, Refusal> {
         let target = self.target(request.context.as_ref())?;
         let cf = self.api().raw_cf(&request.cf)?;
-        let (key_only, reverse) = (request.key_only, request.reverse);
+        let key_only = request.key_only;
+        let reverse = request.reverse;
         let limit = request.each_limit as usize;
         let scan = |range: kvrpcpb::KeyRange| {
-            let (start, end) = (range.start_key, range.end_key);
+            let start = range.start_key;
+            let end = range.end_key;
             Scan { cf, start, end, limit, key_only, reverse }
         };
         let scans = request.ranges.into_iter().map(scan).collect();
@@ -455,7 +459,8 @@ impl RawService {
         source: Source,
         read: impl FnOnce(&View<'_>) -> Result<T, RawError> + Send + 'static,
     ) -> Result<T, Refusal> {
-        let (runtime, of) = (self.store.runtime().clone(), *target);
+        let runtime = self.store.runtime().clone();
+        let of = *target;
         read_on_pool(&self.store, target, move || {
             let late = || of.is_late(&runtime);
             let found = read(&source.view(&*source.snapshot, &late));
@@ -468,7 +473,8 @@ impl RawService {
         let guard = self.store.guard(&target.header, target.from).await?;
         let snapshot = guard.snapshot();
         guard.check()?;
-        let (api, now_s) = (self.api(), self.store.runtime().unix_seconds());
+        let api = self.api();
+        let now_s = self.store.runtime().unix_seconds();
         Ok(Source { snapshot, region: guard.region().clone(), api, now_s })
     }
 }
@@ -524,7 +530,9 @@ pub(crate) async fn read_on_pool<T: Send + 'static>(
     };
     let mut place = store.read_queue().enter(target.is_low);
     let thread = store.read_queue().thread().await;
-    let (served, region, came) = (store.clone(), target.header.region_id, target.began);
+    let served = store.clone();
+    let region = target.header.region_id;
+    let came = target.began;
     on_pool(store, move || {
         let _held = (turn, thread);
         place.begin();

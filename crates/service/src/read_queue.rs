@@ -54,7 +54,8 @@ struct Reads {
 impl ReadQueue {
     /// A queue without reads.
     pub(crate) fn new(runtime: Runtime) -> Self {
-        let (moved, low_turn) = (Notify::new(), Arc::new(Semaphore::new(1)));
+        let moved = Notify::new();
+        let low_turn = Arc::new(Semaphore::new(1));
         let cores = runtime.cores();
         let threads = Arc::new(Semaphore::new(THREADS));
         Self(Arc::new(Shared { runtime, reads: Mutex::default(), moved, low_turn, threads, cores }))

@@ -91,15 +91,18 @@ impl Reporter {
     ) -> ([Task; 4], watch::Receiver<bool>) {
         let (accepted, accepts) = watch::channel(false);
         let (sender, regions) = mpsc::unbounded_channel();
-        let (again, hurry) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
+        let again = Arc::new(Notify::new());
+        let hurry = Arc::new(Notify::new());
         let (splitter, splits) = Splitter::new(self.link.clone());
         let passing_on = pass_on(self.link.clone(), reports, sender, splitter, on_fatal);
         let unreported = Unreported::default();
         let signals = (again.clone(), hurry.clone());
         let stores = Stores::new(self.clone(), unreported.clone(), signals);
-        let (led, retries) = (BTreeMap::new(), retries(&self.link));
+        let led = BTreeMap::new();
+        let retries = retries(&self.link);
         let regions = Regions { link: self.link, retries, regions, led, unreported, again, hurry };
-        let (passing_on, stores) = (Box::pin(passing_on), Box::pin(stores.run(accepted)));
+        let passing_on = Box::pin(passing_on);
+        let stores = Box::pin(stores.run(accepted));
         ([splits, passing_on, stores, Box::pin(regions.run())], accepts)
     }
 }
@@ -208,7 +211,8 @@ impl Stores {
     }
 
     async fn run(mut self, accepted: watch::Sender<bool>) {
-        let (mut was_taken, mut retry) = (false, retries(&self.reporter.link));
+        let mut was_taken = false;
+        let mut retry = retries(&self.reporter.link);
         let mut stopping = self.reporter.stopping.subscribe();
         loop {
             let taken = self.heartbeat().await;
@@ -247,7 +251,8 @@ impl Stores {
         let Reporter { link, store, disk_space, stopping } = &self.reporter;
         let (capacity, available) = disk_space();
         let handle = link.host().store();
-        let (flow, now) = (self.unreported.so_far(), link.host().wall_ms() / 1000);
+        let flow = self.unreported.so_far();
+        let now = link.host().wall_ms() / 1000;
         let mut stats = pdpb::StoreStats {
             store_id: store.id,
             capacity,

@@ -79,7 +79,8 @@ impl ResourceManager for ResourceManagerService {
     ) -> Result<Response<wire::GetResourceGroupResponse>, Status> {
         let wire::GetResourceGroupRequest { resource_group_name, with_ru_stats, keyspace_id } =
             request.into_inner();
-        let (name, keyspace) = (resource_group_name, keyspace_id.as_ref());
+        let name = resource_group_name;
+        let keyspace = keyspace_id.as_ref();
         let found = self.read(|p| p.resource_group(keyspace, &name, with_ru_stats)).await?;
         let group = Some(found.map_err(|error| status(&HostError::from(error)))?);
         Ok(Response::new(wire::GetResourceGroupResponse { error: None, group }))
@@ -105,7 +106,8 @@ impl ResourceManager for ResourceManagerService {
     ) -> Result<Response<wire::DeleteResourceGroupResponse>, Status> {
         let wire::DeleteResourceGroupRequest { resource_group_name, keyspace_id } =
             request.into_inner();
-        let (name, keyspace) = (resource_group_name, keyspace_id.as_ref());
+        let name = resource_group_name;
+        let keyspace = keyspace_id.as_ref();
         let body = self.change(|p| p.delete_resource_group(keyspace, &name)).await?;
         Ok(Response::new(wire::DeleteResourceGroupResponse { error: None, body }))
     }

@@ -65,7 +65,8 @@ impl SafeTs {
     }
 
     async fn advance(&self, ts: TimeStamp) {
-        let (store, txn) = (self.link.host().store().clone(), self.txn.clone());
+        let store = self.link.host().store().clone();
+        let txn = self.txn.clone();
         let runtime = store.runtime().clone();
         let claims = match runtime.block(move || claim(&store, &txn, ts)).await {
             Some(Ok(claims)) => claims,

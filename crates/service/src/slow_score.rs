@@ -39,7 +39,8 @@ pub(crate) struct SlowScore {
 
 impl Default for SlowScore {
     fn default() -> Self {
-        let (round, writing) = (Instant::ZERO, None);
+        let round = Instant::ZERO;
+        let writing = None;
         Self { score: SCORE_MIN, round, writes: 0, slow: 0, writing }
     }
 }
@@ -87,7 +88,8 @@ impl SlowScore {
     }
 
     fn end_round(&mut self) {
-        let (writes, slow) = (std::mem::take(&mut self.writes), std::mem::take(&mut self.slow));
+        let writes = std::mem::take(&mut self.writes);
+        let slow = std::mem::take(&mut self.slow);
         let score = if slow == 0 {
             self.score - SCORE_MAX / f64::from(ROUNDS_TO_RECOVER)
         } else {

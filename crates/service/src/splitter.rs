@@ -73,7 +73,8 @@ async fn run(link: PlacementLink, mut wanted: mpsc::Receiver<SplitWanted>) {
 
 async fn split(link: &PlacementLink, wanted: SplitWanted) {
     let SplitWanted { region, peer, keys, reason } = wanted;
-    let (id, parts) = (region.id, keys.len() + 1);
+    let id = region.id;
+    let parts = keys.len() + 1;
     match split_region(link, &region, peer, keys).await {
         Ok(_) => tracing::info!(region = %id, parts, ?reason, "split"),
         Err(error) => tracing::debug!(region = %id, %error, "not split"),
@@ -89,7 +90,8 @@ pub(crate) async fn split_region(
     peer: Peer,
     borders: Vec<Bytes>,
 ) -> Result<Vec<Arc<Region>>, LinkError> {
-    let (mut region, mut parts) = (region.clone(), Vec::with_capacity(borders.len() + 1));
+    let mut region = region.clone();
+    let mut parts = Vec::with_capacity(borders.len() + 1);
     for keys in borders.chunks(STEP_KEYS_MAX) {
         let cuts = ids(link, &region, keys).await?;
         let stale = || RegionError::EpochNotMatch { current: vec![region.clone()] };
@@ -108,7 +110,8 @@ pub(crate) async fn split_region(
 /// Waits until the store knows the parts that the applier made, as it does in a moment: a client
 /// that is told of them may ask for them at once.
 async fn known_here(link: &PlacementLink, version: u64, births: &[Region]) {
-    let (views, runtime) = (link.host().store().views(), link.host().store().runtime());
+    let views = link.host().store().views();
+    let runtime = link.host().store().runtime();
     let is_known = |birth: &Region| views.is_newborn(birth.id) || views.get(birth.id).is_some();
     let all_known = async {
         while !births.iter().all(is_known) {
@@ -127,7 +130,8 @@ pub(crate) async fn halve_region(
     region: &Arc<Region>,
     peer: Peer,
 ) -> Result<Vec<Arc<Region>>, LinkError> {
-    let (store, of) = (link.host().store(), region.clone());
+    let store = link.host().store();
+    let of = region.clone();
     let engine = store.engine().clone();
     let found = store.runtime().block(move || split_check::half(&*engine, &of)).await;
     let key = found.ok_or(RegionError::Undetermined)??;

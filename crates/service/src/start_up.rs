@@ -68,7 +68,8 @@ impl StartUp {
         sole.retain(|birth| birth.region.peer_on(self.store_id()).is_some() && stays(birth));
         let mut sole: Vec<RegionId> = sole.iter().map(|birth| birth.region.id).collect();
         if self.may_found(recovered) {
-            let (link, store) = (&self.link, self.record.clone());
+            let link = &self.link;
+            let store = self.record.clone();
             let founding = Founding { link, mailbox: link.host().store().mailbox(), store };
             let founded = founding.run(recovered).await?;
             sole.extend(founded.filter(|id| !sole.contains(id)));
@@ -118,7 +119,8 @@ impl StartUp {
 
     /// Tells placement where this store is now.
     async fn announce(&self) -> Result<(), LinkError> {
-        let (header, store) = (self.link.header(), Some(self.record.clone()));
+        let header = self.link.header();
+        let store = Some(self.record.clone());
         let request = pdpb::PutStoreRequest { header, store };
         if self.joins {
             self.link.put_store(&request, self.timeout).await

@@ -91,7 +91,8 @@ impl StoreHandle {
     /// The store that is made of these.
     pub fn new(parts: StoreParts) -> Self {
         let reads = ReadQueue::new(parts.runtime.clone());
-        let (latches, overload) = (Arc::default(), Overload::default());
+        let latches = Arc::default();
+        let overload = Overload::default();
         Self(Arc::new(Shared { parts, latches, reads, overload }))
     }
 
@@ -206,7 +207,8 @@ impl StoreHandle {
         from: ReadFrom,
     ) -> Result<ReadGuard, RegionError> {
         self.0.parts.metrics.read_index();
-        let (header, any_replica) = (*header, from != ReadFrom::Leader);
+        let header = *header;
+        let any_replica = from != ReadFrom::Leader;
         let request = |reply| ShardInput::ReadIndex(ReadRequest { header, any_replica, reply });
         let then = self.runtime().now();
         let asked = self.ask(request).await;

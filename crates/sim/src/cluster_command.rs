@@ -248,7 +248,8 @@ fn run_seed(command: &Command, seed: u64, tally: &mut Tally) {
 
 fn progress(tally: &Tally, jobs: u64, began: Instant) {
     let seconds = began.elapsed().as_secs_f64();
-    let (runs, totals) = (tally.runs * jobs, &tally.totals);
+    let runs = tally.runs * jobs;
+    let totals = &tally.totals;
     let faults: u64 = totals.faults.values().sum();
     tell(format_args!(
         "... about {:.0} seeds a minute, {:.0} times real time; {} faults, {} operations checked",
@@ -284,7 +285,8 @@ fn minimise(command: &Command) -> bool {
 
 /// The options that differ from the usual ones, as they are given.
 fn flags(command: &Command) -> String {
-    let (options, usual) = (&command.options, usual(command.calm, command.scenario.as_ref()));
+    let options = &command.options;
+    let usual = usual(command.calm, command.scenario.as_ref());
     let mut flags = String::new();
     if let Some(scenario) = &command.scenario {
         flags += &format!(" --scenario {}", scenario.name);
@@ -319,7 +321,8 @@ fn flags(command: &Command) -> String {
 /// Runs the scenarios whose names contain `part`. Whether all went well.
 pub fn run_scenarios(part: Option<&str>) -> bool {
     let began = Instant::now();
-    let (mut runs, mut broken) = (0, 0);
+    let mut runs = 0;
+    let mut broken = 0;
     let mut all = scenarios::all();
     if let Some(part) = part {
         all.retain(|scenario| scenario.name.contains(part));

@@ -136,7 +136,9 @@ fn run_raft(command: &RaftCommand) -> bool {
         Some(_) => command.seeds.start..u64::MAX,
         None => command.seeds.clone(),
     };
-    let (mut totals, mut runs, mut broken) = (Totals::default(), 0, 0);
+    let mut totals = Totals::default();
+    let mut runs = 0;
+    let mut broken = 0;
     for seed in seeds {
         if limit.is_some_and(|limit| began.elapsed() >= limit) || broken >= BROKEN_MAX {
             break;

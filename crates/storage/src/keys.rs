@@ -199,7 +199,8 @@ mod tests {
         let mut prng = Prng::new(10);
         let mut number = || prng.next_u64() >> prng.below(64);
         for _ in 0..20_000 {
-            let (a, b) = (RegionId(number()), RegionId(number()));
+            let a = RegionId(number());
+            let b = RegionId(number());
             assert_eq!(region_state_key(a).cmp(&region_state_key(b)), a.cmp(&b));
             assert_eq!(apply_state_key(a).cmp(&snapshot_raft_state_key(b)).is_lt(), a <= b);
             for key in [apply_state_key(a), snapshot_raft_state_key(a)] {

@@ -31,8 +31,10 @@ impl Birth {
     /// A region that was just bootstrapped on this store.
     pub fn initial(region: Region) -> Self {
         let hard_state = bootstrap::initial_hard_state();
-        let (apply, local) = (ApplyState::initial(), LocalState::Normal);
-        let (merge, absorbed) = (None, Arc::default());
+        let apply = ApplyState::initial();
+        let local = LocalState::Normal;
+        let merge = None;
+        let absorbed = Arc::default();
         Self { region: Arc::new(region), apply, hard_state, local, merge, absorbed }
     }
 

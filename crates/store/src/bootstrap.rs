@@ -157,7 +157,8 @@ pub(crate) fn put_initial_states(batch: &mut WriteBatch, region: &Region) {
 
 /// The descriptor of a region that never merged.
 fn put_region_state(batch: &mut WriteBatch, region: &Region) {
-    let (local, none) = (LocalState::Normal, Absorbed::default());
+    let local = LocalState::Normal;
+    let none = Absorbed::default();
     let state = states::encode_region_state(region, local, None, &none);
     batch.put(Cf::Raft, &keys::region_state_key(region.id), &state);
 }

@@ -79,7 +79,9 @@ impl RegionViews {
         let mut claims = Vec::new();
         for view in self.all().into_iter().filter(|view| view.serves_reads) {
             // The view may lag behind answers that were given; the snapshot does not.
-            let (region_id, peer, term) = (view.region.id, view.peer.id, view.term);
+            let region_id = view.region.id;
+            let peer = view.peer.id;
+            let term = view.term;
             let Some(state) = snapshot.get(Cf::Raft, &keys::apply_state_key(region_id))? else {
                 continue;
             };

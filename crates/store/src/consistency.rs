@@ -93,7 +93,8 @@ impl ComputeHash {
     /// that replicas may differ. An engine that cannot read its own data fails it.
     pub fn run(&self, engine: &dyn Engine) -> Result<Option<RegionHash>, EngineError> {
         let (start, end) = keys::data_range(self.region.id, &self.region.range);
-        let (range, rule) = (KeyRange::new(start, end), engine.garbage());
+        let range = KeyRange::new(start, end);
+        let rule = engine.garbage();
         assert!(!range.is_empty(), "a region has keys");
         let walk = || rule.beyond(&self.horizon, &range);
         let Some(values) = walk() else { return Ok(None) };
@@ -108,7 +109,8 @@ impl ComputeHash {
             let mut cursor = self.iter(cf, &range)?;
             let mut valid = cursor.seek_to_first()?;
             while valid {
-                let (key, value) = (cursor.key(), cursor.value());
+                let key = cursor.key();
+                let value = cursor.value();
                 let counts = match cf {
                     Cf::Default => !values.contain(key)? && !walk.drops_value(key, value),
                     Cf::Write => walk.next(key, value) == Fate::Stays,
@@ -126,7 +128,8 @@ impl ComputeHash {
     }
 
     fn iter(&self, cf: Cf, range: &KeyRange) -> Result<Box<dyn Cursor + '_>, EngineError> {
-        let (range, readahead_bytes) = (range.clone(), READAHEAD_BYTES);
+        let range = range.clone();
+        let readahead_bytes = READAHEAD_BYTES;
         self.snapshot.iter(cf, IterOptions { range, fill_cache: false, readahead_bytes })
     }
 }

@@ -17,7 +17,8 @@ pub fn region_error_to_proto(error: &RegionError) -> errorpb::Error {
     let mut out = errorpb::Error { message: error.to_string(), ..Default::default() };
     match error {
         RegionError::StoreNotMatch { requested, actual } => {
-            let (request_store_id, actual_store_id) = (requested.0, actual.0);
+            let request_store_id = requested.0;
+            let actual_store_id = actual.0;
             let not_match = errorpb::StoreNotMatch { request_store_id, actual_store_id };
             out.store_not_match = Some(not_match);
         }
@@ -25,7 +26,8 @@ pub fn region_error_to_proto(error: &RegionError) -> errorpb::Error {
             out.region_not_found = Some(errorpb::RegionNotFound { region_id: region.0 });
         }
         RegionError::MismatchPeerId { requested, actual, .. } => {
-            let (request_peer_id, store_peer_id) = (requested.0, actual.0);
+            let request_peer_id = requested.0;
+            let store_peer_id = actual.0;
             let mismatch = errorpb::MismatchPeerId { request_peer_id, store_peer_id };
             out.mismatch_peer_id = Some(mismatch);
         }

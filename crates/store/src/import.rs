@@ -100,8 +100,10 @@ impl ImportedFile {
         hasher.update(&(self.first.len() as u64).to_le_bytes());
         hasher.update(&self.first);
         hasher.update(&self.last);
-        let (id, range) = (u128::from_be_bytes(self.id), hasher.finalize());
-        let (region, Epoch { conf_ver, version }) = (self.region, self.epoch);
+        let id = u128::from_be_bytes(self.id);
+        let range = hasher.finalize();
+        let region = self.region;
+        let Epoch { conf_ver, version } = self.epoch;
         format!("{PREFIX}{region}-{conf_ver}-{version}-{id:032x}-{range:08x}-{}", self.cf.name())
     }
 }
@@ -153,7 +155,8 @@ impl ImportFolder {
         newest: TimeStamp,
     ) -> Result<(), SnapshotError> {
         assert_eq!(path.parent(), Some(self.folder.dir()), "a file is begun where it stays");
-        let (disk, to) = (self.folder.disk(), self.path(file));
+        let disk = self.folder.disk();
+        let to = self.path(file);
         let kept = disk.rename(path, &to).and_then(|()| disk.sync_dir(self.folder.dir()));
         kept.map_err(|error| SnapshotError::disk("keep", &to, &error))?;
         self.folder.imported().insert(file.name(), newest);
@@ -248,7 +251,9 @@ fn owner(name: &str) -> Option<(RegionId, Epoch)> {
     let name = name.strip_prefix(PREFIX)?.strip_suffix(FINISHED)?;
     let mut numbers = name.split('-').map(|word| word.parse::<u64>().ok());
     let mut number = || numbers.next().flatten();
-    let (region, conf_ver, version) = (number()?, number()?, number()?);
+    let region = number()?;
+    let conf_ver = number()?;
+    let version = number()?;
     Some((RegionId(region), Epoch { conf_ver, version }))
 }
 
@@ -324,7 +329,8 @@ mod tests {
 
     #[test]
     fn a_file_is_found_by_exactly_what_it_was_made_for() {
-        let (disk, made) = (MemoryDisk::new(), file(4, 7));
+        let disk = MemoryDisk::new();
+        let made = file(4, 7);
         let folder = folder(&disk);
         make(&disk, &folder, &made);
         assert!(folder.has(&made).expect("a look"));
@@ -345,7 +351,8 @@ mod tests {
     /// A backup keeps the timestamps that its records had.
     #[test]
     fn the_newest_record_may_be_any_of_a_file() {
-        let (engine, mut batch) = (MemoryEngine::new(), WriteBatch::new());
+        let engine = MemoryEngine::new();
+        let mut batch = WriteBatch::new();
         for (key, ts) in [(b'a', 5u64), (b'c', 9), (b'm', 7), (b'n', 30)] {
             let place = [&base::codec::encode_bytes(&[key])[..], &(!ts).to_be_bytes()].concat();
             batch.put(Cf::Write, &keys::data_key(&place), b"P");
@@ -359,8 +366,12 @@ mod tests {
     #[test]
     fn what_nobody_will_name_any_more_is_swept() {
         let disk = MemoryDisk::new();
-        let (folder, engine) = (folder(&disk), MemoryEngine::new());
-        let (old, now, next, gone) = (file(4, 7), file(4, 8), file(4, 9), file(5, 7));
+        let folder = folder(&disk);
+        let engine = MemoryEngine::new();
+        let old = file(4, 7);
+        let now = file(4, 8);
+        let next = file(4, 9);
+        let gone = file(5, 7);
         [&old, &now, &next, &gone].into_iter().for_each(|file| make(&disk, &folder, file));
         disk.create(&folder.begin()).expect("a new file");
         let first = Region::first(now.region, Peer::voter(PeerId(1), StoreId(1)));

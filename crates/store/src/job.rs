@@ -54,7 +54,8 @@ impl Job {
                 Ok(Some(ShardInput::EngineSynced))
             }
             Self::BuildSnapshot(build) => {
-                let (region_id, to) = (build.region.id, build.to);
+                let region_id = build.region.id;
+                let to = build.to;
                 let result = build.run(engine, folder);
                 Ok(Some(ShardInput::SnapshotBuilt { region_id, to, result }))
             }
@@ -78,7 +79,8 @@ impl Job {
                 Ok(Some(ShardInput::DataDestroyed(region)))
             }
             Self::CheckSplit(check) => {
-                let (region_id, version) = (check.region.id, check.region.epoch.version);
+                let region_id = check.region.id;
+                let version = check.region.epoch.version;
                 let found = check.run(engine).inspect_err(|error| {
                     tracing::warn!(region = %region_id, %error, "size unknown");
                 });

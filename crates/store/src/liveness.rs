@@ -244,7 +244,8 @@ impl Liveness {
     /// A tick passed. Returns which groups shall wake.
     pub(crate) fn tick(&mut self, now: u64, out: &mut Vec<StoreAlive>) -> BTreeSet<RegionId> {
         let mut wake = BTreeSet::new();
-        let (from, incarnation) = (self.store_id, self.incarnation);
+        let from = self.store_id;
+        let incarnation = self.incarnation;
         for (to, pair) in &mut self.pairs {
             let silence = self.known.get(to).map_or(0, |known| known.silence);
             let most = PATIENCE_MOST * self.patience;
@@ -297,7 +298,8 @@ mod tests {
 
     #[test]
     fn a_silent_store_wakes_what_is_led_there_and_later_what_is_led_here() {
-        let (mut liveness, mut out) = (asleep(), Vec::new());
+        let mut liveness = asleep();
+        let mut out = Vec::new();
         assert!(liveness.tick(112, &mut out).is_empty());
         assert_eq!(out, [StoreAlive { from: US, to: OTHER, incarnation: 5, asks: true }]);
         liveness.sleeps(RegionId(8), true, [OTHER].into_iter(), 112);

@@ -188,7 +188,8 @@ mod tests {
     #[test]
     fn region_and_raft_agree_on_members() {
         let mut prng = Prng::new(4);
-        let (mut applied, mut joint) = (0, 0);
+        let mut applied = 0;
+        let mut joint = 0;
         for _ in 0..500 {
             let mut region = region();
             for _ in 0..20 {

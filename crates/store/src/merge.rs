@@ -152,7 +152,8 @@ mod tests {
 
     #[test]
     fn what_was_absorbed_is_proof_both_ways() {
-        let (none, source) = (Absorbed::default(), RegionId(7));
+        let none = Absorbed::default();
+        let source = RegionId(7);
         assert!(!none.rules_out(source, epoch(3, 9), epoch(3, 9)), "it still may");
         assert!(!none.rules_out(source, epoch(3, 9), epoch(3, 8)), "this replica lags behind");
         assert!(none.rules_out(source, epoch(3, 9), epoch(4, 9)));

@@ -94,7 +94,8 @@ impl RegionViews {
             ReadFrom::Past(ts) if !view.is_leader() => {
                 let safe_ts = self.safe_times().of(&view);
                 if safe_ts == TimeStamp::default() || ts > safe_ts {
-                    let (region, peer) = (view.region.id, view.peer.id);
+                    let region = view.region.id;
+                    let peer = view.peer.id;
                     let error = RegionError::DataIsNotReady { region, peer, safe_ts };
                     return Err(ReadRefusal::Region(error));
                 }
@@ -123,7 +124,8 @@ impl RegionViews {
         if !keep(Rule::SecondLook) {
             return Ok(());
         }
-        let (first, id) = (&permit.view, permit.view.region.id);
+        let first = &permit.view;
+        let id = permit.view.region.id;
         let view = self.get(id).ok_or(RegionError::RegionNotFound(id))?;
         view.check_epoch(Some(first.region.epoch))?;
         match permit.ground {

@@ -165,7 +165,8 @@ impl Recovered {
             return Ok(());
         }
         let RegionRecord { region, local, merge, absorbed } = record;
-        let (merge, absorbed) = (merge.map(Arc::new), Arc::new(absorbed));
+        let merge = merge.map(Arc::new);
+        let absorbed = Arc::new(absorbed);
         if region.peer_on(store_id).is_none() {
             return Err(RecoverError::NotOurs { region: id, store: store_id });
         }
@@ -220,8 +221,10 @@ fn left(
             repairs.put_state(id, states::encode_raft_state(&hard_state, 0));
         }
     }
-    let (apply, local) = (apply.unwrap_or_default(), LocalState::Tombstone);
-    let (merge, absorbed) = (merge.map(Arc::new), Arc::new(absorbed));
+    let apply = apply.unwrap_or_default();
+    let local = LocalState::Tombstone;
+    let merge = merge.map(Arc::new);
+    let absorbed = Arc::new(absorbed);
     Ok(Birth { apply, local, merge, absorbed, ..Birth::initial(region) })
 }
 
@@ -232,7 +235,8 @@ fn resume(
     mut birth: Birth,
     repairs: &mut LogBatch,
 ) -> Result<Birth, RecoverError> {
-    let (id, (index, term)) = (birth.region.id, birth.apply.truncated);
+    let id = birth.region.id;
+    let (index, term) = birth.apply.truncated;
     let brought = engine
         .get(Cf::Raft, &keys::snapshot_raft_state_key(id))?
         .ok_or(RecoverError::Missing { region: id, missing: "the raft state of its snapshot" })?;
@@ -258,7 +262,8 @@ fn recover_region(
     mut birth: Birth,
     repairs: &mut LogBatch,
 ) -> Result<Birth, RecoverError> {
-    let (id, apply) = (birth.region.id, birth.apply);
+    let id = birth.region.id;
+    let apply = birth.apply;
     let state = raft_state(log, id)?;
     let newborn = log.last_index(id) == 0 && apply == ApplyState::initial();
     if newborn && keep(Rule::BeginLogAfterSplit) {
@@ -281,7 +286,8 @@ fn reconcile(
     apply: &ApplyState,
     hard_state: &mut HardState,
 ) -> Result<(), RecoverError> {
-    let (first, last) = (log.first_index(region), log.last_index(region));
+    let first = log.first_index(region);
+    let last = log.last_index(region);
     let lost = |index, term| RecoverError::LostEntry { region, index, term, first, last };
     let (commit, commit_term) = apply.commit;
     if first > apply.applied + 1 {

@@ -194,8 +194,10 @@ impl Replica {
         (life, prng): (u64, &mut Prng),
     ) -> Result<Self, Fatal> {
         let range = message.range.clone().unwrap_or_default();
-        let (id, epoch) = (message.region_id, message.epoch);
-        let (peers, flashback) = (Vec::new(), None);
+        let id = message.region_id;
+        let epoch = message.epoch;
+        let peers = Vec::new();
+        let flashback = None;
         let region = Arc::new(Region { id, range, epoch, peers, flashback });
         let start = log.truncated(id);
         let peer = message.to;

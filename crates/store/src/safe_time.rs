@@ -98,7 +98,8 @@ impl SafeTimes {
 
 impl Progress {
     fn new(view: &RegionView) -> Self {
-        let (generation, version) = (view.generation, view.region.epoch.version);
+        let generation = view.generation;
+        let version = view.region.epoch.version;
         Self { generation, version, safe: SafePoint::default(), pending: Vec::new() }
     }
 }

@@ -225,7 +225,8 @@ impl Shard {
 
     /// Something that ends a leadership, or a region as it is.
     fn begin(&mut self, step: Step, out: &mut Outbox) {
-        let (id, patience) = (step.region(), self.config.hand_over_ticks);
+        let id = step.region();
+        let patience = self.config.hand_over_ticks;
         if let Some(replica) = self.replica(id) {
             replica.begin(step, patience, out);
         } else if let Some(reply) = step.into_reply() {

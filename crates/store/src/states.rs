@@ -70,7 +70,8 @@ impl ApplyState {
         let what = || format!("apply state of region {region}");
         let state = raft_serverpb::RaftApplyState::decode(data).map_err(|e| damaged(what(), e))?;
         let truncated = state.truncated_state.unwrap_or_default();
-        let (applied, commit) = (state.applied_index, state.commit_index);
+        let applied = state.applied_index;
+        let commit = state.commit_index;
         if truncated.index > applied || applied > commit {
             let cause = format!("truncated {} applied {applied} commit {commit}", truncated.index);
             return Err(StateError { what: what(), cause });

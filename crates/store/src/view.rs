@@ -154,7 +154,8 @@ impl RegionView {
         if header.peer.id == self.peer.id {
             return Ok(());
         }
-        let (requested, actual) = (header.peer.id, self.peer.id);
+        let requested = header.peer.id;
+        let actual = self.peer.id;
         Err(RegionError::MismatchPeerId { region: self.region.id, requested, actual })
     }
 

@@ -178,7 +178,8 @@ impl RegionViews {
     /// The view of the region that a request names, on the store that it names.
     pub(crate) fn find(&self, header: &RequestHeader) -> Result<Arc<RegionView>, RegionError> {
         if header.peer.store_id != self.store_id {
-            let (requested, actual) = (header.peer.store_id, self.store_id);
+            let requested = header.peer.store_id;
+            let actual = self.store_id;
             return Err(RegionError::StoreNotMatch { requested, actual });
         }
         let not_found = RegionError::RegionNotFound(header.region_id);

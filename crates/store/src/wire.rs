@@ -161,7 +161,8 @@ pub fn alive_from_proto(message: &raft_serverpb::RaftMessage) -> Option<StoreAli
         let store = StoreId(peer.as_ref()?.store_id);
         (store.0 != 0).then_some(store)
     };
-    let (from, to) = (store(&message.from_peer)?, store(&message.to_peer)?);
+    let from = store(&message.from_peer)?;
+    let to = store(&message.to_peer)?;
     Some(StoreAlive { from, to, incarnation: extra.index, asks })
 }
 
@@ -199,7 +200,8 @@ pub fn credit_from_proto(message: &raft_serverpb::RaftMessage) -> Option<Snapsho
     let from = peer(message.from_peer.as_ref(), "a sender").ok()?;
     let to = peer(message.to_peer.as_ref(), "a receiver").ok()?;
     let is_sound = message.region_id != 0 && asks != extra.snap_gen_precheck_passed;
-    let (region_id, term) = (RegionId(message.region_id), extra.index);
+    let region_id = RegionId(message.region_id);
+    let term = extra.index;
     is_sound.then_some(SnapshotCredit { region_id, from, to, term, asks })
 }
 
@@ -305,7 +307,9 @@ fn kind_of(body: &Body) -> MessageType {
 }
 
 fn message_from_proto(wire: eraftpb::Message) -> Result<Message, WireError> {
-    let (from, to, term) = (PeerId(wire.from), PeerId(wire.to), wire.term);
+    let from = PeerId(wire.from);
+    let to = PeerId(wire.to);
+    let term = wire.term;
     Ok(Message { from, to, term, body: body_from_proto(wire)? })
 }
 

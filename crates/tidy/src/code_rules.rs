@@ -182,7 +182,8 @@ pub fn sparse_assertions(files: &[Scanned<'_>]) -> Vec<Finding> {
     let mut found = Vec::new();
     for (name, lines_max) in ASSERTING {
         assert!(lines_max >= CODE_LINES_PER_ASSERTION, "{name} asks for more than the goal");
-        let (mut lines, mut assertions) = (0, 0);
+        let mut lines = 0;
+        let mut assertions = 0;
         for file in files.iter().filter(|file| file.file.is_source_of(&[name])) {
             for (_, code) in file.source.program() {
                 lines += 1;

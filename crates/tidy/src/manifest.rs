@@ -24,7 +24,8 @@ pub fn section(manifest: &str, wanted: &str) -> Vec<Dependency> {
             inside = header.trim_end_matches(']') == wanted;
         } else if inside && !line.is_empty() && !line.starts_with('#') {
             let (name, value) = line.split_once('=').unwrap_or((line, ""));
-            let (name, value) = (name.trim(), value.trim().to_owned());
+            let name = name.trim();
+            let value = value.trim().to_owned();
             found.push(Dependency { name: name.to_owned(), value, line: i + 1 });
         }
     }

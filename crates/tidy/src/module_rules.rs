@@ -55,7 +55,8 @@ fn imports(modules: &[(String, &Scanned<'_>)]) -> Imports {
         .flat_map(|(_, file)| file.source.imports())
         .filter_map(|(_, path)| {
             let path = path.trim_start_matches("crate::").trim_start_matches("self::");
-            let (module, item) = (path.split("::").next()?, path.rsplit("::").next()?);
+            let module = path.split("::").next()?;
+            let item = path.rsplit("::").next()?;
             names.contains(module).then(|| (item.to_owned(), module.to_owned()))
         })
         .collect();
@@ -86,7 +87,8 @@ fn is_root(name: &str) -> bool {
 
 /// Whether imports lead from one module to another.
 fn reaches(imports: &Imports, from: &str, to: &str) -> bool {
-    let (mut seen, mut left) = (BTreeSet::new(), vec![from]);
+    let mut seen = BTreeSet::new();
+    let mut left = vec![from];
     while let Some(module) = left.pop() {
         for next in imports.get(module).into_iter().flatten() {
             if next == to {
@@ -118,7 +120,8 @@ mod tests {
     #[test]
     fn a_circle_is_found_through_the_root_and_through_other_modules() {
         let root = ("lib.rs", "mod a;\nmod b;\nmod c;\npub use a::Thing;\n");
-        let (a, b) = (("a.rs", "use crate::b::{X, Y};\n"), ("b/mod.rs", "use crate::c;\n"));
+        let a = ("a.rs", "use crate::b::{X, Y};\n");
+        let b = ("b/mod.rs", "use crate::c;\n");
         assert_eq!(found(&[root, a, b, ("c.rs", "use base::Thing;\n")]), 0);
         assert_eq!(found(&[root, a, b, ("c.rs", "use crate::Thing;\n")]), 1);
         assert_eq!(found(&[root, a, b, ("c.rs", "fn f() { crate::a::g() }\n")]), 1);

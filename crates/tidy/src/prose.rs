@@ -98,7 +98,8 @@ fn sentences<'a>(comments: impl Iterator<Item = &'a str>) -> Vec<(usize, String)
 /// paragraph; a drawing is none.
 fn paragraphs<'a>(comments: impl Iterator<Item = &'a str>) -> Vec<(usize, String)> {
     let mut found: Vec<(usize, String)> = Vec::new();
-    let (mut is_open, mut is_drawing) = (false, false);
+    let mut is_open = false;
+    let mut is_drawing = false;
     for (at, comment) in comments.enumerate() {
         let text = comment.trim().trim_start_matches(['/', '!']).trim();
         let is_fence = text.starts_with("```");

@@ -125,7 +125,8 @@ fn expand_use(prefix: &str, tree: &str, found: &mut dyn FnMut(String)) {
     };
     let prefix = format!("{prefix}{}", head.trim());
     let group = &group[..group.rfind('}').unwrap_or(group.len())];
-    let (mut depth, mut start) = (0usize, 0);
+    let mut depth = 0usize;
+    let mut start = 0;
     for (at, c) in group.char_indices() {
         match c {
             '{' => depth += 1,
@@ -162,7 +163,8 @@ fn function_at(text: &[char], at: usize, line: usize) -> Option<Function> {
 
 /// Where the item that begins at `from` ends: at its `;`, or at the brace that closes its body.
 fn item_end(text: &[char], from: usize) -> Option<usize> {
-    let (mut round, mut curly) = (0usize, 0usize);
+    let mut round = 0usize;
+    let mut curly = 0usize;
     for (at, c) in text.iter().enumerate().skip(from) {
         match c {
             '(' | '[' => round += 1,
@@ -215,7 +217,8 @@ enum Within {
 /// The code and the comments of `text`, each with all its line ends.
 fn separate(text: &str) -> (String, String) {
     let chars: Vec<char> = text.chars().collect();
-    let (mut code, mut comments) = (String::new(), String::new());
+    let mut code = String::new();
+    let mut comments = String::new();
     let mut within = Within::Code;
     let mut at = 0;
     while at < chars.len() {

@@ -44,7 +44,8 @@ fn sentences_name_their_subject() {
     let found = prose::vague_sentences(&code_rules::scan(&tree::read()));
     println!("{} vague sentences, at most {VAGUE_SENTENCES_MAX}", found.len());
     let lines: Vec<_> = found.iter().map(Finding::to_string).collect();
-    let (count, lines) = (lines.len(), lines.join("\n"));
+    let count = lines.len();
+    let lines = lines.join("\n");
     assert!(count <= VAGUE_SENTENCES_MAX, "{lines}\n{count} vague sentences");
 }
 

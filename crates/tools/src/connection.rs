@@ -45,7 +45,8 @@ impl Connection {
 fn choose(given: Option<ApiVersion>, served: Option<ApiVersion>) -> (ApiVersion, Option<String>) {
     match (given, served) {
         (Some(given), Some(served)) if (given == ApiVersion::V2) != (served == ApiVersion::V2) => {
-            let (flag, serves) = (name(given), name(served));
+            let flag = name(given);
+            let serves = name(served);
             let text =
                 format!("--api-version {flag} is given, the cluster serves version {serves}");
             (given, Some(text))

@@ -65,7 +65,8 @@ enum Hashes {
 impl Hashes {
     fn of<'a>(keys: impl IntoIterator<Item = &'a [u8]>) -> Self {
         let mut keys = keys.into_iter();
-        let (first, second) = (keys.next(), keys.next());
+        let first = keys.next();
+        let second = keys.next();
         if let (Some(only), None) = (first, second) {
             return Self::One(key_hash(only));
         }

@@ -56,7 +56,8 @@ pub fn key_error(error: &KeyError) -> kvrpcpb::KeyError {
             out.retryable = error.to_string();
             out.txn_lock_not_found = Some(kvrpcpb::TxnLockNotFound { key: key.clone() });
             out.debug_info = records.as_deref().map(|records| {
-                let (key, mvcc) = (key.clone(), Some(mvcc_info(records)));
+                let key = key.clone();
+                let mvcc = Some(mvcc_info(records));
                 kvrpcpb::DebugInfo { mvcc_info: vec![kvrpcpb::MvccDebugInfo { key, mvcc }] }
             });
         }
@@ -275,7 +276,9 @@ mod tests {
 
     #[test]
     fn texts_that_clients_search_for() {
-        let (start_ts, commit_ts, key) = (TimeStamp(1), TimeStamp(2), bytes::Bytes::from("k"));
+        let start_ts = TimeStamp(1);
+        let commit_ts = TimeStamp(2);
+        let key = bytes::Bytes::from("k");
         let missing =
             key_error(&KeyError::LockNotFound { start_ts, commit_ts, key, records: None });
         assert!(missing.retryable.contains("TxnLockNotFound"));

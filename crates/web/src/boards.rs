@@ -61,7 +61,8 @@ fn threads() -> Vec<(Labels, f64)> {
     let thread = |entry: std::io::Result<fs::DirEntry>| {
         let (path, read) = (entry.ok()?.path(), |path| fs::read_to_string(path).ok());
         // It may end meanwhile.
-        let (name, ran) = (read(path.join("comm"))?, read(path.join("schedstat"))?);
+        let name = read(path.join("comm"))?;
+        let ran = read(path.join("schedstat"))?;
         let ns: f64 = ran.split(' ').next()?.parse().ok()?;
         let name = name.trim_end();
         let known = THREADS.iter().find(|(ours, _)| *ours == name);

@@ -77,7 +77,8 @@ pub(super) async fn to_leader(
 /// The way to the placement driver, as soon as it runs here or a leader can be reached: one that is
 /// gone is known as the leader until there is another.
 async fn way(node: &ShownNode, was_passed_on: bool) -> Result<Way, HttpError> {
-    let (mut leads, deadline) = (node.host.leads(), Instant::now() + LEADER_WAIT);
+    let mut leads = node.host.leads();
+    let deadline = Instant::now() + LEADER_WAIT;
     loop {
         if *leads.borrow_and_update() {
             return Ok(Way::Here);

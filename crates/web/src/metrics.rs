@@ -20,7 +20,8 @@ pub(super) fn routes() -> Router<Arc<ShownNode>> {
 }
 
 async fn metrics(State(node): Node) -> impl IntoResponse {
-    let (store, engine) = (&node.store, node.store.engine().properties());
+    let store = &node.store;
+    let engine = node.store.engine().properties();
     let mut text = store.metrics().text(&engine, store.runtime().now());
     let mut known = boards::series(&node, &engine);
     known.extend(pd_boards::series(&node));

@@ -59,7 +59,8 @@ pub(super) fn series(node: &ShownNode) -> Vec<Series> {
 }
 
 fn stores(placement: &Placement) -> Vec<Store> {
-    let (loads, hot) = (placement.regions().store_loads(), placement.busy_regions());
+    let loads = placement.regions().store_loads();
+    let hot = placement.busy_regions();
     let store = |info: &StoreInfo| {
         let id = StoreId(info.meta.id);
         let of_it = hot.iter().filter(|(store, _)| *store == id);
@@ -78,7 +79,8 @@ fn stores(placement: &Placement) -> Vec<Store> {
 /// What boards add up over all stores.
 fn state(store: &Store, now: Instant) -> Vec<(Labels, f64)> {
     let Store { info, load, .. } = store;
-    let (gone, stats) = (info.is_tombstone(), info.stats.clone().unwrap_or_default());
+    let gone = info.is_tombstone();
+    let stats = info.stats.clone().unwrap_or_default();
     let is = |is: bool| u64::from(is);
     let alive = |liveness| is(!gone && info.liveness(now) == liveness);
     let leaves = !gone && info.meta.state() == proto::metapb::StoreState::Offline;
@@ -97,7 +99,8 @@ fn state(store: &Store, now: Instant) -> Vec<(Labels, f64)> {
         ("store_slow_count", is(!gone && stats.slow_score >= 80)),
     ];
     let labels = |kind: &str| {
-        let (kind, engine) = (kind.to_owned(), "tikv".to_owned());
+        let kind = kind.to_owned();
+        let engine = "tikv".to_owned();
         vec![("type", kind), ("engine", engine), ("store", info.meta.id.to_string())]
     };
     values.map(|(kind, value)| (labels(kind), value as f64)).to_vec()
@@ -110,7 +113,8 @@ fn of_store(store: &Store, kind: &str) -> Labels {
 
 /// What the scheduler goes by; sizes of regions in MiB.
 fn scheduled(store: &Store) -> Vec<(Labels, f64)> {
-    let (load, stats) = (&store.load, store.info.stats.clone().unwrap_or_default());
+    let load = &store.load;
+    let stats = store.info.stats.clone().unwrap_or_default();
     let score = |amount: u64, weight: f64| amount as f64 / weight.max(1e-9);
     let values = [
         ("region_count", load.regions as f64),
@@ -151,10 +155,12 @@ fn operators(goals: &GoalCounts) -> Vec<(Labels, f64)> {
 
 /// How many regions are of each kind. Timestamps do not wait until all were looked at.
 fn kinds(node: &ShownNode) -> Vec<(Labels, f64)> {
-    let (mut counts, mut next) = ([0_u64; KINDS.len()], Some(Bytes::new()));
+    let mut counts = [0_u64; KINDS.len()];
+    let mut next = Some(Bytes::new());
     while let Some(start) = next {
         let look = |placement: &Placement| {
-            let (range, mut last) = (KeyRange::new(start, Bytes::new()), None);
+            let range = KeyRange::new(start, Bytes::new());
+            let mut last = None;
             for region in placement.regions().overlapping(&range).take(REGIONS_AT_ONCE) {
                 for (kind, count) in KINDS.iter().zip(&mut counts) {
                     *count += u64::from(is_of_kind(placement, region, kind));

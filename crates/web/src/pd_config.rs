@@ -202,7 +202,8 @@ async fn change(
         node.host.look_soon();
         return Ok(Json("The config is updated."));
     };
-    let (time, now) = (Duration::from_secs(seconds.min(TTL_SECONDS_MAX)), node.host.now());
+    let time = Duration::from_secs(seconds.min(TTL_SECONDS_MAX));
+    let now = node.host.now();
     node.host.update(|p| p.change_settings_for(&changes, time, now))??;
     node.host.look_soon();
     Ok(Json(match seconds {

@@ -30,7 +30,8 @@ async fn safe_points(State(node): Node) -> Result<Json<Value>, HttpError> {
         include_global_gc_barriers: true,
         ..Default::default()
     };
-    let (time_ms, wall_ms) = (node.host.time_ms().await, node.host.wall_ms());
+    let time_ms = node.host.time_ms().await;
+    let wall_ms = node.host.wall_ms();
     let answer = node.placement(|p| p.get_gc_state(&request, time_ms))??;
     let state = answer.gc_state.unwrap_or_default();
     let barriers = state.gc_barriers.iter();

@@ -45,7 +45,8 @@ fn page(node: &ShownNode, query: &Query, rate: Rate, led: bool) -> Result<Json<V
         (asked.is_empty() || asked.contains(&store.0)) && rate(region) != (0, 0)
     });
     let now = text::time(node.host.wall_ms());
-    let (mut leaders, mut peers) = (BTreeMap::new(), BTreeMap::new());
+    let mut leaders = BTreeMap::new();
+    let mut peers = BTreeMap::new();
     for (store, region) in &busy {
         let leads = region.leader_store() == Some(*store);
         let (bytes, keys) = rate(region);

@@ -196,14 +196,17 @@ async fn lives() -> &'static str {
 /// The leader is healthy, the others are as far as it has heard of them.
 async fn health(State(node): Node) -> Result<Json<Value>, HttpError> {
     let members = known_members(&node).await?.members;
-    let (us, now) = (node.store.store_id(), node.host.now());
+    let us = node.store.store_id();
+    let now = node.host.now();
     let silent = |store| {
         let is_silent =
             |p: &Placement| p.store(store).is_some_and(|s| s.liveness(now) != Liveness::Up);
         node.host.read(is_silent).unwrap_or(true)
     };
     let health = |member: &Member| {
-        let (name, id, url) = (&member.name, member.store.0, &member.client_url);
+        let name = &member.name;
+        let id = member.store.0;
+        let url = &member.client_url;
         let healthy = member.store == us || !silent(member.store);
         json!({ "name": name, "member_id": id, "client_urls": [url], "health": healthy })
     };

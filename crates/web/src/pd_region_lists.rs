@@ -100,7 +100,8 @@ fn histogram(
         *counts.entry(value / bound).or_default() += 1;
     }
     let span = |(at, count): (u64, u64)| {
-        let (start, end) = (at * bound, at.saturating_add(1).saturating_mul(bound) - 1);
+        let start = at * bound;
+        let end = at.saturating_add(1).saturating_mul(bound) - 1;
         json!({ "start": start, "end": end, "count": count })
     };
     Ok(Json(counts.into_iter().map(span).collect()))
@@ -139,7 +140,8 @@ pub(super) fn is_of_kind(placement: &Placement, region: &RegionInfo, kind: &str)
         let store = placement.store(StoreId(id));
         store.is_some_and(|store| store.meta.state() == StoreState::Offline)
     };
-    let (peers, size) = (&region.meta.peers, region.approximate_size);
+    let peers = &region.meta.peers;
+    let size = region.approximate_size;
     match kind {
         "miss-peer" => peers.len() < placement.copies_wanted(region),
         "extra-peer" => peers.len() > placement.copies_wanted(region),

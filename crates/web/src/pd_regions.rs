@@ -145,7 +145,8 @@ async fn by_id(State(node): Node, Path(id): Path<String>) -> Result<Json<RegionP
 
 /// What keeps a region from being as it should.
 async fn why(State(node): Node, Path(id): Path<String>) -> Result<Json<Value>, HttpError> {
-    let (id, now) = (RegionId(number("region id", &id)?), node.host.now());
+    let id = RegionId(number("region id", &id)?);
+    let now = node.host.now();
     let why = node.placement(|p| p.why_region(id, now))?.map_err(|_| no_such_region(id))?;
     Ok(Json(reasons(&why)))
 }

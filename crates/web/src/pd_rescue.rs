@@ -63,7 +63,8 @@ async fn begin(State(node): Node, body: Bytes) -> Result<Json<String>, HttpError
     if node.host.read(|_| ()).is_err() {
         return rescue_driver(&node, lost, request.plan_only).await.map(Json);
     }
-    let (now, is_confirmed) = (node.host.now(), !request.plan_only);
+    let now = node.host.now();
+    let is_confirmed = !request.plan_only;
     for id in &lost {
         if node.placement(|p| p.may_greet(*id, now))? {
             let text = "the placement driver has just begun, and waits for a word of it";
@@ -141,7 +142,8 @@ fn stages(state: &RescueState) -> Vec<Stage> {
     }
     let mut plan: Vec<String> = state.regions.iter().map(|s| line(s, &state.lost)).collect();
     plan.extend(state.gone.iter().map(|(start, end)| {
-        let (start, end) = (text::hex(start), text::hex(end));
+        let start = text::hex(start);
+        let end = text::hex(end);
         format!("keys from {start:?} to {end:?}: no copy is left")
     }));
     let mut stages = vec![("Plan".to_owned(), plan)];
@@ -160,7 +162,8 @@ fn stages(state: &RescueState) -> Vec<Stage> {
 
 fn line(stranded: &Stranded, lost: &[StoreId]) -> String {
     let region = &stranded.region;
-    let (start, end) = (text::hex(&region.start_key), text::hex(&region.end_key));
+    let start = text::hex(&region.start_key);
+    let end = text::hex(&region.end_key);
     let done = if stranded.is_led { "; it is led again" } else { "" };
     format!("region {}, keys from {start:?} to {end:?}: {}{done}", region.id, copies(region, lost))
 }
@@ -171,6 +174,7 @@ fn copies(region: &proto::metapb::Region, lost: &[StoreId]) -> String {
     let voters: Vec<_> = voters.filter(|peer| peer.role != PeerRole::Learner).collect();
     let left = voters.iter().filter(|peer| !lost.contains(&peer.store_id));
     let left: Vec<String> = left.map(|peer| peer.store_id.to_string()).collect();
-    let (count, of) = (left.len(), voters.len());
+    let count = left.len();
+    let of = voters.len();
     format!("{count} of {of} voting copies left, on store {}", left.join(", "))
 }

@@ -106,7 +106,9 @@ pub(super) fn unhex(name: &str, key: &str) -> Result<Bytes, HttpError> {
 
 impl From<PlacementRule> for RulePage {
     fn from(rule: PlacementRule) -> Self {
-        let (role, start_key, end_key) = (rule.role().name(), hex(&rule.start), hex(&rule.end));
+        let role = rule.role().name();
+        let start_key = hex(&rule.start);
+        let end_key = hex(&rule.end);
         let constraint = |one: LabelConstraint| ConstraintPage {
             op: one.op().name().to_owned(),
             key: one.key,
@@ -368,7 +370,9 @@ impl BundlePage {
             let rule = page.read()?;
             changes.push(RuleChange::Put(PlacementRule { group: self.group_id.clone(), ..rule }));
         }
-        let (id, index, overrides) = (self.group_id, self.group_index, self.group_override);
+        let id = self.group_id;
+        let index = self.group_index;
+        let overrides = self.group_override;
         changes.push(match ids.is_empty() {
             true => RuleChange::RemoveGroup(id),
             false => RuleChange::PutGroup(RuleGroup { id, index, overrides }),

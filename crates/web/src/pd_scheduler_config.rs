@@ -87,7 +87,8 @@ async fn change(
     let store = if name == EVICT_LEADER { body.remove("store_id") } else { None };
     if let Some(store) = &store {
         let bad = || HttpError::bad_request(format!("store_id: {store} is no number"));
-        let (store, time_ms) = (store.as_u64().ok_or_else(bad)?, node.host.time_ms().await);
+        let store = store.as_u64().ok_or_else(bad)?;
+        let time_ms = node.host.time_ms().await;
         node.host.write(|p| p.add_scheduler(&name, Some(StoreId(store)), time_ms)).await?;
         node.host.look_soon();
     }

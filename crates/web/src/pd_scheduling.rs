@@ -90,7 +90,8 @@ async fn add_scheduler(State(node): Node, body: Bytes) -> Result<Json<&'static s
     if new.name == SCATTER_RANGE {
         return scatter_range(&node, &new).await;
     }
-    let (store, time_ms) = (new.store_id.map(StoreId), node.host.time_ms().await);
+    let store = new.store_id.map(StoreId);
+    let time_ms = node.host.time_ms().await;
     let is_new = node.host.write(|p| p.add_scheduler(&new.name, store, time_ms)).await?;
     node.host.look_soon();
     Ok(Json(match is_new {
@@ -165,7 +166,8 @@ async fn pause_scheduler(
 }
 
 async fn checker(State(node): Node, Path(name): Path<String>) -> Result<Json<Value>, HttpError> {
-    let (checker, now) = (by_name(&name)?, node.host.now());
+    let checker = by_name(&name)?;
+    let now = node.host.now();
     let paused = node.placement(|p| p.is_checker_paused(checker, now))?;
     Ok(Json(json!({ "paused": paused })))
 }

@@ -38,7 +38,8 @@ async fn labels(State(node): Node) -> Result<Json<Vec<Value>>, HttpError> {
 }
 
 async fn stores(State(node): Node, query: Query) -> Result<Json<Value>, HttpError> {
-    let (name, value) = (pattern(&query, "name")?, pattern(&query, "value")?);
+    let name = pattern(&query, "name")?;
+    let value = pattern(&query, "value")?;
     list(&node, |store: &StoreInfo| {
         let mut labels = store.meta.labels.iter();
         !store.is_tombstone()

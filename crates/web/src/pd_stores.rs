@@ -39,7 +39,8 @@ async fn all(State(node): Node, query: Query) -> Result<Json<Value>, HttpError> 
 /// Those whose state has one of the names that the query gives.
 async fn check(State(node): Node, query: Query) -> Result<Json<Value>, HttpError> {
     const STATES: [&str; 5] = ["Up", "Offline", "Tombstone", "Disconnected", "Down"];
-    let (asked, now) = (query.texts("state"), node.host.now());
+    let asked = query.texts("state");
+    let now = node.host.now();
     if let Some(unknown) = asked.iter().find(|state| !STATES.contains(&&state[..])) {
         return Err(HttpError::bad_request(format!("unknown StoreState: {unknown}")));
     }
@@ -69,7 +70,8 @@ async fn forget(State(node): Node) -> Result<Json<&'static str>, HttpError> {
 
 /// How far the removal of a store is, or of all that are being removed.
 async fn progress(State(node): Node, query: Query) -> Result<Json<Value>, HttpError> {
-    let (id, action) = (query.number::<u64>("id")?, query.text("action")?);
+    let id = query.number::<u64>("id")?;
+    let action = query.text("action")?;
     if id.is_none() && action.is_empty() {
         return Err(HttpError::bad_request("need query parameters"));
     }
@@ -109,7 +111,8 @@ async fn by_id(State(node): Node, Path(id): Path<String>) -> Result<Json<Value>,
 
 /// What keeps a store from having its share.
 async fn why(State(node): Node, Path(id): Path<String>) -> Result<Json<Value>, HttpError> {
-    let (id, now) = (StoreId(number("store id", &id)?), node.host.now());
+    let id = StoreId(number("store id", &id)?);
+    let now = node.host.now();
     known(&node, id)?;
     let why = node.placement(|p| p.why_store(id, now))??;
     Ok(Json(pd_regions::reasons(&why)))

@@ -50,7 +50,9 @@ pub(super) fn unhex(text: &[u8]) -> Option<Vec<u8>> {
 /// A time span in whole seconds: `1h2m3s`.
 pub(super) fn duration(duration: Duration) -> String {
     let seconds = duration.as_secs();
-    let (hours, minutes, seconds) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
+    let hours = seconds / 3600;
+    let minutes = seconds / 60 % 60;
+    let seconds = seconds % 60;
     match (hours, minutes) {
         (0, 0) => format!("{seconds}s"),
         (0, _) => format!("{minutes}m{seconds}s"),
@@ -60,9 +62,12 @@ pub(super) fn duration(duration: Duration) -> String {
 
 /// Milliseconds since 1970 as a date and time of the world's clock: `2026-11-22T18:50:00.123Z`.
 pub(super) fn time(unix_ms: u64) -> String {
-    let (days, ms) = (unix_ms / 86_400_000, unix_ms % 86_400_000);
+    let days = unix_ms / 86_400_000;
+    let ms = unix_ms % 86_400_000;
     let (year, month, day) = date(days);
-    let (hour, minute, second) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60);
+    let hour = ms / 3_600_000;
+    let minute = ms / 60_000 % 60;
+    let second = ms / 1000 % 60;
     let ms = ms % 1000;
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
 }
@@ -73,7 +78,8 @@ fn date(days: u64) -> (u64, u64, u64) {
     /// From 1 March of the year 0, after which leap days fall at the ends of years, to 1970.
     const DAYS_TO_1970: u64 = 719_468;
     let days = days + DAYS_TO_1970;
-    let (era, day) = (days / DAYS_OF_400_YEARS, days % DAYS_OF_400_YEARS);
+    let era = days / DAYS_OF_400_YEARS;
+    let day = days % DAYS_OF_400_YEARS;
     // Leaves out the leap days so far: one in four years, none in a hundred, one in four hundred.
     let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
     let day = day - (365 * year + year / 4 - year / 100);

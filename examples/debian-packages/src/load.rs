@@ -29,7 +29,8 @@ pub async fn until_killed(
     let batches: Vec<_> = records.chunks(BATCH).collect();
     let mut acknowledged = vec![false; batches.len()];
     let mut calls = JoinSet::new();
-    let (mut sent, mut done) = (0, 0);
+    let mut sent = 0;
+    let mut done = 0;
     while done < batches.len() / 2 {
         while calls.len() < CALLS {
             put(&mut calls, client, sent, batches[sent]);

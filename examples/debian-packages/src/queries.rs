@@ -24,7 +24,8 @@ pub async fn ask(client: &RawClient, records: &Records) -> Result<(), Failure> {
         let known = records.range(prefix.to_vec()..).take_while(|(key, _)| key.starts_with(prefix));
         let known: Vec<_> = known.map(|(key, value)| (key.clone(), value.clone())).collect();
         if answer != known {
-            let (found, there) = (answer.len(), known.len());
+            let found = answer.len();
+            let there = known.len();
             return Err(format!("{question} {found} answers differ from the {there} known").into());
         }
         println!("{question} {}: the source says the same.", known.len());

@@ -44,7 +44,8 @@ pub fn leader(storage: &MemStorage) -> Member {
 /// A follower that took the same from its leader.
 pub fn follower(storage: &MemStorage) -> Member {
     let mut node = start(storage);
-    let (index, term) = (last(storage), node.raft.term + 1);
+    let index = last(storage);
+    let term = node.raft.term + 1;
     let entry =
         |index| Entry { index, term, data: Bytes::from_static(b"command"), ..Entry::default() };
     let mut append = message(OTHERS[0], term, MessageType::MsgAppend);

@@ -34,7 +34,8 @@ impl<L: Link> Snapshot<L> {
         }
         let numbers =
             [&PAGE_BYTES.to_le_bytes()[..], &self.ts.0.to_le_bytes(), &since.0.to_le_bytes()];
-        let (data, mut backoff) = (Bytes::from(numbers.concat()), self.core.backoff());
+        let data = Bytes::from(numbers.concat());
+        let mut backoff = self.core.backoff();
         loop {
             let build = |region: &CachedRegion| {
                 let (start_key, end_key) = pages.bounds(&region.range);

@@ -26,7 +26,8 @@ impl<L: Link> Snapshot<L> {
         keys: u64,
     ) -> Result<Vec<Bytes>, ClientError> {
         let mut pages = Pages::new(self.keys, self.keys.data_range(start, end), false);
-        let (mut answers, mut backoff) = (Vec::new(), self.core.backoff());
+        let mut answers = Vec::new();
+        let mut backoff = self.core.backoff();
         while !pages.is_done() {
             let build = |region: &CachedRegion| {
                 let (start, end) = pages.bounds(&region.range);
@@ -52,7 +53,8 @@ impl<L: Link> Snapshot<L> {
                 continue;
             }
             if !reply.other_error.is_empty() {
-                let (call, message) = ("Coprocessor", reply.other_error);
+                let call = "Coprocessor";
+                let message = reply.other_error;
                 return Err(ClientError::Refused { call, message });
             }
             // What is covered ends right behind the last key.

@@ -122,7 +122,8 @@ impl Buffer {
                 (None, _) if entry.is_locked() || entry.is_guarded => (Op::Lock, Bytes::new()),
                 (None, _) => return None,
             };
-            let (key, op) = (key.clone(), op.into());
+            let key = key.clone();
+            let op = op.into();
             let mutation = kvrpcpb::Mutation { op, key, value, ..Default::default() };
             Some((mutation, entry.held))
         };

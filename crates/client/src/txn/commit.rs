@@ -100,7 +100,8 @@ impl<L: Link> Txn<L> {
         if locked.is_empty() {
             return;
         }
-        let (core, keys) = (self.core.clone(), self.keys);
+        let core = self.core.clone();
+        let keys = self.keys;
         let build = unlock_request(self.life.start_ts);
         self.core.link.spawn(Box::pin(async move {
             // What cannot be reached now is resolved by whoever meets it.
@@ -154,7 +155,9 @@ impl<L: Link> Committer<L> {
             self.roll_back_later();
             return Err(failure.error);
         }
-        let (core, keys, start_ts) = (&self.core, self.plan.keys, self.start_ts());
+        let core = &self.core;
+        let keys = self.plan.keys;
+        let start_ts = self.start_ts();
         match Box::pin(core.settle(keys, &self.plan.life.primary, start_ts)).await {
             Ok(Fate::Committed(at)) => {
                 self.commit_later(self.plan.locked_keys(), at);
@@ -200,7 +203,8 @@ impl<L: Link> Committer<L> {
         locked: &[Bytes],
         lost: &mut bool,
     ) -> Result<(TimeStamp, Vec<Bytes>), ClientError> {
-        let (core, primary) = (&self.core, &self.plan.life.primary);
+        let core = &self.core;
+        let primary = &self.plan.life.primary;
         let from = locked.binary_search(primary).expect("the primary is one of the keys");
         let mut backoff = core.backoff();
         let mut at = core.timestamp().await?;
@@ -259,7 +263,9 @@ impl<L: Link> Committer<L> {
     /// It is not committed and will not be: clears its locks away, in the background. The records
     /// that this leaves keep late requests out.
     fn roll_back_later(&self) {
-        let (core, plan, start_version) = (self.core.clone(), self.plan.clone(), self.start_ts().0);
+        let core = self.core.clone();
+        let plan = self.plan.clone();
+        let start_version = self.start_ts().0;
         self.core.link.spawn(Box::pin(async move {
             let build = |keys: &[Bytes]| {
                 let keys = keys.to_vec();

@@ -178,7 +178,8 @@ impl<L: Link> Txn<L> {
             reply.values.push(result.value);
         }
         if want != Want::Lock && reply.values.len() != keys.len() {
-            let (call, what) = ("KvPessimisticLock", "value for each key");
+            let call = "KvPessimisticLock";
+            let what = "value for each key";
             return Err(ClientError::Malformed { call, what });
         }
         for (i, key) in keys.iter().enumerate() {
@@ -220,8 +221,10 @@ impl<L: Link> Txn<L> {
         for key in &keys {
             self.buffer.unlock(key);
         }
-        let (core, form) = (self.core.clone(), self.keys);
-        let (start_version, for_update_ts) = (self.life.start_ts.0, self.for_update_ts.0);
+        let core = self.core.clone();
+        let form = self.keys;
+        let start_version = self.life.start_ts.0;
+        let for_update_ts = self.for_update_ts.0;
         self.core.link.spawn(Box::pin(async move {
             let build = |keys: &[Bytes]| {
                 let keys = keys.to_vec();

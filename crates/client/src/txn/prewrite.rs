@@ -144,7 +144,8 @@ pub(super) async fn prewrite<L: Link>(
     core: &Arc<Core<L>>,
     plan: &Plan,
 ) -> Result<Prewritten, Failure> {
-    let (mut at, mut parts) = (0, Vec::new());
+    let mut at = 0;
+    let mut parts = Vec::new();
     while at < plan.sorted.len() {
         let group = core.first_group(plan.keys, &plan.sorted[at..], plan.fits(at)).await?;
         parts.push(at..at + group.count);
@@ -153,7 +154,8 @@ pub(super) async fn prewrite<L: Link>(
     let mut parts = parts.into_iter();
     let mut running: FuturesUnordered<_> =
         parts.by_ref().take(PARTS_AT_ONCE).map(|part| prewrite_part(core, plan, part)).collect();
-    let (mut sum, mut is_async) = (Done::default(), plan.async_commit);
+    let mut sum = Done::default();
+    let mut is_async = plan.async_commit;
     while let Some(done) = running.next().await {
         let done = done?;
         is_async &= done.min_commit_ts != 0;
@@ -184,8 +186,11 @@ async fn prewrite_part<L: Link>(
     plan: &Plan,
     part: Range<usize>,
 ) -> Result<Done, Failure> {
-    let (mut at, mut done, mut is_async) = (part.start, Done::default(), true);
-    let (mut backoff, mut is_retry) = (core.backoff(), false);
+    let mut at = part.start;
+    let mut done = Done::default();
+    let mut is_async = true;
+    let mut backoff = core.backoff();
+    let mut is_retry = false;
     while at < part.end {
         let group = core.first_group(plan.keys, &plan.sorted[at..part.end], plan.fits(at)).await?;
         let these = at..at + group.count;

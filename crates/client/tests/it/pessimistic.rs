@@ -68,8 +68,8 @@ fn what_another_lock_guards_is_written_without_one() {
     let sent = script.sent();
     let (_, StoreRequest::KvPrewrite(prewrite)) = &sent[1] else { panic!("{sent:?}") };
     assert_eq!(prewrite.primary_lock, "row");
-    let (skip, check) =
-        (PessimisticAction::SkipPessimisticCheck, PessimisticAction::DoPessimisticCheck);
+    let skip = PessimisticAction::SkipPessimisticCheck;
+    let check = PessimisticAction::DoPessimisticCheck;
     assert_eq!(prewrite.pessimistic_actions, [skip as i32, check as i32]);
 }
 

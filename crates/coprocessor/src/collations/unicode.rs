@@ -28,13 +28,15 @@ pub(super) static VERSION_9: LazyLock<Table> =
 
 impl Table {
     fn read(mut data: &[u8], is_old: bool) -> Self {
-        let (mut ends, mut weights) = (Vec::new(), Vec::new());
+        let mut ends = Vec::new();
+        let mut weights = Vec::new();
         let mut number = || {
             let (number, length) = crate::codec::read_uvarint(data)?;
             data = &data[length..];
             Some(number as u32)
         };
-        let (mut code, mut last) = (0u32, 0i32);
+        let mut code = 0u32;
+        let mut last = 0i32;
         while let Some(skipped) = number() {
             code += skipped;
             for _ in 0..number().expect("a character has a number of weights") {

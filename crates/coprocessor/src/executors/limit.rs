@@ -30,7 +30,9 @@ impl Limit {
         ties_by: Vec<OrderBy>,
     ) -> Self {
         let limit = usize::try_from(rows).unwrap_or(usize::MAX);
-        let (partition, last, is_done) = (Vec::new(), Vec::new(), limit == 0);
+        let partition = Vec::new();
+        let last = Vec::new();
+        let is_done = limit == 0;
         Self { child, limit, left: limit, partition_by, partition, ties_by, last, is_done }
     }
 
@@ -38,7 +40,8 @@ impl Limit {
     fn pick(&mut self, context: &Context, batch: &Batch) -> Result<Vec<u32>> {
         let partitions = evaluate(&self.partition_by, context, batch)?;
         let ties = evaluate(&self.ties_by, context, batch)?;
-        let (mut picked, mut key) = (Vec::new(), Vec::new());
+        let mut picked = Vec::new();
+        let mut key = Vec::new();
         for row in 0..batch.rows {
             key.clear();
             write_key(&partitions, row, &mut key)?;

@@ -42,7 +42,8 @@ pub fn plan(
 fn scan(executor: &tipb::Executor, for_all_rows: bool) -> Result<(Box<dyn Executor>, bool)> {
     let scan = match (executor.tp(), &executor.tbl_scan, &executor.idx_scan) {
         (ExecType::TypeTableScan, Some(scan), _) => {
-            let (primary, changed) = (&scan.primary_column_ids, &scan.primary_prefix_column_ids);
+            let primary = &scan.primary_column_ids;
+            let changed = &scan.primary_prefix_column_ids;
             (Scan::table(&scan.columns, primary, changed), scan.desc)
         }
         (ExecType::TypeIndexScan, _, Some(scan)) => {

@@ -45,8 +45,11 @@ impl<'a> Scanner<'a> {
         reverse: bool,
         keys_left: Option<u64>,
     ) -> Self {
-        let (done, is_begun, last) = (0, false, None);
-        let (counts, bytes) = (vec![0; ranges.len()], 0);
+        let done = 0;
+        let is_begun = false;
+        let last = None;
+        let counts = vec![0; ranges.len()];
+        let bytes = 0;
         Self { source, ranges, reverse, done, is_begun, last, keys_left, counts, bytes }
     }
 
@@ -58,14 +61,17 @@ impl<'a> Scanner<'a> {
     ) -> Result<bool> {
         self.last = None;
         let most = self.keys_left.map_or(most, |left| most.min(left as usize));
-        let (mut count, mut bytes, mut key_bytes) = (0, 0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
+        let mut key_bytes = 0;
         while self.done < self.ranges.len() {
             let index = if self.reverse { self.ranges.len() - 1 - self.done } else { self.done };
             if !self.is_begun {
                 self.source.begin(&self.ranges[index], self.reverse)?;
                 self.is_begun = true;
             }
-            let (before, last) = (count, &mut self.last);
+            let before = count;
+            let last = &mut self.last;
             let is_full = self.source.each(&mut |pair| {
                 count += 1;
                 bytes += pair.value.len();
@@ -111,7 +117,8 @@ impl<'a> Scanner<'a> {
     /// What was read so far, `None` for everything: all keys of it are done with.
     pub fn covered(&self) -> Option<KeyRange> {
         let last = self.last.as_ref()?;
-        let (first_range, last_range) = (self.ranges.first()?, self.ranges.last()?);
+        let first_range = self.ranges.first()?;
+        let last_range = self.ranges.last()?;
         if self.reverse {
             return Some(KeyRange::new(last.clone(), last_range.end.clone()));
         }

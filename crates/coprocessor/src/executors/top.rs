@@ -61,7 +61,9 @@ impl Top {
         limit: u64,
     ) -> Self {
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-        let (partition, kept, is_done) = (Vec::new(), Kept::default(), limit == 0);
+        let partition = Vec::new();
+        let kept = Kept::default();
+        let is_done = limit == 0;
         Self { child, partition_by, order_by, limit, partition, kept, is_done }
     }
 
@@ -77,7 +79,8 @@ impl Top {
     fn take(&mut self, context: &Context, batch: &Batch) -> Result<Option<Batch>> {
         let partitions = evaluate(&self.partition_by, context, batch)?;
         let items = evaluate(&self.order_by, context, batch)?;
-        let (mut key, mut complete) = (Vec::new(), None);
+        let mut key = Vec::new();
+        let mut complete = None;
         for row in 0..batch.rows {
             key.clear();
             write_key(&partitions, row, &mut key)?;

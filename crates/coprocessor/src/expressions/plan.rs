@@ -17,7 +17,8 @@ impl Expression {
     /// Reads an expression over rows of these types. Calls whose arguments are still to be read lie
     /// in a list: plans can be deeper than the stack.
     pub fn plan(expr: &tipb::Expr, schema: &[FieldType], context: &Context) -> Result<Self> {
-        let (mut next, mut open) = (expr.clone(), Vec::<Open>::new());
+        let mut next = expr.clone();
+        let mut open = Vec::<Open>::new();
         loop {
             let mut done = if next.tp() != ExprType::ScalarFunc {
                 leaf(&next, schema, context)?
@@ -186,7 +187,8 @@ impl Open {
         let mut field = FieldType::from(&expr.field_type.unwrap_or_default());
         if function.gives != field.kind() {
             if function.gives != Kind::Text || !field.is_named() {
-                let (gives, wants) = (function.gives, field.kind());
+                let gives = function.gives;
+                let wants = field.kind();
                 let text = format!("{name} gives {gives:?}, the plan wants {wants:?}");
                 return Err(Error::plan(text));
             }

@@ -23,7 +23,8 @@ pub(super) fn find(sig: Sig) -> Option<Function> {
         Sig::DivideDecimal => binary::<Decimal, Decimal, _>(divide),
         Sig::IntDivideInt => binary::<i64, i64, _>(|call, a, b| {
             unless_zero(call, b == 0, || {
-                let (a, b) = (wide(call, 0, a), wide(call, 1, b));
+                let a = wide(call, 0, a);
+                let b = wide(call, 1, b);
                 integer(call, a / b, || format!("({a} DIV {b})"))
             })
         }),
@@ -71,7 +72,8 @@ fn integer(call: &Call<'_>, value: i128, text: impl Fn() -> String) -> Result<i6
 
 fn integers(sign: char, f: fn(i128, i128) -> i128) -> Function {
     binary::<i64, i64, _>(move |call, a, b| {
-        let (a, b) = (wide(call, 0, a), wide(call, 1, b));
+        let a = wide(call, 0, a);
+        let b = wide(call, 1, b);
         integer(call, f(a, b), || format!("({a} {sign} {b})"))
     })
 }

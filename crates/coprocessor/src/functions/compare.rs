@@ -174,7 +174,8 @@ fn integers(test: fn(Ordering) -> bool, quick: impl Fn(i64, i64) -> bool + 'stat
         if call.is_unsigned(0) || call.is_unsigned(1) || a.is_constant() {
             return by_rows(call, arguments, rows);
         }
-        let (left, right) = (i64::slots(&a.column().slots), i64::slots(&b.column().slots));
+        let left = i64::slots(&a.column().slots);
+        let right = i64::slots(&b.column().slots);
         let (values, nulls): (Vec<i64>, Nulls) = match b.is_constant() {
             true if b.is_null(0) => return by_rows(call, arguments, rows),
             true => {

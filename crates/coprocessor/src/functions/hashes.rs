@@ -52,10 +52,13 @@ const BEFORE_1970: i64 = 122_192_928_000_000_000;
 /// A UUID of version 1: the time of the request and a number, from a random node.
 fn uuid(call: &Call<'_>, count: i64) -> String {
     let time = (call.context.now / 100 + BEFORE_1970 + count) as u64;
-    let (low, middle, high) = (time as u32, (time >> 32) as u16, (time >> 48) as u16 & 0xfff);
+    let low = time as u32;
+    let middle = (time >> 32) as u16;
+    let high = (time >> 48) as u16 & 0xfff;
     let mut random = base::Prng::new(call.context.seed);
     // The lowest bit of the first byte says that the node is random.
-    let (clock, node) = (random.next_u64() as u16 & 0x3fff | 0x8000, random.next_u64() >> 16);
+    let clock = random.next_u64() as u16 & 0x3fff | 0x8000;
+    let node = random.next_u64() >> 16;
     let node = node | 1 << 40;
     format!("{low:08x}-{middle:04x}-1{high:03x}-{clock:04x}-{node:012x}")
 }
@@ -93,6 +96,7 @@ fn timestamp(uuid: u128) -> Option<Decimal> {
         _ => return None,
     };
     let sign = if micros < 0 { "-" } else { "" };
-    let (seconds, rest) = (micros.unsigned_abs() / 1_000_000, micros.unsigned_abs() % 1_000_000);
+    let seconds = micros.unsigned_abs() / 1_000_000;
+    let rest = micros.unsigned_abs() % 1_000_000;
     Some(Decimal::parse(format!("{sign}{seconds}.{rest:06}").as_bytes()).0)
 }

@@ -113,7 +113,8 @@ fn crc32(text: &[u8]) -> u32 {
 /// A number in another base. A negative base means numbers with a sign.
 fn conv(text: &[u8], from: i64, to: i64) -> Option<String> {
     let bases = 2..=36;
-    let (from_base, to_base) = (from.unsigned_abs(), to.unsigned_abs());
+    let from_base = from.unsigned_abs();
+    let to_base = to.unsigned_abs();
     if !bases.contains(&from_base) || !bases.contains(&to_base) {
         return None;
     }

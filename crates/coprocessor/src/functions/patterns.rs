@@ -96,7 +96,8 @@ fn parts(pattern: &[char], escape: Option<char>) -> Vec<Part> {
 
 /// Goes back to the last `%` alone: what an earlier one could take, the last one can take too.
 fn matches(text: &[char], pattern: &[Part], same: impl Fn(char, char) -> bool) -> bool {
-    let (mut at, mut part) = (0, 0);
+    let mut at = 0;
+    let mut part = 0;
     let mut last_many = None;
     while at < text.len() {
         match pattern.get(part) {
@@ -206,11 +207,12 @@ fn find_in<'a>(row: Row<'a>, regex: &Regex, argument: usize) -> Result<Option<Fo
 
 /// `\1` stands for a group. Occurrence 0 means all.
 fn replace(row: Row<'_>, regex: &Regex) -> Result<Vec<u8>> {
-    let (text, by) =
-        (row.get::<Text>(0).unwrap_or_default(), row.get::<Text>(2).unwrap_or_default());
+    let text = row.get::<Text>(0).unwrap_or_default();
+    let by = row.get::<Text>(2).unwrap_or_default();
     let start = start(row, 3)?;
     let occurrence = if row.len() > 4 { row.get::<i64>(4).unwrap_or(0).max(0) } else { 0 } as usize;
-    let (mut out, mut end) = (text[..start].to_vec(), start);
+    let mut out = text[..start].to_vec();
+    let mut end = start;
     for (i, groups) in regex.captures_iter(&text[start..]).enumerate() {
         if occurrence > 0 && i + 1 != occurrence {
             continue;

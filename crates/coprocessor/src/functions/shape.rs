@@ -171,14 +171,17 @@ pub fn binary<A: Value, B: Value, O: Output>(
 ) -> Function {
     let run: Rows = Box::new(move |call, arguments, rows| {
         let mut result = Column::new(O::KIND, rows);
-        let (a, b) = (&arguments[0], &arguments[1]);
-        let (a_slots, b_slots) = (A::slots(&a.column().slots), B::slots(&b.column().slots));
+        let a = &arguments[0];
+        let b = &arguments[1];
+        let a_slots = A::slots(&a.column().slots);
+        let b_slots = B::slots(&b.column().slots);
         for row in 0..rows {
             if a.is_null(row) || b.is_null(row) {
                 result.push_null();
                 continue;
             }
-            let (a, b) = (A::get(a_slots, a.at(row)), B::get(b_slots, b.at(row)));
+            let a = A::get(a_slots, a.at(row));
+            let b = B::get(b_slots, b.at(row));
             put(&mut result, f(call, a, b))?;
         }
         Ok(result)

@@ -194,7 +194,8 @@ fn replace(text: &[u8], from: &[u8], to: &[u8]) -> Result<Vec<u8>> {
     if from.is_empty() {
         return Ok(text.to_vec());
     }
-    let (mut out, mut rest) = (Vec::with_capacity(text.len()), text);
+    let mut out = Vec::with_capacity(text.len());
+    let mut rest = text;
     while let Some(at) = rest.windows(from.len()).position(|window| window == from) {
         out.extend_from_slice(&rest[..at]);
         out.extend_from_slice(to);

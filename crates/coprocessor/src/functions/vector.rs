@@ -45,7 +45,8 @@ pub(super) fn text(vector: VectorRef<'_>) -> String {
 /// The sum over pairs of floats: each term is a float, their sum a double.
 fn sum(a: VectorRef<'_>, b: VectorRef<'_>, term: impl Fn(f32, f32) -> f32) -> Result<f64> {
     if a.dimensions() != b.dimensions() {
-        let (a, b) = (a.dimensions(), b.dimensions());
+        let a = a.dimensions();
+        let b = b.dimensions();
         let text = format!("vectors have different dimensions: {a} and {b}");
         return Err(Error::data(codes::UNKNOWN, text));
     }

@@ -82,8 +82,8 @@ impl<'a> Record<'a> {
             Self::Old(data) => {
                 let mut rest = *data;
                 while !rest.is_empty() {
-                    let (name, value) =
-                        (codec::take_datum(&mut rest)?, codec::take_datum(&mut rest)?);
+                    let name = codec::take_datum(&mut rest)?;
+                    let value = codec::take_datum(&mut rest)?;
                     let name = codec::read_varint(&name[1..]).map(|(id, _)| id);
                     if name == Some(id) {
                         return Ok(if value == [0] { Found::Null } else { Found::Datum(value) });

@@ -22,7 +22,8 @@ pub(super) fn collect(
     index: Option<&tipb::AnalyzeIndexReq>,
     run: &mut Run<'_>,
 ) -> Result<(tipb::AnalyzeColumnsResp, Option<tipb::AnalyzeIndexResp>)> {
-    let (primary, changed) = (&plan.primary_column_ids, &plan.primary_prefix_column_ids);
+    let primary = &plan.primary_column_ids;
+    let changed = &plan.primary_prefix_column_ids;
     let mut scan = Scan::table(&plan.columns_info, primary, changed);
     let fields: Vec<_> = plan.columns_info.iter().map(FieldType::from).collect();
     let has_handle = plan.columns_info.first().is_some_and(|column| column.pk_handle);

@@ -51,7 +51,8 @@ pub(super) fn collect(
         rows: 0,
         samples: Samples::new(plan, run.context.seed),
     };
-    let (primary, changed) = (&plan.primary_column_ids, &plan.primary_prefix_column_ids);
+    let primary = &plan.primary_column_ids;
+    let changed = &plan.primary_prefix_column_ids;
     let mut scan = Scan::table(&plan.columns_info, primary, changed);
     each_batch(&mut scan, run, |context, batch| collector.add(context, batch))?;
     let row_collector = Some(collector.into_message());

@@ -11,7 +11,8 @@ pub(super) fn hash(data: &[u8]) -> (u64, u64) {
     const C2: u64 = 0x4cf5_ad43_2745_937f;
     let first = |k: u64| k.wrapping_mul(C1).rotate_left(31).wrapping_mul(C2);
     let second = |k: u64| k.wrapping_mul(C2).rotate_left(33).wrapping_mul(C1);
-    let (mut h1, mut h2) = (0u64, 0u64);
+    let mut h1 = 0u64;
+    let mut h2 = 0u64;
     let (blocks, tail) = data.as_chunks::<16>();
     for block in blocks {
         let block = u128::from_le_bytes(*block);
@@ -29,7 +30,8 @@ pub(super) fn hash(data: &[u8]) -> (u64, u64) {
     h2 ^= data.len() as u64;
     h1 = h1.wrapping_add(h2);
     h2 = h2.wrapping_add(h1);
-    let (h1, h2) = (mix(h1), mix(h2));
+    let h1 = mix(h1);
+    let h2 = mix(h2);
     let h1 = h1.wrapping_add(h2);
     (h1, h2.wrapping_add(h1))
 }
@@ -83,7 +85,8 @@ impl Counts {
     pub fn new(depth: i32, width: i32) -> Option<Self> {
         /// Far above what clients ask for.
         const PLACES_MAX: usize = 1 << 24;
-        let (depth, width) = (usize::try_from(depth).ok()?, usize::try_from(width).ok()?);
+        let depth = usize::try_from(depth).ok()?;
+        let width = usize::try_from(width).ok()?;
         let is_fine = depth > 0 && width > 0 && depth.saturating_mul(width) <= PLACES_MAX;
         is_fine.then(|| Self { rows: vec![vec![0; width]; depth] })
     }
@@ -154,7 +157,8 @@ impl Spread {
         let is_full = buckets.is_empty() || held(buckets) >= self.bucket_size;
         let count = buckets.last().map_or(0, |last| last.count) + 1;
         if is_full {
-            let (lower_bound, upper_bound) = (value.clone(), value);
+            let lower_bound = value.clone();
+            let upper_bound = value;
             let bucket =
                 tipb::Bucket { count, lower_bound, upper_bound, repeats: 1, ndv: distinct };
             buckets.push(bucket);

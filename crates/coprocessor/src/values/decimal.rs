@@ -232,7 +232,8 @@ impl Decimal {
 
     /// Reads [`Decimal::to_billionths`]: a number with the decimals of another one.
     pub fn from_billionths(value: i128, like: &Self) -> Self {
-        let (mut words, mut rest) = ([0; 6], value.unsigned_abs());
+        let mut words = [0; 6];
+        let mut rest = value.unsigned_abs();
         for word in words.iter_mut().rev() {
             (*word, rest) = ((rest % u128::from(BASE)) as u32, rest / u128::from(BASE));
         }
@@ -338,7 +339,8 @@ impl Decimal {
         let mut carry = 0i64;
         for index in (0..whole + fraction).rev() {
             let place = whole as i32 - 1 - index as i32;
-            let (a, b) = (i64::from(large.word(place)), i64::from(small.word(place)));
+            let a = i64::from(large.word(place));
+            let b = i64::from(small.word(place));
             let sum = a + carry + if order.is_some() { -b } else { b };
             let (word, next) = if sum < 0 {
                 (sum + i64::from(BASE), -1)
@@ -388,7 +390,8 @@ impl Decimal {
         if other.is_zero() {
             return None;
         }
-        let (own, others) = (self.fraction_words(), other.fraction_words());
+        let own = self.fraction_words();
+        let others = other.fraction_words();
         let spare =
             own * DIGITS - usize::from(self.scale) + others * DIGITS - usize::from(other.scale);
         let fraction = own + others + (more as usize).saturating_sub(spare).div_ceil(DIGITS);

@@ -158,7 +158,8 @@ impl Time {
 
     /// The other way round. `None` outside the years 0 to 9999.
     pub fn from_civil_micros(micros: i64, kind: TimeKind, decimals: u8) -> Option<Self> {
-        let (days, rest) = (micros.div_euclid(DAY * MICROS), micros.rem_euclid(DAY * MICROS));
+        let days = micros.div_euclid(DAY * MICROS);
+        let rest = micros.rem_euclid(DAY * MICROS);
         let (year, month, day) = civil_from_days(days);
         let second = (rest / MICROS) as u32;
         let parts = Parts {

@@ -218,7 +218,11 @@ fn compact(digits: &[u8], fraction: &[u8], decimals: u8) -> Option<Parts> {
     let number = |digits: &[u8]| digits.iter().fold(0, |sum, d| sum * 10 + u32::from(d - b'0'));
     let mut numbers = rest.chunks(2).map(number);
     let mut next = || numbers.next().unwrap_or(0);
-    let (month, day, hour, minute, second) = (next(), next(), next(), next(), next());
+    let month = next();
+    let day = next();
+    let hour = next();
+    let minute = next();
+    let second = next();
     let year = if year.len() == 2 { whole_year(number(year)) } else { number(year) };
     let parts = Parts { year, month, day, hour, minute, second, micro: 0 };
     if digits.len() <= 8 && !fraction.is_empty() {
@@ -232,7 +236,9 @@ fn compact(digits: &[u8], fraction: &[u8], decimals: u8) -> Option<Parts> {
 
 /// Three to six numbers with any punctuation between them, then a point and a fraction.
 fn separated(text: &[u8], decimals: u8) -> Option<Parts> {
-    let (mut numbers, mut rest, mut fraction) = (Vec::new(), text, &[][..]);
+    let mut numbers = Vec::new();
+    let mut rest = text;
+    let mut fraction = &[][..];
     loop {
         let length = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
         let (digits, behind) = rest.split_at(length);
@@ -325,7 +331,9 @@ impl Duration {
         if size > LAST {
             return Some(Err(if number < 0 { Self(-Self::MAX.0) } else { Self::MAX }));
         }
-        let (hours, minutes, seconds) = (size / 10_000, size / 100 % 100, size % 100);
+        let hours = size / 10_000;
+        let minutes = size / 100 % 100;
+        let seconds = size % 100;
         let is_fine = minutes <= 59 && seconds <= 59;
         let seconds = (hours * 3600 + minutes * 60 + seconds) as i64;
         Self::new(number < 0, seconds, 0).filter(|_| is_fine).map(Ok)

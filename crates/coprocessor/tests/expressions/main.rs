@@ -128,16 +128,21 @@ fn evaluate(
 fn expressions_have_the_results_of_tidb() {
     let wanted = std::env::var("LINE").unwrap_or_default();
     let mut report = String::new();
-    let (mut lines, mut bad) = (0, 0);
+    let mut lines = 0;
+    let mut bad = 0;
     for line in include_str!("results.tsv").lines().filter(|line| line.contains(&wanted)) {
         lines += 1;
         let mut cells = line.split('\t');
         let mut cell = || cells.next().unwrap_or_default();
-        let (source, result, warnings, strict) = (cell(), cell(), cell(), cell());
+        let source = cell();
+        let result = cell();
+        let warnings = cell();
+        let strict = cell();
         let expr = notation::read(&mut &*source);
         let warnings: Vec<u32> = warnings.split(',').filter_map(|code| code.parse().ok()).collect();
         let (found, kind, codes) = evaluate(&expr, &[], Vec::new(), SELECT);
-        let (mut schema, mut columns) = (Vec::new(), Vec::new());
+        let mut schema = Vec::new();
+        let mut columns = Vec::new();
         let same = with_columns(&expr, &mut schema, &mut columns);
         let of_columns = evaluate(&same, &schema, columns, SELECT).0;
         let insert = evaluate(&expr, &[], Vec::new(), flags::IN_INSERT).0;

@@ -19,7 +19,8 @@ use prost::Message;
 /// The bytes of a text in quotes, and how long it is.
 pub fn quoted(text: &str) -> (Vec<u8>, usize) {
     let source = text.as_bytes();
-    let (mut bytes, mut at) = (Vec::new(), 1);
+    let mut bytes = Vec::new();
+    let mut at = 1;
     while source[at] != b'\'' {
         let (byte, length) = match &source[at..] {
             [b'\\', b'x', ..] => {

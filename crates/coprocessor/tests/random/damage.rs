@@ -77,7 +77,8 @@ fn deep(levels: u32, sig: ScalarFuncSig, arguments: usize) -> tipb::DagRequest {
         let mut children = vec![column.encode_to_vec().into(); arguments];
         children[arguments - 1] = condition.encode_to_vec().into();
         let field_type = condition.field_type.clone();
-        let (tp, sig) = (ExprType::ScalarFunc.into(), sig.into());
+        let tp = ExprType::ScalarFunc.into();
+        let sig = sig.into();
         condition = tipb::Expr { tp, sig, children, field_type, ..tipb::Expr::default() };
     }
     let selection = Some(tipb::Selection { conditions: vec![condition] });

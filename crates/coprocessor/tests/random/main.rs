@@ -68,7 +68,8 @@ fn ask(
 
 /// All pages, as a client asks for them.
 fn pages(plan: &Plan, table: &mut Table, size: &Request) -> Option<Vec<Row>> {
-    let (mut rows, mut left) = (Vec::new(), everything());
+    let mut rows = Vec::new();
+    let mut left = everything();
     loop {
         let (page, covered) = ask(plan, table, EncodeType::TypeChunk, left.clone(), size)?;
         rows.extend(page);

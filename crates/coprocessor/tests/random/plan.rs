@@ -56,7 +56,9 @@ fn some(
 
 impl Plan {
     pub fn random(random: &mut Prng) -> Self {
-        let (desc, mut schema, mut steps) = (random.one_in(4), COLUMNS.to_vec(), Vec::new());
+        let desc = random.one_in(4);
+        let mut schema = COLUMNS.to_vec();
+        let mut steps = Vec::new();
         if !random.one_in(3) {
             steps.push(Step::Where(some(1..3, &schema, random, Some(Kind::Int))));
         }

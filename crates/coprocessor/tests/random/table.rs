@@ -67,8 +67,10 @@ impl Table {
 
 /// A row of format 2. Columns are numbered from 1.
 fn encode(row: &[Value]) -> Vec<u8> {
-    let (mut ids, mut nulls, mut ends, mut values) =
-        (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut ids = Vec::new();
+    let mut nulls = Vec::new();
+    let mut ends = Vec::new();
+    let mut values = Vec::new();
     for (id, value) in row.iter().enumerate().skip(1) {
         match value {
             Value::Null => {

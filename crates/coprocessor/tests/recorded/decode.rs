@@ -61,7 +61,8 @@ impl Column {
             || match self.kind.as_str() {
                 "FLOAT" => number(a) as f32 == number(b) as f32,
                 "DOUBLE" => {
-                    let (a, b) = (number(a), number(b));
+                    let a = number(a);
+                    let b = number(b);
                     (a - b).abs() <= 1e-13 * a.abs().min(b.abs())
                 }
                 "BIT" => {
@@ -222,7 +223,8 @@ impl Column {
         Some(match flag {
             0 => return None,
             2 => {
-                let (mut length, mut shift) = (0usize, 0);
+                let mut length = 0usize;
+                let mut shift = 0;
                 loop {
                     let byte = take(data, 1)[0];
                     length |= usize::from(byte & 0x7f) << shift;

@@ -76,7 +76,8 @@ fn judge(case: &Value, request: &Request, answer: &Answer) -> Outcome {
     let has_own = !case["tidb_answer"].is_null() || !case["tidb_error"].is_null();
     let problem = match recorded {
         Err(_) if has_own => {
-            let (error, answer) = (&case["tidb_error"], &case["tidb_answer"]);
+            let error = &case["tidb_error"];
+            let answer = &case["tidb_answer"];
             compare(case, error, answer, &columns, code, &rows).err()
         }
         other => other.err(),
@@ -165,7 +166,9 @@ fn compare(
 fn group(text: &str, refused_max: usize) {
     let mut tables: BTreeMap<u64, Table> = BTreeMap::new();
     let wanted = std::env::var("CASE").ok();
-    let (mut right, mut wrong, mut refused) = (0, Vec::new(), Vec::new());
+    let mut right = 0;
+    let mut wrong = Vec::new();
+    let mut refused = Vec::new();
     for line in text.lines() {
         let case: Value = serde_json::from_str(line).expect("a case is JSON");
         if let Some(pairs) = case["pairs"].as_array() {

@@ -33,7 +33,8 @@ fn samples(data: &[u8]) -> String {
     rows.fm_sketch.iter_mut().for_each(|sketch| sketch.hashset.sort_unstable());
     let samples: Vec<Vec<Bytes>> = rows.samples.iter().map(|sample| sample.row.clone()).collect();
     let sketches = &rows.fm_sketch;
-    let (nulls, sizes) = (&rows.null_counts, &rows.total_size);
+    let nulls = &rows.null_counts;
+    let sizes = &rows.total_size;
     format!("{} {nulls:?} {sizes:?} {samples:?} {sketches:?}", rows.count)
 }
 

@@ -86,7 +86,8 @@ impl EtcdKeys {
             replies.push(planner.plan(write));
         }
         assert!(replies.len() == writes.len() || !replies.is_empty(), "no progress");
-        let (renewed, last_lease) = (planner.renewed, planner.draft.last_lease);
+        let renewed = planner.renewed;
+        let last_lease = planner.draft.last_lease;
         let reply = EtcdBatch { replies, renewed, last_lease };
         Change { rows: planner.draft.into_rows(), reply }
     }

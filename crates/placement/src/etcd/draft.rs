@@ -118,7 +118,8 @@ impl<'a> Draft<'a> {
     /// How many keys a span had at the end of a revision.
     pub(super) fn count(&self, span: &Span, revision: i64) -> usize {
         let changed = self.events.range::<[u8], _>(span.bounds()).flat_map(|(_, events)| events);
-        let (mut came, mut went) = (0, 0);
+        let mut came = 0;
+        let mut went = 0;
         for (_, event) in changed.filter(|(at, _)| at.main <= revision) {
             came += usize::from(!event.deleted && event.kv.version == 1);
             went += usize::from(event.deleted);

@@ -120,7 +120,8 @@ impl EtcdKeys {
         let header = Some(self.header());
         let lease = self.store.leases.get(&request.id).filter(|lease| !lease.has_ended(now));
         let Some(lease) = lease else {
-            let (id, ttl) = (request.id, -1);
+            let id = request.id;
+            let ttl = -1;
             return LeaseTimeToLiveResponse { header, id, ttl, ..Default::default() };
         };
         let ttl = i64::try_from(lease.left(now).as_secs()).expect("below the time to live");

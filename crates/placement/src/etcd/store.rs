@@ -283,7 +283,8 @@ impl EtcdStore {
 
     /// Events may come in any order: a new leader reads them as it finds them.
     fn put_event(&mut self, revision: Revision, event: Event) {
-        let (key, event) = (event.kv.key.clone(), Arc::new(event));
+        let key = event.kv.key.clone();
+        let event = Arc::new(event);
         self.size.events += 1;
         self.size.bytes += event.bytes();
         self.events.insert(revision, event.clone());
@@ -307,7 +308,9 @@ impl EtcdStore {
         let key = &event.kv.key;
         self.size.events -= 1;
         self.size.bytes -= event.bytes();
-        let (mut is_left, mut before, mut now) = (true, None, None);
+        let mut is_left = true;
+        let mut before = None;
+        let mut now = None;
         self.keys.update(key, |history| {
             before = history.live().map(Event::place);
             is_left = history.remove(revision);
@@ -332,7 +335,8 @@ impl EtcdStore {
             self.size.live_bytes += place.bytes;
         }
         let lease = |place: Option<Place>| place.map_or(0, |place| place.lease);
-        let (before, now) = (lease(before), lease(now));
+        let before = lease(before);
+        let now = lease(now);
         if before != now {
             if before != 0 {
                 self.attached.remove(&(before, key.clone()));
@@ -367,7 +371,8 @@ impl EtcdStore {
             None => self.keys.weight(),
         };
         let now = below_end.saturating_sub(self.keys.weight_below(span.start()));
-        let (mut came, mut went) = (0, 0);
+        let mut came = 0;
+        let mut went = 0;
         for (_, event) in self.events.from(&Revision::first(revision.saturating_add(1))) {
             if span.contains(&event.kv.key) {
                 came += usize::from(!event.deleted && event.kv.version == 1);

@@ -79,7 +79,8 @@ impl<K: Ord + Clone, V: Clone + Weigh> Tree<K, V> {
     where
         K: Borrow<Q>,
     {
-        let (mut below, mut next) = (0, self.root.as_deref());
+        let mut below = 0;
+        let mut next = self.root.as_deref();
         while let Some(node) = next {
             next = match node {
                 Node::Leaf(entries) => {
@@ -154,7 +155,8 @@ impl<K: Ord + Clone, V: Clone + Weigh> Tree<K, V> {
             self.root = Some(Arc::new(Node::Leaf(vec![(key, value)])));
             return;
         };
-        let (sought, weight) = (key.clone(), value.weight());
+        let sought = key.clone();
+        let weight = value.weight();
         let edited = Arc::make_mut(root).edit(&sought, |entries, place| match place {
             Ok(place) => weight.wrapping_sub(replace(&mut entries[place].1, value).weight()),
             Err(place) => {
@@ -381,11 +383,13 @@ mod tests {
     fn seeded_changes_make_what_an_ordinary_map_holds_and_copies_stay_as_they_were() {
         for seed in 0..20 {
             let mut prng = Prng::new(seed);
-            let (mut tree, mut model) = (Tree::default(), BTreeMap::new());
+            let mut tree = Tree::default();
+            let mut model = BTreeMap::new();
             let mut copies = Vec::new();
             for round in 0..6_000 {
                 // Grows, then shrinks to nothing.
-                let (key, grows) = (prng.below(4_000), round < 3_000);
+                let key = prng.below(4_000);
+                let grows = round < 3_000;
                 if prng.one_in(if grows { 8 } else { 2 }) {
                     assert_eq!(tree.remove(&key), model.remove(&key));
                 } else if grows {

@@ -106,7 +106,9 @@ impl Watches {
             None
         };
         if let Some(reason) = refusal {
-            let (created, canceled, cancel_reason) = (true, true, reason.to_owned());
+            let created = true;
+            let canceled = true;
+            let cancel_reason = reason.to_owned();
             let answer = about(keys, NO_WATCH);
             self.answers.push_back(WatchResponse { created, canceled, cancel_reason, ..answer });
             return;
@@ -182,7 +184,8 @@ impl Watches {
         // Clients take 0 for "not compacted". etcd says -1 when nothing was given up yet.
         let compacted = if store.compacted == 0 { -1 } else { store.compacted };
         if watch.stands_at < compacted {
-            let (compact_revision, canceled) = (compacted, true);
+            let compact_revision = compacted;
+            let canceled = true;
             let answer = about(keys, id);
             self.answers.push_back(WatchResponse { compact_revision, canceled, ..answer });
             self.watches.remove(&id);
@@ -212,7 +215,9 @@ impl Watches {
 impl Watch {
     /// The watch's own among the next events, whole revisions. It stands behind them then.
     fn see(&mut self, store: &EtcdStore) -> Vec<mvccpb::Event> {
-        let (mut found, mut bytes, mut revision) = (Vec::new(), 0, 0);
+        let mut found = Vec::new();
+        let mut bytes = 0;
+        let mut revision = 0;
         let begun_at = self.stands_at;
         self.stands_at = store.revision + 1;
         self.keeps_up &= store.revision - begun_at < KEEPS_UP_REVISIONS;
@@ -267,7 +272,8 @@ impl Watch {
 
 /// Pieces of about the size of an answer.
 fn in_pieces(events: Vec<mvccpb::Event>) -> Vec<Vec<mvccpb::Event>> {
-    let (mut pieces, mut bytes) = (vec![Vec::new()], 0);
+    let mut pieces = vec![Vec::new()];
+    let mut bytes = 0;
     for event in events {
         let more = prost::Message::encoded_len(&event);
         if bytes > 0 && bytes + more > ANSWER_BYTES_MAX {

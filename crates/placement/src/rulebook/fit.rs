@@ -93,7 +93,8 @@ impl Fitting<'_> {
 /// How far apart the copies are: the sum over the pairs that are kept apart by the same labels.
 pub(crate) fn isolation(asks: &[Ask], held: &[Held<'_>], slots: &[Slot]) -> u64 {
     let placed = slots.iter().filter_map(|slot| {
-        let (ask, labels) = (&asks[slot.ask], held[slot.held?].labels);
+        let ask = &asks[slot.ask];
+        let labels = held[slot.held?].labels;
         let place = Place::of(labels, &ask.location_labels);
         (!ask.location_labels.is_empty()).then_some((ask, place))
     });
@@ -155,7 +156,8 @@ mod tests {
 
     #[test]
     fn a_copy_makes_way_for_a_rule_that_has_no_other() {
-        let (a, b) = (labels("a", ""), labels("b", ""));
+        let a = labels("a", "");
+        let b = labels("b", "");
         let held = [&a, &b].map(|labels| Held { labels, votes: true });
         let either = ask(RuleRole::Voter, 1, "zone", &["a", "b"]);
         let only_a = ask(RuleRole::Voter, 1, "zone", &["a"]);

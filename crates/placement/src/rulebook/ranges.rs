@@ -70,7 +70,8 @@ impl Ranges {
         let order = |rule: &PlacementRule| -> (i64, bool) {
             groups.get(&rule.group).map_or((0, false), |group| (group.index, group.overrides))
         };
-        let (mut valid, mut labelled) = (BTreeMap::new(), Vec::new());
+        let mut valid = BTreeMap::new();
+        let mut labelled = Vec::new();
         for (start, change) in borders(rules.iter().copied().chain(own_default), labels) {
             for rule in change.ends {
                 valid.remove(&place_of(rule, order(rule).0));

@@ -41,7 +41,8 @@ struct Draft {
 
 impl Draft {
     fn new(now: &Rules) -> Self {
-        let (rules, groups) = (now.rules.clone(), now.groups.clone());
+        let rules = now.rules.clone();
+        let groups = now.groups.clone();
         let rules = Rules { rules, groups, labels: now.labels.clone(), ..Default::default() };
         Self { rules, default: now.default.clone(), rows: RowChanges::default() }
     }
@@ -174,7 +175,8 @@ impl Placement {
         default: &PlacementRule,
         rows: &mut RowChanges,
     ) -> Result<(), PlacementError> {
-        let (now, labels) = (&self.rules.default, default.location_labels.join(","));
+        let now = &self.rules.default;
+        let labels = default.location_labels.join(",");
         let copies = default.count.to_string();
         let mut changes = Vec::new();
         if default.count != now.count {

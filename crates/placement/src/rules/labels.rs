@@ -67,7 +67,8 @@ impl Placement {
     /// Takes labels back whose time is over. A rule without any left goes, too.
     pub(crate) fn end_labels(&self, time_ms: u64, rows: &mut RowChanges) {
         for rule in self.rules.labels.values().filter(|rule| rule.is_over(time_ms)) {
-            let (key, mut rule) = (RowKey::RegionLabel(rule.id.clone()), rule.clone());
+            let key = RowKey::RegionLabel(rule.id.clone());
+            let mut rule = rule.clone();
             rule.labels.retain(|label| !(1..=time_ms).contains(&label.ends_ms));
             match rule.labels.is_empty() {
                 true => rows.delete(&key),

@@ -56,7 +56,8 @@ impl View<'_> {
 
 /// Moves what is busy away from stores that work more than others.
 pub(crate) fn balance(view: &View<'_>) -> Vec<Wish> {
-    let (mut view, mut wishes) = (view.clone(), Vec::new());
+    let mut view = view.clone();
+    let mut wishes = Vec::new();
     while view.moves.hot > 0 {
         let Some(wish) = next(&view) else { break };
         view.take(&wish, BALANCE_HOT);
@@ -86,7 +87,8 @@ fn next(view: &View<'_>) -> Option<Wish> {
 
 /// What there is to say of a store that works more than others, for people.
 pub(crate) fn excess(view: &View<'_>, id: StoreId) -> Option<String> {
-    let (mean, work) = (mean(view), view.stores.get(&id)?.work as f64);
+    let mean = mean(view);
+    let work = view.stores.get(&id)?.work as f64;
     if work < LITTLE || work < mean * (1.0 + UNEVEN) {
         return None;
     }
@@ -107,7 +109,8 @@ type Search = fn(&View<'_>, &[(u64, StoreId)], StoreId, RegionId) -> Option<Wish
 /// Whether the other store does clearly less with so much more than the one does now: then the move
 /// back would not help.
 fn helps(view: &View<'_>, from: StoreId, to: StoreId, work: u64) -> bool {
-    let (from, to) = (view.stores[&from].work, view.stores[&to].work);
+    let from = view.stores[&from].work;
+    let to = view.stores[&to].work;
     to + work + work / 4 <= from
 }
 

@@ -82,7 +82,8 @@ fn push<I: Iterator<Item = RegionId>>(
 /// To the lowest stores, which may be followers of few regions.
 fn pull(view: &View<'_>, levels: &Levels) -> Option<Move> {
     let order = levels.high_first();
-    let (highest, mut looks) = (*order.first()?, 0);
+    let highest = *order.first()?;
+    let mut looks = 0;
     let leader = |id| view.regions.get(id).and_then(|region| region.leader_store());
     for to in order.iter().rev().take_while(|to| levels.are_uneven(highest, **to)) {
         let regions = view.regions.by_store().followed(*to, view.first(*to)).take(LOOKS - looks);
@@ -143,7 +144,8 @@ pub(crate) fn is_well(region: &RegionInfo, peer: &metapb::Peer) -> bool {
 
 /// Moves all leaders from the stores that shall have none; the placement driver itself comes last.
 pub(crate) fn evict(view: &View<'_>) -> Vec<Wish> {
-    let (mut levels, mut wishes) = (levels(view), Vec::new());
+    let mut levels = levels(view);
+    let mut wishes = Vec::new();
     let evicted = view.stores.iter().filter(|(_, store)| store.evicted).map(|(id, _)| *id);
     for from in evicted {
         let led = view.regions.by_store().led(from, 0);
@@ -170,9 +172,10 @@ pub(crate) fn evict(view: &View<'_>) -> Vec<Wish> {
 
 /// Moves the placement driver to the member that somebody prefers.
 pub(crate) fn prefer(view: &View<'_>) -> Vec<Wish> {
-    let (id, priority) = (RegionId::SYSTEM, |store: &StoreId| {
+    let id = RegionId::SYSTEM;
+    let priority = |store: &StoreId| {
         view.stores.get(store).map_or(0.0, |store| store.settings.driver_priority)
-    });
+    };
     let is_free = !view.busy.contains(&id) && !view.resting.contains_key(&id);
     let Some(region) = view.system.filter(|_| is_free) else { return Vec::new() };
     let heirs = region.meta.peers.iter().filter(|peer| is_well(region, peer));

@@ -70,7 +70,8 @@ impl Levels {
     /// The first rule.
     pub(crate) fn are_uneven(&self, high: StoreId, low: StoreId) -> bool {
         let (Some(high), Some(low)) = (self.0.get(&high), self.0.get(&low)) else { return false };
-        let (high, low) = (high.height(), low.height());
+        let high = high.height();
+        let low = low.height();
         high - low > CHANCE * f64::midpoint(high, low).sqrt()
     }
 

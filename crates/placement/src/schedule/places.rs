@@ -44,7 +44,8 @@ impl View<'_> {
 
     /// Whether the isolation level lets a copy be on `store` beside copies on `others`.
     pub(crate) fn may_join(&self, store: StoreId, others: &[StoreId]) -> bool {
-        let (labels, level) = (&self.settings.location_labels, &self.settings.isolation_level);
+        let labels = &self.settings.location_labels;
+        let level = &self.settings.isolation_level;
         let Some(level) = labels.iter().position(|label| label.eq_ignore_ascii_case(level)) else {
             return true;
         };
@@ -91,7 +92,8 @@ pub(crate) fn ruled_isolation(view: &View<'_>, demand: &Demand) -> u64 {
         let labels = &view.infos.get(id)?.meta.labels[..];
         Some(Held { labels, votes: !store.learns })
     });
-    let (stores, mut chosen) = (takes.collect::<Vec<_>>(), Vec::new());
+    let stores = takes.collect::<Vec<_>>();
+    let mut chosen = Vec::new();
     let worth = |chosen: &[usize]| {
         let held: Vec<Held<'_>> = chosen.iter().map(|at| stores[*at]).collect();
         let slots = fit(&demand.asks, &held, None);

@@ -54,7 +54,8 @@ struct Copies {
 
 impl Copies {
     fn of(view: &View<'_>, region: &RegionInfo, leader: PeerId) -> Self {
-        let (pending, peers) = (region.pending(), region.peers());
+        let pending = region.pending();
+        let peers = region.peers();
         let in_joint_state = peers.iter().any(|peer| peer.role.is_joint());
         let lost = |peer: &Peer| view.plain_fitness(peer.store_id) == Fitness::Lost;
         let (learners, voters): (Vec<_>, Vec<_>) =
@@ -155,7 +156,8 @@ fn takers<'a>(
     view: &'a View<'_>,
     region: &'a RegionInfo,
 ) -> impl Iterator<Item = (&'a StoreId, &'a StoreView)> {
-    let (has, counted) = (stores_of(region), counted(view, region));
+    let has = stores_of(region);
+    let counted = counted(view, region);
     let takes = move |(id, store): &(&StoreId, &StoreView)| {
         let takes = store.fitness == Fitness::Takes && !store.exclusive;
         takes && !has.contains(id) && view.may_join(**id, &counted)

@@ -62,7 +62,8 @@ pub(crate) fn need(view: &View<'_>, region: &RegionInfo, asks: &[Ask]) -> Option
     let (lost, peers): (Vec<_>, Vec<_>) = all.iter().copied().partition(is_lost);
     let site = Site::of(view, region);
     let slots = site.fit(&copies(&peers), None);
-    let (pending, down) = (region.pending(), region.down());
+    let pending = region.pending();
+    let down = region.down();
     let fitting = Fitting { site, asks, leader, peers, lost, pending, down, slots };
     let needed = fitting
         .missing(view, region)

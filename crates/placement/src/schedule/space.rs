@@ -48,7 +48,8 @@ fn takes_part(store: &StoreView) -> bool {
 
 /// Moves copies from stores that hold more than their share.
 pub(crate) fn balance(view: &View<'_>) -> Vec<Wish> {
-    let (mut view, mut wishes) = (view.clone(), Vec::new());
+    let mut view = view.clone();
+    let mut wishes = Vec::new();
     let kinds: BTreeSet<bool> = view.stores.values().map(|store| store.exclusive).collect();
     for exclusive in kinds {
         wishes.extend(balance_among(&mut view, exclusive));
@@ -57,7 +58,9 @@ pub(crate) fn balance(view: &View<'_>) -> Vec<Wish> {
 }
 
 fn balance_among(view: &mut View<'_>, exclusive: bool) -> Vec<Wish> {
-    let (unit, mut levels, mut wishes) = (piece(view), levels(view, exclusive), Vec::new());
+    let unit = piece(view);
+    let mut levels = levels(view, exclusive);
+    let mut wishes = Vec::new();
     while view.moves.regions > 0 {
         let Some((region, from, to)) = next(view, &levels, unit) else { break };
         let info = view.regions.get(region).expect("it was just chosen");
@@ -81,7 +84,8 @@ fn next(view: &View<'_>, levels: &Levels, unit: f64) -> Option<(RegionId, StoreI
     let sources = order.iter().take_while(|from| levels.are_uneven(**from, lowest));
     for from in sources.filter(|from| gives(from) && !targets.is_empty()).take(STORES) {
         let mut second_best: Option<((bool, bool), _)> = None;
-        let (index, first) = (view.regions.by_store(), view.first(*from));
+        let index = view.regions.by_store();
+        let first = view.first(*from);
         let led = index.led(*from, first).take(LED_TRIES);
         for id in index.followed(*from, first).take(TRIES).chain(led) {
             let worth = |region: &&RegionInfo| view.is_worth_moving(region);
@@ -89,7 +93,8 @@ fn next(view: &View<'_>, levels: &Levels, unit: f64) -> Option<(RegionId, StoreI
             if view.is_pinned(region) {
                 continue;
             }
-            let (site, amount) = (Site::of(view, region), view.size(region) as f64 / unit);
+            let site = Site::of(view, region);
+            let amount = view.size(region) as f64 / unit;
             // It moves to a better place first, and perhaps to that one.
             let moves_anyway = view.settings.location_replacement && view.moves.places > 0;
             if moves_anyway && site.isolation() < view.reachable(region) {

@@ -334,7 +334,8 @@ impl View<'_> {
 
     /// The region will be on these stores and no others.
     fn expect_on(&mut self, region: &RegionInfo, stores: &[StoreId]) {
-        let (size, here) = (self.size(region), stores_of(region));
+        let size = self.size(region);
+        let here = stores_of(region);
         stores.iter().filter(|to| !here.contains(to)).for_each(|to| self.gain(*to, size));
         here.iter().filter(|from| !stores.contains(from)).for_each(|from| self.lose(*from, size));
     }

@@ -67,7 +67,8 @@ fn what_somebody_moved_by_hand_stays_for_a_while() {
     };
     let moved = led_by_two(&model);
     for id in &moved {
-        let (now, goal) = (model.host.now, Goal::TransferLeader(StoreId(1)));
+        let now = model.host.now;
+        let goal = Goal::TransferLeader(StoreId(1));
         model.host.placement.set_goal(RegionId(*id), goal, now).unwrap();
     }
     model.pass(300);

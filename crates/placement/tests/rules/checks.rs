@@ -34,7 +34,8 @@ pub(crate) struct Checks {
 
 impl Default for Checks {
     fn default() -> Self {
-        let (left, came) = (BTreeSet::new(), BTreeMap::new());
+        let left = BTreeSet::new();
+        let came = BTreeMap::new();
         Self { left, came, limit: 15.0, isolation: BTreeMap::new(), places: BTreeMap::new() }
     }
 }
@@ -114,7 +115,8 @@ impl Model {
         assert!(peers.len() <= 8, "region {id} has {} copies", peers.len());
         let voters = peers.iter().filter(|peer| peer.role() == metapb::PeerRole::Voter);
         let silent = |peer: &&metapb::Peer| self.disks[&peer.store_id].silent;
-        let (count, lost) = (voters.clone().count(), voters.filter(silent).count());
+        let count = voters.clone().count();
+        let lost = voters.filter(silent).count();
         assert!(2 * lost < count, "region {id} lost its quorum");
         if self.checks.places.is_empty() || peers.len() != 3 || !group.pending.is_empty() {
             return;

@@ -40,7 +40,8 @@ fn watched(host: &Host, path: &str, start_revision: i64) -> Vec<pdpb::GlobalConf
     let create =
         WatchCreateRequest { key, range_end, start_revision, prev_kv: true, ..Default::default() };
     let request_union = Some(RequestUnion::CreateRequest(create));
-    let (mut watches, keys) = (Watches::default(), host.placement.etcd());
+    let mut watches = Watches::default();
+    let keys = host.placement.etcd();
     watches.take(&keys, WatchRequest { request_union }, host.now);
     let answers = std::iter::from_fn(|| watches.next(&keys, host.now));
     answers.flat_map(|answer| answer.events).filter_map(config_event).collect()

@@ -436,7 +436,8 @@ fn whatever_is_called_safe_points_only_grow_and_barriers_hold() {
         let mut host = Host::bootstrapped();
         let mut before = (0, 0);
         for _ in 0..80 {
-            let (ts, ttl) = (prng.below(200), prng.below(20) as i64 - 2);
+            let ts = prng.below(200);
+            let ttl = prng.below(20) as i64 - 2;
             let id = ["a", "b", "c"][prng.below(3) as usize];
             match prng.below(8) {
                 0 => drop(update(&mut host, ts)),

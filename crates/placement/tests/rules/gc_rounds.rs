@@ -37,7 +37,8 @@ fn safe_points(host: &Host) -> (TimeStamp, TimeStamp) {
 
 /// A store's node was started with this in its configuration.
 fn start(host: &mut Host, id: u64, life_time: &str) {
-    let (key, value) = (GC_LIFE_TIME_LABEL.to_owned(), life_time.to_owned());
+    let key = GC_LIFE_TIME_LABEL.to_owned();
+    let value = life_time.to_owned();
     let labels = vec![metapb::StoreLabel { key, value }];
     host.put_store(metapb::Store { labels, ..store(id) }).unwrap();
 }

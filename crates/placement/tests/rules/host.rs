@@ -22,7 +22,8 @@ pub(crate) struct Host {
 impl Host {
     /// A cluster that nobody has bootstrapped.
     pub(crate) fn new() -> Self {
-        let (now, wall_ms) = (Instant::ZERO, 1_700_000_000_000);
+        let now = Instant::ZERO;
+        let wall_ms = 1_700_000_000_000;
         let placement = Placement::load(CLUSTER, [], now, wall_ms).unwrap();
         Self { rows: BTreeMap::new(), placement, now, wall_ms }
     }

@@ -40,7 +40,8 @@ fn report(host: &mut Host, at: u64) {
 }
 
 fn report_stores(host: &mut Host) {
-    let (now, wall_ms) = (host.now, host.wall_ms);
+    let now = host.now;
+    let wall_ms = host.wall_ms;
     let ids: Vec<u64> = host.placement.stores().map(|store| store.meta.id).collect();
     for store_id in ids {
         let used_size = if store_id <= STORES { 300 * GIB } else { 0 };
@@ -48,7 +49,8 @@ fn report_stores(host: &mut Host) {
         let available = capacity - used_size;
         let stats =
             pdpb::StoreStats { store_id, capacity, available, used_size, ..Default::default() };
-        let (header, stats) = (header(), Some(stats));
+        let header = header();
+        let stats = Some(stats);
         let request = pdpb::StoreHeartbeatRequest { header, stats, ..Default::default() };
         host.placement.store_heartbeat(&request, now, wall_ms).unwrap();
     }
@@ -76,7 +78,9 @@ fn say(text: &str) {
 
 /// So many seconds of the cluster's life. Prints what one of them costs.
 fn live(host: &mut Host, seconds: u64, what: &str) -> f64 {
-    let (mut reports, mut looks, mut orders) = (Duration::ZERO, Duration::ZERO, 0);
+    let mut reports = Duration::ZERO;
+    let mut looks = Duration::ZERO;
+    let mut orders = 0;
     for second in 0..seconds {
         if second % 10 == 0 {
             report_stores(host);
@@ -94,7 +98,8 @@ fn live(host: &mut Host, seconds: u64, what: &str) -> f64 {
         }
     }
     let percent = |time: Duration| time.as_secs_f64() * 100.0 / seconds as f64;
-    let (reports, looks) = (percent(reports), percent(looks));
+    let reports = percent(reports);
+    let looks = percent(looks);
     say(&format!(
         "{what:<44} reports {reports:>5.1} %  checks {looks:>5.1} % of a core  {orders} orders"
     ));
@@ -111,9 +116,11 @@ fn a_thousand_stores_and_a_million_regions() {
     let peers = (1..=3).map(|store| peer(u64::MAX - store, store)).collect();
     host.heartbeat(metapb::Region { peers, ..system }).unwrap();
     report_stores(&mut host);
-    let (before, began) = (memory_mib(), Instant::now());
+    let before = memory_mib();
+    let began = Instant::now();
     (0..REGIONS).for_each(|at| report(&mut host, at));
-    let (took, memory) = (began.elapsed().as_secs_f64(), memory_mib() - before);
+    let took = began.elapsed().as_secs_f64();
+    let memory = memory_mib() - before;
     say(&format!("{STORES} stores, {REGIONS} regions: {memory} MiB, all reported in {took:.1} s"));
     assert!(memory < 1_536, "{memory} MiB");
 

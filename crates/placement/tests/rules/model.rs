@@ -197,7 +197,8 @@ impl Model {
 
     /// Its data are dropped, and their space is free some minutes later.
     pub(crate) fn empty(&mut self, id: u64) {
-        let (size, until) = (self.sizes[&id], self.host.now + FREED_AFTER);
+        let size = self.sizes[&id];
+        let until = self.host.now + FREED_AFTER;
         for peer in &self.groups[&id].meta.peers {
             self.disks.get_mut(&peer.store_id).unwrap().leftovers.push((until, size));
         }
@@ -252,7 +253,8 @@ impl Model {
 
     /// Clients read and write so many bytes of the region in a second, one KiB a key.
     pub(crate) fn busy(&mut self, id: u64, read_bytes: u64, written_bytes: u64) {
-        let (read_keys, written_keys) = (read_bytes / 1_024, written_bytes / 1_024);
+        let read_keys = read_bytes / 1_024;
+        let written_keys = written_bytes / 1_024;
         let flow = Flow { written_bytes, written_keys, read_bytes, read_keys };
         self.traffic.insert(id, (flow, self.host.now));
     }
@@ -268,7 +270,8 @@ impl Model {
 
     /// What passed through the region since it was told last.
     fn flow(&mut self, id: u64) -> Flow {
-        let (now, noise) = (self.host.now, self.noise);
+        let now = self.host.now;
+        let noise = self.noise;
         let Some((flow, told_at)) = self.traffic.get_mut(&id) else { return Flow::default() };
         let seconds = now.since(std::mem::replace(told_at, now)).as_secs_f64();
         let percent = 100 - noise + self.prng.below(2 * noise + 1);
@@ -330,7 +333,8 @@ impl Model {
     }
 
     pub(crate) fn report_stores(&mut self) {
-        let (now, wall_ms) = (self.host.now, self.host.wall_ms);
+        let now = self.host.now;
+        let wall_ms = self.host.wall_ms;
         self.reported_at = Some(now);
         for id in self.disks.keys().copied().collect::<Vec<_>>() {
             let data = self.data(id);
@@ -350,7 +354,8 @@ impl Model {
                 slow_score: disk.slow_score,
                 ..Default::default()
             };
-            let (header, stats) = (header(), Some(stats));
+            let header = header();
+            let stats = Some(stats);
             let request = pdpb::StoreHeartbeatRequest { header, stats, ..Default::default() };
             self.host.placement.store_heartbeat(&request, now, wall_ms).unwrap();
         }
@@ -452,7 +457,9 @@ impl Model {
 
     /// Time passes until there was nothing to do for a minute. Returns how many seconds it took.
     pub(crate) fn settle(&mut self, seconds: u64) -> u64 {
-        let (begun, mut changed, mut last) = (self.host.now, self.host.now, self.steps);
+        let begun = self.host.now;
+        let mut changed = self.host.now;
+        let mut last = self.steps;
         while self.host.now.since(changed) < Duration::from_secs(60) {
             self.pass(1);
             if self.steps != last || !self.copying.is_empty() {
@@ -524,7 +531,8 @@ impl Model {
 
     /// What a change of members does to the disks.
     fn account(&mut self, id: u64, change: &PeerChange, before: &[metapb::Peer], by: &str) {
-        let (size, now) = (self.sizes[&id], self.host.now);
+        let size = self.sizes[&id];
+        let now = self.host.now;
         match change {
             PeerChange::AddLearner(peer) if before.iter().all(|old| old.id != peer.id.0) => {
                 self.steps.peers += usize::from(id != SYSTEM);
@@ -586,7 +594,8 @@ impl Model {
             peer.id = first + 1 + at as u64;
         }
         let leader = self.groups[&id].leader.store_id;
-        let (left_id, right) = (left.id, metapb::Region { start_key: key, ..meta });
+        let left_id = left.id;
+        let right = metapb::Region { start_key: key, ..meta };
         for meta in [left, right] {
             let id = meta.id;
             self.insert(meta, size);

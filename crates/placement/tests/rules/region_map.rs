@@ -77,10 +77,12 @@ fn either_half_of_a_split_may_report_first() {
     for left_first in [true, false] {
         let mut host = Host::bootstrapped();
         // The original id keeps the right part.
-        let (left, right) = (region(8, "", "m", 2), region(2, "m", "", 2));
+        let left = region(8, "", "m", 2);
+        let right = region(2, "m", "", 2);
         let (first, second) = if left_first { (left, right) } else { (right, left) };
-        let (first_id, held, other) =
-            (first.id, first.start_key.clone(), if left_first { "m" } else { "" });
+        let first_id = first.id;
+        let held = first.start_key.clone();
+        let other = if left_first { "m" } else { "" };
         host.heartbeat(first).unwrap();
         assert_eq!(
             host.get_region(std::str::from_utf8(&held).unwrap()).region.unwrap().id,

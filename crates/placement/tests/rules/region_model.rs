@@ -91,7 +91,8 @@ fn random_region(prng: &mut Prng) -> Known {
 
 #[test]
 fn the_map_agrees_with_the_model() {
-    let (mut taken, mut refused) = (0, 0);
+    let mut taken = 0;
+    let mut refused = 0;
     for seed in 0..300 {
         let mut prng = Prng::new(seed);
         let mut host = Host::bootstrapped();

@@ -66,9 +66,11 @@ impl Fake {
     }
 
     fn report_stats(&mut self, stats: pdpb::StoreStats) {
-        let (header, stats) = (header(), Some(stats));
+        let header = header();
+        let stats = Some(stats);
         let request = pdpb::StoreHeartbeatRequest { header, stats, ..Default::default() };
-        let (now, wall_ms) = (self.host.now, self.host.wall_ms);
+        let now = self.host.now;
+        let wall_ms = self.host.wall_ms;
         self.host.placement.store_heartbeat(&request, now, wall_ms).unwrap();
     }
 
@@ -382,7 +384,9 @@ fn a_large_disk_with_few_regions_may_be_fuller() {
         others.iter().for_each(|id| fake.join(*id));
         fake.host.put_store(store(4)).unwrap();
         fake.report();
-        let (store_id, capacity, available) = (4, 100 << 30, free_mib << 20);
+        let store_id = 4;
+        let capacity = 100 << 30;
+        let available = free_mib << 20;
         let stats = pdpb::StoreStats { store_id, capacity, available, ..Default::default() };
         fake.report_stats(stats);
         fake.settle();

@@ -145,7 +145,8 @@ fn a_full_bucket_gives_at_once_and_an_empty_one_over_time() {
 #[test]
 fn greedy_clients_share_the_fill_rate_whoever_asks_how_often() {
     for seed in 0..20 {
-        let (mut host, mut rng) = (Host::new(), Prng::new(seed));
+        let mut host = Host::new();
+        let mut rng = Prng::new(seed);
         host.write(|p| p.add_resource_group(group("a", 1_000, 1_000))).unwrap();
         let clients = 1 + rng.below(5);
         let rhythms: Vec<u64> = (0..clients).map(|_| 1 + rng.below(20)).collect();
@@ -159,7 +160,8 @@ fn greedy_clients_share_the_fill_rate_whoever_asks_how_often() {
             }
             host.pass(SECOND / 20);
         }
-        let (all, came) = (granted.iter().sum::<f64>(), 1_000.0 * seconds as f64);
+        let all = granted.iter().sum::<f64>();
+        let came = 1_000.0 * seconds as f64;
         assert!(all <= came * 1.03 && all >= came * 0.97, "seed {seed}: {all} of {came}");
         let fair = came / clients as f64;
         assert!(granted.iter().all(|one| (one / fair - 1.0).abs() < 0.1), "{seed}: {granted:?}");

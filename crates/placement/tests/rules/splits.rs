@@ -80,7 +80,9 @@ fn reported_siblings_lie_side_by_side() {
         let request = pdpb::ReportBatchSplitRequest { header: header(), regions };
         host.placement.report_batch_split(&request).map(drop).map_err(|error| kind(&error))
     };
-    let (a, b, c) = (region(8, "", "d", 3), region(10, "d", "m", 3), region(2, "m", "", 3));
+    let a = region(8, "", "d", 3);
+    let b = region(10, "d", "m", 3);
+    let c = region(2, "m", "", 3);
     assert_eq!(report(vec![a.clone(), b.clone(), c.clone()]), Ok(()));
     assert_eq!(report(vec![a.clone(), c.clone()]), Err(ErrorType::Unknown));
     assert_eq!(report(vec![c.clone(), a.clone()]), Err(ErrorType::Unknown));

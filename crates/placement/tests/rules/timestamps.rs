@@ -148,7 +148,8 @@ fn the_bound_is_saved_before_use_and_a_new_leader_starts_there() {
     assert!(host.timestamps(1).physical_ms() < bound(&host));
     assert_ne!(host.rows, rows);
 
-    let (old, wall_ms) = (bound(&host), host.wall_ms);
+    let old = bound(&host);
+    let wall_ms = host.wall_ms;
     host.restart();
     let ts = host.timestamps(1);
     assert_eq!(ts.physical_ms(), old, "above all the old leader may have given out");

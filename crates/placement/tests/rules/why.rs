@@ -61,7 +61,8 @@ fn a_store_without_its_share_has_a_reason() {
 #[test]
 fn a_region_that_breaks_a_rule_has_a_reason() {
     let mut model = grown();
-    let (now, day) = (model.host.now, Duration::from_secs(24 * 3_600));
+    let now = model.host.now;
+    let day = Duration::from_secs(24 * 3_600);
     model.host.placement.pause_checker(Checker::Replica, day, now);
     model.set(&[("max-replicas", "2")]);
     of_region(&model, "it has 3 copies and needs 2");

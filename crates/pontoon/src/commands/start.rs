@@ -106,8 +106,8 @@ pub fn run(args: &StartArgs) -> Result<(), CommandError> {
 
 async fn serve(config: Config, until_stdin_closes: bool) -> Result<(), CommandError> {
     let stop = |kind| signal(kind).map_err(|error| CommandError::new(format!("signals: {error}")));
-    let (mut terminate, mut interrupt) =
-        (stop(SignalKind::terminate())?, stop(SignalKind::interrupt())?);
+    let mut terminate = stop(SignalKind::terminate())?;
+    let mut interrupt = stop(SignalKind::interrupt())?;
     let mut orphaned = watch_stdin(until_stdin_closes);
     let mut opening = Box::pin(Node::open(config));
     let opened = tokio::select! {

@@ -102,7 +102,8 @@ async fn region_error(store: &mut Store, context: kvrpcpb::Context) -> proto::er
         ..Default::default()
     };
     let get = store.client.raw_get(request).await.expect("it answers").into_inner();
-    let (put, get) = (put.region_error.expect("refused"), get.region_error.expect("refused"));
+    let put = put.region_error.expect("refused");
+    let get = get.region_error.expect("refused");
     assert_eq!(put, get, "reads and writes are refused alike");
     put
 }

@@ -112,7 +112,8 @@ fn account(number: u64) -> String {
 async fn transfers(db: Db<GrpcLink>, stop: Arc<AtomicBool>) -> u64 {
     let mut done = 0;
     while !stop.load(Ordering::Relaxed) {
-        let (from, to) = (account(done % ACCOUNTS), account((done * 7 + 3) % ACCOUNTS));
+        let from = account(done % ACCOUNTS);
+        let to = account((done * 7 + 3) % ACCOUNTS);
         let mut txn = db.begin(TxnOptions::default()).await.expect("begun");
         for (key, change) in [(from, -1), (to, 1)] {
             let value = txn.get(key.as_bytes()).await.expect("read").expect("there");
@@ -190,7 +191,8 @@ async fn what_cannot_be_restored_is_refused_in_one_line() {
     let old = Cluster::start(ApiVersion::V1).await;
     old.put_raw((0..200).map(|i| (format!("k{i:03}"), i.to_string()))).await;
     let folder = old.backup();
-    let (from, manifest) = (["restore", "--from", text(&folder)], folder.join("manifest.jsonl"));
+    let from = ["restore", "--from", text(&folder)];
+    let manifest = folder.join("manifest.jsonl");
     let error = old.refused(&["backup", "--to", text(&folder)]);
     assert!(error.contains("holds a backup already"), "{error}");
     let error = old.refused(&from);
@@ -199,7 +201,8 @@ async fn what_cannot_be_restored_is_refused_in_one_line() {
     assert!(error.contains("\"s4://x\" is no folder"), "{error}");
 
     let new = Cluster::start(ApiVersion::V1).await;
-    let (name, whole) = (folder.join("raw-000001.rows"), fs::read(folder.join("raw-000001.rows")));
+    let name = folder.join("raw-000001.rows");
+    let whole = fs::read(folder.join("raw-000001.rows"));
     let whole = whole.expect("it is there");
     let mut damaged = whole.clone();
     damaged[whole.len() / 2] ^= 1;
@@ -232,7 +235,8 @@ async fn what_changed_since_an_earlier_backup_is_enough() {
     old.put_txn((0..400).map(|i| (format!("long:{i:04}"), format!("{i} ").repeat(200)))).await;
     old.put_raw((0..2_000).map(|i| (format!("raw:{i:04}"), i.to_string()))).await;
     let folder = old.backup();
-    let (second, third) = (folder.with_file_name("second"), folder.with_file_name("third"));
+    let second = folder.with_file_name("second");
+    let third = folder.with_file_name("third");
 
     old.put_txn([("long:0007".to_owned(), "short now".to_owned())].into_iter()).await;
     let mut txn = old.db.begin(TxnOptions::default()).await.expect("begun");

@@ -50,8 +50,8 @@ fn the_server_is_asked_for_its_api_version() {
 /// As behind a proxy, or in a container whose port has another number outside.
 #[test]
 fn a_node_that_advertises_another_address_is_used_at_the_given_one() {
-    let (folder, advertised) =
-        (tempfile::tempdir().expect("a folder can be made"), closed_address());
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let advertised = closed_address();
     let node = Node::start(folder.path(), &["--advertise", &advertised]);
     let began = Instant::now();
     let lines = ["put a 1", "get a", "begin", "put b 2", "commit", "stores", "ttl missing"];
@@ -67,11 +67,13 @@ fn a_node_that_advertises_another_address_is_used_at_the_given_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_cannot_be_reached_is_named_with_its_address() {
-    let (folder, closed) = (tempfile::tempdir().expect("a folder can be made"), closed_address());
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let closed = closed_address();
     let node = Node::start(folder.path(), &[]);
     let db = remote::connect(node.address(), ApiVersion::V1, 1).await.expect("it serves");
     let cluster_id = db.link().cluster_id();
-    let (id, version) = (77, "8.5.0".to_owned());
+    let id = 77;
+    let version = "8.5.0".to_owned();
     let store = metapb::Store { id, address: closed.clone(), version, ..Default::default() };
     let url = format!("http://{}", node.address());
     let mut placement = PdClient::connect(url).await.expect("it serves");

@@ -42,7 +42,8 @@ fn one_command_runs_a_cluster_with_tls_and_says_how_to_connect() {
     assert!(done, "{error}");
 
     // The first two flags are the address.
-    let (plain, without) = (&flags[..2], &flags[..4]);
+    let plain = &flags[..2];
+    let without = &flags[..4];
     for command in [&["shell", "-e", "get a"][..], &["ctl", "stores"]] {
         let (done, _, error) = run(command, plain);
         assert!(!done && error.contains("this port speaks TLS"), "{error}");

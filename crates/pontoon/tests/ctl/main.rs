@@ -184,7 +184,8 @@ fn regions_merge(cluster: &Cluster) {
     cluster.ctl(0, &["split", &whole, "x"]);
     let regions = cluster.regions();
     assert_eq!(regions.len(), 3);
-    let (source, target) = (id(&regions[1]), id(&regions[2]));
+    let source = id(&regions[1]);
+    let target = id(&regions[2]);
     let printed = cluster.ctl(1, &["merge", &source, &target]);
     assert!(printed.contains(&target), "{printed}");
     assert_eq!(cluster.regions().len(), 2);

@@ -37,7 +37,8 @@ fn unpack(format: u32) -> PathBuf {
 }
 
 async fn check(store: &Embedded, expected: &BTreeMap<String, String>) {
-    let (raw, snapshot) = (store.raw(), store.snapshot().await.expect("a timestamp"));
+    let raw = store.raw();
+    let snapshot = store.snapshot().await.expect("a timestamp");
     let pairs = raw.scan(b"raw/0", b"raw/2", 1_000).await.expect("scanned");
     assert_eq!(texts(pairs), *expected);
     let pairs = snapshot.scan(b"txn/", b"txn0", 1_000).await.expect("scanned");
@@ -49,7 +50,8 @@ async fn check(store: &Embedded, expected: &BTreeMap<String, String>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_released_format_wrote_opens_whole_and_goes_on() {
-    let (folder, mut expected) = (unpack(1), written());
+    let folder = unpack(1);
+    let mut expected = written();
     let open = async || OpenOptions::new(&folder).open().await.expect("it opens");
     let store = open().await;
     check(&store, &expected).await;

@@ -14,7 +14,8 @@ async fn memory() -> Embedded {
 
 /// Every way to commit.
 fn all_options() -> [TxnOptions; 6] {
-    let (optimistic, pessimistic) = (TxnOptions::optimistic(), TxnOptions::pessimistic());
+    let optimistic = TxnOptions::optimistic();
+    let pessimistic = TxnOptions::pessimistic();
     [
         optimistic.clone(),
         TxnOptions { one_pc: false, ..optimistic.clone() },
@@ -58,7 +59,8 @@ async fn every_way_to_commit_does_the_same() {
     for (i, options) in all_options().into_iter().enumerate() {
         let mut txn = store.begin(options).await.expect("begun");
         for n in 0..5 {
-            let (key, value) = (format!("{i}/{n}"), format!("{i}"));
+            let key = format!("{i}/{n}");
+            let value = format!("{i}");
             txn.put(key.as_bytes(), value.clone()).await.expect("written");
             expected.insert(key.into_bytes(), value.into_bytes());
         }
@@ -109,7 +111,8 @@ async fn the_first_of_two_writers_wins() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_may_be_held_and_waited_for_without_end() {
     let store = memory().await;
-    let (lock_ttl, lock_wait) = (Duration::MAX, Duration::MAX);
+    let lock_ttl = Duration::MAX;
+    let lock_wait = Duration::MAX;
     let options = TxnOptions { lock_ttl, lock_wait, ..TxnOptions::pessimistic() };
     let mut first = store.begin(options.clone()).await.expect("begun");
     let mut second = store.begin(options).await.expect("begun");
@@ -185,7 +188,8 @@ async fn money_is_neither_made_nor_lost() {
             while done < 20 {
                 let from = prng.below(ACCOUNTS);
                 let to = (from + 1 + prng.below(ACCOUNTS - 1)) % ACCOUNTS;
-                let (from, to) = (format!("a{from}"), format!("a{to}"));
+                let from = format!("a{from}");
+                let to = format!("a{to}");
                 let moved = async {
                     let mut txn = db.begin(options.clone()).await?;
                     let found = txn.lock_for_update(&[&from, &to]).await?;
@@ -193,7 +197,8 @@ async fn money_is_neither_made_nor_lost() {
                         let text = std::str::from_utf8(&found[key.as_bytes()]).expect("digits");
                         text.parse().expect("a number")
                     };
-                    let (of_from, of_to) = (of(&from), of(&to));
+                    let of_from = of(&from);
+                    let of_to = of(&to);
                     txn.put(from.as_bytes(), (of_from - 1).to_string()).await?;
                     txn.put(to.as_bytes(), (of_to + 1).to_string()).await?;
                     txn.commit().await

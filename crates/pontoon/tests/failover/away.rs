@@ -42,7 +42,8 @@ async fn a_follower_that_was_away_has_everything_again() {
             probes.write_until(Instant::now() + LIVING).await;
         }
         cluster.start_again(node);
-        let (began, way) = (Instant::now(), if compacts { "a snapshot" } else { "the log" });
+        let began = Instant::now();
+        let way = if compacts { "a snapshot" } else { "the log" };
         has_everything(&addresses[node], &placed.region, placed.stores[node], &probes).await;
         println!("a follower has everything again by {way}: {} ms", began.elapsed().as_millis());
         if compacts {
@@ -54,7 +55,8 @@ async fn a_follower_that_was_away_has_everything_again() {
     let placed = cluster.wait_until_whole().await;
     let node = follower(&placed);
     cluster.kill(node);
-    let (old, leader) = (placed.stores[node], &addresses[placed.leads_placement]);
+    let old = placed.stores[node];
+    let leader = &addresses[placed.leads_placement];
     let path = format!("/pd/api/v1/store/{old}?force=true");
     let answer = http::request(leader, "DELETE", &path, None, PATIENCE).await.expect("it serves");
     assert_eq!(answer.status, 200);

@@ -55,7 +55,9 @@ impl Probes {
         };
         let written: Vec<Arc<AtomicU64>> = (0..WRITERS).map(|_| Arc::default()).collect();
         for (writer, written) in written.iter().enumerate() {
-            let (route, written, stop) = (route.clone(), written.clone(), stop.clone());
+            let route = route.clone();
+            let written = written.clone();
+            let stop = stop.clone();
             tokio::spawn(probe::write(writer, route, written, stop, write_answers.clone()));
         }
         let addresses = addresses.to_vec();
@@ -97,7 +99,8 @@ async fn outage(answers: &mut UnboundedReceiver<Answer>, killed: Instant) -> Dur
 
 fn print(what: &str, times: &mut [Duration]) {
     times.sort_unstable();
-    let (last, middle) = (times.len() - 1, times.len() / 2);
+    let last = times.len() - 1;
+    let middle = times.len() / 2;
     println!(
         "{what}: {} kills, median {} ms, p99 (the longest) {} ms",
         times.len(),
@@ -115,7 +118,8 @@ async fn a_killed_leader_is_replaced_and_nothing_is_lost() {
     let db = remote::connect(&addresses[0], ApiVersion::V1, 1).await.expect("it runs");
     let client = db.raw();
     let mut probes = Probes::start(db.link().placement().cluster_id(), &placed, &addresses);
-    let (mut writes, mut timestamps) = (Vec::new(), Vec::new());
+    let mut writes = Vec::new();
+    let mut timestamps = Vec::new();
     let mut pace = tokio::time::interval(PACE);
     for kill in 0..2 * kills {
         pace.tick().await;

@@ -20,7 +20,9 @@ async fn the_data_of_the_last_of_three_nodes_serve_again() {
         let written = db.raw().put(key.as_bytes(), key.clone(), 0).await;
         written.expect("there are three nodes");
     }
-    let (mut region, mut client, last) = (placed.region.clone(), None, probe::key(0, KEYS - 1));
+    let mut region = placed.region.clone();
+    let mut client = None;
+    let last = probe::key(0, KEYS - 1);
     let mut tries = tokio::time::interval(std::time::Duration::from_millis(5));
     while !replica_has(&mut client, &addresses[2], &mut region, placed.stores[2], &last).await {
         tries.tick().await;

@@ -53,19 +53,22 @@ struct Load {
 
 impl Load {
     async fn start(addresses: &[String], regions: usize) -> Self {
-        let (stop, calls) = (Arc::<AtomicBool>::default(), Arc::<Mutex<Vec<_>>>::default());
+        let stop = Arc::<AtomicBool>::default();
+        let calls = Arc::<Mutex<Vec<_>>>::default();
         let mut writers = Vec::new();
         for writer in 0..WRITERS {
             let db = remote::connect(&addresses.join(","), ApiVersion::V1, 1).await;
             let raw = db.expect("it runs").raw();
-            let (stop, calls) = (stop.clone(), calls.clone());
+            let stop = stop.clone();
+            let calls = calls.clone();
             writers.push(tokio::spawn(async move {
                 let mut pace = tokio::time::interval(WRITE_INTERVAL);
                 for at in (0..regions).cycle().skip(writer * regions / WRITERS) {
                     if stop.load(Ordering::Relaxed) {
                         return;
                     }
-                    let (key, began) = (format!("{at:04}/{writer}"), Instant::now());
+                    let key = format!("{at:04}/{writer}");
+                    let began = Instant::now();
                     let written = raw.put(key.as_bytes(), "v", 0).await;
                     let took = began.elapsed();
                     written.unwrap_or_else(|error| panic!("{key}, after {took:?}: {error}"));
@@ -80,7 +83,8 @@ impl Load {
     /// Until there were so many more writes.
     async fn go_on(&self, more: usize) {
         let count = || self.calls.lock().expect("nobody panics with it").len();
-        let (wanted, began) = (count() + more, Instant::now());
+        let wanted = count() + more;
+        let began = Instant::now();
         let mut looks = tokio::time::interval(LOOK);
         while count() < wanted {
             assert!(began.elapsed() < PATIENCE, "they write");
@@ -94,7 +98,8 @@ impl Load {
         let mut took: Vec<_> = calls.iter().filter(|(at, _)| *at >= began).map(|c| c.1).collect();
         drop(calls);
         took.sort_unstable();
-        let (count, longest) = (took.len(), *took.last().expect("they write"));
+        let count = took.len();
+        let longest = *took.last().expect("they write");
         let p99 = took[count * 99 / 100];
         let [p99_ms, longest_ms] = [p99, longest].map(|time| time.as_secs_f64() * 1e3);
         println!("{what}: {count} writes, p99 {p99_ms:.1} ms, the longest {longest_ms:.0} ms");
@@ -117,7 +122,8 @@ async fn fill(raw: &Raw<GrpcLink>, regions: usize, mib: usize) {
         || -> Bytes { (0..1 << 17).flat_map(|_| prng.next_u64().to_le_bytes()).collect() };
     for at in 0..regions {
         let puts = (0..mib).map(|piece| {
-            let (key, value) = (format!("{at:04}/data/{piece}"), value());
+            let key = format!("{at:04}/data/{piece}");
+            let value = value();
             async move { raw.put(key.as_bytes(), value, 0).await.expect("it is written") }
         });
         futures_util::future::join_all(puts).await;
@@ -149,12 +155,16 @@ fn is_even(counts: impl Iterator<Item = u64>, share: f64) -> bool {
 
 /// Until leaders and data are even, and then nothing moves for a while. Returns how long each took.
 async fn even(address: &str, stores: usize, regions: usize) -> [Duration; 2] {
-    let (began, share) = (Instant::now(), regions as f64 / stores as f64);
-    let (mut last, mut since, mut even_at) = (Vec::new(), began, [None; 2]);
+    let began = Instant::now();
+    let share = regions as f64 / stores as f64;
+    let mut last = Vec::new();
+    let mut since = began;
+    let mut even_at = [None; 2];
     let mut looks = tokio::time::interval(LOOK);
     loop {
         looks.tick().await;
-        let (now, passed) = (counts(address).await, began.elapsed());
+        let now = counts(address).await;
+        let passed = began.elapsed();
         if now != last {
             (last, since) = (now, Instant::now());
         }
@@ -175,7 +185,8 @@ async fn even(address: &str, stores: usize, regions: usize) -> [Duration; 2] {
 
 /// Until every region, the placement driver's too, has all its copies, and none lags.
 async fn whole(address: &str, stores: usize) {
-    let (began, mut looks) = (Instant::now(), tokio::time::interval(LOOK));
+    let began = Instant::now();
+    let mut looks = tokio::time::interval(LOOK);
     loop {
         looks.tick().await;
         let mut amiss = 0;
@@ -196,7 +207,8 @@ async fn whole(address: &str, stores: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_grows_and_shrinks_under_load_and_nobody_notices() {
-    let (regions, mib) = (number("REGIONS", 24), number("MIB", 0));
+    let regions = number("REGIONS", 24);
+    let mib = number("MIB", 0);
     let mut cluster = Cluster::start(3);
     cluster.wait_until_whole().await;
     let address = cluster.addresses()[0].clone();

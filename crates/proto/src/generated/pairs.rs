@@ -270,11 +270,13 @@ mod tests {
 
     /// The same pairs, as values and as a writer leaves them.
     fn both() -> (Vec<KvPair>, EncodedPairs) {
-        let (mut values, mut writer) = (Vec::new(), PairWriter::default());
+        let mut values = Vec::new();
+        let mut writer = PairWriter::default();
         let long = vec![b'v'; 300];
         for (key, value) in [(&b"k"[..], &b"v"[..]), (b"", b""), (b"empty", b""), (b"long", &long)]
         {
-            let (key_bytes, value_bytes) = (key.to_vec().into(), value.to_vec().into());
+            let key_bytes = key.to_vec().into();
+            let value_bytes = value.to_vec().into();
             values.push(KvPair { key: key_bytes, value: value_bytes, ..Default::default() });
             let mut next = PairWriter::default();
             next.push(key, value);
@@ -302,7 +304,8 @@ mod tests {
         assert_eq!(encoded, plain);
 
         let error = Some(KeyError { abort: "all".to_owned(), ..Default::default() });
-        let (first, rest) = (KvPair { commit_ts: 7, ..Default::default() }, written);
+        let first = KvPair { commit_ts: 7, ..Default::default() };
+        let rest = written;
         let mut scanned =
             ScanResponse { pairs: vec![first], encoded: rest, error, ..Default::default() };
         let bytes = scanned.encode_to_vec();

@@ -223,7 +223,8 @@ impl<Q: 'static, R: 'static> Method<Q, R> {
         R1: 'static,
     {
         Method(Box::new(move |request| {
-            let (service, request) = (Arc::clone(&service), request.map(before));
+            let service = Arc::clone(&service);
+            let request = request.map(before);
             Box::pin(async move { Ok(method(&service, request).await?.map(after)) })
         }))
     }

@@ -54,7 +54,8 @@ impl Tikv for Echo {
         &self,
         request: Request<Streaming<RaftMessage>>,
     ) -> Result<Response<Done>, Status> {
-        let (mut messages, mut sum) = (request.into_inner(), 0);
+        let mut messages = request.into_inner();
+        let mut sum = 0;
         while let Some(message) = messages.message().await? {
             sum += message.region_id;
         }

@@ -37,7 +37,8 @@ impl Leader {
 
     /// The members have changed.
     pub(crate) fn on_members(&mut self, common: &mut Common) {
-        let (me, next) = (common.id(), common.log.last().index + 1);
+        let me = common.id();
+        let next = common.log.last().index + 1;
         self.progress.retain(|member| common.conf.contains(member.id));
         for id in common.conf.members() {
             if id != me && self.get(id).is_none() {

@@ -138,7 +138,8 @@ impl Leader {
 
     /// Whether an entry that is appended now would leave with others: see `RawNode::gathers`.
     pub(crate) fn gathers(&self, common: &Common) -> bool {
-        let (config, last) = (&common.config, common.log.last().index);
+        let config = &common.config;
+        let last = common.log.last().index;
         let mut gathers = false;
         for member in self.progress.iter().filter(|member| common.conf.is_voter(member.id)) {
             if member.gathers(last, config.gather_entries) {
@@ -316,7 +317,8 @@ impl Leader {
                 Ok(Ok(Next::Stay))
             }
             body if body.is_from_leader() => {
-                let (term, known) = (common.term(), common.id());
+                let term = common.term();
+                let known = common.id();
                 Ok(Err(StepError::TwoLeaders { term, known, other: from }))
             }
             _ => Ok(Ok(Next::Stay)),
@@ -367,7 +369,8 @@ impl Leader {
         self.ask_successor(common);
         let confirmed = self.confirmed_round(common);
         while let Some(answer) = self.reads.pop(confirmed) {
-            let (context, index) = (answer.context, answer.index);
+            let context = answer.context;
+            let index = answer.index;
             match answer.from == common.id() {
                 true => common.outbox().read_states.push(ReadState { context, index }),
                 false => common.send(answer.from, Body::ReadIndexResponse { context, index }),

@@ -54,7 +54,8 @@ impl Leader {
             Flow::Probe { waiting, .. } => *waiting = false,
             // What is on the way may be lost. An append without entries behind it is refused if so.
             Flow::Replicate(inflights) if inflights.count() > 0 => {
-                let (id, prev) = (member.id, member.next - 1);
+                let id = member.id;
+                let prev = member.next - 1;
                 if send_append(common, id, prev, 0)?.is_none() {
                     // Compacted meanwhile, so nothing can tell what was lost.
                     member.probe();
@@ -109,7 +110,8 @@ impl Leader {
             return Ok(Err(SnapshotError::Useless { index, first }));
         }
         member.flow = Flow::Snapshot { index: Some(index) };
-        let (snapshot, round) = (Box::new(snapshot), common.round);
+        let snapshot = Box::new(snapshot);
+        let round = common.round;
         common.send(to, Body::Snapshot { snapshot, round });
         Ok(Ok(()))
     }
@@ -124,7 +126,8 @@ impl Leader {
 
 /// Sends a member what it lacks, as far as the flow allows.
 pub(super) fn replicate(common: &mut Common, member: &mut Progress) -> Result<(), Failure> {
-    let (count_max, bytes_max) = (common.config.inflight_max, common.config.inflight_bytes_max);
+    let count_max = common.config.inflight_max;
+    let bytes_max = common.config.inflight_bytes_max;
     while member.may_send(count_max, bytes_max) {
         let last = common.log.last().index;
         let lacks_commit = member.commit_sent < common.log.committed().min(member.next - 1);
@@ -167,7 +170,8 @@ fn send_append(
         }
     }
     let sent = (prev + entries.len() as Index, entries.iter().map(entry_size).sum());
-    let (commit, round) = (common.log.committed(), common.round);
+    let commit = common.log.committed();
+    let round = common.round;
     let prev = LogPos { index: prev, term };
     common.send(to, Body::Append { prev, entries, commit, round });
     Ok(Some(sent))

@@ -132,7 +132,8 @@ impl Log {
         if self.is_restoring() {
             return Ok(None);
         }
-        let (index, term) = (low, self.last.term);
+        let index = low;
+        let term = self.last.term;
         let promise = "a stable entry is there until it is applied and compacted";
         match self.storage.entries(low, high, bytes_max) {
             Ok(entries) if !entries.is_empty() => {

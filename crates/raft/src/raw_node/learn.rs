@@ -21,7 +21,8 @@ impl RawNode {
             return Err(LearnError::Stopped);
         }
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return Ok(()) };
-        let (first, last) = (first.index, LogPos { index: last.index, term: last.term });
+        let first = first.index;
+        let last = LogPos { index: last.index, term: last.term };
         if last.index <= self.common.log.committed() {
             return Ok(());
         }

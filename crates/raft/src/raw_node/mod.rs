@@ -228,7 +228,8 @@ impl RawNode {
     /// was lost, the role or the term changed): ask again, with another context.
     pub fn read_index(&mut self, context: u64) -> Result<(), ReadIndexError> {
         self.wake();
-        let (id, leader) = (self.id(), self.known_leader());
+        let id = self.id();
+        let leader = self.known_leader();
         match &mut self.state {
             State::Leader(role) if !self.stopped => role.read_index(&mut self.common, id, context),
             _ => {

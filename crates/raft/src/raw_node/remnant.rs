@@ -60,7 +60,8 @@ impl RawNode {
     ///
     /// The caller knows that the lost ones never come back, and that nobody leads the group.
     pub fn go_on_without(&mut self, lost: &[PeerId]) -> bool {
-        let (conf, id) = (&self.common.conf, self.id());
+        let conf = &self.common.conf;
+        let id = self.id();
         let left = conf.without(lost);
         let votes = left.is_voter(id) && left.is_sound();
         if !votes || conf.has_quorum(|id| !lost.contains(&id)) || self.is_leader() {

@@ -15,7 +15,8 @@ use crate::storage::Failure;
 impl RawNode {
     /// Brings the term up to date with the message. Returns whether the message still matters.
     pub(super) fn settle_term(&mut self, message: &Message) -> bool {
-        let (from, own) = (message.from, self.common.term());
+        let from = message.from;
+        let own = self.common.term();
         let asks_vote = matches!(message.body, Body::Vote { .. } | Body::PreVote { .. });
         if asks_vote && self.is_leased() && !self.is_released(message) {
             return false;

@@ -138,7 +138,8 @@ fn members_do_not_change_just_like_that() {
     assert_eq!(second, Err(ProposeError::ConfChange(Pending)));
 
     let mut fixture = Fixture::leader();
-    let (node, next) = (&mut fixture.node, 10);
+    let node = &mut fixture.node;
+    let next = 10;
     let change = enter(&[MemberChange::AddVoter(PeerId(4))]);
     node.apply_conf_change(next, &change).expect("as if it was committed");
     let again = node.apply_conf_change(next, &change);

@@ -91,7 +91,8 @@ impl Fixture {
 
     /// 2 has the whole log.
     fn acknowledge(&mut self) {
-        let (last, round) = (self.node.last_index(), self.node.round());
+        let last = self.node.last_index();
+        let round = self.node.round();
         let body = Body::AppendResponse { outcome: AppendOutcome::Matched(last), round };
         self.say(2, self.node.term(), body);
     }

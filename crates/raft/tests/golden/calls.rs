@@ -74,7 +74,8 @@ impl Cluster {
     }
 
     pub(crate) fn priority(&mut self, args: &mut ArgumentConsumer<'_>) -> Result<()> {
-        let (id, priority) = (id(args)?, args.next_pos().ok_or("which priority?")?);
+        let id = id(args)?;
+        let priority = args.next_pos().ok_or("which priority?")?;
         self.node(id)?.set_priority(priority.parse()?);
         Ok(())
     }

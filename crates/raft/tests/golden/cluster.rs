@@ -195,7 +195,8 @@ impl Cluster {
 
     fn give_log(&mut self, args: &mut ArgumentConsumer<'_>) -> Result<()> {
         let id = id(args)?;
-        let (term, vote) = (number(args, "term")?, number(args, "vote")?.unwrap_or(0));
+        let term = number(args, "term")?;
+        let vote = number(args, "vote")?.unwrap_or(0);
         let after = crate::hand::position(args.take_key("after"))?;
         let commit = number(args, "commit")?.unwrap_or(after.index);
         let terms: Vec<u64> = ids(args)?.into_iter().map(|id| id.0).collect();

@@ -158,7 +158,8 @@ impl Cluster {
     }
 
     pub(crate) fn compact(&mut self, args: &mut ArgumentConsumer<'_>) -> Result<()> {
-        let (id, index) = (id(args)?, args.next_pos().ok_or("which index?")?);
+        let id = id(args)?;
+        let index = args.next_pos().ok_or("which index?")?;
         self.host(id)?.disk.compact(index.parse()?);
         Ok(())
     }

@@ -23,8 +23,11 @@ pub(crate) fn parse(to: PeerId, args: &mut ArgumentConsumer<'_>) -> Result<Messa
     let mut number = |key: &str| -> Result<u64> {
         Ok(args.take_key(key).map(str::parse).transpose()?.unwrap_or(0))
     };
-    let (from, term, round) = (PeerId(number("from")?), number("term")?, number("round")?);
-    let (commit, index) = (number("commit")?, number("index")?);
+    let from = PeerId(number("from")?);
+    let term = number("term")?;
+    let round = number("round")?;
+    let commit = number("commit")?;
+    let index = number("index")?;
     let priority = args.take_key("priority").map(str::parse).transpose()?.unwrap_or(0);
     let body = match kind.as_str() {
         "vote" => {

@@ -28,7 +28,8 @@ impl Cluster {
     }
 
     fn arrive(&mut self, message: Message, drops: &[PeerId]) -> Result<()> {
-        let (from, to) = (message.from, message.to);
+        let from = message.from;
+        let to = message.to;
         let cut = self.island.contains(&from) != self.island.contains(&to);
         let up = self.hosts.get(&to).is_some_and(|host| host.node.is_some());
         if cut || !up || drops.contains(&to) {

@@ -109,7 +109,8 @@ fn show_status(node: &RawNode) -> String {
         line.push_str(&format!(" stable={}", status.stable));
     }
     if node.is_leader() {
-        let (round, confirmed) = (node.round(), node.confirmed_round());
+        let round = node.round();
+        let confirmed = node.confirmed_round();
         line.push_str(&format!(" round={round} confirmed={confirmed}"));
     }
     if let Some(to) = status.transferring_to {

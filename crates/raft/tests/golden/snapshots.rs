@@ -74,7 +74,8 @@ impl Cluster {
     }
 
     pub(crate) fn report_snapshot(&mut self, args: &mut ArgumentConsumer<'_>) -> Result<()> {
-        let (from, to) = (id(args)?, id(args)?);
+        let from = id(args)?;
+        let to = id(args)?;
         match args.next_pos() {
             Some("ok") => self.node(from)?.snapshot_sent(to),
             Some("failed") => self.node(from)?.snapshot_failed(to),

@@ -29,7 +29,8 @@ impl GcLifeTime {
 
     pub(super) fn check(self) -> Result<(), ConfigError> {
         let Self::After(time) = self else { return Ok(()) };
-        let (second, day) = (Duration::from_secs(1), Duration::from_secs(86_400));
+        let second = Duration::from_secs(1);
+        let day = Duration::from_secs(86_400);
         let range = Interval(second)..=Interval(3_650 * day);
         in_range("gc.life-time", time, range, "1s to 3650d, or never")
     }

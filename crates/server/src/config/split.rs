@@ -187,7 +187,8 @@ fn bounds(max: Option<u64>, piece: Option<u64>, default: (u64, u64)) -> (u64, u6
 impl Config {
     /// When regions are cut.
     pub(crate) fn split(&self) -> SplitConfig {
-        let (sizes, default) = (&self.coprocessor, SplitConfig::default());
+        let sizes = &self.coprocessor;
+        let default = SplitConfig::default();
         let bytes = |size: Option<ByteSize>| size.map(|size| size.0);
         let (max_bytes, piece_bytes) = bounds(
             bytes(sizes.region_max_size),
@@ -218,7 +219,8 @@ impl Config {
 
     pub(super) fn check_split(&self) -> Result<(), ConfigError> {
         let split = self.split();
-        let (sizes, second) = (&self.coprocessor, Duration::from_secs(1));
+        let sizes = &self.coprocessor;
+        let second = Duration::from_secs(1);
         in_range("coprocessor.region-max-keys", split.max_keys, 2..=u64::MAX, "at least 2")?;
         let rule = "1 to coprocessor.region-max-size";
         let key = "coprocessor.region-split-size";

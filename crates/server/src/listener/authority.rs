@@ -162,7 +162,8 @@ impl Filter {
     fn take(&mut self, came: &[u8]) -> Vec<u8> {
         self.waiting.extend_from_slice(came);
         let mut bytes = std::mem::take(&mut self.waiting);
-        let (mut read, mut at) = (Vec::with_capacity(bytes.len()), 0);
+        let mut read = Vec::with_capacity(bytes.len());
+        let mut at = 0;
         if self.kind == Kind::New {
             let known = bytes.len().min(PREFACE.len());
             if bytes[..known] != PREFACE[..known] {
@@ -295,7 +296,9 @@ fn read_text<'a>(bytes: &'a [u8], at: &mut usize) -> Option<(bool, &'a [u8])> {
 
 /// What a coded text says.
 fn decode(coded: &[u8]) -> Option<Vec<u8>> {
-    let (mut text, mut code, mut length) = (Vec::new(), 0, 0);
+    let mut text = Vec::new();
+    let mut code = 0;
+    let mut length = 0;
     for bit in coded.iter().flat_map(|byte| (0..8).rev().map(move |bit| u32::from(byte >> bit & 1)))
     {
         (code, length) = (code << 1 | bit, length + 1);
@@ -311,7 +314,8 @@ fn decode(coded: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn symbol(code: u32, length: u32) -> Option<u8> {
-    let (mut first, mut shorter) = (0, 0);
+    let mut first = 0;
+    let mut shorter = 0;
     for (bits, symbols) in CODES {
         first <<= bits - shorter;
         if bits == length {

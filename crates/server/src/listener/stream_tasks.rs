@@ -136,7 +136,8 @@ mod tests {
 
     #[test]
     fn whoever_rests_is_woken_by_the_runtime() {
-        let (runtime, mut inner) = (Arc::<Runtime>::default(), None);
+        let runtime = Arc::<Runtime>::default();
+        let mut inner = None;
         let waker = runtime.clone().into();
         let mut task = StreamTask::new(poll_fn(|context| {
             inner = Some(context.waker().clone());

@@ -30,7 +30,8 @@ impl Keeper {
     /// Takes a look: `in_use` bytes of memory, `cached` of them in the cache. Between the limit and
     /// a sixteenth below it nothing changes, so that the cache does not swing.
     pub(super) fn look(&mut self, in_use: u64, cached: u64, limit: u64) {
-        let (calm, most) = (limit - limit / 16, limit + limit / 16);
+        let calm = limit - limit / 16;
+        let most = limit + limit / 16;
         let least = CACHE_MIN.min(self.wanted);
         if in_use > limit {
             let excess = in_use - calm;

@@ -57,7 +57,8 @@ mod tests {
 
     #[test]
     fn this_machine_tells() {
-        let (available, in_use) = (available().expect("Linux"), in_use().expect("Linux"));
+        let available = available().expect("Linux");
+        let in_use = in_use().expect("Linux");
         assert!(0 < in_use && in_use < available, "{in_use} of {available}");
     }
 

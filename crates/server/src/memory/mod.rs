@@ -33,7 +33,9 @@ pub(crate) fn settle(config: &mut Config) {
     let Some(available) = machine::available() else { return settle_embedded(&mut config.storage) };
     let limit = shares::limit(config.memory_limit, available);
     if matches!(config.memory_limit, MemoryLimit::Size(ByteSize(given)) if given > limit) {
-        let (given, available_mib, limit_mib) = (config.memory_limit, available >> 20, limit >> 20);
+        let given = config.memory_limit;
+        let available_mib = available >> 20;
+        let limit_mib = limit >> 20;
         tracing::warn!(%given, available_mib, limit_mib, "memory-limit is more than can be used");
     }
     config.memory_limit = MemoryLimit::Size(ByteSize(limit));
@@ -76,14 +78,16 @@ impl MemoryWatch {
             };
             // The limit of a container may be changed while it runs.
             let limit = shares::limit(self.limit, available);
-            let (before, refused) = (keeper.cache(), keeper.refuses());
+            let before = keeper.cache();
+            let refused = keeper.refuses();
             let cached = self.cache.as_ref().map_or(0, BlockCache::used);
             keeper.look(in_use, cached as u64, limit);
             if let Some(cache) = self.cache.as_ref().filter(|_| keeper.cache() != before) {
                 cache.set_capacity(usize::try_from(keeper.cache()).unwrap_or(usize::MAX));
             }
             if keeper.refuses() != refused {
-                let (in_use_mib, limit_mib) = (in_use >> 20, limit >> 20);
+                let in_use_mib = in_use >> 20;
+                let limit_mib = limit >> 20;
                 match refused {
                     false => {
                         tracing::warn!(in_use_mib, limit_mib, "memory full, calls are refused")

@@ -167,8 +167,11 @@ fn sweeper(
     mailbox: &Mailbox,
     on_fatal: &OnFatal,
 ) -> Result<SweeperThread, StartError> {
-    let (gc, engine, views) = (gc.clone(), engine.clone(), views.clone());
-    let (mailbox, on_fatal) = (mailbox.clone(), on_fatal.clone());
+    let gc = gc.clone();
+    let engine = engine.clone();
+    let views = views.clone();
+    let mailbox = mailbox.clone();
+    let on_fatal = on_fatal.clone();
     let sweeper = Sweeper { gc, engine, views, clock, mailbox, processor_time, on_fatal };
     SweeperThread::start(sweeper).map_err(StartError::Threads)
 }
@@ -184,7 +187,8 @@ fn stop_on(fatal: &watch::Sender<Option<String>>, text: String) {
 }
 
 fn shard_config(config: &Config, clock: &Clock, gc: &Gc) -> ShardConfig {
-    let (raft, defaults) = (&config.raft, ShardConfig::default());
+    let raft = &config.raft;
+    let defaults = ShardConfig::default();
     ShardConfig {
         tick: Duration::from_millis(u64::from(raft.tick_ms)),
         election_ticks: raft.election_ticks,
@@ -227,7 +231,9 @@ fn remote(
     known: &KnownMembers,
     reach: &Reach,
 ) -> Remote {
-    let (engine, views, known) = (engine.clone(), views.clone(), known.clone());
+    let engine = engine.clone();
+    let views = views.clone();
+    let known = known.clone();
     let addresses = move || {
         let mut addresses = members_in(&*engine, &views);
         addresses.extend(known.addresses());

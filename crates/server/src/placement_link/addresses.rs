@@ -49,7 +49,8 @@ struct Told {
 
 impl AddressBook {
     pub(crate) fn new(engine: Arc<dyn Engine>, views: Arc<RegionViews>, remote: Remote) -> Self {
-        let (last, told) = (Mutex::default(), tokio::sync::Mutex::default());
+        let last = Mutex::default();
+        let told = tokio::sync::Mutex::default();
         Self { engine, views, remote, last, told }
     }
 
@@ -59,7 +60,8 @@ impl AddressBook {
         Arc::new(move |id| {
             let book = book.clone();
             async move {
-                let (address, dialer) = (book.find(id).await?, book.remote.dialer().clone());
+                let address = book.find(id).await?;
+                let dialer = book.remote.dialer().clone();
                 Some(Place { address, dialer })
             }
             .boxed()

@@ -142,9 +142,11 @@ impl Joiner<'_> {
                 continue;
             }
             let Ok(members) = ask_members(self.dialer, target).await else { continue };
-            let (ours, theirs) = (ident.cluster_id, cluster_of(&members));
+            let ours = ident.cluster_id;
+            let theirs = cluster_of(&members);
             if theirs != ours {
-                let (store, target) = (ident.store_id, target.clone());
+                let store = ident.store_id;
+                let target = target.clone();
                 return Err(JoinError::OtherCluster { store, ours, target, theirs });
             }
         }
@@ -206,7 +208,8 @@ impl Joiner<'_> {
     fn check_stores(&self, stores: &[metapb::Store], patience: &Patience) -> Result<(), JoinError> {
         let asked = self.api_version.name();
         if let Some(found) = stores.iter().filter_map(api_version).find(|found| *found != asked) {
-            let (target, found) = (patience.targets.clone(), found.to_owned());
+            let target = patience.targets.clone();
+            let found = found.to_owned();
             return Err(JoinError::ApiVersion { target, found, asked });
         }
         let is_ours =
@@ -258,7 +261,8 @@ impl Patience {
 
     async fn wait(&mut self, last: String) -> Result<(), JoinError> {
         if self.started.elapsed() >= self.timeout {
-            let (targets, seconds) = (self.targets.clone(), self.timeout.as_secs());
+            let targets = self.targets.clone();
+            let seconds = self.timeout.as_secs();
             return Err(JoinError::Nobody { targets, seconds, last });
         }
         if self.logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {

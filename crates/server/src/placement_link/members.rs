@@ -48,8 +48,10 @@ impl LocalMembers {
         remote: &Remote,
         advertise: &str,
     ) -> Self {
-        let (engine, views) = (engine.clone(), views.clone());
-        let (remote, advertise) = (remote.clone(), advertise.to_owned());
+        let engine = engine.clone();
+        let views = views.clone();
+        let remote = remote.clone();
+        let advertise = advertise.to_owned();
         let leaderless = Mutex::default();
         Self(Arc::new(Shared { engine, views, remote, advertise, leaderless }))
     }
@@ -122,7 +124,8 @@ impl LocalMembers {
         // A member that lags may still name this store, which would know.
         let leads = |store: StoreId| store != self.0.views.store_id();
         let leader = leader.filter(|leader| members.iter().any(|m| m.store == *leader));
-        let (leader, cluster_id) = (leader.filter(|leader| leads(*leader)), cluster_of(&answer));
+        let leader = leader.filter(|leader| leads(*leader));
+        let cluster_id = cluster_of(&answer);
         (!members.is_empty()).then_some((Members { cluster_id, members, leader }, age))
     }
 

@@ -38,7 +38,8 @@ impl Calls {
         let txn = txn.clone();
         let kv = super::store_calls(store.clone(), link, remote, txn.clone(), closed.clone());
         let pd = pd::service(link.host().clone(), etcd.clone(), closed.clone());
-        let (host, store_id) = (link.host().clone(), store.store_id());
+        let host = link.host().clone();
+        let store_id = store.store_id();
         Self { kv: Arc::new(kv), pd: Arc::new(pd), txn, host, store_id }
     }
 

@@ -73,7 +73,8 @@ impl<S> Forwarding<S> {
         if StoreId(store.id) == self.link.host().store().store_id() {
             return Ok(None);
         }
-        let (address, dialer) = (address.to_owned(), self.dialer.clone());
+        let address = address.to_owned();
+        let dialer = self.dialer.clone();
         let channel = channel_at(&Place { address: address.clone(), dialer }).await;
         let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
         self.channels().insert(address, channel.clone());

@@ -202,7 +202,8 @@ impl RaftService {
         let Body::Snapshot { snapshot, .. } = &message.message.body else {
             return Err(Status::invalid_argument("a message of another kind than Snapshot"));
         };
-        let (region, pos) = (message.region_id, snapshot.pos);
+        let region = message.region_id;
+        let pos = snapshot.pos;
         match self.receive_files(message, chunks).await {
             Ok(()) => Ok(Done {}),
             Err(Received::Cut(status)) => {
@@ -223,7 +224,8 @@ impl RaftService {
         message: RaftMessage,
         chunks: &mut Streaming<SnapshotChunk>,
     ) -> Result<(), Received> {
-        let (parts, (pieces, waiting)) = (self.parts.clone(), mpsc::channel(CHUNKS_WAITING_MAX));
+        let parts = self.parts.clone();
+        let (pieces, waiting) = mpsc::channel(CHUNKS_WAITING_MAX);
         let writing = tokio::task::spawn_blocking(move || parts.write_files(message, waiting));
         loop {
             let (piece, is_end) = match next_chunk(chunks).await.map_err(Received::Cut)? {
@@ -288,7 +290,8 @@ impl RaftParts {
         mut waiting: mpsc::Receiver<Piece>,
     ) -> Result<(), SnapshotError> {
         let Body::Snapshot { snapshot, .. } = &message.message.body else { return Ok(()) };
-        let (region, pos) = (message.region_id, snapshot.pos);
+        let region = message.region_id;
+        let pos = snapshot.pos;
         match self.snapshots.writer(region, snapshot) {
             Ok(mut writer) => loop {
                 match waiting.blocking_recv() {

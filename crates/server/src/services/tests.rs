@@ -76,7 +76,8 @@ impl Node {
         found(&*engine, &mut log, api, &region);
         let recovered = store::recover(&*engine, &log.reader(), STORE).expect("just founded");
 
-        let (clock, metrics) = (Clock::start(), Arc::new(Metrics::default()));
+        let clock = Clock::start();
+        let metrics = Arc::new(Metrics::default());
         let views = Arc::new(RegionViews::new(STORE));
         let config = ShardConfig { tick: Duration::from_millis(10), ..ShardConfig::default() };
         let (leads, mut leading) = mpsc::unbounded_channel();
@@ -109,7 +110,8 @@ impl Node {
         assert!(matches!(leading.recv().await, Some(Report::Leads(_))));
 
         let mailbox = threads.mailbox().clone();
-        let (cluster_id, api_version) = (CLUSTER, api);
+        let cluster_id = CLUSTER;
+        let api_version = api;
         let store = StoreHandle::new(StoreParts {
             cluster_id,
             api_version,
@@ -162,8 +164,8 @@ impl Node {
         let known = KnownMembers::open(None, &[]);
         let network = GrpcNetwork::new(&resolver, &remote, &members, &known);
         let link = PlacementLink::new(host, Arc::new(network));
-        let (txn, closed) =
-            (TxnService::new(store.clone(), link.clone()), self.closing.subscribe());
+        let txn = TxnService::new(store.clone(), link.clone());
+        let closed = self.closing.subscribe();
         let calls = super::store_calls(store.clone(), &link, &remote, txn, closed);
         let service = super::store_server(Arc::new(calls), &link, &Dialer::default());
         let router = Routes::new(service).into_axum_router();
@@ -200,17 +202,21 @@ impl Node {
     }
 
     fn get(&self, name: &str) -> kvrpcpb::RawGetRequest {
-        let (context, key) = (self.context(), self.key(name));
+        let context = self.context();
+        let key = self.key(name);
         kvrpcpb::RawGetRequest { context, key, ..Default::default() }
     }
 
     fn put(&self, name: &str, value: impl Into<Bytes>) -> kvrpcpb::RawPutRequest {
-        let (context, key, value) = (self.context(), self.key(name), value.into());
+        let context = self.context();
+        let key = self.key(name);
+        let value = value.into();
         kvrpcpb::RawPutRequest { context, key, value, ..Default::default() }
     }
 
     fn scan(&self, start: &str, end: &str, limit: u32) -> kvrpcpb::RawScanRequest {
-        let (start_key, end_key) = (self.key(start), self.key(end));
+        let start_key = self.key(start);
+        let end_key = self.key(end);
         let context = self.context();
         kvrpcpb::RawScanRequest { context, start_key, end_key, limit, ..Default::default() }
     }

@@ -94,8 +94,8 @@ impl Forwarder {
     /// Where a call goes. All are answered here but some of etcd's, and those of clients that
     /// cannot reach the leader of the placement driver and say so.
     pub(crate) async fn route(&self, request: &mut hyper::Request<Body>) -> Route {
-        let (path, was_passed_on) =
-            (request.uri().path(), request.headers().contains_key(PASSED_ON));
+        let path = request.uri().path();
+        let was_passed_on = request.headers().contains_key(PASSED_ON);
         if PLACEMENT.iter().any(|service| path.starts_with(service)) {
             // Members name this node as the leader from the moment it is elected.
             self.host.wait_until_loaded().await;
@@ -108,7 +108,8 @@ impl Forwarder {
             return Route::Here;
         }
         let link = self.link(path);
-        let (mut leads, started) = (self.host.leads(), Instant::now());
+        let mut leads = self.host.leads();
+        let started = Instant::now();
         let mut may_be_old = None;
         loop {
             leads.mark_unchanged();

@@ -198,7 +198,8 @@ impl Queue {
 
     fn take_batch(&self) -> Option<Batch> {
         let mut waiting = self.lock();
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         for message in waiting.messages.iter().take(self.limits.batch_messages_max) {
             if bytes >= self.limits.batch_bytes_max {
                 break;

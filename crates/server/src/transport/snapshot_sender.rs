@@ -119,7 +119,8 @@ impl SnapshotSender {
         message: RaftMessage,
     ) -> impl Future<Output = ()> + Send + 'static {
         let open = self.open.fetch_add(1, Ordering::Relaxed);
-        let (region_id, to) = (message.region_id, message.to.id);
+        let region_id = message.region_id;
+        let to = message.to.id;
         let owed = Owed { region_id, to, arrived: false, sender: self.clone() };
         let limits = self.parts.snapshot_limits;
         let too_many = open >= limits.at_once_max + limits.waiting_max;

@@ -55,7 +55,8 @@ fn peer_on(store: u64) -> Peer {
 }
 
 fn message(from: u64, to: u64, body: Body) -> RaftMessage {
-    let (from, to) = (peer_on(from), peer_on(to));
+    let from = peer_on(from);
+    let to = peer_on(to);
     let message = Message { from: from.id, to: to.id, term: 6, body };
     let epoch = Epoch { conf_ver: 1, version: 1 };
     RaftMessage {
@@ -255,7 +256,8 @@ impl Site {
         let dir = tempfile::tempdir().unwrap();
         let disk = Arc::new(RealDisk::new());
         let snapshots = SnapshotFolder::open(disk, &dir.path().join("snap"), &[]).unwrap();
-        let (inbox, metrics) = (Arc::<FakeInbox>::default(), Arc::<Metrics>::default());
+        let inbox = Arc::<FakeInbox>::default();
+        let metrics = Arc::<Metrics>::default();
         let parts = TransportParts {
             cluster_id: cluster,
             store_id: StoreId(id),

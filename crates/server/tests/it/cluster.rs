@@ -108,7 +108,8 @@ impl Cluster {
     /// Where the region is led, and a context for calls there.
     async fn route(&self) -> Option<(TikvClient<Channel>, kvrpcpb::Context)> {
         let region = self.region().await?;
-        let (meta, leader) = (region.region?, region.leader?);
+        let meta = region.region?;
+        let leader = region.leader?;
         let (mut pd, _) = self.leader().await?;
         let request = pdpb::GetStoreRequest { header: self.header(), store_id: leader.store_id };
         let store = pd.get_store(request).await.ok()?.into_inner().store?;
@@ -125,7 +126,8 @@ impl Cluster {
     async fn put(&self, key: &'static str, value: &'static str) {
         eventually("a put", async || {
             let (mut client, context) = self.route().await?;
-            let (key, value) = (key.into(), value.into());
+            let key = key.into();
+            let value = value.into();
             let context = Some(context);
             let request = kvrpcpb::RawPutRequest { context, key, value, ..Default::default() };
             let call = tokio::time::timeout(Duration::from_secs(2), client.raw_put(request));
@@ -138,7 +140,8 @@ impl Cluster {
     async fn get(&self, key: &'static str) -> Vec<u8> {
         eventually("a get", async || {
             let (mut client, context) = self.route().await?;
-            let (context, key) = (Some(context), key.into());
+            let context = Some(context);
+            let key = key.into();
             let request = kvrpcpb::RawGetRequest { context, key, ..Default::default() };
             let call = tokio::time::timeout(Duration::from_secs(2), client.raw_get(request));
             let answer = call.await.ok()?.ok()?.into_inner();
@@ -488,7 +491,8 @@ async fn a_wiped_node_joins_as_another_store() {
     cluster.put("key", "1").await;
     cluster.wait_for_voters(3).await;
     let victim = cluster.nodes.pop().unwrap().unwrap();
-    let (old, address) = (victim.store_id().0, cluster.addresses.pop().unwrap());
+    let old = victim.store_id().0;
+    let address = cluster.addresses.pop().unwrap();
     victim.stop().await;
     let mut config = config(&folder("wiped", 3), &cluster.addresses[..1]);
     config.listen = address;

@@ -238,7 +238,8 @@ async fn late_answers_end_no_other_call() {
         client.read_exact(&mut [0; PREFACE.len()]).await.unwrap();
         client.write_all(&Frame::encode(SETTINGS, 0, 0, &[])).await.unwrap();
         let end = block(&[(":status", "200"), ("grpc-status", "12")]);
-        let (mut calls, mut given_up) = (0, Vec::new());
+        let mut calls = 0;
+        let mut given_up = Vec::new();
         loop {
             let frame = Frame::read(&mut client).await;
             assert_ne!(frame.kind, GO_AWAY, "{:?}", String::from_utf8_lossy(&frame.payload));

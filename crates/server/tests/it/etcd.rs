@@ -131,7 +131,8 @@ impl Client {
 
     /// The revision of a put.
     pub(crate) async fn put(&mut self, key: &str, value: &str, lease: i64) -> Result<i64, Status> {
-        let (key, value) = (key.to_owned().into(), value.to_owned().into());
+        let key = key.to_owned().into();
+        let value = value.to_owned().into();
         let request = PutRequest { key, value, lease, ..Default::default() };
         Ok(self.kv().put(request).await?.into_inner().header.unwrap().revision)
     }
@@ -352,7 +353,8 @@ async fn keep_alive(client: &mut Client, id: i64, times: usize) -> Vec<i64> {
 async fn a_lease_runs_out_unless_it_is_renewed() {
     let cluster = Cluster::start("leases", 1).await;
     let mut client = cluster.client(0).await;
-    let (short, long) = (client.grant(2).await, client.grant(600).await);
+    let short = client.grant(2).await;
+    let long = client.grant(600).await;
     let mut watch = client.watch("k", 0).await.unwrap();
     let granted = Instant::now();
     client.put("k/short", "1", short).await.unwrap();
@@ -549,7 +551,8 @@ async fn timestamps_do_not_wait_for_those_who_list_many_keys() {
     let read = async |request: &RangeRequest| {
         client.clone().kv().range(request.clone()).await.unwrap();
     };
-    let (whole, page) = (middle(9, || read(&list)).await, middle(9, || read(&page)).await);
+    let whole = middle(9, || read(&list)).await;
+    let page = middle(9, || read(&page)).await;
     assert!(page < whole / 4, "ten keys take {page:?}, a look at all of them {whole:?}");
 
     let url = format!("http://{}", cluster.addresses[0]);
@@ -557,7 +560,8 @@ async fn timestamps_do_not_wait_for_those_who_list_many_keys() {
     let cluster_id = cluster.nodes[0].as_ref().unwrap().cluster_id().0;
     let header = Some(pdpb::RequestHeader { cluster_id, ..Default::default() });
     let lists = tokio::spawn({
-        let (mut client, list) = (client.clone(), list.clone());
+        let mut client = client.clone();
+        let list = list.clone();
         async move { while client.kv().range(list.clone()).await.is_ok() {} }
     });
     let timestamp = middle(101, async || {

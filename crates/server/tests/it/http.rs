@@ -338,7 +338,8 @@ async fn stores_in_the_shape_of_pd() {
     for (states, count) in [("state=2", 0), ("state=0", 1), ("state=1&state=0&state=2", 1)] {
         assert_eq!(running.get(&format!("/pd/api/v1/stores?{states}")).await["count"], count);
     }
-    let (store, status) = (&all["stores"][0]["store"], &all["stores"][0]["status"]);
+    let store = &all["stores"][0]["store"];
+    let status = &all["stores"][0]["status"];
     let address = running.node.address().to_string();
     assert_eq!((&store["id"], &store["address"]), (&json!(1), &json!(address)));
     let labels = json!([{ "key": "api-version", "value": "V1" }]);

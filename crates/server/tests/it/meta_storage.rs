@@ -75,7 +75,8 @@ async fn meta_storage_reads_writes_and_watches_the_keys_of_etcd() {
     let gone = meta.delete(request_of_all).await.unwrap().into_inner();
     assert_eq!((gone.deleted, gone.header.unwrap().revision), (2, 5));
     assert_eq!(pairs(&gone.prev_kvs), [(&b"m/a"[..], &b"2"[..]), (b"m/b", b"1")]);
-    let (mut events, mut revision) = (Vec::new(), 0);
+    let mut events = Vec::new();
+    let mut revision = 0;
     while events.len() < 4 {
         let told = next(&mut watch).await.unwrap();
         revision = told.header.unwrap().revision;

@@ -104,7 +104,8 @@ async fn the_first_region_and_its_store_are_found() {
     let mut running = start("region").await;
     let found = running.region().await;
     assert_eq!(error(found.header), None);
-    let (region, leader) = (found.region.unwrap(), found.leader.unwrap());
+    let region = found.region.unwrap();
+    let leader = found.leader.unwrap();
     assert!(region.start_key.is_empty() && region.end_key.is_empty());
     assert_eq!(region.peers, [leader]);
     let request = pdpb::GetStoreRequest { header: running.header(), store_id: leader.store_id };
@@ -196,7 +197,8 @@ async fn a_restart_goes_on_above_everything_it_gave_out() {
 async fn heartbeats_are_answered_when_they_are_refused() {
     let mut running = start("heartbeats").await;
     let found = running.region().await;
-    let (region, leader) = (found.region.unwrap(), found.leader.unwrap());
+    let region = found.region.unwrap();
+    let leader = found.leader.unwrap();
     let header = running.header();
     let heartbeat = |version: u64, leader: metapb::Peer| {
         let mut region = region.clone();

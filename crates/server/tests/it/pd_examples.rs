@@ -120,7 +120,8 @@ async fn the_thirty_most_needed_calls_are_answered_like_this() {
     let requests = golden.lines().filter_map(|line| line.strip_prefix("> "));
     for request in requests {
         let mut parts = request.splitn(3, ' ');
-        let (method, path) = (parts.next().unwrap(), parts.next().unwrap());
+        let method = parts.next().unwrap();
+        let path = parts.next().unwrap();
         let path = format!("/pd/api/{path}");
         let answer = running.ask(method, &path, parts.next().unwrap_or("")).await;
         let body = serde_json::from_str(&answer.body).map(with_forms);

@@ -14,7 +14,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 impl Running {
     /// Returns once the leaders of all regions have reported.
     pub(crate) async fn knows_all(&self) {
-        let (began, mut looks) = (Instant::now(), interval(Duration::from_millis(50)));
+        let began = Instant::now();
+        let mut looks = interval(Duration::from_millis(50));
         while self.ask("GET", "/pd/api/v2/ready", "").await.status != 200 {
             assert!(began.elapsed() < PATIENCE, "it does not know all regions");
             looks.tick().await;

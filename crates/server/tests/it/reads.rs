@@ -50,7 +50,8 @@ async fn every_replica_answers_if_it_is_asked_to() {
     let third = Node::open(config("3", join)).await.unwrap();
     let nodes = [first, second, third];
     let (region, mut clients) = three_voters(&nodes).await;
-    let (meta, leader) = (region.region.unwrap(), region.leader.unwrap());
+    let meta = region.region.unwrap();
+    let leader = region.leader.unwrap();
     for peer in &meta.peers {
         let place = nodes.iter().position(|node| node.store_id().0 == peer.store_id).unwrap();
         let mut context = kvrpcpb::Context {

@@ -33,7 +33,8 @@ async fn start(name: &str, set: impl FnOnce(&mut Config)) -> Running {
     set(&mut config);
     let node = Node::open(config).await.unwrap();
     let url = format!("http://{}", node.address());
-    let (pd, kv) = (PdClient::connect(url.clone()).await.unwrap(), TikvClient::connect(url).await);
+    let pd = PdClient::connect(url.clone()).await.unwrap();
+    let kv = TikvClient::connect(url).await;
     Running { node, pd, kv: kv.unwrap() }
 }
 
@@ -332,7 +333,8 @@ async fn a_region_that_grows_is_split_and_its_size_is_told() {
     // What is cut has one and a half mebibytes or more, so that its smaller part has half of one.
     assert!(regions.len() <= 25, "{} regions of 12.5 MiB", regions.len());
     // Reports are repeated each minute: what is told earlier is told because it changed.
-    let (began, mut looks) = (Instant::now(), tokio::time::interval(Duration::from_millis(50)));
+    let began = Instant::now();
+    let mut looks = tokio::time::interval(Duration::from_millis(50));
     loop {
         looks.tick().await;
         let keys = running.keys_told().await;

@@ -28,7 +28,8 @@ impl Batch {
         if self.gets.is_empty() {
             return Ok(());
         }
-        let (gets, ready) = (std::mem::take(&mut self.gets), &mut self.ready);
+        let gets = std::mem::take(&mut self.gets);
+        let ready = &mut self.ready;
         let mut failed = Ok(());
         let Unanswered { alone, missed } = self.txn.get_together(gets, |id, answer| match answer {
             Ok(answer) => ready.push(id, Some(Answer::Get(answer))),
@@ -40,7 +41,8 @@ impl Batch {
         }
         for (source, points) in missed {
             for part in in_parts(points) {
-                let (txn, source) = (self.txn.clone(), source.clone());
+                let txn = self.txn.clone();
+                let source = source.clone();
                 let ids = part.iter().map(|(id, _)| *id).collect();
                 self.all_later(ids, async move {
                     let answers = txn.gets_from_disk(source, part).await;

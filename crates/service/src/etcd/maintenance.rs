@@ -24,7 +24,8 @@ use crate::placement_host::last_row;
 impl Etcd {
     async fn hash(&self, revision: i64) -> Result<HashKvResponse, Status> {
         let keys = self.desk.keys().await.map_err(|error| of_host(&error))?;
-        let (compact_revision, newest) = (keys.compacted(), keys.revision());
+        let compact_revision = keys.compacted();
+        let newest = keys.revision();
         // All keys are read, by a thread that serves nobody else meanwhile.
         let hash = self.runtime().block(move || keys.hash(revision)).await;
         let hash = hash.expect("a read does not panic, and is not cancelled").map_err(refused)?;

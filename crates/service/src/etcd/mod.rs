@@ -121,7 +121,8 @@ impl Etcd {
     fn replica(&self) -> Result<EtcdKeys, HostError> {
         let host = self.desk.host();
         let view = || host.store().views().get(RegionId::SYSTEM).ok_or(NotPlacementLeader);
-        let (before, rows) = (view()?, self.rows()?);
+        let before = view()?;
+        let rows = self.rows()?;
         // A snapshot that is taken in replaces the rows step by step.
         if !view()?.has_same_data(&before) {
             return Err(NotPlacementLeader.into());

@@ -84,7 +84,8 @@ impl Watching {
         loop {
             self.changed.mark_unchanged();
             self.leads.mark_unchanged();
-            let (host, watches) = (self.etcd.desk.host(), &mut self.watches);
+            let host = self.etcd.desk.host();
+            let watches = &mut self.watches;
             match host.read(Placement::etcd).map(|keys| watches.next(&keys, host.now())) {
                 Ok(Some(mut answer)) => {
                     self.etcd.complete(&mut answer.header);
@@ -109,7 +110,8 @@ impl Watching {
                             continue;
                         }
                     };
-                    let (host, watches) = (self.etcd.desk.host(), &mut self.watches);
+                    let host = self.etcd.desk.host();
+                    let watches = &mut self.watches;
                     match host.read(Placement::etcd) {
                         Ok(keys) => watches.take(&keys, request, host.now()),
                         Err(_) => return Some(Err(leader_changed())),

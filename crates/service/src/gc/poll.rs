@@ -49,7 +49,8 @@ impl Poll {
 
     /// Whether there is more to collect now. Waits for the disk, if there will be the next time.
     async fn learn(&self, points: SafePoints) -> Result<bool, EngineError> {
-        let (gc, store) = (self.gc.clone(), self.link.host().store());
+        let gc = self.gc.clone();
+        let store = self.link.host().store();
         let engine = store.engine().clone();
         let learn = move || gc.state().learn(&points, &*engine);
         store.runtime().block(learn).await.unwrap_or(Ok(false))

@@ -193,7 +193,8 @@ impl Sweeper {
         memory: &mut Memory,
     ) -> Result<Option<Swept>, EngineError> {
         let mut sweep = Sweep::new(data_range(view), points.clone());
-        let (mut records, mut dead) = (0, 0);
+        let mut records = 0;
+        let mut dead = 0;
         while !sweep.is_done() {
             let began = (self.processor_time)();
             let step = {
@@ -214,8 +215,11 @@ impl Sweeper {
         }
         let outlook = *sweep.outlook();
         tracing::debug!(region = %view.region.id, records, gone = dead, ?outlook, "swept");
-        let (generation, version) = (view.generation, view.region.epoch.version);
-        let (written, at, seen_written) = (view.written, self.clock.now(), view.written);
+        let generation = view.generation;
+        let version = view.region.epoch.version;
+        let written = view.written;
+        let at = self.clock.now();
+        let seen_written = view.written;
         Ok(Some(Swept { generation, version, written, at, outlook, dead, seen_written }))
     }
 

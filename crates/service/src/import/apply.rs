@@ -94,7 +94,8 @@ impl ImportService {
         cf: Cf,
         changes: &[Change],
     ) -> Result<(), Refusal> {
-        let (mut writes, mut newest) = (Writes::new(), TimeStamp(0));
+        let mut writes = Writes::new();
+        let mut newest = TimeStamp(0);
         for (number, (key, value)) in changes.iter().enumerate() {
             match value {
                 Some(value) => writes.put(cf, key, value),

@@ -119,7 +119,8 @@ impl ImportService {
         for start in (0..length).step_by(PART_BYTES as usize) {
             let part = start..(start + PART_BYTES).min(length);
             let bytes = storage.read(runtime, name, part).await;
-            let (bytes, path) = (bytes.map_err(|why| format!("{name}: {why}"))?, file.path.clone());
+            let bytes = bytes.map_err(|why| format!("{name}: {why}"))?;
+            let path = file.path.clone();
             let add = move || OpenOptions::new().append(true).open(path)?.write_all(&bytes);
             let added: Option<io::Result<()>> = runtime.block(add).await;
             added.ok_or("the request was not finished")?.map_err(|error| error.to_string())?;
@@ -139,7 +140,8 @@ impl ImportService {
         if request.cipher_info.as_ref().is_some_and(|cipher| cipher.cipher_type > 1) {
             return Err("stores read backups without encryption only".to_owned());
         }
-        let (store, folder) = (self.store(), &self.shared.folder);
+        let store = self.store();
+        let folder = &self.shared.folder;
         let size = fs::metadata(path).map_err(|error| format!("{}: {error}", path.display()))?;
         if sst.length != 0 && size.len() != sst.length {
             let text = "bytes long, and the request says";
@@ -165,7 +167,8 @@ impl ImportService {
                     Some((place, _)) if versions => Bytes::copy_from_slice(place),
                     _ => Bytes::copy_from_slice(key),
                 };
-                let (first, last) = (place(&made.first), place(&made.last));
+                let first = place(&made.first);
+                let last = place(&made.last);
                 let file = ImportedFile { first, last, keys, bytes: made.length, ..file };
                 folder.keep(&begin, &file, made.newest).map_err(|error| error.to_string())?;
                 Ok(Some(made))

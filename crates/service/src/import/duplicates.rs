@@ -133,7 +133,8 @@ impl Search {
     /// The puts of `key`, newest first, down to the first that is no newer than `since`. The cursor
     /// stands on the newest record, and goes on to the last one that was looked at.
     fn versions(&self, key: &Key, cursor: &mut dyn Cursor) -> Result<Vec<wire::KvPair>, String> {
-        let (mut found, mut is_newest) = (Vec::new(), true);
+        let mut found = Vec::new();
+        let mut is_newest = true;
         while cursor.valid() && key.is_of(cursor.key()) {
             let (_, ts) = split_versioned(cursor.key()).map_err(text)?;
             let write = Write::decode(cursor.value()).map_err(text)?;

@@ -91,7 +91,8 @@ impl ImportService {
         let Some(Chunk::Meta(meta, source)) = first else {
             return Err(Status::invalid_argument("the first message does not describe the file"));
         };
-        let (api, now_s) = (self.store().api_version(), self.store().runtime().unix_seconds());
+        let api = self.store().api_version();
+        let now_s = self.store().runtime().unix_seconds();
         let form = match is_raw {
             true => Form::Raw(raw::Writer { api, now_s }),
             false => Form::Records(source),
@@ -125,7 +126,8 @@ async fn gather<M>(
     stream: &mut Streaming<M>,
     read: fn(M) -> Option<Chunk>,
 ) -> Result<Vec<Batch>, Status> {
-    let (mut batches, mut bytes) = (Vec::new(), 0);
+    let mut batches = Vec::new();
+    let mut bytes = 0;
     while bytes < STEP_BYTES {
         let Some(message) = stream.message().await? else { break };
         let Some(Chunk::Batch(batch)) = read(message) else {
@@ -175,8 +177,12 @@ impl Maker {
         if store.overload().refuses() {
             return Err(Status::unknown("ResourceNotEnough: the store's memory is full"));
         }
-        let (engine, folder) = (store.engine().clone(), service.shared.folder.clone());
-        let (ts, values, records, last) = (TimeStamp(0), None, None, None);
+        let engine = store.engine().clone();
+        let folder = service.shared.folder.clone();
+        let ts = TimeStamp(0);
+        let values = None;
+        let records = None;
+        let last = None;
         Ok(Self { engine, folder, file, form, ts, values, records, last })
     }
 
@@ -222,7 +228,8 @@ impl Maker {
     }
 
     fn add_record(&mut self, pair: wire::Pair) -> Result<(), Status> {
-        let (key, ts) = (Key::new(pair.key.clone()), self.ts);
+        let key = Key::new(pair.key.clone());
+        let ts = self.ts;
         let place = key.versioned_data(ts);
         let (kind, value) = match pair.op() {
             wire::pair::Op::Put => (WriteKind::Put, Some(pair.value)),

@@ -105,7 +105,8 @@ impl ImportService {
         check_cluster(context, store.cluster_id())?;
         let header = RequestHeader::of(context);
         let guard = store.guard(&header, ReadFrom::Leader).await?;
-        let (region, only_in_term) = (guard.region().clone(), guard.view().term);
+        let region = guard.region().clone();
+        let only_in_term = guard.view().term;
         // Not before: what an earlier leader proposed is applied now, and the files that it took in
         // are gone.
         if !self.has_all(files.clone()).await? {

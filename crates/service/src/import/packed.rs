@@ -57,12 +57,15 @@ impl PackedTable {
         let mut footer = [0; FOOTER];
         let Some(start) = length.checked_sub(FOOTER as u64) else { return Ok(None) };
         file.read_exact_at(&mut footer, start).map_err(|error| error.to_string())?;
-        let (mut handles, mut end) = (&footer[1..41], &footer[41..]);
-        let (version, magic) = (end.get_u32_le(), end.get_u64_le());
+        let mut handles = &footer[1..41];
+        let mut end = &footer[41..];
+        let version = end.get_u32_le();
+        let magic = end.get_u64_le();
         if magic != MAGIC || !VERSIONS.contains(&version) {
             return Ok(None);
         }
-        let (names, index) = (handle(&mut handles)?, handle(&mut handles)?);
+        let names = handle(&mut handles)?;
+        let index = handle(&mut handles)?;
         let checksums = footer[0];
         let mut table = Self { file, checksums, index, has_parts: false, has_deltas: false };
         let mut properties = None;
@@ -115,9 +118,11 @@ impl PackedTable {
     fn places(&self, index: Handle) -> Result<Vec<Handle>, String> {
         let mut places: Vec<Handle> = Vec::new();
         let block = self.block(index)?;
-        let (mut rest, mut key) = (entries(&block)?, Vec::new());
+        let mut rest = entries(&block)?;
+        let mut key = Vec::new();
         while !rest.is_empty() {
-            let (shared, more) = (varint(&mut rest)? as usize, varint(&mut rest)? as usize);
+            let shared = varint(&mut rest)? as usize;
+            let more = varint(&mut rest)? as usize;
             if !self.has_deltas {
                 varint(&mut rest)?;
             }
@@ -143,9 +148,11 @@ impl PackedTable {
         mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), String>,
     ) -> Result<(), String> {
         let block = self.block(block)?;
-        let (mut rest, mut key) = (entries(&block)?, Vec::new());
+        let mut rest = entries(&block)?;
+        let mut key = Vec::new();
         while !rest.is_empty() {
-            let (shared, more) = (varint(&mut rest)? as usize, varint(&mut rest)? as usize);
+            let shared = varint(&mut rest)? as usize;
+            let more = varint(&mut rest)? as usize;
             let value = varint(&mut rest)? as usize;
             next_key(&mut key, shared, more, &mut rest)?;
             visit(&key, take(&mut rest, value)?)?;
@@ -161,7 +168,8 @@ impl PackedTable {
         let mut bytes = vec![0; size as usize + TRAILER];
         self.file.read_exact_at(&mut bytes, offset).map_err(|error| error.to_string())?;
         let (content, mut trailer) = bytes.split_at(size as usize);
-        let (packing, stored) = (trailer.get_u8(), trailer.get_u32_le());
+        let packing = trailer.get_u8();
+        let stored = trailer.get_u32_le();
         if checksum(self.checksums, content, packing)?.is_some_and(|right| right != stored) {
             return Err(format!("the file is damaged: the checksum of the block at {offset}"));
         }
@@ -237,9 +245,11 @@ fn checksum(kind: u8, content: &[u8], last: u8) -> Result<Option<u32>, String> {
 /// CRC-32C of what `sum` is the checksum of, and `bytes` behind.
 fn crc32c(sum: u32, bytes: &[u8]) -> u32 {
     const TABLE: [u32; 256] = {
-        let (mut table, mut at) = ([0; 256], 0);
+        let mut table = [0; 256];
+        let mut at = 0;
         while at < 256 {
-            let (mut value, mut bit) = (at as u32, 0);
+            let mut value = at as u32;
+            let mut bit = 0;
             while bit < 8 {
                 value = if value & 1 == 1 { value >> 1 ^ 0x82f6_3b78 } else { value >> 1 };
                 bit += 1;

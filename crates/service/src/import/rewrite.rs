@@ -53,7 +53,8 @@ impl Rewrite {
             if key.is_empty() {
                 return Ok(Vec::new());
             }
-            let (old, new) = (&rule.old_key_prefix[..], &rule.new_key_prefix[..]);
+            let old = &rule.old_key_prefix[..];
+            let new = &rule.new_key_prefix[..];
             let key = match key.strip_prefix(new) {
                 Some(rest) => [old, rest].concat(),
                 // The end of all keys with the prefix.
@@ -63,7 +64,8 @@ impl Rewrite {
             let is_plain = form == Form::Versions { plain_prefixes: true };
             Ok(if is_plain { codec::encode_bytes(&key) } else { key })
         };
-        let (start, end) = (bound(&range.start)?, bound(&range.end)?);
+        let start = bound(&range.start)?;
+        let end = bound(&range.end)?;
         Ok(Self { rule, cf, form, start, end, end_is_out: sst.end_key_exclusive })
     }
 
@@ -90,7 +92,8 @@ impl Rewrite {
         if self.form == Form::VersionedRaw {
             return Ok(Some(Entry { key: place, value: None }));
         }
-        let (after, before) = (self.rule.ignore_after_timestamp, self.rule.ignore_before_timestamp);
+        let after = self.rule.ignore_after_timestamp;
+        let before = self.rule.ignore_before_timestamp;
         if (after != 0 && ts.0 > after) || ts.0 < before {
             return Ok(None);
         }
@@ -139,7 +142,8 @@ mod tests {
     use super::*;
 
     fn rule(old: &[u8], new: &[u8]) -> wire::RewriteRule {
-        let (old_key_prefix, new_key_prefix) = (old.to_vec().into(), new.to_vec().into());
+        let old_key_prefix = old.to_vec().into();
+        let new_key_prefix = new.to_vec().into();
         wire::RewriteRule { old_key_prefix, new_key_prefix, ..Default::default() }
     }
 
@@ -169,8 +173,10 @@ mod tests {
         let plain = Form::Versions { plain_prefixes: true };
         let encoded = Form::Versions { plain_prefixes: false };
         // Whole groups of eight bytes.
-        let (old, new) = (&encode_bytes(b"table100")[..9], &encode_bytes(b"table200")[..9]);
-        let (first, last) = (encode_bytes(b"table200b"), encode_bytes(b"table200d"));
+        let old = &encode_bytes(b"table100")[..9];
+        let new = &encode_bytes(b"table200")[..9];
+        let first = encode_bytes(b"table200b");
+        let last = encode_bytes(b"table200d");
         for (rule, sst, form) in [
             (rule(b"table100", b"table200"), sst(b"table200b", b"table200d"), plain),
             (rule(old, new), sst(&first, &last), encoded),

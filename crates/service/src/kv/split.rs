@@ -46,7 +46,8 @@ async fn try_split(
     let regions: Vec<_> = parts.iter().map(|part| region_to_proto(part)).collect();
     let mut response = kvrpcpb::SplitRegionResponse { regions, ..Default::default() };
     if let [left, right] = &response.regions[..] {
-        let (left, right) = (Some(left.clone()), Some(right.clone()));
+        let left = Some(left.clone());
+        let right = Some(right.clone());
         set_pair(&mut response, left, right);
     }
     Ok(response)

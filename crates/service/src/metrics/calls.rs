@@ -50,7 +50,8 @@ impl Method {
     /// A message of a call by itself as it would stand in a batch: in the same field of `M` there,
     /// be it a request or an answer.
     fn in_batch<M: Message + Default>(self, sent: &[u8]) -> Option<M> {
-        let (message, field) = (sent.strip_prefix(&[0])?.get(4..)?, NAMES[self.0].1);
+        let message = sent.strip_prefix(&[0])?.get(4..)?;
+        let field = NAMES[self.0].1;
         if field == 0 {
             return None;
         }
@@ -209,7 +210,8 @@ impl Awaited {
             metrics.calls().add(method, took, false);
             if metrics.tells(took, now) {
                 let answer = batch.responses.get(at).and_then(|response| response.cmd.as_ref());
-                let (call, ended) = (method.label(), now);
+                let call = method.label();
+                let ended = now;
                 let request = SlowRequest { call, target, took, ended, ..SlowRequest::default() };
                 metrics.tell(request, answer);
             }
@@ -272,8 +274,10 @@ mod tests {
             Bytes::from([&[0][..], &length, &message].concat())
         };
         let request = CommitRequest { keys: vec!["k".into()], ..Default::default() };
-        let (request, answer) = (sent(request.encode_to_vec()), sent(answer.encode_to_vec()));
-        let (metrics, commit) = (Metrics::default(), Method::named("KvCommit").unwrap());
+        let request = sent(request.encode_to_vec());
+        let answer = sent(answer.encode_to_vec());
+        let metrics = Metrics::default();
+        let commit = Method::named("KvCommit").unwrap();
         let at = |ms| Instant::ZERO + Duration::from_millis(ms);
         assert!(metrics.call(commit, (at(0), at(1)), false, Some(&request)).is_none());
         let long = metrics.call(commit, (at(0), at(20)), false, Some(&request)).expect("20 ms");
@@ -286,7 +290,8 @@ mod tests {
 
     #[test]
     fn the_commands_of_a_batch_count_one_by_one() {
-        let (metrics, mut awaited) = (Metrics::default(), Awaited::default());
+        let metrics = Metrics::default();
+        let mut awaited = Awaited::default();
         let request = |cmd| Request { cmd: Some(cmd) };
         let batch = BatchCommandsRequest {
             requests: vec![

@@ -129,7 +129,8 @@ impl Spent {
         let reply = StoreReply::from_answer(answer.clone()).ok();
         let details = reply.and_then(|mut reply| reply.fields().exec_details()?.take());
         let ExecDetailsV2 { time_detail_v2, write_detail, .. } = details.unwrap_or_default();
-        let (time, write) = (time_detail_v2.unwrap_or_default(), write_detail.unwrap_or_default());
+        let time = time_detail_v2.unwrap_or_default();
+        let write = write_detail.unwrap_or_default();
         let waited = write.latch_wait_nanos + write.pessimistic_lock_wait_nanos;
         Self {
             queue: Duration::from_nanos(time.wait_wall_time_ns.saturating_sub(waited)),

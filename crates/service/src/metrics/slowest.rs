@@ -49,7 +49,8 @@ impl Slowest {
         if !self.wants(request.took, request.ended) {
             return;
         }
-        let (minute, mut minutes) = (request.ended.0 / MINUTE_NS, self.minutes());
+        let minute = request.ended.0 / MINUTE_NS;
+        let mut minutes = self.minutes();
         if minutes.back().is_none_or(|(last, _)| *last < minute) {
             minutes.push_back((minute, Vec::with_capacity(KEPT + 1)));
             if minutes.len() > MINUTES {
@@ -89,7 +90,8 @@ mod tests {
     use super::*;
 
     fn add(slowest: &Slowest, took_ms: u64, second: u64) {
-        let (took, ended) = (Duration::from_millis(took_ms), Instant(second * 1_000_000_000));
+        let took = Duration::from_millis(took_ms);
+        let ended = Instant(second * 1_000_000_000);
         slowest.add(SlowRequest { took, ended, ..SlowRequest::default() });
     }
 

@@ -230,7 +230,8 @@ impl Work {
             let all = (all, requests.took.count() as f64);
             OUTCOMES.iter().zip(&requests.outcomes).map(count).chain([all]).collect::<Vec<_>>()
         });
-        let (normal, asked) = (self.writes.took.count(), self.asked.took.count());
+        let normal = self.writes.took.count();
+        let asked = self.asked.took.count();
         let proposals = [
             ("all", normal + asked + reads),
             ("normal", normal),

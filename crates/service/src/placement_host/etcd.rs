@@ -180,7 +180,8 @@ impl EtcdClerk {
         }
         // Whoever has gone away shall not find later that it was written after all.
         waiting.retain(|waiting| !waiting.answer.is_closed());
-        let (mut writes, mut answers) = (Vec::new(), Vec::new());
+        let mut writes = Vec::new();
+        let mut answers = Vec::new();
         for Waiting { write, answer } in waiting {
             writes.push(write);
             answers.push(answer);
@@ -208,7 +209,8 @@ impl EtcdClerk {
     }
 
     async fn write(&self, writes: &[EtcdWrite]) -> Result<EtcdBatch, HostError> {
-        let (now, wall_ms) = (self.host.now(), self.host.wall_ms());
+        let now = self.host.now();
+        let wall_ms = self.host.wall_ms();
         let (term, ()) = self.host.read_in_term(|_| ())?;
         let plan = |keys: &EtcdKeys| {
             let Change { rows, reply } = keys.plan(writes, now, wall_ms);

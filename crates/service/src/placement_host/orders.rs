@@ -76,7 +76,8 @@ impl PlacementHost {
     }
 
     async fn schedule(self) {
-        let (mut leads, mut reports) = (self.leads(), self.reports());
+        let mut leads = self.leads();
+        let mut reports = self.reports();
         loop {
             leads.wait_for(|leads| *leads).await.expect("the sender lives as long as self");
             if let Err(error) = self.look().await {

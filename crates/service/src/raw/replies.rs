@@ -11,7 +11,8 @@ pub(super) fn value(value: Option<Bytes>) -> kvrpcpb::RawGetResponse {
 }
 
 pub(super) fn key_ttl(ttl: Option<u64>) -> kvrpcpb::RawGetKeyTtlResponse {
-    let (not_found, ttl) = (ttl.is_none(), ttl.unwrap_or_default());
+    let not_found = ttl.is_none();
+    let ttl = ttl.unwrap_or_default();
     kvrpcpb::RawGetKeyTtlResponse { ttl, not_found, ..Default::default() }
 }
 

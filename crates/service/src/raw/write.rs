@@ -244,7 +244,8 @@ fn check_keys(view: &RegionView, mutations: &[Mutation]) -> Result<(), RegionErr
     match mutations.iter().find_map(|mutation| mutation.key_outside(region)) {
         None => Ok(()),
         Some(key) => {
-            let (key, region): (Bytes, _) = (key.clone(), view.region.clone());
+            let key: Bytes = key.clone();
+            let region = view.region.clone();
             Err(RegionError::KeyNotInRegion { key, region })
         }
     }
@@ -302,7 +303,8 @@ pub(crate) struct WriteGroup {
 impl WriteGroup {
     /// A group for the region that `target` names.
     pub(crate) fn open(service: &RawService, target: &Target) -> Result<Self, RegionError> {
-        let (header, mut writes) = (target.header, Writes::new());
+        let header = target.header;
+        let mut writes = Writes::new();
         let view = service.store.views().route(&header)?;
         if target.insists {
             writes.insist();

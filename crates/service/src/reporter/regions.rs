@@ -120,7 +120,8 @@ impl Regions {
             }
         };
         let runtime = link.host().store().runtime();
-        let (opened, leader) = (runtime.now(), link.host().placement_leader());
+        let opened = runtime.now();
+        let leader = link.host().placement_leader();
         self.hurry.notify_one();
         let led: Vec<_> = self.led.values().cloned().collect();
         for report in &led {
@@ -182,7 +183,8 @@ impl Regions {
 
     /// Tells the placement driver here.
     fn tell(&self, report: &RegionReport) {
-        let (host, request) = (self.link.host(), report.to_proto(self.link.header()));
+        let host = self.link.host();
+        let request = report.to_proto(self.link.header());
         // A heartbeat that finds no placement driver, or one that does not know the cluster yet, is
         // made good by a later one.
         match host.update(|placement| placement.region_heartbeat(&request)) {

@@ -41,7 +41,8 @@ pub(super) fn obey(store: &StoreHandle, plan: &pdpb::RecoveryPlan) {
     let regions = plan.force_leader.iter().flat_map(|order| &order.enter_force_leaders);
     for region_id in regions.copied().map(RegionId) {
         let (send, receive) = tokio::sync::oneshot::channel();
-        let (lost, reply) = (lost(plan), reply_into(send));
+        let lost = lost(plan);
+        let reply = reply_into(send);
         store.request(ShardInput::Rescue(RescueRequest { region_id, lost, reply }));
         store.runtime().spawn(async move {
             if let Ok(Err(error)) = receive.await {

@@ -109,14 +109,16 @@ impl TxnService {
         }
         let mut read = self.requests().read_options(&plan.context, ts.0);
         let whole = |range: &KeyRange| {
-            let (start, end) =
-                (joined(&plan.prefix, &range.start), joined(&plan.prefix, &range.end));
+            let start = joined(&plan.prefix, &range.start);
+            let end = joined(&plan.prefix, &range.end);
             self.requests().range(&plan.context, &start, &end)
         };
         let ranges = plan.request.ranges.iter().map(whole).collect::<Result<Vec<_>, _>>()?;
         let guard = self.guard(&target, &mut read, &Wanted::Ranges(&ranges)).await?;
         check_ranges(&ranges, guard.region())?;
-        let (kept, started, kind) = (read.clone(), self.now(), plan.tp);
+        let kept = read.clone();
+        let started = self.now();
+        let kind = plan.tp;
         // Looked up before the data are taken, which may be newer but not older.
         let version =
             plan.kept_version.and_then(|_| last_applied(guard.engine(), guard.region().id));
@@ -130,7 +132,8 @@ impl TxnService {
             true => self.read_little(&target, guard, run).await?,
             false => self.read_later(&target, guard, BTreeMap::new(), run).await?,
         };
-        let (times, keys) = ((target.began, started, self.now()), outcome.answer.as_ref().ok());
+        let times = (target.began, started, self.now());
+        let keys = outcome.answer.as_ref().ok();
         self.store().metrics().plan(kind, times, keys.map(|answer| answer.pairs));
         self.store().metrics().steps(keys.map_or(&[][..], |answer| &answer.steps[..]));
         self.check_safe_point(&kept, &Wanted::Ranges(&ranges))?;
@@ -173,9 +176,13 @@ fn plan(
     };
     let keys_max = Some(request.max_keys_read).filter(|keys| *keys > 0);
     let data = request.data.clone();
-    let (page, page_bytes) = (request.paging_size, request.paging_size_bytes);
+    let page = request.paging_size;
+    let page_bytes = request.paging_size_bytes;
     let own = coprocessor::Request { data, ranges, page, page_bytes, keys_max };
-    let (tp, kept_version, overload, turns) = (request.tp, None, Overload::default(), None);
+    let tp = request.tp;
+    let kept_version = None;
+    let overload = Overload::default();
+    let turns = None;
     Ok(Plan { context, tp, start_ts, request: own, kept_version, prefix, overload, turns })
 }
 
@@ -339,7 +346,8 @@ impl Source for Pairs<'_, '_> {
             self.current = None;
             let mut taken = Ok(false);
             let near = self.rows.each_near(&mut |pair| {
-                let (key, commit_ts) = (&pair.key[prefix..], pair.commit_ts.0);
+                let key = &pair.key[prefix..];
+                let commit_ts = pair.commit_ts.0;
                 taken = take(Pair { key, value: pair.value, commit_ts });
                 !matches!(taken, Ok(false))
             });

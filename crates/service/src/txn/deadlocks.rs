@@ -243,7 +243,8 @@ fn to_proto(report: &Report) -> DeadlockRequest {
             request.entry = Some(wire::wait_for_entry(wait));
         }
         Report::Holder(key, holder) => {
-            let (key_hash, key) = (fingerprint(key), key.clone());
+            let key_hash = fingerprint(key);
+            let key = key.clone();
             let item =
                 ReplaceLockByKeyItem { key_hash, key, new_lock_ts: holder.0, ..Default::default() };
             let items = vec![item];

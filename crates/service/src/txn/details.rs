@@ -49,7 +49,8 @@ impl Spent {
 /// Of a command that came at `began` and is answered now.
 pub(super) fn of_command((began, now): (Instant, Instant), spent: &Spent) -> ExecDetailsV2 {
     let total_rpc_wall_time_ns = nanos(now.since(began));
-    let (waited, worked) = (spent.latches + spent.locks, spent.running);
+    let waited = spent.latches + spent.locks;
+    let worked = spent.running;
     let time_detail = TimeDetail {
         wait_wall_time_ms: millis(waited),
         process_wall_time_ms: millis(worked),
@@ -100,7 +101,8 @@ pub(super) fn of_read(
     (started, ended): (Instant, Instant),
     read: ScanDetailV2,
 ) -> ExecDetailsV2 {
-    let (waited, worked) = (started.since(began), ended.since(started));
+    let waited = started.since(began);
+    let worked = ended.since(started);
     let total_rpc_wall_time_ns = nanos(ended.since(began));
     let time_detail = TimeDetail {
         wait_wall_time_ms: millis(waited),

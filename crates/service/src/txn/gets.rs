@@ -108,7 +108,8 @@ impl Source {
     ) -> Vec<(u64, Point)> {
         let in_memory = self.snapshot.in_memory();
         let mut reader = self.reader(in_memory.as_deref().unwrap_or(&*self.snapshot), &points);
-        let (mut now, mut missed) = (self.now(), Vec::new());
+        let mut now = self.now();
+        let mut missed = Vec::new();
         for (id, point) in points {
             match point.get(&mut reader, &self.guard, &mut now) {
                 Err(TxnError::Engine(error)) if error.kind == EngineErrorKind::Uncached => {
@@ -122,7 +123,8 @@ impl Source {
 
     /// Answers gets, if need be from files.
     fn get(&self, points: &[(u64, Point)]) -> Vec<Result<kvrpcpb::GetResponse, Status>> {
-        let (mut reader, mut now) = (self.reader(&*self.snapshot, points), self.now());
+        let mut reader = self.reader(&*self.snapshot, points);
+        let mut now = self.now();
         let mut get = |point: &Point| point.get(&mut reader, &self.guard, &mut now);
         points.iter().map(|(_, point)| self.settle(point, get(point))).collect()
     }
@@ -198,7 +200,8 @@ impl TxnService {
         source: Source,
         points: Vec<(u64, Point)>,
     ) -> Vec<Result<kvrpcpb::GetResponse, Status>> {
-        let (target, count) = (points.first().expect("there are some").1.target, points.len());
+        let target = points.first().expect("there are some").1.target;
+        let count = points.len();
         match read_on_pool(self.store(), &target, move || Ok(source.get(&points))).await {
             Ok(answers) => answers,
             Err(refusal) => vec![errors::refuse(refusal); count],
@@ -213,7 +216,8 @@ impl TxnService {
         mut answer: impl FnMut(u64, Result<kvrpcpb::GetResponse, Status>),
     ) -> Unanswered {
         self.store().metrics().txn_reads(requests.len() as u64);
-        let (mut points, mut rest) = (Vec::with_capacity(requests.len()), Unanswered::default());
+        let mut points = Vec::with_capacity(requests.len());
+        let mut rest = Unanswered::default();
         for (id, request) in requests {
             match self.point(request) {
                 Ok(point) if self.is_plain(&point) => points.push((id, point)),
@@ -258,7 +262,8 @@ impl TxnService {
         rest: &mut Unanswered,
         answer: &mut impl FnMut(u64, Result<kvrpcpb::GetResponse, Status>),
     ) {
-        let (mut begun, mut refused) = (Vec::with_capacity(points.len()), Vec::new());
+        let mut begun = Vec::with_capacity(points.len());
+        let mut refused = Vec::new();
         let mut state = self.state();
         for (id, point) in points {
             match state.scheduler.begin_read([&point.key], &point.read) {

@@ -26,7 +26,8 @@ impl TxnService {
         let context = context_of(&mut request.context);
         let target = self.target(&context)?;
         self.requests().check_api(&context)?;
-        let (start, end) = (request.start_key, request.end_key);
+        let start = request.start_key;
+        let end = request.end_key;
         let max_version = TimeStamp(request.max_version);
         self.begin_range_read(&ReadOptions::at(max_version), &start, &end).await?;
         let limit = request.limit as usize;

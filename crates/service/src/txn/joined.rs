@@ -42,7 +42,8 @@ mod tests {
 
     #[tokio::test]
     async fn callers_share_an_answer_to_a_question_that_is_newer_than_their_call() {
-        let (joined, clock) = (Joined::default(), AtomicU64::new(0));
+        let joined = Joined::default();
+        let clock = AtomicU64::new(0);
         let question = || async {
             let asked = clock.fetch_add(1, Ordering::SeqCst);
             tokio::task::yield_now().await;
@@ -58,7 +59,8 @@ mod tests {
 
     #[tokio::test]
     async fn callers_share_a_failure_too() {
-        let (joined, asked) = (Joined::<u64>::default(), AtomicU64::new(0));
+        let joined = Joined::<u64>::default();
+        let asked = AtomicU64::new(0);
         let question = || async {
             asked.fetch_add(1, Ordering::SeqCst);
             tokio::task::yield_now().await;

@@ -128,7 +128,8 @@ enum WaitsFor {
 
 impl Job {
     fn new(target: Target, command: Command, done: Done) -> Self {
-        let (waits, spent) = (None, Spent::default());
+        let waits = None;
+        let spent = Spent::default();
         Self { target, command, waited_for_sync: false, asked_for_ts: false, waits, spent, done }
     }
 

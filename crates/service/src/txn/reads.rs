@@ -96,8 +96,10 @@ impl TxnService {
         let mut read = self.read_options(&context, request.version, request.need_commit_ts);
         let keys = self.requests().keys(&context, request.keys)?;
         let guard = self.guard(&target, &mut read, &Wanted::Keys(&keys)).await?;
-        let (first, kept) = (keys.first().cloned(), read.clone());
-        let (few, started) = (keys.len() <= INLINE_KEYS_MAX, self.now());
+        let first = keys.first().cloned();
+        let kept = read.clone();
+        let few = keys.len() <= INLINE_KEYS_MAX;
+        let started = self.now();
         let get = move |reader: &mut Reader<'_>| {
             let rows = reader.batch_get(&keys, &read)?;
             Ok((rows, reader.take_seen()))
@@ -259,7 +261,8 @@ impl TxnService {
             committed_locks: read.access.iter().map(|ts| ts.0).collect(),
             ..Default::default()
         };
-        let (start_ts, ranges) = (read.ts.0, wanted.ranges());
+        let start_ts = read.ts.0;
+        let ranges = wanted.ranges();
         let request = kvrpcpb::ReadIndexRequest { context: Some(context), start_ts, ranges };
         let reason = "the leader was not reached";
         let unreached = || RegionError::ReadIndexNotReady { region, reason };
@@ -323,7 +326,8 @@ impl TxnService {
         guard: ReadGuard,
         read: impl Fn(&mut Reader<'_>) -> Result<T, TxnError> + Send + 'static,
     ) -> Result<T, Refusal> {
-        let (snapshot, region) = (guard.snapshot(), guard.region().clone());
+        let snapshot = guard.snapshot();
+        let region = guard.region().clone();
         guard.check()?;
         match read_now(&*snapshot, &region, (target, self.runtime()), &read) {
             Err(TxnError::Interrupted) => {}
@@ -340,7 +344,8 @@ impl TxnService {
         memory: BTreeMap<Key, Lock>,
         read: impl FnOnce(&mut Reader<'_>) -> Result<T, TxnError> + Send + 'static,
     ) -> Result<T, Refusal> {
-        let (target, runtime) = (*target, self.runtime().clone());
+        let target = *target;
+        let runtime = self.runtime().clone();
         read_on_pool(self.store(), &target, move || {
             let late = || target.is_late(&runtime);
             let reader = Reader::new(&*snapshot, &region).interrupted_by(&late);

@@ -148,7 +148,8 @@ impl TxnService {
                 return jobs.into_iter().for_each(|job| job.end(Err(error.clone().into()), now));
             }
         };
-        let (mut granted, mut refused) = (Vec::with_capacity(jobs.len()), Vec::new());
+        let mut granted = Vec::with_capacity(jobs.len());
+        let mut refused = Vec::new();
         let mut late = Vec::new();
         let mut state = self.state();
         for job in jobs {
@@ -215,7 +216,8 @@ impl TxnService {
     /// The lease ran out: the group is asked, after the latches were granted.
     fn ask_group(&self, jobs: Vec<(Job, Ticket)>) {
         let Some((first, _)) = jobs.first() else { return };
-        let (header, service) = (first.target.header, self.clone());
+        let header = first.target.header;
+        let service = self.clone();
         self.runtime().spawn(async move {
             match service.store().read_after_index(&header, ReadFrom::Leader).await {
                 Ok(guard) => service.run_latched(service.state(), jobs, &guard),
@@ -232,7 +234,8 @@ impl TxnService {
         guard: &ReadGuard,
     ) {
         let under = under(guard.view());
-        let (mut memory, mut started) = (BTreeMap::new(), Vec::with_capacity(jobs.len()));
+        let mut memory = BTreeMap::new();
+        let mut started = Vec::with_capacity(jobs.len());
         let mut not_synced = Vec::new();
         for (job, ticket) in jobs {
             match state.scheduler.start(under, &job.command) {
@@ -262,7 +265,8 @@ impl TxnService {
             return;
         }
         // The caller's thread carries connections and must not wait for the disk.
-        let (service, guard) = (self.clone(), guard.clone());
+        let service = self.clone();
+        let guard = guard.clone();
         self.runtime().spawn(async move {
             let runtime = service.runtime().clone();
             let thread = service.store().read_queue().thread().await;
@@ -289,8 +293,10 @@ impl TxnService {
         let late = || alone.is_some_and(|target| target.is_late(self.runtime()));
         let reader = Reader::new(snapshot, guard.region());
         let mut reader = reader.with_memory_locks(memory).interrupted_by(&late);
-        let (mut ran, mut refused) = (Vec::with_capacity(started.len()), Vec::new());
-        let (mut missed, mut now) = (Vec::new(), self.now());
+        let mut ran = Vec::with_capacity(started.len());
+        let mut refused = Vec::new();
+        let mut missed = Vec::new();
+        let mut now = self.now();
         for (mut job, ticket, known) in started {
             reader.set_known(known);
             let result = match job.target.is_late(self.runtime()) {
@@ -318,11 +324,15 @@ impl TxnService {
     }
 
     fn ran(&self, ran: Vec<(Job, Ticket, Ran)>, guard: &ReadGuard) {
-        let (now, under) = (self.now(), under(guard.view()));
+        let now = self.now();
+        let under = under(guard.view());
         let Some((first, ..)) = ran.first() else { return };
-        let (header, insist) = (first.target.header, ran.iter().all(|(job, ..)| job.insists()));
-        let (mut answers, mut waits) = (Vec::new(), false);
-        let (mut writes, mut proposed) = (Vec::with_capacity(ran.len()), Vec::new());
+        let header = first.target.header;
+        let insist = ran.iter().all(|(job, ..)| job.insists());
+        let mut answers = Vec::new();
+        let mut waits = false;
+        let mut writes = Vec::with_capacity(ran.len());
+        let mut proposed = Vec::new();
         let mut state = self.state();
         for (job, ticket, outcome) in ran {
             match state.scheduler.ran(now, ticket, under, &job.command, outcome) {
@@ -371,7 +381,8 @@ impl TxnService {
         let mut proposed = proposed.into_iter();
         let mut rest = mutations;
         while !rest.is_empty() {
-            let (mut bytes, mut count) = (0, 0);
+            let mut bytes = 0;
+            let mut count = 0;
             for one in rest {
                 bytes += encoded_size(one);
                 if count > 0 && bytes > GROUP_BYTES_MAX {
@@ -382,7 +393,8 @@ impl TxnService {
             let (now, later) = rest.split_at(count);
             let mut writes = Writes::with_capacity(bytes);
             now.iter().flatten().for_each(|mutation| add(&mut writes, mutation));
-            let (service, together) = (self.clone(), proposed.by_ref().take(count).collect());
+            let service = self.clone();
+            let together = proposed.by_ref().take(count).collect();
             let write = self.store().metrics().propose(of.0, of.1);
             let reply = ReplyTo::new(move |result| {
                 service.proposed((of.0, write), together, &result);

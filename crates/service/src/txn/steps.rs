@@ -32,7 +32,8 @@ impl TxnService {
         request: kvrpcpb::ResolveLockRequest,
     ) -> Result<kvrpcpb::ResolveLockResponse, Status> {
         self.store().metrics().txn_commands(1);
-        let (began, mut spent) = (self.now(), Spent::default());
+        let began = self.now();
+        let mut spent = Spent::default();
         let resolved = self.try_resolve_lock(request, &mut spent).await;
         settle(resolved.map(|()| details::done((began, self.now()), &spent)))
     }
@@ -50,7 +51,8 @@ impl TxnService {
         }
         let mut from = KeyRange::all();
         loop {
-            let (this, range) = (resolve.clone(), from.clone());
+            let this = resolve.clone();
+            let range = from.clone();
             let find = move |reader: &mut Reader<'_>| {
                 this.check_request()?;
                 this.find(reader, &range)
@@ -73,7 +75,8 @@ impl TxnService {
         request: kvrpcpb::PessimisticRollbackRequest,
     ) -> Result<kvrpcpb::PessimisticRollbackResponse, Status> {
         self.store().metrics().txn_commands(1);
-        let (began, mut spent) = (self.now(), Spent::default());
+        let began = self.now();
+        let mut spent = Spent::default();
         let unlocked = self.try_pessimistic_rollback(request, &mut spent).await;
         settle(unlocked.map(|()| details::done((began, self.now()), &spent)))
     }
@@ -91,7 +94,8 @@ impl TxnService {
         }
         let mut from = KeyRange::all();
         loop {
-            let (this, range) = (unlock.clone(), from.clone());
+            let this = unlock.clone();
+            let range = from.clone();
             let find = move |reader: &mut Reader<'_>| this.find(reader, &range, UNLOCK_BATCH);
             let LockScan { locks, next } = self.find(&target, find).await?;
             let mut step = unlock.clone();
@@ -124,7 +128,8 @@ impl TxnService {
         let target = for_flashback(target);
         let mut from = KeyRange::all();
         loop {
-            let (this, range) = (prepare.clone(), from.clone());
+            let this = prepare.clone();
+            let range = from.clone();
             let find = move |reader: &mut Reader<'_>| this.find_locks(reader, &range);
             let LockScan { locks, next } = self.find(&target, find).await?;
             if locks.is_empty() {
@@ -163,7 +168,8 @@ impl TxnService {
         }
         let mut from = KeyRange::all();
         loop {
-            let (this, range) = (flashback.clone(), from.clone());
+            let this = flashback.clone();
+            let range = from.clone();
             let find = move |reader: &mut Reader<'_>| this.find_keys(reader, &range);
             let (keys, next) = self.find(&target, find).await?;
             let mut rest = Reply::Next(None);
@@ -232,7 +238,8 @@ impl TxnService {
         mut request: kvrpcpb::UnsafeDestroyRangeRequest,
     ) -> Result<kvrpcpb::UnsafeDestroyRangeResponse, Status> {
         let context = context_of(&mut request.context);
-        let (start, end) = (request.start_key, request.end_key);
+        let start = request.start_key;
+        let end = request.end_key;
         settle(match self.target(&context) {
             Ok(_) => self.destroy(start, end).await.map(|()| Default::default()),
             Err(refusal) => Err(refusal),

@@ -62,7 +62,8 @@ impl TxnService {
         loop {
             let undated = self.store().views().held_records().undated;
             let is_due = {
-                let (state, now) = (self.state(), self.now());
+                let state = self.state();
+                let now = self.now();
                 let is_old = |(_, when): (_, Instant)| now.since(when) >= ASK_INTERVAL;
                 state.heard.is_none_or(is_old) || !state.scheduler.are_dated(undated)
             };

@@ -316,14 +316,16 @@ impl Points {
             let writers: Vec<Id> =
                 order.iter().map(|value| checker.writers[&(*list, *value)].id).collect();
             for pair in writers.windows(2).filter(|pair| pair[0] != pair[1]) {
-                let (from, to) = (self.of[pair[0]].1, self.reading(checker, pair[1]));
+                let from = self.of[pair[0]].1;
+                let to = self.reading(checker, pair[1]);
                 self.graph.before(from, to, Why::Write);
             }
             // What nobody found comes after everything that somebody found.
             let Some(last) = writers.last() else { continue };
             for id in unseen(checker, *list) {
                 if id != *last {
-                    let (from, to) = (self.of[*last].1, self.reading(checker, id));
+                    let from = self.of[*last].1;
+                    let to = self.reading(checker, id);
                     self.graph.before(from, to, Why::Write);
                 }
             }

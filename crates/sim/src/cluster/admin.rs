@@ -120,7 +120,8 @@ impl World {
     pub(crate) fn admin_on(&mut self, slot: Slot) {
         let Some(view) = self.some_region_led_on(slot) else { return };
         let may = |kind| self.plan.options.admin.contains(&kind);
-        let (split, merge) = (may(AdminKind::Split), may(AdminKind::Merge));
+        let split = may(AdminKind::Split);
+        let merge = may(AdminKind::Merge);
         if merge
             && (!split || self.prng.one_in(3))
             && let Some(target) = self.some_neighbour(&view.region)
@@ -159,9 +160,11 @@ impl World {
         if view.region.id.is_system() || count > REGIONS_MAX {
             return;
         }
-        let (keys, range) = (self.plan.keys, &view.region.range);
+        let keys = self.plan.keys;
+        let range = &view.region.range;
         let txns = self.plan.txn.is_some();
-        let (most, prng) = (1 + self.prng.below(2) as usize, &mut self.prng);
+        let most = 1 + self.prng.below(2) as usize;
+        let prng = &mut self.prng;
         let fits = |key: &Bytes| range.contains(key) && range.start != *key;
         let drawn = (0..KEY_DRAWS).map(|_| match txns && prng.one_in(2) {
             true => txn::mvcc::Key::new(some_key(prng)).region(),
@@ -192,7 +195,9 @@ impl World {
         if keys.is_empty() {
             return;
         }
-        let (region, peer, reason) = (view.region.clone(), view.peer, SplitReason::Size);
+        let region = view.region.clone();
+        let peer = view.peer;
+        let reason = SplitReason::Size;
         if let Some(core) = self.nodes[slot].core() {
             core.calls.report(Report::WantsSplit(SplitWanted { region, peer, keys, reason }));
         }
@@ -234,7 +239,8 @@ impl World {
     /// more.
     pub(crate) fn meanwhile(&mut self, slot: Slot, read: &RegionView) {
         let may = |kind| self.plan.options.admin.contains(&kind);
-        let (change, transfer) = (may(AdminKind::Change), may(AdminKind::Transfer));
+        let change = may(AdminKind::Change);
+        let transfer = may(AdminKind::Transfer);
         let led = self.leader_of(read.region.id).filter(|_| !self.healing);
         let Some((at, view)) = led.filter(|_| self.prng.one_in(2)) else { return };
         let Some(peer) = view.region.peer(read.peer.id).copied() else { return };
@@ -325,7 +331,8 @@ impl World {
 
     /// The region shall become a part of `target`.
     pub(crate) fn merge_into(&mut self, slot: Slot, view: &RegionView, target: Region) {
-        let (now, region) = (self.now(), Some(view.region.id));
+        let now = self.now();
+        let region = Some(view.region.id);
         self.trace.line(now, Some(slot), region, "admin", || format!("merge into {target:?}"));
         let reply = self.reply_to(slot, region, AdminKind::Merge);
         let request = MergeRequest { header: header_of(view), target, reply };
@@ -358,7 +365,8 @@ impl World {
     }
 
     fn flashback(&mut self, slot: Slot, view: &RegionView, began: Option<TimeStamp>) {
-        let (now, region) = (self.now(), Some(view.region.id));
+        let now = self.now();
+        let region = Some(view.region.id);
         self.trace.line(now, Some(slot), region, "admin", || format!("flashback {began:?}"));
         let reply = self.reply_to(slot, region, AdminKind::Flashback);
         let request = FlashbackRequest { header: header_of(view), began, reply };

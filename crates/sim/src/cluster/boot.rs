@@ -67,7 +67,8 @@ impl World {
         node.clock.restart(now);
         let ask = slot + 1;
         let callers = BTreeSet::new();
-        let (boot, driver) = (Boot::Looking, None);
+        let boot = Boot::Looking;
+        let driver = None;
         node.process = Some(Process { boot, ask, driver, callers, core: None });
         self.trace.line(now, Some(slot), None, "start", String::new);
         let ident = bootstrap::store_ident(&self.nodes[slot].machine.engine);
@@ -188,7 +189,8 @@ impl World {
 
     /// The replicas run; what is left is between the node and the cluster.
     fn go_on(&mut self, slot: Slot, recovered: Recovered) {
-        let (life, record) = (self.nodes[slot].life, self.store_record(slot));
+        let life = self.nodes[slot].life;
+        let record = self.store_record(slot);
         self.queue.after(ms(1_000), Event::Timer(slot, life, Timer::DiskWatch));
         self.gc_later(slot);
         self.set_boot(slot, Boot::Starting);

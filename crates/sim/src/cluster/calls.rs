@@ -152,7 +152,8 @@ impl Calls {
         ServicePlan { txn: plan, settings }: ServicePlan,
     ) -> (Self, Vec<Task>) {
         let (mailbox, next) = Mailbox::with_taker();
-        let (port, broken) = (node.port.clone(), node.port.clone());
+        let port = node.port.clone();
+        let broken = node.port.clone();
         let store = StoreHandle::new(StoreParts {
             cluster_id: CLUSTER,
             api_version: ApiVersion::V1,
@@ -185,7 +186,8 @@ impl Calls {
         }
         let service =
             KvService::new(store.clone(), link.clone(), txn.clone(), Arc::new(Nobody), closed);
-        let (service, waiting) = (Arc::new(service), Vec::new());
+        let service = Arc::new(service);
+        let waiting = Vec::new();
         let calls = Self {
             service,
             txn,
@@ -210,7 +212,8 @@ impl Calls {
 
     /// What is left of the start once the replicas run.
     pub(crate) fn start_up(&self, record: metapb::Store) -> StartUp {
-        let (link, accepted) = (self.link.clone(), self.accepted.clone());
+        let link = self.link.clone();
+        let accepted = self.accepted.clone();
         StartUp { link, record, joins: false, accepted, timeout: Duration::ZERO }
     }
 
@@ -256,11 +259,13 @@ impl World {
         gc: Gc,
     ) -> Calls {
         let port = self.executor.port(Owner::Node(slot));
-        let (txn, max_store_down) = (self.plan.txn, self.plan.max_store_down);
+        let txn = self.plan.txn;
+        let max_store_down = self.plan.max_store_down;
         let stamp_step_ms = txn.map_or(1, |plan| plan.stamp_step_ms);
         let node = NodeMachine { clock: self.nodes[slot].clock.clone(), port, stamp_step_ms };
         let settings = Settings { max_store_down, ..Settings::default() };
-        let (plan, record) = (ServicePlan { txn, settings }, self.store_record(slot));
+        let plan = ServicePlan { txn, settings };
+        let record = self.store_record(slot);
         let (calls, tasks) = Calls::start(machine, record, snapshots, gc, node, plan);
         tasks.into_iter().for_each(|task| self.executor.spawn(Owner::Node(slot), task));
         calls
@@ -268,7 +273,8 @@ impl World {
 
     /// The service hears which regions are led by its store.
     pub(crate) fn leading(&mut self, slot: Slot, event: LeaderEvent) {
-        let (now, region) = (self.now(), Some(event.region_id()));
+        let now = self.now();
+        let region = Some(event.region_id());
         self.trace.line(now, Some(slot), region, "leading", || format!("{event:?}"));
         if let Some(core) = self.nodes[slot].core() {
             // A service that has ended needs to know nothing more.
@@ -280,7 +286,8 @@ impl World {
     pub(crate) fn serve(&mut self, slot: Slot, call: (CallId, Caller), mut request: StoreRequest) {
         ask_for_commit_ts(&mut request);
         if let (id, Caller::Task(_)) = call {
-            let (now, region) = (self.now(), self.region_asked(id));
+            let now = self.now();
+            let region = self.region_asked(id);
             let asked = || format!("call {id}: {request:?}");
             self.trace.line(now, Some(slot), region, "txn", asked);
         }
@@ -297,7 +304,8 @@ impl World {
         if core.calls.waiting.len() == 1 {
             // Fast clients join what they ask within about a millisecond.
             let joined = if self.prng.one_in(2) { 1 } else { 100 };
-            let (delay, life) = (self.network.inside() * joined, self.nodes[slot].life);
+            let delay = self.network.inside() * joined;
+            let life = self.nodes[slot].life;
             self.queue.after(delay, Event::Serve(slot, life));
         }
     }
@@ -305,7 +313,8 @@ impl World {
     /// Tasks of the node answer what clients asked within a moment: what can be a command comes in
     /// one message.
     pub(crate) fn serve_waiting(&mut self, slot: Slot) {
-        let (paused, life) = (self.nodes[slot].paused_until, self.nodes[slot].life);
+        let paused = self.nodes[slot].paused_until;
+        let life = self.nodes[slot].life;
         if paused > self.now() {
             return self.queue.at(paused, Event::Serve(slot, life));
         }
@@ -323,7 +332,8 @@ impl World {
     }
 
     fn serve_single(&mut self, slot: Slot, call: (CallId, Caller), request: StoreRequest) {
-        let (served, life) = (self.served.clone(), self.nodes[slot].life);
+        let served = self.served.clone();
+        let life = self.nodes[slot].life;
         let Some(core) = self.nodes[slot].core() else { return };
         let service = core.calls.service.clone();
         let noted = noted(call.1, &request);
@@ -336,7 +346,8 @@ impl World {
     }
 
     fn serve_message(&mut self, slot: Slot, commands: Waiting) {
-        let (served, life) = (self.served.clone(), self.nodes[slot].life);
+        let served = self.served.clone();
+        let life = self.nodes[slot].life;
         self.totals.joined += commands.len() as u64;
         let Some(core) = self.nodes[slot].core() else { return };
         let noted = |(call, request): ((CallId, Caller), StoreRequest)| {
@@ -364,7 +375,8 @@ impl World {
         for (slot, life, (id, caller), request, mut reply) in self.served.take() {
             if self.nodes[slot].life == life {
                 if let Some(request) = request {
-                    let (now, region) = (self.now(), self.region_asked(id));
+                    let now = self.now();
+                    let region = self.region_asked(id);
                     let answer = || format!("answer {id}: {reply:?}");
                     self.trace.line(now, Some(slot), region, "txn", answer);
                     self.observe(slot, *request, &mut reply);
@@ -479,7 +491,8 @@ impl World {
     /// Work that may wait for the disk takes a while: up to about a second, for which a client
     /// waits, and now and then much longer.
     pub(crate) fn work_later(&mut self, slot: Slot, work: Work) {
-        let (delay, life) = (self.interruption(), self.nodes[slot].life);
+        let delay = self.interruption();
+        let life = self.nodes[slot].life;
         self.queue.after(delay, Event::Work(slot, life, work));
     }
 

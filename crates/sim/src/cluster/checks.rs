@@ -91,7 +91,8 @@ fn end_is_durable(region: RegionId, end: &End, nodes: &[Node]) {
         let core = node.and_then(|node| node.process.as_ref()?.core.as_ref());
         // Of one that does not run it is seen when it starts.
         let Some(core) = core else { continue };
-        let (last, counted) = (core.log.last_index(region), end.min_index);
+        let last = core.log.last_index(region);
+        let counted = end.min_index;
         assert!(
             last >= counted,
             "a merge counts on what is durable: region {region} on store {}: up to {counted}, and \
@@ -108,7 +109,8 @@ fn hash_entry(entry: &Entry) -> u64 {
 /// Somebody was elected: nobody reads these keys under a lease of an earlier term, nor under that
 /// of a region that they were a part of.
 fn check_no_lease(now: Instant, elected: &RegionView, nodes: &[Node]) {
-    let (region, term) = (&elected.region, elected.term);
+    let region = &elected.region;
+    let term = elected.term;
     for (slot, node) in nodes.iter().enumerate() {
         let Some(views) = node.views() else { continue };
         let local = node.clock.local(now);
@@ -178,7 +180,8 @@ impl Checks {
 
     /// Looks at views that have changed.
     fn one_leader_a_term(&mut self, now: Instant, slot: Slot, views: &RegionViews, nodes: &[Node]) {
-        let (mut elected, mut at) = (Vec::new(), 0);
+        let mut elected = Vec::new();
+        let mut at = 0;
         let Look { led, serving, .. } = &mut self.looks[slot];
         serving.clear();
         views.for_each(|view| {
@@ -188,7 +191,8 @@ impl Checks {
             if !view.is_leader() {
                 return;
             }
-            let (region, term) = (view.region.id, view.term);
+            let region = view.region.id;
+            let term = view.term;
             let leads = (region, term, view.peer.id);
             at += 1;
             if led.get(at - 1) == Some(&leads) {
@@ -216,7 +220,8 @@ impl Checks {
     fn leases(&self, now: Instant, slot: Slot, node: &Node) -> impl Iterator<Item = &RegionView> {
         let look = &self.looks[slot];
         let runs = node.views().is_some_and(|_| look.at.0 == node.life);
-        let (serving, local) = (if runs { &look.serving[..] } else { &[] }, node.clock.local(now));
+        let serving = if runs { &look.serving[..] } else { &[] };
+        let local = node.clock.local(now);
         serving.iter().map(|view| &**view).filter(move |view| view.has_lease(local))
     }
 
@@ -317,7 +322,8 @@ impl Checks {
         let (Some(end), Some(store)) = (end, node.store_id) else { return };
         let came = self.installed.get(&(store, id)).is_some_and(|at| *at > end.min_index);
         if !came && merges_since(&*node.machine.engine.snapshot(), id) == Some(end.commit) {
-            let (forgets, keeps) = (applied.truncated.0, end.min_index);
+            let forgets = applied.truncated.0;
+            let keeps = end.min_index;
             assert!(forgets <= keeps, "the end of a log: region {id} forgets {forgets} > {keeps}");
         }
     }
@@ -330,7 +336,8 @@ impl Checks {
                 continue;
             };
             if end.peers.iter().any(|member| member.id == peer.id) {
-                let (last, counted) = (log.last_index(id), end.min_index);
+                let last = log.last_index(id);
+                let counted = end.min_index;
                 assert!(
                     last >= counted,
                     "a merge counts on what is durable: region {id} on store {store}: up to \
@@ -393,7 +400,8 @@ pub(crate) fn takes_part(local: LocalState) -> bool {
 fn merges_are_not_copied(slot: Slot, out: &ApplyOutbox) {
     for job in &out.jobs {
         if let Job::BuildSnapshot(build) = job {
-            let (id, since) = (build.region.id, merges_since(&*build.snapshot, build.region.id));
+            let id = build.region.id;
+            let since = merges_since(&*build.snapshot, build.region.id);
             assert!(since.is_none(), "what merges is not copied: region {id} on node {slot}");
         }
     }

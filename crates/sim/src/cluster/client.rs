@@ -87,7 +87,8 @@ impl Current {
 impl Client {
     pub(crate) fn new(id: usize, plan: &Plan, mut prng: Prng) -> Self {
         let workload = Workload::new(id, plan, prng.fork());
-        let (cache, state) = (BTreeMap::new(), State::Idle);
+        let cache = BTreeMap::new();
+        let state = State::Idle;
         Self { prng, state, step: 0, cache, ask: id % plan.nodes, workload, current: None }
     }
 
@@ -136,7 +137,8 @@ impl World {
     }
 
     fn begin_task(&mut self, id: usize) {
-        let (now, healing) = (self.now(), self.healing);
+        let now = self.now();
+        let healing = self.healing;
         let client = &mut self.clients[id];
         let Some(task) = client.workload.next(healing) else {
             client.state = State::Finished;
@@ -151,7 +153,10 @@ impl World {
             Op::Scan { start, .. } | Op::DeleteRange { start, .. } => start.clone(),
             _ => Bytes::new(),
         };
-        let (tries, unsure, pairs, sent) = (0, false, Vec::new(), None);
+        let tries = 0;
+        let unsure = false;
+        let pairs = Vec::new();
+        let sent = None;
         client.current =
             Some(Current { task, op, tries, unsure, anywhere, floor, pairs, from, sent });
         client.state = State::Trying;

@@ -36,7 +36,8 @@ struct Clocks {
 
 impl Clock {
     pub(crate) fn new(drift_ppm: i64) -> Self {
-        let (began, ahead) = (Instant::ZERO, Duration::ZERO);
+        let began = Instant::ZERO;
+        let ahead = Duration::ZERO;
         let clocks = Clocks { began, ahead, drift_ppm, wall_offset_ms: 0, wall_stopped: None };
         Self(Arc::new(Mutex::new(clocks)))
     }

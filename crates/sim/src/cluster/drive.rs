@@ -54,7 +54,8 @@ impl World {
 
     /// It runs so much later, which is not now.
     fn wake_after(&mut self, slot: Slot, actor: Actor, delay: Duration) {
-        let (at, life) = (self.now() + delay, self.nodes[slot].life);
+        let at = self.now() + delay;
+        let life = self.nodes[slot].life;
         let Some(core) = self.nodes[slot].core() else { return };
         let wake = &mut core.wakes[actor as usize];
         if wake.is_some_and(|wake| wake <= at) {
@@ -102,7 +103,8 @@ impl World {
     }
 
     fn turn_shard(&mut self, slot: Slot) {
-        let (now, local) = (self.now(), self.local(slot));
+        let now = self.now();
+        let local = self.local(slot);
         let Some(core) = self.nodes[slot].core() else { return };
         assert!(core.inbox.len() < INBOX_MAX, "bounded queues: node {slot}'s shard");
         let mut out = self.outbox.take().unwrap_or_default();
@@ -393,7 +395,8 @@ impl World {
 
     /// A bit of the files that just came for the region flips.
     fn rot(&mut self, slot: Slot, region: RegionId) {
-        let (disk, folder) = (&self.nodes[slot].machine.disk, Path::new("snap"));
+        let disk = &self.nodes[slot].machine.disk;
+        let folder = Path::new("snap");
         let of_region = format!("received-{region}-");
         let mut names = disk.list(folder).expect("the folder is there");
         names.retain(|name| name.starts_with(&of_region) && name.ends_with(".sst"));

@@ -73,7 +73,8 @@ impl World {
     /// Where messages are to be lost all the time, they were.
     fn check_loss(&self) {
         let Some(one_in) = self.plan.options.loss else { return };
-        let (sent, lost) = (self.network.sent, self.network.lost);
+        let sent = self.network.sent;
+        let lost = self.network.lost;
         let expected = sent / one_in;
         let is_near = lost.abs_diff(expected) <= expected / 5;
         assert!(sent > 1_000 && is_near, "weather: {lost} of {sent} messages lost");
@@ -151,7 +152,8 @@ impl World {
                 false => view.has_lease(local),
             };
             for view in views.into_iter().filter(leads) {
-                let (id, term) = (view.region.id, view.term);
+                let id = view.region.id;
+                let term = view.term;
                 if led.get(&id).is_none_or(|(_, known): &(Slot, Arc<RegionView>)| known.term < term)
                 {
                     led.insert(id, (slot, view));
@@ -181,7 +183,8 @@ impl World {
     }
 
     fn is_region_well(&self, slot: Slot, view: &Arc<RegionView>) -> Result<(), String> {
-        let (region, wanted) = (&view.region, self.nodes.len().min(3));
+        let region = &view.region;
+        let wanted = self.nodes.len().min(3);
         let voters = region.peers.iter().filter(|peer| peer.role == PeerRole::Voter).count();
         if voters != region.peers.len() || voters != wanted {
             return Err(format!(
@@ -226,7 +229,8 @@ impl World {
         let safe_point = collects.then(|| self.last_safe_point());
         for (id, (slot, view)) in &led {
             let hash_all = |machine: &Machine| {
-                let (region, collects) = (&view.region, safe_point.is_some());
+                let region = &view.region;
+                let collects = safe_point.is_some();
                 let live = safe_point.map(|ts| hash_live(machine, region, ts));
                 (hash_region(machine, region, collects), live)
             };
@@ -276,7 +280,8 @@ impl World {
         let log = machine.open_log(0).expect("a copy of a log opens").reader();
         for view in views {
             let id = view.region.id;
-            let (first, last) = (log.first_index(id), log.last_index(id));
+            let first = log.first_index(id);
+            let last = log.last_index(id);
             let most = 2 * self.plan.log_entries_max;
             let held = last + 1 - first;
             assert!(held <= most, "log budget: region {id} on node {slot}: {first}..={last}");

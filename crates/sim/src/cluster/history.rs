@@ -106,7 +106,8 @@ pub(crate) struct Verdict {
 
 impl History {
     pub(crate) fn begin(&mut self, now: Instant, client: usize, op: &Op, anywhere: bool) -> OpId {
-        let (op, end) = (op.clone(), End::Open);
+        let op = op.clone();
+        let end = End::Open;
         self.records.push(Record { client, op, anywhere, begun: now, end });
         self.records.len() - 1
     }
@@ -247,7 +248,8 @@ mod tests {
 
     /// Somebody puts `b`, the range goes, and `found` is there afterwards.
     fn history(range: (&'static str, &'static str), found: Option<&'static str>) -> History {
-        let (key, mut history) = (Bytes::from("b"), History::default());
+        let key = Bytes::from("b");
+        let mut history = History::default();
         let value = found.map(Bytes::from);
         let put = Op::Put { pairs: vec![(key.clone(), "v".into())], latched: false };
         let gone = Op::DeleteRange { start: range.0.into(), end: range.1.into() };

@@ -168,7 +168,9 @@ impl<'a> Search<'a> {
 
     fn run(&mut self, steps_max: u64) -> Option<bool> {
         assert!(self.values.len() <= 2 * self.calls.len() + 1, "values are those of calls");
-        let (mut state, mut at, mut steps) = (0, self.head, 0);
+        let mut state = 0;
+        let mut at = self.head;
+        let mut steps = 0;
         let mut stack: Vec<(usize, usize)> = Vec::new();
         while at != NONE {
             steps += 1;
@@ -263,7 +265,8 @@ mod tests {
 
     #[test]
     fn stale_reads_are_found() {
-        let (a, b) = (Act::Write(value("a")), Act::Write(value("b")));
+        let a = Act::Write(value("a"));
+        let b = Act::Write(value("b"));
         let history =
             |read| [call(1, 2, a.clone()), call(3, 4, b.clone()), call(5, 6, Act::Read(read))];
         assert_eq!(check(&history(value("b")), 1_000), Some(true));
@@ -307,7 +310,8 @@ mod tests {
     #[test]
     fn the_search_agrees_with_trying_all_orders() {
         let mut prng = Prng::new(7);
-        let (mut fits, mut does_not) = (0, 0);
+        let mut fits = 0;
+        let mut does_not = 0;
         for _ in 0..3_000 {
             let count = 1 + prng.below(5);
             let mut values: Vec<Option<Bytes>> = vec![None];

@@ -34,7 +34,8 @@ impl World {
         if !self.prng.one_in(ACCOMPANIED) {
             return;
         }
-        let (local, life) = (self.local(slot), self.nodes[slot].life);
+        let local = self.local(slot);
+        let life = self.nodes[slot].life;
         let Some(core) = self.nodes[slot].core() else { return };
         let Ok(permit) = core.views.permit(header, from, local) else { return };
         let leave = core.leave(permit);

@@ -221,7 +221,8 @@ impl ModelRegion {
         let fits = fits && self.merge.is_none() && self.region.flashback.is_none();
         if let Some(prepare) = admin.prepare_merge {
             let min_index = prepare.min_index;
-            let (target, next) = (prepare.target?, self.region.prepare_merge());
+            let target = prepare.target?;
+            let next = self.region.prepare_merge();
             let target = proto::region_from_proto(&target);
             if fits && target.commit_merge(&next).is_some() {
                 self.region = next;
@@ -256,9 +257,11 @@ impl ModelRegion {
     /// The merge is off. Whoever says so knows that the target cannot do it any more, from entries
     /// that are committed.
     fn roll_back(&mut self, others: &Regions) {
-        let (id, Merge { target, .. }) = (self.region.id, self.merge.take().expect("it merges"));
+        let id = self.region.id;
+        let Merge { target, .. } = self.merge.take().expect("it merges");
         if let Some(Some(now)) = others.get(&target.0) {
-            let (named, epoch) = (target.1, now.region.epoch);
+            let named = target.1;
+            let epoch = now.region.epoch;
             assert!(
                 named.is_behind(&epoch),
                 "a merge is off when it cannot be any more: region {id} into {} at {named}, which \
@@ -306,7 +309,8 @@ impl ModelRegion {
     }
 
     fn split(&mut self, region: Region, births: Vec<Region>) -> Vec<Self> {
-        let (data, collects) = (std::mem::take(&mut self.data), self.collects);
+        let data = std::mem::take(&mut self.data);
+        let collects = self.collects;
         let part = |region: Region, applied| {
             let inside = data.iter().filter(|((_, key), _)| region.range.contains(key));
             let data: Data = inside.map(|(place, value)| (place.clone(), value.clone())).collect();

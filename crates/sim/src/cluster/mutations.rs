@@ -85,7 +85,8 @@ pub struct Hunt {
 pub fn hunt(mutation: Mutation, limit: Duration) -> Hunt {
     let transactions = matches!(mutation, Mutation::Txn(_)).then_some(true);
     let options = Options { transactions, breaks: Some(mutation), ..Options::default() };
-    let (began, before) = (Instant::now(), processor_time());
+    let began = Instant::now();
+    let before = processor_time();
     let mut seeds = 0;
     loop {
         let found = run_caught(seeds, &options).err();
@@ -112,7 +113,8 @@ fn processor_time() -> Option<Duration> {
 
 impl fmt::Display for Hunt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (rule, seconds) = (self.mutation.name(), self.took.as_secs_f64());
+        let rule = self.mutation.name();
+        let seconds = self.took.as_secs_f64();
         write!(f, "| {rule:<31} | {:>5} | {seconds:>7.1} | ", self.seeds)?;
         match &self.found {
             None => write!(f, "not found |"),

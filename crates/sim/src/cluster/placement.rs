@@ -69,7 +69,8 @@ impl World {
         }
         let port = self.executor.port(Owner::Node(slot));
         let Some(core) = self.nodes[slot].core() else { return };
-        let (pd, host) = (core.calls.pd().clone(), core.calls.placement().clone());
+        let pd = core.calls.pd().clone();
+        let host = core.calls.placement().clone();
         let answer = async move {
             let reply = match request {
                 Request::Driver(request) => match pd.answer(*request).await {
@@ -114,7 +115,8 @@ impl World {
             Caller::NodeTask(from) => self.nodes[from].store_id,
             _ => None,
         };
-        let (port, here) = (self.executor.port(Owner::Node(slot)), self.nodes[slot].store_id);
+        let port = self.executor.port(Owner::Node(slot));
+        let here = self.nodes[slot].store_id;
         let (Some(from), Some(here)) = (from, here) else { return };
         let Some(core) = self.nodes[slot].core() else { return };
         if core.calls.placement().term().is_none() {
@@ -149,7 +151,8 @@ impl World {
 
     /// The placement driver, if it runs here, leaves members to a story or looks after them again.
     pub(crate) fn pause_checker(&mut self, slot: Slot) {
-        let (local, stay) = (self.local(slot), self.plan.members_stay);
+        let local = self.local(slot);
+        let stay = self.plan.members_stay;
         let rests = stay || !self.plan.balances;
         let Some(core) = self.nodes[slot].core() else { return };
         let time = |is_paused| if is_paused { STORY } else { Duration::ZERO };

@@ -65,13 +65,16 @@ impl Promises {
 
     /// A message leaves a process, which is in this life.
     pub(crate) fn sent(&mut self, life: u64, message: &RaftMessage) {
-        let (store, region, from) = (message.from.store_id, message.region_id, message.from.id);
+        let store = message.from.store_id;
+        let region = message.region_id;
+        let from = message.from.id;
         let says_over = message.tombstone || matches!(message.message.body, Body::TermOver);
         if let Some(left) = self.left.get(&(store, region, from)).filter(|_| !says_over) {
             assert!(*left == life, "who left stays away: {from} of region {region}: {message:?}");
         }
         if matches!(message.message.body, Body::VoteResponse { granted: true }) {
-            let (term, to) = (message.message.term, message.to.id);
+            let term = message.message.term;
+            let to = message.to.id;
             let (last, vote) = self.votes.entry((store, region)).or_insert((term, to));
             let other = *last == term && *vote != to;
             assert!(!other, "one vote a term: region {region} term {term}: {vote} and {to}");
@@ -158,7 +161,8 @@ fn saved(log: &LogReader, region: RegionId) -> eraftpb::HardState {
 /// long ago, while changes of them that are committed wait in its log.
 fn commits_are_known(store: StoreId, log: &LogReader, recovered: &Recovered) {
     for birth in recovered.births.iter().filter(|birth| takes_part(birth.local)) {
-        let (id, commit) = (birth.region.id, birth.hard_state.commit);
+        let id = birth.region.id;
+        let commit = birth.hard_state.commit;
         let known: Index = saved(log, id).commit.max(birth.apply.applied);
         assert!(
             commit >= known,

@@ -125,7 +125,8 @@ mod tests {
     /// Against a list that is searched from end to end.
     #[test]
     fn events_come_by_time_and_in_the_order_in_which_they_were_planned() {
-        let (mut queue, mut prng) = (Queue::default(), Prng::new(5));
+        let mut queue = Queue::default();
+        let mut prng = Prng::new(5);
         let mut list: Vec<(Instant, usize)> = Vec::new();
         let mut planned = 0;
         for _ in 0..20_000 {

@@ -92,8 +92,13 @@ impl Workload {
             4 => Kind::Timestamps,
             _ => Kind::Registers,
         };
-        let (listed, doubts, seen) = (Vec::new(), Vec::new(), std::collections::BTreeMap::new());
-        let (keys, written, closed, script) = (plan.keys, 0, false, None);
+        let listed = Vec::new();
+        let doubts = Vec::new();
+        let seen = std::collections::BTreeMap::new();
+        let keys = plan.keys;
+        let written = 0;
+        let closed = false;
+        let script = None;
         Self { id, kind, prng, keys, written, listed, doubts, seen, closed, script }
     }
 

@@ -131,7 +131,8 @@ impl World {
 
     /// One more client, which waits for what it is told.
     pub(crate) fn add_client(&mut self) {
-        let (id, prng) = (self.clients.len(), self.prng.fork());
+        let id = self.clients.len();
+        let prng = self.prng.fork();
         let mut client = Client::new(id, &self.plan, prng);
         client.rest_until_told();
         self.clients.push(client);
@@ -179,7 +180,8 @@ impl World {
             }
             Event::SnapshotSent { slot, life, message, arrived } => {
                 if self.nodes[slot].life == life {
-                    let (region_id, to) = (message.region_id, message.to.id);
+                    let region_id = message.region_id;
+                    let to = message.to.id;
                     self.tell(slot, ShardInput::SnapshotSent { region_id, to, arrived });
                 }
             }
@@ -281,7 +283,8 @@ impl World {
         region: Option<RegionId>,
         kind: AdminKind,
     ) -> ReplyTo {
-        let (number, life) = (self.next_number(), self.nodes[slot].life);
+        let number = self.next_number();
+        let life = self.nodes[slot].life;
         self.waits.insert(number, Waiting { slot, life, region, kind });
         let results = self.results.clone();
         ReplyTo::new(move |result| results.push(number, result))
@@ -400,11 +403,13 @@ impl World {
 
     /// A raft message leaves a store.
     pub(crate) fn send(&mut self, from: Slot, message: RaftMessage) {
-        let (now, life) = (self.now(), self.nodes[from].life);
+        let now = self.now();
+        let life = self.nodes[from].life;
         let files = match &message.message.body {
             raft::Body::Snapshot { snapshot, .. } => {
                 let Some(core) = self.nodes[from].core() else { return };
-                let (region, to) = (message.region_id, message.to.id);
+                let region = message.region_id;
+                let to = message.to.id;
                 let Ok(reader) = core.folder.reader(region, to, snapshot) else {
                     return self.snapshot_sent(from, life, message, false);
                 };

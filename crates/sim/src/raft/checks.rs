@@ -13,8 +13,11 @@ impl Cluster {
     pub(crate) fn check_node(&mut self, at: usize) {
         let host = &mut self.hosts[at];
         let node = host.node.as_ref().expect("only a node that runs does something");
-        let (term, committed, last) = (node.term(), node.committed(), node.last_index());
-        let (leads, round) = (node.is_leader(), node.round());
+        let term = node.term();
+        let committed = node.committed();
+        let last = node.last_index();
+        let leads = node.is_leader();
+        let round = node.round();
         let seen = &mut host.seen;
         assert!(node.applied_index() <= committed && committed <= last, "marks: out of order");
         assert!(node.applied_index() <= host.machine.applied, "marks: applied before it was");
@@ -82,7 +85,8 @@ impl Cluster {
         self.hosts[at].seen.change_taken = 0;
         let host = &self.hosts[at];
         let node = host.node.as_ref().expect("it leads");
-        let (term, id) = (node.term(), node.id());
+        let term = node.term();
+        let id = node.id();
         if self.history.on_leader(term, id) {
             self.totals.count(Event::Elected, 1);
         }

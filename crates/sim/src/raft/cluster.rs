@@ -265,7 +265,9 @@ impl Cluster {
     /// untold.
     pub(crate) fn crash(&mut self, at: usize) {
         let Some(node) = &self.hosts[at].node else { return };
-        let (term, id, leads) = (node.term(), node.id(), node.is_leader());
+        let term = node.term();
+        let id = node.id();
+        let leads = node.is_leader();
         self.totals.count(Event::Crash, 1);
         let on_the_way = self.hosts[at].writes.len();
         let durable = self.prng.below(on_the_way as u64 + 1) as usize;
@@ -319,7 +321,8 @@ impl Cluster {
         host.begin_seen();
         host.node = Some(node.unwrap_or_else(|error| panic!("sound driver: {error}")));
         let state = host.disk.hard_state();
-        let (first, last) = (host.seen.log.first(), host.seen.log.last());
+        let first = host.seen.log.first();
+        let last = host.seen.log.last();
         self.say(at, format_args!("starts with {first}..={last}, {state:?}, applied {applied}"));
         if self.hosts[at].machine.damaged {
             // It forgot that it asked. Nobody to ask is none of its own errors.

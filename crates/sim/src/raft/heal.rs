@@ -167,7 +167,8 @@ impl Cluster {
         let first = &self.hosts[members[0].0 as usize - 1];
         for id in &members {
             let host = &self.hosts[id.0 as usize - 1];
-            let (a, b) = (&host.seen.log, &first.seen.log);
+            let a = &host.seen.log;
+            let b = &first.seen.log;
             assert_eq!(a.last(), b.last(), "agreement: logs of {id} and {} end apart", members[0]);
             for index in a.first().max(b.first())..=a.last() {
                 assert_eq!(a.term(index), b.term(index), "agreement: {id} differs at {index}");

@@ -211,7 +211,8 @@ mod tests {
                 1 => MemberChange::AddLearner(PeerId(1 + prng.below(6))),
                 _ => MemberChange::Remove(id),
             };
-            let (a, b) = (one(), one());
+            let a = one();
+            let b = one();
             let change = match prng.below(4) {
                 0 => ConfChange::One(a),
                 1 => ConfChange::Enter { changes: vec![a, b], leave: Leave::Automatic },

@@ -36,7 +36,8 @@ pub fn hunt(rule: Rule, limit: Duration) -> Hunt {
 
 impl fmt::Display for Hunt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (rule, seconds) = (format!("{:?}", self.rule), self.took.as_secs_f64());
+        let rule = format!("{:?}", self.rule);
+        let seconds = self.took.as_secs_f64();
         write!(f, "| {rule:<26} | {:>7} | {seconds:>7.2} | ", self.seeds)?;
         match &self.found {
             None => write!(f, "not found |"),

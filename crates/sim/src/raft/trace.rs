@@ -76,7 +76,8 @@ impl fmt::Display for Members<'_> {
         let ids = |ids: &[base::PeerId]| ids.iter().map(|id| id.0).collect::<Vec<_>>();
         write!(f, "voters {:?}", ids(&self.0.voters))?;
         if let Some(joint) = &self.0.joint {
-            let (outgoing, next) = (ids(&joint.voters_outgoing), ids(&joint.learners_next));
+            let outgoing = ids(&joint.voters_outgoing);
+            let next = ids(&joint.learners_next);
             write!(f, " outgoing {outgoing:?} next learners {next:?}, {:?}", joint.leave)?;
         }
         if !self.0.learners.is_empty() {

@@ -43,7 +43,8 @@ impl Cluster {
 
     pub(crate) fn tick(&mut self) {
         self.now += 1;
-        let (some, paused) = (self.some_host(), self.paused);
+        let some = self.some_host();
+        let paused = self.paused;
         let who = if self.shape.lockstep { 0..self.hosts.len() } else { some..some + 1 };
         for at in who.filter(|at| paused != Some(*at)) {
             self.totals.count(Event::Tick, 1);

@@ -100,7 +100,9 @@ fn end(store: &mut Store, mut running: Running, prng: &mut Prng, fault: Fault) -
 fn history(seed: u64, fault: Fault) -> Vec<Txn> {
     let mut prng = Prng::new(seed);
     let mut store = Store { versions: BTreeMap::new(), clock: 1 };
-    let (mut next, mut done, mut open) = (0, Vec::new(), Vec::<Running>::new());
+    let mut next = 0;
+    let mut done = Vec::new();
+    let mut open = Vec::<Running>::new();
     for _ in 0..300 {
         if open.len() < 4 {
             store.clock += 1;

@@ -173,7 +173,8 @@ impl MemoryDisk {
     /// Flips one bit of a file, on the disk itself: no sync brings it back. `bit` counts from the
     /// file's start and must lie inside it.
     pub fn flip_bit(&self, path: &Path, bit: u64) {
-        let (at, mask) = ((bit / 8) as usize, 1 << (bit % 8));
+        let at = (bit / 8) as usize;
+        let mask = 1 << (bit % 8);
         self.damage(path, |bytes| bytes[at] ^= mask);
     }
 
@@ -296,7 +297,8 @@ impl FileState {
                 // The file keeps its length: where it was shorter are zeros.
                 let mut old = write.old.get(part.start..).unwrap_or_default().to_vec();
                 old.resize(part.len(), 0);
-                let (offset, new) = (write.offset + part.start, write.new[part].to_vec());
+                let offset = write.offset + part.start;
+                let new = write.new[part].to_vec();
                 let size_before = self.bytes.len();
                 self.unsynced.push(Write { forgotten: true, offset, new, old, size_before });
             }
@@ -311,8 +313,10 @@ impl FileState {
             self.bytes.truncate(write.size_before);
         }
         // Each sector is as it was after some of the writes: those before its point in time.
-        let (mode, all) = (prng.below(4), writes.len() as u64);
-        let (time, boundary) = (prng.below(all + 1), prng.below(self.sectors_after(&writes) + 1));
+        let mode = prng.below(4);
+        let all = writes.len() as u64;
+        let time = prng.below(all + 1);
+        let boundary = prng.below(self.sectors_after(&writes) + 1);
         let mut times = BTreeMap::new();
         for (i, write) in (0..).zip(&writes) {
             for (sector, part) in write.numbered() {
@@ -337,7 +341,8 @@ impl FileState {
 
     /// Does a part of a write again.
     fn put(&mut self, write: &Write, part: std::ops::Range<usize>) {
-        let (start, end) = (write.offset + part.start, write.offset + part.end);
+        let start = write.offset + part.start;
+        let end = write.offset + part.end;
         if self.bytes.len() < end {
             self.bytes.resize(end, 0);
         }

@@ -12,7 +12,8 @@ fn kind<T>(result: io::Result<T>) -> io::ErrorKind {
 
 /// What every disk does.
 fn conforms(disk: &dyn Disk, dir: &Path) {
-    let (a, b) = (dir.join("a"), dir.join("b"));
+    let a = dir.join("a");
+    let b = dir.join("b");
     assert_eq!(kind(disk.list(dir)), io::ErrorKind::NotFound);
     assert_eq!(kind(disk.create(&a)), io::ErrorKind::NotFound);
     disk.create_dir(dir).unwrap();
@@ -72,7 +73,9 @@ fn memory_file() -> (MemoryDisk, PathBuf, Arc<dyn DiskFile>) {
 /// Each sector of an unsynced write is the old or the new one; all that may happen does.
 #[test]
 fn a_power_loss_keeps_what_was_synced() {
-    let (mut lost, mut kept, mut torn) = (0, 0, 0);
+    let mut lost = 0;
+    let mut kept = 0;
+    let mut torn = 0;
     for seed in 0..300 {
         let (disk, path, file) = memory_file();
         file.write_at(&[1; 2000], 0).unwrap();
@@ -99,7 +102,8 @@ fn a_power_loss_keeps_what_was_synced() {
 
 #[test]
 fn names_are_durable_with_their_folder() {
-    let (mut lost, mut kept) = (0, 0);
+    let mut lost = 0;
+    let mut kept = 0;
     for seed in 0..100 {
         let (disk, path, file) = memory_file();
         file.write_at(b"safe", 0).unwrap();

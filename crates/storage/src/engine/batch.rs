@@ -317,7 +317,8 @@ mod tests {
             batch.put(Cf::Lock, key, b"v");
             batch
         };
-        let (mut a, mut b) = (WriteBatch::new(), one(b"1"));
+        let mut a = WriteBatch::new();
+        let mut b = one(b"1");
         a.append(&mut b);
         assert_eq!((a.len(), b.len()), (1, 0));
         a.append(&mut b);

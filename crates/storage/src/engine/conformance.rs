@@ -159,7 +159,8 @@ impl goldenscript::Runner for Script {
                 self.bench.restart();
             }
             "drop-files" => {
-                let (start, end) = (positional(args)?, positional(args)?);
+                let start = positional(args)?;
+                let end = positional(args)?;
                 engine.delete_files_in_range(family(args)?, &KeyRange::new(start, end))?;
             }
             "compact" => engine.compact_range(family(args)?, &range(args))?,
@@ -216,7 +217,8 @@ impl Script {
 
     fn scan(&mut self, args: &mut ArgumentConsumer<'_>) -> Output {
         let snapshot = self.snapshot_of(args);
-        let (cf, options) = (family(args)?, IterOptions::within(range(args)));
+        let cf = family(args)?;
+        let options = IterOptions::within(range(args));
         let reverse = args.take_key("reverse") == Some("true");
         let mut cursor = snapshot.iter(cf, options)?;
         let mut pairs = Vec::new();
@@ -230,7 +232,8 @@ impl Script {
 
     fn walk(&mut self, args: &mut ArgumentConsumer<'_>) -> Output {
         let snapshot = self.snapshot_of(args);
-        let (cf, options) = (family(args)?, IterOptions::within(range(args)));
+        let cf = family(args)?;
+        let options = IterOptions::within(range(args));
         let mut cursor = snapshot.iter(cf, options)?;
         assert!(!cursor.valid(), "a new cursor stands nowhere");
         let mut out = String::new();
@@ -257,7 +260,8 @@ impl Script {
     }
 
     fn table(&mut self, args: &mut ArgumentConsumer<'_>) -> Output {
-        let (cf, name) = (family(args)?, positional(args)?);
+        let cf = family(args)?;
+        let name = positional(args)?;
         let path = self.bench.dir.path().join(name);
         let kind = |error: EngineError| format!("{:?}", error.kind);
         let mut table = self.bench.engine.sst_writer(cf, &path).map_err(kind)?;

@@ -81,8 +81,10 @@ fn figures_put() {
     for per_batch in [1, 16, 64, 250] {
         let dir = tempfile::tempdir().expect("a folder");
         let engine = open(dir.path());
-        let (puts, mut batch) = (200_000u64, WriteBatch::new());
-        let (start, cpu) = (Instant::now(), cpu_time());
+        let puts = 200_000u64;
+        let mut batch = WriteBatch::new();
+        let start = Instant::now();
+        let cpu = cpu_time();
         for number in 0..puts {
             batch.put_parts(Cf::Default, &[b"", &scattered(number)], &[&[7; 100]]);
             if batch.len() == per_batch {
@@ -90,7 +92,8 @@ fn figures_put() {
                 batch.clear();
             }
         }
-        let (wall, cpu) = (start.elapsed(), cpu_time() - cpu);
+        let wall = start.elapsed();
+        let cpu = cpu_time() - cpu;
         println!(
             "put in batches of {per_batch}: {} ns, cpu {} ns",
             wall.as_nanos() as u64 / puts,
@@ -127,8 +130,10 @@ fn load(engine: &RocksEngine, rows: u64, key_of: impl Fn(u64) -> [u8; 20]) {
 }
 
 fn timed_gets(engine: &RocksEngine, what: &str, key_of: impl Fn(&mut Prng) -> [u8; 20]) {
-    let (mut prng, gets) = (Prng::new(1), 200_000);
-    let (mut found, mut known) = (0, 0);
+    let mut prng = Prng::new(1);
+    let gets = 200_000;
+    let mut found = 0;
+    let mut known = 0;
     let start = cpu_time();
     for _ in 0..gets {
         let key = key_of(&mut prng);
@@ -153,9 +158,11 @@ fn load_and_read(name: &str, key_of: fn(u64) -> [u8; 20]) {
     const ROWS: u64 = 1_000_000;
     let dir = tempfile::tempdir().expect("a folder");
     let engine = open(dir.path());
-    let (start, cpu) = (Instant::now(), cpu_time());
+    let start = Instant::now();
+    let cpu = cpu_time();
     load(&engine, ROWS, key_of);
-    let (wall, writer) = (start.elapsed(), cpu_time() - cpu);
+    let wall = start.elapsed();
+    let writer = cpu_time() - cpu;
     // What is still to do in the background counts as well.
     let mut quiet = 0;
     while quiet < 20 {
@@ -177,7 +184,8 @@ fn load_and_read(name: &str, key_of: fn(u64) -> [u8; 20]) {
     let snapshot = engine.snapshot();
     let start = Instant::now();
     let mut cursor = snapshot.iter(Cf::Default, IterOptions::default()).expect("a cursor");
-    let (mut rows, mut valid) = (0u64, cursor.seek_to_first().expect("seek"));
+    let mut rows = 0u64;
+    let mut valid = cursor.seek_to_first().expect("seek");
     while valid {
         rows += u64::from(!cursor.key().is_empty() && !cursor.value().is_empty());
         valid = cursor.next().expect("next");
@@ -223,7 +231,8 @@ fn figures_get() {
     load(&engine, ROWS / 2, |number| key(number * 2));
     timed_gets(&engine, "from cache and memtable", |prng| key(prng.below(ROWS)));
     let snapshot = engine.snapshot();
-    let (mut prng, start) = (Prng::new(3), Instant::now());
+    let mut prng = Prng::new(3);
+    let start = Instant::now();
     for _ in 0..ROWS {
         snapshot.get(Cf::Default, &key(prng.below(ROWS))).expect("get");
     }

@@ -154,7 +154,8 @@ impl Engine for MemoryEngine {
 
     fn snapshot(&self) -> Arc<dyn Snapshot> {
         let mut state = self.lock();
-        let (seq, generation) = (state.last, state.generation);
+        let seq = state.last;
+        let generation = state.generation;
         *state.snapshots.entry(seq).or_default() += 1;
         Arc::new(MemorySnapshot { engine: self.clone(), seq, generation })
     }
@@ -414,7 +415,8 @@ impl MemorySnapshot {
     fn state(&self) -> Result<RwLockReadGuard<'_, State>, EngineError> {
         let state = self.engine.read();
         if state.generation != self.generation {
-            let (path, cause) = (Path::new("memory"), "the process that took it is gone");
+            let path = Path::new("memory");
+            let cause = "the process that took it is gone";
             return Err(EngineError::new(EngineErrorKind::Gone, "read a snapshot of", path, cause));
         }
         Ok(state)
@@ -463,7 +465,8 @@ struct MemoryCursor<'a> {
 impl MemoryCursor<'_> {
     /// Stands on the first key from a bound on that lies in the range.
     fn first_from(&mut self, start: Bound<&[u8]>) -> Result<bool, EngineError> {
-        let (state, seq) = (self.snapshot.state()?, self.snapshot.seq);
+        let state = self.snapshot.state()?;
+        let seq = self.snapshot.seq;
         self.current = state
             .versions_from(self.cf, start)
             .take_while(|(key, _)| self.range.is_before_end(key))
@@ -472,7 +475,8 @@ impl MemoryCursor<'_> {
     }
 
     fn last_in(&mut self, range: KeyRange) -> Result<bool, EngineError> {
-        let (state, seq) = (self.snapshot.state()?, self.snapshot.seq);
+        let state = self.snapshot.state()?;
+        let seq = self.snapshot.seq;
         self.current = state
             .versions_in(self.cf, &range)
             .rev()

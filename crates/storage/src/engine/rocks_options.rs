@@ -178,7 +178,8 @@ impl RocksOptions {
         options.set_max_bytes_for_level_base(4 * write_buffer as u64);
         // Level 0, the level it is merged into, and all further down, where nine tenths of much
         // data lie.
-        let (none, lz4) = (DBCompressionType::None, DBCompressionType::Lz4);
+        let none = DBCompressionType::None;
+        let lz4 = DBCompressionType::Lz4;
         options.set_compression_per_level(&[none, none, lz4, lz4, lz4, lz4, lz4]);
 
         options.set_block_based_table_factory(&self.table(cache));

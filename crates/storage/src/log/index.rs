@@ -254,7 +254,9 @@ impl LogIndex {
         let slots = entries.iter().map(|row| {
             let at = offset;
             offset += row.len();
-            let (term, crc, kind_and_len) = (row.term, row.crc, row.kind_and_len());
+            let term = row.term;
+            let crc = row.crc;
+            let kind_and_len = row.kind_and_len();
             Slot { term, segment, offset: at, crc, kind_and_len }
         });
         let mut freed = 0;

@@ -74,7 +74,8 @@ impl Pool {
         let PoolOptions { segment_bytes, spares_max, salt, spares, next_seq, next_name, synced } =
             options;
         let stock = Mutex::new(Stock { ready: None, spares, next_seq, next_name });
-        let (dir, synced) = (dir.to_owned(), AtomicU64::new(synced));
+        let dir = dir.to_owned();
+        let synced = AtomicU64::new(synced);
         Self {
             disk,
             dir,

@@ -192,7 +192,8 @@ impl LiveRows {
     fn collect(index: &LogIndex, seq: u32, budget: u64) -> Self {
         let used = &index.segments[&seq];
         let mut rows = LiveRows { metas: Vec::new(), pieces: Vec::new() };
-        let (mut bytes, mut found) = (0, 0);
+        let mut bytes = 0;
+        let mut found = 0;
         for (region, log) in &index.regions {
             if bytes >= budget || found == used.live_rows {
                 break;

@@ -175,7 +175,8 @@ pub(super) fn encode<'a>(
         encode_row(batch, row, resets.binary_search(&i).is_ok(), out);
     }
     let meta_end = out.len();
-    let (mut long, mut long_len) = (Vec::new(), 0);
+    let mut long = Vec::new();
+    let mut long_len = 0;
     for row in batch.rows() {
         let BatchRow::Append { entries, .. } = row else { continue };
         for entry in batch.entries(entries) {
@@ -339,7 +340,8 @@ impl<'a> Rows<'a> {
                 Row::State { region, value: self.take(len as usize)? }
             }
             TAG_TRUNCATE | TAG_RESET => {
-                let (index, term) = (self.u64()?, self.u64()?);
+                let index = self.u64()?;
+                let term = self.u64()?;
                 if index == u64::MAX {
                     return Err(Malformed);
                 }
@@ -387,7 +389,8 @@ pub(super) fn check_entries(
     if crc32fast::hash(meta) != head.meta_crc {
         return false;
     }
-    let (mut rows, mut rest) = (Rows::new(meta), data);
+    let mut rows = Rows::new(meta);
+    let mut rest = data;
     loop {
         match rows.next() {
             Ok(Some(Row::Append { region, first, entries, .. })) => {

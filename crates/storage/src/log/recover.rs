@@ -68,7 +68,8 @@ pub(super) fn open(
 /// Segments above the last record may have records on the disk that are gone from memory, left so
 /// by a recovery whose sync failed. In a segment with another number they count for nothing.
 fn renumber_idle(survey: &mut Survey, synced: u64) -> Result<(), LogError> {
-    let (salt, oldest) = (survey.salt, survey.oldest);
+    let salt = survey.salt;
+    let oldest = survey.oldest;
     for idle in survey.idle.iter_mut().filter(|idle| idle.seq > oldest) {
         let salt = salt.expect("it has a head, which has the salt");
         idle.seq = survey.next_seq;
@@ -92,7 +93,8 @@ fn make_durable(segment: &Segment, replay: &Replay, end: &End) -> Result<(), Log
     assert!(replay.vouched <= replay.position, "the log does not end before what was durable");
     let unsure = (replay.position - replay.vouched).min(end.offset - FIRST as u64);
     if unsure > 0 {
-        let (mut bytes, offset) = (vec![0; unsure as usize], end.offset - unsure);
+        let mut bytes = vec![0; unsure as usize];
+        let offset = end.offset - unsure;
         segment.file.read_at(&mut bytes, offset).map_err(|error| io("read", error))?;
         match segment.file.write_at(&bytes, offset).map_err(|error| io("write", error)) {
             // Where writing in place takes room, a full disk is no reason to keep anybody from what
@@ -112,7 +114,8 @@ fn fill_pool(
     replay: &Replay,
 ) -> Result<Pool, LogError> {
     let Survey { idle, salt, next_seq, next_name, .. } = survey;
-    let (mut spares, mut removed) = (Vec::new(), Vec::new());
+    let mut spares = Vec::new();
+    let mut removed = Vec::new();
     for Idle { path, file, size, .. } in idle {
         if size == options.segment_bytes && spares.len() <= options.spare_segments_max {
             spares.push(Spare { path, file });
@@ -323,7 +326,8 @@ impl Replay {
 
     /// Remembers the first damage.
     fn note(&mut self, segment: &Segment, at: usize, what: &'static str, until: u64) {
-        let (path, positions) = (segment.path.clone(), (self.position, until));
+        let path = segment.path.clone();
+        let positions = (self.position, until);
         let damage = Damage { path, offset: at as u64, what, positions, lost: Vec::new() };
         self.found.get_or_insert(damage);
     }

@@ -233,6 +233,8 @@ pub(super) fn each_head(
 
 /// Damage of which nothing more is known.
 pub(super) fn damaged(path: &Path, offset: u64, what: &'static str) -> LogError {
-    let (path, positions, lost) = (path.to_owned(), (0, 0), Vec::new());
+    let path = path.to_owned();
+    let positions = (0, 0);
+    let lost = Vec::new();
     LogError::Damaged(Box::new(Damage { path, offset, what, positions, lost }))
 }

@@ -161,7 +161,9 @@ impl RaftLog {
             return Err(LogError::TooLarge { bytes: len, max: RECORD_MAX });
         }
         self.make_room(len)?;
-        let (start, synced, oldest) = (self.position, self.synced, self.oldest);
+        let start = self.position;
+        let synced = self.synced;
+        let oldest = self.oldest;
         let head = Head { meta_crc: 0, meta_len: 0, data_len: 0, start, synced, oldest };
         let record = record::encode(batch, resets, head, self.active.seed, &mut self.buffer);
         assert_eq!(record.head.record_len(), len, "a record has the length it was given room for");
@@ -184,7 +186,9 @@ impl RaftLog {
     /// Writes what is in `buffer`, and long data between. A crash may leave any part of it, as it
     /// may of a single write.
     fn write_parts(&self, record: &Encoded<'_>) -> std::io::Result<()> {
-        let (file, mut offset, mut written) = (&self.active.file, self.offset, 0);
+        let file = &self.active.file;
+        let mut offset = self.offset;
+        let mut written = 0;
         for &(place, data) in &record.long {
             file.write_at(&self.buffer[written..place], offset)?;
             offset += (place - written) as u64;

@@ -136,7 +136,8 @@ impl Applier {
         let id = installation.region.id;
         if let Some(mut old) = self.regions.remove(&id) {
             self.forget_paused(&mut old);
-            let (old, new) = (old.state.applied, installation.pos.index);
+            let old = old.state.applied;
+            let new = installation.pos.index;
             assert!(old <= new, "region {id}: a snapshot at {new} where {old} is applied");
         }
         let region = installation.record(LocalState::Applying);
@@ -232,7 +233,8 @@ impl ApplyRegion {
     /// and nothing behind that entry.
     pub(super) fn hash(&mut self, engine: &dyn Engine) -> Option<Job> {
         let horizon = self.hash_asked.take().filter(|_| !self.removed)?;
-        let (region, index) = (self.region.clone(), self.state.applied);
+        let region = self.region.clone();
+        let index = self.state.applied;
         let snapshot = engine.snapshot();
         Some(Job::ComputeHash(ComputeHash { region, index, horizon, snapshot }))
     }
@@ -247,7 +249,9 @@ impl ApplyRegion {
         {
             return Vec::new();
         }
-        let (region, pos, conf) = (self.region.clone(), self.pos(), members::conf_of(&self.region));
+        let region = self.region.clone();
+        let pos = self.pos();
+        let conf = members::conf_of(&self.region);
         let snapshot = engine.snapshot();
         let due = self.wanted.extract_if(.., |wanted| wanted.at_least <= applied);
         let build = due.take(at_most).map(|Wanted { to, wish, .. }| BuildSnapshot {

@@ -71,7 +71,8 @@ impl ApplyRegion {
 
     /// Whether its log is applied up to its end at `commit`, which began the merge.
     fn has_ended(&self, merge: &Merge) -> bool {
-        let (id, (commit, _)) = (self.region.id, merge.commit());
+        let id = self.region.id;
+        let (commit, _) = merge.commit();
         let ours = merge.source.peer(self.peer).is_some();
         let at = self.merge.as_ref().map(|state| state.commit);
         if !keep(Rule::EndOfThisMerge) {
@@ -115,7 +116,8 @@ impl Applier {
         let mut source = self.regions.remove(&source_id).expect("its log has ended");
         self.forget_paused(&mut source);
         let merged = MergeState { min_index: 0, commit: merge.commit().0, target: next.clone() };
-        let (tombstone, peer) = ((&*source.region, source.peer), source.peer);
+        let tombstone = (&*source.region, source.peer);
+        let peer = source.peer;
         put_tombstone(&mut self.batch, tombstone, Some(&merged), &source.absorbed);
         self.batch.delete(Cf::Raft, &keys::apply_state_key(source_id));
         self.taken.push(Applied::milestone(source_id, Milestone::Destroyed(peer)));

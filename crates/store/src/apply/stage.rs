@@ -126,7 +126,8 @@ impl ApplyRegion {
 
     /// A write elsewhere would change another region's data, past its log.
     fn is_inside(&self, write: &Write<'_>) -> bool {
-        let (range, copy) = (&self.region.range, Bytes::copy_from_slice);
+        let range = &self.region.range;
+        let copy = Bytes::copy_from_slice;
         match write {
             Write::Put { key, .. } | Write::Delete { key, .. } => range.contains(key),
             Write::DeleteRange { start, end, .. } => {

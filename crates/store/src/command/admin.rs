@@ -288,7 +288,8 @@ mod tests {
     #[test]
     fn the_three_entries_of_a_merge_come_back() {
         let peers = vec![Peer::voter(PeerId(11), StoreId(1)), Peer::voter(PeerId(12), StoreId(2))];
-        let (id, range) = (RegionId(4), KeyRange::new("a", "m"));
+        let id = RegionId(4);
+        let range = KeyRange::new("a", "m");
         let target = Region { id, range, epoch: EPOCH, peers, flashback: None };
         let source = Region { id: RegionId(5), range: KeyRange::new("m", ""), ..target.clone() };
         let admin = |data: &[u8]| match decode(data) {

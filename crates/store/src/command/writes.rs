@@ -116,7 +116,8 @@ impl Writes {
     /// The buffer, if it is worth more than a copy: an entry stays in memory for a while, with
     /// little more than its own bytes.
     fn take_long(&mut self) -> Option<Vec<u8>> {
-        let (len, room) = (self.encoded.len(), self.encoded.capacity());
+        let len = self.encoded.len();
+        let room = self.encoded.capacity();
         let is_worth_it = len >= LONG_BYTES && room - len <= len / 8;
         is_worth_it.then(|| std::mem::take(&mut self.encoded))
     }
@@ -224,7 +225,9 @@ fn decode_write(body: &[u8]) -> Result<Write<'_>, CommandError> {
     fields.varint()?;
     let (kind, inner) = fields.next_bytes()?;
     let mut fields = Fields { rest: inner };
-    let (mut cf, mut first, mut second) = (Cf::Default, &[][..], &[][..]);
+    let mut cf = Cf::Default;
+    let mut first = &[][..];
+    let mut second = &[][..];
     while !fields.rest.is_empty() {
         match fields.next_bytes()? {
             (FIRST_BYTES, name) => cf = cf_of_name(name)?,
@@ -320,7 +323,8 @@ mod tests {
 
     #[test]
     fn writes_come_back_in_order() {
-        let (one, two) = (sample(), sample());
+        let one = sample();
+        let two = sample();
         let data = encode_writes(EPOCH, true, vec![one, two]);
         let Ok(Command::Writes { epoch, flashback, writes }) = decode(&data) else {
             panic!("no writes")

@@ -68,7 +68,8 @@ impl Replica {
 
     /// Proposes such a compaction, unless a compaction on its way does nearly the same.
     pub(crate) fn compact_for_store(&mut self, leave: Leave, out: &mut Outbox) {
-        let (index, done) = (self.compactable(leave), self.cut.max(self.compact_asked()));
+        let index = self.compactable(leave);
+        let done = self.cut.max(self.compact_asked());
         let entries = self.node.last_index().saturating_sub(self.cut);
         if index > done && (index - done) * 2 >= entries && index > self.truncated.0 {
             self.propose_compaction(index, Vec::new(), out);

@@ -93,7 +93,8 @@ impl Replica {
         // Entries behind it may be committed already, and are held back.
         let hard_state = HardState { commit: pos.index, ..*hard_state };
         let raft_state = states::encode_raft_state(&hard_state, pos.index);
-        let (region, peer) = (Arc::new(data.region), self.peer.id);
+        let region = Arc::new(data.region);
+        let peer = self.peer.id;
         let absorbed = Arc::new(data.absorbed);
         let what = Installation { region, peer, pos, absorbed, raft_state };
         out.apply.push(ApplyInput::BeginInstall(what.clone()));
@@ -106,8 +107,8 @@ impl Replica {
 
     /// What raft wants written waits until the snapshot is installed.
     pub(super) fn hold(&mut self, persist: &mut Persist) {
-        let (entries, then) =
-            (std::mem::take(&mut persist.entries), std::mem::take(&mut persist.then));
+        let entries = std::mem::take(&mut persist.entries);
+        let then = std::mem::take(&mut persist.then);
         let Persist { ticket, hard_state, .. } = *persist;
         self.held.push(Held { ticket, snapshot: None, hard_state, entries, then });
     }
@@ -116,7 +117,8 @@ impl Replica {
     pub(crate) fn resume_install(&mut self, out: &mut Outbox) {
         let pos = raft::LogPos { index: self.applied.0, term: self.applied.1 };
         let raft_state = states::encode_raft_state(&self.node.hard_state(), pos.index);
-        let (region, peer) = (self.region.clone(), self.peer.id);
+        let region = self.region.clone();
+        let peer = self.peer.id;
         let absorbed = self.merging.absorbed().clone();
         let what = Installation { region, peer, pos, absorbed, raft_state };
         let install = Install { what, step: Step::Files, resumed: true };
@@ -126,7 +128,8 @@ impl Replica {
 
     /// The region is durably Applying: its log goes, and begins anew.
     pub(crate) fn engine_is_ready(&mut self, out: &mut Outbox) {
-        let (what, id) = (self.expect_step(Step::Engine, Step::Log), self.region.id);
+        let what = self.expect_step(Step::Engine, Step::Log);
+        let id = self.region.id;
         out.log.batch.truncate(id, what.pos.index, what.pos.term);
         out.log.batch.put_state(id, what.raft_state);
         out.log.tickets.push((id, LogStep::Restarted));
@@ -157,7 +160,8 @@ impl Replica {
         (life, prng): (u64, &mut Prng),
         out: &mut Outbox,
     ) -> Result<(), Fatal> {
-        let (what, id) = (self.expect_step(Step::Files, Step::Finish), self.region.id);
+        let what = self.expect_step(Step::Files, Step::Finish);
+        let id = self.region.id;
         self.held.clear();
         self.installed(out);
         let hard_state = states::decode_raft_state(id, &what.raft_state);
@@ -175,7 +179,8 @@ impl Replica {
         let what = self.expect_step(Step::Finish, Step::Finish);
         let install = self.install.take().expect("it is at a step");
         discard(SnapshotName::Received(install.key()), out);
-        let (index, term) = (what.pos.index, what.pos.term);
+        let index = what.pos.index;
+        let term = what.pos.term;
         assert!(index >= self.applied.0, "region {}: applied index went back", self.region.id);
         (self.applied, self.truncated, self.cut) = ((index, term), (index, term), index);
         // Those that waited for another region to end are never done: they are in the snapshot.
@@ -210,7 +215,8 @@ impl Install {
     }
 
     fn job(&self, old_range: Option<KeyRange>) -> Job {
-        let (region, key) = (self.what.region.clone(), self.key());
+        let region = self.what.region.clone();
+        let key = self.key();
         Job::InstallSnapshot(InstallSnapshot { region, key, old_range })
     }
 }

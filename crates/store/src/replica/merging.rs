@@ -48,7 +48,8 @@ pub(super) struct Merging {
 
 impl Merging {
     pub(super) fn new(birth: &Birth) -> Self {
-        let (state, absorbed) = (birth.merge.clone(), birth.absorbed.clone());
+        let state = birth.merge.clone();
+        let absorbed = birth.absorbed.clone();
         Self { state, absorbed, ..Self::default() }
     }
 

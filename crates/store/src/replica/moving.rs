@@ -97,7 +97,9 @@ impl Replica {
         }
         self.wake();
         self.moving.tickets += 1;
-        let (ticket, since, steps) = (self.moving.tickets, self.ticks, vec![step]);
+        let ticket = self.moving.tickets;
+        let since = self.ticks;
+        let steps = vec![step];
         self.moving.asked = Some(Box::new(Asked { ticket, since, steps }));
         out.leading.push(LeaderEvent::HandOver { region_id: self.region.id, term, ticket });
     }
@@ -127,7 +129,8 @@ impl Replica {
 
     /// Whoever does not hand over for so many ticks loses what he keeps.
     pub(super) fn hurry(&mut self, patience: u32, out: &mut Outbox) {
-        let (now, patience) = (self.ticks, u64::from(patience));
+        let now = self.ticks;
+        let patience = u64::from(patience);
         let late = |asked: &mut Box<Asked>| now - asked.since >= patience;
         if let Some(asked) = self.moving.asked.take_if(late) {
             tracing::warn!(region = %self.region.id, "not handed over in time");

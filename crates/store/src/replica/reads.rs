@@ -87,7 +87,8 @@ impl Replica {
         });
         let checked = checked.and_then(|()| match self.is_merging() {
             true => {
-                let (region, reason) = (self.region.id, "it merges into its neighbour");
+                let region = self.region.id;
+                let reason = "it merges into its neighbour";
                 Err(RegionError::ReadIndexNotReady { region, reason })
             }
             false => Ok(()),
@@ -102,7 +103,8 @@ impl Replica {
     pub(super) fn flush_reads(&mut self, out: &mut Outbox) {
         if !self.reads.new.is_empty() {
             let readers = std::mem::take(&mut self.reads.new);
-            let (since, at) = (self.ticks, self.ticks);
+            let since = self.ticks;
+            let at = self.ticks;
             let asked = Asked { context: 0, since, at, of: (0, PeerId::NONE), readers };
             self.ask(asked, out);
         }

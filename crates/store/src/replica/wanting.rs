@@ -35,7 +35,8 @@ impl Replica {
         // What is being made for an earlier want may do for this one.
         let before = self.wants.extract_if(.., |want| want.to.id == to.id).last();
         let wish = before.map(|want| want.wish).unwrap_or_default();
-        let (at_least, asked) = (wanted.at_least, self.ticks);
+        let at_least = wanted.at_least;
+        let asked = self.ticks;
         self.wants.push(Want { to, at_least, asked, granted: false, wish });
         self.ask_for_credit(to, out);
     }
@@ -65,7 +66,8 @@ impl Replica {
         let region_id = self.region.id;
         if let Some(want) = self.wants.iter_mut().find(|want| want.to.id == to && !want.granted) {
             want.granted = true;
-            let (at_least, wish) = (want.at_least, want.wish.seen());
+            let at_least = want.at_least;
+            let wish = want.wish.seen();
             out.apply.push(ApplyInput::Snapshot { region_id, to, at_least, wish });
         }
     }
@@ -93,7 +95,9 @@ impl Replica {
 
     fn ask_for_credit(&self, to: Peer, out: &mut Outbox) {
         if !self.makes_no_snapshots() {
-            let (region_id, from, term) = (self.region.id, self.peer, self.node.term());
+            let region_id = self.region.id;
+            let from = self.peer;
+            let term = self.node.term();
             out.credits.push(SnapshotCredit { region_id, from, to, term, asks: true });
         }
     }

@@ -210,7 +210,8 @@ impl Shard {
         if !self.awake.ticks.is_multiple_of(REPORT_TICKS) {
             return;
         }
-        let (interval, tick) = (self.config.report_interval, self.config.tick);
+        let interval = self.config.report_interval;
+        let tick = self.config.tick;
         let between = tick.as_nanos() * u128::from(REPORT_TICKS);
         let parts = (interval.as_nanos() / between.max(1)).max(1);
         let parts = usize::try_from(parts).unwrap_or(usize::MAX);

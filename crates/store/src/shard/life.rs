@@ -64,7 +64,8 @@ impl Shard {
     /// A message of a region: for the replica here, for one that does not exist yet, or for one
     /// that exists no more.
     pub(super) fn message(&mut self, message: RaftMessage, out: &mut Outbox) {
-        let (id, patience) = (message.region_id, self.config.hand_over_ticks);
+        let id = message.region_id;
+        let patience = self.config.hand_over_ticks;
         if message.to.store_id != self.store_id {
             tracing::warn!(region = %id, to = %message.to.store_id, "not for this store");
             return;
@@ -271,9 +272,12 @@ impl Shard {
         match birth.local {
             LocalState::Applying if keep(Rule::ResumeInstall) => replica.resume_install(out),
             _ => {
-                let (region, peer) = (birth.region.clone(), replica.peer().id);
-                let (state, term) = (birth.apply, replica.applied_term());
-                let (merge, absorbed) = (birth.merge.clone(), birth.absorbed.clone());
+                let region = birth.region.clone();
+                let peer = replica.peer().id;
+                let state = birth.apply;
+                let term = replica.applied_term();
+                let merge = birth.merge.clone();
+                let absorbed = birth.absorbed.clone();
                 let create = ApplyInput::Create { region, state, term, peer, merge, absorbed };
                 out.apply.push(create);
             }
@@ -300,7 +304,8 @@ impl Shard {
 
     /// A replica that left before the restart. Perhaps its data are still there.
     fn remember(&mut self, birth: &Birth, out: &mut Outbox) {
-        let (id, region) = (birth.region.id, &birth.region);
+        let id = birth.region.id;
+        let region = &birth.region;
         let peer = region.peers.first().map_or(PeerId::NONE, |peer| peer.id);
         let grave = self.bury(region, peer);
         grave.closed = true;
@@ -328,9 +333,11 @@ impl Shard {
         }
         let to = message.from;
         for from in grave.others.iter().filter(|other| other.id != to.id) {
-            let (epoch, body) = (Epoch::default(), Body::TermOver);
+            let epoch = Epoch::default();
+            let body = Body::TermOver;
             let message = raft::Message { from: from.id, to: to.id, term: 1, body };
-            let (from, range) = (*from, None);
+            let from = *from;
+            let range = None;
             let hint = RaftMessage {
                 region_id: id,
                 from,
@@ -403,7 +410,8 @@ impl Shard {
         if replica.takes_snapshot() {
             return;
         }
-        let (region, peer) = (replica.region(), replica.peer().id);
+        let region = replica.region();
+        let peer = replica.peer().id;
         let merged = merged_into.as_ref().map(|target| target.id.0);
         tracing::info!(region = %id, %peer, %epoch, ?merged, "the replica here was removed");
         let range = replica.is_initialised().then(|| region.range.clone());
@@ -515,7 +523,8 @@ fn is_from_gone(replica: &Replica, message: &RaftMessage) -> bool {
 
 /// Tells the sender that it was removed.
 fn tombstone(replica: &Replica, message: &RaftMessage) -> RaftMessage {
-    let (from, to) = (replica.peer(), message.from);
+    let from = replica.peer();
+    let to = message.from;
     let term = replica.term().max(1);
     RaftMessage {
         region_id: message.region_id,

@@ -21,7 +21,8 @@ const WORTH_BYTES: u64 = 4 << 10;
 impl Shard {
     /// Keeps the log within its budget.
     pub(super) fn keep_log_budget(&mut self, out: &mut Outbox) {
-        let (live, budget) = (self.log.live_bytes(), self.config.log_store_bytes_max);
+        let live = self.log.live_bytes();
+        let budget = self.config.log_store_bytes_max;
         let goal = budget / 2;
         if live <= goal {
             return;

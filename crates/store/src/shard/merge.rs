@@ -49,7 +49,8 @@ impl Shard {
         let takes = target.is_some_and(|target| target.may_take_over(&state.target));
         let off = match target.filter(|target| target.is_initialised()) {
             Some(target) => {
-                let (expected, epoch) = (state.target.epoch, target.region().epoch);
+                let expected = state.target.epoch;
+                let epoch = target.region().epoch;
                 target.absorbed().rules_out(id, expected, epoch)
             }
             // It became a part of a third one itself.
@@ -112,7 +113,8 @@ impl Shard {
             if !replica.is_leaving() {
                 replica.leave(out);
             }
-            let (region, peer) = (replica.region().clone(), replica.peer().id);
+            let region = replica.region().clone();
+            let peer = replica.peer().id;
             self.touched.push(id);
             self.merging.remove(&id);
             self.bury(&region, peer).merged = Some(Box::new((**target).clone()));
@@ -191,7 +193,8 @@ impl Shard {
         if message.tombstone || message.from.id == PeerId::NONE {
             return true;
         }
-        let (from, to) = (message.to, message.from);
+        let from = message.to;
+        let to = message.from;
         let body = Body::TermOver;
         out.send.push(RaftMessage {
             region_id: id,

@@ -78,7 +78,9 @@ impl SnapshotFolder {
         keep: &[SnapshotKey],
     ) -> Result<Self, SnapshotError> {
         disk.create_dir(dir).map_err(|error| SnapshotError::disk("create", dir, &error))?;
-        let (dir, receiving, set_aside) = (dir.to_owned(), Mutex::default(), Mutex::default());
+        let dir = dir.to_owned();
+        let receiving = Mutex::default();
+        let set_aside = Mutex::default();
         let imported = Mutex::default();
         let folder =
             Self { shared: Arc::new(Shared { disk, dir, receiving, set_aside, imported }) };
@@ -327,7 +329,9 @@ fn parse(file: &str) -> Option<(SnapshotName, Part)> {
     let mut words = stem.split('-');
     let kind = words.next()?;
     let mut number = || words.next()?.parse::<u64>().ok();
-    let (region, term, index): (u64, Term, Index) = (number()?, number()?, number()?);
+    let region: u64 = number()?;
+    let term: Term = number()?;
+    let index: Index = number()?;
     let key = SnapshotKey { region: RegionId(region), term, index };
     let name = match kind {
         "made" => SnapshotName::Made { key, to: PeerId(number()?) },

@@ -93,7 +93,8 @@ impl BuildSnapshot {
         self.check_wish()?;
         folder.remove_made(self.region.id, self.to)?;
         let _room = folder.set_aside(self.approximate_size(engine)?)?;
-        let (key, to) = (self.key(), self.to);
+        let key = self.key();
+        let to = self.to;
         let name = SnapshotName::Made { key, to };
         let files = match self.write_tables(engine, folder, name) {
             Ok(files) => files,

@@ -60,7 +60,9 @@ mod tests {
         for _ in 0..200 {
             let rate = 1 + prng.below(1 << 20);
             let mut pace = Pace::new(rate);
-            let (start, mut now, mut taken) = (Instant(50 * SECOND), Instant(50 * SECOND), 0u64);
+            let start = Instant(50 * SECOND);
+            let mut now = Instant(50 * SECOND);
+            let mut taken = 0u64;
             for _ in 0..100 {
                 let bytes = prng.below(2 * rate);
                 let allowed = pace.take(now, bytes);

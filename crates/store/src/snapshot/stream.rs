@@ -245,7 +245,8 @@ impl SnapshotWriter {
             return Err(error);
         }
         if let Some(file) = self.data.files.get(self.at) {
-            let (path, expected) = (self.path(), file.size);
+            let path = self.path();
+            let expected = file.size;
             return Err(SnapshotError::Size { path, expected, actual: self.offset });
         }
         self.write_meta()?;
@@ -255,8 +256,8 @@ impl SnapshotWriter {
 
     fn write_meta(&self) -> Result<(), SnapshotError> {
         let folder = &self.claim.folder;
-        let (part, path) =
-            (folder.meta_part_path(self.claim.key), folder.meta_path(self.claim.key));
+        let part = folder.meta_part_path(self.claim.key);
+        let path = folder.meta_path(self.claim.key);
         let bytes = self.data.encode_file();
         let written = folder.disk().create(&part).and_then(|file| {
             file.write_at(&bytes, 0)?;

@@ -158,7 +158,8 @@ fn noise(seed: u64, len: usize) -> Vec<u8> {
 
 /// Source and target with rows of all families in and around `[b, y)`.
 fn two_sites(kind: Kind) -> (Site, Site) {
-    let (source, target) = (Site::new(kind), Site::new(kind));
+    let source = Site::new(kind);
+    let target = Site::new(kind);
     source.put(&[
         (Cf::Default, "zc", b"1"),
         (Cf::Default, "zgone", b"deleted below"),
@@ -283,9 +284,11 @@ fn borders_belong_to_whom_they_should() {
         for (start, end, taken) in
             [("b", "d", &["b", "c"][..]), ("", "b", &["", "a"]), ("d", "", &["d", "\u{7f}"])]
         {
-            let (source, target) = (Site::new(kind), Site::new(kind));
+            let source = Site::new(kind);
+            let target = Site::new(kind);
             for key in ["", "a", "b", "c", "d", "\u{7f}"] {
-                let (theirs, ours) = (format!("z{key}"), format!("z{key}"));
+                let theirs = format!("z{key}");
+                let ours = format!("z{key}");
                 source.put(&[(Cf::Write, &theirs, b"source")]);
                 target.put(&[(Cf::Write, &ours, b"target")]);
             }
@@ -386,7 +389,8 @@ fn what_the_replica_held_beyond_goes_too() {
 #[test]
 fn a_scan_that_began_before_sees_what_was() {
     for kind in KINDS {
-        let (source, target) = (two_sites(kind).0, Site::new(kind));
+        let source = two_sites(kind).0;
+        let target = Site::new(kind);
         let region = region(2, "b", "y");
         // The engine has files now, on its lowest level, with keys of the region alone.
         let key = source.send(&source.build(&region), &target);
@@ -443,7 +447,8 @@ fn random_byte(prng: &mut Prng) -> u8 {
 
 fn random_region(prng: &mut Prng) -> Region {
     let mut border = || -> Vec<u8> { (0..prng.below(3)).map(|_| random_byte(prng)).collect() };
-    let (a, b) = (border(), border());
+    let a = border();
+    let b = border();
     let range = match a < b {
         true => KeyRange::new(a, b),
         false => KeyRange::new(b, ""),
@@ -453,7 +458,8 @@ fn random_region(prng: &mut Prng) -> Region {
 }
 
 fn range_equals_the_source(kind: Kind, rounds: u64) {
-    let (source, target) = (Site::new(kind), Site::new(kind));
+    let source = Site::new(kind);
+    let target = Site::new(kind);
     for seed in 0..rounds {
         let mut prng = Prng::new(seed);
         random_rows(&mut prng, &source);

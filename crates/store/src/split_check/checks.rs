@@ -88,7 +88,8 @@ impl Growth {
     /// The replica leads in `term`. What it knew as a follower is nothing.
     pub(crate) fn lead(&mut self, term: Term, now: Instant, config: &SplitConfig) {
         if self.term != term {
-            let (due_at, running) = (now + config.interval, self.running);
+            let due_at = now + config.interval;
+            let running = self.running;
             *self = Self { term, due_at, running, ..Self::default() };
         }
     }
@@ -200,7 +201,8 @@ mod tests {
 
     #[test]
     fn a_region_that_shrank_is_measured_again() {
-        let (config, mut growth) = (SplitConfig::default(), Growth::default());
+        let config = SplitConfig::default();
+        let mut growth = Growth::default();
         let measure = |growth: &mut Growth, bytes, now| {
             assert!(growth.wants_look(&config));
             growth.begin(now, &config);
@@ -220,7 +222,8 @@ mod tests {
 
     #[test]
     fn an_empty_region_is_told_as_one_that_was_measured() {
-        let (config, mut growth) = (SplitConfig::default(), Growth::default());
+        let config = SplitConfig::default();
+        let mut growth = Growth::default();
         assert_eq!(growth.tell(), Measure::default());
         growth.begin(Instant::ZERO, &config);
         growth.end(Some(Measure::default()), false);

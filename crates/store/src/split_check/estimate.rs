@@ -75,7 +75,8 @@ pub(super) fn look(
 fn row_bytes(engine: &dyn Engine, region: &Region) -> Result<Option<u64>, EngineError> {
     let snapshot = engine.snapshot();
     let mut rows = Rows::open(&*snapshot, region, &region.range)?;
-    let (mut count, mut bytes) = (0, 0);
+    let mut count = 0;
+    let mut bytes = 0;
     let mut last = Vec::new();
     rows.each(|key, size| {
         if count == 0 || last != key {
@@ -137,7 +138,8 @@ fn find(
     let (start, _) = keys::data_range(region.id, &region.range);
     let Some((mut low, mut high)) = bounds(&*snapshot, region)? else { return Ok(None) };
     let origin = |key: &[u8]| keys::origin_key(key).expect("the range has the prefix").to_vec();
-    let (first, last) = (user_key(&origin(&low)).to_vec(), user_key(&origin(&high)).to_vec());
+    let first = user_key(&origin(&low)).to_vec();
+    let last = user_key(&origin(&high)).to_vec();
     let mut nearest: Option<(u64, Bytes)> = None;
     for _ in 0..HALVINGS_MAX {
         let middle = middle(&low, &high);
@@ -213,7 +215,8 @@ fn middle(low: &[u8], high: &[u8]) -> Vec<u8> {
         bytes[..len].copy_from_slice(&rest[..len]);
         u64::from_be_bytes(bytes)
     };
-    let (a, b) = (number(low), number(high));
+    let a = number(low);
+    let b = number(high);
     let half = a + b.saturating_sub(a) / 2;
     let mut key = low[..same].to_vec();
     key.extend_from_slice(&half.to_be_bytes());
@@ -230,7 +233,8 @@ mod tests {
         assert_eq!(&middle(b"key-1000", b"key-3000")[..5], b"key-2");
         let half = middle(b"", b"\xff");
         assert!(half.as_slice() > &b"\x70"[..] && half.as_slice() < &b"\x80"[..]);
-        let (low, high) = (b"aaaaaaaaaaaa".to_vec(), b"aaaaaaaaaaab".to_vec());
+        let low = b"aaaaaaaaaaaa".to_vec();
+        let high = b"aaaaaaaaaaab".to_vec();
         let half = middle(&low, &high);
         assert!(half > low && half < high);
     }

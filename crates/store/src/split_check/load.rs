@@ -160,8 +160,8 @@ impl Load {
         range: &KeyRange,
     ) -> Option<HotKey> {
         let reads = traffic.sums();
-        let (written_keys, written_bytes) =
-            (std::mem::take(&mut self.written_keys), std::mem::take(&mut self.written_bytes));
+        let written_keys = std::mem::take(&mut self.written_keys);
+        let written_bytes = std::mem::take(&mut self.written_bytes);
         let requests = reads.requests - self.reads.requests + written_keys;
         let bytes = reads.bytes - self.reads.bytes + written_bytes;
         let passed_ms = (now.since(self.looked_at).as_millis() as u64).max(1);
@@ -240,7 +240,8 @@ mod tests {
 
     #[test]
     fn requests_are_halved() {
-        let (all, border) = (KeyRange::all(), |key| Some(HotKey::Border(border_from(key))));
+        let all = KeyRange::all();
+        let border = |key| Some(HotKey::Border(border_from(key)));
         let even = samples((0..100).map(|i| (i, i)));
         assert_eq!(halving_key(&even, &all), border(&[49]), "just below 50");
         let lower = KeyRange::new("", vec![30]);
@@ -261,7 +262,9 @@ mod tests {
     #[test]
     fn only_seconds_in_a_row_count() {
         let limits = LoadLimits { requests: 1_000, bytes: 0, seconds: 3 };
-        let (traffic, mut load, all) = (Traffic::default(), Load::default(), KeyRange::all());
+        let traffic = Traffic::default();
+        let mut load = Load::default();
+        let all = KeyRange::all();
         let mut now = Instant::ZERO;
         let mut second = |requests: u32, load: &mut Load| {
             (0..requests).for_each(|i| traffic.read(&(i * 7919 % 1000).to_be_bytes(), 10));

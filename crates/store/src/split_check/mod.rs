@@ -154,7 +154,8 @@ impl CheckSplit {
     /// Looks. May read the region's data from end to end.
     pub fn run(&self, engine: &dyn Engine) -> Result<Found, EngineError> {
         self.config.check();
-        let (region, config) = (&*self.region, &*self.config);
+        let region = &*self.region;
+        let config = &*self.config;
         let mut found = match config.is_exact() {
             true => scan::look(engine, region, config)?,
             false => estimate::look(engine, region, config)?,

@@ -89,7 +89,8 @@ fn some_peer(prng: &mut Prng) -> Peer {
 }
 
 fn message(body: Body, prng: &mut Prng) -> RaftMessage {
-    let (from, to) = (some_peer(prng), some_peer(prng));
+    let from = some_peer(prng);
+    let to = some_peer(prng);
     let range = match prng.below(3) {
         0 => None,
         1 => Some(KeyRange::all()),
@@ -231,7 +232,8 @@ fn members_that_cannot_be_are_refused() {
 
 #[test]
 fn words_about_room_for_a_snapshot_come_back() {
-    let (from, to) = (Peer::voter(PeerId(4), StoreId(1)), Peer::voter(PeerId(5), StoreId(2)));
+    let from = Peer::voter(PeerId(4), StoreId(1));
+    let to = Peer::voter(PeerId(5), StoreId(2));
     for asks in [true, false] {
         let credit = SnapshotCredit { region_id: RegionId(7), from, to, term: 9, asks };
         let wire = credit_to_proto(credit).encode_to_vec();

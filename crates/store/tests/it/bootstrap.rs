@@ -174,7 +174,8 @@ fn prepare_writes_what_clear_and_remove_take_away() {
     let states =
         [keys::apply_state_key(region.id).to_vec(), keys::region_state_key(region.id).to_vec()];
     let [apply, state] = states.clone();
-    let (ident, prepare) = (keys::STORE_IDENT.to_vec(), keys::PREPARE_BOOTSTRAP.to_vec());
+    let ident = keys::STORE_IDENT.to_vec();
+    let prepare = keys::PREPARE_BOOTSTRAP.to_vec();
     assert_eq!(raft_keys(&machine), [ident.clone(), prepare, apply, state]);
     assert_eq!(
         bootstrap::prepared_region(&machine.engine).expect("readable"),

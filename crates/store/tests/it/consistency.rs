@@ -156,7 +156,8 @@ fn who_cannot_compare_says_why() {
     cluster.deliver();
     assert!(matches!(slot.error(), RegionError::NotLeader { .. }), "{:?}", slot.error());
     // One at a time; and whoever waits for a leader that loses its office is told so.
-    let (one, two) = (Slot::default(), Slot::default());
+    let one = Slot::default();
+    let two = Slot::default();
     for slot in [&one, &two] {
         let header = header_of(&cluster.view(leader, REGION));
         let request = RegionRequest { header, reply: slot.reply() };
@@ -273,7 +274,8 @@ fn a_group_that_sleeps_is_woken_by_whoever_wants_something_of_it() {
     assert!(shown.quiet && shown.members.iter().all(|member| member.matched == shown.last));
     assert_eq!(shown.members.len(), 2);
     let heir = (leader + 1) % 3;
-    let (header, slot) = (header_of(&cluster.view(leader, REGION)), Slot::default());
+    let header = header_of(&cluster.view(leader, REGION));
+    let slot = Slot::default();
     let to = cluster.view(heir, REGION).peer.id;
     let request = store::TransferRequest { header, to, reply: slot.reply() };
     cluster.nodes[leader].inbox.push(ShardInput::TransferLeader(request));

@@ -78,7 +78,8 @@ impl Run {
         let mut cluster = Cluster::with(STORES, members, config);
         cluster.leader();
         let keys = (0..24u8).map(|i| (vec![b'a' + i], Register::default()));
-        let (slots, done) = (Vec::new(), BTreeMap::new());
+        let slots = Vec::new();
+        let done = BTreeMap::new();
         Self { seed, prng, cluster, registers: keys.collect(), next_id: 20, done, slots }
     }
 
@@ -183,7 +184,8 @@ impl Run {
     fn merge(&mut self) {
         let Some((at, view)) = self.some_leader() else { return };
         let next = |other: &RegionView| {
-            let (ours, theirs) = (&view.region, &other.region);
+            let ours = &view.region;
+            let theirs = &other.region;
             let meets = ours.end() == theirs.start() && !ours.end().is_empty()
                 || theirs.end() == ours.start() && !theirs.end().is_empty();
             meets && theirs.has_members_like(ours)
@@ -260,7 +262,8 @@ impl Run {
             if self.cluster.down.contains(&store) {
                 continue;
             }
-            let (views, ranges) = (node.views.all().into_iter(), node.views.ranges());
+            let views = node.views.all().into_iter();
+            let ranges = node.views.ranges();
             for view in views.clone() {
                 let range = (view.region.id, view.region.range.clone());
                 assert!(ranges.contains(&range), "seed {}: {range:?} on {store}", self.seed);
@@ -272,7 +275,8 @@ impl Run {
                 assert!(other.is_none(), "seed {}: {store} {view:?} {other:?}", self.seed);
                 for (key, register) in &self.registers {
                     if view.region.range.contains(key) {
-                        let (found, least) = (value_of(node, key), register.acknowledged);
+                        let found = value_of(node, key);
+                        let least = register.acknowledged;
                         assert!(found >= least, "seed {}: {key:?} stale on {store}", self.seed);
                     }
                 }
@@ -300,7 +304,8 @@ impl Run {
         let views = self.cluster.nodes.iter().map(|node| (node.machine.store_id, node.views.all()));
         for (store, views) in views {
             for view in views {
-                let (region, peers) = (&view.region, &view.region.peers);
+                let region = &view.region;
+                let peers = &view.region.peers;
                 let peers: Vec<_> = peers.iter().map(|p| (p.id.0, p.store_id.0, p.role)).collect();
                 println!(
                     "{store}: {} {:?} {} {peers:?} leader {:?} term {} applied {} lease {:?}",
@@ -361,7 +366,8 @@ impl Run {
                     continue;
                 }
                 register.settle();
-                let (found, least) = (value_of(node, key), register.acknowledged);
+                let found = value_of(node, key);
+                let least = register.acknowledged;
                 assert!(found >= least, "seed {}: {key:?} {found} < {least}", self.seed);
             }
         }

@@ -86,10 +86,12 @@ fn a_write_that_was_on_its_way_is_refused_when_it_is_applied() {
     node.settle(now);
     let slots = [Slot::default(), Slot::default()];
     let close = |began, slot: &Slot| {
-        let (header, reply) = (node.header(), slot.reply());
+        let header = node.header();
+        let reply = slot.reply();
         ShardInput::Flashback(FlashbackRequest { header, began, reply })
     };
-    let (begin, end) = (close(Some(BEGAN), &slots[0]), close(None, &slots[1]));
+    let begin = close(Some(BEGAN), &slots[0]);
+    let end = close(None, &slots[1]);
     node.inbox.push(begin);
     let open = node.put(b"open", b"v");
     node.turn_shard(now);
@@ -137,10 +139,12 @@ fn meanwhile_it_is_not_cut_merged_or_handed_over() {
     let mut cluster = Cluster::with(3, 3, ShardConfig::default());
     cluster.leader();
     cluster.split(REGION, b"j", 20);
-    let (at, left) = (cluster.leader(), cluster.leader_of(LEFT));
+    let at = cluster.leader();
+    let left = cluster.leader_of(LEFT);
     flashback(&mut cluster, REGION, Some(BEGAN));
     let view = cluster.view(at, REGION);
-    let (header, neighbour) = (header_of(&view), (*cluster.view(left, LEFT).region).clone());
+    let header = header_of(&view);
+    let neighbour = (*cluster.view(left, LEFT).region).clone();
     let slots: Vec<Slot> = (0..3).map(|_| Slot::default()).collect();
     let to = view.region.peers[0].id;
     let cuts = vec![cut(&view.region, b"q", 30)];
@@ -162,7 +166,8 @@ fn a_merge_waits_until_its_target_is_open() {
     let mut cluster = Cluster::with(3, 3, ShardConfig::default());
     cluster.leader();
     cluster.split(REGION, b"j", 20);
-    let (at, left) = (cluster.leader(), cluster.leader_of(LEFT));
+    let at = cluster.leader();
+    let left = cluster.leader_of(LEFT);
     let target: Region = (*cluster.view(at, REGION).region).clone();
     flashback(&mut cluster, REGION, Some(BEGAN));
     let slot = Slot::default();

@@ -200,7 +200,9 @@ fn a_group_that_is_isolated_step_by_step_finds_a_leader() {
     for order in 0..6 {
         let (mut cluster, leader) = sleeping(3);
         let id = |at: usize| cluster.nodes[at % 3].machine.store_id.0;
-        let (a, b, c) = (id(leader), id(leader + 1), id(leader + 2));
+        let a = id(leader);
+        let b = id(leader + 1);
+        let c = id(leader + 2);
         let steps = [(a, b), (a, c), (b, c)];
         for step in 0..3 {
             let pair = steps[(order + step * if order < 3 { 1 } else { 2 }) % 3];
@@ -272,7 +274,8 @@ fn who_decides_alone_reads_without_ticks_and_writes_nothing_for_it() {
     assert_eq!(node.writer.stats().writes, written.writes, "and the log was not written");
     // Once somebody else may come to decide, the lease is one of time again.
     let slot = Slot::default();
-    let (header, reply) = (header_of(&node.view()), slot.reply());
+    let header = header_of(&node.view());
+    let reply = slot.reply();
     let changes = vec![learner(200, 2), voter(201, 3)];
     let request = store::ChangePeersRequest { header, changes, reply };
     node.inbox.push(ShardInput::ChangePeers(request));
@@ -307,8 +310,10 @@ fn who_was_removed_in_its_sleep_makes_room_for_a_part_of_the_region() {
     assert_eq!(awake(&cluster), 0);
     cluster.deaf.push((REGION, store));
     let change = |cluster: &mut Cluster, region: RegionId, change: base::PeerChange| {
-        let (slot, header) = (Slot::default(), header_of(&cluster.view(leader, region)));
-        let (changes, reply) = (vec![change], slot.reply());
+        let slot = Slot::default();
+        let header = header_of(&cluster.view(leader, region));
+        let changes = vec![change];
+        let reply = slot.reply();
         let request = store::ChangePeersRequest { header, changes, reply };
         cluster.nodes[leader].inbox.push(ShardInput::ChangePeers(request));
         cluster.ticks(10);

@@ -35,8 +35,10 @@ fn make(
         }
         let bytes = writer.finish().expect("finished");
         let end = |key: Option<&&[u8]>| Bytes::from(encoded(key.expect("some keys")));
-        let (first, last) = (end(keys.first()), end(keys.last()));
-        let (id, keys) = ([7; 16], count as u64);
+        let first = end(keys.first());
+        let last = end(keys.last());
+        let id = [7; 16];
+        let keys = count as u64;
         let file = ImportedFile { id, region: REGION, epoch, cf, first, last, keys, bytes };
         folder.keep(&path, &file, TimeStamp(TS)).expect("kept");
         file
@@ -55,7 +57,8 @@ fn import(cluster: &mut Cluster, files: &[ImportedFile]) -> Slot {
 
 /// Asks store `at` now.
 fn import_at(cluster: &mut Cluster, at: usize, files: &[ImportedFile]) -> Slot {
-    let (slot, view) = (Slot::default(), cluster.view(at, REGION));
+    let slot = Slot::default();
+    let view = cluster.view(at, REGION);
     let request = ImportRequest {
         header: header_of(&view),
         files: files.to_vec(),
@@ -159,7 +162,8 @@ fn an_import_of_another_term_is_refused() {
     let mut cluster = Cluster::new(1);
     let epoch = cluster.check_equal(REGION).epoch;
     let files = make_everywhere(&cluster, epoch, &[b"a"]);
-    let (slot, view) = (Slot::default(), cluster.view(0, REGION));
+    let slot = Slot::default();
+    let view = cluster.view(0, REGION);
     let request = ImportRequest {
         header: header_of(&view),
         files: files.to_vec(),

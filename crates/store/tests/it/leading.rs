@@ -97,7 +97,8 @@ fn a_transfer_waits_until_what_was_kept_is_applied() {
 #[test]
 fn another_replica_that_asks_for_the_lead_waits_as_well() {
     let mut cluster = cluster();
-    let (from, to) = (cluster.view(1, REGION).peer, cluster.view(0, REGION).peer);
+    let from = cluster.view(1, REGION).peer;
+    let to = cluster.view(0, REGION).peer;
     let view = cluster.view(0, REGION);
     let message = raft::Message {
         from: from.id,
@@ -152,8 +153,8 @@ fn a_merge_waits_and_its_target_is_told_of_its_new_keys() {
     lead_from_first(&mut cluster, LEFT, PeerId(201));
     cluster.ticks(5);
     let slot = Slot::default();
-    let (header, target) =
-        (header_of(&cluster.view(0, LEFT)), (*cluster.view(0, REGION).region).clone());
+    let header = header_of(&cluster.view(0, LEFT));
+    let target = (*cluster.view(0, REGION).region).clone();
     let request = MergeRequest { header, target, reply: slot.reply() };
     cluster.nodes[0].inbox.push(ShardInput::Merge(request));
     cluster.ticks(5);
@@ -260,7 +261,8 @@ fn a_lead_that_ends_while_the_region_changes_is_told_to_be_over() {
     let at = cluster.leader();
     cluster.deliver();
     let now = cluster.now;
-    let (header, reply) = (cluster.nodes[at].header(), Slot::default().reply());
+    let header = cluster.nodes[at].header();
+    let reply = Slot::default().reply();
     let changes = vec![learner(400, 4)];
     let request = ChangePeersRequest { header, changes, reply };
     cluster.nodes[at].inbox.push(ShardInput::ChangePeers(request));

@@ -25,7 +25,9 @@ fn greeting(cluster: &Cluster, to: Peer, epoch: Epoch) -> RaftMessage {
 /// One round: all but `frozen` do what there is to do, what was sent arrives, and `frozen`'s shard
 /// and log take it, but its applier does not. Nobody is told that he was removed.
 fn round(cluster: &mut Cluster, frozen: Option<u64>, mut then: impl FnMut(&mut Cluster, &Body)) {
-    let (now, mut messages, mut credits) = (cluster.now, Vec::new(), Vec::new());
+    let now = cluster.now;
+    let mut messages = Vec::new();
+    let mut credits = Vec::new();
     for store in 1..=4 {
         let node = cluster.node(store);
         if frozen == Some(store) {

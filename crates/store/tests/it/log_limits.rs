@@ -38,7 +38,8 @@ fn a_log_shrinks_by_its_bytes() {
     cluster.ticks(5);
     for node in &cluster.nodes {
         let log = node.machine.open_log_reader();
-        let (first, last) = (log.first_index(REGION), log.last_index(REGION));
+        let first = log.first_index(REGION);
+        let last = log.last_index(REGION);
         assert!(first > 6 && last - first < 12, "{first}..={last} on {}", node.machine.store_id);
     }
     assert_eq!(cluster.snapshots, [], "nobody lacked what went");

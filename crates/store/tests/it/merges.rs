@@ -77,7 +77,8 @@ fn a_region_becomes_a_part_of_its_neighbour() {
     for (source, target) in [(LEFT, REGION), (REGION, LEFT)] {
         let mut cluster = two_regions();
         let before = cluster.check_equal(source).epoch;
-        let (conf_ver, version) = (before.conf_ver, before.version);
+        let conf_ver = before.conf_ver;
+        let version = before.version;
         cluster.merge(source, target);
         let region = cluster.check_equal(target);
         assert_eq!(region.range, base::KeyRange::all());
@@ -107,7 +108,8 @@ fn what_does_not_fit_is_refused() {
         let at = cluster.leader_of(id);
         cluster.view(at, id)
     };
-    let (left, right) = (view(&mut cluster, LEFT), view(&mut cluster, REGION));
+    let left = view(&mut cluster, LEFT);
+    let right = view(&mut cluster, REGION);
     let ask = |cluster: &mut Cluster, header, target| {
         let at = cluster.leader_of(LEFT);
         let slot = Slot::default();
@@ -149,7 +151,8 @@ fn whoever_merges_serves_nobody() {
     assert!(slot.answer().is_none(), "it is only proposed");
     assert!(!cluster.view(at, LEFT).has_lease(now), "and serves no reads from now on");
     let header = header_of(&cluster.view(at, LEFT));
-    let (read, mut writes) = (Slot::default(), store::Writes::new());
+    let read = Slot::default();
+    let mut writes = store::Writes::new();
     writes.put(Cf::Default, b"b", b"late");
     let write = cluster.nodes[at].propose(header, writes);
     let request = store::ReadRequest { header, any_replica: false, reply: read.reply() };
@@ -186,12 +189,15 @@ fn a_leader_that_loses_its_power_learns_the_end_from_the_target() {
     let mut cluster = two_regions();
     lead(&mut cluster, LEFT, 1);
     lead(&mut cluster, REGION, 2);
-    let (target, now) = (cluster.view(1, REGION).region.clone(), cluster.now);
-    let (write, merge) = (Slot::default(), Slot::default());
+    let target = cluster.view(1, REGION).region.clone();
+    let now = cluster.now;
+    let write = Slot::default();
+    let merge = Slot::default();
     let header = header_of(&cluster.view(0, LEFT));
     let mut writes = store::Writes::new();
     writes.put(Cf::Default, b"b", b"late");
-    let (only_in_term, reply) = (None, write.reply());
+    let only_in_term = None;
+    let reply = write.reply();
     let proposal = store::Proposal { header, writes, only_in_term, reply };
     cluster.node(1).inbox.push(ShardInput::Propose(proposal));
     let request = MergeRequest { header, target: (*target).clone(), reply: merge.reply() };
@@ -294,7 +300,8 @@ fn a_target_waits_in_vain() {
 #[test]
 fn a_target_that_waits_and_is_taken_over_itself() {
     let config = ShardConfig { log_entries_max: 20, ..ShardConfig::default() };
-    let (middle, third) = (RegionId(8), RegionId(9));
+    let middle = RegionId(8);
+    let third = RegionId(9);
     let mut forgotten = 0;
     for seed in 0..40 {
         let mut cluster = Cluster::with(4, 3, config.clone());
@@ -339,15 +346,19 @@ fn a_target_that_is_removed_right_after_it_took_a_region_over() {
             }
         }
     };
-    let (header, target) = (header_of(&cluster.view(0, LEFT)), cluster.view(0, REGION));
-    let (merge, change) = (Slot::default(), Slot::default());
-    let (target, reply) = ((*target.region).clone(), merge.reply());
+    let header = header_of(&cluster.view(0, LEFT));
+    let target = cluster.view(0, REGION);
+    let merge = Slot::default();
+    let change = Slot::default();
+    let target = (*target.region).clone();
+    let reply = merge.reply();
     cluster.node(1).inbox.push(ShardInput::Merge(MergeRequest { header, target, reply }));
     (0..5).for_each(|_| tick(&mut cluster));
     assert!(cluster.node(1).views.get(LEFT).is_none(), "{:?}", merge.answer());
     assert!(cluster.node(3).views.get(LEFT).is_some(), "it knows nothing of that");
     let header = header_of(&cluster.view(0, REGION));
-    let (changes, reply) = (vec![crate::common::remove(103)], change.reply());
+    let changes = vec![crate::common::remove(103)];
+    let reply = change.reply();
     let request = store::ChangePeersRequest { header, changes, reply };
     cluster.node(1).inbox.push(ShardInput::ChangePeers(request));
     (0..5).for_each(|_| tick(&mut cluster));

@@ -58,7 +58,8 @@ fn nothing_is_committed_before_the_log_is_synced() {
 #[test]
 fn puts_of_one_turn_share_one_entry_and_one_sync() {
     let mut node = running();
-    let (before, applied) = (node.writer.stats(), node.view().applied);
+    let before = node.writer.stats();
+    let applied = node.view().applied;
     let slots: Vec<Slot> = (0..64u8).map(|i| node.put(&[i], b"v")).collect();
     node.settle(Instant(2));
     assert!(slots.iter().all(Slot::is_ok));
@@ -123,7 +124,8 @@ fn a_full_disk_refuses_writes_and_nothing_else() {
         slot.is_ok()
     });
     node.inbox.push(ShardInput::DiskRoom(DiskRoom::Short));
-    let (put, read) = (node.put(b"k", b"w"), node.read_index());
+    let put = node.put(b"k", b"w");
+    let read = node.read_index();
     node.settle(Instant(3));
     assert_eq!(put.error(), RegionError::DiskFull(StoreId(1)));
     assert!(read.is_ok());
@@ -171,7 +173,8 @@ fn a_read_waits_until_what_was_committed_is_applied() {
 #[test]
 fn a_store_that_stops_answers_everybody() {
     let mut node = running();
-    let (waiting, queued) = (node.put(b"a", b""), node.put(b"b", b""));
+    let waiting = node.put(b"a", b"");
+    let queued = node.put(b"b", b"");
     node.turn_shard(Instant(2));
     let unseen = node.put(b"c", b"");
     drop(node);
@@ -186,7 +189,9 @@ fn a_restart_goes_on_where_the_store_stopped() {
     let puts: Vec<Slot> = (0..200u16).map(|i| node.put(&i.to_be_bytes(), b"v")).collect();
     node.settle(Instant(2));
     assert!(puts.iter().all(Slot::is_ok));
-    let (machine, applied, term) = (node.machine.clone(), node.view().applied, node.view().term);
+    let machine = node.machine.clone();
+    let applied = node.view().applied;
+    let term = node.view().term;
     drop(node);
     machine.kill();
     let mut node = machine.start(ShardConfig::default());
@@ -209,7 +214,8 @@ fn power_losses_lose_nothing_that_was_acknowledged() {
             ..ShardConfig::default()
         };
         // Every put writes the next number to one of four keys and to the key `last`.
-        let (mut next, mut acknowledged) = (0u64, 0u64);
+        let mut next = 0u64;
+        let mut acknowledged = 0u64;
         for _ in 0..8 {
             let mut node = machine.start(config());
             let mut now = Instant(1);
@@ -393,7 +399,8 @@ fn a_turn_of_the_applier_is_one_engine_write_for_all_regions() {
 #[test]
 fn of_two_splits_under_one_epoch_the_second_has_no_effect() {
     let mut node = running();
-    let (first, second) = (split(&mut node), split(&mut node));
+    let first = split(&mut node);
+    let second = split(&mut node);
     node.settle(Instant(2));
     assert!(first.is_ok());
     assert!(matches!(second.error(), RegionError::EpochNotMatch { .. }));

@@ -49,7 +49,8 @@ fn a_follower_reads_what_was_acknowledged_before_it_was_asked() {
 #[test]
 fn reads_are_linearizable_in_any_disorder() {
     let seeds = std::env::var("SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(40);
-    let (mut answered, mut refused) = (0, 0);
+    let mut answered = 0;
+    let mut refused = 0;
     for seed in 0..seeds {
         let (yes, no) = read_in_disorder(seed);
         answered += yes;
@@ -64,10 +65,12 @@ fn read_in_disorder(seed: u64) -> (u64, u64) {
     let config = ShardConfig { seed, sleep_ticks: 5, ..ShardConfig::default() };
     let mut cluster = Cluster::with(3, 3, config);
     cluster.leader();
-    let (mut last, mut acknowledged) = (0u64, 0u64);
+    let mut last = 0u64;
+    let mut acknowledged = 0u64;
     let mut write: Option<(u64, Slot)> = None;
     let mut reads: Vec<(usize, u64, Slot)> = Vec::new();
-    let (mut answered, mut refused) = (0, 0);
+    let mut answered = 0;
+    let mut refused = 0;
     for _ in 0..400 {
         let at = prng.below(3) as usize;
         match prng.below(12) {
@@ -82,7 +85,8 @@ fn read_in_disorder(seed: u64) -> (u64, u64) {
             }
             9 if cluster.nodes[at].views.get(REGION).is_some() => {
                 let view = cluster.view(at, REGION);
-                let (header, reply) = (header_of(&view), Slot::default().reply());
+                let header = header_of(&view);
+                let reply = Slot::default().reply();
                 let to = view.region.peers[prng.below(3) as usize].id;
                 let request = store::TransferRequest { header, to, reply };
                 cluster.nodes[at].inbox.push(ShardInput::TransferLeader(request));
@@ -194,7 +198,8 @@ fn an_answer_of_before_a_restart_is_nobodys() {
     cluster.start(store);
     // It hears of its leader and not yet of what was written, asks, and is answered what it asked
     // before it went down.
-    let (leads, now) = (cluster.view(leader, REGION).peer, cluster.now);
+    let leads = cluster.view(leader, REGION).peer;
+    let now = cluster.now;
     cluster.nodes[follower].settle(now);
     while cluster.view(follower, REGION).leader != Some(leads) {
         cluster.now = cluster.now + TICK;
@@ -278,7 +283,8 @@ fn there_is_no_lease_while_leadership_is_handed_over() {
     let mut cluster = Cluster::new(3);
     let leader = cluster.leader();
     let to = cluster.view(follower_of(leader), REGION).peer.id;
-    let (header, reply) = (header_of(&cluster.view(leader, REGION)), Slot::default().reply());
+    let header = header_of(&cluster.view(leader, REGION));
+    let reply = Slot::default().reply();
     let request = store::TransferRequest { header, to, reply };
     cluster.nodes[leader].inbox.push(ShardInput::TransferLeader(request));
     let now = cluster.now;
@@ -321,7 +327,8 @@ fn claims(cluster: &Cluster, at: usize) -> Vec<store::OpenClaim> {
 
 /// Tells the follower what the leader has confirmed, the way stores do.
 fn publish(cluster: &Cluster, leader: usize, ts: u64) {
-    let (leaders, id) = (&cluster.nodes[leader].views, REGION);
+    let leaders = &cluster.nodes[leader].views;
+    let id = REGION;
     let claims = claims(cluster, leader);
     let claim = claims.iter().find(|open| open.claim.region_id == id).expect("it leads");
     let agrees = |store: &&StoreId| {

@@ -168,8 +168,8 @@ fn all_replicas_cut_their_logs_at_the_same_entry() {
     assert_eq!(cluster.snapshots, [], "everybody was fast");
     cluster.stop(2, Some(&mut Prng::new(2)));
     cluster.start(2);
-    let (last, log) =
-        (cuts.last().expect("there are some"), cluster.node(2).machine.open_log_reader());
+    let last = cuts.last().expect("there are some");
+    let log = cluster.node(2).machine.open_log_reader();
     assert_eq!(log.first_index(REGION), last.0 + 1, "a restart finds it where it was cut");
     assert_eq!(log.term(REGION, last.0).expect("its last term is known"), last.1);
 }
@@ -406,7 +406,8 @@ fn who_is_removed_while_it_installs_goes_behind_it() {
     hang(&mut cluster);
     assert_eq!(step_of(&mut cluster), (1, true), "it hangs");
     let slot = Slot::default();
-    let (header, changes) = (header_of(&cluster.view(0, REGION)), vec![remove(103)]);
+    let header = header_of(&cluster.view(0, REGION));
+    let changes = vec![remove(103)];
     let request = ChangePeersRequest { header, changes, reply: slot.reply() };
     cluster.nodes[0].inbox.push(ShardInput::ChangePeers(request));
     hang(&mut cluster);
@@ -510,7 +511,9 @@ fn only_so_many_are_made_at_once() {
     node.settle(Instant::ZERO);
     let wish = Wish::default();
     let wanted = |to| {
-        let (region_id, to, wish) = (REGION, PeerId(to), wish.seen());
+        let region_id = REGION;
+        let to = PeerId(to);
+        let wish = wish.seen();
         ApplyInput::Snapshot { region_id, to, at_least: 0, wish }
     };
     node.apply_inbox.extend((201..=205).map(wanted));
@@ -539,7 +542,8 @@ fn what_nobody_wants_any_more_is_not_made() {
         lead_slowly(&mut cluster);
         if removal.is_none() && has_build(&cluster) {
             let slot = Slot::default();
-            let (header, changes) = (header_of(&cluster.view(0, REGION)), vec![remove(103)]);
+            let header = header_of(&cluster.view(0, REGION));
+            let changes = vec![remove(103)];
             let request = ChangePeersRequest { header, changes, reply: slot.reply() };
             cluster.nodes[0].inbox.push(ShardInput::ChangePeers(request));
             removal = Some(slot);

@@ -184,7 +184,8 @@ fn raw_keys_that_begin_alike_are_parted_in_a_store_without_transactions() {
 
 #[test]
 fn a_hot_region_is_cut_at_a_raw_key_only_in_a_store_without_transactions() {
-    let (engine, key) = (MemoryEngine::default(), Bytes::from("usertable:0050"));
+    let engine = MemoryEngine::default();
+    let key = Bytes::from("usertable:0050");
     let look =
         |engine| look_at_hot(engine, &region("", ""), SplitConfig::default(), Some(key.clone()));
     put(&engine, Cf::Default, b"usertable:0001", b"value");
@@ -218,7 +219,8 @@ fn a_large_region_is_cut_into_pieces_of_about_the_wanted_size() {
         start = key;
     }
     let middle = half(&engine, &region("", "")).expect("readable").expect("it has a half");
-    let (below, above) = ("user/7", "user/9");
+    let below = "user/7";
+    let above = "user/9";
     assert!(&middle[..] > below.as_bytes() && &middle[..] < above.as_bytes(), "{middle:?}");
     let by_keys = SplitConfig { max_keys: 150_000, piece_keys: 140_000, ..config };
     assert_eq!(look(&engine, &region("", ""), by_keys).keys.len(), 1, "by bytes, not by keys");
@@ -234,7 +236,8 @@ fn split_as_wanted(cluster: &mut Cluster, next: &mut u64) -> usize {
                 cut(&wanted.region, key, *next)
             });
             let cuts = cuts.collect();
-            let (slot, region) = (Slot::default(), &wanted.region);
+            let slot = Slot::default();
+            let region = &wanted.region;
             let header = RequestHeader::new(region.id, wanted.peer, region.epoch);
             let request = SplitRequest { header, cuts, reply: slot.reply() };
             cluster.nodes[at].inbox.push(ShardInput::Split(request));
@@ -259,7 +262,8 @@ fn a_region_that_grows_is_cut_by_itself() {
     cluster.transfer(REGION, PeerId(101));
     cluster.ticks(5);
     cluster.cut.push(StoreId(5));
-    let (mut next, mut splits) = (20, 0);
+    let mut next = 20;
+    let mut splits = 0;
     for i in 0..100 {
         let key = format!("k{i:03}");
         let leader = cluster.leader_of(REGION);
@@ -322,12 +326,14 @@ fn the_size_is_told() {
 fn a_changed_region_is_reported_at_once_with_its_size() {
     let split = SplitConfig { interval: Duration::from_secs(1), ..by_bytes(8 << 20, 1 << 20) };
     let config = ShardConfig { sleep_ticks: 0, ..config(split) };
-    let (mut cluster, part) = (Cluster::with(4, 3, config), RegionId(20));
+    let mut cluster = Cluster::with(4, 3, config);
+    let part = RegionId(20);
     for i in 0..100u8 {
         cluster.put(REGION, &[i], &[7; 999]);
     }
     cluster.ticks(20);
-    let (leader, began) = (cluster.leader(), cluster.now);
+    let leader = cluster.leader();
+    let began = cluster.now;
     let told = |cluster: &Cluster, region: RegionId| {
         let report = &cluster.nodes[leader].led[&region];
         let size = (report.approximate_bytes, report.approximate_keys);
@@ -336,7 +342,8 @@ fn a_changed_region_is_reported_at_once_with_its_size() {
     assert!(cluster.try_change(REGION, &[learner(104, 4)]).is_ok());
     assert_eq!(told(&cluster, REGION), (KeyRange::all(), 4, (100_000, 100)));
     cluster.split(REGION, &[40], part.0);
-    let (left, right) = (KeyRange::new("", &[40][..]), KeyRange::new(&[40][..], ""));
+    let left = KeyRange::new("", &[40][..]);
+    let right = KeyRange::new(&[40][..], "");
     assert_eq!((&told(&cluster, part).0, &told(&cluster, REGION).0), (&left, &right));
     cluster.tick();
     assert_eq!(told(&cluster, REGION), (right, 4, (60_000, 60)));
@@ -385,7 +392,8 @@ fn a_part_has_a_leader_at_once() {
         let id = 20 + i as u64;
         let leader = cluster.leader_of(REGION);
         let view = cluster.view(leader, REGION);
-        let (slot, cuts) = (Slot::default(), vec![cut(&view.region, key, id)]);
+        let slot = Slot::default();
+        let cuts = vec![cut(&view.region, key, id)];
         let request = SplitRequest { header: header_of(&view), cuts, reply: slot.reply() };
         cluster.nodes[leader].inbox.push(ShardInput::Split(request));
         cluster.deliver();

@@ -70,7 +70,8 @@ fn a_part_waits_until_its_keys_are_free() {
     let mut cluster = cluster(1);
     cluster.change(REGION, &[learner(202, 2)]);
     cluster.ticks(5);
-    let (blocked, now) = (3, cluster.now);
+    let blocked = 3;
+    let now = cluster.now;
     // Store 2 hears nothing of the split, and then the part's messages before the region's.
     cluster.cut.push(StoreId(2));
     cluster.split(REGION, b"j", 20);
@@ -80,7 +81,8 @@ fn a_part_waits_until_its_keys_are_free() {
     let body = raft::Body::Heartbeat { commit: 0, round: 1 };
     let to = *leader.region.peer_on(StoreId(2)).expect("a part has the members of the whole");
     let region = &leader.region;
-    let (peers, of) = ((leader.peer, to), (region.epoch, region.range.clone()));
+    let peers = (leader.peer, to);
+    let of = (region.epoch, region.range.clone());
     let message = word(LEFT, peers, of, (leader.term, body));
     for _ in 0..blocked {
         let node = cluster.node(2);
@@ -230,8 +232,8 @@ fn a_write_does_not_slip_through_a_split() {
     let mut cluster = cluster(1);
     let now = cluster.now;
     let view = cluster.view(0, REGION);
-    let (slot, cuts) =
-        (crate::common::Slot::default(), vec![crate::common::cut(&view.region, b"j", 20)]);
+    let slot = crate::common::Slot::default();
+    let cuts = vec![crate::common::cut(&view.region, b"j", 20)];
     let header = crate::common::header_of(&view);
     let request = store::SplitRequest { header, cuts, reply: slot.reply() };
     let node = cluster.node(1);

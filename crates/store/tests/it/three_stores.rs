@@ -108,7 +108,8 @@ fn a_store_that_lost_its_power_catches_up() {
 fn a_restarted_voter_honours_the_lease_it_may_have_granted() {
     let mut cluster = Cluster::new(3);
     let leader = cluster.leader();
-    let (other, restarted) = ((leader + 1) % 3, (leader + 2) % 3);
+    let other = (leader + 1) % 3;
+    let restarted = (leader + 2) % 3;
     // The leader is cut off from `other`; `restarted` has just confirmed the lease and forgets it.
     cluster.tick();
     let machine = cluster.nodes[restarted].machine.clone();

@@ -29,7 +29,8 @@ impl<'a> Settings<'a> {
             let text = format!("s3://{url}: there is no bucket: s3://BUCKET/PREFIX has one");
             return Err(CommandError::new(text));
         }
-        let (mut endpoint, mut region) = (None, None);
+        let mut endpoint = None;
+        let mut region = None;
         for setting in query.split('&').filter(|setting| !setting.is_empty()) {
             match setting.split_once('=') {
                 Some(("endpoint", value)) => endpoint = Some(value.to_owned()),

@@ -288,7 +288,8 @@ mod tests {
     }
 
     fn head(id: &str, timestamp: u64, since: Option<Since>) -> Head {
-        let (program, api_version) = ("test".to_owned(), "1".to_owned());
+        let program = "test".to_owned();
+        let api_version = "1".to_owned();
         let format = if since.is_some() { 2 } else { FORMAT };
         Head { format, program, id: id.to_owned(), cluster_id: 1, api_version, timestamp, since }
     }
@@ -311,7 +312,9 @@ mod tests {
     async fn week(folder: &str) -> [String; 3] {
         let names = ["monday", "tuesday", "wednesday"].map(|day| format!("{folder}/{day}"));
         let places = names.clone().map(|name| Place::named(&name).expect("a folder"));
-        let (a, b, c) = (row("a", "1", 0), row("b", "2", 0), row("c", "3", 0));
+        let a = row("a", "1", 0);
+        let b = row("b", "2", 0);
+        let c = row("c", "3", 0);
         write(&places[0], head("1", 10, None), &[&[a, b], &[c, row("d", "4", 0)]]).await;
         let gone = |key: &str| files::deleted(key.to_owned().into());
         let changed: [&[RawRow]; 2] = [&[gone("a"), row("bb", "5", 0)], &[row("c", "6", 0)]];
@@ -324,7 +327,8 @@ mod tests {
     }
 
     async fn restored(chain: &Chain, range: KeyRange) -> String {
-        let (mut rows, mut all) = (chain.rows(Kind::Txn, &range), Vec::new());
+        let mut rows = chain.rows(Kind::Txn, &range);
+        let mut all = Vec::new();
         while let Some(page) = rows.page().await.expect("whole files") {
             all.extend(page);
         }

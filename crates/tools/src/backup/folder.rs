@@ -60,7 +60,8 @@ impl Folder {
     /// [`sync`](Self::sync) returned.
     pub(super) fn write(&self, name: &str, bytes: &[u8]) -> Result<(), CommandError> {
         fs::create_dir_all(&self.path).map_err(|error| failed("make", &self.path, &error))?;
-        let (path, part) = (self.path.join(name), self.path.join(format!("{name}{UNFINISHED}")));
+        let path = self.path.join(name);
+        let part = self.path.join(format!("{name}{UNFINISHED}"));
         let write = || {
             let mut file = File::create_new(&part)?;
             file.write_all(bytes)?;

@@ -84,8 +84,11 @@ impl<'a> Importer<'a> {
 
     /// Puts rows in, whose keys ascend.
     pub(super) async fn put(&self, kind: Kind, rows: Vec<RawRow>) -> Result<(), CommandError> {
-        let (rows, keys) = (Arc::new(rows), plan::keys(kind, self.served));
-        let (mut at, mut wait, mut since) = (0, FIRST_WAIT, Instant::now());
+        let rows = Arc::new(rows);
+        let keys = plan::keys(kind, self.served);
+        let mut at = 0;
+        let mut wait = FIRST_WAIT;
+        let mut since = Instant::now();
         while at < rows.len() {
             match self.put_some(kind, &rows, at, keys).await {
                 Ok(count) => (at, wait, since) = (at + count, FIRST_WAIT, Instant::now()),
@@ -129,7 +132,9 @@ impl<'a> Importer<'a> {
 
         let mut writes = tokio::task::JoinSet::new();
         for peer in &region.peers {
-            let (store, load, ts) = (self.store(peer.store_id).await?, load.clone(), self.ts);
+            let store = self.store(peer.store_id).await?;
+            let load = load.clone();
+            let ts = self.ts;
             let leads = peer.store_id == leader.store_id;
             writes.spawn(async move { load.write(store, ts).await.map(|made| (leads, made)) });
         }
@@ -157,7 +162,8 @@ impl<'a> Importer<'a> {
         (region, leader): (&metapb::Region, metapb::Peer),
     ) -> Load {
         let keys = plan::keys(kind, self.served);
-        let (start, end) = (&rows[these.start].key, &rows[these.end - 1].key);
+        let start = &rows[these.start].key;
+        let end = &rows[these.end - 1].key;
         let range = wire::Range { start: keys.placement_key(start), end: keys.placement_key(end) };
         let random = || RandomState::new().hash_one(these.start).to_be_bytes();
         let api_version = match self.served {
@@ -208,10 +214,12 @@ impl Load {
         mut store: ImportSstClient<Channel>,
         ts: TimeStamp,
     ) -> Result<Vec<wire::SstMeta>, Failure> {
-        let (meta, context) = (self.meta.clone(), self.context.clone());
+        let meta = self.meta.clone();
+        let context = self.context.clone();
         let messages = messages(&self.rows[self.these.clone()]);
         let offset = self.these.start;
-        let (kind, rows) = (self.kind, self.rows.clone());
+        let kind = self.kind;
+        let rows = self.rows.clone();
         let pairs = move |these: Range<usize>| -> Vec<wire::Pair> {
             let pair = |row: &RawRow| wire::Pair {
                 key: row.key.clone(),
@@ -256,7 +264,9 @@ impl Load {
 
 /// Rows cut into messages. The rows of a message expire at the same time.
 fn messages(rows: &[RawRow]) -> Vec<(Range<usize>, u64)> {
-    let (mut messages, mut start, mut bytes) = (Vec::new(), 0, 0);
+    let mut messages = Vec::new();
+    let mut start = 0;
+    let mut bytes = 0;
     for (at, row) in rows.iter().enumerate() {
         let size = row.key.len() + row.value.len();
         let expiry_s = rows[start].expiry_s;

@@ -113,7 +113,8 @@ impl Manifest {
         let last = lines.pop().filter(|last| last.ends_with(b"\n")).ok_or(damaged)?;
         let files = lines.iter().skip(1).map(|line| serde_json::from_slice(line));
         let files = files.collect::<Result<_, _>>().map_err(|_| damaged)?;
-        let (manifest, above) = (Self { head, files }, &text[..text.len() - last.len()]);
+        let manifest = Self { head, files };
+        let above = &text[..text.len() - last.len()];
         let sum = serde_json::from_slice::<Sum>(last).map_err(|_| damaged)?;
         if sum == manifest.sum(above) { Ok(manifest) } else { Err(damaged) }
     }

@@ -104,9 +104,11 @@ pub(super) fn in_order(backups: &[Vec<Listed>]) -> Vec<(usize, &Listed)> {
 /// A restore of files in steps: one for each file of a backup that goes on from no other.
 pub(super) fn steps(backups: &[Vec<Listed>]) -> Vec<Step> {
     let enough = STEP_BYTES * backups.len().saturating_sub(1) as u64;
-    let (mut steps, mut bytes) = (Vec::<Step>::new(), 0);
+    let mut steps = Vec::<Step>::new();
+    let mut bytes = 0;
     for (number, file) in in_order(backups) {
-        let (kind, first) = (file.about.kind, &file.about.first);
+        let kind = file.about.kind;
+        let first = &file.about.first;
         if let Some(last) = steps.last_mut().filter(|last| last.kind == kind) {
             if bytes < enough || last.range.start == *first {
                 bytes += file.about.bytes;
@@ -128,7 +130,8 @@ pub(super) fn steps(backups: &[Vec<Listed>]) -> Vec<Step> {
 pub(super) fn borders(backups: &[Vec<Listed>], served: ApiVersion) -> Vec<Bytes> {
     let files = in_order(backups);
     let has_txn = files.iter().any(|(_, file)| file.about.kind == Kind::Txn);
-    let (mut borders, mut bytes) = (Vec::new(), 0);
+    let mut borders = Vec::new();
+    let mut bytes = 0;
     for (_, file) in files {
         if bytes >= REGION_BYTES {
             let key = keys(file.about.kind, served).placement_key(&file.about.first);
@@ -175,8 +178,11 @@ mod tests {
     }
 
     fn file(kind: Kind, first: &'static str, last: &'static str) -> Listed {
-        let (first, last) = (first.into(), last.into());
-        let (format, rows, crc32) = (FORMAT, 1, 0);
+        let first = first.into();
+        let last = last.into();
+        let format = FORMAT;
+        let rows = 1;
+        let crc32 = 0;
         let about = About { format, kind, first, last, rows, bytes: REGION_BYTES / 2, crc32 };
         Listed { name: String::new(), about }
     }

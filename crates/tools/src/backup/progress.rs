@@ -29,7 +29,8 @@ impl Progress {
         let bar = ProgressBar::new(steps as u64).with_prefix(what);
         let template = "{prefix} {bar:30} {pos}/{len}  {msg}";
         bar.set_style(ProgressStyle::with_template(template).expect("the template is right"));
-        let (rows, bytes) = (AtomicU64::new(0), AtomicU64::new(0));
+        let rows = AtomicU64::new(0);
+        let bytes = AtomicU64::new(0);
         Self { bar, began: Instant::now(), rows, bytes }
     }
 
@@ -49,8 +50,10 @@ impl Progress {
 
     /// The sum up to now.
     pub(super) fn done(&self) -> Done {
-        let (rows, bytes) = (&self.rows, &self.bytes);
-        let (rows, bytes) = (rows.load(Ordering::Relaxed), bytes.load(Ordering::Relaxed));
+        let rows = &self.rows;
+        let bytes = &self.bytes;
+        let rows = rows.load(Ordering::Relaxed);
+        let bytes = bytes.load(Ordering::Relaxed);
         Done { rows, bytes, took: self.began.elapsed() }
     }
 }
@@ -63,7 +66,8 @@ impl Drop for Progress {
 
 impl fmt::Display for Done {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (megabytes, seconds) = (self.bytes as f64 / MEGABYTE, self.took.as_secs_f64());
+        let megabytes = self.bytes as f64 / MEGABYTE;
+        let seconds = self.took.as_secs_f64();
         let speed = megabytes / seconds.max(1e-3);
         write!(f, "{} rows, {megabytes:.1} MB in {seconds:.1} s ({speed:.1} MB/s)", self.rows)
     }

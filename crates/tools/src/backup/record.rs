@@ -32,7 +32,8 @@ impl Record {
     ) -> Result<Self, CommandError> {
         let kv = KvClient::new(remote::channel(placement.dialer(), placement.answered()).await?);
         let kv = kv.max_decoding_message_size(usize::MAX);
-        let (start, end) = (to_hex(&range.start), to_hex(&range.end));
+        let start = to_hex(&range.start);
+        let end = to_hex(&range.end);
         Ok(Self { kv, begun: format!("/pontoon/restore/{backup}/{start}-{end}") })
     }
 

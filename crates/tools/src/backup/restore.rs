@@ -56,8 +56,10 @@ pub(crate) async fn run(way: &Way<'_>, args: &RestoreArgs) -> Result<(), Command
     let files = chain.files(&range);
     check_all(&chain, &files).await?;
 
-    let (source, head) = (Source::open(way).await?, &chain.last().manifest.head);
-    let (taken_of, served) = (&head.api_version, version_name(source.served()));
+    let source = Source::open(way).await?;
+    let head = &chain.last().manifest.head;
+    let taken_of = &head.api_version;
+    let served = version_name(source.served());
     if *taken_of != served {
         let text = format!("the backup is of API version {taken_of}, the cluster serves {served}");
         return Err(CommandError::new(text));
@@ -72,8 +74,11 @@ pub(crate) async fn run(way: &Way<'_>, args: &RestoreArgs) -> Result<(), Command
     }
     steps.reverse();
     let progress = Progress::begin("restore", steps.len());
-    let (count, steps, patience) = (steps.len(), Mutex::new(steps), way.patience);
-    let (pace, ts) = (Pace::new(args.limit), source.new_timestamp().await?);
+    let count = steps.len();
+    let steps = Mutex::new(steps);
+    let patience = way.patience;
+    let pace = Pace::new(args.limit);
+    let ts = source.new_timestamp().await?;
     let place = chain.last().place.to_string();
     let shared = Shared { chain, range, source, record, ts, patience, steps, progress, pace };
     let shared = Arc::new(shared);
@@ -88,10 +93,13 @@ async fn check_all(chain: &Arc<Chain>, files: &[Vec<Listed>]) -> Result<(), Comm
     let files = plan::in_order(files).into_iter().rev();
     let left: Vec<_> = files.map(|(number, file)| (number, file.clone())).collect();
     let progress = Arc::new(Progress::begin("check", left.len()));
-    let (left, bad) = (Arc::new(Mutex::new(left)), Arc::new(Mutex::new(Vec::new())));
+    let left = Arc::new(Mutex::new(left));
+    let bad = Arc::new(Mutex::new(Vec::new()));
     let mut readers = JoinSet::new();
     for _ in 0..WRITERS {
-        let (chain, left, bad) = (chain.clone(), left.clone(), bad.clone());
+        let chain = chain.clone();
+        let left = left.clone();
+        let bad = bad.clone();
         let progress = progress.clone();
         readers.spawn(async move {
             loop {
@@ -155,7 +163,8 @@ async fn write_all(shared: &Arc<Shared>) -> Result<(), CommandError> {
     for _ in 0..WRITERS {
         let shared = shared.clone();
         writers.spawn(async move {
-            let (placement, served) = (shared.source.placement(), shared.source.served());
+            let placement = shared.source.placement();
+            let served = shared.source.served();
             let importer = Importer::new(placement, served, shared.ts, shared.patience);
             loop {
                 let step = shared.steps.lock().expect("no holder of this lock panics").pop();
@@ -174,7 +183,8 @@ impl Shared {
         while let Some(mut rows) = found.page().await? {
             let now_s = unix_seconds();
             rows.retain(|row| files::is_alive(row, now_s));
-            let (count, size) = (rows.len() as u64, bytes_of(&rows));
+            let count = rows.len() as u64;
+            let size = bytes_of(&rows);
             self.pace.spend(size).await;
             importer.put(step.kind, rows).await?;
             self.progress.add(count, size);

@@ -60,7 +60,8 @@ impl Source {
         if served == ApiVersion::V2 {
             links.push((ApiVersion::V1, way.link().await?));
         }
-        let (mut readers, mut ts) = (Vec::new(), None);
+        let mut readers = Vec::new();
+        let mut ts = None;
         for (version, link) in links {
             let options = DbOptions { api_version: version, patience: way.patience };
             let db = Db::new(link, options);
@@ -142,7 +143,8 @@ impl Walk<'_> {
     /// The next rows. There may be none although others follow.
     pub(super) async fn page(&mut self) -> Result<Vec<RawRow>, ClientError> {
         let Some(start) = self.next.take() else { return Ok(Vec::new()) };
-        let (reader, end) = (self.source.reader(self.part), &self.part.range.end);
+        let reader = self.source.reader(self.part);
+        let end = &self.part.range.end;
         if self.part.kind == Kind::Raw && self.source.served != ApiVersion::V1 {
             let (rows, next) = reader.raw.rows(&start, end).await?;
             self.next = next;
@@ -168,7 +170,8 @@ impl Walk<'_> {
 
     /// Raw rows where most of what raw calls see may be values of transactions.
     async fn raw_among_versions(&mut self, start: &Bytes) -> Result<Vec<RawRow>, ClientError> {
-        let (raw, end) = (&self.source.reader(self.part).raw, &self.part.range.end);
+        let raw = &self.source.reader(self.part).raw;
+        let end = &self.part.range.end;
         let keys = raw.scan_keys(start, end, self.rows).await?;
         if keys.iter().all(|key| is_version(key)) {
             self.go_on_behind(keys.last(), keys.len());

@@ -87,7 +87,8 @@ pub(crate) async fn run(way: &Way<'_>, args: &BackupArgs) -> Result<(), CommandE
         }
     }
     outcome?;
-    let (done, ts) = (shared.progress.done(), shared.source.timestamp());
+    let done = shared.progress.done();
+    let ts = shared.source.timestamp();
     let files = shared.files();
     let changed = shared.earlier.as_ref().map_or_else(String::new, |earlier| {
         let rows: u64 = files.iter().map(|file| file.about.rows).sum();
@@ -101,7 +102,8 @@ pub(crate) async fn run(way: &Way<'_>, args: &BackupArgs) -> Result<(), CommandE
 /// Whether a backup of this cluster can go on from those.
 fn check_origin(earlier: &Chain, source: &Source) -> Result<(), CommandError> {
     let head = &earlier.last().manifest.head;
-    let (cluster, version) = (source.placement().cluster_id(), version_name(source.served()));
+    let cluster = source.placement().cluster_id();
+    let version = version_name(source.served());
     let why = if head.cluster_id != cluster {
         format!("is of cluster {}, and this is cluster {cluster}", head.cluster_id)
     } else if head.api_version != version {
@@ -249,7 +251,8 @@ impl Hold {
         if lowest > ts {
             return Ok(None);
         }
-        let (kept, name) = (link.clone(), service.clone());
+        let kept = link.clone();
+        let name = service.clone();
         let again = tokio::spawn(async move {
             loop {
                 tokio::time::sleep(HOLD_AGAIN).await;

@@ -107,7 +107,8 @@ fn zeta(n: u64) -> f64 {
     if n <= ZETA_TERMS {
         return zeta_terms(n);
     }
-    let (from, to) = (ZETA_TERMS as f64, n as f64);
+    let from = ZETA_TERMS as f64;
+    let to = n as f64;
     let power = 1.0 - ZIPF_THETA;
     let integral = (to.powf(power) - from.powf(power)) / power;
     let ends = (to.powf(-ZIPF_THETA) - from.powf(-ZIPF_THETA)) / 2.0;

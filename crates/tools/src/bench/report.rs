@@ -115,15 +115,19 @@ pub struct Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (clients, connections) = (self.clients, self.connections);
-        let (size, keys, distribution) = (self.value_size, self.keys, self.distribution);
+        let clients = self.clients;
+        let connections = self.connections;
+        let size = self.value_size;
+        let keys = self.keys;
+        let distribution = self.distribution;
         writeln!(
             f,
             "{} {}: {clients} clients, {connections} connections, {size} B values, {keys} keys, \
              {distribution}",
             self.interface, self.operation
         )?;
-        let (operations, seconds) = (self.operations, self.seconds);
+        let operations = self.operations;
+        let seconds = self.seconds;
         writeln!(f, "{operations} operations in {seconds:.2} s: {:.0} a second", self.per_second)?;
         if self.rows_read > 0 || self.not_found > 0 {
             writeln!(f, "{} rows read, {} not found", self.rows_read, self.not_found)?;

@@ -72,10 +72,12 @@ async fn open_accounts(db: &Db<GrpcLink>, count: u64) -> Result<(), CommandError
 }
 
 async fn check_sum(db: &Db<GrpcLink>, count: u64) -> Result<(), CommandError> {
-    let (first, end) = (account(0), account(count));
+    let first = account(0);
+    let end = account(count);
     let accounts = db.snapshot().await?.scan(&first, &end, usize::MAX).await?;
     let sum: Result<u64, _> = accounts.iter().map(|pair| amount(&pair.value)).sum();
-    let (sum, expected) = (sum?, count * BALANCE);
+    let sum = sum?;
+    let expected = count * BALANCE;
     if accounts.len() as u64 == count && sum == expected {
         return Ok(());
     }
@@ -213,13 +215,15 @@ impl Client {
 /// Moves money from the first account to the second, if there is enough.
 async fn transfer(txn: &mut Txn<GrpcLink>, numbers: &[u64], prng: &mut Prng) -> Result<(), Failed> {
     let &[from, to] = numbers else { return Ok(()) };
-    let (from, to) = (account(from), account(to));
+    let from = account(from);
+    let to = account(to);
     let found = txn.lock_for_update(&[&from, &to]).await?;
     let balance = |key: &Bytes| {
         let missing = || CommandError::new("an account is gone");
         amount(found.get(key).ok_or_else(missing)?)
     };
-    let (of_from, of_to) = (balance(&from)?, balance(&to)?);
+    let of_from = balance(&from)?;
+    let of_to = balance(&to)?;
     let moved = (1 + prng.below(AMOUNT_MAX)).min(of_from);
     txn.put(&from, (of_from - moved).to_string()).await?;
     txn.put(&to, (of_to + moved).to_string()).await?;

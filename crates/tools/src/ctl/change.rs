@@ -79,7 +79,8 @@ pub(super) async fn split(
         "name": "split-region", "region_id": region, "policy": "usekey", "keys": [to_hex(key)],
     });
     operate(cluster, region, &body).await?;
-    let (start, end) = (text_of(&before["start_key"]), text_of(&before["end_key"]));
+    let start = text_of(&before["start_key"]);
+    let end = text_of(&before["end_key"]);
     // Either part may report first.
     loop {
         let path = format!("/pd/api/v1/regions/key?format=hex&key={start}&end_key={end}&limit=-1");
@@ -117,7 +118,8 @@ async fn operate(cluster: &mut Cluster, region: u64, body: &Value) -> Result<(),
     // A region that there is not is told better than a refusal would.
     cluster.region(region).await?;
     cluster.ask("POST", OPERATORS, Some(body), Repeat::No).await?;
-    let (what, path) = (text(&body["name"]), format!("{OPERATORS}/{region}?object"));
+    let what = text(&body["name"]);
+    let path = format!("{OPERATORS}/{region}?object");
     loop {
         let Some(operator) = cluster.find_one(&path).await? else {
             if is_led_there(cluster, region, body).await? {
@@ -129,7 +131,8 @@ async fn operate(cluster: &mut Cluster, region: u64, body: &Value) -> Result<(),
                 name_of(region)
             )));
         };
-        let (status, detail) = (text(&operator["status"]), text(&operator["step"]));
+        let status = text(&operator["status"]);
+        let detail = text(&operator["step"]);
         match &status[..] {
             "RUNNING" => {}
             "SUCCESS" => return Ok(()),
@@ -209,7 +212,8 @@ pub(super) async fn ask_leader(
 
 pub(super) async fn compact(cluster: &mut Cluster, region: u64) -> Result<(), CommandError> {
     let (store, page) = ask_leader(cluster, region, "compact").await?;
-    let (applied, truncated) = (number(&page["applied"]), number(&page["truncated"]["index"]));
+    let applied = number(&page["applied"]);
+    let truncated = number(&page["truncated"]["index"]);
     print(&format!(
         "the log of region {} begins at {} (leader on store {store}, applied up to {applied})\n",
         name_of(region),

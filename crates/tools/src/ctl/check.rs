@@ -30,7 +30,8 @@ pub(super) async fn run(
     };
     let mut table =
         Table::new(&["region", "at entry", "keys", "bytes", "copies agree on", "otherwise"]);
-    let (mut pages, mut bad) = (Vec::new(), 0);
+    let mut pages = Vec::new();
+    let mut bad = 0;
     for region in &regions {
         let checked = check(cluster, *region).await?;
         bad += usize::from(!checked.otherwise.is_empty());
@@ -146,7 +147,8 @@ async fn look(cluster: &Cluster, region: u64, address: &str, index: u64) -> Verd
         }
     };
     let check = &page["check"];
-    let (at, applied) = (number(&check["index"]), number(&page["applied"]));
+    let at = number(&check["index"]);
+    let applied = number(&page["applied"]);
     match at {
         // A later comparison than ours includes it.
         at if at >= index && check["agreed"].as_bool() == Some(true) => Verdict::Agrees,

@@ -146,7 +146,8 @@ impl Cluster {
         path: &str,
         body: Option<&Value>,
     ) -> Result<Answer, HttpFailure> {
-        let (mut address, mut named_by) = (address.to_owned(), None);
+        let mut address = address.to_owned();
+        let mut named_by = None;
         let timeout = ANSWER_TIMEOUT.min(self.time_left().max(Duration::from_millis(100)));
         for _ in 0..REDIRECTS_MAX {
             let request = (&address[..], method, path);

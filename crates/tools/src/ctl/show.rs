@@ -16,7 +16,8 @@ pub(super) async fn stores(cluster: &mut Cluster, json: bool) -> Result<(), Comm
         "store", "address", "state", "regions", "leaders", "used", "free", "size", "version",
     ]);
     for store in list(&stores["stores"]) {
-        let (meta, status) = (&store["store"], &store["status"]);
+        let meta = &store["store"];
+        let status = &store["status"];
         table.row(vec![
             text(&meta["id"]),
             text(&meta["address"]),

@@ -54,7 +54,8 @@ pub(super) struct Lanes {
 impl Lanes {
     pub(super) fn new(connections: usize) -> Lanes {
         assert!(connections > 0, "nothing can be sent without a connection");
-        let (open, given) = (Mutex::default(), Mutex::default());
+        let open = Mutex::default();
+        let given = Mutex::default();
         Lanes { connections, next: AtomicUsize::new(0), open, given }
     }
 
@@ -123,7 +124,8 @@ impl Lanes {
     /// Finds out which stores are at addresses that the user gave. They are reached there, whatever
     /// they advertise: a node behind a proxy advertises what only its own network knows.
     pub(super) async fn look_at_given(&self, placement: &Placement, addresses: &[String]) {
-        let (dialer, id) = (placement.dialer(), placement.cluster_id());
+        let dialer = placement.dialer();
+        let id = placement.cluster_id();
         for address in addresses {
             if let Some(store_id) = identity::store_at(dialer, address, id).await {
                 self.given().insert(store_id, address.clone());
@@ -194,7 +196,8 @@ impl Lane {
         let (messages, outbound) = mpsc::channel(MESSAGES_MAX);
         let stream = Arc::new(Mutex::new(Stream::Open(HashMap::new())));
         tokio::spawn(send_all(waiting, messages, stream.clone()));
-        let (mut store, answers) = (single.clone(), stream.clone());
+        let mut store = single.clone();
+        let answers = stream.clone();
         tokio::spawn(async move {
             let ended = read_all(&mut store, outbound, &answers).await;
             lock(&answers).end(ended);

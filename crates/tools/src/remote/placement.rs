@@ -91,8 +91,10 @@ impl Placement {
         let leader = answer.leader(dialer).await;
         let mut known = given.clone();
         learn(&mut known, &answer.members);
-        let (known, leader) = (Mutex::new(known), Mutex::new(leader));
-        let (dialer, answered) = (dialer.clone(), answer.address);
+        let known = Mutex::new(known);
+        let leader = Mutex::new(leader);
+        let dialer = dialer.clone();
+        let answered = answer.address;
         Ok(Placement { dialer, given, answered, known, cluster_id, leader })
     }
 
@@ -203,7 +205,8 @@ impl Placement {
     /// Cuts regions at these keys, in the form in which regions are split; those that are a
     /// region's first already are passed over. Returns how many new regions there are.
     pub async fn split(&self, keys: &[Bytes]) -> Result<usize, ClientError> {
-        let (header, split_keys) = (self.header(), keys.to_vec());
+        let header = self.header();
+        let split_keys = keys.to_vec();
         let request = pdpb::SplitRegionsRequest { header, split_keys, ..Default::default() };
         let call = |mut client: PdClient<Channel>| {
             let request = request.clone();
@@ -309,7 +312,9 @@ impl Placement {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let (begun, mut wait, mut tries) = (Instant::now(), FIRST_WAIT, 0);
+        let begun = Instant::now();
+        let mut wait = FIRST_WAIT;
+        let mut tries = 0;
         loop {
             let last = match self.try_once(send(self.leader())).await {
                 Ok(reply) => match header_error(name, header(reply.get_ref()))? {
@@ -376,7 +381,8 @@ impl Answer {
 
 /// The first node that says who the members are, and of these rather one that knows a leader.
 async fn first_answer(dialer: &Dialer, known: &[String]) -> Result<Answer, ClientError> {
-    let (mut without_leader, mut failure) = (None, None);
+    let mut without_leader = None;
+    let mut failure = None;
     for address in known {
         match Answer::of(dialer, address).await {
             Ok(answer) if answer.members.leader.is_some() => return Ok(answer),

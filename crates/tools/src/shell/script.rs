@@ -92,7 +92,8 @@ mod tests {
 
     #[test]
     fn a_script_has_the_same_lines_in_every_encoding() {
-        let (marked, windows) = (format!("\u{feff}{TEXT}"), TEXT.replace('\n', "\r\n"));
+        let marked = format!("\u{feff}{TEXT}");
+        let windows = TEXT.replace('\n', "\r\n");
         for file in [
             TEXT.into(),
             marked.clone().into_bytes(),

@@ -150,7 +150,8 @@ impl Session<'_> {
 
     fn typed(&self, description: &Description, rows: &[Pair]) -> Result<String, CommandError> {
         let names: Vec<_> = description.columns().iter().map(|c| &c.name.original[..]).collect();
-        let (types, primary) = (description.types(), description.primary());
+        let types = description.types();
+        let primary = description.primary();
         let mut table = Table::new(&names);
         for Pair { key, value } in rows {
             let cells = shown::columns(&types, &primary, (key, value), &|bytes| self.show(bytes));
@@ -182,7 +183,8 @@ async fn describe(
     snapshot: &Snapshot<GrpcLink>,
     table: i64,
 ) -> Result<Option<Description>, CommandError> {
-    let (mut start, end) = (Bytes::from_static(DESCRIPTIONS.0), DESCRIPTIONS.1);
+    let mut start = Bytes::from_static(DESCRIPTIONS.0);
+    let end = DESCRIPTIONS.1;
     loop {
         let page = snapshot.scan(&start, end, PAGE).await?;
         // Other fields of a database are no such texts.

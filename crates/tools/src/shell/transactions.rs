@@ -134,7 +134,8 @@ impl Session<'_> {
         for write in &info.writes {
             let kind = write.r#type();
             let value = value(&write.short_value, kind, write.start_ts);
-            let (commit_ts, start_ts) = (write.commit_ts.to_string(), write.start_ts.to_string());
+            let commit_ts = write.commit_ts.to_string();
+            let start_ts = write.start_ts.to_string();
             table.row(vec![lock_kind(kind).to_owned(), commit_ts, start_ts, value]);
         }
         table.text()

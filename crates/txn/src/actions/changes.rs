@@ -115,7 +115,8 @@ impl Changes {
         if left > 1 {
             return;
         }
-        let (key, start_ts) = (key.clone(), lock.start_ts);
+        let key = key.clone();
+        let start_ts = lock.start_ts;
         self.released.push(Released { key, start_ts, commit_ts });
     }
 

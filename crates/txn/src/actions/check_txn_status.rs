@@ -194,7 +194,8 @@ impl CheckTxnStatus {
             TxnRecord::Nothing { overlapped } => overlapped,
         };
         if !self.rollback_if_not_exist {
-            let (start_ts, primary) = (self.lock_ts, self.primary.user().clone());
+            let start_ts = self.lock_ts;
+            let primary = self.primary.user().clone();
             return Err(KeyError::TxnNotFound { start_ts, primary }.into());
         }
         if self.resolving_pessimistic_lock {

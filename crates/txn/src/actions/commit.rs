@@ -73,7 +73,8 @@ pub(super) fn commit_key(
         return match reader.txn_record(key, start_ts)? {
             TxnRecord::Committed { .. } => Ok(()),
             TxnRecord::RolledBack { .. } | TxnRecord::Nothing { .. } => {
-                let (key, records) = (key.user().clone(), None);
+                let key = key.user().clone();
+                let records = None;
                 Err(KeyError::LockNotFound { start_ts, commit_ts, key, records }.into())
             }
         };

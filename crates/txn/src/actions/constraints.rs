@@ -88,7 +88,8 @@ impl Asker<'_> {
     }
 
     pub(super) fn lock_not_found(&self, key: &Key) -> TxnError {
-        let (start_ts, key) = (self.start_ts, key.user().clone());
+        let start_ts = self.start_ts;
+        let key = key.user().clone();
         Abort::PessimisticLockNotFound { start_ts, key }.into()
     }
 }

@@ -25,14 +25,16 @@ impl DeleteRange {
     /// Refused if the range has no end, or is not all in the region.
     pub fn run(&self, reader: &Reader<'_>) -> Result<Outcome<()>, TxnError> {
         check_bounds(&self.start, &self.end)?;
-        let (range, asked) = (&reader.region().range, region_range(&self.start, &self.end));
+        let range = &reader.region().range;
+        let asked = region_range(&self.start, &self.end);
         if !range.covers(&asked) {
             let outside = if asked.start < range.start { asked.start } else { asked.end };
             return Err(TxnError::KeyNotInRegion { key: outside });
         }
         let mut changes = Changes::default();
         if !self.notify_only {
-            let (start, end) = (&asked.start, &asked.end);
+            let start = &asked.start;
+            let end = &asked.end;
             changes.writes.extend(Cf::DATA.map(|cf| Mutation::DeleteRange {
                 cf,
                 start: start.clone(),

@@ -49,7 +49,8 @@ impl Flush {
     pub fn run(&self, reader: &mut Reader<'_>) -> Result<Outcome<Vec<KeyError>>, TxnError> {
         check_start_ts(self.start_ts)?;
         if self.min_commit_ts == TimeStamp::MAX {
-            let (start_ts, other_ts) = (self.start_ts, self.min_commit_ts);
+            let start_ts = self.start_ts;
+            let other_ts = self.min_commit_ts;
             let what = "a commit comes before the last timestamp";
             return Err(Abort::Timestamps { what, start_ts, other_ts }.into());
         }
@@ -60,7 +61,9 @@ impl Flush {
             return Err(Abort::MutationKind { number: 7 }.into());
         }
         super::changes::check_keys(reader, self.latch_keys())?;
-        let (mut changes, mut locked, mut assertion) = (Changes::default(), Vec::new(), None);
+        let mut changes = Changes::default();
+        let mut locked = Vec::new();
+        let mut assertion = None;
         // Of a key that is there twice the last mutation counts.
         let last: BTreeMap<&Key, usize> =
             self.keys.iter().enumerate().map(|(i, (_, key, ..))| (key, i)).collect();
@@ -100,7 +103,8 @@ impl Flush {
                 return Err(KeyError::locked(key, lock).into());
             }
             Some(lock) if lock.kind == LockKind::Pessimistic => {
-                let (start_ts, key) = (self.start_ts, key.user().clone());
+                let start_ts = self.start_ts;
+                let key = key.user().clone();
                 return Err(Abort::LockType { start_ts, key, found: lock.kind }.into());
             }
             Some(lock) if lock.generation >= self.generation => return Ok(()),
@@ -188,7 +192,8 @@ impl BufferBatchGet {
     /// Those keys that the transaction has flushed, in the order asked for and each once, with
     /// their values; a deleted one has an empty value.
     pub fn run(&self, reader: &mut Reader<'_>) -> Result<Vec<(Bytes, Bytes)>, TxnError> {
-        let (mut pairs, mut asked) = (Vec::new(), BTreeSet::new());
+        let mut pairs = Vec::new();
+        let mut asked = BTreeSet::new();
         for key in self.keys.iter().filter(|key| asked.insert(*key)) {
             let lock = reader
                 .load_lock_of(key, self.start_ts)?

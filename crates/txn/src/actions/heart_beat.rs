@@ -30,7 +30,8 @@ impl HeartBeat {
         check_start_ts(self.start_ts)?;
         let lock = reader.load_lock_of(&self.primary, self.start_ts)?;
         let Some(mut lock) = lock.filter(|lock| lock.start_ts == self.start_ts) else {
-            let (start_ts, primary) = (self.start_ts, self.primary.user().clone());
+            let start_ts = self.start_ts;
+            let primary = self.primary.user().clone();
             return Err(KeyError::TxnNotFound { start_ts, primary }.into());
         };
         let before = lock.clone();

@@ -113,7 +113,8 @@ impl PessimisticLock {
     fn check_request(&self, reader: &Reader<'_>) -> Result<(), TxnError> {
         check_start_ts(self.start_ts)?;
         if self.for_update_ts < self.start_ts || self.for_update_ts == TimeStamp::MAX {
-            let (start_ts, other_ts) = (self.start_ts, self.for_update_ts);
+            let start_ts = self.start_ts;
+            let other_ts = self.for_update_ts;
             let what = "for_update_ts is not below the start";
             return Err(Abort::Timestamps { what, start_ts, other_ts }.into());
         }
@@ -181,7 +182,8 @@ impl PessimisticLock {
                 return self.lock_anew(reader, changes, (key, Some(lock)), must_be_absent);
             }
             Some(lock) if lock.kind != LockKind::Pessimistic => {
-                let (start_ts, key) = (self.start_ts, key.user().clone());
+                let start_ts = self.start_ts;
+                let key = key.user().clone();
                 return Err(Abort::LockType { start_ts, key, found: lock.kind }.into());
             }
             Some(lock) if lock.is_shared() && !self.shared => {
@@ -313,7 +315,8 @@ impl PessimisticLock {
         };
         match own_place {
             Some((commit_ts, write)) if write.rolls_back(commit_ts, self.start_ts) => {
-                let (start_ts, key) = (self.start_ts, key.user().clone());
+                let start_ts = self.start_ts;
+                let key = key.user().clone();
                 Err(Abort::PessimisticLockRolledBack { start_ts, key }.into())
             }
             _ => Ok(()),

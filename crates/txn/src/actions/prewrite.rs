@@ -54,7 +54,8 @@ pub struct PrewriteKey {
 impl PrewriteKey {
     /// A key without demands.
     pub fn new(op: Op, key: Key, value: Bytes) -> Self {
-        let (assertion, action) = (Assertion::None, PessimisticAction::Skip);
+        let assertion = Assertion::None;
+        let action = PessimisticAction::Skip;
         Self { op, key, value, assertion, action, expected_for_update_ts: None }
     }
 }
@@ -183,12 +184,14 @@ impl Prewrite {
     fn check_request(&self, reader: &Reader<'_>) -> Result<(), TxnError> {
         check_start_ts(self.start_ts)?;
         if self.is_pessimistic() && self.for_update_ts < self.start_ts {
-            let (start_ts, other_ts) = (self.start_ts, self.for_update_ts);
+            let start_ts = self.start_ts;
+            let other_ts = self.for_update_ts;
             let what = "for_update_ts is not below the start";
             return Err(Abort::Timestamps { what, start_ts, other_ts }.into());
         }
         if self.for_update_ts.max(self.min_commit_ts) == TimeStamp::MAX {
-            let (start_ts, other_ts) = (self.start_ts, TimeStamp::MAX);
+            let start_ts = self.start_ts;
+            let other_ts = TimeStamp::MAX;
             let what = "a commit comes before the last timestamp";
             return Err(Abort::Timestamps { what, start_ts, other_ts }.into());
         }
@@ -216,7 +219,8 @@ impl Prewrite {
             repeated: TimeStamp(0),
             answer: None,
         };
-        let (mut locked, mut assertion) = (Vec::new(), None);
+        let mut locked = Vec::new();
+        let mut assertion = None;
         for (i, item) in self.in_order().enumerate() {
             if i % 256 == 255 {
                 reader.check_interrupt()?;
@@ -335,7 +339,8 @@ impl Prewrite {
     /// have put it above the transaction's own commit, and this may be a late copy too.
     fn check_own_pessimistic(&self, item: &PrewriteKey, lock: &Lock) -> Result<(), TxnError> {
         if !self.is_pessimistic() {
-            let (start_ts, key) = (self.start_ts, item.key.user().clone());
+            let start_ts = self.start_ts;
+            let key = item.key.user().clone();
             return Err(Abort::LockType { start_ts, key, found: lock.kind }.into());
         }
         let is_meant = match item.expected_for_update_ts {
@@ -352,7 +357,8 @@ impl Prewrite {
         item: &PrewriteKey,
         has_pessimistic_lock: bool,
     ) -> Result<Seen, TxnError> {
-        let (asker, key) = (self.asker(), &item.key);
+        let asker = self.asker();
+        let key = &item.key;
         let mut seen = Seen::default();
         if has_pessimistic_lock || self.needs_no_look(reader, item) {
             return Ok(seen);
@@ -386,7 +392,8 @@ impl Prewrite {
     /// that kept others away (of the row, if the key is an index entry), and can be run again. A
     /// failed assertion sounds like damaged data.
     fn check_skipped(&self, reader: &mut Reader<'_>, item: &PrewriteKey) -> Result<(), TxnError> {
-        let (asker, key) = (self.asker(), &item.key);
+        let asker = self.asker();
+        let key = &item.key;
         match (self.is_pessimistic(), item.action) {
             (true, PessimisticAction::Skip) => {
                 asker.check_own_record(reader, key, Some(self.for_update_ts))

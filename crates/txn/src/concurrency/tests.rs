@@ -15,7 +15,8 @@ fn lock(kind: LockKind, start_ts: u64) -> Lock {
 }
 
 fn publish(concurrency: &mut Concurrency, name: &str, floor: u64, max: u64) -> Option<u64> {
-    let (key, lock) = (key(name), lock(LockKind::Put, 5));
+    let key = key(name);
+    let lock = lock(LockKind::Put, 5);
     let locks = [(&key, &lock)].into_iter();
     concurrency.publish(locks, TimeStamp(floor), TimeStamp(max)).map(|ts| ts.0)
 }

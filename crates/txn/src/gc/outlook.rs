@@ -55,7 +55,8 @@ impl Outlook {
             return self.left;
         }
         // As if they had been written evenly.
-        let (passed, all) = (safe_point.0 - self.from.0, self.until.0 - self.from.0);
+        let passed = safe_point.0 - self.from.0;
+        let all = self.until.0 - self.from.0;
         let gone = u128::from(self.waiting) * u128::from(passed) / u128::from(all);
         self.left + (gone as u64).max(1)
     }

@@ -25,7 +25,8 @@ impl GcRule {
 
 impl GarbageRule for GcRule {
     fn compaction(&self) -> Option<Box<dyn GarbageWalk>> {
-        let (used, expired) = (self.0.used(), self.0.expired());
+        let used = self.0.used();
+        let expired = self.0.expired();
         let some = !used.is_zero() || expired.is_some();
         some.then(|| Box::new(Walk::new(used).with_expired(expired)) as Box<dyn GarbageWalk>)
     }

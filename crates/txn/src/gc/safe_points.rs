@@ -95,7 +95,8 @@ impl SafePoints {
         }
         let mut points = Self::of_all(TimeStamp(encoded.try_get_u64().ok()?));
         while !encoded.is_empty() {
-            let (id, ts) = (encoded.try_get_u32().ok()?, encoded.try_get_u64().ok()?);
+            let id = encoded.try_get_u32().ok()?;
+            let ts = encoded.try_get_u64().ok()?;
             points.own.insert(id, TimeStamp(ts));
         }
         Some(points)
@@ -158,7 +159,8 @@ impl GcState {
     /// reached placement yet, refuses reads for which versions are gone.
     pub fn learn(&self, points: &SafePoints, engine: &dyn Engine) -> Result<bool, EngineError> {
         let _writing = self.writing();
-        let (used, told) = (self.used(), self.told());
+        let used = self.used();
+        let told = self.told();
         self.collect(&told, engine)?;
         let mut inner = self.inner();
         inner.used = told;

@@ -30,7 +30,8 @@ fn safe_points_of_keyspaces_are_their_own() {
 
 #[test]
 fn safe_points_only_advance_and_are_used_one_poll_later() {
-    let (state, engine) = (GcState::new(), MemoryEngine::new());
+    let state = GcState::new();
+    let engine = MemoryEngine::new();
     let learn = |points| state.learn(&points, &engine).expect("memory");
     let key = Key::new("k");
     assert!(!learn(points(10, &[])), "nothing to collect yet");
@@ -46,8 +47,10 @@ fn safe_points_only_advance_and_are_used_one_poll_later() {
 
 #[test]
 fn a_replica_that_collected_beyond_the_horizon_has_nothing_to_say() {
-    let (state, all) = (Arc::new(GcState::new()), KeyRange::all());
-    let (rule, engine) = (GcRule::new(state.clone()), MemoryEngine::new());
+    let state = Arc::new(GcState::new());
+    let all = KeyRange::all();
+    let rule = GcRule::new(state.clone());
+    let engine = MemoryEngine::new();
     assert!(rule.beyond(b"", &all).is_some(), "nobody collects");
     state.learn(&points(10, &[]), &engine).expect("memory");
     assert!(rule.beyond(b"", &all).is_some(), "told, and not used yet");
@@ -116,7 +119,8 @@ fn a_raw_value_stays_while_it_lives_by_the_stores_own_clock() {
 /// Replicas drop them in their own time, which a comparison must not see.
 #[test]
 fn a_comparison_leaves_out_raw_values_that_any_replica_may_have_dropped() {
-    let (api, all) = (ApiVersion::V1Ttl, KeyRange::all());
+    let api = ApiVersion::V1Ttl;
+    let all = KeyRange::all();
     let (_, leader) = told(api, 10_000);
     let horizon = leader.horizon();
     let expires = |at_s| api.encode_raw_value("v".into(), at_s);
@@ -165,7 +169,8 @@ impl Replica {
 
     /// What the newest read at `ts` finds of every key, values included.
     fn visible(&self, ts: TimeStamp) -> BTreeMap<Bytes, Bytes> {
-        let (snapshot, region) = (self.engine.snapshot(), region());
+        let snapshot = self.engine.snapshot();
+        let region = region();
         let mut reader = crate::mvcc::Reader::new(&*snapshot, &region);
         let scan = crate::mvcc::Scan { limit: 1000, ..Default::default() };
         let rows = reader.scan(&scan, &crate::mvcc::ReadOptions::at(ts)).expect("no damage");
@@ -179,7 +184,8 @@ impl Replica {
         let snapshot = self.engine.snapshot();
         let mut cursor =
             snapshot.iter(Cf::Write, IterOptions::within(Self::range())).expect("memory");
-        let (mut valid, mut kept) = (cursor.seek_to_first().expect("memory"), Vec::new());
+        let mut valid = cursor.seek_to_first().expect("memory");
+        let mut kept = Vec::new();
         while valid {
             if walk.next(cursor.key(), cursor.value()) == storage::engine::Fate::Stays {
                 let copy = Bytes::copy_from_slice;
@@ -230,7 +236,8 @@ fn replicas_that_collect_in_their_own_time_answer_alike() {
         let replicas = [Replica::new(), Replica::new()];
         let whole = MemoryEngine::new();
         let whole = Replica { engine: whole, state: Arc::new(GcState::new()) };
-        let (mut now, mut safe) = (10u64, 0u64);
+        let mut now = 10u64;
+        let mut safe = 0u64;
         for _ in 0..200 {
             now += 2;
             let mut batch = WriteBatch::new();
@@ -271,12 +278,14 @@ fn replicas_that_collect_in_their_own_time_answer_alike() {
 
 #[test]
 fn destroyed_ranges_are_recalled_at_the_next_start() {
-    let (engine, ranges) =
-        (MemoryEngine::new(), [KeyRange::new("zb", "zd"), KeyRange::new("zx", "")]);
+    let engine = MemoryEngine::new();
+    let ranges = [KeyRange::new("zb", "zd"), KeyRange::new("zx", "")];
     GcState::new().destroy(ranges.iter(), &engine).expect("memory");
     engine.power_loss(&mut Prng::new(1));
     let rule_after = |row: &[u8]| {
-        let (engine, state, mut batch) = (MemoryEngine::new(), GcState::new(), WriteBatch::new());
+        let engine = MemoryEngine::new();
+        let state = GcState::new();
+        let mut batch = WriteBatch::new();
         batch.put(Cf::Raft, &keys::DESTROYED_RANGES, row);
         engine.write(&batch).expect("memory");
         state.recall(&engine).expect("memory");
@@ -294,7 +303,8 @@ fn destroyed_ranges_are_recalled_at_the_next_start() {
 /// A store that was started again knows how far it had collected before it has reached placement.
 #[test]
 fn who_was_started_again_refuses_what_may_be_gone() {
-    let (key, horizon) = (Key::new("k"), points(10, &[]).encode());
+    let key = Key::new("k");
+    let horizon = points(10, &[]).encode();
     let before = Replica::new();
     before.learn(10);
     before.learn(12);
@@ -318,7 +328,9 @@ fn who_was_started_again_refuses_what_may_be_gone() {
 /// Who takes a region over from a store that has collected further knows as much about it.
 #[test]
 fn who_takes_data_over_refuses_what_was_gone_from_them() {
-    let (key, giver, taker) = (Key::new("k"), Replica::new(), Replica::new());
+    let key = Key::new("k");
+    let giver = Replica::new();
+    let taker = Replica::new();
     let rule = |replica: &Replica| GcRule::new(replica.state.clone());
     taker.learn(5);
     rule(&taker).take_over(&rule(&giver).collected(), &taker.engine).expect("memory");
@@ -346,7 +358,8 @@ fn no_value_is_left_over(replicas: &[Replica], safe: u64) {
         let snapshot = replica.engine.snapshot();
         let all = |cf| {
             let mut cursor = snapshot.iter(cf, IterOptions::default()).expect("memory");
-            let (mut valid, mut found) = (cursor.seek_to_first().expect("memory"), Vec::new());
+            let mut valid = cursor.seek_to_first().expect("memory");
+            let mut found = Vec::new();
             while valid {
                 found.push((cursor.key().to_vec(), cursor.value().to_vec()));
                 valid = cursor.next().expect("memory");

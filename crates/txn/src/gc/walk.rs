@@ -28,7 +28,8 @@ pub struct Walk {
 impl Walk {
     /// Before the first key.
     pub fn new(points: Arc<SafePoints>) -> Self {
-        let (key, safe_point) = (Vec::new(), TimeStamp(0));
+        let key = Vec::new();
+        let safe_point = TimeStamp(0);
         Self { points, expired: None, key, safe_point, change_met: false, cover: None }
     }
 

@@ -98,7 +98,9 @@ impl<'a> Reader<'a> {
     /// Reads `region` as of `snapshot`.
     pub fn new(snapshot: &'a dyn Snapshot, region: &'a Region) -> Self {
         let interrupted = &|| false;
-        let (memory, writes, known) = (None, None, Known::default());
+        let memory = None;
+        let writes = None;
+        let known = Known::default();
         let fill_cache = true;
         Self { snapshot, region, memory, known, fill_cache, interrupted, writes, seen: 0 }
     }

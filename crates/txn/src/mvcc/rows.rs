@@ -40,8 +40,10 @@ impl<'a> Reader<'a> {
     /// Rows that are taken one by one. Locks in the concurrency manager are the caller's business;
     /// without `with_locks` those of the engine are, too.
     pub fn rows<'r>(&'r mut self, read: &'r ReadOptions, with_locks: bool) -> Rows<'r, 'a> {
-        let (walk, place) = (None, Place::default());
-        let (seen, meets_newer) = (0, false);
+        let walk = None;
+        let place = Place::default();
+        let seen = 0;
+        let meets_newer = false;
         Rows { reader: self, read, with_locks, walk, seen, place, meets_newer }
     }
 
@@ -84,7 +86,8 @@ impl Rows<'_, '_> {
                 self.reader.check_interrupt()?;
             }
             let Some(value) = walk.near(self.read, &mut self.place)? else { return Ok(false) };
-            let (key, commit_ts) = (&self.place.user[..], self.place.commit_ts);
+            let key = &self.place.user[..];
+            let commit_ts = self.place.commit_ts;
             if take(Pair { key, value, commit_ts }) {
                 return Ok(true);
             }

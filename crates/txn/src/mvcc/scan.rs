@@ -86,7 +86,8 @@ impl Reader<'_> {
 
     fn scan_into<T: TakesRows>(&mut self, scan: &Scan, read: &ReadOptions) -> Result<T, TxnError> {
         let mut rest = self.scan_bounds(scan)?;
-        let (mut rows, mut all) = (T::default(), 0);
+        let mut rows = T::default();
+        let mut all = 0;
         let has_locks = match read.isolation {
             Isolation::ReadCommitted => Some(false),
             // Fails at the first newer version, so it must not see one behind a locked key.
@@ -132,7 +133,8 @@ impl Reader<'_> {
     ) -> Result<KeyRange, TxnError> {
         let scan = found.scan;
         let mut walk = Walk::begin(self, range, scan.reverse, with_locks)?;
-        let (mut place, mut seen) = (Place::default(), 0);
+        let mut place = Place::default();
+        let mut seen = 0;
         loop {
             seen += 1;
             if seen >= ROWS_PER_QUESTION {
@@ -174,7 +176,8 @@ impl Reader<'_> {
         let bound = |user: &Bytes| {
             if user.is_empty() { Bytes::new() } else { Key::new(user.clone()).region() }
         };
-        let (near, far) = (bound(&scan.start), bound(&scan.end));
+        let near = bound(&scan.start);
+        let far = bound(&scan.end);
         let range = &self.region().range;
         let inside = match (near.is_empty(), scan.reverse) {
             (true, true) => range.start.is_empty() || range.end.is_empty(),
@@ -527,7 +530,8 @@ mod tests {
 
     /// Thirty keys, most with a version at 6, some with a lock that begins at 10 or later.
     fn random_data(prng: &mut Prng) -> MemoryEngine {
-        let (engine, mut batch) = (MemoryEngine::new(), WriteBatch::new());
+        let engine = MemoryEngine::new();
+        let mut batch = WriteBatch::new();
         for number in 0..30 {
             let key = Key::new(format!("k{number:02}"));
             if !prng.one_in(4) {
@@ -552,7 +556,8 @@ mod tests {
     /// To look for locks behind the versions comes to the same as to walk over both side by side.
     #[test]
     fn locks_count_wherever_they_lie() {
-        let (range, peers) = (KeyRange::all(), Vec::new());
+        let range = KeyRange::all();
+        let peers = Vec::new();
         let region = Region { id: RegionId(2), range, epoch: INIT_EPOCH, peers, flashback: None };
         let mut read = ReadOptions::at(TimeStamp(12));
         read.access = [TimeStamp(10)].into();
@@ -564,7 +569,8 @@ mod tests {
                 for reverse in [false, true] {
                     let scan = Scan { limit, sample_step, reverse, ..Scan::default() };
                     let rows = reader.scan(&scan, &read).expect("readable");
-                    let (all, both) = (KeyRange::all(), Vec::new());
+                    let all = KeyRange::all();
+                    let both = Vec::new();
                     let mut found = Found { scan: &scan, rows: both, room: limit, all: 0 };
                     reader.scan_part(&all, &read, true, &mut found).expect("readable");
                     assert_eq!(rows, found.rows, "seed {seed}: {scan:?}");

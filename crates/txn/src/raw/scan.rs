@@ -94,7 +94,8 @@ impl View<'_> {
     ) -> Result<KeyRange, RawError> {
         let (lower, upper) = if reverse { (end, start) } else { (start, end) };
         self.api.check_raw_range(lower, upper)?;
-        let (near, far) = (self.api.region_bound(start), self.api.region_bound(end));
+        let near = self.api.region_bound(start);
+        let far = self.api.region_bound(end);
         let range = &self.region.range;
         // A client that found the region by the lower bound may mean its end by none.
         let from_the_top = reverse && near.is_empty();
@@ -113,7 +114,8 @@ impl View<'_> {
         bytes_max: usize,
     ) -> Result<(Vec<u8>, bool), RawError> {
         let bounds = self.scan_bounds(start, end, false)?;
-        let (mut rows, mut has_more) = (Vec::new(), false);
+        let mut rows = Vec::new();
+        let mut has_more = false;
         if !bounds.is_empty() {
             self.for_each_row(Cf::Default, &bounds, false, |key, value, expiry_s| {
                 has_more = rows.len() >= bytes_max && !rows.is_empty();

@@ -74,7 +74,8 @@ impl Writer {
         self.api.check_key_size(start)?;
         self.api.check_key_size(end)?;
         check_deleted_range(start, end)?;
-        let (start, end) = (self.api.region_bound(start), self.api.region_bound(end));
+        let start = self.api.region_bound(start);
+        let end = self.api.region_bound(end);
         Ok(Mutation::DeleteRange { cf, start, end })
     }
 

@@ -141,7 +141,8 @@ impl Lock {
 
     /// Reads the bytes behind the first one of a shared lock.
     pub(super) fn decode_shared(mut fields: Fields<'_>) -> Result<Self, BadRecord> {
-        let (mut parts, mut is_closing) = (Vec::new(), false);
+        let mut parts = Vec::new();
+        let mut is_closing = false;
         while !fields.is_empty() {
             match fields.byte()? {
                 FLAGS => match fields.byte()? {

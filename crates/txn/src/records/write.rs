@@ -103,7 +103,8 @@ impl LastChange {
     }
 
     pub(super) fn decode(fields: &mut Fields<'_>) -> Result<Self, BadRecord> {
-        let (commit_ts, versions) = (TimeStamp(fields.u64()?), fields.var_u64()?);
+        let commit_ts = TimeStamp(fields.u64()?);
+        let versions = fields.var_u64()?;
         Ok(match (commit_ts.0, versions) {
             (0, 0) => Self::Unknown,
             (0, _) => Self::None,

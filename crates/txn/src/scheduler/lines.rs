@@ -48,7 +48,8 @@ impl Scheduler {
         let parts = info.lock.parts();
         let watched = usize::try_from(ticket.id).unwrap_or_default() % parts.len();
         let info = LockInfo { lock: parts[watched].clone(), ..info.clone() };
-        let (start_ts, holder) = (action.start_ts, info.lock.start_ts);
+        let start_ts = action.start_ts;
+        let holder = info.lock.start_ts;
         let tag = lock.resource_group_tag.clone();
         let mode = if action.allow_conflict { WaitMode::Force } else { WaitMode::Retry };
         let id = ticket.id;
@@ -66,7 +67,9 @@ impl Scheduler {
         };
         let edge = (!lock.is_first_lock).then_some(edge);
         self.effects.extend(edge.clone().map(Effect::Detect));
-        let (action, key, bytes) = (action.clone(), key.clone(), ticket.bytes);
+        let action = action.clone();
+        let key = key.clone();
+        let bytes = ticket.bytes;
         self.parked.insert(id, Parked { action, region, key, edge, bytes });
         self.leave(bytes);
         self.give_back(id);

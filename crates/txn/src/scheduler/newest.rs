@@ -78,7 +78,8 @@ mod tests {
 
     #[test]
     fn a_bound_is_the_newest_record_and_never_falls() {
-        let (key, other) = (Key::new("a"), Key::new("b"));
+        let key = Key::new("a");
+        let other = Key::new("b");
         let mut newest = Newest::new();
         newest.note(&[record(&key, 7), record(&key, 5)]);
         newest.note(&[record(&key, 6)]);
@@ -89,7 +90,8 @@ mod tests {
     #[test]
     fn locks_and_values_are_no_records() {
         let key = Key::new("a");
-        let (value, at) = (bytes::Bytes::new(), key.versioned_region(TimeStamp(9)));
+        let value = bytes::Bytes::new();
+        let at = key.versioned_region(TimeStamp(9));
         let mut newest = Newest::new();
         newest.note(&[
             Mutation::Put { cf: Cf::Default, key: at.clone(), value: value.clone() },

@@ -72,7 +72,8 @@ impl Scheduler {
     /// synced, because the term or the keys are new: ask placement for a timestamp, and hand it in
     /// with the ticket ([`Self::synced`]).
     pub fn leads(&mut self, under: Under, inherits: bool, held: HeldRecords) -> Option<SyncTicket> {
-        let (dated, bytes_max) = (self.dated, self.limits.region_locks_bytes);
+        let dated = self.dated;
+        let bytes_max = self.limits.region_locks_bytes;
         let floor = (held.undated <= dated.0).then(|| held.newest.max(dated.1));
         if let Some(led) =
             self.led.get_mut(&under.region).filter(|led| led.under.term == under.term)
@@ -317,7 +318,9 @@ impl Led {
 
     /// Some keys are another region's now. Either the engine has their locks, or they are lost.
     fn begin_anew(&mut self, bytes_max: usize) {
-        let (held, floor, lost_up_to) = (self.held, self.floor, self.lost_up_to);
+        let held = self.held;
+        let floor = self.floor;
+        let lost_up_to = self.lost_up_to;
         *self = Self { held, floor, lost_up_to, ..Self::new(self.under, bytes_max) };
     }
 }

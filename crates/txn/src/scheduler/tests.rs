@@ -106,12 +106,14 @@ fn region() -> Region {
 
 fn prewrite(start_ts: u64, name: &str) -> Command {
     let keys = vec![PrewriteKey::new(Op::Put, key(name), "v".into())];
-    let (primary, start_ts) = (Bytes::copy_from_slice(name.as_bytes()), TimeStamp(start_ts));
+    let primary = Bytes::copy_from_slice(name.as_bytes());
+    let start_ts = TimeStamp(start_ts);
     Command::Prewrite(Prewrite { keys, primary, start_ts, ttl_ms: 10, ..Default::default() })
 }
 
 fn commit(start_ts: u64, commit_ts: u64, name: &str) -> Command {
-    let (start_ts, commit_ts) = (TimeStamp(start_ts), TimeStamp(commit_ts));
+    let start_ts = TimeStamp(start_ts);
+    let commit_ts = TimeStamp(commit_ts);
     Command::Commit(Commit { keys: vec![key(name)], start_ts, commit_ts, ..Commit::default() })
 }
 

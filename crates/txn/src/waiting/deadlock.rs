@@ -179,7 +179,8 @@ impl Detector {
 }
 
 fn edge(txn: TimeStamp, holder: TimeStamp, key: &Bytes, wait: &Wait) -> WaitFor {
-    let (key, resource_group_tag) = (key.clone(), wait.resource_group_tag.clone());
+    let key = key.clone();
+    let resource_group_tag = wait.resource_group_tag.clone();
     WaitFor { txn, holder, key, resource_group_tag, waited_ms: 0 }
 }
 

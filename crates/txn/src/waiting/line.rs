@@ -139,7 +139,8 @@ impl LockWaits {
             commit_ts: TimeStamp(0),
             due: None,
         });
-        let (id, start_ts) = (waiter.id, waiter.start_ts);
+        let id = waiter.id;
+        let start_ts = waiter.start_ts;
         self.deadlines.insert((waiter.deadline, id));
         line.queue.insert((start_ts, id), Waiting { waiter, since: now });
         let before = self.places.insert(id, (key.clone(), start_ts));
@@ -240,7 +241,8 @@ impl LockWaits {
     fn wake_first(&mut self, now: Instant, key: &Key) -> Option<Woken> {
         let line = self.lines.get(key)?;
         let ((start_ts, id), _) = line.queue.first_key_value().expect("no line is empty");
-        let (start_ts, id) = (*start_ts, *id);
+        let start_ts = *start_ts;
+        let id = *id;
         let why = WokenWhy::Released { holder: line.holder, commit_ts: line.commit_ts };
         let waiter = self.take_out(key, start_ts, id);
         if let Some(line) = self.lines.get_mut(key) {

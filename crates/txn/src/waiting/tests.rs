@@ -214,7 +214,8 @@ fn the_graph_agrees_with_a_model() {
         let mut detector = Detector::new(ApiVersion::V1);
         let mut edges = std::collections::BTreeSet::new();
         for _ in 0..60 {
-            let (a, b) = (1 + prng.below(8), 1 + prng.below(8));
+            let a = 1 + prng.below(8);
+            let b = 1 + prng.below(8);
             match prng.below(5) {
                 0 => {
                     for key in 1..9 {

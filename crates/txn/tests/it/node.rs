@@ -55,7 +55,8 @@ impl Default for Node {
 }
 
 pub fn region(range: KeyRange) -> Region {
-    let (epoch, peers) = (base::INIT_EPOCH, Vec::new());
+    let epoch = base::INIT_EPOCH;
+    let peers = Vec::new();
     Region { id: RegionId(2), range, epoch, peers, flashback: None }
 }
 
@@ -78,7 +79,8 @@ impl Node {
 
     /// Runs something that only reads, seeing all pessimistic locks in memory.
     pub fn read<R>(&self, read: impl FnOnce(&mut Reader<'_>) -> R) -> R {
-        let (snapshot, memory) = (self.snapshot(), self.memory.all());
+        let snapshot = self.snapshot();
+        let memory = self.memory.all();
         read(&mut Reader::new(&*snapshot, &self.region).with_memory_locks(&memory))
     }
 

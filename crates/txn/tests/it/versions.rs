@@ -76,7 +76,8 @@ impl Bench {
 
     fn sweep(&self) -> (u64, u64) {
         let mut sweep = Sweep::new(Self::range(), self.state.used());
-        let (mut records, mut gone) = (0, 0);
+        let mut records = 0;
+        let mut gone = 0;
         while !sweep.is_done() {
             let step = sweep.step(&*self.engine.snapshot(), 4_096).expect("it is read");
             self.engine.write(&step.batch).expect("it is written");
@@ -126,12 +127,14 @@ fn fresh(prefix: &'static str, count: u64) -> impl Iterator<Item = (Key, u64, Wr
 }
 
 fn get(key: &Key, ts: TimeStamp, expect: bool) -> impl FnMut(&mut Reader<'_>) {
-    let (key, read) = (key.clone(), ReadOptions::at(ts));
+    let key = key.clone();
+    let read = ReadOptions::at(ts);
     move |reader| assert_eq!(reader.get(&key, &read).expect("no locks").is_some(), expect)
 }
 
 fn scan(from: &str, to: &str, rows: usize, reverse: bool) -> impl FnMut(&mut Reader<'_>) {
-    let (low, high) = (Bytes::from(from.to_owned()), Bytes::from(to.to_owned()));
+    let low = Bytes::from(from.to_owned());
+    let high = Bytes::from(to.to_owned());
     let (start, end) = if reverse { (high, low) } else { (low, high) };
     let scan = Scan { start, end, limit: 1_000, reverse, ..Scan::default() };
     move |reader| {
@@ -146,7 +149,8 @@ fn versions_of_one_key() {
     let bench = Bench::new(false);
     bench.load(fresh("fresh", 100_000).chain(versions("hot", MANY)).chain(fresh("other", 100_000)));
     println!("a key with {MANY} versions among 200000 of one; {:.1} MiB", bench.disk_mib());
-    let (hot, cold) = (Key::new("hot"), Key::new("fresh00050000"));
+    let hot = Key::new("hot");
+    let cold = Key::new("fresh00050000");
     for _ in 0..2 {
         bench.read("get, newest, fresh key", 20_001, get(&cold, TimeStamp::MAX, true));
         bench.read("get, newest, many versions", 20_001, get(&hot, TimeStamp::MAX, true));
@@ -184,7 +188,8 @@ fn versions_in_scans() {
     bench.load(fresh("fresh", 100).chain(many));
     for reverse in [false, true] {
         let way = if reverse { "reverse" } else { "forward" };
-        let (one, many) = (scan("fresh", "g", 100, reverse), scan("many", "n", 100, reverse));
+        let one = scan("fresh", "g", 100, reverse);
+        let many = scan("many", "n", 100, reverse);
         bench.read(&format!("scan {way}, 100 keys of one version"), 501, one);
         bench.read(&format!("scan {way}, 100 keys of {} versions", MANY / 100), 501, many);
     }

@@ -48,7 +48,8 @@ struct Taken {
 }
 
 pub(super) async fn cluster(State(node): Node, query: Query) -> Result<Json<Value>, HttpError> {
-    let (now, time_ms) = (node.host.now(), node.host.time_ms().await);
+    let now = node.host.now();
+    let time_ms = node.host.time_ms().await;
     let taken = node.placement(|p| taken(p, now, time_ms, query.flag("heat")))?;
     let us = node.store.store_id();
     let others = taken.stores.iter().filter(|store| store.meta.id != us.0);
@@ -193,7 +194,8 @@ fn gc(report: &GcReport) -> Value {
 }
 
 fn heat(node: &ShownNode, map: &HeatMap) -> Value {
-    let (now, wall_ms) = (node.host.now(), node.host.wall_ms());
+    let now = node.host.now();
+    let wall_ms = node.host.wall_ms();
     let ms = |then: Instant| wall_ms.saturating_sub(now.since(then).as_millis() as u64);
     let round = |HeatRound { began, bands }: HeatRound| {
         let bands: Vec<_> = bands.iter().map(flow).collect();

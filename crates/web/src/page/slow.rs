@@ -70,7 +70,8 @@ pub(super) async fn here(State(node): Node) -> Json<Vec<Slow>> {
 }
 
 fn of(node: &ShownNode) -> Vec<Slow> {
-    let (now, wall_ms) = (node.host.now(), node.host.wall_ms());
+    let now = node.host.now();
+    let wall_ms = node.host.wall_ms();
     let ms = |time: Duration| (time.as_secs_f64() * 1e5).round() / 100.0;
     let page = |request: &SlowRequest| Slow {
         store: node.store.store_id().0,
@@ -94,7 +95,8 @@ fn of(node: &ShownNode) -> Vec<Slow> {
 
 /// The slowest requests of this node and of `others`, at their addresses.
 pub(super) async fn everywhere(node: &ShownNode, others: Vec<(StoreId, String)>) -> Arc<Vec<Slow>> {
-    let (mut gathered, now) = (node.slow.lock().await, node.host.now());
+    let mut gathered = node.slow.lock().await;
+    let now = node.host.now();
     if let Some((asked_at, slow)) = &*gathered
         && now.since(*asked_at) < ASK_INTERVAL
     {

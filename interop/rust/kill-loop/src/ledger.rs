@@ -77,7 +77,8 @@ impl Ledger {
     pub fn check(&mut self, found: &[(Vec<u8>, Vec<u8>)]) -> Result<(), String> {
         let mut found: Found<'_> =
             found.iter().map(|(key, value)| (key.as_slice(), value.as_slice())).collect();
-        let (seed, of) = (self.seed, self.acknowledged);
+        let seed = self.seed;
+        let of = self.acknowledged;
         for (writer, written) in self.writers.iter_mut().enumerate() {
             if found.contains_key(key(writer, written.next).as_slice()) {
                 written.next += 1;

@@ -87,7 +87,8 @@ impl Server {
         let folder = new_folder()?;
         let file = folder.path().join("config.toml");
         std::fs::write(&file, config)?;
-        let (api_version, nodes) = ("1".to_owned(), Some(nodes.to_string()));
+        let api_version = "1".to_owned();
+        let nodes = Some(nodes.to_string());
         Self::launch(folder, Setup { api_version, nodes, config: Some(file) })
     }
 

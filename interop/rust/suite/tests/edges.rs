@@ -29,7 +29,8 @@ async fn a_hundred_thousand_keys() {
             assert_eq!(found.len(), expected.len(), "by their keys");
             continue;
         }
-        let (mut found, mut start) = (Vec::new(), Vec::new());
+        let mut found = Vec::new();
+        let mut start = Vec::new();
         loop {
             let page = plain(client.scan(from(start), SCAN_LIMIT).await.unwrap());
             let Some((last, _)) = page.last() else { break };
@@ -38,7 +39,8 @@ async fn a_hundred_thousand_keys() {
         }
         assert!(found == expected, "{} pairs of {}", found.len(), expected.len());
         // As many pages as there are: a reverse scan that finds too little asks again for ever.
-        let (mut back, mut end) = (Vec::new(), b"l".to_vec());
+        let mut back = Vec::new();
+        let mut end = b"l".to_vec();
         for _ in 0..10 {
             let range = b"k".to_vec()..end;
             let page = plain_keys(client.scan_keys_reverse(range, 10_000).await.unwrap());

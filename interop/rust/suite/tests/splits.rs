@@ -47,13 +47,17 @@ struct Load {
 impl Load {
     async fn start(address: &str) -> Self {
         let client = RawClient::new(vec![address]).await.unwrap();
-        let (written, stop) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
+        let written = Arc::new(AtomicUsize::new(0));
+        let stop = Arc::new(AtomicBool::new(false));
         let writer = |_| {
-            let (client, written, stop) = (client.clone(), written.clone(), stop.clone());
+            let client = client.clone();
+            let written = written.clone();
+            let stop = stop.clone();
             tokio::spawn(async move {
                 while !stop.load(Ordering::Relaxed) {
                     let number = written.fetch_add(1, Ordering::Relaxed);
-                    let (key, value) = (scattered(number), vec![number as u8; 1_000]);
+                    let key = scattered(number);
+                    let value = vec![number as u8; 1_000];
                     client.put(key.clone(), value.clone()).await.expect("a put");
                     let found = client.get(key).await.expect("a get");
                     assert_eq!(found.as_ref(), Some(&value), "of {number}");
@@ -121,7 +125,8 @@ async fn merge(nodes: u16) {
         // A few at a time, so that much is written meanwhile. Who is merging already is refused.
         for pair in regions.chunks_exact(2).take(4) {
             let (source, target) = if rounds % 2 == 0 { (0, 1) } else { (1, 0) };
-            let (source, target) = (pair[source], pair[target]);
+            let source = pair[source];
+            let target = pair[target];
             let body = json!({
                 "name": "merge-region", "source_region_id": source, "target_region_id": target,
             });

@@ -179,8 +179,8 @@ async fn of_two_writers_of_one_key_the_second_conflicts() {
         let server = start(api);
         let client = open_txn(&server, api).await;
         for options in ways().iter().filter(|options| !options.is_pessimistic()) {
-            let (mut first, mut second) =
-                (begin(&client, options).await, begin(&client, options).await);
+            let mut first = begin(&client, options).await;
+            let mut second = begin(&client, options).await;
             first.put(word("k"), word("first")).await.unwrap();
             // It has begun: what reads here is not overtaken by a commit that asks for no
             // timestamp.

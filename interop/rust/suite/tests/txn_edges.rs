@@ -204,7 +204,8 @@ async fn a_bank_with_many_tellers() {
         let stop = Arc::new(AtomicBool::new(false));
         let mut tellers = JoinSet::new();
         for teller in 0..12 {
-            let (client, stop) = (client.clone(), stop.clone());
+            let client = client.clone();
+            let stop = stop.clone();
             tellers
                 .spawn(async move { work(&client, teller, true, &stop, &Counter::new(())).await });
         }
@@ -255,7 +256,8 @@ async fn work(
             break;
         }
         let id = format!("{teller}-{number}");
-        let (options, open) = (options.clone(), counter.read());
+        let options = options.clone();
+        let open = counter.read();
         if bank::transfer_at(client, options, &mut random, &id, open).await.is_ok() {
             acknowledged.push(id);
         }
@@ -289,10 +291,13 @@ async fn a_bank_whose_server_is_killed() {
         let mut acknowledged = Vec::new();
         for round in 0..3 {
             let mut tellers = JoinSet::new();
-            let (stop, counter) = (Arc::new(AtomicBool::new(false)), Arc::new(Counter::new(())));
+            let stop = Arc::new(AtomicBool::new(false));
+            let counter = Arc::new(Counter::new(()));
             for teller in 0..8 {
-                let (client, stop) = (open_txn(&server, api).await, stop.clone());
-                let (teller, counter) = (round * 100 + teller, counter.clone());
+                let client = open_txn(&server, api).await;
+                let stop = stop.clone();
+                let teller = round * 100 + teller;
+                let counter = counter.clone();
                 tellers.spawn(async move { work(&client, teller, false, &stop, &counter).await });
             }
             let client = open_txn(&server, api).await;

@@ -52,7 +52,8 @@ pub(super) fn plan(
     let own = FieldType::from(&expr.field_type.clone().unwrap_or_default());
     let same = FieldType { names: argument.names.clone(), ..own.clone() };
     let unserved = || {
-        let (name, kind) = (expr.tp().as_str_name(), argument.kind());
+        let name = expr.tp().as_str_name();
+        let kind = argument.kind();
         Err(Error::plan(format!("aggregate {name} of {kind:?} is not served")))
     };
     let is_kept = matches!(expr.tp(), ExprType::Min | ExprType::Max | ExprType::First);

@@ -80,7 +80,8 @@ impl Groups {
             }
             _ => &[],
         };
-        let (mut places, mut key) = (Vec::with_capacity(rows), Vec::new());
+        let mut places = Vec::with_capacity(rows);
+        let mut key = Vec::new();
         for row in 0..rows {
             if let Some(number) = numbers.get(row)
                 && let Some((recent, place)) = self.recent[place_of(*number)]

@@ -44,7 +44,8 @@ impl Aggregation {
         context: &Context,
     ) -> Result<Self> {
         let group_by = Expression::plan_all(&plan.group_by, child.schema(), context)?;
-        let (mut items, mut schema) = (Vec::new(), Vec::new());
+        let mut items = Vec::new();
+        let mut schema = Vec::new();
         for expr in &plan.agg_func {
             let argument = functions::argument(expr, child.schema(), context)?;
             let (aggregate, fields) = functions::plan(expr, &argument.field)?;

@@ -40,7 +40,8 @@ pub(super) fn fit(call: &Call<'_>, number: Decimal) -> Result<Decimal> {
     if number.is_negative() && call.result.is_unsigned() && is_in_union(call) {
         return Ok(Decimal::default());
     }
-    let (length, decimal) = (call.result.length, call.result.decimal);
+    let length = call.result.length;
+    let decimal = call.result.decimal;
     let (Ok(precision), Ok(scale)) = (u8::try_from(length), u8::try_from(decimal)) else {
         return Ok(number);
     };

@@ -12,7 +12,8 @@ use crate::values::{Decimal, Duration, Json, JsonRef, Time, Tree};
 pub(super) fn find(sig: Sig) -> Option<Function> {
     Some(match sig {
         Sig::CastIntAsTime => unary::<i64, _>(|call, value| {
-            let (kind, decimals) = (call.result.time_kind(), call.result.second_decimals());
+            let kind = call.result.time_kind();
+            let decimals = call.result.second_decimals();
             let time = Time::from_number(value, kind, decimals, &call.context.time_rules());
             or_null(call, time, value.to_string().as_bytes())
         }),
@@ -22,13 +23,15 @@ pub(super) fn find(sig: Sig) -> Option<Function> {
         }
         Sig::CastStringAsTime => unary::<Text, _>(from_text),
         Sig::CastTimeAsTime => unary::<Time, _>(|call, time| {
-            let (kind, decimals) = (call.result.time_kind(), call.result.second_decimals());
+            let kind = call.result.time_kind();
+            let decimals = call.result.second_decimals();
             let cast = time.cast(kind, decimals, &call.context.time_rules());
             or_null(call, cast, time.to_string().as_bytes())
         }),
         Sig::CastDurationAsTime => unary::<Duration, _>(|call, time| {
             let sum = today_plus(call.context, time);
-            let (kind, decimals) = (call.result.time_kind(), call.result.second_decimals());
+            let kind = call.result.time_kind();
+            let decimals = call.result.second_decimals();
             let sum = sum.and_then(|sum| sum.cast(kind, decimals, &call.context.time_rules()));
             or_null(call, sum, time.to_text(6).as_bytes())
         }),
@@ -45,7 +48,8 @@ fn or_null(call: &Call<'_>, time: Option<Time>, value: &[u8]) -> Result<Option<T
 }
 
 fn from_number(call: &Call<'_>, number: &str) -> Result<Option<Time>> {
-    let (kind, decimals) = (call.result.time_kind(), call.result.second_decimals());
+    let kind = call.result.time_kind();
+    let decimals = call.result.second_decimals();
     let rules = call.context.time_rules();
     let time = Time::from_decimal(number, &rules);
     let time = time.and_then(|(time, _)| time.cast(kind, decimals, &rules));
@@ -53,14 +57,16 @@ fn from_number(call: &Call<'_>, number: &str) -> Result<Option<Time>> {
 }
 
 fn from_text(call: &Call<'_>, text: &[u8]) -> Result<Option<Time>> {
-    let (kind, decimals) = (call.result.time_kind(), call.result.second_decimals());
+    let kind = call.result.time_kind();
+    let decimals = call.result.second_decimals();
     let time = Time::parse(text, kind, decimals, &call.context.time_rules());
     let has_zero_date = call.context.sql_mode & sql_modes::NO_ZERO_DATE == 0;
     or_null(call, time.filter(|time| has_zero_date || !time.is_zero()), text)
 }
 
 fn from_json(call: &Call<'_>, json: JsonRef<'_>) -> Result<Option<Time>> {
-    let (kind, decimals) = (call.result.time_kind(), call.result.second_decimals());
+    let kind = call.result.time_kind();
+    let decimals = call.result.second_decimals();
     match json.tree()? {
         Tree::Time(time) => {
             let cast = time.cast(kind, decimals, &call.context.time_rules());

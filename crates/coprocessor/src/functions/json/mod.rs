@@ -48,7 +48,8 @@ pub(super) fn find(sig: Sig) -> Option<Function> {
         Sig::JsonContainsSig => {
             let takes = Takes::these([Kind::Json, Kind::Json]).and_maybe([Kind::Text]);
             each_row(takes, |_, row| {
-                let (target, candidate) = (at_path(row, 2)?, row.get::<Json>(1));
+                let target = at_path(row, 2)?;
+                let candidate = row.get::<Json>(1);
                 let Some((target, candidate)) = target.zip(candidate) else { return Ok(None) };
                 candidate.tree().map(|candidate| Some(contains(&target, &candidate)))
             })
@@ -89,7 +90,8 @@ fn at_path(row: Row<'_>, argument: usize) -> Result<Option<Tree>> {
 fn extract(row: Row<'_>, memo: &Memo<Path>) -> Result<Option<Json>> {
     let Some(json) = row.get::<Json>(0) else { return Ok(None) };
     let tree = json.tree()?;
-    let (mut found, mut is_single) = (Vec::new(), row.len() == 2);
+    let mut found = Vec::new();
+    let mut is_single = row.len() == 2;
     for argument in 1..row.len() {
         let Some(text) = row.get::<Text>(argument) else { return Ok(None) };
         memo.with(

@@ -114,7 +114,8 @@ fn added(call: &Call<'_>, time: Time, interval: Interval) -> Result<Option<Time>
 
 fn time_later(call: &Call<'_>, time: Time, _: &Unit, interval: Interval) -> Result<Option<Time>> {
     let later = added(call, time, interval)?;
-    let (kind, decimals) = (call.result.time_kind(), call.result.second_decimals());
+    let kind = call.result.time_kind();
+    let decimals = call.result.second_decimals();
     Ok(later.map(|later| match kind {
         TimeKind::Date => later.cast(kind, 0, &call.context.time_rules()).unwrap_or(later),
         _ => later.with(kind, decimals),

@@ -12,7 +12,8 @@ const DAYS: [&str; 7] =
 /// A time in a format of `%` and letters.
 pub(super) fn format(time: Time, format: &[u8]) -> Option<String> {
     let format = String::from_utf8_lossy(format);
-    let (mut out, mut letters) = (String::new(), format.chars());
+    let mut out = String::new();
+    let mut letters = format.chars();
     while let Some(c) = letters.next() {
         match c {
             // A `%` at the end has no letter.

@@ -28,7 +28,8 @@ pub(super) fn week(time: Time, mode: i64) -> (i64, i64) {
         let is_in_last_year = if needs_four_days { back > 3 } else { back > 0 };
         new_year - back + if is_in_last_year { 7 } else { 0 }
     };
-    let (day, year) = (day_number(time), i64::from(time.parts().year));
+    let day = day_number(time);
+    let year = i64::from(time.parts().year);
     let has_zero = mode & 2 == 0;
     let year = match () {
         () if day < begin(year) && has_zero => return (year, 0),

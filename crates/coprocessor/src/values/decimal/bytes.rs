@@ -16,7 +16,8 @@ impl Decimal {
 
     /// Appends precision, decimals and digits of a column, if the number has room there.
     pub fn write_datum_of(&self, precision: i32, scale: i32, out: &mut Vec<u8>) {
-        let (precision, scale) = (u8::try_from(precision), u8::try_from(scale));
+        let precision = u8::try_from(precision);
+        let scale = u8::try_from(scale);
         let (Ok(precision @ 1..=PRECISION_MAX), Ok(scale)) = (precision, scale) else {
             return self.write_datum(out);
         };
@@ -58,7 +59,8 @@ impl Decimal {
 
     /// Reads what [`Decimal::write_datum`] writes; returns how many bytes it took.
     pub fn read_datum(data: &[u8]) -> Option<(Self, usize)> {
-        let (precision, scale) = (usize::from(*data.first()?), usize::from(*data.get(1)?));
+        let precision = usize::from(*data.first()?);
+        let scale = usize::from(*data.get(1)?);
         if precision == 0 || precision > WORDS * DIGITS || scale > precision {
             return None;
         }

@@ -27,7 +27,8 @@ fn texts_come_back() {
 
 #[test]
 fn arithmetic_keeps_the_decimals_of_mysql() {
-    let (a, b) = (number("1.20"), number("1.2"));
+    let a = number("1.20");
+    let b = number("1.2");
     assert_eq!(a.subtract(&b).unwrap().to_string(), "0.00");
     assert_eq!(a.multiply(&number("2.345")).unwrap().to_string(), "2.81400");
     assert_eq!(number("999999999").add(&number("1")).unwrap().to_string(), "1000000000");
@@ -52,7 +53,8 @@ fn long_division_agrees_with_multiplication() {
         (0..count).map(next).collect::<String>()
     };
     for size in 1..40 {
-        let (a, b) = (number(&digits(40)), number(&format!("1{}", digits(size))));
+        let a = number(&digits(40));
+        let b = number(&format!("1{}", digits(size)));
         let rest = a.remainder(&b).unwrap().unwrap();
         let quotient = a.divide(&b, 0).unwrap().unwrap().round(0, Rounding::Cut).unwrap();
         assert_eq!(quotient.multiply(&b).unwrap().add(&rest).unwrap(), a, "{a} / {b}");

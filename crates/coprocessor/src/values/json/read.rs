@@ -68,7 +68,8 @@ pub(super) fn value(kind: u8, data: &[u8], room: Room<'_>) -> Option<Tree> {
     Some(match kind {
         types::OBJECT => return object(data, room.enter()?),
         types::ARRAY => {
-            let (count, room) = (number(data, 0)?, room.enter()?);
+            let count = number(data, 0)?;
+            let room = room.enter()?;
             let entries = (0..count).map(|i| entry(data, HEAD + i * ENTRY, room));
             Tree::Array(entries.collect::<Option<_>>()?)
         }

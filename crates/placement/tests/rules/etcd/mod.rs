@@ -20,7 +20,8 @@ use crate::host::Host;
 impl Host {
     /// Writes several requests as one batch.
     fn batch(&mut self, writes: &[EtcdWrite]) -> Vec<Result<EtcdReply, EtcdError>> {
-        let (now, wall_ms) = (self.now, self.wall_ms);
+        let now = self.now;
+        let wall_ms = self.wall_ms;
         let batch =
             self.write(|placement| Ok(placement.etcd().plan(writes, now, wall_ms))).unwrap();
         self.placement.etcd_settle(&batch, now);

@@ -49,7 +49,8 @@ impl Model {
 
     /// Does a list of writes as one step; `None` deletes.
     fn step(&mut self, writes: &[(Bytes, Option<(Bytes, i64)>)]) {
-        let (revision, mut state) = (self.revision() + 1, self.states.last().unwrap().clone());
+        let revision = self.revision() + 1;
+        let mut state = self.states.last().unwrap().clone();
         let before = self.events.len();
         for (key, write) in writes {
             let Some((value, lease)) = write else {
@@ -310,7 +311,9 @@ fn check_states(host: &Host, model: &Model, prng: &mut Prng) {
 }
 
 fn run(seed: u64, rounds: u32) {
-    let (mut prng, mut host, mut model) = (Prng::new(seed), Host::new(), Model::new());
+    let mut prng = Prng::new(seed);
+    let mut host = Host::new();
+    let mut model = Model::new();
     let mut watcher = Watcher::new();
     watcher.come_back(&host);
     for round in 0..rounds {

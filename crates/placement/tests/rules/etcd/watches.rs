@@ -301,7 +301,8 @@ fn an_idle_watch_that_hears_of_progress_can_come_back_at_any_time() {
     }
     listen(&mut stream);
     assert!(stream.host.placement.etcd().compacted() > 25_000, "what was old is given up");
-    let (value, before) = ("x".repeat(1 << 20), stream.host.placement.etcd().compacted());
+    let value = "x".repeat(1 << 20);
+    let before = stream.host.placement.etcd().compacted();
     for _ in 0..170 {
         stream.host.put("other", &value);
         stream.host.sweep();
@@ -323,7 +324,8 @@ fn long_histories_come_in_whole_revisions() {
         stream.host.put("mine", &value);
     }
     stream.create(from(1, "mine", ""));
-    let (mut next, mut count) = (2, 0);
+    let mut next = 2;
+    let mut count = 0;
     while let Some(answer) = stream.next() {
         assert!(answer.events.len() < 16_384);
         for event in &answer.events {

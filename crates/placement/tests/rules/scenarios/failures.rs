@@ -14,7 +14,8 @@ use crate::model::{GIB, MIB, Model, assert_even};
 const DOWN: Duration = Duration::from_secs(30 * 60);
 
 fn six(run: &Run, full: u64) -> (Model, u64) {
-    let (regions, mut model) = (run.of(full), Model::new(run.seed, 6));
+    let regions = run.of(full);
+    let mut model = Model::new(run.seed, 6);
     model.spread(regions, 6, SIZE);
     model.settle(600);
     assert_eq!(model.steps.peers, 0);

@@ -135,7 +135,8 @@ fn every_scenario_in_full() {
 
 /// Plays them all, also after one has failed, on all cores. Returns those that failed.
 fn play(runs: Vec<(&Described, u64)>, full: bool) -> Vec<(u32, u64)> {
-    let (runs, failed) = (Mutex::new(VecDeque::from(runs)), Mutex::new(Vec::new()));
+    let runs = Mutex::new(VecDeque::from(runs));
+    let failed = Mutex::new(Vec::new());
     let work = || {
         loop {
             let next = runs.lock().unwrap().pop_front();
@@ -163,7 +164,8 @@ fn play_one((number, name, scenario): &Described, run: &Run) -> bool {
         ),
         Err(_) => "FAILED".to_owned(),
     };
-    let (seed, seconds) = (run.seed, began.elapsed().as_secs_f64());
+    let seed = run.seed;
+    let seconds = began.elapsed().as_secs_f64();
     let size = if run.full { "in full " } else { "in short" };
     let line = format!("{number:>2} {name:<47} seed {seed} {size} {seconds:>5.1} s  {line}\n");
     std::io::stderr().write_all(line.as_bytes()).unwrap();

@@ -104,7 +104,8 @@ pub(super) fn scattered(run: &Run) -> Model {
     let now = model.host.now;
     assert_eq!(model.host.placement.scatter(&ids, "table", now), []);
     model.pass(60);
-    let (copies, leaders) = (regions * 3 / stores, regions / stores);
+    let copies = regions * 3 / stores;
+    let leaders = regions / stores;
     assert!(model.copies().iter().all(|n| n.abs_diff(copies) <= 2), "{:?}", model.copies());
     assert!(model.leaders().iter().all(|n| n.abs_diff(leaders) <= 2), "{:?}", model.leaders());
     model.stay_calm();
@@ -112,7 +113,8 @@ pub(super) fn scattered(run: &Run) -> Model {
 }
 
 pub(super) fn growing_table(run: &Run) -> Model {
-    let (tables, of_table) = (10, run.of(1_000));
+    let tables = 10;
+    let of_table = run.of(1_000);
     let mut model = Model::new(run.seed, 10);
     model.disks.values_mut().for_each(|disk| disk.capacity = 16_384 * GIB);
     model.spread(tables * of_table, 10, CUT_SIZE);
@@ -135,7 +137,8 @@ pub(super) fn growing_table(run: &Run) -> Model {
 }
 
 pub(super) fn missing_copies(run: &Run) -> Model {
-    let (regions, missing) = (run.of(100_000), run.of(500));
+    let regions = run.of(100_000);
+    let missing = run.of(500);
     let mut model = Model::new(run.seed, 20);
     model.spread(regions, 20, MIB / 2);
     model.wait(600);

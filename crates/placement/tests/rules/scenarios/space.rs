@@ -9,7 +9,8 @@ use crate::model::{GIB, MIB, Model, assert_even};
 pub(super) const GROWN: u64 = 3_700;
 
 pub(super) fn one_joins(run: &Run) -> Model {
-    let (regions, mut model) = (run.of(1_000), Model::new(run.seed, 3));
+    let regions = run.of(1_000);
+    let mut model = Model::new(run.seed, 3);
     model.spread(regions, 3, SIZE);
     model.settle(60);
     assert_eq!((model.steps.leaders, model.steps.peers), (0, 0), "it was even");
@@ -23,13 +24,15 @@ pub(super) fn one_joins(run: &Run) -> Model {
 }
 
 pub(super) fn three_join(run: &Run) -> Model {
-    let (regions, mut model) = (run.of(1_000), Model::new(run.seed, 3));
+    let regions = run.of(1_000);
+    let mut model = Model::new(run.seed, 3);
     model.spread(regions, 3, SIZE);
     (4..=6).for_each(|id| model.join(id, 1_024 * GIB, &[]));
     for _ in 0..regions / 20 {
         model.pass(30);
         let copies = &model.copies()[3..];
-        let (least, most) = (copies.iter().min().unwrap(), copies.iter().max().unwrap());
+        let least = copies.iter().min().unwrap();
+        let most = copies.iter().max().unwrap();
         assert!(most - least <= 2 + most / 5, "{copies:?}");
     }
     model.settle(4_000);
@@ -39,7 +42,8 @@ pub(super) fn three_join(run: &Run) -> Model {
 }
 
 pub(super) fn joins_and_leaves(run: &Run) -> Model {
-    let (regions, mut model) = (run.of(4_000), Model::new(run.seed, 6));
+    let regions = run.of(4_000);
+    let mut model = Model::new(run.seed, 6);
     model.spread(regions, 6, SIZE);
     model.join(7, 1_024 * GIB, &[]);
     model.settle(10_000);
@@ -138,7 +142,8 @@ pub(super) fn half_the_space(run: &Run) -> Model {
     model.limit(60.0);
     model.settle(20_000);
     let full = model.full();
-    let (least, most) = (full.iter().min().unwrap(), full.iter().max().unwrap());
+    let least = full.iter().min().unwrap();
+    let most = full.iter().max().unwrap();
     assert!(most - least <= 5, "{full:?}");
     assert!(model.steps.peers as u64 <= regions * 3 / 5, "{:?}", model.steps);
     model.stay_calm();
@@ -146,7 +151,8 @@ pub(super) fn half_the_space(run: &Run) -> Model {
 }
 
 pub(super) fn empty_regions(run: &Run) -> Model {
-    let (full, empty) = (run.of(3_000), run.of(10_000));
+    let full = run.of(3_000);
+    let empty = run.of(10_000);
     let mut model = Model::new(run.seed, 5);
     let places = (0..full).map(|at| (0..3).map(|n| (at + n) % 5 + 1).collect());
     model.fill(places.chain((0..empty).map(|_| vec![1, 2, 3])), SIZE);
@@ -170,7 +176,8 @@ pub(super) fn large_regions(run: &Run) -> Model {
     model.limit(60.0);
     model.settle(40_000);
     let data: Vec<u64> = (1..=4).map(|id| model.data(id) / MIB).collect();
-    let (least, most) = (data.iter().min().unwrap(), data.iter().max().unwrap());
+    let least = data.iter().min().unwrap();
+    let most = data.iter().max().unwrap();
     assert!(most - least <= 11 * 1_024, "{data:?}");
     model.stay_calm();
     model

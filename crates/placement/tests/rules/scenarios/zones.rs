@@ -38,7 +38,8 @@ fn spread(model: &Model, zones: &[&str]) -> [u64; 4] {
 }
 
 pub(super) fn labels_are_set(run: &Run) -> Model {
-    let (zones, regions) = (["a", "a", "b", "b", "c", "c"], run.of(900));
+    let zones = ["a", "a", "b", "b", "c", "c"];
+    let regions = run.of(900);
     let mut model = zoned(run.seed, &zones);
     // Two copies of each region in one zone.
     let places = [[1, 2, 3], [3, 4, 5], [5, 6, 1], [2, 1, 6], [4, 3, 2], [6, 5, 4]];
@@ -55,7 +56,8 @@ pub(super) fn labels_are_set(run: &Run) -> Model {
 }
 
 pub(super) fn second_zone(run: &Run) -> Model {
-    let (zones, regions) = (["a", "a", "a", "a", "a", "b", "b", "b"], run.of(1_000));
+    let zones = ["a", "a", "a", "a", "a", "b", "b", "b"];
+    let regions = run.of(1_000);
     let mut model = zoned(run.seed, &zones[..5]);
     model.spread(regions, 5, SIZE);
     model.keep_apart(&["zone", "host"]);
@@ -72,7 +74,8 @@ pub(super) fn second_zone(run: &Run) -> Model {
 }
 
 pub(super) fn zone_of_one_store(run: &Run) -> Model {
-    let (zones, regions) = (["a", "a", "a", "a", "a", "b"], run.of(1_000));
+    let zones = ["a", "a", "a", "a", "a", "b"];
+    let regions = run.of(1_000);
     let mut model = zoned(run.seed, &zones[..5]);
     model.spread(regions, 5, SIZE);
     model.settle(600);
@@ -119,7 +122,8 @@ pub(super) fn no_labels(run: &Run) -> Model {
 
 /// Three zones of two stores; the third is lost for a while.
 fn lost_zone(run: &Run, level: &str) -> (Model, u64) {
-    let (zones, regions) = (["a", "a", "b", "b", "c", "c"], run.of(900));
+    let zones = ["a", "a", "b", "b", "c", "c"];
+    let regions = run.of(900);
     let mut model = zoned(run.seed, &zones);
     model.keep_apart(&["zone", "host"]);
     model.set(&[("isolation-level", level)]);
@@ -131,7 +135,8 @@ fn lost_zone(run: &Run, level: &str) -> (Model, u64) {
     model.pass(20);
     model.host.pass(DOWN);
     model.settle(4_000);
-    let (zones_now, made) = (spread(&model, &zones), (model.steps.peers - before) as u64);
+    let zones_now = spread(&model, &zones);
+    let made = (model.steps.peers - before) as u64;
     let why = model.host.placement.why_region(RegionId(1_000), model.host.now).unwrap();
     if level.is_empty() {
         assert!((regions..=regions * 105 / 100).contains(&made), "{made} copies of {regions}");
@@ -257,7 +262,8 @@ pub(super) fn table_on_three(run: &Run) -> Model {
     model.limit(6_000.0);
     // The table begins and ends within regions.
     let key = |at: u64| Bytes::from(format!("{at:07}5"));
-    let (start, end) = (key(regions / 5), key(2 * regions / 5));
+    let start = key(regions / 5);
+    let end = key(2 * regions / 5);
     let table = rule("table", RuleRole::Voter, 3, ("disk", &["ssd"]));
     model.rules(&[PlacementRule { start: start.clone(), end: end.clone(), ..table }]);
     model.settle(10_000);

@@ -153,7 +153,8 @@ impl Keeper {
             let is_ready = line.starts_with("ready ");
             let cluster = line.split(' ').find_map(|word| word.strip_prefix("cluster="));
             if let Some(cluster) = cluster.filter(|_| is_ready) {
-                let (cluster_id, first) = (cluster.to_owned(), !*has_served);
+                let cluster_id = cluster.to_owned();
+                let first = !*has_served;
                 *has_served = true;
                 // Whoever listened may have gone.
                 let _ = self.events.send(Event::Ready { cluster_id, first });

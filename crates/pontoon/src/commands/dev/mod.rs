@@ -100,8 +100,8 @@ async fn supervise(
     tls: Option<&Tls>,
 ) -> Result<(), CommandError> {
     let stop = |kind| signal(kind).map_err(|error| CommandError::new(format!("signals: {error}")));
-    let (mut terminate, mut interrupt) =
-        (stop(SignalKind::terminate())?, stop(SignalKind::interrupt())?);
+    let mut terminate = stop(SignalKind::terminate())?;
+    let mut interrupt = stop(SignalKind::interrupt())?;
     let (events, inbox) = channel();
     let program = std::env::current_exe()
         .map_err(|error| CommandError::new(format!("this program is not found: {error}")))?;
@@ -235,7 +235,9 @@ fn names_memory_limit(args: &DevArgs) -> bool {
 /// Where the nodes listen. Free ports are chosen once: the nodes of a cluster must find each other
 /// again.
 fn addresses(args: &DevArgs) -> Result<Vec<SocketAddr>, CommandError> {
-    let (ip, first, count) = (args.listen.ip(), args.listen.port(), args.nodes);
+    let ip = args.listen.ip();
+    let first = args.listen.port();
+    let count = args.nodes;
     if first != 0 {
         let Some(last) = first.checked_add(count - 1) else {
             return Err(CommandError::new(format!("no {count} ports from {first} on")));

@@ -26,7 +26,8 @@ impl Tls {
     pub(super) fn prepare(data_dir: &Path, ip: IpAddr) -> Result<Self, CommandError> {
         // The nodes are told where the files are, and may run in another folder.
         let folder = std::path::absolute(data_dir.join("tls")).map_err(CommandError::new)?;
-        let (node, client) = (authority::files(&folder, NODE), authority::files(&folder, CLIENT));
+        let node = authority::files(&folder, NODE);
+        let client = authority::files(&folder, CLIENT);
         if !serves(&node, ip) || open(&client).is_err() {
             make(&folder, ip).map_err(CommandError::new)?;
         }

@@ -64,7 +64,8 @@ pub enum Action {
 
 /// What the input says should happen to the host's node.
 pub fn next_action(input: &mut Input<'_>, host: &Host) -> Action {
-    let (node, first) = (host.node(), host.first_index());
+    let node = host.node();
+    let first = host.first_index();
     match input.below(64) {
         0..20 => Action::Step(any_message(input, node, first)),
         20..23 => Action::Answer { back: input.below(8), agrees: !input.one_in(4) },
@@ -98,7 +99,8 @@ pub fn next_action(input: &mut Input<'_>, host: &Host) -> Action {
 }
 
 fn of_snapshots(input: &mut Input<'_>, host: &Host) -> Action {
-    let (node, first) = (host.node(), host.first_index());
+    let node = host.node();
+    let first = host.first_index();
     let wanted = host.snapshot_wanted().filter(|_| !input.one_in(4));
     let to = wanted.unwrap_or_else(|| input.member(node));
     match input.below(4) {

@@ -301,7 +301,8 @@ impl Host {
     }
 
     fn crash(&mut self) {
-        let (config, storage) = (self.config.clone(), self.storage.clone());
+        let config = self.config.clone();
+        let storage = self.storage.clone();
         let node = start_node(&config, &storage, &self.flushed);
         let heard = std::mem::take(&mut self.heard);
         *self = Self { heard, ..Self::new(config, storage, node, self.flushed.clone()) };

@@ -87,7 +87,8 @@ impl<'a> Input<'a> {
     /// An index of the node's log, or about it.
     pub fn index(&mut self, node: &RawNode, first: u64) -> u64 {
         let status = node.status();
-        let (last, committed) = (status.last, status.committed);
+        let last = status.last;
+        let committed = status.committed;
         self.number(&[last, last, last, committed, status.applied, status.stable, first])
     }
 
@@ -99,7 +100,8 @@ impl<'a> Input<'a> {
     }
 
     pub fn term(&mut self, node: &RawNode) -> u64 {
-        let (term, last) = (node.term(), node.term_at(node.last_index()).unwrap_or(0));
+        let term = node.term();
+        let last = node.term_at(node.last_index()).unwrap_or(0);
         self.number(&[term, term, term, term, term.saturating_add(1), last])
     }
 
@@ -137,7 +139,10 @@ impl<'a> Input<'a> {
             let count = self.below(4);
             (0..count).map(|_| self.peer()).collect()
         };
-        let (voters, learners, voters_outgoing, learners_next) = (list(), list(), list(), list());
+        let voters = list();
+        let learners = list();
+        let voters_outgoing = list();
+        let learners_next = list();
         let joint = Joint { voters_outgoing, learners_next, leave: self.leave() };
         ConfState { voters, learners, joint: self.one_in(2).then(|| Box::new(joint)) }
     }

@@ -8,7 +8,8 @@ use super::input::Input;
 /// A message of any kind to the node, whose log begins at `first`.
 pub fn any_message(input: &mut Input<'_>, node: &RawNode, first: u64) -> Message {
     let to = if input.one_in(32) { input.peer() } else { node.id() };
-    let (from, term) = (input.member(node), input.term(node));
+    let from = input.member(node);
+    let term = input.term(node);
     let body = match input.below(21) {
         0..=4 => any_append(input, node, first, term),
         5 => Body::Snapshot {

@@ -150,8 +150,10 @@ impl BackupService {
             replica_read: request.replica_read,
             ..request.context.unwrap_or_default()
         };
-        let (since, until) = (TimeStamp(request.start_version), TimeStamp(request.end_version));
-        let (any_replica, bytes_a_second) = (request.replica_read, request.rate_limit);
+        let since = TimeStamp(request.start_version);
+        let until = TimeStamp(request.end_version);
+        let any_replica = request.replica_read;
+        let bytes_a_second = request.rate_limit;
         Ok(Ok(Order { storage, context, since, until, form, ranges, any_replica, bytes_a_second }))
     }
 
@@ -163,7 +165,8 @@ impl BackupService {
         let order = Arc::new(order);
         let pieces = pieces::cut(&regions, &order.ranges, order.form);
         let found = pieces.into_iter().map(|piece| {
-            let (service, order) = (self.clone(), order.clone());
+            let service = self.clone();
+            let order = order.clone();
             async move { service.write(order, piece).await }
         });
         let mut found = stream::iter(found).buffer_unordered(AT_ONCE);
@@ -211,7 +214,9 @@ impl BackupService {
         if matches!(order.storage, Storage::Bucket(_)) {
             tables.cut_at(OBJECT_BYTES);
         }
-        let (range, until, since) = (piece.range.clone(), order.until, order.since);
+        let range = piece.range.clone();
+        let until = order.until;
+        let since = order.since;
         let written = match order.form {
             Form::Txn => {
                 let bounds = range.clone();

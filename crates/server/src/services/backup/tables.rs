@@ -87,7 +87,8 @@ impl Tables {
 
     /// Adds what a transaction did to a key: the record, and a long value beside it.
     pub(super) fn add_change(&mut self, change: &Change) -> Result<(), EngineError> {
-        let (user, value) = (change.key.user(), change.value.as_deref().unwrap_or_default());
+        let user = change.key.user();
+        let value = change.value.as_deref().unwrap_or_default();
         self.cut_before(user)?;
         let is_long = change.write.has_long_value();
         if is_long {
@@ -231,7 +232,8 @@ impl Table {
 
 fn stem(store: &StoreHandle, piece: &Piece, start: &Bytes) -> String {
     let hash: String = Sha256::digest(start).iter().map(|byte| format!("{byte:02x}")).collect();
-    let (id, millis) = (store.store_id(), store.runtime().wall_ms());
+    let id = store.store_id();
+    let millis = store.runtime().wall_ms();
     format!("{id}/{}_{}_{hash}_{millis}", piece.region.id, piece.region.epoch.version)
 }
 
@@ -248,7 +250,8 @@ fn remove(path: &Path) {
 }
 
 fn digest(path: &Path) -> io::Result<Vec<u8>> {
-    let (mut file, mut hasher) = (File::open(path)?, Sha256::new());
+    let mut file = File::open(path)?;
+    let mut hasher = Sha256::new();
     let mut buffer = vec![0; 1 << 20];
     loop {
         match file.read(&mut buffer)? {

@@ -24,7 +24,8 @@ async fn what_is_put_is_found_until_it_is_deleted() {
             let got = client.raw_get(node.get("k")).await.expect("answered").into_inner();
             assert_eq!((got.not_found, &got.value[..]), (false, value.as_bytes()));
         }
-        let (context, key) = (node.context(), node.key("k"));
+        let context = node.context();
+        let key = node.key("k");
         let delete = kvrpcpb::RawDeleteRequest { context, key, ..Default::default() };
         client.raw_delete(delete).await.expect("answered");
         let got = client.raw_get(node.get("k")).await.expect("answered").into_inner();

@@ -39,7 +39,8 @@ fn read_files(edge: &Edge) {
 }
 
 fn uncached<T>() -> Result<T, EngineError> {
-    let (kind, operation) = (EngineErrorKind::Uncached, "read");
+    let kind = EngineErrorKind::Uncached;
+    let operation = "read";
     Err(EngineError { kind, operation, path: PathBuf::new(), cause: String::new() })
 }
 
@@ -135,7 +136,8 @@ impl Engine for Cold {
 
 /// A store whose connections are all on the thread of the test.
 async fn cold_node() -> Node {
-    let (region, edge) = (Region::first(REGION, Peer::voter(PEER, STORE)), Edge::default());
+    let region = Region::first(REGION, Peer::voter(PEER, STORE));
+    let edge = Edge::default();
     let engine = Cold { inner: MemoryEngine::new(), edge: edge.clone() };
     let node = Node::start_on(Arc::new(engine), ApiVersion::V1, region).await;
     edge.set(thread::current().id()).expect("it is set once");
@@ -147,7 +149,9 @@ fn names() -> Vec<Bytes> {
 }
 
 async fn put_all(node: &Node, client: &mut TikvClient<Channel>) {
-    let (context, primary_lock, start_version) = (node.context(), Bytes::from("k00"), 10);
+    let context = node.context();
+    let primary_lock = Bytes::from("k00");
+    let start_version = 10;
     let put = |key: Bytes| kvrpcpb::Mutation { value: key.clone(), key, ..Default::default() };
     let mutations = names().into_iter().map(put).collect();
     let prewrite = kvrpcpb::PrewriteRequest {
@@ -160,7 +164,8 @@ async fn put_all(node: &Node, client: &mut TikvClient<Channel>) {
     };
     let answer = client.kv_prewrite(prewrite).await.expect("answered").into_inner();
     assert_eq!((answer.region_error, answer.errors), (None, vec![]));
-    let (keys, commit_version) = (names(), 11);
+    let keys = names();
+    let commit_version = 11;
     let commit = kvrpcpb::CommitRequest {
         context,
         keys,
@@ -178,7 +183,8 @@ async fn threads_with_connections_do_not_wait_for_the_disk() {
     let node = cold_node().await;
     let mut client = node.client().await;
     put_all(&node, &mut client).await;
-    let (context, version) = (node.context(), 20);
+    let context = node.context();
+    let version = 20;
     let get =
         |key| kvrpcpb::GetRequest { context: node.context(), key, version, ..Default::default() };
     let found = client.kv_get(get("k07".into())).await.expect("answered").into_inner();
@@ -201,7 +207,8 @@ async fn threads_with_connections_do_not_wait_for_the_disk() {
         ..Default::default()
     };
     let answers = client.batch_commands(tokio_stream::iter([message])).await.expect("a stream");
-    let (mut answers, mut seen) = (answers.into_inner(), 0);
+    let mut answers = answers.into_inner();
+    let mut seen = 0;
     while let Some(message) = answers.message().await.expect("it goes on") {
         for (id, answer) in message.request_ids.into_iter().zip(message.responses) {
             let Some(Answer::Get(found)) = answer.cmd else { panic!("{answer:?}") };

@@ -60,13 +60,16 @@ async fn who_is_sent_elsewhere_waits_for_no_latch() {
     let _held = node.store.latch([&b"k"[..]]).await;
     let mut put = kvrpcpb::RawPutRequest { for_cas: true, ..node.put("k", "v") };
     put.context.as_mut().expect("set").region_id = 99;
-    let (context, key) = (put.context.clone(), put.key.clone());
+    let context = put.context.clone();
+    let key = put.key.clone();
     let swap = kvrpcpb::RawCasRequest { context, key, ..Default::default() };
-    let (mut one, mut other) = (node.client().await, node.client().await);
+    let mut one = node.client().await;
+    let mut other = node.client().await;
     let answers = async { tokio::join!(one.raw_put(put), other.raw_compare_and_swap(swap)) };
     let answers = tokio::time::timeout(Duration::from_secs(10), answers).await;
     let (put, swapped) = answers.expect("at once");
-    let (put, swapped) = (put.expect("answered"), swapped.expect("answered"));
+    let put = put.expect("answered");
+    let swapped = swapped.expect("answered");
     for error in [put.into_inner().region_error, swapped.into_inner().region_error] {
         assert!(error.expect("refused").region_not_found.is_some());
     }
@@ -145,7 +148,9 @@ async fn requests_that_make_no_sense_get_a_text() {
     let empty = put(node.put("", "v")).await;
     assert_eq!(empty, kvrpcpb::RawPutResponse::default(), "the empty key is a key");
 
-    let (context, start_key, end_key) = (node.context(), "b".into(), "a".into());
+    let context = node.context();
+    let start_key = "b".into();
+    let end_key = "a".into();
     let range =
         kvrpcpb::RawDeleteRangeRequest { context, start_key, end_key, ..Default::default() };
     let order = client.raw_delete_range(range).await.expect("answered").into_inner();
@@ -219,7 +224,9 @@ async fn a_write_that_may_be_done_is_sent_again_only_if_that_does_no_harm() {
     let (answer, ()) = tokio::join!(client.raw_put(node.put("k", "v")), lose(&mut next));
     let error = answer.expect("answered").into_inner().region_error.expect("refused");
     assert!(error.undetermined_result.is_some(), "{error:?}");
-    let (context, start_key, end_key) = (node.context(), "a".into(), "z".into());
+    let context = node.context();
+    let start_key = "a".into();
+    let end_key = "z".into();
     let range = kvrpcpb::DeleteRangeRequest { context, start_key, end_key, ..Default::default() };
     let (answer, ()) = tokio::join!(client.kv_delete_range(range), lose(&mut next));
     let error = answer.expect("answered").into_inner().region_error.expect("refused");

@@ -66,7 +66,8 @@ type IsRight = fn(&Option<Answer>) -> bool;
 /// A command of a kind that is drawn, and what its answer must be.
 fn draw(prng: &mut Prng, node: &Node) -> (Option<Command>, IsRight) {
     let name = format!("k{}", prng.below(50));
-    let (context, key) = (node.context(), node.key(&name));
+    let context = node.context();
+    let key = node.key(&name);
     let cf = String::new();
     let for_cas = prng.one_in(4);
     match prng.below(13) {
@@ -304,7 +305,8 @@ async fn messages_tell_of_the_health_of_the_store_now_and_then_and_if_asked() {
     let request = kvrpcpb::GetHealthFeedbackRequest::default();
     let asked = ask(Some(Command::GetHealthFeedback(request))).await.expect("it was asked for");
     assert!(asked.feedback_seq_no > first.feedback_seq_no);
-    let (mut without, started) = (0, std::time::Instant::now());
+    let mut without = 0;
+    let started = std::time::Instant::now();
     let again = loop {
         match ask(empty(1, 0)).await {
             Some(again) => break again,

@@ -61,7 +61,8 @@ async fn messages_of_three_stores_arrive_in_order() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn everything_in_a_message_arrives() {
     let addresses = Addresses::default();
-    let (one, two) = (Site::new(1, &addresses), Site::new(2, &addresses));
+    let one = Site::new(1, &addresses);
+    let two = Site::new(2, &addresses);
     let server = two.serve().await;
     addresses.set(2, server.address);
     let data = Bytes::from(vec![7; 9 << 20]);
@@ -77,7 +78,8 @@ async fn everything_in_a_message_arrives() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_that_comes_back_elsewhere_is_found() {
     let addresses = Addresses::default();
-    let (one, two) = (Site::new(1, &addresses), Site::new(2, &addresses));
+    let one = Site::new(1, &addresses);
+    let two = Site::new(2, &addresses);
     let mut round = 0;
     for episode in 1..=2 {
         let server = two.serve().await;
@@ -99,7 +101,8 @@ async fn a_store_that_comes_back_elsewhere_is_found() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_calls_says_where_it_is_as_long_as_it_calls() {
     let addresses = Addresses::default();
-    let (one, two) = (Site::new(1, &addresses), Site::new(2, &addresses));
+    let one = Site::new(1, &addresses);
+    let two = Site::new(2, &addresses);
     let server = two.serve().await;
     addresses.set(2, server.address);
     assert_eq!(two.callers.address(StoreId(1)), None);
@@ -113,7 +116,8 @@ async fn who_calls_says_where_it_is_as_long_as_it_calls() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_stops_lets_go_of_its_callers() {
     let addresses = Addresses::default();
-    let (one, two) = (Site::new(1, &addresses), Site::new(2, &addresses));
+    let one = Site::new(1, &addresses);
+    let two = Site::new(2, &addresses);
     let server = two.serve().await;
     addresses.set(2, server.address);
     one.send([heartbeat(0)]);
@@ -133,7 +137,8 @@ async fn what_nobody_takes_is_dropped() {
     addresses.set(3, deaf.local_addr().unwrap());
     for to in [2, 3, 4] {
         let one = Site::with(1, CLUSTER, &addresses, limits());
-        let (mut sent, mut deepest) = (0, (0, 0));
+        let mut sent = 0;
+        let mut deepest = (0, 0);
         while one.counters().dropped.get() < 100_000 {
             one.send((0..1_000).map(|round| heartbeat_to(1, to, round)));
             sent += 1_000;
@@ -177,8 +182,11 @@ async fn another_cluster_is_refused() {
 async fn a_wrong_address_is_asked_for_again() {
     let addresses = Addresses::default();
     let sites: Vec<_> = (1..=3).map(|id| Site::new(id, &addresses)).collect();
-    let (one, two, three) = (&sites[0], &sites[1], &sites[2]);
-    let (right, wrong) = (two.serve().await, three.serve().await);
+    let one = &sites[0];
+    let two = &sites[1];
+    let three = &sites[2];
+    let right = two.serve().await;
+    let wrong = three.serve().await;
     addresses.set(2, wrong.address);
     one.send([heartbeat(0)]);
     one.inbox.wait_unreachable(1).await;

@@ -85,7 +85,8 @@ async fn give(server: &Server, chunks: Vec<SnapshotChunk>) -> Result<(), Status>
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_arrives_with_its_files() {
     let addresses = Addresses::default();
-    let (one, two) = (Site::new(1, &addresses), Site::new(2, &addresses));
+    let one = Site::new(1, &addresses);
+    let two = Site::new(2, &addresses);
     let server = two.serve().await;
     addresses.set(2, server.address);
     let from = engine(3);
@@ -165,7 +166,8 @@ async fn a_transfer_that_was_cut_off_begins_again() {
     let snapshot = SnapshotLimits { bytes_per_second: 2 << 20, ..SnapshotLimits::default() };
     let one = Site::with(1, CLUSTER, &addresses, Limits { snapshot, ..Limits::default() });
     let two = Site::new(2, &addresses);
-    let (server, next) = (two.serve().await, two.serve().await);
+    let server = two.serve().await;
+    let next = two.serve().await;
     addresses.set(2, server.address);
     let (_, message) = build(&one, &engine(4), 2);
     one.send([message]);
@@ -204,7 +206,8 @@ async fn more_than_may_wait_are_not_sent() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_that_is_cut_or_damaged_leaves_nothing() {
     let addresses = Addresses::default();
-    let (one, two) = (Site::new(1, &addresses), Site::new(2, &addresses));
+    let one = Site::new(1, &addresses);
+    let two = Site::new(2, &addresses);
     let server = two.serve().await;
     let (built, message) = build(&one, &engine(3), 2);
     let good = chunks(&one, &built, message);
@@ -240,7 +243,8 @@ async fn a_stream_that_is_cut_or_damaged_leaves_nothing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_few_are_received_at_once() {
     let addresses = Addresses::default();
-    let (one, two) = (Site::new(1, &addresses), Site::new(2, &addresses));
+    let one = Site::new(1, &addresses);
+    let two = Site::new(2, &addresses);
     let server = two.serve_with(RaftLimits { snapshots_max: 1, ..RaftLimits::default() }).await;
     let (built, message) = build(&one, &engine(2), 2);
     let good = chunks(&one, &built, message);
@@ -317,8 +321,10 @@ impl Disk for Hesitant {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_that_is_here_is_told_of_without_its_caller() {
     let addresses = Addresses::default();
-    let (one, mut two) = (Site::new(1, &addresses), Site::new(2, &addresses));
-    let ((asks, asked), (allow, may)) = (mpsc::channel(), mpsc::channel());
+    let one = Site::new(1, &addresses);
+    let mut two = Site::new(2, &addresses);
+    let (asks, asked) = mpsc::channel();
+    let (allow, may) = mpsc::channel();
     let disk = Arc::new(Hesitant { asks, may: Mutex::new(may) });
     two.snapshots = SnapshotFolder::open(disk, &two.dir.path().join("snap"), &[]).unwrap();
     let server = two.serve().await;

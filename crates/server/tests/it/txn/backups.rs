@@ -31,14 +31,16 @@ async fn object(
     (method, uri, headers): (Method, Uri, HeaderMap),
     body: Bytes,
 ) -> (StatusCode, Bytes) {
-    let (mut objects, path) = (objects.lock().unwrap(), uri.path().to_owned());
+    let mut objects = objects.lock().unwrap();
+    let path = uri.path().to_owned();
     if method == Method::PUT {
         objects.insert(path, body);
         return (StatusCode::OK, Bytes::new());
     }
     let part = headers["range"].to_str().unwrap().strip_prefix("bytes=").unwrap();
     let (start, last) = part.split_once('-').unwrap();
-    let (start, last) = (start.parse::<usize>().unwrap(), last.parse::<usize>().unwrap());
+    let start = start.parse::<usize>().unwrap();
+    let last = last.parse::<usize>().unwrap();
     (StatusCode::PARTIAL_CONTENT, objects[&path].slice(start..=last))
 }
 
@@ -48,8 +50,10 @@ async fn bucket() -> (Objects, StorageBackend) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move { axum::serve(listener, router).await });
-    let (access_key, secret_access_key) = ("id".to_owned(), "secret".to_owned());
-    let (bucket, prefix) = ("b".to_owned(), "monday".to_owned());
+    let access_key = "id".to_owned();
+    let secret_access_key = "secret".to_owned();
+    let bucket = "b".to_owned();
+    let prefix = "monday".to_owned();
     let s3 = S3 {
         endpoint,
         bucket,
@@ -126,7 +130,8 @@ async fn cut(client: &mut Client, key: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn regions_are_backed_up_as_of_a_timestamp() {
     let (node, mut client) = one_node("backup").await;
-    let (storage, long) = (Storage::new(), "long ".repeat(100));
+    let storage = Storage::new();
+    let long = "long ".repeat(100);
     client.put("a", "old").await;
     client.put("b", &long).await;
     let ts = client.put("m", "1").await;
@@ -209,7 +214,8 @@ fn download(
 #[tokio::test(flavor = "multi_thread")]
 async fn files_go_to_a_bucket_and_come_back() {
     let (node, mut client) = one_node("backup-bucket").await;
-    let (storage, (objects, backend)) = (Storage::new(), bucket().await);
+    let storage = Storage::new();
+    let (objects, backend) = bucket().await;
     let ts = client.put("old:1", "one").await;
     let to_bucket = |request| BackupRequest { storage_backend: Some(backend.clone()), ..request };
     let answers = backup(node.address(), to_bucket(storage.request("old", "ole", ts))).await;
@@ -236,7 +242,8 @@ async fn files_go_to_a_bucket_and_come_back() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_table_comes_back_under_another_prefix() {
     let (node, mut client) = one_node("backup-rewrite").await;
-    let (storage, long) = (Storage::new(), "long ".repeat(100));
+    let storage = Storage::new();
+    let long = "long ".repeat(100);
     client.put("old:1", "one").await;
     let ts = client.put("old:2", &long).await;
     let answers = backup(node.address(), storage.request("old", "ole", ts)).await;

@@ -88,7 +88,8 @@ impl Client {
             ..Default::default()
         };
         let answers = self.kv.batch_commands(stream::iter([message])).await;
-        let (mut answers, mut found) = (answers.unwrap().into_inner(), Vec::new());
+        let mut answers = answers.unwrap().into_inner();
+        let mut found = Vec::new();
         while let Some(message) = answers.message().await.unwrap() {
             for (id, answer) in message.request_ids.into_iter().zip(message.responses) {
                 let Some(Answer::Get(answer)) = answer.cmd else { panic!("{answer:?}") };

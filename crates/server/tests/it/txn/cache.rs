@@ -10,9 +10,12 @@ const PAGE: u32 = 20;
 
 /// Reads all rows with each call that has a snapshot.
 async fn read_all(client: &mut Client) {
-    let (mut start_key, mut rows, version) = (bytes::Bytes::from("k"), 0, u64::MAX);
+    let mut start_key = bytes::Bytes::from("k");
+    let mut rows = 0;
+    let version = u64::MAX;
     loop {
-        let (context, end_key) = (client.context(), "l".into());
+        let context = client.context();
+        let end_key = "l".into();
         let request = kvrpcpb::ScanRequest {
             context: context.clone(),
             start_key,
@@ -29,7 +32,8 @@ async fn read_all(client: &mut Client) {
         let request = kvrpcpb::BatchGetRequest { context, keys, version, ..Default::default() };
         let found = client.kv.kv_batch_get(request).await.unwrap().into_inner().pairs;
         let gets = found.iter().zip(0..).map(|(pair, id)| {
-            let (context, key) = (client.context(), pair.key.clone());
+            let context = client.context();
+            let key = pair.key.clone();
             (id, kvrpcpb::GetRequest { context, key, version, ..Default::default() })
         });
         let gets: Vec<_> = gets.take(10).collect();

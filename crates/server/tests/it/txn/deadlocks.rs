@@ -36,7 +36,9 @@ async fn cycle(clients: &mut [(Client, &str)]) -> Found {
     let mut waits = JoinSet::new();
     let mut wait = |who: usize| {
         let (client, key) = &clients[(who + 1) % count];
-        let (mut client, key, start) = (client.clone(), (*key).to_owned(), starts[who]);
+        let mut client = client.clone();
+        let key = (*key).to_owned();
+        let start = starts[who];
         waits.spawn(async move {
             let timed_out = |told: &kvrpcpb::PessimisticLockResponse| {
                 told.errors.first().is_some_and(|error| error.locked.is_some())

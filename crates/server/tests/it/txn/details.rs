@@ -11,7 +11,8 @@ use crate::patience::until;
 
 /// Whether the times fit each other, in the new form and in the old one.
 fn check_times(details: &ExecDetailsV2) {
-    let (new, old) = (details.time_detail_v2.unwrap(), details.time_detail.unwrap());
+    let new = details.time_detail_v2.unwrap();
+    let old = details.time_detail.unwrap();
     let total = new.total_rpc_wall_time_ns;
     assert!(total > 0 && new.wait_wall_time_ns + new.process_wall_time_ns <= total, "{new:?}");
     assert_eq!(old.total_rpc_wall_time_ns, total);
@@ -142,7 +143,9 @@ async fn calls_about_transactions_say_how_long_they_took() {
     let start = client.ts().await;
     let done = client.prewrite(prewrite(start, &[("a", "1"), ("b", "1")])).await;
     assert_eq!(done.errors, []);
-    let (context, start_version, keys) = (client.context(), start, keys(&["a"]));
+    let context = client.context();
+    let start_version = start;
+    let keys = keys(&["a"]);
     let request = kvrpcpb::TxnHeartBeatRequest {
         context: context.clone(),
         primary_lock: "a".into(),

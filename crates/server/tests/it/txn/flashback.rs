@@ -9,7 +9,8 @@ use super::bench::{Client, one_node, prewrite};
 /// Gets of "a" in one message, by the timestamps that they are for.
 async fn gets(client: &mut Client, versions: &[u64]) -> BTreeMap<u64, kvrpcpb::GetResponse> {
     let get = |version: &u64| {
-        let (context, key) = (client.context(), "a".into());
+        let context = client.context();
+        let key = "a".into();
         (*version, kvrpcpb::GetRequest { context, key, version: *version, ..Default::default() })
     };
     let gets: Vec<_> = versions.iter().map(get).collect();

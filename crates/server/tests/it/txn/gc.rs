@@ -31,7 +31,8 @@ impl Client {
 
     /// Commit timestamps of the records of `key`, newest first, and how many long values it has.
     pub async fn versions(&mut self, key: &str) -> (Vec<u64>, usize) {
-        let (context, key) = (self.context(), key.to_owned().into());
+        let context = self.context();
+        let key = key.to_owned().into();
         let request = kvrpcpb::MvccGetByKeyRequest { context, key };
         let answer = self.kv.mvcc_get_by_key(request).await.unwrap().into_inner();
         let info = answer.info.unwrap_or_default();
@@ -52,7 +53,8 @@ impl Client {
     /// Of the regions with keys between these two.
     async fn safe_ts(&mut self, start: &str, end: &str) -> u64 {
         let bound = |key: &str| Key::new(key.to_owned()).region();
-        let (start_key, end_key) = (bound(start), bound(end));
+        let start_key = bound(start);
+        let end_key = bound(end);
         let key_range = Some(kvrpcpb::KeyRange { start_key, end_key });
         let request = kvrpcpb::StoreSafeTsRequest { key_range };
         self.kv.get_store_safe_ts(request).await.unwrap().into_inner().safe_ts
@@ -138,7 +140,8 @@ async fn a_destroyed_range_gives_its_space_back() {
     client.put("a", "before").await;
     let before = load(&mut client, "destroy").await;
     client.put("z", "behind").await;
-    let (start_key, end_key) = ("b".into(), "y".into());
+    let start_key = "b".into();
+    let end_key = "y".into();
     let context = client.context();
     let request = kvrpcpb::UnsafeDestroyRangeRequest { context, start_key, end_key };
     let done = client.kv.unsafe_destroy_range(request).await.unwrap().into_inner();
@@ -157,14 +160,18 @@ async fn ranges_without_a_bound_or_in_the_wrong_order_are_not_deleted() {
     let (node, mut client) = collecting("bounds").await;
     client.put("k", "v").await;
     for (start, end) in [("", ""), ("a", ""), ("", "z"), ("z", "a"), ("k", "k")] {
-        let (context, start_key, end_key) = (client.context(), start.into(), end.into());
+        let context = client.context();
+        let start_key = start.into();
+        let end_key = end.into();
         let request = kvrpcpb::UnsafeDestroyRangeRequest { context, start_key, end_key };
         let refused = client.kv.unsafe_destroy_range(request).await.unwrap().into_inner();
         assert!(refused.error.contains("invalid delete range"), "{start}..{end}: {refused:?}");
         assert_eq!(client.value("k", u64::MAX).await.as_deref(), Some("v"), "{start}..{end}");
     }
     for (start, end) in [("", ""), ("a", ""), ("z", "a"), ("k", "k")] {
-        let (context, start_key, end_key) = (client.context(), start.into(), end.into());
+        let context = client.context();
+        let start_key = start.into();
+        let end_key = end.into();
         let notify_only = false;
         let request = kvrpcpb::DeleteRangeRequest { context, start_key, end_key, notify_only };
         let refused = client.kv.kv_delete_range(request).await.unwrap().into_inner();
@@ -181,7 +188,8 @@ async fn a_destroyed_range_is_not_compared_any_more() {
     let node = Node::open(config.clone()).await.unwrap();
     let mut client = Client::of(&node, &node, b"").await;
     let context = client.context();
-    let (split_keys, end_key) = (vec!["m".into()], "c".into());
+    let split_keys = vec!["m".into()];
+    let end_key = "c".into();
     let split = kvrpcpb::SplitRegionRequest { context, split_keys, ..Default::default() };
     let regions = client.kv.split_region(split).await.unwrap().into_inner().regions;
     let context = client.context();
@@ -203,7 +211,8 @@ async fn a_range_deleted_through_the_log_gives_its_space_back() {
     let (node, mut client) = collecting("delete-range").await;
     client.put("a", "before").await;
     let before = load(&mut client, "delete-range").await;
-    let (start_key, end_key) = ("b".into(), "y".into());
+    let start_key = "b".into();
+    let end_key = "y".into();
     let context = client.context();
     let mut request =
         kvrpcpb::DeleteRangeRequest { context, start_key, end_key, notify_only: true };
@@ -258,7 +267,8 @@ async fn nothing_goes_back_to_below_the_safe_point() {
     let safe_point = client.ts().await;
     client.move_safe_point(safe_point).await;
     until("the store knows the safe point", async || {
-        let (context, key) = (client.context(), "k".into());
+        let context = client.context();
+        let key = "k".into();
         let get = kvrpcpb::GetRequest { context, key, version, ..Default::default() };
         client.kv.kv_get(get).await.unwrap().into_inner().error.is_some()
     })

@@ -52,14 +52,16 @@ impl Client {
     }
 
     async fn set_service(&mut self, id: &'static str, ttl: i64, safe_point: u64) {
-        let (header, service_id) = (self.header(), id.into());
+        let header = self.header();
+        let service_id = id.into();
         let request = pdpb::UpdateServiceGcSafePointRequest { header, service_id, ttl, safe_point };
         self.pd.update_service_gc_safe_point(request).await.unwrap();
     }
 
     /// Whether a lock is on the key.
     async fn is_locked(&mut self, key: &str) -> bool {
-        let (context, key) = (self.context(), key.to_owned().into());
+        let context = self.context();
+        let key = key.to_owned().into();
         let request = kvrpcpb::MvccGetByKeyRequest { context, key };
         let answer = self.kv.mvcc_get_by_key(request).await.unwrap().into_inner();
         assert_eq!(answer.region_error, None);
@@ -166,7 +168,8 @@ async fn barriers_and_services_hold_old_versions() {
 /// The row by which a cluster knows the life time that was usual when it was founded.
 fn change_foundation(config: &Config, life_time_ms: Option<u64>) {
     let engine = RocksEngine::open(&config.data_dir.join("engine"), &RocksOptions::default());
-    let (engine, mut batch) = (engine.unwrap(), WriteBatch::new());
+    let engine = engine.unwrap();
+    let mut batch = WriteBatch::new();
     let row = keys::region_data_key(RegionId::SYSTEM, b"gc/rounds");
     assert!(engine.get(Cf::Default, &row).unwrap().is_some());
     match life_time_ms {

@@ -66,7 +66,8 @@ async fn rows_come_in_as_files_on_all_stores() {
     })
     .await;
     let region = regions(&mut client.pd, client.cluster_id).await.remove(0);
-    let (leader, meta) = (region.leader.unwrap(), region.region.unwrap());
+    let leader = region.leader.unwrap();
+    let meta = region.region.unwrap();
     let at = nodes.iter().position(|node| node.store_id().0 == leader.store_id).unwrap();
     let mut client = Client::of(&first, nodes[at], b"").await;
     let context = Context { region_epoch: meta.region_epoch, ..client.context.clone() };
@@ -112,7 +113,8 @@ async fn rows_come_in_as_files_on_all_stores() {
 #[tokio::test(flavor = "multi_thread")]
 async fn files_that_do_not_fit_are_refused_in_words_that_clients_look_for() {
     let (node, mut client) = one_node("import-refused").await;
-    let (context, ts) = (client.context.clone(), client.ts().await);
+    let context = client.context.clone();
+    let ts = client.ts().await;
     let pairs = [put("a", "1"), put("b", "2")];
     let unordered = messages(&context, 1, ts, &[put("b", "2"), put("a", "1")]);
     let refused = write(&node, unordered).await.unwrap_err();

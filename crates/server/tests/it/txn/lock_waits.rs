@@ -89,7 +89,8 @@ async fn what_a_hand_over_costs() {
         let line = line.chain(stream::pending());
         let mut answers = client.kv.batch_commands(line).await.unwrap().into_inner();
         waiting(&mut other, waiters as usize).await;
-        let (before, mut holder) = (cpu_ms(), first);
+        let before = cpu_ms();
+        let mut holder = first;
         for _ in 0..HAND_OVERS {
             other.unlock(&["k"], holder, holder).await;
             let message = answers.message().await.unwrap().unwrap();

@@ -95,7 +95,8 @@ async fn finds_placement(node: &Node, client: &mut Client, channel: &Channel) {
 
 /// Step 4, and steps 9: a key with a lease, which only the first one makes.
 async fn becomes_owner(channel: &Channel) {
-    let (mut lease, mut kv) = (LeaseClient::new(channel.clone()), KvClient::new(channel.clone()));
+    let mut lease = LeaseClient::new(channel.clone());
+    let mut kv = KvClient::new(channel.clone());
     let id = lease.lease_grant(LeaseGrantRequest { ttl: 60, id: 0 }).await.unwrap().into_inner().id;
     let alive = stream::iter([LeaseKeepAliveRequest { id }]);
     let mut alive = lease.lease_keep_alive(alive).await.unwrap().into_inner();
@@ -193,7 +194,8 @@ async fn learns_of_resource_groups(channel: &Channel) {
     let controller = GetRequest { key: "resource_group/controller".into(), ..Default::default() };
     let answer = meta.get(controller).await.unwrap().into_inner();
     assert!(answer.header.unwrap().error.is_none());
-    let (key, range_end) = ("resource_group/settings", "resource_group/settingt");
+    let key = "resource_group/settings";
+    let range_end = "resource_group/settingt";
     let settings =
         GetRequest { key: key.into(), range_end: range_end.into(), ..Default::default() };
     assert!(meta.get(settings).await.unwrap().into_inner().header.is_some());
@@ -250,7 +252,8 @@ async fn changes_tables(node: &Node, client: &mut Client) {
     };
     let parts = client.kv.split_region(request).await.unwrap().into_inner().regions;
     assert_eq!(parts.len(), 2);
-    let (header, region_id) = (header(client), parts[1].id);
+    let header = header(client);
+    let region_id = parts[1].id;
     let scatter = pdpb::ScatterRegionRequest {
         header: header.clone(),
         regions_id: vec![region_id],
@@ -269,7 +272,8 @@ async fn changes_tables(node: &Node, client: &mut Client) {
 
 /// Each ten minutes.
 async fn collects_garbage(client: &mut Client) {
-    let (header, target) = (header(client), client.ts().await);
+    let header = header(client);
+    let target = client.ts().await;
     let state = pdpb::GetGcStateRequest { header: header.clone(), ..Default::default() };
     assert!(client.pd.get_gc_state(state).await.unwrap().into_inner().gc_state.is_some());
     let txn =

@@ -34,7 +34,8 @@ async fn gets_that_come_together_are_believed() {
     client.put("k", "v").await;
     let version = much_later(&mut client).await;
     let get = |key: &str| {
-        let (context, key) = (client.context(), key.to_owned().into());
+        let context = client.context();
+        let key = key.to_owned().into();
         kvrpcpb::GetRequest { context, key, version, ..Default::default() }
     };
     let gets = [(1, get("k")), (2, get("nothing"))];

@@ -49,7 +49,8 @@ fn index_key(value: i64, handle: i64) -> Vec<u8> {
 /// A row of format 2: integers of four bytes in columns 1 to 7, texts in the others.
 fn row(handle: i64, random: &mut Prng) -> Vec<u8> {
     let mut row = vec![128, 0, COLUMNS, 0, 0, 0];
-    let (mut ends, mut values) = (Vec::new(), Vec::new());
+    let mut ends = Vec::new();
+    let mut values = Vec::new();
     for column in 1..=COLUMNS {
         row.push(column);
         match column {
@@ -65,7 +66,8 @@ fn row(handle: i64, random: &mut Prng) -> Vec<u8> {
 }
 
 fn load(engine: &RocksEngine) {
-    let (mut batch, mut random) = (WriteBatch::new(), Prng::new(1));
+    let mut batch = WriteBatch::new();
+    let mut random = Prng::new(1);
     let put = |batch: &mut WriteBatch, key: Vec<u8>, value: Vec<u8>| {
         let write = Write::new(WriteKind::Put, TimeStamp(5), Some(value.into()));
         batch.put(Cf::Write, &Key::new(key).versioned_data(TimeStamp(10)), &write.encode());
@@ -84,7 +86,8 @@ fn load(engine: &RocksEngine) {
 }
 
 fn column(column_id: i64) -> tipb::ColumnInfo {
-    let (column_len, decimal) = (-1, -1);
+    let column_len = -1;
+    let decimal = -1;
     tipb::ColumnInfo { column_id, tp: tp::LONG, column_len, decimal, ..<_>::default() }
 }
 
@@ -204,7 +207,8 @@ fn engine_alone(snapshot: &dyn Snapshot, range: &KeyRange) -> u64 {
     let end = Key::new(range.end.clone()).data().to_vec();
     let options = IterOptions::within(KeyRange::new(start, end));
     let mut cursor = snapshot.iter(Cf::Write, options).expect("a cursor");
-    let (mut rows, mut bytes) = (0, 0);
+    let mut rows = 0;
+    let mut bytes = 0;
     let mut is_valid = cursor.seek_to_first().expect("it is read");
     while is_valid {
         rows += 1;
@@ -223,7 +227,8 @@ fn what_a_row_costs() {
     let engine = RocksEngine::open(dir.path(), &options).expect("the folder can be opened");
     load(&engine);
     let snapshot = engine.snapshot();
-    let (range, peers) = (KeyRange::all(), Vec::new());
+    let range = KeyRange::all();
+    let peers = Vec::new();
     let region = Region { id: RegionId(2), range, epoch: INIT_EPOCH, peers, flashback: None };
     let read = ReadOptions::at(TimeStamp(20));
     for (name, is_index) in

@@ -38,7 +38,8 @@ struct Queue {
 impl Turns {
     /// So many plans at a time, but at least one.
     pub(crate) fn new(places: usize) -> Self {
-        let (places, queue) = (places.max(1) as u64, Mutex::default());
+        let places = places.max(1) as u64;
+        let queue = Mutex::default();
         Self(Arc::new(Shared { places, queue, moved: Condvar::new() }))
     }
 
@@ -117,7 +118,8 @@ mod tests {
     #[test]
     fn a_long_plan_gives_its_turn_to_the_next() {
         let turns = Turns::new(1);
-        let (mut first, mut second) = (turns.begin(at(0)()), turns.begin(at(0)()));
+        let mut first = turns.begin(at(0)());
+        let mut second = turns.begin(at(0)());
         first.pause(at(1));
         assert!(!first.is_mine, "short plans need none");
         first.pause(at(5));

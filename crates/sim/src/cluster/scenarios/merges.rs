@@ -35,7 +35,8 @@ fn two_regions(script: &mut Script) {
 
 /// One region holds what both held.
 fn check_merged(script: &mut Script, pairs: &[(&str, &str)]) {
-    let (left, right) = (script.leader("a").1, script.leader("x").1);
+    let left = script.leader("a").1;
+    let right = script.leader("x").1;
     assert_eq!(left.region.id, right.region.id, "they are one");
     for (key, value) in pairs {
         assert_eq!(script.get(key).as_deref(), Some(*value), "key {key}");
@@ -54,7 +55,8 @@ fn follower_of_both(script: &mut Script) -> Slot {
 
 /// The region of `x`, which is on all nodes, is led on this one.
 fn lead_x_on(script: &mut Script, slot: Slot) {
-    let (store, view) = (script.store(slot), script.leader("x").1);
+    let store = script.store(slot);
+    let view = script.leader("x").1;
     script.transfer("x", view.region.peer_on(store).expect("on all nodes").id);
 }
 
@@ -223,7 +225,8 @@ fn step_by_step_while_asleep(script: &mut Script) {
     for order in 0..3 {
         script.run(4_000);
         let (a, _) = script.leader("a");
-        let (b, c) = ((a + 1) % 3, (a + 2) % 3);
+        let b = (a + 1) % 3;
+        let c = (a + 2) % 3;
         let pairs = [(a, b), (a, c), (b, c)];
         for step in 0..3 {
             let (one, other) = pairs[(order + step) % 3];

@@ -103,7 +103,8 @@ impl Script {
     }
 
     pub(crate) fn delete_range(&mut self, start: &str, end: &str) {
-        let (start, end) = (start.to_owned().into(), end.to_owned().into());
+        let start = start.to_owned().into();
+        let end = end.to_owned().into();
         let done = self.op(0, Op::DeleteRange { start, end });
         assert_eq!(done, Some(Done::Written), "liveness: nobody deletes a range");
     }
@@ -185,7 +186,8 @@ impl Script {
     /// Until the members are changed so.
     pub(crate) fn change(&mut self, key: &str, changes: &[PeerChange]) {
         let (_, view) = self.leader(key);
-        let (id, before) = (view.region.id, view.region.epoch.conf_ver);
+        let id = view.region.id;
+        let before = view.region.epoch.conf_ver;
         for _ in 0..60 {
             let (slot, view) = self.leader(key);
             assert_eq!(view.region.id, id, "the region is not cut");
@@ -215,7 +217,8 @@ impl Script {
         let learner = self.new_learner(store_id);
         self.change(key, &[PeerChange::AddLearner(learner)]);
         self.change(key, &[PeerChange::AddVoter(Peer { role: PeerRole::Voter, ..learner })]);
-        let (slot, view) = (self.world.stores[&store_id], self.leader(key).1);
+        let slot = self.world.stores[&store_id];
+        let view = self.leader(key).1;
         self.until("the new voter has everything", |world| {
             let theirs = world.nodes[slot].views().and_then(|views| views.get(view.region.id));
             theirs.is_some_and(|theirs| {
@@ -271,7 +274,8 @@ impl Script {
     /// Until the region of `key` is a part of that of `target`.
     pub(crate) fn merge(&mut self, key: &str, target: &str) {
         for _ in 0..60 {
-            let (source, target) = (self.leader(key).1, self.leader(target).1);
+            let source = self.leader(key).1;
+            let target = self.leader(target).1;
             if source.region.id == target.region.id {
                 return;
             }
@@ -321,7 +325,8 @@ fn find(world: &World, key: &str) -> Option<(Slot, Arc<RegionView>)> {
 fn has_any(world: &World, slot: Slot, region: &Region) -> bool {
     let node = &world.nodes[slot];
     let (start, end) = keys::data_range(region.id, &region.range);
-    let (range, mut left) = (KeyRange::new(start, end), 0);
+    let range = KeyRange::new(start, end);
+    let mut left = 0;
     for cf in Cf::DATA {
         node.machine.engine.for_each(cf, &range, |_, _| left += 1);
     }

@@ -159,7 +159,8 @@ fn remove_leader(script: &mut Script) {
         let value = format!("v{round}");
         script.put("k", &value);
         script.world.network.loss = (round >= 3).then_some(4);
-        let (mut gone, members) = (Vec::new(), script.leader("k").1.region.peers.len());
+        let mut gone = Vec::new();
+        let members = script.leader("k").1.region.peers.len();
         for left in (1..members).rev() {
             let (_, view) = script.leader("k");
             script.refuses("k", PeerChange::Remove(view.peer.id));
@@ -279,7 +280,8 @@ fn log_stands_still(script: &mut Script) {
         let header = RequestHeader::new(view.region.id, view.peer, view.region.epoch);
         let mut writes = Writes::new();
         writes.put(Cf::Default, b"l", b"of nobody");
-        let (only_in_term, reply) = (None, ReplyTo::new(|_| {}));
+        let only_in_term = None;
+        let reply = ReplyTo::new(|_| {});
         let proposal = Proposal { header, writes, only_in_term, reply };
         script.world.tell(slot, ShardInput::Propose(proposal));
         script.run(1);

@@ -132,7 +132,8 @@ impl Worker {
         match txn.batch_get(&keys).await {
             Ok(found) if found.is_empty() => {
                 for account in 0..self.recorder.accounts() {
-                    let (key, balance) = (account_key(account), BALANCE.to_string());
+                    let key = account_key(account);
+                    let balance = BALANCE.to_string();
                     txn.put_unlocked(index_key(account).as_bytes(), balance.clone());
                     txn.put(key.as_bytes(), balance).await.expect("not locked here");
                 }
@@ -318,7 +319,8 @@ impl Worker {
     ) -> Outcome {
         let begun = self.db.link().now();
         for place in places {
-            let (key, text) = (note_key(place), note.to_string());
+            let key = note_key(place);
+            let text = note.to_string();
             let written = match self.prng.below(8) {
                 0 => txn.delete(key.as_bytes()).await,
                 // Refused where there is one already: that is a look at it.

@@ -107,7 +107,8 @@ impl Floors {
 
     /// Whether a proposal has timestamps that the store computed, and what is wrong with them.
     pub(crate) fn computed(&mut self, changes: &[Change<'_>]) -> (bool, Option<String>) {
-        let (mut is_computed, mut wrong) = (false, None);
+        let mut is_computed = false;
+        let mut wrong = None;
         for change in changes {
             let Some((key, start_ts, at)) = self.computed_by(change, changes) else { continue };
             is_computed = true;
@@ -176,7 +177,8 @@ mod tests {
         let mut lock = Lock::new(LockKind::Put, key.user().clone(), TimeStamp(start_ts), 100);
         lock.secondaries = Some(Vec::new());
         lock.min_commit_ts = TimeStamp(min_commit_ts);
-        let (key, value) = (key.region(), lock.encode());
+        let key = key.region();
+        let value = lock.encode();
         let change = Change::Put { cf: Cf::Lock, key: &key, value: &value };
         let (is_computed, wrong) = floors.computed(&[change]);
         assert!(is_computed, "it is a new lock");
@@ -185,7 +187,8 @@ mod tests {
 
     #[test]
     fn what_is_computed_is_above_all_looks_at_the_key() {
-        let (key, mut floors) = (Key::new("a"), Floors::default());
+        let key = Key::new("a");
+        let mut floors = Floors::default();
         floors.seen(&key, TimeStamp(50));
         floors.seen(&key, TimeStamp(40));
         floors.seen(&Key::new("b"), TimeStamp(90));

@@ -62,7 +62,8 @@ impl World {
     }
 
     fn sweep_later(&mut self, slot: Slot) {
-        let (delay, life) = (self.network.inside() * 100, self.nodes[slot].life);
+        let delay = self.network.inside() * 100;
+        let life = self.nodes[slot].life;
         self.queue.after(delay, Event::Timer(slot, life, Timer::Sweep));
     }
 
@@ -106,13 +107,15 @@ pub(crate) fn hash_live(machine: &Machine, region: &Region, safe_point: TimeStam
     let mut walk = Walk::new(Arc::new(SafePoints::of_all(safe_point)));
     let (start, end) = keys::data_range(region.id, &region.range);
     let snapshot = machine.engine.snapshot();
-    let (mut hash, mut values_gone) = (region.id.0, std::collections::BTreeSet::new());
+    let mut hash = region.id.0;
+    let mut values_gone = std::collections::BTreeSet::new();
     for cf in [Cf::Write, Cf::Default] {
         let options = IterOptions::within(KeyRange::new(start.clone(), end.clone()));
         let mut cursor = snapshot.iter(cf, options).expect("readable");
         let mut valid = cursor.seek_to_first().expect("readable");
         while valid {
-            let (key, value) = (cursor.key(), cursor.value());
+            let key = cursor.key();
+            let value = cursor.value();
             let stays = match cf {
                 Cf::Write => match walk.fate(key, value) {
                     Fate::Stays => true,

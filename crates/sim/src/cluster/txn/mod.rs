@@ -122,7 +122,8 @@ impl World {
 
     fn worker(&mut self, client: usize) -> Option<Worker> {
         let plan = self.plan.txn?;
-        let (nodes, seed) = (self.nodes.len(), self.prng.next_u64());
+        let nodes = self.nodes.len();
+        let seed = self.prng.next_u64();
         let link = SimLink::new(self.executor.port(Owner::Client(client)), nodes, seed);
         let patience = if self.healing { Duration::from_secs(60) } else { PATIENCE };
         let options = DbOptions { patience, ..DbOptions::default() };
@@ -226,7 +227,8 @@ impl World {
                     match self.slot_of(store) {
                         Some(to) => {
                             let to = self.elsewhere(&mut request, route).unwrap_or(to);
-                            let (now, region) = (self.now(), region_of(&mut request));
+                            let now = self.now();
+                            let region = region_of(&mut request);
                             self.trace.line(now, Some(to), region, "txn", || {
                                 format!("client {client}: {request:?}")
                             });
@@ -311,7 +313,8 @@ fn parse_read(context: &Context, request: StoreRequest) -> Result<Parsed, BadReq
             (request.start_ts, Wanted::Range(range))
         }
         StoreRequest::KvScanLock(request) => {
-            let (start, end) = (request.start_key, request.end_key);
+            let start = request.start_key;
+            let end = request.end_key;
             let max_ts = TimeStamp(request.max_version);
             (request.max_version, Wanted::Locks { start, end, max_ts })
         }

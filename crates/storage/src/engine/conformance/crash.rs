@@ -34,7 +34,8 @@ fn count_numbered(engine: &dyn Engine) -> u32 {
     let snapshot = engine.snapshot();
     let counts = Cf::ALL.map(|cf| {
         let mut cursor = snapshot.iter(cf, IterOptions::default()).expect("a cursor");
-        let (mut count, mut valid) = (0u32, cursor.seek_to_first().expect("seek"));
+        let mut count = 0u32;
+        let mut valid = cursor.seek_to_first().expect("seek");
         while valid {
             assert_eq!(cursor.key(), count.to_be_bytes(), "a hole in {}", cf.name());
             assert_eq!(cursor.value(), vec![count as u8; 20 + cf as usize * 10]);
@@ -93,7 +94,8 @@ fn a_torn_log_is_cut_at_the_same_batch_for_all_families() {
     bench.engine.sync().expect("sync");
     let copy = copy_folder(&bench.place);
     let log = std::fs::read(last_log(copy.path())).expect("the log");
-    let (mut seen, mut last) = (0, 0);
+    let mut seen = 0;
+    let mut last = 0;
     for len in (0..=log.len()).step_by(97) {
         // Opening changes the folder, so each cut gets a copy of its own.
         let torn = copy_folder(copy.path());
@@ -203,7 +205,8 @@ fn power_losses_leave_a_prefix_of_several_logs() {
     for seed in 0..40 {
         let mut prng = Prng::new(seed);
         let folder = tempfile::tempdir().expect("a folder");
-        let (mut count, mut durable) = (0, 0);
+        let mut count = 0;
+        let mut durable = 0;
         for _ in 0..4 {
             let engine = rocks(folder.path());
             let found = count_numbered(&engine);
@@ -235,7 +238,8 @@ fn power_losses_leave_a_prefix_of_several_logs() {
 /// What a process that died had written and not synced is durable before it is replayed.
 #[test]
 fn logs_are_synced_before_they_are_replayed() {
-    let (disk, dir) = (MemoryDisk::new(), Path::new("/engine"));
+    let disk = MemoryDisk::new();
+    let dir = Path::new("/engine");
     assert_eq!(sync_logs(&disk, dir).expect("no folder"), 0);
     disk.create_dir(dir).expect("a folder");
     for name in ["000004.log", "000007.log", "LOG"] {
@@ -411,7 +415,8 @@ fn a_full_disk_is_told_and_loses_nothing() {
     let place = dir.join("engine");
     let engine = rocks(&place);
     let mut prng = Prng::new(1);
-    let (mut written, mut error) = (0u32, None);
+    let mut written = 0u32;
+    let mut error = None;
     while error.is_none() {
         let mut batch = WriteBatch::new();
         let value: Vec<u8> = (0..1000).map(|_| prng.next_u64() as u8).collect();

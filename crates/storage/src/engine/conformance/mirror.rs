@@ -27,7 +27,8 @@ fn random_value(prng: &mut Prng) -> Vec<u8> {
 fn random_batch(prng: &mut Prng, model: &mut Model) -> WriteBatch {
     let mut batch = WriteBatch::new();
     for _ in 0..prng.below(10) {
-        let (cf, key) = (random_cf(prng), random_key(prng));
+        let cf = random_cf(prng);
+        let key = random_key(prng);
         let family = &mut model[cf as usize];
         match prng.below(10) {
             0 => {
@@ -180,7 +181,8 @@ fn both_engines_answer_like_a_map() {
     for seed in 0..3 {
         let prng = &mut Prng::new(seed);
         let mut benches = [Bench::new(Kind::Rocks), Bench::new(Kind::Memory)];
-        let (mut model, mut open) = (Model::default(), Vec::new());
+        let mut model = Model::default();
+        let mut open = Vec::new();
         for round in 0..400 {
             step(round, prng, &mut benches, &mut model, &mut open);
             let keys: Vec<_> = (0..5).map(|_| random_key(prng)).collect();
@@ -249,7 +251,8 @@ fn nothing_is_written_after_a_failure() {
         batch
     };
     for power in [false, true] {
-        let (mut found, prng) = (0, &mut Prng::new(3));
+        let mut found = 0;
+        let prng = &mut Prng::new(3);
         for _ in 0..50 {
             let engine = MemoryEngine::new();
             engine.fail_after(2);
@@ -291,7 +294,8 @@ fn the_same_seed_loses_the_same() {
 
 #[test]
 fn ingested_keys_survive_a_power_loss() {
-    let (bench, prng) = (Bench::new(Kind::Memory), &mut Prng::new(1));
+    let bench = Bench::new(Kind::Memory);
+    let prng = &mut Prng::new(1);
     let mut batch = WriteBatch::new();
     batch.put(Cf::Default, b"a", b"unsynced");
     bench.engine.write(&batch).expect("write");

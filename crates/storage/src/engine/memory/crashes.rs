@@ -79,7 +79,8 @@ impl State {
         if failure.batch.is_none() {
             failure.batch = batch.cloned();
         }
-        let (path, cause) = (Path::new("memory"), "it was told to fail");
+        let path = Path::new("memory");
+        let cause = "it was told to fail";
         Err(EngineError::new(EngineErrorKind::Io, operation, path, cause))
     }
 }

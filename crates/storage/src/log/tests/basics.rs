@@ -273,7 +273,8 @@ fn readers_on_other_threads_see_what_is_written() {
     std::thread::scope(|scope| {
         scope.spawn(move || {
             loop {
-                let (low, high) = (reader.first_index(R1), reader.last_index(R1) + 1);
+                let low = reader.first_index(R1);
+                let high = reader.last_index(R1) + 1;
                 match reader.entries(R1, low, high, u64::MAX) {
                     Ok(found) => {
                         assert!((low..).zip(&found).all(|(i, found)| *found == entry(i, 1, 90)));

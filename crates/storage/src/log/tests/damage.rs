@@ -144,7 +144,9 @@ fn flip_every_byte() {
     let sample = Sample::new(&[3, 3, 2, 0, 3, 4, 2]);
     // The last writes carry what the last sync made durable; so do all before them.
     let vouched = sample.history.len() - 1 - 2;
-    let (mut refused, mut same, mut shorter) = (0, 0, 0);
+    let mut refused = 0;
+    let mut same = 0;
+    let mut shorter = 0;
     for path in files(&sample.disk) {
         for byte in 0..sample.disk.contents(&path).unwrap().len() as u64 {
             match after(&sample, |disk| disk.flip_bit(&path, byte * 8 + byte % 8)) {

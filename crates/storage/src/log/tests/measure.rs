@@ -96,7 +96,9 @@ fn a_write_and_its_sync() {
     let zeroed = disk.create(&folder.0.join("zeroed")).unwrap();
     zeroed.preallocate(8 << 20).unwrap();
     zeroed.sync_data().unwrap();
-    let (mut ours, mut appended, mut overwritten) = (Vec::new(), Vec::new(), Vec::new());
+    let mut ours = Vec::new();
+    let mut appended = Vec::new();
+    let mut overwritten = Vec::new();
     let mut offset = 0;
     for index in 1..=1000 {
         let one = batch(&[

@@ -118,7 +118,8 @@ impl Model {
     /// What a reader says of the log.
     fn of(reader: &LogReader) -> Model {
         let region = |id: RegionId| {
-            let (first, last) = (reader.first_index(id), reader.last_index(id));
+            let first = reader.first_index(id);
+            let last = reader.last_index(id);
             let entries = reader.entries(id, first, last + 1, u64::MAX).unwrap();
             assert_eq!(entries.len() as u64, last + 1 - first);
             for entry in &entries {

@@ -285,7 +285,8 @@ fn segments_are_prepared_ahead() {
         if prepared {
             preparer.prepare().unwrap();
         }
-        let (before, segments) = (disk.counts(), log.stats().segments);
+        let before = disk.counts();
+        let segments = log.stats().segments;
         let mut next = log.reader().last_index(R1) + 1;
         while log.stats().segments == segments {
             append(&mut log, R1, next, next);

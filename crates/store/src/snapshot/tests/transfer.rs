@@ -9,14 +9,16 @@ use super::*;
 
 /// A snapshot of region 2 with the contents of its files.
 fn made_up() -> (raft::Snapshot, Vec<u8>) {
-    let (a, b) = (noise(1, 5000), noise(2, 700));
+    let a = noise(1, 5000);
+    let b = noise(2, 700);
     let file = |cf, bytes: &[u8]| SnapshotFile {
         cf,
         size: bytes.len() as u64,
         checksum: crc32fast::hash(bytes),
     };
     let files = vec![file(Cf::Default, &a), file(Cf::Write, &b)];
-    let (region, (absorbed, collected)) = (region(2, "b", "y"), Default::default());
+    let region = region(2, "b", "y");
+    let (absorbed, collected) = Default::default();
     let data = SnapshotData { region, absorbed, collected, files }.encode();
     (raft::Snapshot { pos: POS, conf: ConfState::default(), data }, [a, b].concat())
 }
@@ -215,7 +217,8 @@ fn a_snapshot_leaves_as_much_room_as_it_takes() {
     let engine = Arc::new(MemoryEngine::with_disk(Arc::new(disk.clone())));
     let site = Site { engine, folder, dir: tempfile::tempdir().expect("a folder") };
     site.put(&[(Cf::Default, "zc", &noise(1, 5000))]);
-    let (region, wish) = (region(2, "b", "y"), Wish::default());
+    let region = region(2, "b", "y");
+    let wish = Wish::default();
     let build = || site.job(&region, &wish).run(&*site.engine, &site.folder);
     disk.set_capacity(Some(disk.used() + 9_000));
     let error = build().expect_err("too little would be left");
@@ -319,7 +322,8 @@ fn a_peer_waits_for_one_snapshot_at_a_time() {
         let region = region(2, "b", "y");
         let wish = Wish::default();
         let build = |to, index| {
-            let (to, pos) = (PeerId(to), LogPos { index, term: 6 });
+            let to = PeerId(to);
+            let pos = LogPos { index, term: 6 };
             BuildSnapshot { to, pos, ..source.job(&region, &wish) }
         };
         let run = |job: BuildSnapshot| job.run(&*source.engine, &source.folder).expect("built");
@@ -360,7 +364,8 @@ impl Snapshot for Fickle {
 fn a_snapshot_is_given_up_half_way_when_nobody_wants_it_any_more() {
     for kind in KINDS {
         let (source, _) = two_sites(kind);
-        let (region, wish) = (region(2, "b", "y"), Wish::default());
+        let region = region(2, "b", "y");
+        let wish = Wish::default();
         let job = source.job(&region, &wish);
         let snapshot = Arc::new(Fickle(job.snapshot.clone(), Mutex::new(Some(wish))));
         let made = BuildSnapshot { snapshot, ..job }.run(&*source.engine, &source.folder);

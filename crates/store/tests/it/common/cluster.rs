@@ -200,7 +200,8 @@ impl Cluster {
 
     /// A word about room for a snapshot arrives, or does not.
     pub(crate) fn carry_credit(&mut self, credit: SnapshotCredit, lost: bool) {
-        let (from, to) = (credit.from.store_id, credit.to.store_id);
+        let from = credit.from.store_id;
+        let to = credit.to.store_id;
         if !lost && !self.is_lost(from, to) {
             self.node(to.0).inbox.push(ShardInput::Credit(credit));
         }
@@ -208,7 +209,8 @@ impl Cluster {
 
     /// A message arrives, or does not.
     pub(crate) fn carry(&mut self, message: RaftMessage, lost: bool) {
-        let (from, to) = (message.from.store_id, message.to.store_id);
+        let from = message.from.store_id;
+        let to = message.to.store_id;
         let lost = lost
             || self.is_lost(from, to)
             || self.deaf.contains(&(message.region_id, message.to.store_id));
@@ -218,7 +220,8 @@ impl Cluster {
         let arrived = match &message.message.body {
             Body::Snapshot { snapshot, .. } => {
                 let arrived = !lost && self.carry_files(&message, snapshot);
-                let (region_id, to) = (message.region_id, message.to.id);
+                let region_id = message.region_id;
+                let to = message.to.id;
                 if !self.down.contains(&from) {
                     let sent = ShardInput::SnapshotSent { region_id, to, arrived };
                     self.node(from.0).inbox.push(sent);
@@ -236,7 +239,8 @@ impl Cluster {
     }
 
     fn carry_files(&mut self, message: &RaftMessage, snapshot: &raft::Snapshot) -> bool {
-        let (id, peer) = (message.region_id, message.to.id);
+        let id = message.region_id;
+        let peer = message.to.id;
         let from = self.node(message.from.store_id.0).folder.clone();
         let to = self.node(message.to.store_id.0).folder.clone();
         let Ok(mut reader) = from.reader(id, peer, snapshot) else { return false };
@@ -272,7 +276,8 @@ impl Cluster {
         if self.down.contains(&self.nodes[at].machine.store_id) {
             return;
         }
-        let (now, node) = (self.now, &mut self.nodes[at]);
+        let now = self.now;
+        let node = &mut self.nodes[at];
         match prng.below(4) {
             0 => node.turn_shard(now),
             1 => node.turn_log(),
@@ -345,7 +350,8 @@ impl Cluster {
             let at = self.serving(region).unwrap_or_else(|| self.leader_of(region));
             let slot = Slot::default();
             let header = header_of(&self.view(at, region));
-            let (writes, reply) = (writes.clone(), slot.reply());
+            let writes = writes.clone();
+            let reply = slot.reply();
             let proposal = Proposal { header, writes, only_in_term: None, reply };
             self.nodes[at].inbox.push(ShardInput::Propose(proposal));
             self.deliver();
@@ -374,7 +380,8 @@ impl Cluster {
     pub(crate) fn try_change(&mut self, region: RegionId, changes: &[PeerChange]) -> Slot {
         let at = self.serving(region).unwrap_or_else(|| self.leader_of(region));
         let slot = Slot::default();
-        let (header, changes) = (header_of(&self.view(at, region)), changes.to_vec());
+        let header = header_of(&self.view(at, region));
+        let changes = changes.to_vec();
         let request = ChangePeersRequest { header, changes, reply: slot.reply() };
         self.nodes[at].inbox.push(ShardInput::ChangePeers(request));
         self.deliver();
@@ -477,7 +484,8 @@ pub(crate) fn voter(id: u64, store: u64) -> PeerChange {
 }
 
 pub(crate) fn learner(id: u64, store: u64) -> PeerChange {
-    let (id, store_id) = (PeerId(id), StoreId(store));
+    let id = PeerId(id);
+    let store_id = StoreId(store);
     PeerChange::AddLearner(Peer { id, store_id, role: PeerRole::Learner })
 }
 

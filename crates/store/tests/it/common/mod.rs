@@ -149,7 +149,8 @@ impl Node {
             let (index, term) = birth.apply.truncated;
             SnapshotKey { region: birth.region.id, term, index }
         });
-        let (disk, keep) = (Arc::new(machine.disk.clone()), installing.collect::<Vec<_>>());
+        let disk = Arc::new(machine.disk.clone());
+        let keep = installing.collect::<Vec<_>>();
         let folder = SnapshotFolder::open(disk, Path::new("snap"), &keep).expect("it opens");
         let views = Arc::new(RegionViews::new(machine.store_id));
         let shard = Shard::new(config, log.reader(), views.clone());
@@ -287,7 +288,8 @@ impl Node {
             let mut cursor = snapshot.iter(cf, options).expect("readable");
             let mut valid = cursor.seek_to_first().expect("readable");
             while valid {
-                let (key, value) = (cursor.key().to_vec().into(), cursor.value().to_vec().into());
+                let key = cursor.key().to_vec().into();
+                let value = cursor.value().to_vec().into();
                 rows.push((cf, key, value));
                 valid = cursor.next().expect("readable");
             }
@@ -316,7 +318,8 @@ impl Node {
 
     pub(crate) fn read_index(&mut self) -> Slot {
         let slot = Slot::default();
-        let (header, reply) = (self.header(), slot.reply());
+        let header = self.header();
+        let reply = slot.reply();
         self.inbox.push(ShardInput::ReadIndex(ReadRequest { header, any_replica: false, reply }));
         slot
     }
@@ -325,7 +328,8 @@ impl Node {
     pub(crate) fn replica_read(&mut self, region: RegionId) -> Slot {
         let slot = Slot::default();
         let view = self.views.get(region).expect("the region is here");
-        let (header, reply) = (header_of(&view), slot.reply());
+        let header = header_of(&view);
+        let reply = slot.reply();
         self.inbox.push(ShardInput::ReadIndex(ReadRequest { header, any_replica: true, reply }));
         slot
     }

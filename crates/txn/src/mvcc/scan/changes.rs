@@ -77,7 +77,8 @@ mod tests {
 
     /// What is found of keys with these records: key, start and commit, kind.
     fn changes(since: u64, ts: u64, with_lock: bool) -> Result<Vec<(String, u64)>, TxnError> {
-        let (engine, mut batch) = (MemoryEngine::new(), WriteBatch::new());
+        let engine = MemoryEngine::new();
+        let mut batch = WriteBatch::new();
         let records = [
             ("a", 1, 2, WriteKind::Put),
             ("a", 5, 6, WriteKind::Put),
@@ -88,7 +89,8 @@ mod tests {
             ("c", 8, 8, WriteKind::Rollback),
         ];
         for (name, start_ts, commit_ts, kind) in records {
-            let (key, start_ts) = (Key::new(name), TimeStamp(start_ts));
+            let key = Key::new(name);
+            let start_ts = TimeStamp(start_ts);
             let place = key.versioned_data(TimeStamp(commit_ts));
             batch.put(Cf::Write, &place, &Write::new(kind, start_ts, None).encode());
             batch.put(Cf::Default, &key.versioned_data(start_ts), b"long");
@@ -98,9 +100,11 @@ mod tests {
             batch.put(Cf::Lock, Key::new("b").data(), &lock.encode());
         }
         engine.write(&batch).expect("memory");
-        let (range, peers) = (KeyRange::all(), Vec::new());
+        let range = KeyRange::all();
+        let peers = Vec::new();
         let region = Region { id: RegionId(2), range, epoch: INIT_EPOCH, peers, flashback: None };
-        let (snapshot, mut found) = (engine.snapshot(), Vec::new());
+        let snapshot = engine.snapshot();
+        let mut found = Vec::new();
         let read = ReadOptions::at(TimeStamp(ts));
         let mut reader = Reader::new(&*snapshot, &region);
         reader.for_each_change(&KeyRange::all(), TimeStamp(since), &read, |change| {

@@ -42,8 +42,10 @@ fn keys_are_in_order() {
         (Bytes::from(key), ts(prng.below(4)))
     };
     for _ in 0..5_000 {
-        let ((a, at_a), (b, at_b)) = (random(), random());
-        let (x, y) = (Key::new(a.clone()), Key::new(b.clone()));
+        let (a, at_a) = random();
+        let (b, at_b) = random();
+        let x = Key::new(a.clone());
+        let y = Key::new(b.clone());
         assert_eq!(x.cmp(&y), a.cmp(&b));
         let by_place = x.versioned_data(at_a).cmp(&y.versioned_data(at_b));
         assert_eq!(by_place, a.cmp(&b).then(at_b.cmp(&at_a)), "key ascending, time descending");
@@ -190,7 +192,8 @@ fn records_come_back() {
 fn damage_never_panics_and_a_cut_is_noticed_or_ends_a_field() {
     let mut prng = Prng::new(9);
     for _ in 0..3_000 {
-        let (lock, write) = (random_lock(&mut prng).encode(), random_write(&mut prng).encode());
+        let lock = random_lock(&mut prng).encode();
+        let write = random_write(&mut prng).encode();
         for record in [lock, write] {
             let cut = prng.below(record.len() as u64) as usize;
             let mut flipped = record.clone();

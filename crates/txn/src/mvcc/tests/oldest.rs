@@ -52,9 +52,11 @@ fn each_region_has_its_own() {
 fn one_pass_finds_what_a_look_at_each_lock_does() {
     let mut prng = Prng::new(4);
     for _ in 0..50 {
-        let (engine, mut locks) = (MemoryEngine::new(), Vec::new());
+        let engine = MemoryEngine::new();
+        let mut locks = Vec::new();
         for _ in 0..prng.below(40) {
-            let (key, ts) = (format!("{:02}", prng.below(60)), 1 + prng.below(100));
+            let key = format!("{:02}", prng.below(60));
+            let ts = 1 + prng.below(100);
             locks.retain(|(other, _)| *other != key);
             put(&engine, &key, LockKind::Put, ts);
             locks.push((key, ts));
@@ -62,7 +64,8 @@ fn one_pass_finds_what_a_look_at_each_lock_does() {
         let bound = |prng: &mut Prng| format!("{:02}", prng.below(60));
         let regions: Vec<Region> = (0..6)
             .map(|id| {
-                let (a, b) = (bound(&mut prng), bound(&mut prng));
+                let a = bound(&mut prng);
+                let b = bound(&mut prng);
                 region(2 + id, &a.clone().min(b.clone()), &a.max(b))
             })
             .collect();

@@ -14,7 +14,8 @@ use super::super::*;
 use crate::TxnError;
 
 fn region() -> Region {
-    let (range, peers) = (KeyRange::all(), Vec::new());
+    let range = KeyRange::all();
+    let peers = Vec::new();
     Region { id: RegionId(2), range, epoch: INIT_EPOCH, peers, flashback: None }
 }
 
@@ -33,7 +34,8 @@ fn random_data(prng: &mut Prng, engine: &MemoryEngine) -> BTreeMap<Bytes, Histor
         let key = Key::new(format!("key{i}"));
         let mut history = History::new();
         let mut newest: Option<(TimeStamp, Write)> = None;
-        let (mut at, length) = (0, prng.below(40));
+        let mut at = 0;
+        let length = prng.below(40);
         for _ in 0..length {
             at += 2 + prng.below(3);
             let (kind, outcome) = match prng.below(8) {
@@ -69,7 +71,8 @@ fn expected(history: &History, at: u64) -> Option<Bytes> {
 
 /// All rows as [`Rows`] has them, taken two at a time.
 fn one_by_one(reader: &mut Reader<'_>, read: &ReadOptions, reverse: bool) -> Vec<(Bytes, Bytes)> {
-    let (mut rows, mut all) = (reader.rows(read, false), Vec::new());
+    let mut rows = reader.rows(read, false);
+    let mut all = Vec::new();
     rows.begin(&KeyRange::all(), reverse).expect("readable");
     loop {
         let near = rows.each_near(&mut |pair| {
@@ -92,7 +95,8 @@ fn gets_and_scans_agree_with_a_model() {
         let mut prng = Prng::new(seed);
         let engine = MemoryEngine::new();
         let data = random_data(&mut prng, &engine);
-        let (snapshot, region) = (engine.snapshot(), region());
+        let snapshot = engine.snapshot();
+        let region = region();
         let mut reader = Reader::new(&*snapshot, &region);
         for _ in 0..30 {
             let at = if prng.one_in(8) { u64::MAX } else { prng.below(120) };
@@ -124,11 +128,14 @@ fn gets_and_scans_agree_with_a_model() {
 
 #[test]
 fn locks_are_judged_after_the_rows() {
-    let (engine, key, mut batch) = (MemoryEngine::new(), Key::new("k"), WriteBatch::new());
+    let engine = MemoryEngine::new();
+    let key = Key::new("k");
+    let mut batch = WriteBatch::new();
     let lock = Lock::new(LockKind::Put, key.user().clone(), ts(5), 1);
     batch.put(Cf::Lock, key.data(), &lock.encode());
     engine.write(&batch).expect("memory does not fail");
-    let (snapshot, region) = (engine.snapshot(), region());
+    let snapshot = engine.snapshot();
+    let region = region();
     let reader = Reader::new(&*snapshot, &region);
     let judge = |range: &KeyRange, read: ReadOptions| reader.takes_from_locks(range, &read);
     let all = KeyRange::all();
@@ -203,19 +210,23 @@ impl Snapshot for Counting {
         self.inner.multi_get(cf, keys)
     }
     fn iter(&self, cf: Cf, options: IterOptions) -> Result<Box<dyn Cursor + '_>, EngineError> {
-        let (inner, moves) = (self.inner.iter(cf, options)?, self.moves.clone());
+        let inner = self.inner.iter(cf, options)?;
+        let moves = self.moves.clone();
         Ok(Box::new(CountingCursor { inner, moves }))
     }
 }
 
 /// Moves of cursors for one read of `k` and one scan over it in each direction.
 fn cost(fill: impl Fn(&mut WriteBatch, &Key), at: TimeStamp) -> [u64; 3] {
-    let (engine, key, mut batch) = (MemoryEngine::new(), Key::new("k"), WriteBatch::new());
+    let engine = MemoryEngine::new();
+    let key = Key::new("k");
+    let mut batch = WriteBatch::new();
     fill(&mut batch, &key);
     engine.write(&batch).expect("memory does not fail");
     let moves = Arc::new(AtomicU64::new(0));
     let snapshot = Counting { inner: engine.snapshot(), moves: moves.clone() };
-    let (region, read) = (region(), ReadOptions::at(at));
+    let region = region();
+    let read = ReadOptions::at(at);
     let mut cost = [0; 3];
     for (i, cost) in cost.iter_mut().enumerate() {
         let mut reader = Reader::new(&snapshot, &region);
@@ -261,13 +272,16 @@ fn long_chains_cost_no_more_than_short_ones() {
 
 #[test]
 fn damage_is_named() {
-    let (engine, key, mut batch) = (MemoryEngine::new(), Key::new("k"), WriteBatch::new());
+    let engine = MemoryEngine::new();
+    let key = Key::new("k");
+    let mut batch = WriteBatch::new();
     batch.put(Cf::Lock, key.data(), b"Hh\0");
     batch.put(Cf::Write, &Key::new("w").versioned_data(ts(5)), b"?");
     let long = Write::new(WriteKind::Put, ts(3), None);
     batch.put(Cf::Write, &Key::new("x").versioned_data(ts(5)), &long.encode());
     engine.write(&batch).expect("memory does not fail");
-    let (snapshot, region) = (engine.snapshot(), region());
+    let snapshot = engine.snapshot();
+    let region = region();
     let mut reader = Reader::new(&*snapshot, &region);
     let mut get = |key: &'static str| reader.get(&Key::new(key), &ReadOptions::at(ts(9)));
     let Err(TxnError::Damaged { cf: Cf::Lock, cause: BadRecord::SharedLock, .. }) = get("k") else {
@@ -285,13 +299,15 @@ fn damage_is_named() {
 
 #[test]
 fn the_caller_can_interrupt() {
-    let (engine, mut batch) = (MemoryEngine::new(), WriteBatch::new());
+    let engine = MemoryEngine::new();
+    let mut batch = WriteBatch::new();
     let write = Write::new(WriteKind::Put, ts(1), Some("v".into())).encode();
     for i in 0..1000 {
         batch.put(Cf::Write, &Key::new(format!("{i:04}")).versioned_data(ts(2)), &write);
     }
     engine.write(&batch).expect("memory does not fail");
-    let (snapshot, region) = (engine.snapshot(), region());
+    let snapshot = engine.snapshot();
+    let region = region();
     let stop = || true;
     let mut reader = Reader::new(&*snapshot, &region).interrupted_by(&stop);
     let scan = Scan { limit: 10_000, ..Scan::default() };

@@ -22,8 +22,8 @@ fn write(prng: &mut Prng, store: &Store, model: &mut Model) {
     match prng.below(8) {
         0 => {
             let end = draw_key(prng, store);
-            let (deleted, unbounded) =
-                (writer.delete_range(Cf::Default, &key, &end), end.is_empty());
+            let deleted = writer.delete_range(Cf::Default, &key, &end);
+            let unbounded = end.is_empty();
             assert_eq!(deleted.is_ok(), unbounded || key < end);
             store.apply(deleted);
             model.retain(|k, _| *k < key || !(unbounded || *k < end));
@@ -44,7 +44,8 @@ fn write(prng: &mut Prng, store: &Store, model: &mut Model) {
 }
 
 fn check_scan(prng: &mut Prng, store: &Store, model: &Model) {
-    let (start, end) = (draw_key(prng, store), draw_key(prng, store));
+    let start = draw_key(prng, store);
+    let end = draw_key(prng, store);
     let reverse = prng.one_in(2);
     let limit = prng.below(12) as usize;
     let live = model.iter().filter(|(_, (_, expiry))| *expiry == 0 || *expiry > store.now_s);

@@ -49,7 +49,8 @@ fn v2_ranges_are_bounded_on_both_sides_within_the_raw_keys() {
     let store = Store::new(ApiVersion::V2);
     store.fill(&NAMES);
     let scan = |start: &'static str, end: &'static str, reverse| {
-        let (start, end) = (start.into(), end.into());
+        let start = start.into();
+        let end = end.into();
         let scan = Scan { cf: Cf::Default, start, end, limit: 10, key_only: true, reverse };
         store.read(|view| view.scan(&scan)).map(pairs)
     };
@@ -247,7 +248,8 @@ fn a_scan_gives_up_when_asked_to() {
         },
     };
     let scan = |limit| {
-        let (start, end) = (Bytes::new(), Bytes::new());
+        let start = Bytes::new();
+        let end = Bytes::new();
         view.scan(&Scan { cf: Cf::Default, start, end, limit, key_only: false, reverse: false })
     };
     assert_eq!(scan(10).expect("one question, answered with no").len(), 10);
@@ -277,7 +279,8 @@ fn rows_for_a_backup_say_when_they_expire_and_whether_there_are_more() {
         store.fill(&["a", "c"]);
         store.put("b", "b", if api.has_ttl() { 60 } else { 0 });
         let rows = |start: &str, bytes_max| {
-            let (start, end) = (store.key(start), store.key("z"));
+            let start = store.key(start);
+            let end = store.key("z");
             let (rows, has_more) =
                 store.read(|view| view.rows((&start, &end), bytes_max)).expect("legal");
             let rows = base::RawRow::decode_all(rows.into()).expect("whole rows");

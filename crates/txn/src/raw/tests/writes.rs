@@ -95,7 +95,8 @@ fn a_range_that_ends_before_it_begins_is_not_deleted() {
     for api in MODES {
         let store = Store::new(api);
         for (start, end) in [("c", "b"), ("b", "b")] {
-            let (start, end) = (store.key(start), store.key(end));
+            let start = store.key(start);
+            let end = store.key(end);
             let refused = store.writer().delete_range(Cf::Default, &start, &end);
             assert_eq!(refused, Err(RequestError::DeleteRangeOrder { start, end }));
         }
@@ -116,7 +117,8 @@ fn v2_writes_stay_among_the_raw_keys() {
     let writer = Store::new(ApiVersion::V2).writer();
     let refused = RequestError::KeyMode { key: "x".into() };
     let is_refused = |result: Result<(), RequestError>| result == Err(refused.clone());
-    let (bad, good) = (Bytes::from("x"), Bytes::from("r"));
+    let bad = Bytes::from("x");
+    let good = Bytes::from("r");
     assert!(is_refused(writer.put(Cf::Default, &bad, Bytes::new(), 0).map(drop)));
     assert!(is_refused(writer.delete(Cf::Default, &bad).map(drop)));
     assert!(is_refused(writer.delete_range(Cf::Default, &bad, &good).map(drop)));

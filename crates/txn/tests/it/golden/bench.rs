@@ -50,7 +50,8 @@ impl Bench {
                     None if name.is_empty() => Bytes::new(),
                     None => key(name).region(),
                 };
-                let (start, end) = (args.next().unwrap_or(""), args.next().unwrap_or(""));
+                let start = args.next().unwrap_or("");
+                let end = args.next().unwrap_or("");
                 self.node.region = region(KeyRange::new(bound(start), bound(end)));
             }
             "memory" => self.node.in_memory = args.next() == Some("on"),
@@ -86,8 +87,10 @@ impl Bench {
 
     /// Puts a record where it is to be found.
     fn version(&mut self, args: &mut Args<'_>) -> Fallible<String> {
-        let (start, mut commit) = (args.ts("start")?, args.ts("commit")?);
-        let (protected, fence) = (args.flag("protected"), args.text("fence"));
+        let start = args.ts("start")?;
+        let mut commit = args.ts("commit")?;
+        let protected = args.flag("protected");
+        let fence = args.text("fence");
         let name = args.next().map(str::to_owned);
         let items = match &name {
             Some(name) if name.starts_with("rollback/") => {
@@ -184,7 +187,8 @@ impl Bench {
             ));
         }
         for (key, lock) in self.node.concurrency.locks() {
-            let (key, lock) = (show::text(key.user()), show::lock(lock));
+            let key = show::text(key.user());
+            let lock = show::lock(lock);
             lines.push(format!("shown to readers: lock {key} = {lock}"));
         }
         if lines.is_empty() { "nothing".to_owned() } else { lines.join("\n") }

@@ -87,9 +87,11 @@ impl Bench {
     }
 
     fn scan_lock(&mut self, args: &mut Args<'_>) -> Fallible<String> {
-        let (max, limit) = (args.ts("max")?, args.number("limit")? as usize);
+        let max = args.ts("max")?;
+        let limit = args.number("limit")? as usize;
         let mut bound = || Bytes::copy_from_slice(args.next().unwrap_or("").as_bytes());
-        let (start, end) = (bound(), bound());
+        let start = bound();
+        let end = bound();
         let read = ReadOptions::at(max);
         if let Err(refused) = self.node.concurrency.begin_read_range(&KeyRange::all(), &read) {
             return Ok(show_refused(&refused));

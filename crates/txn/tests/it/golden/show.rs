@@ -138,7 +138,8 @@ pub fn changes(changes: &Changes) -> String {
             0 => String::new(),
             _ => format!(", committed at {}", ts(released.commit_ts)),
         };
-        let (key, start) = (text(released.key.user()), ts(released.start_ts));
+        let key = text(released.key.user());
+        let start = ts(released.start_ts);
         lines.push(format!("  released {key} of {start}{how}"));
     }
     lines.join("\n")

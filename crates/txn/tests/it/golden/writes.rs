@@ -24,7 +24,8 @@ impl Bench {
         match name {
             "prewrite" => self.prewrite(args),
             "commit" => {
-                let (start_ts, commit_ts) = (args.ts("start")?, args.ts("at")?);
+                let start_ts = args.ts("start")?;
+                let commit_ts = args.ts("at")?;
                 let commit = Commit { keys: args.keys(), start_ts, commit_ts, ..Commit::default() };
                 let reply = |at: &TimeStamp| format!("committed at {}", show::ts(*at));
                 Ok(self.act(commit.keys.clone(), None, reply, |reader, _| commit.run(reader)))
@@ -36,7 +37,8 @@ impl Bench {
                 Ok(self.act(keys, None, |_| "ok".into(), |reader, _| command.run(reader)))
             }
             "cleanup" => {
-                let (start_ts, current_ts) = (args.ts("start")?, args.ts("now")?);
+                let start_ts = args.ts("start")?;
+                let current_ts = args.ts("now")?;
                 let command = Cleanup { key: args.key()?, start_ts, current_ts };
                 let reply = |at: &TimeStamp| match at.0 {
                     0 => "rolled back".to_owned(),
@@ -46,7 +48,8 @@ impl Bench {
                 Ok(self.act(keys, None, reply, |reader, _| command.run(reader)))
             }
             "heart-beat" => {
-                let (start_ts, min_commit_ts) = (args.ts("start")?, args.ts("min_commit")?);
+                let start_ts = args.ts("start")?;
+                let min_commit_ts = args.ts("min_commit")?;
                 let advise_ttl_ms = args.number("ttl")?;
                 let primary = args.key()?;
                 let beat = HeartBeat { primary, start_ts, advise_ttl_ms, min_commit_ts };
@@ -155,7 +158,8 @@ impl Bench {
     }
 
     fn unlock(&mut self, args: &mut Args<'_>) -> Fallible<String> {
-        let (start_ts, for_update_ts) = (args.ts("start")?, args.ts("fut")?);
+        let start_ts = args.ts("start")?;
+        let for_update_ts = args.ts("fut")?;
         let mut command = PessimisticRollback { keys: args.keys(), start_ts, for_update_ts };
         if command.keys.is_empty() {
             let found = self.node.read(|reader| command.find(reader, &KeyRange::all(), 0))?;
@@ -290,7 +294,8 @@ impl Bench {
     }
 
     fn prepare_flashback(&mut self, args: &mut Args<'_>) -> Fallible<String> {
-        let (start_ts, version) = (args.ts("start")?, args.ts("to")?);
+        let start_ts = args.ts("start")?;
+        let version = args.ts("to")?;
         let command = PrepareFlashback { range: range(args), start_ts, version };
         let locks = match self.node.read(|reader| command.find_locks(reader, &KeyRange::all())) {
             Ok(found) => found.locks,
@@ -306,7 +311,9 @@ impl Bench {
     }
 
     fn flashback(&mut self, args: &mut Args<'_>) -> Fallible<String> {
-        let (start_ts, version, commit_ts) = (args.ts("start")?, args.ts("to")?, args.ts("at")?);
+        let start_ts = args.ts("start")?;
+        let version = args.ts("to")?;
+        let commit_ts = args.ts("at")?;
         let command = Flashback { range: range(args), start_ts, version, commit_ts };
         let keys = match self.node.read(|reader| command.find_keys(reader, &KeyRange::all())) {
             Ok((keys, _)) => keys,

@@ -107,7 +107,8 @@ pub struct Transfer {
 impl Transfer {
     pub fn begin(around: &mut Around<'_>) -> Self {
         let start_ts = (around.tso)();
-        let (from, step) = (around.prng.below(ACCOUNTS), around.prng.below(ACCOUNTS - 1) + 1);
+        let from = around.prng.below(ACCOUNTS);
+        let step = around.prng.below(ACCOUNTS - 1) + 1;
         let log = |name: &str| Key::new(format!("{name}{}", start_ts.0));
         let is_lone = around.prng.one_in(6);
         let both = vec![account(from), account((from + step) % ACCOUNTS), log("log")];
@@ -340,7 +341,8 @@ impl Transfer {
             self.commit_ts = self.min_commit_ts;
             self.told = Some(Told::Committed(self.commit_ts));
             self.phase = Phase::Over;
-            let (start_ts, commit_ts) = (self.start_ts, self.commit_ts);
+            let start_ts = self.start_ts;
+            let commit_ts = self.commit_ts;
             let first = Commit {
                 keys: vec![self.keys[0].clone()],
                 start_ts,
@@ -357,20 +359,23 @@ impl Transfer {
     fn commit(&mut self, around: &mut Around<'_>) {
         self.phase = Phase::Committing;
         self.commit_ts = (around.tso)();
-        let (start_ts, commit_ts) = (self.start_ts, self.commit_ts);
+        let start_ts = self.start_ts;
+        let commit_ts = self.commit_ts;
         let keys = vec![self.keys[0].clone()];
         around.send.push(Rpc::Commit(Commit { keys, start_ts, commit_ts, ..Commit::default() }));
     }
 
     fn commit_rest(&mut self, around: &mut Around<'_>) {
-        let (start_ts, commit_ts) = (self.start_ts, self.commit_ts);
+        let start_ts = self.start_ts;
+        let commit_ts = self.commit_ts;
         let keys = self.keys[1..].to_vec();
         around.forget.push(Rpc::Commit(Commit { keys, start_ts, commit_ts, ..Commit::default() }));
     }
 
     fn give_up(&mut self, around: &mut Around<'_>) {
         self.phase = Phase::RollingBack;
-        let (start_ts, keys) = (self.start_ts, self.keys.clone());
+        let start_ts = self.start_ts;
+        let keys = self.keys.clone();
         if self.pessimistic && around.prng.one_in(2) {
             let for_update_ts = self.for_update_ts;
             let keys = keys[..2].to_vec();
@@ -424,7 +429,8 @@ impl Resolver {
             Answer::Status(TxnStatus::Committed(at), _) => self.resolve(at, around),
             Answer::Status(TxnStatus::RolledBack, action) => {
                 if self.met.lock.kind == txn::mvcc::LockKind::Pessimistic {
-                    let (start_ts, for_update_ts) = (self.met.lock.start_ts, TimeStamp::MAX);
+                    let start_ts = self.met.lock.start_ts;
+                    let for_update_ts = TimeStamp::MAX;
                     let keys = vec![Key::new(self.met.key.clone())];
                     let unlock = PessimisticRollback { keys, start_ts, for_update_ts };
                     around.forget.push(Rpc::Unlock(unlock));

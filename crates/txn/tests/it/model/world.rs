@@ -92,7 +92,8 @@ impl World {
         node.in_memory = prng.one_in(2);
         let start = Write::new(WriteKind::Put, TimeStamp(1), Some(MONEY.to_string().into()));
         for i in 0..ACCOUNTS {
-            let (key, value) = (account(i).versioned_region(TimeStamp(2)), start.encode().into());
+            let key = account(i).versioned_region(TimeStamp(2));
+            let value = start.encode().into();
             node.write(&[Mutation::Put { cf: Cf::Write, key, value }]);
         }
         Self {
@@ -174,12 +175,15 @@ impl World {
 
     /// Lets a task act, and puts on the lines what it sends. `None`: a new task.
     fn act(&mut self, task: Option<usize>, act: Act<'_>) {
-        let (mut logical, now_ms) = (self.logical, self.now_ms);
+        let mut logical = self.logical;
+        let now_ms = self.now_ms;
         let mut tso = || {
             logical += 1;
             TimeStamp::compose(now_ms, logical)
         };
-        let (send, forget, spawn) = (Vec::new(), Vec::new(), Vec::new());
+        let send = Vec::new();
+        let forget = Vec::new();
+        let spawn = Vec::new();
         let mut around = Around { prng: &mut self.prng, tso: &mut tso, send, forget, spawn };
         let who = task.map(|task| &mut self.tasks[task].who);
         let new = act(who, &mut around);
@@ -301,11 +305,13 @@ impl World {
         match rpc {
             Rpc::Get { keys, ts } => Ok((Answer::Rows(self.get(&keys, ts)), None)),
             Rpc::Lock(r) => {
-                let (keys, reads_at) = (r.latch_keys().cloned().collect(), r.reads_at());
+                let keys = r.latch_keys().cloned().collect();
+                let reads_at = r.reads_at();
                 self.write(keys, reads_at, Answer::Lock, |reader, _| r.run(reader))
             }
             Rpc::Prewrite(r) => {
-                let (keys, reads_at) = (r.latch_keys().cloned().collect(), r.reads_at());
+                let keys = r.latch_keys().cloned().collect();
+                let reads_at = r.reads_at();
                 self.write(keys, reads_at, Answer::Prewrite, |reader, concurrency| {
                     Ok(r.plan(reader)?.publish(concurrency))
                 })
@@ -320,7 +326,8 @@ impl World {
                 self.write(r.keys.clone(), None, |()| Answer::Done, |reader, _| r.run(reader))
             }
             Rpc::Status(r) => {
-                let (keys, reads_at) = (vec![r.primary.clone()], r.reads_at());
+                let keys = vec![r.primary.clone()];
+                let reads_at = r.reads_at();
                 let answer = |(status, action)| Answer::Status(status, action);
                 self.write(keys, reads_at, answer, |reader, _| r.run(reader))
             }
@@ -425,7 +432,9 @@ impl World {
     fn resolve_now(&mut self, info: LockInfo) {
         let ts = self.tso();
         let mut tso = || ts;
-        let (send, forget, spawn) = (Vec::new(), Vec::new(), Vec::new());
+        let send = Vec::new();
+        let forget = Vec::new();
+        let spawn = Vec::new();
         let mut prng = self.prng.fork();
         let mut around = Around { prng: &mut prng, tso: &mut tso, send, forget, spawn };
         let mut resolver = Resolver::new(info);

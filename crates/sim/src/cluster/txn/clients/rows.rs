@@ -31,7 +31,8 @@ fn row_key(handle: i64) -> Vec<u8> {
 }
 
 fn entry_key(balance: i64, handle: i64) -> Vec<u8> {
-    let (balance, handle) = (comparable(balance), comparable(handle));
+    let balance = comparable(balance);
+    let handle = comparable(handle);
     [&TABLE[..], b"_i", &comparable(1), &[3], &balance, &[3], &handle].concat()
 }
 
@@ -56,7 +57,8 @@ fn balance(row: &Bytes) -> i64 {
 /// A scan of balances and handles, of the rows or of the index.
 fn plan(of_index: bool) -> Bytes {
     let column = |column_id, pk_handle| {
-        let (column_len, decimal) = (-1, -1);
+        let column_len = -1;
+        let decimal = -1;
         tipb::ColumnInfo {
             column_id,
             pk_handle,
@@ -79,7 +81,8 @@ fn plan(of_index: bool) -> Bytes {
             ..<_>::default()
         },
     };
-    let (executors, encode_type) = (vec![scan], EncodeType::TypeChunk.into());
+    let executors = vec![scan];
+    let encode_type = EncodeType::TypeChunk.into();
     let plan =
         tipb::DagRequest { executors, output_offsets: vec![0, 1], encode_type, ..<_>::default() };
     plan.encode_to_vec().into()
@@ -157,7 +160,8 @@ impl Worker {
         for (plan, mark) in PLANS.iter().zip([b'r', b'i']) {
             let page = [0, 1, 3][self.prng.below(3) as usize];
             let bound = |mark| [&TABLE[..], &[b'_', mark]].concat();
-            let (start, end) = (bound(mark), bound(mark + 1));
+            let start = bound(mark);
+            let end = bound(mark + 1);
             let Ok(answers) = snapshot.compute(plan, (&start[..], &end[..]), page).await else {
                 return;
             };
@@ -165,7 +169,8 @@ impl Worker {
             rows.sort_unstable();
             found.push(rows);
         }
-        let (ts, sum) = (snapshot.timestamp(), found[0].iter().map(|(_, b)| b).sum::<i64>());
+        let ts = snapshot.timestamp();
+        let sum = found[0].iter().map(|(_, b)| b).sum::<i64>();
         assert_eq!(sum, 0, "snapshot isolation: rows of a plan at {ts}: {:?}", found[0]);
         assert_eq!(found[0], found[1], "snapshot isolation: rows and index of plans at {ts}");
         self.recorder.summed();
