@@ -69,14 +69,14 @@ pub fn decode_bytes_to(data: &[u8], out: &mut Vec<u8>) -> Option<usize> {
 pub fn first_from(bound: &[u8]) -> Vec<u8> {
     match decode_bytes(bound) {
         Some((key, taken)) if taken == bound.len() => key,
-        // Below all keys that go on from here, and above this one.
+        // `key` followed by a zero byte is the smallest key above `key`.
         Some((key, _)) => [&key[..], &[0]].concat(),
         None => first_from_no_encoding(bound),
     }
 }
 
-/// The same where `bound` begins no encoding: whole groups stand for what is in them, and of what
-/// is left trailing zeros add nothing.
+/// `first_from` for a `bound` that begins with no valid encoding: whole groups stand for their
+/// content, and trailing zeros of the remainder are dropped.
 fn first_from_no_encoding(bound: &[u8]) -> Vec<u8> {
     let mut key = Vec::with_capacity(bound.len());
     for group in bound.chunks(GROUP + 1) {

@@ -17,7 +17,7 @@ pub struct Entry {
     pub data: Bytes,
 }
 
-/// What an entry holds. The numbers are those of `eraftpb.EntryType`, on the wire and on disk.
+/// The kind of an entry's payload. The numbers match `eraftpb.EntryType`, on the wire and on disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(u8)]
 pub enum EntryKind {

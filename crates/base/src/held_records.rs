@@ -2,10 +2,10 @@
 
 use crate::TimeStamp;
 
-/// What a store can say of the records (commits, rollbacks) of all its regions together.
+/// A bound on the timestamps of the records (commits, rollbacks) in all regions of a store.
 ///
-/// A new leader knows what it proposes itself, and the earlier leaders are gone. But each replica
-/// applies all records of its region, so its store knows how new they are.
+/// A new leader knows only its own proposals, and the earlier leaders are gone. But each replica
+/// applies all records of its region, so its store knows how new the records are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HeldRecords {
     /// Records that were applied since the store was started are at most as new as this.

@@ -70,7 +70,7 @@ impl RegionId {
 }
 
 impl PeerId {
-    /// Nobody: the leader when none is known, the vote when none was given.
+    /// No peer: the leader when no leader is known, the vote when no vote was given.
     pub const NONE: PeerId = PeerId(0);
 
     /// The founder's replica of the system region, reserved like the region's own id.

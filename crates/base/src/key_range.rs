@@ -64,7 +64,7 @@ impl KeyRange {
         follows(other, self).then(|| KeyRange { start: other.start.clone(), end: self.end.clone() })
     }
 
-    /// The keys that lie in both. May be [empty](Self::is_empty).
+    /// The keys that lie in both ranges. May be [empty](Self::is_empty).
     pub fn intersect(&self, other: &KeyRange) -> KeyRange {
         let start = self.start.clone().max(other.start.clone());
         let end = match (self.end.is_empty(), other.end.is_empty()) {

@@ -1,9 +1,9 @@
-//! Values that everything shares.
+//! Value types shared by all crates.
 //!
-//! Every other crate depends on this one and this one on none of them. It holds numbers with names,
-//! key ranges, region descriptors, timestamps, the memcomparable codec and a seeded generator.
-//! Nothing here does anything: no clock, no disk, no thread. Time is a number ([`Instant`]) that
-//! whoever drives the code supplies.
+//! Every other crate depends on `base`, and `base` depends on no other crate of the workspace. The
+//! crate holds ids, key ranges, region descriptors, timestamps, the memcomparable codec and a
+//! seeded generator. The code uses no clock, no disk and no thread. Time is a number ([`Instant`])
+//! that the caller supplies.
 //!
 //! ```text
 //!    ids ── RegionId StoreId PeerId ClusterId, Index, Term     entry ── one entry of a raft log

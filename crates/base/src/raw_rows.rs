@@ -18,11 +18,12 @@ const HEAD: usize = 16;
 /// The answer begins with a byte: 1 if the range goes on behind the last row, 0 if it does not.
 pub const ROWS_PLUGIN: &str = "pontoon-rows";
 
-/// The same for what transactions did. The request's data has, all little endian: how many bytes to
-/// send, about (u32), the timestamp of the read, and the one after which changes count (u64); 0:
-/// every key with a value. Deleted keys are rows that expired at [`DELETED_S`].
+/// The plug-in that sends the changes of transactions as such rows. The request's data holds,
+/// little endian: the approximate number of bytes to send (u32), the timestamp of the read, and the
+/// timestamp after which changes count (u64; 0 means every key with a value). Deleted keys are rows
+/// that expired at [`DELETED_S`].
 ///
-/// The answer may also begin with 2: then the rest is the `KeyError` of what is in the way.
+/// The answer may also begin with 2: the rest is then the `KeyError` that blocked the read.
 pub const CHANGES_PLUGIN: &str = "pontoon-changes";
 
 /// When the row of a deleted key expired: soon after 1970.
@@ -74,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_come_back_and_what_is_cut_off_is_none() {
+    fn rows_round_trip_and_truncated_rows_are_refused() {
         let rows = [("", "", 0), ("k", "value", 0), ("key", "", u64::MAX)];
         let mut bytes = Vec::new();
         let mut ends = vec![0];

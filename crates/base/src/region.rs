@@ -1,9 +1,8 @@
-//! The descriptor of a region: what it is called, which keys it holds, who replicates it, and how
-//! often that changed.
+//! The descriptor of a region: id, key range, replicas, and the epoch that counts their changes.
 //!
-//! A `Region` is a value. Nothing changes one in place: a split or a change of members makes a new
-//! one, and the applier (crate `store`) alone decides which is current. Everybody else holds an
-//! `Arc` that may lag and never leads.
+//! A `Region` is an immutable value: a split or a change of members makes a new descriptor, and the
+//! applier (crate `store`) alone decides which descriptor is current. All other code holds an `Arc`
+//! that may lag behind the applier but is never ahead.
 
 use std::fmt;
 
@@ -38,8 +37,8 @@ impl fmt::Display for Epoch {
     }
 }
 
-/// What a replica does in its group. The two middle roles exist while a joint change of members is
-/// in progress.
+/// The role of a replica in its group. The two middle roles exist while a joint change of members
+/// is in progress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum PeerRole {
     /// Votes and counts towards the quorum.
@@ -67,7 +66,7 @@ pub struct Peer {
     pub id: PeerId,
     /// The store it lies on.
     pub store_id: StoreId,
-    /// What it does there.
+    /// The replica's role in the group.
     pub role: PeerRole,
 }
 
@@ -91,24 +90,24 @@ pub struct Region {
     /// The replicas, in no particular order; at most one a store. Empty: the region is known by its
     /// id alone.
     pub peers: Vec<Peer>,
-    /// Set while the data is being flashed back (made what it was at some time): when that began.
-    /// Nobody else changes the region meanwhile, nor reads it as of then or later. Not counted by
-    /// the epoch.
+    /// The start timestamp of a flashback in progress (a reset of the data to an earlier time).
+    /// Meanwhile the region refuses other writes, and reads at or after this timestamp. Not counted
+    /// by the epoch.
     pub flashback: Option<TimeStamp>,
 }
 
-/// Where a region is cut, and what the new region to the left of that key is called.
+/// A split key, and the ids of the new region to the left of the key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut {
     /// The first key that is no longer the new region's.
     pub key: Bytes,
     /// The new region.
     pub region_id: RegionId,
-    /// Its peers, one for each of the old region's and in their order.
+    /// Peer ids of the new region, in the order of the old region's peers and equal in number.
     pub peer_ids: Vec<PeerId>,
 }
 
-/// What becomes of one replica of a region.
+/// A change of members that concerns a single replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerChange {
     /// A new replica that votes, or a learner that is promoted.
@@ -120,7 +119,7 @@ pub enum PeerChange {
 }
 
 impl PeerChange {
-    /// Whose replica it is about.
+    /// The id of the affected peer.
     pub fn peer_id(&self) -> PeerId {
         match self {
             Self::AddVoter(peer) | Self::AddLearner(peer) => peer.id,
@@ -320,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn the_parts_cover_what_the_region_did() {
+    fn the_parts_of_a_split_cover_the_old_range() {
         let (right, new) = region().split(&[cut("f", 20), cut("m", 21)]).expect("they fit");
         let ranges: Vec<_> = new.iter().chain([&right]).map(|r| (r.id.0, &r.range)).collect();
         assert_eq!(ranges[0], (20, &KeyRange::new("b", "f")));

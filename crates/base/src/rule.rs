@@ -1,14 +1,14 @@
 //! The rules of `storage`, `store`, `placement` and `txn` by name, so that a test can break one and
 //! see that the checks find it.
 //!
-//! Where a rule is kept the code asks [`keep`]. That is always true, and costs nothing, but in
-//! builds with the feature `mutations`: there a thread can be told to break one rule
-//! (`break_rule`). Nobody should ever ship such a build. (The rules of `raft` are in that crate.)
+//! Code that enforces a rule calls [`keep`]. The call is always true, and free, except in builds
+//! with the feature `mutations`: there a thread can be told to break one rule (`break_rule`). Never
+//! ship such a build. (The rules of `raft` are in that crate.)
 
 /// A rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
-    /// What a message promises is synced before it leaves.
+    /// The state that a message acknowledges is synced before the message is sent.
     SyncBeforeAcknowledging,
     /// Nothing leaves the log before the engine was synced past it (W1).
     SyncBeforeLogShrinks,
@@ -24,7 +24,7 @@ pub enum Rule {
     RoundBeginsOnce,
     /// A lease is shorter than an election timeout.
     LeaseEndsBeforeTimeout,
-    /// Nobody reads under a lease while a split is on its way.
+    /// Lease reads are refused while a split is in flight.
     SplitFencesReads,
     /// Writes are void when the range changed since they were proposed.
     WritesOfThisRange,
@@ -46,7 +46,7 @@ pub enum Rule {
     SecondLook,
     /// A proposal is answered by its own entry, not by one in its place.
     AnswerOwnTerm,
-    /// What was computed in one term is not written in another.
+    /// Writes computed in a term are never written in a different term.
     OnlyInTerm,
     /// Proposals are checked again if the range changed in the same turn.
     CheckAgainWhenProposing,
@@ -58,7 +58,7 @@ pub enum Rule {
     HoldWhileInstalling,
     /// A split that is applied again does not bring back what left.
     OldSplitsMakeNothing,
-    /// What the log knew to be committed is known after a restart, applied or not.
+    /// The commit index in the log survives a restart, whether the entries were applied or not.
     CommitFromLog,
     /// The log of a region that was just born is begun at the next start.
     BeginLogAfterSplit,
@@ -68,15 +68,15 @@ pub enum Rule {
     IdsAboveSaved,
     /// A report that is older than what is known is refused.
     StaleReports,
-    /// Nobody reads under a lease while a merge is on its way.
+    /// Lease reads are refused while a merge is in flight.
     MergeFencesReads,
-    /// What a leader has not synced it may lose: it counts among those who merge.
+    /// A leader may lose unsynced entries, so a merge counts its durable index like a follower's.
     MergeCountsLeader,
     /// A region that merges keeps the end of its log.
     MergeKeepsLog,
     /// A merge is void when the source changed since it was proposed.
     MergeOfThisEpoch,
-    /// Nobody is taken over when the target changed since the source named it.
+    /// The source is not taken over if the target changed since the source named it.
     TakeOverOfThisEpoch,
     /// A source ends with the entry that began this merge, not an earlier one that was off.
     EndOfThisMerge,
@@ -86,7 +86,7 @@ pub enum Rule {
     ProofBeforeRollback,
     /// No snapshot is made of a region that merges.
     NoSnapshotWhileMerging,
-    /// Whoever speaks to a region that is gone is told what became of it.
+    /// A message to a merged region is answered with the region that absorbed it.
     MergeIsTold,
     /// A region that is closed takes no writes, whenever they were proposed.
     ClosedTakesNothing,
@@ -104,11 +104,11 @@ pub enum Rule {
     PushMinCommitTs,
     /// A commit is not below the bound that readers pushed.
     CommitAboveBound,
-    /// Whoever commits holds the lock.
+    /// A transaction commits only keys on which it holds the lock.
     CommitOwnLock,
     /// A prewrite fails if the key was written since the transaction began.
     PrewriteSeesConflicts,
-    /// A prewrite fails if somebody else has the lock.
+    /// A prewrite fails if another transaction holds the lock.
     PrewriteSeesLocks,
     /// A prewrite that comes again finds that its transaction is over.
     PrewriteOnce,
@@ -138,7 +138,7 @@ pub enum Rule {
     LatchUntilApplied,
     /// A leader notes the records that it writes, for prewrites that do not look.
     NoteRecords,
-    /// Such a prewrite is of a time after everything that others wrote.
+    /// A prewrite skips the lookup only if it is newer than all records not noted by the leader.
     RecordsBelowFloor,
 }
 
@@ -191,7 +191,7 @@ impl Rule {
         Self::SilenceWakes,
     ];
 
-    /// Those of `txn`.
+    /// The rules of crate `txn`.
     pub const OF_TXN: &[Self] = &[
         Self::RecordRollbacks,
         Self::ProtectRollbacks,
@@ -236,7 +236,7 @@ pub fn keep(rule: Rule) -> bool {
     BROKEN.get() != Some(rule)
 }
 
-/// From now on this thread breaks this rule, or none.
+/// Sets the rule that the current thread breaks from now on; `None` restores all rules.
 #[cfg(feature = "mutations")]
 pub fn break_rule(rule: Option<Rule>) {
     BROKEN.set(rule);

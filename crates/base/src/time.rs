@@ -3,7 +3,7 @@
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
-/// Units of time as people write them, in nanoseconds. A name stands before those that begin it.
+/// Units of time as people write them, in nanoseconds. A name precedes its own prefixes.
 const UNITS: [(&str, u64); 7] = [
     ("ns", 1),
     ("us", 1_000),
@@ -57,7 +57,7 @@ pub struct Instant(pub u64);
 impl Instant {
     /// The driver's start.
     pub const ZERO: Instant = Instant(0);
-    /// Later than all others: never.
+    /// The latest instant, which stands for "never".
     pub const MAX: Instant = Instant(u64::MAX);
 
     /// How long after `earlier` this is; zero if it is not after.
@@ -67,7 +67,7 @@ impl Instant {
     }
 }
 
-/// Whatever is later than [`Instant::MAX`] is that: `Duration::MAX` means "for ever".
+/// Saturates at [`Instant::MAX`], so `Duration::MAX` means "for ever".
 impl Add<Duration> for Instant {
     type Output = Instant;
 
@@ -77,7 +77,7 @@ impl Add<Duration> for Instant {
     }
 }
 
-/// Whatever is earlier than [`Instant::ZERO`] is that.
+/// Saturates at [`Instant::ZERO`].
 impl Sub<Duration> for Instant {
     type Output = Instant;
 
