@@ -31,7 +31,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// How a client of HTTP/2 begins.
 const HTTP2: &[u8] = b"PRI";
 
-/// All that it says before its first frame (RFC 9113, 3.4).
+/// The preface that an HTTP/2 client sends before its first frame (RFC 9113, 3.4).
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// The frame with which a request begins (RFC 9113, 6.2).
@@ -40,10 +40,10 @@ const HEADERS: u8 = 1;
 /// The frame that both sides send first, empty (RFC 9113, 6.5).
 const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
 
-/// What is said to those who speak plain text where TLS is spoken. JSON, like all refusals.
+/// The answer to a plain-text client on a TLS port. JSON, like all refusals.
 const TLS_ONLY: &str = "\"this port speaks TLS: https:// and a client certificate are needed\"";
 
-/// Takes what comes to a node's port.
+/// Accepts the connections to a node's port.
 #[derive(Debug, Default)]
 pub struct Acceptor {
     certificates: Option<Certificates>,
@@ -56,20 +56,20 @@ impl Acceptor {
         Self { certificates, told: Mutex::default() }
     }
 
-    /// Agrees with the other side on how to speak. `first` is its first byte, which is still to be
-    /// read. None if they do not understand each other; the log says why.
+    /// Negotiates TLS or plain text with the peer. `first` is the peer's first byte, which is still
+    /// unread. Returns `None` if the negotiation fails; the log says why.
     pub async fn accept(&self, stream: TcpStream, peer: SocketAddr, first: u8) -> Option<Stream> {
         let speaks_tls = first == HANDSHAKE;
         let Some(certificates) = &self.certificates else {
             if speaks_tls {
                 self.tell(peer, "it speaks TLS, which [security] does not switch on here");
             }
-            // The answer is one in plain text, by which clients recognise what is wrong.
+            // Answer in plain text, so that the client recognises the mismatch.
             return Some(Stream::Plain(stream));
         };
         if !speaks_tls {
             self.tell(peer, "it speaks plain text, and this node speaks TLS");
-            // Nobody may be there to hear it.
+            // Best effort: the client may be gone already.
             let _ = tokio::time::timeout(FAREWELL_TIMEOUT, refuse(stream)).await;
             return None;
         }

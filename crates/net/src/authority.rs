@@ -1,6 +1,6 @@
-//! An authority of one's own, to try TLS out: `pontoon dev --tls` and the tests have one.
+//! A private certificate authority for trying TLS out, used by `pontoon dev --tls` and the tests.
 //!
-//! Its key is never written down, so what it has signed is all that it will ever have signed.
+//! The authority's key is never stored, so no further certificates can be signed later.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -23,7 +23,7 @@ pub struct Authority {
     folder: PathBuf,
 }
 
-/// Who gets a certificate.
+/// The subject of a certificate.
 #[derive(Clone, Copy, Debug)]
 pub struct Holder<'a> {
     /// The common name, and that of the files.
@@ -66,7 +66,7 @@ impl Authority {
         let (certificate, key) = made().map_err(|error| not_made(&self.folder, error))?;
         let files = files(&self.folder, holder.name);
         let (certificate_file, key_file) = files.own.as_ref().expect("with a certificate");
-        // Whoever reads them in between finds that they do not fit, and reads them again.
+        // A reader between the two writes finds that key and certificate do not match, and retries.
         write(key_file, &key, 0o600)?;
         write(certificate_file, &certificate, 0o644)?;
         Ok(files)

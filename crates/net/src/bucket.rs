@@ -32,13 +32,13 @@ const AUTHORITIES: [&str; 4] = [
 pub struct BucketSettings {
     /// The bucket.
     pub name: String,
-    /// What all names begin with; a slash follows.
+    /// The prefix of all object names; a slash follows.
     pub prefix: String,
-    /// The server's URL. Without one it is Amazon's of the region.
+    /// The server's URL. Defaults to Amazon's endpoint for the region.
     pub endpoint: Option<String>,
-    /// As signatures name it.
+    /// The region, as named in signatures.
     pub region: String,
-    /// Who reads and writes.
+    /// Credentials for reads and writes.
     pub keys: Keys,
     /// The bucket's name stands in the path, and not before the server's.
     pub in_path: bool,
@@ -63,7 +63,7 @@ pub enum BucketError {
     /// There is no such object.
     #[error("it is missing")]
     Missing,
-    /// What the server or the way to it says.
+    /// An error of the server or the network.
     #[error("{0}")]
     Failed(String),
 }
@@ -193,7 +193,7 @@ impl fmt::Display for Bucket {
     }
 }
 
-/// The authorities that this machine trusts.
+/// Loads the certificate authorities trusted by this machine.
 fn authorities() -> Result<Certificates, BucketError> {
     let given = std::env::var("SSL_CERT_FILE").ok();
     let known = AUTHORITIES.iter().find(|path| Path::new(path).exists());
@@ -205,7 +205,7 @@ fn authorities() -> Result<Certificates, BucketError> {
         .map_err(|error| failed(error.to_string()))
 }
 
-/// What an answer says of a failure.
+/// The error message of a failed request.
 fn says(answer: &RawAnswer) -> String {
     let text = String::from_utf8_lossy(&answer.body);
     match (element(&text, "Code"), element(&text, "Message")) {
@@ -215,7 +215,7 @@ fn says(answer: &RawAnswer) -> String {
     }
 }
 
-/// What the first element of this name holds.
+/// The content of the first XML element with this name.
 fn element<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     let (_, rest) = text.split_once(&format!("<{name}>"))?;
     Some(rest.split_once(&format!("</{name}>"))?.0)

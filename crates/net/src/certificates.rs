@@ -40,10 +40,10 @@ pub struct CertificateFiles {
     pub own: Option<(PathBuf, PathBuf)>,
 }
 
-/// What certificates are for.
+/// The purpose of a set of certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Use {
-    /// A node: it serves those whose certificate has one of these names, and connects to others.
+    /// A node: serves clients whose certificate has an allowed name, and connects to other nodes.
     Node(AllowedNames),
     /// A program that only connects.
     Client,
@@ -112,13 +112,13 @@ impl Certificates {
         Ok(Self(Arc::new(Shared { files, purpose, state })))
     }
 
-    /// What a new connection uses. Reads the files again if one of them has changed.
+    /// The certificates for a new connection. Reloads the files if a file has changed.
     pub(crate) fn current(&self) -> Arc<Loaded> {
         let Shared { files, purpose, state } = &*self.0;
         let stamps = stamps(files);
         let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
         if stamps != state.stamps {
-            // In any case: what is wrong with them is told once.
+            // Updated on failure too, so that a broken file is reported only once.
             state.stamps = stamps;
             match Loaded::read(files, purpose) {
                 Ok(loaded) => {
@@ -144,7 +144,7 @@ impl Certificates {
         }
     }
 
-    /// What the own certificate is called if a node with the same settings would refuse it.
+    /// The names of our own certificate, if a node with the same settings would refuse it.
     pub fn refused_by_own_names(&self) -> Option<String> {
         let Use::Node(allowed) = &self.0.purpose else { return None };
         allowed.refusal(self.current().own.as_ref()?)
@@ -238,7 +238,7 @@ fn is_out_of_date(error: &rustls::Error) -> bool {
     matches!(error, Invalid::ExpiredContext { .. } | Invalid::NotValidYetContext { .. })
 }
 
-/// What is wrong with a certificate, for people.
+/// Describes a certificate error in human-readable form.
 pub(crate) fn explain(error: &rustls::Error) -> String {
     let ago = |later: &UnixTime, earlier: &UnixTime| {
         let seconds = later.as_secs().saturating_sub(earlier.as_secs());

@@ -35,7 +35,7 @@ pub enum DialError {
 }
 
 impl Dialer {
-    /// A dialer with these certificates. Without any it speaks plain text.
+    /// Creates a dialer that uses TLS with `certificates`, or plain text with `None`.
     pub fn new(certificates: Option<Certificates>) -> Self {
         Self { certificates }
     }

@@ -16,20 +16,20 @@ const ANSWER_BYTES_MAX: u64 = 256 << 20;
 /// Why there is no answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HttpFailure {
-    /// Nothing was sent.
+    /// The request was not sent.
     #[error("cannot reach {address}: {cause}")]
     Unreachable {
-        /// Where to.
+        /// The server's address.
         address: String,
-        /// What the system said.
+        /// The underlying error.
         cause: String,
     },
-    /// The request was sent; nobody knows what became of it.
+    /// The request was sent, and its outcome is unknown.
     #[error("{address} gave no answer: {cause}")]
     Lost {
-        /// Where to.
+        /// The server's address.
         address: String,
-        /// What the system said.
+        /// The underlying error.
         cause: String,
     },
 }
@@ -65,7 +65,7 @@ pub async fn exchange(
         stream.flush().await?;
         let mut bytes = Vec::new();
         match stream.take(ANSWER_BYTES_MAX).read_to_end(&mut bytes).await {
-            // Not every server ends TLS before it closes. What is missing is seen by the length.
+            // Not every server ends TLS before it closes. The length reveals a truncated answer.
             Err(error) if error.kind() != ErrorKind::UnexpectedEof => Err(error),
             _ => Ok(bytes),
         }
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_off_is_no_answer() {
+    fn a_truncated_answer_is_refused() {
         let whole = b"HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\n{\"a\":1}";
         assert!((0..whole.len()).all(|cut| read(&whole[..cut]).is_none()));
         let chunked =

@@ -16,7 +16,7 @@ pub struct AllowedNames {
 }
 
 impl AllowedNames {
-    /// What a certificate is called that may not come in.
+    /// The names of a refused certificate; `None` if the certificate is allowed.
     pub(crate) fn refusal(&self, certificate: &[u8]) -> Option<String> {
         let names = Names::of(certificate);
         let is_among =
@@ -43,7 +43,7 @@ fn fits(allowed: &str, name: &str) -> bool {
     }
 }
 
-/// What a certificate says of its holder.
+/// The names of a certificate's holder.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Names {
     pub(crate) common: String,
@@ -120,7 +120,7 @@ fn alternative_name((tag, value): (u8, &[u8])) -> Option<String> {
     four.or_else(|_| sixteen()).ok()
 }
 
-/// Values that follow each other, each with its tag.
+/// A sequence of tagged DER values.
 struct Der<'a>(&'a [u8]);
 
 impl<'a> Der<'a> {
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_off_has_no_names_and_is_not_allowed() {
+    fn a_truncated_certificate_is_not_allowed() {
         let whole = certificate("tikv", &["db-1"]);
         let allowed = AllowedNames { common: vec!["tikv".into()], ..Default::default() };
         assert_eq!(allowed.refusal(&whole), None);

@@ -12,11 +12,11 @@ const BLOCK: usize = 64;
 /// The keys of an account.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Keys {
-    /// The one that is sent.
+    /// The access key id, sent with each request.
     pub id: String,
-    /// The one that signs.
+    /// The secret key, used for signing.
     pub secret: String,
-    /// Of keys that expire.
+    /// The session token of temporary keys.
     pub token: Option<String>,
 }
 
@@ -36,7 +36,7 @@ fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// What is signed.
+/// The signed parts of a request.
 pub(crate) struct Request<'a> {
     pub(crate) method: &'a str,
     pub(crate) host: &'a str,

@@ -169,7 +169,7 @@ async fn each_side_says_when_the_other_speaks_otherwise() {
 }
 
 #[test]
-fn files_that_cannot_be_used_are_named_with_what_is_wrong() {
+fn unusable_files_are_reported_with_name_and_cause() {
     let (_folder, authority) = folder();
     let hosts = here();
     let good = authority.sign(&holder("node", &hosts)).unwrap();
