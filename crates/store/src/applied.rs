@@ -1,4 +1,4 @@
-//! What the applier tells of a region, once it is written.
+//! The applier's report on a region, sent after the batch is written.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::command::Merge;
 use crate::consistency::RegionHash;
 use crate::merge::{Absorbed, MergeState};
 
-/// What happened to a replica beside entries. Durable when it is told.
+/// A step in a replica's life cycle, apart from entries. Durable when reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Milestone {
     /// The region is Applying: its log may be replaced.
@@ -53,14 +53,14 @@ pub struct Applied {
     pub milestone: Option<Milestone>,
 }
 
-/// What entries did to a merge of their region.
+/// The effects of applied entries on a merge of their region.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MergeNews {
-    /// It waits for its end from now on, or not any more.
+    /// The new merge state, if changed: the region now waits to be absorbed, or no longer waits.
     pub state: Option<Option<Arc<MergeState>>>,
-    /// Regions that it took over, whose replicas here are gone.
+    /// Source regions that were absorbed; their local replicas are gone.
     pub taken: Vec<RegionId>,
-    /// Then all that it ever absorbed.
+    /// The complete record of absorbed regions, set when `taken` is not empty.
     pub absorbed: Option<Arc<Absorbed>>,
     /// The next entry takes over a region whose log is not all applied here.
     pub(crate) waits: Option<Arc<Merge>>,

@@ -7,16 +7,19 @@
 //!     └──────Applied────────┴──replies──> callers
 //! ```
 //!
-//! Invariants: 1. An entry's data and the applied index that covers it are in the same batch. 2.
-//! The applied index only grows, by one an entry. 3. Nobody is answered, and no `Applied` leaves,
-//! before the batch is written. 4. What is held in memory of a region changes only after its entry
-//! was staged without error. 5. Steps of a replica's life (a snapshot comes, the replica goes) are
-//! told once the engine is synced behind them: what follows may destroy the log. A change of
-//! members too: whoever is told of it may take away a store that the group needed before, and the
-//! group would need it again if a power loss took the change back on the others.
+//! Invariants:
 //!
-//! `stage` says what each entry does, `merge` the entries of a merge, `import` those with files,
-//! `life` what is not in the log.
+//! 1. An entry's data and the applied index that covers it are in the same batch.
+//! 2. The applied index only grows, by one per entry.
+//! 3. No caller is answered, and no `Applied` is sent, before the batch is written.
+//! 4. A region's in-memory state changes only after its entry was staged without error.
+//! 5. Steps of a replica's life (a snapshot arrives, the replica is removed) are reported only
+//!    after the engine is synced, because the next step may destroy the log. So is a change of
+//!    members: the receiver of the report may remove a store that the group needed before, and the
+//!    group would need that store again if a power loss undid the change on the other stores.
+//!
+//! `stage` applies ordinary entries, `merge` the entries of a merge, `import` entries with files,
+//! and `life` the steps that are not in the log.
 
 mod import;
 mod life;
@@ -76,7 +79,7 @@ pub struct ApplyTask {
     pub waiting: Vec<Waiting>,
 }
 
-/// What the applier is told.
+/// Input of the applier.
 #[derive(Debug)]
 pub enum ApplyInput {
     /// A region's replica exists from now on.
@@ -91,7 +94,7 @@ pub enum ApplyInput {
         peer: PeerId,
         /// If it waits to become a part of a neighbour.
         merge: Option<Arc<MergeState>>,
-        /// Regions that were merged into it.
+        /// Regions absorbed by this region.
         absorbed: Arc<Absorbed>,
     },
     /// Entries to apply.
@@ -114,17 +117,17 @@ pub enum ApplyInput {
     BeginInstall(Installation),
     /// The snapshot's data are in the engine: the region is Normal again.
     FinishInstall(Installation),
-    /// The replica goes for ever. Its epoch is the one as of which it is no member any more, or the
-    /// region became a part of another one.
+    /// Removes the replica for good. The descriptor has the epoch as of which the replica is no
+    /// longer a member, or at which the region was merged into a neighbour.
     Destroy(Arc<Region>, PeerId, Option<Box<Region>>),
-    /// The data of a region that went are gone too.
+    /// The data of a removed region are deleted too.
     Forget(RegionId),
 }
 
 impl ApplyInput {
-    /// Whether this may be applied some milliseconds later, together with what follows: it is a
-    /// follower's share of a few writes, so nobody is answered for it and no region changes.
-    /// Whoever waits for the applied index must see to it that it is applied at once.
+    /// Whether this input may be delayed some milliseconds and batched with later inputs. True for
+    /// a few writes on a follower: no caller waits and no region changes. Code that waits for the
+    /// applied index must have the input applied at once.
     pub fn can_wait(&self) -> bool {
         let Self::Apply(ApplyTask { entries, waiting, .. }) = self else { return false };
         let is_small = entries.iter().map(|entry| entry.data.len()).sum::<usize>() <= FEW_BYTES;
@@ -133,7 +136,7 @@ impl ApplyInput {
     }
 }
 
-/// What leaves a turn of the applier, in the order in which the driver takes it.
+/// Output of a turn of the applier, in the order in which the driver handles it.
 #[derive(Debug, Default)]
 pub struct ApplyOutbox {
     /// The node must stop: the engine failed or an entry cannot be read.
@@ -326,7 +329,7 @@ impl Applier {
     fn apply(&mut self, task: ApplyTask, out: &mut ApplyOutbox) -> Result<(), Fatal> {
         let id = task.region_id;
         let Some(mut region) = self.regions.get_mut(&id).filter(|region| !region.removed) else {
-            // They are committed, and the others apply them: only what they do is not known here.
+            // The entries are committed and other replicas apply them; the result is unknown here.
             let late = task.waiting.into_iter().flat_map(|waiting| waiting.replies);
             self.replies.extend(late.map(|reply| (reply, Err(RegionError::Undetermined))));
             return Ok(());
@@ -368,7 +371,7 @@ impl Applier {
                 break;
             }
             if region.hash_asked.is_some() {
-                // What is behind this entry must not be seen.
+                // The hash must not include the writes of later entries.
                 self.staged.push(id);
                 self.write(out)?;
                 region = self.regions.get_mut(&id).expect("no entry has removed it");
@@ -423,7 +426,7 @@ impl Applier {
     }
 }
 
-/// What those learn who wait for `entry`, or for another one that it took the place of.
+/// The replies to callers that wait for `entry`, or for a proposal replaced by `entry`.
 fn answers(
     id: RegionId,
     waiting: Waiting,

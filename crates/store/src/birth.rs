@@ -23,7 +23,7 @@ pub struct Birth {
     pub local: LocalState,
     /// If it merges, or merged and is gone.
     pub merge: Option<Arc<MergeState>>,
-    /// Regions that were merged into it.
+    /// Regions absorbed by this region.
     pub absorbed: Arc<Absorbed>,
 }
 

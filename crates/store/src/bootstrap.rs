@@ -60,7 +60,7 @@ pub fn store_ident(engine: &dyn Engine) -> Result<Option<StoreIdent>, BootstrapE
     Ok(Some(states::decode_store_ident(&data)?))
 }
 
-/// Gives an empty store its identity, durably. Fails if it has one, or if it holds anything else.
+/// Durably writes the identity of an empty store. Fails if the store has an identity or other data.
 pub fn bootstrap_store(engine: &dyn Engine, ident: &StoreIdent) -> Result<(), BootstrapError> {
     if let Some(ident) = store_ident(engine)? {
         return Err(BootstrapError::Bootstrapped(ident));

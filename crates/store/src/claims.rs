@@ -10,20 +10,20 @@
 //!     (timestamp below the oldest lock, applied) is confirmed
 //! ```
 //!
-//! Whoever had written something before the timestamp was taken was answered by a leader that had
-//! applied it. If a quorum still follows the claimant *after* that, nobody led a later term at that
-//! moment; so all of it is among what the claimant has applied by then. Whoever has applied as
-//! much knows everything up to the timestamp. Neither leases nor clocks are needed, and groups
-//! that sleep are not woken.
+//! Every write that completed before the timestamp was taken was acknowledged by a leader that had
+//! applied it. If a quorum still follows the claimant *after* that, no replica led a later term at
+//! that moment, so the claimant has applied all such writes by then. A replica that has applied as
+//! far has all writes up to the timestamp. Neither leases nor clocks are needed, and sleeping
+//! groups are not woken.
 //!
-//! Transactions that are not committed yet may still be, at an earlier timestamp. Where could that
-//! come from? A client that takes its commit timestamp from placement has all its locks by then, so
-//! they are in the snapshot, and the region's safe timestamp stays below the oldest of them. A
-//! store that computes one goes above all reads, and a claim begins as a read at the timestamp;
-//! what it had computed before is locked in memory or in the snapshot. This crate knows nothing of
-//! locks: whoever confirms a claim says how far the timestamp is lowered.
+//! An open transaction could still commit at an earlier timestamp, from two sources. A client that
+//! takes its commit timestamp from placement holds all its locks by then, so the locks are in the
+//! snapshot, and the region's safe timestamp stays below the oldest lock. A store that computes a
+//! commit timestamp goes above all reads, and a claim begins as a read at the timestamp; commits
+//! computed earlier are locked in memory or in the snapshot. This crate knows nothing of locks: the
+//! caller that confirms a claim says how far the timestamp is lowered.
 //!
-//! A region that is being cut or merged claims nothing: its keys may be written elsewhere.
+//! A region that is being split or merged makes no claim: its keys may be written elsewhere.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ use crate::states::ApplyState;
 use crate::view::RegionView;
 use crate::views::RegionViews;
 
-/// What a leader says of itself to the stores of its followers.
+/// A leader's claim to leadership, sent to the stores of its followers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderClaim {
     /// The region.
@@ -49,18 +49,18 @@ pub struct LeaderClaim {
     pub term: Term,
     /// The region's epoch.
     pub epoch: Epoch,
-    /// What was confirmed the last time.
+    /// The safe point of the last confirmed claim.
     pub safe: SafePoint,
 }
 
 /// A claim on its way to be confirmed.
 #[derive(Clone, Debug)]
 pub struct OpenClaim {
-    /// What the others are asked.
+    /// The claim for the other stores to check.
     pub claim: LeaderClaim,
-    /// Whom to ask: the stores of the other members. None: the leader is the region.
+    /// The stores of the other members. Empty if the leader is the only member.
     pub stores: Vec<StoreId>,
-    /// What the leader had applied in the snapshot.
+    /// The leader's applied index in the snapshot.
     applied: Index,
     view: Arc<RegionView>,
 }
@@ -73,7 +73,7 @@ impl OpenClaim {
 }
 
 impl RegionViews {
-    /// What the leaders here say of themselves. `snapshot` must be taken after the timestamp that
+    /// The claims of the leaders on this store. `snapshot` must be taken after the timestamp that
     /// is to become safe.
     pub fn claims(&self, snapshot: &dyn Snapshot) -> Result<Vec<OpenClaim>, EngineError> {
         let mut claims = Vec::new();

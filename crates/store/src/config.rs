@@ -38,15 +38,15 @@ pub struct ShardConfig {
     /// A group in which nothing happened for so many ticks goes to sleep; never if zero. Default
     /// 20.
     pub sleep_ticks: u32,
-    /// A split, a merge or a transfer waits so many ticks at most until what is kept in memory for
-    /// the region is handed over ([`LeaderEvent`](crate::LeaderEvent)). Zero: nobody keeps
-    /// anything. Default 0.
+    /// The most ticks that a split, a merge or a transfer waits for the region's in-memory state to
+    /// be handed over ([`LeaderEvent`](crate::LeaderEvent)). Zero: there is no such state. Default
+    /// 0.
     pub hand_over_ticks: u32,
-    /// What stores may collect without telling the region: replicas that are compared leave it out.
+    /// Defines the garbage that stores may collect on their own; consistency checks leave it out.
     pub garbage: Arc<dyn GarbageRule>,
-    /// Seed of the election timeouts, and what tells this start of the store from others.
+    /// Seed of the election timeouts; also distinguishes this start of the store from other starts.
     pub seed: u64,
-    /// The one rule of raft that its replicas break, for tests that must find it.
+    /// The raft rule that the shard's replicas break, for mutation tests.
     #[cfg(feature = "mutations")]
     pub breaks: Option<raft::Rule>,
 }

@@ -1,4 +1,4 @@
-//! Do the replicas of a region hold the same? Each makes a hash of what it holds at the same entry.
+//! Consistency check: each replica of a region hashes its data at the same entry.
 //!
 //! ```text
 //!   leader: ComputeHash ──log──> every applier, at this entry: a snapshot of the engine ──> Job
@@ -6,15 +6,15 @@
 //!              └──log──> every replica: the leader's hash beside its own; another one is Fatal
 //! ```
 //!
-//! The hash is made beside the apply thread, so the two entries may be applied before a replica has
-//! its own; whichever comes second compares. A replica that has no hash for the entry (it was
-//! restarted, or a snapshot carried it beyond) has nothing to say.
+//! The hash is computed off the apply thread, so both entries may be applied before a replica has
+//! its own hash; the comparison happens when the second hash arrives. A replica without a hash for
+//! the entry (it was restarted, or a snapshot skipped the entry) skips the check.
 //!
-//! What it covers: keys and values of the region's range in all families of data, and the region's
-//! descriptor and state in its `RegionLocalState`, as they are stored.
-//! Not what may differ: the log, what is applied but gone, and garbage. The entry carries the
-//! leader's horizon of garbage; each replica leaves out what a store may have dropped up to there,
-//! dropped here or not, and a store that has gone further has nothing to say.
+//! The hash covers the keys and values of the region's range in all data families, and the region's
+//! descriptor and state in its `RegionLocalState`, as stored. The hash omits state that may differ:
+//! the log, data that was applied but is gone, and garbage. The entry carries the leader's garbage
+//! horizon. Each replica omits all versions that a store may have dropped up to the horizon,
+//! whether dropped locally or not; a store that has collected further skips the check.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -30,13 +30,13 @@ use storage::engine::{
 };
 use storage::keys;
 
-/// What is read ahead: the region is read from end to end.
+/// Read-ahead size: the region is read from end to end.
 const READAHEAD_BYTES: usize = 1 << 20;
 
 /// Bytes of the timestamp at the end of a versioned key.
 const TIMESTAMP_BYTES: usize = 8;
 
-/// What a replica holds at an entry, in 20 bytes.
+/// A 20-byte digest of a replica's data at an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RegionHash {
     /// The entry (`ComputeHash`).
@@ -89,8 +89,8 @@ impl fmt::Debug for ComputeHash {
 }
 
 impl ComputeHash {
-    /// Reads the region through. `None`: this store has collected garbage beyond the horizon, so
-    /// that replicas may differ. An engine that cannot read its own data fails it.
+    /// Scans the whole region. `None`: this store has collected garbage beyond the horizon, so
+    /// replicas may differ. Fails if the engine cannot read its data.
     pub fn run(&self, engine: &dyn Engine) -> Result<Option<RegionHash>, EngineError> {
         let (start, end) = keys::data_range(self.region.id, &self.region.range);
         let range = KeyRange::new(start, end);
@@ -173,7 +173,7 @@ impl<'a> GarbageValues<'a> {
     }
 }
 
-/// What every replica must have in its record of the region.
+/// The part of the region's record that must be equal on all replicas.
 fn state(value: &[u8]) -> Vec<u8> {
     let Ok(record) = RegionLocalState::decode(value) else { return value.to_vec() };
     let RegionLocalState { state, region, merge_state, .. } = record;

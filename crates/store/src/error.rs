@@ -36,7 +36,7 @@ pub enum RegionError {
     NotLeader {
         /// The region.
         region: RegionId,
-        /// Who leads it, if known.
+        /// The region's leader, if known.
         leader: Option<Peer>,
     },
     /// Leadership was lost or changed hands: send the request again. A proposal was replaced by
@@ -99,7 +99,7 @@ pub enum RegionError {
     FlashbackInProgress {
         /// The region.
         region: RegionId,
-        /// The timestamp at which it began.
+        /// The start timestamp of the flashback.
         began: TimeStamp,
     },
     /// A part of a flashback, in a region where none has begun.

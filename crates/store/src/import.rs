@@ -43,22 +43,22 @@ const UNFINISHED: &str = ".sst.part";
 /// A file by name, and what its maker said of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImportedFile {
-    /// The client's number for it, the same on all stores.
+    /// The client's id for the file, equal on all stores.
     pub id: [u8; 16],
-    /// For this region.
+    /// The region that the file was made for.
     pub region: RegionId,
-    /// As of this epoch.
+    /// The region's epoch at that time.
     pub epoch: Epoch,
-    /// Of this family: `default` or `write`.
+    /// The file's family: `default` or `write`.
     pub cf: Cf,
     /// The first key that was written, in the form in which regions are split. Family `default` may
     /// lack it.
     pub first: Bytes,
-    /// The last one.
+    /// The last key that was written.
     pub last: Bytes,
-    /// Keys in it.
+    /// The number of keys.
     pub keys: u64,
-    /// Its size.
+    /// The size of the file.
     pub bytes: u64,
 }
 
@@ -94,7 +94,8 @@ impl ImportedFile {
         })
     }
 
-    /// The name says all that decides who may take the file: nobody can pass it off as another.
+    /// The name encodes all fields that decide where the file fits, so no file can pass for
+    /// another.
     fn name(&self) -> String {
         let mut hasher = crc32fast::Hasher::new();
         hasher.update(&(self.first.len() as u64).to_le_bytes());
@@ -328,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_found_by_exactly_what_it_was_made_for() {
+    fn a_file_is_found_only_by_its_exact_description() {
         let disk = MemoryDisk::new();
         let made = file(4, 7);
         let folder = folder(&disk);
@@ -364,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_will_name_any_more_is_swept() {
+    fn obsolete_import_files_are_swept() {
         let disk = MemoryDisk::new();
         let folder = folder(&disk);
         let engine = MemoryEngine::new();

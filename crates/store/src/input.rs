@@ -1,4 +1,4 @@
-//! What goes into a shard: with `outbox` the only way in or out of deciding code.
+//! Input of a shard. With `outbox`, the only way into or out of the deciding code.
 
 use base::{Cut, KeyRange, PeerChange, PeerId, Region, RegionId, StoreId, Term, TimeStamp};
 use storage::log::LogBatch;
@@ -27,11 +27,11 @@ pub struct Proposal {
     /// If set, refuse ([`RegionError::StaleCommand`](crate::RegionError::StaleCommand)) unless this
     /// is the term: what the writes were computed from is valid in that term only.
     pub only_in_term: Option<Term>,
-    /// Whom to answer, once applied or refused.
+    /// Receives the answer once the proposal is applied or refused.
     pub reply: ReplyTo,
 }
 
-/// A caller that wants to read what is committed now.
+/// A request to read the currently committed state.
 #[derive(Debug)]
 pub struct ReadRequest {
     /// The region, and what the caller believes of it.
@@ -132,7 +132,7 @@ pub struct MergeRequest {
     pub reply: ReplyTo,
 }
 
-/// What a shard is told.
+/// An event or request for a shard.
 pub enum ShardInput {
     /// A raft message arrived, perhaps of a region without a replica here. A snapshot's files came
     /// before it.
@@ -155,10 +155,10 @@ pub enum ShardInput {
     ChangePeers(ChangePeersRequest),
     /// The leadership of a region is to be handed over.
     TransferLeader(TransferRequest),
-    /// The replicas of a region are to be compared. Answered once its leader's is known to be what
-    /// the others compare theirs with; the others stop their store if theirs differ.
+    /// Compares the replicas of a region. Answered once the leader's hash is established as the
+    /// reference; a replica whose hash differs stops its store.
     Check(RegionRequest),
-    /// The log of a region is to forget what all living members have applied.
+    /// Compacts a region's log up to the entries that all living members have applied.
     CompactLog(RegionRequest),
     /// Stores are lost for ever: a region without a majority goes on with what is left.
     Rescue(RescueRequest),
@@ -168,8 +168,8 @@ pub enum ShardInput {
     HandOver,
     /// A region is to become a part of its neighbour.
     Merge(MergeRequest),
-    /// What was kept in memory for the region is in the engine, or never will be: the answer to
-    /// `LeaderEvent::HandOver`, with what that said.
+    /// The region's in-memory state is in the engine, or never will be. Answers
+    /// `LeaderEvent::HandOver` and repeats its fields.
     HandedOver {
         /// The region.
         region_id: RegionId,
@@ -231,13 +231,13 @@ pub enum ShardInput {
     HashComputed {
         /// The region.
         region_id: RegionId,
-        /// What was found; `None`: this store has collected more than the others may have.
+        /// The hash; `None` if this store has collected garbage beyond the horizon.
         hash: Option<RegionHash>,
     },
-    /// What placement knows of a region, the answer to `Report::Orphan`.
+    /// Placement's descriptor of a region, the answer to `Report::Orphan`.
     OrphanKnown(Region),
-    /// Placement knows nothing of a region, the other answer to `Report::Orphan`, but all stores
-    /// that there are.
+    /// The other answer to `Report::Orphan`: placement does not know the region, and lists all
+    /// stores.
     OrphanUnknown(RegionId, Vec<StoreId>),
     /// The disk has more room than it had, or less.
     DiskRoom(DiskRoom),
@@ -245,8 +245,8 @@ pub enum ShardInput {
 
 /// How much room there is on the disk of a store.
 ///
-/// Stores of one size are filled at about the same time. What is left then is for what the groups
-/// must write to live on: to elect a leader, to end transactions, to move to another store.
+/// Stores of equal size fill up at about the same time. The remaining space is reserved for the
+/// writes that keep groups alive: electing a leader, ending transactions, moving to another store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DiskRoom {
     /// Enough.
@@ -259,7 +259,7 @@ pub enum DiskRoom {
 }
 
 impl DiskRoom {
-    /// What so many free bytes are: short below `reserve`, none below `least`.
+    /// Classifies the free bytes: `Short` below `reserve`, `None` below `least`.
     pub fn of(available: u64, reserve: u64, least: u64) -> Self {
         match available {
             _ if available >= reserve => Self::Enough,
@@ -270,7 +270,7 @@ impl DiskRoom {
 }
 
 impl ShardInput {
-    /// Whether somebody outside of the store waits for an answer to it.
+    /// Whether a caller outside the store waits for an answer to this input.
     pub fn is_request(&self) -> bool {
         matches!(
             self,
@@ -316,6 +316,6 @@ pub struct RescueRequest {
     pub region_id: RegionId,
     /// The stores. They must never run again.
     pub lost: Vec<StoreId>,
-    /// Who waits. The answer says whether it was begun.
+    /// The waiting caller. The answer says whether the rescue was begun.
     pub reply: ReplyTo,
 }

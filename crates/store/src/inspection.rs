@@ -17,7 +17,7 @@ use crate::consistency::RegionHash;
 pub struct Inspection {
     /// The region.
     pub region_id: RegionId,
-    /// Whom to tell; `None` if it has no replica here.
+    /// Receives the status, or `None` if the region has no replica here.
     pub reply: InspectReply,
 }
 
@@ -51,7 +51,7 @@ pub struct ReplicaStatus {
     pub peer: Peer,
     /// The present work of the replica.
     pub activity: Activity,
-    /// Who leads, if known.
+    /// The leader, if known.
     pub leader: Option<Peer>,
     /// Raft term.
     pub term: Term,
@@ -71,11 +71,11 @@ pub struct ReplicaStatus {
     pub quiet: bool,
     /// The last comparison with the other replicas, if there was one since the start.
     pub check: Option<CheckStatus>,
-    /// What a leader knows of the members; empty for the others.
+    /// The progress of the members; empty unless this replica leads.
     pub members: Vec<MemberProgress>,
 }
 
-/// What a replica is busy with.
+/// The current activity of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Activity {
     /// The replica takes part in its group.
@@ -92,7 +92,7 @@ pub enum Activity {
     Leaving,
 }
 
-/// What a leader knows of a member.
+/// A member's progress, as seen by the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberProgress {
     /// The member.
@@ -110,6 +110,6 @@ pub struct MemberProgress {
 pub struct CheckStatus {
     /// The hash of this replica.
     pub hash: RegionHash,
-    /// Whether the leader's was the same. Had it been another one, the store would have stopped.
+    /// Whether the leader's hash was found equal. A different hash would have stopped the store.
     pub agreed: bool,
 }

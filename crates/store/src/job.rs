@@ -1,5 +1,4 @@
-//! What takes long and is done elsewhere: on a pool thread, with nothing but the engine and the
-//! folder of snapshots.
+//! Long-running work, done on a pool thread with access only to the engine and the snapshot folder.
 
 use base::KeyRange;
 use base::rule::{Rule, keep};
@@ -16,7 +15,7 @@ use crate::split_check::{CheckSplit, SplitChecked};
 /// Bytes of files in a deleted range below which it is left to the engine to give them back.
 pub const RECLAIM_BYTES_MIN: u64 = 4 << 20;
 
-/// What shard or applier want done by whoever has the time.
+/// Background work requested by the shard or the applier.
 #[derive(Debug)]
 pub enum Job {
     /// Sync the engine, then tell [`ShardInput::EngineSynced`].
@@ -25,7 +24,7 @@ pub enum Job {
     BuildSnapshot(BuildSnapshot),
     /// Install a snapshot, then tell [`ShardInput::SnapshotInstalled`].
     InstallSnapshot(InstallSnapshot),
-    /// Remove files of a snapshot. Nobody waits.
+    /// Remove files of a snapshot. Completion is not reported.
     DiscardSnapshot(DiscardSnapshot),
     /// Remove data of a region that is gone, then tell [`ShardInput::DataDestroyed`].
     DestroyData(DestroyData),

@@ -1,5 +1,5 @@
-//! The rules for whoever keeps something in memory for regions led here: locks that are not in the
-//! log, the latest timestamps of reads.
+//! The rules for a keeper: a component that keeps state in memory for regions led here, such as
+//! locks that are not in the log and the latest timestamps of reads.
 //!
 //! ```text
 //!                            ┌───────────── the steps are over, or came to nothing ────────┐
@@ -13,25 +13,26 @@
 //! Further rules:
 //!
 //! - A view ([`RegionViews`](crate::RegionViews)) is published before the event of the same turn is
-//!   told, and nothing may be kept before [`LeaderEvent::Leads`] names its term. Whoever computes
-//!   something from what it keeps proposes it with
+//!   delivered, and no state may be kept before [`LeaderEvent::Leads`] names its term. Writes
+//!   computed from kept state are proposed with
 //!   [`Proposal::only_in_term`](crate::Proposal::only_in_term).
-//! - What other stores know of reads (up to which timestamp a key was read) is not handed over. It
-//!   has to be made good (by a timestamp of placement that is newer than all of them) when a term
-//!   begins, and when the range of a region grew by a merge: the neighbour may have been led, and
-//!   read, on another store.
-//! - Stores stop by handing over what they lead ([`ShardInput::HandOver`]): this asks it, too.
+//! - The read timestamps of other stores (up to which timestamp a key was read) are not handed
+//!   over. The keeper replaces them with a newer timestamp from placement when a term begins, and
+//!   when the range of a region grew by a merge: the neighbour may have been led, and read, on
+//!   another store.
+//! - A stopping store transfers its leaderships ([`ShardInput::HandOver`]), which also asks the
+//!   keeper to hand over.
 //!
-//! The events of a region come in the order in which things happened, and so do those of two
-//! regions of which one was cut off the other. Three steps take away what is kept, as another store
-//! will lead, or another region have the keys: a split, the begin of a merge, a transfer of the
-//! leadership. Before them whoever keeps something is asked to propose it
-//! ([`LeaderEvent::HandOver`]); the step waits for [`ShardInput::HandedOver`], which is to be said
-//! once the proposal is applied or refused, but no longer than
-//! [`ShardConfig::hand_over_ticks`](crate::ShardConfig::hand_over_ticks).
+//! The events of a region arrive in order, and so do the events of two regions related by a split.
+//! Three steps invalidate kept state, because another store will lead or another region will own
+//! the keys: a split, the start of a merge, and a leadership transfer. Before such a step the
+//! keeper is asked to propose its state ([`LeaderEvent::HandOver`]). The step waits for
+//! [`ShardInput::HandedOver`], which the keeper sends once the proposal is applied or refused, but
+//! no longer than [`ShardConfig::hand_over_ticks`](crate::ShardConfig::hand_over_ticks).
 //!
-//! Whatever else ends a leadership (an election, a removal, a leader that lacks what its own log
-//! needs) asks nobody: what is kept may be lost at any time. The next leader learns that.
+//! Any other end of a leadership (an election, a removal, a leader that lacks data needed by its
+//! own log) comes without a hand-over, so kept state may be lost at any time. The next leader is
+//! told of the loss.
 //!
 //! [`ShardInput::HandedOver`]: crate::ShardInput::HandedOver
 //! [`ShardInput::HandOver`]: crate::ShardInput::HandOver
@@ -40,25 +41,25 @@ use std::sync::Arc;
 
 use base::{Region, RegionId, Term};
 
-/// What happens to a leadership on this store; see above. Never of the system region.
+/// A change of a leadership on this store; see above. Never sent for the system region.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LeaderEvent {
-    /// The replica here leads the region in this term, and whatever earlier leaders committed is
-    /// applied. Told when that begins; when a region that is led changed; and when steps that were
-    /// waited for are over, whether they took place or not. What was handed over before is in the
-    /// engine by then; what is kept for keys that are not the region's any more is nobody's.
+    /// The local replica leads the region in this term and has applied all entries committed by
+    /// earlier leaders. Sent when the leadership begins, when a led region changed, and when the
+    /// steps that waited for a hand-over are finished, whether they took place or not. State handed
+    /// over earlier is in the engine by then; state kept for keys outside the region is void.
     Leads {
-        /// As it is now.
+        /// The current descriptor.
         region: Arc<Region>,
         /// The term of the leadership. In a new term all state that was kept for the region is
         /// void.
         term: Term,
-        /// Whoever led before was asked to hand over what was kept there, or nobody did. If not it
-        /// is lost.
+        /// True if the previous leader was asked to hand over its in-memory state, or there was no
+        /// previous leader. Otherwise that state is lost.
         inherits: bool,
     },
-    /// A step waits that will take away what is kept for the region. Nothing more is to be kept
-    /// until the region is told of again; what there is is to be proposed, in this term only.
+    /// A step is waiting that will invalidate the region's kept state. The keeper must add no state
+    /// until the next event for the region, and must propose the existing state, in this term only.
     HandOver {
         /// The region.
         region_id: RegionId,

@@ -12,9 +12,9 @@ use std::time::Duration;
 use base::Instant;
 use base::rule::{Rule, keep};
 
-/// Rounds that wait for their quorum. Of those after them the begin is not noted, which only makes
-/// the lease shorter; to forget older ones instead would leave none that can be confirmed, were
-/// more than these begun before the first answer comes.
+/// Limit on rounds that wait for their quorum. The start of further rounds is not recorded, which
+/// only shortens the lease. Dropping the oldest rounds instead would leave no round to confirm if
+/// more than this many began before the first answer.
 const ROUNDS_MAX: usize = 64;
 
 /// When each round began and how far the lease reaches. Owned by the shard, one for each peer.
@@ -57,7 +57,7 @@ impl Lease {
         }
     }
 
-    /// Leadership ended, or is being handed over. What is confirmed after this counts again.
+    /// Leadership ended, or is being handed over. Rounds confirmed later extend the lease again.
     pub(crate) fn expire(&mut self) {
         self.until = Instant::ZERO;
     }

@@ -10,27 +10,28 @@
 //!                                      └── RegionView ──> readers on their own threads
 //! ```
 //!
-//! Each of the three is a struct with an inbox and one method, `turn`: no clock, no thread, no
-//! lock. Whoever drives them (crate `server` in production) carries the outboxes around in the
-//! order that their fields have, and runs each [`Job`] on a thread that may wait for the disk.
+//! Shard, log writer and applier are each a struct with an inbox and one method, `turn`: no clock,
+//! no thread, no lock. The driver (crate `server` in production) delivers the outboxes in the order
+//! of their fields, and runs each [`Job`] on a thread that may wait for the disk.
 //!
-//! Who owns what: the [`Shard`] raft nodes, leases and waiting callers; the [`LogWriter`] the raft
-//! log; the [`Applier`] each region's descriptor and [`ApplyState`], but while a snapshot is being
-//! installed nobody applies. Everyone else sees immutable values that lag and never lead.
+//! Ownership: the [`Shard`] owns raft nodes, leases and waiting callers; the [`LogWriter`] owns the
+//! raft log; the [`Applier`] owns each region's descriptor and [`ApplyState`], but applies no
+//! entries of a region that is installing a snapshot. All other code sees immutable values that may
+//! lag but are never ahead.
 //!
 //! Invariants, asserted in release: truncated <= applied <= committed <= last; applied, term and
 //! epoch never go back; nothing leaves the log that a power loss could take from the engine (rule
 //! W1); no reply before its batch is written; no two replicas here share a key; raft's members are
 //! those of the descriptor.
 //!
-//! Whoever keeps something in memory for the regions that are led here (locks that are not in the
-//! log, timestamps up to which was read) hears of each leadership in [`Outbox::leading`], and is
-//! asked to propose what it has before a split, a merge or a transfer takes it away. What it is
-//! told when, and what it must answer, is on the page of [`leading`].
+//! A component that keeps state in memory for the regions led here (locks that are not in the log,
+//! timestamps of reads) learns of each leadership through [`Outbox::leading`], and is asked to
+//! propose its state before a split, a merge or a transfer invalidates it. The page of [`leading`]
+//! describes the events and the required answers.
 //!
 //! A failure that leaves memory ahead of the disk is [`Fatal`]: the driver stops the node.
 //!
-//! What happens, and where it stands:
+//! The main flows and their files:
 //!
 //! | | decided in | applied in |
 //! | --- | --- | --- |
@@ -39,13 +40,13 @@
 //! | reads of the past | `claims.rs`, `safe_time.rs` | |
 //! | groups sleep and wake | `replica/sleep.rs`, `shard/awake.rs`, `liveness.rs` | |
 //! | members change, leaders hand over | `replica/leading.rs` | `apply/stage.rs` |
-//! | what is kept in memory for led regions is handed over | `replica/moving.rs` | |
+//! | in-memory state of led regions is handed over | `replica/moving.rs` | |
 //! | a region is closed for a flashback | `replica/requests.rs` | `apply/stage.rs` |
 //! | files with many keys come in | `replica/importing.rs` | `apply/import.rs`, [`import`] |
 //! | logs shrink | `replica/compaction.rs`, `shard/log_budget.rs` | `apply/stage.rs` |
 //! | a replica comes and goes | `shard/life.rs` | `apply/life.rs` |
 //! | replicas are compared | `replica/consistency.rs` | `apply.rs`, then [`ComputeHash`] |
-//! | a region is cut unasked | [`split_check`], `shard/splits.rs` | like any split |
+//! | a region is split automatically | [`split_check`], `shard/splits.rs` | `apply/stage.rs` |
 //! | regions merge | `replica/merging.rs`, `shard/merge.rs` | `apply/merge.rs` |
 //! | a snapshot comes | `replica/install.rs` | `apply/life.rs`, then [`snapshot`] |
 //!

@@ -1,21 +1,21 @@
 //! Signs of life between stores, for groups that sleep: such groups notice no failure themselves.
 //!
-//! A store that holds groups asleep together with another one (led here and followed there, or the
-//! other way round) tells it from time to time that it lives, one small message for all of them.
-//! Any other message says so too. A store that is told and holds nothing asleep with the sender
-//! answers that.
+//! Two stores that share sleeping groups (led on one store and followed on the other) periodically
+//! send each other a sign of life, one small message for all groups. Any other message counts as a
+//! sign of life too. A receiver that shares no sleeping group with the sender says so in its
+//! answer.
 //!
-//! | what is heard of a store | the groups asleep with it |
+//! | news of a store | the groups asleep with that store |
 //! | --- | --- |
 //! | it lives | sleep on |
 //! | nothing for an election timeout | those led there wake |
 //! | nothing for three times as long | those led here wake too: placement hears who is missing |
 //! | it lives, but it was started anew | all wake |
-//! | it holds nothing asleep with us | all wake: it does not know that they sleep |
+//! | the store shares no sleeping group | all wake: the store is unaware of their sleep |
 //!
-//! A group that should wake and does not has no leader for ever. One that wakes and could have
-//! slept on costs a round of heartbeats, and thousands of them keep a busy machine so busy that its
-//! signs of life come late, which wakes them again. Two things prevent that:
+//! A group that fails to wake stays without a leader for ever. A needless wake-up costs a round of
+//! heartbeats, and thousands of wake-ups load a busy machine so much that its signs of life come
+//! late, which wakes the groups again. Countermeasures:
 //!
 //! - Few groups wake at first, and with each tick twice as many, up to a bound. A store that was
 //!   only late is heard again by then, and the others sleep on.
@@ -52,7 +52,7 @@ const LATELY: u64 = 1_200;
 /// A store that is silent for so many times as long as it usually is may stand still.
 const SILENT_INTERVALS: u64 = 2;
 
-/// What is known of the reason of a silence.
+/// The known cause of a store's silence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Silence {
     /// The silence is no longer than usual.
@@ -65,7 +65,7 @@ enum Silence {
     Unreachable,
 }
 
-/// What is known of a store with which groups sleep.
+/// The state of a store that shares sleeping groups with this store.
 #[derive(Debug)]
 struct Pair {
     /// All sleeping groups with a replica on that store.
@@ -116,7 +116,7 @@ impl Pair {
     }
 }
 
-/// What is remembered of a store, whether or not groups sleep with it.
+/// The history of a store, kept whether or not groups sleep with it.
 #[derive(Debug, Default)]
 struct Known {
     /// As last heard; `None` if it never was.
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_store_wakes_what_is_led_there_and_later_what_is_led_here() {
+    fn a_silent_store_wakes_groups_led_there_and_later_groups_led_here() {
         let mut liveness = asleep();
         let mut out = Vec::new();
         assert!(liveness.tick(112, &mut out).is_empty());

@@ -1,7 +1,7 @@
 //! The log writer: makes everything that waits durable with one write and one sync (group commit).
 //!
-//! It owns the raft log. What a [`LogWrite`] promises (`then`: messages that say "this is on my
-//! disk") leaves only after the sync; the order is in the type, not in the caller's care.
+//! The log writer owns the raft log. The acknowledgements of a [`LogWrite`] (`then`: messages that
+//! promise durability) are sent only after the sync; the type enforces this order, not the caller.
 
 use base::RegionId;
 use base::rule::{Rule, keep};
@@ -15,10 +15,10 @@ use crate::messages::RaftMessage;
 /// Called once what it came with is durable.
 pub type Done = Box<dyn FnOnce() + Send>;
 
-/// What of a region is durable.
+/// A durable step of a region's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogStep {
-    /// What raft wanted written.
+    /// A write requested by raft.
     Written {
         /// Which life of the region on this store the ticket is of: several may follow each other.
         life: u64,
@@ -31,12 +31,12 @@ pub enum LogStep {
     Removed,
 }
 
-/// What one turn of a shard wants written.
+/// The log writes of one turn of a shard.
 #[derive(Default)]
 pub struct LogWrite {
     /// Entries, states, truncations.
     pub batch: LogBatch,
-    /// Whose steps this completes.
+    /// The steps completed by the write, by region.
     pub tickets: Vec<(RegionId, LogStep)>,
     /// Messages that may leave only once the batch is durable.
     pub then: Vec<RaftMessage>,
@@ -56,7 +56,7 @@ impl LogWrite {
     }
 }
 
-/// What leaves a turn of the log writer, in the order in which the driver takes it.
+/// Output of a turn of the log writer, in the order in which the driver handles it.
 #[derive(Default)]
 pub struct LogOutbox {
     /// The node must stop: a failed write or sync is never tried again.

@@ -48,7 +48,7 @@ pub(crate) fn conf_of(region: &Region) -> ConfState {
     }
 }
 
-/// What `changes`, which fit the region, are to raft.
+/// Converts `changes`, which must fit the region, to raft's configuration change.
 pub(crate) fn conf_change(region: &Region, changes: &[PeerChange]) -> ConfChange {
     let joint = changes.len() > 1;
     let voter = |id| region.peer(id).is_some_and(|peer| peer.role == PeerRole::Voter);
@@ -112,8 +112,8 @@ fn single(change: &MemberChange) -> eraftpb::ConfChangeSingle {
     eraftpb::ConfChangeSingle { change_type: change_type as i32, node_id: id.0 }
 }
 
-/// What an entry of kind `ConfChangeV2` says: the epoch under which the changes were proposed, and
-/// the changes; `None` for leaving the joint change.
+/// Decodes an entry of kind `ConfChangeV2` into the epoch under which the changes were proposed,
+/// and the changes; `None` for leaving the joint change.
 pub(crate) fn decode(data: &[u8]) -> Result<Option<(Epoch, Vec<PeerChange>)>, CommandError> {
     if data.is_empty() {
         return Ok(None);

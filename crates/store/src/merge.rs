@@ -33,8 +33,8 @@ pub struct MergeState {
     pub min_index: Index,
     /// The entry that began it: the last one that has an effect, unless the merge is off.
     pub commit: Index,
-    /// Who takes the region over, as it is before that. Of a region that is gone: as it was right
-    /// after.
+    /// The target region before the merge. In the record of an absorbed region: the target right
+    /// after the merge.
     pub target: Region,
 }
 
@@ -54,16 +54,16 @@ impl MergeState {
     }
 }
 
-/// Which regions became a part of this one: what proves that one did, or that it never will
-/// (`raft_serverpb.MergedRecord`). Also those that they had absorbed before.
+/// The regions merged into this region, including the regions that they had absorbed before
+/// (`raft_serverpb.MergedRecord`). Proves that a merge took place, or never will.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Absorbed {
-    /// With the version that this region had right after; the latest are last.
+    /// Each with this region's version right after the merge; the latest are last.
     regions: Vec<(RegionId, u64)>,
-    /// Of those of this version and before some may be forgotten.
+    /// Records up to this version may have been dropped.
     forgotten: u64,
-    /// The same of those that this region took over itself. What another one had forgotten when it
-    /// was taken over is not among them.
+    /// Like `forgotten`, but only for direct merges into this region. Records that a source had
+    /// dropped before its merge do not count.
     forgotten_own: u64,
 }
 
@@ -116,7 +116,8 @@ impl Absorbed {
             target_epoch: Some(proto::epoch_to_proto(epoch)),
             ..Default::default()
         };
-        // Nobody is region 0: what is forgotten. One more than that of its own, so never zero.
+        // The unused region id 0 carries the two bounds. `forgotten_own` is stored plus one, never
+        // zero.
         let forgotten = Epoch { conf_ver: self.forgotten_own + 1, version: self.forgotten };
         let forgotten = (self.forgotten > 0).then(|| record(RegionId(0), forgotten));
         let regions = self.regions.iter();
@@ -151,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_absorbed_is_proof_both_ways() {
+    fn the_absorbed_record_proves_or_rules_out_a_merge() {
         let none = Absorbed::default();
         let source = RegionId(7);
         assert!(!none.rules_out(source, epoch(3, 9), epoch(3, 9)), "it still may");
@@ -170,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_forgotten_proves_nothing() {
+    fn a_forgotten_merge_is_not_ruled_out() {
         let mut absorbed = Absorbed::default();
         for id in 1..=600 {
             absorbed = absorbed.with(RegionId(id), &Absorbed::default(), 100 + id);
@@ -182,7 +183,7 @@ mod tests {
         assert_eq!(Absorbed::from_proto(&absorbed.to_proto()), absorbed);
         let heir = Absorbed::default().with(RegionId(700), &absorbed, 900);
         assert!(!heir.rules_out_with(RegionId(700), RegionId(1)), "it was absorbed");
-        // Who waited for the heir when that took the other one over goes on as before.
+        // A source that waited for the heir during that merge can still be ruled out.
         assert!(heir.rules_out(RegionId(2_000), epoch(1, 899), epoch(1, 900)));
         assert_eq!(Absorbed::from_proto(&heir.to_proto()), heir);
     }

@@ -1,4 +1,4 @@
-//! What stores say to each other.
+//! Messages between stores.
 
 use base::{Epoch, KeyRange, Peer, Region, RegionId, StoreId, Term};
 
@@ -29,7 +29,7 @@ pub struct RaftMessage {
 /// A sign of life between two stores that have sleeping groups in common.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoreAlive {
-    /// Who lives.
+    /// The sending store.
     pub from: StoreId,
     /// The store that is told.
     pub to: StoreId,
@@ -39,14 +39,14 @@ pub struct StoreAlive {
     pub asks: bool,
 }
 
-/// What two stores say about room for a snapshot, for a leader's member on the other store.
+/// A request for, or grant of, room for a snapshot that a leader wants to send to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotCredit {
     /// The region.
     pub region_id: RegionId,
-    /// Who speaks.
+    /// The sender.
     pub from: Peer,
-    /// To whom.
+    /// The receiver.
     pub to: Peer,
     /// The leader's term.
     pub term: Term,

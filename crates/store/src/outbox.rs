@@ -1,4 +1,4 @@
-//! What comes out of a shard.
+//! Output of a shard.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::messages::{RaftMessage, SnapshotCredit, StoreAlive};
 use crate::reply::{ReplyTo, WriteResult};
 use crate::split_check::SplitWanted;
 
-/// What the world should know about a region of this store.
+/// News about a region of this store, for other components.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Report {
     /// The replica here leads and serves reads in this term: at the begin of the leadership, after
@@ -96,7 +96,7 @@ impl RegionReport {
     }
 }
 
-/// What leaves a turn of a shard, in the order in which the driver takes it.
+/// Output of a turn of a shard, in the order in which the driver handles it.
 #[derive(Default)]
 pub struct Outbox {
     /// The node must stop.

@@ -25,15 +25,15 @@ use crate::views::RegionViews;
 pub enum ReadFrom {
     /// The leader.
     Leader,
-    /// Any: one that follows asks the leader how far it must have applied.
+    /// Any replica: a follower asks the leader for the index that it must have applied.
     Replica,
-    /// Any that knows everything up to this timestamp; the leader answers with what is now. Zero:
-    /// any state will do that was complete at some time.
+    /// Any replica that has all writes up to this timestamp; the leader answers with its current
+    /// state. Zero: any state that was complete at some time is accepted.
     Past(TimeStamp),
 }
 
 impl ReadFrom {
-    /// Who may answer a client's read at `ts`.
+    /// The replicas that may answer a client's read at `ts`.
     pub fn of(context: &kvrpcpb::Context, ts: TimeStamp) -> Self {
         match context {
             kvrpcpb::Context { stale_read: true, .. } => Self::Past(ts),
@@ -52,7 +52,7 @@ pub enum ReadRefusal {
     NeedsReadIndex,
 }
 
-/// What a permit rests on.
+/// The basis of a read permit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ground {
     /// The leader's lease, which must hold until the data is taken.

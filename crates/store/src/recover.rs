@@ -1,4 +1,4 @@
-//! What a store finds when it starts again: one replica for each region state in the engine.
+//! Recovery at a restart: one replica for each region state in the engine.
 //!
 //! The raft log and the engine are synced at different times, so after a power loss the engine may
 //! be behind what was applied, never behind what left the log (rules in docs/ARCHITECTURE.md).
@@ -23,7 +23,7 @@ use crate::bootstrap::{self, BootstrapError};
 use crate::shard::begin_log;
 use crate::states::{self, ApplyState, LocalState, RegionRecord, StateError};
 
-/// Why a store refuses to start. Nothing of any region was written.
+/// Why a store refuses to start. No region's state was modified.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
     /// A record does not decode.
@@ -73,15 +73,15 @@ pub enum RecoverError {
     Bootstrap(#[from] BootstrapError),
 }
 
-/// What was found.
+/// The result of recovery.
 #[derive(Debug, Default)]
 pub struct Recovered {
-    /// What the shard must be told: replicas to create, some of them with a snapshot to install
-    /// first, and behind them those that left.
+    /// Input for the shard: first the replicas to create, some with a snapshot to install, then the
+    /// removed replicas.
     pub births: Vec<Birth>,
-    /// What the log must be brought up to before the replicas run: groups of regions that left this
-    /// store for ever go, and regions that were cut off another one right before the store stopped
-    /// get the beginning of theirs.
+    /// Log changes to write before the replicas run: the logs of regions that left this store for
+    /// good are removed, and regions split off right before the store stopped get their initial
+    /// log.
     pub log_repairs: LogBatch,
     /// The region of an unfinished bootstrap: not among `births`.
     pub prepared: Option<Region>,
@@ -241,7 +241,7 @@ fn resume(
         .get(Cf::Raft, &keys::snapshot_raft_state_key(id))?
         .ok_or(RecoverError::Missing { region: id, missing: "the raft state of its snapshot" })?;
     let brought = states::decode_raft_state(id, &brought)?;
-    // What was voted since is in the log.
+    // Any later vote is in the log.
     let latest = raft_state(log, id)?.unwrap_or_default();
     let newer = (latest.term, latest.vote) > (brought.term, brought.vote);
     let HardState { term: in_term, vote, .. } = if newer { latest } else { brought };
@@ -267,8 +267,8 @@ fn recover_region(
     let state = raft_state(log, id)?;
     let newborn = log.last_index(id) == 0 && apply == ApplyState::initial();
     if newborn && keep(Rule::BeginLogAfterSplit) {
-        // Its split was the last thing that happened: its log has not begun. Perhaps it voted
-        // before it knew its keys.
+        // The store stopped right after the split, so the replica's log has not begun. The replica
+        // may have voted while uninitialised.
         birth.hard_state = begin_log(repairs, id, state);
         return Ok(birth);
     }
@@ -299,8 +299,9 @@ fn reconcile(
     if log.term(region, commit).ok() != Some(commit_term) {
         return Err(lost(commit, commit_term));
     }
-    // A replica that forgot which changes of members are committed could ask for votes by those of
-    // before. What the engine knows, raft takes for committed because it is applied.
+    // A replica that forgot which changes of members are committed could campaign under an outdated
+    // configuration. Raft treats the entries known to the engine as committed because they are
+    // applied.
     hard_state.commit = match keep(Rule::CommitFromLog) {
         true => hard_state.commit.max(commit),
         false => commit,

@@ -1,4 +1,4 @@
-//! One region's replica on this store: its raft node, and the callers that wait for it.
+//! A region's replica on this store: the raft node and the waiting callers.
 //!
 //! ```text
 //!   proposals of a turn ── one entry ──> raft ── Ready ──> log write, messages, committed entries
@@ -7,7 +7,7 @@
 //! ```
 //!
 //! A caller's [`ReplyTo`] has one holder at any time: the queue, then `waiting`, then the
-//! [`ApplyTask`]. Losing the leadership answers nobody: the entry may still be committed by the
+//! [`ApplyTask`]. Losing the leadership answers no caller: the entry may still be committed by the
 //! next leader. A waiting write is stale once an entry of a later term is committed, at its index
 //! or before.
 //!
@@ -15,12 +15,11 @@
 //! region's id and its own, votes and answers, and has no keys. One whose state machine is *lost*
 //! (files of a snapshot were damaged) does the same, and asks for another snapshot.
 //!
-//! `requests` and `reads` what callers want; `sleep` when it does nothing; `leading` what a leader
-//! does beside; `moving` what it waits for before it ceases to lead; `merging` its part in a merge;
-//! `growing` its size and load; `wanting` snapshots of others;
-//! `install` how a snapshot takes the place of everything; `contacts` who was heard; `inspect` what
-//! others may know; `compaction` how the log shrinks; `consistency` whether all replicas hold the
-//! same.
+//! Submodules: `requests` and `reads` serve callers; `sleep` idles; `leading` has a leader's other
+//! duties; `moving` waits for hand-overs; `merging` takes part in merges; `growing` tracks size and
+//! load; `wanting` requests snapshots for members; `install` installs a snapshot; `contacts` tracks
+//! the peers heard from; `inspect` publishes state; `compaction` shrinks the log; `consistency`
+//! compares the replicas.
 
 mod compaction;
 mod consistency;
@@ -90,7 +89,7 @@ pub(crate) struct Replica {
     /// spoken to as a member.
     region: Arc<Region>,
     peer: Peer,
-    /// Tells this replica's tickets from those of others of the same region before it.
+    /// Distinguishes this replica's tickets from the tickets of the region's earlier replicas here.
     life: u64,
     node: RawNode,
     /// As the applier last told.
@@ -98,7 +97,7 @@ pub(crate) struct Replica {
     /// Up to where the engine says the log may go, and up to where it has gone.
     truncated: (Index, Term),
     cut: Index,
-    /// Proposals of this turn, and those that wait to become one entry with them.
+    /// Proposals of this turn, and earlier proposals that wait to be batched into the same entry.
     queue: Vec<Proposal>,
     /// Handed to the applier, not yet applied: last index and bytes of each task, and the sum of
     /// the bytes.
@@ -117,7 +116,7 @@ pub(crate) struct Replica {
     /// The term in which the world was last told that this replica leads.
     reported: Option<Term>,
     report_at: Instant,
-    /// What was last told of members that lag or are down.
+    /// The lagging and down members in the last report.
     reported_weak: Vec<PeerId>,
     written_bytes: u64,
     /// Ever, and by the last report.
@@ -129,16 +128,16 @@ pub(crate) struct Replica {
     contacts: Contacts,
     growth: Growth,
     load: Load,
-    /// What is read here, for readers to count.
+    /// Read counters, updated by the readers.
     traffic: Arc<Traffic>,
-    /// What was read when placement was last told.
+    /// The read counters at the last report to placement.
     told_reads: Reads,
     comparison: Comparison,
     tick: Duration,
     /// Ticks of this replica's life, and the one of the last word of a leader.
     ticks: u64,
     led_at: u64,
-    /// What was last seen to happen, and since when nothing did.
+    /// The last observed activity, and the tick since which the replica has been idle.
     last_seen: LastSeen,
     idle_since: u64,
     /// Snapshots that began to replace what is here.
@@ -159,7 +158,7 @@ pub(crate) struct Replica {
     leaving: bool,
     /// The view that was published last.
     shown: Option<Arc<RegionView>>,
-    /// What the shard went by when it last sorted it; none: it is to be sorted anew.
+    /// The state by which the shard last sorted this replica; `None`: it must be sorted again.
     pub(crate) sorted: Option<Place>,
 }
 
@@ -184,8 +183,8 @@ impl Replica {
         Ok(replica)
     }
 
-    /// A replica that knows nothing but its name. What an earlier process, or an earlier replica,
-    /// voted for in this region's name stays: `hard_state`.
+    /// Creates a replica that knows only its ids. `hard_state` preserves the vote cast in this
+    /// region by an earlier process or an earlier replica.
     pub(crate) fn uninitialised(
         message: &RaftMessage,
         log: &LogReader,
@@ -283,8 +282,8 @@ impl Replica {
         self.node.campaign();
     }
 
-    /// One tick passed. Whoever is not told any more by a leader that it belongs to the region
-    /// asks.
+    /// Advances by a tick. A replica that no longer hears from a leader asks whether it is still a
+    /// member.
     pub(crate) fn tick(&mut self, config: &ShardConfig, out: &mut Outbox) {
         if self.takes_no_part() {
             return;
@@ -311,8 +310,8 @@ impl Replica {
         self.led_at = 0;
     }
 
-    /// Asks everybody known for a vote, which changes nothing, but makes those speak up who know
-    /// that this replica is no member any more, or that the region is gone.
+    /// Sends all known peers a vote request that changes no state. A peer answers if it knows that
+    /// this replica was removed, or that the region is gone.
     pub(crate) fn ask_around(&mut self) {
         let mut known: Vec<PeerId> = self.region.peers.iter().map(|peer| peer.id).collect();
         known.extend(self.contacts.peers().map(|peer| peer.id));
@@ -341,7 +340,7 @@ impl Replica {
             self.arrived = Some(SnapshotKey::new(self.region.id, snapshot.pos));
         }
         if matches!(message.message.body, Body::ReadIndex { .. }) && self.is_merging() {
-            // What this region was may be written elsewhere already.
+            // This region's keys may already be written through the merge target.
             return;
         }
         match self.node.step(message.message) {
@@ -394,7 +393,7 @@ impl Replica {
         }
     }
 
-    /// Tells raft of the changes of members. Those that a snapshot has overtaken it knows better.
+    /// Passes the applied changes of members to raft, except changes superseded by a snapshot.
     fn change_members(&mut self, applied: &Applied) {
         let id = self.region.id;
         let mut members = None;
@@ -441,7 +440,8 @@ impl Replica {
             is_renewed = true;
         }
         if !is_renewed {
-            // What was applied in this turn may have made a round count that does not come again.
+            // Entries applied in this turn may have confirmed a round that raft will not report
+            // again.
             self.renew_lease(self.node.confirmed_round(), now);
         }
         if let Some(key) = self.arrived.take() {
@@ -547,8 +547,8 @@ impl Replica {
         }
     }
 
-    /// The message with its address. `None`: it is for one of whom nothing is known any more, as
-    /// happens when it was removed. A range goes to members only, as the epoch counts them.
+    /// Addresses a message. `None`: the receiver is no longer known, for example after its removal.
+    /// The range is sent only to members of the current epoch.
     fn envelope(&self, message: raft::Message) -> Option<RaftMessage> {
         let member = self.region.peer(message.to);
         let to = member.or_else(|| self.contacts.peer(message.to));

@@ -2,12 +2,13 @@
 
 use crate::RegionError;
 
-/// What becomes of a write: applied, or refused. [`RegionError::Undetermined`] alone leaves open
-/// which.
+/// The outcome of a write: applied or refused. Only [`RegionError::Undetermined`] leaves the
+/// outcome open.
 pub type WriteResult = Result<(), RegionError>;
 
-/// The duty to answer one caller, exactly once. It moves from the caller through the shard to the
-/// applier; whoever drops it unanswered (a node that stops) answers [`RegionError::Undetermined`].
+/// The duty to answer one caller, exactly once. The value moves from the caller through the shard
+/// to the applier; dropping it unanswered (a node that stops) answers
+/// [`RegionError::Undetermined`].
 #[must_use]
 pub struct ReplyTo(Option<Box<dyn FnOnce(WriteResult) + Send>>);
 

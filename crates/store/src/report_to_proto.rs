@@ -1,4 +1,4 @@
-//! What a region's leader tells, as it is sent to the placement driver.
+//! Converts a region leader's report to the message for the placement driver.
 
 use proto::pdpb;
 

@@ -11,7 +11,7 @@ use crate::view::RegionView;
 /// Positions that wait until the replica here has applied that much; more are not kept.
 const PENDING_MAX: usize = 4;
 
-/// Whoever has applied the entry knows everything up to the timestamp.
+/// A replica that has applied the entry has all writes up to the timestamp.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SafePoint {
     /// The timestamp; zero if none is known.
@@ -20,10 +20,10 @@ pub struct SafePoint {
     pub applied: Index,
 }
 
-/// What is known of one replica.
+/// The safe timestamp state of a replica.
 #[derive(Debug)]
 struct Progress {
-    /// Of these data, and of these keys.
+    /// The data generation and range version that the safe points are valid for.
     generation: (u64, u32),
     version: u64,
     safe: SafePoint,
@@ -35,7 +35,7 @@ impl Progress {
         (self.generation, self.version) == (view.generation, view.region.epoch.version)
     }
 
-    /// What the replica has applied by now counts.
+    /// Adopts the pending safe points that the applied index has reached.
     fn advance(&mut self, applied: Index) {
         for point in self.pending.extract_if(.., |point| point.applied <= applied) {
             if point.ts > self.safe.ts {
@@ -52,8 +52,8 @@ pub struct SafeTimes {
 }
 
 impl SafeTimes {
-    /// Up to where the replica of `view` knows everything; zero if that is not known. What was
-    /// learnt of other data or other keys does not count.
+    /// The safe timestamp of the replica of `view`; zero if unknown. Safe points of another data
+    /// generation or key range do not count.
     pub fn of(&self, view: &RegionView) -> TimeStamp {
         self.point_of(view).ts
     }

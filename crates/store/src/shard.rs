@@ -45,7 +45,7 @@ use crate::views::RegionViews;
 
 pub(crate) use self::life::begin_log;
 
-/// What may leave a log: entries of this life of the region, up to this one.
+/// A pending log truncation: the entries of this life of the region, up to `to`.
 struct LogCut {
     region: RegionId,
     life: u64,
@@ -70,7 +70,7 @@ pub struct Shard {
     /// Snapshots that came and were not wanted.
     doomed: Vec<Doomed>,
     credits: Credits,
-    /// Who asked for one in this turn.
+    /// Credit requests received in this turn.
     asks: Vec<SnapshotCredit>,
     /// Replicas that wait for something of a merge.
     merging: BTreeSet<RegionId>,
@@ -80,7 +80,7 @@ pub struct Shard {
     views: Arc<RegionViews>,
     checks: Checks,
     early: Early,
-    /// What a replica's raft wants done, filled anew for each.
+    /// Buffer for raft's output, reused for each replica.
     ready: Ready,
     prng: Prng,
     next_tick: Instant,
@@ -150,7 +150,7 @@ impl Shard {
         touched.dedup();
         for id in touched.drain(..) {
             let Some(replica) = self.replicas.get_mut(&id) else {
-                // It left after it was touched.
+                // The replica was removed after being touched.
                 self.awake.forget(id);
                 continue;
             };
@@ -234,7 +234,7 @@ impl Shard {
         }
     }
 
-    /// What others tell that nobody waits for.
+    /// Handles the inputs that need no reply.
     fn notice(&mut self, input: ShardInput, out: &mut Outbox) {
         match input {
             ShardInput::Create(birth) => self.create(&birth, out),

@@ -1,5 +1,5 @@
-//! Between what lasts on disk (protobuf) and what the code works with (plain types). The one place
-//! of this crate that knows both.
+//! Conversion between on-disk records (protobuf) and the plain types of the code. No other module
+//! of the crate handles the two forms.
 
 use base::limits::{RAFT_INIT_LOG_INDEX, RAFT_INIT_LOG_TERM};
 use base::{ClusterId, Index, PeerId, Region, RegionId, StoreId, Term};
@@ -10,17 +10,17 @@ use raft::HardState;
 
 use crate::merge::{Absorbed, MergeState};
 
-/// What does not decode, and where it was read.
+/// A record that does not decode, and the cause.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{what} is damaged: {cause}")]
 pub struct StateError {
     /// Which record.
     pub what: String,
-    /// What is wrong with it.
+    /// A description of the damage.
     pub cause: String,
 }
 
-/// Who this store is: written once, at bootstrap.
+/// The identity of this store: written once, at bootstrap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoreIdent {
     /// The cluster it belongs to.
@@ -84,11 +84,11 @@ impl ApplyState {
 /// Whether a region's replica lives here (`PeerState` of its `RegionLocalState`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LocalState {
-    /// It takes part.
+    /// The replica takes part in its group.
     Normal,
-    /// A snapshot replaces it right now.
+    /// A snapshot is replacing the replica's data.
     Applying,
-    /// It waits to become a part of a neighbour.
+    /// The region waits to be absorbed by a neighbour.
     Merging,
     /// It left for ever; the record stays so that it never comes back.
     Tombstone,

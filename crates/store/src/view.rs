@@ -1,4 +1,4 @@
-//! What everybody but a region's shard may know of it: an immutable [`RegionView`], replaced as a
+//! A region's state as seen from outside its shard: an immutable [`RegionView`], replaced as a
 //! whole.
 //!
 //! The shard publishes a new view at the end of a turn in which something changed that readers go
@@ -15,7 +15,7 @@ use proto::kvrpcpb;
 use crate::RegionError;
 use crate::split_check::Traffic;
 
-/// What a request is for. While a region is flashed back not everything is let in.
+/// The purpose of a request. A region in a flashback admits only some purposes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Purpose {
     /// Anything.
@@ -48,7 +48,7 @@ pub struct RequestHeader {
     pub epoch: Option<Epoch>,
     /// The leader's term as the client knows it; zero if it does not care.
     pub term: Term,
-    /// What it is for.
+    /// The purpose of the request.
     pub purpose: Purpose,
 }
 
@@ -58,7 +58,7 @@ impl RequestHeader {
         Self { region_id, peer, epoch: Some(epoch), term: 0, purpose: Purpose::Any }
     }
 
-    /// Where a client's request is addressed to. What it left out matches nothing.
+    /// The addressee of a client's request. Omitted fields match no replica.
     pub fn of(context: &kvrpcpb::Context) -> Self {
         let peer = context.peer.unwrap_or_default();
         Self {
@@ -78,7 +78,7 @@ pub struct RegionView {
     pub region: Arc<Region>,
     /// The replica on this store.
     pub peer: Peer,
-    /// Who leads, if known.
+    /// The leader, if known.
     pub leader: Option<Peer>,
     /// Raft term.
     pub term: Term,
@@ -92,10 +92,10 @@ pub struct RegionView {
     pub serves_reads: bool,
     /// End of the lease.
     pub lease_until: Instant,
-    /// Where readers count what they read.
+    /// Read counters, updated by the readers.
     pub traffic: Arc<Traffic>,
-    /// Names what the replica here holds: another number, and a snapshot has taken its place. A
-    /// number is never used again on this store.
+    /// Identifies the replica's data; changes when a snapshot replaces the data. A value is never
+    /// reused on this store.
     pub generation: (u64, u32),
     /// Whether the data here are whole. Not while a snapshot is taken in.
     pub has_data: bool,

@@ -28,7 +28,7 @@ pub struct RegionViews {
     safe_times: SafeTimes,
 }
 
-/// What one lock keeps together: a region with a view has its range among the ranges.
+/// State under a single lock, so that a region with a view always has its range in `ranges`.
 #[derive(Debug, Default)]
 struct Published {
     views: BTreeMap<RegionId, Arc<RegionView>>,
@@ -54,13 +54,13 @@ impl RegionViews {
         }
     }
 
-    /// The store whose regions these are.
+    /// The id of the store that holds the regions.
     pub fn store_id(&self) -> StoreId {
         self.store_id
     }
 
-    /// Whether writes are refused that do not [insist](crate::Writes::insist), so that nobody needs
-    /// to begin them.
+    /// Whether writes that do not [insist](crate::Writes::insist) are refused, so that callers need
+    /// not begin them.
     pub fn is_disk_full(&self) -> bool {
         self.disk_full.load(Ordering::Relaxed)
     }
@@ -97,14 +97,14 @@ impl RegionViews {
         self.read().views.get(&region).cloned()
     }
 
-    /// Whether the region was cut off one that is led here, and nobody leads it yet: somebody will
-    /// in a moment, most likely here. Whoever asks for it should wait for that.
+    /// Whether the region was split off a region led here and has no leader yet. A leader is about
+    /// to be elected, most likely here, so requests should wait.
     pub fn is_newborn(&self, region: RegionId) -> bool {
         self.newborns.load(Ordering::Relaxed) > 0 && self.read().newborn.contains_key(&region)
     }
 
-    /// Who learns that a region has changed learns of the regions that were cut off it as well, if
-    /// they are led here.
+    /// Extends an `EpochNotMatch` error with the regions split off the changed region, if they are
+    /// led here.
     pub(crate) fn with_siblings(&self, error: RegionError) -> RegionError {
         let RegionError::EpochNotMatch { mut current } = error else { return error };
         let published = self.read();
@@ -122,8 +122,7 @@ impl RegionViews {
         self.read().views.values().cloned().collect()
     }
 
-    /// A number that grows with each change: whoever has looked at all views, and finds it the
-    /// same, would see nothing new.
+    /// A counter that grows with each change. While the counter is unchanged, so are all views.
     pub fn changes(&self) -> u64 {
         self.read().changes
     }

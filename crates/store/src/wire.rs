@@ -1,8 +1,8 @@
 //! Raft messages on the wire: our types to those of `raft_serverpb` and `eraftpb`, and back.
 //!
-//! The protobuf type has one message with fifteen fields for all kinds; which of them count depends
-//! on the kind, and what a kind does not use is neither written nor read. What it has no field for
-//! travels in `context`, as a number of eight bytes, big endian.
+//! The protobuf type has one message with fifteen fields for all kinds; fields that a kind does not
+//! use are neither written nor read. A value without a field of its own travels in `context`, as a
+//! number of eight bytes, big endian.
 //!
 //! | body | `msg_type` | fields |
 //! | --- | --- | --- |
@@ -58,7 +58,7 @@ pub enum WireError {
     /// A number that stands for something unknown.
     #[error("a raft message with {what} {number}, which is unknown here")]
     Unknown {
-        /// For what it stands.
+        /// The meaning of the number.
         what: &'static str,
         /// The number.
         number: i32,
@@ -107,7 +107,7 @@ pub fn raft_message_from_proto(
     let epoch = message.region_epoch.as_ref().ok_or(WireError::Missing("an epoch"))?;
     let range = KeyRange { start: message.start_key, end: message.end_key };
     let raft = message_from_proto(message.message.ok_or(WireError::Missing("a message"))?)?;
-    // What is inside a tombstone says nothing.
+    // The raft message inside a tombstone is meaningless.
     if !message.is_tombstone && (raft.from, raft.to) != (from.id, to.id) {
         return Err(WireError::Contradiction("the group and the stores name other peers"));
     }

@@ -37,7 +37,7 @@ pub struct Installation {
 /// A member that waits for a snapshot.
 pub(super) struct Wanted {
     pub(super) to: PeerId,
-    /// What it must cover.
+    /// The lowest index that the snapshot must cover.
     pub(super) at_least: Index,
     pub(super) wish: WishSeen,
 }
@@ -95,7 +95,7 @@ impl Applier {
         if keep(Rule::SnapshotBetweenBatches) {
             self.write(out)?;
         }
-        // Whoever asked is gone if the region is.
+        // If the region is gone, so is the replica that asked.
         if let Some(region) = self.regions.get_mut(&id) {
             region.wanted.retain(|other| other.to != wanted.to);
             region.wanted.push(wanted);
@@ -229,8 +229,8 @@ impl Applier {
 }
 
 impl ApplyRegion {
-    /// The hash of what the last entry left, if it asked for it. Everything staged must be written,
-    /// and nothing behind that entry.
+    /// The job that hashes the region, if the last entry asked for a hash. All staged writes must
+    /// be in the engine, and no writes of later entries.
     pub(super) fn hash(&mut self, engine: &dyn Engine) -> Option<Job> {
         let horizon = self.hash_asked.take().filter(|_| !self.removed)?;
         let region = self.region.clone();

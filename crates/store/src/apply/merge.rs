@@ -110,7 +110,7 @@ impl Applier {
         if !self.regions.get(&source_id).is_some_and(|source| source.has_ended(merge)) {
             return Ok(None);
         }
-        // What else the two did is told first.
+        // Write and report the earlier entries of both regions first.
         self.staged.push(id);
         self.write(out)?;
         let mut source = self.regions.remove(&source_id).expect("its log has ended");
@@ -154,11 +154,12 @@ impl Applier {
         for task in paused.expect("it was paused").tasks {
             self.apply(task, out)?;
         }
-        // One may have waited for what this one was waiting for.
+        // The entries just applied may unblock another paused region.
         self.resume(out)
     }
 
-    /// The region goes, or a snapshot replaces it: nobody knows what became of what waited.
+    /// The region is removed or replaced by a snapshot: the outcome of its paused entries is
+    /// unknown.
     pub(super) fn forget_paused(&mut self, region: &mut ApplyRegion) {
         self.paused.remove(&region.region.id);
         let tasks = region.paused.take().into_iter().flat_map(|paused| paused.tasks);
@@ -166,8 +167,8 @@ impl Applier {
         self.replies.extend(replies.map(|reply| (reply, Err(RegionError::Undetermined))));
     }
 
-    /// What is remembered of a replica that left. An engine that cannot be read fails the write
-    /// that follows.
+    /// The tombstone of a removed replica. A read error is ignored: a broken engine fails the next
+    /// write.
     pub(super) fn tombstone(&self, region: RegionId) -> Option<RegionRecord> {
         let record = self.engine.get(Cf::Raft, &keys::region_state_key(region)).ok().flatten()?;
         let record = states::decode_region_state(region, &record).ok()?;

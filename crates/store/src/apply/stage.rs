@@ -1,4 +1,4 @@
-//! What each entry does to data and descriptor.
+//! The effect of each entry on data and descriptor.
 
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ impl ApplyRegion {
             }
         }
         match command::decode(&entry.data)? {
-            // Whoever merges takes nothing more, whatever was proposed.
+            // A merging region takes no more writes, even if they were proposed earlier.
             Command::Writes { epoch, .. }
                 if (epoch.version != self.region.epoch.version
                     && keep(Rule::WritesOfThisRange))
@@ -98,7 +98,7 @@ impl ApplyRegion {
         writes: WriteIter<'_>,
         batch: &mut WriteBatch,
     ) -> Result<(), CommandError> {
-        // All or nothing: a damaged write must not leave those before it staged.
+        // Validate first: a damaged write must not leave earlier writes staged.
         for write in writes.clone() {
             write?;
         }
@@ -213,8 +213,8 @@ impl ApplyRegion {
         Ok(())
     }
 
-    /// Changes the members, or leaves a joint change. What does not fit the region as it is by now
-    /// takes effect as nothing. A replica that is removed ends as a Tombstone.
+    /// Changes the members, or leaves a joint change. A change that no longer fits the region has
+    /// no effect. A removed replica ends as a Tombstone.
     fn change_peers(
         &mut self,
         entry: &Entry,

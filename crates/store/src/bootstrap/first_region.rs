@@ -1,5 +1,5 @@
-//! Who makes the first region, decided: [`FirstRegion`] is told what happened and says what to do
-//! next.
+//! Decides which store creates the first region: [`FirstRegion`] takes events and returns the next
+//! action.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ pub const TRIES_MAX: u32 = 60;
 /// Time between two tries.
 pub const TRY_INTERVAL: Duration = Duration::from_secs(3);
 
-/// What happened.
+/// The start of the store, or the result of an action.
 #[derive(Clone, Debug)]
 pub enum Event {
     /// The store starts; `prepared` is the region of an unfinished bootstrap.
@@ -24,7 +24,7 @@ pub enum Event {
     Bootstrapped(bool),
     /// Placement gave out an id.
     Id(u64),
-    /// What was to be written or removed is durable.
+    /// The requested write or removal is durable.
     Written,
     /// Placement took our region for the first.
     Accepted,
@@ -38,7 +38,7 @@ pub enum Event {
     TimeHasCome,
 }
 
-/// What to do next. Every action is answered by one event.
+/// The next step for the driver. Every action is answered by one event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Ask placement whether the cluster is bootstrapped.
@@ -61,12 +61,12 @@ pub enum Action {
     Finish(Outcome),
 }
 
-/// How it ended.
+/// The result of the bootstrap.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// This store holds the first region; it may run.
     Ours(Region),
-    /// Another store does.
+    /// Another store holds the first region.
     Others,
     /// Placement did not answer [`TRIES_MAX`] times; the last cause.
     GaveUp(String),

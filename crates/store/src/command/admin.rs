@@ -1,4 +1,4 @@
-//! Commands that change a region itself, not its data.
+//! Admin commands, which change a region's metadata rather than its data.
 
 use base::{Cut, Entry, Epoch, Index, PeerId, Region, RegionId, Term, TimeStamp};
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use crate::consistency::RegionHash;
 use crate::import::ImportedFile;
 use crate::wire;
 
-/// What an entry says of the region itself.
+/// A decoded admin command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Admin {
     /// The log may forget what lies at or before this position.
@@ -41,21 +41,21 @@ pub(crate) enum Admin {
         /// Up to where stores may have collected garbage, as far as the leader knew.
         horizon: Bytes,
     },
-    /// What the leader's replica came to.
+    /// The hash computed by the leader's replica.
     VerifyHash(RegionHash),
-    /// The region lets nothing in but a flashback that begins at this timestamp; or everything
-    /// again.
+    /// Closes the region to all requests except the flashback that begins at this timestamp; `None`
+    /// reopens the region.
     Flashback(Option<TimeStamp>),
     /// Table files that lie on each store with a replica become a part of the region.
     Import(Vec<ImportedFile>),
 }
 
-/// What the region that survives must know of the one that it takes over.
+/// The source of a merge, as the target region needs to know it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Merge {
-    /// The one that vanishes, as the entry that began the merge left it.
+    /// The source's descriptor after the entry that began the merge.
     pub source: Region,
-    /// The last entries of its log, the one that began the merge being the last: some replica may
+    /// The last entries of the source's log, up to the entry that began the merge: some replica may
     /// lack them.
     pub entries: Vec<Entry>,
 }

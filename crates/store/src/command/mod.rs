@@ -1,4 +1,4 @@
-//! What a log entry says: a `raft_cmdpb.RaftCmdRequest`.
+//! The payload of a log entry: a `raft_cmdpb.RaftCmdRequest`.
 //!
 //! ```text
 //!   entry.data = header { region_epoch, flags } , request* | admin_request
@@ -10,8 +10,8 @@
 //! common header; the applier walks the entry without building a message for each write. The bytes
 //! are plain protobuf (a test decodes them with the generated type).
 //!
-//! `writes` is the hot path; `admin` has what changes a region itself, one variant a command;
-//! `imports` names files whose content comes in beside the log.
+//! `writes` is the hot path; `admin` has the commands that change a region itself, one variant
+//! each; `imports` names files whose content bypasses the log.
 
 mod admin;
 mod imports;
@@ -42,11 +42,11 @@ pub(crate) enum Command<'a> {
         /// In the order in which they take effect.
         writes: WriteIter<'a>,
     },
-    /// Something about the region itself.
+    /// A command that changes the region itself.
     Admin {
         /// The epoch under which it was proposed.
         epoch: Epoch,
-        /// What.
+        /// The command.
         admin: Admin,
     },
 }
@@ -55,7 +55,7 @@ pub(crate) enum Command<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a command: {what} at byte {offset}")]
 pub struct CommandError {
-    /// What was expected.
+    /// The item that the decoder expected.
     pub what: &'static str,
     /// Where, counted from the end of what was read.
     pub offset: usize,

@@ -92,7 +92,7 @@ impl Writes {
         self.encoded.is_empty()
     }
 
-    /// What is written, in its order.
+    /// The writes, in order.
     pub fn iter(&self) -> impl Iterator<Item = Write<'_>> {
         let writes = WriteIter { fields: Fields { rest: self.body() } };
         writes.map(|write| write.expect("it was encoded here"))

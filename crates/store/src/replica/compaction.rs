@@ -1,5 +1,5 @@
-//! How a region's log shrinks: the leader proposes what it may forget, and every replica forgets it
-//! once its engine is synced past it (`Shard::sync_engine`).
+//! Log compaction: the leader proposes an index, and every replica drops the entries up to that
+//! index once its engine is synced past it (`Shard::sync_engine`).
 //!
 //! ```text
 //!   the region's own limits:  over one   up to what every living member has
@@ -9,8 +9,8 @@
 //!                             over all   up to what is applied here
 //! ```
 //!
-//! A member that lacks what the log forgot gets a snapshot. One that is not heard of any more holds
-//! nothing back.
+//! A member that lacks compacted entries gets a snapshot. A silent member does not delay
+//! compaction.
 
 use base::Index;
 use base::rule::{Rule, keep};
@@ -29,8 +29,8 @@ use crate::reply::ReplyTo;
 pub(crate) enum Leave {
     /// Every living member.
     Living,
-    /// Every living member that is getting a snapshot: it would never catch up if it needed another
-    /// one each time.
+    /// Every living member that is receiving a snapshot. Such a member would never catch up if each
+    /// snapshot were outdated on arrival.
     Fed,
     /// No other member: only this store counts.
     Nobody,
@@ -54,8 +54,8 @@ impl Replica {
         }
     }
 
-    /// About how many of the log's `bytes` would go by a compaction for the sake of the store's
-    /// budget, or will by one that is on its way. None if it is less than half of them.
+    /// Estimates how many of the log's `bytes` a compaction for the store's budget would free, or a
+    /// compaction in flight will free. Zero if less than half of the entries would go.
     pub(crate) fn forgettable(&self, leave: Leave, bytes: u64) -> u64 {
         let entries = self.node.last_index().saturating_sub(self.cut);
         let index = self.compactable(leave).max(self.compact_asked());
@@ -128,8 +128,8 @@ impl Replica {
         }
     }
 
-    /// The last entry that all members have which are alive and `count`. One that is getting a
-    /// snapshot will need what comes behind it.
+    /// The last entry held by all living members selected by `count`. A member that is receiving a
+    /// snapshot will need the entries after the snapshot.
     fn slowest(&self, count: impl Fn(&MemberStatus) -> bool) -> Index {
         let members = self.node.status().members;
         let alive = members.iter().filter(|member| self.is_alive(member.id) && count(member));

@@ -14,14 +14,14 @@ use crate::outbox::Outbox;
 use crate::reply::ReplyTo;
 use crate::{Fatal, RegionError, command};
 
-/// What is known of the last comparison.
+/// The state of the last consistency check.
 #[derive(Debug, Default)]
 pub(super) struct Comparison {
     /// Ours, and the leader's: whichever comes second is compared.
     ours: Option<RegionHash>,
     leaders: Option<RegionHash>,
     agreed: Option<RegionHash>,
-    /// Who asked here, in the term in which the region was asked to make its hash.
+    /// The local caller, and the term in which the hash was requested.
     asked: Option<(Term, ReplyTo)>,
 }
 
@@ -59,8 +59,8 @@ impl Replica {
         }
     }
 
-    /// Our hash is there; or there is none, because this store has collected beyond the horizon of
-    /// the comparison. A leader tells the others, whoever asked for it.
+    /// Takes the local hash; `None` if this store has collected garbage beyond the check's horizon.
+    /// A leader sends its hash to the other replicas, no matter where the check was requested.
     pub(crate) fn hash_computed(&mut self, hash: Option<RegionHash>, out: &mut Outbox) {
         let Some(hash) = hash else {
             if let Some((_, reply)) = self.comparison.asked.take() {
@@ -111,7 +111,7 @@ impl Replica {
         self.comparison.agreed = Some(ours);
     }
 
-    /// Whoever asked learns that nothing came of it.
+    /// Fails the pending check with `StaleCommand`.
     pub(super) fn drop_comparison(&mut self, out: &mut Outbox) {
         if let Some((_, reply)) = self.comparison.asked.take() {
             out.replies.push((reply, Err(RegionError::StaleCommand(self.region.id))));

@@ -1,5 +1,5 @@
-//! Who was heard, and when: for answers to those whom the region's descriptor does not know (yet,
-//! or any more), and to tell the living from the dead.
+//! The peers heard from, and when. Used to answer peers that are not (yet, or any more) in the
+//! region's descriptor, and to tell live peers from dead peers.
 
 use base::{Peer, PeerId};
 
@@ -14,7 +14,7 @@ pub(super) struct Contacts {
 }
 
 impl Contacts {
-    /// Whoever was heard within the last `patience` ticks is alive.
+    /// A peer counts as alive if it was heard within the last `patience` ticks.
     pub(super) fn new(patience: u64) -> Self {
         Self { heard: Vec::new(), patience }
     }

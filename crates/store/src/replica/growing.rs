@@ -1,4 +1,4 @@
-//! What a leader knows of its region's size and load, and what follows.
+//! A leader's tracking of its region's size and load, and the resulting splits.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What a replica tells about itself.
+//! The status and view that a replica publishes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::inspection::{Activity, MemberProgress, ReplicaStatus};
 use crate::view::RegionView;
 use crate::views::RegionViews;
 
-/// What the shard goes by when it sorts its replicas.
+/// The state by which the shard sorts its replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
     pub(crate) awaits_applied: bool,
@@ -130,7 +130,7 @@ impl Replica {
         }
     }
 
-    /// In a group that sleeps everybody has everything.
+    /// The members' progress in a sleeping group, where every member has the whole log.
     fn level_members(&self, last: Index) -> Vec<MemberProgress> {
         let others = self.region.peers.iter().filter(|peer| peer.id != self.peer.id);
         let flow = raft::FlowStatus::Replicate(0);
@@ -212,7 +212,7 @@ impl Replica {
         self.install.is_none() && !self.lost
     }
 
-    /// Whoever decides alone needs nobody to confirm that it leads, and no ticks.
+    /// A sole voter needs neither confirmation of its leadership nor ticks.
     fn lease_until(&self) -> Instant {
         match self.is_fenced() {
             true => Instant::ZERO,
@@ -221,7 +221,7 @@ impl Replica {
         }
     }
 
-    /// Shows everybody else what there is to know of this replica now, if it is news.
+    /// Publishes the replica's view if it has changed.
     pub(crate) fn publish(&mut self, views: &RegionViews) {
         if !self.shown.as_ref().is_some_and(|shown| self.is_still(shown)) {
             self.shown = self.view().map(|view| views.publish(view));
@@ -252,7 +252,7 @@ impl Replica {
             && Arc::ptr_eq(traffic, &self.traffic)
     }
 
-    /// What others may know of this replica now; nothing of one that has nothing.
+    /// The replica's current view; `None` if the replica is uninitialised or leaving.
     pub(crate) fn view(&self) -> Option<RegionView> {
         (self.is_initialised() && !self.leaving).then(|| RegionView {
             region: self.region.clone(),

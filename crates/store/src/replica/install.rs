@@ -44,7 +44,7 @@ enum Step {
     Finish,
 }
 
-/// What raft wants written behind the snapshot.
+/// A raft write that is held back until the snapshot is installed.
 pub(super) type Held = Persist;
 
 impl Install {
@@ -61,7 +61,7 @@ impl Replica {
             return Err("another one is being installed");
         }
         if !self.applying.is_empty() && self.waits_for().is_none() {
-            // What they cut off may be in the snapshot again.
+            // These entries may split off keys that the snapshot contains again.
             return Err("entries are being applied");
         }
         let data = SnapshotData::decode(self.region.id, &snapshot.data);
@@ -98,14 +98,14 @@ impl Replica {
         let absorbed = Arc::new(data.absorbed);
         let what = Installation { region, peer, pos, absorbed, raft_state };
         out.apply.push(ApplyInput::BeginInstall(what.clone()));
-        // What they wait for may be a part of the snapshot, or lost.
+        // The awaited entries may be part of the snapshot, or lost.
         self.answer_undetermined(pos.index, out);
         self.installs += 1;
         self.install = Some(Install { what, step: Step::Engine, resumed: false });
         self.arrived = None;
     }
 
-    /// What raft wants written waits until the snapshot is installed.
+    /// Holds back a raft write until the snapshot is installed.
     pub(super) fn hold(&mut self, persist: &mut Persist) {
         let entries = std::mem::take(&mut persist.entries);
         let then = std::mem::take(&mut persist.then);
@@ -150,9 +150,9 @@ impl Replica {
         out.apply.push(ApplyInput::FinishInstall(what));
     }
 
-    /// The files were damaged, and nothing happened to the data. What was held back speaks of a log
-    /// that has no state to begin with, and never leaves: raft starts again from what is durable,
-    /// as after a crash, and asks for another snapshot.
+    /// The files were damaged, and the data is untouched. The held writes and messages refer to a
+    /// log without an initial state, so they are dropped: raft restarts from its durable state, as
+    /// after a crash, and asks for another snapshot.
     pub(crate) fn files_are_damaged(
         &mut self,
         log: &LogReader,

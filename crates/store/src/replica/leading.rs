@@ -1,4 +1,4 @@
-//! What a leader does beside proposals: it changes members, hands over, and tells the world.
+//! A leader's duties beside proposals: changes of members, leadership transfers and reports.
 
 use base::{Index, Instant, Peer, PeerChange, PeerId, PeerRole, Region, Term};
 use raft::{FlowStatus, MemberStatus};
@@ -75,7 +75,7 @@ impl Replica {
         let status = self.node.status();
         let decides = |peer: &&Peer| matches!(peer.role, PeerRole::Voter | PeerRole::IncomingVoter);
         let voters = next.peers.iter().filter(decides);
-        // One that asked for a snapshot may have its log, and nothing beside it.
+        // A member that asked for a snapshot may have its log but no data.
         let lacks = |id| status.members.iter().any(|m| m.id == id && lacks_snapshot(m));
         let sound = voters.clone().filter(|peer| self.is_alive(peer.id) && !lacks(peer.id));
         sound.count() * 2 > voters.count()
@@ -199,7 +199,7 @@ impl Replica {
     /// Repeats the leader's report if the last one is older than its interval, or if it told
     /// otherwise of members that lag or are down.
     pub(crate) fn report_again(&mut self, now: Instant, config: &ShardConfig, out: &mut Outbox) {
-        // What changed in this turn is told at its end.
+        // Changes of this turn are reported at the end of the turn.
         if self.reported.is_none() || self.reported != self.serves() || self.leaving {
             return;
         }
@@ -242,6 +242,6 @@ pub(super) fn lacks_snapshot(member: &MemberStatus) -> bool {
 
 fn weak_ids(pending: &[PeerId], down: &[(PeerId, u64)]) -> Vec<PeerId> {
     let down = down.iter().map(|(id, _)| *id);
-    // Nobody is peer 0: it stands between the two lists.
+    // The unused peer id 0 separates the two lists.
     pending.iter().copied().chain([PeerId::NONE]).chain(down).collect()
 }

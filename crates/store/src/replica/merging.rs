@@ -25,20 +25,20 @@ use crate::outbox::Outbox;
 const GAP_ENTRIES_MAX: u64 = 1_024;
 const GAP_BYTES_MAX: usize = 4 << 20;
 
-/// What a replica knows of merges.
+/// The merge state of a replica.
 #[derive(Default)]
 pub(super) struct Merging {
-    /// It waits to become a part of a neighbour.
+    /// Set while the region waits to be absorbed by a neighbour.
     state: Option<Arc<MergeState>>,
-    /// For so many of the store's ticks, since the target's leader was last asked to hand over.
+    /// Store ticks spent waiting, since the target's leader was last asked to hand over.
     waited: u64,
     absorbed: Arc<Absorbed>,
-    /// As leader of this term it proposed that, or that it is off.
+    /// Term and index at which this leader proposed the merge or its rollback.
     fence: (Term, Index),
-    /// As leader of this term it proposed to take another region over.
+    /// Term and index at which this leader proposed to take another region over.
     takes: (Term, Index),
-    /// The applier waits for the end of another region's log, for so many of the store's ticks: its
-    /// group may sleep meanwhile, when all others are done.
+    /// The merge for which the applier awaits the end of the source's log, and the store ticks
+    /// waited. The group may sleep meanwhile, when all other replicas are done.
     waits: Option<(Arc<Merge>, u64)>,
     /// The region is no more, it became a part of this one.
     told: Option<Box<Region>>,
@@ -64,10 +64,10 @@ impl Merging {
     }
 }
 
-/// What keeps the end of a source's log from being applied here.
+/// Whether the end of a source's log can be applied on this store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Learnt {
-    /// Nothing but time.
+    /// The entries will be applied in time.
     All,
     /// The log here ends before, or the replica has no data.
     Unusable,
@@ -92,7 +92,7 @@ impl Replica {
         let MergeRequest { header, target, reply } = request;
         // A leader that sleeps knows nothing of the members.
         self.wake();
-        // What came before is written before.
+        // Propose the queued writes first, to preserve the order.
         self.flush_proposals(out);
         let checked = self.check_header(&header).and_then(|()| {
             let next = self.region.prepare_merge();
@@ -120,7 +120,7 @@ impl Replica {
         }
         let status = self.node.status();
         let members = status.members.iter().filter(|member| member.id != self.peer.id);
-        // The others may have what a power loss would take from this one.
+        // The followers may hold entries that the leader would lose in a power loss.
         let own = if keep(Rule::MergeCountsLeader) { status.stable } else { status.last };
         let min_index = members.map(|member| member.matched).fold(own, Index::min);
         assert!(min_index <= status.last, "region {}: {min_index} is durable", self.region.id);
@@ -165,17 +165,17 @@ impl Replica {
         &self.merging.absorbed
     }
 
-    /// What the target must know, if the replica here can tell.
+    /// The source's descriptor and last entries for the target, if this replica has them.
     pub(crate) fn to_be_taken(&self) -> Option<Merge> {
         let state = self.merging.state.as_ref()?;
-        // After a snapshot in between there is less here than there could be.
+        // After a snapshot the local log may begin later than `min_index`.
         let first = state.min_index.max(self.cut) + 1;
         let entries = self.node.entries(first, state.commit, usize::MAX)?;
         Some(Merge { source: (*self.region).clone(), entries })
     }
 
-    /// The target will never take it over: the leader says so in the log, any other voter wants to
-    /// lead.
+    /// The target will never take this region over: the leader proposes the rollback, and any other
+    /// voter asks for the leadership.
     pub(crate) fn roll_back(&mut self, patience: u64, out: &mut Outbox) {
         let Some(commit) = self.merging.state.as_ref().map(|state| state.commit) else { return };
         if !self.node.is_leader() {
@@ -202,7 +202,7 @@ impl Replica {
         }
     }
 
-    /// The end of its log, which another region carries.
+    /// Learns the end of this region's log from the entries carried by the target's merge entry.
     pub(crate) fn learn(&mut self, merge: &Merge) -> Learnt {
         let ours = merge.source.peer(self.peer.id).is_some();
         if self.leaving || !ours {
@@ -233,7 +233,7 @@ impl Replica {
 
 /// The target.
 impl Replica {
-    /// Whether it may take over a source that knew it under this epoch.
+    /// Whether this replica may take over a source that recorded `target` as its target.
     pub(crate) fn may_take_over(&self, target: &Region) -> bool {
         let (term, index) = self.merging.takes;
         let proposed = term == self.node.term() && index > self.applied.0;
@@ -245,9 +245,9 @@ impl Replica {
             && !proposed
     }
 
-    /// Whoever leads it does not take over a source that knew it under this epoch: the source's
-    /// replica there may lag behind, or have lost its data, and get no snapshot while it merges.
-    /// This one asks for the lead.
+    /// Asks for the leadership because the current leader does not take over the source that
+    /// recorded `target`. The source's replica on the leader's store may lag or have lost its data,
+    /// and gets no snapshot while merging.
     pub(crate) fn ask_for_lead(&mut self, target: &Region) {
         let votes = self.peer.role == PeerRole::Voter && !self.node.is_leader();
         let sound = self.is_initialised() && !self.leaving && !self.lost;
@@ -284,7 +284,7 @@ impl Replica {
         }
     }
 
-    /// What its applier waits for, and for how many ticks already.
+    /// The merge on which the applier is paused, and the ticks waited so far.
     pub(crate) fn waits_for(&self) -> Option<(Arc<Merge>, u64)> {
         self.merging.waits.clone()
     }
@@ -324,7 +324,7 @@ impl Replica {
         self.node.leader().is_some()
     }
 
-    /// Whether it waits for its end, or for that of another region.
+    /// Whether the region waits to be absorbed, or waits for the end of a source's log.
     pub(crate) fn waits_for_merge(&self) -> bool {
         !self.leaving && (self.merging.state.is_some() || self.merging.waits.is_some())
     }

@@ -14,7 +14,7 @@ use crate::outbox::Outbox;
 use crate::reply::ReplyTo;
 use crate::view::RequestHeader;
 
-/// What waits until everything is handed over.
+/// A step that waits until the in-memory state is handed over.
 #[derive(Debug)]
 pub(crate) enum Step {
     Split(SplitRequest),
@@ -51,14 +51,14 @@ impl Step {
     }
 }
 
-/// What those know who keep something for the region.
+/// The events sent so far to the keeper of the region's in-memory state.
 #[derive(Debug, Default)]
 pub(super) struct Moving {
-    /// That it is led here.
+    /// The term and descriptor of the announced leadership.
     told: Option<(Term, Arc<Region>)>,
-    /// That they are to hand over.
+    /// The pending request to hand over.
     asked: Option<Box<Asked>>,
-    /// They did, or took too long; nothing is kept until they are told again.
+    /// The hand-over finished or timed out; no state is kept until the next announcement.
     closed: bool,
     tickets: u64,
 }
@@ -89,7 +89,7 @@ impl Replica {
             return self.take(step, out);
         }
         if let Some(asked) = &mut self.moving.asked {
-            // Who has no request asks again with every tick.
+            // Steps without a request are repeated on every tick, so queue only the first.
             if step.header().is_some() || asked.steps.iter().all(|step| step.header().is_some()) {
                 asked.steps.push(step);
             }
@@ -105,19 +105,19 @@ impl Replica {
     }
 
     fn take(&mut self, step: Step, out: &mut Outbox) {
-        // What came before is written before.
+        // Propose the queued writes first, to preserve the order.
         self.flush_proposals(out);
         match step {
             Step::Split(request) => self.split(request, out),
             Step::Merge(request) => self.prepare_merge(request, out),
             Step::Transfer(request) => self.transfer(request, out),
             Step::Stop => self.hand_over(),
-            // Whoever asked learns from the roles what became of it.
+            // The requesting replica learns the outcome from the raft roles.
             Step::Yield(to) => drop(self.node.transfer_leader(to)),
         }
     }
 
-    /// What was kept is in the engine, or will never be: the steps are taken.
+    /// The in-memory state is in the engine, or never will be: takes the waiting steps.
     pub(crate) fn handed_over(&mut self, term: Term, ticket: u64, out: &mut Outbox) {
         let answers = |asked: &mut Box<Asked>| asked.ticket == ticket;
         if term == self.node.term()
@@ -127,7 +127,7 @@ impl Replica {
         }
     }
 
-    /// Whoever does not hand over for so many ticks loses what he keeps.
+    /// Gives up on a hand-over after `patience` ticks; the in-memory state is lost.
     pub(super) fn hurry(&mut self, patience: u32, out: &mut Outbox) {
         let now = self.ticks;
         let patience = u64::from(patience);
@@ -143,7 +143,7 @@ impl Replica {
         asked.steps.into_iter().for_each(|step| self.take(step, out));
     }
 
-    /// Tells those who keep something what became of the leadership.
+    /// Reports changes of the leadership to the keeper of in-memory state.
     pub(super) fn tell_leading(&mut self, out: &mut Outbox) {
         if self.region.id.is_system() {
             return;

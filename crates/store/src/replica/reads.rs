@@ -38,20 +38,20 @@ type Together = Vec<Reader>;
 /// The callers that wait to read.
 #[derive(Debug, Default)]
 pub(super) struct ReadQueue {
-    /// Of this turn.
+    /// Reads received in the current turn.
     new: Together,
-    /// Whose index raft is finding out, by the context they were asked under.
+    /// Reads whose index raft is determining, by the context of the request.
     asked: VecDeque<Asked>,
-    /// Who wait for their index to be applied.
+    /// Reads that wait for their index to be applied.
     found: Vec<(Index, Together)>,
 }
 
 #[derive(Debug)]
 struct Asked {
     context: u64,
-    /// When this began.
+    /// The tick of the first request.
     since: u64,
-    /// When it was asked for the last time, and whom.
+    /// The tick of the latest request, and the term and leader that were asked.
     at: u64,
     of: (Term, PeerId),
     readers: Together,
@@ -67,7 +67,7 @@ impl ReadQueue {
         !self.found.is_empty()
     }
 
-    /// All of them: nobody will answer.
+    /// Removes all waiting reads, when no answer can come any more.
     pub(super) fn drain(&mut self) -> impl Iterator<Item = ReplyTo> {
         let Self { new, asked, found } = std::mem::take(self);
         let asked = asked.into_iter().flat_map(|asked| asked.readers);
@@ -117,7 +117,7 @@ impl Replica {
             Ok(()) => {
                 asked.context = self.next_context;
                 asked.at = self.ticks;
-                asked.of = self.whom_to_ask();
+                asked.of = self.term_and_leader();
                 self.reads.asked.push_back(asked);
             }
             Err(raft::ReadIndexError::NoLeader) => {
@@ -131,15 +131,15 @@ impl Replica {
         }
     }
 
-    fn whom_to_ask(&self) -> (Term, PeerId) {
+    fn term_and_leader(&self) -> (Term, PeerId) {
         (self.node.term(), self.node.leader().unwrap_or(PeerId::NONE))
     }
 
-    /// Questions that went to a leader of before, or got lost, are asked again as one. A leader
-    /// asks itself: its questions do not get lost as long as it leads.
+    /// Repeats, as a single request, the read index requests that were lost or went to an earlier
+    /// leader. A leader asks itself, so its requests are not lost as long as it leads.
     fn ask_again(&mut self, out: &mut Outbox) {
         let Some(first) = self.reads.asked.front() else { return };
-        let now = self.whom_to_ask();
+        let now = self.term_and_leader();
         let is_lost = |asked: &Asked, ticks: u64, retry: u64| {
             asked.of != now || (now.1 != self.peer.id && ticks - asked.at >= retry)
         };
@@ -147,7 +147,7 @@ impl Replica {
             return;
         }
         if now.1 == PeerId::NONE {
-            // Somebody may be elected; `give_up_reads` sees to it that nobody waits for ever.
+            // A leader may yet be elected; `give_up_reads` bounds the wait.
             return;
         }
         let since = first.since;
@@ -157,7 +157,7 @@ impl Replica {
         self.ask(Asked { context: 0, since, at, of: now, readers }, out);
     }
 
-    /// Whoever waits too long for an answer of the leader gets another one.
+    /// Fails the reads that have waited too long for the leader's answer.
     pub(super) fn give_up_reads(&mut self, config: &ShardConfig, out: &mut Outbox) {
         let patience = u64::from(config.election_ticks * TIMEOUTS);
         let region = self.region.id;
@@ -170,8 +170,8 @@ impl Replica {
         }
     }
 
-    /// Raft found the index of a question. One that nobody asked here is another replica's, or of
-    /// before a restart.
+    /// Raft found the index for a request. An unknown context belongs to another replica, or dates
+    /// from before a restart.
     pub(super) fn reads_found(&mut self, context: u64, index: Index, out: &mut Outbox) {
         let Some(place) = self.reads.asked.iter().position(|asked| asked.context == context) else {
             return;
@@ -182,7 +182,7 @@ impl Replica {
         self.answer_reads(out);
     }
 
-    /// Those whose index is applied may read; not while the data are replaced.
+    /// Answers the reads whose index is applied, unless the data are being replaced.
     pub(super) fn answer_reads(&mut self, out: &mut Outbox) {
         if !self.has_data() {
             return;

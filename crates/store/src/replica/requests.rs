@@ -1,4 +1,4 @@
-//! What callers want of a replica that becomes an entry of its log: writes, a split, a flashback.
+//! Requests that become entries of a replica's log: writes, a split, a flashback.
 
 use base::limits::RAFT_ENTRY_SIZE_MAX;
 use base::rule::{Rule, keep};
@@ -99,7 +99,7 @@ impl Replica {
     pub(crate) fn flashback(&mut self, request: FlashbackRequest, out: &mut Outbox) {
         let FlashbackRequest { header, began, reply } = request;
         self.wake();
-        // What came before is written before.
+        // Propose the queued writes first, to preserve the order.
         self.flush_proposals(out);
         if let Err(error) = self.check_leader(&header) {
             return out.replies.push((reply, Err(error)));
@@ -228,7 +228,7 @@ impl Replica {
         self.answer_undetermined(Index::MAX, out);
     }
 
-    /// What becomes, or became, of the entries up to `last` is not known here.
+    /// Answers `Undetermined` for the entries up to `last`: their outcome is unknown here.
     pub(super) fn answer_undetermined(&mut self, last: Index, out: &mut Outbox) {
         while let Some(waiting) = self.waiting.pop_front_if(|w| w.index <= last) {
             let replies = waiting.replies.into_iter();

@@ -1,12 +1,13 @@
-//! Stores are lost for ever, and with them the majority of the region: what is left of it goes on.
+//! Recovery from the permanent loss of a region's majority: the surviving replicas go on.
 //!
 //! ```text
 //!   Rescue {lost stores} ──> raft decides without them ──> a replica leads ──> an entry takes the
 //!                                                          votes of the lost ones ──> as usual
 //! ```
 //!
-//! Each replica that is left may be told; the one with the newest log leads, as in any election.
-//! All that changes the region is an entry of its log. What only the lost stores had is gone.
+//! Any surviving replica may get the request; the replica with the newest log leads, as in any
+//! election. Every change of the region is an entry of its log. Entries that only the lost stores
+//! had are gone.
 
 use base::{EntryKind, Peer, PeerChange, PeerRole, StoreId};
 
@@ -31,7 +32,7 @@ impl Replica {
         if self.takes_no_part() || !self.is_initialised() {
             return Err(self.busy("the replica here has no data"));
         }
-        // A replica that hears nothing of its leader for a while knows none.
+        // A replica forgets its leader after a period of silence.
         if let Some(leader) = self.node.leader().and_then(|leader| self.region.peer(leader)) {
             return Err(self.busy(&format!("it is led on store {}", leader.store_id)));
         }

@@ -10,7 +10,7 @@ use super::Replica;
 use crate::config::ShardConfig;
 use crate::members;
 
-/// What changes when something happens in a group.
+/// Counters that change with any activity in a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct LastSeen {
     last: base::Index,
@@ -67,7 +67,7 @@ impl Replica {
             applied: self.applied.0,
             term: self.node.term(),
             asked: self.next_context,
-            // Those who read by the lease ask nobody.
+            // Lease reads bypass raft, so they are counted separately.
             read: self.traffic.sums().requests,
         };
         if seen != self.last_seen || self.is_busy() {
@@ -108,7 +108,7 @@ impl Replica {
         others.all(|peer| is_here(peer.id))
     }
 
-    /// Whether it is the only one who decides, so that nobody else can lead.
+    /// Whether this replica is the sole voter, so that no other replica can lead.
     pub(super) fn decides_alone(&self) -> bool {
         members::is_sole_voter(&self.region, self.peer.id)
     }

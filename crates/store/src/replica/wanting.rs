@@ -1,8 +1,8 @@
 //! Snapshots that members of a region led here wait for.
 //!
-//! Each is made once the member's store has granted a credit for it, and that is asked for on and
-//! on: until it is granted, so that no message need arrive, and after that, so that the store knows
-//! that it is still used. Whoever does not ask any more has given it back (`snapshot/credits.rs`).
+//! A snapshot is built once the member's store has granted a credit for it. The leader repeats the
+//! credit request: before the grant, to tolerate lost messages, and after the grant, to show that
+//! the credit is still in use. A credit lapses when the requests stop (`snapshot/credits.rs`).
 
 use base::rule::{Rule, keep};
 use base::{Index, Peer, PeerId, Term};
@@ -17,12 +17,12 @@ use crate::snapshot::{CREDIT_ASK_TICKS, Wish};
 /// A member that waits.
 pub(super) struct Want {
     to: Peer,
-    /// What the snapshot must cover.
+    /// The lowest index that the snapshot must cover.
     at_least: Index,
     /// When the credit was last asked for.
     asked: u64,
     granted: bool,
-    /// Goes with this, and whoever makes the snapshot sees it.
+    /// Dropped with this struct, which cancels the job that builds the snapshot.
     wish: Wish,
 }
 
@@ -32,7 +32,7 @@ impl Replica {
         assert!(wanted.to != self.peer.id, "region {}: a leader has its data", self.region.id);
         let member = self.region.peer(wanted.to).or_else(|| self.contacts.peer(wanted.to));
         let Some(to) = member.copied() else { return self.node.snapshot_failed(wanted.to) };
-        // What is being made for an earlier want may do for this one.
+        // A snapshot being built for an earlier request may satisfy the new request.
         let before = self.wants.extract_if(.., |want| want.to.id == to.id).last();
         let wish = before.map(|want| want.wish).unwrap_or_default();
         let at_least = wanted.at_least;
@@ -83,7 +83,7 @@ impl Replica {
         self.wants.iter().any(|want| want.to.id == id && !want.granted)
     }
 
-    /// Nobody gets a snapshot from here any more.
+    /// Cancels all pending snapshots for members.
     pub(super) fn want_nothing(&mut self) {
         self.wants.clear();
     }

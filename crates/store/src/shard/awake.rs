@@ -1,10 +1,10 @@
 //! The replicas that tick. Repeated work is done for these replicas alone, so that an idle region
 //! costs only its memory.
 //!
-//! | set | who is in it | left |
+//! | set | members | left |
 //! | --- | --- | --- |
-//! | awake | replicas that tick | when the group sleeps (`replica/sleep.rs`) |
-//! | awaiting | replicas that wait for the applier | when they do not |
+//! | awake | ticking replicas | when the group sleeps (`replica/sleep.rs`) |
+//! | awaiting | replicas that wait for the applier | when the wait ends |
 //! | cuts | replicas whose log may be cut once the engine is synced | when that was asked for |
 //! | installing | replicas with a snapshot on its way in | when it is in |
 //!
@@ -26,12 +26,12 @@ use crate::replica::{Place, Replica};
 /// Sleeping leaders repeat their reports with each tenth tick.
 const REPORT_TICKS: u64 = 10;
 
-/// Who is awake, and what else is known of replicas without asking each.
+/// Indexes of the replicas by state, so that the shard need not ask each replica.
 pub(super) struct Awake {
     /// Ticks of this shard.
     ticks: u64,
     awake: BTreeSet<RegionId>,
-    /// Those that sleep, and since when what they promised has been counted.
+    /// Sleeping replicas, each with the tick up to which its missed ticks have been accounted for.
     asleep: BTreeMap<RegionId, u64>,
     awaiting: BTreeSet<RegionId>,
     cuts: BTreeSet<RegionId>,
@@ -63,8 +63,8 @@ impl Awake {
         self.liveness.heard(from, self.ticks);
     }
 
-    /// Another store lives. What else the sign says is for the end of the turn: until then it is
-    /// not known which groups sleep.
+    /// Records a sign of life from another store. The rest of the message is handled at the end of
+    /// the turn, when the set of sleeping groups is known.
     pub(super) fn hear(&mut self, alive: StoreAlive) {
         self.heard(alive.from);
         self.heard.push(alive);
@@ -182,8 +182,8 @@ impl Shard {
         }
         let silent = self.awake.liveness.take_silent(self.awake.ticks).into_iter();
         out.reports.extend(silent.map(Report::Silent));
-        // After those that were awake: for these the tick counts among those that they slept
-        // through.
+        // Wake groups only after the awake replicas have ticked: a woken replica counts this tick
+        // among its missed ticks.
         for id in self.awake.liveness.tick(self.awake.ticks, &mut out.alive) {
             self.rouse(id);
         }
@@ -230,7 +230,7 @@ impl Shard {
         self.awake.cursor = last.unwrap_or_default();
     }
 
-    /// What may leave the logs once the engine is synced.
+    /// The log truncations to perform once the engine is synced.
     pub(super) fn cuts(&mut self) -> Vec<LogCut> {
         let ids = std::mem::take(&mut self.awake.cuts).into_iter();
         let cut = |region: RegionId| {

@@ -7,8 +7,8 @@ use crate::messages::SnapshotCredit;
 use crate::outbox::Outbox;
 
 impl Shard {
-    /// Another store asks for a credit, or grants one. Who asks is answered at the end of the turn:
-    /// until then it is not known what is being installed.
+    /// Another store asks for a credit, or grants one. Requests are answered at the end of the
+    /// turn, when the running installations are known.
     pub(super) fn credit(&mut self, credit: SnapshotCredit, out: &mut Outbox) {
         let SnapshotCredit { region_id: id, from, to, term, asks } = credit;
         if asks {

@@ -20,7 +20,7 @@ pub(super) struct Early {
 }
 
 impl Early {
-    /// Keeps it for a while, if it is one that makes a difference.
+    /// Buffers the message for a while if it is a vote or pre-vote request with a range.
     pub(super) fn keep(&mut self, message: &RaftMessage) {
         let asks = matches!(message.message.body, Body::PreVote { .. } | Body::Vote { .. });
         if asks && message.range.is_some() && self.new.len() < MESSAGES_MAX {
@@ -28,7 +28,7 @@ impl Early {
         }
     }
 
-    /// Those of a region that is here now.
+    /// Takes the buffered messages of a region that now has a replica here.
     pub(super) fn take(&mut self, region: RegionId) -> Vec<RaftMessage> {
         let mut taken = Vec::new();
         for messages in [&mut self.old, &mut self.new] {

@@ -12,8 +12,8 @@
 //! removed, and a message under an epoch of before a removal proves nothing. Ids need not be
 //! compared. A message with a range is proof that its receiver is a member under its epoch.
 //!
-//! What a replica voted outlives it: its term and vote stay in the log for those that come after
-//! it, which may be stricter than need be and never laxer.
+//! A replica's term and vote outlive the replica: they stay in the log for later replicas of the
+//! region, which may be stricter than necessary but never laxer.
 
 use std::sync::Arc;
 
@@ -45,7 +45,7 @@ const LIVES: &str = "a replica does not leave while a snapshot is on its way int
 pub(super) struct Grave {
     peer: PeerId,
     conf_ver: u64,
-    /// Who were members when it left, as far as it knew.
+    /// The other members known to the replica at its removal.
     others: Vec<Peer>,
     /// The region is durably a Tombstone.
     closed: bool,
@@ -116,7 +116,7 @@ impl Shard {
             && let Some(replica) = self.replica(id)
         {
             match message.message.body {
-                // What is kept for the region is handed over first.
+                // The region's in-memory state is handed over first.
                 Body::TransferLeader { to } if replica.is_leader() => {
                     replica.begin(Step::Yield(to), patience, out);
                 }
@@ -159,7 +159,7 @@ impl Shard {
         }
         if self.is_taken(range, id) {
             tracing::debug!(region = %id, "another region here must split or go first");
-            // If it was removed while it slept, it finds that out by its ticks alone.
+            // A replica that was removed while asleep finds out only by ticking.
             if let Some(other) = self.views.overlapping(range, id).and_then(|o| self.replica(o)) {
                 other.wake();
             }
@@ -207,14 +207,14 @@ impl Shard {
         self.lives
     }
 
-    /// The replica of a region that was cut off one of ours. If an uninitialised replica of the
-    /// same name is here, or its log (after a power loss the engine may have forgotten the split),
-    /// then it goes on with that. One of another name is a later one, and wins.
+    /// Creates the replica of a region split off a local region. An uninitialised replica with the
+    /// same peer id, or its log (after a power loss the engine may have forgotten the split), is
+    /// continued. A replica with a different peer id is newer, and wins.
     fn born(&mut self, region: &Arc<Region>, leads: bool, out: &mut Outbox) {
         let id = region.id;
         let peer = region.peer_on(self.store_id).expect("a part has the members of the whole");
         if let Some(None) = self.leaving.get(&id) {
-            // Its log is known to be nobody's, and is about to go; then so is what it was cut off.
+            // The log is an orphan and about to be removed, so the split-off data is removed too.
             self.views.remove(id);
             self.leaving.insert(id, Some(region.range.clone()));
             return;
@@ -243,8 +243,8 @@ impl Shard {
         self.unborn.insert(id, leads);
         // It begins to exist once its log does.
         out.log.births.push(Birth { hard_state, ..Birth::initial((**region).clone()) });
-        // Placement hears of the parts before the region gives up its range: no key is without a
-        // region in between. This store leads them, unless another one is faster.
+        // Placement hears of the parts before the region gives up its range, so no key is without a
+        // region in between. This store leads the parts, unless another store is faster.
         if leads {
             out.reports.push(Report::Leads(RegionReport::of_birth(region, self.store_id)));
         }
@@ -323,8 +323,8 @@ impl Shard {
         self.graves.entry(region.id).insert_entry(grave).into_mut()
     }
 
-    /// Somebody who does not know that the replica here left may know nobody that is still a
-    /// member: he is told of those that were when it left.
+    /// A sender that is unaware of the local replica's removal may know no current member. Tells
+    /// the sender the members as of the removal.
     fn give_hints(&self, message: &RaftMessage, out: &mut Outbox) {
         let id = message.region_id;
         let Some(grave) = self.graves.get(&id) else { return };
@@ -488,7 +488,7 @@ impl Shard {
     }
 }
 
-/// The log goes. What is `kept` of its state is the vote, for a later replica of the region.
+/// Removes the log. The term and vote of `kept` stay for a later replica of the region.
 pub(super) fn remove_log(id: RegionId, kept: Option<HardState>, out: &mut Outbox) {
     out.log.batch.remove(id);
     if let Some(hard_state) = kept {

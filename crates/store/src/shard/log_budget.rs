@@ -1,10 +1,10 @@
-//! The store's budget for its log: what all regions together may hold back.
+//! The store's log budget: a limit on the logs of all regions together.
 //!
-//! A region's own limits do not bound a store of ten thousand regions. So the store looks at the
-//! sum, and while it is over, the regions led here whose logs are largest are asked to forget:
-//! first what every living member has, and if the sum is over the budget itself, what is applied
-//! here. What is led elsewhere is the business of the store that leads it, whose log holds the
-//! same.
+//! A region's own limits do not bound a store of ten thousand regions. So the store watches the
+//! sum, and while the sum is too large, the regions led here with the largest logs are asked to
+//! compact: first the entries that every living member has, and if the sum is over the budget
+//! itself, the entries applied here. Regions led elsewhere are left to the leader's store, whose
+//! log holds the same entries.
 //!
 //! How much goes is known when the engine is synced past it (rule W1); until then a compaction that
 //! was proposed counts as done.

@@ -53,7 +53,7 @@ impl Shard {
                 let epoch = target.region().epoch;
                 target.absorbed().rules_out(id, expected, epoch)
             }
-            // It became a part of a third one itself.
+            // The target was itself absorbed by a third region.
             None => self
                 .replicas
                 .values()
@@ -94,8 +94,8 @@ impl Shard {
             && !self.leaving.contains_key(&source);
         let patience = u64::from(self.config.election_ticks) * PATIENCE_TIMEOUTS;
         let Some(target) = self.replica(id) else { return };
-        // Nobody leads a region that is itself a part of another one by now: that one's snapshot
-        // brings it all.
+        // A target that was itself absorbed has no leader: the snapshot of the absorbing region
+        // brings all the data.
         let is_of_use = target.knows_leader() || target.told_merged().is_some();
         if !may_come || waited >= patience && is_of_use {
             tracing::warn!(region = %id, %source, "what it takes over is not here");
@@ -107,7 +107,7 @@ impl Shard {
     pub(super) fn taken(&mut self, applied: &Applied, out: &mut Outbox) {
         let Some(target) = &applied.region else { return };
         for &id in &applied.merge.taken {
-            // Whoever was about to leave had data to destroy; now they are another region's.
+            // A leaving replica had data to destroy; that data now belongs to the target.
             self.leaving.insert(id, None);
             let Some(replica) = self.replicas.get_mut(&id) else { continue };
             if !replica.is_leaving() {
@@ -141,7 +141,7 @@ impl Shard {
             Some(target) => {
                 let behind = target.region().epoch.version < told.epoch.version;
                 let has_data = target.is_initialised() && !target.is_lost();
-                // One that lost its data waits for a snapshot that nobody makes any more.
+                // A source that lost its data waits for a snapshot that will never be built.
                 let is_whole = source.is_initialised() && !source.is_lost();
                 is_whole && has_data && behind && !target.is_leaving()
             }
@@ -180,7 +180,7 @@ impl Shard {
         overlap.map(|(id, _)| *id).collect()
     }
 
-    /// Whoever speaks to a region that is gone is told what became of it.
+    /// Answers a message to a merged region with the region that absorbed it.
     pub(super) fn tell_of_merge(&self, message: &RaftMessage, out: &mut Outbox) -> bool {
         let id = message.region_id;
         let buried = self.graves.get(&id).and_then(|grave| grave.merged.clone());

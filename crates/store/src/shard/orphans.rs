@@ -5,15 +5,15 @@
 //! sends a snapshot. If the part was taken away from this store meanwhile, and the region that it
 //! was cut off as well, neither happens, and the log would stay for ever.
 //!
-//! It may not just go: as long as this store is a member its entries count, and so do its votes.
-//! But it was a member when the part began. So whoever knows the part without this store knows it
-//! from after the removal, and then the log goes as that of any replica that leaves: a Tombstone,
-//! synced, first (W2), so that the split, if it comes after all, makes nothing.
+//! The log cannot simply be removed: while this store is a member, its entries and votes count. But
+//! the store was a member when the part was created, so a descriptor of the part without this store
+//! dates from after the removal. The log is then removed like the log of any leaving replica: a
+//! synced Tombstone comes first (W2), so that a late replay of the split creates no replica.
 //!
-//! A part that was taken away, and then became a part of another region, nobody can know any more.
-//! But all stores that saw it end remember that. So they are asked, in words that say nothing to
-//! anybody else, and whoever remembers answers as he answers all that speak to such a region
-//! (`tell_of_merge`). It is gone for everybody then.
+//! Placement no longer knows a part that was moved away and then merged into another region, but
+//! the stores that saw the merge remember it. So all stores are sent a message that is otherwise
+//! harmless, and a store that remembers answers as for any message to a merged region
+//! (`tell_of_merge`). The region is then known to be gone everywhere.
 
 use std::sync::Arc;
 
@@ -74,12 +74,12 @@ impl Shard {
         }
     }
 
-    /// Nobody has told placement of the region: perhaps one of the stores saw it end.
+    /// Placement does not know the region: asks the stores, which may have seen it being merged.
     pub(super) fn orphan_unknown(&self, id: RegionId, stores: &[StoreId], out: &mut Outbox) {
         if !self.is_orphan(id) {
             return;
         }
-        // It answers nothing that anybody asked.
+        // An unsolicited response, which raft ignores.
         let body = Body::PreVoteResponse { granted: false };
         let others = stores.iter().filter(|store| **store != self.store_id);
         out.send.extend(others.map(|store| RaftMessage {

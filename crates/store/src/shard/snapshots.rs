@@ -1,5 +1,5 @@
-//! The shard's part in snapshots: which of those that arrive are taken, and what becomes of those
-//! that were made.
+//! The shard's part in snapshots: accepting or refusing received snapshots, and sending or
+//! discarding built snapshots.
 
 use base::rule::{Rule, keep};
 use base::{KeyRange, PeerId, RegionId};
@@ -126,12 +126,13 @@ impl Shard {
         if let Err(fatal) = replica.files_are_damaged(&self.log, &self.config, life, out) {
             out.fatal = Some(fatal);
         }
-        // What it heard meanwhile is forgotten, as in a crash: a later term among it.
+        // As in a crash, the replica forgets the messages since the snapshot, including a later
+        // term.
         self.views.remove(id);
         self.publish(id);
     }
 
-    /// The files leave with raft's message, or go.
+    /// Sends the files with raft's message, or discards them.
     pub(super) fn snapshot_built(
         &mut self,
         region: RegionId,

@@ -41,7 +41,7 @@ impl Shard {
 
     fn look_at_load(&mut self, now: Instant, out: &mut Outbox) {
         let Some(limits) = self.checks.config.load else { return };
-        // Nobody asks anything of those that sleep.
+        // Sleeping replicas have no load.
         for id in self.awake.ids().iter().filter(|id| !id.is_system()) {
             let replica = self.replicas.get_mut(id).expect("only those who are here are awake");
             if let Some(wanted) = replica.look_at_load(now, &limits) {

@@ -16,10 +16,10 @@ use std::collections::BTreeMap;
 
 use base::RegionId;
 
-/// Who wants a snapshot received asks again after so many ticks.
+/// Ticks after which a sender repeats its credit request.
 pub(crate) const CREDIT_ASK_TICKS: u64 = 10;
 
-/// A credit is free again when nobody has asked for it for so many ticks.
+/// A credit is freed after so many ticks without a request.
 const CREDIT_LAPSE_TICKS: u64 = 6 * CREDIT_ASK_TICKS;
 
 /// The credits that a store gives: one a region. Time is in ticks of the shard.
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn who_asks_no_more_gives_it_back() {
+    fn a_credit_lapses_without_requests() {
         let mut credits = Credits::new(2);
         assert!(credits.ask(A, 1, 0) && credits.ask(B, 1, 0));
         assert!(credits.ask(A, CREDIT_LAPSE_TICKS, 0));

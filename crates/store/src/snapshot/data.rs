@@ -1,5 +1,5 @@
-//! What a raft snapshot says about its files: `raft_serverpb.RaftSnapshotData`, and the file in
-//! which a receiver keeps it.
+//! The description of a raft snapshot's files: `raft_serverpb.RaftSnapshotData`, and the file in
+//! which a receiver stores it.
 
 use base::{Region, RegionId};
 use bytes::Bytes;
@@ -31,14 +31,14 @@ pub struct SnapshotData {
     pub files: Vec<SnapshotFile>,
 }
 
-/// What one file must be like.
+/// The expected properties of a snapshot file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotFile {
-    /// The family whose keys it holds.
+    /// The family of the file's keys.
     pub cf: Cf,
     /// Its size in bytes.
     pub size: u64,
-    /// CRC-32 of all its bytes.
+    /// CRC-32 of the whole file.
     pub checksum: u32,
 }
 
@@ -112,7 +112,7 @@ impl SnapshotData {
         bytes
     }
 
-    /// What [`encode_file`](Self::encode_file) wrote for `key`.
+    /// Decodes the output of [`encode_file`](Self::encode_file) for `key`.
     pub(super) fn decode_file(key: SnapshotKey, bytes: &[u8]) -> Result<Self, SnapshotError> {
         let good = bytes
             .split_last_chunk::<CHECKSUM_BYTES>()

@@ -17,7 +17,7 @@ pub enum SnapshotError {
     /// The disk under the folder of snapshots failed or is full.
     #[error("cannot {operation} {}: {cause}", path.display())]
     Disk {
-        /// What was tried, as a verb.
+        /// The failed operation, as a verb.
         operation: &'static str,
         /// The file or folder.
         path: PathBuf,
@@ -52,9 +52,9 @@ pub enum SnapshotError {
     /// The snapshot is of another region, or of another state of it, than the one it is for.
     #[error("the snapshot for {key} does not fit: {cause}")]
     OtherRegion {
-        /// What it is for.
+        /// The expected snapshot.
         key: SnapshotKey,
-        /// What it is.
+        /// How the actual snapshot differs.
         cause: String,
     },
     /// The data of a raft snapshot, or the file that keeps it, does not decode.
@@ -62,7 +62,7 @@ pub enum SnapshotError {
     Data {
         /// Which record.
         what: String,
-        /// What is wrong with it.
+        /// A description of the damage.
         cause: String,
     },
     /// The same snapshot is being received, or was.
@@ -76,7 +76,7 @@ pub enum SnapshotError {
         /// Whether it is here as a whole, to be installed.
         complete: bool,
     },
-    /// Whoever wanted the snapshot made does not want it any more.
+    /// The snapshot was cancelled by its requester.
     #[error("nobody wants the snapshot of {0} any more")]
     Unwanted(SnapshotKey),
 }

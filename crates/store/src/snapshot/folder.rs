@@ -12,17 +12,17 @@ use storage::engine::Cf;
 
 use super::{CHUNK_BYTES_MAX, SnapshotData, SnapshotError, SnapshotFile, SnapshotKey};
 
-/// Whose files are meant.
+/// Identifies the files of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SnapshotName {
-    /// Those that were made here for a peer elsewhere.
+    /// Files built here for a peer elsewhere.
     Made {
-        /// Of what.
+        /// The snapshot's key.
         key: SnapshotKey,
         /// For whom.
         to: PeerId,
     },
-    /// Those that came from another store.
+    /// Files received from another store.
     Received(SnapshotKey),
 }
 
@@ -35,8 +35,8 @@ pub struct SnapshotFolder {
 struct Shared {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    /// What is being received. Whoever creates or removes files of a received snapshot holds the
-    /// lock or has its key in here.
+    /// The snapshots being received. Code that creates or removes files of a received snapshot must
+    /// hold the lock or have the snapshot's key in this set.
     receiving: Mutex<BTreeSet<SnapshotKey>>,
     /// Bytes that the snapshots will take which are being made.
     set_aside: Mutex<u64>,
@@ -60,9 +60,9 @@ impl Drop for SetAside {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Part {
     Table,
-    /// Says that all the others are here.
+    /// Marks the snapshot's files as complete.
     Meta,
-    /// Will say so.
+    /// A meta file that is still being written.
     Unfinished,
 }
 
@@ -101,7 +101,7 @@ impl SnapshotFolder {
         Ok(())
     }
 
-    /// What is known of files that imports have made since the process began.
+    /// The newest record timestamp of each file made by an import since the process began.
     pub(crate) fn imported(&self) -> MutexGuard<'_, BTreeMap<String, TimeStamp>> {
         self.shared.imported.lock().expect("no holder of this lock panics")
     }
@@ -120,8 +120,8 @@ impl SnapshotFolder {
         Ok(keys)
     }
 
-    /// What is known of the received snapshot `key`: [`Missing`](SnapshotError::Missing) unless it
-    /// is complete.
+    /// The description of the received snapshot `key`: [`Missing`](SnapshotError::Missing) unless
+    /// the snapshot is complete.
     pub fn data(&self, key: SnapshotKey) -> Result<SnapshotData, SnapshotError> {
         let path = self.meta_path(key);
         let fail = |error: io::Error| SnapshotError::disk("read", &path, &error);
@@ -136,7 +136,7 @@ impl SnapshotFolder {
         SnapshotData::decode_file(key, &bytes)
     }
 
-    /// Removes the files of a snapshot, if there are any. One that is being received stays.
+    /// Removes the files of a snapshot, if present. A snapshot that is being received stays.
     pub fn remove(&self, name: SnapshotName) -> Result<(), SnapshotError> {
         match name {
             SnapshotName::Made { .. } => self.remove_tables(name),
@@ -304,7 +304,7 @@ impl SnapshotFolder {
         Ok(path)
     }
 
-    /// The files that are ours.
+    /// Lists the snapshot files in the folder.
     fn files(&self) -> Result<Vec<(String, SnapshotName, Part)>, SnapshotError> {
         let dir = self.dir();
         let names =
@@ -317,7 +317,7 @@ impl SnapshotFolder {
     }
 }
 
-/// What a file of this name is; `None` if it is none of ours.
+/// Parses a file name; `None` if the file is not a snapshot file.
 fn parse(file: &str) -> Option<(SnapshotName, Part)> {
     let (stem, extension) = file.split_once('.')?;
     let part = match extension {

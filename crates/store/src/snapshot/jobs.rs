@@ -1,8 +1,8 @@
-//! What runs on the pool: plain values with one method, `run`, that waits for disk and engine.
+//! Snapshot jobs for the pool: plain values with one method, `run`, that waits for disk and engine.
 //!
-//! [`InstallSnapshot`], [`DestroyData`] and [`DiscardSnapshot`] are run one at a time and in the
-//! order in which they were asked for: what one region gives up is the next one's. Any number of
-//! [`BuildSnapshot`]s may run beside.
+//! [`InstallSnapshot`], [`DestroyData`] and [`DiscardSnapshot`] run one at a time and in the order
+//! requested, because keys that a region gives up may belong to the region of the next job. Any
+//! number of [`BuildSnapshot`]s may run concurrently.
 
 use std::fmt;
 use std::path::Path;
@@ -30,7 +30,7 @@ pub struct BuildSnapshot {
     pub region: Arc<Region>,
     /// The regions that it absorbed by then.
     pub absorbed: Arc<Absorbed>,
-    /// Who needs it.
+    /// The peer that needs the snapshot.
     pub to: PeerId,
     /// The last entry that is applied.
     pub pos: LogPos,
@@ -56,13 +56,13 @@ impl fmt::Debug for BuildSnapshot {
 /// Files that were made, for [`SnapshotFolder::reader`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotFiles {
-    /// Where they belong.
+    /// The region and log position of the files.
     pub key: SnapshotKey,
-    /// Whom they were made for.
+    /// The peer that the files were made for.
     pub to: PeerId,
     /// Bytes of all files.
     pub size: u64,
-    /// What raft is told, and sends: position, members, and [`SnapshotData`].
+    /// The snapshot for raft to send: position, members, and [`SnapshotData`].
     pub snapshot: raft::Snapshot,
 }
 
@@ -74,7 +74,7 @@ impl SnapshotFiles {
 }
 
 impl BuildSnapshot {
-    /// What is being made.
+    /// The key of the snapshot being built.
     pub fn key(&self) -> SnapshotKey {
         SnapshotKey::new(self.region.id, self.pos)
     }
@@ -180,7 +180,7 @@ pub struct InstallSnapshot {
     pub region: Arc<Region>,
     /// Which of the received snapshots.
     pub key: SnapshotKey,
-    /// What the replica held before, if that is more than the snapshot covers: it is removed too.
+    /// The replica's previous range, if it exceeds the snapshot's range: its data is removed too.
     pub old_range: Option<KeyRange>,
 }
 
@@ -244,7 +244,7 @@ impl DiscardSnapshot {
         Self { name, kept: Arc::default() }
     }
 
-    /// May be run again. What it cannot remove goes with the next start.
+    /// May be run again. Files that cannot be removed are swept at the next start.
     pub fn run(&self, folder: &SnapshotFolder) -> Result<(), SnapshotError> {
         match self.kept.load(Ordering::Relaxed) {
             true => Ok(()),
@@ -286,10 +286,10 @@ fn clear<'a>(
     region: RegionId,
     ranges: impl IntoIterator<Item = &'a KeyRange>,
 ) -> Result<(), SnapshotError> {
-    // Dropping whole files is cheap, but it takes the keys from open snapshots too: from a scan
-    // that began before, from a snapshot of this region that is being made. Then the files have to
-    // wait for the engine to notice by itself. Who takes a snapshot of the engine after this line
-    // finds in the region's view that it must not read.
+    // Dropping whole files is cheap, but also takes the keys from open engine snapshots: from an
+    // earlier scan, or from a snapshot of this region that is being built. In that case the files
+    // are left to the engine's compaction. A reader that takes an engine snapshot after this line
+    // learns from the region's view that it must not read.
     let unread = engine.properties().snapshots == 0;
     let mut batch = WriteBatch::new();
     for range in ranges.into_iter().filter(|range| !range.is_empty()) {

@@ -66,8 +66,8 @@ pub use wish::{Wish, WishSeen};
 /// The largest piece in which files are read, sent and checked.
 pub const CHUNK_BYTES_MAX: usize = 1 << 20;
 
-/// Snapshots that a store makes at once, and threads that it takes to make them. Those that have to
-/// wait hold nothing meanwhile.
+/// The number of snapshots that a store builds at once, and of threads that build them. Queued
+/// builds hold no resources.
 pub const BUILDS_MAX: usize = 2;
 
 /// Which state of which region a snapshot holds. Two of the same key hold the same keys and values,

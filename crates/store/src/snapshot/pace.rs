@@ -2,10 +2,10 @@
 
 use base::Instant;
 
-/// Spreads bytes over time. Whoever is about to use some says so and learns from when on it may.
+/// A byte rate limiter. A caller announces its bytes and learns when it may use them.
 ///
-/// The bucket fills with `bytes_per_second` and holds at most one second's worth; a piece larger
-/// than that passes too, and everybody after it waits the longer.
+/// The bucket fills with `bytes_per_second` and holds at most one second's worth; a larger piece
+/// passes too, and later callers wait longer.
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
     bytes_per_second: u64,

@@ -155,7 +155,7 @@ pub struct SnapshotWriter {
     /// Which file is being written.
     at: usize,
     file: Option<Arc<dyn DiskFile>>,
-    /// Within that file.
+    /// The offset in the current file.
     offset: u64,
     hasher: Hasher,
     /// After a failure nothing more is taken.
@@ -163,12 +163,12 @@ pub struct SnapshotWriter {
 }
 
 impl SnapshotWriter {
-    /// What is being received.
+    /// The key of the snapshot being received.
     pub fn key(&self) -> SnapshotKey {
         self.claim.key
     }
 
-    /// The region, and what is promised of the files.
+    /// The region and the expected files.
     pub fn data(&self) -> &SnapshotData {
         &self.data
     }

@@ -83,7 +83,7 @@ impl Site {
         }
     }
 
-    /// What the transport does.
+    /// Copies the files to another site, as the transport does.
     fn send(&self, files: &SnapshotFiles, to: &Site) -> SnapshotKey {
         let SnapshotFiles { key, to: peer, snapshot, .. } = files;
         let mut reader = self.folder.reader(key.region, *peer, snapshot).expect("files");
@@ -141,7 +141,7 @@ fn region(id: u64, start: &'static str, end: &'static str) -> Region {
     Region { id: RegionId(id), range, epoch, peers, flashback: None }
 }
 
-/// What `target` must hold after it took `region` from `source`.
+/// The expected contents of `target` after it took `region` from `source`.
 fn expected(source: &Contents, target: &Contents, region: &Region) -> Contents {
     let (start, end) = keys::data_range(region.id, &region.range);
     let range = KeyRange::new(start, end);
@@ -244,7 +244,7 @@ fn a_region_moves_from_engine_to_engine() {
         let data = SnapshotData::decode(region.id, &files.snapshot.data).expect("ours");
         assert_eq!(data.region, region);
         assert_eq!(data.files.iter().map(|file| file.cf).collect::<Vec<_>>(), Cf::DATA);
-        // What comes later is not part of it.
+        // Later writes are not part of the snapshot.
         source.put(&[(Cf::Default, "zlater", b"no")]);
 
         let key = source.send(&files, &target);
@@ -279,7 +279,7 @@ fn an_empty_region_has_no_files_and_empties_the_target() {
 }
 
 #[test]
-fn borders_belong_to_whom_they_should() {
+fn a_snapshot_includes_its_start_key_and_excludes_its_end_key() {
     for kind in KINDS {
         for (start, end, taken) in
             [("b", "d", &["b", "c"][..]), ("", "b", &["", "a"]), ("d", "", &["d", "\u{7f}"])]
@@ -372,7 +372,7 @@ fn in_memory(site: &mut Site) -> (MemoryDisk, MemoryEngine) {
 }
 
 #[test]
-fn what_the_replica_held_beyond_goes_too() {
+fn an_install_removes_old_data_outside_the_snapshot() {
     for kind in KINDS {
         let (source, target) = two_sites(kind);
         let wide = region(2, "", "y");
@@ -387,7 +387,7 @@ fn what_the_replica_held_beyond_goes_too() {
 }
 
 #[test]
-fn a_scan_that_began_before_sees_what_was() {
+fn a_scan_begun_before_an_install_sees_the_old_data() {
     for kind in KINDS {
         let source = two_sites(kind).0;
         let target = Site::new(kind);

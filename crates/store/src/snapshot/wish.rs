@@ -1,5 +1,5 @@
-//! Whether a snapshot is still wanted. Who wants it may change his mind at any time, and those who
-//! make it are elsewhere: so they look.
+//! Cancellation of snapshots. The requester may cancel at any time, and the builders run on other
+//! threads, so they poll.
 
 use std::sync::{Arc, Weak};
 
@@ -8,18 +8,18 @@ use std::sync::{Arc, Weak};
 pub struct Wish(Arc<()>);
 
 impl Wish {
-    /// For those who fulfil it.
+    /// A handle for the builder to poll.
     pub fn seen(&self) -> WishSeen {
         WishSeen(Arc::downgrade(&self.0))
     }
 }
 
-/// A [`Wish`] of somebody else's.
+/// The builder's handle on a [`Wish`].
 #[derive(Clone, Debug)]
 pub struct WishSeen(Weak<()>);
 
 impl WishSeen {
-    /// Whether it still is one. Costs next to nothing: look often.
+    /// Whether the snapshot is still wanted. Cheap enough to poll often.
     pub fn stands(&self) -> bool {
         self.0.strong_count() > 0
     }

@@ -15,7 +15,7 @@ const RUNNING_MAX: usize = 16;
 /// A region in which nothing grows is measured again after so long.
 const REMEASURE_AFTER: Duration = Duration::from_secs(3_600);
 
-/// How often it is seen to those that wait.
+/// The interval between passes over the waiting regions.
 const PASS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The regions of a shard that want to be looked at.
@@ -38,7 +38,7 @@ impl Checks {
         }
     }
 
-    /// Whether it is time to see to those that wait.
+    /// Whether a pass over the waiting regions is due.
     pub(crate) fn begin_pass(&mut self, now: Instant) -> bool {
         let begins = !self.waiting.is_empty() && now >= self.next_pass;
         if begins {
@@ -61,16 +61,16 @@ impl Checks {
     }
 }
 
-/// What a leader knows of the size of its region.
+/// A leader's estimate of its region's size.
 #[derive(Debug, Default)]
 pub(crate) struct Growth {
-    /// The term in which it leads.
+    /// The term of the leadership.
     term: Term,
     measured: Option<Measure>,
     /// Written since.
     bytes: u64,
     keys: u64,
-    /// What placement was told.
+    /// The size last reported to placement.
     told: Measure,
     /// A look is under way.
     running: bool,
@@ -80,12 +80,12 @@ pub(crate) struct Growth {
     is_outdated: bool,
     /// A raw key that divides its requests: the next look says whether it may be cut there.
     hot_key: Option<Bytes>,
-    /// Not before this.
+    /// The earliest time of the next check.
     due_at: Instant,
 }
 
 impl Growth {
-    /// The replica leads in `term`. What it knew as a follower is nothing.
+    /// The replica leads in `term`. A new term discards the earlier measurements.
     pub(crate) fn lead(&mut self, term: Term, now: Instant, config: &SplitConfig) {
         if self.term != term {
             let due_at = now + config.interval;
@@ -94,7 +94,7 @@ impl Growth {
         }
     }
 
-    /// The region is another one from now on: it is looked at soon.
+    /// The region has changed and is checked again soon.
     pub(crate) fn changed(&mut self) {
         *self = Self { term: self.term, running: self.running, ..Self::default() };
     }

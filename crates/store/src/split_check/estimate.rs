@@ -8,8 +8,8 @@
 //!   until what lies below is what is wanted; of the borders on the way the nearest is taken
 //! ```
 //!
-//! What lies in files counts as it lies there, compressed. So a region whose data are easy to
-//! compress grows larger than the bound says before it is cut.
+//! Data in files counts with its compressed size. So a region whose data compress well grows beyond
+//! the limit before it is split.
 
 use base::{KeyRange, Region, border_from};
 use bytes::Bytes;

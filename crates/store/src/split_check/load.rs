@@ -66,7 +66,7 @@ pub(crate) enum HotKey {
 /// The keys of a request: one key, or from the first to the last.
 type Sample = (Bytes, Bytes);
 
-/// What readers did to a region. They count for themselves, from any thread.
+/// The read counters of a region. Readers update the counters from any thread.
 #[derive(Debug, Default)]
 pub struct Traffic {
     requests: AtomicU64,
@@ -124,7 +124,7 @@ fn remember(samples: &mut Vec<Sample>, sample: Sample, number: u64) {
     assert!(samples.len() <= SAMPLES_MAX, "samples are bounded");
 }
 
-/// What is asked of a region, second by second, as its leader sees it.
+/// A region's load, second by second, as seen by the leader.
 #[derive(Debug, Default)]
 pub(crate) struct Load {
     /// Since the last look.
@@ -140,7 +140,7 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    /// Writes were applied. `sampled` are some of their keys.
+    /// Records applied writes. `sampled` is a sample of their keys.
     pub(crate) fn written(&mut self, keys: u64, bytes: u64, sampled: &[Bytes]) {
         self.written_keys += keys;
         self.written_bytes += bytes;

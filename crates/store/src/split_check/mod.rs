@@ -126,7 +126,7 @@ pub struct Measure {
     pub keys: u64,
 }
 
-/// What a look at a region has found.
+/// The result of a split check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Found {
     /// How much it holds. If it is to be cut, perhaps only what was looked at.
@@ -174,8 +174,8 @@ impl CheckSplit {
     }
 }
 
-/// A region that should be cut. Whoever gets this asks placement for ids and the store for the
-/// split, and need not say if it comes to nothing: the region is looked at again.
+/// A region that should be split. The receiver asks placement for ids and the store for the split.
+/// A failure need not be reported: the region is checked again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SplitWanted {
     /// The region as it was looked at.
@@ -205,7 +205,7 @@ pub struct SplitChecked {
     pub region_id: RegionId,
     /// The version of the region's epoch that was looked at.
     pub version: u64,
-    /// What was found; `None` if the engine could not be read.
+    /// The result; `None` if the engine could not be read.
     pub found: Option<Found>,
 }
 

@@ -8,8 +8,8 @@
 //!   default   z  k                                  k                (raw keys, not encoded)
 //! ```
 //!
-//! What is an encoded key with eight bytes behind it belongs to the encoded key. A raw key may look
-//! like that by chance; it is then counted with its neighbours, which does no harm.
+//! An encoded key followed by eight bytes is counted as that encoded key. A raw key may have this
+//! form by chance; it is then counted with its neighbours, which does no harm.
 
 use base::{KeyRange, Region, TimeStamp, codec};
 use storage::engine::{Cf, Cursor, EngineError, IterOptions, Snapshot};

@@ -172,7 +172,7 @@ fn damaged_bytes_are_refused_or_read_but_never_panic() {
             None => 0,
             Some(Err(_)) => 1,
             Some(Ok(read)) => {
-                // What is taken can be sent on, and is the same then.
+                // An accepted message survives another round trip unchanged.
                 let again = raft_message_to_proto(read.clone());
                 assert_eq!(raft_message_from_proto(again), Ok(read));
                 2

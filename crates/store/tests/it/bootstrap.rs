@@ -167,7 +167,7 @@ fn a_store_is_bootstrapped_once() {
 }
 
 #[test]
-fn prepare_writes_what_clear_and_remove_take_away() {
+fn clear_and_remove_delete_the_records_of_prepare() {
     let machine = machine(1);
     let region = Region::first(RegionId(8), Peer::voter(PeerId(9), StoreId(1)));
     bootstrap::prepare_region(&machine.engine, &region).expect("writes");

@@ -13,7 +13,7 @@ use storage::keys;
 use store::{CheckStatus, InspectReply, Inspection, RegionError, RegionRequest, ReplicaStatus};
 use store::{ShardConfig, ShardInput};
 
-/// Nobody sleeps: a leader has its lease all the time.
+/// Disables sleep, so that a leader always has its lease.
 fn awake() -> ShardConfig {
     ShardConfig { sleep_ticks: 0, ..ShardConfig::default() }
 }
@@ -61,7 +61,7 @@ fn equal_replicas_agree_and_say_so() {
     for store in 2..=4 {
         assert_eq!(check_status(&mut cluster, store), Some(first), "store {store}");
     }
-    // What is written since changes it.
+    // A later write changes the hash.
     cluster.put(REGION, b"k", b"v");
     assert!(check(&mut cluster, REGION).is_ok());
     cluster.ticks(4);
@@ -144,7 +144,7 @@ fn the_hash_is_of_the_entry_and_nothing_behind_it() {
 }
 
 #[test]
-fn who_cannot_compare_says_why() {
+fn a_check_that_cannot_run_returns_the_reason() {
     let mut cluster = Cluster::new(3);
     let leader = cluster.leader();
     cluster.ticks(4);
@@ -155,7 +155,7 @@ fn who_cannot_compare_says_why() {
     cluster.nodes[other].inbox.push(ShardInput::Check(request));
     cluster.deliver();
     assert!(matches!(slot.error(), RegionError::NotLeader { .. }), "{:?}", slot.error());
-    // One at a time; and whoever waits for a leader that loses its office is told so.
+    // One check runs at a time, and the caller gets an error if the leader steps down.
     let one = Slot::default();
     let two = Slot::default();
     for slot in [&one, &two] {
@@ -240,7 +240,7 @@ fn replicas_may_differ_by_garbage() {
     for store in 2..=3 {
         assert_eq!(check_status(&mut cluster, store), Some(first), "store {store}");
     }
-    // Who has collected beyond what the leader knows has nothing to say, and stops nobody.
+    // A store that has collected beyond the leader's horizon gives no hash, and no store stops.
     rule.used.store(5, Ordering::Relaxed);
     let slot = check(&mut cluster, REGION);
     assert!(matches!(slot.error(), RegionError::ServerIsBusy { .. }), "{:?}", slot.error());
@@ -266,7 +266,7 @@ fn a_replica_shows_itself() {
 }
 
 #[test]
-fn a_group_that_sleeps_is_woken_by_whoever_wants_something_of_it() {
+fn a_sleeping_group_is_woken_by_a_request() {
     let mut cluster = Cluster::new(3);
     let leader = cluster.leader();
     cluster.ticks(60);
@@ -286,7 +286,7 @@ fn a_group_that_sleeps_is_woken_by_whoever_wants_something_of_it() {
 }
 
 #[test]
-fn a_store_that_stops_hands_over_what_it_leads() {
+fn a_stopping_store_hands_over_its_leaderships() {
     let mut cluster = Cluster::new(3);
     cluster.split(REGION, b"m", 20);
     let leader = cluster.leader();

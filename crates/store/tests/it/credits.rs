@@ -85,7 +85,7 @@ fn only_so_many_come_at_once() {
 
 /// Also with words that are lost.
 #[test]
-fn everybody_gets_one_in_time() {
+fn every_region_eventually_gets_a_credit() {
     for seed in 0..30 {
         let mut cluster = behind(1, seed);
         let mut prng = Prng::new(seed);
@@ -114,7 +114,7 @@ fn nothing_is_made_for_a_store_whose_disk_is_full() {
     }
 }
 
-/// What store 3 answers when `region` asks it for a credit, in the name of another store.
+/// Whether store 3 grants a credit that `region` requests in the name of another store.
 fn ask(cluster: &mut Cluster, region: RegionId) -> bool {
     let now = cluster.now;
     let view = cluster.view(0, region);
@@ -130,7 +130,7 @@ fn ask(cluster: &mut Cluster, region: RegionId) -> bool {
 }
 
 #[test]
-fn who_does_not_ask_any_more_has_given_it_back() {
+fn a_credit_is_freed_when_its_requests_stop() {
     let mut cluster = behind(1, 1);
     cluster.ticks(200);
     assert!(ask(&mut cluster, LEFT));
@@ -144,7 +144,7 @@ fn who_does_not_ask_any_more_has_given_it_back() {
 }
 
 #[test]
-fn who_has_no_use_for_a_snapshot_grants_none() {
+fn a_store_grants_no_credit_for_a_useless_snapshot() {
     let mut cluster = behind(8, 1);
     cluster.ticks(200);
     let view = cluster.view(0, LEFT);

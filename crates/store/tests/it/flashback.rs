@@ -76,7 +76,7 @@ fn only_the_flashback_and_reads_of_before_are_let_in() {
     assert_eq!(cluster.check_equal(REGION).flashback, None);
 }
 
-/// What was proposed while the region was open takes no effect once it is closed.
+/// A write proposed while the region was open has no effect once the region is closed.
 #[test]
 fn a_write_that_was_on_its_way_is_refused_when_it_is_applied() {
     let machine = Machine::new(1);
@@ -112,7 +112,7 @@ fn a_write_that_was_on_its_way_is_refused_when_it_is_applied() {
 }
 
 #[test]
-fn it_survives_restarts_and_goes_with_snapshots() {
+fn a_flashback_survives_restarts_and_travels_with_snapshots() {
     let config = ShardConfig { log_entries_max: 10, ..ShardConfig::default() };
     let mut cluster = Cluster::with(4, 3, config);
     cluster.leader();

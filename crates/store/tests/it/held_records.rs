@@ -1,4 +1,4 @@
-//! What a store says of the records of transactions that it holds. A new leader goes by that.
+//! A store's bound on the transaction records that it holds. A new leader relies on the bound.
 
 use pontoon_store as store;
 
@@ -32,12 +32,12 @@ fn every_replica_knows_how_new_the_records_are() {
     for node in &cluster.nodes[..3] {
         assert_eq!(node.views.held_records(), held(70, 0), "{}", node.machine.store_id);
     }
-    // What an earlier process applied may be newer than anything that this one will.
+    // Records applied by an earlier process may be newer than any that this process applies.
     cluster.stop(1, None);
     cluster.start(1);
     cluster.ticks(3);
     assert_eq!(cluster.nodes[0].views.held_records().undated, 2, "two regions");
-    // So may what a snapshot brings.
+    // So may the records in a snapshot.
     assert_eq!(cluster.nodes[3].views.held_records(), held(0, 0));
     cluster.change(REGION, &[voter(204, 4)]);
     cluster.check_equal(REGION);

@@ -160,7 +160,7 @@ fn a_store_that_stands_still_for_a_moment_wakes_few_groups_and_leads_on() {
 
 /// By then groups that are used have elected another leader. Those that sleep miss nothing.
 #[test]
-fn a_store_that_stands_still_for_three_election_timeouts_leads_on_what_sleeps() {
+fn a_store_paused_for_three_election_timeouts_still_leads_its_sleeping_groups() {
     let (mut cluster, leader) = many_sleeping();
     cluster.paused = Some(cluster.nodes[leader].machine.store_id);
     cluster.ticks(3 * ShardConfig::default().election_ticks);
@@ -180,7 +180,7 @@ fn a_store_that_was_started_anew_leads_no_group_that_sleeps() {
 }
 
 #[test]
-fn a_group_with_a_dead_follower_stays_awake_and_says_who_it_is() {
+fn a_group_stays_awake_and_reports_its_dead_follower() {
     let (mut cluster, leader) = sleeping(3);
     let dead = cluster.nodes[(leader + 1) % 3].machine.store_id;
     cluster.stop(dead.0, None);
@@ -256,7 +256,7 @@ fn a_late_word_to_sleep_does_not_keep_a_group_without_its_leader() {
 }
 
 #[test]
-fn who_decides_alone_reads_without_ticks_and_writes_nothing_for_it() {
+fn a_sole_voter_reads_without_ticks_or_log_writes() {
     let machine = Machine::new(1);
     machine.found(&region_on(&[1]));
     let mut node = machine.start(ShardConfig::default());
@@ -285,7 +285,7 @@ fn who_decides_alone_reads_without_ticks_and_writes_nothing_for_it() {
 }
 
 #[test]
-fn a_region_that_is_gone_wakes_nobody() {
+fn the_store_of_a_removed_replica_wakes_no_group() {
     let (mut cluster, leader) = sleeping(3);
     let store = cluster.nodes[(leader + 1) % 3].machine.store_id.0;
     cluster.change(REGION, &[remove(100 + store)]);
@@ -302,7 +302,7 @@ fn a_region_that_is_gone_wakes_nobody() {
 /// It is told of its removal once, and that word may be lost. Another group of the same stores
 /// sleeps on, so that their signs of life wake nobody.
 #[test]
-fn who_was_removed_in_its_sleep_makes_room_for_a_part_of_the_region() {
+fn a_replica_removed_in_its_sleep_makes_room_for_a_part_of_the_region() {
     let (mut cluster, leader) = sleeping(3);
     let store = cluster.nodes[(leader + 1) % 3].machine.store_id;
     cluster.split(REGION, b"a", 50);
@@ -336,7 +336,7 @@ fn who_was_removed_in_its_sleep_makes_room_for_a_part_of_the_region() {
 
 /// Placement waits for that word before it gives the learner a vote.
 #[test]
-fn a_group_tells_who_caught_up_before_it_sleeps() {
+fn a_group_reports_caught_up_members_before_it_sleeps() {
     let mut cluster = Cluster::with(2, 1, ShardConfig::default());
     cluster.leader();
     cluster.node(2).inbox.push(ShardInput::DiskRoom(DiskRoom::Short));

@@ -1,5 +1,5 @@
-//! What is kept in memory for regions that are led: it is handed over before a split, a merge or a
-//! transfer takes it away, and forgotten with the leadership.
+//! The in-memory state of led regions is handed over before a split, a merge or a transfer, and is
+//! dropped with the leadership.
 
 use pontoon_store as store;
 
@@ -50,7 +50,7 @@ fn split(cluster: &mut Cluster) -> Slot {
     slot
 }
 
-/// Whoever keeps things proposes them, waits, and says so.
+/// Acts as the keeper: proposes the kept state, waits, and reports the hand-over.
 fn hand_over(cluster: &mut Cluster, region: RegionId, key: &[u8]) {
     let led = cluster.nodes[0].keeper.led[&region].clone();
     assert!(led.closing.is_some(), "{led:?}");
@@ -77,7 +77,7 @@ fn leader(cluster: &Cluster, at: usize) -> Option<Peer> {
 }
 
 #[test]
-fn a_transfer_waits_until_what_was_kept_is_applied() {
+fn a_transfer_waits_until_the_kept_state_is_applied() {
     let mut cluster = cluster();
     let slot = transfer(&mut cluster, 102);
     cluster.ticks(5);
@@ -170,7 +170,7 @@ fn a_merge_waits_and_its_target_is_told_of_its_new_keys() {
 }
 
 #[test]
-fn who_is_too_slow_loses_what_he_keeps() {
+fn a_slow_keeper_loses_its_state() {
     let mut cluster = cluster();
     let slot = transfer(&mut cluster, 102);
     cluster.ticks(PATIENCE - 1);
@@ -202,7 +202,7 @@ fn an_old_answer_counts_for_nothing() {
 }
 
 #[test]
-fn a_step_that_does_not_fit_asks_nobody_and_one_refused_late_gives_back() {
+fn a_stale_step_asks_for_no_hand_over_and_a_late_refusal_resumes_keeping() {
     let mut cluster = cluster();
     let stale = header_of(&cluster.view(0, REGION));
     let answered = split(&mut cluster);

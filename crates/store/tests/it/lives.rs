@@ -15,15 +15,15 @@ fn cluster(members: u64) -> Cluster {
     Cluster::with_rows(members, 10)
 }
 
-/// What store 1 says to a peer on another one, in the name of its leader.
+/// A heartbeat from the leader on store 1 to a peer on another store.
 fn greeting(cluster: &Cluster, to: Peer, epoch: Epoch) -> RaftMessage {
     let view = cluster.view(0, REGION);
     let body = Body::Heartbeat { commit: 0, round: 1 };
     word(REGION, (view.peer, to), (epoch, everything()), (view.term, body))
 }
 
-/// One round: all but `frozen` do what there is to do, what was sent arrives, and `frozen`'s shard
-/// and log take it, but its applier does not. Nobody is told that he was removed.
+/// One round: all stores but `frozen` settle, messages arrive, and `frozen` runs its shard and log
+/// but not its applier. No replica is told of its removal.
 fn round(cluster: &mut Cluster, frozen: Option<u64>, mut then: impl FnMut(&mut Cluster, &Body)) {
     let now = cluster.now;
     let mut messages = Vec::new();
@@ -78,7 +78,7 @@ fn a_word_to_a_later_peer_does_not_undo_a_snapshot_of_the_same_moment() {
 /// The record that stays must tell of the last change that the store was told of: a later peer of
 /// the region here is known by that.
 #[test]
-fn what_an_entry_says_of_a_removal_outlives_a_rumour_of_before() {
+fn a_removal_entry_overrides_an_older_tombstone_message() {
     let mut cluster = cluster(3);
     cluster.change(REGION, &[learner(204, 4)]);
     cluster.ticks(10);

@@ -45,7 +45,7 @@ fn a_log_shrinks_by_its_bytes() {
     assert_eq!(cluster.snapshots, [], "nobody lacked what went");
 }
 
-/// Whatever the stores do within a tick while no long job comes to its end.
+/// Runs the stores for a tick without finishing any long job.
 fn turn_without_jobs(cluster: &mut Cluster) {
     for _ in 0..8 {
         for node in &mut cluster.nodes {
@@ -175,7 +175,7 @@ fn writes_are_refused_while_too_much_waits_to_be_applied() {
     assert!(put.is_ok());
 }
 
-/// What the log writes down when nobody wants anything is a help, and no reason to stop.
+/// The log's idle writes are optional, so a full disk is no reason to stop.
 #[test]
 fn an_idle_log_needs_no_room() {
     let machine = Machine::new(1);

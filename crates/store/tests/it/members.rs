@@ -237,9 +237,9 @@ fn a_learner_names_the_leader() {
 }
 
 #[test]
-fn what_an_uninitialised_peer_voted_survives_a_power_loss() {
+fn the_vote_of_an_uninitialised_peer_survives_a_power_loss() {
     let mut cluster = cluster(3);
-    // A candidate that knows a peer which nobody made yet.
+    // A candidate that knows a peer which does not exist yet.
     let term = 50;
     let last = raft::LogPos { index: 100, term: 40 };
     let vote = |from: u64, to: u64| {
@@ -274,7 +274,7 @@ fn what_an_uninitialised_peer_voted_survives_a_power_loss() {
     assert!(cluster.node(4).views.get(RegionId(2)).is_none());
 }
 
-/// Who was told of a change may take away the store that the group needed before.
+/// A caller that was told of a change may remove a store that the group needed before.
 #[test]
 fn a_change_that_was_told_outlives_a_power_loss() {
     for seed in 0..10 {

@@ -18,7 +18,7 @@ fn two_regions() -> Cluster {
     regions_of(3, ShardConfig::default().log_entries_max)
 }
 
-/// Nobody sleeps: these tests look at leases.
+/// Sleep is disabled because these tests look at leases.
 fn regions_of(size: u64, log_entries_max: u64) -> Cluster {
     let config = ShardConfig { log_entries_max, sleep_ticks: 0, ..ShardConfig::default() };
     let mut cluster = Cluster::with(size, 3, config);
@@ -34,7 +34,7 @@ fn value(cluster: &mut Cluster, store: u64, key: &[u8]) -> Option<Vec<u8>> {
     found.expect("readable").map(|value| value.to_vec())
 }
 
-/// What the engine of a store has written down of a region.
+/// The record of a region in a store's engine.
 fn record(
     cluster: &mut Cluster,
     store: u64,
@@ -101,7 +101,7 @@ fn a_region_becomes_a_part_of_its_neighbour() {
 }
 
 #[test]
-fn what_does_not_fit_is_refused() {
+fn a_merge_that_does_not_fit_is_refused() {
     let mut cluster = two_regions();
     cluster.split(LEFT, b"c", 8);
     let view = |cluster: &mut Cluster, id| {
@@ -139,12 +139,12 @@ fn what_does_not_fit_is_refused() {
 }
 
 #[test]
-fn whoever_merges_serves_nobody() {
+fn a_merging_region_serves_no_requests() {
     let mut cluster = two_regions();
     let at = cluster.leader_of(LEFT);
     let view = cluster.view(at, LEFT);
     assert!(view.has_lease(cluster.now));
-    // Bug 7: nobody else may know before this store has ceased to serve.
+    // Bug 7: this store must stop serving before any other store learns of the merge.
     let slot = cluster.try_merge(LEFT, REGION);
     let now = cluster.now;
     cluster.nodes[at].turn_shard(now);

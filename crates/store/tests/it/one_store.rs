@@ -146,7 +146,7 @@ fn a_full_disk_refuses_writes_and_nothing_else() {
 }
 
 #[test]
-fn the_lease_of_who_decides_alone_has_no_end() {
+fn the_lease_of_a_sole_voter_has_no_end() {
     let mut node = running();
     let later = Instant(1) + TICK * 9_000;
     assert!(node.view().has_lease(later), "nobody else could lead");
@@ -156,7 +156,7 @@ fn the_lease_of_who_decides_alone_has_no_end() {
 }
 
 #[test]
-fn a_read_waits_until_what_was_committed_is_applied() {
+fn a_read_waits_until_committed_entries_are_applied() {
     let mut node = running();
     let put = node.put(b"k", b"v");
     node.turn_shard(Instant(2));
@@ -171,7 +171,7 @@ fn a_read_waits_until_what_was_committed_is_applied() {
 }
 
 #[test]
-fn a_store_that_stops_answers_everybody() {
+fn a_stopping_store_answers_all_callers() {
     let mut node = running();
     let waiting = node.put(b"a", b"");
     let queued = node.put(b"b", b"");

@@ -22,7 +22,7 @@ fn number(node: &crate::common::Node) -> u64 {
 }
 
 #[test]
-fn a_follower_reads_what_was_acknowledged_before_it_was_asked() {
+fn a_follower_read_sees_all_earlier_acknowledged_writes() {
     let mut cluster = Cluster::new(3);
     let leader = cluster.leader();
     let follower = follower_of(leader);
@@ -121,7 +121,7 @@ fn read_in_disorder(seed: u64) -> (u64, u64) {
     (answered, refused)
 }
 
-/// Who was answered reads at once.
+/// Performs each answered read at once.
 fn settle(
     cluster: &Cluster,
     reads: &mut Vec<(usize, u64, Slot)>,
@@ -301,7 +301,7 @@ fn there_is_no_lease_while_leadership_is_handed_over() {
 }
 
 #[test]
-fn nobody_reads_locally_while_a_split_is_on_its_way() {
+fn local_reads_are_refused_while_a_split_is_in_flight() {
     let mut cluster = Cluster::new(3);
     let leader = cluster.leader();
     let view = cluster.view(leader, REGION);
@@ -319,7 +319,7 @@ fn nobody_reads_locally_while_a_split_is_on_its_way() {
     assert!(cluster.view(leader, REGION).has_lease(cluster.now));
 }
 
-/// What the leaders there say, as of now.
+/// The current claims of the leaders on a store.
 fn claims(cluster: &Cluster, at: usize) -> Vec<store::OpenClaim> {
     let snapshot = cluster.nodes[at].machine.engine.snapshot();
     cluster.nodes[at].views.claims(&*snapshot).expect("memory does not fail")
@@ -360,7 +360,7 @@ fn a_follower_answers_reads_of_the_past_once_it_has_applied_enough() {
         "{error:?}"
     );
     cluster.put(REGION, b"k", &1u64.to_be_bytes());
-    // What the leader confirms here the others hear of with its next claim.
+    // The followers learn a confirmed timestamp with the leader's next claim.
     publish(&cluster, leader, 100);
     publish(&cluster, leader, 200);
     assert!(past(&cluster, leader, 500).is_ok(), "the leader answers with what is now");
@@ -413,7 +413,7 @@ fn a_leader_of_before_confirms_nothing() {
 /// Known bug 9: what was known of a replica's data says nothing of those of the next one, or of
 /// the same one while a snapshot takes their place.
 #[test]
-fn what_was_known_of_a_replica_dies_with_it() {
+fn a_safe_timestamp_is_dropped_with_its_replica() {
     let config = ShardConfig { log_entries_max: 10, ..ShardConfig::default() };
     let mut cluster = Cluster::with(3, 3, config);
     let leader = cluster.leader();
@@ -443,7 +443,7 @@ fn what_was_known_of_a_replica_dies_with_it() {
 }
 
 #[test]
-fn nobody_reads_while_a_snapshot_takes_the_place_of_the_data() {
+fn reads_are_refused_while_a_snapshot_replaces_the_data() {
     let config = ShardConfig { log_entries_max: 10, ..ShardConfig::default() };
     let mut cluster = Cluster::with(3, 3, config);
     let leader = cluster.leader();
@@ -490,7 +490,7 @@ fn nobody_reads_while_a_snapshot_takes_the_place_of_the_data() {
 }
 
 #[test]
-fn who_decides_alone_knows_everything_up_to_the_last_timestamp() {
+fn a_sole_voter_confirms_its_own_safe_timestamp() {
     let mut cluster = Cluster::with(1, 1, ShardConfig::default());
     let leader = cluster.leader();
     let views = cluster.nodes[leader].views.clone();

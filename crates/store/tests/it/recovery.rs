@@ -1,4 +1,4 @@
-//! What a start finds on the disk, and what an engine that fails leaves behind.
+//! Recovery from the disk at a start, and the state left by a failing engine.
 
 use pontoon_store as store;
 

@@ -106,7 +106,7 @@ fn of_a_write_that_a_snapshot_overtakes_nothing_is_known() {
         cluster.tick();
     }
     assert_eq!(cluster.node(2).get(b"kept").as_deref(), Some(&b"last"[..]), "it took effect");
-    // What they still had in memory goes too.
+    // A restart drops the state that the two stores still had in memory.
     for store in [2, 3] {
         cluster.stop(store, None);
         cluster.start(store);
@@ -174,8 +174,8 @@ fn all_replicas_cut_their_logs_at_the_same_entry() {
     assert_eq!(log.term(REGION, last.0).expect("its last term is known"), last.1);
 }
 
-/// While a snapshot is installed the engine holds the raft state of the log behind it. What stayed
-/// of that would be taken for the log's own after a later crash.
+/// While a snapshot is installed, the engine holds the raft state of the log that follows it. A
+/// leftover record would be mistaken for the log's own state after a later crash.
 #[test]
 fn an_installed_snapshot_leaves_no_record_of_itself() {
     let mut cluster = behind();
@@ -228,7 +228,7 @@ fn installing_goes_on_after_a_crash_at_any_step() {
     assert!(steps.values().all(|count| *count > 3), "{steps:?}");
 }
 
-/// What the engine and the log of store 3 say of an install: Applying, and a log behind it.
+/// The progress of an install on store 3: the region's state, and whether the log was replaced.
 fn step_of(cluster: &mut Cluster) -> (i32, bool) {
     use prost::Message;
     let node = cluster.node(3);
@@ -280,7 +280,7 @@ fn damaged_files_are_given_up_and_come_again() {
 /// A snapshot that was built before the follower caught up otherwise, or that comes twice, leaves
 /// nothing behind.
 #[test]
-fn files_that_nobody_wants_go() {
+fn unwanted_snapshot_files_are_removed() {
     for seed in 0..60 {
         let mut cluster = behind();
         let mut prng = Prng::new(seed);
@@ -371,7 +371,7 @@ fn tick_without_snapshots(cluster: &mut Cluster) -> Option<RaftMessage> {
 
 /// Other regions go on while one is being installed.
 #[test]
-fn an_install_blocks_nobody_else() {
+fn an_install_blocks_no_other_region() {
     let left = RegionId(20);
     let mut cluster = Cluster::with(3, 3, config());
     cluster.leader();
@@ -400,7 +400,7 @@ fn an_install_blocks_nobody_else() {
 /// A replica that is removed while a snapshot is on its way into it is not torn out of that: it
 /// goes, with all its data, once the snapshot is in.
 #[test]
-fn who_is_removed_while_it_installs_goes_behind_it() {
+fn a_replica_removed_during_an_install_leaves_after_the_install() {
     let mut cluster = behind();
     cluster.start(3);
     hang(&mut cluster);
@@ -450,7 +450,7 @@ fn round(cluster: &mut Cluster, jobs: impl Fn(&mut crate::common::Node)) {
     }
 }
 
-/// What was sent arrives.
+/// Delivers all sent messages and credits.
 fn exchange(cluster: &mut Cluster) {
     let sent: Vec<_> = cluster.nodes.iter_mut().flat_map(|node| node.sent.drain(..)).collect();
     sent.into_iter().for_each(|message| cluster.carry(message, false));
@@ -531,7 +531,7 @@ fn only_so_many_are_made_at_once() {
 
 /// A member that leaves while its snapshot waits to be made: nothing is copied for it.
 #[test]
-fn what_nobody_wants_any_more_is_not_made() {
+fn a_cancelled_snapshot_is_not_built() {
     let mut cluster = behind();
     cluster.start(3);
     let is_build = |job: &Job| matches!(job, Job::BuildSnapshot(_));

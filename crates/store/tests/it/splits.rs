@@ -144,7 +144,7 @@ fn an_uninitialised_peer_is_filled_in_by_its_split() {
 /// The store slept while the region was split, and its part's peer there removed: the split that it
 /// applies late must not bring that peer back for good.
 #[test]
-fn an_old_split_revives_nobody() {
+fn an_old_split_revives_no_removed_replica() {
     for replaced in [false, true] {
         let mut cluster = cluster(3);
         cluster.transfer(REGION, PeerId(101));

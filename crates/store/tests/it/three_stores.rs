@@ -15,7 +15,7 @@ fn put(cluster: &mut Cluster, at: usize, key: &[u8], value: &[u8]) -> Slot {
 }
 
 #[test]
-fn what_the_leader_acknowledged_is_on_every_store() {
+fn acknowledged_writes_reach_every_store() {
     let mut cluster = Cluster::new(3);
     let leader = cluster.leader();
     for i in 0..50u8 {

@@ -254,7 +254,7 @@ fn a_disk_that_fails_is_not_full() {
 }
 
 #[test]
-fn a_power_loss_takes_what_is_not_finished_and_nothing_else() {
+fn a_power_loss_takes_only_unfinished_snapshots() {
     let (snapshot, bytes) = made_up();
     for seed in 0..200 {
         let mut prng = Prng::new(seed);
@@ -281,7 +281,7 @@ fn a_power_loss_takes_what_is_not_finished_and_nothing_else() {
 }
 
 #[test]
-fn a_start_sweeps_all_but_what_is_being_installed() {
+fn a_start_sweeps_all_snapshots_not_being_installed() {
     let files = [
         "made-2-6-100-33-default.sst",
         "made-2-6-100-33-write.sst",
@@ -361,7 +361,7 @@ impl Snapshot for Fickle {
 }
 
 #[test]
-fn a_snapshot_is_given_up_half_way_when_nobody_wants_it_any_more() {
+fn a_cancelled_snapshot_is_given_up_half_way() {
     for kind in KINDS {
         let (source, _) = two_sites(kind);
         let region = region(2, "b", "y");

@@ -497,7 +497,7 @@ pub(crate) fn everything() -> KeyRange {
     KeyRange::all()
 }
 
-/// What one member says to another, who shall be one by this.
+/// A message between members, whose range declares the receiver a member.
 pub(crate) fn word(
     region_id: RegionId,
     (from, to): (Peer, Peer),

@@ -54,7 +54,7 @@ impl Keeper {
         }
     }
 
-    /// What he says when all that he proposed is applied.
+    /// The keeper's answer once all its proposals are applied.
     pub(crate) fn answer(&self, region_id: RegionId) -> ShardInput {
         let led = &self.led[&region_id];
         let ticket = led.closing.expect("he was asked");

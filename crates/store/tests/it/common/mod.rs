@@ -36,7 +36,7 @@ use store::{
 pub(crate) const REGION: RegionId = RegionId(2);
 pub(crate) const TICK: Duration = Duration::from_millis(100);
 
-/// What outlives a process: the disk and the engine.
+/// The state that outlives a process: the disk and the engine.
 #[derive(Clone)]
 pub(crate) struct Machine {
     pub store_id: StoreId,
@@ -68,7 +68,7 @@ impl Machine {
         RaftLog::open(Arc::new(self.disk.clone()), Path::new("log"), options).expect("it opens")
     }
 
-    /// What the log on the disk says, for a look while a store runs on it.
+    /// Reads the log from an image of the disk, so that a running store is not disturbed.
     pub(crate) fn open_log_reader(&self) -> LogReader {
         let image = Machine { disk: self.disk.image(), ..self.clone() };
         image.open_log().reader()
@@ -122,14 +122,14 @@ pub(crate) struct Node {
     /// Words about room for snapshots that leave.
     pub credits: VecDeque<SnapshotCredit>,
     pub out: Outbox,
-    /// What placement was last told of the regions led here, and what was not done yet.
+    /// The last reports to placement of the regions led here, and the splits not yet done.
     pub led: BTreeMap<RegionId, RegionReport>,
     pub wants: Vec<SplitWanted>,
     /// Regions whose log lies here without a replica.
     pub orphans: BTreeSet<RegionId>,
     /// Stores of which less is heard than usual.
     pub silent: BTreeSet<StoreId>,
-    /// Who keeps something in memory for the regions led here.
+    /// The keeper of in-memory state for the regions led here.
     pub keeper: Keeper,
     pub fatal: Option<String>,
 }
@@ -278,7 +278,7 @@ impl Node {
         self.views.get(REGION).expect("the region is here")
     }
 
-    /// What the engine holds of the range, family by family.
+    /// The engine's rows in the range, family by family.
     pub(crate) fn contents(&self, region: RegionId, range: &KeyRange) -> Vec<(Cf, Bytes, Bytes)> {
         let (start, end) = keys::data_range(region, range);
         let snapshot = self.machine.engine.snapshot();
