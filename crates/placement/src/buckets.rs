@@ -1,4 +1,4 @@
-//! What the members of resource groups may spend: a bucket of tokens for each group.
+//! Token buckets, one for each resource group, which limit the spending of the group's clients.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,13 +9,13 @@ use proto::resource_manager::{Consumption, TokenLimitSettings};
 /// Tokens in a new bucket, if its burst limit allows that.
 const FIRST_TOKENS: f64 = 100_000.0;
 
-/// Of a group whose settings do not say.
+/// Fill rate of a group whose settings give none.
 const FILL_RATE: u64 = 10_000;
 
-/// A client that asks for nothing in this time has no part any more.
+/// A client that requests no tokens for this long loses its share.
 const CLIENT_TIME: Duration = Duration::from_secs(10 * 60);
 
-/// Clients of a group that have a part of their own; of more, those that asked longest ago lose it.
+/// Maximum number of clients with a share in a group; the longest idle clients lose theirs first.
 const CLIENTS_MAX: usize = 4_096;
 
 /// The buckets, and what was spent, by keyspace and name of the group.
@@ -36,7 +36,7 @@ pub(crate) struct Bucket {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Client {
     pub(crate) asked_at: Instant,
-    /// Its part of what comes until then is spent.
+    /// The client's share of the refill is already spent up to this time.
     pub(crate) lent_until: Instant,
 }
 
@@ -110,7 +110,7 @@ impl Bucket {
     }
 }
 
-/// As many as the burst limit lets the bucket hold.
+/// Caps `tokens` at the bucket's burst limit.
 fn cut(tokens: f64, settings: &TokenLimitSettings) -> f64 {
     match settings.burst_limit {
         limit if limit > 0 => tokens.min(limit as f64),

@@ -1,7 +1,8 @@
-//! The checkers that PD has by name, and who has been paused: checkers and schedulers.
+//! PD's named checkers, and the pauses of checkers and schedulers.
 //!
-//! Importers and people pause them so that nothing moves under their hands. A pause ends by itself;
-//! it is memory, and a placement driver that takes over knows nothing of it.
+//! Importers and users pause a checker or scheduler so that regions do not move during their work.
+//! A pause expires by itself. Pauses are kept in memory only, and are lost when another placement
+//! driver takes over.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use base::Instant;
 
 use crate::need::Need;
 
-/// What looks after regions. The work of PD's six is done here by the table of `schedule`.
+/// A checker of regions, by PD's name. The table in `schedule` does the work of PD's six checkers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Checker {
     /// Leaves joint states.
@@ -21,14 +22,14 @@ pub enum Checker {
     Merge,
     /// Adds and removes copies.
     Replica,
-    /// The same by rules: another name of it here.
+    /// PD's checker for placement rules; here an alias of `Replica`.
     Rule,
     /// Splits regions at the borders of rules and labels.
     Split,
 }
 
 impl Checker {
-    /// All of them.
+    /// Every checker.
     pub const ALL: [Checker; 6] =
         [Self::JointState, Self::Learner, Self::Merge, Self::Replica, Self::Rule, Self::Split];
 
@@ -50,12 +51,12 @@ impl Checker {
     }
 }
 
-/// Since when and until when each is paused, by name.
+/// Start and end of each pause, by the name of the checker or scheduler.
 #[derive(Debug, Default)]
 pub(crate) struct Pauses(BTreeMap<&'static str, (Instant, Instant)>);
 
 impl Pauses {
-    /// Pauses it for so long from now on; for no time: ends its pause.
+    /// Pauses `name` for `time`, starting now. A zero duration ends the pause.
     pub(crate) fn pause(&mut self, name: &'static str, time: Duration, now: Instant) {
         match time {
             Duration::ZERO => self.0.remove(name),
@@ -64,17 +65,17 @@ impl Pauses {
         assert_eq!(self.pause_of(name, now).is_some(), time > Duration::ZERO, "{name}");
     }
 
-    /// When its pause began and when it ends, if it is paused now.
+    /// Start and end of the pause of `name`, if it is paused now.
     pub(crate) fn pause_of(&self, name: &str, now: Instant) -> Option<(Instant, Instant)> {
         self.0.get(name).copied().filter(|(_, until)| now < *until)
     }
 
-    /// Whether one of these is paused.
+    /// Whether any checker in `checkers` is paused.
     pub(crate) fn any(&self, checkers: &[Checker], now: Instant) -> bool {
         checkers.iter().any(|checker| self.pause_of(checker.name(), now).is_some())
     }
 
-    /// Whether nobody may do anything about it now.
+    /// Whether a checker that is responsible for `need` is paused.
     pub(crate) fn forbid(&self, need: Need, now: Instant) -> bool {
         let by = match need {
             Need::LeaveJoint => &[Checker::JointState][..],

@@ -1,4 +1,4 @@
-//! What somebody has set about scheduling, and what is in effect.
+//! Scheduling settings made by users, and the resulting effective settings.
 //!
 //! ```text
 //!    the node's file ──> base ──┐
@@ -23,18 +23,18 @@ use crate::store_index::EMPTY_REGION_MAX;
 /// Copies that a store may get, and give away, a minute: PD's `store limit`.
 pub(crate) const STORE_LIMIT: f64 = 15.0;
 
-/// What can be set for one store.
+/// Per-store settings.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct StoreSettings {
-    /// Its share of leaders, compared with other stores.
+    /// The store's share of leaders, relative to other stores.
     pub leader_weight: f64,
-    /// Its share of data, compared with other stores of its size.
+    /// The store's share of data, relative to other stores of the same size.
     pub region_weight: f64,
-    /// Copies that it may get a minute for balance's sake.
+    /// Replicas that balancing may add to the store per minute.
     pub add_limit: f64,
-    /// Copies that it may give away a minute for balance's sake.
+    /// Replicas that balancing may remove from the store per minute.
     pub remove_limit: f64,
-    /// The placement driver runs on the member where this is highest.
+    /// The placement driver runs on the member with the highest priority.
     pub driver_priority: f64,
 }
 
@@ -51,7 +51,7 @@ impl Default for StoreSettings {
 }
 
 impl StoreSettings {
-    /// What a newer version has beside changes nothing.
+    /// Sets a field by name. Unknown names, written by a newer version, are ignored.
     fn set(&mut self, name: &str, value: f64) {
         if let Some(field) = self.field(name) {
             *field = value;
@@ -71,7 +71,7 @@ impl StoreSettings {
     }
 }
 
-/// All of it.
+/// The sources of scheduling settings, and the effective values derived from them.
 #[derive(Debug, Default)]
 pub(crate) struct Chosen {
     base: Settings,
@@ -79,20 +79,20 @@ pub(crate) struct Chosen {
     temporary: BTreeMap<String, (String, Instant)>,
     settings: Settings,
     stores: BTreeMap<StoreId, StoreSettings>,
-    /// Of stores that have none of their own.
+    /// Defaults for stores without settings of their own.
     all_stores: StoreSettings,
     removed: BTreeSet<String>,
     evicted: BTreeMap<StoreId, u64>,
 }
 
 impl Chosen {
-    /// What is in effect where nobody sets anything.
+    /// Sets the base settings, which apply unless a user overrides them.
     pub(crate) fn configure(&mut self, base: Settings) {
         self.base = base;
         self.read();
     }
 
-    /// A row came or went.
+    /// Applies the put or the deletion of a row.
     pub(crate) fn apply(&mut self, name: &str, value: Option<String>) {
         match value {
             Some(value) => self.rows.insert(name.to_owned(), value),
@@ -101,13 +101,13 @@ impl Chosen {
         self.read();
     }
 
-    /// Sets something for a while; `until` in the past takes that back.
+    /// Sets a temporary value; `until` in the past withdraws the value.
     pub(crate) fn set_for_a_while(&mut self, name: &str, value: String, until: Instant) {
         self.temporary.insert(name.to_owned(), (value, until));
         self.read();
     }
 
-    /// Forgets what was set for a while that is over.
+    /// Drops expired temporary values.
     pub(crate) fn expire(&mut self, now: Instant) {
         let before = self.temporary.len();
         self.temporary.retain(|_, (_, until)| *until > now);
@@ -121,12 +121,12 @@ impl Chosen {
         &self.settings
     }
 
-    /// What is in effect for one store.
+    /// The effective settings of a store.
     pub(crate) fn store(&self, id: StoreId) -> StoreSettings {
         self.stores.get(&id).copied().unwrap_or(self.all_stores)
     }
 
-    /// What somebody has set of this name, in effect or not.
+    /// The text that a user set under `name`, whether or not the setting has an effect.
     pub(crate) fn text(&self, name: &str) -> Option<&str> {
         let temporary = self.temporary.get(name).map(|(text, _)| text);
         temporary.or_else(|| self.rows.get(name)).map(|text| &text[..])
@@ -137,7 +137,7 @@ impl Chosen {
         self.text(CLOCK_AHEAD).and_then(|text| text.parse().ok()).unwrap_or(0)
     }
 
-    /// Whether somebody has removed the scheduler of this name.
+    /// Whether a user has removed the scheduler of this name.
     pub(crate) fn is_removed(&self, scheduler: &str) -> bool {
         self.removed.contains(scheduler)
     }
@@ -152,12 +152,12 @@ impl Chosen {
         self.rows.contains_key(name)
     }
 
-    /// What follows `prefix` in the names of rows.
+    /// The names of the rows that start with `prefix`, without the prefix.
     pub(crate) fn names(&self, prefix: &'static str) -> impl Iterator<Item = &str> {
         self.rows.keys().filter_map(move |name| name.strip_prefix(prefix))
     }
 
-    /// First what is for all stores, then their own.
+    /// Reads the defaults for all stores first, then the per-store overrides.
     fn read_stores(&mut self) {
         self.stores.clear();
         self.all_stores = StoreSettings::default();
@@ -199,11 +199,11 @@ impl Chosen {
     }
 }
 
-/// How the names of rows begin that `recovery` reads.
+/// Name prefix of the rows that `recovery` reads.
 pub(crate) const RECOVERY: &str = "recovery/";
-/// ... and those of `scheduler_settings`: the scheduler's name and the setting's follow.
+/// Name prefix of the rows of `scheduler_settings`; the scheduler and setting names follow.
 pub(crate) const SCHEDULER_SETTINGS: &str = "scheduler-config/";
-/// The same for ranges that are scattered; their name follows.
+/// Name prefix of the rows of scattered ranges; the range's name follows.
 pub(crate) const SCATTERED_RANGES: &str = "scatter-range/";
 /// The row that says how many ms the bound of timestamps was put ahead of the time.
 pub(crate) const CLOCK_AHEAD: &str = "recovery/clock-ahead-ms";
@@ -211,7 +211,7 @@ pub(crate) const CLOCK_AHEAD: &str = "recovery/clock-ahead-ms";
 /// Rows of these names are read elsewhere.
 const OTHERS: [&str; 4] = ["store/", RECOVERY, SCHEDULER_SETTINGS, SCATTERED_RANGES];
 
-/// No store has this id: its rows are for those that have none of their own.
+/// A reserved store id, whose rows hold the defaults for stores without their own settings.
 pub(crate) const ALL_STORES: StoreId = StoreId(0);
 
 /// The row for one value of a store.
@@ -224,7 +224,7 @@ pub(crate) fn evict_row(store: StoreId) -> String {
     format!("evict-leader/{store}")
 }
 
-/// The row for a scheduler that somebody removed.
+/// The row for a scheduler that a user removed.
 pub(crate) fn removed_row(scheduler: &str) -> String {
     format!("scheduler/{scheduler}")
 }
@@ -234,7 +234,7 @@ fn store_and_rest(text: &str) -> Option<(StoreId, &str)> {
     Some((StoreId(id.parse().ok()?), what))
 }
 
-/// What the move of a copy takes of a store's limit: as in PD.
+/// The cost of moving a replica, counted against the store limit, as in PD.
 pub(crate) fn move_cost(bytes: u64) -> f64 {
     const SMALL: u64 = 20 << 20;
     if bytes <= EMPTY_REGION_MAX {
@@ -243,18 +243,18 @@ pub(crate) fn move_cost(bytes: u64) -> f64 {
     if bytes <= SMALL { 0.2 } else { 1.0 }
 }
 
-/// When a store may get, or give away, its next copy. So many a minute on average, and no bursts:
-/// what was not used is lost, but for the time of one copy.
+/// The time at which a store may next add or remove a replica. Enforces an average rate per minute
+/// without bursts: unused allowance is lost, except for the time of one move.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Pace(Instant);
 
 impl Pace {
-    /// Whether the next one may begin.
+    /// Whether the next move may begin.
     pub(crate) fn allows(self, now: Instant) -> bool {
         now >= self.0
     }
 
-    /// One began that costs so much; a whole one costs 1.
+    /// Charges `cost` for a move that has begun; a full-size move costs 1.
     pub(crate) fn spend(&mut self, cost: f64, a_minute: f64, now: Instant) {
         const LONGEST: f64 = 3_600.0;
         let seconds = |cost: f64| Duration::from_secs_f64((cost * 60.0 / a_minute).min(LONGEST));

@@ -1,4 +1,4 @@
-//! The stores of the cluster: what is known of each, and who asks for it.
+//! The stores of the cluster, and the placement driver's information about each store.
 //!
 //! A store's description is a row; its statistics and when it last reported are memory. Which
 //! descriptions are let in is decided in `store_admission`.
@@ -23,15 +23,15 @@ const DOWN_AFTER: Duration = Duration::from_secs(30 * 60);
 /// How long a store has been silent: a judgement, not a state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Liveness {
-    /// It reported within the last 20 seconds.
+    /// The store reported within the last 20 seconds.
     Up,
-    /// It did not, but within the last 30 minutes.
+    /// The store last reported between 20 seconds and 30 minutes ago.
     Disconnected,
-    /// Nor that.
+    /// The store has not reported for 30 minutes.
     Down,
 }
 
-/// What is known of a store.
+/// The placement driver's information about a store.
 #[derive(Clone, Debug)]
 pub struct StoreInfo {
     /// Its description; `last_heartbeat` is kept up to date in memory.
@@ -42,7 +42,7 @@ pub struct StoreInfo {
     pub heard_at: Instant,
     /// Since when it reports without a gap, as far as this placement driver knows.
     pub up_since: Instant,
-    /// Below it the store has no unresolved locks; 0 if it never said.
+    /// The store has no unresolved locks below this timestamp; 0 if never reported.
     pub min_resolved_ts: u64,
     /// Whether its disk keeps up.
     pub(crate) slowness: Slowness,
@@ -125,7 +125,7 @@ impl Cluster {
         match self.stores.get_mut(&id) {
             Some(store) => {
                 assert_eq!(store.meta.id, meta.id, "a store never changes its id");
-                // What was heard since the row was planned is newer than the row.
+                // A heartbeat received since the row was planned is newer than the row.
                 let last_heartbeat = store.meta.last_heartbeat.max(meta.last_heartbeat);
                 store.meta = metapb::Store { last_heartbeat, ..meta };
             }
@@ -143,8 +143,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Whether fewer than half of the stores would be slow, were this one. Where more are, it is
-    /// the load and not a disk.
+    /// Whether fewer than half of the stores would be slow if store `id` were. When more are slow,
+    /// the cause is the load and not a disk.
     pub(crate) fn are_others_well(&self, id: StoreId, now: Instant) -> bool {
         let up = self.stores.iter().filter(|(_, store)| store.liveness(now) == Liveness::Up);
         let others = up.filter(|(other, _)| **other != id);

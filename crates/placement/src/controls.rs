@@ -1,8 +1,8 @@
-//! What people and tools change about scheduling while it runs: settings, stores' weights and
-//! limits, which schedulers there are, and pauses.
+//! Runtime control of scheduling by users and tools: settings, store weights and limits, the set of
+//! schedulers, and pauses.
 //!
-//! Settings are rows, so that they outlive this placement driver. Pauses and what is set for a
-//! while are memory.
+//! Settings are rows, so they outlive this placement driver. Pauses and temporary settings are kept
+//! in memory only.
 
 use std::time::Duration;
 
@@ -28,10 +28,10 @@ const STORE_NUMBER_MAX: f64 = 1e9;
 /// A store that was restarted and has been up for so long is not about to stop any more.
 const EVICTED_AFTER_RESTART: Duration = Duration::from_secs(600);
 
-/// Schedulers that exist unless somebody removes them.
+/// Schedulers that exist unless a user removes them.
 const DEFAULT_SCHEDULERS: [&str; 4] = [BALANCE_LEADER, BALANCE_REGION, BALANCE_HOT, EVICT_SLOW];
 
-/// A scheduler as it stands.
+/// The state of a scheduler.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SchedulerState {
     /// As PD spells it.
@@ -41,12 +41,13 @@ pub struct SchedulerState {
 }
 
 impl Placement {
-    /// Pauses a checker for so long; for no time: resumes it. Orders that were given stand.
+    /// Pauses a checker for `time`; a zero duration resumes it. Orders already given remain in
+    /// force.
     pub fn pause_checker(&mut self, checker: Checker, time: Duration, now: Instant) {
         self.operators.pauses.pause(checker.name(), time, now);
     }
 
-    /// Whether it is paused.
+    /// Whether the checker is paused.
     pub fn is_checker_paused(&self, checker: Checker, now: Instant) -> bool {
         self.operators.pauses.pause_of(checker.name(), now).is_some()
     }
@@ -75,7 +76,7 @@ impl Placement {
         Ok(Change { rows: self.plan_settings(changes)?, reply: () })
     }
 
-    /// The same, also where the default placement rule was replaced.
+    /// Like `change_settings`, but also allowed when the default placement rule was replaced.
     pub(crate) fn plan_settings(
         &self,
         changes: &[(&str, &str)],
@@ -96,8 +97,8 @@ impl Placement {
         Ok(rows)
     }
 
-    /// Changes settings for a while; for no time: as they were. Not kept by the next placement
-    /// driver.
+    /// Changes settings temporarily; a zero duration restores the previous values. The next
+    /// placement driver does not keep the change.
     pub fn change_settings_for(
         &mut self,
         changes: &[(&str, &str)],
@@ -147,7 +148,7 @@ impl Placement {
         Ok(Change { rows, reply: () })
     }
 
-    /// Changes them for all stores, also for those that join later.
+    /// Changes weights and limits for all stores, including stores that join later.
     pub fn change_all_stores(&self, changes: &[(&str, f64)]) -> Result<Change<()>, PlacementError> {
         let mut rows = RowChanges::default();
         put_store_rows(ALL_STORES, changes, &mut rows)?;
@@ -172,7 +173,7 @@ impl Placement {
         there.chain(evicts).map(state).collect()
     }
 
-    /// Schedulers that somebody removed.
+    /// The default schedulers that a user removed.
     pub fn removed_schedulers(&self) -> Vec<&'static str> {
         let chosen = &self.operators.chosen;
         DEFAULT_SCHEDULERS.into_iter().filter(|name| chosen.is_removed(name)).collect()
@@ -183,8 +184,8 @@ impl Placement {
         self.operators.chosen.evicted().keys().copied().collect()
     }
 
-    /// Adds a scheduler: one of those that were removed, or the one that takes all leaders from
-    /// `store`. The reply says whether anything changed.
+    /// Adds a scheduler: either a removed default scheduler, or the scheduler that evicts all
+    /// leaders from `store`. The reply says whether anything changed.
     pub fn add_scheduler(
         &self,
         name: &str,
@@ -213,7 +214,7 @@ impl Placement {
         Ok(Change { rows, reply })
     }
 
-    /// Removes a scheduler. Of the one that takes leaders away, `NAME-STORE` means one store.
+    /// Removes a scheduler. For the evict-leader scheduler, `NAME-STORE` selects a single store.
     pub fn remove_scheduler(&self, name: &str) -> Result<Change<()>, PlacementError> {
         let mut rows = RowChanges::default();
         let store = name.strip_prefix(EVICT_LEADER).and_then(|rest| rest.strip_prefix('-'));
@@ -232,7 +233,7 @@ impl Placement {
         Ok(Change { rows, reply: () })
     }
 
-    /// Pauses a scheduler, or all of them, for so long; for no time: resumes.
+    /// Pauses one scheduler, or all schedulers, for `time`; a zero duration resumes.
     pub fn pause_scheduler(
         &mut self,
         name: &str,
@@ -251,8 +252,8 @@ impl Placement {
         Ok(())
     }
 
-    /// Lets stores lead again that were restarted, and have been up for a while since: whoever
-    /// wanted them empty has forgotten it.
+    /// Ends the leader eviction of stores that were restarted and have been up for a while since:
+    /// the user or tool that requested the eviction has forgotten to end it.
     pub(crate) fn end_evictions(&self, now: Instant, rows: &mut RowChanges) {
         for (id, since_ms) in self.operators.chosen.evicted() {
             let Some(store) = self.store(*id) else { continue };
@@ -269,7 +270,7 @@ impl Placement {
 /// A setting: where it is shown, its name and its value.
 type Shown = (Section, &'static str, SettingValue);
 
-/// All settings as they are where nobody has set anything.
+/// The default value of every setting.
 pub fn default_settings() -> Vec<Shown> {
     list(&Settings::default(), PEERS_PER_REGION as usize, |_| None)
 }
@@ -279,7 +280,7 @@ pub fn has_effect(name: &str) -> bool {
     name == "max-replicas" || item(name).is_some()
 }
 
-/// Those that have an effect, then those that are remembered.
+/// Lists the settings that have an effect, then the settings that are only remembered.
 fn list<'a>(
     settings: &Settings,
     copies: usize,
@@ -315,7 +316,7 @@ fn short(name: &str) -> &str {
     sections.iter().find_map(|section| name.strip_prefix(section)).unwrap_or(name)
 }
 
-/// Sets one setting, if it can be.
+/// Validates and sets one setting.
 fn check(settings: &mut Settings, name: &str, value: &str) -> Result<(), PlacementError> {
     let checked = match (item(name), kept(name)) {
         (Some(Item { write, .. }), _) => write(settings, value),

@@ -1,4 +1,4 @@
-//! What a balancing scheduler is about, in PD's words.
+//! The status of a balancing scheduler, in PD's terms.
 
 use base::Instant;
 
@@ -6,17 +6,17 @@ use crate::Placement;
 use crate::schedule::wish::{BALANCE_LEADER, BALANCE_REGION};
 use crate::schedule::{leaders, space};
 
-/// How a scheduler stands.
+/// The status of a scheduler.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Diagnosis {
     /// `disabled`, `paused`, `halted`, `scheduling`, `pending` or `normal`.
     pub status: &'static str,
-    /// What there is to say about it; empty if all is well.
+    /// An explanation of the status; empty if there is no problem.
     pub summary: String,
 }
 
 impl Placement {
-    /// How one of the two schedulers stands that even out leaders and data; `None` for all others.
+    /// The status of the leader or the data balancing scheduler; `None` for any other scheduler.
     pub fn diagnose(&self, scheduler: &str, now: Instant) -> Option<Diagnosis> {
         let is_leaders = scheduler == BALANCE_LEADER;
         if !is_leaders && scheduler != BALANCE_REGION {

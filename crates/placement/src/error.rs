@@ -12,7 +12,7 @@ pub enum PlacementError {
     ClusterMismatch {
         /// This cluster.
         need: ClusterId,
-        /// What the request said; 0 if nothing.
+        /// The cluster id in the request; 0 if absent.
         got: u64,
     },
     /// No store has bootstrapped the cluster yet; the caller waits. Travels in the header.
@@ -30,7 +30,7 @@ pub enum PlacementError {
     /// stream.
     #[error("{message}")]
     Invalid {
-        /// What is wrong with the request.
+        /// The defect of the request.
         message: String,
     },
     /// A row of the system region cannot be read. The node must not serve placement.
@@ -38,7 +38,7 @@ pub enum PlacementError {
     BadRow {
         /// The row's key, escaped.
         key: String,
-        /// What is wrong with it.
+        /// Why the row cannot be read.
         reason: String,
     },
 }
@@ -60,7 +60,7 @@ impl PlacementError {
         Self::Invalid { message: message.into() }
     }
 
-    /// What goes into `header.error`; `None` if the error travels as a gRPC status.
+    /// The value of `header.error`; `None` if the error travels as a gRPC status.
     pub fn in_header(&self) -> Option<pdpb::Error> {
         let kind = match self {
             Self::NotBootstrapped => ErrorType::NotBootstrapped,

@@ -1,5 +1,5 @@
-//! The newer API of GC: states by keyspace, the two safe points moved one by one, barriers.
-//! What they mean is in `gc_state`.
+//! The newer GC API: states by keyspace, separate calls to advance the two safe points, and
+//! barriers. `gc_state` explains these concepts.
 
 use proto::pdpb;
 use proto::pdpb::keyspace_scope::Keyspace;

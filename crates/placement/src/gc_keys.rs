@@ -1,5 +1,5 @@
-//! What garbage collection reads and writes under etcd's keys, where TiDB and older clients know
-//! it.
+//! The etcd keys that garbage collection reads and writes, at the paths that TiDB and older clients
+//! use.
 //!
 //! ```text
 //!    /tidb/server/minstartts/<server>        TiDB: start of its oldest transaction ──> a barrier
@@ -33,8 +33,8 @@ impl Placement {
         !self.etcd.with_prefix(&tidb_servers(NULL_KEYSPACE)).is_empty()
     }
 
-    /// What the TiDB servers of a keyspace tell. A start of zero is that of a server that has not
-    /// looked yet.
+    /// The oldest transaction reported by the TiDB servers of a keyspace. A start of zero means
+    /// that the server has not checked yet.
     fn oldest_transaction(&self, keyspace: u32) -> Result<Option<Blocker<'_>>, PlacementError> {
         let prefix = tidb_servers(keyspace);
         let mut oldest = None;
@@ -55,20 +55,20 @@ impl Placement {
         }))
     }
 
-    /// Plans that older clients read of a transaction safe point.
+    /// Plans the write of the transaction safe point to the key that older clients read.
     pub(crate) fn plan_saved_safe_point(&self, keyspace: u32, txn: u64, rows: &mut RowChanges) {
         if txn > self.saved_safe_point(keyspace).unwrap_or(0) {
             self.etcd.plan_put(&saved_key(keyspace), txn.to_string(), rows);
         }
     }
 
-    /// What older clients read of a transaction safe point.
+    /// The transaction safe point in the key that older clients read.
     pub(crate) fn saved_safe_point(&self, keyspace: u32) -> Option<u64> {
         self.etcd.get(saved_key(keyspace).as_bytes()).and_then(|kv| number(&kv.value))
     }
 }
 
-/// What the keys of the TiDB servers of a keyspace begin with.
+/// The key prefix of the TiDB servers of a keyspace.
 fn tidb_servers(keyspace: u32) -> String {
     format!("{}/tidb/server/minstartts/", key_space(keyspace))
 }
@@ -77,7 +77,7 @@ fn saved_key(keyspace: u32) -> String {
     format!("{}/tidb/store/gcworker/saved_safe_point", key_space(keyspace))
 }
 
-/// What the keys of a keyspace begin with.
+/// The key prefix of a keyspace.
 fn key_space(keyspace: u32) -> String {
     match keyspace {
         NULL_KEYSPACE => String::new(),

@@ -14,7 +14,7 @@ pub struct GcReport {
     pub safe_point: TimeStamp,
     /// How long versions stay, if the placement driver collects them by itself.
     pub life_time: Option<Duration>,
-    /// What keeps the safe point from going farther; `None` if nothing but the life time does.
+    /// The blocker of the safe point; `None` if only the life time holds the safe point back.
     pub held_by: Option<String>,
 }
 

@@ -195,7 +195,7 @@ impl Placement {
     }
 }
 
-/// What a store tells; `None`: its node was not given any.
+/// The life time in a store's label; `None` if the node has no life time configured.
 fn life_time_of(store: &StoreInfo) -> Option<LifeTime> {
     let mut labels = store.meta.labels.iter();
     let label = labels.find(|label| label.key.eq_ignore_ascii_case(GC_LIFE_TIME_LABEL))?;

@@ -1,5 +1,5 @@
-//! The older API of GC: one safe point for the cluster, and "service safe points" that hold it
-//! back. What they mean is in `gc_state`.
+//! The older GC API: one safe point for the cluster, and "service safe points" that hold it back.
+//! `gc_state` explains these concepts.
 
 use proto::pdpb;
 use proto::pdpb::ErrorType;
@@ -18,9 +18,9 @@ impl Placement {
         Ok(pdpb::GetGcSafePointResponse { header: Some(self.header()), safe_point })
     }
 
-    /// UpdateGCSafePoint: raises the GC safe point, and the transaction safe point with it as far
-    /// as that is needed. Barriers bound both. A lower value changes nothing, one from the future
-    /// is refused. The answer tells where the GC safe point is now.
+    /// UpdateGCSafePoint: raises the GC safe point, and the transaction safe point as far as
+    /// needed. Barriers bound both safe points. A lower value is ignored, and a value in the future
+    /// is refused. The response holds the current GC safe point.
     pub fn update_gc_safe_point(
         &self,
         request: &pdpb::UpdateGcSafePointRequest,
@@ -125,8 +125,8 @@ impl Placement {
         Ok(Change { rows, reply })
     }
 
-    /// Below a safe point from the future nobody could read or write any more, and it never goes
-    /// back.
+    /// Refuses a safe point in the future: it would block all reads and writes, and a safe point
+    /// never goes back.
     pub(crate) fn check_not_ahead(
         &self,
         safe_point: u64,

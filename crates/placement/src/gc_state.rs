@@ -1,4 +1,4 @@
-//! What may be collected: safe points, and the barriers that hold them back.
+//! The state of garbage collection: safe points, and the barriers that hold them back.
 //!
 //! ```text
 //!    versions    old ──────────────────────────────────────────────> new
@@ -10,10 +10,10 @@
 //! point; the latter never passes a live barrier, and no barrier is set below it. Nor does it pass
 //! the start of a transaction that a TiDB server tells (`gc_keys`), unless it was there already.
 //!
-//! All keyspaces share one state, that of the null keyspace, but for those that ask in their config
-//! for one of their own. The older API speaks of "service safe points"; those are barriers of the
-//! null keyspace, and the one named `gc_worker` is the transaction safe point itself, so that old
-//! and new callers respect each other. `gc_safe_point` holds that API, `gc_barrier` the newer one.
+//! Keyspaces share the state of the null keyspace, unless their config asks for a separate state.
+//! The older API speaks of "service safe points"; those are barriers of the null keyspace, and the
+//! one named `gc_worker` is the transaction safe point itself, so that old and new callers respect
+//! each other. `gc_safe_point` holds that API, `gc_barrier` the newer one.
 
 use std::collections::BTreeMap;
 
@@ -37,11 +37,11 @@ const NEVER_MS: u64 = u64::MAX;
 pub(crate) struct SafePoints {
     /// Reads below it are refused.
     pub(crate) txn: u64,
-    /// Versions below it that nobody can see may be collected.
+    /// Versions below this timestamp may be collected if no reader can see them.
     pub(crate) gc: u64,
 }
 
-/// Holds the transaction safe point back while somebody needs old versions.
+/// Holds the transaction safe point back while a client needs old versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Barrier {
     /// The safe point may reach it but not pass it.
@@ -74,14 +74,14 @@ impl Barrier {
         i64::try_from(left_ms.div_ceil(1_000)).unwrap_or(i64::MAX)
     }
 
-    /// As it travels.
+    /// The barrier as a protocol message.
     pub(crate) fn to_wire(self, id: &str, time_ms: u64) -> pdpb::GcBarrierInfo {
         let barrier_ts = self.ts;
         let ttl_seconds = self.ttl_s(time_ms);
         pdpb::GcBarrierInfo { barrier_id: id.to_owned(), barrier_ts, ttl_seconds }
     }
 
-    /// As it travels, if it holds for all keyspaces.
+    /// The protocol message of a global barrier.
     pub(crate) fn to_global_wire(self, id: &str, time_ms: u64) -> pdpb::GlobalGcBarrierInfo {
         let barrier_ts = self.ts;
         let ttl_seconds = self.ttl_s(time_ms);
@@ -99,7 +99,7 @@ impl Barrier {
 pub(crate) struct GcStates {
     safe_points: BTreeMap<u32, SafePoints>,
     barriers: BTreeMap<(u32, String), Barrier>,
-    /// They hold for all keyspaces.
+    /// The global barriers, which apply to every keyspace.
     global_barriers: BTreeMap<String, Barrier>,
     /// In clusters of earlier releases `None` until the first round.
     rounds: Option<RoundsRow>,
@@ -257,7 +257,7 @@ impl GcStates {
         Some(barrier)
     }
 
-    /// The same for one that holds for all keyspaces.
+    /// Plans the removal of a global barrier; returns the barrier if it existed.
     pub(crate) fn plan_global_removal(&self, id: &str, rows: &mut RowChanges) -> Option<Barrier> {
         let barrier = *self.global_barriers.get(id)?;
         rows.delete(&RowKey::GlobalGcBarrier(id.to_owned()));
@@ -278,7 +278,7 @@ impl GcStates {
     }
 }
 
-/// What a transaction safe point must not pass.
+/// A limit that a transaction safe point must not pass.
 pub(crate) enum Blocker<'a> {
     /// A barrier of the keyspace or of all.
     Barrier(&'a str, Barrier),

@@ -111,8 +111,8 @@ fn named(keys: &EtcdKeys, path: &ConfigPath, name: &str) -> pdpb::GlobalConfigIt
     pdpb::GlobalConfigItem { name: name.to_owned(), payload, error, ..Default::default() }
 }
 
-/// What a watcher of the global config is told of a change of a key; of a deletion the value that
-/// was there. `None` if that is no longer known.
+/// Converts a key's change into an item for watchers of the global config. A deletion carries the
+/// previous value; `None` if that value is no longer known.
 pub fn config_event(event: mvccpb::Event) -> Option<pdpb::GlobalConfigItem> {
     let (kind, value) = match event.r#type() {
         KeyEvent::Put => (EventType::Put, event.kv.as_ref()?.value.clone()),

@@ -1,4 +1,4 @@
-//! Goals: what somebody wants done to a region by hand, and the next step towards it.
+//! Goals: changes to a region that a user requests by hand, and the next step towards each goal.
 //!
 //! A goal outranks the replica checker as long as it stands. Like the checker it remembers nothing
 //! on the way: each step is told from the region as it is now, so whatever a step came to, the next
@@ -12,7 +12,7 @@ use crate::need::Need;
 use crate::order::Step;
 use crate::{RegionInfo, RegionMap};
 
-/// What is wanted.
+/// The desired state of a region.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Goal {
     /// A voter on this store.
@@ -31,7 +31,7 @@ pub enum Goal {
     TransferRegion(Vec<StoreId>),
     /// The same, led on the last-named store.
     Scatter(Vec<StoreId>, StoreId),
-    /// Regions that begin at these keys.
+    /// A split of the region at these keys.
     Split(Vec<Bytes>),
     /// To be a part of this neighbour.
     Merge(RegionId),
@@ -39,18 +39,18 @@ pub enum Goal {
     Join(RegionId),
 }
 
-/// What comes next.
+/// The next action towards a goal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Next {
     /// An order in which a new peer may begin.
     Need(Need),
     /// An order.
     Step(Step),
-    /// Nothing, until the region changes: why.
+    /// No action until the region changes; holds the reason.
     Wait(String),
     /// The goal is reached.
     Done,
-    /// It cannot be.
+    /// The goal cannot be reached; holds the reason.
     Failed(String),
 }
 
@@ -70,7 +70,7 @@ impl Goal {
         }
     }
 
-    /// The stores that it needs.
+    /// The stores that the goal needs.
     pub(crate) fn stores(&self) -> Vec<StoreId> {
         match self {
             Self::AddPeer(store) | Self::AddLearner(store) | Self::TransferLeader(store) => {
@@ -82,7 +82,7 @@ impl Goal {
         }
     }
 
-    /// The other region that it changes.
+    /// The other region that the goal changes: the target of a merge.
     pub(crate) fn target(&self) -> Option<RegionId> {
         match self {
             Self::Merge(target) | Self::Join(target) => Some(*target),
@@ -90,7 +90,7 @@ impl Goal {
         }
     }
 
-    /// What comes next for `region`, which had the epoch `began` when the goal was set.
+    /// The next action for `region`, which had the epoch `began` when the goal was set.
     pub(crate) fn next(&self, region: &RegionInfo, began: Epoch, map: &RegionMap) -> Next {
         let members = Members::of(region);
         let Some(leader) = members.leader else {
@@ -239,7 +239,7 @@ impl Members {
         Some(Next::Need(Need::TransferLeader(*heir)))
     }
 
-    /// `None`: it leads.
+    /// The next step to move the leader to `store`; `None` if the leader is already there.
     fn lead(&self, store: StoreId, leader: PeerId) -> Option<Next> {
         match self.on(store) {
             Some(peer) if peer.id == leader => None,
@@ -272,7 +272,7 @@ impl Members {
         Some(Next::Need(Need::Remove(peer.id).demoted_first(&self.peers)))
     }
 
-    /// `None`: that is how it is.
+    /// The next step towards replicas at exactly `places`; `None` if the region matches already.
     fn exactly(&self, places: &Places, leader: PeerId) -> Option<Next> {
         let add = |(store, votes): &(StoreId, bool)| match votes {
             true => self.add_voter(*store),

@@ -82,7 +82,7 @@ impl Placement {
             self.take_in(region).map_err(|stale| PlacementError::refused(stale.to_string()))?;
         let known =
             if id.is_system() { &self.system_region } else { &self.regions.get(id).cloned() };
-        // Of those that were there when this placement driver began nobody knows.
+        // The split time of regions that predate this placement driver is unknown.
         if is_cut && self.operators.knows_all && !id.is_system() {
             self.operators.cut.insert(id);
         }
@@ -94,9 +94,9 @@ impl Placement {
         Ok(())
     }
 
-    /// Regions as replicas on this node know them. Of those whose leaders have not reported yet
-    /// clients learn that much, and come again: some take a key without a region for a failure, or
-    /// worse, for nothing to be done.
+    /// Adds regions as the replicas on this node know them. Until a region's leader reports,
+    /// clients get this information and retry: some clients treat a key without a region as a
+    /// failure or, worse, as having no work to do.
     pub fn recall(&mut self, regions: impl IntoIterator<Item = metapb::Region>) {
         if !self.is_bootstrapped() {
             return;
@@ -132,7 +132,7 @@ impl Placement {
         &self.traffic.heartbeats
     }
 
-    /// What clients did in the last hour, by keys.
+    /// Client traffic of the last hour, by key range.
     pub fn heat_map(&self) -> HeatMap {
         HeatMap { borders: borders(&self.regions), rounds: self.traffic.rounds.clone() }
     }

@@ -6,8 +6,8 @@ use base::rule::{Rule, keep};
 use crate::rows::RowKey;
 use crate::{PlacementError, RowChanges};
 
-/// No id at or above this one is given out. What lies above is reserved (the system region and its
-/// peers); nobody counts that far.
+/// Exclusive upper bound of allocated ids, never reached in practice. Higher ids are reserved for
+/// the system region and its peers.
 const ID_END: u64 = 1 << 62;
 
 /// The largest id that was given out. It is saved with each batch, so a restart wastes none.
@@ -24,7 +24,7 @@ impl Ids {
         Self { last: StoreId::FOUNDER.0 }
     }
 
-    /// What the saved row says.
+    /// Restores the last allocated id from the saved row.
     pub(crate) fn restore(&mut self, last: u64) -> Result<(), &'static str> {
         if last < self.last {
             return Err("goes back");

@@ -28,7 +28,7 @@ impl Placement {
         Ok(keyspacepb::LoadKeyspaceResponse { header, keyspace })
     }
 
-    /// LookupKeyspace: by name, in any namespace. There is one of each name.
+    /// LookupKeyspace: by name, in any namespace. Names are unique.
     pub fn lookup_keyspace(
         &self,
         request: &keyspacepb::LookupKeyspaceRequest,
@@ -222,8 +222,8 @@ fn may_become(from: KeyspaceState, to: KeyspaceState) -> bool {
         )
 }
 
-/// What goes into the keyspace's row. Its config has rows of its own: the protocol's map has no
-/// order, and equal rows should be equal bytes.
+/// The value of the keyspace's row. The config has separate rows: the protocol's map is unordered,
+/// and equal rows should be equal bytes.
 fn without_config(keyspace: &KeyspaceMeta) -> KeyspaceMeta {
     KeyspaceMeta { config: Default::default(), ..keyspace.clone() }
 }

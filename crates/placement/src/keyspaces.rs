@@ -26,7 +26,7 @@ const GC_TYPES_OWN: [&str; 2] = ["keyspace_level", "keyspace_level_gc"];
 
 #[derive(Debug)]
 pub(crate) struct Keyspaces {
-    /// Without their config.
+    /// The keyspaces by id, without their config.
     pub(crate) by_id: BTreeMap<u32, Tracked>,
     pub(crate) by_name: BTreeMap<String, u32>,
     pub(crate) config: BTreeMap<(u32, String), String>,
@@ -37,7 +37,7 @@ pub(crate) struct Keyspaces {
 #[derive(Debug)]
 pub(crate) struct Tracked {
     pub(crate) meta: KeyspaceMeta,
-    /// What `changes` was when it changed last.
+    /// The value of `changes` at the keyspace's last change.
     pub(crate) changed: u64,
 }
 
@@ -145,7 +145,7 @@ impl Keyspaces {
         enabled.map(|(id, _)| (*id, self.has_own_gc(*id) == Some(true)))
     }
 
-    /// With its config.
+    /// The keyspace with this id, including its config.
     pub(crate) fn get(&self, id: u32) -> Option<KeyspaceMeta> {
         let keyspace = self.by_id.get(&id)?;
         assert!(keyspace.meta.config.is_empty(), "it has rows of its own");

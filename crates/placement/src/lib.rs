@@ -1,9 +1,10 @@
 //! The placement driver: who is in the cluster, which region holds which keys, ids, timestamps.
 //!
-//! Whoever leads the system region *is* the placement driver. [`Placement`] is what that node holds
-//! in memory: a state machine over rows, and the rows are key/value pairs of the system region's
-//! data. It never reads a clock, a disk or a socket. The host (crate `server`) loads it when its
-//! node becomes the leader, drops it when leadership is lost, and runs writes one at a time:
+//! The node that leads the system region *is* the placement driver. [`Placement`] is that node's
+//! in-memory state: a state machine over rows, and the rows are key/value pairs of the system
+//! region's data. It never reads a clock, a disk or a socket. The host (crate `server`) loads it
+//! when its node becomes the leader, drops it when leadership is lost, and runs writes one at a
+//! time:
 //!
 //! ```text
 //!    request ── plan(&Placement) ──> Change { rows, reply }        nothing has happened yet
@@ -33,20 +34,20 @@
 //! | `heartbeat`, `region_info`, `region_map`, `store_index`, `lookup`, `scan` | where keys are |
 //! | `look`, `patrol`, `rounds`, `schedule` | what is to be done: a value, a table of schedulers |
 //! | `goals`, `need`, `order`, `operators`, `standing`, `checkers` | doing it |
-//! | `settings`, `chosen`, `controls`, `rules`, `rulebook` | what can be set about it |
-//! | `remembered`, `scheduler_settings` | what tools set and nobody needs |
+//! | `settings`, `chosen`, `controls`, `rules`, `rulebook` | scheduling settings and rules |
+//! | `remembered`, `scheduler_settings` | settings kept for tools, without effect |
 //! | `load`, `traffic`, `slowness` | what clients have regions do, disks that do not keep up |
 //! | `why`, `diagnosis`, `progress`, `removals` | why something is not as it should be |
-//! | `manual`, `split`, `scatter`, `scattered` | changes that somebody asks for |
+//! | `manual`, `split`, `scatter`, `scattered` | changes on request |
 //! | `rescue`, `stranded`, `recovery` | lost majorities, restores of whole clusters |
 //! | `gc_state`, `gc_barrier`, `gc_safe_point`, `gc_keys`, `gc_round`, `gc_report` | safe points |
 //! | `ids`, `time`, `tso`, `numbers`, `external_timestamp` | numbers |
-//! | `keyspace`, `keyspaces`, `etcd`, `etcd_keys` | what others keep here |
+//! | `keyspace`, `keyspaces`, `etcd`, `etcd_keys` | data that clients keep here |
 //! | `global_config`, `old_config` | settings that clients share |
 //! | `resource_groups`, `tokens`, `buckets` | limits on what clients spend |
 //!
-//! What [`Placement`] holds of a subject is one file, and what is asked about it another, so that
-//! modules import each other in one direction: `keyspaces` is held, `keyspace` has the calls.
+//! Each subject has one file for its state in [`Placement`] and another file for its calls, so that
+//! imports go in one direction: `keyspaces` has the state, `keyspace` has the calls.
 //!
 //! Where to start: [`Placement`], then `bootstrap` for the life of a cluster, `region_map` for the
 //! map, `tso` for timestamps, `schedule` for what keeps regions on enough stores and stores even.

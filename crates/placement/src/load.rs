@@ -1,19 +1,19 @@
-//! What clients have a region do: traffic in a second, measured over the reports of its leaders.
+//! The client load of a region: traffic per second, measured over the reports of its leaders.
 //!
-//! Schedulers compare *work*: a key or a KiB that is read or written costs the leader one, and a
-//! write costs each copy one more. It is rough, and the same for all.
+//! Schedulers compare *work*: a key or a KiB read or written costs the leader one unit, and a write
+//! costs each replica one more unit. The measure is rough, but uniform across regions.
 
 use std::time::Duration;
 
 use base::Instant;
 
-/// Reports that come sooner after each other are measured together.
+/// Reports that arrive within this window are measured together.
 const WINDOW_MIN: Duration = Duration::from_secs(10);
 
 /// A measurement over so many seconds counts as much as all before it.
 const MEMORY: u32 = 60;
 
-/// What passed through a region since the heartbeat before, or in a second.
+/// A region's traffic, either since the previous heartbeat or per second.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Flow {
     /// Bytes written by clients.
@@ -56,15 +56,15 @@ impl Load {
         Self { since: now, ..Default::default() }
     }
 
-    /// What one of so many parts of the region does, as far as that can be guessed: nothing of it
-    /// was measured. A guess stays what it is.
+    /// Estimates the load of one part when the region is split into `parts`; the result is
+    /// unmeasured. A load that is already an estimate is not divided again.
     pub(crate) fn part(self, parts: u64, now: Instant) -> Self {
         let parts = if self.is_guess() { 1 } else { parts.max(1) };
         let rate = self.rate.combine(self.rate, |rate, _| rate / parts);
         Self { rate, since: now, ..Default::default() }
     }
 
-    /// Whether no report was a part of it yet.
+    /// Whether the load is an estimate that includes no report yet.
     pub(crate) fn is_guess(&self) -> bool {
         self.measured == 0
     }
@@ -93,12 +93,12 @@ impl Load {
         self.rate.written_keys + self.rate.written_bytes / 1_024
     }
 
-    /// What each copy does.
+    /// The work of each replica.
     pub(crate) fn following(&self) -> u64 {
         self.writes()
     }
 
-    /// What the leader does beside.
+    /// The additional work of the leader.
     pub(crate) fn leading(&self) -> u64 {
         self.writes() + self.rate.read_keys + self.rate.read_bytes / 1_024
     }
@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_follow_what_is_reported_and_not_how_often() {
+    fn rates_follow_the_reported_traffic_and_not_the_report_frequency() {
         for step in [1, 5, 60] {
             let mut load = Load::new(Instant::ZERO);
             let mut now = Instant::ZERO;

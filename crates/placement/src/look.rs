@@ -7,8 +7,8 @@
 //!        the region changed: over <── orders, goals ────────── start_orders ──> to the leaders
 //! ```
 //!
-//! What is to be done is decided by the table of [`schedule`](crate::schedule) from one
-//! [`View`], which is made here.
+//! The table of [`schedule`](crate::schedule) decides on actions from a single [`View`], which this
+//! module builds.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -50,7 +50,7 @@ const LEAST_SPACE_PARTS: u64 = 20;
 /// Unless too few stores have more room: a copy on a full disk is better than none.
 const LITTLE_SPACE: u64 = 1 << 30;
 
-/// What was planned for one region: an order, and the goal that it is the first step to.
+/// The plan for one region: an order, and the goal that the order begins, if any.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Planned {
     order: Order,
@@ -58,7 +58,8 @@ pub struct Planned {
 }
 
 impl Placement {
-    /// Sets what the node's configuration says. What somebody has set since goes before it.
+    /// Sets the base settings from the node's configuration. Settings made by users take
+    /// precedence.
     pub fn configure(&mut self, settings: Settings) {
         self.operators.chosen.configure(settings);
         self.refresh_rules();
@@ -220,7 +221,7 @@ impl Placement {
         Ok(Change { rows, reply: planned })
     }
 
-    /// The next step for each region that needs one, and the goal that begins with it.
+    /// The next step for each region that needs a step, with the goal that the step begins.
     fn steps(&self, regions: &[RegionId], now: Instant) -> Vec<PlannedStep<'_>> {
         let mut view = self.view(now);
         let mut steps = Vec::new();
@@ -247,7 +248,7 @@ impl Placement {
         steps
     }
 
-    /// Whether nobody has paused, removed or halted it.
+    /// Whether the scheduler may run: not paused, removed or halted.
     fn may_do(&self, scheduler: &Scheduler, act: Option<&Act>, now: Instant) -> bool {
         let pauses = &self.operators.pauses;
         let chosen = &self.operators.chosen;
@@ -298,7 +299,7 @@ impl Placement {
                 continue;
             };
             if let Some((goal, by)) = goal {
-                // Somebody may have set one meanwhile.
+                // A user may have set a goal in the meantime.
                 if self.operators.goals.get(id).is_some() {
                     continue;
                 }
@@ -311,7 +312,7 @@ impl Placement {
         orders
     }
 
-    /// What schedulers go by.
+    /// Builds the view on which schedulers decide.
     pub(crate) fn view(&self, now: Instant) -> View<'_> {
         let operators = &self.operators;
         let settings = self.operators.chosen.settings();
@@ -352,7 +353,7 @@ impl Placement {
     fn moves_left(&self, now: Instant) -> Moves {
         let settings = self.operators.chosen.settings();
         let left = |limit: u64| usize::try_from(limit).unwrap_or(usize::MAX);
-        // Nobody knows which regions were cut before this placement driver began.
+        // Splits from before this placement driver began are unknown.
         let runs = now.since(self.cluster.loaded_at);
         let merges = if runs < settings.split_merge_interval { 0 } else { settings.merge_limit };
         let mut moves = Moves {

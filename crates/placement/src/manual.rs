@@ -1,7 +1,7 @@
-//! Operators by hand: somebody sets a [`Goal`] for a region, asks how it goes, and takes it back.
+//! Manual operators: a user sets a [`Goal`] for a region, queries its progress, or cancels it.
 //!
-//! What somebody wants goes before what schedulers want, and they leave the region as it is for a
-//! while afterwards.
+//! A manual goal takes precedence over schedulers, which also leave the region alone for a while
+//! afterwards.
 
 use std::cmp::Reverse;
 
@@ -90,7 +90,7 @@ impl Placement {
         standing.or_else(|| goals.records().rev().find(|r| r.region_id == id).cloned())
     }
 
-    /// Who could lead the placement driver next: the store of another voter that has caught up.
+    /// A candidate for the next placement driver: the store of another voter that has caught up.
     pub fn driver_heir(&self) -> Option<StoreId> {
         let region = self.system_region()?;
         let heirs = region.meta.peers.iter().filter(|peer| is_well(region, peer));
@@ -130,7 +130,7 @@ impl Placement {
         self.operators.knows_all
     }
 
-    /// All goals that stand.
+    /// The active goals.
     pub fn goals(&self) -> impl Iterator<Item = Record> {
         self.operators.goals.iter().map(|(id, standing)| standing.record(id))
     }

@@ -12,20 +12,20 @@ use crate::header;
 /// One node that may become the placement driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its store; the member's id on the wire, where 0 would mean "nobody".
+    /// The member's store, and its id on the wire, where 0 would mean "no member".
     pub store: StoreId,
-    /// For people.
+    /// A human-readable name.
     pub name: String,
-    /// Where clients reach it, with scheme: `http://host:port`.
+    /// The URL for clients, with scheme: `http://host:port`.
     pub client_url: String,
-    /// Where other members reach it, in the same form.
+    /// The URL for other members, in the same form.
     pub peer_url: String,
-    /// Its program's version.
+    /// The version of the member's binary.
     pub version: String,
 }
 
 impl Member {
-    /// As it travels.
+    /// The member as a protocol message.
     pub fn to_wire(&self) -> pdpb::Member {
         assert!(self.store.0 != 0, "a member without a store");
         // Clients parse the URL and cannot do without a scheme, nor with a path.
@@ -46,7 +46,7 @@ impl Member {
 pub struct Members {
     /// The cluster.
     pub cluster_id: ClusterId,
-    /// All of them.
+    /// Every member of the cluster.
     pub members: Vec<Member>,
     /// The leader's store; `None` if the node knows of no leader.
     pub leader: Option<StoreId>,

@@ -1,4 +1,4 @@
-//! What an older version kept of the global config, until it is moved to etcd's keys.
+//! The global config as an older version stored it, until the move to etcd's keys.
 
 use std::collections::BTreeMap;
 

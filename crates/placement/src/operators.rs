@@ -30,16 +30,16 @@ const REPEAT_AFTER: Duration = Duration::from_secs(2);
 const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
 const _: () = assert!(REPEAT_AFTER.as_nanos() < GIVE_UP_AFTER.as_nanos());
 
-/// A region is left alone for so long when a scheduler could not do with it what it wanted.
+/// Schedulers leave a region alone for this long after a scheduler's goal for it failed.
 const FAILED_REST: Duration = Duration::from_secs(120);
-/// ... and when somebody did something with it by hand.
+/// Schedulers leave a region alone for this long after a manual change.
 const BY_HAND_REST: Duration = Duration::from_secs(600);
 
 /// Balance prefers regions of which no copy has moved for so long.
 const MOVED_REST: Duration = Duration::from_secs(3_600);
-/// What is remembered for an hour is looked through so often.
+/// Interval between scans for expired entries in `young` and `moved`.
 const TIDY_INTERVAL: Duration = Duration::from_secs(10);
-/// So many of them are remembered.
+/// Maximum number of entries in `moved`.
 const MOVED_MAX: usize = 100_000;
 
 /// An order that was given.
@@ -76,13 +76,13 @@ pub(crate) struct Operators {
     pub(crate) patrol: Patrol,
     /// When the last look was.
     pub(crate) last_look: Instant,
-    /// When schedulers looked at the stores last.
+    /// When schedulers last looked at the stores.
     pub(crate) last_turn: Instant,
-    /// ... and when they do next.
+    /// When schedulers next look at the stores.
     pub(crate) turn_at: Instant,
-    /// How long they pause until then.
+    /// The pause between those two turns.
     pub(crate) turn_pause: Duration,
-    /// They do so in this look.
+    /// Whether schedulers look at the stores in this look.
     pub(crate) is_turn: bool,
     /// Every region's leader has reported once since this placement driver began.
     pub(crate) knows_all: bool,
@@ -116,13 +116,13 @@ impl Operators {
         self.running.values().map(|operator| &operator.order)
     }
 
-    /// Whatever is being done to the region is nobody's wish any more.
+    /// Withdraws the region's running order, and queues the region for another look.
     pub(crate) fn withdraw(&mut self, id: RegionId) {
         self.running.remove(&id);
         self.news.insert(id);
     }
 
-    /// Somebody wants something else of the region than schedulers do.
+    /// Makes way for a manual goal, which overrides the schedulers' plans for the region.
     pub(crate) fn make_way(&mut self, id: RegionId) {
         self.withdraw(id);
         let source = self.goals.merges_into(id).map(|(source, _)| source);
@@ -133,8 +133,7 @@ impl Operators {
         }
     }
 
-    /// A goal is over: schedulers leave the region alone for a while if it failed, or if somebody
-    /// wanted it.
+    /// Ends a goal. Schedulers leave the region alone for a while if the goal failed or was manual.
     pub(crate) fn end_goal(
         &mut self,
         id: RegionId,
@@ -175,7 +174,7 @@ impl Operators {
     pub(crate) fn expire(&mut self, now: Instant) {
         self.chosen.expire(now);
         let interval = self.chosen.settings().split_merge_interval;
-        // What was left alone is looked at again.
+        // Regions whose rest has ended are looked at again.
         let rested = self.resting.extract_if(.., |_, rest| rest.until() <= now);
         self.news.extend(rested.map(|(id, _)| id));
         if now.since(self.tidied_at) >= TIDY_INTERVAL {
@@ -200,7 +199,7 @@ impl Operators {
         self.running.retain(|id, _| is_known(*id));
     }
 
-    /// Those that have waited long enough to be given again.
+    /// The orders that have waited long enough to be given again.
     pub(crate) fn repeat(&mut self, now: Instant) -> Vec<Order> {
         let due = |operator: &&mut Operator| now.since(operator.sent_at) >= REPEAT_AFTER;
         let again = self.running.values_mut().filter(due);

@@ -13,20 +13,20 @@ use proto::{
 
 use crate::RegionInfo;
 
-/// One step for one region.
+/// A single step for a region.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Order {
     /// The region.
     pub region_id: RegionId,
     /// Its epoch when the order was made; with another one the order is void.
     pub epoch: Epoch,
-    /// Whom it is for: the leader when the order was made.
+    /// The recipient: the region's leader when the order was made.
     pub leader: Peer,
-    /// What to do.
+    /// The step to carry out.
     pub step: Step,
 }
 
-/// What an order asks for.
+/// The action that an order requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Change members: one change at once, several by a joint change. None: leave the joint state.

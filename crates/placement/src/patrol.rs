@@ -2,10 +2,10 @@
 //!
 //! | regions | looked at |
 //! | --- | --- |
-//! | that were heard of and are not what they were | at once |
+//! | reported with changes | at once |
 //! | on a store that counts as lost from now on | at once |
-//! | that lack something | in turn while something moves, else slowly |
-//! | that are small | the same, as far as merges may begin |
+//! | with an unmet need | in turn while replicas or leaders move, else slowly |
+//! | small | likewise, as far as merges may begin |
 //! | all | once in a minute or so after settings, rules or places changed, else slowly |
 //!
 //! A region's need depends on the region and on what is common to all. So what has not changed

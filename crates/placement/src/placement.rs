@@ -36,7 +36,7 @@ pub struct Placement {
     pub(crate) regions: RegionMap,
     /// Heard from its leader's heartbeats.
     pub(crate) system_region: Option<Arc<RegionInfo>>,
-    /// What is being done to regions.
+    /// The running orders and goals of regions.
     pub(crate) operators: Operators,
     /// The last rescue of regions that lost their majority for ever.
     pub(crate) rescue: Option<Rescue>,
@@ -48,7 +48,7 @@ pub struct Placement {
     pub(crate) external_timestamp: TimeStamp,
     /// Shared with the copies that requests are read from.
     pub(crate) etcd: Arc<EtcdStore>,
-    /// What members of resource groups may spend.
+    /// The token budgets of resource groups.
     pub(crate) tokens: Tokens,
     /// Heard from heartbeats.
     pub(crate) traffic: Traffic,
@@ -224,9 +224,9 @@ impl Placement {
         &self.regions
     }
 
-    /// What time it is, in ms since 1970, when a node's steady clock shows `now` and its wall clock
-    /// `wall_ms`. Goes on where the wall clock was set back, also under another leader. Calls that
-    /// compare times are told this one.
+    /// The current time in ms since 1970, given a node's steady clock `now` and its wall clock
+    /// `wall_ms`. The time keeps advancing when the wall clock is set back, even across leader
+    /// changes. Calls that compare times take this value.
     pub fn time_ms(&self, now: Instant, wall_ms: u64) -> u64 {
         self.time.at(now, wall_ms)
     }

@@ -1,5 +1,5 @@
-//! What a tool sets that restores a whole cluster: marks by which others know that it does, and
-//! timestamps and ids above those that the backup has.
+//! Calls for tools that restore a whole cluster: marks that announce the restore, and raising
+//! timestamps and ids above the backup's.
 //!
 //! ```text
 //!   timestamps ── given out ──┤ last ─────── skipped ───────┤ wanted      ├ bound (saved)
@@ -104,7 +104,7 @@ impl Placement {
         Ok(Change { rows, reply: Some(wanted) })
     }
 
-    /// Gives out no timestamp up to this one any more. Its bound is saved.
+    /// Skips all timestamps up to `wanted`. The bound above `wanted` must already be saved.
     pub fn skip_timestamps(&mut self, wanted: TimeStamp) {
         self.tso.skip_to(wanted);
     }

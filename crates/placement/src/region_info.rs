@@ -1,4 +1,4 @@
-//! What is known of a region: what its leader told last.
+//! The placement driver's information about a region, from the leader's last report.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use proto::{epoch_from_proto, metapb, pdpb, peer_from_proto};
 
 use crate::load::{Flow, Load};
 
-/// What is known of a region. Never changed in place.
+/// The known state of a region. Never changed in place.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RegionInfo {
     /// Its descriptor. Has an epoch, a non-zero id and a range that can hold keys.
@@ -71,8 +71,8 @@ impl RegionInfo {
         })
     }
 
-    /// What a heartbeat tells, of any region, the system region too. Fails as [`new`](Self::new)
-    /// does otherwise.
+    /// Reads a heartbeat of any region, including the system region. Otherwise fails like
+    /// [`new`](Self::new).
     pub(crate) fn reported(request: &pdpb::RegionHeartbeatRequest) -> Result<Self, &'static str> {
         let meta = request.region.clone().ok_or("no region in the heartbeat")?;
         let leader = request.leader.ok_or("no leader in the heartbeat")?;
@@ -108,28 +108,28 @@ impl RegionInfo {
         metapb::Region { start_key, ..self.meta.clone() }
     }
 
-    /// Its keys, in the form in which they are split.
+    /// The region's key range, in the form in which regions are split.
     pub fn range(&self) -> KeyRange {
         KeyRange::new(self.meta.start_key.clone(), self.meta.end_key.clone())
     }
 
-    /// How often it changed.
+    /// The region's epoch.
     pub fn epoch(&self) -> Epoch {
         let epoch = self.meta.region_epoch.expect("checked when the value was made");
         epoch_from_proto(&epoch)
     }
 
-    /// Its members.
+    /// The region's peers.
     pub(crate) fn peers(&self) -> Vec<Peer> {
         self.meta.peers.iter().map(peer_from_proto).collect()
     }
 
-    /// Those of them that lag behind.
+    /// The peers that lag behind.
     pub(crate) fn pending(&self) -> Vec<PeerId> {
         self.pending_peers.iter().map(|peer| PeerId(peer.id)).collect()
     }
 
-    /// Those of them that the leader has not heard of for a while.
+    /// The peers that the leader has not heard from for a while.
     pub(crate) fn down(&self) -> Vec<PeerId> {
         let peers = self.down_peers.iter().filter_map(|down| down.peer.as_ref());
         peers.map(|peer| PeerId(peer.id)).collect()
@@ -140,7 +140,7 @@ impl RegionInfo {
         self.leader.as_ref().map(|leader| StoreId(leader.store_id))
     }
 
-    /// What its copy on a store has to do in a second.
+    /// The work per second of the region's replica on `store`.
     pub(crate) fn work_on(&self, store: StoreId) -> u64 {
         let leading = if self.leader_store() == Some(store) { self.load.leading() } else { 0 };
         self.load.following() + leading

@@ -6,11 +6,10 @@
 //!    by id          2 -> the same Arc     5 -> ...     8 -> ...
 //! ```
 //!
-//! Regions never overlap. A part that was cut off a region and reports first takes its keys away
-//! from it; the rest stays, as of before. There may be gaps: if the region reports before its
-//! part, the part's keys belong to nobody here until it does. What is known of a region is
-//! immutable; a heartbeat puts a new value in its place, so that readers hold what they got without
-//! a lock.
+//! Regions never overlap. When a split-off region reports first, it takes its keys from the parent,
+//! and the parent keeps the remainder under the old epoch. Gaps are possible: if the parent reports
+//! first, the split-off keys have no region here until the new region reports. A region's entry is
+//! immutable; a heartbeat replaces the entry, so readers can keep a value without a lock.
 //!
 //! Heartbeats travel by different ways and may come late or from a leader of the past. One is
 //! stale, and changes nothing, if the map knows its region with a higher version, conf version or
@@ -29,9 +28,9 @@ use crate::load::Load;
 use crate::region_info::{RegionInfo, Stale};
 use crate::store_index::{StoreIndex, StoreLoad};
 
-/// What `new` leaves of an older region that it was cut off. Until that region itself reports,
-/// clients that ask for its keys are sent there as before, under the epoch of before, and learn of
-/// the split; else its keys would belong to no region for that long.
+/// The remainder of an older region after `new` was split off. Until the older region reports,
+/// clients that ask for its keys are sent there under the old epoch, and learn of the split.
+/// Otherwise these keys would have no region in the meantime.
 fn rest(old: &RegionInfo, new: &RegionInfo) -> Option<RegionInfo> {
     if old.id() == new.id() || old.epoch().version >= new.epoch().version {
         return None;
@@ -75,7 +74,7 @@ pub struct RegionMap {
     by_id: BTreeMap<RegionId, Arc<RegionInfo>>,
     by_start: BTreeMap<Bytes, Arc<RegionInfo>>,
     by_store: StoreIndex,
-    /// Rough bytes of all regions, one copy each.
+    /// Approximate size of all regions in bytes, counting each region once.
     size: u64,
 }
 
@@ -142,7 +141,7 @@ impl RegionMap {
         self.by_id.range(range).map(|(id, _)| *id)
     }
 
-    /// How much of what is known lies on each store that holds any of it.
+    /// The load of each store that holds a replica of a known region.
     pub fn store_loads(&self) -> BTreeMap<StoreId, StoreLoad> {
         self.by_store.loads()
     }
@@ -170,7 +169,7 @@ impl RegionMap {
         let mut is_news = true;
         if let Some(known) = self.get(region.id()) {
             is_news = region.is_news_after(known);
-            // A leader that has not measured yet says zero; one that found nothing says one byte.
+            // A leader reports zero before measuring the region, and one byte for an empty region.
             if region.approximate_size == 0 {
                 region.approximate_size = known.approximate_size;
                 region.approximate_keys = region.approximate_keys.max(known.approximate_keys);
@@ -183,8 +182,8 @@ impl RegionMap {
         Ok(is_news)
     }
 
-    /// The load of a region after this report. What a region did before it was cut its parts do
-    /// together, each as much as the others until their leaders have measured.
+    /// The load of a region after this report. After a split, the parts share the parent's load
+    /// equally until their leaders have measured.
     fn load_of(&self, region: &RegionInfo, now: Instant) -> Load {
         let version = region.epoch().version;
         let Some(known) = self.get(region.id()).filter(|known| known.leader.is_some()) else {

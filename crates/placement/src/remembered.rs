@@ -5,14 +5,14 @@
 
 use crate::settings::{Section, SettingValue, span};
 
-/// What a setting holds, and PD's default.
+/// The type of a setting, and PD's default.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Kept {
     Number(f64),
     Switch(bool),
     /// A span of time.
     Span(&'static str),
-    /// One of some names.
+    /// A name from a fixed list.
     Name(&'static [&'static str]),
     Text(&'static str),
     /// A switch that cannot be off.
@@ -22,7 +22,7 @@ pub(crate) enum Kept {
 use Kept::{Name, Number, On, Span, Switch, Text};
 use Section::{Replication, Schedule, Server};
 
-/// All of them.
+/// The settings that are only remembered.
 pub(crate) const REMEMBERED: &[(&str, Section, Kept)] = &[
     ("max-snapshot-count", Schedule, Number(64.0)),
     ("max-pending-peer-count", Schedule, Number(64.0)),
@@ -66,14 +66,14 @@ pub(crate) const REMEMBERED: &[(&str, Section, Kept)] = &[
     ("min-resolved-ts-persistence-interval", Server, Span("1s")),
 ];
 
-/// What the setting of this name holds.
+/// The type and default of the setting with this name.
 pub(crate) fn kept(name: &str) -> Option<Kept> {
     let row = REMEMBERED.iter().find(|(known, ..)| *known == name);
     row.map(|(_, _, kept)| *kept)
 }
 
 impl Kept {
-    /// Fails, and says what would do.
+    /// Validates `text`; the error describes the accepted values.
     pub(crate) fn check(self, text: &str) -> Result<(), String> {
         let is_number =
             || text.parse().is_ok_and(|number: f64| number >= 0.0 && number.is_finite());
@@ -90,7 +90,7 @@ impl Kept {
         }
     }
 
-    /// What somebody has set, or the default.
+    /// The value that a user has set, or the default.
     pub(crate) fn value(self, text: Option<&str>) -> SettingValue {
         let text = text.filter(|text| self.check(text).is_ok());
         let or = |default: &str| SettingValue::Text(text.unwrap_or(default).to_owned());

@@ -10,7 +10,7 @@ use crate::RegionMap;
 /// The speed is measured over spans of this length.
 const SPAN: Duration = Duration::from_secs(60);
 
-/// What was seen of a removal.
+/// The observed progress of a removal.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Removal {
     /// Bytes and copies when it was seen first.

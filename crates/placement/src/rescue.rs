@@ -7,10 +7,10 @@
 //!         by region ──> one copy leads and takes the votes of the lost ones ──> its leader reports
 //! ```
 //!
-//! Only stores that somebody names count as lost, and none of which anything is heard. A region
-//! that is led, or has a majority without the lost stores, is never touched. All of it is memory:
-//! another placement driver knows nothing of it, and can be asked again: what was done needs
-//! nothing any more.
+//! A store counts as lost only if a user names it and the store is silent. A region that has a
+//! leader, or a majority without the lost stores, is never touched. The state of a rescue is in
+//! memory only. A new placement driver starts without that state and can be asked again; rescued
+//! regions need no further work.
 //!
 //! The messages are those of PD's protocol: `StoreReport` with the heartbeat of a store, and
 //! `RecoveryPlan` in its answer.
@@ -111,12 +111,12 @@ impl Placement {
         store.is_some_and(|store| now.since(store.heard_at) < GREETING)
     }
 
-    /// Ends it. What has begun is not taken back. Returns whether there was one.
+    /// Aborts the rescue without undoing steps that have begun. Returns whether there was a rescue.
     pub fn abort_rescue(&mut self) -> bool {
         self.rescue.take().is_some()
     }
 
-    /// How the last one stands, if there was one.
+    /// The state of the last rescue, if there was any.
     pub fn rescue(&self, now: Instant) -> Option<RescueState> {
         let rescue = self.rescue.as_ref()?;
         let is_planned = rescue.plan.is_some();
@@ -134,7 +134,7 @@ impl Placement {
         })
     }
 
-    /// What a store tells about its copies, and what it is told to do.
+    /// Takes a store's report on its replicas, and returns the recovery plan for that store.
     pub(crate) fn rescue_with(
         &mut self,
         store: StoreId,

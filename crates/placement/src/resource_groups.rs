@@ -8,8 +8,8 @@
 //!   resource_group/keyspace/settings/<id>/<name>    the same, of a keyspace
 //! ```
 //!
-//! There is always a group `default`, which limits nobody. It becomes a key when somebody changes
-//! it. Keys that hold something else are left out: clients of etcd may write any bytes there.
+//! The group `default` always exists and starts without limits. The group is stored as a key once a
+//! user changes it. Keys that hold no group are skipped: etcd clients may write any bytes there.
 
 use bytes::Bytes;
 use prost::Message;
@@ -23,7 +23,7 @@ use proto::resource_manager::{
 use crate::gc_state::NULL_KEYSPACE;
 use crate::{Change, Placement, PlacementError};
 
-/// The group of all who belong to no other.
+/// The group of clients that belong to no other group.
 const DEFAULT: &str = "default";
 
 /// Clients take this for no limit.
@@ -93,7 +93,7 @@ impl Placement {
         groups.into_iter().map(|group| self.shown(group, keyspace, with_stats)).collect()
     }
 
-    /// One of them.
+    /// The group with this name in a keyspace.
     pub fn resource_group(
         &self,
         keyspace: Option<&KeyspaceIdValue>,

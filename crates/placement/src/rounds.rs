@@ -28,7 +28,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// When nothing has changed there is a look so often.
 const CALM_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the needs of all regions depend on.
+/// The cluster-wide state on which the needs of all regions depend.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Ground {
     pub(crate) stores: Vec<(StoreId, Fitness)>,
@@ -82,15 +82,15 @@ impl Turns {
 /// Where the patrol is.
 #[derive(Debug, Default)]
 pub(crate) struct Patrol {
-    /// The last one that was looked at of all regions.
+    /// The last region visited in the round through all regions.
     last: RegionId,
     /// Regions that are left of a round through all.
     pub(crate) round: usize,
     pub(crate) looked_at: Instant,
     pub(crate) busy_until: Instant,
-    /// Regions that lack something.
+    /// Regions with an unmet need.
     lacking: Turns,
-    /// ... and such as may become a part of a neighbour.
+    /// Regions that may be merged into a neighbour.
     small: Turns,
     pub(crate) ground: Option<Ground>,
     /// How far apart copies can be on this ground, for each demand of the rules.
@@ -110,7 +110,7 @@ fn behind(last: RegionId) -> (Bound<RegionId>, Bound<RegionId>) {
 }
 
 impl Patrol {
-    /// Something moves: regions that waited for it may be next.
+    /// Keeps the patrol fast after a move: regions that waited for the move may be next.
     pub(crate) fn hurry(&mut self, now: Instant) {
         self.busy_until = now + BUSY;
     }

@@ -58,12 +58,12 @@ impl RowChanges {
         self.changes.push((checked(key), None));
     }
 
-    /// These, and then the others.
+    /// Appends the changes of `others`.
     pub(crate) fn extend(&mut self, others: RowChanges) {
         self.changes.extend(others.changes);
     }
 
-    /// Whether they change etcd's keys: then somebody may watch them.
+    /// Whether the rows change etcd's keys, which clients may be watching.
     pub fn change_keys(&self) -> bool {
         self.changes.iter().any(|(key, _)| key.starts_with(b"etcd/event/"))
     }
@@ -78,13 +78,13 @@ impl RowChanges {
         self.changes.len()
     }
 
-    /// Those of etcd's keys.
+    /// The rows of etcd's keys.
     pub(crate) fn etcd_rows(&self) -> impl Iterator<Item = (RowKey, Option<&Bytes>)> {
         let rows = self.iter().filter(|(key, _)| key.starts_with(ETCD_ROWS));
         rows.map(|(key, value)| (RowKey::parse(key).expect("it was checked"), value))
     }
 
-    /// All others.
+    /// The rows other than those of etcd's keys.
     pub(crate) fn without_etcd(&self) -> Self {
         let others = self.changes.iter().filter(|(key, _)| !key.starts_with(ETCD_ROWS));
         Self { changes: others.cloned().collect() }
@@ -96,8 +96,7 @@ impl RowChanges {
     }
 }
 
-/// What a call will have done once its rows are applied and committed. The reply is void until
-/// then.
+/// The planned effect of a call. The reply is valid only after the rows are applied and committed.
 #[must_use]
 #[derive(Clone, Debug, PartialEq)]
 pub struct Change<R> {

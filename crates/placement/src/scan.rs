@@ -58,8 +58,8 @@ impl Placement {
     }
 }
 
-/// What there is to tell clients. A placement driver that has just begun has heard of no leader: it
-/// knows the first region alone, and that as it was founded.
+/// Checks whether the region map is ready for clients. A new placement driver has heard from no
+/// leader, and knows only the first region as bootstrapped.
 impl Placement {
     /// Whether all keys of a range lie in regions whose leaders have reported; with a `max` above
     /// zero, those of its first regions.
@@ -85,7 +85,7 @@ fn hold<'a>(
     range: &'a KeyRange,
     limit: usize,
 ) -> bool {
-    // All keys of the range below this one are held.
+    // The regions so far cover the range up to this key.
     let mut held_to = &range.start;
     let mut looked_at = 0;
     for region in regions.take(limit) {

@@ -9,13 +9,13 @@ use crate::schedule::level;
 use crate::schedule::site::{Copy, Site};
 use crate::schedule::view::{Fitness, View};
 
-/// What was scattered is forgotten after this time.
+/// A scattered group is forgotten after this time.
 const MEMORY: Duration = Duration::from_secs(180);
 
 /// Groups that are remembered.
 const GROUPS_MAX: usize = 1_024;
 
-/// What a group has on each store: copies and leaders.
+/// A group's counts of replicas and leaders on each store.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Group {
     pub(crate) used_at: Instant,

@@ -1,7 +1,7 @@
-//! What PD lets tools set about single schedulers. Here the settings of `settings` say all of it:
-//! these are kept and told again, and change nothing.
+//! PD's per-scheduler settings. These values are stored and reported back, but have no effect: only
+//! `settings` controls scheduling here.
 //!
-//! Ranges of keys that somebody wants scattered are kept here, too: PD has a scheduler for each.
+//! The key ranges that users want scattered are kept here too: PD has a scheduler for each range.
 
 use crate::chosen::{Chosen, SCATTERED_RANGES, SCHEDULER_SETTINGS};
 use crate::remembered::Kept::{self, Name, Number, Span, Switch, Text};
@@ -52,7 +52,7 @@ fn row(scheduler: &str, name: &str) -> String {
 }
 
 impl Placement {
-    /// What is set about a scheduler.
+    /// The settings of a scheduler.
     pub fn scheduler_settings(&self, scheduler: &str) -> Vec<(&'static str, SettingValue)> {
         let chosen: &Chosen = &self.operators.chosen;
         let of_it = KNOWN.iter().filter(|(known, ..)| *known == scheduler);
@@ -61,7 +61,7 @@ impl Placement {
             .collect()
     }
 
-    /// Changes it: all or none.
+    /// Changes settings of a scheduler atomically.
     pub fn change_scheduler(
         &self,
         scheduler: &str,
@@ -82,7 +82,7 @@ impl Placement {
         Ok(Change { rows, reply: () })
     }
 
-    /// Names of the ranges that somebody wants scattered.
+    /// Names of the ranges that users want scattered.
     pub fn scattered_ranges(&self) -> Vec<String> {
         self.operators.chosen.names(SCATTERED_RANGES).map(str::to_owned).collect()
     }

@@ -1,7 +1,7 @@
-//! What can be set about scheduling: names, defaults, bounds. The names are PD's.
+//! Scheduling settings: names, defaults, bounds. The names are PD's.
 //!
-//! A new setting is a field of [`Settings`] and a row of [`ITEMS`]. What PD has beside and what has
-//! no meaning here is in [`remembered`](crate::remembered).
+//! A new setting is a field of [`Settings`] and a row of [`ITEMS`]. PD's other settings, which have
+//! no meaning here, are in [`remembered`](crate::remembered).
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ pub struct Settings {
     pub low_space_ratio: f64,
     /// Copies may move to stores in better places.
     pub location_replacement: bool,
-    /// Nothing is ordered but what somebody wants by hand.
+    /// Halts scheduling; only manual goals produce orders.
     pub halt: bool,
     /// The labels that say where a store is, from the widest place to the narrowest.
     pub location_labels: Vec<String>,
@@ -82,7 +82,7 @@ impl Default for Settings {
 pub enum SettingValue {
     /// A whole number.
     Number(u64),
-    /// Any other number.
+    /// A floating-point number.
     Ratio(f64),
     /// Everything else: names, spans of time, and `true` and `false`, which PD writes as text.
     Text(String),
@@ -104,7 +104,7 @@ pub(crate) struct Item {
     pub(crate) name: &'static str,
     pub(crate) section: Section,
     pub(crate) read: fn(&Settings) -> SettingValue,
-    /// Fails, and says what would do.
+    /// Parses and sets the value; the error describes the accepted values.
     pub(crate) write: fn(&mut Settings, &str) -> Result<(), String>,
 }
 
@@ -124,7 +124,7 @@ const fn replication(
     Item { name, section: Section::Replication, read, write }
 }
 
-/// All settings that have an effect.
+/// The settings that have an effect.
 pub(crate) const ITEMS: &[Item] = &[
     schedule(
         "leader-schedule-limit",
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_setting_says_it_takes_back() {
+    fn every_setting_accepts_the_value_that_it_shows() {
         let mut settings = Settings::default();
         for item in ITEMS {
             let text = match (item.read)(&settings) {

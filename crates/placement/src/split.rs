@@ -1,7 +1,7 @@
 //! Splits: a leader asks for the ids of the regions to be born, splits, and reports.
 //!
-//! Ids are all it gets here. The map learns of the new regions from their heartbeats, whichever
-//! comes first: what a report says may already be outdated when it arrives.
+//! The leader only gets ids here. The map learns of the new regions from their heartbeats, in any
+//! order: a split report may already be outdated on arrival.
 
 use std::collections::BTreeMap;
 

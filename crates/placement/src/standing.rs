@@ -1,4 +1,4 @@
-//! Goals that stand, and what became of others.
+//! Active goals, and the records of finished goals.
 //!
 //! ```text
 //!   by hand, by a scheduler ──> Standing ── every look: Goal::next ──> order, ... ──> reached
@@ -6,8 +6,8 @@
 //!                                   └── taken back, or not reached in time ───────┴──> Record
 //! ```
 //!
-//! All of it is memory: a placement driver that takes over knows of no goals. Whoever set one asks
-//! for its [`Record`] and finds none; schedulers look again.
+//! Goals are kept in memory only, so a new placement driver starts without goals. A client that set
+//! a goal then finds no [`Record`]; schedulers plan again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -29,10 +29,10 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Goals that are over and still remembered.
 const RECORDS_MAX: usize = 256;
 
-/// Who wants it, when somebody does by hand.
+/// The requester's name for a manual goal.
 pub(crate) const BY_HAND: &str = "admin";
 
-/// A goal that stands.
+/// An active goal.
 #[derive(Clone, Debug)]
 pub(crate) struct Standing {
     pub(crate) goal: Goal,
@@ -42,37 +42,37 @@ pub(crate) struct Standing {
     /// The keys when it was set: where to look for what became of them.
     range: KeyRange,
     until: Instant,
-    /// What it waits for, if no order is given.
+    /// The reason for waiting, while no order is given.
     waits: String,
 }
 
-/// How a goal stands, or ended.
+/// The progress or the outcome of a goal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     /// The region.
     pub region_id: RegionId,
-    /// What was wanted.
+    /// The goal.
     pub goal: Goal,
-    /// Who wanted it: `admin`, or a scheduler.
+    /// The requester: `admin`, or a scheduler.
     pub by: &'static str,
-    /// How it stands.
+    /// The goal's status.
     pub status: RecordStatus,
-    /// What it waits for, or why it ended as it did.
+    /// The reason why the goal is waiting, or why it ended.
     pub detail: String,
 }
 
-/// How a goal stands. The names are PD's.
+/// The status of a goal. The names are PD's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordStatus {
-    /// It is being worked on.
+    /// The goal is in progress.
     Running,
-    /// It is reached.
+    /// The goal was reached.
     Success,
-    /// Somebody took it back.
+    /// The goal was cancelled.
     Cancel,
-    /// It was not reached in time.
+    /// The goal was not reached in time.
     Timeout,
-    /// It cannot be reached.
+    /// The goal cannot be reached.
     Failed,
 }
 
@@ -120,7 +120,7 @@ impl Goals {
         self.standing.get(&id)
     }
 
-    /// Goals that somebody set by hand.
+    /// The number of active manual goals.
     pub(crate) fn by_hand(&self) -> usize {
         self.standing.values().filter(|standing| standing.by == BY_HAND).count()
     }
@@ -199,7 +199,7 @@ impl Standing {
         now >= self.until
     }
 
-    /// What comes next when the region has left the map: that is how a merge ends.
+    /// The next action after the region has left the map, which is how a merge ends.
     pub(crate) fn without_region(&self, regions: &RegionMap) -> Next {
         let holder = regions.find(&self.range.start).map(|region| region.id());
         match (&self.goal, holder) {

@@ -22,7 +22,7 @@ use crate::{Change, Placement, PlacementError, RowChanges, StoreInfo};
 /// The label under which a store tells the API version of its raw data.
 pub const API_VERSION_LABEL: &str = "api-version";
 
-/// What a store that says nothing of its version is taken for.
+/// The version assumed for a store that reports no version.
 const OLDEST: Version = Version::new(1, 0, 0);
 
 impl Placement {
@@ -91,8 +91,8 @@ impl Placement {
         Err(PlacementError::refused(text))
     }
 
-    /// Somebody sets labels of a store; an empty value removes one. With `replace` those that are
-    /// not named go, but for what the store tells of itself.
+    /// Sets labels of a store for a user; an empty value removes a label. With `replace`, unnamed
+    /// labels are removed, except for the labels that the store reports itself.
     pub fn set_labels(
         &self,
         id: StoreId,
@@ -186,12 +186,12 @@ fn joined(store: &metapb::Store) -> metapb::Store {
     joined
 }
 
-/// A known store may change everything but its state, which is not its own to decide. What it does
-/// not fill in stays.
+/// A known store may change every field except its state, which the store does not control. Empty
+/// fields keep their old values.
 fn merge(known: &metapb::Store, update: &metapb::Store) -> metapb::Store {
     assert_eq!(known.id, update.id, "two different stores");
     let text = |new: &String, old: &String| if new.is_empty() { old } else { new }.clone();
-    // Beside an address an empty one for other stores says that it is the same.
+    // With a client address given, an empty peer address means that the two are equal.
     let peer_address = match update.address.is_empty() {
         true => text(&update.peer_address, &known.peer_address),
         false => update.peer_address.clone(),

@@ -23,9 +23,9 @@ pub struct StoreLoad {
     pub region_size: u64,
     /// Rough bytes of the regions led there.
     pub leader_size: u64,
-    /// What clients have the store do in a second, in keys and KiB.
+    /// The store's client load per second, in keys and KiB.
     pub work: u64,
-    /// What clients read and write of the regions led there, in a second.
+    /// Client reads and writes per second in the regions that the store leads.
     pub rate: Flow,
 }
 
@@ -55,7 +55,7 @@ impl Shuffled {
     }
 }
 
-/// What lies on one store.
+/// The regions on a store, and their totals.
 #[derive(Clone, Debug, Default)]
 struct Held {
     load: StoreLoad,
@@ -176,7 +176,7 @@ impl StoreIndex {
         self.0.get_mut(&store).expect("it was counted when the region came")
     }
 
-    /// The load of each store that has any.
+    /// The load of every store that holds a replica.
     pub(crate) fn loads(&self) -> BTreeMap<StoreId, StoreLoad> {
         self.0.iter().map(|(id, held)| (*id, held.load)).collect()
     }
@@ -191,7 +191,8 @@ impl StoreIndex {
         self.0.get(&store).map_or(0, |held| held.padding)
     }
 
-    /// Regions with a peer on `store`: those that others lead, then those that are led there.
+    /// Regions with a peer on `store`: first the regions that the store follows, then the regions
+    /// that the store leads.
     pub(crate) fn regions(&self, store: StoreId, first: u64) -> impl Iterator<Item = RegionId> {
         self.followed(store, first).chain(self.led(store, first))
     }

@@ -1,4 +1,4 @@
-//! What is asked about stores and the cluster as a whole.
+//! Calls about stores and about the cluster as a whole.
 
 use base::StoreId;
 use prost::Message;
@@ -9,12 +9,12 @@ use crate::rows::RowKey;
 use crate::{Change, Placement, PlacementError, RowChanges, StoreInfo};
 
 impl Placement {
-    /// All stores by id, removed ones too, but those that were struck off.
+    /// The stores by id, including tombstones but excluding forgotten stores.
     pub fn stores(&self) -> impl Iterator<Item = &StoreInfo> {
         self.cluster.stores.values().filter(|store| !store.is_forgotten())
     }
 
-    /// The store with this id, also if it was removed, but not if it was struck off.
+    /// The store with this id, even a tombstone, unless the store was forgotten.
     pub fn store(&self, id: StoreId) -> Option<&StoreInfo> {
         self.cluster.stores.get(&id).filter(|store| !store.is_forgotten())
     }

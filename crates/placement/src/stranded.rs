@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use base::{Instant, StoreId};
 use proto::metapb;
 
-/// A rescue that somebody began.
+/// A rescue that a user began.
 #[derive(Debug)]
 pub(crate) struct Rescue {
     pub(crate) lost: Vec<StoreId>,
-    /// Tells it from the one before.
+    /// Distinguishes this rescue from the previous rescue.
     pub(crate) step: u64,
     pub(crate) is_confirmed: bool,
     pub(crate) until: Instant,

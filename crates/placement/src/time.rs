@@ -30,14 +30,14 @@ impl Time {
         Self { known_ms, known_at }
     }
 
-    /// What time it is, in ms since 1970.
+    /// The current time in ms since 1970.
     pub(crate) fn at(&self, now: Instant, wall_ms: u64) -> u64 {
         let passed = now.since(self.known_at).as_millis();
         let passed = u64::try_from(passed).expect("nanoseconds fit, so do milliseconds");
         wall_ms.max(self.known_ms + passed - passed / LEFT_OUT)
     }
 
-    /// The same; the time does not fall behind that of the wall clock from now on.
+    /// Like `at`, and remembers the wall clock's time so that later results never fall behind it.
     pub(crate) fn follow(&mut self, now: Instant, wall_ms: u64) -> u64 {
         let time_ms = self.at(now, wall_ms);
         if time_ms == wall_ms {

@@ -1,4 +1,4 @@
-//! What clients did to which keys in the last hour, for people to look at.
+//! Client traffic by key range over the last hour, for display.
 //!
 //! ```text
 //!   a leader's heartbeat ── tells of the minute before it ──> two rounds, each gets its part

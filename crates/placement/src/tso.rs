@@ -28,7 +28,7 @@ pub const WINDOW_MS: u64 = 3_000;
 /// timestamps are still given out: under load nobody waits for a disk.
 const LOW_MS: u64 = WINDOW_MS / 3;
 
-/// What one millisecond can give out: batches up to this size lie within one.
+/// The number of timestamps in a millisecond. A batch up to this size fits in one millisecond.
 pub const BATCH_MAX: u32 = 1 << TimeStamp::LOGICAL_BITS;
 
 const _: () = assert!(BATCH_MAX as u64 == TimeStamp::LOGICAL_MAX + 1);
@@ -51,7 +51,7 @@ pub(crate) struct Tso {
     pub(crate) last: TimeStamp,
     /// Saved; all physical parts stay below it.
     pub(crate) bound_ms: u64,
-    /// What time it was when the physical part last grew.
+    /// The time at which the physical part last grew.
     pub(crate) moved_at_ms: Option<u64>,
     /// The bound of which [`runs_low`](Self::runs_low) has told.
     pub(crate) told_of_ms: u64,
@@ -111,7 +111,7 @@ impl Tso {
         bound_ms < PHYSICAL_END
     }
 
-    /// What was saved.
+    /// The saved bound.
     pub(crate) fn bound_ms(&self) -> u64 {
         self.bound_ms
     }
@@ -129,7 +129,7 @@ impl Tso {
         physical_ms + LOW_MS > self.bound_ms
     }
 
-    /// Nobody has a timestamp above this one, nor gets one for this moment.
+    /// An upper bound on the timestamps issued so far, and at least the start of `time_ms`.
     pub(crate) fn present(&self, time_ms: u64) -> TimeStamp {
         self.last.max(TimeStamp::compose(time_ms, 0))
     }

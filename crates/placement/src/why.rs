@@ -1,7 +1,7 @@
 //! Why: what keeps a region or a store from being as it should, in words for people.
 //!
-//! Nothing is remembered for it. The reasons are told from the same view from which schedulers
-//! decide, so they are true at the moment in which somebody asks.
+//! No state is kept for these explanations. The reasons come from the view on which schedulers
+//! decide, so the reasons are true at the time of the request.
 
 use std::time::Duration;
 
@@ -19,12 +19,12 @@ use crate::{Placement, PlacementError, RegionInfo, StoreInfo};
 /// Regions that are named where many have the same trouble.
 const EXAMPLES_MAX: usize = 3;
 
-/// What there is to say.
+/// The explanation for a region or a store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reasons {
-    /// How it is.
+    /// The current state.
     pub summary: String,
-    /// Why it is not otherwise. Empty: all is as it should be.
+    /// The obstacles to the desired state; empty if there is no problem.
     pub reasons: Vec<String>,
 }
 
@@ -226,7 +226,7 @@ impl Placement {
         reasons
     }
 
-    /// What keeps a store's level off the others'.
+    /// Why a store's level differs from the levels of the other stores.
     fn uneven(
         &self,
         id: StoreId,
@@ -317,7 +317,7 @@ fn may_hold(region: &RegionInfo, store: StoreId, view: &View<'_>) -> bool {
     }
 }
 
-/// What the region lacks.
+/// Describes the replicas that the region lacks.
 fn lacks(view: &View<'_>, region: &RegionInfo) -> Vec<String> {
     match view.asked(region) {
         Asked::Rules(demand) => {
@@ -337,7 +337,7 @@ fn lacks(view: &View<'_>, region: &RegionInfo) -> Vec<String> {
     }
 }
 
-/// What a region has that it should not have, where nothing else is amiss.
+/// Describes surplus replicas, wrong roles and a misplaced leader of an otherwise healthy region.
 fn misfits(region: &RegionInfo, view: &View<'_>) -> Vec<String> {
     let site = Site::of(view, region);
     let count = stores_of(region).len();

@@ -97,7 +97,7 @@ impl EtcdKeys {
         self.store.revision
     }
 
-    /// The header of an answer. Who answers, in which term, is the host's to add.
+    /// The header of a response. The host adds the member id and the term.
     pub(super) fn header(&self) -> ResponseHeader {
         header(self.cluster_id, self.store.revision)
     }
@@ -168,8 +168,8 @@ impl Planner<'_> {
         Ok(LeaseGrantResponse { id, ttl, ..Default::default() })
     }
 
-    /// An id that no lease has and that this leader gave to none. Other leaders gave theirs at
-    /// other times.
+    /// A lease id that is not in use and that this leader has never issued. Ids derive from the
+    /// clock, so other leaders issued different ids.
     fn new_id(&mut self) -> i64 {
         let from_clock = i64::try_from(self.wall_ms % (1 << 42)).expect("42 bits") << 20;
         let mut id = from_clock.max(self.draft.last_lease + 1);
@@ -192,8 +192,8 @@ impl Planner<'_> {
         Ok(LeaseRevokeResponse::default())
     }
 
-    /// One that has run out and is not taken away yet is not to be saved: others may have been told
-    /// that it ended.
+    /// An expired lease cannot be renewed, even before its removal: clients may already have been
+    /// told that the lease ended.
     fn keep_alive(&mut self, request: &LeaseKeepAliveRequest) -> LeaseKeepAliveResponse {
         let id = request.id;
         let ended = self.draft.store.leases.get(&id).is_some_and(|l| l.has_ended(self.now));

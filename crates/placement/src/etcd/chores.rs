@@ -1,5 +1,5 @@
-//! What the leader does by itself: it ends leases, gives up history that is too long, and sweeps
-//! the rows of what was given up.
+//! The leader's background work: ending expired leases, compacting history that is too long, and
+//! sweeping the compacted rows.
 //!
 //! ```text
 //!   history too long ──> compacted := R ──> sweep: some rows at a time, from the oldest on
@@ -34,7 +34,7 @@ const SWEEP_ROWS: usize = 4_096;
 /// History may take so much even if the keys leave little room.
 const HISTORY_BYTES_LEAST: usize = 1 << 20;
 
-/// What a round of chores did beside its rows.
+/// The effects of a round of chores other than its rows.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct EtcdChores {
     /// Where the sweep goes on, if it did a step.
@@ -74,8 +74,8 @@ impl EtcdKeys {
     }
 }
 
-/// Takes away the leases that have run out, with their keys; each in a write of its own. What does
-/// not fit waits for the next round, also the keys of a lease that has very many.
+/// Removes expired leases with their keys, each lease in a separate write. Work that exceeds the
+/// write limit waits for the next round, including the remaining keys of a very large lease.
 fn end_leases(draft: &mut Draft<'_>, now: Instant) {
     let leases = draft.store.leases.from(&i64::MIN).filter(|(_, lease)| lease.has_ended(now));
     for (id, _) in leases {
@@ -93,13 +93,13 @@ fn end_leases(draft: &mut Draft<'_>, now: Instant) {
 }
 
 impl EtcdStore {
-    /// History may take so much. It never fills the space that keys could have.
+    /// The size limit of history. History never fills space that keys could use.
     fn history_max(&self) -> usize {
         let room = SPACE_BYTES_MAX.saturating_sub(self.size().live_bytes);
         HISTORY_BYTES_MAX.min((room / 2).max(HISTORY_BYTES_LEAST))
     }
 
-    /// Whether there is too much that can be given up: what the last write deleted stays until
+    /// Whether too much history can be compacted. The keys deleted by the last write stay until
     /// there is a later revision.
     fn is_history_long(&self, now: Instant) -> bool {
         let history = self.size().history_bytes();
@@ -107,8 +107,8 @@ impl EtcdStore {
             || history > HISTORY_BYTES_KEPT && self.old_revision(now) > self.compacted
     }
 
-    /// If history is too long, the revision up to which it can be swept: what is old, and if that
-    /// is not enough half of it.
+    /// If history is too long, the revision to compact to: the end of the old history, or half of
+    /// the history if that frees too little.
     fn revision_to_compact(&self, now: Instant) -> Option<i64> {
         if !self.is_history_long(now) {
             return None;

@@ -29,7 +29,7 @@ pub(crate) struct Draft<'a> {
     leases: BTreeMap<i64, Option<Terms>>,
     pub(super) last_lease: i64,
     rows: RowChanges,
-    /// What the rows take.
+    /// Size of the rows in bytes.
     bytes: usize,
 }
 
@@ -59,7 +59,7 @@ impl<'a> Draft<'a> {
         if self.sub > 0 { self.revision + 1 } else { self.revision }
     }
 
-    /// What the rows take so far.
+    /// Size of the rows planned so far, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -106,7 +106,7 @@ impl<'a> Draft<'a> {
                 let is_next = |(key, _): &(&Bytes, _)| stored.peek().is_none_or(|s| **key <= s.key);
                 let Some((key, events)) = changed.next_if(is_next) else { return stored.next() };
                 let Some(event) = newest(events, revision) else { continue };
-                // What is stored of the same key is older.
+                // The draft's event supersedes the stored value of the same key.
                 stored.next_if(|stored| stored.key == *key);
                 if let Some(kv) = event.live() {
                     return Some(kv);

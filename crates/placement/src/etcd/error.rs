@@ -7,27 +7,27 @@ pub enum EtcdCode {
     InvalidArgument,
     /// A number in it is beyond what there is.
     OutOfRange,
-    /// What it names is not there.
+    /// The request names an object that does not exist.
     NotFound,
-    /// It does not fit what is there.
+    /// The request conflicts with the current state.
     FailedPrecondition,
     /// There is no room.
     ResourceExhausted,
 }
 
-/// Why a call is refused. Nothing was changed.
+/// The reason for refusing a call. A refused call changes no state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EtcdError {
     /// A key is empty.
     #[error("etcdserver: key is not provided")]
     EmptyKey,
-    /// What is to be kept of a key that is not there; or an operation that is none.
+    /// A put keeps the value or lease of a missing key, or a transaction has an empty operation.
     #[error("etcdserver: key not found")]
     KeyNotFound,
-    /// A value, and the wish to keep the old one.
+    /// A put gives a value and also asks to keep the old value.
     #[error("etcdserver: value is provided")]
     ValueProvided,
-    /// A lease, and the wish to keep the old one.
+    /// A put gives a lease and also asks to keep the old lease.
     #[error("etcdserver: lease is provided")]
     LeaseProvided,
     /// See [`TXN_OPS_MAX`](super::TXN_OPS_MAX).
@@ -51,7 +51,7 @@ pub enum EtcdError {
     /// See [`WRITE_BYTES_MAX`](super::WRITE_BYTES_MAX).
     #[error("etcdserver: request is too large")]
     TooLarge,
-    /// It ended, or never was.
+    /// The lease has ended or never existed.
     #[error("etcdserver: requested lease not found")]
     LeaseNotFound,
     /// The id is taken.
@@ -63,7 +63,7 @@ pub enum EtcdError {
 }
 
 impl EtcdError {
-    /// How it travels.
+    /// The gRPC status code of the error.
     pub fn code(self) -> EtcdCode {
         match self {
             Self::Compacted | Self::FutureRevision | Self::LeaseTtlTooLarge => EtcdCode::OutOfRange,

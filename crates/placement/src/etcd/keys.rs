@@ -24,7 +24,7 @@ impl EtcdKeys {
         self.store.at(key, i64::MAX)
     }
 
-    /// The keys from one up to another, in their order.
+    /// The keys from `start` up to `end`, in order.
     pub fn between<'a>(
         &'a self,
         start: &'a [u8],
@@ -33,7 +33,7 @@ impl EtcdKeys {
         self.store.from(start).take_while(move |kv| &kv.key[..] < end)
     }
 
-    /// Makes ready what rows come to, so that to commit them takes no longer than to commit one.
+    /// Precomputes the effect of `rows`, so that committing them takes no longer than for one row.
     pub fn prepare(&self, rows: &RowChanges) -> Prepared {
         let mut after = self.store.clone();
         let store = Arc::make_mut(&mut after);
@@ -47,8 +47,8 @@ impl EtcdKeys {
     }
 }
 
-/// Rows that were made ready. To be dropped when the placement driver is free again: that takes as
-/// long as the rows are many.
+/// Prepared rows. Drop this value after releasing the placement driver: the drop takes time in
+/// proportion to the number of rows.
 #[derive(Debug)]
 pub struct Prepared {
     pub(crate) before: Arc<EtcdStore>,

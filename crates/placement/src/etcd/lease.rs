@@ -1,9 +1,9 @@
-//! Leases: keys that go away when nobody renews them.
+//! Leases: keys that are deleted unless a client renews their lease.
 //!
-//! When a lease ends is known to the leader alone, in its own monotonic time: a renewal writes
-//! nothing. What a new leader gives is in the row: the whole time to live, or, for a lease that is
-//! long, what was left when it was last written down (a *checkpoint*). So a lease of an hour is not
-//! an hour longer after each change of leader, and one that lives a minute costs no writes.
+//! Only the leader knows when a lease ends, in its own monotonic time, so a renewal needs no write.
+//! The row holds the time that a new leader grants: the whole time to live or, for a long lease,
+//! the remaining time as last saved (a *checkpoint*). So a leader change does not extend a one-hour
+//! lease by an hour, and a one-minute lease costs no writes.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use super::{EtcdKeys, LEASE_TTL_MAX, LEASE_TTL_MIN};
 use crate::PlacementError;
 use crate::rows::{self, RowKey};
 
-/// What is left of a lease is written down when it is so much less than what its row says.
+/// A lease's remaining time is saved once it is this much less than the time in the row.
 pub(super) const CHECKPOINT: Duration = Duration::from_secs(300);
 
 /// A lease, as far as rows tell it.
@@ -25,7 +25,7 @@ pub(super) const CHECKPOINT: Duration = Duration::from_secs(300);
 pub(super) struct Terms {
     /// As granted, in seconds.
     pub(super) ttl: i64,
-    /// What a new leader gives, in seconds.
+    /// The time that a new leader grants, in seconds.
     pub(super) left: i64,
 }
 
@@ -73,18 +73,18 @@ impl Lease {
         self.ends.is_some()
     }
 
-    /// It begins to run, unless it does already.
+    /// Starts the lease's timer, unless it is running already.
     pub(super) fn start(&mut self, now: Instant) {
         self.ends.get_or_insert(now + seconds(self.terms.left));
     }
 
-    /// It has its whole time again.
+    /// Resets the lease to its full time to live.
     pub(crate) fn renew(&mut self, now: Instant) {
         assert!(self.terms.left == self.terms.ttl, "a new leader would give less");
         self.ends = Some(now + seconds(self.terms.ttl));
     }
 
-    /// What is left; one that does not run yet has all that its row says.
+    /// The remaining time; for a lease that has not started, the full time in its row.
     pub(super) fn left(&self, now: Instant) -> Duration {
         self.ends.map_or(seconds(self.terms.left), |ends| ends.since(now))
     }
@@ -93,7 +93,7 @@ impl Lease {
         self.ends.is_some_and(|ends| ends <= now)
     }
 
-    /// What the row should say, if that is much less than what it says.
+    /// New terms for the row, if the remaining time is much less than the row says.
     pub(super) fn checkpoint(&self, now: Instant) -> Option<Terms> {
         let left = self.left(now);
         if left + CHECKPOINT > seconds(self.terms.left) || self.has_ended(now) {

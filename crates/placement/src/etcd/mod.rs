@@ -13,16 +13,16 @@
 //!   time passes ──> chores: leases that ran out, history that is too long, rows to be swept
 //! ```
 //!
-//! Each write that changes keys gets the next revision; all that it changes has that revision and
-//! a number within it. An event row is never changed, so a watch can start at any revision that
-//! is not given up yet. Giving up (*compaction*) first writes the revision, from then on older
-//! reads and watches are refused; then the rows are deleted, step by step.
+//! Each write that changes keys gets the next revision; each change of the write has that revision
+//! and a sequence number within it. An event row is immutable, so a watch can start at any revision
+//! that is not yet compacted. *Compaction* first writes the compacted revision, after which older
+//! reads and watches are refused; then the rows are deleted step by step.
 //!
 //! Invariants:
 //! 1. The revision never goes back: it is that of the newest event, and a compaction beyond that
 //!    event is written down.
-//! 2. What is live never falls to a compaction: of each key the newest put stays, and so does all
-//!    that happened in the revision compacted to, and since.
+//! 2. Compaction never removes live data: the newest put of each key stays, and so do all events in
+//!    and after the compacted revision.
 //! 3. A key is attached to the lease of its newest put, and to no other.
 //! 4. A lease ends when the leader says so by a write. A new leader gives each lease anew the time
 //!    that its row tells, so no lease ends early; one ends late by what was written of it last.
@@ -93,9 +93,9 @@ pub const LEASE_TTL_MAX: i64 = 9_000_000_000;
 /// See [`LEASE_TTL_MAX`].
 pub const LEASE_TTL_MIN: i64 = 2;
 
-/// What an event costs beside its key and value: its row, its places in memory.
+/// Overhead of an event beyond its key and value: its row and its index entries in memory.
 const EVENT_BYTES: usize = 320;
 
-/// What a deletion takes in a proposal beside its key. Less than an event in memory: thousands of
-/// keys go with one request.
+/// Overhead of a deletion in a proposal, beyond its key. Smaller than that of an event in memory,
+/// so that one request can delete thousands of keys.
 const DELETION_BYTES: usize = 64;

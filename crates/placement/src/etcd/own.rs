@@ -1,5 +1,5 @@
-//! What the placement driver itself reads and writes among etcd's keys, beside the requests of
-//! clients: other programs agree with it about some of them.
+//! The placement driver's own reads and writes of etcd's keys, apart from client requests. Some
+//! keys are shared with other programs by convention.
 
 use bytes::Bytes;
 use proto::mvccpb::KeyValue;
@@ -34,8 +34,8 @@ impl EtcdStore {
         rows.extend(draft.into_rows());
     }
 
-    /// Plans puts and deletions (`None`) as one write, with the next revision. What is not there
-    /// need not be deleted.
+    /// Plans puts and deletions (`None`) as one write, with the next revision. The deletion of a
+    /// missing key is skipped.
     pub(crate) fn plan_changes(
         &self,
         changes: impl IntoIterator<Item = (String, Option<Bytes>)>,

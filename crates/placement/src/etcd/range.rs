@@ -33,7 +33,7 @@ impl EtcdKeys {
     }
 }
 
-/// What can be told of a request without the keys.
+/// Validates the parts of a request that do not depend on the stored keys.
 pub(super) fn check(request: &RangeRequest) -> Result<(), EtcdError> {
     if request.key.is_empty() {
         return Err(EtcdError::EmptyKey);

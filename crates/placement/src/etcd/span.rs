@@ -34,7 +34,7 @@ impl Span {
         }
     }
 
-    /// No key of it is below this one.
+    /// The inclusive lower bound of the span.
     pub(super) fn start(&self) -> &[u8] {
         match self {
             Self::Nothing => &[],
@@ -42,7 +42,7 @@ impl Span {
         }
     }
 
-    /// All keys of it are below this one; `None`: there is no such bound.
+    /// The exclusive upper bound of the span; `None` if unbounded.
     pub(super) fn end(&self) -> Option<Bytes> {
         match self {
             Self::Nothing => Some(Bytes::new()),
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_span_holds_what_a_map_finds_in_it() {
+    fn a_span_contains_the_keys_of_its_map_range() {
         let keys = ["", "\0", "a", "a\0", "b", "b\u{1}", "c"];
         let map: BTreeMap<Bytes, ()> = keys.iter().map(|key| ((*key).into(), ())).collect();
         for (key, end) in [("a", ""), ("a", "\0"), ("a", "c"), ("a", "b"), ("b", "a"), ("a", "a")] {

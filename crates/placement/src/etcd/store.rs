@@ -1,5 +1,4 @@
-//! What the rows of etcd's keys are in memory: every event by its revision, and the events of each
-//! key.
+//! The in-memory form of etcd's rows: every event by revision, and the events of each key.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,31 +28,31 @@ struct Mark {
     revision: i64,
 }
 
-/// What happened to a key.
+/// A put or a deletion of a key.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Event {
     pub(super) deleted: bool,
-    /// As it is since. Of a deletion: key and revision.
+    /// The key's state after the event. For a deletion, only the key and the revision are set.
     pub(super) kv: KeyValue,
 }
 
 impl Event {
-    /// The key as it is since, if it is there.
+    /// The key's state after the event; `None` for a deletion.
     pub(super) fn live(&self) -> Option<&KeyValue> {
         (!self.deleted).then_some(&self.kv)
     }
 
-    /// What it takes.
+    /// The event's size in bytes, including overhead.
     pub(super) fn bytes(&self) -> usize {
         self.kv.key.len() + self.kv.value.len() + EVENT_BYTES
     }
 
-    /// What a key takes whose newest event this is.
+    /// The lease and size of a key whose newest event is this event.
     fn place(&self) -> Place {
         Place { lease: self.kv.lease, bytes: self.bytes() }
     }
 
-    /// What it takes in a proposal, at most.
+    /// An upper bound on the event's size in a proposal.
     pub(super) fn row_bytes(&self) -> usize {
         if self.deleted { self.kv.key.len() + DELETION_BYTES } else { self.bytes() }
     }
@@ -71,16 +70,16 @@ impl Event {
     }
 }
 
-/// How much there is.
+/// Counts and sizes of keys and events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct EtcdSize {
-    /// Keys that are there.
+    /// Number of live keys.
     pub keys: usize,
-    /// What they take.
+    /// Size of the live keys in bytes.
     pub live_bytes: usize,
-    /// All events that are kept.
+    /// Number of retained events.
     pub events: usize,
-    /// What they take.
+    /// Size of the retained events in bytes.
     pub bytes: usize,
 }
 
@@ -90,7 +89,7 @@ impl EtcdSize {
         self.events - self.keys
     }
 
-    /// What they take.
+    /// Size of the history events in bytes.
     pub fn history_bytes(&self) -> usize {
         self.bytes - self.live_bytes
     }
@@ -112,14 +111,14 @@ pub fn known_revision<'a>(rows: impl IntoIterator<Item = (&'a Bytes, &'a Bytes)>
     revisions.max().unwrap_or(EtcdStore::default().revision)
 }
 
-/// What the newest put of a key takes, and the lease it is attached to.
+/// The size of a key's newest put, and the lease that the key is attached to.
 #[derive(Clone, Copy, Debug)]
 struct Place {
     lease: i64,
     bytes: usize,
 }
 
-/// What happened to a key, and when.
+/// The events of a key, by revision.
 #[derive(Clone, Debug)]
 pub(super) struct History {
     newest: Revision,

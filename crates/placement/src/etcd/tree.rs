@@ -19,7 +19,7 @@ const ITEMS_MAX: usize = 64;
 /// Two neighbours become one when together they have no more.
 const JOINED_MAX: usize = ITEMS_MAX / 2;
 
-/// What a value counts in the weight of a range.
+/// A value's contribution to the weight of a range.
 pub(crate) trait Weigh {
     fn weight(&self) -> usize {
         1
@@ -69,12 +69,12 @@ impl<K: Ord + Clone, V: Clone + Weigh> Tree<K, V> {
         self.root.is_none()
     }
 
-    /// Of all that is here.
+    /// The total weight of the tree.
     pub(super) fn weight(&self) -> usize {
         self.root.as_ref().map_or(0, |root| root.weight())
     }
 
-    /// Of all keys below one.
+    /// The total weight of the entries below `key`.
     pub(super) fn weight_below<Q: Ord + ?Sized>(&self, key: &Q) -> usize
     where
         K: Borrow<Q>,
@@ -288,11 +288,11 @@ impl<K: Ord + Clone, V: Clone + Weigh> Node<K, V> {
     }
 }
 
-/// What came of a change below a node.
+/// The result of an edit below a node.
 struct Edited<K, V> {
-    /// How much heavier it is, modulo the size of the number.
+    /// The change in the node's weight, as a wrapping difference.
     added: usize,
-    /// Its right half, if it had to be cut.
+    /// The node's right half, if the node had to be split.
     right: Option<Node<K, V>>,
 }
 
@@ -325,7 +325,7 @@ fn join<K: Ord + Clone, V: Clone + Weigh>(children: &mut Vec<Child<K, V>>, place
 
 /// Entries in their order.
 pub(super) struct Entries<'a, K, V> {
-    /// What is still to come on each level above the leaf.
+    /// The unvisited children on each level above the leaf.
     above: Vec<std::slice::Iter<'a, Child<K, V>>>,
     leaf: std::slice::Iter<'a, (K, V)>,
 }
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn seeded_changes_make_what_an_ordinary_map_holds_and_copies_stay_as_they_were() {
+    fn seeded_changes_match_an_ordinary_map_and_leave_copies_unchanged() {
         for seed in 0..20 {
             let mut prng = Prng::new(seed);
             let mut tree = Tree::default();

@@ -112,9 +112,9 @@ fn check_delete(request: &DeleteRangeRequest) -> Result<(), EtcdError> {
     if request.key.is_empty() { Err(EtcdError::EmptyKey) } else { Ok(()) }
 }
 
-/// What a list of operations may write. No key is put twice, nor put and deleted; but only one
-/// branch of a nested transaction is carried out, so its branches may write the same. A deletion of
-/// all keys from one on may meet puts, as in etcd, whose check sees nothing in such a range.
+/// The keys that a list of operations may write. No key may be put twice, or both put and deleted.
+/// Only one branch of a nested transaction runs, so the two branches may write the same key. An
+/// open-ended deletion may overlap puts, as in etcd, whose check treats such a range as empty.
 #[derive(Default)]
 struct Written {
     puts: BTreeSet<Bytes>,
@@ -270,7 +270,7 @@ fn carry_out_delete(draft: &mut Draft<'_>, request: &DeleteRangeRequest) -> Dele
     DeleteRangeResponse { header: None, deleted, prev_kvs }
 }
 
-/// What a write takes at most.
+/// An upper bound on the size of a write.
 #[derive(Default)]
 struct Weight {
     puts: usize,
@@ -303,8 +303,8 @@ impl Weight {
     }
 }
 
-/// Whether a comparison holds for all keys that it names. Where there is none, it is made with a
-/// key of version 0; but a value that is not there is like no other.
+/// Whether a comparison holds for every key in its range. An empty range is compared as a key of
+/// version 0, except that a value comparison then always fails.
 fn holds(draft: &Draft<'_>, compare: &Compare) -> bool {
     let span = Span::new(&compare.key, &compare.range_end);
     let mut there = draft.in_span(&span, draft.revision()).peekable();

@@ -53,7 +53,7 @@ pub struct Watches {
     watches: BTreeMap<i64, Watch>,
     /// The lowest id that was never made up.
     next_id: i64,
-    /// What was told last: others are told first.
+    /// The id of the watch served last; the other watches are served first.
     last_told: i64,
     answers: VecDeque<WatchResponse>,
     /// The client asked how far all of its watches are.
@@ -63,9 +63,9 @@ pub struct Watches {
 #[derive(Debug)]
 struct Watch {
     span: Span,
-    /// Everything before this revision is told.
+    /// All events before this revision have been delivered.
     stands_at: i64,
-    /// It was told all there was, and has not fallen far behind since.
+    /// The watch has caught up, and has not fallen far behind since.
     keeps_up: bool,
     filters: Vec<FilterType>,
     prev_kv: bool,
@@ -213,7 +213,8 @@ impl Watches {
 }
 
 impl Watch {
-    /// The watch's own among the next events, whole revisions. It stands behind them then.
+    /// Collects the watch's matching events from the next whole revisions, and advances the watch
+    /// past those revisions.
     fn see(&mut self, store: &EtcdStore) -> Vec<mvccpb::Event> {
         let mut found = Vec::new();
         let mut bytes = 0;
@@ -235,7 +236,7 @@ impl Watch {
                 continue;
             }
             let mut event = event.to_wire();
-            // What was there before the last compaction may be swept or not.
+            // Values from before the last compaction may already be swept.
             if self.prev_kv && at.main > store.compacted {
                 let key = event.kv.as_ref().map(|kv| &kv.key).expect("an event is of a key");
                 event.prev_kv = store.at(key, at.main - 1).cloned();

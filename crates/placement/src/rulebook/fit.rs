@@ -23,12 +23,12 @@ pub(crate) struct Held<'a> {
     pub(crate) votes: bool,
 }
 
-/// One copy that is asked for.
+/// A replica that a rule asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Slot {
-    /// Which of the rules asks for it.
+    /// Index of the rule that asks for the replica.
     pub(crate) ask: usize,
-    /// Which of the copies stands for it; `None`: it is missing.
+    /// Index of the replica that fills the slot; `None` if the replica is missing.
     pub(crate) held: Option<usize>,
 }
 

@@ -36,7 +36,7 @@ pub struct RegionLabel {
 }
 
 impl RegionLabel {
-    /// Its time begins now, if it has one.
+    /// Starts the label's time to live, if the label has any.
     pub(crate) fn begin(&mut self, time_ms: u64) -> Result<(), String> {
         if !self.ttl.is_empty() {
             let time = span(&self.ttl).map_err(|why| format!("label {:?}: {why}", self.key))?;
@@ -70,7 +70,7 @@ pub struct LabelRule {
     /// The labels.
     #[prost(message, repeated, tag = "3")]
     pub labels: Vec<RegionLabel>,
-    /// Where they hold.
+    /// The key ranges to which the labels apply.
     #[prost(message, repeated, tag = "4")]
     pub ranges: Vec<LabelRange>,
 }

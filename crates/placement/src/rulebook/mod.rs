@@ -24,20 +24,20 @@ pub(crate) const DEFAULT: (&str, &str) = ("pd", "default");
 /// All rules and labels.
 #[derive(Debug, Default)]
 pub(crate) struct Rules {
-    /// By group and id. The default rule is here only if somebody made another one of it; without
-    /// copies if somebody removed it.
+    /// Rules by group and id. The default rule is here only if a user replaced it, or, with a count
+    /// of zero, if a user removed it.
     pub(crate) rules: BTreeMap<(String, String), PlacementRule>,
     pub(crate) groups: BTreeMap<String, RuleGroup>,
     pub(crate) labels: BTreeMap<String, LabelRule>,
     /// The default rule as the settings make it.
     pub(crate) default: PlacementRule,
-    /// All of it by keys.
+    /// Rules and labels, compiled by key range.
     pub(crate) ranges: Ranges,
     /// Where the stores are, by the settings' labels.
     pub(crate) places: BTreeMap<StoreId, Arc<Place>>,
-    /// Something changed since `ranges` was made.
+    /// Whether an input has changed since `ranges` was compiled.
     pub(crate) is_stale: bool,
-    /// How often it did.
+    /// How often `ranges` was compiled anew.
     pub(crate) changes: u64,
 }
 

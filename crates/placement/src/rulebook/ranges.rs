@@ -21,7 +21,7 @@ use super::labels::{LabelRule, MERGE_OPTION, SCHEDULE};
 use super::rule::{Ask, PlacementRule, RuleGroup, RuleRole};
 use crate::RegionInfo;
 
-/// What the regions of some keys ask for.
+/// The requirements on the regions of a key range.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Demand {
     /// Empty: what the default rule asks for, and that rule is as the settings make it.
@@ -54,7 +54,7 @@ impl Default for Ranges {
     }
 }
 
-/// What is valid at some place of the keys: in the order in which it applies.
+/// The sort key of the rules that are valid at a key: the order in which the rules apply.
 type Order<'a> = (i64, &'a str, i64, &'a str);
 
 impl Ranges {
@@ -139,7 +139,7 @@ impl Ranges {
     }
 }
 
-/// What begins and ends at a key.
+/// The rules and labels that begin or end at a key.
 #[derive(Default)]
 struct Changes<'a> {
     begins: Vec<&'a PlacementRule>,
@@ -148,7 +148,7 @@ struct Changes<'a> {
     label_ends: Vec<&'a LabelRule>,
 }
 
-/// What changes at which key.
+/// The changes of rules and labels, by key.
 fn borders<'a>(
     rules: impl Iterator<Item = &'a PlacementRule>,
     labels: &[&'a LabelRule],
@@ -176,7 +176,7 @@ fn place_of(rule: &PlacementRule, group_index: i64) -> Order<'_> {
     (group_index, &rule.group, rule.index, &rule.id)
 }
 
-/// Those of the valid rules, given in their order, that no other one overrides.
+/// Filters out overridden rules. `valid` must be in the order in which the rules apply.
 pub(crate) fn applied<'a>(
     valid: impl Iterator<Item = &'a PlacementRule>,
     group_overrides: impl Fn(&PlacementRule) -> bool,

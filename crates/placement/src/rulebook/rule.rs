@@ -1,4 +1,4 @@
-//! What a rule says. The same values are kept in rows.
+//! The types of placement rules. Rows store the same values.
 
 use bytes::Bytes;
 use prost::{Enumeration, Message};
@@ -7,17 +7,17 @@ use proto::metapb::StoreLabel;
 /// The label by which a store tells that it is TiFlash: it learns and never votes.
 pub(crate) const ENGINE_LABEL: &str = "engine";
 
-/// What a copy is for.
+/// The role of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Enumeration)]
 #[repr(i32)]
 pub enum RuleRole {
-    /// It votes, and may lead.
+    /// Votes, and may lead.
     Voter = 0,
-    /// It leads.
+    /// Leads the region.
     Leader = 1,
-    /// It votes, and does not lead.
+    /// Votes, but does not lead.
     Follower = 2,
-    /// It has no vote.
+    /// Has no vote.
     Learner = 3,
 }
 
@@ -29,9 +29,9 @@ pub enum ConstraintOp {
     In = 0,
     /// It has none of them; a store without the label fits.
     NotIn = 1,
-    /// There is such a label.
+    /// The store has the label.
     Exists = 2,
-    /// There is none.
+    /// The store lacks the label.
     NotExists = 3,
 }
 
@@ -80,16 +80,16 @@ pub struct PlacementRule {
     /// The first of its keys, in the form in which regions are split.
     #[prost(bytes = "bytes", tag = "5")]
     pub start: Bytes,
-    /// Its keys end before this one; empty: they do not end.
+    /// The exclusive end key of the rule; empty if unbounded.
     #[prost(bytes = "bytes", tag = "6")]
     pub end: Bytes,
-    /// What the copies are for.
+    /// The role of the replicas.
     #[prost(enumeration = "RuleRole", tag = "7")]
     pub role: i32,
     /// How many copies.
     #[prost(uint32, tag = "8")]
     pub count: u32,
-    /// Conditions on their stores. All of them hold.
+    /// Conditions on the replicas' stores; a store must meet every condition.
     #[prost(message, repeated, tag = "9")]
     pub constraints: Vec<LabelConstraint>,
     /// The labels by which the copies are kept apart, from the widest place to the narrowest.
@@ -115,12 +115,12 @@ pub struct RuleGroup {
     /// Its place among the groups: lower ones apply first.
     #[prost(int64, tag = "2")]
     pub index: i64,
-    /// Groups that apply before it count for nothing where it has rules.
+    /// Whether this group's rules override earlier groups in the ranges that the rules cover.
     #[prost(bool, tag = "3")]
     pub overrides: bool,
 }
 
-/// What a rule asks for, without its name and its keys: many rules ask for the same.
+/// A rule's requirements without its name and key range, so that many rules can share a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Ask {
     pub(crate) role: RuleRole,
@@ -207,7 +207,7 @@ impl ConstraintOp {
         }
     }
 
-    /// The one of this name.
+    /// The operator with this name.
     pub fn from_name(name: &str) -> Option<Self> {
         [Self::In, Self::NotIn, Self::Exists, Self::NotExists]
             .into_iter()

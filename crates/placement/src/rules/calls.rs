@@ -22,7 +22,7 @@ pub enum RuleChange {
     Remove(String, String),
     /// The group has this place.
     PutGroup(RuleGroup),
-    /// The group has no place of its own. Its rules stay.
+    /// Removes the group's own settings. The group's rules stay.
     RemoveGroup(String),
 }
 
@@ -121,7 +121,7 @@ impl Placement {
         (self.rules.default, self.rules.is_stale) = (default, false);
     }
 
-    /// All rules, in the order in which they apply.
+    /// Every rule, in order of application.
     pub fn rules(&self) -> Vec<PlacementRule> {
         let own = Some(&self.rules.default).filter(|_| self.rules.has_own_default());
         let kept = self.rules.rules.values().filter(|rule| rule.count > 0);
@@ -134,7 +134,7 @@ impl Placement {
         rules
     }
 
-    /// The group of this name; of one that nobody has given a place, the first.
+    /// The group of this name; a group without settings of its own gets the default index.
     pub fn rule_group(&self, id: &str) -> RuleGroup {
         let unknown = || RuleGroup { id: id.to_owned(), index: 0, overrides: false };
         self.rules.groups.get(id).cloned().unwrap_or_else(unknown)

@@ -1,7 +1,7 @@
 //! Labels of regions: `key=value` on ranges of keys, some of them for a while.
 //!
-//! Two of them mean something here: with `schedule=deny` a region moves for need only, with
-//! `merge_option=deny` it is not merged. All others are information for those who ask.
+//! Two labels have an effect here: with `schedule=deny` a region moves only out of need, and with
+//! `merge_option=deny` a region is not merged. Other labels are only information for clients.
 
 use base::{KeyRange, RegionId};
 use prost::Message;
@@ -55,7 +55,7 @@ impl Placement {
         Ok(Change { rows, reply: () })
     }
 
-    /// Removes one that must be there.
+    /// Removes a label rule; fails if the rule does not exist.
     pub fn remove_label_rule(&self, id: &str) -> Result<Change<()>, PlacementError> {
         if !self.rules.labels.contains_key(id) {
             let text = format!("there is no rule {id} of region labels");

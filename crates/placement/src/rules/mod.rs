@@ -8,10 +8,10 @@
 //!                                             schedulers: does a region have what it asks for?
 //! ```
 //!
-//! A rule asks for some copies of the keys in its range: how many, in which role, on stores with
-//! which labels. Rules apply in the order of their groups and ids. Where nobody has set any, the
-//! *default rule* alone applies: `max-replicas` voters anywhere. That one is not kept: it is made
-//! of the settings, and a change of it changes them.
+//! A rule asks for replicas of the keys in its range: their number, their role, and the labels of
+//! their stores. Rules apply in the order of their groups and ids. Unless a user sets rules, only
+//! the *default rule* applies: `max-replicas` voters anywhere. The default rule is not stored: it
+//! is derived from the settings, and changing the rule changes the settings.
 //!
 //! Invariant: every key has a rule that asks for a voter, and at most one leader. A change after
 //! which this would not hold is refused as a whole.

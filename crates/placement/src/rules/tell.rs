@@ -1,4 +1,4 @@
-//! What rules come to for single regions, for people and tools.
+//! The effect of rules on single regions, for users and tools.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,18 +25,18 @@ const BUSY_MAX: usize = 100;
 pub struct RuleFit {
     /// The rule.
     pub rule: PlacementRule,
-    /// The copies that stand for it.
+    /// The replicas that satisfy the rule.
     pub peers: Vec<metapb::Peer>,
-    /// Those of them that should have a vote and have none, or the other way round.
+    /// The subset of `peers` with the wrong role: learners that should vote, or the reverse.
     pub wrong: Vec<metapb::Peer>,
 }
 
 /// How far regions are from what is asked for them. The names are PD's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Replication {
-    /// They have it.
+    /// The regions satisfy their rules.
     Replicated,
-    /// Something is being done about it.
+    /// Scheduling is working to satisfy the rules.
     InProgress,
     /// Nothing can be done just now.
     Pending,
@@ -75,8 +75,8 @@ impl Placement {
         self.rules_of(&KeyRange::new(key.clone(), end))
     }
 
-    /// Which copies of a region stand for which rule; then those that stand for none. `None`: there
-    /// is no such region.
+    /// The replicas of a region that match each rule, and the replicas that match no rule. `None`
+    /// if the region does not exist.
     pub fn rule_fit(&self, id: RegionId) -> Option<(Vec<RuleFit>, Vec<metapb::Peer>)> {
         let region = self.regions.get(id)?;
         let rules = self.rules_of(&region.range());

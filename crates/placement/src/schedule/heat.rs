@@ -29,7 +29,7 @@ const WORTH: f64 = 0.04;
 /// Work of a store that is no trouble: keys and KiB in a second.
 const LITTLE: f64 = 1_000.0;
 
-/// What the stores that take part do on average.
+/// The mean work of the stores that take part in balancing.
 pub(crate) fn mean(view: &View<'_>) -> f64 {
     let stores = || view.stores.values().filter(|store| takes_part(store));
     stores().map(|store| store.work as f64).sum::<f64>() / stores().count().max(1) as f64
@@ -85,7 +85,7 @@ fn next(view: &View<'_>) -> Option<Wish> {
     find(leader).or_else(|| find(copy))
 }
 
-/// What there is to say of a store that works more than others, for people.
+/// Describes a store's excess load for users; `None` if the store has no excess.
 pub(crate) fn excess(view: &View<'_>, id: StoreId) -> Option<String> {
     let mean = mean(view);
     let work = view.stores.get(&id)?.work as f64;

@@ -18,7 +18,7 @@ const BUSY_TRIES: usize = 16;
 /// Regions among which those are found that a store has and does not lead, for all stores.
 const LOOKS: usize = 2_048;
 
-/// What stores lead, by their weights.
+/// The leader counts of the stores, relative to their weights.
 pub(crate) fn levels(view: &View<'_>) -> Levels {
     let stores = view.stores.iter().filter(|(_, store)| takes_part(store));
     Levels::new(stores.map(|(id, store)| (*id, store.leaders as f64, store.settings.leader_weight)))
@@ -153,7 +153,7 @@ pub(crate) fn evict(view: &View<'_>) -> Vec<Wish> {
             if wishes.len() >= view.moves.leaders {
                 return wishes;
             }
-            // What somebody wanted by hand stands back: the store is about to stop.
+            // Eviction overrides the rest after a manual goal: the store is about to stop.
             let has_failed = matches!(view.resting.get(&id), Some(Rest::Failed(_)));
             let fits = |to: StoreId| to != from && !has_failed;
             let Some(to) = heir(view, id, fits, &levels) else { continue };
@@ -170,7 +170,7 @@ pub(crate) fn evict(view: &View<'_>) -> Vec<Wish> {
     wishes
 }
 
-/// Moves the placement driver to the member that somebody prefers.
+/// Moves the placement driver to the member with the highest priority.
 pub(crate) fn prefer(view: &View<'_>) -> Vec<Wish> {
     let id = RegionId::SYSTEM;
     let priority = |store: &StoreId| {

@@ -18,10 +18,10 @@ use super::view::View;
 /// See the first rule.
 const CHANCE: f64 = 0.6;
 
-/// Less than any weight that somebody sets; a store of weight zero has this one.
+/// Stands in for a weight of zero; smaller than any weight that users set in practice.
 const LEAST_WEIGHT: f64 = 1e-6;
 
-/// What one store has.
+/// The amount and weight of a store.
 #[derive(Clone, Copy, Debug)]
 struct Level {
     /// In pieces of average size.
@@ -92,7 +92,7 @@ impl Levels {
         }
     }
 
-    /// What the store has, and what would be its share; in pieces of average size.
+    /// The store's current amount and its fair share, in pieces of average size.
     pub(crate) fn share(&self, store: StoreId) -> Option<(f64, f64)> {
         let (amounts, weights) = self.0.values().fold((0.0, 0.0), |(amounts, weights), level| {
             (amounts + level.amount, weights + level.weight)

@@ -1,14 +1,13 @@
-//! What is to be done to regions, decided from one value. Pure code.
+//! Scheduling decisions for regions, computed from a single view. Pure code.
 //!
 //! ```text
 //!   Placement ──> View: stores, regions, settings, ──> SCHEDULERS, one after the other ──> wishes
 //!                 and what running orders will change          each a function
 //! ```
 //!
-//! A scheduler looks at one region at a time (is a copy missing? is there a better place?) or at
-//! the stores (which one leads too much, which one holds too much?). Of a region's wishes the first
-//! counts. What was wished is a part of the view from then on, so schedulers never work against
-//! each other.
+//! A scheduler looks either at a single region (for a missing replica or a better place) or at the
+//! stores (for too many leaders or too much data). Only the first wish for a region counts. Each
+//! wish is then added to the view, so schedulers never work against each other.
 //!
 //! | file | what |
 //! | --- | --- |
@@ -49,21 +48,21 @@ pub(crate) struct Scheduler {
     /// As PD spells it.
     pub(crate) name: &'static str,
     pub(crate) work: Work,
-    /// It rests while one of these is paused.
+    /// The scheduler is idle while any of these checkers is paused.
     pub(crate) rests_with: &'static [Checker],
 }
 
-/// What it looks at.
+/// A scheduler's function, which examines either a region or the stores.
 #[derive(Clone, Copy)]
 pub(crate) enum Work {
     Region(fn(&View<'_>, &RegionInfo) -> Option<Act>),
     Stores(fn(&View<'_>) -> Vec<Wish>),
 }
 
-/// Somebody who pauses the replica checker wants copies to stay where they are.
+/// Pausing the replica checker means that replicas must stay where they are.
 const MOVES_COPIES: &[Checker] = &[Checker::Replica, Checker::Rule];
 
-/// All schedulers, in their order.
+/// The schedulers, in order of precedence.
 pub(crate) const SCHEDULERS: &[Scheduler] = &[
     Scheduler { name: CUT, work: Work::Region(ruled::cut), rests_with: &[Checker::Split] },
     // Which checker stands for which of its steps is decided step by step.
@@ -85,15 +84,15 @@ pub(crate) const SCHEDULERS: &[Scheduler] = &[
     },
 ];
 
-/// What those that look at single regions can want of one, until it or something that is common to
-/// all has changed.
+/// The actions that per-region schedulers may want for a region, until the region or the
+/// cluster-wide state changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outlook {
-    /// Nothing. Most regions are so.
+    /// No action, as for most regions.
     Settled,
-    /// To merge it, when merges may begin.
+    /// A merge, when merges may begin.
     Small,
-    /// Anything.
+    /// Any action.
     Lacks,
 }
 
@@ -107,7 +106,7 @@ pub(crate) fn outlook(view: &View<'_>, region: &RegionInfo) -> Outlook {
     }
 }
 
-/// What the schedulers want done to one region.
+/// The first action that a scheduler wants for a region, with the scheduler's name.
 pub(crate) fn look_at(
     view: &View<'_>,
     region: &RegionInfo,
@@ -123,7 +122,7 @@ pub(crate) fn look_at(
     })
 }
 
-/// What they want done for the sake of the stores, after all that is in the view.
+/// The wishes of the store-level schedulers, given the changes already recorded in the view.
 pub(crate) fn look_at_stores(
     view: &mut View<'_>,
     works: impl Fn(&Scheduler) -> bool,

@@ -1,5 +1,5 @@
-//! What keeps a store from having its share, found by looking at some regions as balance does and
-//! asking of each why it does not move.
+//! Explains why a store does not have its share. Samples regions as balancing does, and finds the
+//! reason why each region does not move.
 
 use std::collections::BTreeMap;
 
@@ -15,10 +15,10 @@ use crate::goals::Goal;
 /// Regions that are looked at.
 const LOOKS: usize = 256;
 
-/// What becomes of one region.
+/// Whether a region can move, or else the reason why not.
 type Verdict = Result<(), &'static str>;
 
-/// What was found out about a store that has more, or less, than others.
+/// The verdicts for a store that has more or less than its share.
 struct Looked {
     all: usize,
     free: usize,
@@ -51,7 +51,7 @@ impl Looked {
     }
 }
 
-/// Why no data move from the one store to the other. `None`: some can.
+/// Why no data move from store `from` to store `to`. `None` if a region can move.
 pub(crate) fn of_data(
     view: &View<'_>,
     levels: &Levels,

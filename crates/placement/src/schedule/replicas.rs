@@ -25,8 +25,9 @@
 //!
 //! Where placement rules ask for something else, `ruled` has the steps.
 //!
-//! A store is *lost* when it was silent for longer than `max_store_down`, *leaving* when somebody
-//! takes it out of the cluster. One that is merely silent keeps its copies and gets no new ones.
+//! A store is *lost* after being silent for longer than `max_store_down`, and *leaving* when a user
+//! removes it from the cluster. A store that is merely silent keeps its replicas and gets no new
+//! replicas.
 
 use base::{Peer, PeerId, PeerRole, StoreId};
 use proto::metapb;
@@ -141,7 +142,8 @@ fn useless_learner(view: &View<'_>, copies: &Copies) -> Option<PeerId> {
     lost.or(extra).map(|peer| peer.id)
 }
 
-/// Copies that the region can have: it counts those that it has, and the stores that take one.
+/// The number of replicas that the region can reach: its current replicas plus the stores that
+/// accept a new replica, as far as replicas are missing.
 fn reachable(view: &View<'_>, region: &RegionInfo, copies: &Copies) -> usize {
     let counted = copies.voters.len() + copies.learners.len();
     // Most regions have what they should: then no store need be looked at.

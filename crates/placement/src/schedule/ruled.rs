@@ -38,7 +38,7 @@ pub(crate) fn cut(view: &View<'_>, region: &RegionInfo) -> Option<Act> {
     Some(Act::Goal(Goal::Split(keys)))
 }
 
-/// The region's copies that count, and what they stand for.
+/// The region's counted replicas, and the rule slots that they fill.
 struct Fitting<'v> {
     site: Site<'v>,
     asks: &'v [Ask],
@@ -99,7 +99,7 @@ impl Fitting<'_> {
             self.site.worth(&[&now[..], &[Copy { store: id, votes: !learns }]].concat())
         };
         let fits = takes.map(|(id, store)| (then(*id, store.learns), *id, store));
-        // It stands for something more, and shares no place that it must not.
+        // The new replica must fill another slot without violating an isolation level.
         let fits = fits.filter(|(then, ..)| then.0 > before.0 && then.1 >= before.1);
         let fits: Vec<_> = fits.collect();
         let best = fits.iter().map(|(then, ..)| *then).max()?;

@@ -62,7 +62,7 @@ impl<'v> Site<'v> {
         fit(self.asks, &self.held(copies), leader)
     }
 
-    /// What a region with these copies would be worth.
+    /// The score of a region with these replicas.
     pub(crate) fn worth(&self, copies: &[Copy]) -> Worth {
         if self.asks.is_empty() {
             let stores: Vec<StoreId> = copies.iter().map(|copy| copy.store).collect();
@@ -87,7 +87,7 @@ impl<'v> Site<'v> {
         slots.len() == self.copies.len() && slots.iter().all(right)
     }
 
-    /// What the region would be worth with one copy on another store; `None`: it may not go there.
+    /// The region's score after moving a replica between stores; `None` if the move is not allowed.
     pub(crate) fn after(&self, from: StoreId, to: StoreId) -> Option<Worth> {
         // The new copy takes the place of the old one.
         let leads = self.region.leader_store() == Some(from);
@@ -96,7 +96,7 @@ impl<'v> Site<'v> {
         (may_lead || !leads).then(|| self.swapped(&self.copies, from, to)).flatten()
     }
 
-    /// The same for a region with these copies.
+    /// The score of a region with `copies` after such a move.
     pub(crate) fn swapped(&self, copies: &[Copy], from: StoreId, to: StoreId) -> Option<Worth> {
         if copies.iter().any(|copy| copy.store == to) {
             return None;
@@ -126,7 +126,7 @@ impl<'v> Site<'v> {
         self.after(from, to).filter(|then| *then > self.now)
     }
 
-    /// What the region is worth now.
+    /// The region's current score.
     pub(crate) fn now(&self) -> Worth {
         self.now
     }

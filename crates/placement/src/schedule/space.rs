@@ -1,8 +1,8 @@
 //! Space: each store holds its share of the data.
 //!
-//! What counts is how much of the room that regions have on a store they fill. The room is what
-//! they take now and what is free: large disks get more, and files of others make a disk smaller.
-//! It does not change while a copy that left still waits for its compaction.
+//! Stores are compared by the fraction of their room that regions fill. The room is the regions'
+//! current size plus the free space: large disks get more data, and foreign files make a disk
+//! smaller. The room does not change while a removed replica still waits for compaction.
 //!
 //! Stores that have a label of their own are evened among themselves.
 
@@ -18,12 +18,13 @@ use crate::RegionInfo;
 
 /// Regions that are looked at for each store.
 const TRIES: usize = 64;
-/// ... and of those that it leads, if nothing else can move.
+/// Maximum number of regions led by the store that are tried after its followed regions.
 const LED_TRIES: usize = 16;
 /// Stores that give and take, of each so many are looked at: the others have their turn later.
 const STORES: usize = 64;
 
-/// What stores hold, by the room that they have: those with an exclusive label, or all others.
+/// The data of the stores, relative to their room. `exclusive` selects the stores with an exclusive
+/// label, or else the stores without.
 pub(crate) fn levels(view: &View<'_>, exclusive: bool) -> Levels {
     let is_one = |store: &StoreView| takes_part(store) && store.exclusive == exclusive;
     let stores = || view.stores.iter().filter(|(_, store)| is_one(store));

@@ -28,14 +28,15 @@ pub(crate) const ADDS_PER_STORE_MAX: u64 = 8;
 /// With fewer regions than this also empty ones count: as in PD.
 const FEW_REGIONS: usize = 100;
 
-/// What a store is good for.
+/// A store's fitness for holding replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fitness {
-    /// It may get new copies.
+    /// The store may get new replicas.
     Takes,
-    /// Its copies count, and it gets no new ones: it is silent, new, or short of space.
+    /// The store's replicas count, but the store gets no more: it is silent, new, or short of
+    /// space.
     Keeps,
-    /// Its copies do not count and are replaced.
+    /// The store's replicas do not count and are replaced.
     Lost,
 }
 
@@ -43,27 +44,27 @@ pub(crate) enum Fitness {
 #[derive(Clone, Debug)]
 pub(crate) struct StoreView {
     pub(crate) fitness: Fitness,
-    /// It reports.
+    /// The store is reporting.
     pub(crate) up: bool,
-    /// It is up, and has been for a while: it takes part in balancing.
+    /// The store has been up for a while, and takes part in balancing.
     pub(crate) steady: bool,
-    /// It shall lead nothing: somebody said so, it is about to stop, or its disk is slow.
+    /// The store must not lead: a user said so, the store is about to stop, or its disk is slow.
     pub(crate) evicted: bool,
-    /// It has a label that keeps it for rules that name that.
+    /// A label reserves the store for rules that name the label.
     pub(crate) exclusive: bool,
-    /// Nothing there can vote: TiFlash.
+    /// The store holds only learners (TiFlash).
     pub(crate) learns: bool,
-    /// Copies it has, and is about to get.
+    /// Number of replicas, including incoming replicas.
     pub(crate) copies: u64,
-    /// Copies that it is catching up with, and is about to get.
+    /// Number of replicas that are catching up or incoming.
     pub(crate) adding: u64,
-    /// Regions that it leads, and is about to lead.
+    /// Number of leaders, including incoming leaders.
     pub(crate) leaders: u64,
-    /// Bytes of its copies, and of those that it is about to get.
+    /// Size of the replicas in bytes, including incoming replicas.
     pub(crate) bytes: u64,
-    /// What clients have it do in a second, in keys and KiB.
+    /// Client load per second, in keys and KiB.
     pub(crate) work: u64,
-    /// Bytes that regions may take there: what they take and what is free.
+    /// Bytes available to regions: their current size plus the free space.
     pub(crate) room: u64,
     /// Whether its limits let it get, or give away, another copy now.
     pub(crate) may_add: bool,
@@ -81,17 +82,17 @@ pub(crate) struct View<'a> {
     /// The placement driver's own region, once its leader has reported.
     pub(crate) system: Option<&'a RegionInfo>,
     pub(crate) stores: BTreeMap<StoreId, StoreView>,
-    /// What the stores tell of themselves.
+    /// The stores' own reports.
     pub(crate) infos: &'a BTreeMap<StoreId, StoreInfo>,
     /// Copies that a region should have where no placement rule says otherwise.
     pub(crate) wanted: usize,
-    /// What placement rules and labels say, by keys.
+    /// Placement rules and labels, by key range.
     pub(crate) rules: &'a Ranges,
     /// How far apart copies can be, for each demand of `rules`.
     pub(crate) reachable: &'a [u64],
     /// Regions to which something is being done, or was in vain a short time ago.
     pub(crate) busy: BTreeSet<RegionId>,
-    /// Some of them become parts of others.
+    /// Whether a merge is under way.
     pub(crate) merging: bool,
     /// Regions that schedulers leave alone for a while.
     pub(crate) resting: &'a BTreeMap<RegionId, Rest>,
@@ -103,12 +104,12 @@ pub(crate) struct View<'a> {
     pub(crate) moves: Moves,
 }
 
-/// Why a region is left alone for a while, and until when. It is mended all the same.
+/// Why schedulers leave a region alone, and until when. The region is still repaired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rest {
-    /// What a scheduler wanted was not reached.
+    /// A scheduler's goal was not reached.
     Failed(Instant),
-    /// Somebody wanted it as it is.
+    /// A user changed the region by hand.
     ByHand(Instant),
 }
 
@@ -128,12 +129,12 @@ pub(crate) struct Moves {
     pub(crate) places: usize,
     pub(crate) merges: usize,
     pub(crate) hot: usize,
-    /// Of those that have no limit.
+    /// Moves of the schedulers without a limit.
     pub(crate) others: usize,
 }
 
 impl Moves {
-    /// Those that the scheduler of this name may begin.
+    /// The number of moves that the scheduler of this name may still begin.
     pub(crate) fn left(&mut self, scheduler: &str) -> &mut usize {
         match scheduler {
             BALANCE_REGION => &mut self.regions,
@@ -151,8 +152,9 @@ impl View<'_> {
         self.stores.get(&store).map_or(Fitness::Lost, |store| store.fitness)
     }
 
-    /// What a copy of the region counts in the balance of space. Empty regions count as much as
-    /// small ones where there is hardly anything else: a new store takes its share of them, too.
+    /// The size of a replica for space balancing. When regions are few or empty on average, an
+    /// empty region counts as a small region, so that a new store takes its share of empty regions
+    /// too.
     pub(crate) fn size(&self, region: &RegionInfo) -> u64 {
         let least = if self.counts_empty_regions() { EMPTY_REGION_MAX } else { 0 };
         region.approximate_size.max(least)
@@ -187,7 +189,7 @@ impl View<'_> {
         (is_well && is_whole()).then_some(&**region)
     }
 
-    /// What the region asks for.
+    /// The region's replica requirements.
     pub(crate) fn asked(&self, region: &RegionInfo) -> Asked<'_> {
         match self.demand(region) {
             Some(demand) if demand.asks.is_empty() => Asked::Settings,
@@ -216,7 +218,7 @@ impl View<'_> {
         self.demand(region).is_none_or(|demand| demand.stays)
     }
 
-    /// What a store is good for where no rule names it.
+    /// A store's fitness for regions whose rules do not name the store.
     pub(crate) fn plain_fitness(&self, store: StoreId) -> Fitness {
         match self.stores.get(&store) {
             Some(store) if !store.exclusive => store.fitness,
@@ -365,14 +367,14 @@ impl View<'_> {
     }
 }
 
-/// What a region asks for.
+/// The replica requirements of a region.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Asked<'a> {
     /// As many voters as the settings say.
     Settings,
-    /// What placement rules say.
+    /// The requirements of placement rules.
     Rules(&'a Demand),
-    /// Different things in different parts: it is to be cut first.
+    /// Requirements differ within the region, which must be split first.
     Divided,
 }
 

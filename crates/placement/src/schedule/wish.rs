@@ -1,11 +1,11 @@
-//! What schedulers wish, and what they are called.
+//! The wishes of schedulers, and the schedulers' names.
 
 use base::RegionId;
 
 use crate::goals::Goal;
 use crate::need::Need;
 
-/// What a scheduler wants done to a region.
+/// An action that a scheduler wants for a region.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Wish {
     pub(crate) region: RegionId,
@@ -21,7 +21,7 @@ pub(crate) enum Act {
     Goal(Goal),
 }
 
-/// Those that somebody can pause and remove.
+/// The schedulers that a user can pause and remove.
 pub(crate) const BALANCE_LEADER: &str = "balance-leader-scheduler";
 pub(crate) const BALANCE_REGION: &str = "balance-region-scheduler";
 pub(crate) const BALANCE_HOT: &str = "balance-hot-region-scheduler";
@@ -36,5 +36,5 @@ pub(crate) const REPLICA: &str = "replica-checker";
 pub(crate) const LOCATION: &str = "location-checker";
 pub(crate) const MERGE: &str = "merge-checker";
 
-/// What clients who ask for it look for.
+/// The name that clients look for after requesting a scatter.
 pub(crate) const SCATTER: &str = "scatter-region";

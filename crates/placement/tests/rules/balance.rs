@@ -58,7 +58,7 @@ fn a_new_store_takes_its_share_of_regions_that_are_almost_empty() {
 }
 
 #[test]
-fn what_somebody_moved_by_hand_stays_for_a_while() {
+fn leaders_moved_by_hand_stay_for_a_while() {
     let mut model = led(2, [10, 10, 10], SIZE);
     model.settle(60);
     let led_by_two = |model: &Model| -> Vec<u64> {
@@ -80,7 +80,7 @@ fn what_somebody_moved_by_hand_stays_for_a_while() {
 
 /// A follower that cannot lead is not asked again and again.
 #[test]
-fn what_failed_is_left_alone_for_a_while() {
+fn a_region_is_left_alone_for_a_while_after_a_failed_move() {
     let mut model = led(4, [8, 0, 0], SIZE);
     // Orders reach nobody.
     model.deaf = true;
@@ -114,7 +114,7 @@ fn a_copy_that_was_begun_on_a_lost_store_goes() {
     model.settle(60);
     model.join(4, 1_024 * GIB, &[]);
     model.until(60, |model| model.copies()[3] > 0);
-    // What was begun goes on, and nothing new begins.
+    // Moves in progress continue, and no new move begins.
     model.set(&[("region-schedule-limit", "0")]);
     model.pass(1);
     model.silence(4);

@@ -74,7 +74,7 @@ fn a_first_region_that_makes_no_sense_is_no_bootstrap() {
 }
 
 #[test]
-fn bootstrap_remembers_when_and_what() {
+fn bootstrap_records_its_time_and_contents() {
     let mut host = Host::bootstrapped();
     let at_ms = host.wall_ms;
     host.wall_ms += 1;

@@ -1,6 +1,6 @@
-//! What must hold in the model at any time: no region loses its quorum, none has two copies on one
-//! store or more than are on their way, nothing moves to and fro, limits are kept, and what is
-//! asked for is never kept worse than before.
+//! Invariants of the model: no region loses its quorum, no region has two replicas on one store or
+//! more replicas than its moves explain, no replica moves back and forth, limits are kept, and no
+//! step makes a region fit its requirements worse.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,7 +17,7 @@ const SMALL: u64 = 20 * MIB;
 const FOR_BALANCE: [&str; 3] =
     ["balance-region-scheduler", "balance-hot-region-scheduler", "location-checker"];
 
-/// What was seen since something changed that is a reason to move.
+/// Observations since the last change that justifies moves.
 #[derive(Debug)]
 pub(crate) struct Checks {
     /// Copies that left a store: region and store.

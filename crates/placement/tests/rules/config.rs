@@ -105,7 +105,7 @@ fn older_clients_put_text_into_another_field() {
 }
 
 #[test]
-fn a_watcher_is_told_of_every_change_and_of_what_a_deletion_took() {
+fn a_watcher_gets_every_change_and_the_deleted_values() {
     let mut host = Host::new();
     store(&mut host, "", vec![put("a", "1"), put("b", "1")]);
     let next = store(&mut host, "", vec![put("c", "1")]);
@@ -132,7 +132,7 @@ fn old_row(host: &mut Host, name: &str, revision: u64, value: Option<&str>) {
 }
 
 #[test]
-fn what_an_older_version_wrote_becomes_keys() {
+fn config_rows_of_an_older_version_become_keys() {
     let mut host = Host::new();
     host.put("/global/config/b", "new");
     old_row(&mut host, "/global/config/a", 7, Some("1"));
@@ -146,7 +146,7 @@ fn what_an_older_version_wrote_becomes_keys() {
         let values = load(&host, "", &[]);
         assert_eq!(pairs(&values.items), [("/global/config/a", "1"), ("/global/config/b", "new")]);
         assert_eq!(host.get("/elsewhere/x").unwrap().value, "2");
-        // Whoever knew of revision 9 goes on from 10, and misses nothing.
+        // A watcher that saw revision 9 resumes from 10 and misses no event.
         assert_eq!(values.revision, 10);
         assert!(!host.rows.keys().any(|key| key.starts_with(b"config/")));
         host.restart();

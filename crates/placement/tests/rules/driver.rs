@@ -23,7 +23,7 @@ fn prefer(model: &mut Model, store: u64, priority: f64) {
 }
 
 #[test]
-fn it_runs_where_somebody_prefers_it_while_that_store_is_well() {
+fn the_driver_runs_on_the_preferred_store_while_that_store_is_healthy() {
     let mut model = four();
     assert_eq!(leader(&model), 1);
     prefer(&mut model, 3, 5.0);

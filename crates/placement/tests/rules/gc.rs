@@ -137,7 +137,7 @@ fn the_gc_safe_point_goes_up_and_takes_the_txn_safe_point_along() {
     assert_eq!(host.placement.get_gc_safe_point(&request).unwrap().safe_point, now);
 }
 
-/// Nobody could read or write below it, and it would never go back.
+/// Such a safe point would block all reads and writes, and would never go back.
 #[test]
 fn safe_points_from_the_future_are_refused() {
     let mut host = Host::bootstrapped();
@@ -162,7 +162,7 @@ fn safe_points_from_the_future_are_refused() {
     assert!(now > TimeStamp::compose(host.wall_ms, 0).0);
     ahead(&mut host, now + 1);
     assert_eq!(update(&mut host, now), now);
-    // Nobody has asked for a timestamp since, and the clock goes on.
+    // No timestamp has been requested since, but the clock advances.
     host.wall_ms += 3_600_000;
     let by_clock = TimeStamp::compose(host.wall_ms, 0).0;
     assert_eq!(update(&mut host, by_clock), by_clock);
@@ -430,7 +430,7 @@ fn refusals_name_the_codes_of_pd() {
 }
 
 #[test]
-fn whatever_is_called_safe_points_only_grow_and_barriers_hold() {
+fn safe_points_only_grow_and_barriers_hold_under_random_calls() {
     for seed in 0..200 {
         let mut prng = Prng::new(seed);
         let mut host = Host::bootstrapped();

@@ -1,4 +1,4 @@
-//! What somebody wants done by hand, and checkers that somebody pauses.
+//! Manual goals, and paused checkers.
 
 use std::time::Duration;
 
@@ -52,7 +52,7 @@ fn a_leader_goes_where_it_is_told() {
 }
 
 #[test]
-fn a_peer_is_added_and_the_checker_takes_back_what_is_too_much() {
+fn a_peer_is_added_and_the_checker_removes_the_surplus() {
     let mut fake = three();
     fake.join(6);
     fake.settle();

@@ -76,7 +76,7 @@ impl Host {
         self.wall_ms += u64::try_from(time.as_millis()).unwrap();
     }
 
-    /// What calls are told that compare times.
+    /// The time passed to calls that compare times.
     pub(crate) fn time_ms(&self) -> u64 {
         self.placement.time_ms(self.now, self.wall_ms)
     }

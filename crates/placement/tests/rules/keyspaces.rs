@@ -146,7 +146,7 @@ fn states_change_along_their_path() {
 }
 
 #[test]
-fn a_watcher_gets_all_and_then_what_changes() {
+fn a_watcher_gets_all_keyspaces_and_then_the_changes() {
     let mut host = Host::bootstrapped();
     let (all, seen) = host.placement.keyspace_changes(0);
     assert_eq!(all.keyspaces.iter().map(id).collect::<Vec<_>>(), [0]);
@@ -158,7 +158,7 @@ fn a_watcher_gets_all_and_then_what_changes() {
 }
 
 #[test]
-fn what_is_set_about_a_keyspace_changes_all_or_none() {
+fn a_keyspace_config_changes_atomically() {
     let mut host = Host::new();
     create(&mut host, "blue").unwrap();
     let seen = host.placement.keyspace_changes(0).1;
@@ -176,7 +176,7 @@ fn what_is_set_about_a_keyspace_changes_all_or_none() {
     let refused = host.write(|p| p.configure_keyspace("green", &changes, &none)).unwrap_err();
     assert_eq!(kind(&refused), ErrorType::EntryNotFound);
 
-    // Whoever watches is told.
+    // Watchers are notified.
     let seen = seen.max(host.placement.keyspace_changes(0).1);
     host.write(|p| p.configure_keyspace("blue", &changes, &none)).unwrap();
     assert_eq!(host.placement.keyspace_changes(seen).0.keyspaces.len(), 1);

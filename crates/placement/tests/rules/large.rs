@@ -1,4 +1,4 @@
-//! What a very large cluster costs the placement driver: time a second, and memory.
+//! The placement driver's costs in a very large cluster: time per second, and memory.
 
 use std::io::Write;
 use std::time::{Duration, Instant};

@@ -32,7 +32,7 @@ fn a_store_that_is_about_to_stop_gets_no_leaders() {
 }
 
 #[test]
-fn a_store_that_is_removed_says_what_is_left_and_why() {
+fn a_store_being_removed_explains_its_remaining_replicas() {
     let mut model = Model::new(3, 4);
     model.spread(40, 4, SIZE);
     model.settle(600);

@@ -71,7 +71,7 @@ fn a_region_holds_its_start_and_not_its_end() {
 
 /// Until leaders have reported, a new leader of placement cannot tell where keys are.
 #[test]
-fn whose_leaders_have_not_reported_is_known() {
+fn ranges_without_reported_leaders_are_detected() {
     let mut host = host();
     let has_leaders = |host: &Host, start: &'static str, end: &'static str, limit| {
         host.placement.has_leaders(&KeyRange::new(start, end), limit)
@@ -132,7 +132,7 @@ fn many_are_asked_for_at_once() {
 }
 
 #[test]
-fn a_scan_takes_what_shares_a_key_with_the_range() {
+fn a_scan_returns_the_regions_that_overlap_the_range() {
     let host = host();
     assert_eq!(scan(&host, "", "", 0), [10, 20, 30, 40]);
     assert_eq!(scan(&host, "", "", -1), [10, 20, 30, 40]);
@@ -184,7 +184,7 @@ fn ranges_must_be_in_order() {
 }
 
 #[test]
-fn a_gap_is_an_error_for_those_who_need_all() {
+fn a_gap_is_an_error_if_the_request_needs_full_coverage() {
     let host = host();
     let gap = Err(ErrorType::RegionsNotContainAllKeyRange);
     for range in [("", ""), ("e", "h"), ("f", "g"), ("g", "i"), ("a", "g")] {

@@ -26,7 +26,7 @@ const COPY_RATE: u64 = 40 * MIB;
 const FREED_AFTER: Duration = Duration::from_secs(300);
 /// Looks at the regions in a second while there is something to do.
 const LOOKS: u32 = 20;
-/// What an empty region is told to hold: zero would mean that nobody has measured it.
+/// The reported size of an empty region: zero would mean that the size is unmeasured.
 pub(crate) const EMPTY: u64 = 1;
 /// A leader whose region is read faster (bytes a second) cuts it.
 const HOT_READS: u64 = 40 * MIB;
@@ -72,13 +72,13 @@ pub(crate) struct Model {
     pub(crate) steps: Steps,
     reported_at: Option<Instant>,
     pub(crate) prng: Prng,
-    /// Nobody obeys.
+    /// Leaders ignore all orders.
     pub(crate) deaf: bool,
     /// Orders that were given.
     pub(crate) orders: usize,
     /// One order in so many is lost.
     pub(crate) loses: Option<u64>,
-    /// What clients do with a region in a second, and up to when that was told.
+    /// Each region's client traffic per second, and the time up to which it was reported.
     traffic: BTreeMap<u64, (Flow, Instant)>,
     /// Traffic is up to so many percent more or less each minute.
     pub(crate) noise: u64,
@@ -268,7 +268,7 @@ impl Model {
         reads
     }
 
-    /// What passed through the region since it was told last.
+    /// The region's traffic since its last report.
     fn flow(&mut self, id: u64) -> Flow {
         let now = self.host.now;
         let noise = self.noise;
@@ -529,7 +529,7 @@ impl Model {
         2 * there.count() > voters.count()
     }
 
-    /// What a change of members does to the disks.
+    /// Accounts for the effect of a membership change on the disks.
     fn account(&mut self, id: u64, change: &PeerChange, before: &[metapb::Peer], by: &str) {
         let size = self.sizes[&id];
         let now = self.host.now;

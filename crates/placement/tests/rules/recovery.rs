@@ -1,4 +1,4 @@
-//! What tools set that restore a whole cluster, and what they set for PD's sake alone.
+//! Calls of tools that restore a whole cluster, and settings kept only for compatibility with PD.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ fn timestamps_go_on_above_those_of_a_backup() {
     assert!(host.timestamps(1) > far);
 }
 
-/// What expires does so in its time, and not a day earlier.
+/// Expiry must happen on time, and not a day early.
 #[test]
 fn the_time_does_not_jump_with_the_timestamps() {
     let mut host = Host::bootstrapped();
@@ -80,7 +80,7 @@ fn ids_are_raised_only_while_stores_start_from_snapshots() {
 }
 
 #[test]
-fn what_nobody_needs_is_kept_and_told() {
+fn settings_without_effect_are_kept_and_shown() {
     let mut host = Host::bootstrapped();
     let shown = |p: &Placement, name: &str| {
         let all = p.all_settings().unwrap();

@@ -21,7 +21,7 @@ fn refused(host: &mut Host, request: &pdpb::RegionHeartbeatRequest) {
 }
 
 #[test]
-fn what_is_older_than_the_known_is_stale() {
+fn a_heartbeat_with_an_older_epoch_is_stale() {
     let mut host = Host::bootstrapped();
     host.heartbeat(with_conf_ver(region(2, "", "", 5), 5)).unwrap();
     host.heartbeat(with_conf_ver(region(2, "", "", 5), 5)).unwrap(); // The same again is fine.
@@ -49,7 +49,7 @@ fn regions_are_known_before_their_leaders_report() {
     assert_eq!(host.get_region("a").region.unwrap().id, 8);
 }
 
-/// Whoever is to be told of an order must be somebody.
+/// The recipient of an order needs a non-zero peer id and store id.
 #[test]
 fn peers_have_ids() {
     let mut host = Host::bootstrapped();
@@ -98,7 +98,7 @@ fn either_half_of_a_split_may_report_first() {
                 assert_eq!((&parent.start_key[..], &parent.end_key[..]), (&b""[..], &b""[..]));
                 assert_eq!(host.map(), [8, 2]);
             }
-            // Nobody knows the child yet.
+            // The child is not known yet.
             false => assert!(found.region.is_none() && host.map() == [2]),
         }
         host.heartbeat(second).unwrap();

@@ -40,7 +40,7 @@ impl Model {
             if !old.range.overlaps(&new.range) {
                 return true;
             }
-            // What is left of an older one, to the right or else to the left.
+            // The remainder of an older region: the right part, or else the left part.
             let right = KeyRange::new(new.range.end.clone(), old.range.end.clone());
             let left = KeyRange::new(old.range.start.clone(), new.range.start.clone());
             let has_right = !new.range.end.is_empty() && !right.is_empty();

@@ -305,7 +305,7 @@ fn two_stores_at_once_are_waited_for() {
 }
 
 #[test]
-fn what_lies_on_a_lost_store_is_replaced_when_there_is_another() {
+fn replicas_on_a_lost_store_are_replaced_once_a_spare_store_joins() {
     let mut fake = Fake::new();
     fake.join(4);
     fake.join(5);
@@ -363,7 +363,7 @@ fn a_new_leader_of_placement_goes_on_where_the_old_one_stopped() {
 }
 
 #[test]
-fn nobody_gets_copies_before_it_reports_or_without_space() {
+fn a_store_gets_no_copies_before_it_reports_or_without_space() {
     let mut fake = Fake::new();
     fake.join(4);
     fake.stores.pop();
@@ -600,7 +600,7 @@ fn copies_are_spread_evenly() {
 }
 
 #[test]
-fn whatever_stores_do_regions_end_up_with_three_copies_on_live_ones() {
+fn regions_end_up_with_three_copies_on_live_stores_after_random_faults() {
     for seed in 0..60 {
         let mut prng = Prng::new(seed);
         let mut fake = with_many_regions(1 + prng.below(12));

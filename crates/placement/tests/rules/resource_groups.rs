@@ -37,7 +37,7 @@ fn names(placement: &Placement) -> Vec<String> {
 }
 
 #[test]
-fn there_is_always_a_group_that_limits_nobody() {
+fn an_unlimited_default_group_always_exists() {
     let mut host = Host::new();
     assert_eq!(names(&host.placement), ["default"]);
     let default = host.placement.resource_group(None, "default", false).unwrap();
@@ -77,7 +77,7 @@ fn groups_are_keys_that_clients_watch_and_another_leader_finds() {
 }
 
 #[test]
-fn bad_groups_are_refused_with_what_is_wrong() {
+fn bad_groups_are_refused_with_the_reason() {
     let mut host = Host::new();
     let long = "n".repeat(33);
     for (bad, what) in [
@@ -118,7 +118,7 @@ fn acquire(host: &mut Host, client: u64, name: &str, needed: f64) -> (f64, i64) 
 }
 
 #[test]
-fn a_group_without_limit_gets_what_it_asks_for() {
+fn a_group_without_limit_gets_all_requested_tokens() {
     let mut host = Host::new();
     assert_eq!(acquire(&mut host, 1, "default", 1e12), (1e12, 0));
     assert_eq!(acquire(&mut host, 1, "default", f64::NAN), (0.0, 0));
@@ -143,7 +143,7 @@ fn a_full_bucket_gives_at_once_and_an_empty_one_over_time() {
 
 /// Greedy clients, each asking in a rhythm of its own.
 #[test]
-fn greedy_clients_share_the_fill_rate_whoever_asks_how_often() {
+fn greedy_clients_share_the_fill_rate_at_any_request_frequency() {
     for seed in 0..20 {
         let mut host = Host::new();
         let mut rng = Prng::new(seed);

@@ -44,7 +44,7 @@ fn the_default_rule_is_made_of_settings_and_makes_them() {
         *name == "max-replicas" && *value == pontoon_placement::SettingValue::Number(3)
     }));
 
-    // What settings cannot say is a rule of its own, and then settings cannot change it.
+    // A default rule that settings cannot express is stored, and settings then cannot change it.
     let only =
         PlacementRule { group: "pd".into(), ..rule("default", RuleRole::Voter, 2, ("", &[])) };
     let first = PlacementRule { end: "m".into(), ..only.clone() };

@@ -48,7 +48,7 @@ fn the_old_single_form_works_alike() {
 }
 
 #[test]
-fn only_what_is_known_and_current_can_be_split() {
+fn only_a_known_and_current_region_can_be_split() {
     let mut host = Host::bootstrapped();
     host.heartbeat(region(2, "", "", 3)).unwrap();
     assert_eq!(ask(&mut host, region(2, "", "", 2), 1), Err(ErrorType::Unknown));

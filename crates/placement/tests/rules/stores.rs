@@ -248,7 +248,7 @@ fn a_cluster_config_without_a_number_of_copies_changes_none() {
 }
 
 #[test]
-fn a_known_store_keeps_what_it_does_not_fill_in() {
+fn a_known_store_keeps_the_fields_that_it_leaves_empty() {
     let mut host = Host::bootstrapped();
     let whole = metapb::Store {
         labels: vec![label("zone", "a")],

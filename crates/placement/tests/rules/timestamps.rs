@@ -64,7 +64,7 @@ fn a_full_millisecond_waits_for_the_next() {
     let wall_ms = host.wall_ms;
     host.timestamps(1);
     assert_eq!(host.placement.timestamps(wall_ms, BATCH_MAX), Err(TsoWait::NextMillisecond));
-    // What still fits is given out.
+    // A batch that still fits is issued.
     let ts = host.placement.timestamps(wall_ms, BATCH_MAX - 1).unwrap();
     assert_eq!((ts.physical_ms(), ts.logical()), (wall_ms, TimeStamp::LOGICAL_MAX));
     assert_eq!(host.placement.timestamps(wall_ms, 1), Err(TsoWait::NextMillisecond));
@@ -157,7 +157,7 @@ fn the_bound_is_saved_before_use_and_a_new_leader_starts_there() {
 }
 
 #[test]
-fn under_load_the_bound_is_raised_before_anybody_waits_for_it() {
+fn under_load_the_bound_is_raised_before_a_request_has_to_wait() {
     let mut host = Host::new();
     host.timestamps(1);
     let mut raised = 0;
@@ -180,7 +180,7 @@ fn under_load_the_bound_is_raised_before_anybody_waits_for_it() {
 }
 
 #[test]
-fn many_who_wait_for_the_window_raise_it_once() {
+fn many_waiting_requests_raise_the_window_once() {
     let mut host = Host::new();
     host.timestamps(1);
     host.wall_ms += 2 * WINDOW_MS;

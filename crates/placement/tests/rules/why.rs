@@ -1,4 +1,4 @@
-//! What people are told who ask why something is not as it should be.
+//! The explanations for regions and stores that are not in the desired state.
 
 use std::time::Duration;
 

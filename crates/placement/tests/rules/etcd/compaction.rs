@@ -24,7 +24,7 @@ impl Host {
 }
 
 #[test]
-fn what_is_given_up_is_refused_and_what_is_live_stays() {
+fn compacted_revisions_are_refused_and_live_keys_stay() {
     let mut host = Host::new();
     host.put("live", "1");
     host.put("a", "1");
@@ -85,7 +85,7 @@ fn a_sweep_that_was_cut_short_goes_on() {
     assert_eq!(host.get("a").unwrap().version, 10_000);
 }
 
-/// What one write deleted stays until there is a later revision to give up.
+/// The keys deleted by one write stay until there is a later revision to compact.
 #[test]
 fn a_history_of_one_revision_is_no_work() {
     let mut host = Host::new();

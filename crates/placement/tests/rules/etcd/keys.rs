@@ -122,7 +122,7 @@ fn limits_counts_orders_and_bounds_of_revisions() {
 }
 
 #[test]
-fn what_was_there_before_is_told_if_it_is_asked_for() {
+fn the_previous_value_is_returned_on_request() {
     let mut host = Host::new();
     let mut request = put_request("a", "1");
     request.prev_kv = true;
@@ -234,7 +234,7 @@ fn no_proposal_becomes_too_large() {
     let writes = [put("x", &value), put("y", &value[1_000..]), delete("k", "l")];
     let change = host.placement.etcd().plan(&writes, host.now, host.wall_ms);
     assert!(change.reply.replies.len() == 3 && change.reply.replies[2].is_ok());
-    // What tells rows apart takes up to 16 bytes each.
+    // Framing takes up to 16 bytes per row.
     let bytes = |(key, value): (&Bytes, Option<&Bytes>)| key.len() + value.unwrap().len() + 16;
     let bytes: usize = change.rows.iter().map(bytes).sum();
     assert!(bytes < base::limits::RAFT_ENTRY_SIZE_MAX, "{bytes}");

@@ -31,7 +31,7 @@ impl Host {
         self.etcd(EtcdWrite::Revoke(LeaseRevokeRequest { id })).map(drop)
     }
 
-    /// What is left of a lease in seconds, and its keys.
+    /// A lease's remaining time in seconds, and its keys.
     fn left(&self, id: i64) -> (i64, Vec<String>) {
         let request = LeaseTimeToLiveRequest { id, keys: true };
         let answer = self.placement.etcd().time_to_live(&request, self.now);

@@ -1,4 +1,4 @@
-//! etcd's keys, leases and watches. What is expected here is what etcd itself does.
+//! etcd's keys, leases and watches. The expected results are the behaviour of etcd itself.
 
 mod compaction;
 mod keys;

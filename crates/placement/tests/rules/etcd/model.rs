@@ -25,7 +25,7 @@ use crate::host::Host;
 
 type State = BTreeMap<Bytes, KeyValue>;
 
-/// What a change did: revision, key, and whether it was a deletion.
+/// A change: revision, key, and whether the change was a deletion.
 type Told = (i64, Bytes, bool);
 
 /// All there ever was.
@@ -108,7 +108,7 @@ impl Model {
         matches!(compare.target_union, Some(TargetUnion::Version(with)) if with == version)
     }
 
-    /// What a request should come to: whether it is refused, and the revision after it.
+    /// Applies a request to the model; returns the expected error, or the revision afterwards.
     fn apply(&mut self, write: &EtcdWrite) -> Result<i64, EtcdError> {
         let known = |lease: i64, model: &Self| lease == 0 || model.leases.contains(&lease);
         let ops = match write {
@@ -346,7 +346,7 @@ fn run(seed: u64, rounds: u32) {
 }
 
 #[test]
-fn seeded_requests_do_what_the_model_says() {
+fn seeded_requests_match_the_model() {
     for seed in 0..40 {
         run(seed, 150);
     }

@@ -127,7 +127,7 @@ fn a_comparison_of_a_range_holds_for_all_of_it() {
 }
 
 #[test]
-fn all_of_a_transaction_has_one_revision_and_sees_what_came_before_in_it() {
+fn a_transaction_has_one_revision_and_sees_its_own_earlier_writes() {
     let mut host = Host::new();
     host.put("old", "1");
     let inner = then(vec![put("c", "3"), get("a", "z")]);
@@ -239,7 +239,7 @@ fn nested_answers_and_refusals_come_as_those_of_etcd() {
 }
 
 #[test]
-fn what_is_refused_leaves_no_trace() {
+fn a_refused_transaction_leaves_no_trace() {
     let mut host = Host::new();
     host.put("a", "1");
     let mut lease = put_request("c", "1");

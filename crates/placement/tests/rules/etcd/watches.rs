@@ -43,7 +43,7 @@ impl Stream {
         self.watches.next(&self.host.placement.etcd(), self.host.now)
     }
 
-    /// What is told until there is nothing more: `revision:key`, deletions with a minus.
+    /// Drains the stream's events as `revision:key`, with a minus for deletions.
     fn told(&mut self) -> Vec<String> {
         let mut told = Vec::new();
         while let Some(answer) = self.next() {
@@ -67,7 +67,7 @@ fn from(start_revision: i64, key: &str, range_end: &str) -> WatchCreateRequest {
 }
 
 #[test]
-fn a_watch_is_told_of_what_comes_and_of_the_past_if_it_asks() {
+fn a_watch_gets_new_events_and_past_events_on_request() {
     let mut stream = Stream::new();
     stream.host.put("a", "1");
     stream.host.put("b", "1");
@@ -135,7 +135,7 @@ fn a_watch_that_keeps_up_has_an_answer_for_each_revision() {
     };
     stream.host.batch(&writes);
     assert_eq!(answers(&mut stream), [(2, 1), (3, 1), (5, 1)]);
-    // Whoever comes later catches up with one answer, and then keeps up as well.
+    // A later watch catches up with one response, and then keeps up as well.
     stream.watches = Watches::default();
     stream.create(from(2, "a", "z"));
     assert_eq!(answers(&mut stream), [(5, 3)]);
@@ -168,7 +168,7 @@ fn filters_and_former_values() {
             seen.push((answer.watch_id, event.r#type(), prev));
         }
     }
-    // Whose turn is first does not matter.
+    // The order in which watches are served does not matter.
     seen.sort_by_key(|(id, ..)| *id);
     let expected = [
         (puts, EventType::Put, ""),
@@ -204,7 +204,7 @@ fn ids_are_made_up_or_chosen_and_not_taken_twice() {
 }
 
 #[test]
-fn a_watch_of_what_was_given_up_is_told_how_far() {
+fn a_watch_of_compacted_history_gets_the_compacted_revision() {
     let mut stream = Stream::new();
     for value in ["1", "2", "3"] {
         stream.host.put("a", value);
@@ -342,7 +342,7 @@ fn long_histories_come_in_whole_revisions() {
 }
 
 #[test]
-fn what_is_large_comes_in_pieces_if_the_client_takes_them() {
+fn a_large_response_is_fragmented_if_the_client_allows() {
     use proto::etcdserverpb::request_op::Request;
     for fragment in [false, true] {
         let mut stream = Stream::new();

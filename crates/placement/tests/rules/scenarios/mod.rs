@@ -46,7 +46,7 @@ impl Run {
     }
 }
 
-/// What was asked for is there, in the model that is returned.
+/// Runs a scenario; the returned model has reached the requested state.
 type Scenario = fn(&Run) -> Model;
 
 /// With its number and name.

@@ -8,7 +8,7 @@ use super::space::GROWN;
 use super::{Run, SIZE, rule};
 use crate::model::{EMPTY, GIB, MIB, Model, assert_even};
 
-/// What a cut makes.
+/// The size of the regions that a split produces.
 const CUT_SIZE: u64 = 256 * MIB;
 
 fn user_regions(model: &Model) -> u64 {
