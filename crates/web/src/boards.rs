@@ -1,6 +1,5 @@
-//! Numbers under the names that the usual boards of TiKV ask for: of the process and of the store.
-//! What is counted as it happens comes from the node's `Metrics`, and what PD's boards ask for from
-//! `pd_boards`.
+//! Metrics of the process and the store, under the names that TiKV's usual dashboards query. Event
+//! counters come from the node's `Metrics`, and the metrics for PD's dashboards from `pd_boards`.
 //!
 //! The boards' lists of instances and stores are filled from some of them, so these are there from
 //! the start. Only what is true of this node is shown: a name that is missing leaves a panel empty.
@@ -14,7 +13,7 @@ use super::ShownNode;
 use super::status::regions_of_clients;
 use service::metrics::series::{Labels, Series};
 
-/// Threads, and the names by which boards find those that do the same.
+/// Thread names, each with the name under which dashboards find TiKV's equivalent thread.
 const THREADS: [(&str, &str); 4] =
     [("store", "raftstore_0"), ("apply", "apply_0"), ("edge", "grpc_0"), ("gc", "gc_worker")];
 

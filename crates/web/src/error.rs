@@ -45,7 +45,7 @@ impl HttpError {
         Self { status: StatusCode::SERVICE_UNAVAILABLE, text: text.into() }
     }
 
-    /// The request was passed on, and nobody knows what became of it.
+    /// The request was forwarded, and its outcome is unknown.
     pub(super) fn bad_gateway(text: impl Into<String>) -> Self {
         Self { status: StatusCode::BAD_GATEWAY, text: text.into() }
     }
@@ -75,8 +75,8 @@ impl From<PlacementError> for HttpError {
     fn from(error: PlacementError) -> Self {
         let text = error.to_string();
         match error {
-            // TiDB Operator waits if the text ends like this. PD has another status for it (500);
-            // with this one its clients and `pontoon ctl` ask again.
+            // TiDB Operator waits if the text ends like this. PD uses status 500 here; with 503,
+            // PD's clients and `pontoon ctl` retry.
             PlacementError::NotBootstrapped => Self::unavailable(NOT_BOOTSTRAPPED),
             PlacementError::Refused { kind: ErrorType::EntryNotFound, .. } => Self::not_found(text),
             PlacementError::Refused { kind: ErrorType::StoreTombstone, .. } => {

@@ -1,9 +1,9 @@
 //! Requests that only the placement driver's leader can answer, at a node where it does not run:
 //! they go on to the leader, and its answer back, as at PD's followers.
 //!
-//! A request waits for a leader and is then sent once. What was sent may have been carried out, so
-//! a connection that breaks after that is told by another status (502) than a leader that cannot
-//! be reached (503), after which clients ask another node.
+//! A request waits for a leader and is then sent once. A sent request may have been carried out, so
+//! a connection that breaks afterwards gives status 502. An unreachable leader gives 503, after
+//! which clients ask another node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +27,7 @@ use super::{ShownNode, pd_members};
 
 /// A request waits so long for a leader, as at PD.
 const LEADER_WAIT: Duration = Duration::from_secs(3);
-/// What waits looks this often.
+/// Polling interval while a request waits for a leader.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 /// A connection to the leader must be there in this time.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -40,7 +40,7 @@ pub(super) const PAGE_DATA: &str = "/page/cluster";
 /// Marks a request that was passed on, under PD's name: it is not passed on again.
 const PASSED_ON: &str = "pd-redirector";
 
-/// What is said of a connection and not of what it carries.
+/// Hop-by-hop headers, which describe the connection and not the message.
 const OF_CONNECTION: [HeaderName; 6] =
     [CONNECTION, EXPECT, TE, TRAILER, TRANSFER_ENCODING, UPGRADE];
 
@@ -51,7 +51,7 @@ enum Way {
     There(String, Stream),
 }
 
-/// Passes on what the node cannot answer itself. Who the members are any node can tell.
+/// Forwards the requests that this node cannot answer. Any node can list the members.
 pub(super) async fn to_leader(
     State(node): State<Arc<ShownNode>>,
     request: Request,
@@ -99,7 +99,7 @@ async fn way(node: &ShownNode, was_passed_on: bool) -> Result<Way, HttpError> {
             // Without a leader the page itself says so.
             return failure.map_or(Ok(Way::Here), Err);
         }
-        // Whichever comes first.
+        // Wait for a leadership change or the polling interval.
         let _ = timeout(LOOK_INTERVAL, leads.changed()).await;
     }
 }

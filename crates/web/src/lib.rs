@@ -13,8 +13,8 @@
 //! removed, operators given, schedulers set and paused, replicas compared. Bodies are JSON in PD's
 //! shapes: a tool that reads PD's answers reads these. A failure is a JSON string that says why.
 //!
-//! What PD has and this cluster has not (a history of hot regions) is answered truthfully with an
-//! empty list; what nobody can do here is not served.
+//! A PD feature for which this cluster has no data (the history of hot regions) returns an empty
+//! list. Unsupported actions are not served.
 //!
 //! Invariant: nothing is turned into JSON while the placement driver is locked. Pages take out what
 //! they show, which is cheap, and render it afterwards: timestamps do not wait for a list of
@@ -73,15 +73,15 @@ use service::store_handle::StoreHandle;
 use self::error::HttpError;
 pub use self::log_level::{SetLogLevel, let_log_level_change};
 
-/// What the pages tell of the process, and their way to other nodes.
+/// Information about the process for the pages, and the means to reach other nodes.
 pub struct Process {
     /// How this node opens connections to others.
     pub dialer: Dialer,
     /// Where this node is reached, `host:port`.
     pub advertise: String,
-    /// What `/config` answers; it does not change while the node runs.
+    /// The response of `/config`; constant while the node runs.
     pub config: Value,
-    /// Bytes that the node may use; 0 if nobody knows.
+    /// Bytes that the node may use; 0 if unknown.
     pub memory_limit: u64,
     /// Bytes that the process has in memory, if the system tells.
     pub resident: fn() -> Option<u64>,
@@ -89,7 +89,7 @@ pub struct Process {
     pub disk_space: Box<dyn Fn() -> (u64, u64) + Send + Sync>,
 }
 
-/// Serves all paths.
+/// The router for every HTTP path.
 pub fn router(host: &PlacementHost, members: Arc<dyn Membership>, process: Process) -> Router {
     let uptime = host.now().since(base::Instant::ZERO);
     let node = Arc::new(ShownNode {
@@ -132,7 +132,7 @@ pub fn router(host: &PlacementHost, members: Arc<dyn Membership>, process: Proce
         .with_state(node)
 }
 
-/// What the pages show.
+/// The node's state, from which the pages are rendered.
 struct ShownNode {
     store: StoreHandle,
     host: PlacementHost,
@@ -143,7 +143,7 @@ struct ShownNode {
     started_at_ms: u64,
 }
 
-/// How a handler gets it.
+/// The extractor through which a handler gets the node.
 type Node = State<Arc<ShownNode>>;
 
 impl ShownNode {

@@ -75,7 +75,7 @@ struct Timestamp {
     force_use_larger: bool,
 }
 
-/// All timestamps are above this one from then on.
+/// Makes all later timestamps greater than the timestamp in the request.
 async fn raise_timestamps(State(node): Node, body: Bytes) -> Result<Json<&'static str>, HttpError> {
     let Timestamp { tso, force_use_larger } = read_json(&body)?;
     let wanted = tso.parse().map_err(|_| HttpError::bad_request("invalid tso value"))?;

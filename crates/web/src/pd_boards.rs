@@ -23,7 +23,7 @@ struct Store {
     heartbeats: u64,
 }
 
-/// What the placement driver knows, if it runs here.
+/// The placement driver's metrics. A node that does not lead reports only its role.
 pub(super) fn series(node: &ShownNode) -> Vec<Series> {
     let known = node.placement(|placement| (stores(placement), placement.goal_counts().clone()));
     let role = f64::from(u8::from(known.is_ok()));
@@ -76,7 +76,7 @@ fn stores(placement: &Placement) -> Vec<Store> {
     placement.stores().map(store).collect()
 }
 
-/// What boards add up over all stores.
+/// The per-store values that dashboards sum over all stores.
 fn state(store: &Store, now: Instant) -> Vec<(Labels, f64)> {
     let Store { info, load, .. } = store;
     let gone = info.is_tombstone();
@@ -111,7 +111,7 @@ fn of_store(store: &Store, kind: &str) -> Labels {
     vec![("address", meta.address.clone()), ("store", meta.id.to_string()), ("type", kind.into())]
 }
 
-/// What the scheduler goes by; sizes of regions in MiB.
+/// The scheduler's inputs; region sizes are in MiB.
 fn scheduled(store: &Store) -> Vec<(Labels, f64)> {
     let load = &store.load;
     let stats = store.info.stats.clone().unwrap_or_default();

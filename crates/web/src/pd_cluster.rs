@@ -40,7 +40,7 @@ async fn status(State(node): Node) -> Result<Json<Value>, HttpError> {
     Ok(Json(page))
 }
 
-/// The words that PD has for it without them.
+/// Answers with the error text of a PD without microservices.
 async fn no_microservices() -> HttpError {
     HttpError::not_found("not support microservice")
 }

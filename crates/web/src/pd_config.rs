@@ -29,7 +29,7 @@ use super::{Node, ShownNode};
 /// How writes are replicated: most copies have them.
 const MAJORITY: &str = "majority";
 
-/// Nobody needs a setting for longer and not for good; a year fits every clock.
+/// Limit for temporary settings: a year is long enough in practice, and overflows no clock.
 const TTL_SECONDS_MAX: u64 = 365 * 24 * 3600;
 
 pub(super) fn routes() -> Router<Arc<ShownNode>> {
@@ -86,7 +86,7 @@ struct ClusterVersion {
     cluster_version: String,
 }
 
-/// The version follows from the stores' programs. To set it to what it is does no harm.
+/// The version follows from the stores' binaries. Setting the current version is a no-op.
 async fn set_cluster_version(body: Bytes) -> Result<Json<&'static str>, HttpError> {
     let ClusterVersion { cluster_version } = read_json(&body)?;
     match cluster_version.strip_prefix('v').unwrap_or(&cluster_version) {

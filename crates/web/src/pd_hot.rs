@@ -85,7 +85,7 @@ fn by_store(of: BTreeMap<u64, Vec<(u64, u64, Value)>>) -> Map<String, Value> {
     of.into_iter().map(store).collect()
 }
 
-/// What the stores told of the time between their last two heartbeats.
+/// Each store's traffic rates between its last two heartbeats.
 async fn stores(State(node): Node) -> Result<Json<Value>, HttpError> {
     let stats: Vec<StoreStats> =
         node.placement(|p| p.stores().filter_map(|store| store.stats.clone()).collect())?;
@@ -107,7 +107,7 @@ async fn stores(State(node): Node) -> Result<Json<Value>, HttpError> {
     })))
 }
 
-/// Nobody keeps it.
+/// No history of hot regions is kept.
 async fn no_history() -> Json<Value> {
     Json(json!({ "history_hot_region": [] }))
 }

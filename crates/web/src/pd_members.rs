@@ -24,7 +24,7 @@ use super::{Node, ShownNode};
 
 /// So long a request waits until a member has left. Less than a node waits that passed it on.
 const LEAVE_WAIT: Duration = Duration::from_secs(20);
-/// What waits looks this often.
+/// Polling interval while a request waits for a member to leave.
 const LEAVE_LOOK: Duration = Duration::from_millis(200);
 
 pub(super) fn routes() -> Router<Arc<ShownNode>> {
@@ -61,7 +61,7 @@ pub(super) fn answers_anywhere(path: &str) -> bool {
 
 async fn members(State(node): Node) -> Result<Json<Value>, HttpError> {
     let members = known_members(&node).await?.get_members();
-    // Only the one that leads knows which is preferred.
+    // Only the leader knows the members' priorities.
     let priority = |member: &pdpb::Member| {
         let store = StoreId(member.member_id);
         node.host.read(|p| p.store_settings(store).driver_priority).unwrap_or(0.0)
@@ -154,7 +154,7 @@ async fn leader(State(node): Node) -> Result<Json<Value>, HttpError> {
     Ok(Json(page(&leader)))
 }
 
-/// Another member leads, whichever can.
+/// Hands leadership to another eligible member.
 async fn resign(State(node): Node) -> Result<Json<&'static str>, HttpError> {
     let heir = node.placement(Placement::driver_heir)?;
     let heir = heir.ok_or_else(|| HttpError::unavailable("no other member can lead now"))?;

@@ -1,4 +1,4 @@
-//! PD's pages about operators: what is being done to regions, and what somebody wants done by hand.
+//! PD's pages about operators: running changes to regions, and manual requests for changes.
 //!
 //! ```text
 //!   POST {"name": "add-peer", "region_id": 2, "store_id": 3} ──> a goal; orders follow until it is
@@ -34,7 +34,8 @@ pub(super) fn routes() -> Router<Arc<ShownNode>> {
         .route("/pd/api/v1/operators/{id}", get(by_region).delete(cancel))
 }
 
-/// What operators can be asked for. None ever waits: what a limit forbids is not begun.
+/// The operator kinds that a query may name. No operator ever waits: an operator that a limit
+/// forbids is not started.
 const KINDS: [&str; 4] = ["admin", "leader", "region", "waiting"];
 
 /// Whether operators are told as objects: if the query has `object`, and to an older `pontoon ctl`,
@@ -50,17 +51,17 @@ impl<S: Sync> FromRequestParts<S> for AsObjects {
     }
 }
 
-/// That program names the type of a body also where it sends none, and names neither itself nor
-/// what it accepts. Clients of PD are written in Go, whose HTTP library always sends `User-Agent`;
-/// curl and the common libraries of other languages send `Accept`.
+/// An older `pontoon ctl` sends `Content-Type` even without a body, and sends no `User-Agent` or
+/// `Accept`. Clients of PD are written in Go, whose HTTP library always sends `User-Agent`; curl
+/// and the common libraries of other languages send `Accept`.
 fn is_older_ctl(headers: &HeaderMap) -> bool {
     headers.get(CONTENT_TYPE).is_some_and(|kind| kind == "application/json")
         && !headers.contains_key(USER_AGENT)
         && !headers.contains_key(ACCEPT)
 }
 
-/// What is wanted and not reached, and the orders beside; with `kind`, only those by hand
-/// (`admin`), of leaders or of all else.
+/// Lists the active goals, and the orders without a goal. `kind` selects manual operators
+/// (`admin`), leader operators, or the remaining operators.
 async fn all(
     State(node): Node,
     form: AsObjects,
@@ -82,7 +83,7 @@ async fn all(
     Ok(Json(all.filter(is_asked).map(|operator| operator.page(&form)).collect()))
 }
 
-/// What is over, the latest last.
+/// The finished goals, the latest last.
 async fn records(State(node): Node, form: AsObjects) -> Result<Json<Vec<Value>>, HttpError> {
     let records: Vec<_> = node.placement(|p| {
         let records = p.goal_records().cloned();
@@ -166,14 +167,14 @@ fn epoch(placement: &Placement, id: RegionId) -> Epoch {
     region.map(RegionInfo::epoch).unwrap_or_default()
 }
 
-/// What is or was done to a region.
+/// A running or finished operator of a region.
 struct Operator {
     region: RegionId,
     epoch: Epoch,
     desc: &'static str,
     status: &'static str,
     step: String,
-    /// Who wants it: `admin`, or a scheduler.
+    /// The requester: `admin`, or a scheduler.
     kind: &'static str,
 }
 
@@ -305,7 +306,7 @@ impl Request {
         id.ok_or_else(|| HttpError::bad_request(format!("{} needs {name}", self.name)))
     }
 
-    /// In hex, as PD takes them. The store finds one itself if none is given.
+    /// The split keys, given in hex as in PD. Without keys, the store chooses a split key.
     fn split_keys(&self) -> Result<Vec<Bytes>, HttpError> {
         let by_key = self.policy.eq_ignore_ascii_case("usekey");
         if by_key && self.keys.is_empty() {

@@ -55,7 +55,7 @@ pub(super) fn routes() -> Router<Arc<ShownNode>> {
         .route("/pd/api/v1/regions/accelerate-schedule/batch", post(hurry_all))
 }
 
-/// What regions can have in common.
+/// The kinds by which regions can be listed.
 pub(super) const KINDS: [&str; 9] = [
     "miss-peer",
     "extra-peer",

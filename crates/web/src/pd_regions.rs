@@ -97,7 +97,7 @@ async fn in_range(State(node): Node, query: Query) -> Result<Json<RegionList>, H
     let range = KeyRange::new(query.key("key")?, query.key("end_key")?);
     let limit = match query.number::<i64>("limit")? {
         None => RANGE_LIMIT,
-        // Below zero, all of them.
+        // A negative limit means no limit.
         Some(limit) => usize::try_from(limit).unwrap_or(usize::MAX),
     };
     let found: Found =
@@ -105,7 +105,7 @@ async fn in_range(State(node): Node, query: Query) -> Result<Json<RegionList>, H
     Ok(list(&found))
 }
 
-/// Those with a copy there; with `type`, only such as lead, learn or lag.
+/// The regions with a replica on the store; `type` selects leaders, learners or lagging replicas.
 async fn on_store(
     State(node): Node,
     Path(id): Path<String>,
@@ -143,7 +143,7 @@ async fn by_id(State(node): Node, Path(id): Path<String>) -> Result<Json<RegionP
     Ok(Json(page(&region)))
 }
 
-/// What keeps a region from being as it should.
+/// Explains why a region is not in the desired state.
 async fn why(State(node): Node, Path(id): Path<String>) -> Result<Json<Value>, HttpError> {
     let id = RegionId(number("region id", &id)?);
     let now = node.host.now();
@@ -216,8 +216,8 @@ async fn sums(State(node): Node, query: Query) -> Result<Json<Value>, HttpError>
     Ok(Json(page))
 }
 
-/// What clients read and write of them in a second, by store, and what kind of store that is.
-/// Requests are not counted by region.
+/// Adds the regions' client reads and writes per second by store, and each store's engine. Requests
+/// are not counted by region.
 fn add_flow(node: &ShownNode, found: &Found, page: &mut Value) -> Result<(), HttpError> {
     let by_store = |leads: bool, rate: fn(&RegionInfo) -> u64| {
         let mut sums: BTreeMap<u64, u64> = BTreeMap::new();

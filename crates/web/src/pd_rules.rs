@@ -59,7 +59,7 @@ struct ConstraintPage {
     values: Option<Vec<String>>,
 }
 
-/// What is empty is left out, as in PD. Lists may be null in what comes from Go.
+/// Empty fields are omitted, as in PD. Go clients may send null for a list.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 struct RulePage {

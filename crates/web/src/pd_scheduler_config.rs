@@ -36,7 +36,7 @@ const BALANCE_LEADER: &str = "balance-leader-scheduler";
 /// Lists in PD's answers, texts with commas here.
 const LISTS: &str = "-priorities";
 
-/// What is known of a scheduler: its name, its settings, the stores that it is for.
+/// A scheduler's name, its settings, and the stores to which it applies.
 type Known = (&'static str, Vec<(&'static str, SettingValue)>, Vec<StoreId>);
 
 fn known(node: &ShownNode) -> Result<Vec<Known>, HttpError> {

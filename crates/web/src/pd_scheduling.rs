@@ -8,7 +8,7 @@
 //!   GET    schedulers/diagnostic/balance-region-scheduler
 //! ```
 //!
-//! What is set about single schedulers is in `pd_scheduler_config`.
+//! The settings of single schedulers are in `pd_scheduler_config`.
 //!
 //! Importers pause the checkers of regions before they begin and resume them afterwards. The work
 //! of PD's checkers is done here by one; pausing one of the names keeps it from that part of the
@@ -30,7 +30,7 @@ use super::error::HttpError;
 use super::query::{Query, json as read_json, unescape};
 use super::{Node, ShownNode, text};
 
-/// Nobody needs a longer pause; a year fits every clock.
+/// Limit for pauses: a year is long enough in practice, and overflows no clock.
 const PAUSE_SECONDS_MAX: u64 = 365 * 24 * 3600;
 
 pub(super) fn routes() -> Router<Arc<ShownNode>> {

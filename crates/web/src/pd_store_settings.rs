@@ -1,4 +1,4 @@
-//! What PD's pages let people set about single stores: labels, weights, limits.
+//! PD's pages for per-store settings: labels, weights, limits.
 //!
 //! ```text
 //!   POST   store/4/label {"zone": "b"}               an empty value removes; ?force: all others go
@@ -123,7 +123,7 @@ async fn set_limit(
     Ok(Json("The store's limit is updated."))
 }
 
-/// Of all stores, those that join later too.
+/// Sets the limits of all stores, including stores that join later.
 async fn set_limits(State(node): Node, body: Bytes) -> Result<Json<&'static str>, HttpError> {
     let changes = read_json::<Limit>(&body)?.changes()?;
     node.host.write(|p| p.change_all_stores(&changes)).await?;

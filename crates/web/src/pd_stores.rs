@@ -27,7 +27,8 @@ pub(super) fn routes() -> Router<Arc<ShownNode>> {
         .route("/pd/api/v1/store/{id}/why", get(why))
 }
 
-/// Those in any `state` that the query names, by number; without one, all that were not removed.
+/// Lists the stores in any `state` that the query names by number; by default, every store except
+/// tombstones.
 async fn all(State(node): Node, query: Query) -> Result<Json<Value>, HttpError> {
     let states: Vec<i32> = query.numbers("state")?;
     list(&node, |store| match states.is_empty() {
@@ -36,7 +37,7 @@ async fn all(State(node): Node, query: Query) -> Result<Json<Value>, HttpError> 
     })
 }
 
-/// Those whose state has one of the names that the query gives.
+/// Lists the stores whose state name is in the query.
 async fn check(State(node): Node, query: Query) -> Result<Json<Value>, HttpError> {
     const STATES: [&str; 5] = ["Up", "Offline", "Tombstone", "Disconnected", "Down"];
     let asked = query.texts("state");
@@ -86,7 +87,7 @@ async fn progress(State(node): Node, query: Query) -> Result<Json<Value>, HttpEr
     let count = removals.len() as f64;
     let left = removals.iter().map(|removal| removal.left).max().flatten();
     let all_move = removals.iter().all(|removal| removal.left.is_some());
-    // What does not move will never be done.
+    // A removal that makes no progress never finishes.
     let left_seconds = left.filter(|_| all_move).map_or(f64::from(f32::MAX), |t| t.as_secs_f64());
     let mut page = json!({
         "action": "removing",
@@ -109,7 +110,7 @@ async fn by_id(State(node): Node, Path(id): Path<String>) -> Result<Json<Value>,
     Ok(Json(page(&node, &store, &load, &settings)))
 }
 
-/// What keeps a store from having its share.
+/// Explains why a store does not have its share.
 async fn why(State(node): Node, Path(id): Path<String>) -> Result<Json<Value>, HttpError> {
     let id = StoreId(number("store id", &id)?);
     let now = node.host.now();
@@ -162,7 +163,8 @@ pub(super) fn no_such_store(id: StoreId) -> HttpError {
 
 fn page(node: &ShownNode, store: &StoreInfo, load: &StoreLoad, settings: &StoreSettings) -> Value {
     let now = node.host.now();
-    // What was heard before this placement driver began says nothing of the store as it is.
+    // A heartbeat from before this placement driver began says nothing about the store's current
+    // state.
     let silent_ms = now.since(store.heard_at).as_millis() as u64;
     let heard_ms = store.stats.as_ref().map(|_| node.host.wall_ms().saturating_sub(silent_ms));
     let status = status(store, load, settings, heard_ms);

@@ -1,4 +1,4 @@
-//! What a request says beside its path: the query, numbers in the path, a body of JSON.
+//! Parsing of request input: the query, numbers in the path, a JSON body.
 //!
 //! Keys are bytes, so a query is decoded to bytes; axum's own decoding wants text.
 
@@ -56,13 +56,13 @@ impl Query {
         }
     }
 
-    /// All values with this name.
+    /// Every value of the parameter `name`.
     pub(super) fn texts(&self, name: &str) -> Vec<String> {
         let values = self.0.iter().filter(|(of, _)| of == name.as_bytes());
         values.map(|(_, value)| String::from_utf8_lossy(value).into_owned()).collect()
     }
 
-    /// The same as numbers.
+    /// Every value of the parameter `name`, as numbers.
     pub(super) fn numbers<N: std::str::FromStr>(&self, name: &str) -> Result<Vec<N>, HttpError> {
         self.texts(name).iter().map(|value| number(name, value)).collect()
     }

@@ -27,7 +27,7 @@ use super::{Node, ShownNode, text};
 /// A store that does not answer in this time is too busy to be looked at.
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Reading a region through may take long; whoever asks may go away earlier.
+/// Reading a whole region may take long; the client may disconnect earlier.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(super) fn routes() -> Router<Arc<ShownNode>> {
@@ -63,7 +63,7 @@ async fn compact(State(node): Node, Path(id): Path<String>) -> Result<Json<Value
 
 async fn inspect(node: &ShownNode, id: RegionId) -> Result<Option<ReplicaStatus>, HttpError> {
     let (send, receive) = oneshot::channel();
-    // Whoever waited may have gone away.
+    // The waiting client may have disconnected.
     let reply = InspectReply::new(move |status| drop(send.send(status)));
     node.store.request(ShardInput::Inspect(Inspection { region_id: id, reply }));
     match tokio::time::timeout(INSPECT_TIMEOUT, receive).await {

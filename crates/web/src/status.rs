@@ -1,4 +1,4 @@
-//! Pages about this node: what it is, whether it serves, how many regions it holds.
+//! Pages about this node: identity, readiness, and region count.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
-//! What the page shows, as one answer: made where the placement driver runs, from its memory.
+//! The page's data as a single response, built from the placement driver's memory on its node.
 //!
-//! What it costs depends on the number of stores and not on that of regions: of these the busiest
-//! are named, and the heat map has as many cells whatever their number. The page asks for the map
-//! now and then only (`?heat`).
+//! The cost depends on the number of stores, not of regions: only the busiest regions are listed,
+//! and the heat map's size does not grow with the region count. The page requests the map only
+//! occasionally (`?heat`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,11 +33,11 @@ const DONE_MAX: usize = 5;
 /// Stores whose trouble is told in words.
 const TROUBLED_MAX: usize = 4;
 
-/// What is taken out of the placement driver.
+/// The data copied out of the placement driver.
 struct Taken {
     stores: Vec<StoreInfo>,
     loads: BTreeMap<StoreId, StoreLoad>,
-    /// What is wrong with some of the stores.
+    /// The problems of troubled stores.
     reasons: BTreeMap<StoreId, Vec<String>>,
     regions: usize,
     goals: Vec<Record>,
@@ -113,7 +113,7 @@ fn shown_regions(placement: &Placement, also: impl Iterator<Item = u64>) -> Vec<
     regions
 }
 
-/// What schedulers compare regions by: keys and KiB.
+/// The measure by which schedulers compare regions: keys and KiB.
 fn work(rate: &Flow) -> u64 {
     rate.written_keys + rate.read_keys + (rate.written_bytes + rate.read_bytes) / 1_024
 }
@@ -174,7 +174,7 @@ fn orders(taken: &Taken) -> Vec<Value> {
 }
 
 fn record(record: &Record) -> Value {
-    // What was ordered for it says no more than the goal itself.
+    // A detail that only names the order adds no information to the goal.
     let waits = Some(&record.detail).filter(|text| !text.starts_with("ordered"));
     json!({
         "region": record.region_id.0,

@@ -1,9 +1,9 @@
-//! What the placement driver does, in words for people.
+//! Human-readable descriptions of the placement driver's actions.
 
 use ::placement::{Goal, Order, Step};
 use base::{PeerChange, StoreId};
 
-/// What is to become of a region.
+/// Describes the goal for a region.
 pub(super) fn goal(goal: &Goal) -> String {
     match goal {
         Goal::AddPeer(to) | Goal::AddLearner(to) => format!("copy to store {to}"),
@@ -25,7 +25,7 @@ fn list(stores: &[StoreId]) -> String {
     stores.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// What a leader was told to do.
+/// Describes an order to a leader.
 pub(super) fn order(order: &Order) -> String {
     let changes = match &order.step {
         Step::TransferLeader(to) => return format!("lead on store {}", to.store_id),
