@@ -16,7 +16,7 @@ const BROKEN_MAX: usize = 5;
 /// Seeds after which a kind of fault that never happened is a failure of the run.
 const WHOLE_RUN: u64 = 300;
 
-/// What was asked for.
+/// The parsed command line.
 struct Command {
     seeds: Range<u64>,
     jobs: u64,
@@ -24,7 +24,7 @@ struct Command {
     calm: bool,
     twice: bool,
     minimise: bool,
-    /// Its seeds, as it says.
+    /// The scenario to run, which also gives the default seeds.
     scenario: Option<Scenario>,
     options: Options,
 }
@@ -40,7 +40,7 @@ pub fn run(arguments: &[String]) -> Result<bool, String> {
 
 impl Command {
     fn parse(arguments: &[String]) -> Result<Self, String> {
-        // What the others change.
+        // `--scenario` and `--calm` come first: they set the defaults for the remaining flags.
         let named = arguments.iter().position(|argument| argument == "--scenario");
         let named = named.and_then(|at| arguments.get(at + 1));
         let scenario = named.map(|name| find_scenario(name)).transpose()?;
@@ -122,7 +122,7 @@ impl Command {
     }
 }
 
-/// What happens where no flag says otherwise.
+/// The options before flags override them.
 fn usual(calm: bool, scenario: Option<&Scenario>) -> Options {
     match scenario {
         Some(scenario) => scenario.options.clone(),
@@ -131,7 +131,7 @@ fn usual(calm: bool, scenario: Option<&Scenario>) -> Options {
     }
 }
 
-/// The scenario of that name, or the only one whose name contains it.
+/// Finds a scenario by exact name, or by a substring that matches a single name.
 fn find_scenario(name: &str) -> Result<Scenario, String> {
     let mut found = scenarios::all();
     found.retain(|scenario| scenario.name.contains(name));
@@ -158,7 +158,7 @@ fn range(text: &str) -> Result<Range<u64>, String> {
     }
 }
 
-/// What the seeds of one thread came to.
+/// The results of one thread's seeds.
 #[derive(Default)]
 struct Tally {
     totals: Totals,
@@ -374,7 +374,7 @@ pub fn run_mutations(part: Option<&str>, limit: Option<Duration>) -> bool {
     all
 }
 
-/// Prints a line. Whoever reads it may have read enough.
+/// Prints a line. Errors are ignored: the reader may have closed the pipe.
 fn tell(line: fmt::Arguments<'_>) {
     let _ = writeln!(io::stdout(), "{line}");
 }

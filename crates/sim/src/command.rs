@@ -54,7 +54,7 @@ pontoon-sim mutations [raft|cluster|NAME] [SECONDS]
   mutations       the checks find each rule that is made to be broken (only in builds with the
                   feature `mutations`); there --break NAME breaks one in any run of seeds";
 
-/// What `raft` was asked to do.
+/// The parsed arguments of `raft`.
 struct RaftCommand {
     seeds: Range<u64>,
     minutes: Option<u64>,
@@ -184,7 +184,7 @@ fn run_mutations() -> bool {
     all
 }
 
-/// Prints a line. Whoever reads it may have read enough.
+/// Prints a line. Errors are ignored: the reader may have closed the pipe.
 fn tell(line: fmt::Arguments<'_>) {
     let _ = writeln!(io::stdout(), "{line}");
 }

@@ -6,7 +6,7 @@ use std::panic::{self, AssertUnwindSafe, PanicHookInfo};
 use std::sync::Once;
 
 thread_local! {
-    /// What the panic of a run on this thread said; `None` outside of a run.
+    /// The failure from the panic of a run on this thread; `None` outside of a run.
     static SAID: RefCell<Option<Broken>> = const { RefCell::new(None) };
 }
 
@@ -17,7 +17,7 @@ static HOOK: Once = Once::new();
 pub struct Broken {
     /// The seed.
     pub seed: u64,
-    /// The rule and what broke it.
+    /// The broken rule, and the details of the violation.
     pub what: String,
     /// Where that was found, as `file:line`.
     pub place: String,
@@ -67,7 +67,7 @@ fn note(info: &PanicHookInfo<'_>) -> bool {
     SAID.with_borrow_mut(|said| {
         let Some(broken) = said else { return false };
         let what = info.payload_as_str().unwrap_or("a panic without words");
-        // What `assert_eq` says comes before what we say.
+        // `assert_eq` puts its own prefix before the message.
         let equal = what.strip_prefix("assertion `left == right` failed: ");
         broken.what = equal.unwrap_or(what).to_owned();
         broken.place = info

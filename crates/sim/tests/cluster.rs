@@ -55,7 +55,7 @@ fn runs_repeat() {
     assert_ne!(hash(1), hash(2));
 }
 
-/// Whoever looks changes nothing: the hash names the run.
+/// Tracing does not change a run: the hash identifies the run.
 #[test]
 fn a_run_is_the_same_when_it_is_traced() {
     let options = |trace| Options {

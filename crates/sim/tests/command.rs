@@ -1,4 +1,4 @@
-//! What `./x sim` runs, as whoever looks for a bug calls it.
+//! The command line of `./x sim`, as a developer uses it to find a bug.
 
 use std::collections::BTreeSet;
 use std::process::{Command, Output};

@@ -9,25 +9,25 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Anomaly, Kind, Outcome};
 
-/// One wish of a client.
+/// A transfer that a client attempted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transfer {
-    /// Names its receipt.
+    /// Identifies the transfer's receipt.
     pub id: u64,
-    /// From where.
+    /// The source account.
     pub from: u64,
-    /// To where.
+    /// The target account.
     pub to: u64,
-    /// How much.
+    /// The amount moved.
     pub amount: i64,
-    /// What its client knows.
+    /// The outcome as known to the client.
     pub outcome: Outcome,
 }
 
 /// The accounts as one snapshot has them.
 pub type Balances = BTreeMap<u64, i64>;
 
-/// All that one snapshot has.
+/// The contents of the bank in one snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Bank {
     /// The accounts.
@@ -36,7 +36,7 @@ pub struct Bank {
     pub index: Balances,
 }
 
-/// Whether the index says of each account what the account says.
+/// Checks that the index and the accounts agree on every balance.
 pub fn check_index(found: &Bank) -> Result<(), Anomaly> {
     if found.index == found.accounts {
         return Ok(());

@@ -6,18 +6,18 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-/// Why one point is before another.
+/// The reason for an edge between two points.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Why {
-    /// It reads before it commits.
+    /// A transaction reads before it commits.
     Within,
-    /// The next version was written by.
+    /// The later transaction wrote the next version.
     Write,
-    /// Its version was read by.
+    /// The later transaction read the version that the earlier transaction wrote.
     Read,
-    /// The version it read was overwritten by.
+    /// The later transaction overwrote the version that the earlier transaction read.
     Overwritten,
-    /// It was acknowledged before the other one began.
+    /// The earlier transaction was acknowledged before the later transaction began.
     Time,
 }
 
@@ -58,7 +58,8 @@ impl Graph {
         best
     }
 
-    /// What is left when points that nothing comes before, or after, are taken away, and so on.
+    /// The points that remain after repeatedly removing points without a predecessor or without a
+    /// successor.
     fn in_circles(&self, kinds: &[Why]) -> BTreeSet<Point> {
         let forward = |point: Point| {
             self.next[point].iter().filter(|(_, why)| kinds.contains(why)).map(|(to, _)| *to)

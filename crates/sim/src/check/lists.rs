@@ -21,15 +21,15 @@ pub struct Figures {
     pub versions: u64,
 }
 
-/// Who appended a number.
+/// The transaction that appended a number.
 #[derive(Clone, Copy)]
 struct Writer {
     id: Id,
-    /// The last one of its transaction to this list.
+    /// Whether the number is the transaction's last append to this list.
     is_last: bool,
 }
 
-/// A list as a transaction found it, without what it appended itself.
+/// A list as a transaction read it, without the transaction's own appends.
 struct Found<'a> {
     id: Id,
     list: ListId,
@@ -42,7 +42,7 @@ struct Checker<'a> {
     found: Vec<Found<'a>>,
     /// The longest version of each list.
     orders: BTreeMap<ListId, &'a [u64]>,
-    /// What anybody found of whom.
+    /// Transactions with an append that some read observed.
     observed: BTreeSet<Id>,
 }
 
@@ -86,7 +86,7 @@ fn writers(txns: &[Txn]) -> BTreeMap<(ListId, u64), Writer> {
 }
 
 impl<'a> Checker<'a> {
-    /// A transaction sees what it did, and what it saw before.
+    /// Checks that a transaction sees its own appends and the results of its earlier reads.
     fn look_inside(&mut self) -> Result<(), Anomaly> {
         for (id, txn) in self.txns.iter().enumerate() {
             let mut own: BTreeMap<ListId, Vec<u64>> = BTreeMap::new();
@@ -117,7 +117,8 @@ impl<'a> Checker<'a> {
         Ok(())
     }
 
-    /// What is found was appended once, by somebody who committed, and is all that he appended.
+    /// Checks that every number read was appended once, by a committed transaction, and that the
+    /// read includes all appends of that transaction to the list.
     fn look_at_versions(&mut self) -> Result<(), Anomaly> {
         for Found { id, list, values } in &self.found {
             let mut seen = BTreeSet::new();
@@ -247,7 +248,7 @@ struct Points {
     of: Vec<(Point, Point)>,
     /// Where each list was found as it was.
     found: Vec<Point>,
-    /// Whose each point is; those of the order of time are nobody's.
+    /// The transaction of each point; points of the real-time order belong to no transaction.
     owners: Vec<Id>,
 }
 
@@ -320,7 +321,7 @@ impl Points {
                 let to = self.reading(checker, pair[1]);
                 self.graph.before(from, to, Why::Write);
             }
-            // What nobody found comes after everything that somebody found.
+            // Appends that no read observed come after all observed appends.
             let Some(last) = writers.last() else { continue };
             for id in unseen(checker, *list) {
                 if id != *last {
@@ -380,7 +381,7 @@ impl Points {
         self.add_newest(checker);
     }
 
-    /// Who reads the newest version of a list hangs on those alone who appended to it.
+    /// A read of the newest version of a list is ordered only after the writers of that list.
     fn add_newest(&mut self, checker: &Checker<'_>) {
         for Found { id, list, .. } in &checker.found {
             let txn = &checker.txns[*id];
@@ -402,7 +403,7 @@ fn reads_only(txn: &Txn) -> bool {
     txn.acts.iter().all(|act| matches!(act, Act::Read(..)))
 }
 
-/// Who appended to a list, certainly, what nobody found.
+/// Committed transactions with an append to the list that no read observed.
 fn unseen(checker: &Checker<'_>, list: ListId) -> Vec<Id> {
     let order = checker.orders[&list];
     let of_list = checker.writers.range((list, 0)..=(list, u64::MAX));

@@ -20,40 +20,40 @@ use std::fmt;
 
 use base::Instant;
 
-/// What a client knows of how its transaction ended.
+/// The outcome of a transaction as known to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It was told "committed".
+    /// The client was told "committed".
     Committed,
     /// The transaction has written nothing: the client was told so, or made sure.
     Failed,
-    /// Nobody answered.
+    /// The client got no answer.
     Unknown,
 }
 
 /// As of when a transaction reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Style {
-    /// As of its start, and it commits only if nobody has written its keys since.
+    /// Reads as of its start, and commits only if no other transaction has written its keys since.
     Snapshot,
     /// As of a timestamp of its own choice, which may be long before it began.
     Stale,
-    /// One list, without a timestamp, as it was last committed: whoever is about to commit it may
-    /// have done so already at a timestamp that others have passed. So it is promised to be new for
-    /// this list, and nothing about others.
+    /// Reads the last committed version of one list, without a timestamp. A commit in progress may
+    /// already have a timestamp that other transactions have passed, so the read is guaranteed to
+    /// be fresh for this list only.
     Newest,
-    /// It locks each key before it reads it. That all its locks were there until it ended is known
-    /// only if it wrote something and committed.
+    /// Takes a lock on a key before the read. The locks are known to have lasted until the end only
+    /// if the transaction wrote and committed.
     Locking,
 }
 
 /// A list, by number.
 pub type ListId = u64;
 
-/// What a transaction did with a list.
+/// An operation of a transaction on a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Act {
-    /// It read the whole list.
+    /// Reads the whole list.
     Read(ListId, Vec<u64>),
     /// Appends a number that no other transaction appends to this list.
     Append(ListId, u64),
@@ -62,15 +62,15 @@ pub enum Act {
 /// A transaction as its client saw it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Txn {
-    /// Whose.
+    /// The client that ran the transaction.
     pub client: usize,
     /// The moment of its reads.
     pub style: Style,
-    /// Its acts, in their order.
+    /// The operations, in order.
     pub acts: Vec<Act>,
     /// The begin of the transaction.
     pub begun: Instant,
-    /// When its client knew how it ended, if it ever did.
+    /// When the client learned the outcome, if ever.
     pub ended: Option<Instant>,
     /// The outcome of the transaction.
     pub outcome: Outcome,
@@ -92,16 +92,16 @@ impl fmt::Display for Txn {
     }
 }
 
-/// What a history shows that must not be.
+/// The kinds of anomaly in a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// A number that no transaction appended.
     FromNowhere,
     /// A number that is there twice.
     Twice,
-    /// A transaction does not see what it did or saw before.
+    /// A transaction does not see its own writes or the results of its earlier reads.
     Internal,
-    /// A read of what was rolled back.
+    /// A read of a write that was rolled back.
     AbortedRead,
     /// A read of a version in the middle of a transaction.
     IntermediateRead,

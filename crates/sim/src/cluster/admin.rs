@@ -26,25 +26,25 @@ const REGIONS_MAX: usize = 24;
 /// Keys that are drawn until one lies in a region.
 const KEY_DRAWS: usize = 8;
 
-/// What is asked for.
+/// The kinds of admin request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AdminKind {
     /// A region is cut.
     Split,
-    /// Its members change.
+    /// The members of a region change.
     Change,
-    /// Another one leads.
+    /// Leadership moves to another replica.
     Transfer,
-    /// It becomes a part of its neighbour.
+    /// A region is merged into its neighbour.
     Merge,
-    /// Its replicas are compared.
+    /// The replicas of a region are compared.
     Check,
-    /// It is closed for a flashback, for a while.
+    /// A region is closed for a flashback, for a while.
     Flashback,
 }
 
 impl AdminKind {
-    /// All of them.
+    /// Every kind of request.
     pub const ALL: [Self; 6] =
         [Self::Split, Self::Change, Self::Transfer, Self::Merge, Self::Check, Self::Flashback];
 
@@ -230,13 +230,14 @@ impl World {
         self.change_peers(slot, view, changes);
     }
 
-    /// Whoever may lose a store for good must not be left with too few replicas elsewhere.
+    /// Whether the run may lose a store for good. Membership changes must then leave enough
+    /// replicas on other stores.
     pub(crate) fn is_careful(&self) -> bool {
         self.plan.faults.iter().any(|fault| fault.loses_stores())
     }
 
-    /// A reader stands still for long. Often the replica that it reads goes meanwhile, or leads no
-    /// more.
+    /// Called when a reader stalls for long. Often removes the replica being read, or transfers its
+    /// leadership.
     pub(crate) fn meanwhile(&mut self, slot: Slot, read: &RegionView) {
         let may = |kind| self.plan.options.admin.contains(&kind);
         let change = may(AdminKind::Change);
@@ -391,13 +392,13 @@ impl World {
         let to = peers[self.prng.below(peers.len() as u64) as usize].id;
         self.transfer_to(slot, view, to);
         if self.prng.one_in(2) {
-            // Who comes back has missed what happened meanwhile.
+            // Hand leadership back: the old leader has missed the events in between.
             let soon = ms(20 + self.prng.below(400));
             self.queue.after(soon, Event::HandOver(view.region.id, view.peer.id));
         }
     }
 
-    /// Whoever leads the region hands over to `to`, if it is a member.
+    /// Makes the region's current leader hand over to `to`, if that peer is a member.
     pub(crate) fn hand_over(&mut self, region: RegionId, to: PeerId) {
         let led = self.nodes.iter().enumerate().find_map(|(slot, node)| {
             let view = node.views()?.get(region)?;

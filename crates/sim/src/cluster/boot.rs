@@ -1,7 +1,7 @@
-//! How a node starts: who it is, what it finds, the first region, and that the cluster hears of it.
+//! The start of a node: its identity, the data on its disk, the first region, and its registration
+//! with the cluster.
 //!
-//! The steps are those of a node of production, in its order, and each of them may be the last one
-//! before a crash.
+//! The steps and their order are the same as in production, and a crash may follow any step.
 
 use std::collections::BTreeSet;
 

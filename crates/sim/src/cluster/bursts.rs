@@ -1,19 +1,20 @@
-//! Admin requests that come together, or again and again: what one of them began is not known
-//! everywhere when the next one comes. And what meets a region that is half done with something.
+//! Admin requests that come together or repeatedly, so that a request arrives before every node
+//! knows the effect of the previous request. Also requests and faults that hit a region in the
+//! middle of an operation.
 //!
-//! | burst | what it does |
+//! | burst | effect |
 //! | --- | --- |
 //! | crowd | a few requests for one region and its neighbours within a moment |
-//! | on and off | a merge whose target changes meanwhile: it is off; then again, until it is done |
-//! | come and go | a region moves, is cut before the new member has anything, and parts move on |
+//! | on and off | a merge is called off as its target changes, then retried until done |
+//! | come and go | a region moves, splits before the new member has data, and parts move on |
 //!
-//! | half done | what meets it |
+//! | operation in progress | interference |
 //! | --- | --- |
-//! | a node has what changes a region, and not heard of its commit | it hears nothing, or ends |
+//! | a node has a region change but not its commit | the node stops receiving, or crashes |
 //! | a snapshot was made, or its files were damaged | a crowd |
-//! | a member waits for a snapshot, on and on | a merge, into somebody who is slow |
-//! | a cut of a region is proposed, and its leader applies nothing for a while | a merge of it |
-//! | a log takes long to be durable | merges of what is led there |
+//! | a member keeps waiting for a snapshot | a merge into a slow region |
+//! | a split is proposed, and the leader applies nothing for a while | a merge of the region |
+//! | a log is slow to become durable | merges of the regions led on that node |
 
 use std::sync::Arc;
 
@@ -111,7 +112,7 @@ impl World {
             return;
         }
         if self.plan.faults.contains(&Fault::CutOneWay) && self.prng.one_in(2) {
-            // What it says about it is heard.
+            // Cut inbound links only: the node's response still arrives.
             let others = (0..self.nodes.len()).filter(|other| *other != slot);
             self.cut_links(others.map(|other| (other, slot)).collect());
         } else {
@@ -119,7 +120,7 @@ impl World {
         }
     }
 
-    /// What is asked of a region meets members that wait for a snapshot.
+    /// Sometimes sends a crowd of admin requests to a region while members wait for a snapshot.
     pub(crate) fn job_done(&mut self, result: &ShardInput) {
         let (region, times) = match result {
             ShardInput::SnapshotBuilt { region_id, .. } => (*region_id, MADE),
@@ -288,7 +289,7 @@ impl World {
         }
     }
 
-    /// Nobody hears the node for a while.
+    /// Cuts the node off in both directions for a while.
     pub(crate) fn cut_off(&mut self, slot: Slot) {
         if self.healing {
             return;
@@ -303,7 +304,7 @@ impl World {
         self.queue.after(after, Event::Mend(Mend::Cut(links)));
     }
 
-    /// Who leads the region.
+    /// The node and the view of the region's leader.
     pub(crate) fn leader_of(&self, region: RegionId) -> Option<(Slot, Arc<RegionView>)> {
         self.nodes.iter().enumerate().find_map(|(slot, node)| {
             let view = node.views()?.get(region)?;
@@ -312,8 +313,9 @@ impl World {
     }
 }
 
-/// If the entry changes the region itself: of how many of its kind one is awkward. As a
-/// `RaftCmdRequest` it has a header, and behind it either writes or an admin request.
+/// If the entry changes the region itself, returns `n`: one in `n` such entries leaves its receiver
+/// in doubt. The entry is a `RaftCmdRequest`: a header, followed by either writes or an admin
+/// request.
 fn change_of(entry: &Entry) -> Option<u64> {
     /// Begins the admin request.
     const ADMIN: u8 = (3 << 3) | 2;

@@ -61,7 +61,7 @@ const PAST_INTERVAL: Duration = Duration::from_millis(500);
 /// Between two questions for the safe point: no request may take as long.
 const SAFE_POINT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What a running store serves.
+/// The services of a running store.
 pub(crate) struct Calls {
     service: Arc<KvService>,
     txn: TxnService,
@@ -69,21 +69,21 @@ pub(crate) struct Calls {
     link: PlacementLink,
     /// Where the service hears which regions are led here.
     leading: mpsc::UnboundedSender<LeaderEvent>,
-    /// What clients ask the placement driver, should it run here.
+    /// The placement driver's service for clients, in case the driver runs here.
     pd: Arc<PdService>,
-    /// Where the reporter hears what is to be told.
+    /// The queue of reports for the reporter.
     reports: mpsc::UnboundedSender<Report>,
     /// Whether the placement driver took the last heartbeat of the store.
     accepted: watch::Receiver<bool>,
     next: NextRequest,
-    /// What clients asked and is not begun yet: it may travel in one message.
+    /// Client requests that have not begun yet and may travel in one message.
     waiting: Waiting,
-    /// Streams end when it is gone.
+    /// Streams end when this sender is dropped.
     open: watch::Sender<bool>,
     _lock_waits: LockWaits,
 }
 
-/// Replies that are about to leave, each with its node and the life of that.
+/// Replies that are about to leave, each with its node and the node's life.
 #[derive(Clone, Default)]
 pub(crate) struct Served(Arc<Mutex<Vec<Answer>>>);
 
@@ -108,7 +108,7 @@ struct NodeMachine {
     stamp_step_ms: u64,
 }
 
-/// What a seed decides of a node's service.
+/// The settings of a node's service that the seed decides.
 struct ServicePlan {
     txn: Option<TxnPlan>,
     settings: Settings,
@@ -210,7 +210,7 @@ impl Calls {
         self.store.shared_views()
     }
 
-    /// What is left of the start once the replicas run.
+    /// The steps of the start that remain once the replicas run.
     pub(crate) fn start_up(&self, record: metapb::Store) -> StartUp {
         let link = self.link.clone();
         let accepted = self.accepted.clone();
@@ -222,7 +222,7 @@ impl Calls {
         self.link.host()
     }
 
-    /// What clients ask it.
+    /// The placement driver's service for clients.
     pub(crate) fn pd(&self) -> &Arc<PdService> {
         &self.pd
     }
@@ -243,7 +243,7 @@ impl Calls {
         let _ = self.reports.send(report);
     }
 
-    /// What is known of safe points.
+    /// The garbage collection state, with the known safe points.
     pub(crate) fn gc(&self) -> &Gc {
         self.store.gc()
     }
@@ -427,7 +427,7 @@ impl World {
         self.executor.answer(leaf, found.map(|_| Reply::Done));
     }
 
-    /// Another store's leaders claim something.
+    /// Checks the claims of another store's leaders and answers the call.
     pub(crate) fn check_claims(
         &mut self,
         slot: Slot,
@@ -452,7 +452,7 @@ impl World {
         self.answer(slot, caller, id, Reply::Detected(found));
     }
 
-    /// What tasks of the node asked of its store goes to the shard.
+    /// Passes the store requests of the node's tasks to the shard.
     pub(crate) fn take_requests(&mut self, slot: Slot) {
         while let Some(request) = self.nodes[slot].core().and_then(|core| (core.calls.next)()) {
             self.totals.read_indexes += u64::from(matches!(request, ShardInput::ReadIndex(_)));
@@ -472,7 +472,7 @@ impl World {
         }
     }
 
-    /// The service computed this from what it read in one term.
+    /// Records a proposal that the service computed from reads in one term.
     fn note_computed(&mut self, slot: Slot, proposal: Proposal) -> Proposal {
         let term = proposal.only_in_term.unwrap_or_default();
         for write in proposal.writes.iter() {
@@ -496,7 +496,7 @@ impl World {
         self.queue.after(delay, Event::Work(slot, life, work));
     }
 
-    /// Runs such work.
+    /// Runs blocking work of a node, or postpones the work while the node is paused.
     pub(crate) fn work(&mut self, slot: Slot, work: Work) {
         let paused = self.nodes[slot].paused_until;
         if paused > self.now() {
@@ -532,7 +532,7 @@ fn start_reports(
     (reports, accepted, tasks)
 }
 
-/// What clients ask the placement driver, and the task that writes etcd's keys.
+/// Creates the placement driver's service for clients, and the task that writes etcd's keys.
 fn start_pd(host: &PlacementHost, closed: &watch::Receiver<bool>) -> (Arc<PdService>, Task) {
     let (desk, clerk) = EtcdDesk::open(host.clone());
     let etcd = Etcd::new(desk, Arc::new(NoMembers), closed.clone());

@@ -1,16 +1,16 @@
-//! What must hold after every step.
+//! Invariants that must hold after every step.
 //!
-//! After each turn of a shard: one leader a term; nobody has a lease of an earlier term, or one on
-//! keys that were cut off, when it is elected. After some turns: no key has two leases; views and
-//! range map name the same regions, none of which overlap.
+//! After each turn of a shard: a term has one leader; when a leader is elected, no replica holds a
+//! lease of an earlier term, or a lease on keys that were split off. After some turns: no key has
+//! two leases; views and range map name the same regions, and these regions do not overlap.
 //!
 //! When entries go to an applier: a position of the log holds one entry on all stores (log
 //! matching, state machine safety).
 //!
-//! After turns of an applier and at each start: descriptor and data are what the log says at the
-//! applied index (`model` executes it), and the same on every store that ever stood there: running,
-//! restarted, after a power loss, from a snapshot. Of a region that merges all members have the log
-//! that its merge counts on, and keep its end, and nobody copies it.
+//! After turns of an applier and at each start: descriptor and data match the log at the applied
+//! index (`model` executes the log), and are equal on every store that ever reached that index:
+//! running, restarted, after a power loss, from a snapshot. While a region merges, all members have
+//! the log that the merge counts on and keep the end of that log, and the region is not copied.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -41,13 +41,13 @@ pub(crate) struct Checks {
     collects: bool,
     turns: u64,
     leaders: BTreeMap<(RegionId, Term), PeerId>,
-    /// What the views of each node showed when one of them had last changed.
+    /// For each node, a summary of the views as of their last change.
     looks: Vec<Look>,
     entries: BTreeMap<RegionId, BTreeMap<Index, u64>>,
     states: BTreeMap<(RegionId, Index), (u64, Slot)>,
     /// How far stores have applied regions, as they told.
     applied: BTreeMap<(StoreId, RegionId), Index>,
-    /// The last snapshots that stores took in.
+    /// The index of the last snapshot that each store installed for a region.
     installed: BTreeMap<(StoreId, RegionId), Index>,
     model: Model,
     pub(crate) promises: Promises,
@@ -55,20 +55,20 @@ pub(crate) struct Checks {
     pub(crate) leases_compared: u64,
 }
 
-/// What there is to know of the views of a node until one of them changes.
+/// A summary of a node's views, valid until a view changes.
 #[derive(Default)]
 struct Look {
-    /// In which life of its process it was, and after how many changes.
+    /// The life of the process and the count of changes when the summary was made.
     at: (u64, u64),
-    /// The leaders, all of which are among those that are known.
+    /// The leaders on the node, already recorded in `leaders`.
     led: Vec<(RegionId, Term, PeerId)>,
-    /// Who may have a lease.
+    /// The views of replicas that may hold a lease.
     serving: Vec<Arc<RegionView>>,
-    /// They were compared with the range map.
+    /// Whether the views were compared with the range map.
     has_ranges: bool,
 }
 
-/// A number for some bytes. Not for strangers.
+/// Mixes bytes into a hash. Not safe for untrusted input.
 pub(crate) fn mix(hash: u64, bytes: &[u8]) -> u64 {
     let add = |hash: u64, word: u64| {
         let hash = (hash ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -89,7 +89,7 @@ fn end_is_durable(region: RegionId, end: &End, nodes: &[Node]) {
     for peer in &end.peers {
         let node = nodes.iter().find(|node| node.store_id == Some(peer.store_id));
         let core = node.and_then(|node| node.process.as_ref()?.core.as_ref());
-        // Of one that does not run it is seen when it starts.
+        // A stopped node is checked when it starts.
         let Some(core) = core else { continue };
         let last = core.log.last_index(region);
         let counted = end.min_index;
@@ -117,8 +117,8 @@ fn check_no_lease(now: Instant, elected: &RegionView, nodes: &[Node]) {
         for held in views.all().into_iter().filter(|held| held.has_lease(local)) {
             let same = held.region.id == region.id && held.term < term;
             let system = held.region.id.is_system() || region.id.is_system();
-            // Whoever was cut off or taken over has a higher version; who lags behind a merge
-            // may be elected, and reads nothing.
+            // A region has a higher version after a split or a merge. A replica that lags behind a
+            // merge may be elected, but serves no reads.
             let older = held.region.epoch.version < region.epoch.version;
             let other = held.region.id != region.id && !system && older;
             let meets = same || (other && held.region.range.overlaps(&region.range));
@@ -198,7 +198,7 @@ impl Checks {
             if led.get(at - 1) == Some(&leads) {
                 return;
             }
-            // Whatever follows in the list was of others.
+            // The rest of the cached list is out of date.
             led.truncate(at - 1);
             led.push(leads);
             match self.leaders.get(&(region, term)) {
@@ -294,8 +294,8 @@ impl Checks {
         }
     }
 
-    /// What was taken over had been applied up to the entry that began the merge, the last one
-    /// that it began: on each store by itself.
+    /// Checks on each store that the source of a merge was applied up to the entry that began its
+    /// last merge.
     fn ends_where_its_log_does(&mut self, node: &Node, out: &ApplyOutbox) {
         let Some(store) = node.store_id else { return };
         for applied in &out.applied {
@@ -315,7 +315,7 @@ impl Checks {
         }
     }
 
-    /// A region that merges keeps the end of its log, for those who lack it.
+    /// Checks that a merging region keeps the end of its log for replicas that lack those entries.
     fn end_is_kept(&self, node: &Node, applied: &Applied) {
         let id = applied.region_id;
         let end = self.model.end(id).filter(|end| applied.index >= end.commit);
@@ -360,7 +360,8 @@ impl Checks {
         }
     }
 
-    /// What the store holds of a region, at the index where it stands.
+    /// Compares the store's state of a region at the applied index with the model and with other
+    /// stores.
     fn compare(&mut self, slot: Slot, machine: &Machine, id: RegionId) {
         let Some((region, applied)) = region_on_disk(machine, id) else { return };
         let hash = hash_region(machine, &region, self.collects);
@@ -415,7 +416,7 @@ fn merges_since(snapshot: &dyn Snapshot, id: RegionId) -> Option<Index> {
     record.merge_state.filter(|_| waits).map(|merge| merge.commit)
 }
 
-/// What comes first in a [`raft_serverpb::RegionLocalState`]; the rest is passed by.
+/// The first field of a [`raft_serverpb::RegionLocalState`]; decoding skips the rest.
 #[derive(Clone, PartialEq, Message)]
 struct LocalStateAlone {
     #[prost(enumeration = "raft_serverpb::PeerState", tag = "1")]

@@ -21,7 +21,7 @@ use super::world::{World, ms};
 /// Tries of one operation.
 const TRIES_MAX: u32 = 40;
 
-/// What a client is about.
+/// The state of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
     /// Between two operations.
@@ -38,7 +38,7 @@ enum State {
 pub(crate) struct Client {
     prng: Prng,
     state: State,
-    /// Grows with each thing that it waits for: what comes late is known by its number.
+    /// Incremented for every wait, so that a late reply is recognised by its number.
     step: u64,
     cache: BTreeMap<Bytes, (Region, Peer)>,
     ask: usize,
@@ -53,20 +53,20 @@ struct Current {
     tries: u32,
     /// A write was sent and may have taken effect.
     unsure: bool,
-    /// It reads from any replica.
+    /// Whether the read may go to any replica.
     anywhere: bool,
-    /// The largest timestamp that anybody had when this one was asked for.
+    /// The largest timestamp that any client had received when this operation began.
     floor: TimeStamp,
-    /// What a scan has found so far.
+    /// The pairs that a scan has found so far.
     pairs: Vec<(Bytes, Bytes)>,
     /// Where a scan, or the deletion of a range, goes on.
     from: Bytes,
-    /// What was sent last, and the keys of the region that it was sent to.
+    /// The last request sent, and the key range of the target region.
     sent: Option<(Op, KeyRange)>,
 }
 
 impl Current {
-    /// The last try had no effect. What was done before it stays.
+    /// Records that the last try had no effect. Earlier parts of the operation stay in effect.
     fn had_no_effect(&mut self) {
         let key = match &self.task.op {
             Op::DeleteRange { start, .. } => start,
@@ -75,7 +75,7 @@ impl Current {
         self.unsure = *key != self.from;
     }
 
-    /// Where it goes.
+    /// The key by which the request is routed.
     fn key(&self) -> &Bytes {
         match &self.task.op {
             Op::Scan { .. } | Op::DeleteRange { .. } => &self.from,
@@ -96,13 +96,13 @@ impl Client {
         self.state == State::Finished
     }
 
-    /// It does nothing of its own.
+    /// Makes the client run only the operations that a script gives.
     pub(crate) fn rest_until_told(&mut self) {
         self.workload.be_told();
         self.state = State::Finished;
     }
 
-    /// Its next operation is this.
+    /// Sets the client's next operation.
     pub(crate) fn say(&mut self, op: Op) {
         assert!(self.current.is_none(), "one thing after the other");
         self.workload.say(op);
@@ -371,7 +371,7 @@ impl World {
         self.rest(id);
     }
 
-    /// Nobody knows what becomes of the operation.
+    /// Abandons the operation with an unknown outcome.
     fn give_up(&mut self, id: usize) {
         let now = self.now();
         let client = &mut self.clients[id];
@@ -395,7 +395,7 @@ impl World {
 }
 
 impl Op {
-    /// What of it is left from `from` on, and sent to a region with these keys.
+    /// The part of the operation that remains from `from` on, for a region with the range `keys`.
     fn part(&self, from: &Bytes, keys: &KeyRange) -> Self {
         match self {
             Self::Scan { end, .. } => Self::Scan { start: from.clone(), end: end.clone() },

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use base::Instant;
 
-/// What the wall clocks show at the begin of a run, in milliseconds since 1970.
+/// The wall clock time at the start of a run, in milliseconds since 1970.
 const WALL_START_MS: u64 = 1_700_000_000_000;
 
 const MILLION: u64 = 1_000_000;
 
-/// `time * by / of`, rounded down. Both are about a million, so no step of it is too large.
+/// `time * by / of`, rounded down. `by` and `of` are about a million, so no step overflows.
 fn scale(time: u64, by: u64, of: u64) -> u64 {
     // Most clocks are right, and divisions are slow.
     if by == of { time } else { time / of * by + time % of * by / of }
@@ -25,9 +25,9 @@ pub(crate) struct Clock(Arc<Mutex<Clocks>>);
 struct Clocks {
     /// The process began at this true time.
     began: Instant,
-    /// What it has jumped ahead since.
+    /// The sum of the forward jumps since then.
     ahead: Duration,
-    /// How much faster than true time it runs, in millionths.
+    /// How much faster than true time the clock runs, in millionths.
     drift_ppm: i64,
     wall_offset_ms: i64,
     /// Where the wall clock stands still.
@@ -52,14 +52,14 @@ impl Clock {
         (clocks.began, clocks.ahead) = (now, Duration::ZERO);
     }
 
-    /// What the monotonic clock shows at the true time `now`.
+    /// The reading of the monotonic clock at the true time `now`.
     pub(crate) fn local(&self, now: Instant) -> Instant {
         let clocks = self.clocks();
         let passed = now.0 - clocks.began.0;
         Instant(scale(passed, clocks.speed(), MILLION)) + clocks.ahead
     }
 
-    /// The true time at which it will show `local`.
+    /// The true time at which the monotonic clock will show `local`.
     pub(crate) fn true_time(&self, local: Instant) -> Instant {
         let clocks = self.clocks();
         let passed = local.since(Instant::ZERO + clocks.ahead).as_nanos() as u64;
@@ -91,7 +91,7 @@ impl Clock {
 }
 
 impl Clocks {
-    /// What the monotonic clock shows after a million nanoseconds.
+    /// The nanoseconds that the monotonic clock advances in a million true nanoseconds.
     fn speed(&self) -> u64 {
         MILLION.checked_add_signed(self.drift_ppm).expect("no clock runs backwards")
     }

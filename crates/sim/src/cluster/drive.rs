@@ -124,7 +124,7 @@ impl World {
         self.outbox = Some(out).filter(|out| out.is_empty());
     }
 
-    /// What is left in `out` is of a process that has just ended.
+    /// Items left in `out` on return belong to a process that has just ended.
     fn drain_shard(&mut self, slot: Slot, out: &mut Outbox) {
         let life = self.nodes[slot].life;
         for message in out.send.drain(..) {

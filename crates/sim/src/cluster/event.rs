@@ -1,4 +1,4 @@
-//! What happens, and what is said between nodes and clients.
+//! The events of a run, and the messages between nodes and clients.
 
 use base::{KeyRange, RegionId, StoreId, TimeStamp};
 use bytes::Bytes;
@@ -37,20 +37,20 @@ impl Actor {
         [Self::Shard, Self::Log, Self::Applier, Self::Disk, Self::Build, Self::Check, Self::Range];
 }
 
-/// What a node does by the clock.
+/// The timers of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Timer {
     /// Go on with the start.
     Boot,
-    /// How much room is on the disk.
+    /// Check the free space on the disk.
     DiskWatch,
-    /// Is there something to collect?
+    /// Check for garbage to collect.
     Garbage,
-    /// Something is collected.
+    /// Run a step of garbage collection.
     Sweep,
 }
 
-/// Who calls.
+/// The origin of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Caller {
     Node(Slot, u64),
@@ -61,7 +61,7 @@ pub(crate) enum Caller {
     NodeTask(Slot),
 }
 
-/// Something that happens at a time.
+/// An event scheduled for a point in time.
 pub(crate) enum Event {
     Wake(Slot, u64, Actor),
     Raft(Slot, Box<RaftMessage>, Option<Box<SnapshotReader>>),
@@ -87,26 +87,26 @@ pub(crate) enum Event {
     Client(usize),
     Start(Slot, u64),
     Fault,
-    /// What a fault did comes to its end.
+    /// The effect of a fault ends.
     Mend(super::faults::Mend),
     Admin,
-    /// Something is to be done to a region that is led there.
+    /// An admin request for a region led on this node.
     AdminOn(Slot),
-    /// Something is to be done to this region.
+    /// An admin request for this region.
     AdminOf(RegionId),
-    /// It is to become a part of a neighbour; so many tries are left.
+    /// Merge the region into a neighbour, with the number of tries left.
     MergeAgain(RegionId, u8),
-    /// It is to be cut.
+    /// Split the region.
     CutRegion(RegionId),
     /// Parts of the region, which had this range, are to lose their learners on the store.
     Withdraw(RegionId, KeyRange, StoreId),
-    /// Nobody hears the node for a while.
+    /// Cut the node off for a while.
     CutOff(Slot),
-    /// Whoever leads the region hands over to this peer.
+    /// The region's current leader hands over to this peer.
     HandOver(base::RegionId, base::PeerId),
     /// A task of a transactional client goes on.
     Task(TaskId),
-    /// It slept long enough.
+    /// A task's sleep is over.
     Slept(LeafId),
     /// A transactional client ends.
     KillClient,
@@ -119,14 +119,14 @@ pub(crate) struct Reports {
     pub(crate) orders: mpsc::Sender<pdpb::RegionHeartbeatResponse>,
 }
 
-/// What is asked of a node.
+/// A request to a node.
 #[derive(Debug)]
 pub(crate) enum Request {
     /// Of nodes, for the placement driver.
     Placement(Box<PlacementCall>),
     /// Of a node, which reports its regions to the placement driver from now on.
     Reports(Reports),
-    /// Below this timestamp nobody reads any more.
+    /// Moves the safe point: no client reads below this timestamp any more.
     MoveSafePoint(TimeStamp),
     /// Of raw clients, for a store.
     Raw(Box<StoreRequest>),
@@ -134,7 +134,7 @@ pub(crate) enum Request {
     Store(Box<StoreRequest>),
     /// Of clients, for the placement driver.
     Driver(Box<PlacementRequest>),
-    /// Leaders say of themselves that they lead.
+    /// Claims of leadership, for the receiving store to confirm.
     Claims(Box<kvrpcpb::CheckLeaderRequest>),
     /// Waits for locks, for the detector.
     Detect(Box<DeadlockRequest>),
@@ -143,7 +143,7 @@ pub(crate) enum Request {
 /// The answer.
 #[derive(Debug)]
 pub(crate) enum Reply {
-    /// The placement driver, or whatever is asked, does not run here.
+    /// The placement driver, or the requested service, does not run here.
     NotLeader,
     Placement(Box<Result<PlacementAnswer, Failure>>),
     /// The store here takes reports.
@@ -157,11 +157,11 @@ pub(crate) enum Reply {
     Detected(Option<Vec<DeadlockResponse>>),
 }
 
-/// What a client gets.
+/// The result that a raw client receives.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum KvAnswer {
     Value(Option<Bytes>),
-    /// What is there, and up to where (not included; empty: to the end) was looked.
+    /// The pairs found, and the end of the scanned range (exclusive; empty means unbounded).
     Pairs(Vec<(Bytes, Bytes)>, Bytes),
     Done,
     /// The keys up to there are gone.
@@ -172,11 +172,11 @@ pub(crate) enum KvAnswer {
     },
 }
 
-/// What a caller wanted to know, kept until the answer comes.
+/// The purpose of a call, kept until the reply comes.
 #[derive(Clone, Debug)]
 pub(crate) enum Purpose {
     Boot,
-    /// Of a client, in its so-manieth step.
+    /// A call of a client, with the client's step number.
     Client(u64),
     /// Of a task.
     Leaf(LeafId),

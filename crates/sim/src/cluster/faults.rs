@@ -1,7 +1,7 @@
-//! What goes wrong, and within which bounds: a healthy cluster must survive all of it.
+//! The faults and their bounds: a healthy cluster must survive every fault within the bounds.
 //!
 //! The bounds (the atlas):
-//! - Messages: anything may happen to them, but that they change.
+//! - Messages: any fault is allowed except a change of content.
 //! - Processes: any number of them may pause or end at any time.
 //! - Power: what was not synced may be lost, torn or kept, on any number of nodes.
 //! - Disks: a sync of the log may fail on any node, and so may whatever its engine writes; its
@@ -34,11 +34,11 @@ pub enum Fault {
     Duplicates,
     /// Messages come very late, after those that were sent later.
     Stragglers,
-    /// One node does not hear another one.
+    /// The link between two nodes is cut in one direction.
     CutOneWay,
     /// Two groups of nodes do not hear each other.
     Partition,
-    /// Nobody hears a node, nor does it hear anybody.
+    /// A node is cut off from the other nodes in both directions.
     Isolate,
     /// Messages between two nodes are slow.
     SlowLink,
@@ -71,7 +71,7 @@ pub enum Fault {
     FullDisk,
     /// A bit flips on a disk while its node does not run.
     BitFlip,
-    /// A machine is lost with all that it had; another one takes its place.
+    /// A machine is lost with its data, and a new machine takes its place.
     Wipe,
     /// A monotonic clock jumps ahead.
     ClockJump,
@@ -82,7 +82,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// All of them.
+    /// Every kind of fault.
     pub const ALL: [Self; 25] = [
         Self::Loss,
         Self::Duplicates,
@@ -342,7 +342,7 @@ impl World {
         let actors = [&actors[..], &Actor::ALL[..]].concat();
         let mut actor = actors[self.faults.prng.below(actors.len() as u64) as usize];
         if !self.plan.options.admin.is_empty() && self.faults.prng.one_in(2) {
-            // What is asked for now comes to the others long before it comes to this one.
+            // An admin request made now reaches the other nodes long before the stalled node.
             if self.faults.prng.one_in(2) {
                 actor = Actor::Applier;
             }
@@ -497,7 +497,7 @@ impl World {
         if let Some(mut process) = node.process.take() {
             let writes = process.core.as_mut().filter(|core| !core.log_inbox.is_empty());
             if let Some(core) = writes.filter(|_| power && self.faults.prng.one_in(2)) {
-                // It was about to write: some of it may be there, none of it is synced.
+                // A write was pending: part of the data may reach the disk, but without a sync.
                 node.machine.disk.fail_syncs_after(0);
                 core.writer.turn(&mut core.log_inbox, &mut store::LogOutbox::default());
             }
@@ -542,7 +542,7 @@ impl World {
         self.crash(slot, true);
     }
 
-    /// What is on the disk cannot be used any more: another machine will take its place.
+    /// Marks the node's disk as unusable: a new machine will take the node's place.
     pub(crate) fn is_damaged(&mut self, slot: Slot) {
         self.executor.kill(Owner::Node(slot));
         let node = &mut self.nodes[slot];

@@ -59,7 +59,7 @@ impl World {
         self.heal_txns();
         self.totals.heal_ms = self.now().since(began).as_millis() as u64;
         self.stays_well();
-        // What is left of regions that are gone may stay until the next start.
+        // Leftovers of removed regions may stay until the next start.
         for slot in 0..self.nodes.len() {
             self.crash(slot, false);
         }
@@ -87,9 +87,10 @@ impl World {
         self.compare_all();
     }
 
-    /// All is well, and all replicas hold the same. At any moment the cluster may have begun
-    /// something by itself: a region that grew is cut, a store that the placement driver has not
-    /// heard for too long, by the end of the faults, is replaced. It is to come to an end.
+    /// Waits until the cluster is healthy, then checks that the replicas hold equal data. The
+    /// cluster may begin an operation of its own at any moment: splitting a region that grew, or
+    /// replacing a store that was silent for too long when the faults ended. Such operations must
+    /// finish.
     pub(crate) fn compare_all(&mut self) {
         self.until_well(self.now() + HEAL_LIMIT);
         self.check_equal();

@@ -27,8 +27,8 @@ pub(crate) enum Op {
         key: Bytes,
         latched: bool,
     },
-    /// Region by region, each part in one step. That is all that is promised: each key goes between
-    /// begin and end, one perhaps long before another one.
+    /// Deletes region by region, each part in one step. The only guarantee is that each key is
+    /// deleted between the begin and the end of the operation, possibly at very different times.
     DeleteRange {
         start: Bytes,
         end: Bytes,
@@ -96,7 +96,7 @@ pub(crate) struct History {
     stamps: BTreeMap<u64, u64>,
 }
 
-/// What the check of all keys came to.
+/// The result of checking the histories of the keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Verdict {
     pub(crate) keys: u64,
@@ -120,7 +120,7 @@ impl History {
         self.records[id].end = if unsure { End::Unknown } else { End::Nothing };
     }
 
-    /// What the last operation came to, if it is known.
+    /// The result of the last operation, if known.
     pub(crate) fn last(&self) -> Option<&Done> {
         match &self.records.last()?.end {
             End::Done(_, done) => Some(done),
@@ -128,7 +128,8 @@ impl History {
         }
     }
 
-    /// Timestamps `first..=last` were given out to one who knew of `floor` when he asked.
+    /// Records that timestamps `first..=last` were issued for a request made when `floor` was
+    /// already known.
     pub(crate) fn stamped(&mut self, first: u64, last: TimeStamp, floor: TimeStamp) {
         assert!(first > floor.0, "timestamps grow: {first} after {floor}");
         let before = self.stamps.range(..=last.0).next_back();
@@ -138,16 +139,17 @@ impl History {
         self.timestamp_floor = self.timestamp_floor.max(last);
     }
 
-    /// Whether the operations on each key can have happened one after the other, each between its
-    /// begin and its end. Panics with the shortest history that cannot.
+    /// Checks that the operations on each key are linearizable: they can be put in a sequence, with
+    /// every operation between its begin and its end. Panics with the shortest history that is not
+    /// linearizable.
     ///
-    /// Reads of leaders and reads of any replica are looked at apart: a leader answers with what it
-    /// has applied, and another replica may be ahead of it.
+    /// Leader reads and replica reads are checked separately: a leader answers from its applied
+    /// state, and another replica may be ahead of the leader.
     pub(crate) fn check(&self) -> Verdict {
         let keys: BTreeSet<&Bytes> = self.records.iter().flat_map(|r| keys_of(&r.op)).collect();
         let mut verdict = Verdict::default();
         for key in keys {
-            // Lists are checked by those who write them, and pairs by their readers too.
+            // Lists are checked by their writers, and pairs by their readers too.
             if key.starts_with(b"l") {
                 continue;
             }
@@ -164,7 +166,8 @@ impl History {
         verdict
     }
 
-    /// What was asked of one key, reads only if they were of any replica, or if they were not.
+    /// The calls on one key: the writes, plus the replica reads if `anywhere`, or else the leader
+    /// reads.
     fn calls(&self, key: &Bytes, anywhere: bool) -> Vec<Call> {
         let mut calls = Vec::new();
         let reads = |record: &&Record| record.op.writes() || record.anywhere == anywhere;

@@ -12,12 +12,12 @@ use std::fmt;
 use base::Instant;
 use bytes::Bytes;
 
-/// What a call does.
+/// The operation of a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Act {
     Read(Option<Bytes>),
     Write(Option<Bytes>),
-    /// From the first to the second. If its end is known it succeeded.
+    /// Replaces the first value with the second. A swap with a known end succeeded.
     Swap(Option<Bytes>, Bytes),
 }
 
@@ -66,8 +66,8 @@ pub(crate) fn simplify(mut calls: Vec<Call>) -> Vec<Call> {
     calls
 }
 
-/// Gives an end to writes in doubt whose values were seen. Returns whether there were any: a swap
-/// among them has itself seen what it replaced.
+/// Gives an end to writes in doubt whose values were observed. Returns whether there were such
+/// writes: a swap that gets an end has in turn observed the value it replaced.
 fn bound_what_was_seen(calls: &mut [Call]) -> bool {
     let mut seen: BTreeMap<Bytes, Instant> = BTreeMap::new();
     for call in &*calls {
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn a_swap_in_doubt_that_was_seen_has_seen_what_it_replaced() {
+    fn an_observed_swap_in_doubt_has_observed_the_previous_value() {
         let put = call(1, 0, Act::Write(value("a")));
         let swap = call(3, 0, Act::Swap(value("a"), Bytes::from("b")));
         let read = |seen| call(5, 6, Act::Read(seen));
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_swap_takes_what_is_there_once() {
+    fn a_value_is_swapped_out_only_once() {
         let swap = |begun, to| call(begun, begun + 1, Act::Swap(value("a"), Bytes::from(to)));
         let put = call(1, 2, Act::Write(value("a")));
         assert_eq!(check(&[put.clone(), swap(3, "b")], 1_000), Some(true));

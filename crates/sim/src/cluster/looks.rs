@@ -1,8 +1,9 @@
-//! The two looks of a reader, and what they promise: between them nobody took the data away.
+//! A reader looks at its replica before and after the read. The two looks guarantee that the data
+//! was not removed in between.
 //!
-//! Most readers that look once come to no harm: what they find is at least as new as it was when
-//! they were let in. Only one whose keys are removed or replaced meanwhile finds too little, and
-//! only if there was something. So it is looked at itself.
+//! Skipping the second look is usually harmless: the data read is at least as new as when the
+//! reader was admitted. A reader misses data only if existing keys are removed or replaced
+//! meanwhile. So the guarantee is checked directly.
 
 use base::Instant;
 use store::{Job, ReadFrom, ReadPermit, RegionError, RegionView, RequestHeader};
@@ -46,7 +47,7 @@ impl World {
         self.queue.after(delay, Event::LookAgain(slot, life, Box::new(leave)));
     }
 
-    /// The second look of such a reader. What it would have read does not matter.
+    /// The second look of a stalled reader. The data of the read does not matter.
     pub(crate) fn looks_again(&mut self, slot: Slot, leave: &Leave) {
         let local = self.local(slot);
         if let Some(core) = self.nodes[slot].core() {

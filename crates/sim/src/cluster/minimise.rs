@@ -9,16 +9,16 @@ use crate::Broken;
 /// The smallest run that was found, and how it fails.
 #[derive(Clone, Debug)]
 pub struct Minimal {
-    /// With these options.
+    /// The reduced options.
     pub options: Options,
-    /// It fails so.
+    /// The failure under these options.
     pub broken: Broken,
-    /// Runs that it took.
+    /// The number of runs that the search took.
     pub runs: u32,
 }
 
-/// Takes away what `seed` does not need to fail under `options`. `None`: it does not fail. Nothing
-/// can be taken from a story.
+/// Removes the options that `seed` does not need in order to fail. `None` if the seed does not fail
+/// under `options`. A story cannot be reduced.
 pub fn minimise(seed: u64, options: &Options) -> Option<Minimal> {
     let broken = run_caught(seed, options).err()?;
     let mut found = Minimal { options: options.clone(), broken, runs: 1 };

@@ -20,11 +20,11 @@
 //! | --- | --- |
 //! | events and time | `queue`, `event`, `world` |
 //! | a node: its actors' turns and effects, its start | `process`, `drive`, `boot` |
-//! | what surrounds the placement driver | `placement` |
+//! | the environment of the placement driver | `placement` |
 //! | the service of production, on a node | `calls`, `cold`, `node_network` |
-//! | clients and what they do | `client`, `raw_calls`, `workload`; transactional ones: `txn` |
+//! | clients and workloads | `client`, `raw_calls`, `workload`; for transactions `txn` |
 //! | admin traffic | `admin`, `bursts` |
-//! | what goes wrong, and the bounds within which it may | `faults`, `network`, `clock` |
+//! | faults and their bounds | `faults`, `network`, `clock` |
 //! | promises of each step | `checks`, `promises`, `looks` |
 //! | of clients, and of the end | `history`, `linear`, `heal` |
 
@@ -78,14 +78,14 @@ pub use self::trace::TraceFilter;
 use self::world::World;
 use crate::Broken;
 
-/// What a run was.
+/// The result of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RunReport {
     /// The seed.
     pub seed: u64,
     /// A number that differs when runs do.
     pub hash: u64,
-    /// How often what happened.
+    /// The counts of events.
     pub totals: Totals,
 }
 
@@ -131,7 +131,7 @@ impl World {
         }
     }
 
-    /// What the run was, its histories checked.
+    /// Checks the histories and returns the report of the run.
     fn into_report(mut self, seed: u64) -> RunReport {
         let verdict = self.history.check();
         self.check_txns();

@@ -13,8 +13,8 @@ use proto::{eraftpb, raft_cmdpb};
 
 use super::checks::mix;
 
-/// A number for one pair. Those of all pairs are added up. What stores collect in their own time
-/// counts nothing.
+/// The hash of one pair; the hashes of a region's pairs are added up. Data that stores
+/// garbage-collect at their own pace hashes to zero.
 pub(crate) fn hash_pair(collects: bool, cf: &str, key: &[u8], value: &[u8]) -> u64 {
     if collects && cf != "lock" && key.starts_with(TXN_KEYS) {
         return 0;
@@ -22,10 +22,10 @@ pub(crate) fn hash_pair(collects: bool, cf: &str, key: &[u8], value: &[u8]) -> u
     mix(mix(mix(0x51, cf.as_bytes()), key), value)
 }
 
-/// What keys of transactions begin with, also as they are stored.
+/// The prefix of transactional keys, also in their stored form.
 const TXN_KEYS: &[u8] = b"x";
 
-/// A number for a descriptor.
+/// The hash of a descriptor.
 pub(crate) fn hash_descriptor(region: &Region) -> u64 {
     let Region { id, range, epoch, peers, flashback } = region;
     let add = |hash: u64, number: u64| mix(hash, &number.to_le_bytes());
@@ -49,7 +49,7 @@ struct ModelRegion {
     merge: Option<Merge>,
 }
 
-/// Since which entry, by whom, as what.
+/// A pending merge: the entry that began it, and the target region with its expected epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Merge {
     commit: Index,
@@ -57,7 +57,7 @@ struct Merge {
     min_index: Index,
 }
 
-/// What an entry did to other regions.
+/// The effect of an entry on other regions.
 enum Effect {
     Nothing,
     Births(Vec<ModelRegion>),
@@ -66,22 +66,22 @@ enum Effect {
 
 type Regions = BTreeMap<RegionId, Option<ModelRegion>>;
 
-/// What the members of a region promised when it began to merge.
+/// The guarantees that the members of a region gave when its merge began.
 pub(crate) struct End {
     /// The entry that began the merge.
     pub(crate) commit: Index,
-    /// Each of them has the log up to here, durably, and keeps what is behind it.
+    /// Every member has the log durably up to this index, and keeps the later entries.
     pub(crate) min_index: Index,
     pub(crate) peers: Vec<Peer>,
 }
 
 #[derive(Default)]
 pub(crate) struct Model {
-    /// `None`: it was taken over, or met something that it does not understand.
+    /// `None`: the region was merged away, or met an entry that the model does not understand.
     regions: Regions,
     pub(crate) merges: u64,
     collects: bool,
-    /// What the numbers of descriptor and data are at an index.
+    /// The hash of a region's descriptor and data at each index.
     states: BTreeMap<(RegionId, Index), u64>,
     /// The last merge of each region.
     ends: BTreeMap<RegionId, End>,
@@ -93,7 +93,7 @@ impl Model {
         Self { collects, ..Self::default() }
     }
 
-    /// A region that nobody has cut off another one: a first one.
+    /// Registers an initial region, which does not result from a split.
     pub(crate) fn first(&mut self, region: &Region) {
         let applied = base::limits::RAFT_INIT_LOG_INDEX;
         self.regions.entry(region.id).or_insert_with(|| {
@@ -112,7 +112,7 @@ impl Model {
         self.regions.contains_key(&region)
     }
 
-    /// What descriptor and data come to at the index, if that is known.
+    /// The hash of descriptor and data at the index, if known.
     pub(crate) fn state(&self, region: RegionId, index: Index) -> Option<u64> {
         self.states.get(&(region, index)).copied()
     }
@@ -254,8 +254,8 @@ impl ModelRegion {
         }
     }
 
-    /// The merge is off. Whoever says so knows that the target cannot do it any more, from entries
-    /// that are committed.
+    /// Rolls the merge back. The proposer must know from committed entries that the target can no
+    /// longer complete the merge.
     fn roll_back(&mut self, others: &Regions) {
         let id = self.region.id;
         let Merge { target, .. } = self.merge.take().expect("it merges");

@@ -11,7 +11,7 @@ use super::plan::Plan;
 use super::{Options, run_caught};
 use crate::Broken;
 
-/// A rule that all nodes break.
+/// A rule that every node breaks on purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutation {
     /// Of `storage`, `store` or `placement`.
@@ -23,7 +23,7 @@ pub enum Mutation {
 }
 
 impl Mutation {
-    /// All of them.
+    /// Every mutation.
     pub fn all() -> Vec<Self> {
         let store = rule::Rule::OF_STORE.iter().copied().map(Self::Store);
         let raft = raft::Rule::ALL.into_iter().map(Self::Raft);
@@ -74,14 +74,14 @@ pub struct Hunt {
     pub mutation: Mutation,
     /// Seeds that were run.
     pub seeds: u64,
-    /// How long that took one processor.
+    /// The processor time that the seeds took.
     pub took: Duration,
-    /// What found it, if anything did.
+    /// The failure that exposed the mutation, if found.
     pub found: Option<Broken>,
 }
 
-/// Runs seeds until one shows that the rule is broken, or for `limit` of a processor's time: others
-/// may be busy here as well.
+/// Runs seeds until a run exposes the broken rule, or for `limit` of processor time, since other
+/// processes may share the machine.
 pub fn hunt(mutation: Mutation, limit: Duration) -> Hunt {
     let transactions = matches!(mutation, Mutation::Txn(_)).then_some(true);
     let options = Options { transactions, breaks: Some(mutation), ..Options::default() };
@@ -101,7 +101,7 @@ pub fn hunt(mutation: Mutation, limit: Duration) -> Hunt {
     }
 }
 
-/// What this thread has had of a processor, as the system counts it, in hundredths of a second.
+/// The processor time of this thread as the system counts it, with a resolution of 10 ms.
 fn processor_time() -> Option<Duration> {
     let stat = std::fs::read_to_string("/proc/thread-self/stat").ok()?;
     // The name, in brackets, may hold anything; user and system time are the 12th and 13th behind.

@@ -1,4 +1,4 @@
-//! What becomes of what is sent.
+//! The simulated network, which decides the fate of each message.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -70,7 +70,7 @@ pub(crate) struct Network {
     pub(crate) lost: u64,
 }
 
-/// What happens to the files of a snapshot on their way.
+/// Damage to the files of a snapshot in transit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Damage {
     Cut,
@@ -79,7 +79,7 @@ pub(crate) enum Damage {
     Rot,
 }
 
-/// When what was sent arrives; not at all, once, or twice.
+/// The delays after which a message arrives: never, once, or twice.
 pub(crate) type Arrivals = (Option<Duration>, Option<Duration>);
 
 impl Network {
@@ -111,7 +111,7 @@ impl Network {
         self.cut.contains(&(from, to))
     }
 
-    /// The fate of what goes from one node to another.
+    /// The fate of a message between two nodes.
     pub(crate) fn between(&mut self, from: Slot, to: Slot) -> Arrivals {
         if from == to {
             return (Some(self.inside()), None);

@@ -23,7 +23,7 @@ const CALL_PATIENCE: Duration = Duration::from_millis(1_500);
 /// Messages of a stream that may wait for the other side.
 const STREAM_MESSAGES_MAX: usize = 64;
 
-/// What is lost of a stream is sent again after this time, ...
+/// A lost message of a stream is sent again after this time, ...
 const SEND_AGAIN: Duration = Duration::from_millis(200);
 
 /// ... so many times before the stream ends.
@@ -44,7 +44,7 @@ pub(crate) async fn carry<T: Send>(
     messages: impl Stream<Item = T> + Send + Unpin,
     there: mpsc::Sender<T>,
 ) {
-    // What waits travels together.
+    // Queued messages travel together.
     let mut messages = messages.ready_chunks(STREAM_MESSAGES_MAX);
     while let Some(batch) = messages.next().await {
         let mut sent = 0;
@@ -169,7 +169,7 @@ impl Network for NodeNetwork {
     }
 }
 
-/// What comes through a channel.
+/// Turns a channel's receiver into a stream.
 pub(crate) fn received<T: Send + 'static>(channel: mpsc::Receiver<T>) -> BoxStream<'static, T> {
     let next =
         |mut channel: mpsc::Receiver<T>| async move { Some((channel.recv().await?, channel)) };

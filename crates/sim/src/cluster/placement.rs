@@ -191,7 +191,8 @@ impl World {
         }
     }
 
-    /// One of those that the node knows, in turn. All but the founder were told whom to join.
+    /// The next node to ask, round robin over the known nodes. Every node but the founder was given
+    /// the nodes to join.
     fn next_to_ask(&mut self, slot: Slot) -> Slot {
         let count = self.nodes.len();
         let is_founder = self.nodes[slot].store_id == Some(StoreId::FOUNDER);

@@ -1,4 +1,4 @@
-//! What a seed decides before anything happens: how many of everything, and which weather.
+//! The parameters that a seed decides before the run: sizes, counts and fault conditions.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,7 +23,7 @@ pub struct Options {
     pub clients: Option<usize>,
     /// Kinds of faults that may happen. Empty: none.
     pub faults: BTreeSet<Fault>,
-    /// What is done to regions beside what the placement driver orders.
+    /// Kinds of admin request made in addition to the placement driver's orders.
     pub admin: BTreeSet<AdminKind>,
     /// Entries after which a log shrinks; `None`: the seed decides.
     pub log_entries_max: Option<u64>,
@@ -38,7 +38,7 @@ pub struct Options {
     pub transactions: Option<bool>,
     /// Whether each applied state is compared, or one in eight.
     pub thorough: bool,
-    /// What happens instead of what the seed decides; `None`: clients, admin traffic and faults.
+    /// A story that replaces the seeded clients, admin traffic and faults; `None`: no story.
     pub story: Option<Story>,
     /// Which lines to print.
     pub trace: Option<super::TraceFilter>,
@@ -88,7 +88,7 @@ impl Options {
     }
 }
 
-/// What the seed and the options come to.
+/// The parameters derived from the seed and the options.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) options: Options,
@@ -125,7 +125,7 @@ pub(crate) struct Plan {
     pub(crate) merges_meanwhile: bool,
     /// How long the files of a snapshot may take beside.
     pub(crate) snapshot_delay: Duration,
-    /// Who is a member is up to a story: the placement driver adds and removes nobody.
+    /// A story controls membership: the placement driver adds and removes no replicas.
     pub(crate) members_stay: bool,
     /// The placement driver moves leaders and copies until all stores have the same.
     pub(crate) balances: bool,
@@ -142,10 +142,10 @@ const LOSSY_CALL_MS: u64 = 300;
 /// How long a thread that has nothing else to do needs to notice.
 const AT_ONCE: Duration = Duration::from_micros(20);
 
-/// What a clock may be wrong by, in millionths: leases are safe up to there.
+/// The largest clock drift, in millionths: leases are safe up to this drift.
 pub(crate) const DRIFT_PPM_MAX: i64 = 20_000;
 
-/// They cost more than all other clients, so most seeds are without.
+/// Transactional clients cost more than the other clients, so most seeds run without them.
 fn draws_transactions(options: &Options, prng: &mut Prng) -> bool {
     options.transactions.unwrap_or_else(|| prng.one_in(4))
 }

@@ -1,5 +1,5 @@
-//! What runs on a node: the actors of a store, each with its inbox, and what surrounds them in
-//! production: the service of a node.
+//! The process on a node: the actors of a store with their inboxes, and the node's service, which
+//! surrounds the actors in production.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::path::Path;
@@ -39,7 +39,7 @@ impl Results {
     }
 }
 
-/// What outlives a process: the disk and the engine.
+/// The state that outlives a process: the disk and the engine.
 #[derive(Clone)]
 pub(crate) struct Machine {
     pub(crate) disk: MemoryDisk,
@@ -106,15 +106,15 @@ pub(crate) struct Node {
     pub(crate) clock: Clock,
     /// The process ends after so many more effects, with the power or alone.
     pub(crate) doomed: Option<(u32, bool)>,
-    /// Nothing runs before this.
+    /// The process is paused until this time.
     pub(crate) paused_until: Instant,
-    /// This actor does not run before that.
+    /// This actor is stalled until the given time.
     pub(crate) stalled: Option<(Actor, Instant)>,
     /// How many times slower than usual the disk is.
     pub(crate) disk_factor: u32,
-    /// What is on the disk is damaged: nothing runs here before it is wiped.
+    /// The data on the disk is damaged: no process runs here until the disk is wiped.
     pub(crate) damaged: bool,
-    /// It shall not run for now.
+    /// The node must not run for now.
     pub(crate) held: bool,
 }
 
@@ -148,17 +148,17 @@ impl Node {
 /// A running process.
 pub(crate) struct Process {
     pub(crate) boot: Boot,
-    /// Whom to ask for the placement driver next, of all that it knows.
+    /// Round-robin position among the known nodes, for finding the placement driver.
     pub(crate) ask: usize,
     /// Where the placement driver answered last.
     pub(crate) driver: Option<Slot>,
-    /// Stores that have spoken to this one.
+    /// Stores from which the node has received a message.
     pub(crate) callers: BTreeSet<StoreId>,
-    /// The store, once it is known which.
+    /// The store, once its id is known.
     pub(crate) core: Option<Core>,
 }
 
-/// What the disk thread does.
+/// A job for the disk thread.
 pub(crate) enum DiskJob {
     Job(Job),
     PrepareSegment,
@@ -171,9 +171,9 @@ pub(crate) struct Core {
     pub(crate) writer: LogWriter,
     pub(crate) applier: Applier,
     pub(crate) preparer: Preparer,
-    /// What is durable of the log.
+    /// Reads the durable part of the log.
     pub(crate) log: LogReader,
-    /// Keys that were removed or replaced beneath their readers, one after the other.
+    /// Key ranges that were removed or replaced under their readers, in order.
     pub(crate) cleared: Vec<KeyRange>,
     pub(crate) preparing: bool,
     pub(crate) folder: SnapshotFolder,
@@ -188,9 +188,9 @@ pub(crate) struct Core {
     pub(crate) wakes: [Option<Instant>; Actor::ALL.len()],
     /// The latest time for which an event wakes each actor, or has.
     pub(crate) last_wakes: [Option<Instant>; Actor::ALL.len()],
-    /// The term in which the placement driver ran here when somebody last looked.
+    /// The term in which the placement driver ran here at the last check.
     pub(crate) placement_term: Option<Term>,
-    /// What clients call.
+    /// The services that clients call.
     pub(crate) calls: Calls,
     pub(crate) disk_room: DiskRoom,
     pub(crate) collecting: Collecting,

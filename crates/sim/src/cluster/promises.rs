@@ -1,9 +1,9 @@
-//! What was said stays said: votes over a restart, that a replica left, what is committed, and what
-//! the placement driver tells of regions. What was computed from what was read in one term is
-//! written in that term.
+//! Checks that statements are never taken back: votes across a restart, the departure of a replica,
+//! commits, and the placement driver's descriptions of regions. Also checks that a write computed
+//! from reads in one term is written in the same term.
 //!
-//! A run that breaks one of these hardly ever comes to harm by it: somebody else would have to be
-//! elected by the vote that was given twice, at the right moment. So they are looked at themselves.
+//! A broken promise rarely causes visible harm: a vote given twice, for example, would have to
+//! elect a second leader at the right moment. So the promises are checked directly.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,13 +27,13 @@ pub(crate) struct Promises {
     left: BTreeMap<(StoreId, RegionId, PeerId), u64>,
     /// The members of which a store's shard was told, by the count of their changes.
     members: BTreeMap<(StoreId, RegionId), u64>,
-    /// What was told of a region, in which term of the placement driver.
+    /// The epoch that the placement driver reported for a region, with the driver's term.
     told: BTreeMap<RegionId, (Term, Epoch)>,
-    /// Puts that were computed from what was read, and in which terms.
+    /// The hashes of puts that were computed from reads, with the terms of the reads.
     computed: BTreeMap<u64, BTreeSet<Term>>,
 }
 
-/// A number for a put.
+/// The hash of a put.
 fn hash_put(cf: &str, key: &[u8], value: &[u8]) -> u64 {
     mix(mix(mix(0x77, cf.as_bytes()), key), value)
 }
@@ -150,15 +150,16 @@ impl Promises {
     }
 }
 
-/// What the log says that it holds of a region.
+/// The hard state of a region as saved in the log.
 fn saved(log: &LogReader, region: RegionId) -> eraftpb::HardState {
     let state = log.state(region).unwrap_or_default();
     let state = raft_serverpb::RaftLocalState::decode(state).expect("sound");
     state.hard_state.unwrap_or_default()
 }
 
-/// A store starts: what it knew to be committed it knows. Else it might ask for votes by members of
-/// long ago, while changes of them that are committed wait in its log.
+/// Checks that a starting store still knows the commit indexes that it knew before. Otherwise a
+/// replica might campaign with an old membership while committed membership changes wait in its
+/// log.
 fn commits_are_known(store: StoreId, log: &LogReader, recovered: &Recovered) {
     for birth in recovered.births.iter().filter(|birth| takes_part(birth.local)) {
         let id = birth.region.id;

@@ -1,7 +1,7 @@
-//! What is going to happen, by time; what was planned first comes first.
+//! The queue of future events, ordered by time; ties are in the order of scheduling.
 //!
-//! Most events are due at once, or much later. So time is cut into slices, and what is due in one
-//! of them lies together in no order until its turn comes:
+//! Most events are due at once, or much later. So time is cut into slices, and the events of a
+//! slice stay unsorted until the slice begins:
 //!
 //! ```text
 //!   later:   [ .. ][ slice 8 ][ 9 ][ 10 ][ 11, and 11 + SLICES ][ .. ]     a ring
@@ -26,15 +26,15 @@ const SLICES: u64 = 1 << 10;
 /// Events to come, and the time.
 pub(crate) struct Queue {
     now: Instant,
-    /// What is due up to the end of the present slice, the next one last.
+    /// The events due up to the end of the present slice, with the next event last.
     present: Vec<Due>,
     /// The number of that slice.
     slice: u64,
-    /// What is due in later slices, by their numbers modulo [`SLICES`].
+    /// The events due in later slices, by slice number modulo [`SLICES`].
     later: Vec<Vec<Due>>,
-    /// The events themselves, which lie still until they are due.
+    /// Storage for the events, which are not moved until they are due.
     places: Vec<Option<Event>>,
-    /// Places without one.
+    /// Indexes of the empty places.
     free: Vec<usize>,
     number: u64,
 }
@@ -100,7 +100,8 @@ impl Queue {
         self.places[place].take()
     }
 
-    /// What is due in the present slice is sorted. Of later rounds of the ring there may be more.
+    /// Takes the events of the present slice from the ring and sorts them. Events of later rounds
+    /// stay in the ring.
     fn begin_slice(&mut self) {
         let slice = self.slice;
         let found = &mut self.later[(slice % SLICES) as usize];
@@ -110,7 +111,7 @@ impl Queue {
         }
     }
 
-    /// How many wait.
+    /// The number of pending events.
     pub(crate) fn len(&self) -> usize {
         self.places.len() - self.free.len()
     }

@@ -1,4 +1,4 @@
-//! What the raw clients of a run ask, as calls of the protocol, and what the replies say.
+//! Converts operations of raw clients into protocol requests, and replies into results.
 
 use base::KeyRange;
 use bytes::Bytes;
@@ -65,7 +65,7 @@ pub(crate) fn request(header: &RequestHeader, from: ReadFrom, op: Op) -> StoreRe
     }
 }
 
-/// What the reply to `op` says, which was sent to a region with these keys.
+/// Interprets the reply to `op`, which was sent to a region with the range `region`.
 pub(crate) fn answer(
     mut reply: StoreReply,
     op: &Op,

@@ -21,9 +21,9 @@ pub struct Totals {
     pub messages: u64,
     /// ... of which came twice.
     pub duplicates: u64,
-    /// Snapshots that arrived.
+    /// Snapshots received.
     pub snapshots: u64,
-    /// ... that were installed.
+    /// Snapshots installed.
     pub installed: u64,
     /// Replicas whose data was removed.
     pub destroyed: u64,
@@ -33,7 +33,7 @@ pub struct Totals {
     pub orders: u64,
     /// Operations of clients that were answered.
     pub operations: u64,
-    /// ... that were given up without knowing what became of them.
+    /// Operations of clients that were abandoned with an unknown outcome.
     pub unknown: u64,
     /// Ranges of keys that were deleted.
     pub ranges_deleted: u64,
@@ -43,15 +43,15 @@ pub struct Totals {
     pub read_indexes: u64,
     /// Raw calls that came in a message with others.
     pub joined: u64,
-    /// Reads that any replica might answer.
+    /// Reads allowed at any replica.
     pub replica_reads: u64,
     /// Signs of life between stores with groups that sleep.
     pub alive: u64,
     /// Splits that a store wanted.
     pub split_wishes: u64,
-    /// Merges that came to their end.
+    /// Completed merges.
     pub merges: u64,
-    /// Processes that began.
+    /// Process starts.
     pub starts: u64,
     /// States of replicas that were compared.
     pub states_compared: u64,
@@ -67,11 +67,11 @@ pub struct Totals {
     pub txn_commands: u64,
     /// See there.
     pub txn_reads: u64,
-    /// ... of which at replicas that asked their leader.
+    /// Transactional reads at replicas that asked their leader.
     pub txn_replica_reads: u64,
-    /// ... and at replicas that knew the past up to then.
+    /// Transactional reads of the past, served from a replica's safe timestamp.
     pub txn_past_reads: u64,
-    /// What transactional clients waited for.
+    /// Calls and sleeps that transactional clients waited for.
     pub txn_asks: u64,
     /// Transactions that were told "committed".
     pub txns_committed: u64,
@@ -97,7 +97,7 @@ pub struct Totals {
     pub virtual_ms: u64,
     /// Virtual time from the last fault until all was well.
     pub heal_ms: u64,
-    /// Admin requests that were taken, of those that were made.
+    /// Admin requests by kind: the number accepted and the number made.
     pub admin: BTreeMap<&'static str, (u64, u64)>,
     /// Faults by kind.
     pub faults: BTreeMap<Fault, u64>,
@@ -122,7 +122,7 @@ impl Totals {
         *self.faults.entry(fault).or_default() += 1;
     }
 
-    /// Adds another run.
+    /// Adds the totals of a run.
     pub fn add(&mut self, other: &Self) {
         self.events += other.events;
         self.turns += other.turns;

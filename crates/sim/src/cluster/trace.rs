@@ -11,9 +11,9 @@ use crate::raft::Said;
 pub struct TraceFilter {
     /// Of this node only.
     pub node: Option<usize>,
-    /// Of this region only, and what is of no region: a crash, a client.
+    /// Only lines of this region, and lines without a region, such as crashes and clients.
     pub region: Option<RegionId>,
-    /// Of these kinds only; none: all.
+    /// Only lines of these kinds; empty means no restriction.
     pub kinds: Vec<String>,
 }
 
@@ -35,7 +35,7 @@ impl Trace {
         self.hash = (self.hash ^ number).wrapping_mul(0x0000_0100_0000_01b3).rotate_left(23);
     }
 
-    /// Something happened: that counts, and whoever wants to see it does.
+    /// Records an event: mixes the event into the hash, and prints a line if the filter matches.
     pub(crate) fn line(
         &mut self,
         now: Instant,
@@ -50,8 +50,8 @@ impl Trace {
         self.show(now, node, region, kind, text);
     }
 
-    /// What is told in detail to whoever wants to see it. It must not count: a run is the same
-    /// whether somebody looks at it or not.
+    /// Prints a detail line if the filter matches. The line must not enter the hash: a run is
+    /// identical with and without a trace.
     pub(crate) fn show(
         &self,
         now: Instant,
@@ -121,7 +121,7 @@ impl Trace {
         }
     }
 
-    /// What was written to the log is durable.
+    /// Records that log writes are durable.
     pub(crate) fn synced(&mut self, now: Instant, slot: Slot, persisted: &[(RegionId, LogStep)]) {
         for (region, step) in persisted {
             self.line(now, Some(slot), Some(*region), "synced", || format!("{step:?}"));

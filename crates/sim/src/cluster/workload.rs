@@ -1,4 +1,4 @@
-//! What the clients want: registers, pairs that change together, lists that only they append to,
+//! The workloads of raw clients: registers, pairs that change together, lists with a single writer,
 //! timestamps.
 
 use base::Prng;
@@ -7,20 +7,20 @@ use bytes::Bytes;
 use super::history::{Done, Op};
 use super::plan::Plan;
 
-/// Puts of one list: a scan shows all of them.
+/// Puts per list, few enough for a single scan.
 const LIST_MAX: u64 = 100;
 
-/// What one client does all the time.
+/// The workload of one client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     /// Single keys: put, get, delete; on other keys compare-and-swap.
     Registers,
     /// Two keys that are written together and read together.
     Pairs,
-    /// Its own keys, one after the other; a scan shows all of them.
+    /// The client writes its own keys in sequence; a scan must return every key.
     List,
     Timestamps,
-    /// What a script says.
+    /// Operations given by a script.
     Script,
 }
 
@@ -31,15 +31,15 @@ pub(crate) struct Task {
     check: Check,
 }
 
-/// What the answer must be, as the client alone knows.
+/// A check of the answer that only the client can make.
 #[derive(Clone, Debug)]
 enum Check {
     Nothing,
-    /// Both values are the same.
+    /// The two values are equal.
     Pair,
     /// Number `n` of the list is being put.
     Put(u64),
-    /// These and no others; those in doubt may be there.
+    /// The scan returns exactly the acknowledged puts, plus possibly puts in doubt.
     List,
 }
 
@@ -52,7 +52,7 @@ pub(crate) struct Workload {
     /// Puts of the list that are acknowledged, and those in doubt.
     listed: Vec<u64>,
     doubts: Vec<u64>,
-    /// What was last seen under a key that is swapped.
+    /// The last value seen under each compare-and-swap key.
     seen: std::collections::BTreeMap<Bytes, Option<Bytes>>,
     /// The last look at everything is done.
     closed: bool,
@@ -69,7 +69,7 @@ fn swapped(number: u64) -> Bytes {
     format!("s{number:03}").into()
 }
 
-/// Two keys that are one fact. No split goes between them.
+/// Two keys that change together. No split separates the keys.
 fn pair(number: u64) -> (Bytes, Bytes) {
     (format!("p{number:03}").into(), format!("p{number:03}+").into())
 }
@@ -102,12 +102,12 @@ impl Workload {
         Self { id, kind, prng, keys, written, listed, doubts, seen, closed, script }
     }
 
-    /// It does nothing of its own.
+    /// Makes the workload run only the operations that a script gives.
     pub(crate) fn be_told(&mut self) {
         self.kind = Kind::Script;
     }
 
-    /// From now on a script says what is next: this.
+    /// Sets the next operation; from now on a script drives the workload.
     pub(crate) fn say(&mut self, op: Op) {
         (self.kind, self.script) = (Kind::Script, Some(op));
     }
@@ -232,7 +232,7 @@ impl Workload {
         }
     }
 
-    /// Nobody knows what becomes of the operation.
+    /// Records an operation that was abandoned with an unknown outcome.
     pub(crate) fn lost(&mut self, task: &Task, unsure: bool) {
         if let (Check::Put(number), true) = (&task.check, unsure) {
             self.doubts.push(*number);

@@ -35,7 +35,7 @@ const PROMISES: u64 = 24;
 struct Waiting {
     slot: Slot,
     life: u64,
-    /// About this region.
+    /// The region that the request concerns.
     region: Option<RegionId>,
     kind: AdminKind,
 }
@@ -45,7 +45,7 @@ pub(crate) struct Pending {
     caller: Caller,
     to: Slot,
     purpose: Purpose,
-    /// That a transactional client asks about.
+    /// The region that a transactional client asks about.
     region: Option<RegionId>,
 }
 
@@ -129,7 +129,7 @@ impl World {
         }
     }
 
-    /// One more client, which waits for what it is told.
+    /// Adds a client that only runs scripted operations.
     pub(crate) fn add_client(&mut self) {
         let id = self.clients.len();
         let prng = self.prng.fork();
@@ -142,12 +142,12 @@ impl World {
         self.queue.now()
     }
 
-    /// What the monotonic clock of a node shows.
+    /// The reading of a node's monotonic clock.
     pub(crate) fn local(&self, slot: Slot) -> Instant {
         self.nodes[slot].clock.local(self.now())
     }
 
-    /// Everything happens up to `end`.
+    /// Runs the events up to `end`.
     pub(crate) fn run_until(&mut self, end: Instant) {
         while let Some(event) = self.queue.next(end) {
             self.totals.events += 1;
@@ -223,7 +223,7 @@ impl World {
         }
     }
 
-    /// What is asked for regions.
+    /// Handles the admin events of regions.
     fn happen_to_regions(&mut self, event: Event) {
         match event {
             Event::Admin => self.admin(),
@@ -343,7 +343,7 @@ impl World {
             return self.queue.at(paused, Event::Call(slot, id, caller, request));
         }
         if self.nodes[slot].core().is_none() {
-            // Nobody listens there: the connection is refused.
+            // No store runs on the node: the connection is refused.
             return self.answer(slot, caller, id, Reply::NotLeader);
         }
         match *request {
@@ -454,7 +454,7 @@ impl World {
         self.queue.after(delay, Event::Raft(to, Box::new(message), files));
     }
 
-    /// A store tells another one that it lives.
+    /// Sends a sign of life between two stores.
     pub(crate) fn send_alive(&mut self, from: Slot, alive: StoreAlive) {
         let Some(to) = self.slot_of(alive.to) else { return };
         self.totals.alive += 1;

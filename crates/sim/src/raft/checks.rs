@@ -1,4 +1,4 @@
-//! What must hold after every step, whatever happened: looked at where it may have changed.
+//! Invariants that must hold after every step, checked where the step may have affected them.
 
 use base::{Entry, Index, PeerId, Term};
 use raft::{
@@ -9,7 +9,7 @@ use super::cluster::Cluster;
 use super::totals::Event;
 
 impl Cluster {
-    /// After a node did something: what its own state shows.
+    /// Checks a node's own state after the node has acted.
     pub(crate) fn check_node(&mut self, at: usize) {
         let host = &mut self.hosts[at];
         let node = host.node.as_ref().expect("only a node that runs does something");
@@ -236,7 +236,7 @@ impl Cluster {
         }
     }
 
-    /// What a message promises is durable when it leaves, and true.
+    /// Checks that the promises of an outgoing message are durable and true.
     pub(crate) fn check_leaving(&mut self, at: usize, message: &Message) {
         let host = &self.hosts[at];
         assert_eq!(message.from.0, at as u64 + 1, "messages: in the name of another");

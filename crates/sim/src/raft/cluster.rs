@@ -69,7 +69,7 @@ impl Cluster {
     /// One line of the trace.
     pub(crate) fn say(&self, at: usize, what: fmt::Arguments<'_>) {
         if self.tracing {
-            // Whoever reads it may have read enough.
+            // The reader may have closed the pipe.
             let _ = writeln!(io::stdout(), "{:>6} n{} {what}", self.now, at + 1);
         }
     }
@@ -168,7 +168,7 @@ impl Cluster {
         }
     }
 
-    /// What is handed out is checked before anything is done with it.
+    /// Checks a `Ready` before the driver acts on it.
     fn check_ready(&mut self, at: usize, ready: &Ready) {
         assert!(ready.failure.is_none(), "sound driver: {:?}", ready.failure);
         self.check_node(at);
@@ -325,7 +325,8 @@ impl Cluster {
         let last = host.seen.log.last();
         self.say(at, format_args!("starts with {first}..={last}, {state:?}, applied {applied}"));
         if self.hosts[at].machine.damaged {
-            // It forgot that it asked. Nobody to ask is none of its own errors.
+            // The restarted node forgot its snapshot request. Having no leader to ask is not an
+            // error here.
             self.hosts[at].requested = true;
             self.with_node(at, |node| {
                 let _ = node.request_snapshot();

@@ -55,7 +55,7 @@ impl Cluster {
         panic!("liveness: {what}: not after {ticks} ticks\n{}", self.show());
     }
 
-    /// A proposal that is taken, perhaps not at once. Answers its index.
+    /// Proposes an entry, retrying until a leader accepts. Returns the entry's index.
     fn propose_at_last(&mut self) -> Index {
         let ticks = TIMEOUTS_MAX * u64::from(self.shape.config.election_ticks);
         for _ in 0..ticks {
@@ -73,7 +73,7 @@ impl Cluster {
         panic!("liveness: no proposal is taken in {ticks} ticks\n{}", self.show());
     }
 
-    /// A tick for everybody, and some time in which nothing goes wrong.
+    /// Ticks every node, then runs for a while without faults.
     fn run_well(&mut self) {
         self.now += 1;
         self.wake_the_forsaken();
@@ -94,7 +94,7 @@ impl Cluster {
         }
     }
 
-    /// A host does all that it has to do.
+    /// Runs a host until no work is pending.
     fn catch_up(&mut self, at: usize) {
         loop {
             self.take_ready(at);
@@ -111,8 +111,8 @@ impl Cluster {
         }
     }
 
-    /// Nobody in a sleeping group notices that its leader is gone, or that somebody has none: their
-    /// drivers do.
+    /// Wakes the group if a member's leader is gone or a member has no leader. Sleeping nodes do
+    /// not notice this; their drivers do.
     fn wake_the_forsaken(&mut self) {
         let leads = |id: PeerId| self.hosts[id.0 as usize - 1].leads();
         let forsaken = |id: &PeerId| {
@@ -127,7 +127,7 @@ impl Cluster {
         }
     }
 
-    /// The only leader of the members, if all of them follow it and have all that it has.
+    /// The only leader among the members, if every member follows that leader and has caught up.
     fn settled_leader(&self) -> Option<usize> {
         let members = self.members();
         let leads = |id: &&PeerId| self.hosts[id.0 as usize - 1].leads();
@@ -194,7 +194,7 @@ impl Cluster {
         let timeout = u64::from(self.shape.config.election_ticks);
         let mut slept = false;
         for _ in 0..2 * timeout {
-            // What is on the way may make somebody want something.
+            // Messages in flight may give a node new work.
             self.run_well();
             let Some(at) = self.settled_leader() else { continue };
             self.with_node(at, |node| slept = node.quiesce());
@@ -204,7 +204,7 @@ impl Cluster {
                 break;
             }
         }
-        // A host that was removed and does not know it wakes the others.
+        // A removed host that does not know of its removal wakes the other hosts.
         let members = self.members();
         if self.hosts.len() > members.len() || self.conf().is_joint() {
             return;

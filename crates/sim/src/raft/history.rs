@@ -1,9 +1,9 @@
-//! What an observer who sees everything knows: who led, what was written, what is committed.
+//! The global history of a run: the leaders, the written entries and the committed entries.
 //!
-//! Each piece is learned once and compared with whatever comes after it, so a step costs no more
-//! than what it changes. Log matching is an induction: an entry's position (index and term) fixes
-//! its content *and the term before it*, for every log that it is ever written to. Two logs that
-//! agree at a position then agree on everything before it, and it is enough to compare ends.
+//! Each fact is learned once and compared with later events, so the cost of a step is proportional
+//! to its changes. Log matching is an induction: an entry's position (index and term) fixes its
+//! content *and the term before it*, in every log that ever holds the entry. Two logs that agree at
+//! a position then agree on all earlier entries, and comparing their ends is enough.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -13,29 +13,29 @@ use raft::{ConfState, LogPos};
 use super::host::Machine;
 
 pub(crate) struct History {
-    /// Who led each term.
+    /// The leader of each term.
     leaders: BTreeMap<Term, PeerId>,
-    /// Up to here every log is compacted, and what was known is dropped.
+    /// Every log is compacted up to this position, and the history before it is dropped.
     floor: LogPos,
     /// The state after `floor`.
     floor_state: u64,
     /// The committed entries behind `floor`.
     committed: VecDeque<Committed>,
-    /// Everything that was ever put at each index behind `floor`.
+    /// The entries ever written at each index after `floor`.
     written: VecDeque<Written>,
-    /// For each read the commit index known to anyone when it was asked for.
+    /// For each read, the highest commit index on any node when the read was requested.
     reads: Vec<Index>,
-    /// The last index at which somebody ever wrote a change of members.
+    /// The last index at which any node wrote a change of members.
     last_change: Index,
     /// The members after each entry that changed them, and at the begin.
     members: BTreeMap<Index, ConfState>,
-    /// What commands say that were passed on to a leader.
+    /// The content hashes of commands that were forwarded to a leader.
     forwarded: BTreeSet<u64>,
     /// Entries that a leader took from another member.
     pub(crate) forwarded_taken: u64,
 }
 
-/// What is known of a committed entry.
+/// The record of a committed entry.
 #[derive(Clone, Copy)]
 pub(crate) struct Committed {
     pub(crate) term: Term,
@@ -46,7 +46,7 @@ pub(crate) struct Committed {
     content: u64,
 }
 
-/// What is known of an entry, committed or not.
+/// The record of an entry, committed or not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Known {
     term: Term,
@@ -55,7 +55,7 @@ struct Known {
     content: u64,
 }
 
-/// All that was put at one index; usually one.
+/// The entries written at an index; usually a single entry.
 struct Written {
     first: Option<Known>,
     others: Vec<Known>,
@@ -87,7 +87,7 @@ pub(crate) fn mix(hash: u64, number: u64) -> u64 {
     mixed ^ (mixed >> 29)
 }
 
-/// What an entry says, as a number.
+/// The hash of an entry's kind and data.
 fn content(kind: EntryKind, data: &[u8]) -> u64 {
     let mut hash = mix(kind as u64 + 1, data.len() as u64);
     for bytes in data.chunks(8) {
@@ -138,8 +138,8 @@ impl History {
         known.is_none()
     }
 
-    /// A leader that was the only member went down before its term was durable. Nobody saw what it
-    /// did in it.
+    /// Forgets a term whose leader was the only member and crashed before the term was durable. No
+    /// other node saw the leader's actions in that term.
     pub(crate) fn forget_term(&mut self, term: Term, id: PeerId) {
         if self.leaders.get(&term) == Some(&id) {
             self.leaders.remove(&term);
@@ -157,8 +157,8 @@ impl History {
 
 /// Entries, as they are written.
 impl History {
-    /// An entry behind one of term `prev` is put into a log. Its position fixes what it is, and
-    /// what is before it.
+    /// Records an entry written to a log after an entry of term `prev`. The entry's position must
+    /// fix its content and the preceding term.
     pub(crate) fn on_written(&mut self, entry: &Entry, prev: Term) {
         let known = Known { term: entry.term, prev, content: content(entry.kind, &entry.data) };
         let at = self.offset(entry.index);
@@ -179,7 +179,8 @@ impl History {
         }
     }
 
-    /// Nobody makes up commands: one that was not proposed at its leader was passed on to it.
+    /// Checks that no command is invented: a command not proposed at the leader must have been
+    /// forwarded.
     fn check_origin(&mut self, entry: &Entry, content: u64) {
         if entry.kind == EntryKind::Normal && !entry.data.is_empty() {
             let known = self.forwarded.contains(&content);

@@ -24,10 +24,10 @@ pub(crate) struct Host {
     pub(crate) snapshots: Snapshots,
     /// The node asked for a snapshot of its own, which did not come yet.
     pub(crate) requested: bool,
-    /// Who should lead, as far as it was told.
+    /// The election priority that the host was given.
     pub(crate) priority: i64,
     pub(crate) machine: Machine,
-    /// Up to here a crash cannot take back what the state machine applied.
+    /// The index up to which the state machine survives a crash.
     pub(crate) synced: Index,
     /// The members as of the applied index, and before that at each index since `synced` at which
     /// they changed.
@@ -49,7 +49,7 @@ pub(crate) struct Machine {
 pub(crate) struct Seen {
     pub(crate) term: Term,
     pub(crate) committed: Index,
-    /// The term that it leads; zero if it does not.
+    /// The term in which the node leads; zero for a non-leader.
     pub(crate) led: Term,
     /// The end of a leader's log.
     pub(crate) last: Index,
@@ -68,7 +68,7 @@ pub(crate) struct Seen {
     pub(crate) log: Shadow,
     /// The latest rounds, and when each began.
     pub(crate) rounds: VecDeque<(u64, u64)>,
-    /// Before this moment its lease holds.
+    /// The node's lease holds until this moment.
     pub(crate) lease_until: u64,
 }
 
@@ -108,13 +108,13 @@ impl Host {
         &self.confs.last().expect("the one at the begin stays").1
     }
 
-    /// What was applied survives from now on.
+    /// Makes the applied state durable.
     pub(crate) fn sync_machine(&mut self) {
         self.synced = self.machine.applied;
         self.confs.drain(..self.confs.len() - 1);
     }
 
-    /// The state machine goes back to what it was.
+    /// Rolls the state machine back to an earlier state.
     pub(crate) fn unapply(&mut self, applied: Index, state: u64) {
         assert!(applied >= self.synced, "what was synced is lost");
         self.machine = Machine { applied, state, ..self.machine };
@@ -135,12 +135,12 @@ impl Host {
         self.seen = Seen::default();
     }
 
-    /// What there is to know of a node before it does anything.
+    /// Initialises the observed state of a node from its disk, before the node acts.
     pub(crate) fn begin_seen(&mut self) {
         let first = self.disk.first_index().expect("in memory");
         self.seen = Seen {
             term: self.disk.hard_state().term,
-            // What it knows as committed is checked anew.
+            // The entries that the node knows to be committed are checked anew.
             committed: first - 1,
             handed: self.machine.applied,
             hard_state: self.disk.hard_state(),
@@ -228,8 +228,8 @@ impl Shadow {
 }
 
 impl Seen {
-    /// A round that was not seen before began at `now`. Rounds that began before `oldest` can prove
-    /// nothing any more.
+    /// Records `now` as the begin of `round` if the round is new. Drops rounds that began before
+    /// `oldest`, which can no longer prove a lease.
     pub(crate) fn note_round(&mut self, round: u64, now: u64, oldest: u64) {
         if self.rounds.back().is_none_or(|(known, _)| *known != round) {
             self.rounds.push_back((round, now));
@@ -239,7 +239,7 @@ impl Seen {
         }
     }
 
-    /// When a round began, if that is not long ago. Zero is none.
+    /// The begin of a recent round. Zero is not a round.
     pub(crate) fn round_began(&self, round: u64) -> Option<u64> {
         if round == 0 {
             return None;

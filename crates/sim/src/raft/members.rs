@@ -11,7 +11,7 @@ use super::trace::Members;
 /// Changes in one joint change.
 const CHANGES_MAX: u64 = 4;
 
-/// What an entry holds: a letter for its kind, and for each member a letter and its number.
+/// Encodes a change as entry data: a letter for the kind, then a letter and a number per member.
 pub(crate) fn encode(change: &ConfChange) -> (EntryKind, Bytes) {
     let pair = |change: &MemberChange| match change {
         MemberChange::AddVoter(id) => [b'v', id.0 as u8],
@@ -31,7 +31,8 @@ pub(crate) fn encode(change: &ConfChange) -> (EntryKind, Bytes) {
     (EntryKind::ConfChangeV2, Bytes::from(data))
 }
 
-/// What `encode` made, or the core itself: the end of a joint change is an entry without data.
+/// Decodes an entry made by `encode` or by the Raft core, which ends a joint change with an entry
+/// without data.
 pub(crate) fn decode(kind: EntryKind, data: &[u8]) -> ConfChange {
     let member = |pair: &[u8]| {
         let id = PeerId(u64::from(pair[1]));
@@ -70,7 +71,7 @@ pub(crate) fn expected(before: &ConfState, change: &ConfChange) -> Option<ConfSt
         None => before.learners.contains(id),
         Some(wish) => matches!(wish, MemberChange::AddLearner(_)),
     };
-    // Whoever votes in the configuration that is being left learns only after it.
+    // A voter of the outgoing configuration becomes a learner only after the joint change.
     let waits = |id: &PeerId| leave.is_some() && before.voters.contains(id);
     let mut all = before.members();
     all.extend(changes.iter().map(subject));
@@ -110,7 +111,7 @@ impl Cluster {
     pub(crate) fn change(&mut self) {
         let Some(at) = self.some_host_with(|host| host.leads()) else { return };
         if self.hosts.iter().any(|host| host.machine.damaged || host.requested) {
-            // One that cannot take part must not become one that is needed.
+            // A host that cannot take part must not become necessary for a quorum.
             return;
         }
         let change = self.draw_change(at);
@@ -201,7 +202,7 @@ mod tests {
     use base::Prng;
 
     #[test]
-    fn changes_survive_their_encoding_and_do_what_is_expected() {
+    fn changes_survive_their_encoding_and_give_the_expected_members() {
         let mut prng = Prng::new(3);
         let mut conf = ConfState::of_voters((1..=3).map(PeerId));
         for _ in 0..20_000 {

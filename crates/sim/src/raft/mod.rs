@@ -88,14 +88,14 @@ impl Default for RaftOptions {
     }
 }
 
-/// What a run was.
+/// The result of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RunReport {
     /// The seed.
     pub seed: u64,
     /// Steps, those of healing not counted.
     pub steps: u64,
-    /// How often what happened.
+    /// The counts of events.
     pub totals: Totals,
     /// A number that differs when the runs do.
     pub fingerprint: u64,

@@ -16,7 +16,7 @@ pub struct Hunt {
     pub seeds: u64,
     /// How long that took.
     pub took: Duration,
-    /// What found it, if anything did.
+    /// The failure that exposed the broken rule, if found.
     pub found: Option<Broken>,
 }
 

@@ -20,18 +20,18 @@ pub(crate) struct Network {
     wire: VecDeque<Message>,
     /// Messages that are very late.
     late: Vec<Message>,
-    /// Nothing is lost any more.
+    /// Messages are no longer lost.
     pub(crate) well: bool,
-    /// Who is cut off from whom: for each sender a bit for each receiver.
+    /// The cut links: a mask per sender, with a bit per receiver.
     cuts: Vec<u64>,
 }
 
-/// What became of a message.
+/// The fate of a message.
 pub(crate) enum Fate {
     Arrives(Message),
-    /// It is on the way no more.
+    /// The message is dropped.
     Lost(Message),
-    /// It will come very late. If it is a snapshot: who sent it to whom.
+    /// The message will come very late. For a snapshot, holds the sender and the receiver.
     Later(Option<(PeerId, PeerId)>),
 }
 
@@ -147,12 +147,12 @@ impl Network {
         self.cuts[from.0 as usize] |= 1 << to.0;
     }
 
-    /// All cuts end.
+    /// Restores the cut links.
     pub(crate) fn mend(&mut self) {
         self.cuts.fill(0);
     }
 
-    /// All cuts end, what is very late comes now, and there is room for everything.
+    /// Restores the cut links, releases the late messages, and lifts the capacity limit.
     pub(crate) fn heal(&mut self) {
         self.well = true;
         self.mend();

@@ -1,13 +1,13 @@
-//! What a seed decides before the first step: the size of the group, its knobs, the weather, and
-//! how often which thing is done.
+//! The parameters that a seed decides before the first step: the size of the group, its
+//! configuration, the fault rates, and the frequency of each kind of step.
 
 use base::{PeerId, Prng, limits};
 use raft::{ConfState, Config, LogPos, MemoryStorage};
 
-/// Places in the table of what is done; a weight is a share of it.
+/// Size of the table of steps; a weight is a share of the table.
 const PLACES: usize = 1024;
 
-/// Everything that stays as it is for a whole run.
+/// The parameters that are fixed for a whole run.
 pub(crate) struct Shape {
     /// Voters at the begin, with ids from 1 on.
     pub(crate) voters: u64,
@@ -19,7 +19,7 @@ pub(crate) struct Shape {
     pub(crate) lockstep: bool,
     /// A host whose disk is slow, if one is.
     pub(crate) slow: Option<usize>,
-    /// What a node hands out is done at once, in order.
+    /// The driver handles a node's `Ready` at once, in order.
     pub(crate) synchronous: bool,
     /// The knobs of every node, but for its id, seed and applied index.
     pub(crate) config: Config,
@@ -27,7 +27,7 @@ pub(crate) struct Shape {
     acts: Vec<Act>,
 }
 
-/// Each is one in so many.
+/// Fault rates: a value of `n` means a probability of `1/n`.
 pub(crate) struct Weather {
     pub(crate) lost: u64,
     pub(crate) doubled: u64,
@@ -35,7 +35,7 @@ pub(crate) struct Weather {
     pub(crate) late: u64,
     /// An `Append` says another part of the leader's log.
     pub(crate) rewritten: u64,
-    /// What a node has to give stays there for now.
+    /// A node's `Ready` is not taken for now.
     pub(crate) lazy: u64,
     /// A durable write is told late.
     pub(crate) untold: u64,
@@ -102,7 +102,7 @@ impl Shape {
         }
     }
 
-    /// What to do next.
+    /// Draws the kind of the next step.
     pub(crate) fn next_act(&self, prng: &mut Prng) -> Act {
         self.acts[prng.below(PLACES as u64) as usize]
     }
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_thing_has_a_place() {
+    fn every_kind_of_step_is_in_the_table() {
         for seed in 0..200 {
             let mut prng = Prng::new(seed);
             let weights = weights(&mut prng, true, Some(9));

@@ -32,7 +32,7 @@ impl Snapshots {
 }
 
 impl Machine {
-    /// What a snapshot of it holds.
+    /// Encodes the state machine as snapshot data.
     fn encode(&self) -> Bytes {
         let words = [self.applied.to_le_bytes(), self.state.to_le_bytes()];
         Bytes::from(words.concat())
@@ -132,11 +132,12 @@ impl Cluster {
     }
 }
 
-/// At the one who gets it.
+/// At the receiver.
 impl Cluster {
-    /// The state machine of some host turns out to be damaged, or may be. Its log takes nothing new
-    /// until a snapshot comes, so the others must be a quorum without it, by any configuration that
-    /// anybody may go by: one at a time, not of two, and not while members change.
+    /// Damages the state machine of a random host, if allowed. The host's log takes no new entries
+    /// until a snapshot comes, so the other hosts must form a quorum in every configuration still
+    /// in use. Hence only one host is damaged at a time, never in a group of two, and never during
+    /// a change of members.
     pub(crate) fn damage(&mut self) {
         let at = self.some_host();
         let conf = self.hosts[at].conf();

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// What a run counts.
+/// The events that a run counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
     /// A node's clock went on.
@@ -21,11 +21,11 @@ pub enum Event {
     Rewritten,
     /// Leaders that were cut off while their clock stood still.
     Paused,
-    /// One-way cuts.
+    /// Links cut in one direction.
     CutOneWay,
-    /// Two-way cuts.
+    /// Links cut in both directions.
     CutBothWays,
-    /// Times that a driver did all that there was at once.
+    /// Times that a driver handled all pending work at once.
     Synchronous,
     /// Writes that became durable.
     Written,
@@ -57,15 +57,15 @@ pub enum Event {
     ReadAtFollower,
     /// Times that a lease was seen.
     Lease,
-    /// Entries that changed one member, as each node applied them.
+    /// Single-member changes, counted on every node that applied them.
     MembersChanged,
     /// Entries that entered a joint change.
     JointEntered,
-    /// Entries that left one, by the leader's own will.
+    /// Entries that left a joint change, proposed automatically by the leader.
     JointLeftByItself,
-    /// Entries that left one, proposed by the driver.
+    /// Entries that left a joint change, proposed by the driver.
     JointLeftOnRequest,
-    /// Logs that lost their beginning.
+    /// Log compactions.
     Compacted,
     /// Reports that a member cannot be reached.
     Unreachable,
@@ -77,7 +77,7 @@ pub enum Event {
     SnapshotFailed,
     /// Snapshots that were made too late.
     SnapshotUseless,
-    /// Snapshots that arrived.
+    /// Snapshots received.
     SnapshotArrived,
     /// Snapshots that were lost.
     SnapshotLost,
@@ -85,7 +85,7 @@ pub enum Event {
     SnapshotInstalled,
     /// Snapshots taken over while an older one was on its way to the disk.
     SnapshotReplaced,
-    /// Hosts that knew nothing before their first snapshot.
+    /// Hosts without state before their first snapshot.
     Joined,
     /// Snapshots that a follower asked for.
     SnapshotRequested,
@@ -104,7 +104,7 @@ pub enum Event {
 }
 
 impl Event {
-    /// All of them, in the order of their numbers.
+    /// Every event, in numeric order.
     pub const ALL: [Event; 48] = {
         use Event::*;
         [
@@ -183,14 +183,14 @@ impl Totals {
         self.counts[event as usize] += times;
     }
 
-    /// Adds those of another run.
+    /// Adds the counts of a run.
     pub fn add(&mut self, other: &Totals) {
         for (count, more) in self.counts.iter_mut().zip(other.counts) {
             *count += more;
         }
     }
 
-    /// What never happened.
+    /// The events that never happened.
     pub fn missing(&self) -> Vec<Event> {
         Event::ALL.into_iter().filter(|event| self.of(*event) == 0).collect()
     }
@@ -216,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_places() {
+    fn events_are_listed_in_numeric_order() {
         for (i, event) in Event::ALL.into_iter().enumerate() {
             assert_eq!(event as usize, i, "{event:?}");
         }

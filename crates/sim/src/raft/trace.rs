@@ -5,7 +5,7 @@ use std::fmt;
 use base::Entry;
 use raft::{AppendOutcome, Body, ConfState, Message, Persist};
 
-/// A message as `kind, what it says`, without who sends it to whom.
+/// Displays a message as its kind and content, without sender and receiver.
 pub(crate) struct Said<'a>(pub(crate) &'a Message);
 
 impl fmt::Display for Said<'_> {

@@ -1,4 +1,4 @@
-//! What a step does: one thing, picked by the seed.
+//! The steps of a run: each step is a single action, picked by the seed.
 
 use base::{Entry, EntryKind, PeerId};
 use bytes::Bytes;
@@ -11,7 +11,7 @@ use super::shape::Act;
 use super::totals::Event;
 
 impl Cluster {
-    /// One thing happens; then everything that it touched is checked.
+    /// Performs an action, then checks the affected state.
     pub(crate) fn step(&mut self) {
         match self.shape.next_act(&mut self.prng) {
             Act::Tick => self.tick(),
@@ -179,7 +179,7 @@ impl Cluster {
         self.totals.count(Event::Transferred, u64::from(leads && taken));
     }
 
-    /// Cuts some pairs, one way or both; or one host off.
+    /// Cuts the links of random pairs in one or both directions, or cuts a single host off.
     fn cut(&mut self) {
         let size = self.hosts.len() as u64;
         let alone = self.prng.one_in(3).then(|| 1 + self.prng.below(size));
@@ -223,12 +223,13 @@ impl Cluster {
         }
     }
 
-    /// Drops from a log some of what its host has applied for good, whatever others lack.
+    /// Drops durably applied entries from a host's log, even if other members still lack the
+    /// entries.
     fn compact(&mut self) {
         let anyone = self.prng.one_in(2);
         let Some(at) = self.some_host_with(|host| anyone || host.leads()) else { return };
         let host = &mut self.hosts[at];
-        // The node must know that it is applied.
+        // The node must know that the entries are applied.
         if host.untold_applied || host.untold.is_some() {
             return;
         }

@@ -42,7 +42,7 @@ fn kind(history: &[Txn]) -> Option<Kind> {
 }
 
 #[test]
-fn good_ones_pass() {
+fn valid_histories_pass() {
     assert_eq!(kind(&[]), None);
     assert_eq!(kind(&together(&["r1[] a1(1)", "r1[1] a1(2) r1[1,2]", "r1[1,2] r2[]"])), None);
     // A read of an old version, by somebody who began early.
@@ -66,7 +66,7 @@ fn write_skew_passes() {
 fn dirty_writes() {
     let history = together(&["a1(1) a2(1)", "a1(2) a2(2)", "r1[1,2] r2[2,1]"]);
     assert_eq!(kind(&history), Some(Kind::DirtyWrite));
-    // What one transaction appends stays together.
+    // The appends of one transaction stay together.
     let history = together(&["a1(1) a1(3)", "a1(2)", "r1[1,2,3]"]);
     assert_eq!(kind(&history), Some(Kind::DirtyWrite));
 }
@@ -76,7 +76,7 @@ fn aborted_reads() {
     let mut history = together(&["a1(1)", "r1[1]"]);
     history[0].outcome = Outcome::Failed;
     assert_eq!(kind(&history), Some(Kind::AbortedRead));
-    // Nobody knows how it ended, until somebody sees it.
+    // The outcome is unknown until a read observes the append.
     history[0].outcome = Outcome::Unknown;
     assert_eq!(kind(&history), None);
 }
@@ -132,7 +132,7 @@ fn numbers_from_nowhere_and_twice() {
 
 #[test]
 fn time_counts() {
-    // Who begins after an acknowledgement sees it, also in another list.
+    // A transaction that begins after an acknowledged commit sees the commit, also in another list.
     let history = [txn("a1(1)", 1, 2), txn("r1[]", 3, 4)];
     assert_eq!(kind(&history), Some(Kind::RealTime));
     let history = [txn("a1(1)", 1, 3), txn("r1[]", 2, 4)];
@@ -140,7 +140,7 @@ fn time_counts() {
     // A snapshot that was read cannot be before one that ended earlier.
     let history = [txn("a1(1)", 1, 9), txn("r1[1]", 2, 3), txn("r1[]", 4, 5)];
     assert_eq!(kind(&history), Some(Kind::RealTime));
-    // A stale read may; but not half of a transaction.
+    // A stale read may miss a transaction, but must not see half of a transaction.
     let mut history = [txn("a1(1) a2(2)", 1, 2), txn("r1[] r2[]", 3, 4)];
     history[1].style = Style::Stale;
     assert_eq!(kind(&history), None);
@@ -151,8 +151,8 @@ fn time_counts() {
     assert_eq!(kind(&history), Some(Kind::RealTime));
 }
 
-/// Who reads the newest version of one list may miss what is being committed at a timestamp that
-/// others have passed, but nothing that was acknowledged.
+/// A read of the newest version of one list may miss a commit in progress at a timestamp that other
+/// transactions have passed, but never an acknowledged commit.
 #[test]
 fn the_newest_version_is_new_for_its_list_alone() {
     let history = |newest: Style| {

@@ -8,11 +8,11 @@ use pontoon_sim::check::{Act, Kind, Outcome, Style, Txn};
 
 const LISTS: u64 = 3;
 
-/// What the store does wrong.
+/// The bug that the model store has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     None,
-    /// Nobody looks for newer versions before a commit.
+    /// A commit does not check for newer versions.
     NoConflicts,
     /// Each list is read as of a moment of its own.
     TornReads,
@@ -20,7 +20,7 @@ enum Fault {
     AppliesAborted,
     /// A transaction is applied to its first list alone.
     HalfCommits,
-    /// Who begins reads as of some moments ago.
+    /// A new transaction reads from a slightly old snapshot.
     OldSnapshots,
 }
 

@@ -1,8 +1,8 @@
 //! The generic test of the teaching store: clients, and any of an unreliable network, crashes,
 //! partitions, changes of members, splits, and logs that shrink often.
 //!
-//! What was weak there is not here: members change all the time and not in one round of three,
-//! client requests are lost too, and every key's history is checked.
+//! This version is stricter: members change all the time and not in one round of three, client
+//! requests are lost too, and every key's history is checked.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,7 +16,7 @@ const SECONDS: u64 = 15;
 /// More of them where messages are lost: logs shrink by what clients get done.
 const LOSSY_SECONDS: u64 = 45;
 
-/// Seeds of each.
+/// Seeds per test.
 const SEEDS: u64 = 3;
 
 /// An unreliable network loses one message in so many, all the time.

@@ -14,10 +14,10 @@ use Fault::{
     SnapshotDamage, Stall, Stragglers,
 };
 
-/// Seeds of each.
+/// Seeds per bug.
 const SEEDS: u64 = 4;
 
-/// The weather of a bug.
+/// The conditions under which a bug appeared.
 struct Weather {
     name: &'static str,
     faults: &'static [Fault],

@@ -12,7 +12,7 @@ use Fault::{
     SlowDisk, Stall, Stragglers, WallJump,
 };
 
-/// Seeds of each.
+/// Seeds per bug.
 const SEEDS: u64 = 4;
 
 /// Name, faults, admin traffic.

@@ -33,7 +33,7 @@ fn two_regions(script: &mut Script) {
     script.well();
 }
 
-/// One region holds what both held.
+/// Checks that a single region holds the data of both regions.
 fn check_merged(script: &mut Script, pairs: &[(&str, &str)]) {
     let left = script.leader("a").1;
     let right = script.leader("x").1;
@@ -43,7 +43,7 @@ fn check_merged(script: &mut Script, pairs: &[(&str, &str)]) {
     }
 }
 
-/// A node with replicas of both regions that leads neither.
+/// A node that has a follower of both regions.
 fn follower_of_both(script: &mut Script) -> Slot {
     let (led, _) = script.leader("a");
     let (slot, _) = script.follower("a");
@@ -119,7 +119,7 @@ fn off_and_for_good(script: &mut Script) {
         let view = views.and_then(|views| views.get(views.region_of(b"a")?));
         view.is_some_and(|view| view.region.epoch.version > epoch.version)
     });
-    // From here on it takes everything into its log, and applies nothing.
+    // From here on the slow node appends entries to its log but does not apply them.
     stall_applier(script, slow, 8_000);
     script.run(2_000);
     script.put("b", "the merge is off");
@@ -218,7 +218,8 @@ fn stops_while_it_learns(script: &mut Script) {
     }
 }
 
-/// A group sleeps while its stores lose each other one by one: those that are left find a leader.
+/// A group sleeps while the links between its stores fail one by one: the stores that remain
+/// connected find a leader.
 fn step_by_step_while_asleep(script: &mut Script) {
     script.put("a", "v");
     script.sleep_after(3);

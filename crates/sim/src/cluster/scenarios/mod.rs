@@ -6,7 +6,7 @@
 //! | the generic test with all its flags (2B, 2C, 3B) | `generic` |
 //! | single stories (a partition, a snapshot, members, a split) | `stories` |
 //! | a node stops after each effect of the bootstrap, with its power or alone | `founding` |
-//! | known bugs: weather in which each showed itself | `known_bugs`, `known_txn_bugs` |
+//! | known bugs, under the faults that exposed them | `known_bugs`, `known_txn_bugs` |
 //! | known bugs of merges and of sleep, step by step | `merges` |
 
 mod founding;
@@ -34,11 +34,11 @@ pub struct Scenario {
     pub name: String,
     /// How its runs go.
     pub options: Options,
-    /// It is the seeds up to this one.
+    /// The scenario runs the seeds below this number.
     pub seeds: u64,
 }
 
-/// What happens in a run whose seed does not decide that.
+/// A scripted course of events, which replaces the events that the seed would decide.
 #[derive(Clone, Copy)]
 pub struct Story(Plot);
 
@@ -77,7 +77,7 @@ impl Scenario {
         (0..self.seeds).try_for_each(|seed| super::run_caught(seed, &self.options).map(drop))
     }
 
-    /// The command that runs one of its seeds again, and shows what happens.
+    /// The command that reruns a seed of the scenario with a trace.
     pub fn again(&self, seed: u64) -> String {
         format!("./x sim --scenario {} --seed {seed} --trace", self.name)
     }
@@ -97,7 +97,7 @@ impl Scenario {
     }
 }
 
-/// A story's name, its nodes, and who tells it.
+/// A story's name, node count and script.
 type Told = (&'static str, usize, fn(&mut Script));
 
 fn told(stories: &[Told]) -> Vec<Scenario> {
@@ -107,7 +107,7 @@ fn told(stories: &[Told]) -> Vec<Scenario> {
     stories.iter().map(scenario).collect()
 }
 
-/// All of them.
+/// Every scenario.
 pub fn all() -> Vec<Scenario> {
     let mut all = generic::all();
     all.extend(stories::all());

@@ -128,7 +128,7 @@ impl Script {
         panic!("liveness: nobody reads {key}");
     }
 
-    /// Asks for a timestamp. Whether it came.
+    /// Asks for a timestamp. Returns whether the request succeeded.
     pub(crate) fn stamp(&mut self) -> bool {
         self.op(0, Op::Timestamps(1)) == Some(Done::Written)
     }
@@ -150,7 +150,7 @@ impl Script {
         find(&self.world, &key).expect("just seen")
     }
 
-    /// Nobody hears these nodes, and they hear only each other.
+    /// Partitions these nodes from the rest of the cluster.
     pub(crate) fn part(&mut self, nodes: &[Slot]) {
         let all = 0..self.world.nodes.len();
         for (a, b) in all.clone().flat_map(|a| all.clone().map(move |b| (a, b))) {

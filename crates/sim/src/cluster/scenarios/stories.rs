@@ -111,8 +111,8 @@ fn transfer_leader(script: &mut Script) {
     }
 }
 
-/// A region shrinks to one replica and grows again. Who goes leaves nothing behind, who comes has
-/// all the data, and a store that comes back does so under a new name.
+/// A region shrinks to one replica and grows again. A removed replica leaves no data behind, a new
+/// replica has all the data, and a store that returns gets a new peer id.
 fn basic_conf_change(script: &mut Script) {
     script.put("k1", "v1");
     script.rule_members(true);
@@ -249,8 +249,8 @@ fn placement_leader(script: &Script) -> (Slot, Arc<RegionView>) {
     led.expect("the placement driver runs")
 }
 
-/// The placement driver's node believes for a moment that it is two hours later. What got a
-/// timestamp then grows older by a second each second, there and under another leader.
+/// The wall clock of the placement driver's node is two hours ahead for a moment. A timestamp
+/// issued then still ages at the normal rate, on that node and under another leader.
 fn clock_put_right(script: &mut Script) {
     let (slot, _) = placement_leader(script);
     script.world.nodes[slot].clock.set_wall(2 * 3_600_000);
@@ -332,8 +332,8 @@ fn founder_leaves(script: &mut Script) {
     script.well();
 }
 
-/// The node ends as soon as its replica of the system region is gone. What it had written down of
-/// other stores before is lost: its last heartbeat was before they were there.
+/// Crashes the node as soon as its replica of the system region is gone. The node's record of other
+/// stores is cleared, as if its last heartbeat had come before those stores existed.
 fn ends_as_it_leaves(script: &mut Script, node: Slot) {
     for _ in 0..100 {
         script.world.nodes[node].known.clear();
@@ -419,8 +419,8 @@ fn delete_over_a_border(script: &mut Script) {
     assert_eq!(left, expected.map(|(key, value)| (key, value.to_owned())));
 }
 
-/// The engine fails under whoever leads, each time one write later: he stops, another one leads,
-/// and nothing that was acknowledged is missing when he is back.
+/// The leader's engine fails, one write later in each round. The node stops, another replica leads,
+/// and no acknowledged write is missing when the node is back.
 fn engine_fails(script: &mut Script) {
     for writes in 0..8 {
         let (slot, _) = script.leader("k");

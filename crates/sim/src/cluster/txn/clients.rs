@@ -1,5 +1,5 @@
-//! What transactional clients do all day, with the real client: they append to lists, move money,
-//! and look at all of it.
+//! The workload of transactional clients, which use the real client: they append to lists, move
+//! money, and read the data back.
 
 mod rows;
 
@@ -29,8 +29,9 @@ pub(crate) fn account_key(account: u64) -> String {
     format!("xb{account:02}")
 }
 
-/// What the index says of an account: its balance once more. Whoever writes it has locked the
-/// account, and it is the first key of whoever locks nothing before the commit.
+/// The index key of an account, which holds a copy of the balance. A writer of this key has locked
+/// the account. In a transaction that takes no lock before the commit, an index key is the first
+/// key.
 fn index_key(account: u64) -> String {
     format!("xa{account:02}")
 }
@@ -87,12 +88,12 @@ pub(crate) struct Worker {
     pub(crate) version_life: Duration,
     /// One transaction in so many reads at any replica; none if zero.
     pub(crate) anywhere: u64,
-    /// What it does how often.
+    /// The relative frequencies of the client's operations.
     pub(crate) wishes: Wishes,
 }
 
 impl Worker {
-    /// One thing after the other, until all end.
+    /// Runs operations in sequence until the clients are told to end.
     pub(crate) async fn live(mut self) {
         while !self.recorder.opened() {
             if self.db.link().port().client() == 0 {
@@ -208,7 +209,7 @@ impl Worker {
             }
         }
         if self.prng.one_in(20) || self.is_late(begun) {
-            // Whoever waits for its locks must find out.
+            // Transactions that wait for these locks must notice the rollback.
             let _ = txn.rollback().await;
             return Outcome::Failed;
         }
@@ -342,7 +343,7 @@ impl Worker {
         outcome_of(&txn.commit().await)
     }
 
-    /// All accounts, and what the index says of them.
+    /// The keys of the accounts and of their index entries.
     fn bank_keys(&self) -> Vec<String> {
         let accounts = 0..self.recorder.accounts();
         accounts.flat_map(|account| [index_key(account), account_key(account)]).collect()
@@ -463,14 +464,14 @@ impl Worker {
 
     async fn clear(&self, locks: Vec<LockInfo>) {
         for lock in locks {
-            // Reads pass by what changes nothing, and leave it there.
+            // Reads ignore locks that change no value, and leave them in place.
             if matches!(lock.lock_type(), kvrpcpb::Op::Put | kvrpcpb::Op::Del) {
                 if let Ok(snapshot) = self.db.snapshot().await {
                     let _ = snapshot.get(&lock.key).await;
                 }
                 continue;
             }
-            // Whoever wants to write it must wait for it, or remove it.
+            // A writer of the key must wait for the lock or remove it.
             if let Ok(mut txn) = self.db.begin(TxnOptions::pessimistic()).await {
                 let _ = txn.get_for_update(&lock.key).await;
                 let _ = txn.rollback().await;
@@ -478,7 +479,7 @@ impl Worker {
         }
     }
 
-    /// All locks go, then the last look.
+    /// Clears the remaining locks, then makes the final read.
     pub(crate) async fn end(self) {
         if let Ok(ts) = self.db.timestamp().await {
             self.sweep(ts).await;
@@ -525,7 +526,7 @@ fn outcome_of<T>(result: &Result<T, ClientError>) -> Outcome {
     }
 }
 
-/// What is to be read may not be there any more.
+/// Whether the error says that the versions to read may have been collected.
 fn is_collected(error: &ClientError) -> bool {
     matches!(error, ClientError::Aborted { message } if message.contains("GC life time"))
 }

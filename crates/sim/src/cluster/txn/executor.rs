@@ -38,13 +38,13 @@ pub(crate) type LeafId = u64;
 pub(crate) enum Route {
     /// To the leader, as the client knows it.
     Leader,
-    /// To any replica, which asks its leader.
+    /// To any replica; the replica asks the leader for a read index.
     Replica,
-    /// To any replica that knows the past up to then; now and then to the leader.
+    /// To any replica, as a stale read; now and then to the leader.
     Past,
 }
 
-/// What a task wants of the world.
+/// A request of a task to the simulated world.
 #[derive(Debug)]
 pub(crate) enum Ask {
     Call {
@@ -52,14 +52,14 @@ pub(crate) enum Ask {
         request: Box<Request>,
         patience: Duration,
     },
-    /// Of the store with this name, wherever it is; or of another one, by its route.
+    /// A call to the store with this id, on whichever node; `route` may choose a different store.
     Store {
         store: StoreId,
         request: Box<StoreRequest>,
         route: Route,
         patience: Duration,
     },
-    /// Of a node: of another store, or (`None`) of the placement driver.
+    /// A call from a node: to another store, or (`None`) to the placement driver.
     Node {
         to: Option<StoreId>,
         request: Box<Request>,
@@ -72,19 +72,19 @@ pub(crate) enum Ask {
     Knock(StoreId),
 }
 
-/// What a node's tasks find out about the node, and what they want to say.
+/// Notifications and replies from the tasks of a node.
 pub(crate) enum News {
-    /// It is ready.
+    /// The node is ready.
     Ready,
-    /// Its disk or its engine failed.
+    /// The node's disk or engine failed.
     Broken(String),
-    /// The cluster did not let it start: somebody will start it again.
+    /// The cluster did not let the node start; the node will be started again.
     GivesUp(String),
     /// The answer to a call.
     Answer((CallId, Caller), Box<Reply>),
-    /// The stores that there are.
+    /// The stores of the cluster.
     Knows(Vec<StoreId>),
-    /// The placement driver is not where it was thought to be.
+    /// The placement driver is not at the expected node.
     NoPlacement,
 }
 
@@ -102,11 +102,11 @@ struct Leaves {
     spawned: Vec<(Owner, TaskFuture)>,
     /// For threads of nodes that may wait for the disk.
     works: Vec<(Slot, Work)>,
-    /// What nodes have to say of themselves.
+    /// Pending notifications from nodes.
     news: Vec<(Slot, News)>,
 }
 
-/// The way of a process to the world.
+/// A process's handle to the simulated world.
 #[derive(Clone)]
 pub(crate) struct Port {
     owner: Owner,
@@ -124,7 +124,7 @@ impl Port {
         client
     }
 
-    /// What time it is.
+    /// The current time.
     pub(crate) fn now(&self) -> Instant {
         self.leaves().now
     }
@@ -181,7 +181,7 @@ impl Port {
         self.ask(Ask::Knock(at)).await.is_some()
     }
 
-    /// Another task of this process.
+    /// Spawns a task in this process.
     pub(crate) fn spawn(&self, task: TaskFuture) {
         self.leaves().spawned.push((self.owner, task));
     }
@@ -192,7 +192,7 @@ impl Port {
         self.leaves().works.push((slot, work));
     }
 
-    /// Something happened to this node.
+    /// Queues a notification from this node.
     pub(crate) fn tell(&self, news: News) {
         let Owner::Node(slot) = self.owner else { unreachable!("clients have no news") };
         self.leaves().news.push((slot, news));
@@ -248,7 +248,7 @@ struct Task {
     due: bool,
 }
 
-/// All tasks of all processes.
+/// Runs the tasks of every process.
 #[derive(Default)]
 pub(crate) struct Executor {
     tasks: BTreeMap<TaskId, Task>,
@@ -258,12 +258,12 @@ pub(crate) struct Executor {
 }
 
 impl Executor {
-    /// The way to the world for a process.
+    /// Creates the handle of a process to the simulated world.
     pub(crate) fn port(&self, owner: Owner) -> Port {
         Port { owner, leaves: self.leaves.clone() }
     }
 
-    /// What time it is from now on.
+    /// Sets the current time.
     pub(crate) fn set_time(&mut self, now: Instant) {
         self.leaves.lock().expect("one thread").now = now;
     }
@@ -283,7 +283,7 @@ impl Executor {
         let dead = self.tasks.extract_if(.., |_, task| task.owner == owner);
         let dead: Vec<_> = dead.collect();
         drop(dead);
-        // What they began and nobody has looked at yet.
+        // Drop the tasks, work and news that the process queued and the world has not taken yet.
         let mut leaves = self.leaves.lock().expect("one thread");
         let begun = leaves.spawned.extract_if(.., |(of, _)| *of == owner).collect::<Vec<_>>();
         let works = leaves.works.extract_if(.., |(slot, _)| Owner::Node(*slot) == owner);
@@ -325,7 +325,7 @@ impl Executor {
         due
     }
 
-    /// Lets a task go on. What it asks for is to be fetched.
+    /// Polls a task. The caller must then fetch the task's requests.
     pub(crate) fn poll(&mut self, id: TaskId) {
         let Some(task) = self.tasks.get_mut(&id) else { return };
         task.due = false;
@@ -339,17 +339,17 @@ impl Executor {
         }
     }
 
-    /// What is to be done on threads that may wait for the disk.
+    /// Takes the work for threads that may wait for the disk.
     pub(crate) fn take_works(&mut self) -> Vec<(Slot, Work)> {
         std::mem::take(&mut self.leaves.lock().expect("one thread").works)
     }
 
-    /// What the tasks of nodes have found out.
+    /// Takes the notifications from the tasks of nodes.
     pub(crate) fn take_news(&mut self) -> Vec<(Slot, News)> {
         std::mem::take(&mut self.leaves.lock().expect("one thread").news)
     }
 
-    /// What the tasks want of the world.
+    /// Takes the pending requests of the tasks.
     pub(crate) fn take_asks(&mut self) -> Vec<(LeafId, Owner, Ask)> {
         std::mem::take(&mut self.leaves.lock().expect("one thread").asks)
     }
@@ -357,7 +357,7 @@ impl Executor {
     /// The answer, or the end of the sleep or of the patience.
     pub(crate) fn answer(&mut self, leaf: LeafId, reply: Option<Reply>) {
         let mut leaves = self.leaves.lock().expect("one thread");
-        // Whoever asked may be dead.
+        // The task that asked may have been killed.
         let Some(waker) = leaves.wakers.remove(&leaf) else { return };
         leaves.answers.insert(leaf, reply);
         waker.wake();

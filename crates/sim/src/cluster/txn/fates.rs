@@ -1,12 +1,13 @@
 //! A transaction has one fate, whichever store is asked, and whenever.
 //!
-//! Whoever is told that a transaction is committed, or rolled back for ever, goes on as if it were
-//! so everywhere: he clears its locks away, reads past them, tells others. So what stores answer
-//! about one transaction must never differ, and neither must what they have recorded of it in the
-//! end. Nothing is concluded from what removes a pessimistic lock: that says nothing of the rest.
+//! A client that is told that a transaction is committed, or rolled back for good, acts as if this
+//! held everywhere: the client clears the locks, reads past them and informs other clients. So the
+//! stores' answers about a transaction must never differ, and neither must their final records. The
+//! removal of a pessimistic lock is ignored, since it says nothing about the rest of the
+//! transaction.
 //!
-//! And where somebody who found nothing of a transaction had its rollback recorded, the record is
-//! there as long as old versions are: by itself or as a flag, whoever writes the key later.
+//! If a request found no trace of a transaction and recorded its rollback, the record must last as
+//! long as old versions do, by itself or as a flag, regardless of later writes to the key.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -24,16 +25,16 @@ use txn::scheduler::Command;
 use crate::cluster::event::Slot;
 use crate::cluster::world::World;
 
-/// What became of a transaction, as far as it was told.
+/// The outcome of a transaction, as far as stores reported it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
-    /// When, if that was said as well.
+    /// With the commit timestamp, if reported.
     Committed(Option<TimeStamp>),
     RolledBack,
 }
 
 impl Fate {
-    /// What both say; none if they cannot both be.
+    /// Combines two reports; `None` if the reports conflict.
     fn and(self, other: Self) -> Option<Self> {
         match (self, other) {
             (Self::RolledBack, Self::RolledBack) => Some(Self::RolledBack),
@@ -56,13 +57,13 @@ impl fmt::Display for Fate {
     }
 }
 
-/// Of all transactions that anybody was told of.
+/// The reported fates of transactions.
 #[derive(Debug, Default)]
 pub(crate) struct Fates {
     told: BTreeMap<TimeStamp, (Fate, &'static str)>,
     /// Transactions whose rollback is recorded for good on one of these keys.
     recorded: Vec<(TimeStamp, Vec<Key>)>,
-    /// The last that any store heard of, whether or not it remembers.
+    /// The latest safe point that any store received, even if the store has forgotten it.
     safe_point: TimeStamp,
 }
 
@@ -80,7 +81,7 @@ impl Fates {
         self.safe_point = self.safe_point.max(below);
     }
 
-    /// What lies below may be collected: somewhere it is.
+    /// Versions below this timestamp may already be collected on some store.
     pub(super) fn safe_point(&self) -> TimeStamp {
         self.safe_point
     }
@@ -96,7 +97,7 @@ impl Fates {
         }
     }
 
-    /// What a record at `at` says.
+    /// Learns fates from the write record at `at`.
     fn read(&mut self, at: TimeStamp, write: &Write) {
         let fate = match write.kind {
             WriteKind::Rollback => Fate::RolledBack,
@@ -109,8 +110,9 @@ impl Fates {
     }
 }
 
-/// Whose fate an answer tells, and what it is. The commit timestamp of a request to commit is left
-/// out: of a transaction that one phase has committed already it is just what the client thought.
+/// The transaction and the fate that a reply reports. The commit timestamp of a commit request is
+/// ignored: if the transaction was already committed in one phase, that timestamp is only the
+/// client's assumption.
 fn told(command: &Command, reply: &StoreReply) -> Option<(TimeStamp, Fate, &'static str)> {
     let at = |ts: u64| Fate::Committed(Some(TimeStamp(ts)));
     let (start_ts, fate) = match (command, reply) {
@@ -189,7 +191,7 @@ fn name(command: &Command) -> &'static str {
 }
 
 impl World {
-    /// What the leaders of regions have recorded of transactions is what was told of them.
+    /// Checks that the records on the region leaders agree with the reported fates.
     pub(super) fn check_fates(&mut self, leaders: &[(Slot, Arc<RegionView>)]) {
         let mut rollbacks = BTreeSet::new();
         for (slot, view) in leaders {

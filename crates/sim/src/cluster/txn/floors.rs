@@ -1,19 +1,20 @@
 //! A commit timestamp that a store computes is above everybody who looked before.
 //!
-//! The store answers for it alone: nobody asks the placement driver after the keys are locked. Most
-//! that come out too low do no harm: a transaction takes the largest of all its keys, and few who
-//! read so late would have found another value. So each of them is held against what was answered
-//! of its key before, by whichever leader and at whichever replica:
+//! The store alone is responsible: the placement driver is not asked after the keys are locked. A
+//! timestamp that is too low is usually harmless: a transaction takes the largest timestamp of its
+//! keys, and few reads that late would have found another value. So every computed timestamp is
+//! checked against the earlier answers about its key, from any leader or replica:
 //!
-//! | who looked | why it relies on it |
+//! | earlier request | reason for the bound |
 //! | --- | --- |
-//! | a read | it did not see the commit |
-//! | who was to put a key that has no value, and found one | it is told so |
-//! | who asked what became of a lock | it commits above him, or never, and its record stays |
-//! | who looked for locks | there is none up to its timestamp |
+//! | a read | the read did not see the commit |
+//! | an insert that found an existing value | the client was told that the value exists |
+//! | a status check of a lock | the commit is above the check or never, and its record stays |
+//! | a scan for locks | there is no lock up to the scan's timestamp |
 //!
-//! What counts is the order in which they were answered and the timestamp was computed. And whoever
-//! was told that a transaction commits above him finds it there, computed or not.
+//! The check follows the order in which requests were answered and timestamps were computed. Also,
+//! if a caller was told that a transaction commits above the caller's timestamp, the commit
+//! timestamp must be higher, whether computed or not.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,10 +27,10 @@ use store::Write as Change;
 use txn::mvcc::{Key, Lock, Write, WriteKind, split_versioned};
 use txn::scheduler::Command;
 
-/// When somebody looked, and who.
+/// The timestamp of a look at a key, and the kind of request.
 type Look = (TimeStamp, &'static str);
 
-/// All that was answered so far.
+/// Lower bounds for commit timestamps, from the answers so far.
 #[derive(Debug, Default)]
 pub(crate) struct Floors {
     /// The last look at each key, in region form.
@@ -38,17 +39,17 @@ pub(crate) struct Floors {
     ranges: Vec<(KeyRange, Look)>,
     /// Locks, by key and transaction, whose timestamp was computed already.
     locked: BTreeSet<(Bytes, TimeStamp)>,
-    /// Of these transactions it was said that they commit above.
+    /// For each pushed transaction, the timestamp above which it must commit.
     pushed: BTreeMap<TimeStamp, TimeStamp>,
 }
 
 impl Floors {
-    /// Somebody has seen the key as of then.
+    /// Records a read of the key at `at`.
     pub(super) fn seen(&mut self, key: &Key, at: TimeStamp) {
         self.look(key.region(), (at, "a read"));
     }
 
-    /// Somebody has seen all keys of the range as of then.
+    /// Records a look at a whole range.
     pub(super) fn seen_all(&mut self, range: KeyRange, look: Look) {
         if look.0 != TimeStamp::MAX {
             self.ranges.retain(|(known, before)| *known != range || before.0 > look.0);
@@ -186,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_computed_is_above_all_looks_at_the_key() {
+    fn a_computed_timestamp_is_above_all_reads_of_the_key() {
         let key = Key::new("a");
         let mut floors = Floors::default();
         floors.seen(&key, TimeStamp(50));
@@ -201,7 +202,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "who is told so is committed above")]
-    fn who_was_pushed_commits_above() {
+    fn a_pushed_transaction_commits_above_the_caller() {
         let mut floors = Floors::default();
         floors.pushed.insert(TimeStamp(5), TimeStamp(50));
         floors.committed(TimeStamp(5), TimeStamp(51));

@@ -27,7 +27,7 @@ const LOOK_MS: u64 = 200;
 /// Records that a step looks at: few, so that much comes between two.
 const STEP_RECORDS: u64 = 40;
 
-/// What a store collects at the moment.
+/// The garbage collection in progress on a store.
 #[derive(Default)]
 pub(crate) struct Collecting {
     /// Regions that are still to be swept.
@@ -36,7 +36,7 @@ pub(crate) struct Collecting {
 }
 
 impl World {
-    /// It will look again.
+    /// Schedules the node's next check for garbage.
     pub(crate) fn gc_later(&mut self, slot: Slot) {
         if self.plan.txn.is_some_and(|plan| plan.collects()) {
             let life = self.nodes[slot].life;
@@ -95,14 +95,14 @@ impl World {
         self.sweep_later(slot);
     }
 
-    /// Of all safe points that any store knows, the last.
+    /// The latest safe point known to a running store.
     pub(crate) fn last_safe_point(&mut self) -> TimeStamp {
         let cores = self.nodes.iter_mut().filter_map(|node| node.core());
         cores.map(|core| core.calls.gc().state().told().all).max().unwrap_or_default()
     }
 }
 
-/// A number for the transactional data of a region, but for what is garbage.
+/// The hash of a region's transactional data, without the garbage.
 pub(crate) fn hash_live(machine: &Machine, region: &Region, safe_point: TimeStamp) -> u64 {
     let mut walk = Walk::new(Arc::new(SafePoints::of_all(safe_point)));
     let (start, end) = keys::data_range(region.id, &region.range);

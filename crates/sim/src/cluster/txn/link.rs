@@ -37,7 +37,7 @@ impl SimLink {
 
     /// Asks for another safe point.
     pub(crate) async fn move_safe_point(&self, ts: TimeStamp) {
-        // Whoever refuses it, or gets it without an answer: another one follows.
+        // A refusal or a lost reply does not matter: a later request moves the safe point.
         let _ = self.driver(Request::MoveSafePoint(ts)).await;
     }
 
@@ -70,7 +70,7 @@ impl Link for SimLink {
         let reply = self.port.call_store(StoreId(store), request, route, PATIENCE).await;
         match reply {
             Some(Reply::Store(reply)) => Ok(*reply),
-            // Nobody listens there.
+            // No store is listening on the node.
             Some(_) => Err(LinkError::Unsent("no connection".to_owned())),
             None => Err(LinkError::Lost("no answer".to_owned())),
         }

@@ -7,7 +7,8 @@ use txn::mvcc::Reader;
 use crate::cluster::world::World;
 
 impl World {
-    /// All clients have ended, and somebody met every lock that they left.
+    /// Checks that no lock remains, after the clients have ended and their leftover locks were
+    /// resolved.
     pub(super) fn check_no_locks(&mut self) {
         let led = match self.led() {
             Ok(led) => led,

@@ -7,15 +7,15 @@
 //!   a node:  the service (`calls`) ── proposals ── the replicas of `store`
 //! ```
 //!
-//! | what | where |
+//! | subject | module |
 //! | --- | --- |
 //! | futures on virtual time, their calls | `executor`, `link` |
-//! | what clients do; what they saw | `clients`, `recorder` |
-//! | what stores answer and propose is noted for the checks | `observe` |
+//! | the workload of clients and their observations | `clients`, `recorder` |
+//! | recording answers and proposals of stores for the checks | `observe` |
 //! | leaders come and go at the worst moment | `moments` |
 //! | old versions go | `gc` |
 //! | a transaction has one fate; no lock stays | `fates`, `locks` |
-//! | computed timestamps are above all looks; what was read is so for ever | `floors`, `seen` |
+//! | computed timestamps are above earlier reads; reads stay valid | `floors`, `seen` |
 
 mod clients;
 mod executor;
@@ -60,13 +60,13 @@ const REQUESTS: Requests = Requests { api: ApiVersion::V1 };
 /// How long the client goes on with a call.
 const PATIENCE: Duration = Duration::from_secs(8);
 
-/// What a seed decides of its transactions.
+/// The parameters of transactions that the seed decides.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TxnPlan {
     pub(crate) clients: usize,
-    /// They rest no longer than other clients, and no longer than this.
+    /// Clients pause no longer than raw clients, and no longer than this limit.
     pub(crate) think_max: Duration,
-    /// Their locks live so long without a heart beat.
+    /// The lifetime of a lock without a heartbeat.
     pub(crate) lock_ttl: Duration,
     /// Bytes of pessimistic locks that a region may have in memory.
     pub(crate) memory_bytes: usize,
@@ -89,11 +89,11 @@ pub(crate) struct TxnPlan {
     pub(crate) restless: u64,
     /// Accounts of the bank, and places for notes.
     pub(crate) places: u64,
-    /// What clients do how often.
+    /// The relative frequencies of client operations.
     pub(crate) wishes: Wishes,
 }
 
-/// Of so many things that a client does, how many are what.
+/// The weights of a client's kinds of operation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wishes {
     lists: u64,
@@ -145,7 +145,7 @@ impl World {
         }
     }
 
-    /// A client ends in the middle of whatever it does, and another one takes its place.
+    /// Kills a client in the middle of its work and starts a replacement.
     pub(crate) fn kill_client(&mut self) {
         let Some(plan) = self.plan.txn.filter(|_| !self.healing) else { return };
         let client = self.prng.below(plan.clients as u64) as usize;
@@ -244,7 +244,7 @@ impl World {
 
     /// A read goes to any replica of its region, as far as somebody leads it.
     fn elsewhere(&mut self, request: &mut StoreRequest, route: Route) -> Option<Slot> {
-        // Whoever is told that a replica does not know enough comes to the leader after some tries.
+        // A stale read that a lagging replica refuses reaches the leader after a few tries.
         if route == Route::Leader || (route == Route::Past && self.prng.one_in(4)) {
             return None;
         }
@@ -260,7 +260,7 @@ impl World {
     }
 }
 
-/// What a request wants.
+/// A parsed request.
 enum Parsed {
     Command(Command),
     Read(ReadFrom, txn::mvcc::ReadOptions, Wanted),
@@ -369,7 +369,7 @@ impl World {
 }
 
 impl TxnPlan {
-    /// Those of a run that has them.
+    /// Draws the plan for a run with transactions.
     pub(crate) fn draw(prng: &mut Prng) -> Self {
         let pick = |prng: &mut Prng, of: &[u64]| of[prng.below(of.len() as u64) as usize];
         let drawn = Self {
@@ -390,8 +390,8 @@ impl TxnPlan {
         if prng.one_in(2) { drawn.rough(prng) } else { drawn }
     }
 
-    /// The same where everybody is in everybody's way: few keys, locks that live for a moment,
-    /// requests that come too late, timestamps without gaps. Each by itself is harmless.
+    /// A variant of the plan with high contention: few keys, short-lived locks, late requests,
+    /// timestamps without gaps. Each condition alone is harmless.
     fn rough(self, prng: &mut Prng) -> Self {
         let pick = |prng: &mut Prng, of: &[u64]| of[prng.below(of.len() as u64) as usize];
         let all = [
@@ -419,19 +419,19 @@ impl TxnPlan {
         !self.version_life.is_zero()
     }
 
-    /// Who looks at everything in the end, as a client.
+    /// The id of the client that makes the final audit.
     fn auditor(&self) -> usize {
         self.clients
     }
 
-    /// Who moves the safe point on, as a client.
+    /// The id of the client that advances the safe point.
     fn collector(&self) -> usize {
         self.clients + 1
     }
 }
 
 impl World {
-    /// What happens to transactions.
+    /// Handles the events of transactional clients.
     pub(crate) fn happen_to_txns(&mut self, event: Event) {
         match event {
             Event::Task(task) => self.poll_task(task),
@@ -461,7 +461,7 @@ impl World {
         if self.plan.txn.is_none() {
             return;
         }
-        // What is still under way arrives.
+        // Let the requests still in flight arrive.
         let last = self.last_encore.max(self.now());
         self.run_until(last + ms(1_000));
         self.begin_audit();

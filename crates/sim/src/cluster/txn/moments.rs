@@ -1,11 +1,12 @@
-//! What meets transactions at the worst moment, in some of the rough runs.
+//! Disturbances that hit transactions at the worst moment, in some of the rough runs.
 //!
-//! | moment | what meets it |
+//! | moment | disturbance |
 //! | --- | --- |
-//! | somebody has looked | another one leads, and hears late what may have been read |
-//! | a commit without a second phase is on its way | the logs of all others stand still |
+//! | a read was answered | leadership moves, and the new leader updates `max_ts` late |
+//! | a commit without a second phase is in flight | the logs of the other nodes stall |
 //!
-//! The latter is shown for long then, and reads at replicas come meanwhile.
+//! In the second case the commit's locks stay in memory for long, and replica reads arrive
+//! meanwhile.
 
 use std::time::Duration;
 
@@ -33,8 +34,8 @@ impl World {
         }
     }
 
-    /// Somebody looked at a region that is led here, and may rely on what he saw: often another one
-    /// leads it from now on, who knows nothing of that.
+    /// Called after a client has read from a region led here and may rely on the result. Often
+    /// transfers leadership to a replica that does not know of the read.
     pub(super) fn looked_at(&mut self, slot: Slot, region: RegionId) {
         let restless = self.restless();
         let may = self.plan.options.admin.contains(&AdminKind::Transfer) && restless > 0;

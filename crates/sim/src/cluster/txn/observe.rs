@@ -1,5 +1,5 @@
-//! What stores answer to transactional clients, and what they propose, is noted for the checks: the
-//! requests and replies are those of the wire, as the service of production takes and makes them.
+//! Records the stores' answers to transactional clients, and their proposals, for the checks. The
+//! requests and replies are the wire messages that the production service takes and returns.
 
 use base::{KeyRange, RegionId, TimeStamp};
 use client::{StoreReply, StoreRequest};
@@ -13,7 +13,7 @@ use super::{Parsed, parse};
 use crate::cluster::event::Slot;
 use crate::cluster::world::World;
 
-/// What a read looks for.
+/// The target of a read.
 #[derive(Clone, Debug)]
 pub(crate) enum Wanted {
     Key(Key),
@@ -67,7 +67,8 @@ impl World {
         }
     }
 
-    /// A read of a region with these keys is answered. `None`: it has others by now.
+    /// Records an answered read. `region` is the region's range, or `None` if the range has changed
+    /// since.
     fn note_read(
         &mut self,
         read: &ReadOptions,
@@ -112,7 +113,7 @@ impl World {
     }
 }
 
-/// What the answer says of which key.
+/// The result for each key in the reply.
 fn sights(wanted: &Wanted, reply: &StoreReply) -> Vec<Sight> {
     let value =
         |pair: &KvPair| Value { value: pair.value.clone(), commit_ts: TimeStamp(pair.commit_ts) };

@@ -1,4 +1,5 @@
-//! What transactional clients did and saw, for the checkers; and what they agree on.
+//! Records the operations and observations of transactional clients for the checkers, and holds the
+//! state that the clients share.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -11,7 +12,7 @@ use crate::check::{Act, Anomaly, ListId, Outcome, Style, Txn, lists};
 /// Numbers after which a list is long enough and another one takes its place.
 const LIST_MAX: usize = 30;
 
-/// What everybody has at the begin.
+/// The initial balance of every account.
 pub(crate) const BALANCE: i64 = 100;
 
 /// A number of a transaction in the history of lists.
@@ -35,7 +36,7 @@ struct Inner {
     last_transfer: TransferId,
     /// How the transaction of each note ended, the first one's first.
     notes: Vec<Outcome>,
-    /// Notes that somebody found.
+    /// Notes that a read has found.
     found_notes: BTreeSet<NoteId>,
     /// The accounts are there.
     opened: bool,
@@ -123,12 +124,12 @@ impl Recorder {
         txn.ended = (outcome != Outcome::Unknown).then_some(now);
     }
 
-    /// All lists that anybody ever used.
+    /// Every list used so far.
     pub(crate) fn all_lists(&self) -> Vec<ListId> {
         (0..self.inner().last_list).collect()
     }
 
-    /// A transfer is about to be tried. Until somebody knows better nobody knows how it ends.
+    /// Records a transfer that is about to be tried, with an unknown outcome for now.
     pub(crate) fn transfer(&self, from: u64, to: u64, amount: i64) -> TransferId {
         let mut inner = self.inner();
         inner.last_transfer += 1;
@@ -153,7 +154,7 @@ impl Recorder {
         self.inner().notes[id as usize] = outcome;
     }
 
-    /// Somebody found these.
+    /// Records the notes that a read found.
     pub(crate) fn found_notes(&self, found: impl IntoIterator<Item = NoteId>) {
         self.inner().found_notes.extend(found);
     }
@@ -190,7 +191,7 @@ impl Recorder {
         }
     }
 
-    /// Judges the history of lists. Panics with what it shows.
+    /// Checks the history of lists. Panics with the anomaly found.
     pub(crate) fn check(&self) -> Figures {
         let inner = self.inner();
         let lists = lists::check(&inner.lists)
@@ -217,7 +218,7 @@ impl Recorder {
     }
 }
 
-/// What the histories came to.
+/// Counts from the checked histories.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Figures {
     pub(crate) committed: u64,

@@ -1,16 +1,16 @@
-//! What a read was told is so for ever: the versions of its keys, as they are in the end, show the
-//! same for its timestamp.
+//! The result of a read stays valid for ever: at the end of the run, the versions of the keys must
+//! give the same result at the read's timestamp.
 //!
-//! A lock that a read should have met becomes a version below it; one that it passed, because it
-//! was told that its transaction commits above, must do so. Most of these go unnoticed by whoever
-//! looks at values alone: the balance is the same, or nobody reads the other key.
+//! A lock that a read wrongly missed becomes a version below the read's timestamp. A lock that a
+//! read skipped, on the promise of a later commit, must commit above that timestamp. Checks of
+//! values alone miss most violations: the balance is unchanged, or no client reads the other key.
 //!
-//! | read | what it is held against |
+//! | read | checked against |
 //! | --- | --- |
-//! | at a timestamp, wherever, whatever it passes by | the version for this timestamp |
+//! | at a timestamp, on any replica, skipping any locks | the version for this timestamp |
 //! | of the newest version, without a timestamp | there is such a version |
-//! | below the safe point | nothing: what it found may be collected |
-//! | of what is committed alone | nothing: it makes no promise |
+//! | below the safe point | not checked: the version may be collected |
+//! | read committed | not checked: the level gives no guarantee |
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,14 +27,14 @@ use crate::cluster::world::World;
 /// A value that a read found, or none. Where it was taken out of a lock its commit timestamp is 0.
 type Found = Option<Value>;
 
-/// What a read found of one key.
+/// The result of a read for one key.
 #[derive(Clone, Debug)]
 pub(crate) struct Sight {
     pub(super) key: Key,
     pub(super) found: Found,
 }
 
-/// All that was ever read.
+/// The results of every read so far.
 #[derive(Debug, Default)]
 pub(crate) struct Seen {
     /// By key and timestamp.
@@ -44,8 +44,8 @@ pub(crate) struct Seen {
 }
 
 impl Seen {
-    /// A read was answered. Some of what lies below `safe_point` may be collected already, and
-    /// whoever got his data from there may not know.
+    /// Records an answered read. Versions below `safe_point` may be collected already, and a
+    /// replica that got its data from a store that collected them may not know.
     pub(super) fn answered(
         &mut self,
         read: &ReadOptions,
@@ -92,7 +92,7 @@ fn is_same(one: &Found, other: &Found) -> bool {
 type Versions = Vec<(TimeStamp, Write)>;
 
 impl World {
-    /// What was read is what the leaders of regions show.
+    /// Checks the recorded reads against the versions on the region leaders.
     pub(super) fn check_seen(&self, leaders: &[(Slot, Arc<RegionView>)]) {
         for (slot, view) in leaders {
             let mut all: BTreeMap<Key, Versions> = BTreeMap::new();
@@ -139,7 +139,7 @@ impl World {
     }
 }
 
-/// What the versions of a key show at a timestamp.
+/// The value of a key at a timestamp, according to its versions.
 fn shown(snapshot: &dyn Snapshot, key: &Key, versions: &Versions, at: TimeStamp) -> Found {
     let mut changes = versions.iter().filter(|(ts, write)| *ts <= at && write.kind.is_change());
     let (commit_ts, write) = changes.next()?;

@@ -18,8 +18,8 @@ use crate::cluster::txn::link::SimLink;
 /// Rows that there may be.
 const ROWS: u64 = 6;
 
-/// What all keys of the table begin with: as if it lay in a keyspace, so that they are among those
-/// of all other transactions.
+/// The prefix of the table's keys. The prefix looks like a keyspace, so that the keys lie among the
+/// keys of the other transactions.
 const TABLE: [u8; 13] = *b"xtabt\x80\0\0\0\0\0\0\x07";
 
 fn comparable(number: i64) -> [u8; 8] {
@@ -108,7 +108,7 @@ fn rows(answer: &Bytes) -> Vec<(i64, i64)> {
 }
 
 impl Worker {
-    /// Moves something from one row to another one, with their entries in the index.
+    /// Moves an amount between two rows and updates their index entries.
     pub(super) async fn change_rows(&mut self) {
         let from = self.prng.below(ROWS) as i64;
         let to = (from + 1 + self.prng.below(ROWS - 1) as i64) % ROWS as i64;
@@ -123,7 +123,7 @@ impl Worker {
                 return;
             }
         }
-        // All or nothing: later looks tell.
+        // The outcome does not matter: later reads check atomicity.
         let _ =
             if self.is_late(begun) { txn.rollback().await } else { txn.commit().await.map(|_| ()) };
     }
