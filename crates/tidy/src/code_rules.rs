@@ -35,7 +35,7 @@ const FILE_PLACES: [&str; 2] = ["crates/storage/src/disk", "crates/storage/src/e
 pub struct Scanned<'a> {
     /// The file.
     pub file: &'a File,
-    /// What the scanner made of it.
+    /// The scanner's output for the file.
     pub source: Source,
 }
 
@@ -157,7 +157,7 @@ fn is_within(path: &str, module: &str) -> bool {
     path.strip_prefix(module).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
 }
 
-/// What this file must not name, and why.
+/// The names that are banned in this file, with the reasons.
 fn banned_in(file: &File) -> Vec<(&'static str, &'static str)> {
     let mut banned = vec![
         ("Instant::now", "time is given to a core crate: take a base::Instant"),

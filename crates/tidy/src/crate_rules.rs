@@ -8,7 +8,7 @@ use crate::code_rules::CORE;
 use crate::manifest::{self, Dependency};
 use crate::tree::File;
 
-/// Which of our crates each one may use. Down only: see docs/ARCHITECTURE.md.
+/// The workspace crates that a crate may use. Down only: see docs/ARCHITECTURE.md.
 const MAY_USE: [(&str, &[&str]); 17] = [
     ("base", &[]),
     ("proto", &["base"]),
@@ -17,7 +17,7 @@ const MAY_USE: [(&str, &[&str]); 17] = [
     ("storage", &["base"]),
     ("coprocessor", &["base"]),
     ("txn", &["base", "proto", "storage"]),
-    // Speaks the protocol and nothing else, so that it is the same client over any link.
+    // Depends only on the protocol, so that the client works unchanged over any link.
     ("client", &["base", "proto"]),
     ("net", &["proto"]),
     ("placement", &["base", "proto"]),
@@ -64,16 +64,16 @@ const MAY_USE: [(&str, &[&str]); 17] = [
     ("pontoon", &["base", "proto", "server", "client", "net", "tools"]),
 ];
 
-/// Other people's crates that one crate of [`CORE`] may name.
+/// Limit on the external dependencies of a crate in [`CORE`].
 const CORE_DEPENDENCIES_MAX: usize = 5;
 
-/// Other people's crates that the workspace may name.
+/// Limit on the external dependencies of the workspace.
 const DEPENDENCIES_MAX: usize = 48;
 
 const LIST: &str = "docs/dependencies.md";
 
-/// Crates that use one of ours which lies beside or above them, or that decide a version
-/// themselves.
+/// Finds crates that use a workspace crate of the same or a higher layer, or that set a
+/// dependency's version themselves.
 pub fn layers(files: &[File]) -> Vec<Finding> {
     let mut found = Vec::new();
     for file in manifests(files) {

@@ -12,8 +12,8 @@ pub const EXCEPTIONS: &[(&str, &str, usize)] = &[
     ("dependency-count", "crates/storage/Cargo.toml", 1),
 ];
 
-/// What is left of the findings when the exceptions are taken off; a row that allows too much is
-/// one too.
+/// The findings that remain after subtracting the exceptions. An exception that allows too many
+/// findings is itself a finding.
 pub fn unexpected(rule: &'static str, found: Vec<Finding>) -> Vec<Finding> {
     subtract(EXCEPTIONS, rule, found)
 }

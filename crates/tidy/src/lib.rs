@@ -1,8 +1,8 @@
 //! The house limits, as tests that read the tree.
 //!
-//! Clippy sees one crate at a time and rustfmt one line. What makes a code base pleasant or painful
-//! lies between: how long files and functions get, which crate may know which, what a core crate
-//! must never touch. These limits are checked here, on the sources as text.
+//! Clippy sees one crate at a time and rustfmt one line. Much of a code base's quality lies outside
+//! their view: the length of files and functions, the dependencies between crates, the APIs that a
+//! core crate must never use. These limits are checked here, on the sources as text.
 //!
 //! ```text
 //!   tree ── finds and reads the files ──▶ source ── code, comments and tests told apart
@@ -15,7 +15,7 @@
 //! The limits are a ratchet. A place that does not keep one stands in [`exceptions`] by rule and
 //! file with its count; the count may fall and must then be lowered, and may never rise.
 //!
-//! Start with `tests/house_limits.rs`, one test a rule. Nothing here depends on another crate.
+//! Start with `tests/house_limits.rs`, which has a test per rule. This crate has no dependencies.
 
 pub mod code_rules;
 pub mod crate_rules;
@@ -29,7 +29,7 @@ pub mod tree;
 
 use std::fmt;
 
-/// One place that breaks one rule.
+/// A violation of a rule at a place in the tree.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Finding {
     /// Path from the root of the repository.
@@ -38,7 +38,7 @@ pub struct Finding {
     pub line: usize,
     /// The rule's name, as in the list of exceptions.
     pub rule: &'static str,
-    /// What is wrong, and what to do instead.
+    /// The problem and the suggested fix.
     pub why: String,
 }
 

@@ -8,7 +8,7 @@
 pub struct Dependency {
     /// The name on the left.
     pub name: String,
-    /// What stands on the right of the first `=`.
+    /// The text to the right of the first `=`.
     pub value: String,
     /// The line, counted from 1.
     pub line: usize,

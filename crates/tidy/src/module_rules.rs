@@ -1,11 +1,11 @@
-//! Limits on modules: those of one crate depend on each other in one direction.
+//! Limits on modules: the imports between the modules of a crate must have no cycle.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::Finding;
 use crate::code_rules::Scanned;
 
-/// Crates whose modules import each other in no circle. A crate that comes so far is added.
+/// Crates whose modules have no import cycle. Add a crate once its cycles are gone.
 const WITHOUT_CIRCLES: [&str; 13] = [
     "base",
     "net",
@@ -25,8 +25,8 @@ const WITHOUT_CIRCLES: [&str; 13] = [
 /// The modules that each module of a crate imports from.
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
-/// Modules that need each other to be understood. Only those right below a crate's root count: a
-/// module and its own parts may know each other.
+/// Finds import cycles between modules. Only modules directly below a crate's root count: a module
+/// and its submodules may import each other.
 pub fn import_circles(files: &[Scanned<'_>]) -> Vec<Finding> {
     let mut found = Vec::new();
     for name in WITHOUT_CIRCLES {
@@ -49,7 +49,7 @@ pub fn import_circles(files: &[Scanned<'_>]) -> Vec<Finding> {
 
 fn imports(modules: &[(String, &Scanned<'_>)]) -> Imports {
     let names: BTreeSet<&str> = modules.iter().map(|(name, _)| name.as_str()).collect();
-    // What the root offers under its own name is of the module that it comes from.
+    // An item that the root re-exports counts for the module that defines the item.
     let roots = modules.iter().filter(|(name, _)| is_root(name));
     let offered: BTreeMap<String, String> = roots
         .flat_map(|(_, file)| file.source.imports())

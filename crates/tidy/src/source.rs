@@ -1,8 +1,7 @@
 //! A Rust file taken apart: code, comments, tests, functions.
 //!
-//! Not a parser: a scanner that knows strings, characters, comments and braces, which is all that
-//! the limits need. What it yields has the same lines as the file, so that line numbers need no
-//! mapping.
+//! Not a parser: a scanner for strings, characters, comments and braces, which is enough for the
+//! limits. The output has the same lines as the file, so line numbers need no mapping.
 //!
 //! ```text
 //!   let a = "x // y"; // why     code:     let a = "      ";

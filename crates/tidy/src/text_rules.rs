@@ -28,7 +28,7 @@ const WORDS: [&str; 5] = [
     concat!("/work/", "main"),
 ];
 
-/// Work that is marked as unfinished. What is not done is not in the tree, or in an issue.
+/// Finds marks of unfinished work. Unfinished work belongs in an issue, not in the tree.
 pub fn unfinished_marks(files: &[File]) -> Vec<Finding> {
     find_words(files, "unfinished-mark", &MARKS, "finish it or take it out")
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 const SKIPPED_FOLDERS: [&str; 6] =
     ["target", "pontoon-data", "node_modules", "__pycache__", "venv", "testscripts"];
 
-/// Endings of files that people write here. Scripts have none.
+/// Endings of the source and text files to check. Scripts have no ending.
 const TEXT_ENDINGS: [&str; 9] = ["rs", "md", "sh", "toml", "py", "go", "proto", "txt", ""];
 
 /// A file that was read.
@@ -15,7 +15,7 @@ const TEXT_ENDINGS: [&str; 9] = ["rs", "md", "sh", "toml", "py", "go", "proto", 
 pub struct File {
     /// Path from the root of the repository, with `/`.
     pub path: String,
-    /// What it holds.
+    /// The contents of the file.
     pub text: String,
 }
 

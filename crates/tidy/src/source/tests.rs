@@ -1,4 +1,4 @@
-//! What the scanner must tell apart.
+//! Tests of the distinctions that the scanner must make.
 
 use super::*;
 
