@@ -1,6 +1,6 @@
 //! The binary: reads the command line and runs one command.
 //!
-//! Whatever goes wrong is one line on standard error and exit code 1, a wrong flag included.
+//! Every failure, including a wrong flag, gives one line on standard error and exit code 1.
 
 use std::process::ExitCode;
 

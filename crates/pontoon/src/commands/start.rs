@@ -15,8 +15,8 @@ use tracing_subscriber::reload::Handle;
 
 use super::{CommandError, TlsArgs, say};
 
-/// Flags of `pontoon start`. What is not given comes from the file, and from the defaults where the
-/// file is silent.
+/// Flags of `pontoon start`. A setting without a flag comes from the configuration file, or else
+/// from the defaults.
 #[derive(Args, Clone, Debug)]
 pub struct StartArgs {
     /// Folder of everything the node keeps [default: pontoon-data]
@@ -38,7 +38,7 @@ pub struct StartArgs {
     /// Mode of raw data, chosen at the first start [default: 1]
     #[arg(long, value_name = "VERSION")]
     api_version: Option<ApiVersionName>,
-    /// What the node may use of the machine's memory: a size such as 4GiB, or a share [default:
+    /// Memory limit of the node: a size such as 4GiB, or a share of the machine's memory [default:
     /// 75%]
     #[arg(long, value_name = "SIZE|PERCENT")]
     memory_limit: Option<MemoryLimit>,
@@ -51,10 +51,10 @@ pub struct StartArgs {
     /// Form of the log on standard error
     #[arg(long, value_enum, default_value = "text")]
     log_format: LogFormat,
-    /// What to log: a level, or a filter such as `info,store=debug`
+    /// Log filter: a level, or a filter such as `info,store=debug`
     #[arg(long, value_name = "FILTER", default_value = "info")]
     log_level: EnvFilterArg,
-    /// End when standard input does: whoever started this node is gone
+    /// Exit when standard input closes, which means that the parent process is gone
     #[arg(long, hide = true)]
     until_stdin_closes: bool,
 }
@@ -98,8 +98,8 @@ pub fn run(args: &StartArgs) -> Result<(), CommandError> {
         .build()
         .map_err(|error| CommandError::new(format!("threads: {error}")))?;
     let result = runtime.block_on(serve(config, args.until_stdin_closes));
-    // What is left of calls has the engine open. A process that ends while it is being closed is
-    // aborted.
+    // Unfinished calls keep the engine open. A process that exits while the engine is being closed
+    // is aborted.
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     result
 }
@@ -117,8 +117,8 @@ async fn serve(config: Config, until_stdin_closes: bool) -> Result<(), CommandEr
         () = &mut orphaned => None,
     };
     let Some(node) = opened else {
-        // It ends with the process. Were it dropped, its engine would be closed meanwhile, which
-        // aborts that.
+        // Leak the future: dropping it would close its engine while the process exits, which aborts
+        // the process.
         std::mem::forget(opening);
         return Ok(());
     };
@@ -215,7 +215,7 @@ fn init_log(args: &StartArgs) {
     }
 }
 
-/// What changes the log's filter while the node runs.
+/// Returns the callback that changes the log filter while the node runs.
 fn setter<S: 'static>(filter: Handle<EnvFilter, S>) -> SetLogLevel {
     Box::new(move |text| {
         let new = EnvFilter::try_new(text).map_err(|error| error.to_string())?;

@@ -37,7 +37,7 @@ const THREADS: usize = 2;
 /// An open store with threads of its own.
 pub struct Store {
     runtime: Runtime,
-    /// None only while it is closed.
+    /// `None` only while the store is being closed.
     store: Option<Embedded>,
     db: Db<LocalLink>,
 }
@@ -77,12 +77,13 @@ impl Store {
         self.wait(async { self.db.snapshot().await?.scan(start, end, limit).await })
     }
 
-    /// Runs `work` as one transaction: all of what it writes takes effect or nothing. It is run
-    /// again if another transaction was faster, for ten seconds, and rolled back if it returns an
-    /// error. Returns when it committed; none if it wrote nothing.
+    /// Runs `work` as one transaction: its writes take effect atomically. After a conflict with
+    /// another transaction `work` is run again, for up to ten seconds. If `work` returns an error,
+    /// the transaction is rolled back. Returns the commit timestamp, or `None` if there were no
+    /// writes.
     ///
-    /// A transaction within `work` is one of its own: it waits in vain for what the outer one has
-    /// locked, and fails with [`ClientError::Locked`].
+    /// A transaction begun within `work` is independent: it waits in vain for keys that the outer
+    /// transaction has locked, and fails with [`ClientError::Locked`].
     pub fn transaction(
         &self,
         mut work: impl FnMut(&mut Transaction<'_>) -> Result<(), ClientError>,

@@ -46,7 +46,8 @@ impl LocalLink {
     pub(super) async fn close(&self) {
         let mut tasks = std::mem::take(&mut *self.tasks());
         let ended = async { while tasks.join_next().await.is_some() {} };
-        // What is left is a lock of a transaction that is decided: whoever meets it finds out.
+        // A timeout only leaves locks of decided transactions; the next client to meet such a lock
+        // resolves it.
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, ended).await;
         tasks.shutdown().await;
         *self.slot() = None;

@@ -78,7 +78,7 @@ pub async fn memory() -> Result<Embedded, StartError> {
 /// ```
 #[derive(Clone, Debug)]
 pub struct OpenOptions {
-    /// None: in memory.
+    /// `None` for a store in memory.
     dir: Option<PathBuf>,
     api_version: ApiVersion,
     config: Config,
@@ -104,8 +104,8 @@ impl OpenOptions {
         self
     }
 
-    /// Everything else that a node can be told. What was said before about memory is forgotten; the
-    /// folder and the API version are not taken from here.
+    /// Sets the remaining configuration of the node. Replaces earlier memory settings; the folder
+    /// and the API version are not taken from `config`.
     pub fn config(self, config: Config) -> OpenOptions {
         OpenOptions { config, ..self }
     }
@@ -147,10 +147,10 @@ impl Embedded {
         self.node.failed().await
     }
 
-    /// Ends in order: commits in the background are finished, everything is synced, and the folder
-    /// can be opened again when this returns. A store that is dropped instead loses nothing either:
-    /// that blocks until its threads have ended. The folder is free a moment later, once there are
-    /// no clones of the client any more.
+    /// Shuts down cleanly: background commits are finished, all data is synced, and the folder can
+    /// be opened again when this returns. Dropping the store loses no data either: the drop blocks
+    /// until the store's threads have ended, and the folder is free a moment later, once the last
+    /// clone of the client is gone.
     pub async fn close(self) {
         let Embedded { node, db } = self;
         db.link().close().await;

@@ -14,10 +14,10 @@ use crate::server::{Server, Store};
 
 const CONNECTIONS: usize = 10_000;
 
-/// What the connections of [`CONNECTIONS`] may cost: 16 KiB each and what a server takes anyway.
+/// Memory allowed with [`CONNECTIONS`] open: 16 KiB a connection, plus the server's base usage.
 const MEMORY_MIB_MAX: u64 = 320;
 
-/// What every HTTP/2 client says first.
+/// The first bytes that every HTTP/2 client sends.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 async fn goes_on(store: &mut Store) {
@@ -76,7 +76,7 @@ fn connections(server: &Server) -> u64 {
 }
 
 #[tokio::test]
-async fn something_that_is_no_protocol() {
+async fn bytes_of_no_known_protocol() {
     let folder = tempfile::tempdir().expect("a folder can be made");
     let server = Server::start(folder.path(), &[]);
     let mut store = server.connect().await;

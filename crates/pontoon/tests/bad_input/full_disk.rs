@@ -120,7 +120,7 @@ async fn writes_are_refused_while_the_disk_is_full() {
     assert_eq!(store.must_get(b"after").await, b"it");
 }
 
-/// What it answers to the prewrite of one key.
+/// Prewrites one key and returns the store's response.
 async fn prewrite(
     store: &mut Store,
     key: &str,
@@ -142,7 +142,8 @@ async fn prewrite(
     kvrpcpb::PrewriteResponse { exec_details_v2: None, ..answer }
 }
 
-/// Who meets a lock while the disk is full can clear it away, or would wait until there is room.
+/// A client that meets a lock on a full disk can resolve the lock. Otherwise the client would have
+/// to wait for free space.
 #[tokio::test]
 async fn locks_are_resolved_while_the_disk_is_full() {
     use kvrpcpb::DiskFullOpt::{AllowedOnAlmostFull, NotAllowedOnFull};
@@ -253,7 +254,7 @@ async fn a_snapshot_that_does_not_fit_waits_for_room() {
     assert_eq!(value.await, store.must_get(b"279").await);
 }
 
-/// What the replica there has, once it knows.
+/// Reads the key from this store's replica; `None` until the replica can answer.
 async fn replica_get(store: &mut Store, key: &[u8]) -> Option<Vec<u8>> {
     let context = kvrpcpb::Context { replica_read: true, ..store.context() };
     let request = kvrpcpb::RawGetRequest {

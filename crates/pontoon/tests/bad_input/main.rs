@@ -1,8 +1,8 @@
-//! What a person or a client can do wrong, end to end: one clear answer, and the data untouched.
+//! Mistakes of operators and clients, end to end: each mistake gets one clear answer and leaves the
+//! data untouched.
 //!
-//! `start` is about command lines and folders, `wire` about requests, `connections` about those who
-//! connect and say nothing, or something else, or stop in the middle; `full_disk` needs the right
-//! to mount.
+//! `start` covers command lines and folders, `wire` requests, and `connections` clients that stay
+//! silent, speak another protocol or stop halfway. `full_disk` needs the right to mount.
 
 mod connections;
 mod full_disk;

@@ -133,7 +133,7 @@ fn a_folder_of_a_newer_format_is_left_alone() {
 }
 
 #[test]
-fn a_folder_of_somebody_else_is_left_alone() {
+fn a_folder_with_foreign_files_is_left_alone() {
     let folder = folder();
     std::fs::write(folder.path().join("thesis.tex"), "years of work").expect("it can be written");
     let before = contents(folder.path());
@@ -170,7 +170,7 @@ fn a_damaged_log_is_named() {
 
 /// Root may do nearly everything, so these are places where even root may not make a folder.
 #[test]
-fn a_place_that_is_not_ours_is_named() {
+fn an_unusable_data_path_is_named() {
     let folder = folder();
     let file = folder.path().join("file");
     std::fs::write(&file, "a file").expect("it can be written");

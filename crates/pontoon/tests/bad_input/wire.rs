@@ -201,7 +201,7 @@ async fn no_context_at_all() {
 }
 
 #[tokio::test]
-async fn a_message_that_is_none() {
+async fn a_malformed_message_is_refused() {
     let Fresh { mut store, server, _folder } = fresh(&[]).await;
     for path in ["/tikvpb.Tikv/RawPut", "/tikvpb.Tikv/RawGet", "/pdpb.PD/GetRegion"] {
         for body in [&b"\xff\xff\xff\xff"[..], b"\x0a\xff\xff\xff\xff\x0f", b"\x08"] {

@@ -187,7 +187,7 @@ async fn values_that_expire_keep_their_time_in_all_modes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_restored_is_refused_in_one_line() {
+async fn an_impossible_restore_is_refused_in_one_line() {
     let old = Cluster::start(ApiVersion::V1).await;
     old.put_raw((0..200).map(|i| (format!("k{i:03}"), i.to_string()))).await;
     let folder = old.backup();
@@ -229,7 +229,7 @@ async fn what_cannot_be_restored_is_refused_in_one_line() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_changed_since_an_earlier_backup_is_enough() {
+async fn an_incremental_backup_holds_only_the_changes_and_restores() {
     let old = Cluster::start(ApiVersion::V1).await;
     old.cut(&["long", "raw:1"]).await;
     old.put_txn((0..400).map(|i| (format!("long:{i:04}"), format!("{i} ").repeat(200)))).await;

@@ -21,7 +21,7 @@ fn unread() -> Stdio {
 }
 
 #[test]
-fn a_node_goes_on_when_nobody_reads_what_it_says() {
+fn a_node_goes_on_when_its_output_is_closed() {
     for (stdout, stderr) in [(Stdio::null(), unread()), (unread(), Stdio::null())] {
         let folder = tempfile::tempdir().expect("a folder can be made");
         let port = TcpListener::bind("127.0.0.1:0").expect("a port is free");

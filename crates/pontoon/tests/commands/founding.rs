@@ -25,7 +25,7 @@ impl Drop for Founder {
     }
 }
 
-/// What the placement driver there says of the region of the first key.
+/// Asks the placement driver at `address` for the region of the first key.
 async fn first_region(address: &str) -> Result<pdpb::GetRegionResponse, Status> {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("a URL");
     let away = |error: tonic::transport::Error| Status::unavailable(error.to_string());

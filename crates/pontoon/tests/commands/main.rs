@@ -274,7 +274,7 @@ fn other_api_versions_are_spoken() {
 }
 
 #[test]
-fn a_bench_reports_what_it_did() {
+fn a_bench_reports_its_results() {
     let folder = tempfile::tempdir().expect("a folder can be made");
     let node = Node::start(folder.path(), &[]);
     let bench = |args: &[&str]| {

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 const PONTOON: &str = env!("CARGO_BIN_EXE_pontoon");
 
-/// What a cluster has to do is done within this time, on a busy machine too.
+/// Time limit for any cluster operation, long enough for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(90);
 
 /// `pontoon dev` with three nodes. Dropping it ends them.
@@ -50,7 +50,7 @@ impl Cluster {
         Command::new(PONTOON).args(all).output().expect("the binary was built for this test")
     }
 
-    /// What it prints.
+    /// Runs `pontoon ctl` against a node and returns the standard output.
     fn ctl(&self, at: usize, args: &[&str]) -> String {
         let output = self.run(at, args);
         let errors = String::from_utf8_lossy(&output.stderr);

@@ -9,7 +9,7 @@ use std::process::Command;
 
 use pontoon::{Embedded, OpenOptions, Pair, TxnOptions};
 
-/// What the script wrote under `raw/` and again under `txn/`.
+/// The pairs that the script wrote under `raw/` and again under `txn/`.
 fn written() -> BTreeMap<String, String> {
     let value = |number: u32| match number {
         51..=60 => format!("second-{number:03}"),
@@ -49,7 +49,7 @@ async fn check(store: &Embedded, expected: &BTreeMap<String, String>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_released_format_wrote_opens_whole_and_goes_on() {
+async fn a_folder_of_a_released_format_opens_whole_and_takes_writes() {
     let folder = unpack(1);
     let mut expected = written();
     let open = async || OpenOptions::new(&folder).open().await.expect("it opens");

@@ -91,7 +91,7 @@ async fn the_first_of_two_writers_wins() {
         let error = second.commit().await.expect_err("it was too late");
         assert!(matches!(error, ClientError::Conflict { .. }), "{error}");
     }
-    // Who locks first wins in a pessimistic one, and the other one waits.
+    // Of two pessimistic transactions the first to lock wins, and the second waits.
     let mut first = store.begin(TxnOptions::pessimistic()).await.expect("begun");
     let mut second = store.begin(TxnOptions::pessimistic()).await.expect("begun");
     assert_eq!(first.get_for_update(b"k").await, Ok(Some("1".into())));
@@ -151,7 +151,7 @@ async fn a_circle_of_waiters_is_broken() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn inserts_refuse_what_is_there() {
+async fn inserts_refuse_existing_keys() {
     let store = memory().await;
     for options in [TxnOptions::optimistic(), TxnOptions::pessimistic()] {
         let key = format!("k{}", options.pessimistic);

@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tonic::transport::Channel;
 
-/// What a cluster has to do is done within this time, on a busy machine too.
+/// Time limit for any cluster operation, long enough for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 struct Process {
@@ -94,7 +94,7 @@ impl Cluster {
         self.nodes.push(Process { child, address, folder });
     }
 
-    /// What `pontoon ctl` prints at a node.
+    /// Runs `pontoon ctl` against a node and returns the standard output.
     pub(crate) fn ctl(&self, node: usize, args: &[&str]) -> String {
         let mut command = Command::new(env!("CARGO_BIN_EXE_pontoon"));
         command.args(["ctl", "--addr", &self.nodes[node].address, "--timeout", "100"]).args(args);
@@ -104,7 +104,7 @@ impl Cluster {
         String::from_utf8(output.stdout).expect("it prints text")
     }
 
-    /// The node comes back at its address, with what it had.
+    /// Restarts the node at its old address, with its old data.
     pub(crate) fn start_again(&mut self, node: usize) {
         let Process { child, address, folder } = &mut self.nodes[node];
         (*child, _) = Process::launch(folder.path(), address, None);

@@ -26,11 +26,12 @@ use self::probe::{Answer, Route, Stop};
 
 const WRITERS: usize = 8;
 
-/// Whatever is away comes back within this time, or the test has failed.
+/// The test fails if the cluster takes longer than this to recover.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Between a restart and the next kill. A node that comes back votes for nobody for an election
-/// timeout, since it may have granted a lease: a kill within that time would be two at once.
+/// Pause between a restart and the next kill. A restarted node grants no vote for an election
+/// timeout, since it may have granted a lease: a kill within that time would amount to two failures
+/// at once.
 const PACE: Duration = Duration::from_millis(1_500);
 
 /// Pairs in a page when everything is read again.

@@ -30,14 +30,14 @@ pub(crate) struct Answer {
 /// Tells the probes to end.
 pub(crate) type Stop = Arc<AtomicBool>;
 
-/// What is known of the region and of where its replicas are.
+/// The known descriptor of the region and the locations of its replicas.
 #[derive(Clone)]
 pub(crate) struct Route {
-    /// The descriptor; changes of members make it a new one.
+    /// The descriptor; replaced when the members change.
     pub region: Arc<Mutex<metapb::Region>>,
     /// The nodes, by their stores.
     pub stores: Vec<u64>,
-    /// And where they listen.
+    /// The listen addresses of the nodes.
     pub addresses: Vec<String>,
 }
 
@@ -71,12 +71,12 @@ pub(crate) async fn write(
     }
 }
 
-/// What a writer's number is written to; the value is the same.
+/// The key for a writer's number; also used as the value.
 pub(crate) fn key(writer: usize, number: u64) -> String {
     format!("failover/{writer:02}/{number:010}")
 }
 
-/// Puts at the replica in place `target`; if that is not the one, says who is, as far as known.
+/// Puts at the replica at index `target`. On failure returns the leader's index, if known.
 async fn put(
     route: &mut Route,
     clients: &mut [Option<TikvClient<Channel>>],
@@ -116,7 +116,8 @@ async fn put(
     }
 }
 
-/// What a region error says of where the leader is.
+/// Updates the route from a region error and returns the leader's index, if the error names a
+/// leader.
 fn learn(route: &Route, error: errorpb::Error) -> Option<usize> {
     if let Some(epoch) = error.epoch_not_match {
         let mut region = route.region.lock().expect("nobody panics with it");

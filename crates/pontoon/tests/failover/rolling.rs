@@ -206,7 +206,7 @@ async fn whole(address: &str, stores: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_grows_and_shrinks_under_load_and_nobody_notices() {
+async fn a_cluster_grows_and_shrinks_under_load_unnoticed_by_clients() {
     let regions = number("REGIONS", 24);
     let mib = number("MIB", 0);
     let mut cluster = Cluster::start(3);

@@ -1,9 +1,9 @@
-//! What a node counts.
+//! Reads the metrics of a node.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// A counter of those that the node at `host:port` shows under `/metrics`.
+/// The value of a counter that the node at `host:port` exports under `/metrics`.
 pub async fn counter(address: &str, name: &str) -> u64 {
     let mut stream = TcpStream::connect(address).await.expect("it serves");
     stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.expect("it is taken");

@@ -32,26 +32,26 @@ pub(super) struct NodeArgs {
     pub(super) flags: Vec<String>,
 }
 
-/// What happens to a node.
+/// An event in the life of a node's process.
 pub(super) enum Event {
-    /// It serves.
+    /// The node is serving.
     Ready {
         cluster_id: String,
-        /// It has not served before.
+        /// The node has not served before.
         first: bool,
     },
-    /// It ended before it served for the first time.
+    /// The node exited before it served for the first time.
     Failed { number: usize, cause: String },
-    /// It ended and is started again.
+    /// The node exited and is restarted.
     Died { number: usize, status: ExitStatus },
 }
 
-/// What the thread and whoever stops it share.
+/// State shared between the supervising thread and the code that stops the node.
 #[derive(Default)]
 struct Shared {
-    /// While it runs.
+    /// Set while the process runs.
     pid: Option<Pid>,
-    /// It ends when this closes.
+    /// The process exits when this pipe closes.
     stdin: Option<ChildStdin>,
     stopping: bool,
 }
@@ -79,7 +79,8 @@ impl Node {
         Self { shared, ended, wake }
     }
 
-    /// Tells the node to end with all the others: it hands nothing over to them.
+    /// Tells the node to exit as part of a shutdown of the whole cluster, so without a hand-over to
+    /// other nodes.
     pub(super) fn end(&self) {
         let stdin = {
             let mut shared = lock(&self.shared);
@@ -156,7 +157,7 @@ impl Keeper {
                 let cluster_id = cluster.to_owned();
                 let first = !*has_served;
                 *has_served = true;
-                // Whoever listened may have gone.
+                // The receiver may be gone.
                 let _ = self.events.send(Event::Ready { cluster_id, first });
             }
         }

@@ -63,7 +63,7 @@ pub struct DevArgs {
     /// Configuration file (TOML) of all nodes
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// What the nodes log: a level, or a filter such as `info,store=debug`
+    /// Log filter of the nodes: a level, or a filter such as `info,store=debug`
     #[arg(long, value_name = "FILTER", default_value = "info")]
     log_level: String,
 }

@@ -9,13 +9,13 @@ use server::Config;
 
 use super::super::CommandError;
 
-/// All nodes show the same certificate, and all clients another one.
+/// The nodes share one certificate, and the clients share a second certificate.
 const NODE: &str = "node";
 const CLIENT: &str = "client";
 
-/// What nodes and clients of the cluster show.
+/// The certificates of the cluster's nodes and clients.
 pub(super) struct Tls {
-    /// What the nodes are told to show; nothing if their configuration file says it.
+    /// Certificate files passed to the nodes; `None` if their configuration file names the files.
     node: Option<CertificateFiles>,
     client: CertificateFiles,
     pub(super) dialer: Dialer,
