@@ -37,11 +37,11 @@ pub const STORE_IDENT: [u8; 2] = [LOCAL_PREFIX, 0x01];
 /// afterwards.
 pub const PREPARE_BOOTSTRAP: [u8; 2] = [LOCAL_PREFIX, 0x02];
 
-/// Ranges whose data were removed from this store alone, without their regions knowing. Ours: TiKV
-/// does not remember them.
+/// Ranges whose data were removed from this store alone, bypassing their regions. Specific to
+/// Pontoon: TiKV does not record such ranges.
 pub const DESTROYED_RANGES: [u8; 2] = [LOCAL_PREFIX, 0x20];
-/// Safe points below which versions may be gone from this store. Ours as well: TiKV serves reads
-/// below them and finds nothing.
+/// Safe points below which versions may be gone from this store. Also specific to Pontoon: TiKV
+/// serves reads below them and finds nothing.
 pub const COLLECTED_BELOW: [u8; 2] = [LOCAL_PREFIX, 0x21];
 
 const REGION_RAFT_PREFIX: u8 = 0x02;
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_decode_to_what_made_them() {
+    fn keys_round_trip() {
         assert_eq!(decode_region_state_key(&region_state_key(REGION)), Some(REGION));
         assert_eq!(origin_key(b"zabc"), Some(&b"abc"[..]));
         assert_eq!(origin_key(b"s"), Some(&b""[..]));
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_in_the_order_of_what_they_name() {
+    fn keys_sort_like_their_components() {
         let mut prng = Prng::new(10);
         let mut number = || prng.next_u64() >> prng.below(64);
         for _ in 0..20_000 {

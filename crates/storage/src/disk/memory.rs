@@ -22,14 +22,13 @@ use base::Prng;
 
 use super::{Disk, DiskFile, SECTOR};
 
-/// A disk in memory. Clones are the same disk; [`MemoryDisk::image`] makes another one with the
-/// same content.
+/// A disk in memory. Clones share their state; [`MemoryDisk::image`] makes an independent copy.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryDisk {
     state: Arc<Mutex<State>>,
 }
 
-/// What was asked of a [`MemoryDisk`] since it was made.
+/// Counts of the operations on a [`MemoryDisk`] since its creation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskCounts {
     /// Calls of `sync_data`, failed ones too.
@@ -38,7 +37,7 @@ pub struct DiskCounts {
     pub dir_syncs: u64,
     /// Calls of `write_at` and `preallocate`.
     pub writes: u64,
-    /// Bytes those wrote.
+    /// Bytes written by the calls counted in `writes`.
     pub bytes_written: u64,
 }
 
@@ -47,7 +46,7 @@ struct State {
     dirs: BTreeSet<PathBuf>,
     /// Names as a running process sees them.
     names: BTreeMap<PathBuf, u64>,
-    /// Names as a power loss would leave them if it lost all it may.
+    /// Names after a power loss that drops every unsynced change.
     safe_names: BTreeMap<PathBuf, u64>,
     /// How to get from `safe_names` to `names`, oldest first.
     renamings: Vec<Renaming>,
@@ -84,7 +83,7 @@ struct Write {
     forgotten: bool,
     offset: usize,
     new: Vec<u8>,
-    /// What `new` replaced; shorter than it if the file became longer.
+    /// The bytes that `new` replaced; shorter than `new` if the file grew.
     old: Vec<u8>,
     size_before: usize,
 }
@@ -125,7 +124,7 @@ impl MemoryDisk {
         self.state().end_of_process();
     }
 
-    /// Another disk with the same content, unsynced writes included. Nothing on it is open.
+    /// An independent copy of the disk, unsynced writes included. The copy has no open files.
     pub fn image(&self) -> MemoryDisk {
         let mut state = self.state().clone();
         state.end_of_process();
@@ -142,8 +141,8 @@ impl MemoryDisk {
         self.state().used()
     }
 
-    /// Lets `count` calls of `sync_data` pass and all after them fail. What was to be synced can be
-    /// read, and a later sync that succeeds does not bring it to the disk.
+    /// Lets `count` calls of `sync_data` succeed and fails all later calls. The data of a failed
+    /// sync stays readable, but a later successful sync does not make it durable.
     pub fn fail_syncs_after(&self, count: u64) {
         self.state().syncs_until_failure = Some(count);
     }
@@ -159,7 +158,7 @@ impl MemoryDisk {
         self.state().write_failure = Some((bytes, kind));
     }
 
-    /// What was asked of the disk so far.
+    /// The operation counts so far.
     pub fn counts(&self) -> DiskCounts {
         self.state().counts
     }
@@ -211,7 +210,8 @@ impl Names for BTreeMap<PathBuf, u64> {
 }
 
 impl State {
-    /// What a file system counts: files that have a name or are open.
+    /// Bytes in use, counted as a file system does: the sizes of files that have a name or are
+    /// open.
     fn used(&self) -> u64 {
         let named: BTreeSet<u64> = self.names.values().copied().collect();
         let counted = self.files.iter().filter(|(id, file)| file.open > 0 || named.contains(id));
@@ -225,7 +225,7 @@ impl State {
         self.free(before);
     }
 
-    /// Nothing is open any more.
+    /// Closes all files, as a process exit does.
     fn end_of_process(&mut self) {
         self.generation += 1;
         self.files.values_mut().for_each(|file| file.open = 0);
@@ -285,7 +285,8 @@ impl FileState {
         self.unsynced.push(Write { forgotten: false, offset, new, old, size_before });
     }
 
-    /// All dirty sectors reach the disk. Those that were forgotten stay as they are there.
+    /// Makes all dirty sectors durable. Sectors that a failed sync forgot keep their old content on
+    /// disk.
     fn sync(&mut self) {
         let writes = std::mem::take(&mut self.unsynced);
         let (forgotten, dirty): (Vec<_>, Vec<_>) =
@@ -351,7 +352,7 @@ impl FileState {
 }
 
 impl Write {
-    /// Its parts, each with the number of its sector.
+    /// The write's byte ranges, each with its sector number.
     fn numbered(&self) -> impl Iterator<Item = (u64, std::ops::Range<usize>)> {
         let offset = self.offset;
         let parts = self.sectors().into_iter();

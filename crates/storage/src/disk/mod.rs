@@ -9,14 +9,14 @@
 //!                           └─ MemoryDisk   bytes in memory, faults on demand, by seed
 //! ```
 //!
-//! What a caller may rely on, and nothing more:
+//! Callers may rely on these guarantees only:
 //! 1. Bytes written before [`DiskFile::sync_data`] returned `Ok` survive a power loss. Those
 //!    written after it may be there, may be absent, or in part: sector by sector (512 bytes,
 //!    [`SECTOR`]), in any order. A sector is either the old or the new one.
 //! 2. A file that was created, renamed or removed is so after a power loss only once
 //!    [`Disk::sync_dir`] of its folder returned `Ok`.
-//! 3. A failed `sync_data` says nothing about what is on the disk. It must not be tried again: the
-//!    system may have forgotten which pages were dirty, and then reports a success that is none.
+//! 3. A failed `sync_data` leaves the disk's content unknown and must not be retried: the system
+//!    may have forgotten which pages were dirty, and would then report a false success.
 //!
 //! Where to start: the two traits below; then `memory.rs` for the faults.
 
@@ -32,11 +32,11 @@ use std::sync::Arc;
 pub use memory::{DiskCounts, MemoryDisk};
 pub use real::RealDisk;
 
-/// What a disk writes at once or not at all, in bytes.
+/// The unit that a disk writes atomically, in bytes.
 pub const SECTOR: u64 = 512;
 
-/// Bytes of a long file after which they are synced: one sync of a whole gibibyte would hold up
-/// everybody else's on the same disk.
+/// A long file is synced at intervals of this many bytes: a single sync of a whole gibibyte would
+/// delay all other syncs on the same disk.
 pub const LONG_FILE_SYNC_BYTES: u64 = 8 << 20;
 
 /// Folders and names.
@@ -56,7 +56,7 @@ pub trait Disk: Send + Sync {
     /// Gives a file another name in the same folder; a file that had that name is gone.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
-    /// Removes a file. Whoever has it open can go on reading it.
+    /// Removes a file. Open handles can still read the file.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
     /// Makes the names in `dir` durable: creations, renames and removals up to now.

@@ -43,7 +43,7 @@ impl Disk for RealDisk {
         for item in fs::read_dir(dir)? {
             let item = item?;
             if item.file_type()?.is_file() {
-                // A name that is not text is none of ours.
+                // Pontoon creates no file names that are not UTF-8, so skip such files.
                 names.extend(item.file_name().into_string().ok());
             }
         }

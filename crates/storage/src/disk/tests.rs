@@ -10,7 +10,7 @@ fn kind<T>(result: io::Result<T>) -> io::ErrorKind {
     result.err().expect("an error").kind()
 }
 
-/// What every disk does.
+/// Checks the behaviour that every disk must have.
 fn conforms(disk: &dyn Disk, dir: &Path) {
     let a = dir.join("a");
     let b = dir.join("b");
@@ -48,7 +48,7 @@ fn conforms(disk: &dyn Disk, dir: &Path) {
     assert_eq!(&read[..5], b"hello");
     disk.remove(&b).unwrap();
     assert_eq!(kind(disk.remove(&b)), io::ErrorKind::NotFound);
-    // Whoever has it open can go on.
+    // An open handle still works after the removal.
     file.read_at(&mut read, 0).unwrap();
     assert_eq!(&read, b"hello\0world");
 }
@@ -72,7 +72,7 @@ fn memory_file() -> (MemoryDisk, PathBuf, Arc<dyn DiskFile>) {
 
 /// Each sector of an unsynced write is the old or the new one; all that may happen does.
 #[test]
-fn a_power_loss_keeps_what_was_synced() {
+fn a_power_loss_keeps_synced_data() {
     let mut lost = 0;
     let mut kept = 0;
     let mut torn = 0;

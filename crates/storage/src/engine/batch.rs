@@ -15,8 +15,8 @@
 //! what RocksDB writes into its log, so it cannot change under our feet: older logs must stay
 //! readable.
 //!
-//! Invariant: the buffer is empty, or a whole header with exactly `count` whole operations behind
-//! it. All that constructs it is in this file.
+//! Invariant: the buffer is empty, or a whole header followed by exactly `count` whole operations.
+//! Only code in this file builds the buffer.
 
 use super::Cf;
 
@@ -32,7 +32,7 @@ const CF_PUT: u8 = 0x05;
 const CF_DELETE_RANGE: u8 = 0x0e;
 const DELETE_RANGE: u8 = 0x0f;
 
-/// Operations that [`Engine::write`](super::Engine::write) applies in their order, all or none.
+/// Operations that [`Engine::write`](super::Engine::write) applies atomically and in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WriteBatch {
     data: Vec<u8>,
@@ -151,7 +151,7 @@ impl WriteBatch {
         self.data.clear();
     }
 
-    /// Moves all operations of `other` behind those of this batch.
+    /// Moves the operations of `other` to the end of this batch.
     pub fn append(&mut self, other: &mut WriteBatch) {
         if self.is_empty() {
             std::mem::swap(self, other);

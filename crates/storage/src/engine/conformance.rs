@@ -340,7 +340,7 @@ fn families_have_their_names_and_numbers() {
 }
 
 #[test]
-fn properties_follow_what_is_written() {
+fn properties_follow_writes() {
     for kind in [Kind::Rocks, Kind::Memory] {
         let bench = Bench::new(kind);
         let before = bench.engine.properties();

@@ -4,13 +4,13 @@ use base::KeyRange;
 
 use super::EngineError;
 
-/// What a cursor may see and how it reads.
+/// The bounds and read settings of a cursor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IterOptions {
-    /// The keys it may see. Positions outside do not exist for it.
+    /// The visible keys. The cursor never moves outside this range.
     pub range: KeyRange,
-    /// Whether the blocks it reads should stay in the cache. Not for scans over much data, which
-    /// would push out what point reads need.
+    /// Whether to cache the blocks that the cursor reads. Turn off for large scans, which would
+    /// evict the blocks that point reads need.
     pub fill_cache: bool,
     /// Bytes to read ahead from files. Zero: the engine finds out from the pattern of access.
     pub readahead_bytes: usize,
@@ -31,8 +31,9 @@ impl IterOptions {
 
 /// A place in the sequence of keys of one family of a [`Snapshot`](super::Snapshot).
 ///
-/// It stands on a key or nowhere. Every method that moves it says which by returning whether it is
-/// valid. From nowhere, `next` and `prev` lead nowhere; only seeks help.
+/// A cursor is either positioned on a key (valid) or invalid. Every method that moves the cursor
+/// returns whether it is valid. An invalid cursor stays invalid on `next` and `prev`; only a seek
+/// makes it valid again.
 pub trait Cursor: Send {
     /// Goes to the first key at or after `key`.
     fn seek(&mut self, key: &[u8]) -> Result<bool, EngineError>;

@@ -1,4 +1,4 @@
-//! What can go wrong in an engine, and who must act.
+//! Engine errors, classified by the action they require.
 
 use std::path::{Path, PathBuf};
 
@@ -7,20 +7,20 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot {operation} {}: {cause}", path.display())]
 pub struct EngineError {
-    /// The kind, which tells who must act.
+    /// The kind, which determines the required action.
     pub kind: EngineErrorKind,
-    /// What was tried, as a verb: "open the engine in".
+    /// The attempted operation, as a verb phrase: "open the engine in".
     pub operation: &'static str,
-    /// The file or folder it was about.
+    /// The affected file or folder.
     pub path: PathBuf,
-    /// Why it did not work, in the words of the engine or of the operating system.
+    /// The cause, as reported by the engine or the operating system.
     pub cause: String,
 }
 
-/// Who must act on an [`EngineError`].
+/// The kind of an [`EngineError`], by the action it requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EngineErrorKind {
-    /// The disk is full: the operator makes room. What was written before is intact.
+    /// The disk is full: the operator frees space. Earlier writes are intact.
     Full,
     /// The disk or the file system failed: the node stops.
     Io,
@@ -74,8 +74,8 @@ impl EngineError {
 }
 
 impl EngineErrorKind {
-    /// What RocksDB calls the kind says little about who must act, so the text has its say too. It
-    /// names files, whose folders may have any name: only whole phrases count.
+    /// RocksDB's error kind says little about the required action, so the message is checked too.
+    /// The message contains paths with arbitrary folder names, so only whole phrases are matched.
     fn of_rocksdb(kind: rocksdb::ErrorKind, text: &str) -> Self {
         let says = |phrases: &[&str]| phrases.iter().any(|phrase| text.contains(phrase));
         match kind {
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_of_any_name_does_not_change_what_went_wrong() {
+    fn a_folder_name_does_not_change_the_error_kind() {
         let kind = |text: &str| EngineErrorKind::of_rocksdb(rocksdb::ErrorKind::IOError, text);
         for folder in ["/data", "/mnt/block-storage"] {
             let text = |what: &str, file: &str, why: &str| {

@@ -1,4 +1,5 @@
-//! What the engine costs. Not run by default: figures are for reading, not for passing.
+//! Benchmarks of the engine. Not run by default: they print figures and do not pass or fail on
+//! them.
 //!
 //! `cargo test --release -p pontoon-storage figures -- --ignored --nocapture --test-threads 1`
 
@@ -163,7 +164,7 @@ fn load_and_read(name: &str, key_of: fn(u64) -> [u8; 20]) {
     load(&engine, ROWS, key_of);
     let wall = start.elapsed();
     let writer = cpu_time() - cpu;
-    // What is still to do in the background counts as well.
+    // Pending background work counts as well.
     let mut quiet = 0;
     while quiet < 20 {
         let now = engine.properties();

@@ -1,17 +1,18 @@
 //! Garbage: records without a reader, which an engine drops when it rewrites files.
 //!
-//! What is garbage is not for this crate to say: whoever opens an engine hands it a
-//! [`GarbageRule`]. The engine asks it while it merges files of the families `write` and `default`,
-//! and whoever compares replicas asks the same rule what to leave out, because each replica drops
-//! in its own time.
+//! This crate does not define garbage: the caller passes a [`GarbageRule`] when opening an engine.
+//! The engine consults the rule while it merges files of the families `write` and `default`. The
+//! comparison of replicas uses the same rule to skip garbage, because replicas drop garbage at
+//! different times.
 //!
 //! ```text
 //!   compaction of family `write` ──records in key order──► GarbageWalk ──► Fate: stays, or goes
 //!   hash of a replica ────────────────────the same────────────────┘
 //! ```
 //!
-//! A compaction sees some of the records of a key, and drops what goes whatever is elsewhere
-//! ([`Gone::is_alone`]). The rest needs somebody who sees all of them.
+//! A compaction sees only some records of a key, so it drops only records that can go regardless of
+//! other files ([`Gone::is_alone`]). Removing the remaining garbage requires a view of all records
+//! of the key.
 
 use std::fmt;
 
@@ -20,27 +21,27 @@ use bytes::Bytes;
 
 use super::{Cf, Engine, EngineError};
 
-/// What becomes of a record.
+/// Whether a record is kept or dropped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fate {
     /// A read may still need the record.
     Stays,
-    /// Nobody will.
+    /// No read needs the record any more.
     Goes(Gone),
 }
 
-/// How a record may go.
+/// The conditions for dropping a record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Gone {
-    /// While it is there, it hides what is older of its key: it may go when that is gone in all
-    /// files, or in the same write.
+    /// The record hides older records of its key. It may be dropped only after those records are
+    /// gone from all files, or in the same write.
     pub hides_older: bool,
-    /// Where its value lies in family `default` if it lies there: it goes in the same write.
+    /// The key of the record's value in family `default`, if any; delete both in the same write.
     pub value: Option<Vec<u8>>,
 }
 
 impl Gone {
-    /// Whether it may be dropped without a look at anything else.
+    /// Whether the record may be dropped regardless of other records.
     pub fn is_alone(&self) -> bool {
         !self.hides_older && self.value.is_none()
     }
@@ -48,11 +49,11 @@ impl Gone {
 
 /// Looks at records of family `write` in the order of their keys.
 pub trait GarbageWalk: Send {
-    /// What becomes of the record. Keys must ascend from call to call; some may be missing.
+    /// Decides the fate of a record. Keys must ascend from call to call, and may have gaps.
     fn next(&mut self, key: &[u8], value: &[u8]) -> Fate;
 
-    /// Whether a record of family `default` is garbage whatever else there is. What is garbage only
-    /// because its record in family `write` is, is not.
+    /// Whether a record of family `default` is garbage regardless of other records. False for a
+    /// value that is garbage only because its record in family `write` is garbage.
     fn drops_value(&self, _key: &[u8], _value: &[u8]) -> bool {
         false
     }
@@ -66,27 +67,30 @@ pub(super) fn goes(walk: &mut dyn GarbageWalk, cf: Cf, key: &[u8], value: &[u8])
     }
 }
 
-/// What is garbage in a store. May be asked from any thread.
+/// Defines the garbage of a store. May be called from any thread.
 pub trait GarbageRule: Send + Sync + fmt::Debug {
     /// For a compaction that begins now; `None`: everything stays.
     fn compaction(&self) -> Option<Box<dyn GarbageWalk>>;
 
-    /// Up to where stores may have collected by now, as far as is known here: an encoding that any
-    /// store can read.
+    /// The point up to which stores may have collected by now, as far as this store knows, in an
+    /// encoding that any store can read.
     fn horizon(&self) -> Bytes;
 
-    /// A walk that leaves out what stores may have dropped which collect up to `horizon`. `None`:
-    /// `range` (engine form) may have lost more than that here, or `horizon` is not understood.
+    /// A walk that skips the records that a store collecting up to `horizon` may have dropped.
+    /// `None`: this store may have dropped more than that in `range` (engine form), or cannot
+    /// decode `horizon`.
     fn beyond(&self, horizon: &[u8], range: &KeyRange) -> Option<Box<dyn GarbageWalk>>;
 
-    /// Up to where garbage may be gone from this store, for a store that takes data over from it.
-    /// Goes for what was read before it is asked. Empty: nothing that anybody may ask for.
+    /// The point up to which this store may have dropped garbage, for a store that takes over its
+    /// data. Valid for data read before this call. Empty: the store dropped no data that a read
+    /// could ask for.
     fn collected(&self) -> Bytes {
         Bytes::new()
     }
 
-    /// Data come to this store from one that may have dropped garbage up to `collected`, so from
-    /// now on it may be gone from here. Returns when `engine` has that durably.
+    /// Records that this store receives data from a store that may have dropped garbage up to
+    /// `collected`, so the garbage may be missing here too. Returns once the mark is durable in
+    /// `engine`.
     fn take_over(&self, _collected: &[u8], _engine: &dyn Engine) -> Result<(), EngineError> {
         Ok(())
     }

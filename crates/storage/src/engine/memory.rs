@@ -55,7 +55,7 @@ pub struct MemoryEngine {
     shared: Arc<RwLock<State>>,
     /// Where the tables for ingestion lie.
     disk: Arc<dyn Disk>,
-    /// What compactions of the families `write` and `default` leave out.
+    /// Selects the records that compactions of the families `write` and `default` drop.
     garbage: Arc<dyn GarbageRule>,
 }
 

@@ -13,9 +13,9 @@
 //!                                       lock, write, raft)                   a power loss takes
 //! ```
 //!
-//! What a write promises, and what callers build on:
+//! The guarantees of a write, on which callers rely:
 //!
-//! 1. A batch is atomic over all families, and visible as a whole to whoever reads after
+//! 1. A batch is atomic over all families, and visible as a whole to reads that start after
 //!    [`Engine::write`] returned.
 //! 2. It is *not* durable then. After a crash the engine comes back with a prefix of the batches,
 //!    the same one for all families, and never one older than the last [`Engine::sync`]. The raft
@@ -71,7 +71,7 @@ pub enum Cf {
     Lock = 1,
     /// Commit records of transactions.
     Write = 2,
-    /// What the store knows about itself and its regions; see [`keys`](crate::keys).
+    /// The store's metadata about itself and its regions; see [`keys`](crate::keys).
     Raft = 3,
 }
 
@@ -79,7 +79,7 @@ impl Cf {
     /// All families, in the order of their ids.
     pub const ALL: [Cf; 4] = [Cf::Default, Cf::Lock, Cf::Write, Cf::Raft];
 
-    /// The families that hold the data of regions, so those that a snapshot of a region carries.
+    /// The families that hold region data. A snapshot of a region carries these families.
     pub const DATA: [Cf; 3] = [Cf::Default, Cf::Lock, Cf::Write];
 
     /// The name by which clients and files know the family.
@@ -108,7 +108,7 @@ impl Cf {
     }
 }
 
-/// What a read that must not wait for the disk found out.
+/// The result of a read that must not wait for the disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cached {
     /// The answer is certain: the value, or that there is none.
@@ -117,7 +117,7 @@ pub enum Cached {
     Unknown,
 }
 
-/// The database under a store. See the page of this module for what it promises.
+/// The database under a store. See the module documentation for its guarantees.
 ///
 /// Every method may be called from any thread. All but [`snapshot`](Self::snapshot),
 /// `get_if_cached` and `properties` may wait for the disk.
@@ -164,7 +164,7 @@ pub trait Engine: Send + Sync {
     /// engine of the same kind.
     fn sst_writer(&self, cf: Cf, path: &Path) -> Result<Box<dyn SstWriter>, EngineError>;
 
-    /// What compactions of family `write` leave out.
+    /// The rule that selects the records that compactions of family `write` drop.
     fn garbage(&self) -> Arc<dyn GarbageRule>;
 
     /// About how many bytes the keys in `range` take up, in files and in memory.

@@ -5,23 +5,23 @@
 //!         └─► memtable per family ──full: flush──► level 0 ──compaction──► levels below
 //! ```
 //!
-//! What a crash leaves. The log is flushed by [`sync`](Engine::sync) alone, and by RocksDB itself
-//! when its buffer is full or a memtable is: a write saves a system call, and a process that is
-//! killed loses the same kind of thing as a power loss, the tail of the log. When the database is
-//! opened, the log is replayed up to the first record that is missing or torn; what follows is
-//! dropped in all families alike, because a batch is one record of one log. Dropping the engine in
-//! order writes the buffer out, so a clean stop loses nothing even without a sync.
+//! Crash recovery. The log is flushed by [`sync`](Engine::sync) alone, and by RocksDB itself when
+//! its buffer is full or a memtable is full: a write saves a system call, and a process that is
+//! killed loses the tail of the log, as in a power loss. When the database is opened, the log is
+//! replayed up to the first record that is missing or torn; later records are dropped in all
+//! families alike, because a batch is one record of one log. An orderly drop of the engine writes
+//! the buffer out, so a clean stop loses nothing even without a sync.
 //!
-//! There are several logs when a memtable was full since the last flush, and the disk may have the
-//! later one without the end of the one before. So each states how long its predecessor was, and is
-//! not replayed behind a shorter one. What is left of an earlier process is synced before it is
-//! replayed: RocksDB itself syncs only the logs that it has begun. After a sync that failed not
-//! even that is enough, see `IN_DOUBT`.
+//! There are several logs if a memtable filled up since the last flush, and the disk may hold a
+//! later log without the end of its predecessor. So each log records the length of its predecessor,
+//! and is not replayed if the predecessor is shorter. Logs of an earlier process are synced before
+//! they are replayed: RocksDB syncs only the logs that it created itself. After a failed sync this
+//! is not enough; see `IN_DOUBT`.
 //!
-//! Lifetimes. RocksDB's handles borrow the database, and a snapshot of ours outlives every borrow.
-//! Handle and owner therefore lie together in one value (`self_cell`), so that the compiler knows
-//! that the database goes last. A snapshot keeps the database open: the folder stays locked until
-//! the last one is gone.
+//! Lifetimes. RocksDB's handles borrow the database, and this engine's snapshot outlives every
+//! borrow. Handle and owner therefore lie together in one value (`self_cell`), so that the compiler
+//! knows that the database goes last. A snapshot keeps the database open: the folder stays locked
+//! until the last snapshot is dropped.
 
 use std::fs::File;
 use std::io;

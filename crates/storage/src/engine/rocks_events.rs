@@ -1,7 +1,7 @@
-//! What RocksDB tells in texts for people, and nowhere else.
+//! Parses statistics that RocksDB reports only as human-readable text.
 
-/// For how long writes were held back, in microseconds. RocksDB counts the time itself, and tells
-/// it in a text for people: `Cumulative stall: 01:02:03.456 H:M:S, 0.1 percent`.
+/// For how long writes were held back, in microseconds. RocksDB counts the time itself, and reports
+/// it as text: `Cumulative stall: 01:02:03.456 H:M:S, 0.1 percent`.
 pub(super) fn stalled_us(stats: &str) -> Option<u64> {
     let (_, rest) = stats.split_once("Cumulative stall: ")?;
     let (time, _) = rest.split_once(" H:M:S")?;

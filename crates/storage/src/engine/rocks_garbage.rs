@@ -1,7 +1,8 @@
 //! How RocksDB asks a [`GarbageRule`] while it compacts.
 //!
-//! What it drops becomes a deletion, which stays until the lowest level: an older value of the very
-//! same key further down does not come back. It asks about records that open snapshots see, too.
+//! A dropped record becomes a deletion, which stays until the lowest level, so an older value of
+//! the same key in a lower level does not reappear. RocksDB also consults the rule for records that
+//! open snapshots see.
 
 use std::ffi::CStr;
 use std::sync::Arc;
@@ -41,7 +42,7 @@ impl CompactionFilterFactory for Filters {
     }
 }
 
-/// One compaction, on one thread.
+/// The filter of a single compaction, used on a single thread.
 pub(super) struct Filter {
     cf: Cf,
     walk: Option<Box<dyn GarbageWalk>>,

@@ -1,6 +1,6 @@
 //! How RocksDB is set up: which of its many options we change, and why.
 //!
-//! What the settings are after, in this order:
+//! The goals of the settings, in order of priority:
 //!
 //! - one writer. The applier writes batch after batch, so everything that lets several writers help
 //!   each other (concurrent memtable writes, pipelining, yielding) is off;
@@ -48,7 +48,7 @@ pub type LogSink = Arc<dyn Fn(&str) + Send + Sync>;
 pub struct BlockCache(pub(super) Cache);
 
 impl BlockCache {
-    /// Changes how many bytes it may hold. What is too much goes at once.
+    /// Changes the capacity in bytes. Excess blocks are evicted at once.
     pub fn set_capacity(&self, bytes: usize) {
         self.0.clone().set_capacity(bytes);
     }
@@ -59,7 +59,7 @@ impl BlockCache {
     }
 }
 
-/// What may differ from node to node. The defaults suit a small machine.
+/// Settings that may differ between nodes. The defaults suit a small machine.
 #[derive(Clone)]
 pub struct RocksOptions {
     /// Bytes of blocks, filters and indexes that all families together keep in memory.
@@ -73,7 +73,7 @@ pub struct RocksOptions {
     pub open_files_max: usize,
     /// Where RocksDB's warnings go. None: nowhere.
     pub log: Option<LogSink>,
-    /// What compactions of the families `write` and `default` leave out.
+    /// Selects the records that compactions of the families `write` and `default` drop.
     pub garbage: Arc<dyn GarbageRule>,
 }
 

@@ -1,4 +1,4 @@
-//! What is written to the log at once.
+//! A batch of changes that is written to the log atomically.
 
 use std::ops::Range;
 
@@ -34,9 +34,9 @@ impl LogBatch {
         Self::default()
     }
 
-    /// Appends entries to a region's log. Their indexes must follow each other. If the first is not
-    /// above the region's last, the log is cut there: the old entries from that index on are
-    /// replaced.
+    /// Appends entries to a region's log. The indexes must be consecutive. If the first index is
+    /// not above the region's last index, the log is cut there: the old entries from that index on
+    /// are replaced.
     pub fn append(&mut self, region: RegionId, entries: &[Entry]) {
         self.add_entries(region, entries, false);
     }

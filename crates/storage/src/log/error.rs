@@ -1,4 +1,4 @@
-//! What can go wrong with the raft log, by who must act.
+//! Errors of the raft log, classified by the action they require.
 
 use std::fmt;
 use std::io;
@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 
 use base::{Index, RegionId, Term};
 
-/// Why the log could not do what it was asked to. In every case all that was durable before still
-/// is.
+/// The reason a log operation failed. In every case, data that was durable before stays durable.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
     /// The disk is full. Nothing changed; the same call works once there is space.
@@ -42,7 +41,7 @@ pub enum LogError {
     /// restore the folder or give up this store.
     #[error(transparent)]
     Damaged(Box<Damage>),
-    /// The file was written by a newer version. Start that one.
+    /// The file was written by a newer version. Start the newer version.
     #[error("{} has format {found} of the raft log; known are those up to {known}", path.display())]
     Newer {
         /// The file.
@@ -98,7 +97,7 @@ pub struct Damage {
     pub path: PathBuf,
     /// Byte of the file at which the first unreadable record or header begins.
     pub offset: u64,
-    /// What is wrong there.
+    /// A description of the damage at that offset.
     pub what: &'static str,
     /// Log positions from and up to which nothing could be read. The end is unknown if it is zero.
     pub positions: (u64, u64),

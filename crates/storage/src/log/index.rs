@@ -64,12 +64,12 @@ impl Run {
     }
 }
 
-/// What the log knows of a region.
+/// The in-memory index of a region's log.
 #[derive(Default)]
 pub(super) struct RegionLog {
-    /// Index and term of the last entry that left; (0, 0) if none did.
+    /// Index and term of the last truncated entry; (0, 0) if no entry was truncated.
     truncated: (Index, Term),
-    /// The segment of the row that says so; 0 if there is none.
+    /// The segment of the row that records the truncation; 0 if there is no such row.
     truncated_in: u32,
     state: Vec<u8>,
     /// The segment of the state's row; 0 if there is no state.
@@ -124,7 +124,7 @@ impl RegionLog {
         }
     }
 
-    /// Puts one entry where it belongs, whatever is there. Returns the slot that was there.
+    /// Stores the slot of an entry at `index`. Returns the replaced slot, if any.
     fn place(&mut self, index: Index, slot: Slot) -> Option<Slot> {
         let after = self.runs.partition_point(|run| run.first <= index);
         if let Some(run) = after.checked_sub(1).map(|i| &mut self.runs[i]) {

@@ -1,9 +1,9 @@
 //! The raft log: one log a store, for the entries and states of all its regions.
 //!
-//! Whoever needs a raft log gets one of many regions in the same few files, so that one `fdatasync`
-//! makes the writes of all of them durable. The log writer thread of a store owns the [`RaftLog`];
-//! shards hold a [`LogReader`] for the rare entry that is no longer in their memory; a background
-//! job holds the [`Preparer`].
+//! The raft logs of many regions share a few files, so that a single `fdatasync` makes the writes
+//! of all regions durable. The log writer thread of a store owns the [`RaftLog`]; shards hold a
+//! [`LogReader`] for the rare entry that is no longer in their memory; a background job holds the
+//! [`Preparer`].
 //!
 //! ```text
 //!   LogBatch ──write──▶ one record at the end ──▶ index in memory ◀──read── LogReader (any thread)
@@ -27,13 +27,14 @@
 //!    sync.
 //! 3. All of a segment is durable before the first record of the next one is written. So only the
 //!    end of the last segment can be torn.
-//! 4. Segments leave oldest first. What replaces their content is durable before a record says that
-//!    they are not needed, and that before they go.
+//! 4. Segments are dropped oldest first, in three steps: the records that replace their content
+//!    become durable, then a record that marks the segments as obsolete, and then the segments are
+//!    dropped.
 //! 5. A file that is used again gets a new number, which is part of its records' checksums: no old
 //!    record passes for a new one. Heads of records that were cut off are erased before anything is
 //!    written behind the cut.
-//! 6. A failed sync, or a failed write for another reason than space, is the end: every later call
-//!    refuses.
+//! 6. A failed sync, or a write that fails for a reason other than space, is fatal: every later
+//!    call returns an error.
 //! 7. A region's entries follow each other without gaps from the truncated index on.
 //!
 //! # Torn or damaged?
@@ -44,15 +45,15 @@
 //! it was written. An unreadable place below any such position is damage; above all of them it is
 //! the end.
 //!
-//! What is guaranteed, if the disk keeps the rules of [`Disk`](crate::disk::Disk) and sectors are
-//! written whole or not:
-//! - Without damage, opening never refuses and never loses what was synced.
+//! The guarantees, if the disk keeps the rules of [`Disk`](crate::disk::Disk) and writes sectors
+//! atomically:
+//! - Without damage, opening never fails and never loses synced data.
 //! - With damage (bits flipped, sectors or files gone), opening refuses with [`LogError::Damaged`],
 //!   which names the file, the offset and the entries known to be lost, or gives back the log as it
 //!   was after one of its writes, not before the highest position that is vouched for by what is
 //!   left. It never panics, and never leaves out something in the middle.
 //!
-//! What the evidence cannot tell:
+//! Damage that the evidence cannot reveal:
 //! - Damage to what the very last sync made durable, if the process ended before it wrote anything
 //!   more. It looks like a write that never ended. [`RaftLog::vouch`] closes this window: call it
 //!   when the writer has nothing to do, and before a clean shutdown. Opening a log vouches for what
@@ -121,12 +122,12 @@ impl LogOptions {
     }
 }
 
-/// What a log did since it was opened, and its size now.
+/// Counters of a log since it was opened, and its current size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogStats {
     /// Records written.
     pub writes: u64,
-    /// Syncs of segments that were written, each one `fdatasync`.
+    /// Syncs of segments that were written, at one `fdatasync` per sync.
     pub syncs: u64,
     /// Bytes of all records written.
     pub bytes_written: u64,

@@ -30,7 +30,7 @@ use super::writer::{NO_PANIC, RaftLog};
 /// A record of rewritten rows is about this long.
 const RECORD_BYTES: u64 = 256 << 10;
 
-/// What a call of [`RaftLog::purge`] did.
+/// The result of a call of [`RaftLog::purge`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PurgeReport {
     /// Segments that left the log.
@@ -60,8 +60,9 @@ impl RaftLog {
         // Even if there was no space to write old rows again: what is dead can go, and makes space.
         let oldest = self.oldest_live();
         if oldest > self.oldest && self.refuse_after_failure().is_ok() {
-            // What was written again, and what cancelled the rest, must be durable before a head
-            // says that the old segments are not needed, and that before they go.
+            // The rewritten rows, and the rows that cancelled the rest, must be durable before a
+            // head marks the old segments as obsolete. That head must be durable before the
+            // segments are dropped.
             self.sync()?;
             self.advance_oldest(oldest)?;
             self.drop_dead(&mut report)?;

@@ -63,7 +63,7 @@ pub(super) fn record_len(meta: u64, data: u64) -> u64 {
     (HEAD_LEN as u64 + meta + data).next_multiple_of(ALIGN as u64)
 }
 
-/// What a segment mixes into the checksums of its records' heads.
+/// The seed that a segment mixes into the checksums of its record heads.
 pub(super) fn seed(salt: u64, seq: u32) -> u32 {
     let mut hasher = Hasher::new();
     hasher.update(&salt.to_le_bytes());
@@ -80,10 +80,10 @@ pub(super) struct Head {
     /// Log position of the record: how many bytes of records were written before it since the log
     /// exists.
     pub(super) start: u64,
-    /// All records before this position were durable when this one was written.
+    /// All records before this position were durable when this record was written.
     pub(super) synced: u64,
-    /// Number of the oldest segment that was still needed when this record was written. All that
-    /// replaces what was in older ones was durable by then.
+    /// Number of the oldest segment that was still needed when this record was written. The rows
+    /// that replace the content of older segments were durable by then.
     pub(super) oldest: u32,
 }
 
@@ -111,7 +111,8 @@ impl Head {
         out
     }
 
-    /// What would be the start if `bytes`, at least [`HEAD_LEN`], began with a head.
+    /// Reads the `start` field, assuming that `bytes` (at least [`HEAD_LEN`] long) begin with a
+    /// head.
     pub(super) fn start_of(bytes: &[u8]) -> u64 {
         u64_at(bytes, 16)
     }
@@ -155,13 +156,13 @@ const LONG_DATA: usize = if cfg!(test) { 256 } else { 64 << 10 };
 /// A record that is ready to be written.
 pub(super) struct Encoded<'a> {
     pub(super) head: Head,
-    /// What goes between the encoded bytes, and before which of them, in this order.
+    /// Long entry data, in order, each with the offset in the encoded bytes at which to insert it.
     pub(super) long: Vec<(usize, &'a [u8])>,
 }
 
-/// Encodes `batch` as one record into `out`, whose old content goes, but for long data. `resets`
-/// are the numbers of the truncations that empty the log, ascending. The lengths and checksums of
-/// `head` are filled in here.
+/// Encodes `batch` as one record into `out`, replacing its content. Long entry data is not copied.
+/// `resets` are the numbers of the truncations that empty the log, ascending. The lengths and
+/// checksums of `head` are filled in here.
 pub(super) fn encode<'a>(
     batch: &'a LogBatch,
     resets: &[usize],
@@ -260,7 +261,7 @@ pub(super) enum Row<'a> {
     },
 }
 
-/// What a row says of an entry.
+/// The description of an entry in a row.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EntryRow {
     pub(super) term: Term,
@@ -307,7 +308,7 @@ impl<'a> EntryRows<'a> {
     }
 }
 
-/// Reads the rows of a record's meta. `None` if they are not what this version writes.
+/// Reads the rows of a record's meta. A row that is not in this version's format is `Malformed`.
 pub(super) struct Rows<'a> {
     rest: &'a [u8],
 }

@@ -65,8 +65,8 @@ pub(super) fn open(
     }
 }
 
-/// Segments above the last record may have records on the disk that are gone from memory, left so
-/// by a recovery whose sync failed. In a segment with another number they count for nothing.
+/// After a recovery whose sync failed, segments above the last record may have records on disk that
+/// are gone from memory. A new segment number invalidates these records.
 fn renumber_idle(survey: &mut Survey, synced: u64) -> Result<(), LogError> {
     let salt = survey.salt;
     let oldest = survey.oldest;
@@ -332,7 +332,7 @@ impl Replay {
         self.found.get_or_insert(damage);
     }
 
-    /// The damage that was found, with what it costs.
+    /// The damage that was found, with the entries that are lost.
     fn damage(&mut self, dir: &Path) -> Option<Damage> {
         let mut lost = self.index.gaps();
         if self.found.is_none() && lost.is_empty() {

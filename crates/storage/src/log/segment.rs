@@ -48,7 +48,7 @@ impl Segment {
     }
 }
 
-/// What the start of a segment's file says.
+/// The header at the start of a segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FileHead {
     /// The same in all segments of a log.
@@ -58,7 +58,7 @@ pub(super) struct FileHead {
     pub(super) synced: u64,
 }
 
-/// What [`FileHead::decode`] found.
+/// The result of [`FileHead::decode`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Decoded {
     Head(FileHead),

@@ -1,4 +1,4 @@
-//! What lies in the folder of a log, before any record is believed.
+//! An inventory of the files in a log's folder, taken before any record is trusted.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,12 +18,12 @@ pub(super) struct Found {
     pub(super) segment: Arc<Segment>,
     /// Log position of its first record; `None` if none of its records has a readable head.
     pub(super) base: Option<u64>,
-    /// What its file's head says was durable.
+    /// The durable position recorded in the file's head.
     synced: u64,
     salt: u64,
 }
 
-/// A file without anything that is needed.
+/// A file that holds no needed records.
 pub(super) struct Idle {
     pub(super) path: PathBuf,
     pub(super) file: Arc<dyn DiskFile>,

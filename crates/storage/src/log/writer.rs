@@ -54,8 +54,8 @@ pub(super) struct Failure {
 }
 
 impl RaftLog {
-    /// Opens the log in `dir`, or begins one there. All that is recovered is durable when this
-    /// returns. The caller makes sure that nobody else has it open.
+    /// Opens the log in `dir`, or creates a new log there. All recovered data is durable when this
+    /// returns. The caller must ensure that the log is not open elsewhere.
     ///
     /// Errors: `Damaged`, `Newer`, `Foreign`, `Io`, and `Full` for a new log.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, options: LogOptions) -> Result<RaftLog, LogError> {
@@ -136,7 +136,7 @@ impl RaftLog {
         Preparer { pool: self.pool.clone() }
     }
 
-    /// What the log did since it was opened, and its size now.
+    /// The counters of the log since it was opened, and its current size.
     pub fn stats(&self) -> LogStats {
         let index = self.index.read().expect(NO_PANIC);
         let used = index.segments.values();

@@ -1,4 +1,4 @@
-//! What a crash, another process or a damaged disk leaves of the engine on disk.
+//! Tests of the on-disk engine against crashes, other processes and disk damage.
 
 use std::os::unix::fs::MetadataExt;
 
@@ -56,7 +56,7 @@ fn last_log(dir: &Path) -> PathBuf {
 }
 
 #[test]
-fn what_was_synced_survives_and_the_rest_is_a_prefix() {
+fn synced_batches_survive_and_the_rest_is_a_prefix() {
     let bench = Bench::new(Kind::Rocks);
     for number in 0..300 {
         write_numbered(&*bench.engine, number);
@@ -192,14 +192,14 @@ fn a_log_behind_one_that_lost_its_end_is_not_replayed() {
     cut(&copy.path().join(log), *len);
     let engine = rocks(copy.path());
     assert_eq!(count_numbered(&engine), 100);
-    // What is left of the later log does not come back either.
+    // The remains of the later log are not replayed by the next start either.
     (100..150).for_each(|number| write_numbered(&engine, number));
     engine.sync().expect("sync");
     let copy = copy_folder(copy.path());
     assert_eq!(count_numbered(&rocks(copy.path())), 150);
 }
 
-/// Power losses in a row, each of which takes from every log some of what was not synced.
+/// Repeated power losses, each of which drops part of the unsynced data of every log.
 #[test]
 fn power_losses_leave_a_prefix_of_several_logs() {
     for seed in 0..40 {
@@ -235,7 +235,7 @@ fn power_losses_leave_a_prefix_of_several_logs() {
     }
 }
 
-/// What a process that died had written and not synced is durable before it is replayed.
+/// The unsynced writes of a crashed process are made durable before they are replayed.
 #[test]
 fn logs_are_synced_before_they_are_replayed() {
     let disk = MemoryDisk::new();
@@ -258,7 +258,7 @@ fn logs_are_synced_before_they_are_replayed() {
 }
 
 #[test]
-fn what_the_logs_hold_is_written_into_files_after_a_failure() {
+fn replayed_logs_are_flushed_to_tables_after_a_failure() {
     let place = tempfile::tempdir().expect("a folder");
     let tables = || {
         let files =
@@ -302,7 +302,7 @@ fn a_folder_has_one_engine() {
 }
 
 #[test]
-fn a_database_of_somebody_else_is_refused() {
+fn a_foreign_database_is_refused() {
     let dir = tempfile::tempdir().expect("a folder");
     let mut options = rocksdb::Options::default();
     options.create_if_missing(true);

@@ -242,7 +242,7 @@ fn a_power_loss_goes_back_to_a_prefix() {
     assert!(lost_in_all > 100, "power losses lost only {lost_in_all} writes");
 }
 
-/// What a failed write left is seen by nobody before the next start.
+/// A failed write stays invisible until the next start.
 #[test]
 fn nothing_is_written_after_a_failure() {
     let pair = |key: &[u8]| {
@@ -313,7 +313,7 @@ fn ingested_keys_survive_a_power_loss() {
 }
 
 #[test]
-fn memory_keeps_only_what_somebody_may_ask_for() {
+fn memory_keeps_only_versions_that_can_still_be_read() {
     let engine = MemoryEngine::new();
     let mut batch = WriteBatch::new();
     batch.put(Cf::Default, b"key", &[1; 1000]);

@@ -12,13 +12,14 @@ use crate::engine::{Engine, EngineError, EngineErrorKind, WriteBatch};
 pub(super) struct Failure {
     /// After so many more.
     after: u64,
-    /// The first batch that failed. Nobody sees it before a restart, and then it may be there.
+    /// The first batch that failed. The batch is invisible until a restart, and may appear
+    /// afterwards.
     batch: Option<WriteBatch>,
 }
 
 impl MemoryEngine {
-    /// So many more writes and syncs work. All later ones fail, until [`repair`](Self::repair) or
-    /// until the process has ended.
+    /// Lets `writes` more writes and syncs succeed. Later calls fail, until
+    /// [`repair`](Self::repair) or the end of the process.
     pub fn fail_after(&self, writes: u64) {
         self.lock().failure = Some(Failure { after: writes, batch: None });
     }
@@ -49,13 +50,13 @@ impl MemoryEngine {
         }
         state.bytes = state.count_bytes();
         let lost = state.last - cut;
-        // What the disk held is all there is now, so it cannot be lost a second time.
+        // The current state came from the disk, so a second power loss cannot lose it.
         state.synced = state.last;
         state.end_generation();
         lost
     }
 
-    /// What failed may have come to the disk all the same.
+    /// Applies the failed batch, which may have reached the disk despite the error.
     fn find_half_written(&self) {
         let failure = self.lock().failure.take();
         if let Some(batch) = failure.and_then(|failure| failure.batch) {

@@ -1,4 +1,4 @@
-//! What a log answers, without any faults.
+//! Tests of the log's behaviour without faults.
 
 use super::*;
 use crate::log::ReadError;
@@ -267,7 +267,7 @@ fn a_thousand_regions() {
 }
 
 #[test]
-fn readers_on_other_threads_see_what_is_written() {
+fn readers_on_other_threads_see_writes() {
     let mut log = open(&MemoryDisk::new(), small()).unwrap();
     let reader = log.reader();
     std::thread::scope(|scope| {

@@ -14,8 +14,8 @@ struct Run {
     log: RaftLog,
     history: Vec<Model>,
     durable: usize,
-    /// What the log holds if one of the writes that failed since the last good one is there all
-    /// the same.
+    /// The possible states of the log if a write that failed since the last successful write
+    /// reached the disk anyway.
     perhaps: Vec<Model>,
     seed: u64,
 }
@@ -122,7 +122,7 @@ impl Run {
 }
 
 #[test]
-fn what_comes_back_is_a_prefix_with_all_that_was_synced() {
+fn recovery_yields_a_prefix_with_all_synced_writes() {
     for seed in 0..1_500 {
         let mut run = Run::new(seed);
         for _ in 0..4 {

@@ -1,5 +1,5 @@
-//! Damage: every byte cut, every byte flipped, files gone. What was durable comes back or the log
-//! refuses to open.
+//! Damage: every byte cut, every byte flipped, files removed. The log either recovers all durable
+//! data or refuses to open.
 
 use super::*;
 
@@ -47,8 +47,8 @@ impl Sample {
     }
 }
 
-/// Opens a copy of the disk that `change` was done to. Whatever it holds then can be written and
-/// opened again.
+/// Opens a copy of the disk after applying `change`. Checks that the recovered log can be written
+/// and reopened.
 fn after(sample: &Sample, change: impl FnOnce(&MemoryDisk)) -> Result<Model, LogError> {
     let disk = sample.disk.image();
     change(&disk);
@@ -102,7 +102,7 @@ fn a_torn_write_at_every_sector() {
 /// Records that were cut off with a torn one before them stay away when a new record ends exactly
 /// where one of them begins.
 #[test]
-fn what_was_cut_off_does_not_come_back() {
+fn records_that_were_cut_off_do_not_reappear() {
     let disk = MemoryDisk::new();
     let mut log = open(&disk, small()).unwrap();
     let mut ends = Vec::new();
@@ -125,8 +125,8 @@ fn what_was_cut_off_does_not_come_back() {
     assert_eq!(log.reader().entries(R1, 4, 5, 0).unwrap(), [entry(4, 2, 99)]);
 }
 
-/// What must refuse: a byte of a record, or of a segment's head, that is known to have been
-/// durable.
+/// Whether `error` is the refusal expected for damage to a byte of a record or segment head that is
+/// known to have been durable.
 fn is_refusal(error: &LogError) -> bool {
     let text = error.to_string();
     let named = text.contains("/store/raft-log");
@@ -288,7 +288,7 @@ fn files_of_another_log_or_version_are_refused() {
     assert!(matches!(error, LogError::Newer { found: 2, known: 1, .. }), "{error}");
     assert!(text.contains("00000099.raftlog has format 2") && text.contains("up to 1"), "{text}");
 
-    // What is no segment's name is nobody's business.
+    // Files that are not named like segments are ignored.
     let found = after(&sample, |disk| plant(disk, "LOCK", b"17")).unwrap();
     assert_eq!(sample.position(&found), Some(sample.history.len() - 1));
 }

@@ -1,4 +1,4 @@
-//! What the tests of the log share: a model of it, and how to compare the two.
+//! Shared helpers of the log tests: a model of the log, and its comparison with the real log.
 
 mod basics;
 mod crash;
@@ -44,7 +44,7 @@ fn entries(first: Index, last: Index, term: Term, len: usize) -> Vec<Entry> {
     (first..=last).map(|index| entry(index, term, len)).collect()
 }
 
-/// What a change does, in the words of the model.
+/// A change of the log, in terms of the model.
 #[derive(Clone, Debug)]
 enum Change {
     Append(RegionId, Vec<Entry>),
@@ -115,7 +115,7 @@ impl Model {
         }
     }
 
-    /// What a reader says of the log.
+    /// Builds the model from the log as a reader sees it.
     fn of(reader: &LogReader) -> Model {
         let region = |id: RegionId| {
             let first = reader.first_index(id);

@@ -12,7 +12,7 @@ fn append(log: &mut RaftLog, region: RegionId, first: Index, last: Index) {
 }
 
 #[test]
-fn purge_drops_what_is_truncated_and_is_idempotent() {
+fn purge_drops_truncated_entries_and_is_idempotent() {
     let disk = MemoryDisk::new();
     let mut log = open(&disk, small()).unwrap();
     append(&mut log, R1, 1, 100);
@@ -222,7 +222,7 @@ fn a_failed_sync_is_the_end() {
 
 /// After a failed sync the next process reads from memory what the disk does not have.
 #[test]
-fn what_was_read_after_a_failed_sync_stays() {
+fn entries_recovered_after_a_failed_sync_are_durable() {
     for seed in 0..100 {
         let disk = MemoryDisk::new();
         let mut log = open(&disk, small()).unwrap();
