@@ -90,7 +90,7 @@ pub enum RequestError {
     /// A range of a batch that ends before it begins.
     #[error("invalid key ranges: number {number} ends before its start")]
     RangeOrder {
-        /// Which one, from 1 on.
+        /// The number of the range, starting at 1.
         number: usize,
     },
     /// A range that is to be deleted ends before it begins. The text begins as TiKV's.
@@ -137,7 +137,7 @@ impl ApiVersion {
         }
     }
 
-    /// What people call it.
+    /// The mode's name, for messages.
     pub fn name(self) -> &'static str {
         match self {
             Self::V1 => "V1",

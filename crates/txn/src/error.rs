@@ -57,14 +57,14 @@ impl From<KeyError> for TxnError {
     }
 }
 
-/// What a client is told about a key. One variant for each kind of `kvrpcpb.KeyError` that this
-/// store produces; `crate::wire` turns one into the other.
+/// A key error reported to a client. There is a variant for each kind of `kvrpcpb.KeyError` that
+/// this store produces; `crate::wire` converts the variants to protobuf.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum KeyError {
-    /// Somebody else's lock is in the way.
+    /// Another transaction's lock is in the way.
     #[error("key {:?} is locked by {}", .0.key, .0.lock.start_ts)]
     Locked(LockInfo),
-    /// Somebody wrote the key in between, or the transaction is rolled back.
+    /// Another transaction wrote the key in between, or this transaction is rolled back.
     #[error("write conflict ({:?}) of {} with {} on {:?}", .0.reason, .0.start_ts,
         .0.conflict_ts, .0.key)]
     Conflict(Conflict),
@@ -97,7 +97,7 @@ pub enum KeyError {
         /// User form.
         primary: Bytes,
     },
-    /// What the client said about the key's presence is not so.
+    /// The client's assertion about the key's existence is false.
     #[error("assertion {assertion:?} of {start_ts} fails on {key:?}")]
     AssertionFailed {
         /// Of the transaction.
@@ -106,9 +106,9 @@ pub enum KeyError {
         key: Bytes,
         /// As asked for.
         assertion: Assertion,
-        /// Of the version that contradicts it; 0: there is none.
+        /// Start timestamp of the version that contradicts the assertion; 0 if no version exists.
         existing_start_ts: TimeStamp,
-        /// Of the same.
+        /// Commit timestamp of that version.
         existing_commit_ts: TimeStamp,
     },
     /// The key's lock names another primary.
@@ -151,7 +151,7 @@ pub struct LockInfo {
 }
 
 impl LockInfo {
-    /// What is known of a lock that was read.
+    /// Describes a lock that was read from `key`.
     pub fn new(key: &Key, lock: Lock) -> Self {
         Self { key: key.user().clone(), lock, unchanged_for_ms: 0 }
     }
@@ -194,7 +194,7 @@ pub enum ConflictReason {
 pub struct DeadlockFound {
     /// The transaction that holds the lock.
     pub lock_ts: TimeStamp,
-    /// What the requester wanted to wait for, user form.
+    /// The key that the requester wanted to wait for, user form.
     pub lock_key: Bytes,
     /// [`fingerprint`](crate::waiting::fingerprint) of the requester's key that others wait for, as
     /// the client named it.

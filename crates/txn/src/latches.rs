@@ -29,26 +29,26 @@ use base::rule::{Rule, keep};
 /// A command, numbered by whoever owns the latches. Not to be used again before it was released.
 pub type CommandId = u64;
 
-/// What [`Latches::acquire`] answers.
+/// The result of [`Latches::acquire`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acquired {
-    /// The command holds all its latches.
+    /// The command holds every requested latch.
     Granted,
-    /// Some are held by earlier commands. A later [`Latches::release`] names this one when its turn
-    /// has come.
+    /// Earlier commands hold some of the latches. A later [`Latches::release`] returns this command
+    /// when its turn has come.
     Waiting,
 }
 
 /// The latches of one store.
 #[derive(Debug, Default)]
 pub struct Latches {
-    /// Who stands for a key, by its hash.
+    /// The queue of commands for each key hash.
     queues: BTreeMap<u64, Queue>,
-    /// Which hashes a command stands for.
+    /// The hashes for which each command is queued.
     commands: BTreeMap<CommandId, Hashes>,
 }
 
-/// Who stands for a key. Usually nobody waits.
+/// The commands queued for a key. Usually no command waits behind the first.
 #[derive(Debug)]
 struct Queue {
     first: CommandId,
@@ -86,7 +86,7 @@ impl Hashes {
 }
 
 impl Latches {
-    /// Nobody holds anything.
+    /// Creates latches with no holders.
     pub fn new() -> Self {
         Self::default()
     }

@@ -1,4 +1,4 @@
-//! What each client command means on data.
+//! The effect of each client command on the data.
 //!
 //! A command here is a pure function: it is given a snapshot of a region and the pieces of a
 //! request, and returns the pieces of a reply and the [`Mutation`]s to apply. It knows nothing of
@@ -30,28 +30,29 @@
 //! # Transactions: Percolator
 //!
 //! A transaction reads as of its start timestamp and becomes visible at its commit timestamp, both
-//! given out by placement. Nobody coordinates it but its client. What makes it atomic is that one
-//! of its keys, the *primary*, decides: a transaction is committed when its primary's lock has
-//! become a commit record. Every other lock names the primary, so whoever meets one can find out.
+//! given out by placement. The client is the only coordinator. Atomicity comes from a single key,
+//! the *primary*: a transaction is committed when its primary's lock has become a commit record.
+//! Every other lock names the primary, so a client that meets a lock can look up the outcome.
 //!
-//! What has become of a transaction on a key is a record in family `write`, for ever: every late or
-//! repeated request of it finds that. So a rollback leaves a record even where there was nothing to
-//! roll back, and some of these records are *protected* from being tidied away. The life of a lock
-//! is drawn in `docs/transactions.md`.
+//! A transaction's outcome on a key is a permanent record in family `write`, which every late or
+//! repeated request of the transaction finds. So a rollback leaves a record even where there was no
+//! lock to roll back, and some of these records are *protected* from cleanup. The life of a lock is
+//! drawn in `docs/transactions.md`.
 //!
 //! Three ways to commit:
 //!
 //! - Two phases: the commit timestamp comes from placement after all prewrites, and the transaction
-//!   is committed when the primary's record is there. Whoever meets a lock asks the primary.
-//! - Async commit: committed as soon as all its locks are there, at the largest `min_commit_ts` of
-//!   them. Whoever meets a lock asks the primary, and then all the keys that its lock lists.
-//! - One phase: the store computes a commit timestamp above all reads, and commits in the one
-//!   proposal. Nobody ever finds a lock of it in the engine.
+//!   is committed when the primary's record is there. A client that meets a lock asks the primary.
+//! - Async commit: the transaction is committed as soon as all its locks are written, at their
+//!   largest `min_commit_ts`. A client that meets a lock asks the primary, and then the keys listed
+//!   in the primary's lock.
+//! - One phase: the store computes a commit timestamp above all reads, and commits in a single
+//!   proposal. The transaction's locks never reach the engine.
 //!
-//! Where each rule lives: the formats and "which lock blocks which read" in [`mvcc`]; what each
-//! command checks and writes in [`actions`], a file each; why a computed commit timestamp is above
-//! every read in [`concurrency`]; who is woken when in [`waiting`]; what is done in which order,
-//! and why, in [`scheduler`].
+//! Where each rule lives: the formats and "which lock blocks which read" in [`mvcc`]; the checks
+//! and writes of each command in [`actions`], a file each; why a computed commit timestamp is above
+//! every read in [`concurrency`]; the order of waking waiters in [`waiting`]; the order of a
+//! command's steps, with reasons, in [`scheduler`].
 //!
 //! Where to start: [`raw`] for the simple case, then [`mvcc`] and [`actions`].
 

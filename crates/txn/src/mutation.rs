@@ -1,4 +1,4 @@
-//! What a command wants changed.
+//! The changes that a command makes to a region's data.
 
 use base::KeyRange;
 use bytes::Bytes;
@@ -8,9 +8,9 @@ use storage::engine::Cf;
 /// one command belong to one region, are proposed together and applied together or not at all.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mutation {
-    /// The key gets this value, whatever it had.
+    /// Sets the key's value, replacing any previous value.
     Put {
-        /// Where.
+        /// The family.
         cf: Cf,
         /// Region form.
         key: Bytes,
@@ -63,15 +63,15 @@ impl Mutation {
     }
 }
 
-/// What a client knows about a key before it writes it.
+/// A client's claim about a key's existence before a write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Assertion {
-    /// Nothing.
+    /// No claim.
     #[default]
     None,
-    /// It has a value.
+    /// The key has a value.
     Exist,
-    /// It has none.
+    /// The key has no value.
     NotExist,
 }
 

@@ -1,4 +1,4 @@
-//! What clients see of keys, as protobuf: errors, locks, records.
+//! Conversion of key errors, locks and records to the protobuf that clients see.
 
 use proto::{deadlock, kvrpcpb};
 

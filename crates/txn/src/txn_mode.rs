@@ -2,7 +2,7 @@
 //!
 //! | store | request says | keys |
 //! | --- | --- | --- |
-//! | V1 | V1 | any; whoever mixes raw and transactional ones damages both |
+//! | V1 | V1 | any; mixing raw and transactional keys damages both kinds of data |
 //! | V1TTL | - | none: raw requests only |
 //! | V2 | V2 | `x...` |
 //! | V2 | V1 | `m...` and `t...`: TiDB's own |
@@ -18,8 +18,8 @@ const TIDB_PREFIXES: [u8; 2] = [b'm', b't'];
 
 impl ApiVersion {
     /// Checks the `api_version` of a transactional request's context, a number of
-    /// `kvrpcpb.APIVersion`, and that its keys may be transactional ones. Requests that end what
-    /// others began, or ask about it, are checked without their keys.
+    /// `kvrpcpb.APIVersion`, and that its keys may be transactional keys. Requests that end or
+    /// query another client's transaction are checked without their keys.
     pub fn check_txn_request<'a>(
         self,
         requested: i32,
@@ -72,7 +72,7 @@ impl ApiVersion {
         Ok(())
     }
 
-    /// What keys of such a request begin with; empty: they may begin with anything.
+    /// The allowed first bytes of the request's keys; empty: no restriction.
     fn txn_prefixes(self, requested: i32) -> Result<&'static [u8], RequestError> {
         match (self, requested) {
             (Self::V1, 0) => Ok(&[]),

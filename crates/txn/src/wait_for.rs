@@ -6,11 +6,11 @@ use bytes::Bytes;
 /// One transaction waits for another at a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WaitFor {
-    /// Who waits.
+    /// The waiting transaction.
     pub txn: TimeStamp,
-    /// For whom.
+    /// The transaction that holds the lock.
     pub holder: TimeStamp,
-    /// At which key, user form.
+    /// The locked key, user form.
     pub key: Bytes,
     /// A label of the client, for diagnostics.
     pub resource_group_tag: Bytes,

@@ -8,7 +8,7 @@ use proto::kvrpcpb;
 use crate::actions::StatusAction;
 pub use crate::to_proto::{key_error, lock_info, mvcc_info, wait_for_entry};
 
-/// What CheckTxnStatus did, as clients know it.
+/// Converts the action of CheckTxnStatus to protobuf.
 pub fn status_action(action: StatusAction) -> kvrpcpb::Action {
     use kvrpcpb::Action;
     match action {

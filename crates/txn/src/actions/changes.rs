@@ -1,4 +1,4 @@
-//! What an action wants changed.
+//! The changes that an action asks the scheduler to make.
 
 use base::TimeStamp;
 use bytes::Bytes;
@@ -7,7 +7,7 @@ use storage::engine::Cf;
 use crate::mvcc::{Key, Lock, LockKind, Write};
 use crate::{Mutation, TxnError};
 
-/// What an action came to.
+/// The result of an action: a reply and the changes to apply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome<R> {
     /// For the client, once the writes are applied. May already say that the request is refused;
@@ -80,8 +80,8 @@ impl Changes {
         self.lock_keys.push(key.clone());
     }
 
-    /// What others hold of a shared lock. Several parts of one may be changed by one command, one
-    /// after the other: then what it has written counts.
+    /// The parts of a shared lock that other transactions hold. A command may change several parts
+    /// of the same lock in turn; the command's latest write then takes precedence over `lock`.
     fn other_parts(&self, key: &Key, lock: &Lock) -> Option<Lock> {
         let whole = match self.lock_keys.last() == Some(key) {
             true => self.writes.iter().rev().find_map(|write| match write {
@@ -99,8 +99,8 @@ impl Changes {
     /// Removes `lock`, which is `key`'s. The deletion is written even if the lock is in memory
     /// alone: it may be on its way into the engine, handed over to the next leader.
     ///
-    /// Of a shared lock the other parts stay. Who waits is woken when one is left: it may be that
-    /// holder itself, who wants the key alone.
+    /// The other parts of a shared lock stay. Waiters are woken when a single holder is left: that
+    /// holder may itself be waiting for an exclusive lock.
     pub(super) fn remove_lock(&mut self, key: &Key, lock: &Lock, commit_ts: TimeStamp) {
         let rest = if lock.is_shared() { self.other_parts(key, lock) } else { None };
         let left = rest.as_ref().map_or(0, |rest| rest.holders().len());

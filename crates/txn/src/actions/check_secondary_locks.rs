@@ -31,18 +31,18 @@ pub enum SecondaryStatus {
 }
 
 impl CheckSecondaryLocks {
-    /// What the scheduler latches.
+    /// The keys that the scheduler latches.
     pub fn latch_keys(&self) -> impl Iterator<Item = &Key> {
         self.keys.iter()
     }
 
-    /// What it reads as of: no computed commit timestamp may take the place of a rollback that it
-    /// records.
+    /// The read timestamp. No computed commit timestamp may collide with a rollback that this
+    /// command records.
     pub fn reads_at(&self) -> Option<TimeStamp> {
         Some(self.start_ts)
     }
 
-    /// Looks at one key after the other until one decides.
+    /// Checks the keys in order until a key decides the transaction's status.
     pub fn run(&self, reader: &mut Reader<'_>) -> Result<Outcome<SecondaryStatus>, TxnError> {
         check_start_ts(self.start_ts)?;
         check_keys(reader, &self.keys)?;

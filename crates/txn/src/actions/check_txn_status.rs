@@ -30,7 +30,7 @@ pub struct CheckTxnStatus {
     pub verify_is_primary: bool,
 }
 
-/// What CheckTxnStatus did.
+/// The action that CheckTxnStatus took.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatusAction {
     /// Nothing.
@@ -47,35 +47,37 @@ pub enum StatusAction {
     LockNotExistDoNothing,
 }
 
-/// What is known of a transaction.
+/// The status of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TxnStatus {
-    /// It runs, or nobody knows. The time to live in there is never 0: clients take that for
-    /// "rolled back".
+    /// The transaction is running, or its outcome is unknown. The lock's time to live is never 0:
+    /// clients read 0 as "rolled back".
     Locked(Box<LockInfo>),
-    /// It is committed.
+    /// The transaction is committed.
     Committed(TimeStamp),
-    /// It is rolled back, or never will be more than it is.
+    /// The transaction is rolled back. For a caller that resolves a pessimistic lock, this may mean
+    /// only that the primary is no longer locked; no rollback is recorded then.
     RolledBack,
 }
 
 type Reply = (TxnStatus, StatusAction);
 
 impl CheckTxnStatus {
-    /// What the scheduler latches.
+    /// The keys that the scheduler latches.
     pub fn latch_keys(&self) -> impl Iterator<Item = &Key> {
         std::iter::once(&self.primary)
     }
 
-    /// What it reads as of. A reader that is told "it will commit above you" relies on it, and so
-    /// does the record of a rollback, whose place no computed commit timestamp may take.
+    /// The read timestamp. A reader relies on this timestamp when told that the transaction will
+    /// commit above its read. So does a rollback record, with which no computed commit timestamp
+    /// may collide.
     pub fn reads_at(&self) -> Option<TimeStamp> {
         let all = [self.lock_ts, self.caller_start_ts, self.current_ts];
         let all = all.into_iter().filter(|_| keep(Rule::ChecksRaiseMaxTs));
         all.filter(|ts| *ts != TimeStamp::MAX).max()
     }
 
-    /// What is known, and what was done.
+    /// Returns the transaction's status and the action taken.
     pub fn run(&self, reader: &mut Reader<'_>) -> Result<Outcome<Reply>, TxnError> {
         check_start_ts(self.lock_ts)?;
         let mut changes = Changes::default();

@@ -11,21 +11,21 @@ use crate::{KeyError, TxnError};
 /// Most records of a key in an error. The newest are shown.
 const EXPLAINING_RECORDS_MAX: usize = 64;
 
-/// The request: all keys or none.
+/// A commit request, atomic over its keys.
 #[derive(Clone, Debug, Default)]
 pub struct Commit {
     /// The keys.
     pub keys: Vec<Key>,
     /// The transaction.
     pub start_ts: TimeStamp,
-    /// When it is committed.
+    /// The commit timestamp.
     pub commit_ts: TimeStamp,
     /// The primary is committed already, so each key has a lock or a record.
     pub is_secondary: bool,
 }
 
 impl Commit {
-    /// What the scheduler latches.
+    /// The keys that the scheduler latches.
     pub fn latch_keys(&self) -> impl Iterator<Item = &Key> {
         self.keys.iter()
     }

@@ -1,4 +1,4 @@
-//! What a write demands of the versions that are there.
+//! The constraints that a write places on the existing versions of a key.
 
 use base::TimeStamp;
 use base::rule::{Rule, keep};
@@ -8,7 +8,7 @@ use super::{Assertion, AssertionLevel};
 use crate::mvcc::{Key, LastChange, Reader, TxnRecord, Write, WriteKind};
 use crate::{Abort, Conflict, ConflictReason, KeyError, TxnError};
 
-/// Who asks.
+/// The transaction that makes the request.
 pub(super) struct Asker<'a> {
     pub(super) start_ts: TimeStamp,
     pub(super) primary: &'a Bytes,
@@ -53,8 +53,9 @@ impl Asker<'_> {
         Ok(Some((commit_ts, write)))
     }
 
-    /// What becomes of a prewrite of a key that a pessimistic transaction never locked: its own
-    /// earlier outcome counts. With `conflicts_above`, commits above that timestamp do too.
+    /// Checks the prewrite of a key that a pessimistic transaction never locked. Fails if the
+    /// transaction already has a commit or rollback on the key. With `conflicts_above`, commits
+    /// above that timestamp fail the check too.
     pub(super) fn check_own_record(
         &self,
         reader: &mut Reader<'_>,
@@ -94,7 +95,7 @@ impl Asker<'_> {
     }
 }
 
-/// What was read of a key on the way.
+/// The records of a key that the checks have read so far.
 #[derive(Default)]
 pub(super) struct Seen {
     /// The newest record, if it was read: `Some(None)` means that there is none.

@@ -32,11 +32,11 @@ const STEP_BYTES: usize = 32 << 10;
 /// The first half: locks are cleared, the first key is locked.
 #[derive(Clone, Debug)]
 pub struct PrepareFlashback {
-    /// What goes back, region form.
+    /// The range to flash back, region form.
     pub range: KeyRange,
-    /// Of the flashback.
+    /// The start timestamp of the flashback.
     pub start_ts: TimeStamp,
-    /// Where it goes back to.
+    /// The timestamp whose data is restored.
     pub version: TimeStamp,
 }
 
@@ -109,13 +109,13 @@ impl PrepareFlashback {
 /// The second half: all keys are rewritten, the first one last.
 #[derive(Clone, Debug)]
 pub struct Flashback {
-    /// What goes back, region form.
+    /// The range to flash back, region form.
     pub range: KeyRange,
     /// As prepared.
     pub start_ts: TimeStamp,
     /// As prepared.
     pub version: TimeStamp,
-    /// Of the new versions.
+    /// The commit timestamp of the new versions.
     pub commit_ts: TimeStamp,
 }
 

@@ -17,8 +17,8 @@ use crate::{Abort, ConflictReason, KeyError, TxnError};
 /// The request.
 #[derive(Clone, Debug, Default)]
 pub struct Flush {
-    /// The keys: what happens to each, its value, what the client knows of it. Of a key that is
-    /// there twice the last one counts.
+    /// Each key with its operation, value and assertion. If a key occurs twice, the last occurrence
+    /// wins.
     pub keys: Vec<(Op, Key, Bytes, Assertion)>,
     /// User form.
     pub primary: Bytes,
@@ -35,12 +35,12 @@ pub struct Flush {
 }
 
 impl Flush {
-    /// What the scheduler latches.
+    /// The keys that the scheduler latches.
     pub fn latch_keys(&self) -> impl Iterator<Item = &Key> {
         self.keys.iter().map(|(_, key, ..)| key)
     }
 
-    /// What it reads as of: a check of absence is a read.
+    /// The read timestamp: a check of absence is a read.
     pub fn reads_at(&self) -> Option<TimeStamp> {
         self.keys.iter().any(|(op, ..)| op.demands_absence()).then_some(self.start_ts)
     }
@@ -153,8 +153,9 @@ impl Flush {
         let mut lock = Lock::new(kind, self.primary.clone(), self.start_ts, self.ttl_ms);
         lock.min_commit_ts = self.min_commit_ts.max(TimeStamp(self.start_ts.0 + 1));
         lock.generation = self.generation;
-        // Nobody knows yet how many keys there will be. Clients resolve the locks of a transaction
-        // with few keys by a call each, those of one with many by a call for each region.
+        // The final number of keys is not known yet. Clients resolve the locks of a transaction
+        // with few keys with a call per key, and the locks of a large transaction with a call per
+        // region.
         lock.txn_size = u64::MAX;
         if kind == LockKind::Lock {
             lock.last_change = seen.last_change();

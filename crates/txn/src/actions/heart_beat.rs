@@ -9,18 +9,18 @@ use crate::{KeyError, TxnError};
 /// The request.
 #[derive(Clone, Debug)]
 pub struct HeartBeat {
-    /// Whose lock lives on.
+    /// The primary key, whose lock is kept alive.
     pub primary: Key,
     /// The transaction.
     pub start_ts: TimeStamp,
-    /// For at least so long from its start.
+    /// The minimum time to live, counted from the transaction's start.
     pub advise_ttl_ms: u64,
-    /// Of pipelined transactions, which have no other chance to raise it.
+    /// For pipelined transactions, which have no other way to raise their `min_commit_ts`.
     pub min_commit_ts: TimeStamp,
 }
 
 impl HeartBeat {
-    /// What the scheduler latches.
+    /// The keys that the scheduler latches.
     pub fn latch_keys(&self) -> impl Iterator<Item = &Key> {
         std::iter::once(&self.primary)
     }

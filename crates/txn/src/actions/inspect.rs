@@ -25,7 +25,7 @@ pub fn scan_lock(
     Ok(found.locks.into_iter().map(|(key, lock)| LockInfo::new(&key, lock)).collect())
 }
 
-/// What is stored of `key`.
+/// Returns the stored lock, records and values of `key`.
 pub fn mvcc_by_key(reader: &Reader<'_>, key: &Key) -> Result<MvccInfo, TxnError> {
     let mut info = MvccInfo { lock: reader.load_lock(key)?, ..MvccInfo::default() };
     let range = KeyRange::new(key.region(), super::flashback::behind(key));

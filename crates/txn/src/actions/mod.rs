@@ -30,14 +30,14 @@
 //! | Flush, BufferBatchGet | `flush.rs` | of the mutations; none |
 //! | flashback | `flashback.rs` | found by `find_*`; the region is closed to others |
 //! | DeleteRange, UnsafeDestroyRange | `delete_range.rs` | none: no regard to transactions |
-//! | MvccGetByKey, MvccGetByStartTs, ScanLock | `inspect.rs` | none, they only read |
+//! | MvccGetByKey, MvccGetByStartTs, ScanLock | `inspect.rs` | no latches: read-only |
 //! | Get, BatchGet, Scan | [`crate::mvcc`] | none |
 //!
-//! Rules of all:
-//! 1. A command that was run before answers as it did then, or says what became of it; it never
-//!    writes something else. A command that comes too late (its transaction is rolled back) fails.
-//! 2. A refused command writes nothing at all, but that it waits for a shared lock.
-//! 3. What a client was told about a transaction's outcome is recorded before it is told.
+//! Rules for all actions:
+//! 1. A repeated command returns its earlier reply, or reports the transaction's outcome; it never
+//!    writes different data. A command that comes too late (its transaction is rolled back) fails.
+//! 2. A refused command writes nothing, except to close a shared lock that it waits for.
+//! 3. A transaction's outcome is recorded before a client is told of it.
 
 mod changes;
 mod check_secondary_locks;
@@ -79,7 +79,7 @@ use crate::Abort;
 pub use crate::mutation::Assertion;
 pub use crate::records::MvccInfo;
 
-/// What a mutation does.
+/// The operation of a mutation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Op {
     /// A new value.
@@ -90,7 +90,7 @@ pub enum Op {
     Lock,
     /// A put that demands that there is no value.
     Insert,
-    /// Demands the same and writes nothing.
+    /// Demands that there is no value, and writes nothing.
     CheckNotExists,
     /// A lock that leaves the value alone and that others may hold as well.
     SharedLock,

@@ -1,14 +1,15 @@
 //! PessimisticLock: a transaction reserves keys while it still runs, and reads them as of
 //! `for_update_ts` on the way.
 //!
-//! All keys or none. A key that somebody else has locked ends the attempt: the scheduler lets the
-//! request wait ([`crate::waiting`]), without latches, and answers it when the lock is released.
-//! The mode "force lock" (one key) is different: it takes the lock although a newer version is
-//! there, and says so; its waiter is given the lock by running this action again.
+//! A request locks all its keys or fails. A key locked by another transaction ends the attempt: the
+//! scheduler lets the request wait ([`crate::waiting`]), without latches, and answers when the lock
+//! is released. The mode "force lock" (single key) differs: the request takes the lock even if a
+//! newer version exists, and reports the conflict; a waiter in this mode gets the lock by running
+//! this action again.
 //!
-//! A lock may be shared: then others can have it too, and nobody can change the key. A request for
-//! the key alone closes a shared lock first, so that no new holders come, and is told to try again;
-//! then it waits for those that are there.
+//! A lock may be shared: several transactions can hold it, and no transaction can change the key. A
+//! request for an exclusive lock first closes the shared lock to new holders and is told to retry;
+//! the retry waits for the current holders.
 
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ use super::{Changes, Outcome, check_start_ts};
 use crate::mvcc::{Key, LastChange, Lock, LockKind, Reader, Write};
 use crate::{Abort, Conflict, ConflictReason, KeyError, LockInfo, TxnError};
 
-/// What the client wants to know of the keys.
+/// The information that the client wants about the locked keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum WhatToRead {
     /// Nothing.
@@ -70,7 +71,7 @@ pub struct KeyLocked {
     pub conflict_ts: Option<TimeStamp>,
 }
 
-/// What came of the whole request.
+/// The outcome of the whole request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LockOutcome {
     /// One result for each key, in the order of the request.
@@ -99,7 +100,7 @@ pub fn wait_limit(timeout_ms: i64, default: Duration) -> Option<Duration> {
 }
 
 impl PessimisticLock {
-    /// What the scheduler latches.
+    /// The keys that the scheduler latches.
     pub fn latch_keys(&self) -> impl Iterator<Item = &Key> {
         self.keys.iter().map(|(key, _)| key)
     }
@@ -230,8 +231,8 @@ impl PessimisticLock {
         self.result(reader, key, at, conflict_ts)
     }
 
-    /// `shared`: the shared lock that is there, which it joins, or which is its own and becomes one
-    /// that nobody shares.
+    /// `shared`: the existing shared lock on the key. The transaction joins that lock, or already
+    /// holds it and upgrades it to an exclusive lock.
     fn lock_anew(
         &self,
         reader: &mut Reader<'_>,
@@ -343,8 +344,9 @@ impl PessimisticLock {
         Ok(KeyLocked { value, exists, conflict_ts })
     }
 
-    /// What a waiter is told whose lock was released: not that it has it, but that it may try
-    /// again. `commit_ts` is that of the transaction which released it, 0 if it was rolled back.
+    /// The error for a waiter after the lock was released: the waiter does not get the lock, but
+    /// may retry. `commit_ts` belongs to the transaction that released the lock, and is 0 after a
+    /// rollback.
     pub fn woken(&self, key: &Key, holder: TimeStamp, commit_ts: TimeStamp) -> KeyError {
         KeyError::Conflict(Conflict {
             start_ts: self.start_ts,

@@ -10,11 +10,11 @@ use crate::mvcc::{Key, LockKind, LockScan, Reader};
 /// The request.
 #[derive(Clone, Debug)]
 pub struct PessimisticRollback {
-    /// The keys. None: those that [`Self::find`] finds.
+    /// The keys. If the request names no keys, [`Self::find`] supplies them.
     pub keys: Vec<Key>,
     /// The transaction.
     pub start_ts: TimeStamp,
-    /// Locks with a later one stay: they are of a later statement.
+    /// Locks with a later `for_update_ts` stay: they belong to a later statement.
     pub for_update_ts: TimeStamp,
 }
 
@@ -32,13 +32,13 @@ impl PessimisticRollback {
         })
     }
 
-    /// What the scheduler latches.
+    /// The keys that the scheduler latches.
     pub fn latch_keys(&self) -> impl Iterator<Item = &Key> {
         self.keys.iter()
     }
 
-    /// Removes the locks that are there. What is not there, or is somebody else's, or is
-    /// prewritten, is left alone.
+    /// Removes the transaction's pessimistic locks. Skips keys that are unlocked, locked by another
+    /// transaction, or prewritten.
     pub fn run(&self, reader: &mut Reader<'_>) -> Result<Outcome<()>, TxnError> {
         check_start_ts(self.start_ts)?;
         let keys = distinct_keys(reader, &self.keys)?;

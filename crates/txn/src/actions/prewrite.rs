@@ -22,28 +22,28 @@ use crate::concurrency::Concurrency;
 use crate::mvcc::{Key, LastChange, Lock, LockKind, Reader, TxnRecord, Write};
 use crate::{Abort, ConflictReason, KeyError, LockInfo, TxnError};
 
-/// What a pessimistic transaction says about a key's lock.
+/// A pessimistic transaction's claim about its lock on a key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PessimisticAction {
-    /// It never locked the key and needs no check.
+    /// The transaction never locked the key and needs no check.
     #[default]
     Skip,
-    /// It holds a pessimistic lock.
+    /// The transaction holds a pessimistic lock.
     Locked,
-    /// It did not lock the key: check it now as an optimistic transaction would.
+    /// The transaction did not lock the key: check the key now as in an optimistic transaction.
     CheckConstraint,
 }
 
 /// One key of a prewrite.
 #[derive(Clone, Debug)]
 pub struct PrewriteKey {
-    /// What happens to it.
+    /// The operation on the key.
     pub op: Op,
     /// The key.
     pub key: Key,
     /// For puts.
     pub value: Bytes,
-    /// What the client knows of it.
+    /// The client's assertion about the key's existence.
     pub assertion: Assertion,
     /// Of pessimistic transactions.
     pub action: PessimisticAction,
@@ -100,7 +100,7 @@ pub struct PrewriteReply {
     pub errors: Vec<KeyError>,
     /// Async commit: at least this. 0: it became a two-phase commit.
     pub min_commit_ts: TimeStamp,
-    /// One-phase commit: done, at this. 0: go on with two phases.
+    /// The timestamp of a completed one-phase commit. 0: continue with two phases.
     pub one_pc_commit_ts: TimeStamp,
 }
 
@@ -111,17 +111,17 @@ enum Mode {
     OnePhase,
 }
 
-/// What a key is going to get.
+/// The lock and value planned for a key.
 #[derive(Clone, Debug)]
 struct Planned {
     lock: Lock,
     /// For family `default`.
     long_value: Option<Bytes>,
-    /// A pessimistic lock that it replaces.
+    /// The pessimistic lock that the new lock replaces.
     replaces: Option<Lock>,
 }
 
-/// What became of one key.
+/// The result of planning a single key.
 enum KeyPlan {
     Lock(Box<Planned>),
     /// A check that holds.
@@ -148,13 +148,13 @@ pub struct PrewritePlan {
 }
 
 impl Prewrite {
-    /// What the scheduler latches.
+    /// The keys that the scheduler latches.
     pub fn latch_keys(&self) -> impl Iterator<Item = &Key> {
         self.keys.iter().map(|key| &key.key)
     }
 
-    /// What it reads as of: to be given to the concurrency manager before the snapshot. A check of
-    /// absence is a read.
+    /// The read timestamp, to be passed to the concurrency manager before the snapshot is taken. A
+    /// check of absence is a read.
     pub fn reads_at(&self) -> Option<TimeStamp> {
         let reads = self.keys.iter().any(|key| key.op.demands_absence());
         reads.then_some(self.start_ts)
@@ -206,7 +206,8 @@ impl Prewrite {
         super::changes::check_keys(reader, self.latch_keys())
     }
 
-    /// Checks every key and plans its lock. Errors other than locks of others end it at once.
+    /// Checks every key and plans its lock. Any error except another transaction's lock ends the
+    /// planning at once.
     pub fn plan(&self, reader: &mut Reader<'_>) -> Result<PrewritePlan, TxnError> {
         self.check_request(reader)?;
         let next = self.start_ts.max(self.for_update_ts).0.saturating_add(1);
@@ -520,7 +521,8 @@ impl PrewritePlan {
         }
         let locks = self.keys.iter().map(|(key, planned)| (key, &planned.lock));
         let min_commit_ts = match locks.len() {
-            // Nothing to show. The bound of checks alone does not depend on who read what.
+            // No locks to publish. The bound of a request with only checks does not depend on
+            // earlier reads.
             0 => Some(self.floor),
             _ => concurrency.publish(locks, self.floor, self.max_commit_ts),
         };

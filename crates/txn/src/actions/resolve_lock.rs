@@ -29,7 +29,7 @@ pub type TxnOutcomes = BTreeMap<TimeStamp, TimeStamp>;
 /// The request, or one step of it.
 #[derive(Clone, Debug)]
 pub struct ResolveLock {
-    /// What became of whom.
+    /// The outcome of each transaction to resolve.
     pub outcomes: TxnOutcomes,
     /// The keys of a lite request (which has one transaction), or those that were found.
     pub keys: Vec<Key>,
@@ -59,7 +59,7 @@ impl ResolveLock {
         reader.scan_locks(range, RESOLVE_BATCH, wanted)
     }
 
-    /// What the scheduler latches.
+    /// The keys that the scheduler latches.
     pub fn latch_keys(&self) -> impl Iterator<Item = &Key> {
         self.keys.iter()
     }
@@ -80,7 +80,7 @@ impl ResolveLock {
                 self.resolve(reader, &mut changes, key, start_ts)?;
                 continue;
             }
-            // None, if somebody else resolved it since it was found; several, if it is shared.
+            // No parts if the lock was resolved since it was found; several if the lock is shared.
             let parts = reader.load_lock(key)?.map_or_else(Vec::new, |lock| lock.parts());
             for part in parts.iter().filter(|part| self.outcomes.contains_key(&part.start_ts)) {
                 self.resolve(reader, &mut changes, key, part.start_ts)?;

@@ -3,15 +3,15 @@
 //! The record stands at the transaction's own start timestamp, where its late prewrite looks. Three
 //! ways it can be kept:
 //!
-//! | what lies there | unprotected | protected |
+//! | found on the key | unprotected | protected |
 //! | --- | --- | --- |
 //! | nothing | a record; older unprotected ones below it go | a record that stays |
-//! | another transaction's commit | a flag on it | a flag on it |
-//! | another transaction's lock | a record | and the lock remembers it: see [`Lock::rollback_ts`] |
+//! | a commit of another transaction | a flag on the commit | a flag on the commit |
+//! | a lock of another transaction | a record | a record, and a note in [`Lock::rollback_ts`] |
 //!
-//! Protected are rollbacks that a late request could otherwise undo without meeting a conflict:
-//! those of primaries of pessimistic transactions (which do not look at newer versions), and those
-//! by which somebody else decided a transaction's fate.
+//! A rollback is protected if a late request could otherwise undo it without meeting a conflict.
+//! This applies to primaries of pessimistic transactions (which do not look at newer versions), and
+//! to rollbacks by which another client decided a transaction's fate.
 
 use base::TimeStamp;
 use base::rule::{Rule, keep};
@@ -31,12 +31,12 @@ pub struct BatchRollback {
 }
 
 impl BatchRollback {
-    /// What the scheduler latches.
+    /// The keys that the scheduler latches.
     pub fn latch_keys(&self) -> impl Iterator<Item = &Key> {
         self.keys.iter()
     }
 
-    /// All keys or none: one that is committed refuses the request.
+    /// Rolls back the keys atomically. A committed key fails the whole request.
     pub fn run(&self, reader: &mut Reader<'_>) -> Result<Outcome<()>, TxnError> {
         check_start_ts(self.start_ts)?;
         let keys = distinct_keys(reader, &self.keys)?;
@@ -60,7 +60,7 @@ pub struct Cleanup {
 }
 
 impl Cleanup {
-    /// What the scheduler latches.
+    /// The keys that the scheduler latches.
     pub fn latch_keys(&self) -> impl Iterator<Item = &Key> {
         std::iter::once(&self.key)
     }
@@ -114,10 +114,10 @@ pub(super) fn roll_back_key(
     }
 }
 
-/// What lies where a rollback is to be recorded.
+/// The existing state of a key on which a rollback is to be recorded.
 pub(super) struct Place {
     pub(super) overlapped: Option<Overlapped>,
-    /// Another transaction's lock.
+    /// The lock of another transaction on the key.
     pub(super) in_the_way: Option<Lock>,
 }
 

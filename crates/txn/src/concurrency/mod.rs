@@ -17,10 +17,10 @@
 //! not see it. If it comes after, the read's step 2 meets the lock, or the lock is gone because
 //! the write is applied, and then the snapshot of step 3 has it.
 //!
-//! Sharing. This is a plain structure. A store has one, for all its regions, behind a mutex (or
-//! owned by one actor): steps 1 and 2 of a read are one call, and so is step 2 of a writer; each
-//! holds the mutex for a map look-up and no longer. What must not happen is a read that takes its
-//! snapshot before its call here.
+//! Sharing. This is a plain structure. A store has a single instance for all its regions, behind a
+//! mutex (or owned by an actor). Steps 1 and 2 of a read are a single call, and so is step 2 of a
+//! writer; each call holds the mutex only for a map look-up. A read must never take its snapshot
+//! before its call here.
 //!
 //! `max_ts` is lost with the process and unknown to a new leader. Until a region has it synced (a
 //! timestamp from placement, asked for after the leader's term began, is above all reads under
@@ -199,7 +199,8 @@ impl Concurrency {
     }
 
     /// A leader's term begins, or a merge gave the region keys that were read under another leader:
-    /// `max_ts` is to be synced. Whoever asks placement hands the ticket back.
+    /// `max_ts` is to be synced. The caller asks placement for a timestamp and hands the ticket
+    /// back with it.
     pub fn begin_sync(&mut self, region: RegionId) -> SyncTicket {
         self.last_ticket += 1;
         let ticket = self.last_ticket;

@@ -49,7 +49,7 @@ pub struct HandOver {
     pub term: Term,
     /// Of the region.
     pub version: u64,
-    /// One a lock.
+    /// A write for each lock.
     pub writes: Vec<Mutation>,
 }
 
@@ -181,14 +181,14 @@ impl PessimisticLocks {
         Some(HandOver { term, version, writes: live.map(write).collect() })
     }
 
-    /// The move came to nothing (or it is done, as for a split, and the region has the new
-    /// `version`). What was handed over is in the engine now, so the memory forgets it.
+    /// The move failed (or is complete, as for a split, and the region has the new `version`).
+    /// Locks that were handed over are in the engine now, so they are dropped from memory.
     pub fn resume(&mut self, version: u64, handed_over: bool) {
         if let State::HandingOver { term, version: before } = self.state {
             assert!(version >= before, "a region's version never falls");
             self.state = State::Open { term, version };
             if handed_over {
-                // The marked ones stay: their own writes may have failed.
+                // The marked locks stay: their own writes may have failed.
                 self.held.retain(|_, held| !held.handed_over);
                 self.bytes = self.held.iter().map(|(key, held)| size(key, &held.lock)).sum();
             }

@@ -22,7 +22,7 @@ impl Expired {
     }
 }
 
-/// What a store was told of the time.
+/// The current time, as told to a store.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Time {
     /// The mode of the store: one that has times to live.
@@ -32,7 +32,7 @@ pub(super) struct Time {
 }
 
 impl Time {
-    /// What may be dropped now, or was before.
+    /// The raw values that may be dropped now, or may have been dropped already.
     pub(super) fn garbage(&self) -> Expired {
         Expired { api: self.api, at_s: self.now_s.saturating_sub(MARGIN_S) }
     }

@@ -1,4 +1,4 @@
-//! What a sweep leaves for later ones.
+//! An estimate of the garbage that a sweep leaves for later sweeps.
 
 use base::TimeStamp;
 
@@ -48,7 +48,7 @@ impl Outlook {
     /// only if there are none.
     pub fn garbage(&self, safe_point: TimeStamp, written: u64) -> u64 {
         if safe_point >= self.until {
-            // Nobody knows when the new ones were written: perhaps all of them before it.
+            // The timestamps of the new records are unknown: all may be below the safe point.
             return self.left + self.waiting + written;
         }
         if safe_point < self.from {

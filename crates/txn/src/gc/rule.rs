@@ -1,4 +1,4 @@
-//! What the engine and the comparison of replicas ask.
+//! The garbage rule that the engine and the comparison of replicas consult.
 
 use std::sync::Arc;
 

@@ -23,13 +23,13 @@ const DESTROYED_MAX: usize = 64;
 pub struct SafePoints {
     /// Of all keys but those of `own`.
     pub all: TimeStamp,
-    /// Of keyspaces that are collected by themselves, by their ids. Only clusters of API V2 have
-    /// keyspaces.
+    /// Safe points of keyspaces that are collected separately, by keyspace id. Only clusters of API
+    /// V2 have keyspaces.
     pub own: BTreeMap<u32, TimeStamp>,
 }
 
 impl SafePoints {
-    /// One for all keys.
+    /// A single safe point for all keys.
     pub fn of_all(all: TimeStamp) -> Self {
         Self { all, own: BTreeMap::new() }
     }
@@ -88,7 +88,7 @@ impl SafePoints {
         out.into()
     }
 
-    /// What [`encode`](Self::encode) wrote.
+    /// Decodes the output of [`encode`](Self::encode).
     pub fn decode(mut encoded: &[u8]) -> Option<Self> {
         if encoded.is_empty() {
             return Some(Self::default());
@@ -103,14 +103,13 @@ impl SafePoints {
     }
 }
 
-/// What a store knows of safe points. One for all its regions; the mutex is held for the copy of a
-/// pointer.
+/// A store's safe points, shared by all its regions. The mutex is held only to copy a pointer.
 #[derive(Debug, Default)]
 pub struct GcState {
     inner: Mutex<Inner>,
     /// The highest safe point of any key: hardly a request is below it.
     highest: AtomicU64,
-    /// Held by who writes [`keys::COLLECTED_BELOW`] or [`keys::DESTROYED_RANGES`].
+    /// Held while writing [`keys::COLLECTED_BELOW`] or [`keys::DESTROYED_RANGES`].
     writing: Mutex<()>,
 }
 
@@ -125,9 +124,9 @@ struct Inner {
     collected: Arc<SafePoints>,
     /// Ranges whose data were removed without their regions knowing, engine form.
     destroyed: Vec<KeyRange>,
-    /// What time it is, if raw values have times to live here.
+    /// The current time, if raw values can expire on this store.
     time: Option<Time>,
-    /// The same by this store's own clock, in seconds since 1970.
+    /// The current time by this store's own clock, in seconds since 1970.
     clock_s: Option<u64>,
 }
 
@@ -150,13 +149,13 @@ impl GcState {
         Ok(())
     }
 
-    /// Placement was asked. From now on requests below `points` are refused. What was told the last
-    /// time may be collected now: requests that passed the check before have ended since. To be
-    /// called at intervals that are longer than a request may take. Returns whether there is more
-    /// to collect than before.
+    /// Takes new safe points from placement. From now on requests below `points` are refused.
+    /// Versions below the previous safe points may be collected now: requests that passed the
+    /// earlier check have ended since. Call at intervals longer than a request may take. Returns
+    /// whether there is more to collect than before.
     ///
-    /// `engine` has it durably before anything is collected: who is started again, and has not
-    /// reached placement yet, refuses reads for which versions are gone.
+    /// The collection point is durable in `engine` before any version is collected, so a restarted
+    /// store that has not reached placement yet refuses reads of collected versions.
     pub fn learn(&self, points: &SafePoints, engine: &dyn Engine) -> Result<bool, EngineError> {
         let _writing = self.writing();
         let used = self.used();
@@ -175,11 +174,11 @@ impl GcState {
         engine: &dyn Engine,
     ) -> Result<(), EngineError> {
         let _writing = self.writing();
-        // One that is not understood is of a later version, and says nothing to this one.
+        // An encoding that cannot be decoded comes from a later version, and is ignored.
         self.collect(&SafePoints::decode(collected).unwrap_or_default(), engine)
     }
 
-    /// Versions below `points` may be gone from now on. By the holder of `writing`.
+    /// Versions below `points` may be gone from now on. The caller holds `writing`.
     fn collect(&self, points: &SafePoints, engine: &dyn Engine) -> Result<(), EngineError> {
         let all = self.collected().joined(points);
         if all == *self.collected() {
@@ -214,9 +213,9 @@ impl GcState {
         }
     }
 
-    /// What this store's own clock shows, in seconds since 1970. Timestamps may be far ahead of it:
-    /// a clock was, from which they came. Readers here go by this clock, so nothing is dropped that
-    /// lives by it.
+    /// Sets the time of this store's own clock, in seconds since 1970. Timestamps may be far ahead
+    /// of this clock if the clock that produced them was ahead. Local readers use this clock, so a
+    /// value is not dropped while it is live by this clock.
     pub fn tell_clock(&self, now_s: u64) {
         self.inner().clock_s = Some(now_s);
     }

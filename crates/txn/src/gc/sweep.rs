@@ -12,8 +12,8 @@ use storage::engine::{Cf, EngineError, Fate, Gone, IterOptions, Snapshot, WriteB
 
 use super::{Outlook, SafePoints, Walk};
 
-/// Bytes of deletions after which a step ends. Whoever writes to the engine at that moment waits
-/// until they are written.
+/// Bytes of deletions after which a step ends. Other writers of the engine wait while the deletions
+/// are written.
 const STEP_BYTES: usize = 32 << 10;
 
 /// So many records in a row that go alone go as a range: a deletion of each would cost readers as
@@ -24,13 +24,13 @@ const RUN_MIN: usize = 64;
 #[derive(Debug)]
 pub struct Sweep {
     walk: Walk,
-    /// What is left, engine form.
+    /// The range that remains to be swept, engine form.
     rest: KeyRange,
-    /// Of what stays. A deletion is left if its key did not fit into a step.
+    /// The outlook for the records that stay. A deletion stays if its key did not fit into a step.
     outlook: Outlook,
 }
 
-/// What a step found.
+/// The result of a step.
 #[derive(Debug, Default)]
 pub struct SweepStep {
     /// To be written to this replica's engine.
@@ -47,12 +47,13 @@ impl Sweep {
         Self { walk: Walk::new(points), rest: range, outlook: Outlook::default() }
     }
 
-    /// Whether it has seen everything.
+    /// Whether the sweep has covered its whole range.
     pub fn is_done(&self) -> bool {
         self.rest.is_empty()
     }
 
-    /// What is left where it was, and how much of that later sweeps will find.
+    /// The records left in the swept range, and how many of them later sweeps will find to be
+    /// garbage.
     pub fn outlook(&self) -> &Outlook {
         &self.outlook
     }
@@ -100,7 +101,7 @@ impl Sweep {
     }
 }
 
-/// What a step has yet to decide about.
+/// Records on which a step has not decided yet.
 #[derive(Default)]
 struct Pending {
     /// Records in a row that go alone.

@@ -167,7 +167,7 @@ impl Replica {
         }
     }
 
-    /// What the newest read at `ts` finds of every key, values included.
+    /// The keys and values that a read at `ts` sees.
     fn visible(&self, ts: TimeStamp) -> BTreeMap<Bytes, Bytes> {
         let snapshot = self.engine.snapshot();
         let region = region();
@@ -177,7 +177,7 @@ impl Replica {
         rows.into_iter().map(|row| (row.key, row.outcome.expect("no locks").value)).collect()
     }
 
-    /// What counts of it beyond `horizon`: as the comparison of replicas does.
+    /// The replica's records that count beyond `horizon`, as in the comparison of replicas.
     fn counts(&self, horizon: &SafePoints) -> Vec<(Bytes, Bytes)> {
         let rule = GcRule::new(self.state.clone());
         let mut walk = rule.beyond(&horizon.encode(), &Self::range()).expect("within");
@@ -302,7 +302,7 @@ fn destroyed_ranges_are_recalled_at_the_next_start() {
 
 /// A store that was started again knows how far it had collected before it has reached placement.
 #[test]
-fn who_was_started_again_refuses_what_may_be_gone() {
+fn a_restarted_store_refuses_reads_of_collected_versions() {
     let key = Key::new("k");
     let horizon = points(10, &[]).encode();
     let before = Replica::new();
@@ -325,9 +325,10 @@ fn who_was_started_again_refuses_what_may_be_gone() {
     assert!(GcRule::new(again()).beyond(&horizon, &KeyRange::all()).is_none());
 }
 
-/// Who takes a region over from a store that has collected further knows as much about it.
+/// A store that takes over a region from a store that has collected further adopts the sender's
+/// collection point.
 #[test]
-fn who_takes_data_over_refuses_what_was_gone_from_them() {
+fn a_receiving_store_adopts_the_senders_collection_point() {
     let key = Key::new("k");
     let giver = Replica::new();
     let taker = Replica::new();
@@ -376,7 +377,7 @@ fn no_value_is_left_over(replicas: &[Replica], safe: u64) {
 
 /// The rule that deletions hide: dropping one by itself brings back what is below it.
 #[test]
-fn no_deletion_goes_before_what_it_hides() {
+fn no_deletion_goes_before_the_versions_it_hides() {
     let mut walk = Walk::new(Arc::new(points(100, &[])));
     let key = Key::new("k");
     let delete = Write::new(WriteKind::Delete, TimeStamp(8), None).encode();

@@ -33,12 +33,12 @@ impl Walk {
         Self { points, expired: None, key, safe_point, change_met: false, cover: None }
     }
 
-    /// One to which these raw values are garbage, too.
+    /// Makes the walk treat the `expired` raw values as garbage too.
     pub(super) fn with_expired(self, expired: Option<Expired>) -> Self {
         Self { expired, ..self }
     }
 
-    /// Whether `key` (engine form, with its timestamp) is of the key that it is at.
+    /// Whether `key` (engine form, with its timestamp) is a version of the walk's current key.
     pub(super) fn is_at(&self, key: &[u8]) -> bool {
         split_versioned(key).is_ok_and(|(key, _)| key == self.key)
     }
@@ -58,7 +58,7 @@ impl Walk {
         }
     }
 
-    /// What becomes of a record. What is no record of ours stays.
+    /// Decides the fate of a record. Data that is not a valid record stays.
     pub fn fate(&mut self, key: &[u8], value: &[u8]) -> Fate {
         if key.first() != Some(&keys::DATA_PREFIX) {
             return Fate::Stays;

@@ -12,7 +12,7 @@ use crate::{Conflict, ConflictReason, KeyError, TxnError};
 /// As of when, and how locks are met.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReadOptions {
-    /// What is committed at or below it is seen. [`TimeStamp::MAX`]: the newest.
+    /// The read sees commits at or below this timestamp. [`TimeStamp::MAX`]: the newest.
     pub ts: TimeStamp,
     /// How locks are met.
     pub isolation: Isolation,
@@ -55,7 +55,8 @@ impl ReadOptions {
         })
     }
 
-    /// What a lock means for this read: pass (`None`), or the answer.
+    /// Decides how a lock affects this read: pass (`None`), take the value from the returned lock,
+    /// or fail with an error.
     pub(crate) fn judge(
         &self,
         key: &Key,
@@ -116,7 +117,7 @@ impl Reader<'_> {
         Ok(rows)
     }
 
-    /// What a lock of a transaction that is known to be committed gives.
+    /// The value in a lock whose transaction is known to be committed.
     pub(super) fn accessed_value(
         &mut self,
         key: &Key,

@@ -1,14 +1,14 @@
-//! Which lock blocks which read.
+//! The rules by which locks block reads.
 
 use base::TimeStamp;
 use base::rule::{Rule, keep};
 
 use super::{Isolation, Key, Lock, LockKind, ReadOptions};
 
-/// What a lock means for a read.
+/// The effect of a lock on a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LockVerdict {
-    /// Nothing.
+    /// The read ignores the lock.
     Pass,
     /// Its transaction is known to be committed below the read: the lock holds the value to return.
     Access,

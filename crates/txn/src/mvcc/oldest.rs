@@ -1,8 +1,8 @@
 //! The oldest locks: how far the past reaches in which nothing can be committed any more.
 //!
-//! Nothing is kept up to date as locks come and go. Whoever wants to know takes a snapshot and
-//! reads family `lock` through, which holds no more than what is in progress: so there is no state
-//! that a split, a merge or a new leader could leave wrong, and a write pays nothing.
+//! No state is updated as locks come and go. The caller takes a snapshot and scans family `lock`,
+//! which holds only the transactions in progress. So a split, a merge or a new leader cannot leave
+//! stale state, and writes have no extra cost.
 
 use base::{Region, TimeStamp};
 use storage::engine::{Cf, EngineError, IterOptions, Snapshot};
@@ -11,8 +11,8 @@ use storage::keys;
 use super::{Lock, LockKind};
 
 /// For each of `regions` the smallest start timestamp among the locks in `snapshot` that may still
-/// become a change; [`TimeStamp::MAX`] if there are none. Zero if something there is no lock: who
-/// cannot be read may be anything.
+/// become a change; [`TimeStamp::MAX`] if there are none. Zero if a lock cannot be decoded, since
+/// its timestamp could be arbitrarily old.
 ///
 /// One pass over the locks of the store, in the order of keys. Locks that reserve a key do not
 /// count: their owner has yet to prewrite, and commits later than that.

@@ -24,25 +24,26 @@ pub enum Isolation {
     /// All of one moment: locks that may commit below it are in the way.
     #[default]
     Snapshot,
-    /// What is committed. Locks are not looked at.
+    /// Reads committed data and ignores locks.
     ReadCommitted,
     /// As above, and the read fails if anything newer than its timestamp is there.
     RcCheckTs,
 }
 
-/// What is recorded of a transaction on a key where it has no lock.
+/// The recorded outcome of a transaction on a key where the transaction has no lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TxnRecord {
-    /// It is committed.
+    /// The transaction is committed.
     Committed {
-        /// When.
+        /// The commit timestamp.
         commit_ts: TimeStamp,
         /// The record.
         write: Write,
     },
-    /// It is rolled back: by a record of its own, or by a flag on another's.
+    /// The transaction is rolled back: by its own record, or by a flag on another transaction's
+    /// record.
     RolledBack {
-        /// Whether that stays for ever. A flag does.
+        /// Whether the rollback is kept for ever. A flag always is.
         is_protected: bool,
     },
     /// Nothing.
@@ -71,12 +72,12 @@ pub struct LockScan {
     pub next: Option<Key>,
 }
 
-/// What a leader knows of a command's keys that the data do not say.
+/// Facts about a command's keys that the leader knows and the data do not show.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Known {
-    /// None has a record at or above the command's start timestamp. False: there may be some.
+    /// No key has a record at or above the command's start timestamp. False: there may be some.
     pub is_unwritten: bool,
-    /// Its transaction may have held pessimistic locks on them that are lost.
+    /// The command's transaction may have held pessimistic locks on the keys that are now lost.
     pub lost_locks: bool,
 }
 
@@ -120,7 +121,7 @@ impl<'a> Reader<'a> {
         self
     }
 
-    /// What is known of the keys of the command at hand.
+    /// Sets the leader's knowledge about the keys of the current command.
     pub fn set_known(&mut self, known: Known) {
         self.known = known;
     }
@@ -270,7 +271,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// What is recorded of the transaction `start_ts` on `key`. Looks at every record from the
+    /// The recorded outcome of the transaction `start_ts` on `key`. Looks at every record from the
     /// newest down to `start_ts`: commits are never below it.
     pub fn txn_record(&mut self, key: &Key, start_ts: TimeStamp) -> Result<TxnRecord, TxnError> {
         let mut gc_fence = TimeStamp(0);

@@ -1,7 +1,7 @@
-//! Rows that are taken one by one, for readers that compute with them.
+//! Row-by-row iteration, for readers that compute over the rows.
 //!
-//! Most rows are read where they lie: their key has no lock, and its newest version is a short
-//! value that the read sees. All others go the way of a [`Scan`].
+//! Most rows are read in place: their key has no lock, and its newest version is a short value that
+//! the read sees. Other rows take the path of a [`Scan`].
 //!
 //! Locks are looked for when it is known how far the rows reach, as in scans: see
 //! [`Reader::takes_from_locks`].
@@ -12,7 +12,7 @@ use super::scan::{Place, Walk};
 use super::{Key, Lock, ReadOptions, Reader, Row, Scan};
 use crate::{KeyError, TxnError};
 
-/// Rows that are taken one by one, from one range after the other.
+/// An iterator over the rows of successive ranges.
 pub struct Rows<'r, 'a> {
     reader: &'r mut Reader<'a>,
     read: &'r ReadOptions,
@@ -37,8 +37,8 @@ pub struct Pair<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// Rows that are taken one by one. Locks in the concurrency manager are the caller's business;
-    /// without `with_locks` those of the engine are, too.
+    /// Iterates row by row. The caller must check the locks in the concurrency manager, and without
+    /// `with_locks` also the locks in the engine.
     pub fn rows<'r>(&'r mut self, read: &'r ReadOptions, with_locks: bool) -> Rows<'r, 'a> {
         let walk = None;
         let place = Place::default();
@@ -47,8 +47,9 @@ impl<'a> Reader<'a> {
         Rows { reader: self, read, with_locks, walk, seen, place, meets_newer }
     }
 
-    /// What the locks in a range mean for rows that were read without them: an error if one is in
-    /// the way, true if the value of one is to be taken, so that the rows have to be read again.
+    /// Checks the locks in a range whose rows were read without regard to locks. Fails if a lock
+    /// blocks the read. Returns true if a lock's value must be used, so that the rows have to be
+    /// read again.
     pub fn takes_from_locks(&self, range: &KeyRange, read: &ReadOptions) -> Result<bool, TxnError> {
         let matters =
             |key: &Key, lock: &Lock| !matches!(read.judge(key, lock.clone(), false), Ok(None));

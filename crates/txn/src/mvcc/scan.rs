@@ -56,7 +56,7 @@ impl Row {
     }
 }
 
-/// What to scan. Bounds in user form.
+/// The parameters of a scan. Bounds in user form.
 #[derive(Clone, Debug, Default)]
 pub struct Scan {
     /// Where to begin: the first key, or in reverse the first key above.
@@ -204,9 +204,9 @@ fn is_end_for_keys(range: &KeyRange, key: &[u8]) -> bool {
     !range.end.is_empty() && codec::encode_bytes(&codec::first_from(&range.end)) == key
 }
 
-/// What of `range` was seen when a scan ends at `key`.
+/// The part of `range` that a scan has covered when it ends at `key`.
 fn seen_part(range: &KeyRange, key: &Key, reverse: bool) -> KeyRange {
-    // Its versions are behind the key itself, and belong to the part that was seen.
+    // The key's versions sort after the key, and belong to the covered part.
     let oldest = key.versioned_region(TimeStamp(0));
     match reverse {
         true => KeyRange::new(key.region(), range.end.clone()),
@@ -214,7 +214,7 @@ fn seen_part(range: &KeyRange, key: &Key, reverse: bool) -> KeyRange {
     }
 }
 
-/// What collects the rows of a scan.
+/// A collector for the rows of a scan.
 trait TakesRows: Default {
     /// A row that is read where it lies.
     fn take_pair(&mut self, pair: Pair<'_>);
@@ -262,7 +262,7 @@ impl TakesRows for PairWriter {
     }
 }
 
-/// What a part of a scan has found.
+/// The rows found by a part of a scan.
 struct Found<'s, T> {
     scan: &'s Scan,
     rows: T,
@@ -405,7 +405,7 @@ impl<'a> Walk<'a> {
             && split_versioned(self.versions.key()).is_ok_and(|(_, commit_ts)| commit_ts > ts)
     }
 
-    /// What the read sees of `key`, which is the nearest.
+    /// The value that the read sees for `key`, which is the nearest key.
     pub(super) fn row(
         &mut self,
         reader: &mut Reader<'a>,
@@ -510,13 +510,13 @@ impl<'a> Walk<'a> {
     }
 }
 
-/// What a look at a few versions found.
+/// The result of checking the nearest few versions.
 enum Near {
     /// The change that the read sees.
     Change(TimeStamp, Write),
-    /// There is none.
+    /// The read sees no change.
     Nothing,
-    /// It is further away.
+    /// The change, if any, is further away.
     Unknown,
 }
 

@@ -10,16 +10,16 @@ use storage::engine::Cf;
 use super::{RawError, View, Writer};
 use crate::Mutation;
 
-/// What to compare and what to write.
+/// A compare-and-swap request.
 #[derive(Clone, Debug)]
 pub struct CompareAndSwap {
-    /// Where.
+    /// The family.
     pub cf: Cf,
     /// User form.
     pub key: Bytes,
-    /// What the key must have; `None`: nothing. An expired value is nothing.
+    /// The expected value; `None`: no value. An expired value counts as absent.
     pub previous: Option<Bytes>,
-    /// What it gets then; not looked at if `delete`.
+    /// The new value; ignored if `delete` is set.
     pub value: Bytes,
     /// For how many seconds; 0 for ever.
     pub ttl_s: u64,
@@ -30,15 +30,15 @@ pub struct CompareAndSwap {
 /// The outcome of the comparison.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Swapped {
-    /// What the key had.
+    /// The key's previous value.
     pub previous: Option<Bytes>,
-    /// What to write: present if and only if the comparison succeeded. The command succeeds once
-    /// that is applied.
+    /// The write to apply: present if and only if the comparison succeeded. The command succeeds
+    /// once the write is applied.
     pub mutation: Option<Mutation>,
 }
 
 impl View<'_> {
-    /// Compares, and says what to write.
+    /// Compares the key's value and returns the write to apply.
     pub fn compare_and_swap(&self, request: CompareAndSwap) -> Result<Swapped, RawError> {
         let CompareAndSwap { cf, key, previous: expected, value, ttl_s, delete } = request;
         let writer = Writer { api: self.api, now_s: self.now_s };

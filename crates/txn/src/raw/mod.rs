@@ -48,7 +48,7 @@ pub use write::Writer;
 
 use crate::{ApiVersion, RequestError};
 
-/// What a read is answered from.
+/// The data and context from which a read is answered.
 pub struct View<'a> {
     /// The data, fresh enough for the caller.
     pub snapshot: &'a dyn Snapshot,

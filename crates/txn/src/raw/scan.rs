@@ -22,16 +22,16 @@ use crate::RequestError;
 /// for each KiB.
 const KEYS_PER_QUESTION: usize = 256;
 
-/// What to scan.
+/// The parameters of a raw scan.
 #[derive(Clone, Debug)]
 pub struct Scan {
-    /// Where.
+    /// The family.
     pub cf: Cf,
     /// Where to begin, user form: the first key, or in reverse the first key above.
     pub start: Bytes,
     /// Where to end, user form: the first key above, or in reverse the last key.
     pub end: Bytes,
-    /// The most pairs to return; 0 gives none. What is expired does not count.
+    /// The most pairs to return; 0 gives none. Expired pairs do not count.
     pub limit: usize,
     /// Leave values out.
     pub key_only: bool,
@@ -106,8 +106,8 @@ impl View<'_> {
         Ok(range.intersect(&asked))
     }
 
-    /// What is stored in a range, from its start on, as rows of a backup: so many that they take
-    /// `bytes_max` bytes or a little more. Also whether the range goes on behind them.
+    /// Encodes the stored pairs of a range as backup rows, from the start of the range until the
+    /// rows take `bytes_max` bytes or a little more. Also returns whether the range has more rows.
     pub fn rows(
         &self,
         (start, end): (&Bytes, &Bytes),

@@ -56,7 +56,7 @@ impl Store {
         Writer { api: self.api, now_s: self.now_s }
     }
 
-    /// What the applier does.
+    /// Applies mutations as the applier does.
     fn apply(&self, mutations: impl IntoIterator<Item = Mutation>) {
         let mut batch = WriteBatch::new();
         for mutation in mutations {
@@ -139,7 +139,7 @@ impl Store {
     }
 }
 
-/// What a scan has found.
+/// The pairs that a scan found.
 fn pairs(found: PairWriter) -> Vec<Pair> {
     let pair = |found: KvPair| Pair { key: found.key, value: found.value };
     found.finish().into_values().into_iter().map(pair).collect()

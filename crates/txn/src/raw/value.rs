@@ -62,8 +62,8 @@ impl ApiVersion {
         Ok(RawValue { value: stored.slice(..len), expiry_s })
     }
 
-    /// What a client sees at `now_s` of what the engine has: nothing if there is nothing or it is
-    /// expired.
+    /// The value that a client sees at `now_s` for a stored value; `None` if the value is missing
+    /// or expired.
     pub fn live_raw_value(
         self,
         stored: Option<Bytes>,
@@ -79,7 +79,7 @@ impl ApiVersion {
         }
     }
 
-    /// Whether the time of a stored value was over at `now_s`. What is damaged has none.
+    /// Whether a stored value had expired at `now_s`. A damaged value never expires.
     pub(crate) fn is_expired_raw_value(self, stored: &[u8], now_s: u64) -> bool {
         self.split_raw_value(stored).is_some_and(|(_, expiry_s)| is_expired(expiry_s, now_s))
     }

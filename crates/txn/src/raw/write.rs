@@ -7,7 +7,7 @@ use storage::engine::Cf;
 use crate::api_version::check_deleted_range;
 use crate::{ApiVersion, Mutation, RequestError};
 
-/// What a write must know besides its request.
+/// The context that a write needs besides its request.
 #[derive(Clone, Copy, Debug)]
 pub struct Writer {
     /// The store's mode.
@@ -31,8 +31,8 @@ impl Writer {
         Ok(Mutation::Put { cf, key, value: self.api.encode_raw_value(value, expiry_s) })
     }
 
-    /// As [`Self::put`] for each pair. `ttls_s` holds none (for no expiry), one for all, or one for
-    /// each pair.
+    /// As [`Self::put`] for each pair. `ttls_s` is empty (no expiry), or holds a single TTL for all
+    /// pairs, or a TTL per pair.
     pub fn batch_put(
         self,
         cf: Cf,

@@ -29,14 +29,14 @@ const SOURCE: u8 = b's';
 const WITH_CONFLICT: u8 = b'F';
 const GENERATION: u8 = b'g';
 
-/// What a lock will become.
+/// The kind of record that a lock becomes on commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LockKind {
     /// A new value.
     Put,
     /// The value goes away.
     Delete,
-    /// A record that changes nothing.
+    /// A record that leaves the value unchanged.
     Lock,
     /// Nothing yet: the transaction has reserved the key and may prewrite it later.
     Pessimistic,
@@ -66,7 +66,7 @@ impl LockKind {
 /// A lock record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lock {
-    /// What it will become.
+    /// The kind of record that the lock becomes on commit.
     pub kind: LockKind,
     /// User form of the key whose fate decides about the transaction.
     pub primary: Bytes,
@@ -83,22 +83,22 @@ pub struct Lock {
     pub txn_size: u64,
     /// The owner must not commit below; readers push it. 0: no bound.
     pub min_commit_ts: TimeStamp,
-    /// Set for an async commit: the owner is committed once all its locks are there. All its other
-    /// keys in the primary's lock, none in the others.
+    /// Set for an async commit: the owner is committed once all its locks are written. The
+    /// primary's lock lists the transaction's other keys; in secondary locks the list is empty.
     pub secondaries: Option<Vec<Bytes>>,
     /// Protected rollbacks of other transactions on this key, by start timestamp: should the owner
     /// commit at one of these timestamps, its record takes the rollback's place and must say so.
     pub rollback_ts: Vec<TimeStamp>,
     /// Where the newest change below this lock is, for records of kind `Lock`.
     pub last_change: LastChange,
-    /// What kind of program wrote it; 0 for users.
+    /// The kind of program that wrote the lock; 0 for users.
     pub source: u64,
     /// The lock was granted although a newer version than `for_update_ts` asked for was there. That
     /// may be the owner's own: the request was late, and the lock means nothing.
     pub with_conflict: bool,
-    /// Which flush of a pipelined transaction wrote it; 0 for all others.
+    /// The flush of a pipelined transaction that wrote the lock; 0 for other transactions.
     pub generation: u64,
-    /// Set for a part of a shared lock: who else holds the key.
+    /// Set for a part of a shared lock: the key's other holders.
     pub shares: Option<Arc<Shares>>,
 }
 

@@ -1,5 +1,5 @@
-//! What is stored of a key, byte for byte as TiKV keeps it. Where it lies is on the page of
-//! [`mvcc`](crate::mvcc).
+//! The stored records of a key, byte for byte in TiKV's format. Their placement in the families is
+//! described in [`mvcc`](crate::mvcc).
 
 mod key;
 mod lock;

@@ -5,8 +5,8 @@ use thiserror::Error;
 /// Most bytes of a LEB128 number of 64 bits.
 const VAR_U64_MAX: usize = 10;
 
-/// Why stored bytes are not a record. Whoever reads one must not guess: the store is damaged, or
-/// was written by a later version.
+/// Why stored bytes are not a record. The reader must not guess: the store is damaged, or was
+/// written by a later version.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum BadRecord {
     /// It ends in the middle of a field.
@@ -15,7 +15,7 @@ pub enum BadRecord {
     /// The first byte names no kind of record.
     #[error("no record begins with byte {0:#04x}")]
     Kind(u8),
-    /// A lock that several transactions hold, and that none can hold like this.
+    /// A shared lock with an invalid set of holders.
     #[error("the shared lock has no holders, the same one twice, or one that changes the key")]
     SharedLock,
     /// A field of a later version: to skip it could lose what it means.

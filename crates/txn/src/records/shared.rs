@@ -68,7 +68,8 @@ impl Lock {
         }
     }
 
-    /// The part of this transaction, if it has one; else the same part.
+    /// The part of the transaction `start_ts`, if that transaction holds the lock; otherwise
+    /// `self`.
     #[must_use]
     pub fn seen_by(self, start_ts: TimeStamp) -> Self {
         let Some(shares) = self.shares.as_ref().filter(|_| self.start_ts != start_ts) else {
@@ -86,7 +87,7 @@ impl Lock {
         parts.map(|start_ts| self.clone().seen_by(start_ts)).collect()
     }
 
-    /// The lock as it is when this transaction holds it no longer. `None`: nobody does.
+    /// The lock without the part of the transaction `start_ts`. `None`: no holder is left.
     pub fn without(mut self, start_ts: TimeStamp) -> Option<Lock> {
         let Some(mut shares) = self.shares.take() else {
             return (self.start_ts != start_ts).then_some(self);

@@ -20,7 +20,7 @@ const SOURCE: u8 = b'S';
 /// The short value that marks a rollback as protected.
 const PROTECTED: &[u8] = b"p";
 
-/// What happened.
+/// The kind of a record in family `write`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteKind {
     /// The key got a value.
@@ -66,7 +66,7 @@ pub enum LastChange {
     /// Not recorded.
     #[default]
     Unknown,
-    /// There is none.
+    /// No earlier change exists.
     None,
     /// At `commit_ts`, about `versions` records below.
     At {
@@ -126,7 +126,7 @@ impl LastChange {
 /// A write record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Write {
-    /// What happened.
+    /// The kind of the record.
     pub kind: WriteKind,
     /// The transaction.
     pub start_ts: TimeStamp,
@@ -142,7 +142,7 @@ pub struct Write {
     pub gc_fence: Option<TimeStamp>,
     /// Where the newest change below is.
     pub last_change: LastChange,
-    /// What kind of program wrote it; 0 for users.
+    /// The kind of program that wrote the record; 0 for users.
     pub source: u64,
 }
 

@@ -1,4 +1,4 @@
-//! A command as the scheduler sees it: which keys it latches, what it reads as of, how it runs.
+//! The scheduler's view of a command: its latched keys, its read timestamp, and how to run it.
 
 use std::slice;
 
@@ -62,17 +62,18 @@ pub enum Step {
 /// A request for pessimistic locks, and what becomes of it if somebody else has one.
 #[derive(Clone, Debug)]
 pub struct LockCommand {
-    /// What it does.
+    /// The lock request.
     pub action: PessimisticLock,
-    /// It waits no longer than until then. `None`: not at all.
+    /// The deadline for waiting. `None`: the command does not wait.
     pub wait_until: Option<Instant>,
-    /// Its transaction holds no lock yet: nobody can wait for it, so it closes no cycle.
+    /// The transaction holds no lock yet: no other transaction can wait for it, so this wait closes
+    /// no cycle.
     pub is_first_lock: bool,
     /// A label of the client, for diagnostics.
     pub resource_group_tag: Bytes,
 }
 
-/// What a command answers.
+/// The reply of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     /// Of a prewrite.
@@ -95,19 +96,19 @@ pub enum Reply {
     Errors(Vec<KeyError>),
 }
 
-/// What a command came to when it ran.
+/// The result of running a command.
 #[derive(Debug)]
 pub enum Ran {
     /// A prewrite that passed or was refused; its timestamp is chosen by [`Scheduler::ran`].
     ///
     /// [`Scheduler::ran`]: super::Scheduler::ran
     Plan(PrewritePlan),
-    /// All others.
+    /// The outcome of a command that is not a prewrite.
     Outcome(Outcome<Reply>),
 }
 
 impl Command {
-    /// What it latches. Commands that nobody can disturb latch nothing.
+    /// The keys to latch. Commands that cannot conflict with other commands latch no keys.
     pub fn latch_keys(&self) -> Keys<'_> {
         match self {
             Self::Prewrite(prewrite) => Keys::Prewrite(prewrite.keys.iter()),
@@ -129,7 +130,7 @@ impl Command {
         }
     }
 
-    /// What it reads as of.
+    /// The command's read timestamp.
     pub(super) fn reads_at(&self) -> Option<TimeStamp> {
         match self {
             Self::Prewrite(prewrite) => prewrite.reads_at(),
@@ -141,8 +142,8 @@ impl Command {
         }
     }
 
-    /// The latest timestamp that it writes down, which the client has from placement. Who locks at
-    /// the very last one is refused by the action, which says why.
+    /// The latest timestamp that the command writes, which the client got from placement. A lock at
+    /// the maximum timestamp is left to the action, which refuses it with a reason.
     pub(super) fn writes_ts(&self) -> Option<TimeStamp> {
         let locks_at = |ts| Some(ts).filter(|ts| *ts != TimeStamp::MAX);
         match self {
@@ -219,7 +220,7 @@ impl Command {
         }))
     }
 
-    /// Bytes that it keeps in memory while it is on its way, about.
+    /// The approximate bytes of memory that the command holds while in progress.
     pub(super) fn byte_size(&self) -> usize {
         const FIXED: usize = 256;
         let keys: usize = self.latch_keys().map(|key| 2 * key.data().len()).sum();
@@ -264,7 +265,7 @@ pub enum Keys<'a> {
     Found(slice::Iter<'a, (Key, crate::mvcc::Lock)>),
     /// Of others.
     Keys(slice::Iter<'a, Key>),
-    /// One or none.
+    /// At most a single key.
     One(Option<&'a Key>),
 }
 

@@ -24,7 +24,7 @@ use crate::{DeadlockFound, KeyError, LockInfo};
 pub(super) struct Parked {
     action: PessimisticLock,
     region: RegionId,
-    /// What it waits at, and what the detector was told when that began.
+    /// The key that the command waits for, and the edge sent to the detector when the wait began.
     key: Key,
     edge: Option<WaitFor>,
     bytes: usize,
@@ -109,7 +109,7 @@ impl Scheduler {
     /// Time has passed: some waited long enough, and some lines are woken further because nobody
     /// took the lock.
     pub fn expire(&mut self, now: Instant) {
-        // All of them have left their lines already.
+        // The expired waiters have already left their lines.
         let mut keys = Vec::new();
         for woken in self.waits.expire(now) {
             if keys.last() != Some(&woken.key) {
@@ -165,7 +165,7 @@ impl Scheduler {
         }
     }
 
-    /// Takes a command out of its line, for good. False if it is in none.
+    /// Removes a command from its line for good. False if the command is not in a line.
     fn take_out(&mut self, id: CommandId) -> bool {
         if self.waits.cancel(id).is_none() {
             return false;
@@ -190,25 +190,26 @@ impl Scheduler {
         }
     }
 
-    /// The waits that the detector is told of: for one that knows none of them yet.
+    /// The current wait edges, for a detector that has not seen them yet.
     pub fn edges(&self) -> Vec<WaitFor> {
         self.parked.values().filter_map(|parked| self.edge(parked)).collect()
     }
 
-    /// Whom a command waits for now. Nobody, if it is a late copy of one that has the lock.
+    /// The command's current wait edge. `None` for a late copy of a command whose transaction
+    /// already holds the lock.
     fn edge(&self, parked: &Parked) -> Option<WaitFor> {
         let holder = self.awaited.get(&parked.key)?.lock.start_ts;
         let edge = WaitFor { holder, ..parked.edge.clone()? };
         (edge.txn != holder).then_some(edge)
     }
 
-    /// Nobody waits for the answer of a command any more. Only one in line for a lock ends by that:
-    /// true.
+    /// The caller no longer waits for the command's reply. Only a command in line for a lock is
+    /// cancelled; returns true in that case.
     pub fn cancel(&mut self, id: CommandId) -> bool {
         self.take_out(id)
     }
 
-    /// The commands in line in a region that is led elsewhere are at their end.
+    /// Ends the waiting commands of a region that is now led elsewhere.
     pub(super) fn drop_lines(&mut self, region: RegionId) {
         let of_region =
             |(id, parked): (&CommandId, &Parked)| (parked.region == region).then_some(*id);

@@ -99,16 +99,16 @@ pub struct Under {
     pub version: u64,
 }
 
-/// What a command that begins is to know beside its snapshot.
+/// The state that a starting command needs besides its snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Started {
     /// Copies of the pessimistic locks in memory on its keys.
     pub memory: BTreeMap<Key, Lock>,
-    /// What else is known of its keys.
+    /// Other facts that the leader knows about the command's keys.
     pub known: Known,
 }
 
-/// A command that holds its latches or waits for them.
+/// A handle for a command that holds or awaits its latches.
 #[derive(Debug)]
 #[must_use = "latches are held until the scheduler gets it back"]
 pub struct Ticket {
@@ -149,10 +149,10 @@ pub enum SubmitRefused {
 #[error("max timestamp is not synced")]
 pub struct NotSynced;
 
-/// What a command that ran does next.
+/// The next step for a command that has run.
 #[derive(Debug)]
 pub enum Next {
-    /// It is at its end: answer.
+    /// The command is finished: send the reply.
     Answer(Reply),
     /// Propose these writes under the term it ran in. When they are applied, answer.
     Propose(Vec<Mutation>, Reply, Flight),
@@ -173,20 +173,20 @@ pub struct Flight {
     acquired: Option<(TimeStamp, Vec<(Key, Lock)>)>,
 }
 
-/// What concerns other commands than the one at hand.
+/// An effect on commands other than the current command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// This command holds its latches now: start it, on a new snapshot.
     Granted(CommandId),
-    /// This command, which waited in line, is at its end.
+    /// This waiting command is finished: send the reply.
     Answer(CommandId, Reply),
-    /// This command, which waited in line, is at its end: its region is led elsewhere.
+    /// This waiting command is finished: its region is led elsewhere.
     Lost(CommandId),
     /// Ask the detector whether this wait closes a cycle; if so, [`Scheduler::deadlock`].
     Detect(WaitFor),
     /// Tell the detector that this wait is over.
     WaitOver(WaitFor),
-    /// Tell the detector that who waits at the key waits for this transaction now.
+    /// Tell the detector that the key's waiters wait for this transaction now.
     HolderChanged(Key, TimeStamp),
 }
 
@@ -198,7 +198,7 @@ pub struct Scheduler {
     concurrency: Concurrency,
     waits: LockWaits,
     parked: BTreeMap<CommandId, Parked>,
-    /// What is known of locks that somebody waits for.
+    /// The locks that have waiters, by key.
     awaited: BTreeMap<Key, LockInfo>,
     led: BTreeMap<RegionId, Led>,
     /// Up to which start timestamp pessimistic locks were lost, in whatever region.
@@ -233,7 +233,7 @@ impl Scheduler {
         }
     }
 
-    /// What is to be done beside the command at hand. To be taken after every call.
+    /// Takes the pending effects, which the caller must carry out. Call after every other call.
     pub fn take_effects(&mut self) -> Vec<Effect> {
         std::mem::take(&mut self.effects)
     }
@@ -408,7 +408,7 @@ impl Scheduler {
         self.commands
     }
 
-    /// Who waits for whom.
+    /// The current waits: each waiting transaction with the holder of its lock.
     pub fn waits(&self, now: Instant) -> Vec<WaitFor> {
         self.waits.waits(now)
     }

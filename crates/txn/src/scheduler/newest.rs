@@ -1,8 +1,9 @@
 //! How new the newest record of a key can be, so that a prewrite need not look.
 //!
-//! An optimistic prewrite looks for records at or above its start: commits that it did not see, and
-//! its own rollback. That is a seek in the largest family for each key, to find, nearly always,
-//! nothing. But a leader knows what it proposed itself, and of everything else that it is older:
+//! An optimistic prewrite looks for records at or above its start timestamp: commits that the
+//! transaction did not see, and its own rollback. That costs a seek in the largest family for each
+//! key, and almost never finds a record. But a leader knows its own proposals, and has an upper
+//! bound for all other records:
 //!
 //! - Records written before the leadership (and version of the keys) began: at most as new as the
 //!   newest that the store has applied ([`HeldRecords`](base::HeldRecords)). Those that came in

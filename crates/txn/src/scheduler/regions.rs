@@ -1,8 +1,8 @@
-//! What the scheduler knows of the regions that are led here: pessimistic locks in memory, and
+//! The scheduler's state for the regions that this store leads: pessimistic locks in memory, and
 //! whether `max_ts` is synced.
 //!
-//! Both belong to a leader's term and a version of the region's keys, and are worth nothing under
-//! another one: each command says under what it runs.
+//! This state belongs to a leader's term and a version of the region's keys, and is invalid under
+//! any other term or version. Each command states the term and version under which it runs.
 //!
 //! ```text
 //!   leads ──► locks open, a sync begins ──► hand_over ──► (writes applied) ──► handed_over
@@ -29,12 +29,12 @@ pub(super) struct Led {
     under: Under,
     locks: PessimisticLocks,
     handing: Handing,
-    /// What the store held when that began.
+    /// The store's records when this term or version began.
     held: HeldRecords,
-    /// Records that were written before are not newer than this. `None`: nobody knows yet.
+    /// An upper bound for the timestamps of records written earlier. `None`: not known yet.
     floor: Option<TimeStamp>,
     /// Transactions that began up to then may have held locks here in the memory of an earlier
-    /// leader, which are lost. `None`: nobody knows yet up to when.
+    /// leader, which are lost. `None`: not known yet.
     lost_up_to: Option<TimeStamp>,
 }
 
@@ -53,24 +53,24 @@ enum Handing {
     },
 }
 
-/// What the locks were handed over for.
+/// The state of the step for which the locks were handed over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// Not over, or another one waits already.
+    /// The step is not over, or the next step is already waiting.
     Waits,
-    /// It came to nothing.
+    /// The step failed.
     Failed,
-    /// The keys are others now.
+    /// The region's keys have changed.
     Taken,
 }
 
 impl Scheduler {
-    /// A region is led here, under these circumstances: at the begin of a term, when its keys
-    /// changed, and when a step before which was handed over is over. Pessimistic locks go to
-    /// memory from now on. `inherits`: those in the memory of the leader before are in the engine.
-    /// `held`: what the store says of its records after it told of that. If `max_ts` is to be
-    /// synced, because the term or the keys are new: ask placement for a timestamp, and hand it in
-    /// with the ticket ([`Self::synced`]).
+    /// Reports that this store leads a region under `under`: at the start of a term, after the
+    /// region's keys changed, and after a step that needed a hand-over of locks. Pessimistic locks
+    /// go to memory from now on. `inherits`: the previous leader's in-memory locks are in the
+    /// engine. `held`: the store's summary of its records, taken after it reported the event.
+    /// Returns a ticket if `max_ts` must be synced because the term or the keys are new: ask
+    /// placement for a timestamp, and pass it with the ticket to [`Self::synced`].
     pub fn leads(&mut self, under: Under, inherits: bool, held: HeldRecords) -> Option<SyncTicket> {
         let dated = self.dated;
         let bytes_max = self.limits.region_locks_bytes;
@@ -86,7 +86,7 @@ impl Scheduler {
             (led.held, led.floor) = (held, floor);
             return Some(self.concurrency.begin_sync(under.region));
         }
-        // Whoever it inherits from may have lost some itself: the region that it was cut off, say.
+        // The predecessor, such as the region before a split, may itself have lost locks.
         let lost_up_to = inherits.then_some(self.lost_up_to);
         let led = Led { held, floor, lost_up_to, ..Led::new(under, bytes_max) };
         self.led.insert(under.region, led);
@@ -190,8 +190,8 @@ impl Scheduler {
         (!writes.is_empty()).then_some(writes)
     }
 
-    /// The fate of what [`Self::hand_over`] gave for the ticket is known. Nothing if it gave
-    /// nothing.
+    /// Reports whether the writes that [`Self::hand_over`] returned for the ticket were applied.
+    /// Has no effect if the hand-over returned no writes.
     pub fn handed_over(&mut self, region: RegionId, term: Term, ticket: u64, applied: bool) {
         let bytes_max = self.limits.region_locks_bytes;
         let led = self.led.get_mut(&region).filter(|led| led.under.term == term);
@@ -296,7 +296,7 @@ impl Led {
         let moved = self.under.version != under.version;
         self.under = under;
         match self.handing {
-            // Nobody asked for the locks: the region took over another one's keys.
+            // No hand-over was requested: the region took over another region's keys.
             Handing::No if moved => self.locks.renew(under.version),
             Handing::No => {}
             // Should the writes be applied after all, they bring back locks that the memory has
@@ -316,7 +316,7 @@ impl Led {
         self.locks.resume(self.under.version, applied);
     }
 
-    /// Some keys are another region's now. Either the engine has their locks, or they are lost.
+    /// Some keys now belong to another region. Their locks are either in the engine or lost.
     fn begin_anew(&mut self, bytes_max: usize) {
         let held = self.held;
         let floor = self.floor;

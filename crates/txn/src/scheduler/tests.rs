@@ -14,7 +14,7 @@ use crate::{ConflictReason, DeadlockFound, KeyError};
 
 const UNDER: Under = Under { region: RegionId(2), term: 6, version: 1 };
 
-/// What a store says that was started on data, and has applied nothing since.
+/// The records of a store that started on existing data and has applied no writes since.
 const HELD: HeldRecords = HeldRecords { newest: TimeStamp(0), undated: 1 };
 
 fn at(ms: u64) -> Instant {
@@ -256,7 +256,7 @@ fn a_store_knows_how_new_the_records_of_earlier_leaders_are() {
 }
 
 #[test]
-fn what_clients_make_up_is_counted_in_and_bounded() {
+fn made_up_timestamps_are_allowed_for_and_bounded() {
     let ahead_ms = 3;
     let mut store = Store::new(Limits { ahead_ms, ..Limits::default() });
     store.sync(UNDER, TimeStamp::compose(7, 1).0);
@@ -503,7 +503,7 @@ fn a_lock_that_may_be_lost_is_not_taken_again_above_a_newer_version() {
 }
 
 #[test]
-fn whoever_inherits_from_one_that_lost_locks_knows() {
+fn a_leader_inherits_the_knowledge_of_lost_locks() {
     let mut store = Store::new(Limits::default());
     let ticket = store.scheduler.leads(UNDER, false, HELD).expect("it is news");
     store.scheduler.synced(UNDER.region, ticket, TimeStamp(9));
@@ -539,7 +539,7 @@ fn a_second_step_does_not_settle_the_locks_of_the_first() {
 }
 
 #[test]
-fn what_a_cut_region_handed_over_in_vain_is_lost() {
+fn locks_of_a_split_region_are_lost_if_the_hand_over_fails() {
     for applied in [true, false] {
         let mut store = Store::leading();
         store.run(at(0), &Command::Lock(lock(5, 5, "a", 0)));
@@ -557,7 +557,7 @@ fn what_a_cut_region_handed_over_in_vain_is_lost() {
 }
 
 #[test]
-fn the_time_of_all_is_up_at_once() {
+fn all_waiters_time_out_at_once() {
     let mut store = Store::leading();
     let waiters: Vec<_> = (6..10).map(|ts| lock(ts, ts, "k", 50)).collect();
     line(&mut store, &waiters);

@@ -41,15 +41,15 @@ struct Held {
 #[derive(Debug, Default)]
 pub struct Detector {
     api: ApiVersion,
-    /// Who waits at which keys. Never an empty map.
+    /// The waits of each transaction, by key. Inner maps are never empty.
     waits: BTreeMap<TimeStamp, BTreeMap<Bytes, Wait>>,
-    /// Who holds the keys at which somebody waits.
+    /// The holder of each key that has waiters.
     keys: BTreeMap<Bytes, Held>,
     count: usize,
 }
 
 impl Detector {
-    /// Nobody waits.
+    /// Creates a detector with no waits.
     pub fn new(api: ApiVersion) -> Self {
         Self { api, ..Self::default() }
     }
@@ -172,7 +172,7 @@ impl Detector {
         self.count
     }
 
-    /// Whether nobody waits.
+    /// Whether the detector has no waits.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }

@@ -39,23 +39,23 @@ pub const WAKE_DELAY: Duration = Duration::from_millis(20);
 /// A waiting request, numbered by whoever owns the lines.
 pub type WaiterId = u64;
 
-/// What a waiter is for.
+/// The treatment of a waiter when its turn comes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitMode {
-    /// It is told to try again.
+    /// The waiter is told to retry.
     Retry,
-    /// It is given the lock.
+    /// The waiter is given the lock.
     Force,
 }
 
-/// Who stands in line.
+/// A request that waits in line for a lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Waiter {
     /// Its number.
     pub id: WaiterId,
     /// Its transaction.
     pub start_ts: TimeStamp,
-    /// What it is for.
+    /// The treatment of the waiter when its turn comes.
     pub mode: WaitMode,
     /// When it gives up.
     pub deadline: Instant,
@@ -68,7 +68,7 @@ pub struct Waiter {
 pub enum WokenWhy {
     /// The lock of `holder` was released; its transaction committed at `commit_ts`, or not (0).
     Released {
-        /// Who held it.
+        /// The transaction that held the lock.
         holder: TimeStamp,
         /// 0: rolled back.
         commit_ts: TimeStamp,
@@ -85,9 +85,9 @@ pub enum WokenWhy {
 pub struct Woken {
     /// The key it waited for.
     pub key: Key,
-    /// Who. Its mode says what is done.
+    /// The waiter. Its mode determines the next step.
     pub waiter: Waiter,
-    /// Why.
+    /// The reason for leaving the line.
     pub why: WokenWhy,
 }
 
@@ -120,7 +120,7 @@ pub struct LockWaits {
 }
 
 impl LockWaits {
-    /// Nobody waits.
+    /// Creates a table with no waiters.
     pub fn new() -> Self {
         Self::default()
     }
@@ -182,7 +182,8 @@ impl LockWaits {
         Some(self.take_out(&key, start_ts, id))
     }
 
-    /// Those whose time is up, and those whose turn has come because nothing happened.
+    /// Returns the waiters that timed out, and the waiters whose turn has come because a released
+    /// key was not locked again in time.
     pub fn expire(&mut self, now: Instant) -> Vec<Woken> {
         let mut woken = Vec::new();
         while let Some((due, key)) = self.dues.first().filter(|(due, _)| *due <= now).cloned() {
@@ -206,7 +207,7 @@ impl LockWaits {
         deadline.into_iter().chain(due).min()
     }
 
-    /// Who waits for whom, for people and for the detector.
+    /// The current waits, for diagnostics and for the detector.
     pub fn waits(&self, now: Instant) -> Vec<WaitFor> {
         let mut all = Vec::with_capacity(self.places.len());
         for (key, line) in &self.lines {
@@ -233,7 +234,7 @@ impl LockWaits {
         self.places.len()
     }
 
-    /// Whether nobody waits.
+    /// Whether there are no waiters.
     pub fn is_empty(&self) -> bool {
         self.places.is_empty()
     }

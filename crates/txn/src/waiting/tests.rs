@@ -7,7 +7,7 @@ use super::*;
 use crate::ApiVersion;
 use crate::mvcc::Key;
 
-/// What Go's `farm.Fingerprint64` says of it.
+/// The result of Go's `farm.Fingerprint64` for the key `k4`.
 const FINGERPRINT_OF_K4: u64 = 10_655_995_507_444_736_191;
 
 fn at(ms: u64) -> Instant {
@@ -57,7 +57,7 @@ fn the_oldest_transaction_is_woken_first() {
 }
 
 #[test]
-fn nobody_else_is_woken_once_the_key_is_locked_again() {
+fn no_more_waiters_are_woken_once_the_key_is_locked_again() {
     let mut waits = LockWaits::new();
     (0..3).for_each(|i| enqueue(&mut waits, 0, 1, i, 10 + i));
     assert_eq!(ids(waits.released(at(5), &key("k"), TimeStamp(1), TimeStamp(0))), [0]);

@@ -8,10 +8,11 @@ use crate::scheduler::Reply;
 use crate::{LockInfo, wire};
 use proto::kvrpcpb::{self, KvPair};
 
-/// What a request for pessimistic locks wants to see in its response; nothing for all others.
+/// The response shape that a request for pessimistic locks asks for; the default for other
+/// requests.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Shape {
-    /// What it reads.
+    /// The information to return about the keys.
     pub read: WhatToRead,
     /// Whether it locks in spite of a conflict.
     pub force: bool,

@@ -26,13 +26,13 @@ const LOCK_WAIT: Duration = Duration::from_millis(1_000);
 const OP_PESSIMISTIC_LOCK: i32 = 5;
 const OP_SHARED_PESSIMISTIC_LOCK: i32 = 8;
 
-/// What is wrong with a request by itself.
+/// An error in the request itself, independent of the data.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum BadRequest {
-    /// Its keys, or its version.
+    /// The request has invalid keys or a wrong API version.
     #[error(transparent)]
     Request(#[from] RequestError),
-    /// Its parts do not fit together.
+    /// The request's fields are inconsistent.
     #[error(transparent)]
     Abort(#[from] Abort),
 }
@@ -59,7 +59,7 @@ impl Requests {
         Ok(keys.into_iter().map(Key::new).collect())
     }
 
-    /// The same for one key.
+    /// Like `any_keys`, for a single key.
     pub fn any_key(&self, context: &Context, key: Bytes) -> Result<Key, BadRequest> {
         self.check_api(context)?;
         Ok(Key::new(key))
@@ -316,8 +316,8 @@ impl Requests {
             outcomes.insert(TimeStamp(info.txn), TimeStamp(info.status));
         }
         let is_lite = !request.keys.is_empty();
-        // A client that collects and finds nothing but reservations, which it gives up one by one,
-        // names nobody: there is nothing to do, and that is no error.
+        // A GC client that finds only pessimistic locks releases them individually, and then names
+        // no transaction here. Such a request has no effect and is not an error.
         let names_nobody = request.start_version == 0 && request.commit_version == 0 && !is_lite;
         if outcomes.is_empty() && !names_nobody {
             let commit_ts = TimeStamp(request.commit_version);

@@ -6,11 +6,11 @@
 //! in the middle; whoever meets a lock resolves it; the leader crashes and forgets its memory.
 //! After every step somebody may read all accounts at some timestamp.
 //!
-//! What must hold, from the first step to the last:
+//! Invariants, checked from the first step to the last:
 //! 1. The sum is the same in every snapshot, and a snapshot once read is read the same again.
-//! 2. What a client was told stays so: committed (at that timestamp) or rolled back.
+//! 2. An outcome reported to a client is final: committed (at that timestamp) or rolled back.
 //! 3. A transaction is committed on all its keys, at one timestamp, or on none.
-//! 4. No lost update: between what a transaction read and its own commit nobody wrote the key.
+//! 4. No lost update: no other transaction wrote a key between a transaction's read and its commit.
 //! 5. In the end every lock can be resolved.
 
 mod client;
@@ -38,7 +38,7 @@ fn seeds() -> std::ops::Range<u64> {
 }
 
 #[test]
-fn random_transactions_keep_what_snapshot_isolation_promises() {
+fn random_transactions_keep_snapshot_isolation() {
     let mut all = world::Figures::default();
     for seed in seeds() {
         let result = std::panic::catch_unwind(|| run(seed));

@@ -1,5 +1,5 @@
-//! What a scheduler does around an action, in the shortest form: latches, the concurrency manager,
-//! a snapshot, the action, and later its writes. An engine in memory is the region's data.
+//! A minimal scheduler around an action: latches, the concurrency manager, a snapshot, the action,
+//! and later its writes. An engine in memory is the region's data.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What many versions cost, on RocksDB. Figures are for reading, not for passing:
+//! Benchmarks of many versions on RocksDB. They print figures and do not pass or fail on them:
 //!
 //! `cargo test --release -p pontoon-txn --test it versions -- --ignored --nocapture
 //! --test-threads 1`, or `./x bench versions`.

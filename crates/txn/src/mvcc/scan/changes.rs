@@ -1,4 +1,4 @@
-//! What backups are made of: the newest change of each key of a range, as it is stored.
+//! The content of backups: the newest change of each key of a range, in stored form.
 
 use base::{KeyRange, TimeStamp};
 use bytes::Bytes;
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
     use crate::mvcc::{Lock, LockKind};
 
-    /// What is found of keys with these records: key, start and commit, kind.
+    /// The changes found among the records below (key, start and commit timestamps, kind).
     fn changes(since: u64, ts: u64, with_lock: bool) -> Result<Vec<(String, u64)>, TxnError> {
         let engine = MemoryEngine::new();
         let mut batch = WriteBatch::new();

@@ -115,7 +115,7 @@ fn writes() {
 }
 
 #[test]
-fn what_cannot_be_read_is_refused() {
+fn malformed_records_are_refused() {
     assert_eq!(Lock::decode(b""), Err(BadRecord::Truncated));
     assert_eq!(Lock::decode(b"X\x02p\x01\0"), Err(BadRecord::Kind(b'X')));
     assert_eq!(Lock::decode(b"Hh\0"), Err(BadRecord::SharedLock), "nobody holds it");
@@ -199,8 +199,8 @@ fn damage_never_panics_and_a_cut_is_noticed_or_ends_a_field() {
             let mut flipped = record.clone();
             flipped[cut] ^= 1 << prng.below(8);
             for bytes in [&record[..cut], &flipped[..]] {
-                // A cut between two fields is a record of its own, and so may a flipped bit be.
-                // Whatever is accepted says the same when it is written again.
+                // A record cut between two fields is still valid, and a record with a flipped bit
+                // may be. Every accepted record must survive encoding and decoding unchanged.
                 if let Ok(lock) = Lock::decode(bytes)
                     && lock.short_value.as_ref().is_none_or(|value| value.len() <= SHORT_VALUE_MAX)
                 {

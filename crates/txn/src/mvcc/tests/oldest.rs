@@ -49,7 +49,7 @@ fn each_region_has_its_own() {
 }
 
 #[test]
-fn one_pass_finds_what_a_look_at_each_lock_does() {
+fn a_single_pass_agrees_with_checking_each_lock() {
     let mut prng = Prng::new(4);
     for _ in 0..50 {
         let engine = MemoryEngine::new();

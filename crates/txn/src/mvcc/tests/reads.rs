@@ -23,7 +23,7 @@ fn ts(number: u64) -> TimeStamp {
     TimeStamp(number)
 }
 
-/// What a key has at each commit timestamp: a value, nothing, or no change.
+/// A key's state at each commit timestamp: a value, a deletion, or no change.
 type History = BTreeMap<u64, Option<Option<u64>>>;
 
 /// Fills an engine with random versions of a few keys, some chains long; hints sometimes.

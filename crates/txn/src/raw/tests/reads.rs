@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn get_finds_what_was_put_and_nothing_else() {
+fn get_finds_only_keys_that_were_put() {
     for api in MODES {
         let store = Store::new(api);
         assert_eq!(store.get("k"), None);

@@ -18,7 +18,7 @@ fn a_ttl_needs_a_store_that_keeps_it() {
 }
 
 #[test]
-fn a_batch_has_no_one_or_as_many_ttls() {
+fn a_batch_has_no_ttl_a_single_ttl_or_a_ttl_per_pair() {
     for api in [ApiVersion::V1Ttl, ApiVersion::V2] {
         let store = Store::new(api);
         let ttls_after = |ttls: &[u64]| {
@@ -145,7 +145,7 @@ fn request(store: &Store, previous: Option<&'static str>, value: &'static str) -
 }
 
 #[test]
-fn compare_and_swap_writes_only_over_what_was_expected() {
+fn compare_and_swap_writes_only_over_the_expected_value() {
     for api in MODES {
         let store = Store::new(api);
         assert_eq!(swap(&store, request(&store, Some("x"), "1")), (false, None));

@@ -38,6 +38,6 @@ mod writes;
 use bench::Bench;
 
 #[test]
-fn scripts_say_what_they_said() {
+fn scripts_match_their_golden_output() {
     scripts::run_all("testscripts", 30, Bench::default);
 }

@@ -1,4 +1,4 @@
-//! What scripts print.
+//! Formats the output of scripts.
 
 use base::TimeStamp;
 use pontoon_txn as txn;
@@ -117,7 +117,7 @@ pub fn record(cf: Cf, key: &[u8], value: Option<&[u8]>) -> String {
     }
 }
 
-/// What an action changes, one line each.
+/// The changes of an action, a line per change.
 pub fn changes(changes: &Changes) -> String {
     let mut lines = Vec::new();
     for (key, held) in &changes.pessimistic {

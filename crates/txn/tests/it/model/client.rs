@@ -1,4 +1,4 @@
-//! What clients do: transfers between accounts, and the resolving of locks they meet.
+//! The model's clients: they transfer between accounts and resolve the locks that they meet.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,20 +46,20 @@ pub enum Answer {
     Failed(Box<KeyError>),
 }
 
-/// What a client was told about its transaction.
+/// The outcome that a client was told for its transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Told {
     Committed(TimeStamp),
     RolledBack,
 }
 
-/// What a task may do.
+/// The environment through which a task acts.
 pub struct Around<'a> {
     pub prng: &'a mut Prng,
     pub tso: &'a mut dyn FnMut() -> TimeStamp,
     /// Requests to be sent. The answer to the last one is waited for, unless it is to be forgotten.
     pub send: Vec<Rpc>,
-    /// Requests whose answers nobody waits for.
+    /// Requests whose answers are not awaited.
     pub forget: Vec<Rpc>,
     pub spawn: Vec<Resolver>,
 }

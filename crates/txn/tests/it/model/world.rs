@@ -20,7 +20,7 @@ const TRANSFERS_MAX: usize = 4;
 /// With so much under way nobody begins anything new.
 const LINES_MAX: usize = 12;
 
-/// What happened in a run, or in many.
+/// Counts of the events in a run, or in many runs.
 #[derive(Debug, Default)]
 pub struct Figures {
     pub committed: u64,
@@ -64,7 +64,7 @@ struct Task {
     crashed: bool,
 }
 
-/// What a task does when it has its turn; a new task comes out of it, or not.
+/// A task's action on its turn, which may produce a new task.
 type Act<'a> = Box<dyn FnOnce(Option<&mut Who>, &mut Around<'_>) -> Option<Who> + 'a>;
 
 enum Line {
@@ -146,7 +146,7 @@ impl World {
     fn crash_leader(&mut self) {
         self.figures.restarts += 1;
         for (pending, ..) in std::mem::take(&mut self.proposed) {
-            // What was proposed may be committed all the same. Nobody is told.
+            // A proposal may still be committed, without a reply to its client.
             if self.prng.one_in(2) {
                 self.node.apply(pending);
             } else {
