@@ -33,8 +33,8 @@ pub(crate) fn is_repeatable(request: &StoreRequest) -> bool {
     !matches!(request, StoreRequest::RawCompareAndSwap(_))
 }
 
-/// Whether everybody sees at once what a request does. What transactions do is decided by their
-/// commit.
+/// Whether a request's writes are visible at once. A transaction's writes take effect only through
+/// its commit.
 pub(crate) fn writes_raw(request: &StoreRequest) -> bool {
     matches!(
         request,

@@ -45,7 +45,7 @@ pub(crate) struct Core<L> {
     pub(crate) patience: Duration,
     cache: Mutex<RegionCache>,
     prng: Mutex<Prng>,
-    /// Transactions whose end is known, so that each of their locks costs one call.
+    /// A cache of finished transactions, so that resolving each of their locks costs a single call.
     pub(crate) decided: Mutex<Decided>,
 }
 
@@ -330,8 +330,8 @@ fn region_of(
     Ok((region, reply.leader))
 }
 
-/// The error in a header: none, one that passes, or one that does not. A region that is asked for
-/// and not there is one that is being split or whose leader has not reported yet.
+/// Classifies the error in a header: absent, transient or permanent. A missing region is transient:
+/// the region is being split, or its leader has not reported yet.
 fn passing_error(
     call: &'static str,
     reply: &PlacementReply,
@@ -392,8 +392,8 @@ impl<L: Link> Core<L> {
         Ok(Group { region, count })
     }
 
-    /// Sends what `build` makes of `sorted` data keys to the regions that hold them, one after
-    /// another, as often as it takes. Each answer comes with its keys.
+    /// Sends the requests that `build` makes from the `sorted` data keys to the keys' regions,
+    /// region by region, retrying as needed. Returns pairs of keys and reply.
     pub(crate) async fn each_region(
         &self,
         keys: Keys,

@@ -16,7 +16,7 @@ use crate::txn::{Txn, TxnOptions};
 /// How a client deals with its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DbOptions {
-    /// What the cluster was started with.
+    /// The API version with which the cluster was started.
     pub api_version: ApiVersion,
     /// How long a call goes on trying while regions move, leaders are elected and locks of others
     /// live.

@@ -1,4 +1,4 @@
-//! What can go wrong with a call, by who must act.
+//! Errors of client calls, classified by the action they require.
 
 use base::TimeStamp;
 use bytes::Bytes;
@@ -6,18 +6,18 @@ use bytes::Bytes;
 /// Why a call failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
-    /// The address is not one: mend the flag.
+    /// The address is malformed: correct the flag.
     #[error("'{address}' is not an address: HOST:PORT is one")]
     Address {
         /// As given.
         address: String,
     },
-    /// Nobody answers there: start the server, or mend the address.
+    /// No server answers at the address: start the server, or correct the address.
     #[error("cannot reach {address}: {cause}")]
     Unreachable {
         /// Where the connection was to go.
         address: String,
-        /// What the system said.
+        /// The operating system's error message.
         cause: String,
     },
     /// The server refuses the request itself: change the request.
@@ -35,7 +35,7 @@ pub enum ClientError {
         call: &'static str,
         /// How often it was sent.
         tries: u32,
-        /// What stood in the way the last time.
+        /// The cause of the last failed try.
         last: String,
     },
     /// The answer was lost, and sending the write again could apply it twice, or its fate could
@@ -62,7 +62,7 @@ pub enum ClientError {
     Conflict {
         /// The key.
         key: Bytes,
-        /// When the other one committed; 0 where that is not known.
+        /// The commit timestamp of the conflicting transaction; 0 if unknown.
         conflict_commit_ts: TimeStamp,
     },
     /// A key that was to be inserted has a value.
@@ -71,7 +71,7 @@ pub enum ClientError {
         /// The key.
         key: Bytes,
     },
-    /// The key stayed locked by a transaction that lives, for as long as this one was ready to
+    /// The key stayed locked by a live transaction for as long as this transaction was willing to
     /// wait.
     #[error("{} is locked by the transaction that began at {holder}", key.escape_ascii())]
     Locked {

@@ -56,7 +56,7 @@ impl<L: Link> Db<L> {
         Ok(locks)
     }
 
-    /// Everything that is stored about a key: its lock and all its versions, the newest first.
+    /// Returns the stored state of a key: its lock and all versions, newest first.
     pub async fn versions(&self, key: &[u8]) -> Result<MvccInfo, ClientError> {
         let keys = Keys::of_transactions(self.core().version);
         let key: Bytes = keys.data_key(key);

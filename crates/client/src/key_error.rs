@@ -1,4 +1,4 @@
-//! What is wrong with a key, as the client's own errors.
+//! Conversion of key errors to the client's own errors.
 
 use base::TimeStamp;
 use proto::kvrpcpb::KeyError;
@@ -6,12 +6,14 @@ use proto::kvrpcpb::KeyError;
 use crate::error::ClientError;
 use crate::keys::Keys;
 
-/// Stores say most things that end a transaction only in words. These, of Pontoon or TiKV, are of
-/// what a new one does not meet: a lock that was lost, a start that garbage collection has passed.
-/// All others are of the request itself, which would be refused again.
+/// Stores report most errors that end a transaction only as text. These phrases, from Pontoon or
+/// TiKV, mark errors that a new transaction would not meet: a lost lock, or a start timestamp that
+/// garbage collection has passed. Other errors concern the request itself, which would be refused
+/// again.
 const PASSING: [&str; 3] = ["pessimistic lock", "PessimisticLock", "GC life time"];
 
-/// The error for a caller. A lock is not among them: whoever met it resolves it.
+/// Converts a key error for the caller. A lock is normally resolved by the code that meets it; an
+/// unresolved lock becomes `ClientError::Locked`.
 pub(crate) fn typed(keys: Keys, call: &'static str, error: KeyError) -> ClientError {
     if let Some(conflict) = error.conflict {
         let conflict_commit_ts = TimeStamp(conflict.conflict_commit_ts);

@@ -2,8 +2,8 @@
 //!
 //! | | data key (to a store) | placement key (to the placement driver) |
 //! | --- | --- | --- |
-//! | V1, V1 with TTL, raw | as it is | as it is |
-//! | V1, transactions | as it is | the memcomparable encoding of the data key |
+//! | V1, V1 with TTL, raw | unchanged | unchanged |
+//! | V1, transactions | unchanged | the memcomparable encoding of the data key |
 //! | V2 | `r` or `x`, three bytes of keyspace, key | the memcomparable encoding of the data key |
 
 use base::{KeyRange, codec};
@@ -30,7 +30,8 @@ pub enum ApiVersion {
 }
 
 impl ApiVersion {
-    /// What a request's context says. V1 with TTL is a mode of the server: requests to it say V1.
+    /// The API version for a request's context. V1 with TTL is a mode of the server: requests in
+    /// that mode say V1.
     pub(crate) fn on_the_wire(self) -> i32 {
         let version = match self {
             ApiVersion::V1 | ApiVersion::V1Ttl => kvrpcpb::ApiVersion::V1,
@@ -111,8 +112,8 @@ impl Keys {
         }
     }
 
-    /// What the placement driver calls a data key. The empty key of a bound, "unbounded", stays
-    /// empty.
+    /// Converts a data key to the placement driver's form. The empty key of a bound, "unbounded",
+    /// stays empty.
     pub fn placement_key(&self, data: &[u8]) -> Bytes {
         match self.is_encoded && !data.is_empty() {
             true => codec::encode_bytes(data).into(),

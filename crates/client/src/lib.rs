@@ -18,12 +18,12 @@
 //! Invariants:
 //! 1. Keys are encoded once, in `keys`: what goes to a store is a *data key*, what the placement
 //!    driver and the region cache know is a *placement key*.
-//! 2. A call that may have taken effect is sent again only if that changes nothing, but for puts
-//!    and deletions of raw keys: see [`Raw`]. What cannot be found out ends in
-//!    [`ClientError::Undetermined`], and nothing else does.
+//! 2. A call that may have taken effect is sent again only if it is idempotent, except for puts and
+//!    deletions of raw keys: see [`Raw`]. A call ends in [`ClientError::Undetermined`] exactly when
+//!    its outcome cannot be determined.
 //! 3. Every wait is bounded: calls by the link, tries by [`DbOptions::patience`].
 //! 4. An error of a commit, unless undetermined, means that the transaction will never be
-//!    committed: what is still under way is kept out by a record before the error is told.
+//!    committed: a record blocks the requests still in flight before the error is returned.
 //!
 //! Where to start: [`Db`], then [`Txn`]; `core` for how a request finds its region, `resolver` for
 //! other transactions' locks, `txn::commit` for the two phases.

@@ -44,8 +44,8 @@ pub trait Link: Send + Sync + 'static {
     /// Where the client's random waits begin. It is asked once, when the client is made.
     fn seed(&self) -> u64;
 
-    /// Runs `task` beside everything else. One that is dropped half-way does no harm: others find
-    /// its locks, and out what became of them.
+    /// Runs `task` in the background. Dropping a task half-way is harmless: other clients find its
+    /// locks and resolve them.
     fn spawn(&self, task: Task);
 }
 

@@ -38,8 +38,8 @@ type Again = String;
 
 impl<L: Link> Db<L> {
     /// Ends all transactions that began before `ts`, even if their locks have time left. When this
-    /// returns, committed ones are committed on all keys, and all others are rolled back. Returns
-    /// how many locks there were.
+    /// returns, committed transactions are committed on all keys, and the rest are rolled back.
+    /// Returns how many locks there were.
     ///
     /// Goes through all keyspaces but `spared`, which must ascend; one region at a time, with rests
     /// in between. Fails if a region does not answer for as long as the client is patient.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use crate::core::Side;
 use crate::keys::Keys;
 
-/// What is left of a range of data keys that is read in pages.
+/// The unread part of a range of data keys that is read in pages.
 pub(crate) struct Pages {
     keys: Keys,
     left: Option<KeyRange>,

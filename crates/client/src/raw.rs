@@ -29,7 +29,7 @@ pub struct Pair {
     pub value: Bytes,
 }
 
-/// What a compare-and-swap must find.
+/// The value that a compare-and-swap expects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Expected {
     /// No value.
@@ -38,7 +38,7 @@ pub enum Expected {
     Value(Bytes),
 }
 
-/// What a compare-and-swap leaves.
+/// The value that a compare-and-swap writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NewValue {
     /// No value.
@@ -52,16 +52,16 @@ pub enum NewValue {
 pub struct CasOutcome {
     /// Whether the key was as expected, and so was changed.
     pub swapped: bool,
-    /// What was there before.
+    /// The key's previous value.
     pub found: Option<Bytes>,
 }
 
 /// A client of the raw calls.
 ///
 /// A put or a deletion whose answer was lost is sent again, as all clients of this protocol do. If
-/// it had taken effect, and somebody else wrote the key since, that is overwritten. Where this must
-/// not happen, use [`compare_and_swap`](Raw::compare_and_swap), which is sent once, or
-/// transactions.
+/// the first try took effect and another client wrote the key since, the retry overwrites that
+/// write. Where this must not happen, use [`compare_and_swap`](Raw::compare_and_swap), which is
+/// sent once, or transactions.
 pub struct Raw<L> {
     core: Arc<Core<L>>,
     keys: Keys,

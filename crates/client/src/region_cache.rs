@@ -65,8 +65,8 @@ impl RegionCache {
         (end.is_empty() || (!key.is_empty() && key <= &end[..])).then(|| region.clone())
     }
 
-    /// Learns of a region. What it overlaps leaves, unless that is newer: then the new one is
-    /// dropped.
+    /// Caches a region and evicts the regions that overlap it. If an overlapping region is newer,
+    /// the cache stays unchanged.
     pub fn insert(&mut self, region: CachedRegion) -> Arc<CachedRegion> {
         let overlapping = self.overlapping(&region.range);
         let region = Arc::new(region);
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_region_pushes_out_what_it_overlaps() {
+    fn a_newer_region_evicts_overlapping_regions() {
         let mut cache = RegionCache::default();
         cache.insert(region(1, 1, "", ""));
         cache.insert(region(1, 2, "", "m"));

@@ -1,4 +1,4 @@
-//! What to do about a region error.
+//! The handling of region errors.
 
 use proto::{errorpb, metapb};
 
@@ -7,8 +7,8 @@ use proto::{errorpb, metapb};
 pub(crate) enum Remedy {
     /// Another peer leads: go there.
     FollowLeader(metapb::Peer),
-    /// The region is not what it was: if the error does not say what there is now, ask the
-    /// placement driver.
+    /// The cached region is stale: ask the placement driver, unless the error lists the current
+    /// regions.
     AskAgain,
     /// It passes: wait and send again.
     Wait,
@@ -47,7 +47,7 @@ pub(crate) fn remedy(error: &errorpb::Error) -> Remedy {
     }
 }
 
-/// What there is in the place of the region, as far as the store says.
+/// The regions that replace the requested region, as far as the store reports them.
 pub(crate) fn current_regions(error: &errorpb::Error) -> &[metapb::Region] {
     error.epoch_not_match.as_ref().map_or(&[], |error| &error.current_regions)
 }

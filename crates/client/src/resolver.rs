@@ -1,5 +1,5 @@
-//! What to do about a lock in the way: find out what became of its transaction, and clear the lock
-//! away if that is decided.
+//! Lock resolution: finds the status of a blocking lock's transaction, and clears the lock if the
+//! transaction is decided.
 //!
 //! ```text
 //!   a lock ─► known to be decided? ─────────────────────────────────────────┐
@@ -33,12 +33,12 @@ const DECIDED_MAX: usize = 2048;
 /// A transaction of so many keys in a region is cleared out of the region at once.
 const MANY_KEYS: u64 = 16;
 
-/// What became of a transaction.
+/// The status of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     Committed(TimeStamp),
     RolledBack,
-    /// It lives, and will not commit at or below the reader's timestamp.
+    /// The transaction is alive, and will not commit at or below the reader's timestamp.
     Pushed,
     Alive,
 }
@@ -87,7 +87,7 @@ pub(crate) struct Met {
     pub(crate) alive: Option<LockInfo>,
 }
 
-/// Who met the locks.
+/// The kind of operation that met the locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reader {
     /// A read at this timestamp, which locks may be pushed above.
@@ -145,7 +145,7 @@ impl<L: Link> Core<L> {
         Ok(met)
     }
 
-    /// What became of the transaction of a lock.
+    /// Finds the status of a lock's transaction.
     async fn fate_of(
         &self,
         keys: Keys,
@@ -153,7 +153,7 @@ impl<L: Link> Core<L> {
         reader: Reader,
         now: TimeStamp,
     ) -> Result<Fate, ClientError> {
-        // A time to live of 0 is how a store says: this one has no business here any more.
+        // A store reports a time to live of 0 for a lock that is to be removed.
         let is_over = lock.lock_ttl == 0;
         let caller_start_ts = match reader {
             Reader::At(ts) => ts,
@@ -218,7 +218,7 @@ impl<L: Link> Core<L> {
                 0 => Fate::RolledBack,
                 at => Fate::Committed(TimeStamp(at)),
             };
-            // What is said of a pessimistic lock alone says nothing of the transaction.
+            // The rollback of a pessimistic lock alone does not decide the transaction.
             if !is_pessimistic || fate != Fate::RolledBack {
                 self.decided().remember(lock.lock_version, fate);
             }
@@ -262,7 +262,8 @@ impl<L: Link> Core<L> {
         Ok(fate)
     }
 
-    /// What all keys of an async commit say; none if one of their locks is of another kind.
+    /// Decides an async commit from the state of all its keys; `None` if any of their locks is not
+    /// an async commit lock.
     async fn ask_secondaries(
         &self,
         keys: Keys,
@@ -417,7 +418,7 @@ fn resolved(keys: Keys, reply: StoreReply) -> Result<(), ClientError> {
     }
 }
 
-/// A lock that several transactions share, as one of each.
+/// Splits a shared lock into a lock per holder.
 fn single_locks(lock: LockInfo) -> Vec<LockInfo> {
     if lock.shared_lock_infos.is_empty() { vec![lock] } else { lock.shared_lock_infos }
 }

@@ -31,9 +31,9 @@ pub struct Snapshot<L> {
     core: Arc<Core<L>>,
     pub(crate) keys: Keys,
     ts: TimeStamp,
-    /// Transactions that will commit above this one, if they do.
+    /// Transactions that can only commit above this snapshot's timestamp.
     passed_by: Arc<Mutex<BTreeSet<u64>>>,
-    /// Whether reads let others go first, and leave the stores' caches to them.
+    /// Whether reads yield to other requests and do not fill the stores' caches.
     is_aside: bool,
 }
 

@@ -1,4 +1,4 @@
-//! What changed since another timestamp, for backups.
+//! The changes since an earlier timestamp, for backups.
 
 use base::{CHANGES_PLUGIN, RawRow, TimeStamp};
 use bytes::Bytes;

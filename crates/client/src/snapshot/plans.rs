@@ -16,9 +16,9 @@ use crate::region_cache::CachedRegion;
 const ROWS: i64 = 103;
 
 impl<L: Link> Snapshot<L> {
-    /// What stores make of an encoded `tipb.DAGRequest`, which scans from low to high keys, over
-    /// `[start, end)` of a table: an encoded `tipb.SelectResponse` for each page, in the order of
-    /// the keys. A page is a region, or so many `keys` of it; 0: any number.
+    /// Runs an encoded `tipb.DAGRequest`, which scans from low to high keys, on the stores over
+    /// `[start, end)` of a table. Returns an encoded `tipb.SelectResponse` for each page, in key
+    /// order. A page is a region, or at most `keys` keys of a region; 0: no limit.
     pub async fn compute(
         &self,
         plan: &Bytes,
@@ -57,7 +57,7 @@ impl<L: Link> Snapshot<L> {
                 let message = reply.other_error;
                 return Err(ClientError::Refused { call, message });
             }
-            // What is covered ends right behind the last key.
+            // The covered range ends right after the last key.
             let covered = reply.range.map(|range| range.end);
             let last = covered.and_then(|end| Some(end.slice_ref(end.strip_suffix(&[0])?)));
             pages.advance(&region.range, last.as_ref());

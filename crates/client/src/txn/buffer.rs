@@ -1,4 +1,4 @@
-//! What a transaction has written, locked and learnt under its locks, by data key.
+//! A transaction's writes, locks and the values read under its locks, by data key.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use base::{KeyRange, TimeStamp};
 use bytes::Bytes;
 use proto::kvrpcpb::{self, Op};
 
-/// What is written to a key.
+/// A buffered write of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Write {
     Put(Bytes),
@@ -27,16 +27,16 @@ pub(super) enum Held {
     AsOf(TimeStamp),
 }
 
-/// What a transaction has to do with a key.
+/// A transaction's state for a key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) write: Option<Write>,
     /// The key must have had no value before.
     pub(super) is_insert: bool,
     pub(super) held: Held,
-    /// It shall be locked by the commit though nothing is written.
+    /// The commit must lock the key even without a write.
     pub(super) is_guarded: bool,
-    /// What was read when it was locked.
+    /// The value read when the key was locked.
     pub(super) seen: Option<Option<Bytes>>,
 }
 
@@ -45,7 +45,7 @@ impl Entry {
         matches!(self.held, Held::Yes | Held::AsOf(_))
     }
 
-    /// What the transaction itself reads there; none if it has to ask.
+    /// The value that the transaction reads from its buffer; `None` if a store must be asked.
     fn value(&self) -> Option<Option<Bytes>> {
         match &self.write {
             Some(Write::Put(value)) => Some(Some(value.clone())),
@@ -80,15 +80,15 @@ impl Buffer {
         locked.map(|(key, _)| key.clone()).collect()
     }
 
-    /// Those of them that may have one and that the commit does not touch.
+    /// The keys that may have a pessimistic lock and that the commit does not touch.
     pub(super) fn stray(&self) -> Vec<Bytes> {
         let is_stray = |entry: &Entry| entry.held == Held::Maybe && entry.write.is_none();
         let stray = self.entries.iter().filter(|(_, entry)| is_stray(entry));
         stray.map(|(key, _)| key.clone()).collect()
     }
 
-    /// Locks on these are asked for, some for another time: whether they are held, and as of when,
-    /// nobody knows until the answer comes.
+    /// Marks locks on `keys` as requested, some of them again. Until the reply comes, it is unknown
+    /// whether the locks are held, and as of which timestamp.
     pub(super) fn ask(&mut self, keys: &[Bytes]) {
         for key in keys {
             let entry = self.entry(key);
@@ -96,26 +96,26 @@ impl Buffer {
         }
     }
 
-    /// A pessimistic lock is given back. What was read under it may change from now on.
+    /// Marks a pessimistic lock as released. The value read under the lock may change from now on.
     pub(super) fn unlock(&mut self, key: &Bytes) {
         let entry = self.entry(key);
         (entry.held, entry.seen) = (Held::No, None);
     }
 
-    /// What it reads itself within `range`, in key order.
+    /// The buffered values within `range`, in key order.
     pub(super) fn values_in(&self, range: &KeyRange) -> Vec<(Bytes, Option<Bytes>)> {
         let entries = self.entries.range(range.start.clone()..);
         let inside = entries.take_while(|(key, _)| range.is_before_end(key));
         inside.filter_map(|(key, entry)| Some((key.clone(), entry.value()?))).collect()
     }
 
-    /// What the commit does, in key order, and under which lock already.
+    /// The commit's mutations in key order, each with the state of its pessimistic lock.
     pub(super) fn mutations(&self, pessimistic: bool) -> Vec<(kvrpcpb::Mutation, Held)> {
         let mutation = |(key, entry): (&Bytes, &Entry)| {
             let (op, value) = match (&entry.write, entry.is_insert) {
                 (Some(Write::Put(value)), true) => (Op::Insert, value.clone()),
                 (Some(Write::Put(value)), false) => (Op::Put, value.clone()),
-                // Nothing was there when it was locked, and nothing is left.
+                // The key had no value when it was locked, and has no value now.
                 (Some(Write::Delete), true) if pessimistic => (Op::Lock, Bytes::new()),
                 (Some(Write::Delete), true) => (Op::CheckNotExists, Bytes::new()),
                 (Some(Write::Delete), false) => (Op::Del, Bytes::new()),
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_reads_its_own_writes_then_what_it_locked() {
+    fn a_transaction_reads_its_own_writes_then_its_locked_values() {
         let mut buffer = Buffer::default();
         let key = Bytes::from("k");
         assert_eq!(buffer.value(&key), None);

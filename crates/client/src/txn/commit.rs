@@ -2,7 +2,7 @@
 //!
 //! | prewritten | committed when | told the caller |
 //! | --- | --- | --- |
-//! | in one phase | the one proposal is applied | its timestamp |
+//! | single phase | the single proposal is applied | the proposal's timestamp |
 //! | async | the last lock is there | the largest `min_commit_ts` |
 //! | otherwise | the primary's commit is applied | a timestamp of after all prewrites |
 //!
@@ -37,8 +37,8 @@ const CALL: &str = "KvCommit";
 const KEYS_A_REQUEST: usize = 1024;
 
 impl<L: Link> Txn<L> {
-    /// Commits, and returns the timestamp at which everybody sees what was written; none if
-    /// nothing was.
+    /// Commits, and returns the timestamp from which the writes are visible; `None` if the
+    /// transaction has no writes.
     ///
     /// On any error but [`ClientError::Undetermined`] nothing took effect and never will. A future
     /// that is dropped before it is ready leaves the outcome open.
@@ -54,7 +54,7 @@ impl<L: Link> Txn<L> {
         }
         let committer = Committer { core: self.core.clone(), plan: Arc::new(plan) };
         let outcome = committer.run().await;
-        // Whatever came of it, what is left is dealt with.
+        // On success or failure, the committer has dealt with the remaining locks.
         self.is_over = true;
         self.release_later(self.buffer.stray());
         outcome
@@ -95,7 +95,7 @@ impl<L: Link> Txn<L> {
         }))
     }
 
-    /// Gives pessimistic locks back that guarded nothing that is written.
+    /// Releases, in the background, pessimistic locks on keys that are not written.
     pub(super) fn release_later(&self, locked: Vec<Bytes>) {
         if locked.is_empty() {
             return;
@@ -104,7 +104,7 @@ impl<L: Link> Txn<L> {
         let keys = self.keys;
         let build = unlock_request(self.life.start_ts);
         self.core.link.spawn(Box::pin(async move {
-            // What cannot be reached now is resolved by whoever meets it.
+            // A lock that cannot be reached now is resolved by the next client that meets it.
             let _ = core.all_regions(keys, &locked, &build).await;
         }));
     }
@@ -246,8 +246,8 @@ impl<L: Link> Committer<L> {
         })
     }
 
-    /// It is committed: turns what is still a lock into a record, in the background. Whoever meets
-    /// one before finds out for himself.
+    /// Turns the remaining locks of the committed transaction into records, in the background. A
+    /// client that meets such a lock earlier resolves the lock itself.
     fn commit_later(&self, keys: Vec<Bytes>, at: TimeStamp) {
         if keys.is_empty() {
             return;

@@ -26,13 +26,14 @@ pub(super) struct Heart {
     stop: AbortHandle,
 }
 
-/// Whose locks live how long.
+/// Identifies a transaction and the lifetime of its locks.
 #[derive(Clone)]
 pub(super) struct Life {
     pub(super) keys: Keys,
     pub(super) primary: Bytes,
     pub(super) start_ts: TimeStamp,
-    /// When it began, by the client's clock: locks count their time from their start timestamp.
+    /// When the transaction began, by the client's clock: locks count their time from their start
+    /// timestamp.
     pub(super) begun: Instant,
     pub(super) ttl: Duration,
 }
@@ -77,7 +78,7 @@ async fn beat<L: Link>(core: &Arc<Core<L>>, life: &Life) -> bool {
     });
     match core.call_key(life.keys, &life.primary, request).await {
         Ok(StoreReply::KvTxnHeartBeat(reply)) => reply.error.is_none(),
-        // Nobody could be reached: the next beat may be in time.
+        // No store could be reached: the next heartbeat may still be in time.
         Ok(_) | Err(_) => true,
     }
 }

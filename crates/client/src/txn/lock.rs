@@ -1,8 +1,8 @@
 //! Pessimistic locks: a key is reserved when it is touched, and read as of that moment.
 //!
 //! Each try carries a fresh `for_update_ts`, and a key whose newest version is not above it is
-//! locked. Whoever waited for somebody's lock is told of a conflict when that one has gone, since a
-//! newer version may be there now, and tries again with the next timestamp.
+//! locked. A request that waited for another transaction's lock gets a conflict when the lock is
+//! released, since a newer version may be there now, and retries with the next timestamp.
 
 use base::TimeStamp;
 use bytes::Bytes;
@@ -21,7 +21,7 @@ use crate::resolver::Reader;
 /// Keys in one request.
 const KEYS_A_REQUEST: usize = 256;
 
-/// What a lock is taken for.
+/// The purpose of a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Want {
     /// To keep other transactions from writing.
@@ -235,7 +235,7 @@ impl<L: Link> Txn<L> {
                     ..Default::default()
                 })
             };
-            // What cannot be reached now is resolved by whoever meets it.
+            // A lock that cannot be reached now is resolved by the next client that meets it.
             let _ = core.all_regions(form, &keys, &build).await;
         }));
     }

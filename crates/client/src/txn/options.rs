@@ -26,14 +26,15 @@ pub struct TxnOptions {
     /// Commit timestamps of transactions that know nothing of each other need not be in the order
     /// in which their commits returned. Saves a timestamp with async or one-phase commit.
     pub causal: bool,
-    /// How long its locks live from a heart beat, or from the commit's begin, on. Whoever meets
-    /// them later rolls it back.
+    /// How long the transaction's locks live after a heartbeat, or after the commit begins. A
+    /// client that meets an expired lock rolls the transaction back.
     pub lock_ttl: Duration,
-    /// How long to wait for a key that another transaction has locked, in pessimistic ones. Zero:
-    /// not at all.
+    /// How long to wait for a key that another transaction has locked, in pessimistic transactions.
+    /// Zero: not at all.
     pub lock_wait: Duration,
-    /// A single key is locked as it is now, in pessimistic ones, and whoever waited for it gets it
-    /// as soon as it is free. Otherwise one who comes too late is told so, and asks again.
+    /// In pessimistic transactions, locks a single key at its newest version, and gives a waiter
+    /// the lock as soon as the key is free. Otherwise a request that finds a newer version gets a
+    /// conflict and retries.
     pub force_lock: bool,
 }
 

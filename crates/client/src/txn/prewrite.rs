@@ -33,7 +33,7 @@ const ASYNC_BYTES_MAX: usize = 4096;
 
 const CALL: &str = "KvPrewrite";
 
-/// What is to be committed, and how.
+/// The mutations to commit, and the settings of the commit.
 pub(super) struct Plan {
     pub(super) keys: Keys,
     pub(super) life: Life,
@@ -171,10 +171,10 @@ pub(super) async fn prewrite<L: Link>(
     })
 }
 
-/// What the answers of a part said.
+/// The combined replies to the prewrites of a part.
 #[derive(Default)]
 struct Done {
-    /// 0 if one of them is no async commit.
+    /// 0 if any reply is not for an async commit.
     min_commit_ts: u64,
     one_pc_commit_ts: u64,
     lost: bool,

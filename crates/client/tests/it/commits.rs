@@ -140,7 +140,7 @@ fn a_stale_commit_is_sent_again_and_ends_undetermined_if_need_be() {
 }
 
 #[test]
-fn a_commit_that_nobody_got_is_rolled_back() {
+fn a_commit_that_reached_no_store_is_rolled_back() {
     let (script, db) = Script::with_borders(&[]);
     script.reply(prewritten(0, 0));
     for _ in 0..200 {
@@ -221,7 +221,7 @@ fn a_failure_that_others_may_complete_is_settled() {
     let (_, StoreRequest::KvCheckTxnStatus(check)) = &sent[1] else { panic!("{sent:?}") };
     assert!(check.rollback_if_not_exist && check.current_ts == u64::MAX);
 
-    // Nobody can say.
+    // The outcome cannot be determined.
     script.reply(prewrite_error(aborted));
     for _ in 0..200 {
         script.answer(|_| lost());
@@ -229,9 +229,9 @@ fn a_failure_that_others_may_complete_is_settled() {
     assert!(run(commit()).expect_err("nobody answers").is_undetermined());
 }
 
-/// Whoever runs a transaction until it succeeds would do so for ever.
+/// A caller that retries a transaction until it succeeds would otherwise loop for ever.
 #[test]
-fn what_is_wrong_with_the_request_is_no_reason_to_run_it_again() {
+fn an_invalid_request_is_not_retryable() {
     for words in ["key too large: 9000 bytes, the limit is 8192 bytes", "API version mismatch"] {
         let (script, db) = Script::with_borders(&[]);
         let abort = words.to_owned();

@@ -54,7 +54,7 @@ fn a_write_locks_first_and_the_commit_checks_the_lock() {
 }
 
 #[test]
-fn what_another_lock_guards_is_written_without_one() {
+fn a_key_guarded_by_another_lock_is_written_unlocked() {
     let (script, db) = Script::with_borders(&[]);
     script.reply(granted(&[]));
     script.reply(prewritten(0, 99 << 18));
@@ -135,7 +135,7 @@ fn a_newer_version_is_locked_with_force() {
 }
 
 #[test]
-fn with_one_key_held_by_another_none_is_kept() {
+fn no_lock_is_kept_if_another_transaction_holds_a_key() {
     let (script, db) = Script::with_borders(&["m"]);
     let other = lock("z", "p", 900, 60_000);
     script.reply(granted(&[]));

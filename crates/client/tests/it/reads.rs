@@ -232,7 +232,7 @@ fn a_scan_without_a_limit_has_the_rows_of_others_too() {
 }
 
 #[test]
-fn a_batch_is_asked_region_by_region_and_again_for_what_was_locked() {
+fn a_batch_is_read_by_region_and_retried_for_locked_keys() {
     let (script, db) = Script::with_borders(&["m"]);
     let pair = |key: &'static str| kvrpcpb::KvPair {
         key: key.into(),

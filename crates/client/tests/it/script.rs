@@ -16,7 +16,7 @@ use pontoon_client::{
 };
 use proto::{errorpb, kvrpcpb, metapb, pdpb};
 
-/// What a store answers to one request.
+/// A store's scripted answer to a single request.
 pub type Answer = Box<dyn FnOnce(&StoreRequest) -> Result<StoreReply, LinkError> + Send>;
 
 #[derive(Default)]
@@ -250,7 +250,7 @@ pub fn commit_error(error: kvrpcpb::KeyError) -> StoreReply {
     StoreReply::KvCommit(kvrpcpb::CommitResponse { error: Some(error), ..Default::default() })
 }
 
-/// What became of a transaction: (time to live, commit timestamp).
+/// A reply with a transaction's status: (time to live, commit timestamp).
 pub fn status(lock_ttl: u64, commit_version: u64, lock: Option<kvrpcpb::LockInfo>) -> StoreReply {
     StoreReply::KvCheckTxnStatus(kvrpcpb::CheckTxnStatusResponse {
         lock_ttl,
