@@ -1,4 +1,4 @@
-//! What every role needs: term, vote, log, members, and what waits to leave.
+//! State shared by all roles: term, vote, log, members, and pending output.
 
 use base::{Index, PeerId, Prng, Term};
 
@@ -29,7 +29,7 @@ pub(crate) struct Common {
     /// For so many ticks the node votes for nobody: it heard from a leader, or it may have before
     /// it was restarted.
     pub(crate) voteless_ticks: u32,
-    /// What waits to leave; nothing in an idle group.
+    /// Pending output; `None` in an idle group.
     outbox: Option<Box<Outbox>>,
     /// A snapshot that was taken over and waits to be handed out for installing.
     incoming: Option<Box<Snapshot>>,
@@ -38,16 +38,16 @@ pub(crate) struct Common {
     pub(crate) needs_snapshot: bool,
     /// The group sleeps: ticks do nothing.
     pub(crate) quiet: bool,
-    /// Who decides if the majority is lost for ever.
+    /// The members that decide after the majority is lost for ever.
     pub(crate) remnant: Option<Box<Remnant>>,
 }
 
-/// What waits to leave with the next `Ready`.
+/// Output that waits for the next `Ready`.
 #[derive(Default)]
 pub(crate) struct Outbox {
     /// Messages that may leave now.
     pub(crate) messages: Vec<Message>,
-    /// Messages that may leave when all that there is to write is durable.
+    /// Messages that may leave once all pending writes are durable.
     after: Vec<Message>,
     pub(crate) read_states: Vec<ReadState>,
     pub(crate) snapshots_wanted: Vec<SnapshotWanted>,
@@ -63,7 +63,7 @@ impl Outbox {
     }
 }
 
-/// What a role decides about its own future.
+/// The role transition that a role asks for.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Next {
     /// The role stays.
@@ -191,13 +191,13 @@ impl Common {
         self.outbox().messages.push(message);
     }
 
-    /// Whether the node would vote for a candidate whose log ends at `last`: if that one lacks
-    /// nothing that may be committed (Raft paper, section 5.4.1), and need not stand back behind
-    /// this node.
+    /// Whether the node would vote for a candidate whose log ends at `last`: the candidate must
+    /// have every entry that may be committed (Raft paper, section 5.4.1), and must not have to
+    /// yield to this node's priority.
     pub(crate) fn would_vote(&self, last: LogPos, priority: i64) -> bool {
         let own = self.log.last();
         let lacks_nothing = last.is_up_to_date_with(&own) || !self.keeps(Rule::VoteForUpToDateLogs);
-        // Who cannot win, or may not campaign, must not stand in the way of all others.
+        // A node that cannot win, or may not campaign, must not block candidates by its priority.
         let could_lead =
             own.is_up_to_date_with(&last) && self.conf.is_voter(self.id()) && !self.needs_snapshot;
         lacks_nothing && (!could_lead || priority >= self.config.priority)
@@ -284,7 +284,7 @@ impl Common {
             || self.log.has_committed()
     }
 
-    /// What waits to leave.
+    /// The pending output, allocated on first use.
     pub(crate) fn outbox(&mut self) -> &mut Outbox {
         self.outbox.get_or_insert_default()
     }
@@ -309,7 +309,7 @@ impl Common {
         }
     }
 
-    /// What must be written, if anything, in the vectors of an earlier write.
+    /// Takes the pending write, if there is any, reusing the vectors of an earlier write.
     pub(crate) fn take_persist(&mut self, spare: &mut Spare) -> Option<Persist> {
         let unsaved = self.is_vote_unsaved();
         let snapshot = self.incoming.take();

@@ -19,19 +19,19 @@
 //!              applied                                applied
 //! ```
 //!
-//! From three voters on the others can always go on without the one that leaves. From two to one
-//! they cannot: as long as the one that stays does not know that the change is committed it needs
-//! the vote of the one that leaves. So do not take that one down before the other has applied the
-//! change.
+//! With three or more voters, the remaining voters can always go on without the leaving voter. A
+//! change from two voters to one is different: the remaining voter needs the vote of the leaving
+//! voter until it knows that the change is committed. So do not shut the leaving voter down before
+//! the remaining voter has applied the change.
 //!
-//! What the entry holds is the driver's business. It tells the core what it decoded.
+//! The driver defines the encoding of the entry, and passes the decoded change to the core.
 
 use base::PeerId;
 
 use crate::quorum::{ConfState, Joint};
 
-/// What becomes of one member. From two voters to one: take the one that leaves down only after the
-/// other has applied the change, which may need its vote until then.
+/// A change of a single member. When going from two voters to one, shut the leaving voter down only
+/// after the remaining voter has applied the change: until then its vote may be needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberChange {
     /// A new voter, or a learner that is promoted. No change for a member that votes already.
@@ -80,8 +80,8 @@ pub enum ConfChangeError {
     /// There is nothing to leave.
     #[error("no joint change of members is in progress")]
     NotJoint,
-    /// Hand leadership over first, or change through a joint configuration. A leader that leaves at
-    /// once takes with it what only it has.
+    /// Hand leadership over first, or change through a joint configuration. If the leader left at
+    /// once, entries that exist only in its log would be lost.
     #[error("the leader cannot leave")]
     Leader,
     /// Another voter must come first.

@@ -19,7 +19,7 @@ pub struct Config {
     pub heartbeat_ticks: u32,
     /// Entries in one `Append`, in bytes; one entry is always sent, however large. Default 1 MiB.
     pub append_bytes_max: usize,
-    /// `Append`s with entries on the way to one follower. At least one. Default 256.
+    /// `Append`s with entries in flight to a follower. At least 1. Default 256.
     pub inflight_max: u32,
     /// Fewer entries than this are not sent to a follower while an `Append` with entries is on the
     /// way to it: they go together once it is answered, as by Nagle's algorithm (RFC 896). So many
@@ -41,12 +41,12 @@ pub struct Config {
     /// Ask for pre-votes before campaigning, so that a node that was cut off does not disturb a
     /// working leader when it comes back. Default on.
     pub pre_vote: bool,
-    /// A leader that hears from no quorum for an election timeout steps down, and whoever heard
-    /// from a leader within an election timeout, or started within one, votes for nobody. Leases
-    /// need it. Default on.
+    /// A leader that hears from no quorum for an election timeout steps down, and a node that heard
+    /// from a leader, or started, within an election timeout grants no votes. Leases need this
+    /// setting. Default on.
     pub check_quorum: bool,
-    /// Who should lead: a voter that could lead itself refuses a candidate of lower priority than
-    /// its own, if that one's log is not ahead of its own. A preferred leader gets a higher number.
+    /// Election priority: a voter that could itself lead refuses a candidate of lower priority,
+    /// unless the candidate's log is ahead of the voter's. A preferred leader gets a higher number.
     /// May be changed with [`RawNode::set_priority`](crate::RawNode::set_priority). Default 0.
     pub priority: i64,
     /// Seed of the election timeouts. Give each node of a group its own.
@@ -54,7 +54,7 @@ pub struct Config {
     /// The last entry that the state machine has applied. Nothing up to it is handed out again. The
     /// group's log must not end before it and must not begin after it.
     pub applied: Index,
-    /// The one rule that this node breaks, for tests that must find it.
+    /// A rule that the node breaks on purpose, to test that the checks find the violation.
     #[cfg(feature = "mutations")]
     pub breaks: Option<crate::Rule>,
 }
@@ -83,7 +83,7 @@ impl Config {
         }
     }
 
-    /// The rules that this node keeps.
+    /// The safety rules in force for this node.
     pub(crate) fn rules(&self) -> Rules {
         Rules {
             #[cfg(feature = "mutations")]

@@ -11,7 +11,7 @@ pub enum StartError {
     /// A configuration that makes no sense.
     #[error("configuration: {0}")]
     Config(&'static str),
-    /// What storage holds cannot have been written by a node.
+    /// The stored state is inconsistent: no node can have written it.
     #[error("storage contradicts itself: {0}")]
     Contradiction(&'static str),
     /// Storage could not be read, or lacks what it must have.

@@ -23,7 +23,7 @@ pub(crate) struct Follower {
     hurries: bool,
 }
 
-/// What an `Append` brings.
+/// The contents of an `Append`.
 struct Appended {
     prev: LogPos,
     entries: Vec<Entry>,
@@ -194,8 +194,9 @@ impl Follower {
             // at least.
             common.respond_matched(from, committed, round);
         } else if attaches && common.needs_snapshot && is_settled(common) {
-            // What is coming must cover the whole log, so the log grows no more. Before it is all
-            // committed, in the leader's term, it must: else perhaps it never would be.
+            // The requested snapshot must cover the whole log, so the log stops growing. Until the
+            // log is fully committed, in the leader's term, appends are still accepted: otherwise
+            // the log might never be committed.
             common.ask_snapshot(from);
         } else if attaches {
             let last = prev.index + entries.len() as u64;

@@ -1,9 +1,10 @@
 //! Consensus of one group, sans IO: Raft as a pure state machine.
 //!
-//! A [`RawNode`] is one member of a group that agrees on a log. It decides; it does nothing. It has
-//! no clock, no thread, no socket and no disk: time is [`tick`](RawNode::tick), the network is
-//! [`step`](RawNode::step), and all that it wants done comes out of [`ready`](RawNode::ready). The
-//! same calls in the same order give the same answers, so a seed is a test.
+//! A [`RawNode`] is a member of a group that agrees on a log. The node makes decisions and performs
+//! no IO. The node has no clock, no thread, no socket and no disk: time is [`tick`](RawNode::tick),
+//! the network is [`step`](RawNode::step), and the work for the driver comes out of
+//! [`ready`](RawNode::ready). The same calls in the same order give the same answers, so a seed
+//! reproduces a test.
 //!
 //! ```text
 //!     tick()  step(message)  propose(data)  read_index(context)  campaign()
@@ -26,7 +27,7 @@
 //! 1. Call `tick` at a steady pace, `step` for each message, and the rest as needed. After one or
 //!    many of them, if [`has_ready`](RawNode::has_ready), take one `ready`: proposals and reads
 //!    that came before it share messages, one write and one round.
-//! 2. If [`Ready::failure`] is set, stop the node and say why. It does nothing any more.
+//! 2. If [`Ready::failure`] is set, stop the node and report why. A failed node does no more work.
 //! 3. If [`Ready::confirmed_round`] fell to zero, withdraw the lease that rested on it, before
 //!    anything else.
 //! 4. Send [`Ready::messages`] at once. They may be lost, doubled and reordered.
@@ -106,31 +107,31 @@
 //! | pipelining (10.2.1) | `progress`, `inflights` |
 //! | writing in parallel with replication (10.2.1) | `log` |
 //!
-//! What is ours: priorities (`common`, `would_vote`), a short timeout where the leader's end is
-//! known (`follower`, `on_unreachable`), of two who ask at once one stands back
-//! (`raw_node/steps`, `on_pre_vote`), forwarding of proposals (`Propose`), groups that sleep
-//! (`leader`, `quiesce`; `raw_node/snapshots`), a follower that asks for a snapshot because its
-//! own state is damaged (`needs_snapshot`), and entries that come from elsewhere and are known to
-//! be committed (`raw_node/learn`, for a group whose log another group carries on), and groups that
-//! go on without a majority that is lost for ever (`raw_node/remnant`).
-//! The enum of `rules` lists the rules that keep a group safe, and the code asks it wherever it
-//! keeps one; with the feature `mutations` a test can break each of them on purpose and see that
-//! the random runs find it.
+//! Pontoon's additions: priorities (`common`, `would_vote`), a short timeout when the leader is
+//! known to be gone (`follower`, `on_unreachable`), a tie-break between two simultaneous
+//! pre-candidates (`raw_node/steps`, `on_pre_vote`), forwarding of proposals (`Propose`), groups
+//! that sleep (`leader`, `quiesce`; `raw_node/snapshots`), a follower that asks for a snapshot
+//! because its own state is damaged (`needs_snapshot`), entries that come from elsewhere and are
+//! known to be committed (`raw_node/learn`, for a group whose log another group carries on), and
+//! groups that go on without a majority that is lost for ever (`raw_node/remnant`). The enum of
+//! `rules` lists the rules that keep a group safe, and the code consults the enum wherever it
+//! enforces a rule; with the feature `mutations` a test can break each rule on purpose and check
+//! that the random runs find the violation.
 //!
-//! What a leader writes and what it sends leave together; its own write is one acknowledgement
-//! among the others. So `committed` may be ahead of what is durable here, but [`Ready::committed`]
-//! holds only what is both.
+//! A leader writes and sends entries in parallel; the leader's own write counts as just another
+//! acknowledgement. So `committed` may be ahead of the local durable log, but [`Ready::committed`]
+//! holds only entries that are committed and locally durable.
 //!
 //! # Rounds and leases
 //!
 //! A leader numbers its broadcasts; every message carries the latest number and every answer echoes
-//! it. What a quorum has echoed is *confirmed*: when that round began nobody else led, and with
-//! check-quorum nobody else will be elected within an election timeout counted from then, since
-//! whoever answered votes for nobody so long. That holds over restarts: a node that may have
-//! answered a leader before it went down is silent for one election timeout after it comes back.
-//! The core has no clock, so it tells the number, and whoever has one turns it into a lease:
-//! remember when each [`round`](RawNode::round) began, and count from the begin of the
-//! [confirmed](RawNode::confirmed_round) one.
+//! the number. A round that a quorum has echoed is *confirmed*: when that round began no other node
+//! led, and with check-quorum no other node will be elected within an election timeout counted from
+//! then, since a node that answered grants no votes for that long. The guarantee holds over
+//! restarts: a node that may have answered a leader before it went down is silent for one election
+//! timeout after it comes back. The core has no clock, so it reports the number, and the driver
+//! turns the number into a lease: remember when each [`round`](RawNode::round) began, and count
+//! from the start of the [confirmed](RawNode::confirmed_round) round.
 //!
 //! # Invariants
 //!

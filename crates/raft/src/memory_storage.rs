@@ -10,8 +10,8 @@ use crate::ready::{HardState, Persist};
 use crate::snapshot::Snapshot;
 use crate::storage::{InitialState, Storage, StorageError};
 
-/// A handle to a log in memory; clones share it, so that a test keeps one and gives the node
-/// another. What was written is there at once and outlives the node: to test a crash, write late.
+/// A handle to a log in memory. Clones share the log, so a test can keep a handle and give a clone
+/// to the node. A write is visible at once and outlives the node: to test a crash, write late.
 #[derive(Clone, Debug)]
 pub struct MemoryStorage {
     shared: Arc<Mutex<Stored>>,

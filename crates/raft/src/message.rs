@@ -126,9 +126,9 @@ pub enum Body {
         last: LogPos,
         /// The sender's [`priority`](crate::Config::priority).
         priority: i64,
-        /// The leader of the term before asked for this election, and with it gave up every lease
-        /// that rests on rounds up to this one. Whoever follows it and has seen no later round may
-        /// vote in spite of the lease.
+        /// The leader of the previous term asked for this election, and so gave up every lease that
+        /// rests on rounds up to this number. A follower of that leader that has seen no later
+        /// round may vote in spite of the lease.
         released: Option<u64>,
     },
     /// The answer to a `Vote`. If granted the vote is durable.
@@ -173,11 +173,11 @@ pub enum Body {
         /// The follower's name for the request.
         context: u64,
     },
-    /// The answer to a `ReadIndex`, to the one who asked.
+    /// The answer to a `ReadIndex`, sent to the requester.
     ReadIndexResponse {
         /// The name of the request.
         context: u64,
-        /// Whoever has applied the log up to here may answer the read.
+        /// A node that has applied the log up to this index may answer the read.
         index: Index,
     },
     /// Asks the leader to hand over to `to`.
@@ -188,12 +188,12 @@ pub enum Body {
     /// The leader asks the receiver, whose log is complete, to campaign at once, and gives up every
     /// lease that rests on rounds up to this one.
     TimeoutNow {
-        /// The leader's latest round. Whoever has seen a later one must not obey: the leader has
-        /// changed its mind.
+        /// The leader's latest round. A receiver that has seen a later round must not campaign: the
+        /// leader has cancelled the transfer.
         round: u64,
     },
-    /// What the receiver lacks is no longer in the leader's log. Whoever carries this message
-    /// carries the state machine too, see [`Snapshot::data`].
+    /// The entries that the receiver lacks are no longer in the leader's log. The transport of this
+    /// message must carry the state machine too, see [`Snapshot::data`].
     Snapshot {
         /// The state to take over.
         snapshot: Box<Snapshot>,
@@ -215,9 +215,10 @@ pub enum Body {
         /// The last entry of the leader's log. The entry is committed, and all members have it.
         commit: Index,
     },
-    /// Beside a refused vote: what the refuser knows to be committed of that which the asker may
-    /// have. Whoever was left alone by a change of members that it does not know to be committed
-    /// would else ask for ever: those who left may have longer logs, and need not come back.
+    /// Sent with a refused vote: the position up to which the voter knows the log to be committed,
+    /// limited to entries that the candidate may have. Without this message, a node left alone by a
+    /// change of members that it does not know to be committed would campaign for ever: the removed
+    /// members may have longer logs, and need not come back.
     Committed {
         /// The last entry that is known to be committed.
         upto: LogPos,
@@ -240,7 +241,7 @@ impl Body {
     }
 }
 
-/// What became of an `Append`.
+/// The outcome of an `Append`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOutcome {
     /// The follower's log equals the leader's up to this index, durably.

@@ -1,4 +1,4 @@
-//! What a leader knows of one member.
+//! The leader's record of a member's progress.
 //!
 //! ```text
 //!              matched                  refused, or lost on the way
@@ -187,8 +187,8 @@ impl Progress {
         matches!(self.flow, Flow::Snapshot { index: None })
     }
 
-    /// The snapshot arrived, if `arrived`, or will not. What follows is tried with the next answer
-    /// to a heartbeat, so that failures do not follow each other at once.
+    /// Ends the snapshot transfer, which succeeded if `arrived`. The next attempt to send waits for
+    /// the next answer to a heartbeat, so that failures do not repeat in a tight loop.
     pub(crate) fn snapshot_over(&mut self, arrived: bool) {
         let Flow::Snapshot { index } = self.flow else { return };
         let reached = index.filter(|_| arrived).unwrap_or(0);

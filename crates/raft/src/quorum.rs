@@ -1,4 +1,4 @@
-//! Who counts: the members of a group, and what a quorum of them is.
+//! The members of a group, and the rules for a quorum.
 //!
 //! Usually the voters' majority decides. While a joint change of members is in progress there are
 //! two sets of voters, and a decision needs a majority of each (Raft dissertation, section 4.3).
@@ -19,12 +19,12 @@ pub struct ConfState {
     pub joint: Option<Box<Joint>>,
 }
 
-/// What a joint configuration has beside the one that is being entered.
+/// The state of a joint configuration in addition to the incoming configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Joint {
     /// The voters of the configuration that is being left. Never empty.
     pub voters_outgoing: Vec<PeerId>,
-    /// Those who will be learners when it is left: until then they vote in it.
+    /// Outgoing voters that become learners when the joint configuration is left.
     pub learners_next: Vec<PeerId>,
     /// The way in which the joint configuration ends.
     pub leave: Leave,

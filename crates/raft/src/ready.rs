@@ -1,4 +1,4 @@
-//! What a node wants done: the one way out of the core.
+//! The work that a node hands to its driver: the only output of the core.
 
 use std::num::NonZeroU64;
 
@@ -13,8 +13,8 @@ use crate::storage::Failure;
 #[derive(Debug, Default)]
 #[must_use = "what a Ready holds is not handed out again"]
 pub struct Ready {
-    /// What must become durable, with the messages that wait for it. Hand it to the log writer;
-    /// several may be on the way, in order.
+    /// The state that must become durable, with the messages that wait for the write. Hand the
+    /// write to the log writer; several writes may be in flight, in order.
     pub persist: Option<Persist>,
     /// Messages that may leave now, before anything is durable.
     pub messages: Vec<Message>,
@@ -99,12 +99,12 @@ impl std::fmt::Display for Ticket {
     }
 }
 
-/// What a node must never forget.
+/// The state that must survive a restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
-    /// The latest term it has seen.
+    /// The latest term that the node has seen.
     pub term: Term,
-    /// Whom it voted for in that term; [`PeerId::NONE`] for nobody.
+    /// The candidate that got the node's vote in that term; [`PeerId::NONE`] if no vote was cast.
     pub vote: PeerId,
     /// Up to here the log is known to be committed. Written lazily, so it may lag behind what was
     /// applied.
@@ -115,7 +115,7 @@ pub struct HardState {
 /// `context`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadState {
-    /// What the caller passed to `read_index`.
+    /// The context that the caller passed to `read_index`.
     pub context: u64,
     /// The index to wait for.
     pub index: Index,

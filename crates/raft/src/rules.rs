@@ -1,9 +1,9 @@
 //! The rules by name, so that a test can break one and see that the checks find it.
 //!
-//! Where a rule is kept the code asks [`Rules::keep`]. That is always true, and costs nothing, but
-//! in builds with the feature `mutations`: there `Config::breaks` names one rule that the node
-//! breaks. Nobody should ever ship such a build; the model check of the simulator walks through all
-//! of them and must find each.
+//! Code that enforces a rule asks [`Rules::keep`]. The answer is always true, at no cost, except in
+//! builds with the feature `mutations`: there `Config::breaks` names a rule that the node breaks.
+//! Never ship such a build. The model check of the simulator breaks each rule in turn and must find
+//! every violation.
 
 /// A rule that keeps a group safe. Each names where it comes from ("paper" is Ongaro and
 /// Ousterhout's, "dissertation" is Ongaro's).
@@ -19,10 +19,10 @@ pub enum Rule {
     MatchWhenDurable,
     /// Only a log that is up to date is voted for (paper 5.4.1).
     VoteForUpToDateLogs,
-    /// Whoever heard from a leader votes for nobody within an election timeout (dissertation
-    /// 6.4.1): what a lease rests on.
+    /// A node that heard from a leader grants no vote within an election timeout (dissertation
+    /// 6.4.1). Leases rest on this rule.
     NoVoteWithinLease,
-    /// Nor does it after a restart, when it may have heard from one before.
+    /// A node grants no vote just after a restart, since it may have heard from a leader before.
     NoVoteAfterRestart,
     /// A leader that asks a successor to campaign gives up its lease first.
     ReleaseLeaseToSuccessor,
@@ -53,7 +53,7 @@ pub enum Rule {
     OneChangeAtATime,
     /// A change of members takes effect when it is applied.
     ChangeWhenApplied,
-    /// Nobody campaigns before it applied the changes that it knows to be committed.
+    /// A node does not campaign before applying the changes that it knows to be committed.
     CampaignWithChangesApplied,
     /// A snapshot behind the commit index is not taken over.
     NoSnapshotBehindCommit,

@@ -9,9 +9,9 @@
 //!  <─────────────────────────────────────────── AppendResponse matched ─── persisted(ticket)
 //! ```
 //!
-//! The core knows where a snapshot stands and who the members are at that point. What is in it is
-//! the driver's business. Making one takes as long as it takes: meanwhile the member gets
-//! heartbeats, and the leader goes on.
+//! The core knows the log position of a snapshot and the members at that position. The driver
+//! defines the contents. Making a snapshot may take any time: meanwhile the member gets heartbeats,
+//! and the leader goes on.
 
 use base::{Index, PeerId};
 use bytes::Bytes;

@@ -62,7 +62,7 @@ pub struct Status {
     pub members: Vec<MemberStatus>,
 }
 
-/// What a leader knows of another member.
+/// The leader's view of another member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberStatus {
     /// The member.

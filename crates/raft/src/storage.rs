@@ -12,7 +12,7 @@ use crate::ready::HardState;
 /// The durable log of one group, read only.
 ///
 /// Promises that the node relies on:
-/// 1. What was reported by `persisted` can be read, until it is replaced by a later write or
+/// 1. An entry reported by `persisted` can be read, until it is replaced by a later write or
 ///    compacted.
 /// 2. Only entries that were reported as applied are compacted, or that a snapshot covers which was
 ///    installed. `first_index` never goes back.
@@ -22,7 +22,7 @@ use crate::ready::HardState;
 /// Only entries that left the node's memory are asked for: those of a slow follower, and those
 /// above `applied` at a start.
 pub trait Storage {
-    /// What the node starts from.
+    /// The state from which the node starts.
     fn initial_state(&self) -> Result<InitialState, StorageError>;
 
     /// Index of the first entry that is still there, or would be: one above the last compacted
@@ -45,7 +45,7 @@ pub trait Storage {
     ) -> Result<Vec<Entry>, StorageError>;
 }
 
-/// What a node starts from.
+/// The state from which a node starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InitialState {
     /// The hard state; the default if none was ever written.
@@ -57,27 +57,27 @@ pub struct InitialState {
 /// Why an entry or a term cannot be had.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum StorageError {
-    /// It lies before the log's first entry. A member that needs the entry gets a snapshot.
+    /// The index is before the log's first entry. A member that needs the entry gets a snapshot.
     #[error("compacted")]
     Compacted,
-    /// It lies behind the log's last entry.
+    /// The index is past the log's last entry.
     #[error("not there yet")]
     Unavailable,
-    /// It is another than what was written there.
+    /// Storage returned an entry that differs from the entry written at that index.
     #[error("it answered with entry {0}")]
     Wrong(LogPos),
-    /// It could not be read.
+    /// The read failed.
     #[error("read failed: {0}")]
     Io(Arc<dyn std::error::Error + Send + Sync>),
 }
 
-/// Storage did not keep a promise; the group cannot go on. Who operates the node must act.
+/// Storage did not keep a promise; the group cannot go on. The operator must act.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error(
     "storage broke its promise that {promise} (index {index}, log ends in term {term}): {cause}"
 )]
 pub struct Failure {
-    /// What was relied on.
+    /// The promise that was broken.
     pub promise: &'static str,
     /// The index that was asked for.
     pub index: Index,

@@ -15,7 +15,7 @@ fn storage() -> MemoryStorage {
     storage
 }
 
-/// What was answered, without the words of an error.
+/// An answer of the storage, without the text of an error.
 #[derive(Debug, PartialEq)]
 enum Answer<T> {
     Is(T),
@@ -106,7 +106,7 @@ fn entries() {
 
 /// TestStorageAppend2AB.
 #[test]
-fn what_is_appended_replaces_from_its_first_index_on() {
+fn an_append_replaces_the_log_from_its_first_index_on() {
     let table = [
         (vec![], vec![(4, 4), (5, 5)]),
         (vec![entry(4, 4), entry(5, 5)], vec![(4, 4), (5, 5)]),
@@ -131,13 +131,13 @@ fn a_gap_is_the_tests_own_fault() {
 
 #[test]
 #[should_panic(expected = "not compacted")]
-fn what_is_compacted_is_not_replaced() {
+fn compacted_entries_are_not_replaced() {
     storage().append(&[entry(3, 5)]);
 }
 
 /// TestStorageCompact2AB.
 #[test]
-fn what_is_compacted_leaves_its_last_term() {
+fn compaction_keeps_the_term_of_the_last_compacted_entry() {
     for (index, term, left) in [(4, 4, 1), (5, 5, 0)] {
         let storage = storage();
         storage.compact(index);

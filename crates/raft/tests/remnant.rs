@@ -67,9 +67,10 @@ fn the_last_of_three_goes_on_alone() {
     assert_eq!(node.status().conf, left);
 }
 
-/// Two are left of five: neither decides without the other, and the one with less does not lead.
+/// Two nodes of five are left: each needs the other's vote, and the node with the shorter log does
+/// not lead.
 #[test]
-fn those_who_are_left_decide_together() {
+fn surviving_members_decide_together() {
     let voters = [A, B, C, PeerId(4), PeerId(5)];
     let (mut one, one_storage) = node(A, &voters);
     let (mut two, two_storage) = node(B, &voters);

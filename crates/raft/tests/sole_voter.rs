@@ -70,7 +70,7 @@ fn a_proposal_is_written_then_committed() {
 
 /// TestRawNodeRestart2AC.
 #[test]
-fn restarts_with_what_was_committed() {
+fn restarts_with_the_committed_entries() {
     let storage = MemoryStorage::new([ME]);
     let entry =
         |index| Entry { index, term: 1, data: Bytes::from_static(b"x"), ..Entry::default() };

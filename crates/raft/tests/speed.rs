@@ -1,5 +1,5 @@
-//! What a committed entry costs the core in CPU time, without disk and network. Prints the figures;
-//! fails only if they are far off.
+//! The CPU time that the core spends on a committed entry, without disk and network. Prints the
+//! figures; fails only if they are far off.
 
 use base::PeerId;
 use bytes::Bytes;

@@ -86,8 +86,8 @@ impl Leader {
         self.quorum_elapsed += 1;
         if self.quorum_elapsed >= common.config.election_ticks {
             self.quorum_elapsed = 0;
-            // One that leaves by its predecessor's proposal leads on so long that the others hear
-            // of it.
+            // A leader that is removed by its predecessor's proposal keeps leading until this
+            // timeout, so that the other members learn of the change.
             let is_voter = common.conf.is_voter(common.id());
             if !is_voter || (common.config.check_quorum && !self.hears_quorum(common)) {
                 return Next::Follow { leader: PeerId::NONE };
@@ -120,7 +120,7 @@ impl Leader {
         if !idle || !self.progress.iter().all(is_level) {
             return false;
         }
-        // They are all alike, so nothing need be remembered of them.
+        // All members have the same progress, so the leader need not keep the records.
         for member in std::mem::take(&mut self.progress) {
             common.send(member.id, Body::Quiesce { commit: last });
         }
@@ -266,8 +266,8 @@ impl Leader {
 
     /// The latest round that a quorum has echoed; zero if no lease may rest on it.
     pub(crate) fn lease_round(&self, common: &Common) -> u64 {
-        // Those who stay after a change of members may decide without this one as soon as they
-        // know of it.
+        // After a change of members, the remaining voters may decide without this leader as soon as
+        // they know of the change.
         let settled = self.conf_change <= common.log.applied();
         if !settled || !common.conf.is_voter(common.id()) {
             return 0;
@@ -312,7 +312,7 @@ impl Leader {
                 Ok(Ok(Next::Stay))
             }
             Body::TransferLeader { to } => {
-                // Whoever asks learns from the roles what became of it.
+                // The requester learns the outcome from the change of roles.
                 let _ = self.transfer_to(common, to);
                 Ok(Ok(Next::Stay))
             }

@@ -1,4 +1,4 @@
-//! What flows from the leader to its members, and what comes back.
+//! Replication: the leader's messages to the members, and their responses.
 
 use base::{Index, PeerId};
 
@@ -48,16 +48,17 @@ impl Leader {
         round: u64,
     ) -> Result<(), Failure> {
         let Some(member) = self.hear(common, from, round) else { return Ok(()) };
-        // That a snapshot is installed is to be heard even if the log was whole before.
+        // The leader must hear that a snapshot is installed, even if the log was complete before.
         let behind = member.matched < common.log.last().index || member.is_unproven();
         match &mut member.flow {
             Flow::Probe { waiting, .. } => *waiting = false,
-            // What is on the way may be lost. An append without entries behind it is refused if so.
+            // Appends in flight may be lost. If so, the member refuses an empty append that follows
+            // them.
             Flow::Replicate(inflights) if inflights.count() > 0 => {
                 let id = member.id;
                 let prev = member.next - 1;
                 if send_append(common, id, prev, 0)?.is_none() {
-                    // Compacted meanwhile, so nothing can tell what was lost.
+                    // The entry was compacted meanwhile, so an empty append cannot detect the loss.
                     member.probe();
                 }
             }
@@ -67,7 +68,7 @@ impl Leader {
         Ok(())
     }
 
-    /// What is on the way to `peer` is lost.
+    /// The messages in flight to `peer` are lost.
     pub(crate) fn on_unreachable(&mut self, peer: PeerId) {
         if let Some(member) = self.get_mut(peer)
             && matches!(member.flow, Flow::Replicate(_))
@@ -139,7 +140,7 @@ pub(super) fn replicate(common: &mut Common, member: &mut Progress) -> Result<()
         let append_max = common.config.append_bytes_max.max(1);
         let Some((sent, bytes)) = send_append(common, member.id, member.next - 1, append_max)?
         else {
-            // Nobody makes a snapshot for one that does not answer.
+            // Request no snapshot for a member that does not answer.
             if member.heard {
                 member.await_snapshot();
                 let at_least = (common.log.first_index()? - 1).max(1);

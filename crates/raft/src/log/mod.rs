@@ -39,7 +39,7 @@ use crate::ready::Ticket;
 use crate::rules::{Rule, Rules};
 use crate::storage::{Failure, Storage, StorageError};
 
-/// What an entry costs beside its data, for limits in bytes.
+/// The size of an entry apart from its data, for limits in bytes.
 const ENTRY_OVERHEAD: usize = 24;
 
 /// The tail's buffer is given back when it is larger than this and less than a quarter is used.

@@ -45,7 +45,7 @@ impl Log {
         }
     }
 
-    /// Whether the log has this very position. What is compacted is not known to match.
+    /// Whether the log has this exact position. A compacted entry is not known to match.
     pub(crate) fn has(&self, pos: LogPos) -> Result<bool, Failure> {
         Ok(self.term(pos.index)? == Some(pos.term))
     }

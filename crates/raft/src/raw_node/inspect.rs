@@ -114,10 +114,11 @@ impl RawNode {
         }
     }
 
-    /// Whether an entry that is proposed now would go to no voter at once, because they owe an
-    /// answer and get what comes until then with the next message
-    /// ([`Config::gather_entries`](crate::Config::gather_entries)). Whoever proposes many small
-    /// entries can wait for that answer too, and make one of them: it is committed as early.
+    /// Whether an entry proposed now would be sent to no voter at once, because every voter owes an
+    /// answer and gets new entries only with the next message
+    /// ([`Config::gather_entries`](crate::Config::gather_entries)). A driver with many small
+    /// proposals can wait for that answer too, and combine the proposals into a single entry, which
+    /// commits just as early.
     pub fn gathers(&self) -> bool {
         match &self.state {
             State::Leader(leader) => leader.gathers(&self.common),
@@ -138,7 +139,7 @@ impl RawNode {
         self.common.quiet
     }
 
-    /// Everything of interest.
+    /// The node's state and counters, for inspection.
     pub fn status(&self) -> Status {
         let log = &self.common.log;
         let (tail_entries, tail_capacity) = log.tail_len();

@@ -1,5 +1,5 @@
-//! What a node hears beside its group's leader: entries that are committed for sure, and questions
-//! to whoever may know more.
+//! Learning from sources other than the group's leader: entries that are known to be committed, and
+//! queries to peers that may know more.
 
 use base::{Entry, PeerId};
 
@@ -60,7 +60,7 @@ impl RawNode {
         Ok(())
     }
 
-    /// What shows that the entries are not a piece of this group's log.
+    /// The reason why the entries cannot belong to this group's log, if there is a reason.
     fn contradiction(&self, entries: &[Entry]) -> Result<Option<&'static str>, Failure> {
         let log = &self.common.log;
         let committed = log.committed();

@@ -249,7 +249,7 @@ impl RawNode {
         }
     }
 
-    /// What the node wants done, each thing once.
+    /// Takes the pending work for the driver. Each item is handed out once.
     pub fn ready(&mut self) -> Ready {
         let mut ready = Ready::default();
         self.ready_into(&mut ready);
@@ -362,14 +362,14 @@ impl RawNode {
             && says_nothing_new
     }
 
-    /// Who is asked in vain need not wake.
+    /// Only a leader wakes: a follower refuses the request and can keep sleeping.
     fn wake_if_leading(&mut self) {
         if self.is_leader() {
             self.wake();
         }
     }
 
-    /// Whom to ask. A node that has stopped asks nobody.
+    /// The leader to send requests to. `None` on a stopped node.
     fn known_leader(&self) -> Option<PeerId> {
         self.leader().filter(|_| !self.stopped)
     }

@@ -4,10 +4,11 @@
 //!   {1 2 3}, 1 and 2 are lost ── go_on_without ──> 3 decides alone ── demotes 1 and 2 ──> {3}
 //! ```
 //!
-//! This is outside of Raft: what only the lost members had is lost, though it was committed, and
-//! should they ever come back there are two groups. So somebody must say that they do not. Only the
-//! one that campaigns and leads counts without them; the others follow it as any leader. The lost
-//! members are taken out by a change of members like any other, and with it this ends.
+//! This recovery is outside of Raft: entries that only the lost members had are lost, even if
+//! committed, and if the lost members ever come back there are two groups. So an operator must
+//! declare that the members will not return. Only the node that campaigns and leads counts quorums
+//! without the lost members; the other nodes follow that node like any leader. An ordinary change
+//! of members removes the lost members and ends the recovery.
 
 use base::PeerId;
 
@@ -15,10 +16,10 @@ use super::RawNode;
 use crate::common::Common;
 use crate::quorum::ConfState;
 
-/// What is left of a group.
+/// The surviving part of a group.
 pub(crate) struct Remnant {
     lost: Vec<PeerId>,
-    /// The members without the lost ones.
+    /// The configuration without the lost members.
     pub(crate) left: ConfState,
 }
 
@@ -37,7 +38,7 @@ impl ConfState {
 }
 
 impl Common {
-    /// Those who decide: all members, unless some are lost for ever.
+    /// The members that count for a quorum: the whole configuration, minus members lost for ever.
     pub(crate) fn deciding(&self) -> &ConfState {
         self.remnant.as_ref().map_or(&self.conf, |remnant| &remnant.left)
     }
@@ -77,7 +78,7 @@ impl RawNode {
         self.common.remnant.is_some()
     }
 
-    /// The members without which it decides.
+    /// The lost members, which the node leaves out of quorums.
     pub fn lost(&self) -> &[PeerId] {
         self.common.remnant.as_ref().map_or(&[], |remnant| &remnant.lost)
     }

@@ -69,13 +69,14 @@ impl RawNode {
 
 /// Sleep, so that a million idle groups cost nothing.
 impl RawNode {
-    /// Leader: puts the group to sleep, and says whether it did: if everybody has, and it has
-    /// applied, every entry, and nothing waits. From then on nobody ticks, heartbeats or campaigns,
-    /// and a lease runs out. Any message or call that wants something wakes the group again; so
-    /// does [`wake`](Self::wake). A member that misses it wakes the others by its next election
-    /// timeout.
+    /// Leader: puts the group to sleep, and returns whether the group sleeps. The conditions: every
+    /// member has every entry, the leader has applied every entry, and no work is pending. From
+    /// then on no member ticks, sends heartbeats or campaigns, and a lease runs out. Any message or
+    /// call that needs work wakes the group again; so does [`wake`](Self::wake). A member that
+    /// misses the order to sleep wakes the group at its next election timeout.
     ///
-    /// Nobody in a sleeping group notices that its leader is gone: whoever does must wake it.
+    /// A sleeping group does not notice that its leader is gone: the driver must detect the loss
+    /// and wake the group.
     pub fn quiesce(&mut self) -> bool {
         if self.stopped || self.common.quiet {
             return self.common.quiet;
@@ -100,9 +101,9 @@ impl RawNode {
         }
     }
 
-    /// Ticks count again, since somebody doubts that the leader lives. A follower tells its leader,
-    /// which answers by a round of heartbeats if it does: else the followers would elect another
-    /// one in its place.
+    /// Ticks count again, because the driver suspects that the leader is dead. A follower notifies
+    /// its leader, and a live leader answers with a round of heartbeats: otherwise the followers
+    /// would elect a new leader.
     pub fn wake_with_leader(&mut self) {
         self.wake();
         if let State::Follower(follower) = &self.state
@@ -112,9 +113,9 @@ impl RawNode {
         }
     }
 
-    /// So many ticks passed while it slept. What it promised to its leader runs out by them, and a
-    /// follower that is woken since its leader is dead need not wait for as long again. No effect
-    /// on a node that is awake.
+    /// Reports the ticks that passed while the node slept. The ticks count against the node's
+    /// promise not to vote, so a follower that is woken because its leader is dead need not wait a
+    /// full timeout again. No effect on a node that is awake.
     pub fn slept(&mut self, ticks: u32) {
         if !self.common.quiet {
             return;
@@ -126,7 +127,7 @@ impl RawNode {
         }
     }
 
-    /// Who should lead, see [`Config::priority`](crate::Config::priority).
+    /// Sets the election priority, see [`Config::priority`](crate::Config::priority).
     pub fn set_priority(&mut self, priority: i64) {
         self.common.config.priority = priority;
     }

@@ -74,7 +74,7 @@ impl RawNode {
                 Ok(Ok(self.on_pre_vote(&message, last, priority)))
             }
             (_, &Body::Vote { last, priority, released }) => {
-                // Whoever was asked to lead need not stand back.
+                // The target of a leadership transfer need not yield to a higher priority.
                 let priority = if released.is_some() { i64::MAX } else { priority };
                 Ok(Ok(self.on_vote(message.from, last, priority)))
             }
@@ -103,7 +103,8 @@ impl RawNode {
             let term = term.max(message.term - 1);
             common.tell_committed(message.from, term, last);
         }
-        // Of two who ask each other at once both would campaign, and each vote for itself.
+        // Without a tie-break, two simultaneous pre-candidates would both campaign and split the
+        // vote.
         let outranks = last != common.log.last() || message.from > common.id();
         match &self.state {
             State::Candidate(candidate) if granted && candidate.pre && outranks => {
@@ -141,8 +142,8 @@ impl RawNode {
         }
     }
 
-    /// Who refused a vote tells what is committed. If that changes the members, this election was
-    /// among the wrong ones.
+    /// Handles the commit position that comes with a refused vote. If the newly committed entries
+    /// change the members, the election used an outdated configuration and ends.
     fn on_committed(&mut self, upto: LogPos) -> Result<Next, Failure> {
         let log = &mut self.common.log;
         let grew = log.has(upto)? && log.commit_to(upto.index);

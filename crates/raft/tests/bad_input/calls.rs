@@ -29,7 +29,7 @@ fn snapshot_at(index: u64) -> Snapshot {
     Snapshot { pos: LogPos { index, term: 4 }, conf, data: data() }
 }
 
-/// Who does not lead says who does, if it knows.
+/// A follower names the leader in its refusal, if the leader is known.
 #[test]
 fn a_follower_takes_no_proposals() {
     for (mut fixture, leader) in [(Fixture::follower(), Some(TWO)), (Fixture::lonely(), None)] {
@@ -163,7 +163,7 @@ fn a_change_behind_a_snapshot_is_superseded() {
 }
 
 #[test]
-fn snapshots_that_nobody_needs_stay_here() {
+fn unwanted_and_useless_snapshots_are_refused() {
     let mut fixture = Fixture::leader();
     let not_wanted = |to| Err(SnapshotError::NotWanted { to });
     for to in [TWO, PeerId(9), ME, PeerId::NONE] {
@@ -183,7 +183,7 @@ fn snapshots_that_nobody_needs_stay_here() {
 }
 
 #[test]
-fn not_everybody_may_ask_for_a_snapshot() {
+fn a_leader_or_sole_voter_may_not_ask_for_a_snapshot() {
     let mut leader = Fixture::leader();
     assert_eq!(leader.node.request_snapshot(), Err(SnapshotRequestError::Leader));
     leader.still_works("a leader's wish");
@@ -191,7 +191,7 @@ fn not_everybody_may_ask_for_a_snapshot() {
     assert_eq!(alone.node.request_snapshot(), Err(SnapshotRequestError::SoleVoter));
 }
 
-/// Nor does one that asks for a snapshot while it campaigns win with a damaged state machine.
+/// A candidate that asks for a snapshot must not win with a damaged state machine.
 #[test]
 fn a_candidate_that_asks_for_a_snapshot_steps_back() {
     for pre_vote in [false, true] {
@@ -211,7 +211,7 @@ fn a_candidate_that_asks_for_a_snapshot_steps_back() {
 
 /// A configuration, or a disk, from which no node can start.
 #[test]
-fn what_makes_no_sense_does_not_start() {
+fn an_invalid_configuration_or_disk_does_not_start() {
     let plain = || config(7);
     let table = [
         (Config { id: PeerId::NONE, ..plain() }, "configuration: id must not be zero"),

@@ -7,10 +7,10 @@ use crate::{Fixture, ME, decode, entry, message};
 
 const HUGE: u64 = u64::MAX;
 
-/// What becomes of a message.
+/// The outcome of stepping a message.
 #[derive(Debug, PartialEq)]
 enum Fate {
-    /// It is refused, and nothing is said.
+    /// The message is refused, and no answer is sent.
     Refused(StepError),
     /// Nothing changes and nothing is said.
     Ignored,
@@ -78,9 +78,9 @@ fn check(start: fn() -> Fixture, table: Vec<(&str, Message, Fate)>) {
     }
 }
 
-/// What is wrong in itself is refused by everybody.
+/// A malformed message is refused in every role.
 #[test]
-fn what_cannot_be_is_refused() {
+fn malformed_messages_are_refused() {
     let to_another =
         Message { to: PeerId(4), ..message(2, 3, Body::Heartbeat { commit: 7, round: 4 }) };
     let misdirected = || Refused(StepError::Misdirected { to: PeerId(4) });
@@ -200,7 +200,7 @@ fn a_follower_takes_nothing_wrong_from_a_leader() {
 }
 
 #[test]
-fn a_follower_ignores_what_is_not_for_it() {
+fn a_follower_ignores_stale_and_irrelevant_messages() {
     let vote = Body::Vote { last: pos(20, 2), priority: 0, released: None };
     let pre_vote = Body::PreVote { last: pos(20, 2), priority: 0 };
     let table = vec![
@@ -303,7 +303,7 @@ fn without_3() -> Fixture {
     fixture
 }
 
-/// Who never was a member, or is none any more, counts nothing and is given nothing.
+/// A peer that never was a member, or was removed, does not count and is sent no data.
 #[test]
 fn strangers_count_nothing() {
     for from in [3, 9] {
@@ -347,9 +347,10 @@ fn strangers_do_not_elect() {
     assert!(fixture.node.is_leader());
 }
 
-/// What an append commits beyond what it proves is cut, even if the log goes on.
+/// The commit index of an append is capped at the last entry that the append proves to match, even
+/// if the log is longer.
 #[test]
-fn a_commit_index_is_cut_to_what_is_proved() {
+fn a_commit_index_is_capped_at_the_last_matched_entry() {
     let mut fixture = Fixture::follower();
     fixture.say(2, 3, append(pos(7, 2), vec![], 1 << 61));
     assert_eq!(fixture.node.committed(), 7);

@@ -84,7 +84,7 @@ fn faulty() -> Faulty {
     Faulty { inner: stored(1..=3), fault: Arc::default() }
 }
 
-/// What the node does when storage begins to fail: it reads what is no longer in memory.
+/// An action that makes the node read entries that have left memory, once storage begins to fail.
 type Provoke = fn(&mut RawNode);
 
 /// A leader's entry attaches at 7, which lies in storage alone.
@@ -256,7 +256,7 @@ fn a_log_that_begins_nowhere() {
 }
 
 #[test]
-fn a_start_from_what_cannot_be() {
+fn a_start_from_faulty_storage_fails() {
     let marks = "truncated <= applied, and commit and applied <= last, at a start";
     let none = "log ends in term 0";
     let table = [

@@ -1,4 +1,4 @@
-//! What the scripts ask of single nodes.
+//! The script commands that call a single node.
 
 use base::{Entry, PeerId};
 use bytes::Bytes;

@@ -28,7 +28,7 @@ pub(crate) struct Host {
     pub(crate) wanted: Vec<SnapshotWanted>,
     /// Made, and not yet sent.
     pub(crate) snapshot: Option<Snapshot>,
-    /// What was last said about the role.
+    /// The role as last printed.
     said: String,
 }
 

@@ -1,4 +1,4 @@
-//! What nodes want done: writes, messages, entries to apply.
+//! The work that nodes hand out: writes, messages, entries to apply.
 
 use base::{Entry, EntryKind, PeerId};
 use goldenscript::ArgumentConsumer;

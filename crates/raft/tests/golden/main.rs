@@ -70,6 +70,6 @@ impl Runner for Stories {
 }
 
 #[test]
-fn scripts_say_what_they_said() {
+fn scripts_match_their_recorded_output() {
     scripts::run_all("tests/scripts", 90, || Stories(Cluster::default()));
 }

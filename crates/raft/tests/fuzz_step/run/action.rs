@@ -1,4 +1,4 @@
-//! What may happen to a node, one step at a time.
+//! The actions that may happen to a node, one step at a time.
 
 use base::{EntryKind, Index, PeerId};
 use bytes::Bytes;
@@ -34,13 +34,13 @@ pub enum Action {
     Persisted,
     /// It hears again of one that it knows.
     PersistedAgain,
-    /// So many entries are applied.
+    /// Up to this number of entries are applied.
     Apply(usize),
-    /// The node hears of it.
+    /// The node is told the applied index.
     Applied,
-    /// What is applied becomes durable.
+    /// The applied state becomes durable.
     Flush,
-    /// Everything that there is to do is done.
+    /// All pending work is done.
     Settle,
     Propose(Bytes),
     ProposeConfChange(EntryKind, Bytes),
@@ -58,11 +58,11 @@ pub enum Action {
     SetPriority(i64),
     /// The log's front goes, up to this entry at most, as far as it may.
     Compact(Index),
-    /// What is not durable is gone.
+    /// State that is not durable is lost.
     Crash,
 }
 
-/// What the input says should happen to the host's node.
+/// Decodes the next action for the host's node from the input.
 pub fn next_action(input: &mut Input<'_>, host: &Host) -> Action {
     let node = host.node();
     let first = host.first_index();

@@ -111,12 +111,12 @@ impl Host {
         self.storage.first_index().expect("memory answers")
     }
 
-    /// Who waits for a snapshot, if the node said so.
+    /// The peer that waits for a snapshot, if the node asked for one.
     pub fn snapshot_wanted(&self) -> Option<PeerId> {
         self.snapshot_wanted
     }
 
-    /// Does it. What the node answers is its own business; that it goes on is checked.
+    /// Performs the action. The node's answer is not checked, only that the node keeps working.
     pub fn act(&mut self, action: Action) {
         let node = &mut self.node;
         match action {
@@ -214,7 +214,7 @@ impl Host {
         true
     }
 
-    /// Messages leave. What they promise must be on disk.
+    /// Sends messages. The state that a message promises must be on disk.
     fn send(&mut self, messages: Vec<Message>) {
         let durable = self.storage.hard_state();
         for message in messages {
@@ -308,7 +308,7 @@ impl Host {
         *self = Self { heard, ..Self::new(config, storage, node, self.flushed.clone()) };
     }
 
-    /// What holds of every node, whatever it was told.
+    /// Checks the invariants that hold for every node, after any input.
     fn check(&mut self) {
         let status = self.node.status();
         assert!(status.applied <= status.committed, "{status:?}");
@@ -357,7 +357,7 @@ fn draw_config(input: &mut Input<'_>, id: PeerId) -> Config {
     }
 }
 
-/// What an entry says of members, if anything. Anybody may have written it.
+/// The change of members in an entry, if any. The data may be arbitrary bytes.
 fn decode(kind: EntryKind, data: &[u8]) -> Option<ConfChange> {
     let mut input = Input::new(data);
     let mut change = || {

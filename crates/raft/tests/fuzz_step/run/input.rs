@@ -7,7 +7,7 @@ use pontoon_raft::{ConfState, Joint, Leave, LogPos, RawNode, Snapshot};
 /// Numbers at which arithmetic goes wrong, and those about the largest that a node takes.
 const EXTREMES: [u64; 8] = [0, 1, 1 << 32, (1 << 62) - 1, 1 << 62, 1 << 63, u64::MAX - 1, u64::MAX];
 
-/// What is left of the bytes.
+/// The unread bytes of the input.
 pub struct Input<'a> {
     rest: &'a [u8],
 }
@@ -52,7 +52,7 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// Nobody, a peer of the usual ones, a stranger.
+    /// A peer id: no peer, a usual member, or a stranger.
     pub fn peer(&mut self) -> PeerId {
         match self.byte() {
             255 => PeerId(u64::MAX),

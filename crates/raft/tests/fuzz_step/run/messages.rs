@@ -1,4 +1,4 @@
-//! What the network may say: anything, and now and then what an honest peer would answer.
+//! Messages from the network: arbitrary messages, and now and then the answer of an honest peer.
 
 use base::PeerId;
 use pontoon_raft::{AppendOutcome, Body, ConfState, LogPos, Message, RawNode, Snapshot};
@@ -80,7 +80,7 @@ fn any_round(input: &mut Input<'_>, node: &RawNode) -> u64 {
     input.number(&[round, round, node.confirmed_round(), 0])
 }
 
-/// What the receiver of `message` answers, and whether it agrees to what is asked.
+/// The answer of the receiver of `message`; `agrees` says whether the receiver grants the request.
 pub fn answer(message: &Message, agrees: bool) -> Option<Message> {
     let matched = |index| AppendOutcome::Matched(index);
     let mut term = message.term;
