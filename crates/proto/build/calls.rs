@@ -1,5 +1,5 @@
-//! The calls of `tikvpb.Tikv` that go to a region, as values: two enums, and for each reply where
-//! it has room for errors. `src/calls.rs` has what they are for.
+//! Generates the calls of `tikvpb.Tikv` that go to a region, as values: two enums, and accessors
+//! for the error fields of each reply. `src/calls.rs` explains their purpose.
 
 use std::collections::BTreeMap;
 

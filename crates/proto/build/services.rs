@@ -1,5 +1,4 @@
-//! The services: for each one a trait, the server for it, and a client. What all of them have in
-//! common is in `src/grpc.rs`.
+//! Generates a trait, a server and a client for each service. The shared code is in `src/grpc.rs`.
 
 use prost_build::{Method, Service, ServiceGenerator};
 
@@ -26,7 +25,7 @@ const SERVED: [&str; 14] = [
 
 /// Writes the services of a package below its messages.
 pub struct Services {
-    /// All that there are.
+    /// The messages of all packages.
     pub messages: Messages,
 }
 
@@ -203,7 +202,7 @@ fn comment(method: &Method) -> String {
     comment
 }
 
-/// What makes the call, and what answers it, in `src/grpc`.
+/// The name of the methods in `src/grpc` that make and answer a call of this shape.
 fn shape(method: &Method) -> &'static str {
     match (method.client_streaming, method.server_streaming) {
         (false, false) => "unary",
@@ -213,7 +212,7 @@ fn shape(method: &Method) -> &'static str {
     }
 }
 
-/// The texts of all items, one below the other.
+/// The texts of the items, each followed by a newline.
 pub fn lines<T>(items: &[T], text: impl Fn(&T) -> String) -> String {
     items.iter().map(|item| text(item) + "\n").collect()
 }

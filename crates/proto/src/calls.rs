@@ -42,15 +42,15 @@ impl StoreReply {
     }
 }
 
-/// What replies have in common, under whatever names.
+/// The fields common to all replies, independent of the field names.
 pub trait ReplyFields {
     /// Why the region did not look at the request.
     fn region_error(&mut self) -> &mut Option<errorpb::Error>;
 
-    /// The place for any other error.
+    /// The field for errors other than region errors.
     fn error(&mut self) -> ErrorField<'_>;
 
-    /// The place for how the request went.
+    /// The field for the execution details.
     fn exec_details(&mut self) -> Option<&mut Option<ExecDetailsV2>>;
 
     /// Says `text`, unless it is empty. A reply without a place for it has it as a region error.

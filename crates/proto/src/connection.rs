@@ -1,10 +1,11 @@
-//! What a connection to a node may carry.
+//! Limits of a connection to a node.
 
 use tonic::transport::Endpoint;
 
-/// What all streams of a connection may have on the way, unread: as much as each of them has by
-/// itself, so that a stream that is not read does not hold up the others. h2 ends a connection on
-/// which many small frames wait to be read, and allows the more the larger this is.
+/// The limit on unread bytes in flight over all streams of a connection. The limit is large enough
+/// for every stream to fill its own window, so that an unread stream does not block other streams.
+/// h2 closes a connection on which many small frames wait to be read; a larger window allows more
+/// such frames.
 pub const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
 
 /// Sets the limits of a connection that is made to a node.

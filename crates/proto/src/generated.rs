@@ -1,6 +1,6 @@
-//! What the build script made of `proto/*.proto`. All modules are siblings, because the generated
-//! code reaches from one package into another by `super`. `pairs` has the messages of `kvrpcpb`
-//! that are written by hand.
+//! The code that the build script generates from `proto/*.proto`. All modules are siblings, because
+//! the generated code reaches from one package into another by `super`. `pairs` has the messages of
+//! `kvrpcpb` that are written by hand.
 
 pub(crate) mod pairs;
 
@@ -29,7 +29,7 @@ pub mod coprocessor {
     tonic::include_proto!("coprocessor");
 }
 
-/// Who waits for whom: stores report to one detector.
+/// Deadlock detection: stores report waiting transactions to a single detector.
 pub mod deadlock {
     tonic::include_proto!("deadlock");
 }

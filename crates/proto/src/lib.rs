@@ -1,10 +1,11 @@
 //! The wire protocol: every message and service that clients of TiKV and PD speak.
 //!
-//! One module for each protobuf package, one file in `proto/` for each module. The files are our
-//! own; names, numbers and types are those of the public protocol, so that unmodified clients
-//! understand every byte. Nothing here decides anything. These types are for what crosses the
-//! wire or lasts on disk. What all crates share (regions, epochs, replicas) becomes ours and back
-//! here, in `nouns`; all else in one place of the crate that uses it.
+//! There is a module for each protobuf package, and a file in `proto/` for each module. The files
+//! were written for Pontoon; names, numbers and types follow the public protocol, so that
+//! unmodified clients understand every byte. This crate makes no decisions. Its types are for data
+//! that crosses the wire or is stored on disk. The types that all crates share (regions, epochs,
+//! replicas) are converted to and from Pontoon's own types in `nouns`; every other type is
+//! converted in a single place in the crate that uses it.
 //!
 //! ```text
 //!   clients ──▶ tikvpb ── kvrpcpb  coprocessor ─┐

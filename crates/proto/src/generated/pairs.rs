@@ -119,7 +119,7 @@ fn field_len(bytes: &[u8]) -> usize {
 pub struct EncodedPairs(Bytes);
 
 impl EncodedPairs {
-    /// The pairs themselves.
+    /// Decodes the pairs.
     pub fn into_values(mut self) -> Vec<KvPair> {
         let mut values = Vec::new();
         while self.0.has_remaining() {
@@ -147,7 +147,7 @@ pub struct RawScanResponse {
     pub region_error: Option<errorpb::Error>,
     /// The pairs that the scan has found.
     pub kvs: Vec<KvPair>,
-    /// More of them, behind those.
+    /// Further pairs, already encoded, that follow `kvs`.
     pub encoded: EncodedPairs,
 }
 
@@ -158,7 +158,7 @@ pub struct ScanResponse {
     pub region_error: Option<errorpb::Error>,
     /// The pairs that the scan has found.
     pub pairs: Vec<KvPair>,
-    /// More of them, behind those.
+    /// Further pairs, already encoded, that follow `pairs`.
     pub encoded: EncodedPairs,
     /// A lock that exists only in memory was met: resolve it and repeat the whole request.
     pub error: Option<KeyError>,

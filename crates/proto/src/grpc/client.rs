@@ -60,7 +60,7 @@ impl<S: ?Sized> Client<S, Channel> {
         self
     }
 
-    /// One request, one reply.
+    /// Makes a call with a single request and a single reply.
     pub(crate) async fn unary<Q: Message + 'static, R: Message + Default + 'static>(
         &mut self,
         path: &'static str,

@@ -30,7 +30,7 @@ pub trait Serve: Send + Sync + 'static {
     /// Its name in the paths of its calls.
     const NAME: &'static str;
 
-    /// Answers one call.
+    /// Answers a call.
     fn serve(self: Arc<Self>, call: Call) -> Answer;
 }
 
@@ -96,7 +96,7 @@ impl<S: Serve + ?Sized, T> Service<http::Request<Body>> for Server<S, T> {
     }
 }
 
-/// A call that has arrived. Each way to answer it takes the service and one of its methods.
+/// An incoming call. The methods that answer the call take the service and a method of the service.
 pub struct Call {
     request: http::Request<Body>,
     limits: Limits,
@@ -113,7 +113,7 @@ impl Call {
         Box::pin(async { Ok(Status::unimplemented("").into_http()) })
     }
 
-    /// One request, one reply.
+    /// Answers a call with a single request and a single reply.
     pub fn unary<S, Q, R>(
         self,
         service: Arc<S>,
