@@ -1,4 +1,4 @@
-//! CHECKSUM: one number for all pairs of a table, whatever their order.
+//! CHECKSUM: a single number over the pairs of a table, independent of their order.
 
 use prost::Message;
 

@@ -1,5 +1,5 @@
-//! What all expressions of a request share: the rules of the statement, its time zone, its clock,
-//! and the warnings that it gathers.
+//! State shared by all expressions of a request: the rules of the statement, the time zone, the
+//! clock, and the collected warnings.
 
 use std::cell::RefCell;
 
@@ -69,7 +69,7 @@ pub struct Context {
     pub sql_mode: u64,
     /// Times of type TIMESTAMP are shown in it.
     pub zone: TimeZone,
-    /// Decimals that a division adds to those of its dividend.
+    /// The number of decimals that a division adds to the dividend's scale.
     pub division_decimals: u32,
     /// Nanoseconds since 1970, when the request began.
     pub now: i64,

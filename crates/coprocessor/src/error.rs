@@ -1,4 +1,4 @@
-//! What ends a request without rows.
+//! Errors that end a request without rows.
 
 /// The result of everything here.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -14,7 +14,7 @@ pub enum Error {
     Data {
         /// A number of [`codes`].
         code: u32,
-        /// What users read.
+        /// The message shown to the user.
         text: String,
     },
     /// The source of rows gave up; it keeps the reason.
@@ -47,7 +47,7 @@ impl Error {
 
 /// Numbers of errors and warnings, as MySQL has them.
 pub mod codes {
-    /// No other fits.
+    /// The fallback when no specific code applies.
     pub const UNKNOWN: u32 = 1105;
     /// A pattern that is no regular expression.
     pub const REGEXP: u32 = 1139;

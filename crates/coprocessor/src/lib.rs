@@ -1,8 +1,8 @@
-//! What TiDB computes next to its rows.
+//! The coprocessor: runs parts of TiDB's queries next to the rows.
 //!
-//! A request brings a plan, a few ranges of keys and the rules of its statement. Here they become
-//! batches of bytes. Nothing here knows a clock, a thread or an engine: rows come from a
-//! [`Source`], and all else that a request needs to know lies in its [`Surroundings`].
+//! A request brings a plan, a few ranges of keys and the rules of its statement. This crate turns
+//! the request into batches of bytes. The crate uses no clock, thread or engine: rows come from a
+//! [`Source`], and the other inputs of a request from its [`Surroundings`].
 //!
 //! ```text
 //!   Request ── tipb ──▶ executors ── Batch ──▶ answers ──▶ Answer
@@ -48,7 +48,7 @@ pub use error::{Error, Result, codes};
 pub use select::{Answer, Request};
 pub use source::{Pair, Source};
 
-/// What a request can be for, as the protocol numbers it.
+/// The request types, as the protocol numbers them.
 pub mod requests {
     /// Rows.
     pub const SELECT: i64 = 103;

@@ -19,7 +19,7 @@ const PAGE_BYTES_MAX: usize = 8 << 20;
 pub struct Request {
     /// The plan.
     pub data: Bytes,
-    /// What to scan, in the order of the keys.
+    /// The ranges to scan, in key order.
     pub ranges: Vec<KeyRange>,
     /// Rows after which the answer may end; 0: none are left out.
     pub page: u64,
@@ -35,7 +35,7 @@ pub struct Request {
 pub struct Answer {
     /// An encoded message.
     pub data: Vec<u8>,
-    /// What it covers, unless that is everything.
+    /// The key range that the answer covers; `None` if the answer is complete.
     pub covered: Option<KeyRange>,
     /// How many pairs were read.
     pub pairs: u64,

@@ -122,8 +122,8 @@ fn vector(vector: VectorRef<'_>) -> String {
     format!("[{}]", floats.join(","))
 }
 
-/// The columns of a record whose types nobody knows: their ids and what their bytes say. Numbers in
-/// rows of format 2 cannot be told from text, and are shown as bytes.
+/// The columns of a record with unknown types: the id and the displayed value of each column.
+/// Numbers in rows of format 2 cannot be told from text, and are shown as bytes.
 pub fn untyped(value: &[u8], quote: Quote<'_>) -> Result<Vec<(i64, String)>> {
     let columns = match Record::read(value)? {
         Record::New(columns) => columns,
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_say_what_they_are() {
+    fn keys_are_shown_with_their_decoded_parts() {
         let shown = |hex: &str| key(&bytes(hex), &quote);
         let record = "74800000000000002d5f72";
         let cases = [

@@ -15,8 +15,8 @@ pub struct Pair<'a> {
     pub commit_ts: u64,
 }
 
-/// The pairs of ranges. Whoever implements it keeps the time limit, finds locks and remembers why
-/// it gave up: a request then ends with [`crate::Error::Stopped`].
+/// A source of the pairs in key ranges. The implementation enforces the time limit, finds locks and
+/// remembers why it gave up: a request then ends with [`crate::Error::Stopped`].
 pub trait Source {
     /// Goes to the first pair of a range, in reverse to the last one.
     fn begin(&mut self, range: &KeyRange, reverse: bool) -> Result<()>;

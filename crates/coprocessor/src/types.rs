@@ -35,7 +35,7 @@ pub mod tp {
     pub const DATETIME: i32 = 12;
     /// YEAR.
     pub const YEAR: i32 = 13;
-    /// DATE, as some requests write it.
+    /// An alternative code for DATE, used by some requests.
     pub const NEW_DATE: i32 = 14;
     /// VARCHAR.
     pub const VARCHAR: i32 = 15;
@@ -107,7 +107,7 @@ pub enum Kind {
 /// The type of a column or an expression.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FieldType {
-    /// One of [`tp`].
+    /// A type code from [`tp`].
     pub tp: i32,
     /// Bits of [`flag`].
     pub flag: u32,
@@ -149,7 +149,7 @@ impl FieldType {
         self.flag & flag != 0
     }
 
-    /// Whether its integers have no sign. Those of BIT never have one.
+    /// Whether integers of this type are unsigned. BIT is always unsigned.
     pub fn is_unsigned(&self) -> bool {
         self.has(flag::UNSIGNED) || self.tp == tp::BIT
     }
@@ -178,8 +178,7 @@ impl FieldType {
         Collation::from_id(self.collation)
     }
 
-    /// What a function of texts sees of a number: the names of an ENUM or a SET, the bytes of a
-    /// BIT.
+    /// A number as text functions see it: the names of an ENUM or a SET, the bytes of a BIT.
     pub fn bytes_of(&self, number: u64) -> Vec<u8> {
         if self.tp != tp::BIT {
             return self.name_of(number).into_bytes();

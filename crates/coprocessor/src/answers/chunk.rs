@@ -39,7 +39,7 @@ pub(super) fn write_column(column: &Column, field: &FieldType, out: &mut Vec<u8>
     }
 }
 
-/// Appends values that take the same number of bytes each.
+/// Appends fixed-width values of `N` bytes.
 fn write_slots<T, const N: usize>(values: &[T], bytes: impl Fn(&T) -> [u8; N], out: &mut Vec<u8>) {
     let start = out.len();
     out.resize(start + values.len() * N, 0);

@@ -1,4 +1,4 @@
-//! Row after row, each value with a flag that says what it is.
+//! The row-wise encoding: each value is preceded by a flag that gives its type.
 
 use crate::codec::{self, datum};
 use crate::columns::{Column, Text};

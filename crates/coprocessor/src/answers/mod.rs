@@ -16,7 +16,7 @@ use crate::types::{FieldType, tp};
 pub struct Encoder {
     /// Which columns come out, and their types.
     columns: Vec<(usize, FieldType)>,
-    /// What is really used.
+    /// The encoding in use, which may differ from the requested encoding.
     pub encode_type: EncodeType,
 }
 

@@ -14,7 +14,7 @@ const MISSING: u16 = b'?' as u16;
 /// The weight of the first character with two bytes.
 const FIRST: u16 = 0x8100;
 
-/// The last six characters repeat or lengthen a sound. They weigh more than all others.
+/// The last six characters repeat or lengthen a sound, and have the highest weights.
 const LAST: (usize, u16) = (6, 0xde7e);
 
 /// The weight of each character of the Basic Multilingual Plane.

@@ -64,7 +64,7 @@ fn capital(c: char) -> char {
     }
 }
 
-/// The letter under the marks. A character that merely stands for another one stays.
+/// The base letter without diacritics. A character that decomposes to a single character is kept.
 fn without_marks(c: char) -> char {
     let mut parts = Vec::new();
     decompose_canonical(c, |part| parts.push(part));

@@ -76,7 +76,7 @@ impl Table {
 
     /// Chinese characters come first, those of extensions then, all others last.
     fn base(&self, code: u32) -> u16 {
-        /// Compatibility characters that are not the same as another one.
+        /// Compatibility ideographs without a canonical equivalent.
         const UNIFIED: [u32; 12] = [
             0xfa0e, 0xfa0f, 0xfa11, 0xfa13, 0xfa14, 0xfa1f, 0xfa21, 0xfa23, 0xfa24, 0xfa27, 0xfa28,
             0xfa29,

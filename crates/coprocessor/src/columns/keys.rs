@@ -8,12 +8,12 @@ use crate::error::Result;
 use crate::types::{FieldType, Kind};
 use crate::values::{Decimal, Json, Time, Tree, Vector};
 
-/// What goes before a NULL, which is lower than all values.
+/// The flag byte of a NULL, which sorts before all values.
 const NULL: u8 = 0;
 const VALUE: u8 = 1;
 
 impl Column {
-    /// Appends the key of a row. Texts have that of their collation.
+    /// Appends the sort key of a row. A text gets the sort key of its collation.
     pub fn write_key(&self, field: &FieldType, row: usize, out: &mut Vec<u8>) -> Result<()> {
         if self.is_null(row) {
             out.push(NULL);

@@ -160,7 +160,7 @@ impl Column {
         Self { nulls: Nulls::default(), slots }
     }
 
-    /// Bytes that its values take.
+    /// The memory size of the column's values, in bytes.
     pub fn memory(&self) -> usize {
         match &self.slots {
             Slots::Ints(slots) => slots.len() * 8,
@@ -205,7 +205,7 @@ impl Batch {
         }
     }
 
-    /// Bytes that its values take.
+    /// The memory size of the batch's values, in bytes.
     pub fn memory(&self) -> usize {
         self.columns.iter().map(Column::memory).sum()
     }

@@ -1,6 +1,6 @@
 //! Texts of a column, one behind the other.
 
-/// Texts: their bytes in one buffer, and where each of them ends.
+/// A list of texts: a single buffer of bytes, and the end offset of each text.
 #[derive(Clone, Debug, Default)]
 pub struct Texts {
     ends: Vec<usize>,
@@ -44,12 +44,12 @@ impl Texts {
         &self.ends
     }
 
-    /// All texts, one behind the other.
+    /// The bytes of all texts, concatenated.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// Bytes that it takes.
+    /// The memory size of the texts and offsets, in bytes.
     pub fn memory(&self) -> usize {
         self.bytes.len() + self.ends.len() * size_of::<usize>()
     }

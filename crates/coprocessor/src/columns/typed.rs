@@ -1,8 +1,8 @@
 //! Values as functions take and give them.
 //!
 //! A function names the types of its arguments by [`Value`]: `i64`, `f64`, [`Decimal`], [`Text`],
-//! [`Time`], [`Duration`], [`Json`] and [`Vector`]. What it returns is an [`Output`]: one of these,
-//! a `bool`, a `String`, an `Option` (NULL) or a `Result` of them.
+//! [`Time`], [`Duration`], [`Json`] and [`Vector`]. The result is an [`Output`]: a value of these
+//! types, a `bool`, a `String`, or an `Option` (NULL) or a `Result` of such a value.
 
 use super::{Column, Slots, Texts};
 use crate::error::Result;
@@ -11,11 +11,11 @@ use crate::values::{Decimal, Duration, Json, JsonRef, Time, Vector, VectorRef};
 
 /// The type of an argument.
 pub trait Value: 'static {
-    /// How its values lie in a column.
+    /// The kind of column that stores values of this type.
     const KIND: Kind;
-    /// What a function sees of a value.
+    /// The form in which a function receives a value.
     type Ref<'a>: Copy;
-    /// Where its values lie.
+    /// The container that stores the values of a column.
     type Slots;
     /// The values of a column of this kind.
     fn slots(slots: &Slots) -> &Self::Slots;
@@ -135,9 +135,9 @@ impl Value for Vector {
     }
 }
 
-/// What a function gives for a row.
+/// The result of a function for a row.
 pub trait Output {
-    /// How it lies in a column.
+    /// The kind of column that stores the result.
     const KIND: Kind;
     /// Appends it.
     fn put(self, column: &mut Column) -> Result<()>;

@@ -21,7 +21,7 @@ use crate::types::FieldType;
 /// merge the rows of all answers anyway.
 const HELD_BYTES_MAX: usize = 8 << 20;
 
-/// What the executors of a request share while they run.
+/// State shared by the executors of a running request.
 pub struct Run<'a> {
     /// The rules of the statement.
     pub context: &'a Context,
@@ -33,18 +33,18 @@ pub struct Run<'a> {
     pub page_bytes: u64,
     /// Tells the time in nanoseconds.
     pub clock: fn() -> i64,
-    /// What each executor did, where the request asks for it.
+    /// The statistics of each executor, if the request asks for them.
     pub summaries: Vec<Summary>,
 }
 
-/// What an executor did.
+/// The execution statistics of an executor.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Summary {
-    /// Nanoseconds, those of the executors before it included.
+    /// Elapsed nanoseconds, including the time of the child executors.
     pub time: u64,
-    /// Rows that it gave.
+    /// The number of rows returned.
     pub rows: u64,
-    /// Batches that it gave.
+    /// The number of batches returned.
     pub batches: u64,
 }
 
@@ -56,6 +56,6 @@ pub trait Executor {
     /// Whether it is known that no row follows.
     fn is_done(&self) -> bool;
 
-    /// The next rows; there may be none in a batch. `None`: that was all.
+    /// Returns the next batch, which may be empty, or `None` after the last batch.
     fn next(&mut self, run: &mut Run<'_>) -> Result<Option<Batch>>;
 }

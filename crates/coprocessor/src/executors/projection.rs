@@ -6,7 +6,7 @@ use crate::error::Result;
 use crate::expressions::Expression;
 use crate::types::FieldType;
 
-/// One column for each expression.
+/// Computes an output column for each expression.
 pub struct Projection {
     child: Box<dyn Executor>,
     expressions: Vec<Expression>,

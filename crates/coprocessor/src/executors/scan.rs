@@ -114,7 +114,7 @@ impl<'a> Scanner<'a> {
         &self.counts
     }
 
-    /// What was read so far, `None` for everything: all keys of it are done with.
+    /// The key range that is completely scanned so far. `None` stands for the whole request.
     pub fn covered(&self) -> Option<KeyRange> {
         let last = self.last.as_ref()?;
         let first_range = self.ranges.first()?;
@@ -151,7 +151,8 @@ impl Scan {
         Self { rows, schema, next_size: FIRST_ROWS, is_done: false }
     }
 
-    /// The same scan under an executor that takes all rows before it gives one.
+    /// Reads full-size batches from the start, for a parent that consumes all rows before returning
+    /// any.
     #[must_use]
     pub fn for_all_rows(self, is_so: bool) -> Self {
         Self { next_size: if is_so { ROWS_MAX } else { self.next_size }, ..self }

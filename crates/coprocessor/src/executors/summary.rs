@@ -1,4 +1,4 @@
-//! What executors do, counted.
+//! Counts the time, rows and batches of executors.
 
 use super::{Executor, Run};
 use crate::columns::Batch;

@@ -9,7 +9,7 @@ use crate::error::Result;
 use crate::expressions::Expression;
 use crate::types::FieldType;
 
-/// What rows are sorted by.
+/// A sort key of the rows.
 pub struct OrderBy {
     /// The value.
     pub expression: Expression,

@@ -10,7 +10,7 @@ use crate::error::Result;
 use crate::functions::{Call, Run};
 use crate::types::Kind;
 
-/// The values of an expression: one for each row, or one for all.
+/// The values of an expression: a value per row, or a single constant.
 #[derive(Clone, Debug)]
 pub struct Operand<'a> {
     column: Cow<'a, Column>,
@@ -77,7 +77,7 @@ impl Expression {
         }
     }
 
-    /// Its values in a batch, one for each row.
+    /// Evaluates the expression over a batch into a column with a value per row.
     pub fn column_of(&self, context: &Context, batch: &Batch) -> Result<Column> {
         let values = self.evaluate(context, batch)?;
         Ok(values.into_column(batch.rows).into_owned())

@@ -45,11 +45,11 @@ struct CallNode {
     function: Function,
     arguments: Vec<Expression>,
     fields: Vec<FieldType>,
-    /// What the plan adds for some functions.
+    /// Extra parameters that the plan passes to some functions.
     metadata: Bytes,
-    /// The columns that all this reads.
+    /// The columns read by the call, including nested calls.
     reads: Vec<usize>,
-    /// How many levels it has.
+    /// The depth of the expression tree.
     depth: usize,
 }
 
@@ -59,12 +59,12 @@ impl Expression {
         Self { field, node: Node::Column(index) }
     }
 
-    /// Its column, if it is nothing else.
+    /// The column index, if the expression is a plain column reference.
     pub fn as_column(&self) -> Option<usize> {
         if let Node::Column(index) = self.node { Some(index) } else { None }
     }
 
-    /// Its value, if it is the same in each row.
+    /// The value, if the expression is a constant.
     pub fn as_constant(&self) -> Option<&Column> {
         if let Node::Constant(value) = &self.node { Some(value) } else { None }
     }
@@ -78,7 +78,7 @@ impl Expression {
         }
     }
 
-    /// Adds the columns that it reads.
+    /// Adds the columns that the expression reads to `reads`.
     fn add_reads(&self, reads: &mut Vec<usize>) {
         match &self.node {
             Node::Constant(_) => {}

@@ -149,7 +149,7 @@ struct Open {
     expr: tipb::Expr,
     signature: ScalarFuncSig,
     function: Function,
-    /// What each argument has to be.
+    /// The required kind of each argument.
     kinds: Vec<Option<Kind>>,
     arguments: Vec<Expression>,
 }

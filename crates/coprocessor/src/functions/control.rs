@@ -101,7 +101,7 @@ impl Chosen {
         Self { columns: Vec::new(), places: vec![None; rows] }
     }
 
-    /// Gives these rows the values of a branch. Returns those where it is NULL.
+    /// Assigns the values of a branch to `rows`. Returns the rows where the branch is NULL.
     fn take(&mut self, branches: &Branches<'_>, branch: usize, rows: &[u32]) -> Result<Vec<u32>> {
         if rows.is_empty() {
             return Ok(Vec::new());

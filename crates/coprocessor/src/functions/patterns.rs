@@ -50,7 +50,8 @@ pub(super) fn find(sig: Sig) -> Option<Function> {
     })
 }
 
-/// `_` is any character, `%` any number of them. The escape character comes as its number.
+/// `_` matches a single character, `%` any number of characters. The escape character is passed as
+/// an integer.
 fn like(
     call: &Call<'_>,
     text: &[u8],
@@ -205,7 +206,7 @@ fn find_in<'a>(row: Row<'a>, regex: &Regex, argument: usize) -> Result<Option<Fo
     Ok(found.map(|found| Found { text, start: start + found.start(), end: start + found.end() }))
 }
 
-/// `\1` stands for a group. Occurrence 0 means all.
+/// `\1` stands for a group. Occurrence 0 replaces every match.
 fn replace(row: Row<'_>, regex: &Regex) -> Result<Vec<u8>> {
     let text = row.get::<Text>(0).unwrap_or_default();
     let by = row.get::<Text>(2).unwrap_or_default();

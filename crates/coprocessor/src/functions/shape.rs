@@ -21,7 +21,7 @@ pub struct Call<'a> {
     pub result: &'a FieldType,
     /// The types of the arguments.
     pub arguments: &'a [FieldType],
-    /// What the plan adds for some functions.
+    /// Extra parameters that the plan passes to some functions.
     pub metadata: &'a Bytes,
 }
 
@@ -40,9 +40,9 @@ impl Call<'_> {
 /// The kinds of arguments that a function takes.
 #[derive(Clone, Debug, Default)]
 pub struct Takes {
-    /// Those that must be there. `None` takes every kind.
+    /// The required arguments. `None` accepts every kind.
     first: Vec<Option<Kind>>,
-    /// What may follow.
+    /// The optional arguments that may follow.
     rest: Vec<Kind>,
     /// `rest` may come any number of times.
     repeats: bool,
@@ -51,22 +51,22 @@ pub struct Takes {
 }
 
 impl Takes {
-    /// These arguments.
+    /// Required arguments of the given kinds.
     pub fn these(kinds: impl IntoIterator<Item = Kind>) -> Self {
         Self { first: kinds.into_iter().map(Some).collect(), ..Self::default() }
     }
 
-    /// One argument of any kind.
+    /// A single argument of any kind.
     pub fn anything() -> Self {
         Self { first: vec![None], ..Self::default() }
     }
 
-    /// Then these, or the first few of them.
+    /// Adds optional arguments; a call may pass any prefix of `kinds`.
     pub fn and_maybe(self, kinds: impl IntoIterator<Item = Kind>) -> Self {
         Self { rest: kinds.into_iter().collect(), ..self }
     }
 
-    /// Then these any number of times; the last time may be cut short.
+    /// Adds a group of arguments that may repeat; the last repetition may be incomplete.
     pub fn and_more(self, kinds: impl IntoIterator<Item = Kind>) -> Self {
         Self { rest: kinds.into_iter().collect(), repeats: true, ..self }
     }
@@ -104,11 +104,11 @@ pub enum Run {
 
 /// A function of the table.
 pub struct Function {
-    /// Its arguments.
+    /// The kinds of the arguments.
     pub takes: Takes,
-    /// Its result.
+    /// The kind of the result.
     pub gives: Kind,
-    /// What it does.
+    /// The implementation.
     pub run: Run,
 }
 
@@ -241,7 +241,7 @@ impl<'a> Row<'a> {
     }
 }
 
-/// A function that looks at its arguments by itself.
+/// A function that is called per row and reads the arguments from the `Row`.
 pub fn each_row<O: Output>(
     takes: Takes,
     f: impl Fn(&Call<'_>, Row<'_>) -> O + 'static,
@@ -256,7 +256,7 @@ pub fn each_row<O: Output>(
     Function { takes, gives: O::KIND, run: Run::Rows(run) }
 }
 
-/// A function that evaluates its arguments only where it needs them.
+/// A function that evaluates an argument only for the rows that need the value.
 pub fn branches(
     takes: Takes,
     gives: Kind,

@@ -12,7 +12,7 @@ pub use table::TableRows;
 
 use crate::codec::read_comparable_int;
 
-/// What a key of a table begins with.
+/// The first byte of every table key.
 const TABLE: u8 = b't';
 
 /// Bytes before the handle of a record, or before the id of an index: `t`, table id, `_r` or `_i`.

@@ -7,7 +7,7 @@ use crate::error::{Error, Result};
 /// The first byte of format 2. Format 1 begins with a datum.
 const VERSION: u8 = 128;
 
-/// What a record says of a column.
+/// The result of looking up a column in a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Found<'a> {
     /// A value without a flag.
@@ -73,7 +73,7 @@ impl<'a> Record<'a> {
         }
     }
 
-    /// What it says of a column.
+    /// Looks up a column by id.
     pub fn find(&self, id: i64) -> Result<Found<'a>> {
         match self {
             Self::New(columns) => {
@@ -109,8 +109,8 @@ impl<'a> Columns<'a> {
         Some(Self { head, ids, null_ids, values })
     }
 
-    /// Ids and values in the order of the ids, `None` for NULL. What an offset leads out of is NULL
-    /// too.
+    /// Ids and values in the order of the ids, `None` for NULL. A value with an offset outside the
+    /// row is `None` too.
     pub fn all(&self) -> impl Iterator<Item = (i64, Option<&'a [u8]>)> {
         let mut all: Vec<_> = self.numbers(self.ids).map(|id| (id, self.value(id))).collect();
         all.extend(self.numbers(self.null_ids).map(|id| (id, None)));
@@ -136,7 +136,7 @@ impl<'a> Columns<'a> {
         self.head
     }
 
-    /// What follows the head.
+    /// The values, which follow the head.
     pub fn values(&self) -> Values<'a> {
         self.values
     }
@@ -154,7 +154,7 @@ impl<'a> Columns<'a> {
         self.at(self.place_of(id))
     }
 
-    /// What lies at a place. `None`: an offset leads out of the row.
+    /// The value at a position. `None` if an offset points outside the row.
     fn at(&self, spot: Spot) -> Option<Found<'a>> {
         match spot {
             Spot::Value(place) => self.values.get(place).map(Found::Value),
@@ -177,7 +177,7 @@ impl<'a> Columns<'a> {
 }
 
 impl<'a> Values<'a> {
-    /// What follows a head; the ends take so many bytes of it.
+    /// Reads the data that follows a head. The first `ends` bytes are the end offsets.
     pub fn read(data: &'a [u8], ends: usize, is_large: bool) -> Option<Self> {
         let (ends, bytes) = data.split_at_checked(ends)?;
         Some(Self { is_large, ends, bytes })

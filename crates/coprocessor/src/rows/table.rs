@@ -65,8 +65,8 @@ enum Place {
 }
 
 impl TableRows {
-    /// For these columns. `primary` are the columns of a clustered key, `changed` those that the
-    /// key does not hold as they are.
+    /// Creates a reader for `columns`. `primary` lists the columns of a clustered key, and
+    /// `changed` lists the columns whose original value the key does not preserve.
     pub fn new(columns: &[tipb::ColumnInfo], primary: &[i64], changed: &[i64]) -> Self {
         let changed: BTreeSet<i64> = changed.iter().copied().collect();
         let column = |column: &tipb::ColumnInfo| {
@@ -95,7 +95,8 @@ impl TableRows {
         Self { columns, reads_key, reads_value, known: Known::default() }
     }
 
-    /// The values of a record of format 2, whose places are known then. `None`: it is an older one.
+    /// Returns the values of a record of format 2 and caches the positions of the columns. `None`
+    /// for a record of the older format.
     fn look_at<'a>(&mut self, record: &'a [u8]) -> Result<Option<Values<'a>>> {
         let Known { head, form, spots } = &mut self.known;
         if !spots.is_empty()

@@ -14,7 +14,7 @@ use crate::tipb;
 /// From this version on, frequent values are kept by themselves.
 const WITH_FREQUENT: i32 = 2;
 
-/// What is gathered of sorted values.
+/// Statistics collected from sorted values.
 pub(super) struct IndexStatistics {
     spread: Spread,
     counts: Option<Counts>,

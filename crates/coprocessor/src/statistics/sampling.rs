@@ -24,7 +24,7 @@ struct Counted {
     distinct: Distinct,
 }
 
-/// What is gathered.
+/// Collects the samples and statistics of the columns.
 struct Collector<'a> {
     fields: Vec<FieldType>,
     groups: &'a [tipb::AnalyzeColumnGroup],

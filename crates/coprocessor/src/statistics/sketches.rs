@@ -174,8 +174,8 @@ impl Spread {
     }
 }
 
-/// Each bucket takes its neighbour in. Counts include all buckets before, so the later one is
-/// right.
+/// Merges each pair of adjacent buckets. Counts are cumulative, so the merged bucket takes the
+/// count of the later bucket.
 fn merge_pairs(buckets: &mut Vec<tipb::Bucket>) {
     let merged = buckets.chunks(2).map(|pair| match pair {
         [a, b] => {

@@ -1,8 +1,8 @@
 //! DECIMAL: numbers to base ten with a point, up to 81 digits.
 //!
-//! Digits lie in words of nine, cut at the point: 1234567890.1 is `1 | 234567890 . 100000000`. What
-//! MySQL rounds, it rounds in whole words, and results depend on it: 1 / 3 shows 0.3333 and is
-//! 0.333333333.
+//! Digits are stored in words of nine, aligned at the point: 1234567890.1 is
+//! `1 | 234567890 . 100000000`. MySQL rounds to whole words, and results depend on the extra
+//! digits: 1 / 3 shows 0.3333 and is 0.333333333.
 //!
 //! Invariants: no leading word is 0; digits behind `scale` are 0; 0 is not negative.
 
@@ -85,7 +85,7 @@ impl Decimal {
         self.negative
     }
 
-    /// Whether it is 0.
+    /// Whether the number is 0.
     pub fn is_zero(&self) -> bool {
         self.words.iter().all(|word| *word == 0)
     }
@@ -313,7 +313,8 @@ impl Decimal {
         Self::pack(false, &words[..fraction], fraction, fraction * DIGITS, 0)
     }
 
-    /// Rounds into a type of so many digits. A number beyond it: its largest one, as an error.
+    /// Rounds to a type with the given precision and scale. On overflow, the error holds the type's
+    /// largest value with the number's sign.
     pub fn fit(&self, precision: u8, scale: u8) -> Result<Self, Self> {
         let limit = || Self::largest(precision, scale, self.negative);
         let rounded = self.round(i32::from(scale), Rounding::HalfAway).map_err(|_| limit())?;
@@ -406,7 +407,7 @@ impl Decimal {
         Some(Self::pack(negative, &quotient, fraction, fraction * DIGITS, shown))
     }
 
-    /// What a division leaves, with the sign of the dividend. `None`: by 0.
+    /// The remainder of a division, with the sign of the dividend. `None` if the divisor is 0.
     pub fn remainder(&self, other: &Self) -> Option<Result<Self, Overflow>> {
         if other.is_zero() {
             return None;
@@ -433,7 +434,7 @@ impl Decimal {
         different.map_or(Ordering::Equal, |place| self.word(place).cmp(&other.word(place)))
     }
 
-    /// Appends bytes in whose order the numbers are. 1.5 and 1.50 have the same.
+    /// Appends a key whose byte order matches the numeric order. 1.5 and 1.50 have equal keys.
     pub fn write_key(&self, out: &mut Vec<u8>) {
         let start = out.len();
         out.push(1);
@@ -492,7 +493,7 @@ impl From<u64> for Decimal {
 }
 
 impl fmt::Display for Decimal {
-    /// Rounded to what it shows.
+    /// Writes the number rounded to the displayed scale.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rounded = self.round(i32::from(self.shown), Rounding::HalfAway);
         f.write_str(&rounded.unwrap_or(*self).to_plain_text(self.shown))
@@ -525,7 +526,8 @@ impl Ord for Decimal {
     }
 }
 
-/// The exponent that a text begins with and its length; both 0 without one.
+/// Parses the exponent at the start of a text. Returns the value and the length, or `(0, 0)` if
+/// there is no exponent.
 fn exponent(text: &[u8]) -> (i64, usize) {
     let Some(b'e' | b'E') = text.first() else { return (0, 0) };
     let sign = usize::from(matches!(text.get(1), Some(b'+' | b'-')));

@@ -1,6 +1,6 @@
 //! Arithmetic on long numbers: words of nine digits, the highest first.
 
-/// What a word is below.
+/// The exclusive upper bound of a word.
 pub(super) const BASE: u32 = 1_000_000_000;
 
 /// Powers of ten up to [`BASE`].
@@ -67,7 +67,7 @@ fn divide_long(dividend: &[u32], divisor: &[u32]) -> (Vec<u32>, Vec<u32>) {
     (quotient, remainder)
 }
 
-/// One word longer than what it was made of.
+/// Multiplies by `scale`. The result is one word longer than the input.
 fn scaled(words: &[u32], scale: u64) -> Vec<u32> {
     let mut result = vec![0u32; words.len() + 1];
     let mut carry = 0;

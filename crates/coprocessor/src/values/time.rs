@@ -65,7 +65,8 @@ impl Time {
         Self(bits).with(kind, decimals)
     }
 
-    /// The same time as another kind. A DATE keeps its hours here: cut them with the parts.
+    /// Changes the kind and the decimals. A DATE keeps the time of day here: clear that through the
+    /// parts.
     #[must_use]
     pub fn with(self, kind: TimeKind, decimals: u8) -> Self {
         let low = match kind {
@@ -86,7 +87,7 @@ impl Time {
         Self(bits)
     }
 
-    /// Which type it has.
+    /// The SQL type of the value.
     pub fn kind(self) -> TimeKind {
         match self.0 & 0xf {
             DATE => TimeKind::Date,

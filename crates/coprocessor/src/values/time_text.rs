@@ -4,7 +4,7 @@ use jiff::tz::TimeZone;
 
 use super::time::{DAY, Duration, MICROS, Parts, Time, TimeKind};
 
-/// What a time may be.
+/// The rules for parsing and validating a time.
 #[derive(Clone, Copy, Debug)]
 pub struct TimeRules<'a> {
     /// Where a TIMESTAMP, and a text with an offset, is shown.
@@ -33,7 +33,7 @@ fn whole_year(year: u32) -> u32 {
 }
 
 impl Parts {
-    /// Whether there is such a time. All zeros are one.
+    /// Whether the parts form a valid time. The all-zero time is valid.
     fn is_valid(self, rules: &TimeRules<'_>) -> bool {
         let Self { year, month, day, hour, minute, second, .. } = self;
         let in_clock = hour < 24 && minute < 60 && second < 60;
@@ -208,7 +208,7 @@ fn is_whole(text: &[u8]) -> bool {
     count > 5 || first > 4 && (count == 1 || count == 2 && text.get(first) == Some(&b'.'))
 }
 
-/// Digits without anything between them: how many there are says what they mean.
+/// Parses digits without separators: the number of digits determines the layout.
 fn compact(digits: &[u8], fraction: &[u8], decimals: u8) -> Option<Parts> {
     let (year, rest) = match digits.len() {
         8 | 14 => digits.split_at(4),
@@ -289,12 +289,12 @@ fn separated(text: &[u8], decimals: u8) -> Option<Parts> {
     })
 }
 
-/// What a text is as a TIME.
+/// The result of parsing a text as a TIME.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ParsedDuration {
-    /// All of it.
+    /// The whole text was parsed.
     Whole(Duration),
-    /// Something was left out, or it was beyond the largest TIME.
+    /// A part of the text was ignored, or the value was beyond the largest TIME.
     Cut(Duration),
     /// Nothing.
     Bad,

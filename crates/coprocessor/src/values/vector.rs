@@ -9,7 +9,7 @@ pub struct Vector(pub Vec<f32>);
 pub struct VectorRef<'a>(&'a [u8]);
 
 impl Vector {
-    /// Appends its bytes.
+    /// Appends the encoded vector.
     pub fn write(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&(self.0.len() as u32).to_le_bytes());
         self.0.iter().for_each(|float| out.extend_from_slice(&float.to_le_bytes()));
@@ -29,7 +29,7 @@ impl<'a> VectorRef<'a> {
         data.get(..length).map(Self)
     }
 
-    /// All its bytes.
+    /// The complete encoded vector.
     pub fn bytes(self) -> &'a [u8] {
         self.0
     }

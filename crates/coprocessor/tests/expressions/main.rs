@@ -24,7 +24,7 @@ use pontoon_coprocessor::values::{Decimal, Duration, Json, Rounding, Time, Vecto
 use pontoon_coprocessor::{Error, Surroundings, functions};
 use prost::Message;
 
-/// What a SELECT sends.
+/// The flags that a SELECT sends.
 const SELECT: u64 = flags::TRUNCATE_AS_WARNING
     | flags::IN_SELECT
     | flags::OVERFLOW_AS_WARNING

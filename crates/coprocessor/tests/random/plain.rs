@@ -26,7 +26,7 @@ pub enum Value {
     Text(Vec<u8>),
 }
 
-/// What values are, and what the names of functions call them.
+/// The kinds of values, named as in the names of functions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Int,

@@ -10,7 +10,7 @@ use prost::Message;
 use super::plain::{COLLATIONS, Expr, Failed, Kind, Value, expression, field};
 use super::table::{COLUMNS, Table};
 
-/// What follows the scan.
+/// An executor that follows the scan.
 #[derive(Clone, Debug)]
 pub enum Step {
     Where(Vec<Expr>),

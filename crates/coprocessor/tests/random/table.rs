@@ -44,7 +44,7 @@ impl Table {
         Self { source: Pairs::new(pairs.collect()), rows }
     }
 
-    /// What a plan says of the table.
+    /// The executor that describes and scans the table in a plan.
     pub fn scan(desc: bool) -> tipb::Executor {
         let column = |(i, (kind, collation)): (usize, &(Kind, i32))| {
             let field = field(*kind, *collation);

@@ -32,7 +32,7 @@ fn ranges(case: &Value) -> Vec<KeyRange> {
     ranges.iter().map(|range| KeyRange::new(hex(&range[0]), hex(&range[1]))).collect()
 }
 
-/// What a case came to.
+/// The outcome of a case.
 enum Outcome {
     Right,
     Wrong(String),

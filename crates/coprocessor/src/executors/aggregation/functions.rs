@@ -23,7 +23,7 @@ pub(super) trait Aggregate {
     }
 }
 
-/// What an aggregate is made of. COUNT(*) has a constant.
+/// Plans the argument of an aggregate. The argument of COUNT(*) is a constant.
 pub(super) fn argument(
     expr: &tipb::Expr,
     schema: &[FieldType],

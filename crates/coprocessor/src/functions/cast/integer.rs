@@ -115,7 +115,7 @@ fn from_text(call: &Call<'_>, text: &[u8]) -> Result<i64> {
     }
 }
 
-/// Numbers are rounded, texts are read. What is no number is 0 (1292).
+/// Numbers are rounded, texts are parsed. A non-numeric value gives 0 (1292).
 fn from_json(call: &Call<'_>, json: JsonRef<'_>) -> Result<i64> {
     match json.tree()? {
         Tree::Int(value) => Ok(value),

@@ -1,4 +1,4 @@
-//! Casts: one file for each kind that they make.
+//! Casts, with a file for each target kind.
 
 mod decimal;
 mod duration;

@@ -13,7 +13,7 @@ pub(super) fn find(sig: Sig) -> Option<Function> {
     Some(match sig {
         Sig::CastIntAsString => unary::<i64, _>(|call, value| {
             let text = match (call.arguments[0].tp, call.is_unsigned(0)) {
-                // The year 0 has four digits, all others have them anyway.
+                // Pad the year 0 to four digits, the width of every other year.
                 (tp::YEAR, _) => format!("{value:04}"),
                 (_, true) => (value as u64).to_string(),
                 (_, false) => value.to_string(),

@@ -1,4 +1,4 @@
-//! Casts to DATE, DATETIME and TIMESTAMP. What is no time is NULL (1292).
+//! Casts to DATE, DATETIME and TIMESTAMP. An invalid time gives NULL (1292).
 
 use crate::columns::Text;
 use crate::context::sql_modes;

@@ -34,16 +34,16 @@ fn documents() -> Takes {
     Takes::these([Kind::Json, Kind::Json]).and_more([Kind::Json])
 }
 
-/// What happens at a path.
+/// The change to make at a path.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Change {
-    /// There or not.
+    /// Writes the value whether or not the path exists.
     Set,
-    /// Only where nothing is.
+    /// Writes the value only if the path does not exist.
     Insert,
-    /// Only where something is.
+    /// Writes the value only if the path exists.
     Replace,
-    /// To the array that is there.
+    /// Appends to the array at the path.
     Append,
 }
 

@@ -75,7 +75,8 @@ fn path(row: Row<'_>, argument: usize) -> Result<Option<Path>> {
     row.get::<Text>(argument).map(Path::parse).transpose()
 }
 
-/// What the first argument has at the path in another one, which need not be there.
+/// The value of the document (argument 0) at the path in `argument`, or the whole document if the
+/// call has no such argument.
 fn at_path(row: Row<'_>, argument: usize) -> Result<Option<Tree>> {
     let Some(json) = row.get::<Json>(0) else { return Ok(None) };
     if row.len() <= argument {
@@ -86,7 +87,7 @@ fn at_path(row: Row<'_>, argument: usize) -> Result<Option<Tree>> {
     Ok(path.find(&json.tree()?).first().map(|tree| (*tree).clone()))
 }
 
-/// One place: its value. Several: an array of all that is there.
+/// Returns the value for a single path without wildcards or ranges, else an array of all matches.
 fn extract(row: Row<'_>, memo: &Memo<Path>) -> Result<Option<Json>> {
     let Some(json) = row.get::<Json>(0) else { return Ok(None) };
     let tree = json.tree()?;
@@ -135,7 +136,7 @@ fn unquote(text: &[u8]) -> Result<Vec<u8>> {
     }
 }
 
-/// An array has what any of its items has.
+/// An array contains a candidate if any item of the array contains the candidate.
 fn contains(target: &Tree, candidate: &Tree) -> bool {
     match (target, candidate) {
         (Tree::Object(target), Tree::Object(candidate)) => candidate

@@ -43,7 +43,7 @@ impl Place {
     }
 }
 
-/// What is left of a path while it is read.
+/// The unparsed rest of a path.
 struct Text<'a>(&'a str);
 
 impl Text<'_> {
@@ -146,7 +146,7 @@ impl Path {
         Err(Error::data(SEVERAL, text))
     }
 
-    /// All that lies there, each once.
+    /// The values that match the path, without duplicates.
     pub fn find<'a>(&self, tree: &'a Tree) -> Vec<&'a Tree> {
         let mut found = vec![tree];
         for leg in &self.0 {

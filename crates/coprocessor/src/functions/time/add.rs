@@ -49,7 +49,7 @@ pub(super) fn find(sig: Sig) -> Option<Function> {
     })
 }
 
-/// What comes after an interval. `None` is NULL.
+/// A function that adds an interval to a value. `None` is NULL.
 type Later<A, O> =
     for<'a> fn(&Call<'_>, <A as Value>::Ref<'a>, &Unit, Interval) -> Result<Option<O>>;
 

@@ -4,7 +4,7 @@ use crate::values::time::{DAY, MICROS};
 use crate::values::time_text::days_in_month;
 use crate::values::{Decimal, Parts, Rounding, Time, TimeKind};
 
-/// What is added to a time.
+/// The amount to add to a time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Interval {
     pub months: i64,
@@ -89,7 +89,7 @@ impl Unit {
     }
 }
 
-/// Numbers with anything between them. The last one belongs to the smaller unit.
+/// Parses numbers separated by any non-digits. The last number belongs to the smallest unit.
 fn several(first: &str, last: &str, text: &[u8]) -> Option<Interval> {
     let (sign, text) = text.strip_prefix(b"-").map_or((1, text), |rest| (-1, rest));
     let parts = text.split(|byte| !byte.is_ascii_digit()).filter(|digits| !digits.is_empty());

@@ -63,7 +63,7 @@ fn from_unix_time(call: &Call<'_>, seconds: &Decimal, decimals: u8) -> Option<Ti
     Time::from_moment(micros, &call.context.zone, kind, decimals)
 }
 
-/// NULL for minutes and seconds above 59. Beyond the largest TIME: that one.
+/// NULL for minutes and seconds above 59. The result is clamped to the range of TIME.
 fn make_time(call: &Call<'_>, hour: i64, minute: i64, second: f64) -> Option<Duration> {
     if !(0..60).contains(&minute) || !(0.0..60.0).contains(&second) {
         return None;

@@ -97,12 +97,12 @@ impl<'a> JsonRef<'a> {
         Self(bytes)
     }
 
-    /// All its bytes.
+    /// The complete encoded document.
     pub fn bytes(self) -> &'a [u8] {
         self.0
     }
 
-    /// One of [`types`]. A column never holds an empty document.
+    /// A type code from [`types`]. A column never holds an empty document.
     pub fn type_byte(self) -> u8 {
         self.0[0]
     }

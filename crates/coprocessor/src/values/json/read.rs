@@ -43,8 +43,8 @@ pub(super) fn length(kind: u8, data: &[u8]) -> Option<usize> {
     }
 }
 
-/// What a document may still hold. Offsets of a damaged one can lead to the same bytes again and
-/// again, so levels alone do not bound the work.
+/// The remaining budget for reading a document. The offsets of a damaged document can point to the
+/// same bytes again and again, so a depth limit alone does not bound the work.
 #[derive(Clone, Copy)]
 pub(super) struct Room<'a> {
     /// Levels.
@@ -95,7 +95,7 @@ pub(super) fn value(kind: u8, data: &[u8], room: Room<'_>) -> Option<Tree> {
     })
 }
 
-/// What an entry of an array or an object stands for.
+/// Reads the value of an entry of an array or an object.
 fn entry(data: &[u8], at: usize, room: Room<'_>) -> Option<Tree> {
     let kind = *data.get(at)?;
     let place = if kind == types::LITERAL { at + 1 } else { number(data, at + 1)? };

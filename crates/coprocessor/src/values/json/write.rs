@@ -12,7 +12,7 @@ impl Tree {
         Json(out)
     }
 
-    /// One of [`types`].
+    /// The value's type code from [`types`].
     pub fn type_byte(&self) -> u8 {
         match self {
             Self::Null | Self::Bool(_) => types::LITERAL,
