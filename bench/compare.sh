@@ -29,7 +29,7 @@ compare() {
 # Milliseconds, at the median, that this disk takes to sync 4 KiB just appended.
 disk_sync_ms() {
     say "bench: the disk"
-    # What servers and builds wrote before is not to be measured.
+    # Flush earlier writes of servers and builds, so that they do not affect the measurement.
     sync --file-system "$work"
     fio --name=sync --directory="$work" --rw=write --bs=4k --size=256m --fallocate=none \
         --ioengine=sync --fdatasync=1 --runtime=5 --output-format=json >"$work/fio.json"

@@ -1,4 +1,4 @@
-# What many regions cost one node. Sourced by scripts/bench.sh.
+# The cost of many regions on one node. Sourced by scripts/bench.sh.
 
 readonly regions_wanted=${REGIONS:-10000}
 readonly regions_idle_seconds=60

@@ -1,4 +1,4 @@
-//! What a committed entry costs: the rows of the first table.
+//! The cost of a committed entry: the rows of the first table.
 
 use crate::group::{Group, Load, Node};
 use crate::measure::{allocations, median, time};
@@ -14,7 +14,7 @@ const ROUNDS: usize = 15;
 /// Part of theirs that ours is allowed to reach the goal.
 pub const GOAL: f64 = 0.5;
 
-/// What one side needs for an entry, over all nodes of the group.
+/// The cost of an entry for one side, summed over all nodes of the group.
 #[derive(Clone, Copy, Debug)]
 pub struct Cost {
     /// Nanoseconds of processor time, the median of the rounds.
@@ -28,7 +28,7 @@ pub struct Cost {
 /// One row.
 #[derive(Clone, Copy, Debug)]
 pub struct Row {
-    /// What was measured.
+    /// The load that was measured.
     pub load: Load,
     /// Our side.
     pub ours: Cost,

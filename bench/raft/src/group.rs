@@ -7,9 +7,9 @@
 //! ```
 //!
 //! A message takes one turn, so an entry of a group of three is applied everywhere three turns
-//! after it was proposed: append, answer, commit. Both sides run the same turns. What the harness
-//! itself needs is allocated before anything is counted: the boxes, and one command that all
-//! entries share by reference, as commands share the buffer of the socket that they came from.
+//! after it was proposed: append, answer, commit. The turns are identical for both sides. The
+//! harness allocates its own memory before counting starts: the message boxes, and one command that
+//! all entries share by reference, as commands share the buffer of the socket that they came from.
 
 use std::fmt;
 
@@ -20,7 +20,7 @@ const TURNS_OF_ELECTION: usize = 10;
 
 /// A node of one side, with its storage and a state machine that counts.
 pub trait Node: Sized {
-    /// What nodes of this side say to each other.
+    /// The type of the messages between nodes of this side.
     type Message;
 
     /// Node `id` of a group with voters `1..=voters`.
@@ -29,7 +29,7 @@ pub trait Node: Sized {
     /// Begins an election, without pre-votes.
     fn campaign(&mut self);
 
-    /// Whether it leads.
+    /// Whether the node is the leader.
     fn is_leader(&self) -> bool;
 
     /// A message came.
@@ -49,7 +49,7 @@ pub trait Node: Sized {
     fn receiver(message: &Self::Message) -> u64;
 }
 
-/// What is measured: a row of the table.
+/// The load to measure: a row of the table.
 #[derive(Clone, Copy, Debug)]
 pub struct Load {
     /// Voters of the group.

@@ -1,8 +1,8 @@
-//! What a group costs that does nothing: the second table.
+//! The memory cost of an idle group: the second table.
 //!
-//! A member of a group of three whose log is applied on all of them, with nothing in memory that
-//! it does not need; ours sleeps. Counted is the core alone: the node with all its heap, without
-//! the storage.
+//! The measured node is a member of a group of three. The log is applied on all members, and the
+//! node holds no unneeded data in memory; our node sleeps. Only the core is counted: the node with
+//! its heap, without the storage.
 
 mod ours;
 mod theirs;
@@ -18,10 +18,10 @@ const THEIR_GROUPS: usize = 50_000;
 /// Bytes a member of ours may have.
 const BYTES_GOAL: f64 = 600.0;
 
-/// What one member costs.
+/// The memory cost of one member.
 #[derive(Clone, Copy, Debug)]
 pub struct Footprint {
-    /// Bytes that it asked the allocator for, and its own size.
+    /// Bytes that the member requested from the allocator, plus the size of the member itself.
     pub bytes: f64,
     /// Blocks of the allocator, each a little larger than what was asked for.
     pub blocks: f64,
@@ -75,7 +75,7 @@ fn footprint_of_theirs(make: fn(&raft::storage::MemStorage) -> theirs::Member) -
 }
 
 impl Row {
-    /// Whether ours is larger than theirs.
+    /// Whether our member takes more bytes than a member of raft-rs.
     pub fn is_worse(&self) -> bool {
         self.ours.bytes > self.theirs.bytes
     }

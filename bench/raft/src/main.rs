@@ -6,26 +6,26 @@
 //!   ./x bench raft theirs 1 16 1 1000000      command, depth of the pipeline, commands
 //! ```
 //!
-//! | module | what it does |
+//! | module | purpose |
 //! | --- | --- |
 //! | `group` | nodes in memory and the turns in which they run, the same for both sides |
 //! | `ours`, `theirs` | a node with its storage in memory, driven as its authors recommend |
 //! | `entries` | processor time and allocations of a committed entry |
-//! | `idle` | memory of groups that do nothing |
+//! | `idle` | memory of idle groups |
 //! | `measure` | the clock and the counting allocator |
 //!
-//! # What is compared
+//! # Method
 //!
 //! An entry counts when all nodes of its group have applied it; the figures are sums over the
-//! nodes, the storages in memory included. Depth 256 keeps 256 commands on the way, depth 1 waits
-//! for each. Logs are cut at the same pace. Rounds of both sides take turns, so that a machine
-//! which becomes slower does so for both; the ratio is the median of the rounds' ratios. Processor
-//! time is that of the thread, and is taken while nothing is counted; allocations are counted in a
-//! round of their own, and do not differ from run to run. What is given to both is counted for
-//! neither: one command in memory, shared by all entries.
+//! nodes, the storages in memory included. Depth 256 keeps 256 commands in flight, depth 1 waits
+//! for each command. Logs are compacted at the same pace. Rounds of the two sides alternate, so
+//! that a slowdown of the machine affects both sides; the ratio is the median of the rounds'
+//! ratios. Processor time is the thread's, and is measured while allocations are not counted;
+//! allocations are counted in a separate round, and do not differ from run to run. The payload is
+//! counted for neither side: one command in memory, shared by all entries.
 //!
-//! The program fails if ours costs more than theirs in any row. The goals are printed beside each
-//! row: half of theirs for an entry, and a number of bytes for an idle member.
+//! The program fails if our core costs more than raft-rs in any row. The goals are printed beside
+//! each row: half the cost of raft-rs for an entry, and a number of bytes for an idle member.
 
 mod entries;
 mod group;
@@ -57,7 +57,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// What follows the side's name: the load and the number of commands.
+/// Parses the arguments after the side's name: the load and the number of commands.
 fn parse(args: &[String]) -> Option<(Load, u64)> {
     let numbers: Vec<u64> = args.iter().skip(1).map_while(|word| word.parse().ok()).collect();
     let &[voters, size, depth, commands] = numbers.as_slice() else { return None };

@@ -1,7 +1,7 @@
 //! Processor time and allocations of one thread.
 //!
-//! The allocator of this program counts, through the crate `allocation-counter`, whenever it is
-//! not told to leave it. What is timed runs uncounted.
+//! The allocator of this program counts allocations, through the crate `allocation-counter`, unless
+//! counting is switched off. Timed code runs with counting off.
 
 use allocation_counter::AllocationInfo;
 use rustix::time::{ClockId, clock_gettime};
@@ -24,7 +24,7 @@ pub fn time(work: impl FnOnce()) -> u64 {
     nanos
 }
 
-/// What `work` allocates. A buffer that grows is counted each time.
+/// The allocations of `work`. A growing buffer is counted at each reallocation.
 pub fn allocations(work: impl FnOnce()) -> AllocationInfo {
     allocation_counter::measure(work)
 }

@@ -18,7 +18,7 @@ pub struct Theirs {
     commands: u64,
 }
 
-/// A logger that drops everything.
+/// A logger without output.
 pub static LOGGER: LazyLock<slog::Logger> =
     LazyLock::new(|| slog::Logger::root(slog::Discard, slog::o!()));
 
@@ -71,7 +71,7 @@ impl Node for Theirs {
         self.node.step(message).expect("a peer keeps the protocol");
     }
 
-    /// What `RawNode::propose` does, without its `Vec`: so neither side pays for the payload.
+    /// Like `RawNode::propose`, but without a `Vec`, so that neither side pays for the payload.
     fn propose(&mut self, data: Bytes) {
         let mut message = Message::default();
         message.set_msg_type(MessageType::MsgPropose);

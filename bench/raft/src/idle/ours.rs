@@ -1,4 +1,4 @@
-//! Our idle members. The storage is a type without a size, so that its box costs nothing.
+//! Idle members of our core. The storage is a zero-sized type, so that its box needs no allocation.
 
 use base::{Entry, Index, PeerId, Term};
 use bytes::Bytes;
@@ -70,7 +70,7 @@ pub fn leader() -> RawNode {
     node
 }
 
-/// A follower that took the same from its leader.
+/// A follower that has received and applied two entries from its leader.
 pub fn follower() -> RawNode {
     let mut node = newborn();
     let term = START.term + 1;
@@ -100,7 +100,7 @@ fn answer(node: &mut RawNode, from: PeerId, body: Body) {
     settle(node);
 }
 
-/// The others have everything.
+/// Both followers acknowledge the leader's whole log.
 fn acknowledge(node: &mut RawNode) {
     let outcome = AppendOutcome::Matched(node.last_index());
     let round = node.round();

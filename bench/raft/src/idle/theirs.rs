@@ -1,4 +1,5 @@
-//! Their idle members. All share one storage, each beginning where the one before it ended.
+//! Idle members of raft-rs. The members share a storage; each member starts at the index where the
+//! previous member ended.
 
 use bytes::Bytes;
 use raft::eraftpb::{ConfState, Entry, Message, MessageType};
@@ -13,7 +14,7 @@ pub type Member = RawNode<MemStorage>;
 const ME: u64 = 1;
 const OTHERS: [u64; 2] = [2, 3];
 
-/// What the members of one kind share.
+/// The storage shared by the members of one kind.
 pub fn storage() -> MemStorage {
     let voters = vec![ME, OTHERS[0], OTHERS[1]];
     MemStorage::new_with_conf_state(ConfState::from((voters, vec![])))
@@ -41,7 +42,7 @@ pub fn leader(storage: &MemStorage) -> Member {
     node
 }
 
-/// A follower that took the same from its leader.
+/// A follower that has received and applied two entries from its leader.
 pub fn follower(storage: &MemStorage) -> Member {
     let mut node = start(storage);
     let index = last(storage);
@@ -87,7 +88,7 @@ fn answer(node: &mut Member, storage: &MemStorage, from: u64, kind: MessageType)
     settle(node, storage);
 }
 
-/// The others have everything.
+/// Both followers acknowledge the leader's whole log.
 fn acknowledge(node: &mut Member, storage: &MemStorage) {
     for from in OTHERS {
         answer(node, storage, from, MessageType::MsgAppendResponse);
