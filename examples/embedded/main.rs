@@ -41,7 +41,7 @@ async fn open_accounts(ledger: &Embedded) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// All of it happens or nothing, and nobody ever sees the money in neither account.
+/// The transfer is atomic: no reader ever sees the money missing from both accounts.
 async fn transfer(
     ledger: &Embedded,
     from: &str,

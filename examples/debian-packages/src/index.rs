@@ -53,7 +53,7 @@ fn stanzas(list: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// What stands behind a field's name.
+/// The value of a field in a stanza.
 pub fn field<'a>(stanza: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
     stanza.split(|&byte| byte == b'\n').find_map(|line| line.strip_prefix(name))
 }

@@ -11,7 +11,8 @@
 //!                   server ──▶ scans ──▶ compared with the records
 //! ```
 //!
-//! Usage: `debian-packages LIST...`, with `PONTOON` set to the binary. `./x example` does this.
+//! Usage: `debian-packages LIST...`, with `PONTOON` set to the binary. `./x example` runs the
+//! program that way.
 
 mod index;
 mod load;

@@ -6,7 +6,7 @@ use crate::Failure;
 use crate::index::{Records, field};
 use crate::load::scan;
 
-/// What is asked, and the prefix that answers it.
+/// The questions, each with the key prefix to scan for the answer.
 const QUESTIONS: [(&str, &str); 3] = [
     ("Which versions of bash are there?", "bash "),
     ("How many Python 3 modules for Django?", "python3-django"),
@@ -16,7 +16,7 @@ const QUESTIONS: [(&str, &str); 3] = [
 /// Answers to print of each question.
 const SHOWN: usize = 3;
 
-/// Asks them all.
+/// Runs the scan of every question.
 pub async fn ask(client: &RawClient, records: &Records) -> Result<(), Failure> {
     for (question, prefix) in QUESTIONS {
         let prefix = prefix.as_bytes();
