@@ -1,5 +1,6 @@
-# What suites in shell share: a server of their own (or, with PONTOON_NODES, a cluster; with PONTOON_TLS, a folder of
-# certificates, one that speaks TLS) and subjects, one function each, whose results interop/run counts. Sourced.
+# Shared by the shell suites: a server of their own (with PONTOON_NODES a cluster; with PONTOON_TLS,
+# a folder of certificates, a server that speaks TLS) and subjects, one function each, whose results
+# interop/run counts. Sourced.
 
 : "${PONTOON:?names no binary: run this through ./x interop}"
 folder=$(mktemp -d)
@@ -12,7 +13,7 @@ fi
 # Where it listens; of a cluster all nodes, with commas between.
 address=
 
-# What a client waits for must come within this time, on a busy machine too.
+# The time limit for every wait of a client, long enough for a busy machine.
 readonly patience=60
 
 stop() {

@@ -131,7 +131,7 @@ func TestPagesOfSettings(t *testing.T) {
 	must(t, c.SetScheduleConfig(ctx, map[string]any{"patrol-region-interval": "20ms"}))
 	equal(t, number("leader-schedule-limit"), any(9.0))
 	equal(t, number("patrol-region-interval"), any("20ms"))
-	// What BR sets while it restores.
+	// The settings that BR changes while it restores.
 	must(t, c.SetConfig(ctx, map[string]any{
 		"schedule.merge-schedule-limit":        0,
 		"schedule.max-pending-peer-count":      2147483647,
@@ -220,7 +220,7 @@ func TestPagesOfRegionLabels(t *testing.T) {
 	equal(t, len(got(c.GetAllRegionLabelRules(ctx))(t)), 0)
 }
 
-// What BR does when it restores a whole cluster.
+// The calls that BR makes when it restores a whole cluster.
 func TestPagesOfRestores(t *testing.T) {
 	s := start(t, "1")
 	ctx, c := openPages(t, s.addr)

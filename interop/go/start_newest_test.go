@@ -33,7 +33,7 @@ func TestNewestProgramsStartAtOnce(t *testing.T) {
 	}
 }
 
-// What resource control asks when it starts, and other services of the placement driver.
+// The calls that resource control makes at its start, and other services of the placement driver.
 func TestNewestMetaStorage(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()

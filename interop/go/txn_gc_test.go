@@ -76,10 +76,10 @@ func untilVersions(t *testing.T, ctx context.Context, c *txnkv.Client, key strin
 }
 
 // A service that says which versions it still needs, as a backup does, gets to read them.
-func TestTxnCollectionStopsAtWhatServicesNeed(t *testing.T) {
+func TestTxnCollectionStopsAtServiceSafePoints(t *testing.T) {
 	inEveryTxnMode(t, func(t *testing.T, ctx context.Context, c *txnkv.Client) {
 		services := c.GetPDClient()
-		// What a service is told is how far has been collected, or will be.
+		// A service is told the timestamp up to which versions are collected, or will be.
 		expectMinimum := func(service string, ttl int64, safePoint, want uint64) {
 			t.Helper()
 			minimum, err := services.UpdateServiceGCSafePoint(ctx, service, ttl, safePoint)
@@ -96,7 +96,7 @@ func TestTxnCollectionStopsAtWhatServicesNeed(t *testing.T) {
 		expectIn(t, ctx, c.GetSnapshot(needed), "k", "1")
 		// The collector of an SQL layer asks first, and is told how far it may go.
 		expectMinimum("gc_worker", math.MaxInt64, timestamp(t, c), needed)
-		// Who wants older ones comes too late.
+		// A service that asks for older versions comes too late.
 		expectMinimum("late", 3_600, needed-1, needed)
 		expectIn(t, ctx, c.GetSnapshot(needed), "k", "1")
 		expectIn(t, ctx, now(t, c), "k", "2")

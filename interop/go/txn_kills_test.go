@@ -361,7 +361,7 @@ func TestTxnKilledClients(t *testing.T) {
 				if answer := readers(s); answer != c.answer {
 					t.Fatalf("readers find %s, wanted %s", answer, c.answer)
 				}
-				// What no reader has to resolve, a collection does.
+				// Garbage collection resolves the locks that no reader had to resolve.
 				_, err := collect(ctx, client, timestamp(t, client))
 				must(t, err)
 				untilNoLocks(t, ctx, client)

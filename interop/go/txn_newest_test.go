@@ -12,7 +12,7 @@ import (
 	"github.com/tikv/client-go/v2/txnkv/txnsnapshot"
 )
 
-// What differs between the two versions of the client, in one form.
+// A common interface over the differences between the two versions of the client.
 
 type getter interface {
 	Get(ctx context.Context, key []byte, options ...kv.GetOption) (kv.ValueEntry, error)

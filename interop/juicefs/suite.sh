@@ -42,7 +42,7 @@ files() {
     expect 'the other name' "$(stat --format=%s "$here/moved/Cargo.toml")" 10
 }
 
-# What is written at one mount is read at another one.
+# Data written at one mount can be read at another mount.
 two_mounts() {
     mount_at "$there"
     echo one >"$here/shared"

@@ -3,7 +3,7 @@
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/../subjects.sh"
 
-# `open_page [FLAG...]`: the page as its script has made it. What the browser complains of goes to a file.
+# `open_page [FLAG...]`: the page as its script has made it. The browser's errors go to a file.
 open_page() {
     local sandbox=()
     ((EUID != 0)) || sandbox=(--no-sandbox)

@@ -1,22 +1,22 @@
-//! What was answered, and so must be there.
+//! The record of acknowledged writes, which must survive a kill.
 
 use std::collections::BTreeMap;
 
 /// An acknowledged write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// To the key of a number.
+    /// A write to the key of a number.
     Key {
-        /// Whose.
+        /// The index of the writer.
         writer: usize,
-        /// Which.
+        /// The number of the key.
         number: u64,
     },
-    /// To the writer's head, which holds the last number.
+    /// A write to the writer's head, which holds the last number.
     Head {
-        /// Whose.
+        /// The index of the writer.
         writer: usize,
-        /// Which it holds now.
+        /// The number that the head holds now.
         number: u64,
     },
 }
@@ -29,10 +29,10 @@ pub struct Ledger {
     acknowledged: u64,
 }
 
-/// What one writer was answered.
+/// The acknowledged writes of a writer.
 #[derive(Clone, Copy, Debug, Default)]
 struct Written {
-    /// Numbers below were answered; this one may be in flight.
+    /// Lower numbers were acknowledged; this number may be in flight.
     next: u64,
     /// The last number answered for its head.
     head: Option<u64>,
@@ -44,7 +44,7 @@ impl Ledger {
         Self { seed, writers: vec![Written::default(); writers], acknowledged: 0 }
     }
 
-    /// What values are made from.
+    /// The seed from which values are generated.
     pub fn seed(&self) -> u64 {
         self.seed
     }
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_answered_must_be_there_and_what_was_in_flight_may() {
+    fn acknowledged_writes_must_exist_and_writes_in_flight_may() {
         let mut ledger = Ledger::new(7, 1);
         ledger.note(Answer::Key { writer: 0, number: 0 });
         ledger.note(Answer::Head { writer: 0, number: 0 });

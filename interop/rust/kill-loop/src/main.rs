@@ -55,7 +55,7 @@ async fn main() -> ExitCode {
     }
 }
 
-/// What was asked for.
+/// The command-line arguments.
 struct Arguments {
     is_txn: bool,
     nodes: u16,
@@ -134,7 +134,7 @@ async fn load_and_kill(
     }
     server.kill()?;
     writers.shutdown().await;
-    // What was answered before the kill counts, read or not.
+    // Answers given before the kill count, even if they are still queued.
     while let Some(answer) = answered.recv().await {
         ledger.note(answer);
         written += 1;

@@ -85,7 +85,7 @@ async fn load_and_kill(
     }
     let node = random.below(u64::from(server.nodes())) as usize;
     server.kill_node(node)?;
-    // What was on its way is not counted as an answer of those who are left.
+    // Answers that were already in flight do not count as answers of the surviving nodes.
     acknowledged.extend(load.arrived());
     acknowledged.push(load.next(server).await?);
     let outage = killed.elapsed();

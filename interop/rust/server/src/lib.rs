@@ -33,7 +33,7 @@ pub enum ServerError {
     NoBinary,
     /// The operating system refuses.
     Io(io::Error),
-    /// It ended, or did not say in time that it can serve. Holds what it logged.
+    /// The server exited, or did not report in time that it can serve. Holds the server's log.
     NotReady(String),
 }
 
@@ -97,7 +97,7 @@ impl Server {
         Ok(Self { child, folder, setup, address })
     }
 
-    /// `host:port` of everything it serves. It stays the same over a restart.
+    /// `host:port` of all services of the server. The address does not change over a restart.
     pub fn address(&self) -> &str {
         &self.address
     }
@@ -156,7 +156,7 @@ impl Server {
         Ok(nodes)
     }
 
-    /// Runs it again on what it left. Call [`Server::kill`] first.
+    /// Restarts the server on its existing data folder. Call [`Server::kill`] first.
     pub fn start_again(&mut self) -> Result<(), ServerError> {
         assert!(self.child.try_wait()?.is_some(), "the server is still running");
         let (child, address) = launch(self.folder.path(), &self.address, &self.setup)?;
@@ -165,7 +165,7 @@ impl Server {
         Ok(())
     }
 
-    /// What it logged since its first start.
+    /// The server's log since the first start.
     pub fn log(&self) -> String {
         read_log(self.folder.path())
     }
@@ -203,7 +203,7 @@ fn launch(folder: &Path, listen: &str, setup: &Setup) -> Result<(Child, String),
     let log = File::options().create(true).append(true).open(log_path(folder))?;
     let mut command = command(&binary);
     match &setup.nodes {
-        // It remembers its ports in its folder.
+        // The cluster remembers its ports in the data folder.
         Some(nodes) => command.args(["dev", "--listen", "127.0.0.1:0", "--nodes", nodes]),
         None => command.args(["start", "--listen", listen]),
     };

@@ -1,4 +1,4 @@
-//! Accounts and transfers between them: whatever happens, their sum stays what it was.
+//! Accounts and transfers between accounts: the sum of the balances must never change.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::{Random, plain};
 /// How many accounts there are.
 pub const ACCOUNTS: u64 = 40;
 
-/// What each has at first.
+/// The initial balance of each account.
 const BALANCE: u64 = 1_000;
 
 /// The key of an account.
@@ -22,7 +22,7 @@ fn receipt(id: &str) -> Vec<u8> {
     format!("receipt/{id}").into_bytes()
 }
 
-/// Opens all accounts in one transaction.
+/// Opens the accounts in a single transaction.
 pub async fn open(client: &TransactionClient) {
     let pairs = (0..ACCOUNTS).map(|number| (account(number), BALANCE.to_string().into_bytes()));
     crate::commit_pairs(client, pairs.collect()).await;
@@ -39,8 +39,8 @@ pub async fn transfer(
     transfer_at(client, options, random, id, async {}).await
 }
 
-/// The same, but between what it reads and what it writes it waits for `opening`, and keeps what
-/// that gives until it is at its end.
+/// Like `transfer`, but awaits `opening` between the reads and the writes, and holds the resulting
+/// guard until the commit has ended.
 pub async fn transfer_at<T>(
     client: &TransactionClient,
     options: TransactionOptions,
@@ -51,7 +51,7 @@ pub async fn transfer_at<T>(
     let mut txn = client.begin_with_options(options).await?;
     let done = try_transfer(&mut txn, random, id, opening).await;
     if done.is_err() {
-        // Its locks expire if this fails too.
+        // If the rollback fails too, the transaction's locks expire.
         let _ = txn.rollback().await;
     }
     done

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Lines, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
-/// A client in a process of its own. It is killed with its [`Doomed`].
+/// A client in a separate process. The process is killed when the [`Doomed`] is dropped.
 #[derive(Debug)]
 pub struct Doomed {
     child: Child,
@@ -12,7 +12,7 @@ pub struct Doomed {
 }
 
 impl Doomed {
-    /// Starts `program` with arguments: those that it documents.
+    /// Starts `program` with `arguments`, which are documented in the program.
     pub fn start(program: &Path, arguments: &[&str]) -> Self {
         let mut command = Command::new(program);
         let piped = command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -21,7 +21,7 @@ impl Doomed {
         Self { child, lines: BufReader::new(out).lines() }
     }
 
-    /// The next line that it says; nothing when it has ended.
+    /// The next line of the client's output; `None` after the client has exited.
     pub fn line(&mut self) -> Option<String> {
         self.lines.next()?.ok()
     }

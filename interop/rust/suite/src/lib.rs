@@ -1,5 +1,5 @@
-//! What the tests in `tests/` share. Each starts a server of its own and uses the crate
-//! `tikv-client` on it as that crate's documentation shows.
+//! Helpers for the tests in `tests/`. Each test starts a server of its own and uses the crate
+//! `tikv-client` as that crate's documentation shows.
 
 pub mod bank;
 pub mod doomed;
@@ -16,7 +16,7 @@ use tikv_client::{
 
 pub use random::Random;
 
-/// What takes longer has failed: enough for a lock to expire on a busy machine.
+/// The timeout of the tests: long enough for a lock to expire on a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The three modes of raw data.
@@ -69,7 +69,7 @@ pub fn stored_key(api_version: &str, key: &[u8]) -> Vec<u8> {
     }
 }
 
-/// Everything as it is now.
+/// A snapshot at the current timestamp.
 pub async fn now(client: &TransactionClient) -> Snapshot {
     let timestamp = client.current_timestamp().await.unwrap();
     client.snapshot(timestamp, TransactionOptions::new_optimistic())
@@ -126,8 +126,9 @@ pub fn is_conflict(error: &Error) -> bool {
     is_key_error(error, |error| error.conflict.is_some())
 }
 
-/// Asks for locks until nobody was in the way: who waited for one is told so once it is free, and
-/// has to ask again, as of a newer timestamp. This client leaves that to its caller.
+/// Retries a lock request until there is no conflict. A transaction that waited for a lock gets a
+/// conflict once the lock is free, and has to ask again with a newer timestamp. This client leaves
+/// the retry to the caller.
 pub async fn again<T>(mut ask: impl AsyncFnMut() -> Result<T, Error>) -> Result<T, Error> {
     let began = Instant::now();
     loop {

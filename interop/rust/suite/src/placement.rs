@@ -13,7 +13,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// How often it is looked whether they have.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What a node answers to a call; nothing if it refuses.
+/// A node's answer to a call; `None` if the node refuses.
 pub fn call(address: &str, request: &str, body: &str) -> Option<Value> {
     let mut stream = TcpStream::connect(address).ok()?;
     let length = body.len();
@@ -26,8 +26,8 @@ pub fn call(address: &str, request: &str, body: &str) -> Option<Value> {
     is_done.then(|| serde_json::from_str(body).unwrap_or_else(|error| panic!("{error}: {answer}")))
 }
 
-/// The regions that the placement driver knows, in the order of their keys. It may be on its way
-/// from one node to another.
+/// The regions that the placement driver knows, in key order. The placement driver may be moving
+/// between nodes.
 pub fn regions(address: &str) -> Option<Vec<u64>> {
     Some(region_starts(address)?.into_iter().map(|(_, id)| id).collect())
 }
@@ -48,8 +48,8 @@ pub fn operate(address: &str, body: &Value) -> bool {
     call(address, "POST /pd/api/v1/operators", &body.to_string()).is_some()
 }
 
-/// Returns once a region begins at each of these keys. They are those of transactions, and with the
-/// prefix of their keyspace if they have one.
+/// Returns once a region begins at each key. The keys are transactional keys, including the
+/// keyspace prefix if there is a keyspace.
 pub async fn split_at(address: &str, keys: impl IntoIterator<Item = Vec<u8>>) {
     for key in keys {
         let encoded: Vec<u8> = Key::from(key).to_encoded().into();

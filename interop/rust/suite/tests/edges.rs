@@ -88,7 +88,7 @@ async fn values_of_a_mebibyte() {
 }
 
 #[tokio::test]
-async fn what_is_over_a_limit_is_an_error_and_the_server_goes_on() {
+async fn a_request_over_a_limit_is_an_error_and_the_server_goes_on() {
     let server = start("1");
     let client = open(&server, "1").await;
     client.put(b"k".to_vec(), vec![7; 9 << 20]).await.expect_err("a value of 9 MiB");

@@ -1,4 +1,4 @@
-//! What the documentation of `tikv-client` shows of raw keys.
+//! The raw key-value calls that the documentation of `tikv-client` shows.
 
 use interop_suite::{API_VERSIONS, config, open, plain, plain_keys, start};
 use tikv_client::{ColumnFamily, IntoOwnedRange, Key, KvPair, RawClient, Value};

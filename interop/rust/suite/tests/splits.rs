@@ -77,7 +77,7 @@ impl Load {
         }
     }
 
-    /// Nobody saw an error, and all is there.
+    /// Stops the load, and checks that no client saw an error and no write is missing.
     async fn end(self, what: &str) {
         self.stop.store(true, Ordering::Relaxed);
         let took = self.started.elapsed();
@@ -122,7 +122,8 @@ async fn merge(nodes: u16) {
     let mut rounds = 0;
     load.until("merges", || {
         let regions = regions(address).unwrap_or_default();
-        // A few at a time, so that much is written meanwhile. Who is merging already is refused.
+        // A few merges at a time, so that many writes happen meanwhile. A region that is already
+        // merging is refused.
         for pair in regions.chunks_exact(2).take(4) {
             let (source, target) = if rounds % 2 == 0 { (0, 1) } else { (1, 0) };
             let source = pair[source];

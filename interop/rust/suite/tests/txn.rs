@@ -1,4 +1,4 @@
-//! What the documentation of `tikv-client` shows of transactions.
+//! The transactional calls that the documentation of `tikv-client` shows.
 
 use interop_suite::{
     TXN_API_VERSIONS, again, commit_pairs, is_conflict, is_key_error, locks, now, open_txn, plain,

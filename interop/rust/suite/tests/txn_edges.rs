@@ -153,7 +153,7 @@ async fn a_destroyed_range_is_gone_with_its_locks() {
 
 /// The newest value before the safe point stays, and what is newer.
 #[tokio::test]
-async fn a_collection_keeps_what_can_still_be_read() {
+async fn a_collection_keeps_versions_that_can_still_be_read() {
     for api in TXN_API_VERSIONS {
         let server = start(api);
         let client = open_txn(&server, api).await;
@@ -226,7 +226,8 @@ async fn a_bank_with_many_tellers() {
     }
 }
 
-/// Whoever writes stands at it; whoever closes it waits until nobody does.
+/// A gate for commits: a teller holds the read lock while writing, and the test takes the write
+/// lock to wait until no teller writes.
 type Counter = RwLock<()>;
 
 /// Transfers until it is told to stop. Not by async commit where it may be cut off: this client
@@ -277,12 +278,13 @@ async fn check_at(client: &TransactionClient, at: tikv_client::Timestamp, acknow
     }
 }
 
-/// Who has read, and locked, before the server dies writes afterwards, or finds out that it may
-/// not.
+/// A transaction that has read and locked before the server dies writes after the restart, or finds
+/// out that it may not.
 ///
-/// Nobody commits while there is no server. Version 0.4 of this client takes a commit for done
-/// whose region it cannot look up, though it sent nothing (`shards` of its `CommitRequest`): if
-/// that was the primary's, and the others' come through, half of the transaction is committed.
+/// No transaction commits while the server is down. Version 0.4 of this client reports success for
+/// a commit whose region it cannot look up, though it sent no request (`shards` of its
+/// `CommitRequest`): if that happens to the primary, and the commits of the other keys succeed,
+/// half of the transaction is committed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bank_whose_server_is_killed() {
     for api in TXN_API_VERSIONS {

@@ -33,8 +33,8 @@ async fn prepare(api: &str) -> (Server, TransactionClient) {
     (server, client)
 }
 
-/// What readers find who all come at once, each starting at another key. This client gives up
-/// before a lock has expired, so they come again.
+/// The value that concurrent readers find, each starting at a different key. This client gives up
+/// before a lock has expired, so the readers retry.
 async fn read(server: &Server, api: &str) -> Vec<u8> {
     let mut readers = JoinSet::new();
     for reader in 0..8 {
@@ -106,7 +106,7 @@ async fn clean(client: &TransactionClient) {
     loop {
         let now = client.current_timestamp().await.unwrap();
         let options = ResolveLocksOptions { batch_size: 1_000, ..Default::default() };
-        // What the victim sent last may still be on its way through the server.
+        // The victim's last request may still be in progress in the server.
         match client.cleanup_locks(.., &now, options).await {
             Ok(_) if locks(client).await.is_empty() => return,
             result => assert!(began.elapsed() < PATIENCE, "{result:?}"),
@@ -146,7 +146,7 @@ async fn killed_while_it_held_pessimistic_locks() {
 }
 
 #[tokio::test]
-async fn the_locks_of_who_was_killed_expire() {
+async fn the_locks_of_a_killed_client_expire() {
     let (server, client) = prepare("1").await;
     let mut victim = doomed(&server, "1", "locked", "pessimistic");
     assert_eq!(victim.line().unwrap(), "locked");
@@ -169,9 +169,9 @@ async fn the_locks_of_who_was_killed_expire() {
     assert_eq!(now(&client).await.get(key(0)).await.unwrap(), Some(b"new".to_vec()));
 }
 
-/// Its locks are resolved while it stands still. When it goes on it must not commit any more.
+/// The locks of a paused client are resolved. After resuming, the client must fail to commit.
 #[tokio::test]
-async fn who_comes_too_late_cannot_commit() {
+async fn a_client_whose_locks_were_resolved_cannot_commit() {
     for api in TXN_API_VERSIONS {
         let (server, client) = prepare(api).await;
         let mut late = doomed(&server, api, "prewritten", "optimistic");
@@ -185,9 +185,9 @@ async fn who_comes_too_late_cannot_commit() {
     }
 }
 
-/// What a collection finds locked before its safe point it resolves first.
+/// Garbage collection first resolves the locks that are older than its safe point.
 #[tokio::test]
-async fn a_collection_resolves_what_was_left() {
+async fn a_collection_resolves_leftover_locks() {
     for api in TXN_API_VERSIONS {
         let (server, client) = prepare(api).await;
         for (step, way) in [("prewritten", "optimistic"), ("committed", "pessimistic")] {

@@ -88,7 +88,7 @@ async fn a_writer_waits_for_the_one_before_it() {
 }
 
 #[tokio::test]
-async fn who_is_locked_out_for_good_is_told() {
+async fn a_lock_wait_that_times_out_is_an_error() {
     let server = start("1");
     let client = open_txn(&server, "1").await;
     let mut first = client.begin_pessimistic().await.unwrap();
@@ -137,7 +137,7 @@ async fn of_two_that_wait_for_each_other_one_gives_up() {
 /// Locks another key and commits, or rolls back.
 async fn finish(mut txn: Transaction, key: Vec<u8>) -> Result<(), Error> {
     let mut locked = txn.lock_keys([key.clone()]).await;
-    // Who waited is told so once the other is gone, and asks again.
+    // A waiter gets a conflict once the lock holder is gone, and asks again.
     while locked.as_ref().is_err_and(interop_suite::is_conflict) {
         locked = txn.lock_keys([key.clone()]).await;
     }
@@ -181,7 +181,7 @@ async fn a_heart_beat_keeps_a_lock_alive() {
 }
 
 #[tokio::test]
-async fn no_heart_beat_for_who_has_no_lock() {
+async fn a_heart_beat_without_a_lock_is_an_error() {
     let server = start("1");
     let client = open_txn(&server, "1").await;
     let mut txn = client.begin_optimistic().await.unwrap();

@@ -51,7 +51,7 @@ async fn main() {
         }
         _ => panic!("no such step: {step}"),
     }
-    // It asks for no rollback: it ends like one that was killed.
+    // Exit without a rollback, like a killed client.
     std::process::exit(0);
 }
 
@@ -90,7 +90,7 @@ fn stop(step: &str) {
 
 fn say(line: &str) {
     let mut out = std::io::stdout().lock();
-    // Nobody may be listening any more.
+    // The parent may have closed the pipe.
     let _ = writeln!(out, "{line}").and_then(|()| out.flush());
 }
 
