@@ -105,7 +105,7 @@ cargo_test() {
     PONTOON_COMMIT='' CARGO_PROFILE_RELEASE_DEBUG_ASSERTIONS=true cargo_release "$command" "${soon[@]}" "$@"
 }
 
-# What each program of tests may take, with the servers that it starts.
+# Memory limit of each test program, including the servers that it starts.
 readonly tests_mib=1024
 
 run_tests() {

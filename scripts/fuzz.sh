@@ -1,12 +1,14 @@
 #!/usr/bin/env bash
-# `./x fuzz`: libFuzzer looks for messages, in any order with anything else, that make a node of the consensus
-# core panic. What it learns stays in the cache folder, so that the next run goes on from there.
+# `./x fuzz`: libFuzzer looks for sequences of messages and other events that make a node of the
+# consensus core panic. The corpus stays in the cache folder, so that the next run goes on from
+# there.
 #
 #   ./x fuzz [--minutes M]     look for M minutes (10)
-#   ./x fuzz FILE...           play what it found, action by action
+#   ./x fuzz FILE...           replay the inputs that it found, action by action
 #
-# What cargo-fuzz would ask a nightly compiler for, the stable one does by these flags: it counts edges and
-# shows the fuzzer what is compared. Addresses are not checked: our crates have no unsafe code.
+# cargo-fuzz needs a nightly compiler. These flags make the stable compiler do the same work: count
+# edges and show comparisons to the fuzzer. Addresses are not checked: our crates have no unsafe
+# code.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 source scripts/setup.sh

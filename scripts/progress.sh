@@ -92,7 +92,7 @@ in_minutes() {
     fi
 }
 
-# What a person can do about a build that failed.
+# Tells the user how to fix a build that failed.
 explain_failure() {
     local log=$1
     if grep -q 'No space left on device' "$log"; then

@@ -66,7 +66,7 @@ take_rocksdb_from_cargo() {
     mv "$folder/librocksdb.a.new" "$folder/librocksdb.a"
 }
 
-# What the library is made from, apart from the sources: a change of it compiles anew.
+# The inputs of the library's build, apart from the sources: a change of an input forces a rebuild.
 rocksdb_recipe() {
     declare -f rocksdb_unit rocksdb_flags
     cat scripts/crc32c.cc
