@@ -1,5 +1,5 @@
-//! Reads regions for backups that stores write themselves. Who writes what they find, and where to,
-//! is the caller's business.
+//! Reads regions for backups that stores write themselves. The caller decides how and where the
+//! data are written.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ impl Backups {
         self.txn.store()
     }
 
-    /// A new folder for files on their way to a bucket. What is left of it goes at the next start.
+    /// A new folder for files on their way to a bucket. Leftovers are removed at the next start.
     pub fn new_folder(&self) -> io::Result<PathBuf> {
         let folder = self.folder.begin().with_extension(OUTGOING);
         fs::create_dir(&folder)?;

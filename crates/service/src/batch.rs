@@ -8,13 +8,13 @@
 //!   stream ◄── messages of up to 128 answers ◄──────────────────── queue of the stream
 //! ```
 //!
-//! One stream is one value that makes the next message when it is asked for one. It is asked only
-//! when the client has room for it, so a client that does not read is not read from either; and it
-//! takes no more requests while too many wait.
+//! A stream is a value that produces the next message when polled. The stream is polled only when
+//! the client has room for a message, so a client that does not read is not read from either. The
+//! stream also stops taking requests while too many are pending.
 //!
 //! Invariants:
-//! 1. Each request id gets exactly one answer, of the kind of its request. What owes an answer is a
-//!    value ([`Owed`]) that ends the stream if it is lost.
+//! 1. Each request id gets exactly one answer, of the kind of its request. A pending answer is
+//!    represented by a value ([`Owed`]) that ends the stream if it is lost.
 //! 2. No command waits for another: nothing here waits while it handles a message.
 //! 3. A stream that is cut leaves nothing behind: its work ends by itself, and its answers go
 //!    nowhere.
@@ -106,7 +106,7 @@ pub(crate) fn serve<S: Inbound>(
 struct Batch {
     raw: RawService,
     txn: TxnService,
-    /// The same, as the trait: each call by its name.
+    /// The service as a trait object, for dispatching calls by name.
     service: Arc<dyn Tikv>,
     health: Health,
     /// When a message told of the store's health last; `None`: the next one does.
@@ -122,9 +122,9 @@ struct Batch {
     failed: bool,
     /// Transactional commands of the message at hand.
     jobs: Vec<Job>,
-    /// Its transactional gets.
+    /// Transactional gets of the current message.
     gets: Vec<(u64, kvrpcpb::GetRequest)>,
-    /// What is measured.
+    /// Pending requests, tracked for metrics.
     awaited: Awaited,
 }
 
@@ -294,8 +294,9 @@ impl Batch {
         region.is_some_and(|region| self.raw.store().views().is_newborn(region))
     }
 
-    /// Commands that are not joined with raw ones. Most of the transactional ones meet again in the
-    /// scheduler, which runs them in one step; all others are calls of their own.
+    /// Starts a command that is not batched with raw commands. Most transactional commands are
+    /// batched again in the scheduler, which runs them in one step; the remaining commands are
+    /// separate calls.
     fn start(&mut self, id: u64, command: Command) {
         let txn = self.txn.clone();
         match command {
@@ -409,7 +410,7 @@ impl Batch {
         in_parts(missed).for_each(|part| self.gets_later(part));
         self.raw.store().metrics().raw_reads((self.ready.len() - before) as u64);
         if let Err(error) = guard.check() {
-            // What was read may be out of date: nothing of it leaves.
+            // The values may be stale: withdraw the answers.
             let mut ids = self.ready.withdraw(before).into_iter();
             return ids.try_for_each(|id| self.refuse_get(id, error.clone().into()));
         }

@@ -1,13 +1,13 @@
 //! All refusals, in the words of the protocol.
 //!
-//! Below this crate a refusal is a typed error that says who must act. On the wire it is one of
-//! four things, and which one decides what a client does next:
+//! Below this crate a refusal is a typed error that says which party must act. On the wire a
+//! refusal takes one of four forms, and the form decides the client's next step:
 //!
 //! | here | on the wire | the client |
 //! | --- | --- | --- |
 //! | [`Refusal::Region`] | `region_error`, an `errorpb.Error` | refreshes its map, sends again |
 //! | [`Refusal::Key`] | `error` or `errors`, a `kvrpcpb.KeyError` | resolves, retries or gives up |
-//! | [`Refusal::Text`] | `error`, a text | hands it to its user |
+//! | [`Refusal::Text`] | `error`, a text | returns the text to the application |
 //! | [`Refusal::Call`] | a gRPC status | drops the connection |
 //!
 //! Every `errorpb.Error` has a message, because old clients print that, and at most one detail.
@@ -167,8 +167,8 @@ pub(crate) fn deadline_exceeded() -> errorpb::Error {
     }
 }
 
-/// Reads wait for so long here, which is more than the client is ready to. It compares the number
-/// with what it said, and asks another replica.
+/// The error for reads that wait longer here than the client accepts. The client compares the
+/// estimate with its threshold, and asks another replica.
 pub(crate) fn reads_wait(wait: Duration) -> errorpb::Error {
     let wait_ms = wait.as_micros().div_ceil(1_000);
     let estimated_wait_ms = u32::try_from(wait_ms).unwrap_or(u32::MAX);

@@ -33,9 +33,9 @@ pub enum FoundingError {
     /// The data are of another API version.
     #[error("the data folder holds data of API version {found}, but {asked} is asked for")]
     ApiVersion {
-        /// What it holds.
+        /// The API version of the data.
         found: &'static str,
-        /// What the configuration says.
+        /// The configured API version.
         asked: &'static str,
     },
     /// The data are of an API version that this program does not know.
@@ -94,19 +94,19 @@ pub fn system_region(
     Ok(())
 }
 
-/// The first region's bootstrap, and what it acts on.
+/// The first region's bootstrap, and the components that it acts on.
 pub struct Founding<'a> {
     /// The way to the placement driver.
     pub link: &'a PlacementLink,
     /// The way in to the store.
     pub mailbox: &'a Mailbox,
-    /// This store, as it is announced.
+    /// The store's record, as announced to the placement driver.
     pub store: metapb::Store,
 }
 
 impl Founding<'_> {
-    /// Goes through the bootstrap of the first region, or what is left of it. The region, if it is
-    /// ours, begins to exist, and its id is returned.
+    /// Runs the remaining steps of the first region's bootstrap. If the region belongs to this
+    /// store, the region is created and its id is returned.
     pub async fn run(&self, recovered: &Recovered) -> Result<Option<RegionId>, FoundingError> {
         let mut decision = FirstRegion::new(StoreId(self.store.id));
         let mut event = Event::Started { prepared: recovered.prepared.clone() };
@@ -156,7 +156,7 @@ impl Founding<'_> {
     async fn write_log(&self, batch: LogBatch) -> Result<Event, FoundingError> {
         let (send, receive) = oneshot::channel();
         let done = Box::new(move || {
-            // Whoever waits may have given up.
+            // The waiter may have given up.
             let _ = send.send(());
         });
         self.tell(ShardInput::Log(batch, done))?;

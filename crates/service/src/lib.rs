@@ -1,4 +1,4 @@
-//! What a node does with a call, and for its regions and its cluster without being asked.
+//! A node's call handling, and the background work for its regions and its cluster.
 //!
 //! ```text
 //!   a call ──> KvService ──┬─ raw ─────┬─> StoreHandle ──> Mailbox ──> the store's actors
@@ -9,9 +9,9 @@
 //! ```
 //!
 //! Two hosts run this crate: `server`, on sockets and threads, and the simulator, on a network and
-//! a clock that follow from a seed. All that differs between them is behind two seams:
+//! a clock that follow from a seed. The differences between the hosts are behind two seams:
 //!
-//! | seam | what it gives |
+//! | seam | provides |
 //! | --- | --- |
 //! | [`Runtime`] | clocks, timers, tasks, and threads that may wait for the disk |
 //! | [`Network`] | calls of other nodes |

@@ -17,7 +17,7 @@ const REQUESTS_MAX: usize = 65_536;
 pub enum StoreInput {
     /// For the shard.
     Shard(ShardInput),
-    /// From other stores. The credit is given back with the turn that takes them.
+    /// Messages from other stores. The credit is returned by the turn that takes the messages.
     Messages(Vec<RaftMessage>, OwnedSemaphorePermit),
     /// The store ends.
     Stop,

@@ -38,7 +38,7 @@ pub mod transport;
 pub mod work;
 pub mod writes;
 
-/// What the running node counts.
+/// The metrics of a running node.
 #[derive(Debug, Default)]
 pub struct Metrics {
     log_syncs: AtomicU64,
@@ -190,7 +190,7 @@ impl Metrics {
         &self.slowest
     }
 
-    /// What goes to other stores and comes from them.
+    /// Counters of the traffic to and from other stores.
     pub fn transport(&self) -> &TransportCounters {
         &self.transport
     }
@@ -263,7 +263,7 @@ impl Metrics {
         text
     }
 
-    /// What the boards of TiKV ask for.
+    /// The series that TiKV's dashboards query.
     fn series(&self) -> Vec<Series> {
         let unreachable = self.transport.unreachable.get();
         let sent = self.transport.sent.get();

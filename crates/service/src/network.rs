@@ -1,4 +1,4 @@
-//! What a node asks of other nodes.
+//! Calls from a node to other nodes.
 //!
 //! Calls are values. A server sends them over gRPC, the simulator lets them be late or lost.
 

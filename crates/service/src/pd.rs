@@ -549,7 +549,7 @@ impl Pd for PdService {
         self.write(|placement| placement.delete_global_gc_barrier(&request, time_ms), refused).await
     }
 
-    // Timestamps that others tell.
+    // Timestamps reported from outside.
 
     async fn report_min_resolved_ts(
         &self,

@@ -86,7 +86,7 @@ struct Shared {
     order_streams: orders::OrderStreams,
 }
 
-/// The right to plan and write. There is one.
+/// The exclusive right to plan and write.
 type Turn = tokio::sync::OwnedMutexGuard<()>;
 
 /// The home. Cheap to clone.
@@ -118,8 +118,8 @@ impl PlacementHost {
         self.runtime().wall_ms()
     }
 
-    /// What time it is for the placement driver here, in ms since 1970: a wall clock that is set
-    /// back does not move it. That of the wall clock, if the placement driver does not run here.
+    /// The placement driver's time, in ms since 1970, which does not go back when the wall clock is
+    /// set back. Returns the wall clock's time if the placement driver does not run here.
     pub async fn time_ms(&self) -> u64 {
         self.wait_until_loaded().await;
         let now = self.now();
@@ -179,8 +179,8 @@ impl PlacementHost {
         self.knows(enough, KNOWLEDGE_WAIT.saturating_sub(runs)).await;
     }
 
-    /// Returns when the placement driver knows enough, has left, or the time is over. What it
-    /// learns comes with reports.
+    /// Returns when the placement driver knows enough, has left, or the time is over. The placement
+    /// driver learns from reports.
     async fn knows(&self, enough: impl Fn(&Placement) -> bool, patience: Duration) {
         let lacks = || self.read(|placement| !enough(placement)) == Ok(true);
         if patience.is_zero() || !lacks() {
@@ -264,7 +264,7 @@ impl PlacementHost {
         }
     }
 
-    /// Writes what was planned in this turn and this term.
+    /// Writes the changes planned in the given turn and term.
     async fn carry_out<R>(
         &self,
         turn: Turn,

@@ -25,7 +25,7 @@ use crate::placement_host::{HostError, PlacementHost};
 
 /// A call that reached no leader is sent again after this time, about, doubled each time ...
 const RETRY_FIRST: Duration = Duration::from_millis(20);
-/// ... up to this.
+/// ... up to this maximum.
 const RETRY_MAX: Duration = Duration::from_millis(500);
 
 /// How often a node that waits for the placement driver says so.
@@ -37,21 +37,21 @@ const OF_ITS_KIND: &str = "an answer is of the kind of its call";
 /// Why a call to the placement driver failed.
 #[derive(Debug, thiserror::Error)]
 pub enum LinkError {
-    /// It said no.
+    /// The placement driver refused the call.
     #[error(transparent)]
     Refused(#[from] PlacementError),
-    /// Nobody answered in time.
+    /// The placement driver did not answer in time.
     #[error("{call}: no answer from the placement driver: {last}")]
     Unavailable {
         /// The call.
         call: &'static str,
-        /// What the last try came to.
+        /// The error of the last attempt.
         last: String,
     },
-    /// The placement driver answered, and the store here refused what follows from it.
+    /// The placement driver answered, and the local store refused the resulting change.
     #[error(transparent)]
     Region(#[from] RegionError),
-    /// Its rows cannot be read.
+    /// The placement driver's rows cannot be read.
     #[error(transparent)]
     Engine(#[from] storage::engine::EngineError),
 }
@@ -97,7 +97,7 @@ impl PlacementLink {
         Ok(answer.bootstrapped)
     }
 
-    /// AllocID, for one.
+    /// Allocates a single id with AllocID.
     pub(crate) async fn alloc_id(&self, budget: Duration) -> Result<u64, LinkError> {
         let request = pdpb::AllocIdRequest { header: self.header(), count: 1 };
         let answer = self.call(Call::AllocId(request), budget).await?;
@@ -302,7 +302,7 @@ pub fn header(cluster_id: ClusterId) -> Option<pdpb::RequestHeader> {
     Some(pdpb::RequestHeader { cluster_id: cluster_id.0, ..Default::default() })
 }
 
-/// Those of the keyspaces that are collected by themselves, and that of all others.
+/// The safe points of keyspaces with their own GC, and the shared safe point of the rest.
 fn safe_points(answer: &pdpb::GetAllKeyspacesGcStatesResponse) -> SafePoints {
     use pdpb::keyspace_scope::Keyspace;
     let mut points = SafePoints::default();

@@ -1,4 +1,4 @@
-//! What a store does while nobody writes: it turns what the engine has in memory into files.
+//! Flushes the engine's in-memory data to files while the store receives no writes.
 //!
 //! Written data stay in up to a dozen lists in memory until there is enough for a file. Reads have
 //! to look into each list, and a scan goes through all of them at once: in a file, 100 rows cost
@@ -18,7 +18,7 @@ const FILE_BYTES_MIN: u64 = 4 << 20;
 /// A store that is left alone writes less than this between two looks.
 const QUIET_BYTES: u64 = 256 << 10;
 
-/// The task that looks after it.
+/// The task that flushes an idle store.
 pub fn task(store: StoreHandle) -> Task {
     Box::pin(async move {
         let mut written = Written::default();
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn data_become_files_once_nobody_writes() {
+    fn data_are_flushed_once_writes_stop() {
         const MIB: u64 = 1 << 20;
         let mut written = Written::default();
         let looks = [1, 1, 9, 20, 7, 7, 1, 1].map(|mib| written.is_quiet(mib * MIB));

@@ -56,9 +56,9 @@ pub(crate) struct RawService {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Target {
     pub(crate) header: RequestHeader,
-    /// Who may answer, if it is a read.
+    /// The replicas that may serve a read.
     pub(crate) from: ReadFrom,
-    /// When it came.
+    /// Arrival time of the request.
     pub(crate) began: Instant,
     /// When the client stops waiting.
     pub(crate) deadline: Option<Instant>,
@@ -75,7 +75,7 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    /// What the context of a request that came at `began` asks for.
+    /// Builds the target from the context of a request that arrived at `began`.
     pub(crate) fn new(context: &Context, from: ReadFrom, began: Instant) -> Self {
         let wait_ms = context.max_execution_duration_ms;
         let deadline = (wait_ms != 0).then(|| began + Duration::from_millis(wait_ms));
@@ -154,7 +154,7 @@ impl RawService {
             self.store.metrics().raw_reads(requests.len() as u64);
             return found.into_iter().map(|value| Ok(replies::value(value))).collect();
         }
-        // One of them, or the region, has a reason of its own, which each finds by itself.
+        // A get or the region failed. Run the gets separately, to give each its own result.
         let mut answers = Vec::with_capacity(requests.len());
         for request in requests {
             answers.push(self.get(request).await);
@@ -552,7 +552,7 @@ pub(crate) async fn on_pool<T: Send + 'static>(
     store.runtime().block(work).await.unwrap_or_else(|| Err(not_finished()))
 }
 
-/// Runs `work` to its end even if nobody waits for it any more.
+/// Runs `work` to its end even if the caller stops waiting.
 async fn to_the_end<T: Send + 'static>(
     store: &StoreHandle,
     work: impl Future<Output = Result<T, Refusal>> + Send + 'static,

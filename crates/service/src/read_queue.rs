@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_read_waits_as_long_as_the_one_whose_turn_is_next() {
+    async fn the_estimated_wait_is_the_wait_of_the_next_queued_read() {
         let queue = new_queue();
         assert_eq!(queue.wait(), Duration::ZERO, "nobody waits");
         let start = queue.0.runtime.now();

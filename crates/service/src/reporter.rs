@@ -64,7 +64,7 @@ pub type DiskSpace = Arc<dyn Fn() -> (u64, u64) + Send + Sync>;
 #[derive(Clone)]
 pub struct Reporter {
     link: PlacementLink,
-    /// This store, as it is announced.
+    /// The store's record, as announced to the placement driver.
     store: metapb::Store,
     disk_space: DiskSpace,
     /// Whether the node is about to stop: the placement driver gives it nothing to lead then.
@@ -72,7 +72,7 @@ pub struct Reporter {
 }
 
 impl Reporter {
-    /// A reporter of `store`, which is this one as it is announced.
+    /// Creates a reporter; `store` is the local store's record, as announced.
     pub fn new(link: PlacementLink, store: metapb::Store, disk_space: DiskSpace) -> Self {
         Self { link, store, disk_space, stopping: watch::Sender::new(false) }
     }
@@ -187,7 +187,7 @@ struct Stores {
     again: Arc<Notify>,
     /// Tells that another placement driver has begun.
     hurry: Arc<Notify>,
-    /// What the last answer said of regions that cannot decide.
+    /// The recovery plan in the last response, for regions without a quorum.
     rescue: Option<pdpb::RecoveryPlan>,
 }
 
@@ -236,7 +236,7 @@ impl Stores {
                 }
                 false => retry.pause(),
             };
-            // Whichever comes first.
+            // Wait for the timer or a notification.
             tokio::select! {
                 biased;
                 () = self.reporter.link.host().store().runtime().sleep(wait) => {}

@@ -1,4 +1,4 @@
-//! What runs a node's work: its clocks, timers, tasks, and threads that may wait for the disk.
+//! The runtime of a node: clocks, timers, tasks, and threads that may wait for the disk.
 //!
 //! This crate takes all of these from a [`Runtime`] and from nowhere else. A server's is tokio; the
 //! simulator has one for each of its nodes, on simulated time.
@@ -18,7 +18,7 @@ use crate::clock::Clock;
 /// Work for the host to run: it does nothing before, and ends when it is dropped.
 pub type Task = BoxFuture<'static, ()>;
 
-/// What a part of the node that cannot go on tells the node.
+/// Callback by which a component reports a fatal error to the node.
 pub type OnFatal = Arc<dyn Fn(String) + Send + Sync>;
 
 /// The processors that a simulated machine has.
@@ -43,13 +43,13 @@ pub trait SimulatedMachine: Send + Sync {
     /// Milliseconds since 1970 by the wall clock.
     fn wall_ms(&self) -> u64;
 
-    /// What timestamps show at the time `time_ms`: they may go in steps, as with a coarse clock.
+    /// The physical part of timestamps at `time_ms`; may advance in steps, as with a coarse clock.
     fn stamp_ms(&self, time_ms: u64) -> u64;
 
     /// Returns after this time.
     fn sleep(&self, time: Duration) -> Task;
 
-    /// Runs a task beside all others.
+    /// Spawns a concurrent task.
     fn spawn(&self, task: Task);
 
     /// Runs `work` on a thread that may wait for the disk.
@@ -89,7 +89,7 @@ impl Runtime {
         self.wall_ms() / 1000
     }
 
-    /// What timestamps show at the time `time_ms`.
+    /// The physical part of timestamps at `time_ms`.
     pub(crate) fn stamp_ms(&self, time_ms: u64) -> u64 {
         match &self.0 {
             Kind::Tokio(..) => time_ms,
@@ -133,7 +133,7 @@ impl Runtime {
         }
     }
 
-    /// Runs a task beside all others. May be called on any thread.
+    /// Spawns a concurrent task. May be called on any thread.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         match &self.0 {
             Kind::Tokio(handle, _) => drop(handle.spawn(task)),
@@ -180,12 +180,12 @@ pub(crate) struct Tasks {
 }
 
 impl Tasks {
-    /// For an owner that keeps this.
+    /// Creates a task set whose tasks run as long as the owner keeps the set.
     pub(crate) fn new(runtime: Runtime) -> Self {
         Self { runtime, owner: watch::Sender::new(()) }
     }
 
-    /// Runs a task beside all others.
+    /// Spawns a concurrent task.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let mut owner = self.owner.subscribe();
         self.runtime.spawn(async move {

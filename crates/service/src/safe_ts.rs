@@ -103,15 +103,15 @@ impl SafeTs {
     }
 }
 
-/// What the regions led here claim, and how far `ts` is lowered in each of them for its locks. A
-/// region in which nothing is safe does not claim.
+/// The claims of the regions led here, each with `ts` lowered below the region's oldest lock. A
+/// region without a safe timestamp makes no claim.
 fn claim(
     store: &StoreHandle,
     txn: &TxnService,
     ts: TimeStamp,
 ) -> Result<Vec<(OpenClaim, TimeStamp)>, EngineError> {
-    // In this order: what is not shown in memory any more is in the snapshot. All of it
-    // after the timestamp was taken: that is what makes it safe.
+    // The order matters: a lock that is no longer in memory is in the snapshot. Both steps come
+    // after the timestamp was taken, which makes the timestamp safe.
     let ts = txn.close_up_to(ts);
     let snapshot = store.engine().snapshot();
     let claims = store.views().claims(&*snapshot)?;
@@ -145,7 +145,7 @@ fn claim_to_proto(claim: &LeaderClaim) -> kvrpcpb::LeaderInfo {
     }
 }
 
-/// One that names no epoch agrees with nothing.
+/// A claim without an epoch matches no region.
 fn claim_from_proto(info: &kvrpcpb::LeaderInfo) -> LeaderClaim {
     let epoch = info.region_epoch.as_ref().map_or_else(Epoch::default, proto::epoch_from_proto);
     let read = info.read_state.unwrap_or_default();

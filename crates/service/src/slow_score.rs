@@ -24,7 +24,7 @@ const SLOW_SHARE_MAX: f64 = 0.1;
 /// Rounds without a slow write that bring the score from 100 down to 1: five minutes.
 const ROUNDS_TO_RECOVER: u32 = 100;
 
-/// Measures one writer. Time is an argument.
+/// Measures a writer's slowness. The caller passes in the time.
 #[derive(Debug)]
 pub(crate) struct SlowScore {
     score: f64,
@@ -76,7 +76,7 @@ impl SlowScore {
         self.round = self.round.max(now - ROUND * (ROUNDS_TO_RECOVER + 1));
         while now.since(self.round) >= ROUND {
             self.round = self.round + ROUND;
-            // A write that hangs is slow in each round that it lasts.
+            // A hanging write counts as slow in every round until it ends.
             if let Some(began) = self.writing.filter(|began| *began < self.round) {
                 let so_far = self.round.since(began);
                 if so_far >= SLOW_WRITE {

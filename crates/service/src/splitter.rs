@@ -32,7 +32,7 @@ const STEP_KEYS_MAX: usize = 1_024;
 /// Splits by size or load that are under way at once.
 const SPLITS_MAX: usize = 16;
 
-/// Such splits that wait. Beyond that they are dropped: the region is looked at again.
+/// Capacity of the split queue. Further splits are dropped; the region is checked again later.
 const WAITING_MAX: usize = 1_024;
 
 /// How long, and how often, the splitter looks whether the store knows the new regions.
@@ -44,7 +44,7 @@ const KNOWN_LOOK_INTERVAL: Duration = Duration::from_millis(1);
 pub(crate) struct Splitter(mpsc::Sender<SplitWanted>);
 
 impl Splitter {
-    /// With the task that fulfils them.
+    /// Also returns the task that performs the splits.
     pub(crate) fn new(link: PlacementLink) -> (Self, Task) {
         let (sender, wanted) = mpsc::channel(WAITING_MAX);
         (Self(sender), Box::pin(run(link, wanted)))
@@ -123,8 +123,8 @@ async fn known_here(link: &PlacementLink, version: u64, births: &[Region]) {
     }
 }
 
-/// Cuts a region that is led here into two of about the same size. Returns both, or the one if it
-/// cannot be cut.
+/// Splits a region led here into two of about the same size. Returns the two halves, or the
+/// original region if no split is possible.
 pub(crate) async fn halve_region(
     link: &PlacementLink,
     region: &Arc<Region>,

@@ -40,11 +40,11 @@ pub enum StartUpError {
     Placement(#[from] LinkError),
 }
 
-/// What is left to do once the store's actors run.
+/// The start-up steps that remain once the store's actors run.
 pub struct StartUp {
     /// The way to the placement driver.
     pub link: PlacementLink,
-    /// This store, as it is announced.
+    /// The store's record, as announced to the placement driver.
     pub record: metapb::Store,
     /// The store has just joined.
     pub joins: bool,

@@ -71,17 +71,17 @@ pub struct StoreParts {
     pub cluster_id: ClusterId,
     /// The mode of its raw data.
     pub api_version: ApiVersion,
-    /// All its data.
+    /// The engine with the store's data.
     pub engine: Arc<dyn Engine>,
-    /// What is known of safe points.
+    /// The safe points known to the store.
     pub gc: Gc,
-    /// What the store's actors tell about its regions.
+    /// The region views that the store's actors publish.
     pub views: Arc<RegionViews>,
     /// The way in to these actors.
     pub mailbox: Mailbox,
     /// The same folder that the threads have.
     pub snapshots: SnapshotFolder,
-    /// What runs the node's work.
+    /// The node's runtime.
     pub runtime: Runtime,
     /// The node's counters.
     pub metrics: Arc<Metrics>,
@@ -131,12 +131,12 @@ impl StoreHandle {
         &self.0.parts.engine
     }
 
-    /// What is known of safe points, and what collects.
+    /// The known safe points and the garbage collector.
     pub fn gc(&self) -> &Gc {
         &self.0.parts.gc
     }
 
-    /// The way in for what other stores send.
+    /// The mailbox for messages from other stores.
     pub fn mailbox(&self) -> &Mailbox {
         &self.0.parts.mailbox
     }
@@ -296,7 +296,7 @@ fn writes_data(input: &ShardInput) -> bool {
 
 /// A reply that goes to the other end of `send`.
 pub(crate) fn reply_into(send: oneshot::Sender<WriteResult>) -> ReplyTo {
-    // Whoever waited may have gone away; then nobody needs the answer.
+    // The caller may have gone away, and then the answer is not needed.
     ReplyTo::new(move |result| drop(send.send(result)))
 }
 

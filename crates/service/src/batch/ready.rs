@@ -1,4 +1,4 @@
-//! Answers of one stream that wait for their message.
+//! A stream's answers, queued for the next message.
 
 use std::collections::VecDeque;
 

@@ -69,7 +69,7 @@ fn each_region_error_has_a_message_and_one_detail() {
 }
 
 #[test]
-fn details_carry_what_clients_act_on() {
+fn error_details_carry_the_fields_that_clients_act_on() {
     let leader = Peer::voter(PeerId(9), StoreId(3));
     let error = RegionError::NotLeader { region: RegionId(2), leader: Some(leader) };
     let detail = region_error(&error).not_leader.expect("set");

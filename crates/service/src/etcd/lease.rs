@@ -1,4 +1,4 @@
-//! `etcdserverpb.Lease`: keys that go away when nobody renews their lease.
+//! `etcdserverpb.Lease`: keys that are deleted when their lease is not renewed.
 //!
 //! A stream of renewals stays at the node that the client came to, which renews each lease where
 //! the placement driver runs. Some clients do not come again when such a stream ends, and their
@@ -26,7 +26,7 @@ use super::status::{of_host, stopped, unled};
 /// A call waits so long for a leader.
 pub const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A call that waits for one looks this often.
+/// Interval at which a waiting call checks for a leader.
 pub const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Etcd {
@@ -127,7 +127,7 @@ impl Lease for Etcd {
             requests: request.into_inner(),
             closed: self.closed.clone(),
         };
-        // `None`: nothing follows.
+        // The state `None` ends the stream.
         let answers = stream::unfold(Some(renewing), |state| async move {
             let mut renewing = state?;
             let answer = renewing.next().await?;

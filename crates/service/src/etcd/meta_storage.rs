@@ -4,7 +4,7 @@
 //! and for the settings of resource control. They wait until the call is answered.
 //!
 //! Only the leader of the placement driver answers; other nodes refuse with `not leader`, as the
-//! other services of the placement driver do. What etcd refuses travels in the header.
+//! other services of the placement driver do. Errors of etcd are returned in the header.
 
 use std::future::ready;
 
@@ -41,7 +41,7 @@ impl Etcd {
         self.meta_header(0, Some(error))
     }
 
-    /// Writes. What etcd refuses is the inner error.
+    /// Performs a write. The inner error is a refusal by etcd.
     async fn meta_write(&self, write: EtcdWrite) -> Result<Result<EtcdReply, EtcdError>, Status> {
         match self.desk.write(write).await {
             Ok(reply) => Ok(Ok(reply)),
@@ -50,7 +50,7 @@ impl Etcd {
         }
     }
 
-    /// What a watch is told, in these messages. `None`: nothing that they can say.
+    /// Converts an etcd watch response to this API. `None` if the API cannot express the response.
     fn meta_told(&self, told: WatchResponse, start_revision: i64) -> Option<wire::WatchResponse> {
         let revision = told.header.as_ref().map_or(0, |header| header.revision);
         let compact_revision = told.compact_revision;

@@ -13,8 +13,8 @@
 //! Unlike the calls of [`crate::pd`], these are passed on: a client of etcd takes any member for as
 //! good as any other, and never looks for the leader.
 //!
-//! What the words mean is the placement driver's (`placement::etcd`); here they get headers and
-//! gRPC's codes. Where to start: [`add`], then `kv`.
+//! The placement driver implements the semantics (`placement::etcd`); this module adds headers and
+//! gRPC status codes. Where to start: [`add`], then `kv`.
 
 mod auth;
 mod cluster;
@@ -57,14 +57,14 @@ use crate::runtime::Runtime;
 /// was.
 const COMPATIBLE_ETCD: &str = "3.5.13";
 
-/// The largest message that is read; what the rules allow is smaller and gets an answer in etcd's
-/// words.
+/// Maximum size of a received message. The etcd rules set a smaller limit, and a request above that
+/// limit gets etcd's error text.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 20;
 
 /// The rows of etcd's keys and leases: from the first on, up to the second.
 const ROWS: (&[u8], &[u8]) = (b"etcd/", b"etcd0");
 
-/// What every service here has.
+/// State shared by the etcd services.
 #[derive(Clone)]
 pub struct Etcd {
     desk: EtcdDesk,
@@ -117,7 +117,7 @@ impl Etcd {
         rows(&**self.desk.host().store().engine(), &KeyRange::new(ROWS.0, ROWS.1))
     }
 
-    /// What those rows say, at a node that does not lead.
+    /// The etcd keys in the local replica's rows, for a node that does not lead.
     fn replica(&self) -> Result<EtcdKeys, HostError> {
         let host = self.desk.host();
         let view = || host.store().views().get(RegionId::SYSTEM).ok_or(NotPlacementLeader);

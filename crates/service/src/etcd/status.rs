@@ -15,7 +15,7 @@ pub fn leader_changed() -> Status {
     Status::unavailable("etcdserver: leader changed")
 }
 
-/// Nobody is known to lead. Some clients do not come again after this one.
+/// No leader is known. Some clients do not retry after this status.
 pub(super) fn no_leader() -> Status {
     Status::unavailable("etcdserver: no leader")
 }

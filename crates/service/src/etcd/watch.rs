@@ -33,7 +33,7 @@ impl Watch for Etcd {
 }
 
 impl Etcd {
-    /// What a single watch is told, until it is cancelled or an error ends it.
+    /// The responses of a single watch, until the watch is cancelled or fails.
     pub(crate) fn watch_one(
         &self,
         create: WatchCreateRequest,
@@ -69,7 +69,7 @@ struct Watching {
 
 impl Watching {
     fn answers(self) -> impl Stream<Item = Result<WatchResponse, Status>> + Send {
-        // `None`: nothing follows.
+        // The state `None` ends the stream.
         stream::unfold(Some(self), |state| async move {
             let mut watching = state?;
             let answer = watching.next().await?;

@@ -1,4 +1,4 @@
-//! UnsafeDestroyRange: everything in a range goes from this store, whatever its regions.
+//! UnsafeDestroyRange: deletes a range's data from the store, regardless of regions.
 
 use base::KeyRange;
 use storage::engine::{Cf, Engine, EngineError, WriteBatch};

@@ -18,7 +18,7 @@ const PLACEMENT_BUDGET: Duration = Duration::from_secs(2);
 /// A store must answer within this time. Locks of a large transaction take long to resolve.
 const STORE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The link. It has the calls that end transactions, and no others.
+/// A link that supports only the calls for ending transactions.
 pub(crate) struct NodeLink {
     placement: PlacementLink,
     txn: TxnService,

@@ -9,9 +9,9 @@
 //!   where the placement driver runs, and no client moves safe points: `rounds` does
 //! ```
 //!
-//! What garbage is and why each replica may drop it by itself is on the page of `txn::gc`. One rule
-//! binds the threads of a node: a step of a sweep reads the engine and deletes what it found, and
-//! must not have a region's data replaced in between. Whoever replaces or removes the data of
+//! `txn::gc` defines garbage and explains why each replica may drop it independently. The threads
+//! of a node follow one rule: a sweep step reads the engine and then deletes the garbage found, and
+//! a region's data must not be replaced in between. Code that replaces or removes the data of
 //! ranges holds [`Gc::replacing`], and so does a step.
 
 mod destroy;
@@ -44,7 +44,7 @@ pub use sweeper::Sweeper;
 /// Tasks that wait for the "gc" thread.
 const TASKS_MAX: usize = 1_024;
 
-/// What the "gc" thread is asked.
+/// A request to the "gc" thread.
 #[derive(Debug)]
 pub enum GcTask {
     /// Safe points have moved: look at all regions.
@@ -71,7 +71,7 @@ fn refused(error: Abort) -> Refusal {
     KeyError::Abort(error).into()
 }
 
-/// What the parts of a node share about GC. Cheap to clone.
+/// GC state shared by the parts of a node. Cheap to clone.
 #[derive(Clone)]
 pub struct Gc {
     state: Arc<GcState>,
@@ -99,7 +99,7 @@ impl Gc {
         }
     }
 
-    /// What the store knows of safe points.
+    /// The safe points known to the store.
     pub fn state(&self) -> &GcState {
         &self.state
     }

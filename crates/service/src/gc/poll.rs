@@ -15,7 +15,7 @@ const BUDGET: Duration = Duration::from_secs(2);
 /// Between two tries while there is no answer.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// What asks.
+/// The task that polls for safe points.
 pub(crate) struct Poll {
     pub(crate) link: PlacementLink,
     pub(crate) gc: Gc,

@@ -39,7 +39,7 @@ enum RoundError {
     Locks(#[from] ClientError),
 }
 
-/// What goes through rounds.
+/// The task that runs GC rounds.
 pub(crate) struct Rounds {
     host: PlacementHost,
     /// `None` if there are no transactions.

@@ -27,7 +27,7 @@ const STEP_RECORDS: u64 = 4_096;
 
 /// A step is followed by a rest of so many times the processor time that it took ...
 const REST_FACTOR: u32 = 4;
-/// ... or of this one if half of what it saw was garbage.
+/// ... or by this factor if half of the records seen were garbage.
 const REST_FACTOR_BUSY: u32 = 1;
 
 /// A region is swept when one in so many of its records is garbage: a sweep reads all of them ...
@@ -45,9 +45,9 @@ const COMPACT_DEAD_SHARE: u64 = 4;
 
 /// Where the thread works.
 pub struct Sweeper {
-    /// What it collects by, and what it is asked.
+    /// The safe points and the thread's requests.
     pub gc: Gc,
-    /// Where it collects.
+    /// The engine to sweep.
     pub engine: Arc<dyn Engine>,
     /// The regions.
     pub views: Arc<RegionViews>,
@@ -55,13 +55,13 @@ pub struct Sweeper {
     pub clock: Clock,
     /// Told where much is gone.
     pub mailbox: Mailbox,
-    /// What the calling thread has had of the processors. Waiting for one does not count.
+    /// Processor time used by the calling thread, excluding time spent waiting for a processor.
     pub processor_time: fn() -> Duration,
     /// Told if the engine fails.
     pub on_fatal: OnFatal,
 }
 
-/// What the thread knows from before.
+/// State that the thread keeps between sweeps.
 #[derive(Default)]
 struct Memory {
     regions: BTreeMap<RegionId, Swept>,
@@ -104,7 +104,7 @@ impl Swept {
     }
 }
 
-/// What to do next.
+/// The sweeper's next action.
 enum Then {
     GoOn,
     Stop,

@@ -1,9 +1,9 @@
 //! `Download`: the part of a backup's file that belongs to a region becomes a file of this store,
 //! ready to be taken in.
 //!
-//! RocksDB can read a file of others only as a part of a database. So it is taken into an empty one
-//! for that time, in a folder beside the files of imports. What it cannot unpack is read by
-//! `packed`.
+//! RocksDB can read an external file only as a part of a database. So the file is ingested into a
+//! temporary empty database, in a folder beside the files of imports. A file that RocksDB cannot
+//! decompress is read by `packed`.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -183,8 +183,8 @@ impl ImportService {
     }
 }
 
-/// Writes what the region takes of the file at `from`. `None` if that is nothing. Also returns the
-/// number of keys.
+/// Writes the region's part of the file at `from`, and also returns the number of keys. `None` if
+/// the part is empty.
 fn copy(
     engine: &dyn Engine,
     from: &Path,

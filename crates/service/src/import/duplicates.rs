@@ -44,7 +44,7 @@ impl ImportService {
             Err(refusal) => {
                 let region_error = Some(error_of(refusal)?);
                 let refused = Answer { region_error, ..Answer::default() };
-                // There is room for it, and somebody who reads.
+                // The channel has room, and the receiver is still alive.
                 let _ = send.send(Ok(refused)).await;
             }
         }
@@ -82,7 +82,7 @@ struct Search {
 }
 
 impl Search {
-    /// Sends what it finds, until nobody reads it any more.
+    /// Sends the duplicates found, until the receiver is dropped.
     fn run(&mut self, answers: &mpsc::Sender<Result<Answer, Status>>) {
         let mut pairs = Vec::new();
         let outcome = self.find(&mut pairs, |pairs| {

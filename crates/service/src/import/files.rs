@@ -33,7 +33,7 @@ const NO_ROOM: &str = "DiskSpaceNotEnough";
 const TOO_OLD: &str = "RequestTooOld";
 const TOO_NEW: &str = "RequestTooNew";
 
-/// What a message of either call says.
+/// The content of a `Write` or `RawWrite` message.
 pub(super) enum Chunk {
     /// Which files are to be made, and by what kind of program.
     Meta(wire::SstMeta, u64),
@@ -50,7 +50,7 @@ pub(super) struct Batch {
     pairs: Vec<wire::Pair>,
 }
 
-/// What a message of `Write` says.
+/// Decodes a `Write` message.
 pub(super) fn read_write(request: wire::WriteRequest) -> Option<Chunk> {
     Some(match request.chunk? {
         write_request::Chunk::Meta(meta) => {
@@ -62,7 +62,7 @@ pub(super) fn read_write(request: wire::WriteRequest) -> Option<Chunk> {
     })
 }
 
-/// What a message of `RawWrite` says.
+/// Decodes a `RawWrite` message.
 pub(super) fn read_raw_write(request: wire::RawWriteRequest) -> Option<Chunk> {
     Some(match request.chunk? {
         raw_write_request::Chunk::Meta(meta) => Chunk::Meta(meta, 0),
@@ -252,7 +252,7 @@ impl Maker {
         Ok(())
     }
 
-    /// None if nothing was added.
+    /// Finishes the files. The result is empty if no pair was added.
     fn finish(mut self) -> Result<Vec<ImportedFile>, Status> {
         let Some(last) = self.last.take() else { return Ok(Vec::new()) };
         self.file.last = match self.form {

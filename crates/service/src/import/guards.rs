@@ -1,4 +1,4 @@
-//! What operators set for all imports of this store: how fast files come in, and a pause.
+//! Operator settings for a store's imports: a speed limit and a pause.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -14,17 +14,17 @@ use tonic::Status;
 use super::{ImportService, Shared};
 use crate::errors::{self, Refusal, check_cluster};
 
-/// Another store says within this time whether it has its files.
+/// Timeout for asking another store whether the files are there.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Files that one call takes in; another call for them is refused meanwhile.
+/// A call's claim on the files being ingested; other calls for the files are refused meanwhile.
 struct Claim {
     shared: Arc<Shared>,
     ids: Vec<[u8; 16]>,
 }
 
 impl Claim {
-    /// `None` if another call has one of them.
+    /// `None` if another call has claimed any of the files.
     fn of(shared: &Arc<Shared>, files: &[ImportedFile]) -> Option<Self> {
         let mut ids: Vec<_> = files.iter().map(|file| file.id).collect();
         ids.sort_unstable();
@@ -119,7 +119,7 @@ impl ImportService {
         };
         let known = self.shared.folder.newest(&files);
         let outcome = store.ask(import).await;
-        // Also if nobody knows what became of it.
+        // Record the import even if the outcome is unknown.
         let engine = store.engine().clone();
         let newest = match known {
             Some(newest) => newest,

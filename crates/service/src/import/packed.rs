@@ -21,13 +21,13 @@ const FOOTER: usize = 53;
 const MAGIC: u64 = 0x88e2_41b7_85f4_cff7;
 const VERSIONS: std::ops::RangeInclusive<u32> = 2..=5;
 
-/// Behind each block.
+/// Bytes of the trailer after a block.
 const TRAILER: usize = 5;
 
 /// Blocks of others are some KiB large, and grow no more than this.
 const BLOCK_MAX: u64 = 64 << 20;
 
-/// What this reader does not know is left to RocksDB, which names it.
+/// Compression types. An unknown type is left to RocksDB, which names the type in its error.
 const UNPACKED: u8 = 0;
 const ZSTD: u8 = 7;
 

@@ -21,7 +21,7 @@ pub(super) struct Rewrite {
     end_is_out: bool,
 }
 
-/// What the file's keys are.
+/// The format of the file's keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Form {
     /// Encoded keys and timestamps; prefixes plain or not.
@@ -69,8 +69,8 @@ impl Rewrite {
         Ok(Self { rule, cf, form, start, end, end_is_out: sst.end_key_exclusive })
     }
 
-    /// What becomes of an entry, whose key comes without the engine's own prefix. `None` if the
-    /// region does not take the entry.
+    /// Rewrites an entry, whose key comes without the engine's own prefix. `None` if the region
+    /// does not take the entry.
     pub(super) fn apply(&self, key: &[u8], value: &[u8]) -> Result<Option<Entry>, String> {
         let is_behind = !self.end.is_empty()
             && (key > &self.end[..] || (self.end_is_out && key == &self.end[..]));

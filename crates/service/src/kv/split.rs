@@ -1,8 +1,8 @@
 //! `SplitRegion`: a client wants a region cut at keys of its choice.
 //!
-//! Keys are the user's own. They may come in any order and more than once; those at which the
-//! region begins already are left out. What follows from the request is as in TiKV: an empty key,
-//! or none that is left, is refused with a text, a key outside as `KeyNotInRegion`.
+//! The keys are user keys, in any order and possibly repeated; a key at which the region already
+//! begins is skipped. Errors are as in TiKV: an empty key, or no remaining key, is refused with a
+//! text, and a key outside the region with `KeyNotInRegion`.
 
 use std::sync::Arc;
 

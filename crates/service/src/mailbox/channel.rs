@@ -35,12 +35,12 @@ struct Waiting<T> {
     is_gone: bool,
 }
 
-/// What wakes a thread.
+/// Selects the messages that wake a sleeping thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sleep {
-    /// Whatever comes.
+    /// Wake for any message.
     Lightly,
-    /// What is sent, not what is left.
+    /// Wake for messages from `send`, but not from `leave`.
     Deeply,
 }
 
@@ -171,7 +171,7 @@ impl<T> Drop for Taker<T> {
         let mut waiting = self.shared.lock();
         waiting.is_gone = true;
         let lost = std::mem::take(&mut waiting.items);
-        // Whoever waits for an answer learns that there will be none; not under the lock.
+        // Dropping the messages tells waiters that no answer will come. Drop outside the lock.
         drop(waiting);
         drop(lost);
     }
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn all_is_taken_in_order_up_to_a_number() {
+    fn messages_are_taken_in_order_up_to_a_limit() {
         let (sender, taker) = channel();
         (0..5).for_each(|number| sender.send(number).expect("there is a taker"));
         sender.leave(5).expect("there is a taker");
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_wakes_who_sleeps_lightly_and_waits_for_who_does_not() {
+    fn a_left_message_wakes_a_light_sleeper_but_not_a_deep_sleeper() {
         let (sender, taker) = channel();
         thread::scope(|scope| {
             let sleeper = scope.spawn(|| {

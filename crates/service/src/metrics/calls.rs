@@ -41,8 +41,8 @@ impl Method {
         Self::named(name_of(command)?)
     }
 
-    /// What a request to this method is about. `begun` is the first that came of it on the wire:
-    /// a message that is longer tells nothing, and neither does a compressed one.
+    /// The target of a request to this method. `begun` is the first piece of the request on the
+    /// wire: the result is `None` if the message is longer than the piece, or compressed.
     fn target(self, begun: &[u8]) -> Option<Target> {
         self.in_batch::<Request>(begun)?.cmd.as_ref().map(Target::of)
     }
@@ -145,7 +145,7 @@ const WRITES: [&str; 11] = [
     "txn_heart_beat",
 ];
 
-/// What TiKV's storage layer calls the command of a method, if it has one.
+/// The name of a method's command in TiKV's storage layer, if there is such a command.
 fn command_label(method: &str) -> Option<String> {
     let label = match method {
         "kv_pessimistic_lock" => "acquire_pessimistic_lock",
@@ -192,7 +192,7 @@ impl Metrics {
 pub(crate) struct Awaited(HashMap<u64, (Method, Instant, Target)>);
 
 impl Awaited {
-    /// These came now.
+    /// Records the arrival of a batch's requests.
     pub fn begin(&mut self, batch: &BatchCommandsRequest, now: Instant) {
         for (id, request) in batch.request_ids.iter().zip(&batch.requests) {
             let Some(command) = &request.cmd else { continue };
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_by_itself_is_known_by_what_came_first_of_it() {
+    fn the_target_of_an_unbatched_call_is_read_from_its_first_bytes() {
         let context = Some(Context { region_id: 7, ..Default::default() });
         let request = GetRequest { context, key: "a".into(), ..Default::default() };
         let expected = Target::of(&Command::Get(request.clone()));

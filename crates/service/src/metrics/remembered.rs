@@ -10,7 +10,7 @@ use base::{Instant, RegionId};
 use super::Metrics;
 use super::slow::Spent;
 
-/// What took less is not remembered.
+/// Threshold below which a duration is not remembered.
 const SLOW: Duration = Duration::from_millis(5);
 
 /// How much is remembered.

@@ -1,4 +1,4 @@
-//! What the usual boards of TiKV count beside the durations of `work`: waits between the store's
+//! Metrics of TiKV's usual dashboards besides the durations of `work`: waits between the store's
 //! threads, changes of regions, stages of commands, steps of plans.
 
 use std::collections::BTreeMap;
@@ -54,17 +54,17 @@ const STAGES: [&str; 8] = [
 /// A stage of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// It came.
+    /// The command arrived.
     New = 0,
-    /// It holds its latches, and has data to look at.
+    /// The command holds its latches, and has data to read.
     Started = 1,
-    /// It was refused before it ran.
+    /// The command was refused before running.
     Refused = 2,
-    /// It waits for the lock of another transaction.
+    /// The command waits for the lock of another transaction.
     WaitsForLock = 3,
-    /// It was answered without a write.
+    /// The command was answered without a write.
     Read = 4,
-    /// Its writes were proposed.
+    /// The command's writes were proposed.
     Writes = 5,
     /// They are in the engine.
     Written = 6,

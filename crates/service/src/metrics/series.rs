@@ -13,7 +13,7 @@ use prometheus_client::registry::Registry;
 /// Names and values.
 pub type Labels = Vec<(&'static str, String)>;
 
-/// All values of one name.
+/// The values of a metric name.
 #[derive(Debug)]
 pub struct Series {
     name: &'static str,
@@ -116,7 +116,7 @@ impl Collector for Series {
     }
 }
 
-/// Writes each value, with its labels if it has some.
+/// Writes the values, with their labels if present.
 fn each<V>(
     all: &mut MetricEncoder<'_>,
     values: &[(Labels, V)],

@@ -88,7 +88,7 @@ impl SlowLog {
     }
 }
 
-/// What a request was about.
+/// The region and key that a request addressed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Target {
     /// The region, 0 if it is not known.
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_slow_until_somebody_says_what_is() {
+    fn no_call_is_slow_until_a_threshold_is_set() {
         let log = SlowLog::default();
         assert!(!log.is_slow(Duration::from_secs(3_600)));
         log.tell_from(Duration::from_secs(1));

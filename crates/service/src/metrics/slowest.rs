@@ -17,7 +17,7 @@ const KEPT: usize = 8;
 const MINUTES: usize = 10;
 const MINUTE_NS: u64 = 60_000_000_000;
 
-/// What took less is not worth a look.
+/// Faster calls are not recorded.
 const LEAST: Duration = Duration::from_millis(5);
 
 /// The slowest requests. Most requests are told apart by two numbers, without the lock.
@@ -108,7 +108,7 @@ mod tests {
         }
         assert_eq!(kept(&slowest, 2), [90, 80, 70, 60, 50, 40, 30, 20]);
         assert!(!slowest.wants(Duration::from_millis(20), Instant(2_000_000_000)));
-        // What is not much in one minute may be the most of the next.
+        // A call that is fast for one minute may be the slowest of the next minute.
         add(&slowest, 7, 61);
         assert_eq!(kept(&slowest, 62).last(), Some(&7));
         add(&slowest, 8, 62);

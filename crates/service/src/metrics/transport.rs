@@ -1,4 +1,4 @@
-//! What the transport counts.
+//! The transport's counters.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub struct TransportCounters {
     /// Raft messages that were handed to a connection.
     pub sent: Counter,
-    /// Their size, about.
+    /// Approximate size of the sent messages.
     pub sent_bytes: Counter,
     /// Raft messages that were dropped: the queue was full, or the way to their store broken.
     pub dropped: Counter,
@@ -15,11 +15,11 @@ pub struct TransportCounters {
     pub unreachable: Counter,
     /// Raft messages from other stores.
     pub received: Counter,
-    /// Their size, about.
+    /// Approximate size of the received messages.
     pub received_bytes: Counter,
     /// Messages that were thrown away because they make no sense.
     pub refused: Counter,
-    /// Snapshots that arrived at another store.
+    /// Snapshots delivered to another store.
     pub snapshots_sent: Counter,
     /// Snapshots that did not.
     pub snapshots_lost: Counter,
@@ -34,7 +34,7 @@ pub struct TransportCounters {
 pub struct Counter(AtomicU64);
 
 impl Counter {
-    /// Adds to it.
+    /// Increases the counter by `count`.
     pub fn add(&self, count: usize) {
         self.0.fetch_add(count as u64, Ordering::Relaxed);
     }

@@ -13,7 +13,7 @@ use super::series::{Amounts, Durations, Labels, Series};
 use super::writes::Steps;
 use super::{Metrics, add, get, set};
 
-/// What the boards call the outcomes of requests.
+/// The dashboards' labels for the outcomes of requests.
 const OUTCOMES: [&str; 8] = [
     "success",
     "err_not_leader",
@@ -28,10 +28,10 @@ const OUTCOMES: [&str; 8] = [
 /// The place of those that were refused for want of room.
 const BUSY: usize = 4;
 
-/// What the boards call the answers to heartbeats: the first has no order in it.
+/// The dashboards' labels for heartbeat responses; the first label means no order.
 const ORDERS: [&str; 5] = ["noop", "change peer", "transfer leader", "split region", "merge"];
 
-/// What the coprocessor is asked for, by the number that requests have for it.
+/// Labels of coprocessor requests, by request type number.
 const PLANS: [(i64, &str); 3] = [(103, "select"), (104, "analyze"), (105, "checksum")];
 
 fn outcome(result: &WriteResult) -> usize {

@@ -34,7 +34,7 @@ impl Metrics {
         Write { region, at, log_time: self.log_time() }
     }
 
-    /// What became of the write is known now. To be called right after it was applied.
+    /// Records the outcome of a write. To be called right after the write was applied.
     pub fn proposed(&self, write: Write, now: Instant, result: &WriteResult) -> Steps {
         let taken = self.apply_turn().clamp(write.at, now.max(write.at));
         let committing = taken.since(write.at);

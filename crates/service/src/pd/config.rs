@@ -60,7 +60,7 @@ impl PdService {
     }
 }
 
-/// What a watcher is told. `None`: nothing of the config.
+/// Converts a watch response for a config watcher. `None` if no event concerns the config.
 fn changes(
     told: WatchResponse,
     mut header: pdpb::ResponseHeader,

@@ -17,10 +17,10 @@ const BUDGET: Duration = Duration::from_secs(10);
 /// Keys at which nothing was cut in this time are told again: a leader may have changed.
 const REPEAT_AFTER: Duration = Duration::from_millis(500);
 
-/// What came of it.
+/// The result of a split request.
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// How many of a hundred keys are borders of regions by now.
+    /// The percentage of the keys that are region borders by now.
     pub percentage: u64,
     /// The regions that begin to exist by it.
     pub new: Vec<u64>,

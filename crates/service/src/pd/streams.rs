@@ -18,7 +18,7 @@ use super::answer::status;
 use crate::network;
 use crate::placement_host::{HostError, NotPlacementLeader, PlacementHost};
 
-/// Who waits for changes looks this often whether the placement driver is still here.
+/// Interval at which a watch checks whether the placement driver still runs here.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The messages of a client, until it ends its side, the node closes or the placement driver is not
@@ -64,7 +64,7 @@ impl<T: Send + 'static> Inbound<T> {
     }
 }
 
-/// What follows a message.
+/// The stream's reaction to a message.
 enum Then<A> {
     Nothing,
     Answer(A),
@@ -79,7 +79,7 @@ pub(super) fn region_heartbeat(
     requests: Inbound<pdpb::RegionHeartbeatRequest>,
 ) -> impl Stream<Item = Result<pdpb::RegionHeartbeatResponse, Status>> + Send {
     let heartbeats = Heartbeats { host, requests, store: None, orders: None };
-    // `None`: nothing follows.
+    // The state `None` ends the stream.
     stream::unfold(Some(heartbeats), |state| async move {
         let mut heartbeats = state?;
         loop {
@@ -210,7 +210,7 @@ fn follow<Q: Send + 'static, A: Send>(
     requests: Inbound<Q>,
     then: impl FnMut(Q) -> Then<A> + Send,
 ) -> impl Stream<Item = Result<A, Status>> + Send {
-    // `None`: nothing follows.
+    // The state `None` ends the stream.
     stream::unfold(Some((requests, then)), |state| async move {
         let (mut requests, mut then) = state?;
         loop {
@@ -224,8 +224,8 @@ fn follow<Q: Send + 'static, A: Send>(
     })
 }
 
-/// What `changed` gives, now and whenever `wake` is told, until the placement driver leaves or the
-/// node closes.
+/// Streams the results of `changed`, now and whenever `wake` is notified, until the placement
+/// driver leaves or the node closes.
 pub(crate) fn changes<A: Send>(
     host: PlacementHost,
     wake: watch::Receiver<()>,
@@ -233,7 +233,7 @@ pub(crate) fn changes<A: Send>(
     changed: impl FnMut(&Placement) -> Option<A> + Send,
 ) -> impl Stream<Item = Result<A, Status>> + Send {
     let leads = host.leads();
-    // `None`: nothing follows.
+    // The state `None` ends the stream.
     stream::unfold(Some((host, leads, wake, closed, changed)), |state| async move {
         let (host, mut leads, mut wake, mut closed, mut changed) = state?;
         loop {

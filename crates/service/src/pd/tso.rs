@@ -48,7 +48,7 @@ struct TsoStream {
     counts: VecDeque<u32>,
     /// Answers that have not left yet.
     answers: VecDeque<pdpb::TsoResponse>,
-    /// What comes after the answers to all requests before it.
+    /// An error to send after the answers to the earlier requests.
     failure: Option<Status>,
     /// An error has left: nothing follows.
     failed: bool,

@@ -92,7 +92,7 @@ impl EtcdDesk {
         receive.await.unwrap_or(Err(DeskError::Lost))
     }
 
-    /// The keys, when it is sure that nobody has written anything newer.
+    /// The keys, after confirming that no other leader has written newer data.
     pub async fn keys(&self) -> Result<EtcdKeys, HostError> {
         let (term, keys) = self.host.read_in_term(Placement::etcd)?;
         self.host.confirm_term(term).await?;
@@ -116,8 +116,8 @@ impl PlacementHost {
         Ok((led.term, read(&led.placement)))
     }
 
-    /// Makes keys of the global config that an older version left, if it did. Its calls wait for
-    /// that.
+    /// Converts the global config left by an older version, if any, into keys. Global config calls
+    /// wait for the conversion.
     pub async fn move_old_config(&self) -> Result<(), HostError> {
         self.wait_until_loaded().await;
         while self.read(Placement::has_old_config)? {
@@ -178,7 +178,7 @@ impl EtcdClerk {
         {
             waiting.push(next);
         }
-        // Whoever has gone away shall not find later that it was written after all.
+        // Skip abandoned writes: a caller that gave up must not find its write applied later.
         waiting.retain(|waiting| !waiting.answer.is_closed());
         let mut writes = Vec::new();
         let mut answers = Vec::new();
@@ -192,7 +192,7 @@ impl EtcdClerk {
                     writes.drain(..batch.replies.len());
                     let told = answers.drain(..batch.replies.len());
                     for (answer, reply) in told.zip(batch.replies) {
-                        // Whoever waited may have gone away.
+                        // The caller may have gone away.
                         let _ = answer.send(reply.map_err(DeskError::Refused));
                     }
                 }

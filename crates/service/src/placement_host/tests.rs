@@ -14,7 +14,7 @@ use proto::pdpb;
 use super::*;
 use crate::testing::{CLUSTER, leading, proposed, report};
 
-/// What should come at once comes within this time on any machine.
+/// Timeout for results that should be immediate, long enough for any machine.
 const AT_ONCE: Duration = Duration::from_secs(10);
 
 async fn allocate(host: &PlacementHost) -> Result<u64, HostError> {
@@ -24,7 +24,7 @@ async fn allocate(host: &PlacementHost) -> Result<u64, HostError> {
 }
 
 #[tokio::test]
-async fn nobody_waits_for_a_leader_that_lost_its_group() {
+async fn no_call_waits_for_a_leader_that_lost_its_group() {
     let (host, next) = leading(5);
     let mut timestamp = pin!(host.timestamps(1));
     assert!(timestamp.as_mut().now_or_never().is_none(), "a bound is to be saved");
@@ -64,7 +64,7 @@ async fn timestamps_go_on_while_their_next_bound_is_being_saved() {
 }
 
 #[tokio::test]
-async fn what_was_planned_in_one_term_is_not_written_in_another() {
+async fn a_change_planned_in_one_term_is_not_written_in_another() {
     let (host, mut next) = leading(5);
     let mut planned = pin!(allocate(&host));
     assert!(planned.as_mut().now_or_never().is_none(), "what proposes it has not run yet");

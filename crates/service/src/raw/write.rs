@@ -32,7 +32,7 @@ impl RawService {
         Writer { api: self.store.api_version(), now_s: self.store.runtime().unix_seconds() }
     }
 
-    /// What `RawPut` writes.
+    /// The write for a `RawPut`.
     pub(crate) fn put_write(&self, request: kvrpcpb::RawPutRequest) -> Result<Write, Refusal> {
         let target = self.target(request.context.as_ref())?;
         let cf = self.api().raw_cf(&request.cf)?;
@@ -40,7 +40,7 @@ impl RawService {
         Ok(Write { target, mutations: vec![put] })
     }
 
-    /// What `RawBatchPut` writes. Its old field for one ttl is not looked at.
+    /// The write for a `RawBatchPut`. The request's old single-ttl field is ignored.
     pub(crate) fn batch_put_write(
         &self,
         request: kvrpcpb::RawBatchPutRequest,
@@ -52,7 +52,7 @@ impl RawService {
         Ok(Write { target, mutations })
     }
 
-    /// What `RawDelete` writes.
+    /// The write for a `RawDelete`.
     pub(crate) fn delete_write(
         &self,
         request: kvrpcpb::RawDeleteRequest,
@@ -62,7 +62,7 @@ impl RawService {
         Ok(Write { target, mutations: vec![self.writer().delete(cf, &request.key)?] })
     }
 
-    /// What `RawBatchDelete` writes.
+    /// The write for a `RawBatchDelete`.
     pub(crate) fn batch_delete_write(
         &self,
         request: kvrpcpb::RawBatchDeleteRequest,
@@ -155,7 +155,7 @@ impl RawService {
         };
         self.check_leads(&target).await?;
         let _latch = self.store.latch([&latched[..]]).await;
-        // What is read is good in this term only: another leader might write in between.
+        // The value read is valid in this term only: another leader might write in between.
         let term = self.store.views().route(&target.header)?.term;
         let swapped = self.read(&target, move |view| view.compare_and_swap(command)).await?;
         let succeed = swapped.mutation.is_some();

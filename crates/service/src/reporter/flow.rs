@@ -1,5 +1,5 @@
-//! What was written and read on this store, by the reports of the regions led here, until a
-//! heartbeat of the store has told it.
+//! Sums the store's reads and writes from the reports of the regions led here, until a store
+//! heartbeat has reported the sums.
 
 use std::ops::{AddAssign, SubAssign};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

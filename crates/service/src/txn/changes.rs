@@ -1,4 +1,5 @@
-//! What transactions did to the keys of a region, for backups: as rows, a page of some size a call.
+//! The changes that transactions made to a region's keys, for backups: as rows, one page of limited
+//! size per call.
 
 use base::{CHANGES_PLUGIN, DELETED_S, RawRow, TimeStamp};
 use bytes::{Buf, Bytes};

@@ -1,5 +1,5 @@
 //! `Coprocessor`: plans that a database sends along with ranges of its rows. Crate `coprocessor`
-//! knows what they mean; here they get their rows, as of their timestamp.
+//! evaluates a plan; this module supplies the rows, as of the plan's timestamp.
 //!
 //! A request may have tasks for other regions of this store: each is a request of its own. Plans
 //! that read a few single keys run on the caller's thread, all others on the pool.
@@ -47,7 +47,7 @@ struct Plan {
     request: coprocessor::Request,
     /// The version of the data whose answer the client has kept; 0: no answer is kept yet.
     kept_version: Option<u64>,
-    /// What all its keys begin with, before the table.
+    /// The common prefix of the plan's keys, before the table.
     prefix: Bytes,
     overload: Overload,
     /// Unless it reads little.
@@ -214,7 +214,7 @@ fn reads_few_keys(ranges: &[KeyRange]) -> bool {
     ranges.len() <= INLINE_KEYS_MAX && ranges.iter().all(is_key)
 }
 
-/// What a plan came to.
+/// The result of a plan.
 struct Outcome {
     answer: Result<Answer, Error>,
     /// There was no lock and no version above the read: later reads of the same data see the same.
@@ -301,7 +301,7 @@ impl Pairs<'_, '_> {
         Error::Stopped
     }
 
-    /// What was read, in region form: of the last range what lies up to the last row.
+    /// The ranges read, in region form; the last range is cut at the last row read.
     fn passed(mut self) -> Vec<KeyRange> {
         let last = self.rows.near_key().or(self.current.as_ref().map(|(key, _)| &key[..]));
         if let (Some(key), Some((range, reverse))) = (last, self.begun.last_mut()) {

@@ -41,7 +41,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 pub(crate) enum Report {
     /// A wait began.
     Waits(WaitFor),
-    /// It is over.
+    /// A wait ended.
     Over(WaitFor),
     /// The lock on the key is this transaction's now.
     Holder(Bytes, TimeStamp),
@@ -73,7 +73,7 @@ impl TxnService {
         self.leads_first_region().is_some()
     }
 
-    /// All edges that are known here.
+    /// The locally known wait-for edges.
     pub(crate) fn known_waits(&self) -> Vec<WaitFor> {
         self.graph().detector.waits()
     }
@@ -144,7 +144,7 @@ impl TxnService {
 
     /// Tells the detector, sooner or later.
     pub(super) fn report(&self, report: Report) {
-        // Nobody takes reports when the node stops.
+        // The receiver is gone when the node stops.
         let _ = self.shared.reports.send(report);
     }
 
@@ -171,7 +171,7 @@ impl TxnService {
         self.finish(state);
     }
 
-    /// A stream to the detector's store, which knows all waits of this one.
+    /// Opens a stream to the detector's store, and sends the local store's current waits.
     async fn connect_detector(&self) -> Option<mpsc::Sender<DeadlockRequest>> {
         let store =
             self.detector_store().await.filter(|store| *store != self.store().store_id())?;

@@ -25,16 +25,16 @@ pub(super) struct Spent {
     pub(super) running: Duration,
     /// From its proposal on until the applier took it: it was committed meanwhile.
     pub(super) committing: Duration,
-    /// Of this: while this store wrote and synced its raft log.
+    /// The part of `committing` in which the store wrote and synced its raft log.
     pub(super) syncing: Duration,
     /// Until its writes were in the engine.
     pub(super) applying: Duration,
-    /// Records that it looked at.
+    /// Number of records examined.
     pub(super) versions: u64,
 }
 
 impl Spent {
-    /// Adds what a further step of the same request took.
+    /// Adds the cost of a further step of the request.
     pub(super) fn add(&mut self, step: &Self) {
         self.latches += step.latches;
         self.locks += step.locks;

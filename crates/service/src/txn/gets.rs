@@ -234,7 +234,7 @@ impl TxnService {
             match self.store().read(&header, ReadFrom::Leader) {
                 Ok(guard) => self.get_under(guard, together, &mut rest, &mut answer),
                 Err(ReadRefusal::NeedsReadIndex) => rest.alone.extend(together),
-                // What was there before can still be read: each asks for itself.
+                // Older versions are still readable: handle the gets separately.
                 Err(ReadRefusal::Region(RegionError::FlashbackInProgress { .. })) => {
                     rest.alone.extend(together);
                 }

@@ -1,4 +1,4 @@
-//! One question for all callers that ask it at the same time.
+//! Shares a single query among concurrent callers.
 
 use std::future::Future;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -117,7 +117,7 @@ impl TxnService {
             service.handed_over((region_id, term, ticket), result.is_ok());
         });
         let proposal = Proposal { header, writes, only_in_term: Some(term), reply };
-        // What is given back answers when it is dropped, and that locks the scheduler.
+        // A returned proposal replies when dropped, and the reply locks the scheduler.
         let stopped = self.store().tell(ShardInput::Propose(proposal));
         drop(state);
         drop(stopped);

@@ -9,9 +9,9 @@
 //!   reads:  max_ts raised, locks in memory looked at ── lease ── data ── lease again ── response
 //! ```
 //!
-//! The scheduler decides everything that can be decided without reading or writing; here it stands
-//! behind a mutex that is never held while something is read, run or proposed. What each command
-//! means is crate `txn`'s.
+//! The scheduler makes all decisions that need no read or write; here the scheduler is behind a
+//! mutex that is never held during a read, a command's run or a proposal. Crate `txn` defines the
+//! meaning of the commands.
 //!
 //! - [`txn::wire`]: the wire.
 //! - `run_command`: the way of a command.
@@ -103,13 +103,13 @@ struct State {
     heard: Option<(TimeStamp, Instant)>,
 }
 
-/// A command with all that belongs to it.
+/// A command with its context.
 pub(crate) struct Job {
     target: Target,
     command: Command,
-    /// It waited for a sync of `max_ts` already.
+    /// The command has already waited for a sync of `max_ts`.
     waited_for_sync: bool,
-    /// Its timestamp was from the future, and placement was asked already.
+    /// The command's timestamp was from the future, and placement was asked already.
     asked_for_ts: bool,
     /// The reason why it waits, and since when.
     waits: Option<(WaitsFor, Instant)>,
@@ -224,7 +224,8 @@ impl TxnService {
         (tasks, LockWaits(self.clone()))
     }
 
-    /// Drops the commands that wait, which answers them. They hold the service, which holds them.
+    /// Drops the waiting commands, which answers them. This breaks the reference cycle between the
+    /// commands and the service.
     fn end_waits(&self) {
         let mut state = self.state();
         state.has_ended = true;
@@ -317,7 +318,7 @@ impl TxnService {
         Some(Job::new(target, command, Box::new(done)))
     }
 
-    /// Runs a command, which is a step of a request, to its reply. Adds what it took to `spent`.
+    /// Runs a command, as a step of a request, and returns the reply. Adds the cost to `spent`.
     async fn execute(
         &self,
         target: Target,
@@ -341,7 +342,7 @@ fn context_of(context: &mut Option<Context>) -> Context {
     context.take().unwrap_or_default()
 }
 
-/// Requests that become one command each.
+/// Requests that map to a single command.
 impl TxnService {
     pub(crate) fn prewrite(
         &self,

@@ -41,12 +41,12 @@ pub(super) const INLINE_KEYS_MAX: usize = 64;
 /// The leader has so long to make a read of a replica known. Clients give up much earlier.
 const LEADER_PATIENCE: Duration = Duration::from_secs(30);
 
-/// Keys that a read is about: what is looked for among the locks in memory.
+/// The keys of a read, to be checked against the locks in memory.
 pub(super) enum Wanted<'a> {
     Keys(&'a [Key]),
     /// Region form.
     Range(&'a KeyRange),
-    /// The same, several of them.
+    /// Several ranges, in region form.
     Ranges(&'a [KeyRange]),
 }
 

@@ -10,8 +10,9 @@
 //! ```
 //!
 //! An uncontended command under a lease goes from `begin` to its proposal on the caller's thread.
-//! Commands for one region that come together go together: one look, one snapshot, one proposal.
-//! Each has latches of its own, so that they are as independent as if they came one by one.
+//! Commands for a region that arrive together are batched, and share a read check, a snapshot and a
+//! proposal. Each command has its own latches, so batched commands are as independent as separate
+//! commands.
 
 use std::collections::BTreeMap;
 use std::sync::MutexGuard;
@@ -139,7 +140,7 @@ impl TxnService {
     fn take_led(&self, jobs: Vec<Job>) {
         let header = jobs[0].target.header;
         self.store().metrics().stage(Stage::New, jobs.len());
-        // The first look. If the latches are held by others, another one follows.
+        // The first read check. A command that has to wait for its latches is checked again.
         let guard = match self.store().read(&header, ReadFrom::Leader) {
             Ok(guard) => Some(guard),
             Err(ReadRefusal::NeedsReadIndex) => None,
@@ -192,9 +193,9 @@ impl TxnService {
         });
     }
 
-    /// A transaction from below the safe point takes no locks any more. Versions go one poll after
-    /// it was told, so a command that passes here sees all that it needs. On a full disk only
-    /// commands that end a transaction are admitted.
+    /// A transaction from below the safe point may take no more locks. Versions are collected one
+    /// poll after the store learned the safe point, so a command that passes here still sees the
+    /// versions it needs. On a full disk only commands that end a transaction are admitted.
     fn cannot_begin(&self, job: &Job) -> Option<Refusal> {
         let views = self.store().views();
         if views.is_disk_full() && !job.insists() {
@@ -226,7 +227,7 @@ impl TxnService {
         });
     }
 
-    /// Runs commands that hold their latches.
+    /// Runs commands whose latches are granted.
     fn run_latched(
         &self,
         mut state: MutexGuard<'_, State>,

@@ -174,7 +174,7 @@ impl TxnService {
             let (keys, next) = self.find(&target, find).await?;
             let mut rest = Reply::Next(None);
             if !keys.is_empty() {
-                // What they were then must still be there.
+                // The versions to restore must not have been collected.
                 self.store().gc().check_range(&flashback.range.start, flashback.version)?;
                 rest = self.step(target, Step::Rewrite(flashback.clone(), keys)).await?;
             }
@@ -255,7 +255,7 @@ impl TxnService {
     }
 }
 
-/// What the flashback itself does in the region.
+/// The target for the flashback's own requests in the region.
 fn for_flashback(target: Target) -> Target {
     let header = RequestHeader { purpose: Purpose::Flashback, ..target.header };
     Target { header, ..target }

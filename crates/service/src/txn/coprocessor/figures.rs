@@ -1,5 +1,5 @@
-//! What plans cost a row, on RocksDB. Figures are for reading, not for passing: `./x bench
-//! coprocessor`.
+//! Measures the cost of plans per row, on RocksDB. The figures are printed, not asserted:
+//! `./x bench coprocessor`.
 //!
 //! All rows are read in one request, whose answer has the form that TiDB asks for. Times are those
 //! of the processor for this thread; the engine alone is the floor of all others.
@@ -221,7 +221,7 @@ fn engine_alone(snapshot: &dyn Snapshot, range: &KeyRange) -> u64 {
 
 #[test]
 #[ignore = "it measures: ./x bench coprocessor"]
-fn what_a_row_costs() {
+fn measure_what_a_row_costs() {
     let dir = tempfile::tempdir().expect("a folder");
     let options = RocksOptions { block_cache_bytes: 1 << 30, ..RocksOptions::default() };
     let engine = RocksEngine::open(dir.path(), &options).expect("the folder can be opened");

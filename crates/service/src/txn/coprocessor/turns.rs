@@ -72,7 +72,7 @@ impl Turns {
     }
 }
 
-/// That of one plan.
+/// The turn of a plan.
 #[derive(Debug)]
 pub(crate) struct Turn {
     turns: Turns,
