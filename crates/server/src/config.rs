@@ -1,4 +1,4 @@
-//! What a node can be told, with its defaults. One struct, one file, flags on top.
+//! Node configuration and its defaults: one struct, read from one file and overridden by flags.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -27,18 +27,19 @@ pub use split::{ByteSize, CoprocessorConfig, Interval, LoadConfig, RaftstoreConf
 pub struct Config {
     /// Folder of everything the node keeps. Default `pontoon-data`.
     pub data_dir: PathBuf,
-    /// Address that carries all services. Port 0: any free one. Default `127.0.0.1:2379`.
+    /// Listen address for all services. Port 0 picks a free port. Default `127.0.0.1:2379`.
     pub listen: SocketAddr,
-    /// `host:port` at which clients and other nodes reach this node. Default: the listen address,
-    /// unless that is one for all addresses of the machine, such as `0.0.0.0`: then it is needed.
+    /// `host:port` at which clients and peers reach the node. Default: the listen address. Required
+    /// if the listen address is a wildcard such as `0.0.0.0`.
     pub advertise: Option<String>,
     /// `host:port` of nodes of a cluster that an empty data folder joins; without any it founds a
     /// cluster of its own. A store that has joined does not need them again. Default: none.
     pub join: Vec<String>,
     /// Seconds after which a node gives up to join, 1 to 86,400. Default 60.
     pub join_timeout_s: u32,
-    /// What the node may use of the machine's memory: a size of at least 128 MiB, or a share.
-    /// Default `75%`; never more, so that the system keeps some for its own cache of files.
+    /// Memory limit of the node: a size of at least 128 MiB, or a share of the machine's memory.
+    /// Default `75%`, which is also the maximum, so that the system keeps memory for its page
+    /// cache.
     pub memory_limit: MemoryLimit,
     /// Requests that take so long are written into the log, one line each, `1ms` to `1h`. Default
     /// `1s`, as in TiKV.
@@ -63,7 +64,7 @@ pub struct Config {
     pub security: SecurityConfig,
 }
 
-/// What concerns data and disk.
+/// Data and disk settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct StorageConfig {
@@ -137,7 +138,7 @@ impl FromStr for ApiVersionName {
     }
 }
 
-/// What concerns the groups.
+/// Settings of the Raft groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct RaftConfig {
@@ -152,15 +153,16 @@ pub struct RaftConfig {
     /// ... or so many MiB. Default 32.
     pub log_mib_max: u64,
     /// MiB that the logs of all regions of the store may hold, 4 to 1,048,576; the files take up to
-    /// twice as much. From half of it on, regions forget what all living members have; beyond it,
-    /// also what some lack, who then get a snapshot. Default 1,024.
+    /// twice as much. From half the limit on, regions drop the entries that all live members have.
+    /// Beyond the limit they also drop entries that some members lack, and those members get a
+    /// snapshot. Default 1,024.
     pub log_store_mib_max: u64,
     /// Time between two steps of the timestamp up to which followers answer reads of the past,
     /// `100ms` to `1h`. Default `20s`.
     pub safe_ts_interval: Interval,
 }
 
-/// What concerns the placement of replicas.
+/// Replica placement settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct PlacementConfig {
@@ -169,7 +171,7 @@ pub struct PlacementConfig {
     pub max_store_down_s: u32,
 }
 
-/// What concerns old versions.
+/// Settings for garbage collection of old versions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct GcConfig {
@@ -184,7 +186,7 @@ pub struct GcConfig {
     pub life_time: Option<GcLifeTime>,
 }
 
-/// What concerns connections.
+/// Connection settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct ServerConfig {
@@ -271,7 +273,7 @@ impl Default for ServerConfig {
     }
 }
 
-/// What is wrong with a configuration.
+/// An error in a configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The file cannot be read.
@@ -295,9 +297,9 @@ pub enum ConfigError {
     Range {
         /// The key, with its sections.
         key: &'static str,
-        /// What was given.
+        /// The rejected value.
         value: String,
-        /// What is allowed.
+        /// A description of the allowed values.
         rule: &'static str,
     },
 }
@@ -389,7 +391,7 @@ fn in_range<T: PartialOrd + ToString>(
 }
 
 impl ApiVersionName {
-    /// What it means.
+    /// The API version that the name stands for.
     pub fn version(self) -> ApiVersion {
         match self {
             Self::V1 => ApiVersion::V1,
@@ -476,7 +478,7 @@ mod tests {
     }
 
     #[test]
-    fn what_clients_cannot_reach_is_not_advertised() {
+    fn an_unreachable_address_is_not_advertised() {
         let check = |listen: &str, advertise: Option<&str>| {
             let listen = listen.parse().expect("valid");
             let advertise = advertise.map(str::to_owned);

@@ -12,7 +12,7 @@ use crate::runtime::Mailbox;
 /// longer.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What a node in memory says that it has: nobody measures it.
+/// The disk space that an in-memory node reports; the value is not measured.
 const MEMORY_BYTES: u64 = 1 << 40;
 
 /// Looks at the file system of one folder.
@@ -22,7 +22,7 @@ pub(crate) struct DiskWatch {
     folder: Option<PathBuf>,
     /// Below this there is little room, ...
     reserve_bytes: u64,
-    /// ... and below this none.
+    /// ... and below this many bytes the disk is full.
     least_bytes: u64,
 }
 

@@ -1,4 +1,4 @@
-//! A node: threads, sockets, configuration. What it does with a call is crate `service`'s.
+//! A node: threads, sockets, configuration. Calls are handled in crate `service`.
 //!
 //! ```text
 //!   clients ── one port ──> listener ── gRPC ──> services ──> crate `service` ──> runtime: threads

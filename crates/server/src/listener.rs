@@ -57,7 +57,7 @@ const ELLIPSIS: &[u8] = b"...";
 /// So much of its name goes into the answer. Real ones are shorter.
 const CALL_NAME_MAX: usize = 256;
 
-/// What every connection serves.
+/// The services offered on every connection.
 #[derive(Clone)]
 pub(crate) struct Services {
     grpc: axum::Router,
@@ -143,8 +143,8 @@ impl Services {
     }
 }
 
-/// What the answer to a call that nobody here serves says: its name, for whoever reads the client's
-/// log. Escaped as gRPC wants it.
+/// The error message for an unimplemented call. Names the call, for the client's log, and is
+/// escaped as gRPC requires.
 fn unserved(call: &Uri) -> HeaderValue {
     let mut text = String::from("unimplemented: ");
     for byte in call.path().bytes().take(CALL_NAME_MAX) {
@@ -253,7 +253,7 @@ async fn serve_connection(
     let mut first = [0];
     let speaks = tokio::time::timeout(FIRST_BYTE_TIMEOUT, stream.peek(&mut first));
     tokio::select! {
-        // Whoever only looked whether a node is there has gone.
+        // A client that only probed the port closes without sending a byte.
         spoken = speaks => if spoken?? == 0 { return Ok(()) },
         _ = closed.wait_for(|closed| *closed) => return Ok(()),
     }

@@ -5,10 +5,10 @@
 //!          ─ serve ─ placement ─ first region ─ announce ─ heartbeats ─ ready
 //! ```
 //!
-//! Everything that can refuse (a port in use, a folder of another program, a lost entry, another
-//! cluster) refuses before anything runs. The port is served before the node is ready: its groups
-//! need the other stores to elect their leaders. Clients that come early are told who leads, or
-//! that nobody does.
+//! All checks that can fail the start (a port in use, a folder of another program, a lost entry,
+//! another cluster) come before anything runs. The port is served before the node is ready, because
+//! its groups need the other stores to elect their leaders. An early client is told the leader, or
+//! that there is no leader yet.
 
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -89,9 +89,9 @@ impl Node {
         Self::start(config, Some(listener), folder).await
     }
 
-    /// The same without a port: only this process can call it, by its [`Calls`]. It is alone in
-    /// its cluster. With `in_memory` nothing is written to a disk, and the folder of the
-    /// configuration is not looked at.
+    /// Opens a node without a port, which only this process can call, through its [`Calls`]. The
+    /// node forms a cluster of its own. With `in_memory` nothing is written to disk, and the
+    /// configured data folder is ignored.
     pub async fn embed(mut config: Config, in_memory: bool) -> Result<Self, StartError> {
         config.check()?;
         memory::settle_embedded(&mut config.storage);
@@ -191,7 +191,7 @@ impl Node {
         }
     }
 
-    /// Its calls, for this process. They fail once the node is stopped.
+    /// The node's in-process calls. Calls fail once the node is stopped.
     pub fn calls(&self) -> Calls {
         self.calls.clone()
     }
@@ -288,8 +288,8 @@ fn store_record(
     }
 }
 
-/// What is configured, and the API version, which is fixed once there are data. An empty life time
-/// takes back an earlier one.
+/// The store's labels: the configured labels, the API version (fixed once there are data), and the
+/// GC life time. An empty life time clears an earlier value.
 fn labels(config: &Config, store: &StoreHandle) -> Vec<metapb::StoreLabel> {
     let label =
         |(key, value): (&str, &str)| metapb::StoreLabel { key: key.into(), value: value.into() };
@@ -308,7 +308,7 @@ fn reporter(link: &PlacementLink, record: &metapb::Store, disk: &DiskWatch) -> R
     Reporter::new(link.clone(), record.clone(), Arc::new(move || disk.space()))
 }
 
-/// What the node does without being asked, beside its reports and transactions.
+/// The node's background tasks, apart from reporting and transactions.
 fn own_tasks(
     link: &PlacementLink,
     txn: &TxnService,

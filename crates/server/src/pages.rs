@@ -1,4 +1,4 @@
-//! What the pages of crate `web` tell of this process.
+//! Information about the process, for the pages of crate `web`.
 
 use std::path::{Path, PathBuf};
 

@@ -54,11 +54,11 @@ mod store_thread;
 
 pub(crate) use gc_thread::{SweeperThread, processor_time};
 
-/// What a store tells the placement driver.
+/// Callback for a store's reports to the placement driver.
 pub(crate) type OnReport = Box<dyn Fn(Report) + Send>;
 
-/// What a store tells whoever keeps something in memory for regions that are led here. Called on
-/// the store thread: it must be quick and must not block.
+/// Callback for leadership events, for components that keep in-memory state of regions led here.
+/// Called on the store thread, so the callback must be quick and must not block.
 pub(crate) type OnLeading = Box<dyn Fn(LeaderEvent) + Send>;
 
 impl Inbox for Mailbox {
@@ -83,8 +83,8 @@ pub(crate) struct Threads {
     mailbox: Mailbox,
 }
 
-/// Threads that end by themselves. Whoever drops this waits for them: a process that ends while the
-/// engine is being closed is aborted by it.
+/// Threads that end without being stopped. Dropping the value joins the threads, because a process
+/// that exits while the engine is closing is aborted by the engine.
 pub(crate) struct Running(pub(crate) Vec<JoinHandle<()>>);
 
 impl Drop for Running {
@@ -111,7 +111,7 @@ impl Drop for StopOnDrop {
     }
 }
 
-/// What the threads are made of.
+/// The components that the threads run.
 pub(crate) struct Parts {
     pub(crate) shard: Shard,
     pub(crate) log_writer: LogWriter,
@@ -127,14 +127,14 @@ pub(crate) struct Parts {
     pub(crate) on_fatal: OnFatal,
 }
 
-/// What the way to the other stores needs to know.
+/// Settings of the transport to other stores.
 pub(crate) struct Peers {
     pub(crate) cluster_id: ClusterId,
     pub(crate) store_id: StoreId,
-    /// Where others reach this store, `host:port`.
+    /// The store's advertised address, `host:port`.
     pub(crate) advertise: String,
-    /// May answer `None` for as long as nobody can be asked: messages are dropped meanwhile. Called
-    /// before each connection, so it should answer from memory or ask placement anew, not remember
+    /// May return `None` while no node can be asked; messages are dropped meanwhile. Called before
+    /// each connection, so the resolver should answer from memory or ask placement anew, not cache
     /// an address for ever.
     pub(crate) resolver: Resolver,
 }

@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_a_file_is_one_line_with_the_name_of_the_setting() {
+    fn a_file_error_is_one_line_that_names_the_setting() {
         for (text, line, named) in [
             ("[raft]\n\ntick-ms = \"x\"", "line 3: ", "raft.tick-ms"),
             ("[raft]\ntick-ms = 5.5", "line 2: ", "raft.tick-ms"),

@@ -1,13 +1,13 @@
-//! Settings of TiKV's and PD's files that protect data. A node that passed over one would serve
-//! unprotected what its owner takes for protected, so each that is in use and not obeyed ends the
-//! start.
+//! Settings of TiKV's and PD's files that protect data. A node that ignored such a setting would
+//! serve data unprotected while the owner takes them for protected, so an unsupported setting in
+//! use fails the start.
 
 use toml::Value;
 
-/// The section of both that has nothing but such settings.
+/// The section that holds only protection settings, in both TiKV's and PD's files.
 const SECTION: &str = "security";
 
-/// Those of its settings that are obeyed: `SecurityConfig` has them.
+/// The settings of the section that are supported, by `SecurityConfig`.
 const OBEYED: [&str; 7] = [
     "security.ca-path",
     "security.cacert-path",
@@ -18,14 +18,14 @@ const OBEYED: [&str; 7] = [
     "security.redact-info-log",
 ];
 
-/// What its settings say when they ask for nothing, beside empty values and `false`.
+/// Values that leave a protection switched off, besides empty values and `false`.
 const DEFAULTS: [(&str, &str); 3] = [
     ("security.encryption.data-encryption-method", "plaintext"),
     ("security.encryption.master-key.type", "plaintext"),
     ("security.encryption.previous-master-key.type", "plaintext"),
 ];
 
-/// Settings that say how something is done, and not that it is.
+/// Settings that only tune a protection and do not switch it on.
 const DETAILS: [&str; 3] = [
     "security.encryption.data-key-rotation-period",
     "security.encryption.enable-file-dictionary-log",
@@ -104,7 +104,7 @@ fn first_https(given: &toml::Table) -> Option<String> {
 mod tests {
     use super::super::Config;
 
-    /// What TiKV and PD write down of their settings when nobody has set any.
+    /// The configuration that TiKV and PD write out when every setting has its default.
     const NOTHING_SET: &str = "client-urls = 'http://127.0.0.1:2379'\n\
         [pd]\nendpoints = ['127.0.0.1:2379']\n\
         [security]\nca-path = ''\ncacert-path = ''\ncert-path = ''\nkey-path = \"\"\n\

@@ -1,4 +1,4 @@
-//! What protects connections, under the names of TiKV and PD.
+//! Connection security settings, named as in TiKV and PD.
 
 use std::path::PathBuf;
 
@@ -20,8 +20,8 @@ pub struct SecurityConfig {
     pub cert_path: PathBuf,
     /// PEM file with its key.
     pub key_path: PathBuf,
-    /// Common names, of which a client's certificate must have one; `*.example.com` stands for any
-    /// one label in front. Default: all names.
+    /// Allowed common names of client certificates; `*.example.com` matches any single leading
+    /// label. Default: any name is allowed.
     pub cert_allowed_cn: Vec<String>,
     /// The same for alternative names: hosts, addresses, URIs.
     pub cert_allowed_san: Vec<String>,
@@ -97,7 +97,7 @@ impl SecurityConfig {
 }
 
 impl Config {
-    /// All three files or none; names only with them.
+    /// Checks that the three TLS files are set together, and allowed names only with the files.
     pub(super) fn check_security(&self) -> Result<(), ConfigError> {
         let security = &self.security;
         let files = [
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_for_tls_is_named() {
+    fn a_missing_tls_file_is_named() {
         for (text, missing) in [
             ("ca-path = 'a'", "security.cert-path"),
             ("cert-path = 'a'\nkey-path = 'b'", "security.ca-path"),

@@ -9,8 +9,8 @@ use store::split_check::{LoadLimits, SplitConfig};
 
 use super::{Config, ConfigError, TextOrNumber, in_range};
 
-/// What concerns the size of regions. A bound that is not given follows from the one that is: a
-/// region is cut at one and a half times what its pieces hold.
+/// Region size settings. A missing bound is derived from the given bound: a region is split at one
+/// and a half times the size of its pieces.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct CoprocessorConfig {
@@ -31,7 +31,7 @@ pub struct CoprocessorConfig {
     pub batch_split_limit: Option<u32>,
 }
 
-/// What TiKV's file has in the section of that name, as far as it is known here.
+/// The supported settings of TiKV's `raftstore` section.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct RaftstoreConfig {
@@ -42,13 +42,13 @@ pub struct RaftstoreConfig {
     pub hibernate_regions: bool,
 }
 
-/// What concerns regions that are asked much. Only regions with more than one replica are cut for
-/// that: another store can lead a part of them.
+/// Settings for splitting hot regions. Only regions with more than one replica are split by load,
+/// because another store can then lead a part.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct LoadConfig {
-    /// Requests a second, for ten seconds, that make a region hot; a written key is one. 0: it is
-    /// never cut for that. Default 3,000.
+    /// Requests a second, for ten seconds, that make a region hot; a written key counts as a
+    /// request. 0 disables splits by request rate. Default 3,000.
     pub qps_threshold: u64,
     /// Bytes read and written a second that do. 0: never. Default `30MiB`.
     pub byte_threshold: ByteSize,

@@ -1,9 +1,9 @@
-//! Connections whose clients name an authority that is none.
+//! Repairs requests whose `:authority` is not a valid authority.
 //!
-//! Clients of etcd put the endpoint into `:authority` as it was configured, which manuals write as
-//! a URL: `http://10.0.0.1:2379`, or `#initially=[http://10.0.0.1:2379]`. Servers in Go take any
-//! text there. Our HTTP library resets such a stream before any of our code sees it, and has no
-//! setting for that. So the text is mended on its way in.
+//! Clients of etcd put the endpoint into `:authority` as configured, and manuals write endpoints as
+//! URLs: `http://10.0.0.1:2379`, or `#initially=[http://10.0.0.1:2379]`. Go servers accept any text
+//! there. Our HTTP library resets such a stream before our code sees it, and has no setting to
+//! prevent that. So the text is repaired before the library reads it.
 //!
 //! ```text
 //!   socket ── frames of the first request ── authority is well-formed ──> all else passes as it is
@@ -11,7 +11,7 @@
 //! ```
 //!
 //! The new text is as long as the old one: both sides keep a table of recent headers (HPACK, RFC
-//! 7541) and drop its oldest entries by their length. Nobody here reads the authority.
+//! 7541) and drop its oldest entries by their length. The node never reads the authority.
 
 use std::io;
 use std::pin::Pin;
@@ -20,13 +20,13 @@ use std::task::{Context, Poll, ready};
 use hyper::http::uri::Authority;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// What a client of HTTP/2 says first.
+/// The connection preface of an HTTP/2 client.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// Length, type, flags, stream.
 const FRAME_HEAD: usize = 9;
 
-/// What a frame may hold unless the server allows more, which ours does not.
+/// Maximum frame payload, unless the server allows more, which this server does not.
 const FRAME_MAX: usize = 16 << 10;
 
 const HEADERS: u8 = 1;
@@ -39,8 +39,8 @@ const AUTHORITY: usize = 1;
 /// So much is read at once while frames are looked at.
 const READ_BYTES: usize = 4 << 10;
 
-/// The codes of HPACK by their length in bits: codes of one length follow each other, and are
-/// followed by those of the next. What is longer than these is no text.
+/// The HPACK Huffman codes by length in bits: codes of equal length are consecutive, and are
+/// followed by the codes of the next length. Longer codes do not occur in text.
 const CODES: [(u32, &[u8]); 10] = [
     (5, b"012aceiost"),
     (6, b" %-./3456789=A_bdfghlmnpru"),
@@ -58,7 +58,7 @@ const CODES: [(u32, &[u8]); 10] = [
 pub(super) struct Mended<S> {
     stream: S,
     filter: Filter,
-    /// What is to be read next, and how much of it was.
+    /// Filtered bytes for the reader; `taken` counts the bytes already read.
     ready: Vec<u8>,
     taken: usize,
 }
@@ -128,15 +128,15 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Mended<S> {
     }
 }
 
-/// What a connection turned out to be.
+/// The kind of connection, as detected so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Kind {
-    /// Nothing is known.
+    /// Not yet known.
     #[default]
     New,
     /// HTTP/2, without a request so far.
     Http2,
-    /// Its requests are to be mended.
+    /// The connection's requests need repair.
     Malformed,
     /// Nothing is to be done.
     WellFormed,
@@ -148,17 +148,17 @@ struct Filter {
     kind: Kind,
     /// The beginning of a frame that has not come whole.
     waiting: Vec<u8>,
-    /// What is left of a frame that passes as it is.
+    /// Remaining bytes of a frame that passes through unchanged.
     passing: usize,
 }
 
 impl Filter {
-    /// Whether all that follows passes as it is, and nothing waits.
+    /// Whether the rest of the stream passes through unchanged, with no bytes buffered.
     fn passes(&self) -> bool {
         self.kind == Kind::WellFormed
     }
 
-    /// Takes what came, and returns what can be read of it and of what waited.
+    /// Takes received bytes, and returns the new and buffered bytes that are ready to be read.
     fn take(&mut self, came: &[u8]) -> Vec<u8> {
         self.waiting.extend_from_slice(came);
         let mut bytes = std::mem::take(&mut self.waiting);
@@ -215,15 +215,15 @@ fn mended(frame: &[u8], flags: u8) -> Option<Vec<u8>> {
     write_length(&mut mended, text.len());
     mended.extend(text);
     mended.extend_from_slice(&frame[end..]);
-    // A head that fills its frame is left as it is: nobody sends one.
+    // A header block that would overflow its frame is left unchanged: no client sends one.
     let length = mended.len() - FRAME_HEAD;
     let bytes = u32::try_from(length).ok().filter(|_| length <= FRAME_MAX)?.to_be_bytes();
     mended[..3].copy_from_slice(&bytes[1..]);
     Some(mended)
 }
 
-/// Where a frame has the text of its authority, with the length before it, and what it says. `None`
-/// if it has none, or names one of an earlier request.
+/// The position of the authority in a frame, including the length prefix, and its text. `None` if
+/// the frame has no authority, or refers to the authority of an earlier request.
 fn authority(frame: &[u8], block: usize) -> Option<(usize, usize, Vec<u8>)> {
     let mut at = block;
     while let Some(first) = frame.get(at) {
@@ -294,7 +294,7 @@ fn read_text<'a>(bytes: &'a [u8], at: &mut usize) -> Option<(bool, &'a [u8])> {
     Some((is_coded, text))
 }
 
-/// What a coded text says.
+/// Decodes a Huffman-coded string.
 fn decode(coded: &[u8]) -> Option<Vec<u8>> {
     let mut text = Vec::new();
     let mut code = 0;
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_well_formed_passes_as_it_is() {
+    fn well_formed_requests_pass_unchanged() {
         let good = frame(HEADERS, 4, &head(b"10.0.0.1:2379"));
         // Nothing is looked at after a first request that is as it should be.
         let bad = frame(HEADERS, 4, &head(b"http://a"));
@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_left_to_the_library() {
+    fn malformed_header_blocks_are_left_to_the_library() {
         for block in
             [&[0x41, 9, b'a'][..], &[0x41], &[0x7f, 0xff, 0xff, 0xff, 0xff], &[0x41, 0x81, 0]]
         {

@@ -17,7 +17,7 @@ impl Begun {
         Watched { body, begun: self.clone() }
     }
 
-    /// What came first, if anything did.
+    /// The first piece of the body, if a piece has arrived.
     pub(super) fn get(&self) -> Option<&Bytes> {
         self.0.get()
     }

@@ -1,10 +1,10 @@
 //! The tasks of HTTP/2 streams, which wake themselves.
 //!
-//! Whoever wants to send on a stream asks h2 for room, and h2 grants it by waking the task that
-//! asked, while that still runs. To tokio a task that is woken while it runs wants to stand back:
-//! it goes to the end of the line, and another thread is woken to help with the line. So each
-//! answer woke a second thread for nothing, at a tenth of a transaction's processor time. Here such
-//! a task goes on at once instead.
+//! A task that wants to send on a stream asks h2 for capacity, and h2 grants it by waking the task
+//! while the task still runs. Tokio treats a task that is woken while running as yielding: the task
+//! goes to the back of the run queue, and another thread is woken to help with the queue. So each
+//! response woke a second thread needlessly, at a tenth of a transaction's processor time. This
+//! module polls such a task again at once instead.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -128,14 +128,14 @@ mod tests {
     }
 
     #[test]
-    fn who_wakes_himself_goes_on_without_the_runtime_but_not_for_ever() {
+    fn a_self_waking_task_is_polled_again_up_to_a_limit() {
         assert_eq!(poll_once(0), (1, 0));
         assert_eq!(poll_once(2), (3, 0));
         assert_eq!(poll_once(100), (ROUNDS_MAX as usize, 1));
     }
 
     #[test]
-    fn whoever_rests_is_woken_by_the_runtime() {
+    fn an_idle_task_is_woken_by_the_runtime() {
         let runtime = Arc::<Runtime>::default();
         let mut inner = None;
         let waker = runtime.clone().into();

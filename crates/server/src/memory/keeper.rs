@@ -1,9 +1,9 @@
-//! Decides, from what is in use, how large the cache may be and whether calls are refused.
+//! Decides, from the memory in use, how large the cache may be and whether calls are refused.
 
 /// The cache never gets smaller: without the filters and indexes of its files a store stands still.
 const CACHE_MIN: u64 = 8 << 20;
 
-/// What was decided last.
+/// The latest decision: the cache size, and whether to refuse work.
 #[derive(Debug)]
 pub(super) struct Keeper {
     /// The size of the cache while there is room.

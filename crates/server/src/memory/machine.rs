@@ -1,4 +1,4 @@
-//! What the system says of memory: how much there is for this process, and how much it uses.
+//! Memory figures from the system: the amount available to this process, and the amount in use.
 
 use std::fs;
 use std::path::Path;

@@ -1,14 +1,14 @@
-//! The memory of a node: how much it may use, who gets what, and what happens above the limit.
+//! The memory of a node: the limit, its division into shares, and the behaviour above the limit.
 //!
 //! ```text
 //!   machine, container, `memory-limit` ──► limit ──► shares: cache, write buffers
 //!   memory in use, every second ──► keeper ──► the cache shrinks; then calls are refused as busy
 //! ```
 //!
-//! The cache takes memory only as it fills, so a high limit costs an idle node nothing. What
-//! requests and writes need has no fixed share: the cache gives way to it.
+//! The cache takes memory only as it fills, so a high limit costs an idle node nothing. Requests
+//! and writes have no fixed share: the cache shrinks to make room for them.
 //!
-//! Files: `machine` reads what the system says, `shares` and `keeper` decide.
+//! Files: `machine` reads the system's figures, `shares` and `keeper` decide.
 
 mod keeper;
 mod machine;

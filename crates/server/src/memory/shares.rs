@@ -41,7 +41,7 @@ mod tests {
     const GIB: u64 = 1 << 30;
 
     #[test]
-    fn a_node_takes_what_it_is_given_and_at_most_three_quarters_of_what_is_there() {
+    fn the_configured_limit_is_capped_at_three_quarters_of_the_memory() {
         let size = |bytes| MemoryLimit::Size(ByteSize(bytes));
         assert_eq!(limit(MemoryLimit::Percent(25), 100 * GIB), 25 * GIB);
         assert_eq!(limit(size(2 * GIB), 24 * GIB), 2 * GIB);

@@ -118,8 +118,8 @@ fn metrics(config: &Config) -> Arc<Metrics> {
     metrics
 }
 
-/// What a store keeps of the placement driver's rows when its replica of them leaves: where the
-/// others are. It asks them from then on, also after a restart.
+/// Saves the addresses of the other members when the store's replica of the system region is
+/// removed. The store asks those members from then on, also after a restart.
 struct Leaving {
     engine: Arc<dyn Engine>,
     known: KnownMembers,

@@ -1,4 +1,4 @@
-//! What lies on the disk of a node, opened and brought together.
+//! Opens a node's on-disk state and reconciles its parts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub(super) struct Disk {
 /// A disk for files, and the engine with its cache.
 type Media = (Arc<dyn Medium>, Arc<dyn Engine>, Option<BlockCache>);
 
-/// All of it, checked.
+/// The opened and checked on-disk state.
 pub(super) struct Opened {
     pub(super) engine: Arc<dyn Engine>,
     pub(super) gc: Gc,
@@ -70,7 +70,7 @@ impl Disk {
         Ok(Self { engine, cache, gc, disk, log })
     }
 
-    /// What everything is kept on.
+    /// Opens the storage media: on disk, or in memory.
     fn media(config: &Config, folder: &DataFolder, gc: &Gc) -> Result<Media, StartError> {
         if folder.is_in_memory() {
             let disk = Arc::new(MemoryDisk::new());
@@ -81,8 +81,8 @@ impl Disk {
         Ok((Arc::new(RealDisk::new()), Arc::new(engine), Some(cache)))
     }
 
-    /// Who the store here is. An empty one joins the cluster that the configuration names, or else
-    /// founds one; whether it joined just now is returned too.
+    /// The identity of the local store. An empty store joins the cluster that the configuration
+    /// names, or else founds a cluster. Also returns whether the store has just joined.
     pub(super) async fn identity(
         &self,
         config: &Config,
@@ -144,7 +144,7 @@ fn new_cluster_id(clock: &Clock) -> ClusterId {
     ClusterId((random(clock) >> 1).max(1))
 }
 
-/// A number that nobody can foresee.
+/// An unpredictable number.
 fn random(clock: &Clock) -> u64 {
     use std::hash::{BuildHasher, RandomState};
     Prng::new(RandomState::new().hash_one(clock.wall_ms())).next_u64()

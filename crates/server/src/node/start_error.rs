@@ -47,9 +47,9 @@ pub enum StartError {
     /// The folder's data is of another API version.
     #[error("the data folder holds data of API version {found}, but {asked} is asked for")]
     ApiVersion {
-        /// What it holds.
+        /// The API version of the data.
         found: &'static str,
-        /// What the configuration says.
+        /// The configured API version.
         asked: &'static str,
     },
     /// The folder's data is of an API version that this program does not know.

@@ -1,17 +1,18 @@
-//! Where other stores are reached: what the transport asks before it connects.
+//! Resolves the addresses of other stores for the transport, before a connection is made.
 //!
-//! Whoever speaks to this store says where it is, and that is where it is looked for
-//! (`transport/callers.rs`). The others are looked up.
+//! A store that calls this store sends its own address, and that address is used
+//! (`transport/callers.rs`). The addresses of other stores are looked up.
 //!
-//! The transport must find the members before any of them leads, since they have to talk to elect
-//! a leader. So the replica of the system region here is asked first: its rows are on this disk. A
-//! node without one asks the placement driver. What was found last is the answer while nobody
-//! gives another.
+//! The transport must find the members before there is a leader, since they have to talk to elect a
+//! leader. So the local replica of the system region is read first: its rows are on this disk. A
+//! node without such a replica asks the placement driver. If a lookup finds nothing, the last known
+//! address is used.
 //!
 //! While the system region has no leader its rows may be outdated: members that were restarted
-//! under other addresses must find each other before they can write the new ones. Then every node
-//! that `--join` or the file of known members names is asked who it is: a member tells its own
-//! address as it is now, and whoever answers at the address that it tells is there.
+//! under other addresses must find each other before they can write the new addresses. Then every
+//! node that `--join` or the file of known members names is asked for its identity: a member
+//! reports its current address, and a node that answers at the address it reports is taken to be
+//! there.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -28,7 +29,7 @@ use super::members::stores;
 use super::remote::{CALL_TIMEOUT, Pd, Remote, addresses_of, ask_members, cluster_of};
 use crate::transport::{Place, Resolver};
 
-/// Those who may know are asked this often while nobody leads.
+/// Interval at which the known nodes are asked while the system region has no leader.
 const ASK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The way to addresses.
@@ -92,7 +93,7 @@ impl AddressBook {
         self.views.get(RegionId::SYSTEM).is_some_and(|view| view.leader.is_some())
     }
 
-    /// Where the member itself says that it is.
+    /// The address that the member reports for itself.
     async fn where_it_says(&self, id: StoreId) -> Option<String> {
         let mut told = self.told.lock().await;
         if told.asked_at.is_none_or(|at| at.elapsed() >= ASK_INTERVAL) {

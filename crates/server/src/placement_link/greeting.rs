@@ -1,9 +1,9 @@
 //! Stores that cannot find the placement driver are found by it.
 //!
-//! A store without a replica of the system region knows the other nodes by their addresses. When
-//! all of them come back at other ones while it runs, or while it does not, nobody is left whom it
-//! could ask. The placement driver misses its heartbeats, knows where it was last, and says there
-//! where it is itself.
+//! A store without a replica of the system region knows the other nodes only by address. If all
+//! those nodes restart at new addresses, whether or not the store is running, the store has no node
+//! left to ask. The placement driver misses the store's heartbeats, and sends its own address to
+//! the store's last known address.
 
 use std::time::Duration;
 

@@ -36,14 +36,14 @@ pub enum JoinError {
     /// `--join` leads nowhere else.
     #[error("--join {0} is this node itself: name another node, or none to found a cluster")]
     Itself(String),
-    /// Nobody answered in time.
+    /// No member answered in time.
     #[error("no member of a cluster answered at {targets} within {seconds} s: {last}")]
     Nobody {
         /// The node that was asked.
         targets: String,
         /// How long.
         seconds: u64,
-        /// What the last try came to.
+        /// The error of the last attempt.
         last: String,
     },
     /// The cluster's raw data is of another API version.
@@ -53,9 +53,9 @@ pub enum JoinError {
     ApiVersion {
         /// The node that was asked.
         target: String,
-        /// The version that its stores name.
+        /// The API version that the cluster's stores report.
         found: String,
-        /// What the configuration says.
+        /// The configured API version.
         asked: &'static str,
     },
     /// Another store is reached under our address, or was and has not left.

@@ -17,7 +17,7 @@ const ADDRESSES_MAX: usize = 32;
 pub(crate) struct KnownMembers(Arc<Shared>);
 
 struct Shared {
-    /// None if nothing shall be kept.
+    /// `None` if the addresses are not persisted.
     file: Option<PathBuf>,
     addresses: Mutex<Vec<String>>,
     /// From the configuration: asked too, and never written.
@@ -25,7 +25,7 @@ struct Shared {
 }
 
 impl KnownMembers {
-    /// What the file says, and what the configuration does.
+    /// Loads the addresses from the file, and keeps the configured `join` addresses beside them.
     pub(crate) fn open(file: Option<PathBuf>, join: &[String]) -> Self {
         let read = |file: &PathBuf| {
             fs::read_to_string(file).unwrap_or_else(|error| {

@@ -24,10 +24,10 @@ const LEADER_WAIT: Duration = Duration::from_millis(700);
 /// told late or never: then others are asked, too. Longer than any election.
 const LEFT_AFTER: Duration = Duration::from_secs(5);
 
-/// How often whoever waits looks.
+/// Interval at which a waiting call checks for a leader.
 const LEADER_LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// What to look at. Cheap to clone.
+/// The node's view of the cluster's members. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct LocalMembers(Arc<Shared>);
 
@@ -116,7 +116,7 @@ impl LocalMembers {
         members
     }
 
-    /// As other members know them, and how old that is.
+    /// The members as reported by another node, and the age of the report.
     async fn elsewhere(&self) -> Option<(Members, Duration)> {
         let (answer, age) = self.0.remote.members().await?;
         let leader = answer.leader.as_ref().map(|leader| StoreId(leader.member_id));
@@ -168,19 +168,19 @@ impl LocalMembers {
         self.0.leaderless.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// This node knows best where it is itself.
+    /// The address of a store. For the local store, the advertised address overrides the record.
     fn address(&self, id: StoreId, stores: &[metapb::Store]) -> Option<String> {
         if id == self.0.views.store_id() {
             return Some(self.0.advertise.clone());
         }
         let known = stores.iter().find(|store| store.id == id.0);
-        // What was another's address before is ours now: where that one is nobody knows.
+        // If the recorded address is now this node's, the store's current address is unknown.
         known.map(|store| store.address.clone()).filter(|address| *address != self.0.advertise)
     }
 }
 
-/// Where the `stores` but this one are, `members` first: what a store needs to find the placement
-/// driver when it has no replica of its rows any more.
+/// The addresses of the `stores` except the local store, `members` first. A store needs the list to
+/// find the placement driver once it has no replica of the system region.
 pub(crate) fn addresses_to_keep(
     stores: &[metapb::Store],
     members: &[StoreId],
@@ -247,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whose_address_leads_nowhere_is_no_member() {
+    fn a_store_with_an_invalid_address_is_no_member() {
         let plain = Dialer::default();
         let known = member(StoreId(2), "10.0.0.2:2379", &plain).expect("a member").to_wire();
         assert!(from_wire(&known).is_some());

@@ -6,12 +6,12 @@
 //!   services, http ── who are the members? ──> LocalMembers ── the same
 //! ```
 //!
-//! A node that holds a replica of the system region needs nobody to find the members: their
-//! addresses are rows, and Raft knows the leader. Others ask the nodes that they know of. Those are
-//! kept in a file, so that a restart needs no `--join`: they are written there when the replica
-//! leaves, before its rows are deleted, and with each heartbeat of the store. What is answered is
-//! a second old at most, through however many nodes it came. A store whose nodes have all moved
-//! elsewhere is told so by the placement driver, which misses it (`greeting`).
+//! A node with a replica of the system region finds the members locally: their addresses are rows,
+//! and Raft knows the leader. A node without a replica asks the nodes at its known addresses. The
+//! addresses are kept in a file, so that a restart needs no `--join`: the file is written when the
+//! replica leaves, before its rows are deleted, and with each heartbeat of the store. An answer is
+//! at most a second old, however many nodes passed it on. If all known nodes have moved, the
+//! placement driver misses the store and sends it the new address (`greeting`).
 //!
 //! Where to start: `remote`; `join` for a store's first start.
 

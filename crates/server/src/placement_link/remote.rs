@@ -19,16 +19,16 @@ use tonic::{Code, Response, Status};
 
 use crate::transport::Callers;
 
-/// A connection to a member, and its answer to who the members are, must be there in this time.
+/// Timeout for connecting to a member and getting its member list.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A call that was not answered in this time is sent to whoever leads then.
+/// A call that is not answered in this time is sent again, to the current leader.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a member said counts for this long.
+/// How long a member list from another node stays valid.
 const MEMBERS_LAST: Duration = Duration::from_secs(1);
 
-/// Nodes that are asked at once who the members are.
+/// Maximum number of nodes asked for the member list at once.
 const ASKED_MAX: usize = 32;
 
 /// The largest answer: no call between nodes needs more.
@@ -121,8 +121,8 @@ impl Remote {
         &self.0.callers
     }
 
-    /// What a member says of the members, and how long ago it did; `None` if nobody answers. An
-    /// old answer would send clients to nodes that have left.
+    /// The member list from a member, and its age; `None` if no member answers. A stale list would
+    /// send clients to nodes that have left.
     pub(crate) async fn members(&self) -> Option<(pdpb::GetMembersResponse, Duration)> {
         if let Some(fresh) = self.fresh_members() {
             return Some(fresh);
@@ -303,7 +303,7 @@ pub(super) async fn connect(dialer: &Dialer, address: &str) -> Result<Pd, String
     Ok(PdClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX))
 }
 
-/// What an answer's header says against it.
+/// The failure reported in a response header, if any.
 fn refusal(header: Option<&pdpb::ResponseHeader>) -> Option<Failure> {
     let error = header?.error.as_ref()?;
     let refusal = match error.r#type() {

@@ -10,7 +10,7 @@ use store::ShardInput;
 
 use super::{Mailbox, OnFatal};
 
-/// What the other threads ask for.
+/// A request to the disk thread.
 pub(super) enum DiskJob {
     /// Sync the engine, then tell the shard.
     SyncEngine,

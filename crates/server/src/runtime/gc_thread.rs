@@ -7,7 +7,8 @@ use service::gc::{Gc, Sweeper};
 
 use super::{Running, spawn_aside};
 
-/// The running thread. It ends what it is at when this is dropped, which waits for that.
+/// The running GC thread. Dropping the value stops the thread and waits for its current work to
+/// end.
 pub(crate) struct SweeperThread {
     _stop: StopOnDrop,
     _running: Running,
@@ -29,7 +30,7 @@ impl SweeperThread {
     }
 }
 
-/// What this thread has had of the processors. Waiting for one does not count.
+/// Processor time used by the calling thread, excluding time spent waiting for a processor.
 pub(crate) fn processor_time() -> Duration {
     Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).expect("it begins at zero")
 }

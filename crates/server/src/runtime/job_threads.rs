@@ -8,8 +8,8 @@
 //!   apply thread ─┘             └─ all others ──> "range" thread, one after the other
 //! ```
 //!
-//! What writes to ranges of the engine or removes files keeps the order in which it was asked for:
-//! a region's data may be removed, and the next one's snapshot installed in its place.
+//! Jobs that write to ranges of the engine or remove files run in request order: a region's data
+//! may be removed, and the next region's snapshot installed in its place.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -34,10 +34,10 @@ pub(super) struct StoreThread {
     pub(super) inbox: Taker<StoreInput>,
     pub(super) requests: Arc<AtomicUsize>,
     pub(super) apply: Sender<ApplyInput>,
-    /// What the apply thread was not woken for since it was last.
+    /// Number of inputs queued for the apply thread since the thread was last woken.
     pub(super) left: usize,
     pub(super) jobs: JobQueues,
-    /// Its tasks end with this thread.
+    /// The transport's tasks end with the store thread.
     pub(super) transport: Transport,
     pub(super) preparer: Preparer,
     /// Set while the disk thread is asked for a segment.
@@ -47,10 +47,10 @@ pub(super) struct StoreThread {
     pub(super) on_fatal: OnFatal,
 }
 
-/// What a turn needs, kept from turn to turn.
+/// Buffers of a turn, reused from turn to turn.
 #[derive(Default)]
 struct Turn {
-    /// Taken out of the mailbox; what a turn leaves is for the next one.
+    /// Inputs taken from the mailbox; leftovers are handled in the next turn.
     taken: Vec<StoreInput>,
     inputs: Vec<ShardInput>,
     out: Outbox,
@@ -85,8 +85,7 @@ impl StoreThread {
         }
     }
 
-    /// Sleeps until there is something to do. What is applied is reason enough only if somebody
-    /// waits for it.
+    /// Sleeps until there is work. An apply result wakes the thread only if the shard waits for it.
     fn wait(&mut self, wake: Instant, turn: &mut Turn) {
         let timeout = wake.since(self.clock.now());
         if timeout == Duration::ZERO {

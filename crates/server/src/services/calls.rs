@@ -48,17 +48,18 @@ impl Calls {
         self.host.cluster_id()
     }
 
-    /// The store whose calls these are.
+    /// The id of the store that serves the calls.
     pub fn store_id(&self) -> StoreId {
         self.store_id
     }
 
-    /// What clients call on the store.
+    /// The store's client API.
     pub fn tikv(&self) -> &impl Tikv {
         &*self.kv
     }
 
-    /// What clients call on the placement driver, if it runs here: alone in a cluster it does.
+    /// The placement driver's client API. Works if the placement driver runs here, as it does on a
+    /// single node.
     pub fn pd(&self) -> &PdService {
         &self.pd
     }

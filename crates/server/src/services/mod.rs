@@ -13,10 +13,9 @@
 //!   grpc.health.v1.Health            serving, as long as the node answers at all
 //! ```
 //!
-//! What a node does with a call is in crate `service`. The files here take what other stores send
-//! (`raft`), and pass calls on: to the store that a client names (`forward`), and to the leader of
-//! the placement driver (`to_leader`). All services read compressed requests and answer
-//! uncompressed.
+//! Calls are handled in crate `service`. This module receives messages from other stores (`raft`),
+//! and forwards calls: to the store that a client names (`forward`), and to the leader of the
+//! placement driver (`to_leader`). All services read compressed requests and answer uncompressed.
 //!
 //! Where to start: [`router`].
 
@@ -84,8 +83,8 @@ fn store_server(
     Forwarding::new(here, link.clone(), dialer.clone())
 }
 
-/// Serves all calls. Streams end when `closed` turns true. A call or a service that is not here
-/// answers UNIMPLEMENTED with its name.
+/// Routes calls to the services. Streams end when `closed` turns true. An unknown call or service
+/// is answered with UNIMPLEMENTED and its name.
 pub(crate) fn router(
     calls: &Calls,
     (link, dialer): (&PlacementLink, &Dialer),

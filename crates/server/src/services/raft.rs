@@ -1,4 +1,4 @@
-//! What other stores call: `Raft`, `BatchRaft` and `Snapshot` of `tikvpb.Tikv`.
+//! The calls between stores: `Raft`, `BatchRaft` and `Snapshot` of `tikvpb.Tikv`.
 //!
 //! ```text
 //!   BatchRaft ── cluster? ── each message: store? sense? ── credit ──> mailbox of the store thread
@@ -8,7 +8,7 @@
 //! A stream of messages is answered when it ends, and ends when the caller goes, this node stops or
 //! something is wrong:
 //!
-//! | what is wrong | status |
+//! | error | status |
 //! | --- | --- |
 //! | no cluster id in the metadata, or none that is a number | INVALID_ARGUMENT |
 //! | another cluster's | FAILED_PRECONDITION |
@@ -48,7 +48,7 @@ use crate::transport::{Callers, Inbox, weight};
 /// Chunks of one snapshot between the network and the disk.
 const CHUNKS_WAITING_MAX: usize = 2;
 
-/// Who sends a snapshot must send its next piece within this time.
+/// The sender of a snapshot must send the next chunk within this time.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How much may be on its way in.
@@ -62,13 +62,14 @@ pub(crate) struct RaftLimits {
 
 impl Default for RaftLimits {
     fn default() -> Self {
-        // So many as there are credits, and the placement driver's, which needs none.
+        // A slot per credit, plus a slot for the placement driver's snapshot, which needs no
+        // credit.
         let snapshots_max = ShardConfig::default().snapshots_in_max + 1;
         Self { waiting_kib_max: 64 << 10, snapshots_max }
     }
 }
 
-/// What the service needs.
+/// The dependencies of the service.
 pub(crate) struct RaftParts {
     /// The cluster that this store belongs to.
     pub(crate) cluster_id: ClusterId,
@@ -78,7 +79,7 @@ pub(crate) struct RaftParts {
     /// Where the files of snapshots go.
     pub(crate) snapshots: SnapshotFolder,
     pub(crate) metrics: Arc<Metrics>,
-    /// Where it is written down who speaks to this store.
+    /// Records the addresses of calling stores.
     pub(crate) callers: Callers,
     /// Streams end when it turns true.
     pub(crate) closed: watch::Receiver<bool>,
@@ -217,8 +218,8 @@ impl RaftService {
         }
     }
 
-    /// Carries chunks to a thread that may wait for the disk. When this ends early, so does it,
-    /// unless it has everything already.
+    /// Passes chunks to a thread that may block on the disk. If this future ends early, the thread
+    /// ends too, unless the thread already has the whole snapshot.
     async fn receive_files(
         &self,
         message: RaftMessage,
@@ -314,7 +315,7 @@ impl RaftParts {
     }
 }
 
-/// What goes to the thread that writes.
+/// A message to the writer thread.
 enum Piece {
     Data(Bytes),
     /// The caller has sent everything; without it the stream was cut.

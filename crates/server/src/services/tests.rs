@@ -235,7 +235,7 @@ fn open_log() -> RaftLog {
     RaftLog::open(disk, Path::new("log"), LogOptions::default()).expect("an empty disk")
 }
 
-/// What the first start leaves behind.
+/// Creates the state that the first start of a node leaves behind.
 fn found(engine: &dyn Engine, log: &mut RaftLog, api: ApiVersion, region: &Region) {
     let api_version = i32::from(api.number());
     let ident = StoreIdent { cluster_id: CLUSTER, store_id: STORE, api_version };

@@ -1,9 +1,9 @@
 //! Calls at a node where the placement driver does not run: passed on to the node where it does,
 //! without being read.
 //!
-//! A call waits while nobody leads, like at a member of etcd, and is then sent once. What was sent
-//! is not sent again: it may have been carried out. An answer that breaks off ends with a status
-//! that clients come again after.
+//! As at an etcd member, a call waits while there is no leader, and is then sent once. A call is
+//! never resent, because it may have been carried out. A response that breaks off ends with a
+//! status on which clients retry.
 //!
 //! Renewals of leases are another matter: see `service::etcd`.
 
@@ -54,7 +54,7 @@ const FORWARDED: &str = "pd-forwarded-host";
 /// The services of PD.
 const PLACEMENT: [&str; 4] =
     ["/pdpb.PD/", "/keyspacepb.", "/meta_storagepb.", "/resource_manager."];
-/// Any member answers this one for itself.
+/// Every member answers this call locally.
 const GET_MEMBERS: &str = "/pdpb.PD/GetMembers";
 
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
@@ -114,7 +114,7 @@ impl Forwarder {
         loop {
             leads.mark_unchanged();
             match self.look(link).await {
-                // Whoever passed it on knew less.
+                // The forwarding node had an outdated leader. Do not forward twice.
                 Some(Route::There(_)) if was_passed_on => return Route::Nowhere(leader_changed()),
                 Some(route) => return route,
                 None => {}
@@ -137,7 +137,7 @@ impl Forwarder {
         self.host.store().views().get(RegionId::SYSTEM).is_some()
     }
 
-    /// What a call travels on.
+    /// The link to use for a call.
     fn link(&self, path: &str) -> &Link {
         if path == WATCH { &self.watches } else { &self.calls }
     }
@@ -265,7 +265,8 @@ async fn takes_old(request: &mut hyper::Request<Body>) -> bool {
     let body = std::mem::take(request.body_mut());
     let Ok(body) = axum::body::to_bytes(body, MESSAGE_BYTES_MAX).await else { return false };
     *request.body_mut() = Body::from(body.clone());
-    // Not compressed, and four bytes of length. What cannot be read here waits for a leader.
+    // Expect an uncompressed message after four length bytes. An undecodable request waits for a
+    // leader.
     let message = body.strip_prefix(&[0]).and_then(|rest| rest.get(4..));
     let range = message.and_then(|message| RangeRequest::decode(message).ok());
     range.is_some_and(|range| range.serializable)

@@ -1,9 +1,9 @@
-//! Where those are that speak to this store: they say so with each call.
+//! Addresses of the stores that call this store. A caller sends its address with every call.
 //!
-//! A store that comes back at another address writes it into the placement driver's rows. But the
-//! group that holds these rows may need the store to elect a leader, and a replica that lags learns
-//! of a new row only when its leader hears its answers. So whoever calls says where it is reached,
-//! and that goes before all that is written, for as long as the call lasts.
+//! A store that comes back at another address writes the address into the placement driver's rows.
+//! But the group that holds the rows may need the store to elect a leader, and a lagging replica
+//! learns of a new row only when its leader hears its answers. So a caller sends its address, which
+//! overrides the recorded address for as long as the call lasts.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -47,7 +47,7 @@ impl Callers {
         self.open().streams.get(&store).map(|(_, address)| address.clone())
     }
 
-    /// Where all are reached that speak to this store now.
+    /// The addresses of the stores with an open stream to this store.
     pub(crate) fn addresses(&self) -> Vec<String> {
         self.open().streams.values().map(|(_, address)| address.clone()).collect()
     }

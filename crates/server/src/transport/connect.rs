@@ -11,7 +11,7 @@ use tonic::{Request, Status};
 
 use super::{CLUSTER_ID, Place, Resolver, TransportParts};
 
-/// Who knows the address must say it within this time.
+/// The resolver must return an address within this time.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A store must take the connection within this time.

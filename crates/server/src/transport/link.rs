@@ -55,14 +55,14 @@ impl Link {
         }
     }
 
-    /// One connection, from its begin to its end.
+    /// Runs a connection until it ends.
     async fn stream(&mut self) -> LinkError {
         let mut client = match connect(&self.parts, self.store).await {
             Ok(client) => client,
             Err(error) => return error,
         };
-        // Whatever becomes of the connection's own task: once this function has returned nothing
-        // takes from the queue on its behalf.
+        // Once this function returns, the connection takes no more messages from the queue, even if
+        // the connection's own task lives on.
         let (_alive, ended) = oneshot::channel();
         let outgoing = batches(self.queue.clone(), self.parts.clone(), ended);
         let call = client.batch_raft(signed(&self.parts, outgoing));
@@ -83,7 +83,7 @@ impl Link {
     }
 }
 
-/// What the queue gives, until the other end of `ended` is dropped.
+/// Batches from the queue, until the sender of `ended` is dropped.
 fn batches(
     queue: Arc<Queue>,
     parts: Arc<TransportParts>,

@@ -7,17 +7,17 @@
 //!   store thread <── messages ──────────────────── (Inbox) <── services/raft <── other stores
 //! ```
 //!
-//! Raft needs no guarantee, so none is made: a message arrives once or never, in order as long as a
-//! connection lasts. What cannot be sent is dropped, and the shard is told
-//! ([`ShardInput::Unreachable`]) once for each time that the way breaks. Each snapshot message is
-//! answered by exactly one [`ShardInput::SnapshotSent`].
+//! Raft needs no delivery guarantee, so the transport gives none: a message arrives once or never,
+//! in order as long as a connection lasts. A message that cannot be sent is dropped, and the shard
+//! is told ([`ShardInput::Unreachable`]) once for each time that the link breaks. Each snapshot
+//! message is answered by exactly one [`ShardInput::SnapshotSent`].
 //!
 //! Batches need no timer: while one is written the next piles up in the queue.
 //!
-//! Both ends say who they are and whom they mean. The caller sends its cluster's id as metadata
-//! [`CLUSTER_ID`]; the receiver refuses another's, and ends the stream at a message for another
-//! store. Either way the caller asks for the address again ([`Resolver`]) and comes back after a
-//! pause. The caller also says where it is reached itself ([`Callers`]).
+//! The identities of caller and receiver are checked. The caller sends its cluster id as metadata
+//! [`CLUSTER_ID`]; the receiver refuses a foreign cluster id, and ends the stream at a message for
+//! another store. In both cases the caller resolves the address again ([`Resolver`]) and reconnects
+//! after a pause. The caller also sends its own address ([`Callers`]).
 //!
 //! Bounds: [`QueueLimits`] a destination, [`SnapshotLimits`] for snapshots on their way out, and
 //! the credits of `services/raft` on the way in.
@@ -70,17 +70,17 @@ pub(crate) trait Inbox: Send + Sync {
     /// Messages of other stores. `credit` is to be dropped once they are looked at.
     fn messages(&self, messages: Vec<RaftMessage>, credit: OwnedSemaphorePermit);
 
-    /// What the transport itself has to say.
+    /// Delivers an event from the transport.
     fn tell(&self, input: ShardInput);
 }
 
-/// What a transport is made of.
+/// The dependencies of a transport.
 pub(crate) struct TransportParts {
     /// The cluster that this store belongs to, and the other ends must too.
     pub(crate) cluster_id: ClusterId,
     /// This store.
     pub(crate) store_id: StoreId,
-    /// Where others reach it, `host:port`.
+    /// The store's advertised address, `host:port`.
     pub(crate) advertise: String,
     pub(crate) resolver: Resolver,
     pub(crate) inbox: Arc<dyn Inbox>,
@@ -122,7 +122,7 @@ impl Transport {
         for message in messages.drain(..) {
             match message.message.body {
                 Body::Snapshot { .. } => self.send_snapshot(message),
-                // To a peer that was here before another one of the same region.
+                // Addressed to an earlier peer of the region on the local store.
                 _ if message.to.store_id == self.parts.store_id => {
                     self.parts.metrics.transport().dropped.add(1);
                 }
@@ -145,7 +145,7 @@ impl Transport {
     /// Sends words about room for snapshots; `credits` is empty afterwards. Does not wait.
     pub(crate) fn send_credits(&self, credits: &mut Vec<SnapshotCredit>) {
         for credit in credits.drain(..) {
-            // Nobody but a peer that was here before has its leader here too.
+            // Only an earlier peer of the region can have its leader on the local store too.
             if credit.to.store_id != self.parts.store_id {
                 self.queue(credit.to.store_id).push_credit(credit);
             }

@@ -1,4 +1,4 @@
-//! What waits to be sent to one store: bounded by count and by bytes.
+//! The send queue for a store, bounded by count and by bytes.
 //!
 //! ```text
 //!   store thread ── push ──> [ messages ] ── next_batch ──> stream of one connection
@@ -16,10 +16,10 @@ use raft::Body;
 use store::{RaftMessage, SnapshotCredit, StoreAlive};
 use tokio::sync::Notify;
 
-/// What a message weighs beside what it carries: its part of the queue and of the wire.
+/// Overhead of a message beyond its payload, in the queue and on the wire.
 const MESSAGE_WEIGHT: usize = 128;
 
-/// What an entry weighs beside its data.
+/// Overhead of an entry beyond its data.
 const ENTRY_WEIGHT: usize = 32;
 
 /// Words about room for snapshots that may wait; the rest is dropped, and asked for again.
@@ -49,7 +49,7 @@ impl Default for QueueLimits {
     }
 }
 
-/// What a message weighs: about its size in memory, and a bit more than that on the wire.
+/// The weight of a message: about its size in memory, and a bit more than its size on the wire.
 pub(crate) fn weight(message: &RaftMessage) -> usize {
     let carried = match &message.message.body {
         Body::Append { entries, .. } => {
@@ -63,10 +63,10 @@ pub(crate) fn weight(message: &RaftMessage) -> usize {
     MESSAGE_WEIGHT + carried + range
 }
 
-/// What became of messages that were not taken, or no longer.
+/// Messages that the queue rejected or discarded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Lost {
-    /// So many were dropped.
+    /// Number of dropped messages.
     pub(crate) messages: usize,
     /// Raft should hear of it: it is the first time since the way was clear.
     pub(crate) tell: bool,
@@ -95,7 +95,7 @@ struct Waiting {
     settled: bool,
 }
 
-/// What goes into one message of the stream.
+/// The contents of one stream message.
 pub(crate) struct Batch {
     pub(crate) messages: Vec<RaftMessage>,
     /// The sum of their weights.
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_connection_loses_what_waits() {
+    fn a_broken_connection_loses_queued_messages() {
         let queue = queue(10);
         queue.settle();
         queue.push((0..5).map(heartbeat));

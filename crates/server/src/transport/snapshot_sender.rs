@@ -90,9 +90,8 @@ impl Drop for Owed {
     }
 }
 
-/// Whether the same files may arrive at another try: the stream broke, or the other store had no
-/// room for it. One that cannot be reached at all is left alone, and so is one that refuses what
-/// it was sent.
+/// Whether a retry with the same files may succeed: the stream broke, or the receiver had no room
+/// for the snapshot. There is no retry if the store is unreachable or rejects the snapshot.
 fn may_pass(error: &LinkError) -> bool {
     let LinkError::Refused(status) = error else { return false };
     !matches!(

@@ -106,11 +106,11 @@ impl Addresses {
     }
 }
 
-/// What a shard was told, instead of a shard.
+/// Stands in for a shard and records the inputs.
 #[derive(Default)]
 struct FakeInbox {
     seen: watch::Sender<Seen>,
-    /// While it is there credits are put into it, as if nobody looked at the messages.
+    /// While `Some`, credits are held here, as if the shard did not process the messages.
     held: Mutex<Option<Vec<OwnedSemaphorePermit>>>,
 }
 

@@ -229,7 +229,7 @@ async fn a_node_that_comes_back_elsewhere_is_found() {
 
 /// The founder is taken out as soon as there are enough others.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_founder_that_leaves_at_once_knows_who_leads() {
+async fn a_founder_that_leaves_at_once_knows_the_leader() {
     let mut cluster = Cluster::start("founder", 4).await;
     let founder = cluster.addresses[0];
     let (status, body) = http(founder, "DELETE /pd/api/v1/store/1").await;
@@ -248,7 +248,7 @@ async fn a_founder_that_leaves_at_once_knows_who_leads() {
     // A replica that never hears of its removal would wait for the others for ever.
     let system = format!("GET /region/{}", RegionId::SYSTEM);
     until("no replica of the system region", async || http(founder, &system).await.0 == 404).await;
-    // What it heard of the others is no answer any more once they are gone.
+    // The node stops answering with its cached member list once the other nodes are gone.
     for node in cluster.nodes.drain(1..).flatten() {
         node.halt().await;
     }
@@ -290,7 +290,7 @@ async fn a_node_whose_members_have_all_moved_is_told_where_they_are() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_does_not_lead_says_who_does_and_refuses_the_rest() {
+async fn a_follower_names_the_leader_and_refuses_other_calls() {
     let cluster = Cluster::start("follower", 2).await;
     eventually("a second member", async || {
         let (_, members) = cluster.leader().await?;
@@ -357,7 +357,7 @@ async fn a_member_that_does_not_lead_passes_pages_on_and_the_answers_back() {
     let object: serde_json::Value = serde_json::from_str(&body).unwrap();
     assert_eq!((&object["desc"], &object["region_id"]), (&"transfer-leader".into(), &2.into()));
 
-    // Nobody leads: the follower waits a while, and then says so.
+    // Without a leader, the follower waits a while and then reports the error.
     cluster.nodes[0].take().unwrap().stop().await;
     let begun = std::time::Instant::now();
     let (status, body) = http(follower, "GET /pd/api/v1/stores").await;
@@ -387,7 +387,7 @@ async fn a_part_of_a_cluster_is_no_store_of_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_cannot_join_says_why_and_writes_nothing() {
+async fn a_node_that_cannot_join_says_why_and_writes_nothing() {
     let cluster = Cluster::start("refusals", 1).await;
     let target = cluster.addresses[0];
     let alone = folder("refusals-alone", 1);
@@ -473,7 +473,7 @@ async fn a_node_that_stops_leaves_leaders_behind() {
         let node = cluster.nodes[leading].take().unwrap();
         let id = node.store_id().0;
         node.stop().await;
-        // Nobody waits for an election: whoever is asked at once names another leader.
+        // There is no wait for an election: a node that is asked at once names another leader.
         let (_, members) = cluster.leader().await.expect("a leader, at once");
         assert_ne!(members.leader.unwrap().member_id, id);
         let mut config = config(&cluster.folders[leading], &[]);

@@ -15,7 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tonic::transport::Endpoint;
 
-/// Whatever is answered at all is answered within this time, on a busy machine too.
+/// Every response arrives within this time, on a busy machine too.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -88,7 +88,7 @@ fn message(message: &impl Message) -> Vec<u8> {
 struct Client {
     connection: TcpStream,
     last_stream: u32,
-    /// What the server takes on the connection beyond what was sent.
+    /// Remaining bytes of the server's flow-control window for the connection.
     room: usize,
 }
 
@@ -226,7 +226,7 @@ async fn streams_that_stand_still_hold_up_no_other_call() {
     node.stop().await;
 }
 
-/// What a node says to calls that its client gave up meanwhile.
+/// A node may answer calls that the client has cancelled meanwhile.
 #[tokio::test]
 async fn late_answers_end_no_other_call() {
     const CALLS: usize = 300;

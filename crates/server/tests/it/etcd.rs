@@ -448,7 +448,7 @@ async fn every_member_tells_the_revision_that_it_has() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_who_asks_is_told_that_nobody_leads() {
+async fn a_missing_leader_is_reported_only_on_request() {
     let mut cluster = Cluster::start("unled", 3).await;
     let left = (cluster.leader(3).await + 1) % 3;
     cluster.client(left).await.put("k", "1", 0).await.unwrap();
@@ -524,7 +524,7 @@ async fn middle<T>(count: usize, mut call: impl AsyncFnMut() -> T) -> Duration {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn timestamps_do_not_wait_for_those_who_list_many_keys() {
+async fn timestamps_do_not_wait_for_large_key_listings() {
     const KEYS: usize = 40_000;
     let cluster = Cluster::start("lists", 1).await;
     let mut client = cluster.client(0).await;
@@ -537,7 +537,7 @@ async fn timestamps_do_not_wait_for_those_who_list_many_keys() {
         let success = (first..first + 100).map(put).collect();
         client.kv().txn(TxnRequest { success, ..Default::default() }).await.unwrap();
     }
-    // What is answered is little, so that the time goes into looking at the keys.
+    // The response is small, so that the time goes into scanning the keys.
     let list = RangeRequest {
         key: "list/".into(),
         range_end: "list0".into(),

@@ -34,7 +34,7 @@ pub(crate) async fn open(folder: PathBuf, api_version: ApiVersionName) -> Runnin
     Running { node: Node::open(config).await.expect("it starts"), folder }
 }
 
-/// What came back.
+/// An HTTP response.
 pub(crate) struct Answer {
     pub(crate) status: u16,
     head: String,
@@ -177,7 +177,7 @@ async fn the_config_says_the_api_version_as_tikv_does() {
 
 /// The names by which the boards of TiKV and PD fill their lists, and those of their first rows.
 #[tokio::test(flavor = "multi_thread")]
-async fn boards_find_what_they_ask_for() {
+async fn dashboards_find_their_metrics() {
     let running = start("boards", ApiVersionName::V1).await;
     let mut store = TikvClient::connect(running.url()).await.expect("it connects");
     store.raw_get(kvrpcpb::RawGetRequest::default()).await.expect("an answer");
@@ -404,7 +404,7 @@ async fn members_and_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_there_is_an_empty_answer() {
+async fn absent_resources_get_an_empty_answer() {
     let running = start("empty", ApiVersionName::V1).await;
     let config = running.get("/pd/api/v1/config").await;
     assert_eq!(config["schedule"], running.get("/pd/api/v1/config/schedule").await);

@@ -1,8 +1,8 @@
-//! Waiting for what a cluster does by itself.
+//! Helpers that wait for a cluster's background work.
 
 use std::time::{Duration, Instant};
 
-/// Whatever a cluster has to do is done within this time, on a busy machine too.
+/// Timeout for any cluster operation, long enough for a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(90);
 
 /// How often it is looked.

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::http::{Running, open, start};
 
-/// What differs from run to run is compared by its form alone.
+/// Fields that differ from run to run; only their form is compared.
 const VARIES: [&str; 28] = [
     "id",
     "cluster_id",
@@ -87,7 +87,7 @@ fn form(value: &Value) -> Value {
     }
 }
 
-/// Stores that have been heard of and never report. Nobody serves their addresses.
+/// Registers stores that never report. No server answers at their addresses.
 async fn put_stores(running: &Running, ids: &[u64]) -> Vec<TcpListener> {
     let url = format!("http://{}", running.node.address());
     let mut pd = PdClient::connect(url).await.unwrap();

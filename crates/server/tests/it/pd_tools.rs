@@ -1,4 +1,4 @@
-//! What operators' tools ask of the placement driver beside the thirty calls of `pd_examples`.
+//! Placement driver calls of operators' tools, beyond the thirty calls of `pd_examples`.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use tokio::time::interval;
 
 use crate::http::{Answer, Running, start};
 
-/// What a placement driver hears of all regions soon after it began.
+/// A new placement driver hears of all regions within this time.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 impl Running {
@@ -27,13 +27,13 @@ impl Running {
         self.ask(method, &format!("/pd/api/{path}"), &body).await
     }
 
-    /// What must be taken, and answered so.
+    /// Asserts that the request is accepted with the given answer.
     async fn does(&self, method: &str, path: &str, body: Value, answer: &str) {
         let got = self.tool(method, path, &body).await;
         assert_eq!((got.status, got.body.trim()), (200, answer), "{method} {path} {body}");
     }
 
-    /// What must be refused with this status and these words.
+    /// Asserts that the request is refused with the given status and words.
     async fn denies(&self, method: &str, path: &str, body: Value, (status, words): (u16, &str)) {
         let got = self.tool(method, path, &body).await;
         let says = got.body.contains(words);
@@ -47,7 +47,7 @@ impl Running {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tools_find_what_they_ask_for() {
+async fn requests_of_tools_are_answered() {
     let running = start("tools", ApiVersionName::V1).await;
     running.knows_all().await;
     let member = running.get("/pd/api/v1/leader").await["name"].as_str().unwrap().to_owned();

@@ -8,7 +8,7 @@ use crate::http::{Running, start};
 const V1: &str = "/pd/api/v1";
 
 impl Running {
-    /// What TiDB and TiFlash send, and what they are told.
+    /// Sends a request as TiDB and TiFlash do, and checks the answer.
     async fn send(&self, method: &str, path: &str, body: &Value, answer: &str) {
         let got = self.ask(method, &format!("{V1}/{path}"), &body.to_string()).await;
         assert_eq!(got.status, 200, "{method} {path}: {}", got.body);

@@ -108,7 +108,7 @@ async fn every_replica_answers_if_it_is_asked_to() {
 
 /// A client that lost its power says nothing any more, and does not answer either.
 #[tokio::test]
-async fn a_connection_without_anybody_at_its_other_end_is_closed() {
+async fn a_connection_with_a_dead_peer_is_closed() {
     let mut config = config("alone", None);
     config.server.grpc_keepalive_time = Interval(Duration::from_millis(200));
     let node = Node::open(config).await.unwrap();

@@ -15,7 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tonic::transport::Channel;
 
-/// Whatever a node has to do is done within this time, on a busy machine too.
+/// Timeout for any node operation, long enough for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 struct Running {
@@ -305,7 +305,7 @@ async fn regions_that_grow_are_cut_where_all_clients_can_read_the_border() {
     };
     let mut running = start("borders", few).await;
     running.lock(b"t").await;
-    // Because it grows. What follows the same eight bytes stays together.
+    // Splits by growth. Keys with the same first eight bytes stay together.
     for i in 0..100 {
         running.put(format!("few/{i:03}").as_bytes(), b"v").await;
         running.put(format!("many/abc/{i:03}").as_bytes(), b"v").await;
@@ -330,9 +330,9 @@ async fn a_region_that_grows_is_split_and_its_size_is_told() {
         running.put(key.as_bytes(), &[7; 64 << 10]).await;
     }
     let regions = running.regions_once(9).await;
-    // What is cut has one and a half mebibytes or more, so that its smaller part has half of one.
+    // A region is split at 1.5 MiB or more, so that its smaller part has at least 0.5 MiB.
     assert!(regions.len() <= 25, "{} regions of 12.5 MiB", regions.len());
-    // Reports are repeated each minute: what is told earlier is told because it changed.
+    // Reports are repeated each minute, so an earlier report is caused by a change.
     let began = Instant::now();
     let mut looks = tokio::time::interval(Duration::from_millis(50));
     loop {

@@ -99,7 +99,7 @@ async fn three_nodes_and_their_clients_speak_tls() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_speaks_otherwise_does_not_join_and_hears_why() {
+async fn a_node_with_mismatched_tls_does_not_join_and_is_told_why() {
     let folder = folder("join");
     let (files, _) = certificates(&folder);
     let (strange, _) = certificates(&self::folder("join-strange"));

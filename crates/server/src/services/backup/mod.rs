@@ -67,7 +67,7 @@ pub(super) fn server(txn: &TxnService, link: &PlacementLink) -> BackupServer<Bac
         .max_decoding_message_size(REQUEST_BYTES_MAX)
 }
 
-/// What a client wants of this store.
+/// A client's backup request to the store.
 struct Order {
     storage: Storage,
     /// The context of every read.
@@ -143,7 +143,7 @@ impl BackupService {
             (true, ApiVersion::V2) => Form::EncodedRaw,
             (true, _) => Form::Raw,
         };
-        // What others read comes first, and stays in the cache.
+        // Backup reads have low priority and do not evict other reads' data from the cache.
         let context = Context {
             not_fill_cache: true,
             priority: CommandPri::Low.into(),

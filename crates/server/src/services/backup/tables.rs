@@ -26,7 +26,7 @@ const BYTES_MAX: u64 = 384 << 20;
 /// oldest timestamp.
 const RAW_VERSION: TimeStamp = TimeStamp(1);
 
-/// Writes the files of a piece. What is not finished is removed when it is dropped.
+/// Writes the files of a piece. Unfinished files are removed on drop.
 pub(super) struct Tables {
     store: StoreHandle,
     storage: Storage,
@@ -237,12 +237,12 @@ fn stem(store: &StoreHandle, piece: &Piece, start: &Bytes) -> String {
     format!("{id}/{}_{}_{hash}_{millis}", piece.region.id, piece.region.epoch.version)
 }
 
-/// What a file is called while it is written.
+/// The temporary name of a file that is being written.
 fn unfinished(path: &Path) -> PathBuf {
     path.with_extension("part")
 }
 
-/// Removes what is left of a file that will not be finished.
+/// Removes the remains of a file that will not be finished.
 fn remove(path: &Path) {
     if let Err(error) = fs::remove_file(unfinished(path)) {
         tracing::warn!(%error, path = %path.display(), "a part of a backup stays");

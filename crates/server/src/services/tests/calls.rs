@@ -12,7 +12,7 @@ fn names(node: &Node, pairs: &[KvPair]) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn what_is_put_is_found_until_it_is_deleted() {
+async fn a_put_value_is_found_until_it_is_deleted() {
     for api in MODES {
         let node = Node::start(api).await;
         let mut client = node.client().await;

@@ -30,7 +30,7 @@ struct ColdSnapshot {
     edge: Edge,
 }
 
-/// What memory can tell of it: nothing.
+/// The in-memory view of a cold snapshot: no data is cached.
 struct Nothing;
 
 fn read_files(edge: &Edge) {

@@ -52,10 +52,10 @@ async fn each_wrong_address_has_its_error() {
     assert_eq!(got.region_error, None);
 }
 
-/// Whoever holds the latch of a key may do so for long: a leader that lost its group does not hear
-/// what became of a write.
+/// A command may hold the latch of a key for a long time: a leader that lost its group never learns
+/// the outcome of a write.
 #[tokio::test]
-async fn who_is_sent_elsewhere_waits_for_no_latch() {
+async fn a_redirected_request_waits_for_no_latch() {
     let node = Node::start(ApiVersion::V1).await;
     let _held = node.store.latch([&b"k"[..]]).await;
     let mut put = kvrpcpb::RawPutRequest { for_cas: true, ..node.put("k", "v") };

@@ -162,7 +162,7 @@ async fn large_messages_are_answered_in_pieces() {
 }
 
 #[tokio::test]
-async fn a_slow_command_holds_nobody_back() {
+async fn a_slow_command_does_not_delay_other_commands() {
     let node = Node::start(ApiVersion::V1).await;
     let mut stream = Stream::open(&node).await;
     let held = node.store.latch([&b"slow"[..]]).await;
@@ -223,7 +223,7 @@ async fn end_of_stream(node: &Node, message: BatchCommandsRequest) -> Status {
 }
 
 #[tokio::test]
-async fn what_cannot_be_answered_ends_the_stream() {
+async fn an_unanswerable_request_ends_the_stream() {
     let node = Node::start(ApiVersion::V1).await;
     let message = |cmd| BatchCommandsRequest {
         requests: vec![Request { cmd: Some(cmd) }],
@@ -245,7 +245,7 @@ async fn what_cannot_be_answered_ends_the_stream() {
 }
 
 #[tokio::test]
-async fn what_is_not_served_stops_nobody_else() {
+async fn an_unsupported_command_does_not_stop_other_commands() {
     let node = Node::start(ApiVersion::V1).await;
     let mut stream = Stream::open(&node).await;
     stream.send([
@@ -287,7 +287,7 @@ async fn streams_end_when_the_node_closes() {
     stream.send([(1, Some(Command::RawGet(node.get("k")))), (2, empty(7, 20))]);
     assert!(stream.collect(1).await.contains_key(&1));
     node.closing.send_replace(true);
-    // What was taken is still answered.
+    // Accepted requests are still answered.
     assert!(stream.collect(1).await.contains_key(&2));
     assert_eq!(stream.receive().await.expect("a good end"), []);
 }

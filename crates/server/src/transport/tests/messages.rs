@@ -99,7 +99,7 @@ async fn a_store_that_comes_back_elsewhere_is_found() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_calls_says_where_it_is_as_long_as_it_calls() {
+async fn the_address_of_a_caller_is_known_while_it_is_connected() {
     let addresses = Addresses::default();
     let one = Site::new(1, &addresses);
     let two = Site::new(2, &addresses);
@@ -127,11 +127,11 @@ async fn a_node_that_stops_lets_go_of_its_callers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_nobody_takes_is_dropped() {
+async fn undeliverable_messages_are_dropped() {
     let queue = QueueLimits { messages_max: 1_000, bytes_max: 100_000, ..QueueLimits::default() };
     let addresses = Addresses::default();
     let limits = || Limits { queue, ..Limits::default() };
-    // Nobody listens; somebody listens but never reads; nobody knows where.
+    // Store 2 does not listen; store 3 listens but never reads; store 4 has no known address.
     let deaf = TcpListener::bind("127.0.0.1:0").await.unwrap();
     addresses.set(2, nowhere().await);
     addresses.set(3, deaf.local_addr().unwrap());
@@ -219,7 +219,7 @@ async fn nonsense_is_skipped_and_the_plain_stream_works() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_does_not_look_gets_no_more() {
+async fn a_stalled_receiver_gets_no_more_messages() {
     let addresses = Addresses::default();
     let queue = QueueLimits { bytes_max: 4 << 20, ..QueueLimits::default() };
     let one = Site::with(1, CLUSTER, &addresses, Limits { queue, ..Limits::default() });

@@ -66,7 +66,7 @@ fn files(site: &Site) -> Vec<String> {
     items.map(|item| item.unwrap().file_name().into_string().unwrap()).collect()
 }
 
-/// What a stream of the snapshot consists of.
+/// The chunks of the snapshot's stream.
 fn chunks(site: &Site, files: &SnapshotFiles, message: RaftMessage) -> Vec<SnapshotChunk> {
     let mut reader = site.snapshots.reader(RegionId(2), files.to, &files.snapshot).unwrap();
     let message = Some(raft_message_to_proto(message));
@@ -123,7 +123,7 @@ async fn a_snapshot_arrives_with_its_files() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_for_nobody_is_reported_as_lost() {
+async fn an_undeliverable_snapshot_is_reported_as_lost() {
     let addresses = Addresses::default();
     let one = Site::new(1, &addresses);
     addresses.set(2, nowhere().await);

@@ -178,7 +178,7 @@ async fn regions_are_backed_up_as_of_a_timestamp() {
     node.stop().await;
 }
 
-/// What a region is to take of a file, under another prefix.
+/// A request for a region to download its part of a file, under another prefix.
 fn download(
     storage: &Storage,
     client: &Client,

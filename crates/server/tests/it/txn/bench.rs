@@ -217,7 +217,7 @@ pub fn lock(start: u64, for_update: u64, keys: &[&str]) -> kvrpcpb::PessimisticL
 pub struct Wait {
     pub holder: u64,
     pub waiter: u64,
-    /// What the waiter is told in the end.
+    /// The final response to the waiter.
     pub told: JoinHandle<kvrpcpb::PessimisticLockResponse>,
 }
 

@@ -66,7 +66,7 @@ async fn refusal(client: &Client, what: (&str, u32)) -> ServerIsBusy {
 }
 
 #[test]
-fn who_is_not_ready_to_wait_for_a_thread_is_sent_elsewhere() {
+fn a_read_that_will_not_wait_for_a_thread_is_redirected() {
     with_one_thread(async {
         let (node, mut client) = one_node("busy").await;
         client.put("a", "1").await;
@@ -85,7 +85,7 @@ fn who_is_not_ready_to_wait_for_a_thread_is_sent_elsewhere() {
 }
 
 #[test]
-fn a_scan_for_one_row_behind_many_others_does_not_hold_up_who_takes_requests() {
+fn a_scan_for_one_row_behind_many_others_does_not_block_the_request_thread() {
     with_one_thread(async {
         let (node, mut client) = one_node("far-scan").await;
         client.put("a", "1").await;
@@ -107,7 +107,7 @@ fn a_scan_for_one_row_behind_many_others_does_not_hold_up_who_takes_requests() {
 }
 
 #[test]
-fn a_scan_of_low_priority_waits_behind_those_that_wait_for_a_thread() {
+fn a_scan_of_low_priority_waits_behind_queued_reads() {
     with_one_thread(async {
         let (node, mut client) = one_node("low-priority").await;
         client.put("a", "1").await;

@@ -11,14 +11,14 @@ use tokio::task::JoinSet;
 use super::bench::{Client, config, lock, one_node, operator, regions, waiting};
 use crate::patience::until;
 
-/// Whoever's wait closes the cycle is told at once: in a few milliseconds on a machine that has
-/// nothing else to do, which is why the figure is printed. This bound is for one that has.
+/// The waiter that closes the cycle is told at once: in a few milliseconds on an idle machine,
+/// which is why the figure is printed. This bound is for a busy machine.
 const FOUND_WITHIN: Duration = Duration::from_secs(10);
 
 /// How a cycle ended.
 struct Found {
-    /// Whose wait closed it, in the order of the cycle. The last one, unless a wait of another was
-    /// over just then and began anew.
+    /// Index in the cycle of the waiter that closed it: the last waiter, unless another wait
+    /// expired just then and began anew.
     who: usize,
     told: kvrpcpb::PessimisticLockResponse,
     took: Duration,

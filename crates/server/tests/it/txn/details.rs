@@ -20,7 +20,7 @@ fn check_times(details: &ExecDetailsV2) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn answers_say_how_long_they_took_and_what_they_read() {
+async fn answers_report_their_duration_and_read_statistics() {
     let (node, mut client) = one_node("details").await;
     for value in ["1", "22", "333"] {
         client.put("a", value).await;
@@ -83,7 +83,7 @@ fn check_command(details: Option<ExecDetailsV2>) -> (ScanDetailV2, WriteDetail) 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn writes_say_what_they_read_and_how_long_they_waited() {
+async fn writes_report_their_read_statistics_and_wait_times() {
     let (node, mut client) = one_node("write-details").await;
     client.put("a", "1").await;
     let start = client.ts().await;

@@ -257,7 +257,7 @@ async fn the_past_is_safe_below_the_oldest_lock() {
     node.stop().await;
 }
 
-/// What the keys were then may be gone.
+/// The old versions of the keys may have been collected.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_goes_back_to_below_the_safe_point() {
     let (node, mut client) = collecting("flashback_too_far").await;

@@ -81,7 +81,7 @@ async fn old_versions_go_by_themselves() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_dead_clients_left_is_ended_first() {
+async fn transactions_of_dead_clients_are_resolved_first() {
     let (node, mut client) = open(&short_lived("rounds-locks")).await;
     let start = client.ts().await;
     assert_eq!(client.lock(lock(start, start, &["reserved"])).await.errors, []);

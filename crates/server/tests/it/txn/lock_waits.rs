@@ -74,10 +74,11 @@ async fn ten_thousand_wait_and_each_is_answered() {
     node.stop().await;
 }
 
-/// What a hand-over costs this process, client and server, in a line so long. Prints figures.
+/// Measures the cost of a lock hand-over to this process, client and server, by queue length.
+/// Prints figures.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "it measures: ./x bench waiters"]
-async fn what_a_hand_over_costs() {
+async fn measure_what_a_hand_over_costs() {
     const HAND_OVERS: u64 = 90;
     for waiters in [100, 1_000, 10_000] {
         let (node, mut client) = one_node("hand-over").await;

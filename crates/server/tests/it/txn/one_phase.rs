@@ -19,7 +19,7 @@ async fn one_phase_commits_are_above_every_read() {
     assert_eq!(client.value("b", done.one_pc_commit_ts).await.as_deref(), Some("2"));
     let again = client.prewrite(request.clone()).await;
     assert_eq!(again.one_pc_commit_ts, done.one_pc_commit_ts, "a repeat answers the same");
-    // What the client cannot accept becomes a commit in two phases, silently.
+    // A commit timestamp above the client's limit silently falls back to a two-phase commit.
     request.start_version = client.ts().await;
     request.max_commit_ts = request.start_version;
     let fallen_back = client.prewrite(request).await;

@@ -38,7 +38,7 @@ async fn a_pessimistic_transaction() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_waits_is_told_to_try_again() {
+async fn a_waiter_is_told_to_try_again() {
     let (node, mut client) = one_node("wait").await;
     let Wait { holder, waiter, told } =
         wait_for_lock(&mut client, "k", WakeUpMode::WakeUpModeNormal).await;
@@ -57,7 +57,7 @@ async fn a_forced_waiter_gets_the_lock_itself() {
     let (node, mut client) = one_node("force").await;
     let Wait { holder, told, .. } =
         wait_for_lock(&mut client, "k", WakeUpMode::WakeUpModeForceLock).await;
-    // Whatever is committed now is above what the waiter has seen.
+    // After this read, any commit is above the timestamp that the waiter has seen.
     let reader = client.ts().await;
     assert_eq!(client.value("x", reader).await, None);
     let mut request = prewrite(holder, &[("k", "v")]);
@@ -75,7 +75,7 @@ async fn a_forced_waiter_gets_the_lock_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_waits_does_not_keep_a_node_that_stops() {
+async fn a_waiter_does_not_keep_a_node_from_stopping() {
     let config = config("stop-waiting", None);
     let node = Node::open(config.clone()).await.unwrap();
     let mut client = Client::of(&node, &node, b"").await;

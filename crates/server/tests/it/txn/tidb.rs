@@ -322,7 +322,7 @@ async fn an_answer_is_right_until_something_is_written() {
     let old = sum_of_table(&mut client, before, 0).await;
     assert!(!old.can_be_cached && Checksum::decode(old.data).unwrap().total_kvs == 1);
 
-    // What comes of a lock is not known.
+    // The outcome of a lock is unknown, so the result cannot be cached.
     let request = prewrite(client.ts().await, &[("t-table-1-row-3", "c")]);
     assert!(client.prewrite(request).await.errors.is_empty());
     assert!(!sum_of_table(&mut client, later, 0).await.can_be_cached);

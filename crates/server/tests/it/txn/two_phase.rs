@@ -43,7 +43,7 @@ async fn a_commit_is_seen_from_its_timestamp_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reader_resolves_what_a_dead_client_left() {
+async fn a_reader_resolves_the_locks_of_a_dead_client() {
     let (node, mut client) = one_node("dead-client").await;
     let start = client.ts().await;
     let mut request = prewrite(start, &[("p", "1"), ("s", "2")]);
@@ -113,7 +113,7 @@ async fn locks_are_listed_and_conflicts_are_told() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_asks_when_a_value_was_committed_is_told_nothing_out_of_a_lock() {
+async fn a_read_that_needs_the_commit_ts_is_not_answered_from_a_lock() {
     let (node, mut client) = one_node("commit-ts").await;
     let start = client.ts().await;
     assert_eq!(client.prewrite(prewrite(start, &[("p", "1"), ("s", "2")])).await.errors, []);
