@@ -1,4 +1,4 @@
-//! What flags have in common, and what is wrong with a command line, in one line.
+//! Shared flags, and one-line error messages for a command line.
 
 use std::path::PathBuf;
 
@@ -37,7 +37,7 @@ pub struct TlsArgs {
     /// Certificate to show (PEM).
     #[arg(long, value_name = "FILE", global = true, alias = "cert-path")]
     pub cert: Option<PathBuf>,
-    /// Its key (PEM).
+    /// Private key of the certificate (PEM).
     #[arg(id = "cert-key", long = "key", value_name = "FILE", global = true, alias = "key-path")]
     pub key: Option<PathBuf>,
 }
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_for_tls_is_named() {
+    fn a_missing_tls_file_is_named() {
         let dialer = |args: &str, address: &str| {
             let words = format!("pontoon shell {args}");
             let Ok(Cli::Shell(args)) = Cli::try_parse_from(words.split_whitespace()) else {

@@ -1,5 +1,5 @@
-//! What people do with a cluster that runs: the commands of the binary that need no node in their
-//! process, and the way over the network that they share.
+//! Tools for a running cluster: the commands of the binary that need no node in their process, and
+//! their shared network client.
 //!
 //! ```text
 //!   shell ─┐

@@ -15,7 +15,7 @@ impl Table {
         self.rows.push(cells);
     }
 
-    /// What to print. Columns of numbers stand to the right.
+    /// Renders the table. Columns of numbers are right-aligned.
     pub(crate) fn text(&self) -> String {
         let columns = self.rows[0].len();
         let column = |at: usize| self.rows.iter().map(move |row| &row[at]);

@@ -12,7 +12,7 @@ use net::bucket::{Bucket, BucketSettings, Keys};
 
 use crate::CommandError;
 
-/// What a URL and the environment say.
+/// Bucket settings from a URL and the environment.
 struct Settings<'a> {
     bucket: &'a str,
     prefix: &'a str,

@@ -1,5 +1,5 @@
-//! Backups that go on from each other: the first one is whole, each other one has what changed
-//! since the one before.
+//! Chains of backups: the first backup is full, and a later backup holds the changes since its
+//! predecessor.
 //!
 //! ```text
 //!   monday     a=1 b=2 c=3        whole
@@ -42,7 +42,7 @@ impl Link {
         TimeStamp(self.manifest.head.timestamp)
     }
 
-    /// The backup that this one goes on from, looked for where it lay.
+    /// Opens the preceding backup, at its recorded place.
     async fn before(&self, since: &Since) -> Result<Self, CommandError> {
         let missing = |why: String| {
             let text = "has only what changed since an earlier backup, which is not where it was";
@@ -153,12 +153,12 @@ pub(super) struct Rows<'a> {
     runs: Vec<Run<'a>>,
 }
 
-/// What one backup has of them.
+/// The rows of a single backup in the walk.
 struct Run<'a> {
     link: &'a Link,
-    /// Those that were not read yet.
+    /// Files not read yet.
     files: VecDeque<&'a Listed>,
-    /// Of the file that was read last.
+    /// Rows of the file read last.
     rows: VecDeque<RawRow>,
 }
 
@@ -219,12 +219,13 @@ pub(super) struct Changes<'a> {
 }
 
 impl<'a> Changes<'a> {
-    /// `now_s` is seconds since 1970: what has expired by then is as good as deleted.
+    /// `now_s` is seconds since 1970; rows that have expired by then count as deleted.
     pub(super) fn since(earlier: Rows<'a>, now_s: u64) -> Self {
         Self { earlier, known: VecDeque::new(), now_s }
     }
 
-    /// What differs in the next rows, which are all below `end`; without one all that are left.
+    /// The changes in the next rows, which lie below `end`. Without `end`, compares with all
+    /// remaining earlier rows.
     pub(super) async fn among(
         &mut self,
         rows: Vec<RawRow>,
@@ -241,7 +242,7 @@ impl<'a> Changes<'a> {
     }
 }
 
-/// What turns `known` into `found`; both ascend.
+/// The changes that turn `known` into `found`; both inputs are in ascending order.
 fn changes(known: impl Iterator<Item = RawRow>, found: Vec<RawRow>, now_s: u64) -> Vec<RawRow> {
     let mut known = known.filter(|row| files::is_alive(row, now_s)).peekable();
     let mut changes = Vec::new();

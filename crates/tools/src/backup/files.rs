@@ -36,7 +36,7 @@ pub(super) fn is_alive(row: &RawRow, now_s: u64) -> bool {
     row.expiry_s == 0 || row.expiry_s > now_s
 }
 
-/// What is in a file.
+/// Describes the contents of a file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct About {
     pub(super) format: u32,

@@ -24,7 +24,7 @@ impl Folder {
         Self { path: PathBuf::from(path) }
     }
 
-    /// The folder that a file in this one names.
+    /// Resolves a folder name relative to this folder.
     pub(super) fn seen(&self, name: &str) -> Self {
         Self { path: self.path.join(name) }
     }
@@ -69,7 +69,7 @@ impl Folder {
             fs::rename(&part, &path)
         };
         write().map_err(|error| {
-            // What is left of it would only take up room.
+            // The partial file would only take up room.
             let _ = fs::remove_file(&part);
             failed("write", &path, &error)
         })

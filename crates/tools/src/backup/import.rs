@@ -246,7 +246,7 @@ impl Load {
         }
         let now_s = super::unix_seconds();
         let batch = move |(these, expiry_s): (Range<usize>, u64)| {
-            // What has expired meanwhile goes a second later.
+            // A value that has expired meanwhile gets a ttl of one second.
             let ttl = if expiry_s == 0 { 0 } else { expiry_s.saturating_sub(now_s).max(1) };
             let pairs = pairs(these);
             raw_write_request::Chunk::Batch(wire::RawWriteBatch { ttl, pairs, ts: ts.0 })

@@ -16,13 +16,13 @@ pub(super) const NAME: &str = "manifest.jsonl";
 /// not take such a list for one.
 pub(super) const FORMAT_SINCE: u32 = 2;
 
-/// What a backup is of.
+/// Describes a backup and its source.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Head {
     pub(super) format: u32,
     /// Name and version of the program.
     pub(super) program: String,
-    /// Its own name: 16 hex digits, never the same twice.
+    /// The backup's id: 16 hex digits, never reused.
     pub(super) id: String,
     pub(super) cluster_id: u64,
     /// `1`, `1ttl` or `2`.
@@ -37,13 +37,13 @@ pub(super) struct Head {
 /// An earlier backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Since {
-    /// Its own name.
+    /// The backup's id.
     pub(super) id: String,
     /// Where it lay: a URL, or a path seen from the folder of the later one.
     pub(super) place: String,
 }
 
-/// A file and what is in it.
+/// A file and a description of its contents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Listed {
     pub(super) name: String,

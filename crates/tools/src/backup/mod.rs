@@ -12,8 +12,8 @@
 //!    versions, so each is as it was when it was read.
 //! 2. The manifest is written last. A folder without one is no backup, and is never taken for one.
 //! 3. Nothing is restored before all files were found to be whole, nor where data lie already.
-//! 4. The files' format has a number from its first day: see [`files`] and [`manifest`]. What a
-//!    released format wrote can be restored by every later release.
+//! 4. The file format has been versioned from the start: see [`files`] and [`manifest`]. A backup
+//!    in a released format can be restored by every later release.
 //!
 //! Memory is bounded by the readers or writers at work, each with one file, not by the data.
 

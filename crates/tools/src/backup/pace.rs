@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// What all tasks have read or written.
+/// Limits the rate at which the tasks together read or write.
 pub(super) struct Pace {
     /// `None`: no limit.
     bytes_a_second: Option<f64>,

@@ -1,4 +1,4 @@
-//! What is read and written where: pure.
+//! Plans the key ranges to read and write, without I/O.
 
 use base::{KeyRange, border_from};
 use bytes::Bytes;
@@ -30,7 +30,7 @@ pub(super) struct Part {
 /// Keys that are restored together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Step {
-    /// Of the file that it begins with: another run makes the same steps.
+    /// Name of the step's first file: another run makes the same steps.
     pub(super) name: String,
     pub(super) kind: Kind,
     pub(super) range: KeyRange,

@@ -16,7 +16,7 @@ pub(super) struct Progress {
     bytes: AtomicU64,
 }
 
-/// What was done, as people read it.
+/// Progress totals, formatted for people.
 pub(super) struct Done {
     rows: u64,
     bytes: u64,

@@ -1,5 +1,5 @@
-//! What was restored already, kept by the new cluster beside its other records, so that a second
-//! run goes on where the first one broke off. There are records only while a restore is under way.
+//! Records of restored data, kept by the new cluster beside its other records, so that a second run
+//! resumes where the first run broke off. The records exist only while a restore is under way.
 //!
 //! ```text
 //!   /pontoon/restore/BACKUP/RANGE          begun: the range was found empty

@@ -38,7 +38,7 @@ struct Shared {
     /// When all rows of transactions will have been committed.
     ts: TimeStamp,
     patience: Duration,
-    /// What is left, the first step last.
+    /// The remaining steps, in reverse order.
     steps: Mutex<Vec<Step>>,
     progress: Progress,
     pace: Pace,

@@ -81,7 +81,7 @@ impl Source {
         self.served
     }
 
-    /// What transactions are read as of.
+    /// The timestamp at which transactional data are read.
     pub(super) fn timestamp(&self) -> TimeStamp {
         self.readers[0].snapshot.timestamp()
     }
@@ -106,14 +106,13 @@ impl Source {
         self.walk_since(part, TimeStamp(0))
     }
 
-    /// The same without what transactions did before `since`. Keys that they deleted are among the
-    /// rows.
+    /// A walk that skips transactional changes before `since`. Deleted keys are among the rows.
     pub(super) fn walk_since<'a>(&'a self, part: &'a Part, since: TimeStamp) -> Walk<'a> {
         let next = Some(part.range.start.clone());
         Walk { source: self, part, since, next, rows: FIRST_ROWS }
     }
 
-    /// Some key of the range that has a value. What transactions have left behind is none.
+    /// Finds a key in the range that has a value. Leftovers of transactions do not count.
     pub(super) async fn any_key(&self, range: &KeyRange) -> Result<Option<Bytes>, ClientError> {
         let source = Self { has_txn: true, ..self.clone() };
         for space in plan::spaces(self.served) {
@@ -135,7 +134,7 @@ impl Walk<'_> {
         self.next.is_none()
     }
 
-    /// Behind all rows that were read; none at the end.
+    /// The key at which the walk resumes, after the rows read; `None` at the end.
     pub(super) fn goes_on_at(&self) -> Option<&[u8]> {
         self.next.as_deref()
     }

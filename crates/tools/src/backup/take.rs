@@ -40,11 +40,11 @@ const ALL_KEYSPACES: &str = "native_br";
 struct Shared {
     source: Source,
     place: Place,
-    /// The backups that this one goes on from.
+    /// The earlier backups of the chain.
     earlier: Option<Chain>,
-    /// What transactions did before is not read again; 0: all is.
+    /// Transactional changes before this timestamp are not read again; 0 reads the full data.
     since: TimeStamp,
-    /// What is left to read, the first part last.
+    /// The parts left to read, in reverse order.
     parts: Mutex<Vec<Part>>,
     files: Mutex<Vec<Listed>>,
     numbers: AtomicU32,

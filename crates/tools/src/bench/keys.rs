@@ -12,7 +12,7 @@ const ZETA_TERMS: u64 = 100_000;
 /// How keys are chosen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Distribution {
-    /// Each key as often as any other.
+    /// Keys are chosen with equal probability.
     #[default]
     Uniform,
     /// The k-th hottest key about 1/k as often as the hottest.

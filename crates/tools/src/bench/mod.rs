@@ -30,7 +30,7 @@ use super::{CommandError, TlsArgs};
 /// Flags of `pontoon bench`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct BenchArgs {
-    /// What to load the server with.
+    /// The interface to benchmark.
     #[command(subcommand)]
     pub interface: Interface,
 }
@@ -60,7 +60,7 @@ pub struct RegionsArgs {
     pub tls: TlsArgs,
 }
 
-/// What each client does.
+/// The workload of a raw benchmark's clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Workload {
     /// Writes one key at a time.
@@ -139,10 +139,10 @@ impl CommonArgs {
 /// Flags of `pontoon bench raw`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RawArgs {
-    /// What each client does.
+    /// The workload that the clients run.
     #[arg(value_name = "WORKLOAD")]
     pub workload: Workload,
-    /// What it has in common with others.
+    /// Options shared by the benchmarks.
     #[command(flatten)]
     pub common: CommonArgs,
     /// Part of reads in the workload `mixed`.
@@ -156,7 +156,7 @@ pub struct RawArgs {
     pub batch: usize,
 }
 
-/// What each client does in its transactions.
+/// The workload of a transactional benchmark's clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum TxnWorkload {
     /// Reads keys as of one moment.
@@ -187,10 +187,10 @@ impl TxnWorkload {
 /// Flags of `pontoon bench txn`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct TxnArgs {
-    /// What each client does.
+    /// The workload that the clients run.
     #[arg(value_name = "WORKLOAD")]
     pub workload: TxnWorkload,
-    /// What it has in common with others.
+    /// Options shared by the benchmarks.
     #[command(flatten)]
     pub common: CommonArgs,
     /// Keys of a transaction in the workloads `read-only` and `update`.

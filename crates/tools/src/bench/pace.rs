@@ -30,7 +30,7 @@ pub(super) enum End {
     Time(Duration),
 }
 
-/// What all clients of a run share.
+/// State shared by the clients of a run.
 pub(super) struct Pace {
     chooser: Chooser,
     /// Values are windows of this.
@@ -45,7 +45,7 @@ pub(super) struct Pace {
     started: Instant,
 }
 
-/// What a client measured, or all of them.
+/// Measurements of a client, or the sum over the clients.
 #[derive(Default)]
 pub(super) struct Measured {
     pub(super) latencies: BTreeMap<&'static str, Latencies>,
@@ -169,7 +169,7 @@ async fn gather(
     }
 }
 
-/// What is printed.
+/// Builds the report of a run.
 pub(super) fn report(
     (interface, operation): (&'static str, &'static str),
     args: &CommonArgs,

@@ -56,7 +56,7 @@ impl Client {
         Ok(measured)
     }
 
-    /// One operation: its kind, and for how many it counts.
+    /// Runs an operation. Returns its kind and the number of operations to count.
     async fn operation(
         &self,
         first: u64,

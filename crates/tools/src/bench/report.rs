@@ -1,4 +1,4 @@
-//! What a run measured, for people and for programs.
+//! The measurements of a run, formatted for people and for programs.
 
 use std::fmt;
 use std::time::Duration;
@@ -32,7 +32,7 @@ impl Latencies {
         self.histogram.saturating_record(us.max(1));
     }
 
-    /// Adds all of another.
+    /// Adds the latencies recorded in `other`.
     pub fn merge(&mut self, other: &Latencies) {
         self.histogram.add(&other.histogram).expect("both have the same bounds");
     }
@@ -62,9 +62,9 @@ impl Latencies {
 /// Latencies in short.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Summary {
-    /// What was measured.
+    /// The name of the measured operation.
     pub name: String,
-    /// How many of it.
+    /// Number of operations measured.
     pub count: u64,
     /// Mean, in milliseconds, as all that follow.
     pub mean_ms: f64,
@@ -89,13 +89,13 @@ pub struct Report {
     pub operation: &'static str,
     /// Callers, each with one operation under way.
     pub clients: usize,
-    /// Connections that they shared.
+    /// Connections shared by the clients.
     pub connections: usize,
     /// Bytes of a value.
     pub value_size: usize,
     /// Keys that operations chose from.
     pub keys: u64,
-    /// How they chose.
+    /// The distribution of the chosen keys.
     pub distribution: &'static str,
     /// How long the run took.
     pub seconds: f64,
@@ -105,9 +105,9 @@ pub struct Report {
     pub per_second: f64,
     /// Rows read.
     pub rows_read: u64,
-    /// Reads that found nothing.
+    /// Reads that found no value.
     pub not_found: u64,
-    /// Transactions that lost to another one and were run again.
+    /// Transactions retried after a conflict.
     pub conflicts: u64,
     /// Latencies of each kind of operation.
     pub latencies: Vec<Summary>,

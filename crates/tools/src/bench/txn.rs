@@ -1,8 +1,8 @@
-//! `pontoon bench txn`: what each client does in transactions.
+//! `pontoon bench txn`: the transactional workloads.
 //!
-//! A transaction that loses to another one is run again until it succeeds; its latency is that of
-//! all its runs, and each lost one counts as a conflict. `transfer` moves money between accounts
-//! and adds all of them up at the end: a sum that is not the same as before fails the bench.
+//! A transaction that loses a conflict is retried until it succeeds; its latency covers all
+//! attempts, and each failed attempt counts as a conflict. `transfer` moves money between accounts
+//! and sums the balances at the end: a changed sum fails the bench.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -18,7 +18,7 @@ use super::{TxnArgs, TxnWorkload};
 use crate::CommandError;
 use crate::remote::GrpcLink;
 
-/// What is in each account at first.
+/// The initial balance of an account.
 const BALANCE: u64 = 1_000;
 
 /// The most that is moved at once.
@@ -133,7 +133,7 @@ impl Client {
         }
     }
 
-    /// The keys that it is about.
+    /// The key numbers for a transaction.
     fn numbers(&self, first: u64, prng: &mut Prng) -> Vec<u64> {
         if self.args.workload == TxnWorkload::Load {
             return (first..(first + self.args.batch as u64).min(self.args.common.keys)).collect();

@@ -148,7 +148,8 @@ async fn operate(cluster: &mut Cluster, region: u64, body: &Value) -> Result<(),
     }
 }
 
-/// Whoever moves the placement driver itself is answered by one that knows of no operators.
+/// Whether the target store of a leader transfer leads the region. After a transfer of the
+/// placement driver itself, the new placement driver answers, and knows of no operators.
 async fn is_led_there(
     cluster: &mut Cluster,
     region: u64,

@@ -77,12 +77,12 @@ async fn all(cluster: &mut Cluster) -> Result<Vec<u64>, CommandError> {
     Ok(ids.chain([base::RegionId::SYSTEM.0]).collect())
 }
 
-/// What came of one region.
+/// The result of checking a region.
 struct Checked {
     hash: Value,
     /// Stores whose copies agree.
     agreed: Vec<u64>,
-    /// What is known of the others.
+    /// Notes on the remaining copies.
     otherwise: Vec<String>,
 }
 

@@ -1,4 +1,5 @@
-//! The cluster as `pontoon ctl` reaches it: by any address that answers, from there to all others.
+//! The cluster as `pontoon ctl` reaches it: through any address that answers, from which the other
+//! nodes are discovered.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -16,14 +17,14 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time between two looks.
 pub(super) const LOOK_INTERVAL: Duration = Duration::from_millis(150);
 
-/// Redirects that one request follows.
+/// Maximum number of redirects per request.
 const REDIRECTS_MAX: usize = 4;
 
 /// The way to a cluster, and until when.
 pub(super) struct Cluster {
     /// Nodes to ask, the one that answered last first.
     addresses: Vec<String>,
-    /// Those of them that the user named.
+    /// The addresses given by the user.
     given: Vec<String>,
     dialer: Dialer,
     cluster_id: u64,
@@ -80,12 +81,12 @@ impl Cluster {
         tokio::time::sleep(LOOK_INTERVAL.min(self.time_left())).await;
     }
 
-    /// What the placement driver says.
+    /// Gets a path from the placement driver.
     pub(super) async fn get(&mut self, path: &str) -> Result<Value, CommandError> {
         self.ask("GET", path, None, Repeat::Yes).await
     }
 
-    /// What the placement driver says, or that there is no such thing.
+    /// Gets a path from the placement driver; `None` if not found.
     pub(super) async fn find_one(&mut self, path: &str) -> Result<Option<Value>, CommandError> {
         let answer = self.answer("GET", path, None, Repeat::Yes).await?;
         if answer.status == 404 {
@@ -233,7 +234,8 @@ impl Cluster {
                 return Err(CommandError::new(missing()));
             }
             self.check_time(missing)?;
-            // If it does it may have heard of this one just now.
+            // If the placement driver knows all regions, look once more: the region may have just
+            // been reported.
             knows_all = self.knows_all_regions().await?;
             if !knows_all {
                 self.pause().await;
@@ -257,12 +259,12 @@ impl Cluster {
     }
 }
 
-/// A region's number, or what the placement driver's is called.
+/// A region's number, or the name of the placement driver's region.
 pub(super) fn name_of(region: u64) -> String {
     if base::RegionId(region).is_system() { "system".to_owned() } else { region.to_string() }
 }
 
-/// What an answer of this status says.
+/// The body of a successful response, or else an error.
 fn accept(path: &str, answer: Answer) -> Result<Value, CommandError> {
     match answer.status {
         200..=299 => Ok(answer.body),
@@ -284,7 +286,7 @@ pub(super) fn list(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], |list| list)
 }
 
-/// The number; 0 if it is none.
+/// The value as a number; 0 if not a number.
 pub(super) fn number(value: &Value) -> u64 {
     value.as_u64().unwrap_or(0)
 }

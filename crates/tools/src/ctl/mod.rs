@@ -7,8 +7,8 @@
 //!   show: what there is     change: an operator, then wait what comes of it     check: compare
 //! ```
 //!
-//! Every command ends within its time (`--timeout`), and says what it waited for. What it prints is
-//! for people; `--json` prints what the servers said, where it only looks.
+//! Every command ends within its timeout (`--timeout`), and says what it waited for. The output is
+//! for people; for read-only commands, `--json` prints the servers' responses.
 
 mod change;
 mod check;
@@ -47,23 +47,23 @@ pub struct CtlArgs {
     /// Print what the servers say as JSON, where a command only looks.
     #[arg(long, global = true)]
     pub json: bool,
-    /// What to do.
+    /// The command to run.
     #[command(subcommand)]
     pub command: CtlCommand,
 }
 
-/// What `pontoon ctl` can do.
+/// The commands of `pontoon ctl`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum CtlCommand {
-    /// Show all stores.
+    /// Show the cluster's stores.
     Stores,
-    /// Show all regions.
+    /// Show the cluster's regions.
     Regions {
         /// Only those with a copy on this store.
         #[arg(long, value_name = "ID")]
         store: Option<u64>,
     },
-    /// Show one region as each of its copies sees it.
+    /// Show a region's state on each store that has a copy.
     Region {
         /// The region; `system` is that of the placement driver.
         #[arg(value_name = "REGION", value_parser = region_id)]
@@ -222,7 +222,7 @@ fn region_id(text: &str) -> Result<u64, String> {
     text.parse().map_err(|_| format!("{text:?} is no region: a number is one, or system"))
 }
 
-/// Runs one command to its end.
+/// Runs a command to completion.
 pub fn run(args: &CtlArgs) -> Result<(), CommandError> {
     let mut runtime = match args.command {
         CtlCommand::Backup(_) | CtlCommand::Restore(_) => {

@@ -11,7 +11,7 @@ use crate::CommandError;
 
 const PATH: &str = "/pd/api/v1/admin/unsafe/remove-failed-stores";
 
-/// What the placement driver answers when it has begun.
+/// The placement driver's response when the recovery has begun.
 const ACCEPTED: &str = "Request has been accepted.";
 
 const WARNING: &str = "\

@@ -1,4 +1,4 @@
-//! What there is: stores, regions, one region from all sides.
+//! Shows stores, regions, and a single region as seen by its replicas.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! What nodes say of themselves over HTTP: which store they are, and their version of the API.
+//! Asks nodes over HTTP for their identity: the store id and the API version.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::http;
 use super::placement::Placement;
 
-/// How long a page about a node may take. All of it is in memory.
+/// Timeout for a page about a node. The node serves the page from memory.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The store that the node at `address` is, if it is one of the cluster. Placement drivers of their

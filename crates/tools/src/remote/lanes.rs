@@ -6,7 +6,7 @@
 //!    └── answer, by request id ◀── reader ◀── message of answers ◀────┘
 //! ```
 //!
-//! A stream that breaks takes its waiting commands with it: nobody knows whether they were served.
+//! When a stream breaks, its pending commands fail, and whether they were served is unknown.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -112,7 +112,7 @@ impl Lanes {
         let name = format!("{} (as store {store_id} advertises)", store.address);
         let opened = Lane::open(placement.dialer(), &store.address, name.clone()).await;
         if opened.is_err() {
-            // It may be one of those that the user knows by another address.
+            // The user may have given another address for the store.
             self.look_at_given(placement, placement.given()).await;
         }
         opened.map_err(|error| match error {
@@ -158,15 +158,16 @@ struct Waiting {
 /// A stream's answers.
 #[derive(Debug)]
 enum Stream {
-    /// Those that are awaited, by request id.
+    /// The pending requests, by request id.
     Open(HashMap<u64, oneshot::Sender<Answer>>),
-    /// There will be none any more.
+    /// The stream has ended; no more answers will come.
     Ended(LinkError),
 }
 
 impl Stream {
-    /// Whoever still waits learns from the dropped sender that the stream is gone. A refusal is
-    /// about one command; of several nobody knows which, and what became of the others.
+    /// Ends the stream; waiters learn of the end from their dropped senders. A refusal concerns a
+    /// single command: with several commands pending, the refused command and the outcome of the
+    /// rest are unknown.
     fn end(&mut self, why: LinkError) {
         let why = match (&*self, why) {
             (Stream::Open(awaited), LinkError::Refused(why)) if awaited.len() > 1 => {
@@ -178,10 +179,10 @@ impl Stream {
     }
 }
 
-/// One connection to one store.
+/// A connection to a store.
 #[derive(Clone, Debug)]
 struct Lane {
-    /// Its address, and who gave that.
+    /// The store's address and the source of the address.
     at: Arc<str>,
     queue: mpsc::Sender<Waiting>,
     stream: Arc<Mutex<Stream>>,

@@ -1,7 +1,7 @@
-//! The placement driver: who holds what, and where they are.
+//! Client of the placement driver, which knows the stores of regions and the addresses of stores.
 //!
-//! Any address that was given, and any member that was heard of since, may be asked who leads: the
-//! node that was named first may be the one that is down.
+//! Any given address, and any member learned of since, may be asked for the leader: the node that
+//! was named first may be down.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -48,25 +48,25 @@ pub struct Placement {
     dialer: Dialer,
     /// Addresses that the user gave.
     given: Vec<String>,
-    /// The one of them that answered first.
+    /// The given address that answered first.
     answered: String,
-    /// Whom to ask who the members are: what was given, then what they said.
+    /// Addresses to ask for the members: the given addresses, then the members' addresses.
     known: Mutex<Vec<String>>,
     cluster_id: u64,
     leader: Mutex<Member>,
 }
 
-/// The member that is asked, with what an error says of the way to it.
+/// The member being asked, with a description of the route for error messages.
 #[derive(Clone, Debug)]
 struct Member {
     client: PdClient<Channel>,
-    /// Its address, and who gave that.
+    /// The member's address and the source of the address.
     at: String,
-    /// Why it is asked, if another one should be.
+    /// Why the leader is not asked instead, if there is such a reason.
     instead: String,
 }
 
-/// A node that says who the members are.
+/// A node and the member list that it returned.
 struct Answer {
     address: String,
     client: PdClient<Channel>,
@@ -108,7 +108,7 @@ impl Placement {
         &self.given
     }
 
-    /// The one of them that answered first.
+    /// The given address that answered first.
     pub(crate) fn answered(&self) -> &str {
         &self.answered
     }
@@ -259,13 +259,14 @@ impl Placement {
         self.leader.lock().expect("no holder of this lock panics").clone()
     }
 
-    /// What went wrong on the way to the leader, with its address.
+    /// Describes a failure to reach the leader, with the address tried.
     pub(super) fn failure(&self, cause: &str) -> String {
         let Member { at, instead, .. } = self.member();
         format!("{at}: {cause}{instead}")
     }
 
-    /// One try of one of the client's calls. After a failure the next goes to whoever leads then.
+    /// A single attempt of a client call. After a failure the next attempt goes to the current
+    /// leader.
     pub(super) async fn ask(&self, request: PlacementRequest) -> Result<PlacementReply, LinkError> {
         let mut leader = self.leader();
         let call = async move {
@@ -432,7 +433,7 @@ fn passes(status: &Status) -> bool {
     matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled)
 }
 
-/// The error in a header: none, one that passes, or one that does not.
+/// The error in a header: `Ok(None)` for no error, `Ok(Some)` if transient, `Err` if permanent.
 fn header_error(
     call: &'static str,
     header: Option<&pdpb::ResponseHeader>,

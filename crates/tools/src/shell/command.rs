@@ -1,4 +1,4 @@
-//! What can be typed into the shell: the table of commands, and a line read into one of them.
+//! The shell's commands: the command table, and the parser for a line.
 
 use bytes::Bytes;
 use client::{Expected, NewValue};
@@ -38,13 +38,13 @@ pub enum Command {
     Begin(bool),
     /// Commits it.
     Commit,
-    /// Gives it up.
+    /// Rolls the transaction back.
     Rollback,
     /// Locks keys in it, and shows their values.
     Lock(Vec<Bytes>),
     /// Everything that is stored about a key of transactions.
     Mvcc(Bytes),
-    /// So many rows of a table, by its number.
+    /// A number of rows of a table, by table id.
     Rows(i64, usize),
     /// Locks of transactions in a range, so many at most.
     Locks(Bytes, Bytes, usize),
@@ -85,15 +85,15 @@ impl Group {
     ];
 }
 
-/// A row of the table: name, arguments, what it does.
+/// A row of the command table: name, arguments, description.
 pub struct Usage {
-    /// Where it belongs.
+    /// The command's group.
     pub group: Group,
     /// The name that is typed.
     pub name: &'static str,
-    /// Its arguments.
+    /// The command's arguments.
     pub arguments: &'static str,
-    /// What it does, in one line.
+    /// A one-line description of the command.
     pub about: &'static str,
     read: fn(&Arguments<'_>) -> Result<Command, String>,
 }

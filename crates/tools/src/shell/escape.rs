@@ -1,8 +1,8 @@
 //! Keys and values as text, both ways.
 //!
-//! A line is cut into words at blanks. A word may stand in double quotes. Inside and outside of
-//! them `\xNN`, `\n`, `\t`, `\r`, `\0`, `\\`, `\"` and `\ ` (a blank) stand for a byte. What the
-//! shell prints can be typed in again.
+//! A line is split into words at blanks. A word may stand in double quotes. Inside and outside of
+//! quotes `\xNN`, `\n`, `\t`, `\r`, `\0`, `\\`, `\"` and `\ ` (a blank) stand for a byte. The
+//! shell's output can be typed in again.
 
 use std::fmt::Write as _;
 
@@ -67,7 +67,7 @@ fn end_quotes(bytes: Vec<u8>, rest: &str) -> Result<(Word, &str), String> {
     Ok((Word { bytes, quoted: true }, rest))
 }
 
-/// Undoes one escape, given what follows its backslash; returns what follows the escape.
+/// Decodes an escape, given the text after the backslash; returns the text after the escape.
 fn take_escape<'a>(text: &'a str, bytes: &mut Vec<u8>) -> Result<&'a str, String> {
     let c = text.chars().next().ok_or("a backslash ends the line: write \\\\ for one")?;
     let byte = match c {
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_printed_can_be_typed() {
+    fn printed_bytes_can_be_typed_in_again() {
         let mut prng = base::Prng::new(5);
         for _ in 0..5_000 {
             let length = prng.below(12);

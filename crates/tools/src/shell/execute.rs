@@ -249,7 +249,7 @@ fn store_line(store: &metapb::Store) -> String {
     format!("store {}  {}  {:?}  version {}", store.id, store.address, store.state(), store.version)
 }
 
-/// What nobody reads any more cannot be written.
+/// The error for a failed write of output, for example to a closed pipe.
 pub(super) fn output_error(error: &io::Error) -> CommandError {
     CommandError::new(format!("cannot write: {error}"))
 }

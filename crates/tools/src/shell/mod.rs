@@ -157,7 +157,7 @@ fn run_script(
             Err(error) => {
                 failed = true;
                 eprintln!("error: {error}");
-                // Of a transaction either all is done or nothing.
+                // A transaction is atomic: stop at its first error.
                 if line.trim_start().starts_with("begin") || session.txn.is_some() {
                     break Ok(());
                 }

@@ -215,7 +215,7 @@ mod tests {
         "partition":{"definitions":[{"id":46,"name":{"O":"p0","L":"p0"}}]}}"#;
 
     #[test]
-    fn a_table_is_described_by_what_tidb_wrote() {
+    fn a_table_description_is_read_from_the_json_of_tidb() {
         let table: Description = serde_json::from_str(TEXT).expect("it is one");
         assert!(table.is_of(45) && table.is_of(46) && !table.is_of(47));
         assert_eq!(table.primary(), [2, 1]);

@@ -10,7 +10,7 @@ use crate::CommandError;
 use crate::table::Table;
 
 impl Session<'_> {
-    /// What stands before the cursor: whose keys are meant.
+    /// The prompt, which shows the open transaction if there is one.
     pub(super) fn prompt(&self) -> String {
         match &self.txn {
             Some(txn) => format!("pontoon, transaction {}> ", txn.start_ts().0),
