@@ -301,19 +301,25 @@ fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> std::io::Result<Joi
     thread::Builder::new().name(name.to_owned()).spawn(run)
 }
 
-/// How much nicer those threads are that read or write whole regions.
+/// The nice value of background threads: a tenth of the weight of a thread that serves requests.
+/// The lowest priority would give them a seventieth, too little to keep up on a busy machine.
 const ASIDE: i32 = 10;
 
-/// A thread that leaves the processor to those who serve requests.
+/// Lets threads that serve requests go before the calling thread.
+pub(crate) fn step_aside() {
+    // On Linux this applies to the calling thread alone.
+    if let Err(error) = rustix::process::setpriority_process(None, ASIDE) {
+        tracing::debug!(%error, "a thread keeps its priority");
+    }
+}
+
+/// A background thread, which yields to threads that serve requests.
 pub(crate) fn spawn_aside(
     name: &str,
     run: impl FnOnce() + Send + 'static,
 ) -> std::io::Result<JoinHandle<()>> {
     spawn(name, move || {
-        // On Linux this is for the calling thread alone. Where it is refused, all are alike.
-        if let Err(error) = rustix::process::setpriority_process(None, ASIDE) {
-            tracing::debug!(%error, "a thread keeps its priority");
-        }
+        step_aside();
         run();
     })
 }

@@ -18,6 +18,7 @@ use crate::data_folder::DataFolder;
 use crate::gc::Gc;
 use crate::open_files::OpenFiles;
 use crate::placement_link::Joiner;
+use crate::runtime::step_aside;
 
 /// Engine and log, open.
 pub(super) struct Disk {
@@ -158,6 +159,7 @@ fn rocks(config: &Config, gc: &Gc) -> RocksOptions {
         background_jobs: storage.background_jobs as usize,
         open_files_max: OpenFiles::now().tables,
         garbage: gc.rule(),
+        before_compaction: step_aside,
         ..RocksOptions::default()
     }
 }

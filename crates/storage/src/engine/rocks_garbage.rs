@@ -19,21 +19,18 @@ const NAME: &CStr = c"pontoon.garbage";
 /// Makes a filter for each compaction of a family. RocksDB may do so on several threads at once;
 /// nothing here changes.
 pub(super) struct Filters {
-    cf: Cf,
-    rule: Arc<dyn GarbageRule>,
-}
-
-impl Filters {
-    /// For the families `write` and `default`.
-    pub(super) fn new(cf: Cf, rule: Arc<dyn GarbageRule>) -> Self {
-        Self { cf, rule }
-    }
+    /// `write` or `default`.
+    pub(super) cf: Cf,
+    pub(super) rule: Arc<dyn GarbageRule>,
+    /// Called with each filter, which RocksDB makes on the thread of its compaction.
+    pub(super) before: fn(),
 }
 
 impl CompactionFilterFactory for Filters {
     type Filter = Filter;
 
     fn create(&mut self, _: CompactionFilterContext) -> Filter {
+        (self.before)();
         Filter { cf: self.cf, walk: self.rule.compaction() }
     }
 

@@ -36,6 +36,13 @@ const MEMTABLES_MERGED: usize = 4;
 /// each; with smaller parts a read that finds all in memory takes up to half as long again.
 const METADATA_PART: usize = 32 * KIB;
 
+/// The speed of writes when RocksDB begins to slow them down. Its default, 16 MiB a second, is a
+/// sudden drop to a tenth for a client that loads data.
+const DELAYED_BYTES_PER_SECOND: u64 = 128 << 20;
+
+/// Files in level 0 at which writes stop. Long before that they are slowed to almost nothing.
+const LEVEL0_FILES_MAX: i32 = 200;
+
 /// Files for other stores have a form that TiKV's RocksDB reads too: newer ones begin with 6.
 const OUTGOING_FORMAT: i32 = 5;
 
@@ -67,7 +74,7 @@ pub struct RocksOptions {
     /// Bytes that the families with values collect in memory before they write a file. Up to twice
     /// of it is in memory, and is replayed after a crash.
     pub write_buffer_bytes: usize,
-    /// Flushes and compactions at once.
+    /// Compactions at once. Flushes have threads of their own.
     pub background_jobs: usize,
     /// Table files that are kept open.
     pub open_files_max: usize,
@@ -75,6 +82,8 @@ pub struct RocksOptions {
     pub log: Option<LogSink>,
     /// Selects the records that compactions of the families `write` and `default` drop.
     pub garbage: Arc<dyn GarbageRule>,
+    /// Called on the thread that begins a compaction, so that the host can lower its priority.
+    pub before_compaction: fn(),
 }
 
 impl Default for RocksOptions {
@@ -86,6 +95,7 @@ impl Default for RocksOptions {
             open_files_max: 1024,
             log: None,
             garbage: Arc::new(KeepAll),
+            before_compaction: || (),
         }
     }
 }
@@ -131,8 +141,13 @@ impl RocksOptions {
         options.set_skip_stats_update_on_db_open(true);
         options.set_max_open_files(bounded(self.open_files_max));
         options.set_max_file_opening_threads(2);
-        options.set_max_background_jobs(bounded(self.background_jobs));
         options.set_avoid_unnecessary_blocking_io(true);
+
+        // RocksDB gives a quarter of these threads, and at least one, to flushes. More than one
+        // compaction runs only while there is a backlog.
+        let flushes = (self.background_jobs / 3).max(1);
+        options.set_max_background_jobs(bounded(self.background_jobs + flushes));
+        options.set_delayed_write_rate(DELAYED_BYTES_PER_SECOND);
 
         // Written files go to the disk bit by bit, so that no sync meets a mountain.
         options.set_bytes_per_sync(MIB as u64);
@@ -173,6 +188,11 @@ impl RocksOptions {
         options.set_memtable_whole_key_filtering(true);
 
         options.set_level_zero_file_num_compaction_trigger(4);
+        // From 20 files in level 0, or 64 GiB of pending compactions, RocksDB slows writes down:
+        // by a fifth more with each flush for as long as the backlog grows. By default it stops
+        // them altogether at 36 files or 256 GiB, until a whole compaction is done.
+        options.set_level_zero_stop_writes_trigger(LEVEL0_FILES_MAX);
+        options.set_hard_pending_compaction_bytes_limit(0);
         options.set_level_compaction_dynamic_level_bytes(true);
         options.set_target_file_size_base(32 * MIB as u64);
         options.set_max_bytes_for_level_base(4 * write_buffer as u64);
@@ -184,7 +204,12 @@ impl RocksOptions {
 
         options.set_block_based_table_factory(&self.table(cache));
         if matches!(cf, Cf::Default | Cf::Write) {
-            options.set_compaction_filter_factory(Filters::new(cf, self.garbage.clone()));
+            let rule = self.garbage.clone();
+            options.set_compaction_filter_factory(Filters {
+                cf,
+                rule,
+                before: self.before_compaction,
+            });
         }
         options
     }
