@@ -12,8 +12,8 @@ use crate::store_handle::StoreHandle;
 /// Time between two looks.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Less than this in memory is worth no file. Empty lists take about a quarter of it.
-const FILE_BYTES_MIN: u64 = 4 << 20;
+/// Less than this above the size of empty lists is not worth a file.
+const FILE_BYTES_MIN: u64 = 3 << 20;
 
 /// A store that is left alone writes less than this between two looks.
 const QUIET_BYTES: u64 = 256 << 10;
@@ -28,22 +28,28 @@ pub fn task(store: StoreHandle) -> Task {
                 let engine = store.engine().clone();
                 if let Some(Err(error)) = store.runtime().block(move || engine.flush()).await {
                     // The engine tries again by itself once there is enough for a file.
-                    tracing::debug!(%error, "what lies in memory was not written to files");
+                    tracing::debug!(%error, "the engine's memory was not flushed");
                 }
+                written.empty = store.engine().properties().memtable_bytes;
             }
         }
     })
 }
 
-/// Bytes that the engine had in memory at the last look.
+/// The sizes of the engine's lists at earlier looks.
 #[derive(Default)]
-struct Written(u64);
+struct Written {
+    last: u64,
+    /// The size after the last flush. Empty lists take more with a larger write buffer.
+    empty: u64,
+}
 
 impl Written {
-    /// Whether nobody writes and there is enough for a file, now that there are so many bytes.
+    /// Whether writes have stopped and left enough for a file, now that the lists have `bytes`.
     fn is_quiet(&mut self, bytes: u64) -> bool {
-        let before = std::mem::replace(&mut self.0, bytes);
-        bytes >= FILE_BYTES_MIN && bytes.abs_diff(before) < QUIET_BYTES
+        let before = std::mem::replace(&mut self.last, bytes);
+        self.empty = self.empty.min(bytes);
+        bytes - self.empty >= FILE_BYTES_MIN && bytes.abs_diff(before) < QUIET_BYTES
     }
 }
 
@@ -57,5 +63,13 @@ mod tests {
         let mut written = Written::default();
         let looks = [1, 1, 9, 20, 7, 7, 1, 1].map(|mib| written.is_quiet(mib * MIB));
         assert_eq!(looks, [false, false, false, false, false, true, false, false]);
+    }
+
+    #[test]
+    fn large_empty_lists_are_not_flushed_again() {
+        const MIB: u64 = 1 << 20;
+        let mut written = Written { last: 0, empty: 9 * MIB };
+        let looks = [9, 9, 10, 10, 13, 13].map(|mib| written.is_quiet(mib * MIB));
+        assert_eq!(looks, [false, false, false, false, false, true]);
     }
 }
