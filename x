@@ -35,12 +35,12 @@ usage() {
 ./x bench raft       our consensus core beside TiKV's: processor time, allocations, idle memory (bench/raft)
 ./x example          load Debian's package index through a real client, killing the server half-way
 ./x interop [--nodes 3] [NAME]  the suites of unmodified clients: rust, go, go-newest, python, etcdctl, these over
-                     TLS (rust-tls, ...), and tour, the programs of the README; by name also rust-txn, go-txn,
+                     TLS (rust-tls, ...), and tour, the programs of docs/clients.md; by name also rust-txn, go-txn,
                      go-newest-txn, java, juicefs, juicefs-tls, page (in a browser), s3
 ./x kill-loop [N]    N rounds (20) of kill -9 under load; every acknowledged write must be there
 ./x kill-loop --txn [--nodes 3] [N]  the same of transfers between accounts, whose sum stays what it is
 ./x sim [ARGS]       whole clusters under seeded faults, every history checked: --seed S (again, with --trace or
-                     --minimise), --seeds A..B, --jobs N, --minutes M; docs/simulation.md tells all of it
+                     --minimise), --seeds A..B, --jobs N, --minutes M; docs/simulation.md has more
 ./x sim scenarios    the directed scenarios, in one process
 ./x sim raft [ARGS]  groups of the consensus core under seeded faults, every promise checked after each step;
                      --seeds N|A..B, --seed S (with a trace), --steps N, --minutes M

@@ -51,7 +51,7 @@ pub struct StartArgs {
     /// Form of the log on standard error
     #[arg(long, value_enum, default_value = "text")]
     log_format: LogFormat,
-    /// Log filter: a level, or a filter such as `info,store=debug`
+    /// Log filter: a level, or a filter such as `info,pontoon_store=debug`
     #[arg(long, value_name = "FILTER", default_value = "info")]
     log_level: EnvFilterArg,
     /// Exit when standard input closes, which means that the parent process is gone

@@ -63,7 +63,7 @@ pub struct DevArgs {
     /// Configuration file (TOML) of all nodes
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Log filter of the nodes: a level, or a filter such as `info,store=debug`
+    /// Log filter of the nodes: a level, or a filter such as `info,pontoon_store=debug`
     #[arg(long, value_name = "FILTER", default_value = "info")]
     log_level: String,
 }
