@@ -66,8 +66,7 @@ pub(crate) struct Services {
     store: StoreHandle,
     connections: Arc<Semaphore>,
     acceptor: Arc<Acceptor>,
-    streams_max: u32,
-    keep_alive: Duration,
+    limits: http2::Inbound,
     closed: watch::Receiver<bool>,
 }
 
@@ -93,8 +92,7 @@ impl Services {
             store,
             connections: Arc::new(Semaphore::new(connections_max(config))),
             acceptor: Arc::new(Acceptor::new(members.dialer().certificates().cloned())),
-            streams_max: config.server.streams_max,
-            keep_alive: config.server.grpc_keepalive_time.0,
+            limits: http2::Inbound::new(config),
             closed,
         }
     }
@@ -247,7 +245,7 @@ async fn serve_connection(
     builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
     let mut http2 = builder.http2();
     http2.timer(TokioTimer::new());
-    http2::inbound(&mut http2, services.streams_max, services.keep_alive);
+    services.limits.apply(&mut http2);
     let mut closed = services.closed.clone();
     // The timers above begin with the first byte.
     let mut first = [0];

@@ -140,7 +140,7 @@ impl Node {
         tasks.spawn(disk.run(threads.mailbox().clone()));
         if listener.is_some() {
             // The memory of a program that has the store within it is not for the store to watch.
-            tasks.spawn(MemoryWatch::new(&config, cache, store.overload().clone()).run());
+            tasks.spawn(MemoryWatch::new(&config, cache, store.memory().clone()).run());
         }
         let forwarder = Forwarder::new(link.host().clone(), members.clone());
         let etcd = Etcd::new(desk, Arc::new(forwarder.clone()), closed.clone());

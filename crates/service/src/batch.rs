@@ -19,6 +19,8 @@
 //! 3. A stream that is cut leaves nothing behind: its work ends by itself, and its answers go
 //!    nowhere.
 
+mod health;
+mod large;
 mod ready;
 mod transactions;
 
@@ -41,9 +43,11 @@ use store::{ReadFrom, ReadRefusal, RequestHeader, WriteResult};
 use tokio::sync::{mpsc, watch};
 use tonic::{Code, Status};
 
+pub(crate) use self::health::Health;
+use self::large::LargeMessages;
 use self::ready::{ANSWERS_MAX, Ready};
 use crate::errors::{self, Refusal};
-use crate::kv::Health;
+use crate::memory::AdmissionSlot;
 use crate::metrics::calls::Awaited;
 use crate::raw::{RawService, Write, WriteGroup, WriteKind};
 use crate::runtime::Runtime;
@@ -64,46 +68,8 @@ pub trait Inbound: Stream<Item = Result<BatchCommandsRequest, Status>> + Send + 
 
 impl<S: Stream<Item = Result<BatchCommandsRequest, Status>> + Send + Unpin> Inbound for S {}
 
-/// Answers `inbound` until it ends or `closed` turns true, through `service` what is not joined.
-pub(crate) fn serve<S: Inbound>(
-    (raw, txn): (RawService, TxnService),
-    service: Arc<dyn Tikv>,
-    health: Health,
-    inbound: S,
-    closed: watch::Receiver<bool>,
-) -> impl Stream<Item = Result<BatchCommandsResponse, Status>> + Send {
-    let (sender, done) = mpsc::unbounded_channel();
-    let ready = Ready::default();
-    let jobs = Vec::new();
-    let gets = Vec::new();
-    let waiting = 0;
-    let failed = false;
-    let told = None;
-    let awaited = Awaited::default();
-    let batch = Batch {
-        raw,
-        txn,
-        service,
-        health,
-        told,
-        sender,
-        done,
-        waiting,
-        ready,
-        failed,
-        jobs,
-        gets,
-        awaited,
-    };
-    let state = (batch, inbound, closed, true);
-    stream::unfold(state, |(mut batch, mut inbound, mut closed, mut open)| async move {
-        let message = batch.next(&mut inbound, &mut closed, &mut open).await?;
-        Some((message, (batch, inbound, closed, open)))
-    })
-}
-
 /// One stream.
-struct Batch {
+pub(crate) struct Batch {
     raw: RawService,
     txn: TxnService,
     /// The service as a trait object, for dispatching calls by name.
@@ -126,6 +92,7 @@ struct Batch {
     gets: Vec<(u64, kvrpcpb::GetRequest)>,
     /// Pending requests, tracked for metrics.
     awaited: Awaited,
+    large: LargeMessages,
 }
 
 /// An item of the queue.
@@ -147,6 +114,46 @@ struct Sorted {
 }
 
 impl Batch {
+    /// A stream that hands commands which are not joined to `service`.
+    pub(crate) fn new(
+        raw: RawService,
+        txn: TxnService,
+        service: Arc<dyn Tikv>,
+        health: Health,
+        admitted: AdmissionSlot,
+    ) -> Self {
+        let (sender, done) = mpsc::unbounded_channel();
+        Self {
+            raw,
+            txn,
+            service,
+            health,
+            told: None,
+            sender,
+            done,
+            waiting: 0,
+            ready: Ready::default(),
+            failed: false,
+            jobs: Vec::new(),
+            gets: Vec::new(),
+            awaited: Awaited::default(),
+            large: LargeMessages::new(admitted),
+        }
+    }
+
+    /// Answers `inbound` until it ends or `closed` turns true.
+    pub(crate) fn serve<S: Inbound>(
+        self,
+        inbound: S,
+        closed: watch::Receiver<bool>,
+    ) -> impl Stream<Item = Result<BatchCommandsResponse, Status>> + Send {
+        let state = (self, inbound, closed, true);
+        stream::unfold(state, |(mut batch, mut inbound, mut closed, mut open)| async move {
+            let message = batch.next(&mut inbound, &mut closed, &mut open).await?;
+            Some((message, (batch, inbound, closed, open)))
+        })
+    }
+
     fn runtime(&self) -> &Runtime {
         self.raw.store().runtime()
     }
@@ -179,6 +186,7 @@ impl Batch {
                 self.settle(done)?;
             }
             if let Some(message) = self.ready.take_message() {
+                self.large.answered(&message);
                 return Ok(Some(self.with_health(message)));
             }
             if !*open && self.waiting == 0 {
@@ -232,6 +240,7 @@ impl Batch {
     fn take(&mut self, message: BatchCommandsRequest) -> Result<(), Status> {
         self.raw.store().metrics().batch_message();
         self.awaited.begin(&message, self.runtime().now());
+        self.large.arrived(&message);
         let BatchCommandsRequest { requests, request_ids, .. } = message;
         if requests.len() != request_ids.len() {
             let requests = requests.len();

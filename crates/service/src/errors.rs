@@ -26,7 +26,7 @@ use txn::concurrency::{ReadRefused, TsTooLarge};
 use txn::raw::RawError;
 use txn::scheduler::SubmitRefused;
 use txn::wire::requests::BadRequest;
-use txn::{KeyError, RequestError, TxnError, wire};
+use txn::{KeyError, NoRoom, RequestError, TxnError, wire};
 
 use crate::metrics::slow::LoggedKey;
 
@@ -52,6 +52,15 @@ impl From<RegionError> for Refusal {
 impl From<RequestError> for Refusal {
     fn from(error: RequestError) -> Self {
         Self::Text(error.to_string())
+    }
+}
+
+impl From<NoRoom> for Refusal {
+    fn from(error: NoRoom) -> Self {
+        match error {
+            NoRoom::Busy => RegionError::ServerIsBusy { reason: error.to_string() }.into(),
+            NoRoom::TooLarge { .. } => Self::Text(error.to_string()),
+        }
     }
 }
 
@@ -82,6 +91,7 @@ pub(crate) fn raw_refusal(error: RawError, region: &Arc<Region>) -> Refusal {
             tracing::error!(region = %region.id, key = %LoggedKey(key), "{error}");
             Refusal::Text(error.to_string())
         }
+        RawError::NoRoom(error) => error.into(),
         RawError::Interrupted => Refusal::Region(Box::new(deadline_exceeded())),
         RawError::Engine(error) => error.into(),
     }
@@ -95,6 +105,7 @@ pub(crate) fn txn_refusal(error: TxnError, region: &Arc<Region>) -> Refusal {
         TxnError::KeyNotInRegion { key } => {
             RegionError::KeyNotInRegion { key, region: region.clone() }.into()
         }
+        TxnError::NoRoom(error) => error.into(),
         TxnError::Interrupted => Refusal::Region(Box::new(deadline_exceeded())),
         TxnError::Engine(error) => error.into(),
         TxnError::Damaged { ref key, .. } | TxnError::ValueMissing { ref key, .. } => {

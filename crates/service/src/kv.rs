@@ -8,7 +8,6 @@ mod split;
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use base::CHANGES_PLUGIN;
 use futures_util::Stream;
@@ -19,13 +18,14 @@ use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse, BatchRaftMessag
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::batch::Inbound;
+use crate::batch::{Batch, Health, Inbound};
+use crate::memory::AdmissionSlot;
 use crate::network::check_cluster;
 use crate::placement_link::PlacementLink;
 use crate::raw::RawService;
+use crate::safe_ts;
 use crate::store_handle::StoreHandle;
 use crate::txn::TxnService;
-use crate::{batch, safe_ts};
 
 /// The service. Cheap to clone.
 #[derive(Clone)]
@@ -57,42 +57,16 @@ impl KvService {
     pub fn answer_commands<S: Inbound>(
         &self,
         inbound: S,
+        admitted: AdmissionSlot,
     ) -> impl Stream<Item = Result<BatchCommandsResponse, Status>> + Send + use<S> {
-        let services = (self.raw.clone(), self.txn.clone());
-        let service = Arc::new(self.clone());
-        let closed = self.closed.clone();
-        batch::serve(services, service, self.health.clone(), inbound, closed)
-    }
-}
-
-/// The store's health, as clients are told of it.
-#[derive(Clone)]
-pub(crate) struct Health {
-    store: StoreHandle,
-    /// Number of the last answer. Clients drop answers with a lower number than the last one, also
-    /// after a restart of the store: so the first number is the time.
-    sequence: Arc<AtomicU64>,
-}
-
-impl Health {
-    fn new(store: StoreHandle) -> Self {
-        let sequence = Arc::new(AtomicU64::new(store.runtime().wall_ms()));
-        Self { store, sequence }
-    }
-
-    /// How it is now.
-    pub(crate) fn feedback(&self) -> kvrpcpb::HealthFeedback {
-        kvrpcpb::HealthFeedback {
-            store_id: self.store.store_id().0,
-            feedback_seq_no: self.sequence.fetch_add(1, Ordering::Relaxed) + 1,
-            slow_score: self.store.metrics().slow_score(self.store.runtime().now()).into(),
-        }
-    }
-
-    /// The answer to `GetHealthFeedback`.
-    pub(crate) fn answer(&self) -> kvrpcpb::GetHealthFeedbackResponse {
-        let health_feedback = Some(self.feedback());
-        kvrpcpb::GetHealthFeedbackResponse { health_feedback, ..Default::default() }
+        let batch = Batch::new(
+            self.raw.clone(),
+            self.txn.clone(),
+            Arc::new(self.clone()),
+            self.health.clone(),
+            admitted,
+        );
+        batch.serve(inbound, self.closed.clone())
     }
 }
 
@@ -386,7 +360,8 @@ impl Tikv for KvService {
         Response<Pin<Box<dyn Stream<Item = Result<BatchCommandsResponse, Status>> + Send>>>,
         Status,
     > {
-        Ok(Response::new(Box::pin(self.answer_commands(request.into_inner()))))
+        let admitted = request.extensions().get().cloned().unwrap_or_default();
+        Ok(Response::new(Box::pin(self.answer_commands(request.into_inner(), admitted))))
     }
 
     async fn read_index(

@@ -23,9 +23,9 @@
 //! | `kv`, `batch`, `raw`, `txn`, `deadlock`, `import`, `errors` | calls on the store |
 //! | `backup`, `external` | reads for backups, and the storage of their files |
 //! | `pd`, `etcd`, `keyspace`, `resource_manager`, `members` | calls on the placement driver |
-//! | `store_handle`, `mailbox`, `latch_table`, `read_queue` | the way to the store |
+//! | `store_handle`, `mailbox`, `latch_table`, `read_queue`, `memory` | the way to the store |
 //! | `placement_host`, `placement_link`, `network` | the placement driver and other nodes |
-//! | `reporter`, `splitter`, `safe_ts`, `gc`, `quiet` | what a node does without being asked |
+//! | `reporter`, `splitter`, `safe_ts`, `gc`, `quiet` | background work |
 //! | `start_up`, `founding`, `keyspace_borders`, `hand_over` | how a node starts and stops |
 //! | `runtime`, `clock`, `backoff`, `metrics`, `slow_score` | time and counters |
 //!
@@ -49,6 +49,7 @@ pub mod kv;
 mod latch_table;
 pub mod mailbox;
 pub mod members;
+pub mod memory;
 pub mod metrics;
 pub mod network;
 pub mod pd;

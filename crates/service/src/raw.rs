@@ -33,6 +33,7 @@ pub(crate) use write::{GROUP_BYTES_MAX, add, encoded_size};
 pub(crate) use write::{Write, WriteGroup, WriteKind};
 
 use crate::errors::{self, Refusal, raw_refusal, settle};
+use crate::memory::MemoryBudget;
 use crate::runtime::Runtime;
 use crate::store_handle::{ReadGuard, StoreHandle};
 
@@ -396,6 +397,7 @@ impl RawService {
     ) -> Result<Option<Bytes>, Refusal> {
         let bytes = key.len() + stored.as_ref().map_or(0, Bytes::len);
         guard.view().traffic.read(&key, bytes);
+        self.store.memory().answer().reach(bytes)?;
         let value = self.api().live_raw_value(stored, self.store.runtime().unix_seconds());
         value.map_err(|Damaged| raw_refusal(RawError::Damaged { key }, guard.region()))
     }
@@ -463,7 +465,7 @@ impl RawService {
         let of = *target;
         read_on_pool(&self.store, target, move || {
             let late = || of.is_late(&runtime);
-            let found = read(&source.view(&*source.snapshot, &late));
+            let found = source.read(&*source.snapshot, &late, read);
             found.map_err(|error| raw_refusal(error, &source.region))
         })
         .await
@@ -475,7 +477,8 @@ impl RawService {
         guard.check()?;
         let api = self.api();
         let now_s = self.store.runtime().unix_seconds();
-        Ok(Source { snapshot, region: guard.region().clone(), api, now_s })
+        let memory = self.store.memory().clone();
+        Ok(Source { snapshot, region: guard.region().clone(), api, now_s, memory })
     }
 }
 
@@ -486,15 +489,20 @@ struct Source {
     region: Arc<Region>,
     api: ApiVersion,
     now_s: u64,
+    memory: MemoryBudget,
 }
 
 impl Source {
-    fn view<'a>(
-        &'a self,
-        snapshot: &'a dyn Snapshot,
-        interrupted: &'a dyn Fn() -> bool,
-    ) -> View<'a> {
-        View { snapshot, region: &self.region, api: self.api, now_s: self.now_s, interrupted }
+    fn read<T>(
+        &self,
+        snapshot: &dyn Snapshot,
+        interrupted: &dyn Fn() -> bool,
+        read: impl FnOnce(&View<'_>) -> T,
+    ) -> T {
+        let answer = self.memory.answer();
+        let room = &|bytes| answer.reach(bytes);
+        let Self { region, api, now_s, .. } = self;
+        read(&View { snapshot, region, api: *api, now_s: *now_s, interrupted, room })
     }
 
     /// Reads no files. Interrupted if it takes long.
@@ -506,7 +514,7 @@ impl Source {
         let started = runtime.now();
         let is_long = || runtime.now().since(started) >= INLINE_MAX;
         let in_memory = self.snapshot.in_memory();
-        read(&self.view(in_memory.as_deref().unwrap_or(&*self.snapshot), &is_long))
+        self.read(in_memory.as_deref().unwrap_or(&*self.snapshot), &is_long, read)
     }
 }
 

@@ -6,7 +6,6 @@
 //! ```
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::{ClusterId, Region, RegionId, StoreId, Term};
@@ -24,6 +23,7 @@ use txn::ApiVersion;
 use crate::gc::Gc;
 use crate::latch_table::{LatchGuard, LatchTable};
 use crate::mailbox::Mailbox;
+use crate::memory::{MemoryBudget, NO_MEMORY};
 use crate::metrics::Metrics;
 use crate::read_queue::ReadQueue;
 use crate::runtime::Runtime;
@@ -35,25 +35,6 @@ const NEWBORN_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often a request that waits for that looks.
 const NEWBORN_LOOK_INTERVAL: Duration = Duration::from_millis(1);
 
-/// The refusal of calls above the limit of memory.
-pub(crate) const NO_MEMORY: &str = "the store's memory is full";
-
-/// Whether calls are refused until memory is free again. Cheap to clone.
-#[derive(Clone, Debug, Default)]
-pub struct Overload(Arc<AtomicBool>);
-
-impl Overload {
-    /// Whether calls are refused now.
-    pub fn refuses(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
-    }
-
-    /// Refuses calls from now on, or no longer.
-    pub fn set(&self, refuses: bool) {
-        self.0.store(refuses, Ordering::Relaxed);
-    }
-}
-
 /// The store, for all parts of the node. Cheap to clone.
 #[derive(Clone)]
 pub struct StoreHandle(Arc<Shared>);
@@ -62,7 +43,7 @@ struct Shared {
     parts: StoreParts,
     latches: Arc<LatchTable>,
     reads: ReadQueue,
-    overload: Overload,
+    memory: MemoryBudget,
 }
 
 /// The parts of a store handle.
@@ -91,9 +72,7 @@ impl StoreHandle {
     /// The store that is made of these.
     pub fn new(parts: StoreParts) -> Self {
         let reads = ReadQueue::new(parts.runtime.clone());
-        let latches = Arc::default();
-        let overload = Overload::default();
-        Self(Arc::new(Shared { parts, latches, reads, overload }))
+        Self(Arc::new(Shared { parts, latches: Arc::default(), reads, memory: <_>::default() }))
     }
 
     /// This store.
@@ -166,13 +145,17 @@ impl StoreHandle {
         self.0.reads.waiting()
     }
 
-    /// Whether there is no memory for more calls.
-    pub fn overload(&self) -> &Overload {
-        &self.0.overload
+    /// The memory that calls may take.
+    pub fn memory(&self) -> &MemoryBudget {
+        &self.0.memory
     }
 
     /// Whether the replica here may answer a read now.
     pub fn read(&self, header: &RequestHeader, from: ReadFrom) -> Result<ReadGuard, ReadRefusal> {
+        if self.memory().refuses() && !header.region_id.is_system() {
+            let reason = NO_MEMORY.to_owned();
+            return Err(ReadRefusal::Region(RegionError::ServerIsBusy { reason }));
+        }
         let permit = self.views().permit(header, from, self.runtime().now())?;
         // A read before this one may have been answered by a replica that is ahead of the leader.
         if from == ReadFrom::Replica {
@@ -188,9 +171,6 @@ impl StoreHandle {
         header: &RequestHeader,
         from: ReadFrom,
     ) -> Result<ReadGuard, RegionError> {
-        if self.0.overload.refuses() && !header.region_id.is_system() {
-            return Err(RegionError::ServerIsBusy { reason: NO_MEMORY.to_owned() });
-        }
         self.wait_for_leader(header.region_id).await;
         match self.read(header, from) {
             Ok(guard) => Ok(guard),
@@ -264,7 +244,7 @@ impl StoreHandle {
     /// Hands a request over. If the store has no room for it, the request is answered with that.
     pub fn request(&self, input: ShardInput) {
         let input = self.0.parts.metrics.watched(input);
-        let refused = match self.0.overload.refuses() && writes_data(&input) {
+        let refused = match self.memory().refuses() && writes_data(&input) {
             true => Err((Box::new(input), NO_MEMORY)),
             false => self.0.parts.mailbox.request(input),
         };

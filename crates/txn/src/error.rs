@@ -43,6 +43,9 @@ pub enum TxnError {
         /// The start of the transaction that wrote the record.
         start_ts: TimeStamp,
     },
+    /// The answer does not fit into memory.
+    #[error(transparent)]
+    NoRoom(#[from] NoRoom),
     /// The caller said so.
     #[error("interrupted")]
     Interrupted,
@@ -50,6 +53,26 @@ pub enum TxnError {
     #[error(transparent)]
     Engine(#[from] EngineError),
 }
+
+/// Why the answer to a read of many keys may not grow further.
+#[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
+pub enum NoRoom {
+    /// The client tries again later.
+    #[error("other answers fill the store's memory")]
+    Busy,
+    /// The client must ask for less.
+    #[error(
+        "the answer would exceed {bytes_max} bytes, an eighth of the store's memory-limit: \
+         ask for fewer keys at a time"
+    )]
+    TooLarge {
+        /// The limit of an answer.
+        bytes_max: u64,
+    },
+}
+
+/// Checks that an answer may have so many bytes in all.
+pub type AnswerRoom<'a> = &'a dyn Fn(usize) -> Result<(), NoRoom>;
 
 impl From<KeyError> for TxnError {
     fn from(error: KeyError) -> Self {

@@ -74,5 +74,8 @@ pub mod waiting;
 pub mod wire;
 
 pub use api_version::{ApiVersion, RequestError};
-pub use error::{Abort, Conflict, ConflictReason, DeadlockFound, KeyError, LockInfo, TxnError};
+pub use error::{
+    Abort, AnswerRoom, Conflict, ConflictReason, DeadlockFound, KeyError, LockInfo, NoRoom,
+    TxnError,
+};
 pub use mutation::Mutation;

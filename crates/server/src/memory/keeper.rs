@@ -27,6 +27,15 @@ impl Keeper {
         self.refuses
     }
 
+    /// Bytes that large answers may take until the next look; zero while calls are refused. An
+    /// eighth of the limit is always granted, because the cache gives way at the next look.
+    pub(super) fn headroom(&self, in_use: u64, limit: u64) -> u64 {
+        match self.refuses {
+            true => 0,
+            false => (limit + limit / 16).saturating_sub(in_use).max(limit / 8),
+        }
+    }
+
     /// Takes a look: `in_use` bytes of memory, `cached` of them in the cache. Between the limit and
     /// a sixteenth below it nothing changes, so that the cache does not swing.
     pub(super) fn look(&mut self, in_use: u64, cached: u64, limit: u64) {
@@ -77,9 +86,11 @@ mod tests {
         keeper.look(1_500 * MIB, keeper.cache(), 1_000 * MIB);
         assert!(keeper.refuses());
         assert_eq!(keeper.cache(), CACHE_MIN);
+        assert_eq!(keeper.headroom(1_500 * MIB, 1_000 * MIB), 0);
         keeper.look(1_010 * MIB, CACHE_MIN, 1_000 * MIB);
         assert!(keeper.refuses(), "still above the limit");
         keeper.look(990 * MIB, CACHE_MIN, 1_000 * MIB);
         assert!(!keeper.refuses());
+        assert_eq!(keeper.headroom(990 * MIB, 1_000 * MIB), 125 * MIB);
     }
 }

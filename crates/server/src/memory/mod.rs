@@ -2,11 +2,11 @@
 //!
 //! ```text
 //!   machine, container, `memory-limit` ──► limit ──► shares: cache, write buffers
-//!   memory in use, every second ──► keeper ──► the cache shrinks; then calls are refused as busy
+//!   memory in use ──► keeper ──► the cache shrinks; then calls are refused as busy
 //! ```
 //!
-//! The cache takes memory only as it fills, so a high limit costs an idle node nothing. Requests
-//! and writes have no fixed share: the cache shrinks to make room for them.
+//! The cache takes memory only as it fills, so a high limit costs an idle node nothing. Large
+//! requests and answers are counted between two measurements: see [`service::memory`].
 //!
 //! Files: `machine` reads the system's figures, `shares` and `keeper` decide.
 
@@ -16,14 +16,14 @@ mod shares;
 
 use std::time::Duration;
 
-use service::store_handle::Overload;
+use service::memory::MemoryBudget;
 use storage::engine::BlockCache;
 
 use self::keeper::Keeper;
 use crate::config::{ByteSize, Config, MemoryLimit, StorageConfig};
 
-/// Time between two looks at what is in use.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+/// Time between two measurements. Large answers can use the headroom once in this time.
+const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) use self::machine::resident;
 
@@ -57,14 +57,14 @@ pub(crate) struct MemoryWatch {
     cache: Option<BlockCache>,
     cache_bytes: u64,
     limit: MemoryLimit,
-    overload: Overload,
+    budget: MemoryBudget,
 }
 
 impl MemoryWatch {
     /// For a node with settled configuration.
-    pub(crate) fn new(config: &Config, cache: Option<BlockCache>, overload: Overload) -> Self {
+    pub(crate) fn new(config: &Config, cache: Option<BlockCache>, budget: MemoryBudget) -> Self {
         let cache_bytes = u64::from(config.storage.block_cache_mib) << 20;
-        Self { cache, cache_bytes, limit: config.memory_limit, overload }
+        Self { cache, cache_bytes, limit: config.memory_limit, budget }
     }
 
     /// Looks and acts until the node ends.
@@ -94,8 +94,8 @@ impl MemoryWatch {
                     }
                     true => tracing::info!(in_use_mib, limit_mib, "memory is free again"),
                 }
-                self.overload.set(keeper.refuses());
             }
+            self.budget.set(limit, keeper.headroom(in_use, limit));
         }
     }
 }

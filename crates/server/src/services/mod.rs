@@ -22,6 +22,7 @@
 mod backup;
 mod calls;
 mod forward;
+mod intake;
 pub(crate) mod raft;
 #[cfg(test)]
 mod tests;
@@ -42,6 +43,7 @@ use tonic::codec::CompressionEncoding;
 use tonic::service::Routes;
 
 use self::forward::Forwarding;
+use self::intake::Intake;
 use self::raft::{RaftLimits, RaftParts, RaftService};
 use crate::placement_link::{PlacementLink, Remote};
 use crate::store_handle::StoreHandle;
@@ -76,10 +78,11 @@ fn store_server(
     calls: Arc<KvService>,
     link: &PlacementLink,
     dialer: &Dialer,
-) -> Forwarding<TikvServer<KvService>> {
-    let here = TikvServer::from_arc(calls)
+) -> Forwarding<Intake<TikvServer<KvService>>> {
+    let service = TikvServer::from_arc(calls)
         .accept_compressed(CompressionEncoding::Gzip)
         .max_decoding_message_size(REQUEST_BYTES_MAX);
+    let here = Intake { service, store: link.host().store().clone() };
     Forwarding::new(here, link.clone(), dialer.clone())
 }
 

@@ -174,7 +174,7 @@ impl Maker {
         if store.views().is_disk_full() {
             return Err(Status::unknown(NO_ROOM));
         }
-        if store.overload().refuses() {
+        if store.memory().refuses() {
             return Err(Status::unknown("ResourceNotEnough: the store's memory is full"));
         }
         let engine = store.engine().clone();

@@ -29,8 +29,8 @@ pub(super) use self::turns::Turns;
 use super::reads::{INLINE_KEYS_MAX, Wanted};
 use super::{Target, TxnService, context_of, details};
 use crate::errors::Refusal;
+use crate::memory::{MemoryBudget, NO_MEMORY};
 use crate::runtime::Runtime;
-use crate::store_handle::{NO_MEMORY, Overload};
 
 /// A plan runs no longer, if its client does not say how long it waits.
 const TIME_MAX: Duration = Duration::from_secs(60);
@@ -49,7 +49,7 @@ struct Plan {
     kept_version: Option<u64>,
     /// The common prefix of the plan's keys, before the table.
     prefix: Bytes,
-    overload: Overload,
+    memory: MemoryBudget,
     /// Unless it reads little.
     turns: Option<(Turns, Runtime)>,
 }
@@ -99,7 +99,7 @@ impl TxnService {
         let plan = plan.map_err(Refusal::Text)?;
         let is_little = reads_few_keys(&plan.request.ranges);
         let turns = (!is_little).then(|| (self.shared.turns.clone(), self.runtime().clone()));
-        let plan = Plan { overload: self.store().overload().clone(), turns, ..plan };
+        let plan = Plan { memory: self.store().memory().clone(), turns, ..plan };
         let ts = TimeStamp(plan.start_ts);
         let mut target = self.read_target(&plan.context, ts)?;
         target.deadline = Some(target.deadline.unwrap_or(target.began + TIME_MAX));
@@ -181,9 +181,9 @@ fn plan(
     let own = coprocessor::Request { data, ranges, page, page_bytes, keys_max };
     let tp = request.tp;
     let kept_version = None;
-    let overload = Overload::default();
+    let memory = MemoryBudget::default();
     let turns = None;
-    Ok(Plan { context, tp, start_ts, request: own, kept_version, prefix, overload, turns })
+    Ok(Plan { context, tp, start_ts, request: own, kept_version, prefix, memory, turns })
 }
 
 fn joined(prefix: &Bytes, key: &Bytes) -> Bytes {
@@ -257,7 +257,7 @@ fn attempt(
         begun: Vec::new(),
         current: None,
         stopped: None,
-        overload: &plan.overload,
+        memory: &plan.memory,
         turn: plan.turns.as_ref().map(|(turns, runtime)| (turns.begin(runtime.now()), runtime)),
     };
     let surroundings = Surroundings {
@@ -291,7 +291,7 @@ struct Pairs<'r, 'a> {
     /// Why there are no more rows.
     stopped: Option<TxnError>,
     /// Whether the node has no memory.
-    overload: &'r Overload,
+    memory: &'r MemoryBudget,
     turn: Option<(Turn, &'r Runtime)>,
 }
 
@@ -320,7 +320,7 @@ const ANSWER_BYTES: usize = 32 << 20;
 impl Source for Pairs<'_, '_> {
     fn answer_grows(&mut self, bytes: usize) -> Result<(), Error> {
         // Without a reason of its own: see `run_plan`.
-        if bytes > ANSWER_BYTES && self.overload.refuses() { Err(Error::Stopped) } else { Ok(()) }
+        if bytes > ANSWER_BYTES && self.memory.refuses() { Err(Error::Stopped) } else { Ok(()) }
     }
 
     fn begin(&mut self, range: &KeyRange, reverse: bool) -> Result<(), Error> {

@@ -63,6 +63,7 @@ impl Point {
         if let Some(found) = found {
             let bytes = self.key.data().len() + found.value.len();
             guard.view().traffic.read(self.key.region_slice(), bytes);
+            guard.store().memory().answer().reach(bytes)?;
             (seen.processed_versions, seen.processed_versions_size) = (1, bytes as u64);
             response.commit_ts = if self.need_commit_ts { found.commit_ts.0 } else { 0 };
             response.value = found.value;

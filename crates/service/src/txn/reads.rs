@@ -31,8 +31,7 @@ use super::{Target, TxnService, context_of};
 use super::{details, replies};
 use crate::errors::{self, Refusal, settle, txn_refusal};
 use crate::raw::{INLINE_MAX, INLINE_ROWS_MAX, read_on_pool};
-use crate::runtime::Runtime;
-use crate::store_handle::ReadGuard;
+use crate::store_handle::{ReadGuard, StoreHandle};
 use txn::wire::requests::region_range;
 
 /// A batch of at most so many keys is read on the caller's thread.
@@ -329,7 +328,7 @@ impl TxnService {
         let snapshot = guard.snapshot();
         let region = guard.region().clone();
         guard.check()?;
-        match read_now(&*snapshot, &region, (target, self.runtime()), &read) {
+        match read_now(&*snapshot, &region, target, self.store(), &read) {
             Err(TxnError::Interrupted) => {}
             Err(TxnError::Engine(error)) if error.kind == EngineErrorKind::Uncached => {}
             found => return found.map_err(|error| txn_refusal(error, &region)),
@@ -345,10 +344,12 @@ impl TxnService {
         read: impl FnOnce(&mut Reader<'_>) -> Result<T, TxnError> + Send + 'static,
     ) -> Result<T, Refusal> {
         let target = *target;
-        let runtime = self.runtime().clone();
+        let store = self.store().clone();
         read_on_pool(self.store(), &target, move || {
-            let late = || target.is_late(&runtime);
-            let reader = Reader::new(&*snapshot, &region).interrupted_by(&late);
+            let late = || target.is_late(store.runtime());
+            let answer = store.memory().answer();
+            let room = |bytes| answer.reach(bytes);
+            let reader = Reader::new(&*snapshot, &region).interrupted_by(&late).within(&room);
             let reader = reader.filling_cache(target.fills_cache);
             let mut reader = reader.with_memory_locks(&memory);
             read(&mut reader).map_err(|error| txn_refusal(error, &region))
@@ -382,12 +383,15 @@ fn seen(pairs: &[kvrpcpb::KvPair], total_versions: u64) -> ScanDetailV2 {
 fn read_now<T>(
     snapshot: &dyn Snapshot,
     region: &Region,
-    (target, runtime): (&Target, &Runtime),
+    target: &Target,
+    store: &StoreHandle,
     read: impl FnOnce(&mut Reader<'_>) -> Result<T, TxnError>,
 ) -> Result<T, TxnError> {
-    let started = runtime.now();
-    let is_long = || runtime.now().since(started) >= INLINE_MAX;
+    let started = store.runtime().now();
+    let is_long = || store.runtime().now().since(started) >= INLINE_MAX;
+    let answer = store.memory().answer();
+    let room = |bytes| answer.reach(bytes);
     let in_memory = snapshot.in_memory();
-    let reader = Reader::new(in_memory.as_deref().unwrap_or(snapshot), region);
+    let reader = Reader::new(in_memory.as_deref().unwrap_or(snapshot), region).within(&room);
     read(&mut reader.filling_cache(target.fills_cache).interrupted_by(&is_long))
 }

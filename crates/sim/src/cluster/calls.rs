@@ -358,7 +358,8 @@ impl World {
         let requests = requests.into_iter().map(command).collect();
         let request_ids = (0..calls.len() as u64).collect();
         let message = BatchCommandsRequest { requests, request_ids, ..Default::default() };
-        let answers = core.calls.service.answer_commands(stream::iter([Ok(message)]));
+        let answers =
+            core.calls.service.answer_commands(stream::iter([Ok(message)]), <_>::default());
         let answered = answers.for_each(move |answer| {
             let answer = answer.unwrap_or_else(|status| panic!("calls are answered: {status}"));
             for (id, reply) in replies(answer) {

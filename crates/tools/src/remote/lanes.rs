@@ -32,6 +32,9 @@ type Answer = batch_commands_response::response::Cmd;
 /// Commands in one message at most, as TiKV's own clients have it.
 const COMMANDS_A_MESSAGE_MAX: usize = 128;
 
+/// No command is added to a message of this size: a store holds a whole message in memory.
+const MESSAGE_BYTES: usize = 1 << 20;
+
 /// Commands that may wait for a stream; more wait in their callers.
 const QUEUE_MAX: usize = 4096;
 
@@ -261,12 +264,19 @@ async fn send_all(
 ) {
     let mut taken = Vec::with_capacity(COMMANDS_A_MESSAGE_MAX);
     let mut last_id = 0;
-    while waiting.recv_many(&mut taken, COMMANDS_A_MESSAGE_MAX).await > 0 {
+    while !taken.is_empty() || waiting.recv_many(&mut taken, COMMANDS_A_MESSAGE_MAX).await > 0 {
+        let mut bytes = 0;
+        let fits = |waiting: &&Waiting| {
+            let fits = bytes < MESSAGE_BYTES;
+            bytes += waiting.command.encoded_len();
+            fits
+        };
+        let count = taken.iter().take_while(fits).count();
         let mut message = BatchCommandsRequest::default();
         {
             let mut stream = lock(&stream);
             let Stream::Open(awaited) = &mut *stream else { return };
-            for Waiting { command, answer } in taken.drain(..) {
+            for Waiting { command, answer } in taken.drain(..count) {
                 last_id += 1;
                 message.request_ids.push(last_id);
                 message.requests.push(batch_commands_request::Request { cmd: Some(command) });

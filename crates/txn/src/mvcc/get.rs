@@ -102,6 +102,7 @@ impl Reader<'_> {
     /// error.
     pub fn batch_get(&mut self, keys: &[Key], read: &ReadOptions) -> Result<Vec<Row>, TxnError> {
         let mut rows = Vec::with_capacity(keys.len());
+        let mut bytes = 0;
         for (i, key) in keys.iter().enumerate() {
             if i % 256 == 255 {
                 self.check_interrupt()?;
@@ -112,6 +113,8 @@ impl Reader<'_> {
                 Err(TxnError::Key(error)) => Err(error),
                 Err(other) => return Err(other),
             };
+            bytes += outcome.as_ref().map_or(0, |found| found.value.len());
+            (self.room)(bytes)?;
             rows.push(Row { key: key.user().clone(), outcome });
         }
         Ok(rows)

@@ -13,7 +13,7 @@ use storage::engine::{Cf, Cursor, IterOptions, Snapshot};
 use storage::keys;
 
 use super::{BadRecord, Key, LastChange, Lock, LockKind, Write, WriteKind, split_versioned};
-use crate::TxnError;
+use crate::{AnswerRoom, TxnError};
 
 /// So many records are stepped over before a seek is thought to be cheaper.
 pub(super) const NEAR_STEPS: usize = 8;
@@ -91,6 +91,7 @@ pub struct Reader<'a> {
     known: Known,
     fill_cache: bool,
     interrupted: &'a dyn Fn() -> bool,
+    pub(super) room: AnswerRoom<'a>,
     writes: Option<Box<dyn Cursor + 'a>>,
     seen: u64,
 }
@@ -98,15 +99,27 @@ pub struct Reader<'a> {
 impl<'a> Reader<'a> {
     /// Reads `region` as of `snapshot`.
     pub fn new(snapshot: &'a dyn Snapshot, region: &'a Region) -> Self {
-        let interrupted = &|| false;
-        let memory = None;
-        let writes = None;
-        let known = Known::default();
-        let fill_cache = true;
-        Self { snapshot, region, memory, known, fill_cache, interrupted, writes, seen: 0 }
+        Self {
+            snapshot,
+            region,
+            memory: None,
+            known: Known::default(),
+            fill_cache: true,
+            interrupted: &|| false,
+            room: &|_| Ok(()),
+            writes: None,
+            seen: 0,
+        }
     }
 
-    /// Whether what it reads from files stays in the engine's cache, for the next who reads it.
+    /// Scans and batches ask `room` while their answer grows.
+    #[must_use]
+    pub fn within(mut self, room: AnswerRoom<'a>) -> Self {
+        self.room = room;
+        self
+    }
+
+    /// Whether blocks that are read from files stay in the engine's cache.
     #[must_use]
     pub fn filling_cache(mut self, fill_cache: bool) -> Self {
         self.fill_cache = fill_cache;

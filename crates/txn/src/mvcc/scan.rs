@@ -88,6 +88,7 @@ impl Reader<'_> {
         let mut rest = self.scan_bounds(scan)?;
         let mut rows = T::default();
         let mut all = 0;
+        let mut bytes = 0;
         let has_locks = match read.isolation {
             Isolation::ReadCommitted => Some(false),
             // Fails at the first newer version, so it must not see one behind a locked key.
@@ -96,7 +97,7 @@ impl Reader<'_> {
         };
         while !rest.is_empty() && rows.count() < scan.limit {
             let room = scan.limit - rows.count();
-            let begin = || Found { scan, rows: T::default(), room, all };
+            let begin = || Found { scan, rows: T::default(), room, all, bytes };
             let mut found = begin();
             let passed = self.scan_part(&rest, read, has_locks.unwrap_or(false), &mut found)?;
             let is_done = has_locks.is_some() || !self.has_lock(&passed)?;
@@ -105,6 +106,7 @@ impl Reader<'_> {
                 self.scan_part(&passed, read, true, &mut found)?;
             }
             all = found.all;
+            bytes = found.bytes;
             rows.append_all(found.rows);
             if is_done || passed == rest {
                 break;
@@ -144,7 +146,8 @@ impl Reader<'_> {
             if let Some(value) = walk.near(read, &mut place)? {
                 let value = if scan.key_only { &[] } else { value };
                 let pair = Pair { key: &place.user, value, commit_ts: place.commit_ts };
-                found.add(|rows| rows.take_pair(pair));
+                found.add(place.user.len() + value.len(), |rows| rows.take_pair(pair));
+                (self.room)(found.bytes)?;
                 if found.is_full() {
                     return Ok(seen_part(range, &Key::new(place.user), scan.reverse));
                 }
@@ -160,8 +163,10 @@ impl Reader<'_> {
                 Err(other) => return Err(other),
             };
             if let Some(outcome) = outcome {
-                seen += outcome.as_ref().map_or(0, |found| found.value.len() / 1024);
-                found.add(|rows| rows.take_row(Row { key: key.user().clone(), outcome }));
+                let bytes = key.user().len() + outcome.as_ref().map_or(0, |row| row.value.len());
+                seen += bytes / 1024;
+                found.add(bytes, |rows| rows.take_row(Row { key: key.user().clone(), outcome }));
+                (self.room)(found.bytes)?;
             }
             if found.is_full() {
                 return Ok(seen_part(range, &key, scan.reverse));
@@ -270,13 +275,16 @@ struct Found<'s, T> {
     room: usize,
     /// All rows of the scan so far, with those that a sample leaves out.
     all: usize,
+    /// Bytes of the keys and values that the whole scan has kept so far.
+    bytes: usize,
 }
 
 impl<T: TakesRows> Found<'_, T> {
     /// A row was found; `take` keeps it if the sample has it.
-    fn add(&mut self, take: impl FnOnce(&mut T)) {
+    fn add(&mut self, bytes: usize, take: impl FnOnce(&mut T)) {
         if self.all.is_multiple_of(self.scan.sample_step.max(1)) {
             take(&mut self.rows);
+            self.bytes += bytes;
         }
         self.all += 1;
     }
@@ -571,7 +579,8 @@ mod tests {
                     let rows = reader.scan(&scan, &read).expect("readable");
                     let all = KeyRange::all();
                     let both = Vec::new();
-                    let mut found = Found { scan: &scan, rows: both, room: limit, all: 0 };
+                    let mut found =
+                        Found { scan: &scan, rows: both, room: limit, all: 0, bytes: 0 };
                     reader.scan_part(&all, &read, true, &mut found).expect("readable");
                     assert_eq!(rows, found.rows, "seed {seed}: {scan:?}");
                     let pairs = reader.scan_pairs(&scan, &read).expect("readable").finish();

@@ -46,7 +46,7 @@ pub use scan::Scan;
 pub use value::{Damaged, RawValue};
 pub use write::Writer;
 
-use crate::{ApiVersion, RequestError};
+use crate::{AnswerRoom, ApiVersion, NoRoom, RequestError};
 
 /// The data and context from which a read is answered.
 pub struct View<'a> {
@@ -60,6 +60,8 @@ pub struct View<'a> {
     pub now_s: u64,
     /// Asked now and then by reads of many keys: whether to give up with [`RawError::Interrupted`].
     pub interrupted: &'a dyn Fn() -> bool,
+    /// Asked by scans and batches while their answer grows.
+    pub room: AnswerRoom<'a>,
 }
 
 /// A key with its value.
@@ -90,6 +92,9 @@ pub enum RawError {
         /// Region form.
         key: Bytes,
     },
+    /// The answer does not fit into memory.
+    #[error(transparent)]
+    NoRoom(#[from] NoRoom),
     /// The caller said so.
     #[error("interrupted")]
     Interrupted,

@@ -5,6 +5,9 @@ use storage::{engine::Cf, keys};
 
 use super::{Damaged, Pair, RawError, View};
 
+/// Keys of a batch that are read before the size of the answer is checked.
+const KEYS_TOGETHER: usize = 16;
+
 impl View<'_> {
     /// The value of `key`, if it has one.
     pub fn get(&self, cf: Cf, key: &Bytes) -> Result<Option<Bytes>, RawError> {
@@ -19,13 +22,19 @@ impl View<'_> {
         let data_key = |key: &Bytes| keys::region_data_key(self.region.id, key);
         let data_keys: Vec<Vec<u8>> = region_keys.iter().map(data_key).collect();
         let borrowed: Vec<&[u8]> = data_keys.iter().map(Vec::as_slice).collect();
-        let stored = self.snapshot.multi_get(cf, &borrowed)?;
-        assert_eq!(stored.len(), keys.len(), "one answer for each key");
         let mut pairs = Vec::with_capacity(keys.len());
-        for ((key, region_key), stored) in keys.into_iter().zip(region_keys).zip(stored) {
-            let value = self.api.live_raw_value(stored, self.now_s);
-            let value = value.map_err(|Damaged| RawError::Damaged { key: region_key })?;
-            pairs.extend(value.map(|value| Pair { key, value }));
+        let mut asked = keys.into_iter().zip(region_keys);
+        let mut bytes = 0;
+        for part in borrowed.chunks(KEYS_TOGETHER) {
+            let stored = self.snapshot.multi_get(cf, part)?;
+            assert_eq!(stored.len(), part.len(), "one answer for each key");
+            for (stored, (key, region_key)) in stored.into_iter().zip(&mut asked) {
+                bytes += stored.as_ref().map_or(0, Bytes::len);
+                let value = self.api.live_raw_value(stored, self.now_s);
+                let value = value.map_err(|Damaged| RawError::Damaged { key: region_key })?;
+                pairs.extend(value.map(|value| Pair { key, value }));
+            }
+            (self.room)(bytes)?;
         }
         Ok(pairs)
     }

@@ -54,10 +54,13 @@ impl View<'_> {
             return Ok(());
         }
         let enough = pairs.len() + scan.limit;
+        let mut room = Ok(());
         self.for_each_live(scan.cf, &bounds, scan.reverse, |key, value| {
             pairs.push(key, if scan.key_only { b"" } else { value });
-            pairs.len() < enough
-        })
+            room = (self.room)(pairs.byte_size());
+            room.is_ok() && pairs.len() < enough
+        })?;
+        Ok(room?)
     }
 
     /// The pairs of several scans, one after the other, each with its own limit. As in TiKV one

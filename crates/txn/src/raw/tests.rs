@@ -102,6 +102,7 @@ impl Store {
             api: self.api,
             now_s: self.now_s,
             interrupted: &|| false,
+            room: &|_| Ok(()),
         })
     }
 

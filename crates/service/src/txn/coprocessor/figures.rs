@@ -185,7 +185,7 @@ fn request(executors: Vec<tipb::Executor>, outputs: u32, of_index: bool) -> Plan
         request,
         kept_version: None,
         prefix: Bytes::new(),
-        overload: <_>::default(),
+        memory: <_>::default(),
         turns: None,
     }
 }

@@ -246,6 +246,7 @@ fn a_scan_gives_up_when_asked_to() {
             questions.set(questions.get() + 1);
             questions.get() == 3
         },
+        room: &|_| Ok(()),
     };
     let scan = |limit| {
         let start = Bytes::new();
