@@ -1,3 +1,3 @@
-//! The Rust program of the README. `build.rs` takes it from there.
+//! The Rust program of docs/clients.md, which `build.rs` extracts.
 
 include!(concat!(env!("OUT_DIR"), "/tour.rs"));
