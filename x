@@ -168,14 +168,14 @@ bench_versions() {
 bench_waiters() {
     need_build_tools
     need_rocksdb
-    cargo_release test --workspace --test it what_a_hand_over_costs -- --ignored --nocapture
+    cargo_release test --workspace --test it measure_what_a_hand_over_costs -- --ignored --nocapture
 }
 
 # `./x bench coprocessor`: the same.
 bench_coprocessor() {
     need_build_tools
     need_rocksdb
-    cargo_release test -p pontoon-service --lib what_a_row_costs -- --ignored --nocapture
+    cargo_release test -p pontoon-service --lib measure_what_a_row_costs -- --ignored --nocapture
 }
 
 bench() {
