@@ -13,7 +13,7 @@ use super::{ShownNode, page};
 /// The paths that somebody may want to look at in a browser, and what they tell.
 const PATHS: &[(&str, &str)] = &[
     ("/status", "this node: version, uptime, ids, number of regions"),
-    ("/ready", "200 once every region here can be read and written"),
+    ("/ready", "200 once every region here has a leader"),
     ("/config", "the configuration in effect"),
     ("/metrics", "counters for Prometheus"),
     ("/engine_type", "how data is stored"),

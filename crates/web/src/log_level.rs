@@ -3,7 +3,7 @@
 
 use std::sync::OnceLock;
 
-/// Takes a level such as `debug`, or a filter such as `info,pontoon_store=debug`. Fails, and says why.
+/// Takes a level such as `debug`, or a filter such as `info,pontoon_store=debug`.
 pub type SetLogLevel = Box<dyn Fn(&str) -> Result<(), String> + Send + Sync>;
 
 static SET: OnceLock<SetLogLevel> = OnceLock::new();

@@ -1,5 +1,4 @@
 //! Known bugs of the reference system: the weather in which each showed itself, and nothing else.
-//! The number is that of the table in docs/simulation.md.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! Known bugs of the reference system's transactions: the weather in which each showed itself, with
-//! clients of all kinds. The number is that of the table in docs/simulation.md.
+//! clients of all kinds.
 
 use std::time::Duration;
 
