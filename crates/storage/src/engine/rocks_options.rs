@@ -28,9 +28,13 @@ use super::{Cf, GarbageRule, KeepAll};
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 
-/// A write buffer is so many memtables, which become one file. Each write searches its place in the
-/// one that is being filled: in a small one most of the way lies in the processor's caches.
-const MEMTABLES_MERGED: usize = 4;
+/// A write buffer is up to so many memtables, which become one file. Each write searches its place
+/// in the current memtable, and a small memtable mostly lies in the processor's caches.
+const MEMTABLES_MERGED_MAX: usize = 4;
+
+/// A write buffer is not divided further than this. A memtable grows by a whole batch beyond its
+/// size, so many small memtables would hold far more than the buffer when values are large.
+const MEMTABLE_BYTES_MIN: usize = 8 * MIB;
 
 /// Bytes of one part of a filter or an index. A read that finds nothing in memory reads one part of
 /// each; with smaller parts a read that finds all in memory takes up to half as long again.
@@ -179,9 +183,10 @@ impl RocksOptions {
             // again.
             Cf::Lock | Cf::Raft => self.write_buffer_bytes / 4,
         };
-        options.set_write_buffer_size(write_buffer / MEMTABLES_MERGED);
-        options.set_min_write_buffer_number_to_merge(bounded(MEMTABLES_MERGED));
-        options.set_max_write_buffer_number(bounded(3 * MEMTABLES_MERGED));
+        let merged = (self.write_buffer_bytes / MEMTABLE_BYTES_MIN).clamp(1, MEMTABLES_MERGED_MAX);
+        options.set_write_buffer_size(write_buffer / merged);
+        options.set_min_write_buffer_number_to_merge(bounded(merged));
+        options.set_max_write_buffer_number(bounded(3 * merged));
         options.set_arena_block_size(64 * KIB);
         // A filter for the memtable too: most reads are of keys that lie in files.
         options.set_memtable_prefix_bloom_ratio(0.02);
