@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   large request ── waits for its share of the intake ── is read, written, answered
-//!   large answer  ── is charged to the headroom as it grows ── none left: "server is busy"
+//!   large answer  ── is charged to the headroom as it grows ── none left: calls are refused as busy
 //!   any call      ── refused as busy while the node is above its limit
 //! ```
 //!
@@ -41,8 +41,12 @@ const HOLD_MAX: Duration = Duration::from_secs(5);
 /// One answer has at most this part of the limit.
 const ANSWER_PARTS: u64 = 8;
 
-/// An answer is in memory twice: as values, and encoded for the connection.
-const ANSWER_COPIES: i64 = 2;
+/// An answer is in memory three times: in the cache, as values, and encoded for the connection.
+const ANSWER_COPIES: i64 = 3;
+
+/// The part of the limit for each thread that reads files. A thread holds two copies of a value of
+/// up to 8 MiB before the value can be charged, which may take a quarter of the limit.
+const READ_THREAD_BYTES: u64 = 64 << 20;
 
 /// A node's memory, as its calls see it. Unlimited until it is set. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -106,6 +110,11 @@ impl MemoryBudget {
         Admission { _release: release }
     }
 
+    /// How many threads may read files at a time.
+    pub(crate) fn read_threads(&self) -> u64 {
+        self.0.limit.load(Ordering::Relaxed) / READ_THREAD_BYTES
+    }
+
     /// Begins to count one answer.
     pub(crate) fn answer(&self) -> AnswerMeter<'_> {
         AnswerMeter { budget: self, charged: Cell::new(0) }
@@ -152,7 +161,12 @@ impl AnswerMeter<'_> {
         let cost = ANSWER_COPIES.saturating_mul(i64::try_from(growth).unwrap_or(i64::MAX));
         let charge = |left: i64| (left >= cost).then(|| left - cost);
         let charged = shared.headroom.fetch_update(Ordering::Relaxed, Ordering::Relaxed, charge);
-        charged.map(drop).map_err(|_| NoRoom::Busy)
+        if charged.is_err() {
+            // The size of a value is known only after the read, so reads pause as a whole.
+            shared.refuses.store(true, Ordering::Relaxed);
+            return Err(NoRoom::Busy);
+        }
+        Ok(())
     }
 }
 
@@ -173,13 +187,16 @@ mod tests {
 
     #[test]
     fn answers_share_the_headroom_until_the_next_measurement() {
-        let budget = budget(800, 100);
+        let budget = budget(800, 150);
         let first = budget.answer();
         assert_eq!([10, 30, 30].map(|mib| first.reach(mib * MIB)), [Ok(()); 3]);
-        assert_eq!(budget.answer().reach(21 * MIB), Err(NoRoom::Busy));
         assert_eq!(budget.answer().reach(20 * MIB), Ok(()));
         assert_eq!(budget.answer().reach(LARGE_BYTES - 1), Ok(()), "small answers are free");
-        budget.set(800 << 20, 100 << 20);
+        assert!(!budget.refuses());
+        assert_eq!(budget.answer().reach(MIB), Err(NoRoom::Busy));
+        assert!(budget.refuses());
+        budget.set(800 << 20, 150 << 20);
+        assert!(!budget.refuses());
         assert_eq!(budget.answer().reach(21 * MIB), Ok(()));
     }
 

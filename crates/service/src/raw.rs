@@ -537,7 +537,7 @@ pub(crate) async fn read_on_pool<T: Send + 'static>(
         false => None,
     };
     let mut place = store.read_queue().enter(target.is_low);
-    let thread = store.read_queue().thread().await;
+    let thread = store.read_thread().await;
     let served = store.clone();
     let region = target.header.region_id;
     let came = target.began;

@@ -92,9 +92,11 @@ impl ReadQueue {
         turn
     }
 
-    /// Waits until a read may have a thread, which it keeps with what is returned.
-    pub(crate) async fn thread(&self) -> OwnedSemaphorePermit {
-        self.0.threads.clone().acquire_owned().await.expect("it is never closed")
+    /// Waits until a read may have a thread, which the read keeps with the returned permit. A node
+    /// with little memory runs only about `threads_max` reads at a time.
+    pub(crate) async fn thread(&self, threads_max: u64) -> OwnedSemaphorePermit {
+        let permits = THREADS as u32 / threads_max.clamp(2, THREADS as u64) as u32;
+        self.0.threads.clone().acquire_many_owned(permits).await.expect("it is never closed")
     }
 
     async fn until(&self, is_so: impl Fn(&Reads) -> bool) {

@@ -17,7 +17,7 @@ use store::{
     Proposal, ReadFrom, ReadPermit, ReadRefusal, ReadRequest, RegionError, RegionView, RegionViews,
     ReplyTo, RequestHeader, ShardInput, WriteResult, Writes,
 };
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use txn::ApiVersion;
 
 use crate::gc::Gc;
@@ -138,6 +138,11 @@ impl StoreHandle {
     /// The reads that need a thread.
     pub(crate) fn read_queue(&self) -> &ReadQueue {
         &self.0.reads
+    }
+
+    /// Waits until a read may have a thread, which the read keeps with the returned permit.
+    pub(crate) async fn read_thread(&self) -> OwnedSemaphorePermit {
+        self.0.reads.thread(self.memory().read_threads()).await
     }
 
     /// How many reads wait for a thread.

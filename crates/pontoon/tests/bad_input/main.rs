@@ -2,10 +2,12 @@
 //! data untouched.
 //!
 //! `start` covers command lines and folders, `wire` requests, and `connections` clients that stay
-//! silent, speak another protocol or stop halfway. `full_disk` needs the right to mount.
+//! silent, speak another protocol or stop halfway. `large` floods a node with large values.
+//! `full_disk` needs the right to mount.
 
 mod connections;
 mod full_disk;
+mod large;
 #[path = "../metrics/mod.rs"]
 mod metrics;
 #[path = "../../../server/tests/it/patience.rs"]

@@ -51,9 +51,18 @@ impl Server {
 
     /// Resident memory in MiB.
     pub fn memory_mib(&self) -> u64 {
+        self.status_mib("VmRSS:")
+    }
+
+    /// The most resident memory since the start, in MiB.
+    pub fn peak_memory_mib(&self) -> u64 {
+        self.status_mib("VmHWM:")
+    }
+
+    fn status_mib(&self, name: &str) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()));
         let status = status.expect("the server runs");
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+        let line = status.lines().find_map(|line| line.strip_prefix(name));
         let kib = line.expect("Linux says so").trim().trim_end_matches(" kB");
         kib.parse::<u64>().expect("a number") / 1024
     }
@@ -100,6 +109,7 @@ impl Drop for Server {
 }
 
 /// A store, and one of its regions.
+#[derive(Clone)]
 pub struct Store {
     /// For calls that are not here.
     pub client: TikvClient<Channel>,

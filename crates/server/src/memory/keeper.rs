@@ -27,12 +27,12 @@ impl Keeper {
         self.refuses
     }
 
-    /// Bytes that large answers may take until the next look; zero while calls are refused. An
-    /// eighth of the limit is always granted, because the cache gives way at the next look.
-    pub(super) fn headroom(&self, in_use: u64, limit: u64) -> u64 {
+    /// Bytes that large answers may take until the next look; zero while calls are refused. A part
+    /// of the `cached` bytes counts as free, because the cache gives way at the next look.
+    pub(super) fn headroom(&self, in_use: u64, cached: u64, limit: u64) -> u64 {
         match self.refuses {
             true => 0,
-            false => (limit + limit / 16).saturating_sub(in_use).max(limit / 8),
+            false => (limit + (cached / 2).min(limit / 4)).saturating_sub(in_use).max(1),
         }
     }
 
@@ -86,11 +86,11 @@ mod tests {
         keeper.look(1_500 * MIB, keeper.cache(), 1_000 * MIB);
         assert!(keeper.refuses());
         assert_eq!(keeper.cache(), CACHE_MIN);
-        assert_eq!(keeper.headroom(1_500 * MIB, 1_000 * MIB), 0);
+        assert_eq!(keeper.headroom(1_500 * MIB, CACHE_MIN, 1_000 * MIB), 0);
         keeper.look(1_010 * MIB, CACHE_MIN, 1_000 * MIB);
         assert!(keeper.refuses(), "still above the limit");
         keeper.look(990 * MIB, CACHE_MIN, 1_000 * MIB);
         assert!(!keeper.refuses());
-        assert_eq!(keeper.headroom(990 * MIB, 1_000 * MIB), 125 * MIB);
+        assert_eq!(keeper.headroom(990 * MIB, CACHE_MIN, 1_000 * MIB), 14 * MIB);
     }
 }

@@ -95,7 +95,7 @@ impl MemoryWatch {
                     true => tracing::info!(in_use_mib, limit_mib, "memory is free again"),
                 }
             }
-            self.budget.set(limit, keeper.headroom(in_use, limit));
+            self.budget.set(limit, keeper.headroom(in_use, cached as u64, limit));
         }
     }
 }

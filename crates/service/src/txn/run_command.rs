@@ -270,7 +270,7 @@ impl TxnService {
         let guard = guard.clone();
         self.runtime().spawn(async move {
             let runtime = service.runtime().clone();
-            let thread = service.store().read_queue().thread().await;
+            let thread = service.store().read_thread().await;
             let run = move || {
                 let _held = thread;
                 let missed = service.run_on(&*snapshot, missed, &memory, &guard);
