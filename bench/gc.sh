@@ -3,12 +3,15 @@
 # Versions live for some seconds only, so that disk and reads reach their level within minutes. If lines go on
 # growing, garbage collection falls behind.
 
-readonly gc_keys=20000 gc_life=20 gc_look=15 gc_updates=20000
+readonly gc_updates=20000
 
-# `updates [SECONDS]`
+# `updates [SECONDS [KEYS [LIFE-TIME-SECONDS]]]`
 updates() {
-    local seconds=${1:-180} folder="$work/gc" began
+    local seconds=${1:-180} gc_keys=${2:-20000} gc_life=${3:-20} folder="$work/gc" began gc_look
+    [[ $gc_keys =~ ^[1-9][0-9]{3,7}$ ]] || fail "'$gc_keys' is no number of keys from 1000 on"
+    [[ $gc_life =~ ^[1-9][0-9]{0,3}$ ]] || fail "'$gc_life' is no life time in seconds"
     [[ $seconds =~ ^[1-9][0-9]{1,4}$ ]] || fail "'$seconds' is no number of seconds from 10 on"
+    gc_look=$((seconds > 300 ? seconds / 20 : 15))
     printf '[gc]\nlife-time = "%ss"\npoll-interval = "2s"\n' "$gc_life" >"$work/config"
     launch_pontoon "$folder" "$(free_port)" --config "$work/config"
     await_ready "$folder.ready"

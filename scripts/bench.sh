@@ -9,7 +9,9 @@
 #     ./x bench cluster      three nodes beside one, and what it takes to move a large region
 #     ./x bench splits       puts on three nodes while regions are cut, and what a cut costs each
 #     ./x bench size [KEYS...]  what calls cost on 100,000, 1 and 10 million keys, or on as many as are given
-#     ./x bench gc [SECONDS]    disk and reads while the same keys are updated again and again
+#     ./x bench values [FLAGS]  what a MiB costs in values of 64 KiB to 8 MiB; the flags are the server's
+#     ./x bench history [KEYS]  what transactions cost on keys with ten versions each
+#     ./x bench gc [SECONDS [KEYS [LIFE-TIME-SECONDS]]]  disk and reads while the same keys are updated again and again
 #
 # Nothing else should run meanwhile. Servers run on fresh folders of the same disk, and each is ended by
 # its process id, however this script ends.
@@ -22,6 +24,14 @@ need_pontoon
 if [[ ${1:-} == size ]]; then
     source bench/size.sh
     sizes "${@:2}"
+    exit
+elif [[ ${1:-} == values ]]; then
+    source bench/size.sh
+    large_values "${@:2}"
+    exit
+elif [[ ${1:-} == history ]]; then
+    source bench/size.sh
+    many_versions "${@:2}"
     exit
 elif [[ ${1:-} == gc ]]; then
     source bench/size.sh

@@ -112,6 +112,9 @@ pub struct CommonArgs {
     /// Keys, or accounts, to choose from.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub keys: u64,
+    /// The key number with which `load` begins, to go on with an earlier load.
+    #[arg(long, value_name = "NUMBER", default_value_t = 0)]
+    pub first_key: u64,
     /// How keys are chosen.
     #[arg(long, value_name = "NAME", default_value = "uniform")]
     pub distribution: Distribution,

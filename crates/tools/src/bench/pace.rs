@@ -23,7 +23,7 @@ const REDRAW: Duration = Duration::from_millis(100);
 
 /// When a run ends.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum End {
+enum End {
     /// After so many operations or rows.
     Count(u64),
     /// After so long.
@@ -70,14 +70,15 @@ impl Measured {
 }
 
 impl Pace {
-    pub(super) fn new(args: &CommonArgs, end: Option<End>) -> Arc<Pace> {
+    /// A load counts rows, from its first key to the last.
+    pub(super) fn new(args: &CommonArgs, is_load: bool) -> Arc<Pace> {
         let asked = args.ops.map_or(End::Time(args.duration), End::Count);
         Arc::new(Pace {
             chooser: Chooser::new(args.distribution, args.keys),
             letters: letters(args.value_size, args.seed),
             value_size: args.value_size,
-            end: end.unwrap_or(asked),
-            begun: AtomicU64::new(0),
+            end: if is_load { End::Count(args.keys) } else { asked },
+            begun: AtomicU64::new(if is_load { args.first_key } else { 0 }),
             done: AtomicU64::new(0),
             stopped: AtomicBool::new(false),
             started: Instant::now(),
@@ -171,10 +172,12 @@ async fn gather(
 
 /// Builds the report of a run.
 pub(super) fn report(
-    (interface, operation): (&'static str, &'static str),
+    interface: &'static str,
+    operation: &'static str,
     args: &CommonArgs,
     pace: &Pace,
-    (measured, elapsed): (&Measured, Duration),
+    measured: &Measured,
+    elapsed: Duration,
 ) -> Report {
     let operations = pace.done.load(Ordering::Relaxed);
     let latencies = measured.latencies.iter();

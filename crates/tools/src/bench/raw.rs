@@ -8,7 +8,7 @@ use bytes::Bytes;
 use client::{Pair, Raw};
 
 use super::keys::key;
-use super::pace::{self, End, Measured, Pace};
+use super::pace::{self, Measured, Pace};
 use super::report::Report;
 use super::{RawArgs, Workload};
 use crate::CommandError;
@@ -24,14 +24,13 @@ pub(super) async fn run(args: &RawArgs) -> Result<Report, CommandError> {
         let looked = db.raw().get(&key(0)).await;
         looked.map_err(|error| connection.explain(error.into()))?;
     }
-    let end = (args.workload == Workload::Load).then_some(End::Count(common.keys));
-    let pace = Pace::new(common, end);
+    let pace = Pace::new(common, args.workload == Workload::Load);
     let client = |prng| {
         let client = Client { args: args.clone(), raw: db.raw(), pace: pace.clone() };
         client.run(prng)
     };
     let (measured, elapsed) = pace::run(common, &pace, client).await?;
-    Ok(pace::report(("raw", args.workload.name()), common, &pace, (&measured, elapsed)))
+    Ok(pace::report("raw", args.workload.name(), common, &pace, &measured, elapsed))
 }
 
 struct Client {

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use client::{ClientError, Db, Txn, TxnOptions};
 
 use super::keys::key;
-use super::pace::{self, End, Measured, Pace};
+use super::pace::{self, Measured, Pace};
 use super::report::Report;
 use super::{TxnArgs, TxnWorkload};
 use crate::CommandError;
@@ -40,8 +40,7 @@ pub(super) async fn run(args: &TxnArgs) -> Result<Report, CommandError> {
     if args.workload == TxnWorkload::Transfer {
         open_accounts(db, common.keys).await?;
     }
-    let end = (args.workload == TxnWorkload::Load).then_some(End::Count(common.keys));
-    let pace = Pace::new(common, end);
+    let pace = Pace::new(common, args.workload == TxnWorkload::Load);
     let client = |prng| {
         let client = Client { args: args.clone(), db: db.clone(), pace: pace.clone() };
         client.run(prng)
@@ -50,7 +49,7 @@ pub(super) async fn run(args: &TxnArgs) -> Result<Report, CommandError> {
     if args.workload == TxnWorkload::Transfer {
         check_sum(db, common.keys).await?;
     }
-    Ok(pace::report(("txn", args.workload.name()), common, &pace, (&measured, elapsed)))
+    Ok(pace::report("txn", args.workload.name(), common, &pace, &measured, elapsed))
 }
 
 fn account(number: u64) -> Bytes {
