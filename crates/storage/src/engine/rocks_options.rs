@@ -47,6 +47,10 @@ const DELAYED_BYTES_PER_SECOND: u64 = 128 << 20;
 /// Files in level 0 at which writes stop. Long before that they are slowed to almost nothing.
 const LEVEL0_FILES_MAX: i32 = 200;
 
+/// Cached blocks of a merged file are dropped with the file, while one try in twenty finds a block.
+/// By default they stay until the cache is full: gigabytes, for a small store with many updates.
+const UNCACHE_AGGRESSIVENESS: u32 = 300;
+
 /// Files for other stores have a form that TiKV's RocksDB reads too: newer ones begin with 6.
 const OUTGOING_FORMAT: i32 = 5;
 
@@ -207,6 +211,7 @@ impl RocksOptions {
         let lz4 = DBCompressionType::Lz4;
         options.set_compression_per_level(&[none, none, lz4, lz4, lz4, lz4, lz4]);
 
+        options.set_uncache_aggressiveness(UNCACHE_AGGRESSIVENESS);
         options.set_block_based_table_factory(&self.table(cache));
         if matches!(cf, Cf::Default | Cf::Write) {
             let rule = self.garbage.clone();
