@@ -78,7 +78,7 @@ pub struct StorageConfig {
     /// Memory in which writes are collected before they become a table file, in MiB, up to 4,096.
     /// Default 0: a 64th of what the node may use, but no more than 32.
     pub write_buffer_mib: u32,
-    /// Threads that flush and compact, 1 to 64. Default: as many as there are cores, at least 2.
+    /// Compactions at a time, 1 to 64. Default: as many as there are cores, at least 2.
     pub background_jobs: u32,
     /// Free space on the disk below which writes are refused, in MiB. Default 256, but never more
     /// than a tenth of the disk and never less than four write buffers.
