@@ -21,3 +21,38 @@ lint_python() {
     "$venv/bin/ruff" check --quiet .
     "$venv/bin/ruff" format --check --quiet .
 }
+
+# The alert rules, and the queries of the Grafana dashboard as recording rules.
+lint_prometheus() {
+    local promtool queries status=0
+    promtool=$(find_promtool) || return
+    command -v jq >/dev/null || need_debian_packages jq
+    queries=$(mktemp)
+    # Grafana replaces its variables before it sends a query.
+    jq '{groups: [{name: "dashboard", rules: [.. | .expr? // empty | gsub("\\$__(rate_interval|interval|range)"; "1m")]
+        | to_entries | map({record: "query_\(.key)", expr: .value})}]}' ops/grafana/pontoon.json >"$queries" &&
+        "$promtool" check rules --lint-fatal ops/prometheus/alerts.yml "$queries" || status=$?
+    rm "$queries"
+    return "$status"
+}
+
+# Prints the path of promtool. Debian's package `prometheus` would start a server when installed, so the package is
+# only unpacked.
+find_promtool() {
+    local folder="$cache_folder/prometheus" new
+    command -v promtool && return
+    if [[ ! -x $folder/promtool ]]; then
+        command -v apt-get >/dev/null || fail "please install promtool, which comes with Prometheus"
+        new=$(mktemp -d)
+        download_promtool "$new" || { apt-get update >/dev/null 2>&1 && download_promtool "$new"; } ||
+            fail "apt-get could not download promtool: please install it"
+        dpkg-deb --extract "$new"/*.deb "$new/root" && install -D "$new/root/usr/bin/promtool" "$folder/promtool" || return
+        rm -r "$new"
+    fi
+    printf '%s\n' "$folder/promtool"
+}
+
+# Since Debian 13 promtool has a package of its own.
+download_promtool() {
+    (cd "$1" && { apt-get download promtool || apt-get download prometheus; }) >/dev/null 2>&1
+}
