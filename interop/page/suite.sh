@@ -30,9 +30,39 @@ a_cluster_is_shown() {
 
 text_of_users_stays_text() {
     local label='<b id=b>x</b>'
-    curl --silent --fail "http://${address%%,*}/pd/api/v1/store/1/label" --json "{\"zone\": \"$label\"}"
+    curl --silent --fail "http://${address%%,*}/pd/api/v1/store/1/label" --json "{\"zone\": \"$label\"}" >/dev/null
     shows 'zone &lt;b id=b&gt;x&lt;/b&gt;' "$(open_page --dump-dom)"
 }
 
+has_heat() {
+    curl --silent --fail "http://${address%%,*}/page/cluster?heat" | jq --exit-status '[.heat.rounds[].bands[][1]] | add > 0'
+}
+
+# `holds FILTER JSON`
+holds() {
+    jq --exit-status "$1" <<<"$2" >/dev/null || { printf 'not true: %s, of %s\n' "$1" "$2" >&2; return 1; }
+}
+
+# With SCREENSHOTS=FOLDER the pictures are kept.
+the_heat_map_is_drawn_in_light_and_dark() {
+    local scheme seen
+    "$PONTOON" bench regions 16 --addr "$address" >/dev/null
+    "$PONTOON" bench raw mixed --addr "$address" --clients 16 --duration 2s >/dev/null
+    # Regions report their traffic once a minute, which is also the limit of one wait.
+    until_holds has_heat 2>/dev/null || until_holds has_heat
+    for scheme in light dark; do
+        seen=$(python3 "$(dirname "${BASH_SOURCE[0]}")/browser.py" "http://${address%%,*}/" "$scheme" \
+            "${SCREENSHOTS:-$folder}/$scheme.png")
+        # Idle cells have the first colour of the scheme's ramp, and the busiest cell has the last colour.
+        holds '.map_is_shown and ([.ramp[0], .ramp[-1]] - .map_colours == [])' "$seen"
+        holds '.text | test("The busiest field: .* keys written")' "$seen"
+        if [[ $scheme == dark ]]; then
+            holds '.ground_brightness < 0.2 and .ink_brightness > 0.8' "$seen"
+        else
+            holds '.ground_brightness > 0.8 and .ink_brightness < 0.2' "$seen"
+        fi
+    done
+}
+
 start
-run a_cluster_is_shown text_of_users_stays_text
+run a_cluster_is_shown text_of_users_stays_text the_heat_map_is_drawn_in_light_and_dark
