@@ -12,6 +12,9 @@
 #     ./x bench values [FLAGS]  what a MiB costs in values of 64 KiB to 8 MiB; the flags are the server's
 #     ./x bench history [KEYS]  what transactions cost on keys with ten versions each
 #     ./x bench gc [SECONDS [KEYS [LIFE-TIME-SECONDS]]]  disk and reads while the same keys are updated again and again
+#     ./x bench tls          puts and gets per processor second, over TLS and in plain text
+#     ./x bench backup       backup and restore of 1 GiB beside the disk's speed; p99 of clients meanwhile
+#     ./x bench page         the web page and a scrape with 10,000 regions
 #
 # Nothing else should run meanwhile. Servers run on fresh folders of the same disk, and each is ended by
 # its process id, however this script ends.
@@ -43,6 +46,14 @@ elif [[ ${1:-} == splits ]]; then
     source bench/nodes.sh
     source bench/splits.sh
     splits
+    exit
+elif [[ ${1:-} =~ ^(tls|backup|page)$ ]]; then
+    source bench/figures.sh
+    source bench/operations.sh
+    source bench/tls.sh
+    source bench/backup.sh
+    source bench/page.sh
+    "$1"
     exit
 fi
 need_go
@@ -77,5 +88,5 @@ case "${1:-}" in
         source bench/regions.sh
         regions
         ;;
-    *) fail "unknown argument '$1': ./x bench [--quick], ./x bench txn|start|regions|cluster|splits|size|gc" ;;
+    *) fail "unknown argument '$1': ./x bench [--quick], ./x bench txn|start|regions|cluster|splits|size|gc|tls|backup|page" ;;
 esac
