@@ -88,5 +88,5 @@ case "${1:-}" in
         source bench/regions.sh
         regions
         ;;
-    *) fail "unknown argument '$1': ./x bench [--quick], ./x bench txn|start|regions|cluster|splits|size|gc|tls|backup|page" ;;
+    *) fail "unknown argument '$1': ./x help lists the benchmarks" ;;
 esac

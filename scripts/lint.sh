@@ -46,7 +46,8 @@ find_promtool() {
         new=$(mktemp -d)
         download_promtool "$new" || { apt-get update >/dev/null 2>&1 && download_promtool "$new"; } ||
             fail "apt-get could not download promtool: please install it"
-        dpkg-deb --extract "$new"/*.deb "$new/root" && install -D "$new/root/usr/bin/promtool" "$folder/promtool" || return
+        dpkg-deb --extract "$new"/*.deb "$new/root" || return
+        install -D "$new/root/usr/bin/promtool" "$folder/promtool" || return
         rm -r "$new"
     fi
     printf '%s\n' "$folder/promtool"

@@ -9,18 +9,23 @@
 # A program asks for the C library of the machine that linked it, or a newer one. So on Debian it is linked with
 # the libraries of an old release, and with its own copy of the C++ library: it then runs on all systems since 2020.
 
-# The oldest release that the program runs on.
+# The oldest release that the program runs on. scripts/package-check.sh checks the packages against it.
 readonly oldest_debian=bullseye
 
 package() {
-    local folder=${1:-$CARGO_TARGET_DIR/packages} version arch name
     need_build_tools
     need_debian_packages binutils dpkg-dev
     # Each crate as a whole: this takes minutes longer, and the program is a seventh smaller.
     export CARGO_PROFILE_RELEASE_CODEGEN_UNITS=1 CARGO_PROFILE_RELEASE_INCREMENTAL=false
     build_binary
     link_for_old_systems
-    version=$("$binary" version | cut -d' ' -f2)
+    package_program "$binary" "${1:-$CARGO_TARGET_DIR/packages}"
+}
+
+# `package_program PROGRAM FOLDER`
+package_program() {
+    local program=$1 folder=$2 version arch name
+    version=$("$program" version | cut -d' ' -f2)
     arch=$(uname -m)
     name="pontoon-$version-linux-$arch"
     mkdir -p "$folder"
@@ -28,8 +33,8 @@ package() {
     rm -rf "${folder:?}/container" "${folder:?}/$name"* "${folder:?}"/pontoon_*.deb
     mkdir "$folder/container"
 
-    objcopy --only-keep-debug "$binary" "$folder/$name.debug"
-    objcopy --strip-all --add-gnu-debuglink="$folder/$name.debug" "$binary" "$folder/container/pontoon"
+    objcopy --only-keep-debug "$program" "$folder/$name.debug"
+    objcopy --strip-all --add-gnu-debuglink="$folder/$name.debug" "$program" "$folder/container/pontoon"
     cp ops/package/Containerfile "$folder/container/"
     package_tar "$folder" "$name"
     package_deb "$folder" "$version"
@@ -76,7 +81,8 @@ Description: distributed, transactional key-value store
  runs a node on port 2379 of this machine; /etc/pontoon/pontoon.toml has its
  settings.
 CONTROL
-    dpkg-deb --root-owner-group -Zxz --build "$root" "$folder/pontoon_${version}_$arch.deb" >/dev/null
+    # gzip unpacks several times faster than xz, and the dpkg of Debian 11 cannot read zstd.
+    dpkg-deb --root-owner-group -Zgzip --build "$root" "$folder/pontoon_${version}_$arch.deb" >/dev/null
     rm -r "$root"
 }
 
@@ -88,14 +94,23 @@ newest_glibc() {
 # Links the program once more. Without the old libraries it stays as it is, and runs where the system is not older
 # than this one.
 link_for_old_systems() {
-    local old="$cache_folder/$oldest_debian"
+    local old="$cache_folder/$oldest_debian-libraries" flags
     [[ $(dpkg --print-architecture 2>/dev/null) == amd64 ]] || return 0
     if [[ ! -d $old ]] && ! fetch_old_libraries "$old"; then
         say "the libraries of Debian $oldest_debian cannot be had: the program runs on systems like this one"
         return
     fi
-    cargo_release rustc --package pontoon --bin pontoon -- \
-        -L "native=$old/links" -C "link-arg=--sysroot=$old" -C "link-arg=$old/links/threads.o"
+    mapfile -t flags < <(old_link_flags "$old")
+    cargo_release rustc --package pontoon --bin pontoon -- "${flags[@]}" ||
+        fail "the program cannot be linked with the libraries of Debian $oldest_debian: see scripts/old-glibc.c"
+}
+
+# `old_link_flags FOLDER`: flags of rustc, one a line. GCC searches this machine's libraries and start files before
+# those of a sysroot, so -L and -B name the old ones too.
+old_link_flags() {
+    local libraries="$1/usr/lib/x86_64-linux-gnu"
+    printf '%s\n' "-Lnative=$1/links" "-Lnative=$libraries" "-Clink-arg=-B$libraries" "-Clink-arg=--sysroot=$1" \
+        "-Clink-arg=$PWD/scripts/old-glibc.c"
 }
 
 # `fetch_old_libraries FOLDER`: by apt, from where this machine has its packages, without installing anything.
@@ -108,15 +123,20 @@ fetch_old_libraries() {
         /etc/apt/sources.list.d/debian.sources >"$new/apt/sources/old.sources" 2>/dev/null || return 1
     apt=(-o "Dir::Etc::sourcelist=/dev/null" -o "Dir::Etc::sourceparts=$new/apt/sources" -o "Dir::State=$new/apt/state"
         -o "Dir::State::status=/dev/null" -o "Dir::Cache=$new/apt/cache")
-    (cd "$new" && apt-get "${apt[@]}" update && apt-get "${apt[@]}" download libc6 libc6-dev) >/dev/null 2>&1 ||
-        return 1
+    (cd "$new" && apt-get "${apt[@]}" update && apt-get "${apt[@]}" download libc6 libc6-dev libgcc-s1) \
+        >/dev/null 2>&1 || return 1
     for library in "$new"/*.deb; do
         dpkg-deb --extract "$library" "$new/root"
     done
     # Found before the libraries of the system, whose C++ library is a shared one.
-    ln -s "$(c++ -print-file-name=libstdc++.a)" "$(c++ -print-file-name=libgcc_s.so.1)" "$new/root/links/"
-    # Code compiled with newer headers looks here whether the process has one thread. Zero: it may have more.
-    echo 'char __libc_single_threaded = 0;' | cc -x c -c -o "$new/root/links/threads.o" -
+    ln -s "$(c++ -print-file-name=libstdc++.a)" "$new/root/links/"
+    ln -sr "$new/root/lib/x86_64-linux-gnu/libgcc_s.so.1" "$new/root/links/"
+    # Absolute links would lead to this machine's libraries.
+    for library in "$new"/root/usr/lib/x86_64-linux-gnu/*.so "$new"/root/lib64/*; do
+        if [[ $(readlink "$library") == /* ]]; then
+            ln -sfr "$new/root$(readlink "$library")" "$library"
+        fi
+    done
     mv "$new/root" "$folder"
     rm -r "$new"
 }

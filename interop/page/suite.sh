@@ -35,7 +35,8 @@ text_of_users_stays_text() {
 }
 
 has_heat() {
-    curl --silent --fail "http://${address%%,*}/page/cluster?heat" | jq --exit-status '[.heat.rounds[].bands[][1]] | add > 0'
+    curl --silent --fail "http://${address%%,*}/page/cluster?heat" |
+        jq --exit-status '[.heat.rounds[].bands[][1]] | add > 0'
 }
 
 # `holds FILTER JSON`

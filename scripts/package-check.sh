@@ -1,0 +1,103 @@
+#!/usr/bin/env bash
+# Checks the packages that `./x package` has written to FOLDER.
+#
+#     scripts/package-check.sh FOLDER [RELEASE...]
+#
+# The program's size and glibc version are checked on any machine. Then the .deb is installed with apt in a new root
+# of each Debian RELEASE (by default the oldest supported release), and the time to the first put is measured. That
+# part needs root. It runs in namespaces of its own, and so uses no port of this machine. The root has no systemd:
+# the script runs the unit's command as the unit's user.
+set -euo pipefail
+folder=$(realpath "${1:?usage: scripts/package-check.sh FOLDER [RELEASE...]}")
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+source scripts/setup.sh
+source scripts/package.sh
+
+readonly bytes_max=40000000
+readonly glibc_max=2.31
+readonly first_put_ms_max=5000
+
+work=$(mktemp -d)
+trap 'rm -rf --one-file-system "$work"' EXIT
+failed=0
+
+# `check WHAT COMMAND...`
+check() {
+    if "${@:2}"; then
+        printf 'ok      %s\n' "$1"
+    else
+        printf 'FAILED  %s\n' "$1"
+        failed=1
+    fi
+}
+
+check_program() {
+    local program="$work/deb/usr/bin/pontoon" bytes glibc libraries
+    dpkg-deb --extract "$deb" "$work/deb"
+    tar --extract --strip-components=1 --file="${archives[0]}" --one-top-level="$work/tar"
+    check "the .tar.gz has the program of the .deb" cmp --silent "$program" "$work/tar/pontoon"
+    check "the container's folder has the program of the .deb" cmp --silent "$program" "$folder/container/pontoon"
+    bytes=$(stat --format=%s "$program")
+    check "the program has $bytes bytes, at most $bytes_max" test "$bytes" -le "$bytes_max"
+    glibc=$(newest_glibc "$program")
+    check "the program needs glibc $glibc, at most $glibc_max" dpkg --compare-versions "$glibc" le "$glibc_max"
+    libraries=$(objdump -p "$program" |
+        awk '$1 == "NEEDED" && $2 !~ /^(ld-linux|lib(c|m|dl|rt|pthread|gcc_s)\.)/ { print $2 }')
+    check "libraries besides glibc and libgcc: ${libraries:-none}" test -z "$libraries"
+}
+
+# Runs inside a root. Prints the milliseconds from the start of apt to the first acknowledged put.
+# shellcheck disable=SC2317 # passed to the inner shell as text
+install_and_put() {
+    local began unit=/lib/systemd/system/pontoon.service user command node
+    # As on a system in use, apt has its index, and the root's files are on disk.
+    apt-cache gencaches >&2 && sync --file-system / || return
+    began=$(date +%s%N)
+    apt-get install --yes /tmp/pontoon.deb >&2 || return
+    user=$(sed -n 's/^User=//p' "$unit")
+    read -r -a command < <(sed -n 's/^ExecStart=//p' "$unit")
+    setpriv --reuid="$user" --regid="$user" --init-groups "${command[@]}" >&2 &
+    node=$!
+    until pontoon shell --addr 127.0.0.1:2379 -e 'put hello world' >&2; do
+        kill -0 "$node" || return
+        sleep 0.02
+    done
+    printf '%s\n' "$((($(date +%s%N) - began) / 1000000))"
+    kill "$node" && wait "$node" && apt-get purge --yes pontoon >&2 && test -f /var/lib/pontoon/PONTOON
+}
+
+# `check_release RELEASE`
+check_release() {
+    local root="$work/$1" log="$work/$1.log" mirror ms
+    mirror=$(sed -n '0,/^URIs: /s/^URIs: //p' /etc/apt/sources.list.d/debian.sources 2>/dev/null || true)
+    say "creating a root of Debian $1"
+    # The mounts of debootstrap end with its namespace.
+    unshare --mount debootstrap --variant=minbase "$1" "$root" ${mirror:+"$mirror"} >"$log" 2>&1 ||
+        fail "debootstrap $1 failed: $(tail -n 1 "$log")"
+    cp "$deb" "$root/tmp/pontoon.deb"
+    # shellcheck disable=SC2016 # the inner shell expands its arguments
+    if ms=$(timeout --signal=KILL 60 unshare --net --pid --fork --kill-child --mount-proc="$root/proc" \
+        sh -c 'ip link set lo up && exec chroot "$1" bash -c "$2"' sh "$root" \
+        "$(declare -f install_and_put); install_and_put" 2>"$log"); then
+        check "$1: $ms ms from apt install to the first put, at most $first_put_ms_max" \
+            test "$ms" -le "$first_put_ms_max"
+    else
+        tail -n 8 "$log" >&2
+        check "$1: install, put, stop, and purge without the data" false
+    fi
+    rm -rf --one-file-system "$root"
+}
+
+debs=("$folder"/pontoon_*.deb)
+deb=${debs[0]}
+archives=("$folder"/pontoon-*.tar.gz)
+[[ -f $deb && -f ${archives[0]} ]] || fail "$folder has no packages: run ./x package"
+need_debian_packages binutils
+check_program
+((EUID == 0)) || fail "installing the .deb in a new root needs root"
+need_debian_packages debootstrap iproute2
+shift
+for release in "${@:-$oldest_debian}"; do
+    check_release "$release"
+done
+exit "$failed"
