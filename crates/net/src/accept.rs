@@ -12,8 +12,8 @@ use tokio_rustls::{TlsAcceptor, TlsStream, rustls};
 use crate::certificates::{Certificates, explain};
 use crate::stream::Stream;
 
-/// The first byte of whoever speaks TLS (RFC 8446, 5.1: a record of the handshake). No request of
-/// HTTP begins with it.
+/// The first byte of a client that speaks TLS (RFC 8446, 5.1: a record of the handshake). No
+/// request of HTTP begins with it.
 const HANDSHAKE: u8 = 0x16;
 
 /// Both sides must be done with the handshake in this time.
@@ -104,6 +104,9 @@ fn why(error: &io::Error) -> String {
         Some(rustls::Error::AlertReceived(alert)) => {
             format!("it does not accept the certificate of this node: {alert:?}")
         }
+        Some(rustls::Error::InvalidCertificate(
+            rustls::CertificateError::ApplicationVerificationFailure,
+        )) => "the name in its certificate is not allowed".to_owned(),
         Some(error) => explain(error),
         None => error.to_string(),
     }

@@ -96,7 +96,7 @@ impl Bucket {
     pub async fn has_any(&self) -> Result<bool, BucketError> {
         let prefix = self.key("");
         let query = [("list-type", "2"), ("max-keys", "1"), ("prefix", &prefix[..])];
-        let answer = self.ask(("GET", None), &query, &[], b"").await?;
+        let answer = self.ask("GET", None, &query, &[], b"").await?;
         Ok(element(&String::from_utf8_lossy(&answer), "Key").is_some())
     }
 
@@ -104,24 +104,24 @@ impl Bucket {
     pub async fn write(&self, name: &str, bytes: &[u8]) -> Result<(), BucketError> {
         let headers = self.settings.headers.iter().map(|(name, value)| (*name, &value[..]));
         let headers: Vec<_> = headers.collect();
-        self.ask(("PUT", Some(name)), &[], &headers, bytes).await.map(drop)
+        self.ask("PUT", Some(name), &[], &headers, bytes).await.map(drop)
     }
 
     /// Removes an object, if that can be done.
     pub async fn remove(&self, name: &str) {
-        let _ = self.ask(("DELETE", Some(name)), &[], &[], b"").await;
+        let _ = self.ask("DELETE", Some(name), &[], &[], b"").await;
     }
 
     /// A whole object.
     pub async fn read(&self, name: &str) -> Result<Vec<u8>, BucketError> {
-        self.ask(("GET", Some(name)), &[], &[], b"").await
+        self.ask("GET", Some(name), &[], &[], b"").await
     }
 
     /// A part of an object; less if that ends before.
     pub async fn read_part(&self, name: &str, part: Range<u64>) -> Result<Vec<u8>, BucketError> {
         assert!(!part.is_empty(), "{name}: a part of nothing");
         let range = format!("bytes={}-{}", part.start, part.end - 1);
-        self.ask(("GET", Some(name)), &[], &[("range", &range)], b"").await
+        self.ask("GET", Some(name), &[], &[("range", &range)], b"").await
     }
 
     /// The name of an object in the bucket.
@@ -136,7 +136,8 @@ impl Bucket {
     /// body of a good answer.
     async fn ask(
         &self,
-        (method, object): (&str, Option<&str>),
+        method: &str,
+        object: Option<&str>,
         query: &[(&str, &str)],
         headers: &[(&str, &str)],
         body: &[u8],
@@ -151,7 +152,7 @@ impl Bucket {
         let mut wait = FIRST_WAIT;
         let answer = loop {
             let head = self.head(&request);
-            let answer = exchange(&self.dialer, &self.address, (&head, body), TIMEOUT).await;
+            let answer = exchange(&self.dialer, &self.address, &head, body, TIMEOUT).await;
             let passes = !matches!(&answer, Ok(answer) if answer.status < 500);
             if !passes || tries == TRIES {
                 break answer?;
@@ -171,7 +172,7 @@ impl Bucket {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let time = i64::try_from(since.as_secs()).unwrap_or(i64::MAX);
         let BucketSettings { keys, region, .. } = &self.settings;
-        let headers = sign::headers(request, keys, (region, time));
+        let headers = sign::headers(request, keys, region, time);
         let lines = headers.iter().map(|(name, value)| format!("{name}: {value}\r\n"));
         let query = match request.query {
             [] => String::new(),

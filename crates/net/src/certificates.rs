@@ -16,8 +16,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
-    CertificateError as Invalid, ClientConfig, DigitallySignedStruct, DistinguishedName,
-    RootCertStore, ServerConfig, SignatureScheme,
+    AlertDescription as Alert, CertificateError as Invalid, ClientConfig, DigitallySignedStruct,
+    DistinguishedName, RootCertStore, ServerConfig, SignatureScheme,
 };
 
 use crate::address;
@@ -235,7 +235,32 @@ impl Own {
 
 fn is_out_of_date(error: &rustls::Error) -> bool {
     let rustls::Error::InvalidCertificate(error) = error else { return false };
-    matches!(error, Invalid::ExpiredContext { .. } | Invalid::NotValidYetContext { .. })
+    let has_times =
+        matches!(error, Invalid::ExpiredContext { .. } | Invalid::NotValidYetContext { .. });
+    has_times || matches!(error, Invalid::Expired | Invalid::NotValidYet)
+}
+
+/// Describes why a server ended TLS with `alert`, for the user of the client. The alert's name
+/// stays in the text, because other programs print only that name.
+pub(crate) fn explain_refusal(alert: Alert) -> String {
+    let why = match alert {
+        Alert::CertificateRequired => "requires a client certificate: give --cert and --key",
+        Alert::CertificateExpired => "refuses the client certificate as expired or not yet valid",
+        Alert::AccessDenied => {
+            "refuses the name in the client certificate: see its cert-allowed-cn and \
+             cert-allowed-san"
+        }
+        // A signature fails to verify if another authority has the same name.
+        Alert::UnknownCA | Alert::DecryptError => {
+            "refuses the client certificate as signed by another authority"
+        }
+        Alert::UnsupportedCertificate => "refuses the client certificate as not made for clients",
+        Alert::BadCertificate | Alert::CertificateUnknown | Alert::CertificateRevoked => {
+            "refuses the client certificate; the server's log has the reason"
+        }
+        _ => "refuses TLS",
+    };
+    format!("the server {why} ({alert:?})")
 }
 
 /// Describes a certificate error in human-readable form.
@@ -254,6 +279,13 @@ pub(crate) fn explain(error: &rustls::Error) -> String {
         }
         Invalid::NotValidYetContext { time, not_before } => {
             format!("the certificate is not valid for another {}", ago(not_before, time))
+        }
+        Invalid::Expired => "the certificate has expired".to_owned(),
+        Invalid::NotValidYet => "the certificate is not valid yet".to_owned(),
+        // rustls has no variant for this error, and passes the verifier's name for it on.
+        Invalid::Other(other) if format!("{other:?}").contains("CaUsedAsEndEntity") => {
+            "the certificate is an authority's (CA:TRUE), and not signed for a node or a client"
+                .to_owned()
         }
         // An authority that was made anew mostly has the name of the one before.
         Invalid::UnknownIssuer | Invalid::BadSignature => {

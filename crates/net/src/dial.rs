@@ -14,7 +14,7 @@ use tonic::codegen::http::Uri;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::address::{host, host_and_port};
-use crate::certificates::{Certificates, explain};
+use crate::certificates::{Certificates, explain, explain_refusal};
 use crate::stream::Stream;
 
 /// Opens connections to nodes: over TLS if it has certificates, else in plain text. Cheap to clone.
@@ -106,7 +106,7 @@ fn why(error: &io::Error) -> String {
         Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => {
             "it speaks plain text, and TLS is asked for here".to_owned()
         }
-        Some(rustls::Error::AlertReceived(alert)) => format!("it refuses TLS: {alert:?}"),
+        Some(rustls::Error::AlertReceived(alert)) => explain_refusal(*alert),
         Some(error) => explain(error),
         None if error.kind() == io::ErrorKind::UnexpectedEof => {
             "it closed the connection when TLS began".to_owned()

@@ -50,7 +50,8 @@ pub struct RawAnswer {
 pub async fn exchange(
     dialer: &Dialer,
     address: &str,
-    (head, body): (&str, &[u8]),
+    head: &str,
+    body: &[u8],
     timeout: Duration,
 ) -> Result<RawAnswer, HttpFailure> {
     let connecting = tokio::time::timeout(CONNECT_TIMEOUT, dialer.stream(address)).await;

@@ -105,10 +105,11 @@ fn alternative_names(extensions: &[u8]) -> Option<Vec<String>> {
         }
         extension.find(|(tag, _)| *tag == OCTETS).map(|(_, value)| value)
     });
-    Some(Der(Der(names?).tagged(SEQUENCE)?).filter_map(alternative_name).collect())
+    let names = Der(Der(names?).tagged(SEQUENCE)?);
+    Some(names.filter_map(|(tag, value)| alternative_name(tag, value)).collect())
 }
 
-fn alternative_name((tag, value): (u8, &[u8])) -> Option<String> {
+fn alternative_name(tag: u8, value: &[u8]) -> Option<String> {
     if TEXTS.contains(&tag) {
         return Some(String::from_utf8_lossy(value).into_owned());
     }

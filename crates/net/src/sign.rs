@@ -53,7 +53,8 @@ pub(crate) struct Request<'a> {
 pub(crate) fn headers(
     request: &Request<'_>,
     keys: &Keys,
-    (region, time): (&str, i64),
+    region: &str,
+    time: i64,
 ) -> Vec<(String, String)> {
     let time =
         Timestamp::from_second(time).unwrap_or_default().strftime("%Y%m%dT%H%M%SZ").to_string();
@@ -137,7 +138,7 @@ mod tests {
             headers: &[("range", "bytes=0-9")],
             body: b"",
         };
-        let headers = headers(&request, &keys, ("us-east-1", 1_369_353_600));
+        let headers = headers(&request, &keys, "us-east-1", 1_369_353_600);
         let (_, value) = headers.last().expect("it is signed");
         let signature = "f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41";
         assert!(value.ends_with(&format!("Signature={signature}")), "{value}");

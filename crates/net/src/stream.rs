@@ -6,7 +6,9 @@ use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-use tokio_rustls::TlsStream;
+use tokio_rustls::{TlsStream, rustls};
+
+use crate::certificates::explain_refusal;
 
 /// Bytes to and from the other side.
 #[derive(Debug)]
@@ -25,8 +27,24 @@ impl AsyncRead for Stream {
     ) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_read(context, buffer),
-            Self::Tls(stream) => Pin::new(stream).poll_read(context, buffer),
+            Self::Tls(stream) => match &mut **stream {
+                TlsStream::Client(stream) => {
+                    Pin::new(stream).poll_read(context, buffer).map_err(explained)
+                }
+                TlsStream::Server(stream) => Pin::new(stream).poll_read(context, buffer),
+            },
         }
+    }
+}
+
+/// Puts a server's alert into words. In TLS 1.3 a client's handshake ends before the server has
+/// checked the client's certificate, so the refusal arrives with the first read.
+fn explained(error: io::Error) -> io::Error {
+    match error.get_ref().and_then(|error| error.downcast_ref()) {
+        Some(rustls::Error::AlertReceived(alert)) => {
+            io::Error::new(error.kind(), explain_refusal(*alert))
+        }
+        _ => error,
     }
 }
 

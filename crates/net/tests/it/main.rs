@@ -86,13 +86,15 @@ async fn both_sides_show_a_certificate_of_the_same_authority() {
     let without = CertificateFiles { own: None, ..other.clone() };
     let error = try_out(&client(&without), address).await.expect_err("it shows none");
     assert!(error.contains("CertificateRequired"), "{error}");
+    assert!(error.starts_with("the server requires a client certificate"), "{error}");
     let (_folder, stranger) = self::folder();
     let strange = stranger.sign(&holder("client", &[])).unwrap();
     let error = try_out(&client(&strange), address).await.expect_err("another authority");
     assert_eq!(error, "the certificate is signed by another authority");
     // It trusts the server, and is not trusted.
     let mixed = CertificateFiles { ca: other.ca, own: strange.own };
-    assert!(try_out(&client(&mixed), address).await.is_err());
+    let error = try_out(&client(&mixed), address).await.expect_err("the server refuses");
+    assert!(error.contains("client certificate as signed by another authority"), "{error}");
 }
 
 #[tokio::test]
@@ -107,6 +109,7 @@ async fn a_name_that_is_not_allowed_is_refused() {
     let other = authority.sign(&holder("not-tidb", &[])).unwrap();
     let error = try_out(&client(&other), address).await.expect_err("it has another name");
     assert!(error.contains("AccessDenied"), "{error}");
+    assert!(error.contains("refuses the name in the client certificate"), "{error}");
     let alone = node(&server, &["tidb"]).unwrap().refused_by_own_names();
     assert_eq!(alone.as_deref(), Some("common name \"node\""));
 }
@@ -197,6 +200,7 @@ fn unusable_files_are_reported_with_name_and_cause() {
         (with(&certificate, &text), &text, "no private key in it"),
         (with(&text.with_file_name("none"), &key), &text.with_file_name("none"), "No such file"),
         (CertificateFiles { ca: text.clone(), ..good.clone() }, &text, "no certificate in it"),
+        (with(&good.ca, &key), &good.ca, "is an authority's (CA:TRUE)"),
         (expired, &text.with_file_name("expired.pem"), "has expired"),
         (CertificateFiles { ca: strange.ca, ..good.clone() }, &certificate, "another authority"),
     ] {

@@ -3,10 +3,13 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
+use net::CertificateFiles;
+use net::authority::{Authority, Holder};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::node::PONTOON;
+use crate::node::{Node, PONTOON};
 use crate::pontoon;
+use crate::refusal::refusal;
 
 #[test]
 fn one_command_runs_a_cluster_with_tls_and_says_how_to_connect() {
@@ -53,4 +56,44 @@ fn one_command_runs_a_cluster_with_tls_and_says_how_to_connect() {
     }
     kill_process(Pid::from_child(&cluster), Signal::TERM).expect("it runs");
     assert!(cluster.wait().expect("it is our child").success());
+}
+
+/// `--ca`, `--cert` and `--key`.
+fn flags(files: &CertificateFiles) -> Vec<&str> {
+    let own = files.own.iter().flat_map(|(cert, key)| [("--cert", cert), ("--key", key)]);
+    let all = own.chain([("--ca", &files.ca)]);
+    all.flat_map(|(flag, path)| [flag, path.to_str().expect("text")]).collect()
+}
+
+#[test]
+fn a_refused_client_certificate_is_one_line_with_the_reason() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let hosts = ["127.0.0.1".to_owned()];
+    let sign = |authority: &Authority, name, expires| {
+        authority.sign(&Holder { name, hosts: &hosts, expires }).expect("the files are written")
+    };
+    let authority = Authority::create(folder.path()).expect("the file is written");
+    let own = sign(&authority, "node", None);
+    let config = folder.path().join("config.toml");
+    std::fs::write(&config, "[security]\ncert-allowed-cn = [\"node\"]\n").expect("written");
+    let start = [&flags(&own)[..], &["--config", config.to_str().expect("text")]].concat();
+    let node = Node::start(&folder.path().join("data"), &start);
+
+    let elsewhere = tempfile::tempdir().expect("a folder can be made");
+    let stranger = Authority::create(elsewhere.path()).expect("the file is written");
+    let foreign = sign(&stranger, "node", None).own;
+    for (files, why) in [
+        (CertificateFiles { own: None, ..own.clone() }, "requires a client certificate"),
+        (CertificateFiles { own: foreign, ..own.clone() }, "signed by another authority"),
+        (sign(&authority, "guest", None), "refuses the name in the client certificate"),
+        (sign(&authority, "old", Some((2020, 1, 1))), "old.pem: the certificate has expired"),
+        // This certificate ends before it begins.
+        (sign(&authority, "never", Some((1971, 1, 1))), "never.pem: the certificate has expired"),
+    ] {
+        for command in [&["shell", "-e", "get a"][..], &["ctl", "stores"]] {
+            let args = [command, &["--addr", node.address()], &flags(&files)].concat();
+            let error = refusal(&args, pontoon(&args));
+            assert!(error.contains(why) && !error.contains("not done within"), "{args:?}: {error}");
+        }
+    }
 }

@@ -43,7 +43,7 @@ pub async fn request_over(
          content-type: application/json\r\ncontent-length: {}\r\n\r\n",
         body.len()
     );
-    let answer = exchange(dialer, address, (&head, body.as_bytes()), timeout).await?;
+    let answer = exchange(dialer, address, &head, body.as_bytes(), timeout).await?;
     let RawAnswer { status, location, body } = answer;
     Ok(Answer { status, location, body: serde_json::from_slice(&body).unwrap_or(Value::Null) })
 }
