@@ -299,11 +299,11 @@ mod tests {
     async fn write(place: &Place, head: Head, parts: &[&[RawRow]]) {
         let mut files = Vec::new();
         for (number, rows) in parts.iter().enumerate() {
-            let mut file = FileBuilder::new(Kind::Txn);
+            let mut file = FileBuilder::default();
             rows.iter().for_each(|row| file.push(row));
-            let (about, bytes) = file.finish().expect("there are rows");
+            let (about, bytes) = file.finish(Kind::Txn).expect("there are rows");
             let name = format!("txn-{number}.rows");
-            place.write(&name, &bytes).await.expect("written");
+            place.write(&name, bytes).await.expect("written");
             files.push(Listed { name, about });
         }
         place.finish(&Manifest { head, files }).await.expect("written");

@@ -66,24 +66,30 @@ pub(super) enum Damage {
     Rows,
 }
 
-/// Collects the rows of a file.
+/// Collects the rows of one file after another. All files use the same buffer, because the kernel
+/// takes longer to provide fresh memory than the rows take to copy.
+#[derive(Default)]
 pub(super) struct FileBuilder {
-    kind: Kind,
-    body: Vec<u8>,
+    /// The rows so far, or the finished file if `first` is `None`.
+    bytes: Vec<u8>,
     first: Option<Bytes>,
     last: Bytes,
     rows: u64,
 }
 
 impl FileBuilder {
-    pub(super) fn new(kind: Kind) -> Self {
-        Self { kind, body: Vec::new(), first: None, last: Bytes::new(), rows: 0 }
+    /// A builder whose buffer need not grow for files of up to `bytes`.
+    pub(super) fn with_capacity(bytes: usize) -> Self {
+        Self { bytes: Vec::with_capacity(bytes), ..Self::default() }
     }
 
     /// Adds a row. Keys must ascend.
     pub(super) fn push(&mut self, row: &RawRow) {
         assert!(self.first.is_none() || self.last < row.key, "rows ascend");
-        RawRow::encode(&row.key, &row.value, row.expiry_s, &mut self.body);
+        if self.first.is_none() {
+            self.bytes.clear();
+        }
+        RawRow::encode(&row.key, &row.value, row.expiry_s, &mut self.bytes);
         self.last = row.key.clone();
         self.first.get_or_insert_with(|| row.key.clone());
         self.rows += 1;
@@ -91,24 +97,23 @@ impl FileBuilder {
 
     /// Bytes so far.
     pub(super) fn size(&self) -> usize {
-        self.body.len()
+        if self.first.is_some() { self.bytes.len() } else { 0 }
     }
 
-    /// The file, unless no row was added.
-    pub(super) fn finish(self) -> Option<(About, Vec<u8>)> {
+    /// The file, unless no row was added. The next row begins a new file.
+    pub(super) fn finish(&mut self, kind: Kind) -> Option<(About, &[u8])> {
         let about = About {
             format: FORMAT,
-            kind: self.kind,
+            kind,
             // A page of rows shares one piece of memory, which is not to be kept for two keys.
-            first: Bytes::copy_from_slice(&self.first?),
+            first: Bytes::copy_from_slice(&self.first.take()?),
             last: Bytes::copy_from_slice(&self.last),
-            rows: self.rows,
-            bytes: self.body.len() as u64,
-            crc32: crc32fast::hash(&self.body),
+            rows: std::mem::take(&mut self.rows),
+            bytes: self.bytes.len() as u64,
+            crc32: crc32fast::hash(&self.bytes),
         };
-        let mut file = line(&about);
-        file.extend_from_slice(&self.body);
-        Some((about, file))
+        self.bytes.splice(..0, line(&about));
+        Some((about, &self.bytes))
     }
 }
 
@@ -177,9 +182,10 @@ mod tests {
     #[test]
     fn a_file_comes_back_and_no_changed_byte_is_missed() {
         let rows = [row("", "empty key", 0), row("a", "", 7), row("b\n", "1\n2", 0)];
-        let mut builder = FileBuilder::new(Kind::Raw);
+        let mut builder = FileBuilder::default();
         rows.iter().for_each(|row| builder.push(row));
-        let (about, file) = builder.finish().expect("there are rows");
+        let (about, file) = builder.finish(Kind::Raw).expect("there are rows");
+        let file = file.to_vec();
         assert_eq!((about.rows, &about.first[..], &about.last[..]), (3, &b""[..], &b"b\n"[..]));
         assert_eq!(open(&file.clone().into(), &about).as_deref(), Ok(&rows[..]));
         for at in 0..file.len() {
@@ -188,14 +194,16 @@ mod tests {
             assert!(open(&damaged.into(), &about).is_err(), "byte {at}");
             assert!(open(&file[..at].to_vec().into(), &about).is_err(), "cut at {at}");
         }
-        assert!(FileBuilder::new(Kind::Txn).finish().is_none());
+        assert!(builder.size() == 0 && builder.finish(Kind::Raw).is_none());
     }
 
     #[test]
     fn the_format_of_the_first_release() {
-        let mut builder = FileBuilder::new(Kind::Txn);
+        let mut builder = FileBuilder::default();
+        builder.push(&row("z", "of the file before", 0));
+        builder.finish(Kind::Raw).expect("there is a row");
         builder.push(&row("k", "v", 0));
-        let (_, file) = builder.finish().expect("there is a row");
+        let (_, file) = builder.finish(Kind::Txn).expect("there is a row");
         let head = r#"{"format":1,"kind":"txn","first":"6b","last":"6b","rows":1,"bytes":18,"#;
         let body = b"\x01\0\0\0\x01\0\0\0\0\0\0\0\0\0\0\0kv";
         let crc32 = format!("\"crc32\":\"{:08x}\"}}\n", crc32fast::hash(body));

@@ -28,6 +28,9 @@ const READERS: usize = 8;
 /// Rows of one file, about: what a reader holds in memory.
 const FILE_BYTES: usize = 16 << 20;
 
+/// Room for the page of rows that takes a file beyond [`FILE_BYTES`].
+const LAST_PAGE_BYTES: usize = 2 << 20;
+
 /// Garbage collection is held back for so long, again and again: if this program is ended, it goes
 /// on soon.
 const HOLD_S: i64 = 300;
@@ -131,10 +134,11 @@ async fn read_all(shared: &Arc<Shared>) -> Result<(), CommandError> {
     for _ in 0..READERS {
         let shared = shared.clone();
         readers.spawn(async move {
+            let mut file = FileBuilder::with_capacity(FILE_BYTES + LAST_PAGE_BYTES);
             loop {
                 let part = shared.parts.lock().expect("no holder of this lock panics").pop();
                 let Some(part) = part else { return Ok(()) };
-                shared.read(&part).await?;
+                shared.read(&part, &mut file).await?;
                 shared.progress.step();
             }
         });
@@ -169,11 +173,10 @@ impl Shared {
         self.files.lock().expect("no holder of this lock panics").clone()
     }
 
-    async fn read(&self, part: &Part) -> Result<(), CommandError> {
+    async fn read(&self, part: &Part, file: &mut FileBuilder) -> Result<(), CommandError> {
         let knows_changes = part.kind == Kind::Txn && self.since.0 > 0;
         let since = if knows_changes { self.since } else { TimeStamp(0) };
         let mut walk = self.source.walk_since(part, since);
-        let mut file = FileBuilder::new(part.kind);
         let earlier = self.earlier.as_ref().filter(|_| !knows_changes);
         let earlier = earlier.map(|chain| chain.rows(part.kind, &part.range));
         let mut changes = earlier.map(|earlier| Changes::since(earlier, unix_seconds()));
@@ -187,18 +190,17 @@ impl Shared {
             }
             page.iter().for_each(|row| file.push(row));
             if file.size() >= FILE_BYTES {
-                let full = std::mem::replace(&mut file, FileBuilder::new(part.kind));
-                self.write(part.kind, full).await?;
+                self.write(part.kind, file).await?;
             }
         }
         self.write(part.kind, file).await
     }
 
-    async fn write(&self, kind: Kind, file: FileBuilder) -> Result<(), CommandError> {
-        let Some((about, bytes)) = file.finish() else { return Ok(()) };
+    async fn write(&self, kind: Kind, file: &mut FileBuilder) -> Result<(), CommandError> {
+        let Some((about, bytes)) = file.finish(kind) else { return Ok(()) };
         let kind = if kind == Kind::Raw { "raw" } else { "txn" };
         let name = format!("{kind}-{:06}.rows", self.numbers.fetch_add(1, Ordering::Relaxed));
-        self.place.write(&name, &bytes).await?;
+        self.place.write(&name, bytes).await?;
         self.files.lock().expect("no holder of this lock panics").push(Listed { name, about });
         Ok(())
     }
