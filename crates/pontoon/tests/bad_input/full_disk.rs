@@ -9,12 +9,13 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use base::Prng;
 use proto::pdpb::pd_client::PdClient;
 use proto::{kvrpcpb, metapb, pdpb};
 
 use crate::metrics::counter;
 use crate::patience::{eventually, until};
-use crate::server::{Server, Store, refused_on};
+use crate::server::{PONTOON, Server, Store, refused, refused_on};
 
 /// A small file system, until it is dropped.
 struct SmallDisk {
@@ -268,4 +269,86 @@ async fn replica_get(store: &mut Store, key: &[u8]) -> Option<Vec<u8>> {
         return None;
     }
     (answer.region_error.is_none() && !answer.not_found).then(|| answer.value.to_vec())
+}
+
+fn text(path: &Path) -> &str {
+    path.to_str().expect("text")
+}
+
+/// Runs `pontoon ctl`, which must succeed.
+fn ctl(server: &Server, args: &[&str]) {
+    let mut command = Command::new(PONTOON);
+    let output = command.args(["ctl", "--addr", server.address()]).args(args).output();
+    let output = output.expect("the binary was built for this test");
+    assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
+}
+
+/// A value of 1 MiB that does not compress.
+fn noise(seed: u8) -> Vec<u8> {
+    let mut prng = Prng::new(seed.into());
+    (0..1 << 17).flat_map(|_| prng.next_u64().to_le_bytes()).collect()
+}
+
+/// Starts a server with `mib` keys of one byte, each with its [`noise`].
+async fn server_with_noise(folder: &Path, mib: u8) -> Server {
+    let server = Server::start(&folder.join("data"), &[]);
+    let mut store = server.connect().await;
+    for key in 0..mib {
+        store.must_put(&[key], &noise(key)).await;
+    }
+    server
+}
+
+#[tokio::test]
+async fn a_backup_without_room_leaves_no_file() {
+    // The first file of 16 MiB fits, and the second does not.
+    let Some(disk) = SmallDisk::mount("22m") else { return };
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let server = server_with_noise(folder.path(), 26).await;
+    let backup = disk.path().join("backup");
+    let error = refused(&["ctl", "--addr", server.address(), "backup", "--to", text(&backup)]);
+    assert!(error.contains("raw-000002.rows: No space left on device"), "{error}");
+    assert_eq!(std::fs::read_dir(&backup).expect("the folder stays").count(), 0);
+    disk.grow("64m");
+    ctl(&server, &["backup", "--to", text(&backup)]);
+}
+
+#[tokio::test]
+async fn a_restore_without_room_is_refused_or_can_be_resumed() {
+    const MIB: u8 = 70;
+    let Some(disk) = SmallDisk::mount("64m") else { return };
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let backup = folder.path().join("backup");
+    ctl(&server_with_noise(folder.path(), MIB).await, &["backup", "--to", text(&backup)]);
+
+    let server = Server::start(&disk.path().join("data"), &["--config", &config(&disk)]);
+    let mut store = server.connect().await;
+    let header = Some(pdpb::RequestHeader { cluster_id: store.cluster_id, ..Default::default() });
+    let request = pdpb::GetStoreRequest { header, store_id: store.leader.store_id };
+    let placement = PdClient::new(server.channel().await);
+    eventually("the store reports its space", async || {
+        let answer = placement.clone().get_store(request.clone()).await;
+        answer.expect("the node serves").into_inner().stats
+    })
+    .await;
+    let restore = ["ctl", "--addr", server.address(), "restore", "--from", text(&backup)];
+    let error = refused(&restore);
+    assert!(error.contains("not enough room for 73 MB of rows (replicas: 1;"), "{error}");
+    let get =
+        kvrpcpb::RawScanRequest { context: Some(store.context()), limit: 1, ..Default::default() };
+    let found = store.client.raw_scan(get).await.expect("the node serves").into_inner();
+    assert_eq!(found, kvrpcpb::RawScanResponse::default(), "nothing was restored");
+
+    let error = refused(&[&restore[..], &["--skip-space-check"]].concat());
+    assert!(error.contains("is full") && error.contains("the restore is incomplete"), "{error}");
+    disk.grow("400m");
+    // The store notices the new space with its next look at the disk.
+    let resume = async || {
+        let output = Command::new(PONTOON).args(restore).output().expect("the binary runs");
+        output.status.success().then_some(())
+    };
+    eventually("the restore is resumed", resume).await;
+    for key in 0..MIB {
+        assert!(server.connect_to(&[key]).await.must_get(&[key]).await == noise(key), "key {key}");
+    }
 }

@@ -2,7 +2,7 @@
 //! leader is told that they are there (`ImportSST`).
 //!
 //! A region may be cut, merged or moved at any time. Then its stores refuse the files, and the rows
-//! are sent again to whoever has them now: that changes nothing where they are already.
+//! are sent again to their new region: that changes nothing where they are already.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
@@ -32,7 +32,8 @@ const FIRST_WAIT: Duration = Duration::from_millis(50);
 const LONGEST_WAIT: Duration = Duration::from_secs(2);
 
 /// Words with which stores refuse files for good.
-const FOR_GOOD: [&str; 2] = ["DiskSpaceNotEnough", "ascending order"];
+const NO_ROOM: &str = "DiskSpaceNotEnough";
+const OUT_OF_ORDER: &str = "ascending order";
 
 /// Why rows are not in.
 enum Failure {
@@ -41,12 +42,15 @@ enum Failure {
     ForGood(String),
 }
 
-impl From<Status> for Failure {
-    fn from(status: Status) -> Self {
-        let text = format!("{:?}: {}", status.code(), status.message());
+impl Failure {
+    /// Classifies the error with which a store has answered.
+    fn of(store_id: u64, status: &Status) -> Self {
+        if status.message().contains(NO_ROOM) {
+            return Self::ForGood(format!("the disk of store {store_id} is full"));
+        }
+        let text = format!("store {store_id}: {:?}: {}", status.code(), status.message());
         let codes = [Code::InvalidArgument, Code::Unimplemented, Code::FailedPrecondition];
-        let is_for_good = codes.contains(&status.code())
-            || FOR_GOOD.iter().any(|words| status.message().contains(words));
+        let is_for_good = codes.contains(&status.code()) || status.message().contains(OUT_OF_ORDER);
         if is_for_good { Self::ForGood(text) } else { Self::Passing(text) }
     }
 }
@@ -128,26 +132,27 @@ impl<'a> Importer<'a> {
         let is_inside = |row: &RawRow| end.is_empty() || keys.placement_key(&row.key) < *end;
         let count = rows[at..].partition_point(is_inside).max(1);
         let these = at..at + count;
-        let load = Arc::new(self.load(kind, rows.clone(), these, (&region, leader)));
+        let load = Arc::new(self.load(kind, rows.clone(), these, &region, leader));
 
         let mut writes = tokio::task::JoinSet::new();
         for peer in &region.peers {
             let store = self.store(peer.store_id).await?;
             let load = load.clone();
             let ts = self.ts;
-            let leads = peer.store_id == leader.store_id;
-            writes.spawn(async move { load.write(store, ts).await.map(|made| (leads, made)) });
+            let store_id = peer.store_id;
+            writes.spawn(async move { (store_id, load.write(store, ts).await) });
         }
         let mut ssts = Vec::new();
         while let Some(written) = writes.join_next().await {
-            let (leads, made) = written.map_err(|error| passing(&error))??;
-            if leads {
+            let (store_id, made) = written.map_err(|error| passing(&error))?;
+            let made = made.map_err(|status| Failure::of(store_id, &status))?;
+            if store_id == leader.store_id {
                 ssts = made;
             }
         }
         let request = wire::MultiIngestRequest { context: Some(load.context.clone()), ssts };
         let answer = self.store(leader.store_id).await?.multi_ingest(request).await;
-        match answer?.into_inner().error {
+        match answer.map_err(|status| Failure::of(leader.store_id, &status))?.into_inner().error {
             None => Ok(count),
             Some(error) if error.disk_full.is_some() => Err(Failure::ForGood(error.message)),
             Some(error) => Err(passing(&format!("region {}: {}", region.id, error.message))),
@@ -159,7 +164,8 @@ impl<'a> Importer<'a> {
         kind: Kind,
         rows: Arc<Vec<RawRow>>,
         these: Range<usize>,
-        (region, leader): (&metapb::Region, metapb::Peer),
+        region: &metapb::Region,
+        leader: metapb::Peer,
     ) -> Load {
         let keys = plan::keys(kind, self.served);
         let start = &rows[these.start].key;
@@ -213,7 +219,7 @@ impl Load {
         self: Arc<Self>,
         mut store: ImportSstClient<Channel>,
         ts: TimeStamp,
-    ) -> Result<Vec<wire::SstMeta>, Failure> {
+    ) -> Result<Vec<wire::SstMeta>, Status> {
         let meta = self.meta.clone();
         let context = self.context.clone();
         let messages = messages(&self.rows[self.these.clone()]);

@@ -29,6 +29,7 @@ mod plan;
 mod progress;
 mod record;
 mod restore;
+mod room;
 mod source;
 mod take;
 
@@ -74,6 +75,9 @@ pub struct RestoreArgs {
     /// The first key to leave out again.
     #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
     pub to_key: Option<String>,
+    /// Restore even if the rows, uncompressed, are larger than the free space of the stores.
+    #[arg(long)]
+    pub skip_space_check: bool,
     /// Write at most so many megabytes a second, to leave room for others.
     #[arg(long, value_name = "MB", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub limit: Option<u64>,

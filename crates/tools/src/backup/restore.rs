@@ -15,6 +15,7 @@ use super::pace::Pace;
 use super::plan::{self, Step};
 use super::progress::Progress;
 use super::record::Record;
+use super::room;
 use super::source::Source;
 use super::{RestoreArgs, Way, all_of, bytes_of, unix_seconds};
 use crate::shell::{quote, read_key};
@@ -65,7 +66,8 @@ pub(crate) async fn run(way: &Way<'_>, args: &RestoreArgs) -> Result<(), Command
         return Err(CommandError::new(text));
     }
     let record = Record::of(source.placement(), &head.id, &range).await?;
-    let done = begin(&source, &record, &range).await?;
+    let bytes = (!args.skip_space_check).then(|| room::bytes_to_restore(&files, &range));
+    let done = begin(&source, &record, &range, bytes).await?;
     let mut steps = plan::steps(&files);
     steps.retain(|step| !done.contains(&step.name));
     match done.len() {
@@ -82,10 +84,15 @@ pub(crate) async fn run(way: &Way<'_>, args: &RestoreArgs) -> Result<(), Command
     let place = chain.last().place.to_string();
     let shared = Shared { chain, range, source, record, ts, patience, steps, progress, pace };
     let shared = Arc::new(shared);
-    write_all(&shared).await?;
-    shared.record.end().await?;
+    write_all(&shared).await.map_err(incomplete)?;
+    shared.record.end().await.map_err(incomplete)?;
     say(format_args!("{place}: {}, files: {count}", shared.progress.done()));
     Ok(())
+}
+
+/// Adds to an error that the cluster may hold a part of the backup.
+fn incomplete(error: CommandError) -> CommandError {
+    CommandError::new(format!("{error}; the restore is incomplete, the same command resumes it"))
 }
 
 /// Looks whether all files are there and whole, before anything is written.
@@ -128,11 +135,13 @@ async fn check_all(chain: &Arc<Chain>, files: &[Vec<Listed>]) -> Result<(), Comm
     Err(CommandError::new(text))
 }
 
-/// The files that an earlier run has restored. Without one the range must be empty.
+/// The files that an earlier run has restored. Without an earlier run the range must be empty,
+/// and the stores must have room for `bytes` of rows.
 async fn begin(
     source: &Source,
     record: &Record,
     range: &KeyRange,
+    bytes: Option<u64>,
 ) -> Result<BTreeSet<String>, CommandError> {
     if let Some(done) = record.files().await? {
         return Ok(done);
@@ -142,6 +151,9 @@ async fn begin(
         let text =
             format!("the cluster has data there, such as the key {key}: nothing is restored");
         return Err(CommandError::new(text));
+    }
+    if let Some(bytes) = bytes {
+        room::check(source.placement(), bytes).await?;
     }
     record.begin().await?;
     Ok(BTreeSet::new())

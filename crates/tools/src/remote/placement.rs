@@ -181,13 +181,23 @@ impl Placement {
 
     /// One store.
     pub async fn store(&self, id: u64) -> Result<metapb::Store, ClientError> {
+        let store = self.get_store(id).await?.store;
+        store.ok_or(ClientError::Malformed { call: "GetStore", what: "store" })
+    }
+
+    /// Free bytes on a store's disk as of its last heartbeat; `None` before the first heartbeat.
+    pub(crate) async fn free_space(&self, id: u64) -> Result<Option<u64>, ClientError> {
+        let stats = self.get_store(id).await?.stats;
+        Ok(stats.filter(|stats| stats.capacity > 0).map(|stats| stats.available))
+    }
+
+    async fn get_store(&self, id: u64) -> Result<pdpb::GetStoreResponse, ClientError> {
         let request = pdpb::GetStoreRequest { header: self.header(), store_id: id };
         let call = |mut client: PdClient<Channel>| {
             let request = request.clone();
             async move { client.get_store(request).await }
         };
-        let reply = self.call("GetStore", call, |reply| reply.header.as_ref()).await?;
-        reply.store.ok_or(ClientError::Malformed { call: "GetStore", what: "store" })
+        self.call("GetStore", call, |reply| reply.header.as_ref()).await
     }
 
     /// All stores that were not removed for good.
