@@ -58,7 +58,8 @@ fn process(node: &ShownNode) -> Vec<Series> {
 fn threads() -> Vec<(Labels, f64)> {
     let folder = fs::read_dir("/proc/self/task").into_iter().flatten();
     let thread = |entry: std::io::Result<fs::DirEntry>| {
-        let (path, read) = (entry.ok()?.path(), |path| fs::read_to_string(path).ok());
+        let path = entry.ok()?.path();
+        let read = |path| fs::read_to_string(path).ok();
         // It may end meanwhile.
         let name = read(path.join("comm"))?;
         let ran = read(path.join("schedstat"))?;

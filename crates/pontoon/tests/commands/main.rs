@@ -9,6 +9,7 @@ mod node;
 mod refusal;
 mod scripts;
 mod tls;
+mod watching;
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;

@@ -17,12 +17,18 @@ impl Node {
     /// Starts a node on the data in `folder`, at a free port, and waits until it says that it
     /// serves.
     pub(crate) fn start(folder: &Path, flags: &[&str]) -> Node {
+        Self::start_with_log(folder, flags, Stdio::inherit())
+    }
+
+    /// Starts a node that writes its log to `log`.
+    pub(crate) fn start_with_log(folder: &Path, flags: &[&str], log: Stdio) -> Node {
         let mut child = Command::new(PONTOON)
             .args(["start", "--listen", "127.0.0.1:0", "--data-dir"])
             .arg(folder)
             .args(flags)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
+            .stderr(log)
             .spawn()
             .expect("the binary was built for this test");
         let stdout = child.stdout.take().expect("it is a pipe");

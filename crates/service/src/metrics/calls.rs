@@ -95,14 +95,14 @@ impl CallTimes {
         }
     }
 
-    /// Methods that nobody has called are left out: a page of them all would be large.
+    /// All counters start at zero. A histogram has some thirty lines, so a method that is not
+    /// [`COMMON`] gets its histogram with its first call.
     pub(super) fn series(&self) -> Vec<Series> {
-        let called = || {
-            let methods = self.0.iter().enumerate().map(|(at, calls)| (Method(at), calls));
-            methods.filter(|(_, calls)| calls.took.count() > 0)
-        };
+        let all = || self.0.iter().enumerate().map(|(at, calls)| (Method(at), calls));
+        let is_common = |method: Method| COMMON.contains(&NAMES[method.0].0);
+        let timed = || all().filter(|(method, calls)| is_common(*method) || calls.took.count() > 0);
         let of = |method: Method| -> Labels { vec![("type", method.label())] };
-        let commands = called().filter_map(|(method, calls)| {
+        let commands = all().filter_map(|(method, calls)| {
             Some((vec![("type", command_label(&method.label())?)], calls.took.count() as f64))
         });
         let failed = |calls: &Calls| calls.failed.load(Ordering::Relaxed) as f64;
@@ -110,18 +110,18 @@ impl CallTimes {
             Series::histogram(
                 "tikv_grpc_msg_duration_seconds",
                 "Calls, from their arrival to their answer",
-                called().map(|(method, calls)| (of(method), &calls.took)),
+                timed().map(|(method, calls)| (of(method), &calls.took)),
             ),
             Series::counter(
                 "tikv_grpc_msg_fail",
                 "Calls that ended with an error",
-                called().map(|(method, calls)| (of(method), failed(calls))),
+                all().map(|(method, calls)| (of(method), failed(calls))),
             ),
             Series::counter("tikv_storage_command", "Commands on data", commands),
             Series::histogram(
                 "tikv_scheduler_command_duration_seconds",
                 "Commands of transactions that write, from their arrival to their answer",
-                called().filter_map(|(method, calls)| {
+                timed().filter_map(|(method, calls)| {
                     let label = command_label(&method.label())?;
                     WRITES.contains(&&label[..]).then(|| (vec![("type", label)], &calls.took))
                 }),
@@ -129,6 +129,9 @@ impl CallTimes {
         ]
     }
 }
+
+/// Methods whose histograms are exported from the start.
+const COMMON: [&str; 5] = ["KvCommit", "KvGet", "KvPrewrite", "RawGet", "RawPut"];
 
 /// Commands that TiKV's scheduler runs.
 const WRITES: [&str; 11] = [

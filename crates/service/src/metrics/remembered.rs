@@ -21,7 +21,7 @@ const REMEMBERED: usize = 64;
 pub(super) struct Remembered(Mutex<VecDeque<(RegionId, Instant, Instant, Spent)>>);
 
 impl Remembered {
-    pub(super) fn add(&self, region: RegionId, (began, ended): (Instant, Instant), spent: Spent) {
+    pub(super) fn add(&self, region: RegionId, began: Instant, ended: Instant, spent: Spent) {
         if ended.since(began) < SLOW {
             return;
         }
@@ -53,7 +53,7 @@ impl Metrics {
             engine: ended.since(began),
             ..Spent::default()
         };
-        self.slow_reads.add(region, (came, ended), spent);
+        self.slow_reads.add(region, came, ended, spent);
     }
 }
 

@@ -51,6 +51,9 @@ const STAGES: [&str; 8] = [
     "async_write_err",
 ];
 
+/// The steps with which plans begin. Their counters are exported from the start.
+const SCANS: [&str; 2] = ["batch_table_scan", "batch_index_scan"];
+
 /// A stage of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
@@ -206,7 +209,8 @@ impl Rounds {
         let checks = checks.map(|(kind, count)| (of_type(kind), get(count) as f64));
         let stages = STAGES.iter().zip(&self.stages);
         let stages = stages.map(|(stage, count)| (with("all", "stage", stage), get(count) as f64));
-        let steps = self.steps.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut steps: BTreeMap<_, _> = SCANS.iter().map(|scan| (*scan, 0)).collect();
+        steps.extend(self.steps.lock().unwrap_or_else(PoisonError::into_inner).iter());
         let steps = steps.into_iter().map(|(name, count)| (of_type(name), count as f64));
         [
             Series::counter("tikv_raftstore_admin_cmd", "Changes of regions led here", changes),

@@ -103,8 +103,13 @@ struct Plans {
 
 impl Default for Plans {
     fn default() -> Self {
-        let (took, waited, ran) = Default::default();
-        Self { took, waited, ran, keys: Amounts::from(1), failed: AtomicU64::new(0) }
+        Self {
+            took: Durations::default(),
+            waited: Durations::default(),
+            ran: Durations::default(),
+            keys: Amounts::from(1),
+            failed: AtomicU64::new(0),
+        }
     }
 }
 
@@ -304,7 +309,9 @@ impl Work {
     }
 
     fn placement(&self) -> Vec<Series> {
-        let calls = self.placement.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut calls = self.placement.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        // Every store makes this call, so its series is there from the start.
+        calls.entry("StoreHeartbeat").or_default();
         let orders = ORDERS.iter().zip(&self.orders);
         vec![
             Series::counter(
@@ -326,36 +333,34 @@ impl Work {
     }
 
     fn coprocessor(&self) -> Vec<Series> {
-        let used = || {
-            let plans = PLANS.iter().zip(&self.plans).filter(|(_, plans)| plans.took.count() > 0);
-            plans.map(|((_, name), plans)| (of("req", name), plans))
-        };
+        let kinds =
+            || PLANS.iter().zip(&self.plans).map(|((_, name), plans)| (of("req", name), plans));
         let with = |labels: Labels, more: Labels| [labels, more].concat();
         vec![
             Series::histogram(
                 "tikv_coprocessor_request_duration_seconds",
                 "Plans of the coprocessor",
-                used().map(|(labels, plans)| (labels, &plans.took)),
+                kinds().map(|(labels, plans)| (labels, &plans.took)),
             ),
             Series::histogram(
                 "tikv_coprocessor_request_wait_seconds",
                 "Plans, until they run",
-                used().map(|(labels, plans)| (with(labels, of("type", "all")), &plans.waited)),
+                kinds().map(|(labels, plans)| (with(labels, of("type", "all")), &plans.waited)),
             ),
             Series::histogram(
                 "tikv_coprocessor_request_handle_seconds",
                 "Plans, while they run",
-                used().map(|(labels, plans)| (labels, &plans.ran)),
+                kinds().map(|(labels, plans)| (labels, &plans.ran)),
             ),
             Series::amounts(
                 "tikv_coprocessor_scan_keys",
                 "Keys that a plan reads",
-                used().map(|(labels, plans)| (with(labels, of("kind", "total")), &plans.keys)),
+                kinds().map(|(labels, plans)| (with(labels, of("kind", "total")), &plans.keys)),
             ),
             Series::count(
                 "tikv_coprocessor_request_error",
                 "Plans that failed",
-                used().map(|(labels, plans)| {
+                kinds().map(|(labels, plans)| {
                     (with(labels, of("reason", "other")), get(&plans.failed) as f64)
                 }),
             ),

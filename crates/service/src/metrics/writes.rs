@@ -48,7 +48,7 @@ impl Metrics {
         if result.is_ok() {
             self.rounds.committed(&steps);
         }
-        self.slow_writes.add(write.region, (write.at, now), steps.into());
+        self.slow_writes.add(write.region, write.at, now, steps.into());
         steps
     }
 }
