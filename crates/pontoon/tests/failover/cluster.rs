@@ -1,7 +1,7 @@
 //! Three nodes, each a process of its own, that are killed and come back.
 
 use std::io::{BufRead, BufReader};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -14,22 +14,33 @@ use tonic::transport::Channel;
 /// Time limit for any cluster operation, long enough for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
 
+/// The program under test.
+pub(crate) const PONTOON: &str = env!("CARGO_BIN_EXE_pontoon");
+
 struct Process {
+    program: PathBuf,
     child: Child,
     address: String,
     folder: TempDir,
 }
 
 impl Process {
+    /// Starts a node on a new folder and a free port.
+    fn new(program: &Path, join: Option<&str>) -> Self {
+        let folder = tempfile::tempdir().expect("a folder can be made");
+        let (child, address) = Self::launch(program, folder.path(), "127.0.0.1:0", join);
+        Self { program: program.to_owned(), child, address, folder }
+    }
+
     /// Starts a node on what is in `folder`, and waits until it says that it serves.
-    fn launch(folder: &Path, listen: &str, join: Option<&str>) -> (Child, String) {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_pontoon"));
+    fn launch(program: &Path, folder: &Path, listen: &str, join: Option<&str>) -> (Child, String) {
+        let mut command = Command::new(program);
         command.args(["start", "--log-level", "error", "--listen", listen, "--data-dir"]);
         command.arg(folder.join("data")).stdin(Stdio::null()).stdout(Stdio::piped());
         if let Some(join) = join {
             command.args(["--join", join]);
         }
-        let mut child = command.spawn().expect("the binary was built for this test");
+        let mut child = command.spawn().unwrap_or_else(|error| panic!("{program:?}: {error}"));
         let stdout = child.stdout.take().expect("it is a pipe");
         let mut line = String::new();
         BufReader::new(stdout).read_line(&mut line).expect("the pipe can be read");
@@ -58,11 +69,12 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) fn start(count: usize) -> Self {
-        let mut nodes: Vec<Process> = Vec::new();
-        let folder = tempfile::tempdir().expect("a folder can be made");
-        let (child, address) = Process::launch(folder.path(), "127.0.0.1:0", None);
-        nodes.push(Process { child, address, folder });
-        let mut cluster = Self { nodes };
+        Self::start_program(Path::new(PONTOON), count)
+    }
+
+    /// Starts `count` nodes of `program`.
+    pub(crate) fn start_program(program: &Path, count: usize) -> Self {
+        let mut cluster = Self { nodes: vec![Process::new(program, None)] };
         (1..count).for_each(|_| cluster.join());
         cluster
     }
@@ -86,17 +98,23 @@ impl Cluster {
         child.wait().expect("it is our child");
     }
 
-    /// Another node joins.
+    /// Another node joins, with the program of the first node.
     pub(crate) fn join(&mut self) {
-        let folder = tempfile::tempdir().expect("a folder can be made");
-        let first = self.nodes[0].address.clone();
-        let (child, address) = Process::launch(folder.path(), "127.0.0.1:0", Some(&first));
-        self.nodes.push(Process { child, address, folder });
+        let first = &self.nodes[0];
+        let node = Process::new(&first.program, Some(&first.address));
+        self.nodes.push(node);
+    }
+
+    /// Stops a node and starts `program` on its folder and address.
+    pub(crate) fn replace_program(&mut self, node: usize, program: &Path) {
+        self.stop(node);
+        self.nodes[node].program = program.to_owned();
+        self.start_again(node);
     }
 
     /// Runs `pontoon ctl` against a node and returns the standard output.
     pub(crate) fn ctl(&self, node: usize, args: &[&str]) -> String {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_pontoon"));
+        let mut command = Command::new(PONTOON);
         command.args(["ctl", "--addr", &self.nodes[node].address, "--timeout", "100"]).args(args);
         let output = command.output().expect("it was built for this test");
         let errors = String::from_utf8_lossy(&output.stderr);
@@ -106,15 +124,15 @@ impl Cluster {
 
     /// Restarts the node at its old address, with its old data.
     pub(crate) fn start_again(&mut self, node: usize) {
-        let Process { child, address, folder } = &mut self.nodes[node];
-        (*child, _) = Process::launch(folder.path(), address, None);
+        let Process { program, child, address, folder } = &mut self.nodes[node];
+        (*child, _) = Process::launch(program, folder.path(), address, None);
     }
 
     /// The node comes back at its address, with an empty disk, and joins anew.
     pub(crate) fn wipe(&mut self, node: usize, join: &str) {
-        let Process { child, address, folder } = &mut self.nodes[node];
+        let Process { program, child, address, folder } = &mut self.nodes[node];
         std::fs::remove_dir_all(folder.path().join("data")).expect("nobody uses it");
-        (*child, _) = Process::launch(folder.path(), address, Some(join));
+        (*child, _) = Process::launch(program, folder.path(), address, Some(join));
     }
 
     /// Until everybody who should be there is, and nobody lags.

@@ -12,6 +12,7 @@ mod metrics;
 mod probe;
 mod recover;
 mod rolling;
+mod versions;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};

@@ -99,7 +99,8 @@ async fn put(
         peer: Some(*peer),
         ..Default::default()
     };
-    let (key, value) = (key.to_owned().into(), key.to_owned().into());
+    let value = key.to_owned().into();
+    let key = key.to_owned().into();
     let request =
         kvrpcpb::RawPutRequest { context: Some(context), key, value, ..Default::default() };
     let answer = match tokio::time::timeout(CALL_TIMEOUT, client.raw_put(request)).await {
