@@ -150,6 +150,9 @@ fn operators(goals: &GoalCounts) -> Vec<(Labels, f64)> {
     let count = |((name, event), count): (&(&str, &str), &u64)| {
         (vec![("type", (*name).to_owned()), ("event", (*event).to_owned())], *count as f64)
     };
+    // The series exists before the first operator, so that a dashboard finds its name.
+    let mut goals = goals.clone();
+    goals.entry(("transfer-leader", "create")).or_default();
     goals.iter().map(count).collect()
 }
 

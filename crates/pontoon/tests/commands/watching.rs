@@ -33,8 +33,7 @@ async fn the_series_of_dashboards_have_samples_before_the_first_request() {
     let missing: Vec<&str> =
         DASHBOARD_SERIES.lines().filter(|name| !sampled.contains(name)).collect();
     assert_eq!(DASHBOARD_SERIES.lines().count(), 59);
-    // The count of a kind of operator begins with the first operator of that kind.
-    assert!(missing.iter().all(|name| *name == "pd_schedule_operators_count"), "{missing:?}");
+    assert!(missing.is_empty(), "{missing:?}");
     assert!(page.contains("tikv_storage_command_total{type=\"scan\"} 0"), "{page}");
 }
 
