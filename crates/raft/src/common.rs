@@ -4,12 +4,20 @@ use base::{Index, PeerId, Prng, Term};
 
 use crate::config::Config;
 use crate::log::Log;
-use crate::message::{AppendOutcome, Body, LogPos, Message};
+use crate::log_pos::LogPos;
+use crate::message::{AppendOutcome, Body, Message};
 use crate::quorum::{ConfState, majority_value};
-use crate::raw_node::Remnant;
-use crate::ready::{HardState, Persist, ReadState, Ready, Spare, Ticket};
+use crate::ready::{Persist, ReadState, Ready, Spare, Ticket};
 use crate::rules::Rule;
 use crate::snapshot::{Snapshot, SnapshotWanted};
+use crate::storage::HardState;
+
+/// The surviving part of a group.
+pub(crate) struct Remnant {
+    pub(crate) lost: Vec<PeerId>,
+    /// The configuration without the lost members.
+    pub(crate) left: ConfState,
+}
 
 /// The part of a node that outlives its roles. A role's methods get it beside the role's own state.
 pub(crate) struct Common {

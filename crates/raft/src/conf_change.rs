@@ -28,7 +28,7 @@
 
 use base::PeerId;
 
-use crate::quorum::{ConfState, Joint};
+use crate::quorum::{ConfState, Joint, Leave};
 
 /// A change of a single member. When going from two voters to one, shut the leaving voter down only
 /// after the remaining voter has applied the change: until then its vote may be needed.
@@ -57,15 +57,6 @@ pub enum ConfChange {
     /// Ends the joint configuration. It is also what an entry of kind `ConfChangeV2` without data
     /// means.
     Leave,
-}
-
-/// How a joint configuration ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Leave {
-    /// The leader proposes its end as soon as it has applied its begin.
-    Automatic,
-    /// Somebody must propose [`ConfChange::Leave`].
-    OnRequest,
 }
 
 /// Why members cannot be changed like this. Nothing happened.

@@ -4,7 +4,8 @@ use base::{Entry, Index, PeerId, Term};
 
 use crate::common::{Common, Next};
 use crate::error::StepError;
-use crate::message::{AppendOutcome, Body, LogPos, Message};
+use crate::log_pos::LogPos;
+use crate::message::{AppendOutcome, Body, Message};
 use crate::ready::ReadState;
 use crate::rules::Rule;
 use crate::snapshot::Snapshot;

@@ -176,6 +176,7 @@ mod follower;
 mod inflights;
 mod leader;
 mod log;
+mod log_pos;
 mod memory_storage;
 mod message;
 mod progress;
@@ -190,19 +191,20 @@ mod storage;
 
 pub use base::{Entry, EntryKind, Index, PeerId, Term};
 
-pub use crate::conf_change::{ConfChange, ConfChangeError, Leave, MemberChange};
+pub use crate::conf_change::{ConfChange, ConfChangeError, MemberChange};
 pub use crate::config::Config;
 pub use crate::error::{
     LearnError, ProposeError, ReadIndexError, SnapshotError, SnapshotRequestError, StartError,
     StepError, TransferError,
 };
+pub use crate::log_pos::LogPos;
 pub use crate::memory_storage::MemoryStorage;
-pub use crate::message::{AppendOutcome, Body, LogPos, Message};
-pub use crate::quorum::{ConfState, Joint};
+pub use crate::message::{AppendOutcome, Body, Message};
+pub use crate::quorum::{ConfState, Joint, Leave};
 pub use crate::raw_node::RawNode;
-pub use crate::ready::{HardState, Persist, ReadState, Ready, Ticket};
+pub use crate::ready::{Persist, ReadState, Ready, Ticket};
 #[cfg(feature = "mutations")]
 pub use crate::rules::Rule;
 pub use crate::snapshot::{Snapshot, SnapshotWanted};
 pub use crate::status::{FlowStatus, MemberStatus, Role, Status, Succession};
-pub use crate::storage::{Failure, InitialState, Storage, StorageError};
+pub use crate::storage::{Failure, HardState, InitialState, Storage, StorageError};

@@ -4,11 +4,11 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use base::{Entry, Index, PeerId, Term};
 
-use crate::message::LogPos;
+use crate::log_pos::LogPos;
 use crate::quorum::ConfState;
-use crate::ready::{HardState, Persist};
+use crate::ready::Persist;
 use crate::snapshot::Snapshot;
-use crate::storage::{InitialState, Storage, StorageError};
+use crate::storage::{HardState, InitialState, Storage, StorageError};
 
 /// A handle to a log in memory. Clones share the log, so a test can keep a handle and give a clone
 /// to the node. A write is visible at once and outlives the node: to test a crash, write late.

@@ -22,6 +22,7 @@
 use base::{Entry, Index, PeerId, Term};
 use bytes::Bytes;
 
+use crate::log_pos::LogPos;
 use crate::snapshot::Snapshot;
 
 /// A message between two peers of the group.
@@ -36,30 +37,6 @@ pub struct Message {
     pub term: Term,
     /// The content.
     pub body: Body,
-}
-
-/// A position in a log: an index and the term of the entry there.
-///
-/// Raft's log matching: two logs that agree at a position agree on everything before it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LogPos {
-    /// The entry's index. Zero: before the first entry that ever was.
-    pub index: Index,
-    /// The entry's term.
-    pub term: Term,
-}
-
-impl LogPos {
-    fn largest(&self) -> u64 {
-        self.index.max(self.term)
-    }
-
-    /// Whether a log that ends here holds everything that is committed in a log that ends at
-    /// `other`, as far as anyone can tell from the ends alone: the later last term wins, then the
-    /// longer log (Raft paper, section 5.4.1).
-    pub fn is_up_to_date_with(&self, other: &LogPos) -> bool {
-        (self.term, self.index) >= (other.term, other.index)
-    }
 }
 
 impl std::fmt::Display for LogPos {

@@ -5,7 +5,14 @@
 
 use base::{Index, PeerId};
 
-use crate::conf_change::Leave;
+/// How a joint configuration ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Leave {
+    /// The leader proposes its end as soon as it has applied its begin.
+    Automatic,
+    /// Somebody must propose [`ConfChange::Leave`](crate::ConfChange::Leave).
+    OnRequest,
+}
 
 /// The members of a group. The lists are sorted and without duplicates once a node has taken them
 /// over.

@@ -2,11 +2,11 @@
 
 use std::num::NonZeroU64;
 
-use base::{Entry, Index, PeerId, Term};
+use base::{Entry, Index};
 
 use crate::message::Message;
 use crate::snapshot::{Snapshot, SnapshotWanted};
-use crate::storage::Failure;
+use crate::storage::{Failure, HardState};
 
 /// The work that piled up since the last `Ready`. Each piece is handed out once. See the crate's
 /// page for the picture and the driver's duties.
@@ -97,18 +97,6 @@ impl std::fmt::Display for Ticket {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.0.fmt(f)
     }
-}
-
-/// The state that must survive a restart.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct HardState {
-    /// The latest term that the node has seen.
-    pub term: Term,
-    /// The candidate that got the node's vote in that term; [`PeerId::NONE`] if no vote was cast.
-    pub vote: PeerId,
-    /// Up to here the log is known to be committed. Written lazily, so it may lag behind what was
-    /// applied.
-    pub commit: Index,
 }
 
 /// An answer to `read_index`: once the state machine has applied `index` it may serve the reads of

@@ -16,7 +16,7 @@
 use base::{Index, PeerId};
 use bytes::Bytes;
 
-use crate::message::LogPos;
+use crate::log_pos::LogPos;
 use crate::quorum::ConfState;
 
 /// The state of the group after an applied entry.

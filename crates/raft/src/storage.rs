@@ -3,11 +3,22 @@
 
 use std::sync::Arc;
 
-use base::{Entry, Index, Term};
+use base::{Entry, Index, PeerId, Term};
 
-use crate::message::LogPos;
+use crate::log_pos::LogPos;
 use crate::quorum::ConfState;
-use crate::ready::HardState;
+
+/// The state that must survive a restart.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct HardState {
+    /// The latest term that the node has seen.
+    pub term: Term,
+    /// The candidate that got the node's vote in that term; [`PeerId::NONE`] if no vote was cast.
+    pub vote: PeerId,
+    /// Up to here the log is known to be committed. Written lazily, so it may lag behind what was
+    /// applied.
+    pub commit: Index,
+}
 
 /// The durable log of one group, read only.
 ///

@@ -5,9 +5,10 @@ use bytes::Bytes;
 
 use super::Leader;
 use crate::common::Common;
-use crate::conf_change::{ConfChange, ConfChangeError, Leave};
+use crate::conf_change::{ConfChange, ConfChangeError};
 use crate::error::ProposeError;
 use crate::progress::Progress;
+use crate::quorum::Leave;
 use crate::rules::Rule;
 
 impl Leader {

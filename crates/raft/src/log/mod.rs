@@ -34,7 +34,7 @@ use std::collections::VecDeque;
 
 use base::{Entry, Index, Term};
 
-use crate::message::LogPos;
+use crate::log_pos::LogPos;
 use crate::ready::Ticket;
 use crate::rules::{Rule, Rules};
 use crate::storage::{Failure, Storage, StorageError};

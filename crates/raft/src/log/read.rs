@@ -3,7 +3,7 @@
 use base::{Entry, EntryKind, Index, Term};
 
 use super::{Log, broken, entry_size};
-use crate::message::LogPos;
+use crate::log_pos::LogPos;
 use crate::storage::{Failure, StorageError};
 
 /// Bytes that are looked through at once for changes of members.

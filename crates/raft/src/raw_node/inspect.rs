@@ -4,8 +4,8 @@ use base::{Entry, Index, PeerId, Term};
 
 use super::{RawNode, State};
 use crate::log::entry_size;
-use crate::ready::HardState;
 use crate::status::{MemberStatus, Role, Status, Succession};
+use crate::storage::HardState;
 
 /// The status of the node.
 impl RawNode {

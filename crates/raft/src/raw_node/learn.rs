@@ -5,7 +5,8 @@ use base::{Entry, PeerId};
 
 use super::{RawNode, State};
 use crate::error::LearnError;
-use crate::message::{LogPos, NUMBER_MAX};
+use crate::log_pos::LogPos;
+use crate::message::NUMBER_MAX;
 use crate::storage::Failure;
 
 impl RawNode {

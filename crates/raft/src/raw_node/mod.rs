@@ -7,8 +7,6 @@ mod remnant;
 mod snapshots;
 mod steps;
 
-pub(crate) use remnant::Remnant;
-
 use base::{EntryKind, Index, PeerId, Term, limits};
 use bytes::Bytes;
 
@@ -22,9 +20,9 @@ use crate::leader::Leader;
 use crate::log::Log;
 use crate::message::{AppendOutcome, Body, Message, NUMBER_MAX};
 use crate::quorum::ConfState;
-use crate::ready::{HardState, Ready, Ticket};
+use crate::ready::{Ready, Ticket};
 use crate::rules::Rule;
-use crate::storage::{Failure, Storage};
+use crate::storage::{Failure, HardState, Storage};
 
 /// One member of a group. See the crate's page for how to drive it.
 pub struct RawNode {

@@ -13,15 +13,8 @@
 use base::PeerId;
 
 use super::RawNode;
-use crate::common::Common;
+use crate::common::{Common, Remnant};
 use crate::quorum::ConfState;
-
-/// The surviving part of a group.
-pub(crate) struct Remnant {
-    lost: Vec<PeerId>,
-    /// The configuration without the lost members.
-    pub(crate) left: ConfState,
-}
 
 impl ConfState {
     /// The members but these.

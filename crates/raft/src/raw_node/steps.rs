@@ -8,7 +8,8 @@ use crate::common::Next;
 use crate::error::StepError;
 use crate::follower::Follower;
 use crate::leader::Leader;
-use crate::message::{Body, LogPos, Message};
+use crate::log_pos::LogPos;
+use crate::message::{Body, Message};
 use crate::rules::Rule;
 use crate::storage::Failure;
 

@@ -122,17 +122,19 @@ impl Cluster {
     }
 
     pub(crate) fn transfer(&mut self, args: &mut ArgumentConsumer<'_>) -> Result<()> {
-        let (id, to) = (id(args)?, id(args)?);
-        if let Err(error) = self.node(id)?.transfer_leader(to) {
-            self.say(format!("n{id} refuses: {error}"));
+        let at = id(args)?;
+        let to = id(args)?;
+        if let Err(error) = self.node(at)?.transfer_leader(to) {
+            self.say(format!("n{at} refuses: {error}"));
         }
-        self.settle(id)
+        self.settle(at)
     }
 
     pub(crate) fn unreachable(&mut self, args: &mut ArgumentConsumer<'_>) -> Result<()> {
-        let (id, peer): (PeerId, PeerId) = (id(args)?, id(args)?);
-        self.node(id)?.report_unreachable(peer);
-        self.settle(id)
+        let at = id(args)?;
+        let peer = id(args)?;
+        self.node(at)?.report_unreachable(peer);
+        self.settle(at)
     }
 
     pub(crate) fn step(&mut self, args: &mut ArgumentConsumer<'_>) -> Result<()> {

@@ -68,9 +68,10 @@ impl Cluster {
     }
 
     pub(crate) fn send_snapshot(&mut self, args: &mut ArgumentConsumer<'_>) -> Result<()> {
-        let (id, to) = (id(args)?, id(args)?);
-        self.hand_over(id, to)?;
-        self.settle(id)
+        let at = id(args)?;
+        let to = id(args)?;
+        self.hand_over(at, to)?;
+        self.settle(at)
     }
 
     pub(crate) fn report_snapshot(&mut self, args: &mut ArgumentConsumer<'_>) -> Result<()> {
