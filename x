@@ -47,7 +47,8 @@ usage() {
 ./x sim placement [N]  how a cluster looks after itself: 46 situations in full, then with nine more seeds in
                      short; or number N alone, ten times in full;
                      --large: what a thousand stores and a million regions cost the placement driver
-./x sim mutations    that the checks find every rule that is broken on purpose (raft, cluster, or one by name)
+./x sim mutations    that the checks find every rule that is broken on purpose (raft, cluster, or one by name);
+                     builds a copy of the tree with the patches of crates/sim/mutations
 ./x fuzz [--minutes M]  any messages and calls against the consensus core, for M minutes (10); a panic fails
 ./x fuzz FILE        plays what the fuzzer found, action by action
 ./x setup            install what the build needs, and nothing else
@@ -204,6 +205,41 @@ sim_placement() {
     cargo_release test --package pontoon-placement --test rules -- --ignored --nocapture "$name"
 }
 
+# Makes the folder a copy of the tree with all switches of crates/sim/mutations. An equal copy is left alone, and
+# files without a patch keep their times, so that Cargo compiles only what has changed.
+copy_with_switches() {
+    local copy=$1 next=$1.next
+    rm -rf "$next"
+    mkdir -p "$next"
+    git ls-files -z --cached --others --exclude-standard |
+        tar --create --format=posix --null --ignore-failed-read --files-from=- | tar --extract --directory="$next"
+    GIT_CEILING_DIRECTORIES=$(dirname "$next") git -C "$next" apply "$PWD"/crates/sim/mutations/*.patch ||
+        fail "a patch of crates/sim/mutations does not apply: docs/simulation.md says how to change it"
+    if diff --recursive --brief --no-dereference "$copy" "$next" &>/dev/null; then
+        rm -rf "$next"
+    else
+        rm -rf "$copy"
+        # Every crate of ours that breaks rules depends on `base`: none stays as an earlier copy had it.
+        touch "$next/crates/base/src/lib.rs"
+        mv "$next" "$copy"
+    fi
+}
+
+# The simulator with every switch, in one build. The feature `patched` gives our crates other names in the build
+# folder, so the ordinary builds stay fresh, and third-party crates are shared with them.
+sim_patched() {
+    local build=(test --quiet --workspace --features "$breakable,pontoon-base/patched" --test command --test mutations)
+    mkdir -p "$CARGO_TARGET_DIR"
+    CARGO_TARGET_DIR=$(realpath "$CARGO_TARGET_DIR")
+    copy_with_switches "$CARGO_TARGET_DIR/patched"
+    cd "$CARGO_TARGET_DIR/patched"
+    cargo_test "${build[@]}" --no-run
+    if [[ $* == mutations ]]; then
+        step "the model of transactions" cargo_test "${build[@]}" broken_rules_are_found
+    fi
+    exec "$CARGO_TARGET_DIR/release/pontoon-sim" "$@"
+}
+
 # Needs no server. Our crates are those of the tests: with debug assertions.
 sim() {
     need_build_tools
@@ -212,6 +248,10 @@ sim() {
         return
     fi
     need_rocksdb
+    if [[ ${1:-} == mutations && ${2:-} != raft || " $* " == *" --break "* ]]; then
+        sim_patched "$@"
+        return
+    fi
     # Cargo makes the program for its own tests too, and so from what `./x test` has built; `run` would build all
     # crates once more, without the features that only tests ask for.
     cargo_test test --quiet --workspace --features "$breakable" --test command --no-run

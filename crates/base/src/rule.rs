@@ -4,6 +4,9 @@
 //! Code that enforces a rule calls [`keep`]. The call is always true, and free, except in builds
 //! with the feature `mutations`: there a thread can be told to break one rule (`break_rule`). Never
 //! ship such a build. (The rules of `raft` are in that crate.)
+//!
+//! The product has only switches that skip a whole step. The other switches would obscure the code:
+//! they are patches in `crates/sim/mutations`, which `./x sim mutations` applies to a copy.
 
 /// A rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +63,7 @@ pub enum Rule {
     OldSplitsMakeNothing,
     /// The commit index in the log survives a restart, whether the entries were applied or not.
     CommitFromLog,
-    /// The log of a region that was just born is begun at the next start.
+    /// The log of a region that was just split off is begun at the next start.
     BeginLogAfterSplit,
     /// A new placement driver gives out timestamps above the saved bound.
     StampsAboveBound,
@@ -144,6 +147,26 @@ pub enum Rule {
 
 #[cfg(feature = "mutations")]
 impl Rule {
+    /// The rules whose switches are in the product.
+    const IN_PRODUCT: &[Self] = &[
+        Self::SyncBeforeLogShrinks,
+        Self::SyncLifeSteps,
+        Self::ClearBeforeIngest,
+        Self::SnapshotBetweenBatches,
+        Self::SecondLook,
+        Self::StampsAboveBound,
+        Self::IdsAboveSaved,
+        Self::RecordRollbacks,
+        Self::PushMinCommitTs,
+        Self::PrewriteOnce,
+        Self::ReadsRaiseMaxTs,
+    ];
+
+    /// Whether this build has the switch of the rule.
+    pub fn can_be_broken(self) -> bool {
+        cfg!(feature = "patched") || Self::IN_PRODUCT.contains(&self)
+    }
+
     /// Those of `storage`, `store` and `placement`.
     pub const OF_STORE: &[Self] = &[
         Self::SyncBeforeAcknowledging,

@@ -12,11 +12,11 @@ use proto::{errorpb, kvrpcpb, metapb};
 use crate::backoff::Backoff;
 use crate::calls::{self, PlacementReply, PlacementRequest, StoreReply, StoreRequest};
 use crate::error::ClientError;
+use crate::fate::Decided;
 use crate::keys::{ApiVersion, Keys};
 use crate::link::{Link, LinkError};
 use crate::region_cache::{CachedRegion, RegionCache};
 use crate::region_error::{self, Remedy};
-use crate::resolver::Decided;
 
 /// Which region a placement key stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,7 +121,7 @@ impl<L: Link> Core<L> {
         self.fill(region, request.context_mut());
         // Boxed, as other calls are that take long anyway: futures stay small.
         match Box::pin(self.link.store(region.leader.store_id, request)).await {
-            Ok(reply) => self.read_errors(region, call, (is_repeatable, writes_raw), reply),
+            Ok(reply) => self.read_errors(region, call, is_repeatable, writes_raw, reply),
             Err(LinkError::Refused(message)) => Err(ClientError::Refused { call, message }),
             Err(LinkError::Unsent(why)) => {
                 self.cache().forget(region);
@@ -142,7 +142,8 @@ impl<L: Link> Core<L> {
         &self,
         region: &Arc<CachedRegion>,
         call: &'static str,
-        (is_repeatable, writes_raw): (bool, bool),
+        is_repeatable: bool,
+        writes_raw: bool,
         mut reply: StoreReply,
     ) -> Result<Result<StoreReply, Passing>, ClientError> {
         if let Some(error) = reply.region_error().take() {

@@ -33,6 +33,7 @@ mod calls;
 mod core;
 mod db;
 mod error;
+mod fate;
 mod inspect;
 mod key_error;
 mod keys;

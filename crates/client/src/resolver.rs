@@ -14,7 +14,7 @@
 //! Time is that of the placement driver: a lock is out of date when its own start and its time to
 //! live lie before a fresh timestamp. The client's clock only decides how long to wait.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 
 use base::TimeStamp;
 use bytes::Bytes;
@@ -23,60 +23,13 @@ use proto::kvrpcpb::{self, LockInfo, Op};
 use crate::calls::{StoreReply, StoreRequest};
 use crate::core::{Core, other_kind};
 use crate::error::ClientError;
+use crate::fate::{Decided, Fate};
 use crate::key_error;
 use crate::keys::Keys;
 use crate::link::Link;
 
-/// Transactions whose end is remembered.
-const DECIDED_MAX: usize = 2048;
-
 /// A transaction of so many keys in a region is cleared out of the region at once.
 const MANY_KEYS: u64 = 16;
-
-/// The status of a transaction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
-    Committed(TimeStamp),
-    RolledBack,
-    /// The transaction is alive, and will not commit at or below the reader's timestamp.
-    Pushed,
-    Alive,
-}
-
-impl Fate {
-    /// As a request to resolve has it: 0 is rolled back.
-    fn commit_version(self) -> Option<u64> {
-        match self {
-            Fate::Committed(at) => Some(at.0),
-            Fate::RolledBack => Some(0),
-            Fate::Pushed | Fate::Alive => None,
-        }
-    }
-}
-
-/// Transactions whose end is known, the oldest of which are forgotten.
-#[derive(Default)]
-pub(crate) struct Decided {
-    fates: BTreeMap<u64, Fate>,
-    order: VecDeque<u64>,
-}
-
-impl Decided {
-    fn get(&self, start_ts: u64) -> Option<Fate> {
-        self.fates.get(&start_ts).copied()
-    }
-
-    fn remember(&mut self, start_ts: u64, fate: Fate) {
-        if self.fates.insert(start_ts, fate).is_some() {
-            return;
-        }
-        self.order.push_back(start_ts);
-        if self.order.len() > DECIDED_MAX {
-            let oldest = self.order.pop_front().expect("there are more than none");
-            self.fates.remove(&oldest);
-        }
-    }
-}
 
 /// The outcome for all locks that were met.
 #[derive(Debug, Default)]
@@ -426,21 +379,4 @@ fn single_locks(lock: LockInfo) -> Vec<LockInfo> {
 /// Whether a lock's time is over at `now`.
 pub(crate) fn is_out_of_date(start: u64, ttl_ms: u64, now: TimeStamp) -> bool {
     TimeStamp(start).physical_ms().saturating_add(ttl_ms) < now.physical_ms()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_oldest_ends_are_forgotten() {
-        let mut decided = Decided::default();
-        for start in 0..DECIDED_MAX as u64 + 1 {
-            decided.remember(start, Fate::RolledBack);
-            decided.remember(start, Fate::RolledBack);
-        }
-        assert_eq!(decided.get(0), None);
-        assert_eq!(decided.get(1), Some(Fate::RolledBack));
-        assert_eq!(decided.fates.len(), DECIDED_MAX);
-    }
 }

@@ -226,7 +226,7 @@ impl<L: Link> Txn<L> {
     pub async fn lock<K: AsRef<[u8]>>(&mut self, keys: &[K]) -> Result<(), ClientError> {
         let keys: Vec<_> = keys.iter().map(|key| self.keys.data_key(key.as_ref())).collect();
         if self.options.pessimistic {
-            return Box::pin(self.lock_data(keys, lock::Want::Lock)).await;
+            return Box::pin(self.lock_data(keys, lock::LockPurpose::Lock)).await;
         }
         for key in &keys {
             self.buffer.entry(key).is_guarded = true;
@@ -241,7 +241,7 @@ impl<L: Link> Txn<L> {
     ) -> Result<BTreeMap<Bytes, Bytes>, ClientError> {
         if self.options.pessimistic {
             let data = keys.iter().map(|key| self.keys.data_key(key.as_ref())).collect();
-            Box::pin(self.lock_data(data, lock::Want::Values)).await?;
+            Box::pin(self.lock_data(data, lock::LockPurpose::Values)).await?;
         } else {
             self.lock(keys).await?;
         }
@@ -257,7 +257,7 @@ impl<L: Link> Txn<L> {
         if !self.options.pessimistic || (self.buffer.is_locked(key) && !must_be_new) {
             return Ok(());
         }
-        let want = if must_be_new { lock::Want::Absence } else { lock::Want::Lock };
+        let want = if must_be_new { lock::LockPurpose::Absence } else { lock::LockPurpose::Lock };
         Box::pin(self.lock_data(vec![key.clone()], want)).await
     }
 

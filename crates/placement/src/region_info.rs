@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-use base::rule::{Rule, keep};
 use base::{Epoch, KeyRange, Peer, PeerId, RegionId, StoreId};
 use bytes::Bytes;
 use proto::{epoch_from_proto, metapb, pdpb, peer_from_proto};
@@ -161,7 +160,7 @@ impl RegionInfo {
         assert_eq!(self.id(), known.id(), "two different regions");
         let term_is_behind = self.term > 0 && self.term < known.term;
         let is_behind = term_is_behind || self.epoch().is_behind(&known.epoch());
-        if is_behind && keep(Rule::StaleReports) {
+        if is_behind {
             return Err(Stale {
                 reported: (self.id(), self.epoch(), self.term),
                 known: (known.id(), known.epoch(), known.term),

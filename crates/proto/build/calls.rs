@@ -77,6 +77,7 @@ pub fn module(service: &Service, messages: &Messages) -> String {
     let each = |text: &str| lines(&calls, |call| call.fill(text));
     let streamed: Vec<&Call<'_>> = calls.iter().filter(|call| call.command.is_some()).collect();
     let each_streamed = |text: &str| lines(&streamed, |call| call.fill(text));
+    let each_other = |text: &str| other_commands(&streamed, messages, text);
     let mut by_name: Vec<&Call<'_>> = calls.iter().collect();
     by_name.sort_by_key(|call| &call.method.proto_name);
     let replies = lines(&calls, |call| fields(call, &messages[&call.method.output_proto_type]));
@@ -99,7 +100,22 @@ pub fn module(service: &Service, messages: &Messages) -> String {
         )
         .replace("{TO_ANSWER}", &each_streamed("Self::VARIANT(reply) => Answer::COMMAND(reply),"))
         .replace("{OF_ANSWER}", &each_streamed("Answer::COMMAND(reply) => Self::VARIANT(reply),"))
+        .replace("{OTHERS}", &each_other("/// See `COMMAND`.\nCOMMAND(REQUEST),"))
+        .replace("{OF_OTHER}", &each_other(OF_OTHER))
         .replace("{IMPLS}", &replies)
+}
+
+const OF_OTHER: &str = "Command::COMMAND(request) => return Err(OtherCommand::COMMAND(request)),";
+
+/// The text once for each command of `BatchCommands` that is none of the calls.
+fn other_commands(calls: &[&Call<'_>], messages: &Messages, text: &str) -> String {
+    let taken: Vec<i32> = calls.iter().filter_map(|call| Some(call.command.as_ref()?.1)).collect();
+    let commands = messages[".tikvpb.BatchCommandsRequest.Request"].field.iter();
+    let others: Vec<_> = commands.filter(|field| !taken.contains(&field.number())).collect();
+    lines(&others, |field| {
+        let request = format!("crate{}", field.type_name().replace('.', "::"));
+        text.replace("COMMAND", field.name()).replace("REQUEST", &request)
+    })
 }
 
 const CALL: &str = "Self::VARIANT(request) => {
@@ -138,6 +154,12 @@ pub mod calls {
     #[derive(Clone, Debug, PartialEq)]
     pub enum StoreRequest {
         {REQUESTS}
+    }
+
+    /// A command of a stream that goes to no region.
+    #[derive(Clone, Debug, PartialEq)]
+    pub enum OtherCommand {
+        {OTHERS}
     }
 
     /// A store's reply.
@@ -196,10 +218,10 @@ pub mod calls {
         }
 
         /// The request in a command of a stream. Commands that go to no region come back.
-        pub fn from_command(command: Command) -> Result<Self, Command> {
+        pub fn from_command(command: Command) -> Result<Self, OtherCommand> {
             Ok(match command {
                 {OF_COMMAND}
-                other => return Err(other),
+                {OF_OTHER}
             })
         }
     }

@@ -7,6 +7,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use store::ShardConfig;
 use txn::ApiVersion;
 
 mod file;
@@ -241,13 +242,14 @@ impl Default for StorageConfig {
 
 impl Default for RaftConfig {
     fn default() -> Self {
+        let shard = ShardConfig::default();
         Self {
-            tick_ms: 50,
-            election_ticks: 10,
-            heartbeat_ticks: 2,
-            log_entries_max: 200_000,
-            log_mib_max: 32,
-            log_store_mib_max: 1_024,
+            tick_ms: u32::try_from(shard.tick.as_millis()).expect("the default tick is short"),
+            election_ticks: shard.election_ticks,
+            heartbeat_ticks: shard.heartbeat_ticks,
+            log_entries_max: shard.log_entries_max,
+            log_mib_max: shard.log_bytes_max >> 20,
+            log_store_mib_max: shard.log_store_bytes_max >> 20,
             safe_ts_interval: Interval(Duration::from_secs(20)),
         }
     }
@@ -255,7 +257,8 @@ impl Default for RaftConfig {
 
 impl Default for PlacementConfig {
     fn default() -> Self {
-        Self { max_store_down_s: 1_800 }
+        let seconds = placement::Settings::default().max_store_down.as_secs();
+        Self { max_store_down_s: u32::try_from(seconds).expect("the default is some minutes") }
     }
 }
 

@@ -82,7 +82,7 @@ impl Services {
         let store = link.host().store().clone();
         let members = forwarder.members().clone();
         Self {
-            grpc: services::router(calls, (link, members.dialer()), etcd, &closed),
+            grpc: services::router(calls, link, members.dialer(), etcd, &closed),
             http: web::router(
                 link.host(),
                 Arc::new(forwarder.clone()),

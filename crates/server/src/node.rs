@@ -36,7 +36,7 @@ use crate::data_folder::DataFolder;
 use crate::disk_watch::DiskWatch;
 use crate::listener::{self, Services};
 use crate::memory::{self, MemoryWatch};
-use crate::placement_host::EtcdDesk;
+use crate::placement_host::EtcdQueue;
 use crate::placement_link::{KnownMembers, LocalMembers, PlacementLink, greet_the_silent};
 use crate::runtime::{OnFatal, SweeperThread, Threads};
 use crate::services::{Calls, Forwarder};
@@ -120,8 +120,8 @@ impl Node {
         let cache = disk.cache.clone();
         let opened = disk.recover(&folder, &ident)?;
         opened.check_reach(listener.is_some())?;
-        let opened = (opened, KnownMembers::open(folder.members(), &config.join));
-        let core = Core::start(&config, clock, &ident, opened, &reach)?;
+        let known = KnownMembers::open(folder.members(), &config.join);
+        let core = Core::start(&config, clock, &ident, opened, known, &reach)?;
         let Core { store, threads, sweeper, link, members, .. } = core;
         let record = store_record(&store, &reach.advertise, &folder, clock.unix_seconds(), &config);
         let disk = disk_watch(&config, &folder);
@@ -132,7 +132,7 @@ impl Node {
         let (reporting, accepted) = reporter.start(core.reports, core.on_fatal.clone());
         let txn = TxnService::new(store.clone(), link.clone());
         let (txn_tasks, lock_waits) = txn.start(core.leading);
-        let (desk, clerk) = EtcdDesk::open(link.host().clone());
+        let (desk, clerk) = EtcdQueue::open(link.host().clone());
         let own = own_tasks(&link, &txn, &config, &members, core.on_fatal);
         let all = reporting.into_iter().chain(txn_tasks).chain(own).chain([clerk]);
         all.for_each(|task| drop(tasks.spawn(task)));
@@ -176,8 +176,8 @@ impl Node {
         serving: Option<impl Future<Output = ()> + Send + 'static>,
         recovered: &Recovered,
     ) -> Result<(), StartError> {
-        for birth in recovered.births.clone() {
-            let told = self.threads.mailbox().tell(ShardInput::Create(birth));
+        for start in recovered.starts.clone() {
+            let told = self.threads.mailbox().tell(ShardInput::Create(start));
             told.map_err(|_| StartError::Stopped)?;
         }
         self.tasks.spawn(import::sweep(self.store.clone(), self.closing.subscribe()));

@@ -54,7 +54,8 @@ impl Backups {
     pub async fn read_txn<T: Send + 'static>(
         &self,
         context: &Context,
-        (range, ts): (&KeyRange, TimeStamp),
+        range: &KeyRange,
+        ts: TimeStamp,
         read: impl FnOnce(&mut Reader<'_>, &ReadOptions) -> Result<T, TxnError> + Send + 'static,
     ) -> Result<T, Error> {
         self.txn.read_range(context, range, ts, read).await.map_err(told)

@@ -30,7 +30,7 @@ use std::time::Duration;
 
 use base::{Instant, RegionId};
 use futures_util::{Stream, StreamExt, stream};
-use proto::calls::StoreRequest;
+use proto::calls::{OtherCommand, StoreRequest};
 use proto::kvrpcpb;
 use proto::tikvpb::batch_commands_request::request::Cmd as Command;
 use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
@@ -183,7 +183,7 @@ impl Batch {
             while self.ready.len() < ANSWERS_MAX
                 && let Ok(done) = self.done.try_recv()
             {
-                self.settle(done)?;
+                self.take_done(done)?;
             }
             if let Some(message) = self.ready.take_message() {
                 self.large.answered(&message);
@@ -195,7 +195,7 @@ impl Batch {
             let takes_more = *open && self.waiting < WAITING_MAX;
             tokio::select! {
                 biased;
-                done = self.done.recv() => self.settle(done.expect("the stream has a sender"))?,
+                done = self.done.recv() => self.take_done(done.expect("the stream has a sender"))?,
                 message = inbound.next(), if takes_more => match message.transpose()? {
                     Some(message) => self.take(message)?,
                     None => *open = false,
@@ -218,7 +218,7 @@ impl Batch {
     }
 
     /// Turns an item of the queue into answers.
-    fn settle(&mut self, done: Done) -> Result<(), Status> {
+    fn take_done(&mut self, done: Done) -> Result<(), Status> {
         match done {
             Done::One(id, answer) => {
                 self.waiting -= 1;
@@ -259,8 +259,8 @@ impl Batch {
         for group in sorted.writes {
             self.propose(group);
         }
-        for (target, requests) in sorted.reads {
-            self.answer_gets(target, requests)?;
+        for ((header, from), requests) in sorted.reads {
+            self.answer_gets(header, from, requests)?;
         }
         self.txn.begin_all(std::mem::take(&mut self.jobs));
         self.answer_txn_gets()
@@ -269,7 +269,7 @@ impl Batch {
     fn sort(&mut self, id: u64, command: Command, sorted: &mut Sorted) -> Result<(), Status> {
         let raw = self.raw.clone();
         match command {
-            command if self.is_for_newborn(&command) => self.start(id, command),
+            command if self.must_wait_for_leader(&command) => self.start(id, command),
             Command::RawGet(request) => self.sort_get(id, request, sorted)?,
             Command::RawPut(request) if !request.for_cas => {
                 self.join(id, WriteKind::Put, raw.put_write(request), sorted)?;
@@ -290,7 +290,7 @@ impl Batch {
 
     /// Whether the command is for a region that was just cut off another one: it waits on a task
     /// of its own until that region has a leader.
-    fn is_for_newborn(&self, command: &Command) -> bool {
+    fn must_wait_for_leader(&self, command: &Command) -> bool {
         let context = match command {
             Command::RawGet(request) => &request.context,
             Command::RawPut(request) => &request.context,
@@ -300,7 +300,7 @@ impl Batch {
             _ => return false,
         };
         let region = context.as_ref().map(|context| RegionId(context.region_id));
-        region.is_some_and(|region| self.raw.store().views().is_newborn(region))
+        region.is_some_and(|region| self.raw.store().views().is_awaiting_leader(region))
     }
 
     /// Starts a command that is not batched with raw commands. Most transactional commands are
@@ -336,25 +336,24 @@ impl Batch {
         }
     }
 
-    /// Calls the method for the command, on a task of its own.
+    /// Calls the method for the command, on a task of its own. A new command that has no method
+    /// needs an arm here.
     fn call(&mut self, id: u64, command: Command) {
         match StoreRequest::from_command(command) {
             Ok(request) => {
                 let service = self.service.clone();
                 self.later(id, async move { call(&*service, request).await });
             }
-            Err(Command::Empty(request)) => self.answer_empty(id, request),
-            Err(Command::BroadcastTxnStatus(_)) => {
+            Err(OtherCommand::Empty(request)) => self.answer_empty(id, request),
+            Err(OtherCommand::BroadcastTxnStatus(_)) => {
                 let answer = Answer::BroadcastTxnStatus(kvrpcpb::BroadcastTxnStatusResponse {});
                 self.ready.push(id, Some(answer));
             }
-            Err(Command::Import(_)) => {
+            Err(OtherCommand::Import(_)) => {
                 let error = "KvImport is not served".to_owned();
                 let answer = kvrpcpb::ImportResponse { error, ..Default::default() };
                 self.ready.push(id, Some(Answer::Import(answer)));
             }
-            // An answer without a command is for none that there is.
-            Err(_) => self.ready.push(id, None),
         }
     }
 
@@ -393,7 +392,8 @@ impl Batch {
     /// Answers gets of one region: those in the cache at once, under one guard.
     fn answer_gets(
         &mut self,
-        (header, from): (RequestHeader, ReadFrom),
+        header: RequestHeader,
+        from: ReadFrom,
         requests: Gets,
     ) -> Result<(), Status> {
         let guard = match self.raw.store().read(&header, from) {

@@ -211,7 +211,9 @@ pub(crate) fn refuse<R: ReplyFields + Default>(refusal: Refusal) -> Result<R, St
 }
 
 /// The response to an outcome.
-pub(crate) fn settle<R: ReplyFields + Default>(outcome: Result<R, Refusal>) -> Result<R, Status> {
+pub(crate) fn to_response<R: ReplyFields + Default>(
+    outcome: Result<R, Refusal>,
+) -> Result<R, Status> {
     outcome.or_else(refuse)
 }
 

@@ -9,7 +9,7 @@ use proto::{metapb, pdpb};
 use storage::engine::{Engine, EngineError};
 use storage::log::{LogBatch, LogError, RaftLog};
 use store::bootstrap::{self, Action, BootstrapError, Event, FirstRegion, Outcome};
-use store::{Birth, Recovered, ShardInput, StoreIdent};
+use store::{Recovered, ReplicaStart, ShardInput, StoreIdent};
 use tokio::sync::oneshot;
 
 use crate::mailbox::Mailbox;
@@ -115,7 +115,7 @@ impl Founding<'_> {
             event = match action {
                 Action::Finish(Outcome::Ours(region)) => {
                     let id = region.id;
-                    self.tell(ShardInput::Create(Birth::initial(region)))?;
+                    self.tell(ShardInput::Create(ReplicaStart::initial(region)))?;
                     return Ok(Some(id));
                 }
                 Action::Finish(Outcome::Others) => return Ok(None),
@@ -133,7 +133,12 @@ impl Founding<'_> {
                     Event::Written
                 }
                 Action::Remove(region) => self.remove(region).await?,
-                call => self.call(call).await.unwrap_or_else(|e| Event::CallFailed(e.to_string())),
+                call @ (Action::AskBootstrapped
+                | Action::AllocId
+                | Action::Bootstrap(_)
+                | Action::AskFirstRegion) => {
+                    self.call(call).await.unwrap_or_else(|e| Event::CallFailed(e.to_string()))
+                }
             };
         }
     }

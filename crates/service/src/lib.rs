@@ -23,9 +23,10 @@
 //! | `kv`, `batch`, `raw`, `txn`, `deadlock`, `import`, `errors` | calls on the store |
 //! | `backup`, `external` | reads for backups, and the storage of their files |
 //! | `pd`, `etcd`, `keyspace`, `resource_manager`, `members` | calls on the placement driver |
+//! | `host_status` | their errors |
 //! | `store_handle`, `mailbox`, `latch_table`, `read_queue`, `memory` | the way to the store |
 //! | `placement_host`, `placement_link`, `network` | the placement driver and other nodes |
-//! | `reporter`, `splitter`, `safe_ts`, `gc`, `quiet` | background work |
+//! | `reporter`, `splitter`, `safe_ts`, `gc`, `gc_handle`, `quiet` | background work |
 //! | `start_up`, `founding`, `keyspace_borders`, `hand_over` | how a node starts and stops |
 //! | `runtime`, `clock`, `backoff`, `metrics`, `slow_score` | time and counters |
 //!
@@ -41,7 +42,9 @@ pub mod etcd;
 pub mod external;
 pub mod founding;
 pub mod gc;
+mod gc_handle;
 pub mod hand_over;
+mod host_status;
 pub mod import;
 pub mod keyspace;
 pub mod keyspace_borders;

@@ -19,6 +19,7 @@
 mod answer;
 mod calls;
 mod config;
+mod local;
 mod split;
 mod streams;
 #[cfg(test)]
@@ -28,7 +29,6 @@ mod tso;
 use std::sync::Arc;
 
 use base::{KeyRange, RegionId};
-use client::{PlacementReply, PlacementRequest};
 use futures_util::Stream;
 use placement::{Placement, RecoveryMark, header};
 use proto::pdpb;
@@ -38,7 +38,7 @@ use tonic::codec::CompressionEncoding;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
-pub use answer::status;
+pub use crate::host_status::status;
 pub use split::{Outcome, split as split_regions};
 pub(crate) use streams::{answers, changes};
 
@@ -73,32 +73,6 @@ pub fn region_heartbeats(
 ) -> impl Stream<Item = Result<pdpb::RegionHeartbeatResponse, Status>> + Send + use<> {
     let heartbeats = streams::Inbound::of(heartbeats, host, closed);
     streams::region_heartbeat(host.clone(), heartbeats)
-}
-
-impl PdService {
-    /// Answers a client that does not call over a connection.
-    pub async fn answer(&self, request: PlacementRequest) -> Result<PlacementReply, Status> {
-        Ok(match request {
-            PlacementRequest::Tso(request) => {
-                let count = request.count.max(1);
-                let last = self.host.timestamps(count).await.map_err(|error| status(&error))?;
-                PlacementReply::Tso(pdpb::TsoResponse {
-                    header: Some(header::success(self.host.cluster_id())),
-                    count,
-                    timestamp: Some(header::timestamp(last)),
-                })
-            }
-            PlacementRequest::GetRegion(request) => PlacementReply::GetRegion(
-                self.get_region(Request::new(request)).await?.into_inner(),
-            ),
-            PlacementRequest::GetPrevRegion(request) => PlacementReply::GetPrevRegion(
-                self.get_prev_region(Request::new(request)).await?.into_inner(),
-            ),
-            PlacementRequest::ScanRegions(request) => PlacementReply::ScanRegions(
-                self.scan_regions(Request::new(request)).await?.into_inner(),
-            ),
-        })
-    }
 }
 
 /// The service on a port.

@@ -32,7 +32,7 @@ mod orders;
 #[cfg(test)]
 mod tests;
 
-pub use etcd::{DeskError, EtcdDesk};
+pub use etcd::{DeskError, EtcdQueue};
 
 use crate::runtime::Runtime;
 use crate::store_handle::StoreHandle;

@@ -32,7 +32,7 @@ use txn::{ApiVersion, RequestError};
 pub(crate) use write::{GROUP_BYTES_MAX, add, encoded_size};
 pub(crate) use write::{Write, WriteGroup, WriteKind};
 
-use crate::errors::{self, Refusal, raw_refusal, settle};
+use crate::errors::{self, Refusal, raw_refusal, to_response};
 use crate::memory::MemoryBudget;
 use crate::runtime::Runtime;
 use crate::store_handle::{ReadGuard, StoreHandle};
@@ -66,7 +66,7 @@ pub(crate) struct Target {
     /// If reads wait longer for a thread here, the client asks another replica.
     pub(crate) busy_threshold: Option<Duration>,
     /// The client wants it written on a full disk too.
-    pub(crate) insists: bool,
+    pub(crate) allowed_on_full_disk: bool,
     /// Whether the data that a transaction reads may stay in the cache. Clients that list or
     /// collect say no: one pass over much data would drive out the data that others read all the
     /// time. Raw reads always fill the cache, as in TiKV.
@@ -83,10 +83,19 @@ impl Target {
         let busy_threshold = Duration::from_millis(context.busy_threshold_ms.into());
         let busy_threshold = Some(busy_threshold).filter(|threshold| !threshold.is_zero());
         let header = RequestHeader::of(context);
-        let insists = context.disk_full_opt != 0;
+        let allowed_on_full_disk = context.disk_full_opt != 0;
         let fills_cache = !context.not_fill_cache;
         let is_low = context.priority == kvrpcpb::CommandPri::Low as i32;
-        Self { header, from, began, deadline, busy_threshold, insists, fills_cache, is_low }
+        Self {
+            header,
+            from,
+            began,
+            deadline,
+            busy_threshold,
+            allowed_on_full_disk,
+            fills_cache,
+            is_low,
+        }
     }
 
     /// Whether the client has stopped waiting.
@@ -121,7 +130,7 @@ impl RawService {
         request: kvrpcpb::RawGetRequest,
     ) -> Result<kvrpcpb::RawGetResponse, Status> {
         self.store.metrics().raw_reads(1);
-        settle(self.try_get(&request).await)
+        to_response(self.try_get(&request).await)
     }
 
     async fn try_get(
@@ -198,7 +207,7 @@ impl RawService {
             Err(error) => return Some(errors::refuse(error.into())),
         };
         let value = self.cached(guard, &point).transpose()?;
-        Some(settle(value.map(replies::value)))
+        Some(to_response(value.map(replies::value)))
     }
 
     /// `RawBatchGet`.
@@ -207,7 +216,7 @@ impl RawService {
         request: kvrpcpb::RawBatchGetRequest,
     ) -> Result<kvrpcpb::RawBatchGetResponse, Status> {
         self.store.metrics().raw_reads(1);
-        settle(self.try_batch_get(request).await)
+        to_response(self.try_batch_get(request).await)
     }
 
     async fn try_batch_get(
@@ -227,7 +236,7 @@ impl RawService {
         let pairs = self.read(&target, move |view| view.batch_get(cf, keys)).await?;
         let bytes = pairs.iter().map(|pair| pair.key.len() + pair.value.len()).sum();
         let response = replies::batch_get(pairs);
-        self.count(&target, (response.pairs.len(), bytes), || ends(&response.pairs));
+        self.count(&target, response.pairs.len(), bytes, || ends(&response.pairs));
         Ok(response)
     }
 
@@ -257,7 +266,7 @@ impl RawService {
         request: kvrpcpb::RawGetKeyTtlRequest,
     ) -> Result<kvrpcpb::RawGetKeyTtlResponse, Status> {
         self.store.metrics().raw_reads(1);
-        settle(self.try_key_ttl(request).await)
+        to_response(self.try_key_ttl(request).await)
     }
 
     async fn try_key_ttl(
@@ -276,7 +285,7 @@ impl RawService {
         request: kvrpcpb::RawScanRequest,
     ) -> Result<kvrpcpb::RawScanResponse, Status> {
         self.store.metrics().raw_reads(1);
-        settle(self.try_scan(request).await)
+        to_response(self.try_scan(request).await)
     }
 
     async fn try_scan(
@@ -301,7 +310,7 @@ impl RawService {
         let count = pairs.len();
         let bytes = pairs.byte_size();
         let response = replies::scan(pairs);
-        self.count(&target, (count, bytes), || ends(&response.encoded.clone().into_values()));
+        self.count(&target, count, bytes, || ends(&response.encoded.clone().into_values()));
         Ok(response)
     }
 
@@ -311,7 +320,7 @@ impl RawService {
         request: kvrpcpb::RawBatchScanRequest,
     ) -> Result<kvrpcpb::RawBatchScanResponse, Status> {
         self.store.metrics().raw_reads(1);
-        settle(self.try_batch_scan(request).await)
+        to_response(self.try_batch_scan(request).await)
     }
 
     async fn try_batch_scan(
@@ -339,7 +348,7 @@ impl RawService {
         request: kvrpcpb::RawChecksumRequest,
     ) -> Result<kvrpcpb::RawChecksumResponse, Status> {
         self.store.metrics().raw_reads(1);
-        settle(self.try_checksum(request).await)
+        to_response(self.try_checksum(request).await)
     }
 
     async fn try_checksum(
@@ -404,12 +413,7 @@ impl RawService {
 
     /// Counts how many keys and bytes were read of a region, to see where it is hot. Few requests
     /// are asked for their first and last key.
-    fn count(
-        &self,
-        target: &Target,
-        (keys, bytes): (usize, usize),
-        ends: impl FnOnce() -> [Bytes; 2],
-    ) {
+    fn count(&self, target: &Target, keys: usize, bytes: usize, ends: impl FnOnce() -> [Bytes; 2]) {
         let Some(view) = self.store.views().get(target.header.region_id) else { return };
         if keys == 0 {
             return;

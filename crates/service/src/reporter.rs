@@ -96,8 +96,7 @@ impl Reporter {
         let (splitter, splits) = Splitter::new(self.link.clone());
         let passing_on = pass_on(self.link.clone(), reports, sender, splitter, on_fatal);
         let unreported = Unreported::default();
-        let signals = (again.clone(), hurry.clone());
-        let stores = Stores::new(self.clone(), unreported.clone(), signals);
+        let stores = Stores::new(self.clone(), unreported.clone(), again.clone(), hurry.clone());
         let led = BTreeMap::new();
         let retries = retries(&self.link);
         let regions = Regions { link: self.link, retries, regions, led, unreported, again, hurry };
@@ -195,7 +194,8 @@ impl Stores {
     fn new(
         reporter: Reporter,
         unreported: Unreported,
-        (again, hurry): (Arc<Notify>, Arc<Notify>),
+        again: Arc<Notify>,
+        hurry: Arc<Notify>,
     ) -> Self {
         let started_unix_seconds = reporter.link.host().wall_ms() / 1000;
         let told_unix_seconds = started_unix_seconds;

@@ -95,12 +95,12 @@ pub(crate) async fn split_region(
     for keys in borders.chunks(STEP_KEYS_MAX) {
         let cuts = ids(link, &region, keys).await?;
         let stale = || RegionError::EpochNotMatch { current: vec![region.clone()] };
-        let (rest, births) = region.split(&cuts).ok_or_else(stale)?;
+        let (rest, children) = region.split(&cuts).ok_or_else(stale)?;
         let header = RequestHeader::new(region.id, peer, region.epoch);
         let request = |reply| ShardInput::Split(SplitRequest { header, cuts, reply });
         link.host().store().ask(request).await?;
-        known_here(link, rest.epoch.version, &births).await;
-        parts.extend(births.into_iter().map(Arc::new));
+        known_here(link, rest.epoch.version, &children).await;
+        parts.extend(children.into_iter().map(Arc::new));
         region = Arc::new(rest);
     }
     parts.push(region);
@@ -109,12 +109,13 @@ pub(crate) async fn split_region(
 
 /// Waits until the store knows the parts that the applier made, as it does in a moment: a client
 /// that is told of them may ask for them at once.
-async fn known_here(link: &PlacementLink, version: u64, births: &[Region]) {
+async fn known_here(link: &PlacementLink, version: u64, children: &[Region]) {
     let views = link.host().store().views();
     let runtime = link.host().store().runtime();
-    let is_known = |birth: &Region| views.is_newborn(birth.id) || views.get(birth.id).is_some();
+    let is_known =
+        |child: &Region| views.is_awaiting_leader(child.id) || views.get(child.id).is_some();
     let all_known = async {
-        while !births.iter().all(is_known) {
+        while !children.iter().all(is_known) {
             runtime.sleep(KNOWN_LOOK_INTERVAL).await;
         }
     };

@@ -10,7 +10,7 @@ use std::time::Duration;
 use base::{RegionId, StoreId};
 use placement::DEFAULT_KEYSPACE_ID;
 use proto::{metapb, pdpb};
-use store::{Birth, LocalState, Recovered};
+use store::{LocalState, Recovered, ReplicaStart};
 use tokio::sync::watch;
 use txn::ApiVersion;
 
@@ -58,15 +58,16 @@ impl StartUp {
     /// Returns when the cluster knows the store, every region that lies here alone can be written
     /// to, and every other one has a leader or is not likely to get one soon.
     pub async fn run(mut self, recovered: &Recovered) -> Result<(), StartUpError> {
-        let live =
-            |birth: &&Birth| birth.local != LocalState::Tombstone && !birth.region.id.is_system();
-        let births = recovered.births.iter().filter(live);
+        let live = |start: &&ReplicaStart| {
+            start.local != LocalState::Tombstone && !start.region.id.is_system()
+        };
+        let starts = recovered.starts.iter().filter(live);
         let (mut sole, shared): (Vec<_>, Vec<_>) =
-            births.partition(|birth| birth.region.peers.len() == 1);
+            starts.partition(|start| start.region.peers.len() == 1);
         // One that was becoming a part of its neighbour may be gone at any moment.
-        let stays = |birth: &Birth| birth.merge.is_none();
-        sole.retain(|birth| birth.region.peer_on(self.store_id()).is_some() && stays(birth));
-        let mut sole: Vec<RegionId> = sole.iter().map(|birth| birth.region.id).collect();
+        let stays = |start: &ReplicaStart| start.merge.is_none();
+        sole.retain(|start| start.region.peer_on(self.store_id()).is_some() && stays(start));
+        let mut sole: Vec<RegionId> = sole.iter().map(|start| start.region.id).collect();
         if self.may_found(recovered) {
             let link = &self.link;
             let store = self.record.clone();
@@ -78,7 +79,7 @@ impl StartUp {
         let taken = self.accepted.wait_for(|accepted| *accepted).await;
         taken.map_err(|_| FoundingError::Stopped)?;
         self.wait_until_served(&sole).await;
-        let shared: Vec<_> = shared.iter().map(|birth| birth.region.id).collect();
+        let shared: Vec<_> = shared.iter().map(|start| start.region.id).collect();
         self.wait_for_leaders(&shared).await;
         match self.link.host().store().api_version() {
             ApiVersion::V2 => self.cut_at_borders().await,
@@ -112,8 +113,8 @@ impl StartUp {
 
     /// A cluster has its first region before it has a second store.
     fn may_found(&self, recovered: &Recovered) -> bool {
-        let mut system = recovered.births.iter().filter(|birth| birth.region.id.is_system());
-        let alone = system.any(|birth| birth.region.peers.len() == 1);
+        let mut system = recovered.starts.iter().filter(|start| start.region.id.is_system());
+        let alone = system.any(|start| start.region.peers.len() == 1);
         self.store_id() == StoreId::FOUNDER && (alone || recovered.prepared.is_some())
     }
 

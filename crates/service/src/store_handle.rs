@@ -20,7 +20,7 @@ use store::{
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use txn::ApiVersion;
 
-use crate::gc::Gc;
+use crate::gc_handle::Gc;
 use crate::latch_table::{LatchGuard, LatchTable};
 use crate::mailbox::Mailbox;
 use crate::memory::{MemoryBudget, NO_MEMORY};
@@ -206,11 +206,11 @@ impl StoreHandle {
     /// Waits while the region, cut off another one a moment ago, has no leader yet. It is known to
     /// clients from the moment on at which its keys are no longer the other one's.
     pub(crate) async fn wait_for_leader(&self, region: RegionId) {
-        if !self.views().is_newborn(region) {
+        if !self.views().is_awaiting_leader(region) {
             return;
         }
         let has_leader = async {
-            while self.views().is_newborn(region) {
+            while self.views().is_awaiting_leader(region) {
                 self.runtime().sleep(NEWBORN_LOOK_INTERVAL).await;
             }
         };

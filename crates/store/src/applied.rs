@@ -42,7 +42,7 @@ pub struct Applied {
     /// The descriptor, if these entries changed it.
     pub region: Option<Arc<Region>>,
     /// New regions that these entries cut off. Their states are written, their logs are not.
-    pub births: Vec<Arc<Region>>,
+    pub children: Vec<Arc<Region>>,
     /// Changes of members among these entries, with their indexes.
     pub conf_changes: Vec<(Index, ConfChange)>,
     /// The leader's hash of the region, if one of these entries says it.

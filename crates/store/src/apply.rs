@@ -29,14 +29,13 @@ mod stage;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use base::rule::{Rule, keep};
 use base::{Entry, EntryKind, Epoch, Index, KeyRange, PeerId, Region, RegionId, Term, TimeStamp};
 use raft::{ConfChange, LogPos};
 use storage::engine::{Cf, Engine, WriteBatch};
 use storage::keys;
 
 use self::import::Import;
-use self::life::Wanted;
+use self::life::QueuedSnapshot;
 use self::merge::Paused;
 use crate::applied::{Applied, MergeNews, Milestone};
 use crate::command::{Merge, is_writes};
@@ -45,7 +44,7 @@ use crate::import::{ImportFolder, ImportedFile};
 use crate::job::Job;
 use crate::merge::{Absorbed, MergeState};
 use crate::reply::{ReplyTo, WriteResult};
-use crate::snapshot::WishSeen;
+use crate::snapshot::CancelToken;
 use crate::states::ApplyState;
 use crate::{Fatal, RegionError};
 
@@ -108,7 +107,7 @@ pub enum ApplyInput {
         /// The snapshot must cover this entry.
         at_least: Index,
         /// How long it is wanted.
-        wish: WishSeen,
+        cancel: CancelToken,
     },
     /// A snapshot that was asked for is made, or failed: another one may be begun.
     SnapshotBuilt,
@@ -163,7 +162,7 @@ struct ApplyRegion {
     newest_record: TimeStamp,
     /// The descriptor changed and the shard does not know yet.
     changed: bool,
-    births: Vec<Arc<Region>>,
+    children: Vec<Arc<Region>>,
     conf_changes: Vec<(Index, ConfChange)>,
     verify: Option<RegionHash>,
     /// The entry just staged asks for the hash of what it leaves behind, but for what stores may
@@ -182,7 +181,7 @@ struct ApplyRegion {
     /// Entries that wait until a source can be taken over.
     paused: Option<Box<Paused>>,
     /// Members that wait for a snapshot of at least this entry.
-    wanted: Vec<Wanted>,
+    wanted: Vec<QueuedSnapshot>,
     /// An entry has removed the replica: those behind it are nobody's.
     removed: bool,
 }
@@ -200,7 +199,7 @@ impl ApplyRegion {
             sampled_keys: Vec::new(),
             newest_record: TimeStamp(0),
             changed: false,
-            births: Vec::new(),
+            children: Vec::new(),
             conf_changes: Vec::new(),
             verify: None,
             hash_asked: None,
@@ -300,8 +299,8 @@ impl Applier {
                 Ok(())
             }
             ApplyInput::Apply(task) => self.apply(task, out),
-            ApplyInput::Snapshot { region_id, to, at_least, wish } => {
-                self.snapshot(region_id, Wanted { to, at_least, wish }, out)
+            ApplyInput::Snapshot { region_id, to, at_least, cancel } => {
+                self.snapshot(region_id, QueuedSnapshot { to, at_least, cancel }, out)
             }
             ApplyInput::SnapshotBuilt => {
                 assert!(self.building > 0, "a snapshot is made once");
@@ -346,7 +345,8 @@ impl Applier {
                 .stage(entry, &*self.engine, &mut self.batch)
                 .map_err(|cause| Fatal::entry(id, entry.index, &cause))?;
             if let Some(takes) = region.takes_over.take() {
-                let Some(taken) = self.take_over(id, &takes, out)? else {
+                let (epoch, merge) = &*takes;
+                let Some(taken) = self.take_over(id, epoch, merge, out)? else {
                     let entries = task.entries[at..].to_vec();
                     let rest = ApplyTask { region_id: id, entries, waiting: waiting.collect() };
                     self.pause(rest, takes.1);
@@ -389,10 +389,6 @@ impl Applier {
 
     /// Puts the apply states behind the data, writes the batch, then lets answers and notices go.
     fn write(&mut self, out: &mut ApplyOutbox) -> Result<(), Fatal> {
-        if !keep(Rule::StateWithData) && !self.batch.is_empty() {
-            self.engine.write(&self.batch).map_err(|cause| Fatal::engine(&cause))?;
-            self.batch.clear();
-        }
         self.staged.sort_unstable();
         self.staged.dedup();
         for id in &self.staged {
@@ -433,8 +429,7 @@ fn answers(
     entry: &Entry,
     result: &WriteResult,
 ) -> impl Iterator<Item = (ReplyTo, WriteResult)> {
-    let same_term = waiting.term == entry.term || !keep(Rule::AnswerOwnTerm);
-    let ours = waiting.index == entry.index && same_term;
+    let ours = waiting.index == entry.index && waiting.term == entry.term;
     let result = if ours { result.clone() } else { Err(RegionError::StaleCommand(id)) };
     waiting.replies.into_iter().map(move |reply| (reply, result.clone()))
 }
@@ -444,7 +439,7 @@ impl ApplyRegion {
         Applied {
             region_id: self.region.id,
             region: std::mem::take(&mut self.changed).then(|| self.region.clone()),
-            births: std::mem::take(&mut self.births),
+            children: std::mem::take(&mut self.children),
             conf_changes: std::mem::take(&mut self.conf_changes),
             verify: self.verify.take(),
             merge: std::mem::take(&mut self.news),

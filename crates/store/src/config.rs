@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::rule::{Rule, keep};
 use storage::engine::{GarbageRule, KeepAll};
 
 use crate::split_check::SplitConfig;
@@ -79,9 +78,6 @@ impl ShardConfig {
     /// election timeout. A follower's next tick may come right after its promise, and its clock may
     /// be the faster one.
     pub fn lease(&self) -> Duration {
-        if !keep(Rule::LeaseEndsBeforeTimeout) {
-            return self.tick * (2 * self.election_ticks);
-        }
         self.tick * (self.election_ticks - 2)
     }
 }

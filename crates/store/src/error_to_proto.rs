@@ -17,10 +17,10 @@ pub fn region_error_to_proto(error: &RegionError) -> errorpb::Error {
     let mut out = errorpb::Error { message: error.to_string(), ..Default::default() };
     match error {
         RegionError::StoreNotMatch { requested, actual } => {
-            let request_store_id = requested.0;
-            let actual_store_id = actual.0;
-            let not_match = errorpb::StoreNotMatch { request_store_id, actual_store_id };
-            out.store_not_match = Some(not_match);
+            out.store_not_match = Some(errorpb::StoreNotMatch {
+                request_store_id: requested.0,
+                actual_store_id: actual.0,
+            });
         }
         RegionError::RegionNotFound(region) => {
             out.region_not_found = Some(errorpb::RegionNotFound { region_id: region.0 });
@@ -47,9 +47,7 @@ pub fn region_error_to_proto(error: &RegionError) -> errorpb::Error {
             out.raft_entry_too_large =
                 Some(errorpb::RaftEntryTooLarge { region_id: region.0, entry_size: *size });
         }
-        RegionError::ServerIsBusy { reason } => {
-            out.server_is_busy = Some(server_is_busy(reason));
-        }
+        RegionError::ServerIsBusy { reason } => out.server_is_busy = Some(server_is_busy(reason)),
         RegionError::DataIsNotReady { region, peer, safe_ts } => {
             out.data_is_not_ready = Some(data_is_not_ready(*region, *peer, *safe_ts));
         }

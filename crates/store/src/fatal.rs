@@ -43,7 +43,8 @@ impl Fatal {
     pub(crate) fn diverged(
         region: RegionId,
         index: Index,
-        (ours, leaders): (&dyn fmt::Display, &dyn fmt::Display),
+        ours: &dyn fmt::Display,
+        leaders: &dyn fmt::Display,
     ) -> Self {
         let what = format!("region {region} differs from its leader's replica at entry {index}");
         Self { what, cause: format!("the hash here is {ours}, the leader's is {leaders}") }

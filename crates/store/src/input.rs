@@ -5,13 +5,13 @@ use storage::log::LogBatch;
 
 use crate::RegionError;
 use crate::applied::Applied;
-use crate::birth::Birth;
 use crate::command::Writes;
 use crate::consistency::RegionHash;
 use crate::import::ImportedFile;
 use crate::inspection::Inspection;
 use crate::log_writer::{Done, LogStep};
 use crate::messages::{RaftMessage, SnapshotCredit, StoreAlive};
+use crate::replica_start::ReplicaStart;
 use crate::reply::ReplyTo;
 use crate::snapshot::{SnapshotError, SnapshotFiles};
 use crate::split_check::SplitChecked;
@@ -179,7 +179,7 @@ pub enum ShardInput {
         ticket: u64,
     },
     /// A replica begins to exist; its states are durable.
-    Create(Birth),
+    Create(ReplicaStart),
     /// Writes to the log that no replica stands behind (bootstrap only), and whom to tell when they
     /// are durable.
     Log(LogBatch, Done),
@@ -252,7 +252,7 @@ pub enum DiskRoom {
     /// Enough.
     #[default]
     Enough,
-    /// Leaders refuse writes that do not [insist](Writes::insist).
+    /// Leaders refuse writes that are not [allowed on a full disk](Writes::allow_on_full_disk).
     Short,
     /// Followers take no entries of users any more either.
     None,
@@ -272,21 +272,42 @@ impl DiskRoom {
 impl ShardInput {
     /// Whether a caller outside the store waits for an answer to this input.
     pub fn is_request(&self) -> bool {
-        matches!(
-            self,
+        match self {
             Self::Propose(_)
-                | Self::ReadIndex(_)
-                | Self::Split(_)
-                | Self::Flashback(_)
-                | Self::Import(_)
-                | Self::ChangePeers(_)
-                | Self::TransferLeader(_)
-                | Self::Merge(_)
-                | Self::Check(_)
-                | Self::CompactLog(_)
-                | Self::Rescue(_)
-                | Self::Inspect(_)
-        )
+            | Self::ReadIndex(_)
+            | Self::Split(_)
+            | Self::Flashback(_)
+            | Self::Import(_)
+            | Self::ChangePeers(_)
+            | Self::TransferLeader(_)
+            | Self::Merge(_)
+            | Self::Check(_)
+            | Self::CompactLog(_)
+            | Self::Rescue(_)
+            | Self::Inspect(_) => true,
+            Self::Message(_)
+            | Self::Alive(_)
+            | Self::Credit(_)
+            | Self::HandOver
+            | Self::HandedOver { .. }
+            | Self::Create(_)
+            | Self::Log(..)
+            | Self::Persisted(_)
+            | Self::Applied(_)
+            | Self::EngineSynced
+            | Self::Unreachable(_)
+            | Self::StandsStill(_)
+            | Self::SnapshotBuilt { .. }
+            | Self::SnapshotSent { .. }
+            | Self::SnapshotInstalled { .. }
+            | Self::SplitChecked(_)
+            | Self::Reclaimed(_)
+            | Self::DataDestroyed(_)
+            | Self::HashComputed { .. }
+            | Self::OrphanKnown(_)
+            | Self::OrphanUnknown(..)
+            | Self::DiskRoom(_) => false,
+        }
     }
 
     /// Answers whoever waits for it, if somebody does: the input was not taken.
@@ -303,7 +324,30 @@ impl ShardInput {
             | Self::Check(RegionRequest { reply, .. })
             | Self::CompactLog(RegionRequest { reply, .. })
             | Self::Rescue(RescueRequest { reply, .. }) => reply,
-            _ => return,
+            // The reply of an inspection has no error: dropping the reply tells the caller.
+            Self::Inspect(_) => return,
+            Self::Message(_)
+            | Self::Alive(_)
+            | Self::Credit(_)
+            | Self::HandOver
+            | Self::HandedOver { .. }
+            | Self::Create(_)
+            | Self::Log(..)
+            | Self::Persisted(_)
+            | Self::Applied(_)
+            | Self::EngineSynced
+            | Self::Unreachable(_)
+            | Self::StandsStill(_)
+            | Self::SnapshotBuilt { .. }
+            | Self::SnapshotSent { .. }
+            | Self::SnapshotInstalled { .. }
+            | Self::SplitChecked(_)
+            | Self::Reclaimed(_)
+            | Self::DataDestroyed(_)
+            | Self::HashComputed { .. }
+            | Self::OrphanKnown(_)
+            | Self::OrphanUnknown(..)
+            | Self::DiskRoom(_) => return,
         };
         reply.answer(Err(error));
     }

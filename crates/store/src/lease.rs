@@ -10,7 +10,6 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use base::Instant;
-use base::rule::{Rule, keep};
 
 /// Limit on rounds that wait for their quorum. The start of further rounds is not recorded, which
 /// only shortens the lease. Dropping the oldest rounds instead would leave no round to confirm if
@@ -37,7 +36,7 @@ impl Lease {
     /// The leader's current round is `round`, seen at `now` (not after the round's messages leave).
     /// To be told of every round, whether or not there is a lease.
     pub(crate) fn begin(&mut self, round: u64, now: Instant) {
-        if round <= self.latest && keep(Rule::RoundBeginsOnce) {
+        if round <= self.latest {
             return;
         }
         self.latest = round;

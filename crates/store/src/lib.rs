@@ -55,7 +55,6 @@
 
 mod applied;
 mod apply;
-mod birth;
 pub mod bootstrap;
 mod claims;
 mod command;
@@ -81,6 +80,7 @@ mod ranges;
 mod read;
 mod recover;
 mod replica;
+mod replica_start;
 mod reply;
 mod report_to_proto;
 mod safe_time;
@@ -94,7 +94,6 @@ mod wire;
 
 pub use applied::{Applied, Milestone};
 pub use apply::{Applier, ApplyInput, ApplyOutbox, ApplyTask, Installation, Waiting};
-pub use birth::Birth;
 pub use claims::{LeaderClaim, OpenClaim};
 pub use command::{CommandError, Write, Writes};
 pub use config::ShardConfig;
@@ -117,6 +116,7 @@ pub use messages::{RaftMessage, SnapshotCredit, StoreAlive};
 pub use outbox::{Outbox, RegionReport, Report};
 pub use read::{ReadFrom, ReadPermit, ReadRefusal};
 pub use recover::{RecoverError, Recovered, last_applied, recover};
+pub use replica_start::ReplicaStart;
 pub use reply::{ReplyTo, WriteResult};
 pub use safe_time::{SafePoint, SafeTimes};
 pub use shard::Shard;

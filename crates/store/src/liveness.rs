@@ -26,7 +26,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::rule::{Rule, keep};
 use base::{RegionId, StoreId};
 
 use crate::messages::StoreAlive;
@@ -99,7 +98,7 @@ impl Pair {
 
     /// Those that wake now, if the store may be silent for `patience` ticks.
     fn wake(&mut self, now: u64, patience: u64) -> BTreeSet<RegionId> {
-        let silence = if keep(Rule::SilenceWakes) { now.saturating_sub(self.heard) } else { 0 };
+        let silence = now.saturating_sub(self.heard);
         let nothing = BTreeSet::new();
         let led_there = if silence >= patience { &self.led_there } else { &nothing };
         let is_gone = silence >= LED_HERE_PATIENCE * patience;

@@ -4,13 +4,12 @@
 //! promise durability) are sent only after the sync; the type enforces this order, not the caller.
 
 use base::RegionId;
-use base::rule::{Rule, keep};
 use raft::Ticket;
 use storage::log::{LogBatch, LogError, LogStats, Preparer, RaftLog};
 
 use crate::Fatal;
-use crate::birth::Birth;
 use crate::messages::RaftMessage;
+use crate::replica_start::ReplicaStart;
 
 /// Called once what it came with is durable.
 pub type Done = Box<dyn FnOnce() + Send>;
@@ -43,7 +42,7 @@ pub struct LogWrite {
     /// Callers that wait for durability.
     pub done: Vec<Done>,
     /// Replicas that may begin to exist once their log does.
-    pub births: Vec<Birth>,
+    pub starts: Vec<ReplicaStart>,
     /// Whether the log should look for segments it no longer needs.
     pub purge: bool,
 }
@@ -51,8 +50,8 @@ pub struct LogWrite {
 impl LogWrite {
     /// Whether there is nothing to do.
     pub fn is_empty(&self) -> bool {
-        let Self { batch, tickets, then: _, done, births, purge } = self;
-        batch.is_empty() && tickets.is_empty() && done.is_empty() && births.is_empty() && !purge
+        let Self { batch, tickets, then: _, done, starts, purge } = self;
+        batch.is_empty() && tickets.is_empty() && done.is_empty() && starts.is_empty() && !purge
     }
 }
 
@@ -66,7 +65,7 @@ pub struct LogOutbox {
     /// Waiting callers, to be called.
     pub done: Vec<Done>,
     /// For the shards: the logs of these replicas are there.
-    pub births: Vec<Birth>,
+    pub starts: Vec<ReplicaStart>,
     /// For the shards: these persistence steps are done.
     pub persisted: Vec<(RegionId, LogStep)>,
 }
@@ -115,7 +114,7 @@ impl LogWriter {
             out.send.append(&mut write.then);
             out.persisted.append(&mut write.tickets);
             out.done.append(&mut write.done);
-            out.births.append(&mut write.births);
+            out.starts.append(&mut write.starts);
         }
     }
 
@@ -125,7 +124,7 @@ impl LogWriter {
             self.log.write(&write.batch)?;
             wrote = true;
         }
-        if wrote && keep(Rule::SyncBeforeAcknowledging) {
+        if wrote {
             self.log.sync()?;
         }
         if self.purge_more || inbox.iter().any(|write| write.purge) {

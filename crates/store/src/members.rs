@@ -118,7 +118,7 @@ pub(crate) fn decode(data: &[u8]) -> Result<Option<(Epoch, Vec<PeerChange>)>, Co
     if data.is_empty() {
         return Ok(None);
     }
-    let broken = |what| CommandError { what, offset: data.len() };
+    let broken = |what| CommandError { what, offset: 0 };
     let change = eraftpb::ConfChangeV2::decode(data).map_err(|_| broken("a change of members"))?;
     let command = raft_cmdpb::RaftCmdRequest::decode(change.context)
         .map_err(|_| broken("the command of a change of members"))?;

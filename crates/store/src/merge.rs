@@ -18,7 +18,6 @@
 //! | the source waits, and whoever leads the target takes it over | `replica/merging.rs` |
 //! | a store's source lags behind, or is not there; who was left behind goes | `shard/merge.rs` |
 
-use base::rule::{Rule, keep};
 use base::{Epoch, Index, Region, RegionId};
 use proto::{raft_serverpb, region_from_proto, region_to_proto};
 
@@ -77,9 +76,6 @@ impl Absorbed {
     /// `expected`, and never will.
     pub(crate) fn rules_out(&self, source: RegionId, expected: Epoch, epoch: Epoch) -> bool {
         let passed = expected.is_behind(&epoch);
-        if !keep(Rule::ProofBeforeRollback) {
-            return expected != epoch;
-        }
         passed && !self.holds(source) && expected.version >= self.forgotten_own
     }
 

@@ -90,7 +90,7 @@ impl RegionReport {
     }
 
     /// A region that was just cut off one that `store_id` leads.
-    pub(crate) fn of_birth(region: &Arc<Region>, store_id: StoreId) -> Self {
+    pub(crate) fn of_start(region: &Arc<Region>, store_id: StoreId) -> Self {
         let leader = *region.peer_on(store_id).expect("it has the members of its parent");
         Self::new(region.clone(), leader, RAFT_INIT_LOG_TERM, RAFT_INIT_LOG_INDEX)
     }

@@ -11,15 +11,14 @@
 
 use std::sync::Arc;
 
-use base::rule::{Rule, keep};
 use base::{Index, KeyRange, Region, RegionId, StoreId, Term};
 use raft::HardState;
 use storage::engine::{Cf, Engine, EngineError, IterOptions, WriteBatch};
 use storage::keys;
 use storage::log::{LogBatch, LogError, LogReader};
 
-use crate::birth::Birth;
 use crate::bootstrap::{self, BootstrapError};
+use crate::replica_start::ReplicaStart;
 use crate::shard::begin_log;
 use crate::states::{self, ApplyState, LocalState, RegionRecord, StateError};
 
@@ -78,12 +77,12 @@ pub enum RecoverError {
 pub struct Recovered {
     /// Input for the shard: first the replicas to create, some with a snapshot to install, then the
     /// removed replicas.
-    pub births: Vec<Birth>,
+    pub starts: Vec<ReplicaStart>,
     /// Log changes to write before the replicas run: the logs of regions that left this store for
     /// good are removed, and regions split off right before the store stopped get their initial
     /// log.
     pub log_repairs: LogBatch,
-    /// The region of an unfinished bootstrap: not among `births`.
+    /// The region of an unfinished bootstrap: not among `starts`.
     pub prepared: Option<Region>,
 }
 
@@ -111,19 +110,19 @@ pub fn recover(
         }
         valid = cursor.next()?;
     }
-    found.births.sort_by_key(|birth| birth.local == LocalState::Tombstone);
+    found.starts.sort_by_key(|start| start.local == LocalState::Tombstone);
     if found.prepared.is_none() {
-        clear_gaps(engine, &found.births)?;
+        clear_gaps(engine, &found.starts)?;
     }
     Ok(found)
 }
 
 /// Removes data of no region: left behind by a snapshot that was being installed, of fewer keys
 /// than the region had before.
-fn clear_gaps(engine: &dyn Engine, births: &[Birth]) -> Result<(), RecoverError> {
+fn clear_gaps(engine: &dyn Engine, starts: &[ReplicaStart]) -> Result<(), RecoverError> {
     let live =
-        births.iter().filter(|b| b.local != LocalState::Tombstone && !b.region.id.is_system());
-    let mut ranges: Vec<&KeyRange> = live.map(|birth| &birth.region.range).collect();
+        starts.iter().filter(|b| b.local != LocalState::Tombstone && !b.region.id.is_system());
+    let mut ranges: Vec<&KeyRange> = live.map(|start| &start.region.range).collect();
     ranges.sort_unstable();
     let mut start = vec![keys::DATA_PREFIX];
     let mut batch = WriteBatch::new();
@@ -161,7 +160,7 @@ impl Recovered {
     ) -> Result<(), RecoverError> {
         let id = record.region.id;
         if record.local == LocalState::Tombstone {
-            self.births.push(left(engine, log, record, &mut self.log_repairs)?);
+            self.starts.push(left(engine, log, record, &mut self.log_repairs)?);
             return Ok(());
         }
         let RegionRecord { region, local, merge, absorbed } = record;
@@ -172,10 +171,10 @@ impl Recovered {
         }
         let apply = apply_state(engine, id)?
             .ok_or(RecoverError::Missing { region: id, missing: "its apply state" })?;
-        let birth = Birth { apply, local, merge, absorbed, ..Birth::initial(region) };
-        self.births.push(match local {
-            LocalState::Applying => resume(engine, log, birth, &mut self.log_repairs)?,
-            _ => recover_region(log, birth, &mut self.log_repairs)?,
+        let start = ReplicaStart { apply, local, merge, absorbed, ..ReplicaStart::initial(region) };
+        self.starts.push(match local {
+            LocalState::Applying => resume(engine, log, start, &mut self.log_repairs)?,
+            _ => recover_region(log, start, &mut self.log_repairs)?,
         });
         Ok(())
     }
@@ -206,7 +205,7 @@ fn left(
     log: &LogReader,
     record: RegionRecord,
     repairs: &mut LogBatch,
-) -> Result<Birth, RecoverError> {
+) -> Result<ReplicaStart, RecoverError> {
     let RegionRecord { region, merge, absorbed, .. } = record;
     let id = region.id;
     let apply = apply_state(engine, id)?;
@@ -225,18 +224,18 @@ fn left(
     let local = LocalState::Tombstone;
     let merge = merge.map(Arc::new);
     let absorbed = Arc::new(absorbed);
-    Ok(Birth { apply, local, merge, absorbed, ..Birth::initial(region) })
+    Ok(ReplicaStart { apply, local, merge, absorbed, ..ReplicaStart::initial(region) })
 }
 
 /// A snapshot was being installed: its log begins behind it, if it does not yet.
 fn resume(
     engine: &dyn Engine,
     log: &LogReader,
-    mut birth: Birth,
+    mut start: ReplicaStart,
     repairs: &mut LogBatch,
-) -> Result<Birth, RecoverError> {
-    let id = birth.region.id;
-    let (index, term) = birth.apply.truncated;
+) -> Result<ReplicaStart, RecoverError> {
+    let id = start.region.id;
+    let (index, term) = start.apply.truncated;
     let brought = engine
         .get(Cf::Raft, &keys::snapshot_raft_state_key(id))?
         .ok_or(RecoverError::Missing { region: id, missing: "the raft state of its snapshot" })?;
@@ -246,36 +245,36 @@ fn resume(
     let newer = (latest.term, latest.vote) > (brought.term, brought.vote);
     let HardState { term: in_term, vote, .. } = if newer { latest } else { brought };
     let commit = brought.commit.max(index);
-    birth.hard_state = HardState { term: in_term, vote, commit };
+    start.hard_state = HardState { term: in_term, vote, commit };
     if log.truncated(id) == (index, term) {
-        birth.hard_state.commit = commit.max(latest.commit).min(log.last_index(id));
-        return Ok(birth);
+        start.hard_state.commit = commit.max(latest.commit).min(log.last_index(id));
+        return Ok(start);
     }
-    birth.hard_state.commit = index;
+    start.hard_state.commit = index;
     repairs.truncate(id, index, term);
-    repairs.put_state(id, states::encode_raft_state(&birth.hard_state, index));
-    Ok(birth)
+    repairs.put_state(id, states::encode_raft_state(&start.hard_state, index));
+    Ok(start)
 }
 
 fn recover_region(
     log: &LogReader,
-    mut birth: Birth,
+    mut start: ReplicaStart,
     repairs: &mut LogBatch,
-) -> Result<Birth, RecoverError> {
-    let id = birth.region.id;
-    let apply = birth.apply;
+) -> Result<ReplicaStart, RecoverError> {
+    let id = start.region.id;
+    let apply = start.apply;
     let state = raft_state(log, id)?;
-    let newborn = log.last_index(id) == 0 && apply == ApplyState::initial();
-    if newborn && keep(Rule::BeginLogAfterSplit) {
+    let is_fresh = log.last_index(id) == 0 && apply == ApplyState::initial();
+    if is_fresh {
         // The store stopped right after the split, so the replica's log has not begun. The replica
         // may have voted while uninitialised.
-        birth.hard_state = begin_log(repairs, id, state);
-        return Ok(birth);
+        start.hard_state = begin_log(repairs, id, state);
+        return Ok(start);
     }
-    birth.hard_state =
+    start.hard_state =
         state.ok_or(RecoverError::Missing { region: id, missing: "its raft state" })?;
-    reconcile(log, id, &apply, &mut birth.hard_state)?;
-    Ok(birth)
+    reconcile(log, id, &apply, &mut start.hard_state)?;
+    Ok(start)
 }
 
 /// The commit index is the larger of log's and engine's, and everything from the applied index up
@@ -302,10 +301,7 @@ fn reconcile(
     // A replica that forgot which changes of members are committed could campaign under an outdated
     // configuration. Raft treats the entries known to the engine as committed because they are
     // applied.
-    hard_state.commit = match keep(Rule::CommitFromLog) {
-        true => hard_state.commit.max(commit),
-        false => commit,
-    };
+    hard_state.commit = hard_state.commit.max(commit);
     hard_state.term = hard_state.term.max(commit_term);
     Ok(())
 }

@@ -41,7 +41,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::rule::{Rule, keep};
 use base::{Entry, Index, Instant, Peer, PeerId, Prng, Region, StoreId, Term};
 use raft::{Body, ConfChangeError, HardState, Persist, RawNode, Ready};
 use storage::log::LogReader;
@@ -53,10 +52,9 @@ use self::merging::Merging;
 use self::moving::Moving;
 use self::reads::ReadQueue;
 use self::sleep::LastSeen;
-use self::wanting::Want;
+use self::wanting::SnapshotRequest;
 use crate::applied::Applied;
 use crate::apply::{ApplyInput, ApplyTask, Waiting};
-use crate::birth::Birth;
 use crate::config::ShardConfig;
 use crate::input::Proposal;
 use crate::job::Job;
@@ -65,6 +63,7 @@ use crate::log_writer::LogStep;
 use crate::messages::RaftMessage;
 use crate::outbox::Outbox;
 use crate::peer_storage::PeerStorage;
+use crate::replica_start::ReplicaStart;
 use crate::snapshot::{DiscardSnapshot, SnapshotKey, SnapshotName};
 use crate::split_check::load::{Load, Reads};
 use crate::split_check::{Growth, Traffic};
@@ -148,7 +147,7 @@ pub(crate) struct Replica {
     /// A snapshot came with the last message: its files go unless raft takes it over.
     arrived: Option<SnapshotKey>,
     /// Members that wait for a snapshot.
-    wants: Vec<Want>,
+    wants: Vec<SnapshotRequest>,
     merging: Merging,
     moving: Moving,
     /// The state machine here is not what the log is applied to: nothing is applied before a
@@ -165,19 +164,20 @@ pub(crate) struct Replica {
 impl Replica {
     /// A replica of a region whose states are durable.
     pub(crate) fn new(
-        birth: &Birth,
+        start: &ReplicaStart,
         store_id: StoreId,
         log: &LogReader,
         config: &ShardConfig,
-        (life, prng): (u64, &mut Prng),
+        life: u64,
+        prng: &mut Prng,
     ) -> Result<Self, Fatal> {
-        let Birth { region, apply, hard_state, .. } = birth;
+        let ReplicaStart { region, apply, hard_state, .. } = start;
         let peer = *region.peer_on(store_id).expect("a replica is born on a member's store");
         let term = log.term(region.id, apply.applied).unwrap_or(0);
         let applied = (apply.applied, term);
-        let node = raw_node(region, peer, log, (*hard_state, apply.applied), config, prng)?;
+        let node = raw_node(region, peer, log, *hard_state, apply.applied, config, prng)?;
         let mut replica = Self::make(region.clone(), peer, node, log, applied, config, prng);
-        replica.merging = Merging::new(birth);
+        replica.merging = Merging::new(start);
         replica.life = life;
         replica.truncated = (apply.truncated.0.max(replica.cut), apply.truncated.1);
         Ok(replica)
@@ -190,7 +190,8 @@ impl Replica {
         log: &LogReader,
         hard_state: HardState,
         config: &ShardConfig,
-        (life, prng): (u64, &mut Prng),
+        life: u64,
+        prng: &mut Prng,
     ) -> Result<Self, Fatal> {
         let range = message.range.clone().unwrap_or_default();
         let id = message.region_id;
@@ -200,7 +201,7 @@ impl Replica {
         let region = Arc::new(Region { id, range, epoch, peers, flashback });
         let start = log.truncated(id);
         let peer = message.to;
-        let node = raw_node(&region, peer, log, (hard_state, start.0), config, prng)?;
+        let node = raw_node(&region, peer, log, hard_state, start.0, config, prng)?;
         let mut replica = Self::make(region, peer, node, log, start, config, prng);
         replica.life = life;
         if log.last_index(id) > 0 {
@@ -496,7 +497,7 @@ impl Replica {
             let hard_state = persist.hard_state.expect("raft's state changes with a snapshot");
             self.begin_install(&snapshot, &hard_state, out);
         }
-        if self.install.is_some() && keep(Rule::HoldWhileInstalling) {
+        if self.install.is_some() {
             return self.hold(persist);
         }
         self.write(persist, out);
@@ -505,8 +506,7 @@ impl Replica {
     fn write(&mut self, persist: &mut Persist, out: &mut Outbox) {
         let id = self.region.id;
         out.log.batch.append(id, &persist.entries);
-        let saves = self.is_initialised() || keep(Rule::VoteWithoutKeys);
-        if let Some(hard_state) = persist.hard_state.filter(|_| saves) {
+        if let Some(hard_state) = persist.hard_state {
             let last = self.node.last_index();
             out.log.batch.put_state(id, states::encode_raft_state(&hard_state, last));
         }
@@ -578,7 +578,8 @@ fn raw_node(
     region: &Region,
     peer: Peer,
     log: &LogReader,
-    (hard_state, applied): (HardState, Index),
+    hard_state: HardState,
+    applied: Index,
     config: &ShardConfig,
     prng: &mut Prng,
 ) -> Result<RawNode, Fatal> {

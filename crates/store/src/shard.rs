@@ -28,7 +28,7 @@ use storage::log::LogReader;
 
 use self::awake::Awake;
 use self::early::Early;
-use self::life::Grave;
+use self::life::RemovedReplica;
 use crate::RegionError;
 use crate::config::ShardConfig;
 use crate::input::{DiskRoom, ImportRequest, RegionRequest, ShardInput};
@@ -63,7 +63,7 @@ pub struct Shard {
     /// Cut off another region; their logs are being written. Whether their parent is led here.
     unborn: BTreeMap<RegionId, bool>,
     /// Regions whose replica here left, and their keys as long as there may be data.
-    graves: BTreeMap<RegionId, Grave>,
+    removed: BTreeMap<RegionId, RemovedReplica>,
     leaving: BTreeMap<RegionId, Option<KeyRange>>,
     /// Snapshots that were given to raft in this turn, with their keys.
     admitted: Vec<(RegionId, KeyRange)>,
@@ -113,7 +113,7 @@ impl Shard {
             replicas: BTreeMap::new(),
             touched: Vec::new(),
             unborn: BTreeMap::new(),
-            graves: BTreeMap::new(),
+            removed: BTreeMap::new(),
             leaving: BTreeMap::new(),
             admitted: Vec::new(),
             doomed: Vec::new(),
@@ -186,7 +186,7 @@ impl Shard {
             ShardInput::Propose(proposal) => {
                 let id = proposal.header.region_id;
                 let is_short = self.disk != DiskRoom::Enough;
-                if is_short && !id.is_system() && !proposal.writes.insists() {
+                if is_short && !id.is_system() && !proposal.writes.allowed_on_full_disk() {
                     out.replies.push((proposal.reply, Err(RegionError::DiskFull(self.store_id))));
                 } else if let Some(replica) = self.replica(id) {
                     replica.propose(proposal, out);
@@ -219,25 +219,7 @@ impl Shard {
                 Some(replica) => replica.compact_on_request(request, out),
                 None => not_found(request.header.region_id, request.reply, out),
             },
-            notice => self.notice(notice, out),
-        }
-    }
-
-    /// Something that ends a leadership, or a region as it is.
-    fn begin(&mut self, step: Step, out: &mut Outbox) {
-        let id = step.region();
-        let patience = self.config.hand_over_ticks;
-        if let Some(replica) = self.replica(id) {
-            replica.begin(step, patience, out);
-        } else if let Some(reply) = step.into_reply() {
-            not_found(id, reply, out);
-        }
-    }
-
-    /// Handles the inputs that need no reply.
-    fn notice(&mut self, input: ShardInput, out: &mut Outbox) {
-        match input {
-            ShardInput::Create(birth) => self.create(&birth, out),
+            ShardInput::Create(start) => self.create(&start, out),
             ShardInput::Log(mut batch, done) => {
                 out.log.batch.merge(&mut batch);
                 out.log.done.push(done);
@@ -290,7 +272,17 @@ impl Shard {
                 }
             }
             ShardInput::DiskRoom(room) => self.disk_has(room),
-            _ => unreachable!("requests are taken elsewhere"),
+        }
+    }
+
+    /// Something that ends a leadership, or a region as it is.
+    fn begin(&mut self, step: Step, out: &mut Outbox) {
+        let id = step.region();
+        let patience = self.config.hand_over_ticks;
+        if let Some(replica) = self.replica(id) {
+            replica.begin(step, patience, out);
+        } else if let Some(reply) = step.into_reply() {
+            not_found(id, reply, out);
         }
     }
 

@@ -19,8 +19,8 @@ const SIBLINGS_MAX: usize = 16;
 pub struct RegionViews {
     store_id: StoreId,
     inner: RwLock<Published>,
-    /// How many regions are newborn: hardly ever any.
-    newborns: AtomicUsize,
+    /// How many regions await their first leader: usually none.
+    awaiting_count: AtomicUsize,
     disk_full: AtomicBool,
     /// The parts of [`HeldRecords`].
     newest_record: AtomicU64,
@@ -35,7 +35,7 @@ struct Published {
     /// Also of regions that were just cut off another one and have no view yet.
     ranges: Ranges,
     /// Cut off a region that is led here, and without a leader as yet.
-    newborn: BTreeMap<RegionId, Arc<Region>>,
+    awaiting_leader: BTreeMap<RegionId, Arc<Region>>,
     /// How often any of it was written.
     changes: u64,
 }
@@ -46,7 +46,7 @@ impl RegionViews {
         Self {
             store_id,
             inner: RwLock::default(),
-            newborns: AtomicUsize::new(0),
+            awaiting_count: AtomicUsize::new(0),
             disk_full: AtomicBool::new(false),
             newest_record: AtomicU64::new(0),
             undated_records: AtomicU64::new(0),
@@ -59,8 +59,8 @@ impl RegionViews {
         self.store_id
     }
 
-    /// Whether writes that do not [insist](crate::Writes::insist) are refused, so that callers need
-    /// not begin them.
+    /// Whether writes that are not [allowed on a full disk](crate::Writes::allow_on_full_disk)
+    /// are refused, so that callers need not begin them.
     pub fn is_disk_full(&self) -> bool {
         self.disk_full.load(Ordering::Relaxed)
     }
@@ -99,8 +99,9 @@ impl RegionViews {
 
     /// Whether the region was split off a region led here and has no leader yet. A leader is about
     /// to be elected, most likely here, so requests should wait.
-    pub fn is_newborn(&self, region: RegionId) -> bool {
-        self.newborns.load(Ordering::Relaxed) > 0 && self.read().newborn.contains_key(&region)
+    pub fn is_awaiting_leader(&self, region: RegionId) -> bool {
+        self.awaiting_count.load(Ordering::Relaxed) > 0
+            && self.read().awaiting_leader.contains_key(&region)
     }
 
     /// Extends an `EpochNotMatch` error with the regions split off the changed region, if they are
@@ -193,15 +194,15 @@ impl RegionViews {
     pub(crate) fn publish(&self, view: RegionView) -> Arc<RegionView> {
         let mut published = self.write();
         let view = published.publish(view);
-        self.count_newborns(&published);
+        self.count_awaiting(&published);
         view
     }
 
-    fn count_newborns(&self, published: &Published) {
-        self.newborns.store(published.newborn.len(), Ordering::Relaxed);
+    fn count_awaiting(&self, published: &Published) {
+        self.awaiting_count.store(published.awaiting_leader.len(), Ordering::Relaxed);
     }
 
-    /// Like [`publish`](Self::publish), when parts of the region were cut off as `births`: at no
+    /// Like [`publish`](Self::publish), when parts of the region were cut off as `children`: at no
     /// moment is a key without a region.
     ///
     /// Likewise when it took over the regions `taken`, whose replicas here are gone: at no moment
@@ -209,32 +210,32 @@ impl RegionViews {
     pub(crate) fn replace(
         &self,
         view: RegionView,
-        births: &[Arc<Region>],
+        children: &[Arc<Region>],
         taken: &[RegionId],
     ) -> Arc<RegionView> {
         let mut published = self.write();
         for taken in taken {
             published.views.remove(taken);
             published.ranges.remove(*taken);
-            published.newborn.remove(taken);
+            published.awaiting_leader.remove(taken);
         }
         let leads = view.is_leader();
         let view = published.publish(view);
-        for birth in births {
-            published.ranges.set(birth.id, &birth.range);
+        for child in children {
+            published.ranges.set(child.id, &child.range);
             if leads {
-                published.newborn.insert(birth.id, birth.clone());
+                published.awaiting_leader.insert(child.id, child.clone());
             }
         }
-        self.count_newborns(&published);
+        self.count_awaiting(&published);
         view
     }
 
     /// Parts that were cut off a region which is gone, or about to go.
-    pub(crate) fn add(&self, births: &[Arc<Region>]) {
+    pub(crate) fn add(&self, children: &[Arc<Region>]) {
         let mut published = self.write();
-        for birth in births {
-            published.ranges.set(birth.id, &birth.range);
+        for child in children {
+            published.ranges.set(child.id, &child.range);
         }
     }
 
@@ -243,8 +244,8 @@ impl RegionViews {
         let mut published = self.write();
         published.views.remove(&region);
         published.ranges.remove(region);
-        published.newborn.remove(&region);
-        self.count_newborns(&published);
+        published.awaiting_leader.remove(&region);
+        self.count_awaiting(&published);
         drop(published);
         self.safe_times.forget(region);
     }
@@ -262,7 +263,7 @@ impl Published {
             assert!(view.applied >= old.applied, "region {id}: applied index went back");
         }
         if view.serves_reads || view.leader.is_some_and(|leader| leader.id != view.peer.id) {
-            self.newborn.remove(&id);
+            self.awaiting_leader.remove(&id);
         }
         self.ranges.set(id, &view.region.range);
         let view = Arc::new(view);
@@ -274,7 +275,7 @@ impl Published {
     fn sibling(&self, region: &Region) -> Option<Arc<Region>> {
         let id = self.ranges.ending_at(&region.range.start)?;
         let led = self.views.get(&id).filter(|view| view.is_leader()).map(|view| &view.region);
-        let sibling = led.or(self.newborn.get(&id))?;
+        let sibling = led.or(self.awaiting_leader.get(&id))?;
         (sibling.epoch.version == region.epoch.version).then(|| sibling.clone())
     }
 }

@@ -24,8 +24,6 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
-use base::rule::{Rule, keep};
-
 /// A command, numbered by whoever owns the latches. Not to be used again before it was released.
 pub type CommandId = u64;
 
@@ -113,7 +111,7 @@ impl Latches {
         }
         let before = self.commands.insert(command, hashes);
         assert!(before.is_none(), "command {command} asked for latches twice");
-        if first || !keep(Rule::LatchUntilApplied) { Acquired::Granted } else { Acquired::Waiting }
+        if first { Acquired::Granted } else { Acquired::Waiting }
     }
 
     /// Takes a command out, whether it holds its latches or still waits for them. Returns the

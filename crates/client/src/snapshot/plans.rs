@@ -22,7 +22,8 @@ impl<L: Link> Snapshot<L> {
     pub async fn compute(
         &self,
         plan: &Bytes,
-        (start, end): (&[u8], &[u8]),
+        start: &[u8],
+        end: &[u8],
         keys: u64,
     ) -> Result<Vec<Bytes>, ClientError> {
         let mut pages = Pages::new(self.keys, self.keys.data_range(start, end), false);

@@ -24,9 +24,9 @@ use super::{Txn, unlock_request};
 use crate::calls::{StoreReply, StoreRequest};
 use crate::core::{Core, Passing, other_kind};
 use crate::error::ClientError;
+use crate::fate::Fate;
 use crate::key_error;
 use crate::link::Link;
-use crate::resolver::Fate;
 
 /// A commit of so many keys may outlast its locks, so that they are kept alive.
 const MANY_KEYS: usize = 1024;

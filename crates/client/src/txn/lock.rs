@@ -23,7 +23,7 @@ const KEYS_A_REQUEST: usize = 256;
 
 /// The purpose of a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Want {
+pub(super) enum LockPurpose {
     /// To keep other transactions from writing.
     Lock,
     /// To read the newest value.
@@ -37,12 +37,13 @@ impl<L: Link> Txn<L> {
     pub(super) async fn lock_data(
         &mut self,
         mut keys: Vec<Bytes>,
-        want: Want,
+        want: LockPurpose,
     ) -> Result<(), ClientError> {
         keys.sort();
         keys.dedup();
         let is_done = |key: &Bytes| {
-            self.buffer.is_locked(key) && (want == Want::Lock || self.buffer.value(key).is_some())
+            self.buffer.is_locked(key)
+                && (want == LockPurpose::Lock || self.buffer.value(key).is_some())
         };
         keys.retain(|key| !is_done(key));
         let Some(first) = keys.first() else { return Ok(()) };
@@ -61,8 +62,8 @@ impl<L: Link> Txn<L> {
             self.heart = Some(Heart::start(&self.core, self.life.clone()));
         }
         match want {
-            Want::Absence => self.check_absence(&keys),
-            Want::Lock | Want::Values => Ok(()),
+            LockPurpose::Absence => self.check_absence(&keys),
+            LockPurpose::Lock | LockPurpose::Values => Ok(()),
         }
     }
 
@@ -73,7 +74,7 @@ impl<L: Link> Txn<L> {
     }
 
     /// Region by region, so that the primary's lock is there first.
-    async fn lock_regions(&mut self, keys: &[Bytes], want: Want) -> Result<(), ClientError> {
+    async fn lock_regions(&mut self, keys: &[Bytes], want: LockPurpose) -> Result<(), ClientError> {
         let mut left = keys;
         let core = self.core.clone();
         let mut backoff = core.backoff();
@@ -123,7 +124,7 @@ impl<L: Link> Txn<L> {
     fn lock_request(
         &self,
         keys: &[Bytes],
-        want: Want,
+        want: LockPurpose,
         wait: std::time::Duration,
     ) -> kvrpcpb::PessimisticLockRequest {
         let is_unlocked = |key: &Bytes| !self.buffer.is_locked(key);
@@ -131,7 +132,7 @@ impl<L: Link> Txn<L> {
             op: Op::PessimisticLock.into(),
             key: key.clone(),
             assertion: match want {
-                Want::Absence if is_unlocked(key) => Assertion::NotExist.into(),
+                LockPurpose::Absence if is_unlocked(key) => Assertion::NotExist.into(),
                 _ => Assertion::None.into(),
             },
             ..Default::default()
@@ -154,7 +155,7 @@ impl<L: Link> Txn<L> {
             for_update_ts: self.for_update_ts.0,
             is_first_lock: !self.has_primary(),
             wait_timeout,
-            return_values: want != Want::Lock,
+            return_values: want != LockPurpose::Lock,
             min_commit_ts: self.for_update_ts.0 + 1,
             wake_up_mode: wake_up_mode.into(),
             ..Default::default()
@@ -164,7 +165,7 @@ impl<L: Link> Txn<L> {
     fn take_locks(
         &mut self,
         keys: &[Bytes],
-        want: Want,
+        want: LockPurpose,
         mut reply: kvrpcpb::PessimisticLockResponse,
     ) -> Result<(), ClientError> {
         let mut held = Held::Yes;
@@ -177,7 +178,7 @@ impl<L: Link> Txn<L> {
             reply.not_founds.push(!result.existence);
             reply.values.push(result.value);
         }
-        if want != Want::Lock && reply.values.len() != keys.len() {
+        if want != LockPurpose::Lock && reply.values.len() != keys.len() {
             let call = "KvPessimisticLock";
             let what = "value for each key";
             return Err(ClientError::Malformed { call, what });
@@ -185,7 +186,7 @@ impl<L: Link> Txn<L> {
         for (i, key) in keys.iter().enumerate() {
             let entry: &mut buffer::Entry = self.buffer.entry(key);
             entry.held = held;
-            if want != Want::Lock {
+            if want != LockPurpose::Lock {
                 let is_missing = reply.not_founds.get(i).copied().unwrap_or(false);
                 entry.seen = Some((!is_missing).then(|| reply.values[i].clone()));
             }

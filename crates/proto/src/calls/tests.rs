@@ -36,8 +36,8 @@ fn a_request_becomes_a_command_and_comes_back() {
 fn requests_without_a_command_and_commands_without_a_region_are_given_back() {
     let swap = StoreRequest::RawCompareAndSwap(kv::RawCasRequest::default());
     assert_eq!(swap.clone().into_command(), Err(swap));
-    let empty = Command::Empty(crate::tikvpb::BatchCommandsEmptyRequest::default());
-    assert_eq!(StoreRequest::from_command(empty.clone()), Err(empty));
+    let empty = crate::tikvpb::BatchCommandsEmptyRequest::default();
+    assert_eq!(StoreRequest::from_command(Command::Empty(empty)), Err(OtherCommand::Empty(empty)));
 }
 
 #[test]

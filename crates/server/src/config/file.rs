@@ -36,7 +36,7 @@ impl Config {
             toml::from_str(&text).map_err(|error| one_line(&text, error))?;
         protection::check(&mut given)?;
         let mut config: Self = toml::from_str(&text).map_err(|error| one_line(&text, error))?;
-        config.security.settle();
+        config.security.normalise();
         let storage = given.get_mut("storage").and_then(Value::as_table_mut);
         match storage.and_then(|storage| storage.remove(ENABLE_TTL)) {
             Some(Value::Boolean(true)) if config.storage.api_version == ApiVersionName::V1 => {

@@ -72,7 +72,7 @@ mod redaction {
 
 impl SecurityConfig {
     /// Puts what was given under PD's name where it belongs.
-    pub(super) fn settle(&mut self) {
+    pub(super) fn normalise(&mut self) {
         let of_pd = std::mem::take(&mut self.cacert_path);
         if self.ca_path.as_os_str().is_empty() {
             self.ca_path = of_pd;

@@ -9,8 +9,8 @@ use service::Runtime;
 use service::mailbox::Mailbox;
 use storage::engine::Engine;
 use store::{
-    Birth, LeaderEvent, LocalState, LogWriter, Recovered, RegionViews, Report, Shard, ShardConfig,
-    StoreIdent,
+    LeaderEvent, LocalState, LogWriter, Recovered, RegionViews, ReplicaStart, Report, Shard,
+    ShardConfig, StoreIdent,
 };
 use tokio::sync::{mpsc, watch};
 
@@ -52,7 +52,8 @@ impl Core {
         config: &Config,
         clock: Clock,
         ident: &StoreIdent,
-        (opened, known): (Opened, KnownMembers),
+        opened: Opened,
+        known: KnownMembers,
         reach: &Reach,
     ) -> Result<Self, StartError> {
         let Opened { engine, gc, log, recovered, snapshots } = opened;
@@ -79,7 +80,7 @@ impl Core {
             on_fatal: on_fatal.clone(),
         })
         .map_err(StartError::Threads)?;
-        let sweeper = sweeper((&gc, &engine, &views), clock, threads.mailbox(), &on_fatal)?;
+        let sweeper = sweeper(&gc, &engine, &views, clock, threads.mailbox(), &on_fatal)?;
         let members = LocalMembers::new(&engine, &views, &remote, &reach.advertise);
         let store = StoreHandle::new(StoreParts {
             cluster_id: ident.cluster_id,
@@ -92,9 +93,8 @@ impl Core {
             runtime: Runtime::tokio(clock),
             metrics,
         });
-        let network = GrpcNetwork::new(&resolver, &remote, &members, &known);
-        let host = PlacementHost::new(store.clone(), settings(config));
-        let link = PlacementLink::new(host, Arc::new(network));
+        let network = Arc::new(GrpcNetwork::new(&resolver, &remote, &members, &known));
+        let link = PlacementLink::new(PlacementHost::new(store.clone(), settings(config)), network);
         Ok(Self {
             store,
             threads,
@@ -134,7 +134,7 @@ impl Leaving {
         recovered: &Recovered,
     ) -> Self {
         let leaving = Self { engine: engine.clone(), known: known.clone(), us: ident.store_id };
-        if recovered.births.iter().any(has_left_placement) {
+        if recovered.starts.iter().any(has_left_placement) {
             // The last process may have ended before it wrote them down.
             leaving.remember(&[]);
         }
@@ -156,13 +156,15 @@ impl Leaving {
     }
 }
 
-fn has_left_placement(birth: &Birth) -> bool {
-    birth.region.id.is_system() && birth.local == LocalState::Tombstone
+fn has_left_placement(start: &ReplicaStart) -> bool {
+    start.region.id.is_system() && start.local == LocalState::Tombstone
 }
 
 /// The thread that collects.
 fn sweeper(
-    (gc, engine, views): (&Gc, &Arc<dyn Engine>, &Arc<RegionViews>),
+    gc: &Gc,
+    engine: &Arc<dyn Engine>,
+    views: &Arc<RegionViews>,
     clock: Clock,
     mailbox: &Mailbox,
     on_fatal: &OnFatal,

@@ -9,7 +9,7 @@ use storage::disk::{Disk as Medium, MemoryDisk, RealDisk};
 use storage::engine::{BlockCache, Engine, MemoryEngine, RocksEngine, RocksOptions};
 use storage::log::{LogBatch, LogOptions, RaftLog};
 use store::snapshot::{SnapshotFolder, SnapshotKey};
-use store::{Birth, LocalState, Recovered, StoreIdent, bootstrap};
+use store::{LocalState, Recovered, ReplicaStart, StoreIdent, bootstrap};
 
 use super::{Reach, StartError};
 use crate::clock::Clock;
@@ -47,10 +47,10 @@ impl Opened {
     /// replica would lead. A store that has joined others has no system region before it has a
     /// share.
     pub(super) fn check_reach(&self, has_port: bool) -> Result<(), StartError> {
-        let is_live = |birth: &&Birth| birth.local != LocalState::Tombstone;
-        let mut live = self.recovered.births.iter().filter(is_live);
-        let has_system = live.clone().any(|birth| birth.region.id.is_system());
-        match has_port || has_system && live.all(|birth| birth.region.peers.len() == 1) {
+        let is_live = |start: &&ReplicaStart| start.local != LocalState::Tombstone;
+        let mut live = self.recovered.starts.iter().filter(is_live);
+        let has_system = live.clone().any(|start| start.region.id.is_system());
+        match has_port || has_system && live.all(|start| start.region.peers.len() == 1) {
             true => Ok(()),
             false => Err(StartError::Shared),
         }
@@ -130,10 +130,10 @@ impl Disk {
 /// The received snapshots that are still to be installed: where they stand is where the region's
 /// log begins.
 fn installing(recovered: &Recovered) -> Vec<SnapshotKey> {
-    let applying = recovered.births.iter().filter(|birth| birth.local == LocalState::Applying);
-    let key = |birth: &Birth| {
-        let (index, term) = birth.apply.truncated;
-        SnapshotKey { region: birth.region.id, term, index }
+    let applying = recovered.starts.iter().filter(|start| start.local == LocalState::Applying);
+    let key = |start: &ReplicaStart| {
+        let (index, term) = start.apply.truncated;
+        SnapshotKey { region: start.region.id, term, index }
     };
     applying.map(key).collect()
 }

@@ -46,7 +46,7 @@ impl ApplyThread {
             if !out.applied.is_empty() {
                 // The store thread may have stopped; then nobody needs to know.
                 let applied = ShardInput::Applied(std::mem::take(&mut out.applied));
-                let _ = self.store.leave(StoreInput::Shard(applied));
+                let _ = self.store.push_without_wake(StoreInput::Shard(applied));
             }
         }
     }

@@ -141,7 +141,7 @@ impl StoreThread {
         for input in out.apply.drain(..) {
             // The applier outlives this thread unless it failed, and then it has told why.
             let _ = match input.can_wait() {
-                true => self.apply.leave(input).map(|()| self.left += 1),
+                true => self.apply.push_without_wake(input).map(|()| self.left += 1),
                 false => self.apply.send(input).map(|()| self.left = 0),
             };
         }
@@ -187,7 +187,7 @@ impl StoreThread {
         }
         self.transport.send(&mut out.send);
         out.done.drain(..).for_each(|done| done());
-        turn.inputs.extend(out.births.drain(..).map(ShardInput::Create));
+        turn.inputs.extend(out.starts.drain(..).map(ShardInput::Create));
         if !out.persisted.is_empty() {
             turn.inputs.push(ShardInput::Persisted(std::mem::take(&mut out.persisted)));
         }

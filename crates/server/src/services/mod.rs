@@ -90,7 +90,8 @@ fn store_server(
 /// is answered with UNIMPLEMENTED and its name.
 pub(crate) fn router(
     calls: &Calls,
-    (link, dialer): (&PlacementLink, &Dialer),
+    link: &PlacementLink,
+    dialer: &Dialer,
     etcd: &etcd::Etcd,
     closed: &watch::Receiver<bool>,
 ) -> Router {

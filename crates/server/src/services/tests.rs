@@ -103,8 +103,8 @@ impl Node {
             on_fatal: Arc::new(|text| panic!("{text}")),
         };
         let threads = Threads::start(parts).expect("there are threads");
-        for birth in recovered.births {
-            let told = threads.mailbox().tell(ShardInput::Create(birth));
+        for start in recovered.starts {
+            let told = threads.mailbox().tell(ShardInput::Create(start));
             assert!(told.is_ok(), "the store runs");
         }
         assert!(matches!(leading.recv().await, Some(Report::Leads(_))));

@@ -34,7 +34,7 @@ impl Running {
     }
 
     /// Asserts that the request is refused with the given status and words.
-    async fn denies(&self, method: &str, path: &str, body: Value, (status, words): (u16, &str)) {
+    async fn denies(&self, method: &str, path: &str, body: Value, status: u16, words: &str) {
         let got = self.tool(method, path, &body).await;
         let says = got.body.contains(words);
         assert!(
@@ -54,9 +54,9 @@ async fn requests_of_tools_are_answered() {
     let path = format!("v1/members/name/{member}");
     running.does("POST", &path, json!({ "leader-priority": 5 }), "\"success\"").await;
     assert_eq!(running.get("/pd/api/v1/members").await["members"][0]["leader_priority"], 5);
-    running.denies("DELETE", &path, Value::Null, (400, "stays a member: no other store")).await;
-    running.denies("DELETE", "v1/members/name/x", Value::Null, (404, "not found, pd: x")).await;
-    running.denies("DELETE", "v1/members/id/77", Value::Null, (404, "not found, pd: 77")).await;
+    running.denies("DELETE", &path, Value::Null, 400, "stays a member: no other store").await;
+    running.denies("DELETE", "v1/members/name/x", Value::Null, 404, "not found, pd: x").await;
+    running.denies("DELETE", "v1/members/id/77", Value::Null, 404, "not found, pd: 77").await;
     assert_eq!(running.ask("GET", "/pd/ping", "").await.status, 200);
     assert_eq!(running.get("/pd/health").await[0]["health"], true);
     let ready = running.get("/pd/api/v2/ready?verbose").await;
@@ -69,7 +69,7 @@ async fn requests_of_tools_are_answered() {
     assert!(labels.as_array().unwrap().contains(&json!({ "key": "Zone", "value": "b/1" })));
     assert_eq!(running.get("/pd/api/v1/labels/stores?name=zone&value=%5EB").await["count"], 1);
     assert_eq!(running.get("/pd/api/v1/labels/stores?name=zone&value=c").await["count"], 0);
-    running.denies("GET", "v1/labels/stores?name=(", Value::Null, (400, "name: \\\"(\\\"")).await;
+    running.denies("GET", "v1/labels/stores?name=(", Value::Null, 400, "name: \\\"(\\\"").await;
 
     let sizes = running.get("/pd/api/v1/regions/check/hist-size?bound=10").await;
     assert_eq!(sizes, json!([{ "start": 0, "end": 9, "count": 1 }]));
@@ -106,9 +106,9 @@ async fn settings_of_all_versions_are_kept() {
     let answer = "\"The replication mode config is updated.\"";
     running.does("POST", "v1/config/replication-mode", tiup, answer).await;
     let other = json!({ "replication-mode": "dr-auto-sync" });
-    running.denies("POST", "v1/config/replication-mode", other, (400, "majority")).await;
+    running.denies("POST", "v1/config/replication-mode", other, 400, "majority").await;
     let version = json!({ "cluster-version": "9.0.0" });
-    running.denies("POST", "v1/config/cluster-version", version, (400, "8.5.0")).await;
+    running.denies("POST", "v1/config/cluster-version", version, 400, "8.5.0").await;
 
     let leaders = "v1/scheduler-config/balance-leader-scheduler";
     running.does("POST", &format!("{leaders}/config"), json!({ "batch": true }), done).await;
@@ -117,7 +117,7 @@ async fn settings_of_all_versions_are_kept() {
     assert_eq!(hot["read-priorities"], json!(["cpu", "byte"]));
     let path = "/pd/api/v1/schedulers/diagnostic/balance-region-scheduler";
     assert_eq!(running.get(path).await["status"], "normal");
-    running.denies("POST", "v1/admin/log", json!("debug"), (400, "keeps its log")).await;
+    running.denies("POST", "v1/admin/log", json!("debug"), 400, "keeps its log").await;
     running.stop().await;
 }
 
@@ -126,16 +126,16 @@ async fn a_restore_raises_timestamps_and_ids() {
     let running = start("restore", ApiVersionName::V1).await;
     let mark = "v1/admin/cluster/markers/snapshot-recovering";
     let ids = json!({ "id": "9000" });
-    running.denies("POST", "v1/admin/base-alloc-id", ids.clone(), (403, "recovering mark")).await;
+    running.denies("POST", "v1/admin/base-alloc-id", ids.clone(), 403, "recovering mark").await;
     running.does("POST", mark, Value::Null, "").await;
     assert_eq!(running.get(&format!("/pd/api/{mark}")).await, json!({ "marked": true }));
     running.does("POST", "v1/admin/base-alloc-id", ids, "").await;
     running.does("DELETE", mark, Value::Null, "").await;
     assert_eq!(running.get(&format!("/pd/api/{mark}")).await, json!({ "marked": false }));
-    running.denies("GET", "v1/admin/cluster/markers/x", Value::Null, (404, "no mark x")).await;
+    running.denies("GET", "v1/admin/cluster/markers/x", Value::Null, 404, "no mark x").await;
     let reset = "v1/admin/reset-ts";
-    running.denies("POST", reset, json!({ "tso": "1" }), (403, "smaller than now")).await;
-    running.denies("POST", reset, json!({}), (400, "invalid tso value")).await;
+    running.denies("POST", reset, json!({ "tso": "1" }), 403, "smaller than now").await;
+    running.denies("POST", reset, json!({}), 400, "invalid tso value").await;
     let forced = json!({ "tso": "1", "force-use-larger": true });
     running.does("POST", reset, forced, "\"Reset ts successfully.\"").await;
     running.stop().await;

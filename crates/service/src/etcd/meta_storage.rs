@@ -22,7 +22,7 @@ use tonic::{Request, Response, Status};
 use super::Etcd;
 use super::kv::another_kind;
 use super::status::{for_clients_of_pd, status_of};
-use crate::pd;
+use crate::host_status;
 use crate::placement_host::DeskError;
 
 impl Etcd {
@@ -84,7 +84,7 @@ impl MetaStorage for Etcd {
     ) -> Result<Response<wire::GetResponse>, Status> {
         let wire::GetRequest { key, range_end, limit, revision, .. } = request.into_inner();
         let request = RangeRequest { key, range_end, limit, revision, ..Default::default() };
-        let keys = self.desk.keys().await.map_err(|error| pd::status(&error))?;
+        let keys = self.desk.keys().await.map_err(|error| host_status::status(&error))?;
         Ok(Response::new(match self.read_range(keys, request).await {
             Ok(found) => wire::GetResponse {
                 header: self.meta_header(found.header.map_or(0, |header| header.revision), None),
@@ -138,7 +138,7 @@ impl MetaStorage for Etcd {
         request: Request<wire::WatchRequest>,
     ) -> Result<Response<BoxStream<wire::WatchResponse>>, Status> {
         let host = self.desk.host();
-        host.read(|_| ()).map_err(|error| pd::status(&error.into()))?;
+        host.read(|_| ()).map_err(|error| host_status::status(&error.into()))?;
         let wire::WatchRequest { key, range_end, start_revision, prev_kv, .. } =
             request.into_inner();
         let create =

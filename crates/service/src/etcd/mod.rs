@@ -49,7 +49,7 @@ pub(crate) use status::{for_clients_of_pd, status_of};
 pub use status::{leader_changed, unled};
 
 use crate::members::Membership;
-use crate::placement_host::{EtcdDesk, HostError, NotPlacementLeader, rows};
+use crate::placement_host::{EtcdQueue, HostError, NotPlacementLeader, rows};
 use crate::runtime::Runtime;
 
 /// The release of etcd whose API this is, as `endpoint status` shows it. Kubernetes reads from its
@@ -67,7 +67,7 @@ const ROWS: (&[u8], &[u8]) = (b"etcd/", b"etcd0");
 /// State shared by the etcd services.
 #[derive(Clone)]
 pub struct Etcd {
-    desk: EtcdDesk,
+    desk: EtcdQueue,
     members: Arc<dyn Membership>,
     closed: channel::Receiver<bool>,
 }
@@ -75,7 +75,7 @@ pub struct Etcd {
 impl Etcd {
     /// The services at a node. Their streams end when `closed` turns true.
     pub fn new(
-        desk: EtcdDesk,
+        desk: EtcdQueue,
         members: Arc<dyn Membership>,
         closed: channel::Receiver<bool>,
     ) -> Self {
@@ -92,7 +92,7 @@ impl Etcd {
     }
 
     /// Where keys are read and written.
-    pub(crate) fn desk(&self) -> &EtcdDesk {
+    pub(crate) fn desk(&self) -> &EtcdQueue {
         &self.desk
     }
 

@@ -4,7 +4,7 @@ use placement::etcd::{EtcdCode, EtcdError};
 use tonic::codegen::http::HeaderMap;
 use tonic::{Code, Status};
 
-use crate::pd;
+use crate::host_status;
 use crate::placement_host::{DeskError, HostError, NotPlacementLeader};
 
 /// A client that rather gives up than waits for a leader says `true` here.
@@ -59,7 +59,7 @@ pub(super) fn of_host(error: &HostError) -> Status {
 /// The same for clients of PD, which look for the words `not leader` and then ask the members anew.
 pub(crate) fn status_of(error: DeskError) -> Status {
     match error {
-        DeskError::Host(error) => pd::status(&error),
+        DeskError::Host(error) => host_status::status(&error),
         error => of_desk(error),
     }
 }
@@ -67,7 +67,7 @@ pub(crate) fn status_of(error: DeskError) -> Status {
 /// The end of a watch, for clients of PD: the placement driver has left this node.
 pub(crate) fn for_clients_of_pd(end: Status) -> Status {
     match end.code() {
-        Code::Unavailable => pd::status(&NotPlacementLeader.into()),
+        Code::Unavailable => host_status::status(&NotPlacementLeader.into()),
         _ => end,
     }
 }

@@ -12,7 +12,7 @@ use proto::{errorpb, kvrpcpb, region_to_proto};
 use store::{RegionError, RegionView};
 use tonic::Status;
 
-use crate::errors::{Refusal, settle};
+use crate::errors::{Refusal, to_response};
 use crate::placement_link::{LinkError, PlacementLink};
 use crate::raw::RawService;
 use crate::splitter::split_region;
@@ -24,7 +24,7 @@ pub(super) async fn split(
     request: kvrpcpb::SplitRegionRequest,
 ) -> Result<kvrpcpb::SplitRegionResponse, Status> {
     let outcome = try_split(raw, link, request).await;
-    settle(outcome.map_err(|refusal| match refusal {
+    to_response(outcome.map_err(|refusal| match refusal {
         // Clients look for a text in the region error.
         Refusal::Text(message) => {
             Refusal::Region(Box::new(errorpb::Error { message, ..Default::default() }))

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   Sender::send ──> [ all that waits ] ── take, wait ──> Taker
-//!   Sender::leave ─┘   wakes the thread only if it asked for that
+//!   Sender::push_without_wake ─┘ wakes the thread only if it asked for that
 //! ```
 //!
 //! The threads of a store go to sleep thousands of times a second, and find more than one thing
@@ -40,7 +40,7 @@ struct Waiting<T> {
 pub enum Sleep {
     /// Wake for any message.
     Lightly,
-    /// Wake for messages from `send`, but not from `leave`.
+    /// Wake for messages from `send`, but not from `push_without_wake`.
     Deeply,
 }
 
@@ -103,7 +103,7 @@ impl<T> Sender<T> {
 
     /// Hands something over that can wait until the thread is awake, unless it sleeps lightly.
     /// Gives it back if the thread has ended.
-    pub fn leave(&self, item: T) -> Result<(), T> {
+    pub fn push_without_wake(&self, item: T) -> Result<(), T> {
         self.shared.push(item, |sleep| sleep == Sleep::Lightly)
     }
 }
@@ -196,7 +196,7 @@ mod tests {
     fn messages_are_taken_in_order_up_to_a_limit() {
         let (sender, taker) = channel();
         (0..5).for_each(|number| sender.send(number).expect("there is a taker"));
-        sender.leave(5).expect("there is a taker");
+        sender.push_without_wake(5).expect("there is a taker");
         let mut taken = Vec::new();
         assert_eq!(taker.wait(Sleep::Deeply, LONG), Woken::Filled);
         taker.take(4, &mut taken);
@@ -219,13 +219,13 @@ mod tests {
                 taken
             });
             until_asleep(&sender);
-            sender.leave(1).expect("there is a taker");
+            sender.push_without_wake(1).expect("there is a taker");
             until_asleep(&sender);
-            sender.leave(2).expect("there is a taker");
+            sender.push_without_wake(2).expect("there is a taker");
             assert!(sender.shared.lock().sleeps.is_some(), "nobody wakes for it");
             sender.send(3).expect("there is a taker");
             until_asleep(&sender);
-            sender.leave(4).expect("there is a taker");
+            sender.push_without_wake(4).expect("there is a taker");
             sender.wake();
             assert_eq!(sleeper.join().expect("it wakes three times"), [1, 0, 2, 3, 0, 4, 0]);
         });

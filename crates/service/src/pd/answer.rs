@@ -1,9 +1,10 @@
 //! How a result travels: in an answer, in an answer's header, or as a gRPC status.
 
-use placement::{PlacementError, header};
+use placement::header;
 use proto::pdpb;
 use tonic::{Response, Status};
 
+use crate::host_status::status;
 use crate::placement_host::{HostError, PlacementHost};
 
 /// The header of an answer, in the form in which messages have it.
@@ -26,18 +27,4 @@ pub(crate) fn answer<R>(
         return Ok(Response::new(refused(Some(header))));
     }
     Err(status(&error))
-}
-
-/// The status of a call that has no answer. Clients look for the words `not leader` and then ask
-/// the members anew; so they should when the leadership was lost while the call was written.
-pub fn status(error: &HostError) -> Status {
-    match error {
-        HostError::NotLeader(error) => Status::unavailable(error.to_string()),
-        HostError::Placement(error @ PlacementError::ClusterMismatch { .. }) => {
-            Status::failed_precondition(error.to_string())
-        }
-        HostError::Placement(error) => Status::unknown(error.to_string()),
-        HostError::Region(error) => Status::unavailable(format!("not leader: {error}")),
-        HostError::Engine(error) => Status::unknown(error.to_string()),
-    }
 }

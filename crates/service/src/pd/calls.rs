@@ -6,7 +6,8 @@ use placement::{Change, Placement, PlacementError};
 use tonic::{Response, Status};
 
 use super::PdService;
-use super::answer::{Header, answer, status};
+use super::answer::{Header, answer};
+use super::status;
 use crate::placement_host::HostError;
 
 impl PdService {

@@ -12,7 +12,7 @@ use tonic::codegen::BoxStream;
 use tonic::{Response, Status};
 
 use super::PdService;
-use super::answer::status;
+use super::status;
 use crate::etcd::{for_clients_of_pd, status_of};
 
 impl PdService {

@@ -14,7 +14,7 @@ use proto::pdpb;
 use tokio::sync::{mpsc, watch};
 use tonic::{Request, Status, Streaming};
 
-use super::answer::status;
+use super::status;
 use crate::network;
 use crate::placement_host::{HostError, NotPlacementLeader, PlacementHost};
 

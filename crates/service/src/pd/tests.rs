@@ -6,7 +6,7 @@ use futures_util::FutureExt;
 use proto::metapb;
 
 use super::*;
-use crate::placement_host::EtcdDesk;
+use crate::placement_host::EtcdQueue;
 use crate::testing::{CLUSTER, NoMembers, STORE, leading, proposed};
 
 #[tokio::test]
@@ -32,7 +32,7 @@ async fn where_a_region_is_led_is_told_once_its_leader_has_reported() {
     founded.await.expect("it is written");
 
     let (_closing, closed) = watch::channel(false);
-    let (desk, _clerk) = EtcdDesk::open(host.clone());
+    let (desk, _clerk) = EtcdQueue::open(host.clone());
     let etcd = Etcd::new(desk, Arc::new(NoMembers), closed.clone());
     let service = service(host.clone(), etcd, closed);
     let request = pdpb::GetRegionRequest { header: header.clone(), ..Default::default() };

@@ -17,7 +17,7 @@ use placement::{BATCH_MAX, header};
 use proto::pdpb;
 use tonic::Status;
 
-use super::answer::status;
+use super::status;
 use super::streams::Inbound;
 use crate::placement_host::PlacementHost;
 

@@ -50,14 +50,14 @@ struct Waiting {
 
 /// The desk. Cheap to clone.
 #[derive(Clone)]
-pub struct EtcdDesk {
+pub struct EtcdQueue {
     host: PlacementHost,
     waiting: mpsc::Sender<Waiting>,
     changed: watch::Receiver<()>,
 }
 
 /// The only writer of etcd's keys.
-struct EtcdClerk {
+struct EtcdWriter {
     host: PlacementHost,
     waiting: mpsc::Receiver<Waiting>,
     changed: watch::Sender<()>,
@@ -65,13 +65,13 @@ struct EtcdClerk {
     chores_at: Option<Instant>,
 }
 
-impl EtcdDesk {
+impl EtcdQueue {
     /// Opens the desk, with the task of its clerk.
     pub fn open(host: PlacementHost) -> (Self, Task) {
         let (sender, waiting) = mpsc::channel(WAITING_MAX);
         let changed = host.0.keys_changed.clone();
         let desk = Self { host: host.clone(), waiting: sender, changed: changed.subscribe() };
-        (desk, Box::pin(EtcdClerk { host, waiting, changed, chores_at: None }.run()))
+        (desk, Box::pin(EtcdWriter { host, waiting, changed, chores_at: None }.run()))
     }
 
     /// The placement driver, should it run here.
@@ -136,8 +136,8 @@ impl PlacementHost {
     }
 }
 
-impl EtcdClerk {
-    /// Works until the last [`EtcdDesk`] is gone.
+impl EtcdWriter {
+    /// Works until the last [`EtcdQueue`] is gone.
     async fn run(mut self) {
         let mut leads = self.host.leads();
         // It may run here already.

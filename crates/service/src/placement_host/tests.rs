@@ -78,7 +78,7 @@ async fn a_change_planned_in_one_term_is_not_written_in_another() {
 #[tokio::test]
 async fn a_lease_has_its_whole_time_once_it_is_written() {
     let (host, next) = leading(5);
-    let (desk, clerk) = EtcdDesk::open(host.clone());
+    let (desk, clerk) = EtcdQueue::open(host.clone());
     host.runtime().spawn(clerk);
     let grant = EtcdWrite::Grant(LeaseGrantRequest { ttl: 60, id: 1 });
     let mut granted = pin!(desk.write(grant));

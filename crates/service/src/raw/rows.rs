@@ -7,7 +7,7 @@ use proto::kvrpcpb;
 use tonic::Status;
 
 use super::RawService;
-use crate::errors::{Refusal, settle};
+use crate::errors::{Refusal, to_response};
 
 /// Bytes of an answer at most, and one row.
 const BYTES_MAX: u32 = 8 << 20;
@@ -19,7 +19,7 @@ impl RawService {
         request: kvrpcpb::RawCoprocessorRequest,
     ) -> Result<kvrpcpb::RawCoprocessorResponse, Status> {
         self.store.metrics().raw_reads(1);
-        settle(self.try_plugin(request).await)
+        to_response(self.try_plugin(request).await)
     }
 
     async fn try_plugin(
@@ -37,9 +37,8 @@ impl RawService {
         let range = range.clone();
         let bytes_max = u32::from_le_bytes(bytes).min(BYTES_MAX) as usize;
         let target = self.target(request.context.as_ref())?;
-        let rows = move |view: &txn::raw::View<'_>| {
-            view.rows((&range.start_key, &range.end_key), bytes_max)
-        };
+        let rows =
+            move |view: &txn::raw::View<'_>| view.rows(&range.start_key, &range.end_key, bytes_max);
         let (rows, has_more) = self.read(&target, rows).await?;
         let data = Bytes::from([&[u8::from(has_more)], &rows[..]].concat());
         Ok(kvrpcpb::RawCoprocessorResponse { data, ..Default::default() })

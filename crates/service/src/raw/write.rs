@@ -14,7 +14,7 @@ use txn::Mutation;
 use txn::raw::{CompareAndSwap, Writer};
 
 use super::{RawService, Target, replies, to_the_end};
-use crate::errors::{Refusal, settle};
+use crate::errors::{Refusal, to_response};
 
 /// Writes of a stream's message are joined up to so many bytes, so that a proposal stays far below
 /// the largest entry.
@@ -134,7 +134,7 @@ impl RawService {
         self.store.metrics().raw_writes(1);
         let service = self.clone();
         let swap = async move { service.try_compare_and_swap(request).await };
-        settle(to_the_end(&self.store, swap).await)
+        to_response(to_the_end(&self.store, swap).await)
     }
 
     async fn try_compare_and_swap(
@@ -185,7 +185,7 @@ impl RawService {
             }
             Ok(write) => self.write_now(&write).await,
         };
-        settle(written.map(|()| T::default()))
+        to_response(written.map(|()| T::default()))
     }
 
     /// To be called before a wait for latches: on a leader that lost its group, a write holds its
@@ -233,8 +233,8 @@ fn encode(
     }
     let mut writes = Writes::with_capacity(encoded_size(mutations));
     mutations.iter().for_each(|mutation| add(&mut writes, mutation));
-    if target.insists {
-        writes.insist();
+    if target.allowed_on_full_disk {
+        writes.allow_on_full_disk();
     }
     Ok(Some(writes))
 }
@@ -287,7 +287,7 @@ impl WriteKind {
 }
 
 fn written<T: ReplyFields + Default>(outcome: Result<(), Refusal>) -> Result<T, Status> {
-    settle(outcome.map(|()| T::default()))
+    to_response(outcome.map(|()| T::default()))
 }
 
 /// Writes of one message of a stream to one region, joined into one proposal.
@@ -306,8 +306,8 @@ impl WriteGroup {
         let header = target.header;
         let mut writes = Writes::new();
         let view = service.store.views().route(&header)?;
-        if target.insists {
-            writes.insist();
+        if target.allowed_on_full_disk {
+            writes.allow_on_full_disk();
         }
         Ok(Self { header, view, writes, waiting: Vec::new() })
     }
@@ -317,7 +317,7 @@ impl WriteGroup {
     pub(crate) fn takes(&self, write: &Write) -> bool {
         let size = self.writes.byte_size() + encoded_size(&write.mutations);
         self.header == write.target.header
-            && self.writes.insists() == write.target.insists
+            && self.writes.allowed_on_full_disk() == write.target.allowed_on_full_disk
             && (self.writes.is_empty() || size <= GROUP_BYTES_MAX)
     }
 

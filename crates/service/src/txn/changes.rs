@@ -10,7 +10,7 @@ use txn::TxnError;
 use txn::mvcc::Change;
 
 use super::TxnService;
-use crate::errors::{Refusal, settle};
+use crate::errors::{Refusal, to_response};
 
 /// Bytes of an answer at most, and one row.
 const BYTES_MAX: usize = 8 << 20;
@@ -45,7 +45,7 @@ impl TxnService {
         let data = match self.try_changes(request).await {
             Ok(data) => data,
             Err(Refusal::Key(error)) => [&[2], &error.encode_to_vec()[..]].concat(),
-            Err(other) => return settle(Err(other)),
+            Err(other) => return to_response(Err(other)),
         };
         Ok(kvrpcpb::RawCoprocessorResponse { data: data.into(), ..Default::default() })
     }

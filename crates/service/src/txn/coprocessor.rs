@@ -395,7 +395,7 @@ fn answered(
         start: joined(prefix, &range.start),
         end: joined(prefix, &range.end),
     });
-    let details = details::of_read(target.began, times, seen);
+    let details = details::of_read(target.began, times.0, times.1, seen);
     wire::Response {
         data: answer.data.into(),
         range,
@@ -409,7 +409,12 @@ fn still_right(version: u64, target: &Target, times: (Instant, Instant)) -> wire
     wire::Response {
         is_cache_hit: true,
         cache_last_version: version,
-        exec_details_v2: Some(details::of_read(target.began, times, ScanDetailV2::default())),
+        exec_details_v2: Some(details::of_read(
+            target.began,
+            times.0,
+            times.1,
+            ScanDetailV2::default(),
+        )),
         ..wire::Response::default()
     }
 }

@@ -47,7 +47,7 @@ impl Spent {
 }
 
 /// Of a command that came at `began` and is answered now.
-pub(super) fn of_command((began, now): (Instant, Instant), spent: &Spent) -> ExecDetailsV2 {
+pub(super) fn of_command(began: Instant, now: Instant, spent: &Spent) -> ExecDetailsV2 {
     let total_rpc_wall_time_ns = nanos(now.since(began));
     let waited = spent.latches + spent.locks;
     let worked = spent.running;
@@ -87,10 +87,10 @@ pub(super) fn of_command((began, now): (Instant, Instant), spent: &Spent) -> Exe
 }
 
 /// The response to a command of several steps that has nothing else to say.
-pub(super) fn done<R: ReplyFields + Default>(times: (Instant, Instant), spent: &Spent) -> R {
+pub(super) fn done<R: ReplyFields + Default>(began: Instant, now: Instant, spent: &Spent) -> R {
     let mut response = R::default();
     if let Some(details) = response.exec_details() {
-        *details = Some(of_command(times, spent));
+        *details = Some(of_command(began, now, spent));
     }
     response
 }
@@ -98,7 +98,8 @@ pub(super) fn done<R: ReplyFields + Default>(times: (Instant, Instant), spent: &
 /// Of a request that came at `began` and read from `started` to `ended`.
 pub(super) fn of_read(
     began: Instant,
-    (started, ended): (Instant, Instant),
+    started: Instant,
+    ended: Instant,
     read: ScanDetailV2,
 ) -> ExecDetailsV2 {
     let waited = started.since(began);

@@ -20,7 +20,7 @@ use txn::mvcc::{Key, ReadOptions, Reader};
 
 use super::reads::Wanted;
 use super::{Target, TxnService, context_of, details};
-use crate::errors::{self, Refusal, settle, txn_refusal};
+use crate::errors::{self, Refusal, to_response, txn_refusal};
 use crate::raw::read_on_pool;
 use crate::store_handle::ReadGuard;
 
@@ -70,7 +70,7 @@ impl Point {
         }
         let started = std::mem::replace(now, guard.store().runtime().now());
         if self.wants_details || now.since(self.target.began) >= details::WORTH_TELLING {
-            let details = details::of_read(self.target.began, (started, *now), seen);
+            let details = details::of_read(self.target.began, started, *now, seen);
             response.exec_details_v2 = Some(details);
         }
         Ok(response)
@@ -116,7 +116,7 @@ impl Source {
                 Err(TxnError::Engine(error)) if error.kind == EngineErrorKind::Uncached => {
                     missed.push((id, point));
                 }
-                found => answer(id, self.settle(&point, found)),
+                found => answer(id, self.point_response(&point, found)),
             }
         }
         missed
@@ -127,19 +127,19 @@ impl Source {
         let mut reader = self.reader(&*self.snapshot, points);
         let mut now = self.now();
         let mut get = |point: &Point| point.get(&mut reader, &self.guard, &mut now);
-        points.iter().map(|(_, point)| self.settle(point, get(point))).collect()
+        points.iter().map(|(_, point)| self.point_response(point, get(point))).collect()
     }
 
     /// A value counts only if the safe point is still below the read's timestamp: else versions
     /// that the read needed may be gone.
-    fn settle(
+    fn point_response(
         &self,
         point: &Point,
         found: Result<kvrpcpb::GetResponse, TxnError>,
     ) -> Result<kvrpcpb::GetResponse, Status> {
         let found = found.map_err(|error| txn_refusal(error, self.guard.region()));
         let in_time = self.guard.store().gc().check(&point.key, point.read.ts);
-        settle(found.and_then(|found| in_time.map(|()| found)))
+        to_response(found.and_then(|found| in_time.map(|()| found)))
     }
 }
 
@@ -251,7 +251,7 @@ impl TxnService {
 
     fn is_plain(&self, point: &Point) -> bool {
         point.target.from == ReadFrom::Leader
-            && !self.store().views().is_newborn(point.target.header.region_id)
+            && !self.store().views().is_awaiting_leader(point.target.header.region_id)
     }
 
     /// Gets of one region, on one snapshot. Those from the future ask by themselves: placement is

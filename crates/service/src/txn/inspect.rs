@@ -8,7 +8,7 @@ use txn::mvcc::{ReadOptions, Reader};
 use txn::wire;
 
 use super::{TxnService, context_of, details, replies};
-use crate::errors::{Refusal, settle};
+use crate::errors::{Refusal, to_response};
 
 impl TxnService {
     /// `KvScanLock`.
@@ -16,7 +16,7 @@ impl TxnService {
         &self,
         request: kvrpcpb::ScanLockRequest,
     ) -> Result<kvrpcpb::ScanLockResponse, Status> {
-        settle(self.try_scan_lock(request).await)
+        to_response(self.try_scan_lock(request).await)
     }
 
     async fn try_scan_lock(
@@ -32,13 +32,13 @@ impl TxnService {
         self.begin_range_read(&ReadOptions::at(max_version), &start, &end).await?;
         let limit = request.limit as usize;
         let scan =
-            move |reader: &mut Reader<'_>| scan_lock(reader, (&start, &end), max_version, limit);
+            move |reader: &mut Reader<'_>| scan_lock(reader, &start, &end, max_version, limit);
         let started = self.now();
         let locks = replies::lock_infos(&self.find(&target, scan).await?);
         let found = locks.len() as u64;
         let seen =
             ScanDetailV2 { processed_versions: found, total_versions: found, ..Default::default() };
-        let details = details::of_read(target.began, (started, self.now()), seen);
+        let details = details::of_read(target.began, started, self.now(), seen);
         let exec_details_v2 = Some(details);
         Ok(kvrpcpb::ScanLockResponse { locks, exec_details_v2, ..Default::default() })
     }
@@ -48,7 +48,7 @@ impl TxnService {
         &self,
         request: kvrpcpb::MvccGetByKeyRequest,
     ) -> Result<kvrpcpb::MvccGetByKeyResponse, Status> {
-        settle(self.try_mvcc_get_by_key(request).await)
+        to_response(self.try_mvcc_get_by_key(request).await)
     }
 
     async fn try_mvcc_get_by_key(
@@ -69,7 +69,7 @@ impl TxnService {
         &self,
         request: kvrpcpb::MvccGetByStartTsRequest,
     ) -> Result<kvrpcpb::MvccGetByStartTsResponse, Status> {
-        settle(self.try_mvcc_get_by_start_ts(request).await)
+        to_response(self.try_mvcc_get_by_start_ts(request).await)
     }
 
     async fn try_mvcc_get_by_start_ts(

@@ -7,7 +7,7 @@ use base::{RegionId, Term};
 use store::{LeaderEvent, Proposal, ReplyTo, RequestHeader, ShardInput, Writes};
 use tokio::sync::mpsc;
 use txn::concurrency::SyncTicket;
-use txn::scheduler::{Ticket, Under};
+use txn::scheduler::{Leadership, Ticket};
 
 use super::run_command::under;
 use super::{Job, TxnService};
@@ -29,7 +29,7 @@ impl TxnService {
             match event {
                 LeaderEvent::Leads { region, term, inherits } => {
                     let version = region.epoch.version;
-                    self.leads(Under { region: region.id, term, version }, inherits);
+                    self.leads(Leadership { region: region.id, term, version }, inherits);
                 }
                 LeaderEvent::HandOver { region_id, term, ticket } => {
                     self.hand_over(region_id, term, ticket);
@@ -39,7 +39,7 @@ impl TxnService {
         }
     }
 
-    fn leads(&self, under: Under, inherits: bool) {
+    fn leads(&self, under: Leadership, inherits: bool) {
         let held = self.store().views().held_records();
         let ticket = self.state().scheduler.leads(under, inherits, held);
         if let Some(ticket) = ticket {
@@ -48,7 +48,7 @@ impl TxnService {
         }
     }
 
-    async fn sync(&self, leads: Under, ticket: SyncTicket) {
+    async fn sync(&self, leads: Leadership, ticket: SyncTicket) {
         loop {
             let min_ts = async {
                 let asked = self.shared.link.min_ts(SYNC_BUDGET).await;
@@ -68,7 +68,7 @@ impl TxnService {
     }
 
     /// A command needs a synced `max_ts`: it gives its latches back, waits, and begins anew.
-    pub(super) fn wait_for_sync(&self, job: Job, ticket: Ticket, under: Under) {
+    pub(super) fn wait_for_sync(&self, job: Job, ticket: Ticket, under: Leadership) {
         if job.waited_for_sync {
             let error = errors::max_ts_not_synced(under.region);
             return self.refuse(job, ticket, Refusal::Region(Box::new(error)));
@@ -105,16 +105,16 @@ impl TxnService {
         let locks = state.scheduler.hand_over(region_id, term, ticket);
         let (Some(locks), Some(view)) = (locks, view) else {
             drop(state);
-            return self.handed_over((region_id, term, ticket), false);
+            return self.handed_over(region_id, term, ticket, false);
         };
         let mut writes = Writes::new();
         locks.iter().for_each(|lock| add(&mut writes, lock));
         // Allowed on a full disk, so that a full store can give leadership away.
-        writes.insist();
+        writes.allow_on_full_disk();
         let header = RequestHeader::new(region_id, view.peer, view.region.epoch);
         let service = self.clone();
         let reply = ReplyTo::new(move |result| {
-            service.handed_over((region_id, term, ticket), result.is_ok());
+            service.handed_over(region_id, term, ticket, result.is_ok());
         });
         let proposal = Proposal { header, writes, only_in_term: Some(term), reply };
         // A returned proposal replies when dropped, and the reply locks the scheduler.
@@ -123,7 +123,7 @@ impl TxnService {
         drop(stopped);
     }
 
-    fn handed_over(&self, (region_id, term, ticket): (RegionId, Term, u64), applied: bool) {
+    fn handed_over(&self, region_id: RegionId, term: Term, ticket: u64, applied: bool) {
         self.state().scheduler.handed_over(region_id, term, ticket, applied);
         // A store that has stopped needs to know nothing more.
         let _ = self.store().tell(ShardInput::HandedOver { region_id, term, ticket });

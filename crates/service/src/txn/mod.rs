@@ -55,7 +55,7 @@ use txn::wire::replies::{self, Shape};
 use txn::wire::requests::Requests;
 
 use self::coprocessor::Turns;
-use crate::errors::{self, Refusal, settle};
+use crate::errors::{self, Refusal, to_response};
 use crate::placement_link::PlacementLink;
 use crate::raw::Target;
 use crate::runtime::{Runtime, Task};
@@ -152,8 +152,8 @@ impl Job {
     }
 
     /// Whether a full disk takes what it writes.
-    fn insists(&self) -> bool {
-        self.target.insists || self.command.ends_work()
+    fn allowed_on_full_disk(&self) -> bool {
+        self.target.allowed_on_full_disk || self.command.ends_work()
     }
 }
 
@@ -307,10 +307,10 @@ impl TxnService {
         let done = move |outcome: Result<Reply, Refusal>, spent: &Spent, now: Instant| {
             // Clients read details in answers alone, not beside a region error.
             let tells = !matches!(outcome, Err(Refusal::Region(_)));
-            let settled = settle(outcome.map(|reply| response(reply, shape)));
-            done(settled.map(|mut response: R| {
+            let answer = to_response(outcome.map(|reply| response(reply, shape)));
+            done(answer.map(|mut response: R| {
                 if tells && let Some(details) = response.exec_details() {
-                    *details = Some(details::of_command((began, now), spent));
+                    *details = Some(details::of_command(began, now, spent));
                 }
                 response
             }));

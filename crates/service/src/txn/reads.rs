@@ -29,7 +29,7 @@ use txn::mvcc::{Isolation, Key, Lock, ReadOptions, Reader};
 
 use super::{Target, TxnService, context_of};
 use super::{details, replies};
-use crate::errors::{self, Refusal, settle, txn_refusal};
+use crate::errors::{self, Refusal, to_response, txn_refusal};
 use crate::raw::{INLINE_MAX, INLINE_ROWS_MAX, read_on_pool};
 use crate::store_handle::{ReadGuard, StoreHandle};
 use txn::wire::requests::region_range;
@@ -83,7 +83,7 @@ impl TxnService {
         request: kvrpcpb::BatchGetRequest,
     ) -> Result<kvrpcpb::BatchGetResponse, Status> {
         self.store().metrics().txn_reads(1);
-        settle(self.try_batch_get(request).await)
+        to_response(self.try_batch_get(request).await)
     }
 
     async fn try_batch_get(
@@ -110,7 +110,7 @@ impl TxnService {
         self.check_safe_point(&kept, &Wanted::Keys(first.as_slice()))?;
         let pairs = replies::pairs(rows, request.need_commit_ts);
         let seen = seen(&pairs, total_versions);
-        let details = details::of_read(target.began, (started, self.now()), seen);
+        let details = details::of_read(target.began, started, self.now(), seen);
         let exec_details_v2 = Some(details);
         Ok(kvrpcpb::BatchGetResponse { pairs, exec_details_v2, ..Default::default() })
     }
@@ -121,7 +121,7 @@ impl TxnService {
         request: kvrpcpb::ScanRequest,
     ) -> Result<kvrpcpb::ScanResponse, Status> {
         self.store().metrics().txn_reads(1);
-        settle(self.try_scan(request).await)
+        to_response(self.try_scan(request).await)
     }
 
     async fn try_scan(
@@ -150,7 +150,7 @@ impl TxnService {
         request: kvrpcpb::BufferBatchGetRequest,
     ) -> Result<kvrpcpb::BufferBatchGetResponse, Status> {
         self.store().metrics().txn_reads(1);
-        settle(self.try_buffer_batch_get(request).await)
+        to_response(self.try_buffer_batch_get(request).await)
     }
 
     async fn try_buffer_batch_get(
@@ -169,7 +169,7 @@ impl TxnService {
         let pair = |(key, value)| kvrpcpb::KvPair { key, value, ..Default::default() };
         let pairs: Vec<_> = found.into_iter().map(pair).collect();
         let seen = seen(&pairs, pairs.len() as u64);
-        let details = details::of_read(target.began, (started, self.now()), seen);
+        let details = details::of_read(target.began, started, self.now(), seen);
         let exec_details_v2 = Some(details);
         Ok(kvrpcpb::BufferBatchGetResponse { pairs, exec_details_v2, ..Default::default() })
     }
@@ -315,7 +315,7 @@ impl TxnService {
     ) -> Result<T, Refusal> {
         let snapshot = guard.snapshot();
         guard.check()?;
-        self.read_from(target, (snapshot, guard.region().clone()), memory, read).await
+        self.read_from(target, snapshot, guard.region().clone(), memory, read).await
     }
 
     /// Reads a little: on the caller's thread if memory alone can tell, else where it may wait.
@@ -333,13 +333,14 @@ impl TxnService {
             Err(TxnError::Engine(error)) if error.kind == EngineErrorKind::Uncached => {}
             found => return found.map_err(|error| txn_refusal(error, &region)),
         }
-        self.read_from(target, (snapshot, region), BTreeMap::new(), read).await
+        self.read_from(target, snapshot, region, BTreeMap::new(), read).await
     }
 
     async fn read_from<T: Send + 'static>(
         &self,
         target: &Target,
-        (snapshot, region): (Arc<dyn Snapshot>, Arc<Region>),
+        snapshot: Arc<dyn Snapshot>,
+        region: Arc<Region>,
         memory: BTreeMap<Key, Lock>,
         read: impl FnOnce(&mut Reader<'_>) -> Result<T, TxnError> + Send + 'static,
     ) -> Result<T, Refusal> {

@@ -26,7 +26,8 @@ use store::{
 use txn::latches::CommandId;
 use txn::mvcc::{Key, Known, Lock, Reader};
 use txn::scheduler::{
-    Command, Effect, Flight, Next, Ran, Reply, Started, SubmitRefused, Submitted, Ticket, Under,
+    Command, Effect, Flight, Leadership, Next, Ran, Reply, Started, SubmitRefused, Submitted,
+    Ticket,
 };
 use txn::{Mutation, TxnError};
 
@@ -99,8 +100,8 @@ impl State {
     }
 }
 
-pub(super) fn under(view: &RegionView) -> Under {
-    Under { region: view.region.id, term: view.term, version: view.region.epoch.version }
+pub(super) fn under(view: &RegionView) -> Leadership {
+    Leadership { region: view.region.id, term: view.term, version: view.region.epoch.version }
 }
 
 impl TxnService {
@@ -126,7 +127,7 @@ impl TxnService {
     fn take_all(&self, jobs: Vec<Job>) {
         let Some(first) = jobs.first() else { return };
         let region = first.target.header.region_id;
-        if !self.store().views().is_newborn(region) {
+        if !self.store().views().is_awaiting_leader(region) {
             return self.take_led(jobs);
         }
         let service = self.clone();
@@ -198,7 +199,7 @@ impl TxnService {
     /// versions it needs. On a full disk only commands that end a transaction are admitted.
     fn cannot_begin(&self, job: &Job) -> Option<Refusal> {
         let views = self.store().views();
-        if views.is_disk_full() && !job.insists() {
+        if views.is_disk_full() && !job.allowed_on_full_disk() {
             return Some(RegionError::DiskFull(views.store_id()).into());
         }
         let (start_ts, key) = job.command.locks_since()?;
@@ -329,7 +330,7 @@ impl TxnService {
         let under = under(guard.view());
         let Some((first, ..)) = ran.first() else { return };
         let header = first.target.header;
-        let insist = ran.iter().all(|(job, ..)| job.insists());
+        let allowed_on_full_disk = ran.iter().all(|(job, ..)| job.allowed_on_full_disk());
         let mut answers = Vec::new();
         let mut waits = false;
         let mut writes = Vec::with_capacity(ran.len());
@@ -362,8 +363,8 @@ impl TxnService {
         self.store().metrics().stage(Stage::Writes, proposed.len());
         answers.into_iter().for_each(|(job, reply)| job.end(Ok(reply), now));
         let proposal = |mut writes: Writes, reply| {
-            if insist {
-                writes.insist();
+            if allowed_on_full_disk {
+                writes.allow_on_full_disk();
             }
             let only_in_term = Some(under.term);
             ShardInput::Propose(Proposal { header, writes, only_in_term, reply })
@@ -398,7 +399,7 @@ impl TxnService {
             let together = proposed.by_ref().take(count).collect();
             let write = self.store().metrics().propose(of.0, of.1);
             let reply = ReplyTo::new(move |result| {
-                service.proposed((of.0, write), together, &result);
+                service.proposed(of.0, write, together, &result);
             });
             self.store().request(proposal(writes, reply));
             rest = later;
@@ -408,7 +409,8 @@ impl TxnService {
     /// The fate of a proposal is known. Called from the thread that applies, among others.
     fn proposed(
         &self,
-        (region, write): (RegionId, Write),
+        region: RegionId,
+        write: Write,
         together: Vec<Proposed>,
         result: &WriteResult,
     ) {

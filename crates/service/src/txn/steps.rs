@@ -15,7 +15,7 @@ use txn::scheduler::{Command, Reply, Step};
 
 use super::details::{self, Spent};
 use super::{Target, TxnService, context_of};
-use crate::errors::{Refusal, settle};
+use crate::errors::{Refusal, to_response};
 use crate::raw::on_pool;
 
 /// Locks of one step of a rollback without keys.
@@ -35,7 +35,7 @@ impl TxnService {
         let began = self.now();
         let mut spent = Spent::default();
         let resolved = self.try_resolve_lock(request, &mut spent).await;
-        settle(resolved.map(|()| details::done((began, self.now()), &spent)))
+        to_response(resolved.map(|()| details::done(began, self.now(), &spent)))
     }
 
     async fn try_resolve_lock(
@@ -78,7 +78,7 @@ impl TxnService {
         let began = self.now();
         let mut spent = Spent::default();
         let unlocked = self.try_pessimistic_rollback(request, &mut spent).await;
-        settle(unlocked.map(|()| details::done((began, self.now()), &spent)))
+        to_response(unlocked.map(|()| details::done(began, self.now(), &spent)))
     }
 
     async fn try_pessimistic_rollback(
@@ -113,7 +113,7 @@ impl TxnService {
         &self,
         request: kvrpcpb::PrepareFlashbackToVersionRequest,
     ) -> Result<kvrpcpb::PrepareFlashbackToVersionResponse, Status> {
-        settle(self.try_prepare_flashback(request).await.map(|()| Default::default()))
+        to_response(self.try_prepare_flashback(request).await.map(|()| Default::default()))
     }
 
     async fn try_prepare_flashback(
@@ -147,7 +147,7 @@ impl TxnService {
         &self,
         request: kvrpcpb::FlashbackToVersionRequest,
     ) -> Result<kvrpcpb::FlashbackToVersionResponse, Status> {
-        settle(self.try_flashback(request).await.map(|()| Default::default()))
+        to_response(self.try_flashback(request).await.map(|()| Default::default()))
     }
 
     async fn try_flashback(
@@ -240,7 +240,7 @@ impl TxnService {
         let context = context_of(&mut request.context);
         let start = request.start_key;
         let end = request.end_key;
-        settle(match self.target(&context) {
+        to_response(match self.target(&context) {
             Ok(_) => self.destroy(start, end).await.map(|()| Default::default()),
             Err(refusal) => Err(refusal),
         })

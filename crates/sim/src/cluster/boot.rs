@@ -157,8 +157,8 @@ impl World {
         self.nodes[slot].store_id = Some(store_id);
         let calls = self.start_calls(slot, &machine, &folder, gc);
         let mut core = Core::new(&machine, log, folder, config, calls);
-        self.checks.recovered((slot, store_id), &machine, &recovered);
-        core.inbox.extend(recovered.births.iter().cloned().map(ShardInput::Create));
+        self.checks.recovered(slot, store_id, &machine, &recovered);
+        core.inbox.extend(recovered.starts.iter().cloned().map(ShardInput::Create));
         self.nodes[slot].process.as_mut().expect("it starts").core = Some(core);
         self.stores.insert(store_id, slot);
         self.wake(slot, Actor::Shard);

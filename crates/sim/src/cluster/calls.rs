@@ -20,7 +20,7 @@ use service::gc::{self, Gc};
 use service::mailbox::Mailbox;
 use service::network::PlacementCall;
 use service::pd::{self, PdService};
-use service::placement_host::{EtcdDesk, PlacementHost};
+use service::placement_host::{EtcdQueue, PlacementHost};
 use service::placement_link::PlacementLink;
 use service::reporter::Reporter;
 use service::runtime::{OnFatal, SimulatedMachine, Task};
@@ -186,15 +186,13 @@ impl Calls {
         }
         let service =
             KvService::new(store.clone(), link.clone(), txn.clone(), Arc::new(Nobody), closed);
-        let service = Arc::new(service);
-        let waiting = Vec::new();
         let calls = Self {
-            service,
+            service: Arc::new(service),
             txn,
             store,
             link,
             next: Box::new(next),
-            waiting,
+            waiting: Vec::new(),
             leading,
             pd,
             reports,
@@ -408,7 +406,7 @@ impl World {
             }
             _ => Duration::ZERO,
         };
-        self.call_late(Caller::NodeTask(slot), to, *request, purpose, (late, patience));
+        self.call_late(Caller::NodeTask(slot), to, *request, purpose, late, patience);
     }
 
     /// A message of a stream is on its way to another store.
@@ -432,7 +430,8 @@ impl World {
     pub(crate) fn check_claims(
         &mut self,
         slot: Slot,
-        (id, caller): (CallId, Caller),
+        id: CallId,
+        caller: Caller,
         claims: &kvrpcpb::CheckLeaderRequest,
     ) {
         let Some(core) = self.nodes[slot].core() else { return };
@@ -444,7 +443,8 @@ impl World {
     pub(crate) fn detect(
         &mut self,
         slot: Slot,
-        (id, caller): (CallId, Caller),
+        id: CallId,
+        caller: Caller,
         waits: DeadlockRequest,
     ) {
         let Some(core) = self.nodes[slot].core() else { return };
@@ -478,7 +478,7 @@ impl World {
         let term = proposal.only_in_term.unwrap_or_default();
         for write in proposal.writes.iter() {
             if let Write::Put { cf, key, value } = write {
-                self.checks.promises.computed_put((cf, key, value), term);
+                self.checks.promises.computed_put(cf, key, value, term);
             }
         }
         match self.plan.txn {
@@ -535,7 +535,7 @@ fn start_reports(
 
 /// Creates the placement driver's service for clients, and the task that writes etcd's keys.
 fn start_pd(host: &PlacementHost, closed: &watch::Receiver<bool>) -> (Arc<PdService>, Task) {
-    let (desk, clerk) = EtcdDesk::open(host.clone());
+    let (desk, clerk) = EtcdQueue::open(host.clone());
     let etcd = Etcd::new(desk, Arc::new(NoMembers), closed.clone());
     (Arc::new(pd::service(host.clone(), etcd, closed.clone())), clerk)
 }

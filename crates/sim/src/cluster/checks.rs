@@ -330,9 +330,9 @@ impl Checks {
 
     /// A store starts: what the merges of its regions count on is in its log.
     pub(crate) fn ends_are_there(&self, store: StoreId, recovered: &Recovered, log: &LogReader) {
-        for birth in recovered.births.iter().filter(|b| takes_part(b.local)) {
-            let id = birth.region.id;
-            let (Some(end), Some(peer)) = (self.model.end(id), birth.region.peer_on(store)) else {
+        for start in recovered.starts.iter().filter(|b| takes_part(b.local)) {
+            let id = start.region.id;
+            let (Some(end), Some(peer)) = (self.model.end(id), start.region.peer_on(store)) else {
                 continue;
             };
             if end.peers.iter().any(|member| member.id == peer.id) {
@@ -350,13 +350,14 @@ impl Checks {
     /// A store starts.
     pub(crate) fn recovered(
         &mut self,
-        (slot, store): (Slot, StoreId),
+        slot: Slot,
+        store: StoreId,
         machine: &Machine,
         recovered: &Recovered,
     ) {
-        for birth in recovered.births.iter().filter(|b| takes_part(b.local)) {
-            self.applied.insert((store, birth.region.id), birth.apply.applied);
-            self.compare(slot, machine, birth.region.id);
+        for start in recovered.starts.iter().filter(|b| takes_part(b.local)) {
+            self.applied.insert((store, start.region.id), start.apply.applied);
+            self.compare(slot, machine, start.region.id);
         }
     }
 

@@ -230,7 +230,7 @@ impl World {
         }
         out.done.into_iter().for_each(|done| done());
         let core = self.core_of(slot);
-        core.inbox.extend(out.births.into_iter().map(ShardInput::Create));
+        core.inbox.extend(out.starts.into_iter().map(ShardInput::Create));
         if !out.persisted.is_empty() {
             core.inbox.push(ShardInput::Persisted(out.persisted));
         }
@@ -256,7 +256,7 @@ impl World {
             }
             reply.answer(result);
         }
-        if out.applied.iter().any(|applied| !applied.births.is_empty()) {
+        if out.applied.iter().any(|applied| !applied.children.is_empty()) {
             self.tempted(slot, HALVES);
         }
         if !out.applied.is_empty() {

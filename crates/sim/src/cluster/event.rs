@@ -11,7 +11,7 @@ use store::{RaftMessage, SnapshotCredit, StoreAlive};
 use tokio::sync::mpsc;
 
 use super::calls::Work;
-use super::looks::Leave;
+use super::read_checks::FirstLook;
 use super::txn::{LeafId, TaskId};
 
 /// A place where a node runs: an address. The stores that live there come and go.
@@ -83,7 +83,7 @@ pub(crate) enum Event {
     /// A thread of a node does what may wait for the disk.
     Work(Slot, u64, Work),
     /// A reader that stood still looks again whether it may read.
-    LookAgain(Slot, u64, Box<Leave>),
+    LookAgain(Slot, u64, Box<FirstLook>),
     Client(usize),
     Start(Slot, u64),
     Fault,

@@ -25,7 +25,7 @@
 //! | clients and workloads | `client`, `raw_calls`, `workload`; for transactions `txn` |
 //! | admin traffic | `admin`, `bursts` |
 //! | faults and their bounds | `faults`, `network`, `clock` |
-//! | promises of each step | `checks`, `promises`, `looks` |
+//! | promises of each step | `checks`, `promises`, `read_checks` |
 //! | of clients, and of the end | `history`, `linear`, `heal` |
 
 mod admin;
@@ -42,7 +42,6 @@ mod faults;
 mod heal;
 mod history;
 mod linear;
-mod looks;
 mod minimise;
 mod model;
 #[cfg(feature = "mutations")]
@@ -55,6 +54,7 @@ mod process;
 mod promises;
 mod queue;
 mod raw_calls;
+mod read_checks;
 pub mod scenarios;
 mod totals;
 mod trace;

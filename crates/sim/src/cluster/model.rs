@@ -60,7 +60,7 @@ struct Merge {
 /// The effect of an entry on other regions.
 enum Effect {
     Nothing,
-    Births(Vec<ModelRegion>),
+    Children(Vec<ModelRegion>),
     TookOver(RegionId),
 }
 
@@ -143,10 +143,10 @@ impl Model {
         }
         self.regions.insert(id, effect.is_some().then_some(region));
         match effect {
-            Some(Effect::Births(births)) => {
-                for birth in births {
-                    self.states.insert((birth.region.id, birth.applied), birth.state());
-                    self.regions.insert(birth.region.id, Some(birth));
+            Some(Effect::Children(children)) => {
+                for child in children {
+                    self.states.insert((child.region.id, child.applied), child.state());
+                    self.regions.insert(child.region.id, Some(child));
                 }
             }
             Some(Effect::TookOver(source)) => {
@@ -242,7 +242,7 @@ impl ModelRegion {
         });
         let cuts: Vec<Cut> = cuts.collect();
         match fits.then(|| self.region.split(&cuts)).flatten() {
-            Some((region, births)) => Some(Effect::Births(self.split(region, births))),
+            Some((region, children)) => Some(Effect::Children(self.split(region, children))),
             None => Some(Effect::Nothing),
         }
     }
@@ -308,7 +308,7 @@ impl ModelRegion {
         Some(())
     }
 
-    fn split(&mut self, region: Region, births: Vec<Region>) -> Vec<Self> {
+    fn split(&mut self, region: Region, children: Vec<Region>) -> Vec<Self> {
         let data = std::mem::take(&mut self.data);
         let collects = self.collects;
         let part = |region: Region, applied| {
@@ -319,9 +319,9 @@ impl ModelRegion {
             Self { region, applied, data, sum, collects, merge: None }
         };
         let start = base::limits::RAFT_INIT_LOG_INDEX;
-        let born = births.into_iter().map(|birth| part(birth, start)).collect();
+        let parts = children.into_iter().map(|child| part(child, start)).collect();
         *self = part(region, self.applied);
-        born
+        parts
     }
 
     fn change(&mut self, data: &[u8]) -> Option<()> {

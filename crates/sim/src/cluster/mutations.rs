@@ -23,11 +23,14 @@ pub enum Mutation {
 }
 
 impl Mutation {
-    /// Every mutation.
+    /// Every mutation whose switch is in this build.
     pub fn all() -> Vec<Self> {
-        let store = rule::Rule::OF_STORE.iter().copied().map(Self::Store);
+        let built = |rules: &'static [rule::Rule]| {
+            rules.iter().copied().filter(|rule| rule.can_be_broken())
+        };
+        let store = built(rule::Rule::OF_STORE).map(Self::Store);
         let raft = raft::Rule::ALL.into_iter().map(Self::Raft);
-        let txn = rule::Rule::OF_TXN.iter().copied().map(Self::Txn);
+        let txn = built(rule::Rule::OF_TXN).map(Self::Txn);
         store.chain(txn).chain(raft).collect()
     }
 

@@ -68,11 +68,11 @@ impl Machine {
         &self,
         recovered: &Recovered,
     ) -> Result<SnapshotFolder, store::snapshot::SnapshotError> {
-        let applying = recovered.births.iter().filter(|b| b.local == LocalState::Applying);
+        let applying = recovered.starts.iter().filter(|b| b.local == LocalState::Applying);
         let keep: Vec<_> = applying
-            .map(|birth| {
-                let (index, term) = birth.apply.truncated;
-                SnapshotKey { region: birth.region.id, term, index }
+            .map(|start| {
+                let (index, term) = start.apply.truncated;
+                SnapshotKey { region: start.region.id, term, index }
             })
             .collect();
         SnapshotFolder::open(Arc::new(self.disk.clone()), Path::new("snap"), &keep)

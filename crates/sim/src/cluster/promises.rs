@@ -40,7 +40,7 @@ fn hash_put(cf: &str, key: &[u8], value: &[u8]) -> u64 {
 
 impl Promises {
     /// A put is proposed that the service computed from what it read in this term.
-    pub(crate) fn computed_put(&mut self, (cf, key, value): (Cf, &[u8], &[u8]), term: Term) {
+    pub(crate) fn computed_put(&mut self, cf: Cf, key: &[u8], value: &[u8], term: Term) {
         self.computed.entry(hash_put(cf.name(), key, value)).or_default().insert(term);
     }
 
@@ -88,10 +88,10 @@ impl Promises {
     pub(crate) fn after_applier(&mut self, node: &Node, out: &ApplyOutbox) {
         let Some(store) = node.store_id else { return };
         for applied in &out.applied {
-            for birth in &applied.births {
-                let of_region = (store, birth.id, PeerId(0))..=(store, birth.id, PeerId(u64::MAX));
+            for child in &applied.children {
+                let of_region = (store, child.id, PeerId(0))..=(store, child.id, PeerId(u64::MAX));
                 let left = self.left.range(of_region).next().map(|((_, _, peer), _)| peer);
-                assert!(left.is_none(), "who left stays away: {left:?} left, and now {birth:?}");
+                assert!(left.is_none(), "who left stays away: {left:?} left, and now {child:?}");
             }
             if let Some(Milestone::Destroyed(peer)) = applied.milestone {
                 self.left.insert((store, applied.region_id, peer), node.life);
@@ -161,10 +161,10 @@ fn saved(log: &LogReader, region: RegionId) -> eraftpb::HardState {
 /// replica might campaign with an old membership while committed membership changes wait in its
 /// log.
 fn commits_are_known(store: StoreId, log: &LogReader, recovered: &Recovered) {
-    for birth in recovered.births.iter().filter(|birth| takes_part(birth.local)) {
-        let id = birth.region.id;
-        let commit = birth.hard_state.commit;
-        let known: Index = saved(log, id).commit.max(birth.apply.applied);
+    for start in recovered.starts.iter().filter(|start| takes_part(start.local)) {
+        let id = start.region.id;
+        let commit = start.hard_state.commit;
+        let known: Index = saved(log, id).commit.max(start.apply.applied);
         assert!(
             commit >= known,
             "what is committed is known: store {store}, region {id}: {known}, and now {commit}"

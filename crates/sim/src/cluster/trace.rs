@@ -116,8 +116,8 @@ impl Trace {
         for (region, step) in &out.log.tickets {
             self.show(now, node, Some(*region), "write", || format!("{step:?}"));
         }
-        for birth in &out.log.births {
-            self.show(now, node, Some(birth.region.id), "write", || format!("{birth:?}"));
+        for start in &out.log.starts {
+            self.show(now, node, Some(start.region.id), "write", || format!("{start:?}"));
         }
     }
 

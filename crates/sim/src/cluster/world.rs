@@ -206,26 +206,12 @@ impl World {
             }
             Event::Fault => self.fault(),
             Event::Mend(mend) => self.mend(mend),
-            event => self.happen_to_calls(event),
-        }
-    }
-
-    /// The service of a node goes on, unless its process has ended.
-    fn happen_to_calls(&mut self, event: Event) {
-        match event {
             Event::Serve(slot, life) if self.nodes[slot].life == life => self.serve_waiting(slot),
             Event::Work(slot, life, work) if self.nodes[slot].life == life => self.work(slot, work),
-            Event::LookAgain(slot, life, leave) if self.nodes[slot].life == life => {
-                self.looks_again(slot, &leave);
+            Event::LookAgain(slot, life, first) if self.nodes[slot].life == life => {
+                self.looks_again(slot, &first);
             }
             Event::Serve(..) | Event::Work(..) | Event::LookAgain(..) => {}
-            event => self.happen_to_regions(event),
-        }
-    }
-
-    /// Handles the admin events of regions.
-    fn happen_to_regions(&mut self, event: Event) {
-        match event {
             Event::Admin => self.admin(),
             Event::AdminOn(slot) => self.something_on(slot),
             Event::AdminOf(region) => self.admin_of(region),
@@ -234,7 +220,9 @@ impl World {
             Event::Withdraw(whole, range, store) => self.withdraw(whole, &range, store),
             Event::CutOff(slot) => self.cut_off(slot),
             Event::HandOver(region, to) => self.hand_over(region, to),
-            event => self.happen_to_txns(event),
+            Event::Task(task) => self.poll_task(task),
+            Event::Slept(leaf) => self.executor.answer(leaf, None),
+            Event::KillClient => self.kill_client(),
         }
     }
 
@@ -307,7 +295,7 @@ impl World {
         purpose: Purpose,
         patience: Duration,
     ) -> CallId {
-        self.call_late(caller, to, request, purpose, (Duration::ZERO, patience))
+        self.call_late(caller, to, request, purpose, Duration::ZERO, patience)
     }
 
     /// Like [`World::call`], and what is sent arrives so much later.
@@ -317,7 +305,8 @@ impl World {
         to: Slot,
         mut request: Request,
         purpose: Purpose,
-        (late, patience): (Duration, Duration),
+        late: Duration,
+        patience: Duration,
     ) -> CallId {
         let id = self.next_number();
         let region = match &mut request {
@@ -350,10 +339,12 @@ impl World {
             Request::Raw(request) | Request::Store(request) => {
                 self.serve(slot, (id, caller), *request);
             }
-            Request::Claims(claims) => self.check_claims(slot, (id, caller), &claims),
-            Request::Detect(waits) => self.detect(slot, (id, caller), *waits),
+            Request::Claims(claims) => self.check_claims(slot, id, caller, &claims),
+            Request::Detect(waits) => self.detect(slot, id, caller, *waits),
             Request::Reports(reports) => self.take_reports(slot, (id, caller), reports),
-            request => self.placement_call(slot, (id, caller), request),
+            request @ (Request::Placement(_) | Request::MoveSafePoint(_) | Request::Driver(_)) => {
+                self.placement_call(slot, (id, caller), request)
+            }
         }
     }
 

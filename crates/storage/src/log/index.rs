@@ -228,7 +228,7 @@ impl LogIndex {
         while let Some(row) = rows.next().expect("the caller checked the record") {
             match row {
                 Row::Append { region, first, entries, cut } => {
-                    offset = self.apply_entries(region, first, entries, cut, (segment, offset));
+                    offset = self.apply_entries(region, first, entries, cut, segment, offset);
                 }
                 Row::State { region, value } => self.apply_state(region, value, segment),
                 Row::Truncate { region, index, term, reset } => {
@@ -245,7 +245,8 @@ impl LogIndex {
         first: Index,
         entries: EntryRows<'_>,
         cut: bool,
-        (segment, mut offset): (u32, u32),
+        segment: u32,
+        mut offset: u32,
     ) -> u32 {
         let Self { regions, segments } = self;
         let log = regions.entry(region).or_default();

@@ -15,7 +15,7 @@ use super::{Applied, Applier, ApplyOutbox, ApplyRegion, MergeNews, Milestone};
 use crate::consistency::ComputeHash;
 use crate::job::Job;
 use crate::merge::{Absorbed, MergeState};
-use crate::snapshot::{BUILDS_MAX, BuildSnapshot, WishSeen};
+use crate::snapshot::{BUILDS_MAX, BuildSnapshot, CancelToken};
 use crate::states::{self, ApplyState, LocalState};
 use crate::{Fatal, members};
 
@@ -35,11 +35,11 @@ pub struct Installation {
 }
 
 /// A member that waits for a snapshot.
-pub(super) struct Wanted {
+pub(super) struct QueuedSnapshot {
     pub(super) to: PeerId,
     /// The lowest index that the snapshot must cover.
     pub(super) at_least: Index,
-    pub(super) wish: WishSeen,
+    pub(super) cancel: CancelToken,
 }
 
 impl Installation {
@@ -74,7 +74,7 @@ impl Applied {
             sampled_keys: Vec::new(),
             newest_record: TimeStamp(0),
             region: None,
-            births: Vec::new(),
+            children: Vec::new(),
             conf_changes: Vec::new(),
             verify: None,
             merge: MergeNews::default(),
@@ -89,7 +89,7 @@ impl Applier {
     pub(super) fn snapshot(
         &mut self,
         id: RegionId,
-        wanted: Wanted,
+        wanted: QueuedSnapshot,
         out: &mut ApplyOutbox,
     ) -> Result<(), Fatal> {
         if keep(Rule::SnapshotBetweenBatches) {
@@ -188,7 +188,7 @@ impl Applier {
                 let conf_ver = region.epoch.conf_ver.max(old.region.epoch.conf_ver);
                 let epoch = Epoch { conf_ver, ..old.region.epoch };
                 let region = Region { epoch, ..(*old.region).clone() };
-                put_tombstone(&mut self.batch, (&region, peer), merge, &old.absorbed);
+                put_tombstone(&mut self.batch, &region, peer, merge, &old.absorbed);
             }
         }
         let milestone = Milestone::Destroyed(peer);
@@ -204,9 +204,9 @@ impl Applier {
             // An entry removed it before this could be known.
             Some(left) if left.region.epoch.conf_ver >= region.epoch.conf_ver => {
                 let last = left.region.peers.first().map_or(peer, |peer| peer.id);
-                put_tombstone(&mut self.batch, (&left.region, last), merge, &left.absorbed);
+                put_tombstone(&mut self.batch, &left.region, last, merge, &left.absorbed);
             }
-            _ => put_tombstone(&mut self.batch, (region, peer), merge, &Absorbed::default()),
+            _ => put_tombstone(&mut self.batch, region, peer, merge, &Absorbed::default()),
         }
     }
 
@@ -215,7 +215,6 @@ impl Applier {
     pub(super) fn sync(&mut self, out: &mut ApplyOutbox) -> Result<(), Fatal> {
         assert!(self.taken.is_empty(), "what was taken over is told when it is written");
         let members_changed = std::mem::take(&mut self.members_changed);
-        let members_changed = members_changed && keep(Rule::SyncBeforeMembersAreTold);
         if self.unsynced.is_empty() && self.spent.is_empty() && !members_changed {
             return Ok(());
         }
@@ -242,9 +241,9 @@ impl ApplyRegion {
     /// At most so many of the snapshots that wait for no entry any more.
     fn snapshots(&mut self, engine: &dyn Engine, at_most: usize) -> Vec<Job> {
         let applied = self.state.applied;
-        self.wanted.retain(|wanted| wanted.wish.stands());
+        self.wanted.retain(|wanted| !wanted.cancel.is_cancelled());
         if self.removed
-            || self.merge.is_some() && keep(Rule::NoSnapshotWhileMerging)
+            || self.merge.is_some()
             || self.wanted.iter().all(|wanted| wanted.at_least > applied)
         {
             return Vec::new();
@@ -254,14 +253,14 @@ impl ApplyRegion {
         let conf = members::conf_of(&self.region);
         let snapshot = engine.snapshot();
         let due = self.wanted.extract_if(.., |wanted| wanted.at_least <= applied);
-        let build = due.take(at_most).map(|Wanted { to, wish, .. }| BuildSnapshot {
+        let build = due.take(at_most).map(|QueuedSnapshot { to, cancel, .. }| BuildSnapshot {
             region: region.clone(),
             absorbed: self.absorbed.clone(),
             to,
             pos,
             conf: conf.clone(),
             snapshot: snapshot.clone(),
-            wish,
+            cancel,
         });
         build.map(Job::BuildSnapshot).collect()
     }

@@ -7,7 +7,6 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use base::rule::{Rule, keep};
 use base::{Entry, Epoch, Index, Region, RegionId};
 use storage::engine::{Cf, WriteBatch};
 use storage::keys;
@@ -31,12 +30,13 @@ impl ApplyRegion {
         &mut self,
         entry: &Entry,
         epoch: Epoch,
-        (min_index, target): (Index, Region),
+        min_index: Index,
+        target: Region,
         batch: &mut WriteBatch,
     ) -> Result<(), RegionError> {
         // Not by how far the log goes back here: that is not the same on all stores.
         let next = self.region.prepare_merge();
-        let fits = epoch == self.region.epoch || !keep(Rule::MergeOfThisEpoch);
+        let fits = epoch == self.region.epoch;
         if !fits || target.commit_merge(&next).is_none() {
             return Err(self.epoch_not_match());
         }
@@ -75,15 +75,9 @@ impl ApplyRegion {
         let (commit, _) = merge.commit();
         let ours = merge.source.peer(self.peer).is_some();
         let at = self.merge.as_ref().map(|state| state.commit);
-        if !keep(Rule::EndOfThisMerge) {
-            return ours && at.is_some();
-        }
-        let is_behind = self.state.applied < commit && keep(Rule::CatchUpBeforeMerge);
+        let is_behind = self.state.applied < commit;
         if self.removed || !ours || is_behind {
             return false;
-        }
-        if self.state.applied < commit {
-            return true;
         }
         // It could not be off: for that the target would have to have another epoch.
         assert_eq!(at, Some(commit), "region {id} is taken over, but it does not merge there");
@@ -93,17 +87,17 @@ impl ApplyRegion {
 }
 
 impl Applier {
-    /// Region `id` takes over what `takes` says: both change in the batch of the entry that says
-    /// so. `None`: the source's log is not all applied here.
+    /// Region `id` takes over the source of `merge`: both regions change in the batch of the same
+    /// entry. `None`: the source's log is not all applied here.
     pub(super) fn take_over(
         &mut self,
         id: RegionId,
-        (epoch, merge): &(Epoch, Merge),
+        epoch: &Epoch,
+        merge: &Merge,
         out: &mut ApplyOutbox,
     ) -> Result<Option<Result<(), RegionError>>, Fatal> {
         let target = &self.regions[&id];
         let fits = *epoch == target.region.epoch && merge.is_into(&target.region);
-        let fits = fits || !keep(Rule::TakeOverOfThisEpoch);
         let next = fits.then(|| target.region.commit_merge(&merge.source)).flatten();
         let Some(next) = next else { return Ok(Some(Err(target.epoch_not_match()))) };
         let source_id = merge.source.id;
@@ -116,9 +110,8 @@ impl Applier {
         let mut source = self.regions.remove(&source_id).expect("its log has ended");
         self.forget_paused(&mut source);
         let merged = MergeState { min_index: 0, commit: merge.commit().0, target: next.clone() };
-        let tombstone = (&*source.region, source.peer);
         let peer = source.peer;
-        put_tombstone(&mut self.batch, tombstone, Some(&merged), &source.absorbed);
+        put_tombstone(&mut self.batch, &source.region, peer, Some(&merged), &source.absorbed);
         self.batch.delete(Cf::Raft, &keys::apply_state_key(source_id));
         self.taken.push(Applied::milestone(source_id, Milestone::Destroyed(peer)));
         let target = self.regions.get_mut(&id).expect("it is another one");

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use base::rule::{Rule, keep};
 use base::{
     Cut, Entry, EntryKind, Epoch, Index, KeyRange, Peer, PeerId, Region, RegionId, StoreId, Term,
     TimeStamp,
@@ -40,16 +39,11 @@ impl ApplyRegion {
         match command::decode(&entry.data)? {
             // A merging region takes no more writes, even if they were proposed earlier.
             Command::Writes { epoch, .. }
-                if (epoch.version != self.region.epoch.version
-                    && keep(Rule::WritesOfThisRange))
-                    || self.merge.is_some() =>
+                if epoch.version != self.region.epoch.version || self.merge.is_some() =>
             {
                 Ok(Err(self.epoch_not_match()))
             }
-            Command::Writes { flashback, .. }
-                if flashback != self.region.flashback.is_some()
-                    && keep(Rule::ClosedTakesNothing) =>
-            {
+            Command::Writes { flashback, .. } if flashback != self.region.flashback.is_some() => {
                 let purpose = if flashback { Purpose::Flashback } else { Purpose::Any };
                 Ok(check_flashback(&self.region, purpose))
             }
@@ -68,9 +62,7 @@ impl ApplyRegion {
     ) -> Result<(), RegionError> {
         match admin {
             Admin::RollbackMerge { commit } => return self.rollback_merge(epoch, commit, batch),
-            ref other if self.merge.is_some() && !is_let_in(other) => {
-                return Err(self.epoch_not_match());
-            }
+            _ if self.merge.is_some() => return Err(self.epoch_not_match()),
             Admin::Flashback(began) => return self.flashback(epoch, began, batch),
             Admin::PrepareMerge { .. }
             | Admin::CommitMerge(_)
@@ -81,7 +73,7 @@ impl ApplyRegion {
                 return check_flashback(&self.region, Purpose::Any);
             }
             Admin::PrepareMerge { min_index, target } => {
-                return self.prepare_merge(entry, epoch, (min_index, target), batch);
+                return self.prepare_merge(entry, epoch, min_index, target, batch);
             }
             Admin::Import(files) => return self.import(files),
             Admin::CommitMerge(merge) => self.takes_over = Some(Box::new((epoch, merge))),
@@ -178,17 +170,17 @@ impl ApplyRegion {
         engine: &dyn Engine,
         batch: &mut WriteBatch,
     ) -> Result<(), RegionError> {
-        let fits = epoch == self.region.epoch || !keep(Rule::SplitOfThisEpoch);
+        let fits = epoch == self.region.epoch;
         let parts = fits.then(|| self.region.split(cuts)).flatten();
-        let Some((region, births)) = parts else { return Err(self.epoch_not_match()) };
-        for birth in births {
-            if was_here(engine, birth.id) && keep(Rule::OldSplitsMakeNothing) {
+        let Some((region, children)) = parts else { return Err(self.epoch_not_match()) };
+        for child in children {
+            if was_here(engine, child.id) {
                 // This split is an old one, and the replica that it makes has left since.
-                let (start, end) = keys::data_range(birth.id, &birth.range);
+                let (start, end) = keys::data_range(child.id, &child.range);
                 Cf::DATA.iter().for_each(|cf| batch.delete_range(*cf, &start, &end));
             } else {
-                bootstrap::put_initial_states(batch, &birth);
-                self.births.push(Arc::new(birth));
+                bootstrap::put_initial_states(batch, &child);
+                self.children.push(Arc::new(child));
             }
         }
         self.set_region(region);
@@ -223,7 +215,7 @@ impl ApplyRegion {
         let (next, changes) = match members::decode(&entry.data)? {
             None => (self.region.leave_joint(), Vec::new()),
             Some((epoch, changes)) => {
-                let fits = epoch == self.region.epoch || !keep(Rule::ChangeOfThisEpoch);
+                let fits = epoch == self.region.epoch;
                 (fits.then(|| self.region.change_peers(&changes)).flatten(), changes)
             }
         };
@@ -234,7 +226,7 @@ impl ApplyRegion {
         self.conf_changes.push((entry.index, members::conf_change(&self.region, &changes)));
         self.set_region(next);
         match self.removed {
-            true => put_tombstone(batch, (&self.region, self.peer), None, &self.absorbed),
+            true => put_tombstone(batch, &self.region, self.peer, None, &self.absorbed),
             false => self.put_state(batch),
         }
         Ok(Ok(()))
@@ -259,11 +251,6 @@ impl ApplyRegion {
     }
 }
 
-/// Whether a region that merges does what the entry says: its log stays as it is, too.
-fn is_let_in(admin: &Admin) -> bool {
-    matches!(admin, Admin::CompactLog { .. }) && !keep(Rule::MergeKeepsLog)
-}
-
 /// Whether the region had a replica here that left.
 fn was_here(engine: &dyn Engine, region: RegionId) -> bool {
     // An engine that cannot be read fails the write that follows.
@@ -275,13 +262,11 @@ fn was_here(engine: &dyn Engine, region: RegionId) -> bool {
 /// whom others may want to know.
 pub(super) fn put_tombstone(
     batch: &mut WriteBatch,
-    (region, peer): (&Region, PeerId),
+    region: &Region,
+    peer: PeerId,
     merge: Option<&MergeState>,
     absorbed: &Absorbed,
 ) {
-    if !keep(Rule::TombstoneStays) {
-        return batch.delete(Cf::Raft, &keys::region_state_key(region.id));
-    }
     let gone = region.peer(peer).copied().unwrap_or(Peer::voter(peer, StoreId(0)));
     let others = region.peers.iter().filter(|other| other.id != peer).copied();
     let peers = std::iter::once(gone).chain(others).collect();

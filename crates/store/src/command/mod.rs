@@ -57,7 +57,7 @@ pub(crate) enum Command<'a> {
 pub struct CommandError {
     /// The item that the decoder expected.
     pub what: &'static str,
-    /// Where, counted from the end of what was read.
+    /// Where the decoder stopped, counted from the start of the entry's data.
     pub offset: usize,
 }
 
@@ -72,7 +72,7 @@ fn header(epoch: Epoch, flashback: bool) -> raft_cmdpb::RaftRequestHeader {
 
 /// Whether an entry changes data and nothing else.
 pub(crate) fn is_writes(data: &[u8]) -> bool {
-    let mut fields = writes::Fields { rest: data };
+    let mut fields = writes::Fields::new(data);
     fields.expect(writes::HEADER, "a header").is_ok() && begins_writes(&fields)
 }
 
@@ -83,7 +83,7 @@ fn begins_writes(behind_header: &writes::Fields<'_>) -> bool {
 
 /// Opens an entry's data.
 pub(crate) fn decode(data: &[u8]) -> Result<Command<'_>, CommandError> {
-    let mut fields = writes::Fields { rest: data };
+    let mut fields = writes::Fields::new(data);
     let (_, header) = fields.expect(writes::HEADER, "a header")?;
     let header = raft_cmdpb::RaftRequestHeader::decode(header)
         .map_err(|_| CommandError { what: "a header", offset: 0 })?;
@@ -92,7 +92,7 @@ pub(crate) fn decode(data: &[u8]) -> Result<Command<'_>, CommandError> {
     if begins_writes(&fields) {
         return Ok(Command::Writes { epoch, flashback, writes: WriteIter { fields } });
     }
-    let offset = data.len() - fields.rest.len();
+    let offset = fields.offset();
     let admin = match imports::begins(&fields) {
         true => imports::decode(data, offset)?,
         false => admin::decode(data, offset)?,

@@ -53,7 +53,7 @@ pub enum Write<'a> {
 pub struct Writes {
     /// Behind room for the header of their entry, if there are any.
     encoded: Vec<u8>,
-    insist: bool,
+    allowed_on_full_disk: bool,
 }
 
 impl Writes {
@@ -67,15 +67,15 @@ impl Writes {
         Self { encoded: Vec::with_capacity(HEADER_SIZE_MAX + bytes), ..Self::default() }
     }
 
-    /// A full disk takes them too, and an engine that cannot keep up: they are few, and end what
-    /// others wait for.
-    pub fn insist(&mut self) {
-        self.insist = true;
+    /// Lets the writes pass a full disk or an engine that lags. Such writes are few, and finish
+    /// work that other clients wait for.
+    pub fn allow_on_full_disk(&mut self) {
+        self.allowed_on_full_disk = true;
     }
 
-    /// Whether a full disk takes them.
-    pub fn insists(&self) -> bool {
-        self.insist
+    /// Whether the writes may pass a full disk.
+    pub fn allowed_on_full_disk(&self) -> bool {
+        self.allowed_on_full_disk
     }
 
     /// Bytes these writes add to an entry.
@@ -94,7 +94,7 @@ impl Writes {
 
     /// The writes, in order.
     pub fn iter(&self) -> impl Iterator<Item = Write<'_>> {
-        let writes = WriteIter { fields: Fields { rest: self.body() } };
+        let writes = WriteIter { fields: Fields::new(self.body()) };
         writes.map(|write| write.expect("it was encoded here"))
     }
 
@@ -210,8 +210,8 @@ impl<'a> Iterator for WriteIter<'a> {
         if self.fields.rest.is_empty() {
             return None;
         }
-        let write =
-            self.fields.expect(REQUEST, "a request").and_then(|(_, body)| decode_write(body));
+        let request = self.fields.expect(REQUEST, "a request");
+        let write = request.and_then(|(_, body)| decode_write(self.fields.inside(body)));
         if write.is_err() {
             self.fields.rest = &[];
         }
@@ -219,18 +219,20 @@ impl<'a> Iterator for WriteIter<'a> {
     }
 }
 
-fn decode_write(body: &[u8]) -> Result<Write<'_>, CommandError> {
-    let mut fields = Fields { rest: body };
+fn decode_write(mut fields: Fields<'_>) -> Result<Write<'_>, CommandError> {
     fields.expect_byte(CMD_TYPE, "a command type")?;
     fields.varint()?;
     let (kind, inner) = fields.next_bytes()?;
-    let mut fields = Fields { rest: inner };
+    let mut fields = fields.inside(inner);
     let mut cf = Cf::Default;
     let mut first = &[][..];
     let mut second = &[][..];
     while !fields.rest.is_empty() {
         match fields.next_bytes()? {
-            (FIRST_BYTES, name) => cf = cf_of_name(name)?,
+            (FIRST_BYTES, name) => {
+                cf = cf_of_name(name)
+                    .ok_or_else(|| fields.inside(name).error("a column family's name"))?
+            }
             (SECOND_BYTES, bytes) => first = bytes,
             (THIRD_BYTES, bytes) => second = bytes,
             _ => return Err(fields.error("a field of a write")),
@@ -244,22 +246,35 @@ fn decode_write(body: &[u8]) -> Result<Write<'_>, CommandError> {
     }
 }
 
-fn cf_of_name(name: &[u8]) -> Result<Cf, CommandError> {
-    Cf::ALL
-        .into_iter()
-        .find(|cf| cf.name().as_bytes() == name)
-        .ok_or(CommandError { what: "a column family's name", offset: 0 })
+fn cf_of_name(name: &[u8]) -> Option<Cf> {
+    Cf::ALL.into_iter().find(|cf| cf.name().as_bytes() == name)
 }
 
 /// A cursor over protobuf fields of the length-delimited kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Fields<'a> {
     pub(super) rest: &'a [u8],
+    /// Where `rest` ends, counted from the start of the entry's data.
+    end: usize,
 }
 
 impl<'a> Fields<'a> {
+    pub(super) fn new(data: &'a [u8]) -> Self {
+        Self { rest: data, end: data.len() }
+    }
+
+    /// Where the cursor stands, counted from the start of the entry's data.
+    pub(super) fn offset(&self) -> usize {
+        self.end - self.rest.len()
+    }
+
+    /// A cursor over `field`, which this cursor has just passed.
+    fn inside(&self, field: &'a [u8]) -> Self {
+        Self { rest: field, end: self.offset() }
+    }
+
     fn error(&self, what: &'static str) -> CommandError {
-        CommandError { what, offset: self.rest.len() }
+        CommandError { what, offset: self.offset() }
     }
 
     fn expect_byte(&mut self, byte: u8, what: &'static str) -> Result<(), CommandError> {
@@ -311,6 +326,16 @@ mod tests {
     use super::*;
 
     const EPOCH: Epoch = Epoch { conf_ver: 3, version: 300 };
+
+    #[test]
+    fn an_error_counts_its_offset_from_the_start_of_the_entry() {
+        let mut entry = encode_writes(EPOCH, false, vec![sample()]).to_vec();
+        let name = entry.windows(4).position(|bytes| bytes == b"lock").expect("the second write");
+        entry[name] = b'x';
+        let Ok(Command::Writes { mut writes, .. }) = decode(&entry) else { panic!("no writes") };
+        let error = CommandError { what: "a column family's name", offset: name };
+        assert_eq!(writes.find_map(Result::err), Some(error));
+    }
 
     fn sample() -> Writes {
         let mut writes = Writes::new();

@@ -13,7 +13,6 @@
 //! compaction.
 
 use base::Index;
-use base::rule::{Rule, keep};
 use raft::{FlowStatus, MemberStatus};
 
 use super::Replica;
@@ -95,7 +94,7 @@ impl Replica {
     fn compactable(&self, leave: Leave) -> Index {
         match leave {
             // The end of its log may be wanted yet.
-            _ if self.is_merging() && keep(Rule::MergeKeepsLog) => self.truncated.0,
+            _ if self.is_merging() => self.truncated.0,
             Leave::Living => self.applied.0.min(self.slowest(|_| true)),
             Leave::Fed => {
                 let is_fed = |member: &MemberStatus| {

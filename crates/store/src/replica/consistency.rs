@@ -104,7 +104,7 @@ impl Replica {
             return;
         }
         if ours != leaders {
-            out.fatal = Some(Fatal::diverged(id, ours.index, (&ours, &leaders)));
+            out.fatal = Some(Fatal::diverged(id, ours.index, &ours, &leaders));
             return;
         }
         tracing::info!(region = %id, index = ours.index, hash = %ours, "as the leader's replica");

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::rule::{Rule, keep};
 use base::{Index, Instant, KeyRange, Peer, PeerId, Region, Term};
 use raft::HardState;
 
@@ -195,8 +194,7 @@ impl Replica {
     }
 
     pub(super) fn serves_reads(&self) -> bool {
-        let own = self.applied.1 == self.node.term() || !keep(Rule::ReadInOwnTerm);
-        self.node.is_leader() && own
+        self.node.is_leader() && self.applied.1 == self.node.term()
     }
 
     fn leader(&self) -> Option<Peer> {
@@ -231,7 +229,7 @@ impl Replica {
     /// The same after entries that cut the region, or had it take others over. False if there is
     /// nothing to be known.
     pub(crate) fn publish_change(&mut self, applied: &Applied, views: &RegionViews) -> bool {
-        let replace = |view| views.replace(view, &applied.births, &applied.merge.taken);
+        let replace = |view| views.replace(view, &applied.children, &applied.merge.taken);
         self.shown = self.view().map(replace);
         self.shown.is_some()
     }

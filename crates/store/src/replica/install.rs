@@ -157,7 +157,8 @@ impl Replica {
         &mut self,
         log: &LogReader,
         config: &ShardConfig,
-        (life, prng): (u64, &mut Prng),
+        life: u64,
+        prng: &mut Prng,
         out: &mut Outbox,
     ) -> Result<(), Fatal> {
         let what = self.expect_step(Step::Files, Step::Finish);
@@ -166,8 +167,8 @@ impl Replica {
         self.installed(out);
         let hard_state = states::decode_raft_state(id, &what.raft_state);
         let hard_state = hard_state.map_err(|cause| Fatal::raft(id, &cause))?;
-        let start = (hard_state, what.pos.index);
-        self.node = raw_node(&self.region, self.peer, log, start, config, prng)?;
+        self.node =
+            raw_node(&self.region, self.peer, log, hard_state, what.pos.index, config, prng)?;
         self.life = life;
         let last = self.node.last_index();
         assert!(last >= what.pos.index, "region {id}: its log ends at {last}, before {}", what.pos);

@@ -7,7 +7,6 @@
 
 use std::sync::Arc;
 
-use base::rule::{Rule, keep};
 use base::{Entry, EntryKind, Index, PeerId, PeerRole, Region, Term};
 use raft::LearnError;
 
@@ -15,11 +14,11 @@ use super::Replica;
 use crate::RegionError;
 use crate::applied::MergeNews;
 use crate::apply::Waiting;
-use crate::birth::Birth;
 use crate::command::{self, Admin, Command, Merge};
 use crate::input::MergeRequest;
 use crate::merge::{Absorbed, MergeState};
 use crate::outbox::Outbox;
+use crate::replica_start::ReplicaStart;
 
 /// The end of a source's log that some member may lack is no longer than this.
 const GAP_ENTRIES_MAX: u64 = 1_024;
@@ -47,9 +46,9 @@ pub(super) struct Merging {
 }
 
 impl Merging {
-    pub(super) fn new(birth: &Birth) -> Self {
-        let state = birth.merge.clone();
-        let absorbed = birth.absorbed.clone();
+    pub(super) fn new(start: &ReplicaStart) -> Self {
+        let state = start.merge.clone();
+        let absorbed = start.absorbed.clone();
         Self { state, absorbed, ..Self::default() }
     }
 
@@ -121,8 +120,7 @@ impl Replica {
         let status = self.node.status();
         let members = status.members.iter().filter(|member| member.id != self.peer.id);
         // The followers may hold entries that the leader would lose in a power loss.
-        let own = if keep(Rule::MergeCountsLeader) { status.stable } else { status.last };
-        let min_index = members.map(|member| member.matched).fold(own, Index::min);
+        let min_index = members.map(|member| member.matched).fold(status.stable, Index::min);
         assert!(min_index <= status.last, "region {}: {min_index} is durable", self.region.id);
         let lacking = status.last - min_index;
         if min_index < self.truncated.0.max(self.cut) || lacking > GAP_ENTRIES_MAX {
@@ -144,7 +142,7 @@ impl Replica {
     pub(crate) fn is_merging(&self) -> bool {
         let (term, index) = self.merging.fence;
         let proposed = term == self.node.term() && index > self.applied.0;
-        self.merging.state.is_some() || proposed && keep(Rule::MergeFencesReads)
+        self.merging.state.is_some() || proposed
     }
 
     /// The merge that the replica waits for.

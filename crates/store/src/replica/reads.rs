@@ -11,7 +11,6 @@
 
 use std::collections::VecDeque;
 
-use base::rule::{Rule, keep};
 use base::{Index, PeerId, Term};
 
 use super::Replica;
@@ -188,8 +187,7 @@ impl Replica {
             return;
         }
         let applied = self.applied.0;
-        let may =
-            |(index, _): &mut (Index, Together)| *index <= applied || !keep(Rule::ReadWhenApplied);
+        let may = |(index, _): &mut (Index, Together)| *index <= applied;
         for (_, readers) in self.reads.found.extract_if(.., may) {
             out.replies.extend(readers.into_iter().map(|reader| (reader.reply, Ok(()))));
         }

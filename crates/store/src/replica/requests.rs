@@ -1,7 +1,6 @@
 //! Requests that become entries of a replica's log: writes, a split, a flashback.
 
 use base::limits::RAFT_ENTRY_SIZE_MAX;
-use base::rule::{Rule, keep};
 use base::{Index, Term};
 use bytes::Bytes;
 use raft::ProposeError;
@@ -42,7 +41,7 @@ impl Replica {
             let region = self.region.id;
             return Err(RegionError::RaftEntryTooLarge { region, size: size as u64 });
         }
-        if self.applying_bytes > APPLYING_BYTES_MAX && !proposal.writes.insists() {
+        if self.applying_bytes > APPLYING_BYTES_MAX && !proposal.writes.allowed_on_full_disk() {
             // Clients hand "server is busy" to their users. After a restart it is over in a moment.
             return Err(match self.serves_reads() {
                 true => self.busy("too much waits to be applied"),
@@ -54,7 +53,7 @@ impl Replica {
 
     /// Whether the proposal is computed from what was read in a term that is over.
     fn is_of_other_term(&self, proposal: &Proposal) -> bool {
-        keep(Rule::OnlyInTerm) && proposal.only_in_term.is_some_and(|t| t != self.node.term())
+        proposal.only_in_term.is_some_and(|t| t != self.node.term())
     }
 
     pub(super) fn check_header(&self, header: &RequestHeader) -> Result<(), RegionError> {
@@ -87,9 +86,7 @@ impl Replica {
             return;
         }
         let entry = command::encode_split(self.region.epoch, &cuts);
-        if let Some(place) = self.propose_entry(entry, vec![reply], out)
-            && keep(Rule::SplitFencesReads)
-        {
+        if let Some(place) = self.propose_entry(entry, vec![reply], out) {
             self.fence = place;
         }
     }
@@ -124,8 +121,7 @@ impl Replica {
     fn refuse_late(&self, queue: &mut Vec<Proposal>, out: &mut Outbox) {
         let version = self.region.epoch.version;
         let late = |p: &mut Proposal| p.header.epoch.is_none_or(|epoch| epoch.version != version);
-        let again = if keep(Rule::CheckAgainWhenProposing) { queue.len() } else { 0 };
-        for Proposal { reply, .. } in queue.extract_if(..again, late) {
+        for Proposal { reply, .. } in queue.extract_if(.., late) {
             let current = vec![self.region.clone()];
             out.replies.push((reply, Err(RegionError::EpochNotMatch { current })));
         }

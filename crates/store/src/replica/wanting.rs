@@ -4,7 +4,6 @@
 //! credit request: before the grant, to tolerate lost messages, and after the grant, to show that
 //! the credit is still in use. A credit lapses when the requests stop (`snapshot/credits.rs`).
 
-use base::rule::{Rule, keep};
 use base::{Index, Peer, PeerId, Term};
 use raft::{FlowStatus, SnapshotWanted};
 
@@ -12,10 +11,10 @@ use super::Replica;
 use crate::apply::ApplyInput;
 use crate::messages::SnapshotCredit;
 use crate::outbox::Outbox;
-use crate::snapshot::{CREDIT_ASK_TICKS, Wish};
+use crate::snapshot::{CREDIT_ASK_TICKS, CancelOnDrop};
 
 /// A member that waits.
-pub(super) struct Want {
+pub(super) struct SnapshotRequest {
     to: Peer,
     /// The lowest index that the snapshot must cover.
     at_least: Index,
@@ -23,7 +22,7 @@ pub(super) struct Want {
     asked: u64,
     granted: bool,
     /// Dropped with this struct, which cancels the job that builds the snapshot.
-    wish: Wish,
+    cancel: CancelOnDrop,
 }
 
 impl Replica {
@@ -34,10 +33,10 @@ impl Replica {
         let Some(to) = member.copied() else { return self.node.snapshot_failed(wanted.to) };
         // A snapshot being built for an earlier request may satisfy the new request.
         let before = self.wants.extract_if(.., |want| want.to.id == to.id).last();
-        let wish = before.map(|want| want.wish).unwrap_or_default();
+        let cancel = before.map(|want| want.cancel).unwrap_or_default();
         let at_least = wanted.at_least;
         let asked = self.ticks;
-        self.wants.push(Want { to, at_least, asked, granted: false, wish });
+        self.wants.push(SnapshotRequest { to, at_least, asked, granted: false, cancel });
         self.ask_for_credit(to, out);
     }
 
@@ -67,8 +66,8 @@ impl Replica {
         if let Some(want) = self.wants.iter_mut().find(|want| want.to.id == to && !want.granted) {
             want.granted = true;
             let at_least = want.at_least;
-            let wish = want.wish.seen();
-            out.apply.push(ApplyInput::Snapshot { region_id, to, at_least, wish });
+            let cancel = want.cancel.token();
+            out.apply.push(ApplyInput::Snapshot { region_id, to, at_least, cancel });
         }
     }
 
@@ -104,7 +103,7 @@ impl Replica {
 
     /// A region that merges makes none before it is known what becomes of it, and holds no credit.
     fn makes_no_snapshots(&self) -> bool {
-        self.is_merging() && keep(Rule::NoSnapshotWhileMerging)
+        self.is_merging()
     }
 
     /// A member may have found another way, be removed, or be somebody else's.

@@ -18,7 +18,6 @@
 use std::sync::Arc;
 
 use base::limits::{RAFT_INIT_LOG_INDEX, RAFT_INIT_LOG_TERM};
-use base::rule::{Rule, keep};
 use base::{Epoch, Peer, PeerId, Region, RegionId};
 use raft::{Body, HardState};
 use storage::log::LogBatch;
@@ -26,13 +25,13 @@ use storage::log::LogBatch;
 use super::Shard;
 use crate::applied::{Applied, Milestone};
 use crate::apply::ApplyInput;
-use crate::birth::Birth;
 use crate::input::DiskRoom;
 use crate::job::Job;
 use crate::log_writer::LogStep;
 use crate::messages::RaftMessage;
 use crate::outbox::{Outbox, RegionReport, Report};
 use crate::replica::{Replica, Step};
+use crate::replica_start::ReplicaStart;
 use crate::snapshot::DestroyData;
 use crate::states::{self, ApplyState, LocalState};
 use crate::{Fatal, bootstrap};
@@ -42,7 +41,7 @@ const LIVES: &str = "a replica does not leave while a snapshot is on its way int
 
 /// A replica that left this store, and since when.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Grave {
+pub(super) struct RemovedReplica {
     peer: PeerId,
     conf_ver: u64,
     /// The other members known to the replica at its removal.
@@ -53,7 +52,7 @@ pub(super) struct Grave {
     pub(super) merged: Option<Box<Region>>,
 }
 
-impl Grave {
+impl RemovedReplica {
     /// Whether `peer`, spoken to under `epoch`, is the one that left or one of before.
     fn holds(&self, peer: PeerId, epoch: Epoch) -> bool {
         peer == self.peer || epoch.conf_ver < self.conf_ver || self.merged.is_some()
@@ -65,7 +64,6 @@ impl Shard {
     /// that exists no more.
     pub(super) fn message(&mut self, message: RaftMessage, out: &mut Outbox) {
         let id = message.region_id;
-        let patience = self.config.hand_over_ticks;
         if message.to.store_id != self.store_id {
             tracing::warn!(region = %id, to = %message.to.store_id, "not for this store");
             return;
@@ -99,7 +97,7 @@ impl Shard {
             }
             Some(_) => {}
             None => {
-                if !self.conceive(&message, None, out) {
+                if !self.create_empty(&message, None, out) {
                     self.early.keep(&message);
                     if !self.tell_of_merge(&message, out) {
                         self.give_hints(&message, out);
@@ -108,6 +106,13 @@ impl Shard {
                 }
             }
         }
+        self.deliver(message, out);
+    }
+
+    /// Hands a message to the replica that it names, which is here.
+    fn deliver(&mut self, message: RaftMessage, out: &mut Outbox) {
+        let id = message.region_id;
+        let patience = self.config.hand_over_ticks;
         if message.tombstone {
             if message.epoch.conf_ver > self.replicas[&id].region().epoch.conf_ver {
                 self.destroy(id, message.epoch, None, out);
@@ -137,11 +142,11 @@ impl Shard {
         let hard_state = replica.hard_state();
         self.replicas.remove(&id);
         self.touched.push(id);
-        self.conceive(message, Some(hard_state), out)
+        self.create_empty(message, Some(hard_state), out)
     }
 
     /// Makes an uninitialised replica if the message may do that.
-    fn conceive(
+    fn create_empty(
         &mut self,
         message: &RaftMessage,
         hard_state: Option<HardState>,
@@ -152,9 +157,9 @@ impl Shard {
         let body = &message.message.body;
         let begins =
             body.is_from_leader() || matches!(body, Body::Vote { .. } | Body::PreVote { .. });
-        let buried = |grave: &Grave| grave.holds(message.to.id, message.epoch);
+        let was_removed = |record: &RemovedReplica| record.holds(message.to.id, message.epoch);
         let busy = self.unborn.contains_key(&id) || self.leaving.contains_key(&id);
-        if !begins || message.tombstone || busy || self.graves.get(&id).is_some_and(buried) {
+        if !begins || message.tombstone || busy || self.removed.get(&id).is_some_and(was_removed) {
             return false;
         }
         if self.is_taken(range, id) {
@@ -181,7 +186,8 @@ impl Shard {
             &self.log,
             hard_state,
             &self.config,
-            (life, &mut self.prng),
+            life,
+            &mut self.prng,
         );
         match made {
             Ok(replica) => {
@@ -210,7 +216,7 @@ impl Shard {
     /// Creates the replica of a region split off a local region. An uninitialised replica with the
     /// same peer id, or its log (after a power loss the engine may have forgotten the split), is
     /// continued. A replica with a different peer id is newer, and wins.
-    fn born(&mut self, region: &Arc<Region>, leads: bool, out: &mut Outbox) {
+    fn split_off(&mut self, region: &Arc<Region>, leads: bool, out: &mut Outbox) {
         let id = region.id;
         let peer = region.peer_on(self.store_id).expect("a part has the members of the whole");
         if let Some(None) = self.leaving.get(&id) {
@@ -224,7 +230,7 @@ impl Shard {
         if here.is_some_and(|replica| replica.peer().id != peer.id) {
             self.views.remove(id);
             self.leaving.insert(id, Some(region.range.clone()));
-            self.bury(region, peer.id);
+            self.remember_removed(region, peer.id);
             return out.apply.push(ApplyInput::Destroy(region.clone(), peer.id, None));
         }
         let known = match here {
@@ -242,42 +248,43 @@ impl Shard {
         self.touched.push(id);
         self.unborn.insert(id, leads);
         // It begins to exist once its log does.
-        out.log.births.push(Birth { hard_state, ..Birth::initial((**region).clone()) });
+        let initial = ReplicaStart::initial((**region).clone());
+        out.log.starts.push(ReplicaStart { hard_state, ..initial });
         // Placement hears of the parts before the region gives up its range, so no key is without a
         // region in between. This store leads the parts, unless another store is faster.
         if leads {
-            out.reports.push(Report::Leads(RegionReport::of_birth(region, self.store_id)));
+            out.reports.push(Report::Leads(RegionReport::of_start(region, self.store_id)));
         }
     }
 
     /// A region whose states are durable, or that a restart remembers as gone.
-    pub(super) fn create(&mut self, birth: &Birth, out: &mut Outbox) {
-        let id = birth.region.id;
-        if birth.local == LocalState::Tombstone {
-            return self.remember(birth, out);
+    pub(super) fn create(&mut self, start: &ReplicaStart, out: &mut Outbox) {
+        let id = start.region.id;
+        if start.local == LocalState::Tombstone {
+            return self.remember(start, out);
         }
         assert!(!self.replicas.contains_key(&id), "region {id} is here already");
         let cut_off = self.unborn.remove(&id);
-        if cut_off.is_none() && birth.may_hold_records() {
+        if cut_off.is_none() && start.may_hold_records() {
             self.views.undated_records_came();
         }
         let leads = cut_off.unwrap_or(false);
         let life = self.next_life();
         let made =
-            Replica::new(birth, self.store_id, &self.log, &self.config, (life, &mut self.prng));
+            Replica::new(start, self.store_id, &self.log, &self.config, life, &mut self.prng);
         let mut replica = match made {
             Ok(replica) => replica,
             Err(fatal) => return out.fatal = Some(fatal),
         };
-        match birth.local {
-            LocalState::Applying if keep(Rule::ResumeInstall) => replica.resume_install(out),
+        match start.local {
+            LocalState::Applying => replica.resume_install(out),
             _ => {
-                let region = birth.region.clone();
+                let region = start.region.clone();
                 let peer = replica.peer().id;
-                let state = birth.apply;
+                let state = start.apply;
                 let term = replica.applied_term();
-                let merge = birth.merge.clone();
-                let absorbed = birth.absorbed.clone();
+                let merge = start.merge.clone();
+                let absorbed = start.absorbed.clone();
                 let create = ApplyInput::Create { region, state, term, peer, merge, absorbed };
                 out.apply.push(create);
             }
@@ -303,36 +310,45 @@ impl Shard {
     }
 
     /// A replica that left before the restart. Perhaps its data are still there.
-    fn remember(&mut self, birth: &Birth, out: &mut Outbox) {
-        let id = birth.region.id;
-        let region = &birth.region;
+    fn remember(&mut self, start: &ReplicaStart, out: &mut Outbox) {
+        let id = start.region.id;
+        let region = &start.region;
         let peer = region.peers.first().map_or(PeerId::NONE, |peer| peer.id);
-        let grave = self.bury(region, peer);
-        grave.closed = true;
-        grave.merged = birth.merge.as_ref().map(|merge| Box::new(merge.target.clone()));
-        if birth.apply != ApplyState::default() {
+        let record = self.remember_removed(region, peer);
+        record.closed = true;
+        record.merged = start.merge.as_ref().map(|merge| Box::new(merge.target.clone()));
+        if start.apply != ApplyState::default() {
             self.leaving.insert(id, Some(region.range.clone()));
             self.destroy_data(id, out);
         }
     }
 
-    pub(super) fn bury(&mut self, region: &Region, peer: PeerId) -> &mut Grave {
+    pub(super) fn remember_removed(
+        &mut self,
+        region: &Region,
+        peer: PeerId,
+    ) -> &mut RemovedReplica {
         let others = region.peers.iter().filter(|other| other.id != peer).copied().collect();
-        let grave =
-            Grave { peer, conf_ver: region.epoch.conf_ver, others, closed: false, merged: None };
-        self.graves.entry(region.id).insert_entry(grave).into_mut()
+        let record = RemovedReplica {
+            peer,
+            conf_ver: region.epoch.conf_ver,
+            others,
+            closed: false,
+            merged: None,
+        };
+        self.removed.entry(region.id).insert_entry(record).into_mut()
     }
 
     /// A sender that is unaware of the local replica's removal may know no current member. Tells
     /// the sender the members as of the removal.
     fn give_hints(&self, message: &RaftMessage, out: &mut Outbox) {
         let id = message.region_id;
-        let Some(grave) = self.graves.get(&id) else { return };
-        if message.tombstone || message.epoch.conf_ver >= grave.conf_ver {
+        let Some(record) = self.removed.get(&id) else { return };
+        if message.tombstone || message.epoch.conf_ver >= record.conf_ver {
             return;
         }
         let to = message.from;
-        for from in grave.others.iter().filter(|other| other.id != to.id) {
+        for from in record.others.iter().filter(|other| other.id != to.id) {
             let epoch = Epoch::default();
             let body = Body::TermOver;
             let message = raft::Message { from: from.id, to: to.id, term: 1, body };
@@ -390,10 +406,10 @@ impl Shard {
             && let Some(Some(range)) = self.leaving.get_mut(&applied.region_id)
         {
             *range = region.range.clone();
-            self.views.add(&applied.births);
+            self.views.add(&applied.children);
         }
-        for region in &applied.births {
-            self.born(region, leads, out);
+        for region in &applied.children {
+            self.split_off(region, leads, out);
         }
     }
 
@@ -422,18 +438,18 @@ impl Shard {
         self.touched.push(id);
         self.views.remove(id);
         self.leaving.insert(id, range);
-        self.bury(&region, peer).merged = merged_into.clone();
+        self.remember_removed(&region, peer).merged = merged_into.clone();
         self.merging.remove(&id);
         out.apply.push(ApplyInput::Destroy(region, peer, merged_into));
     }
 
     /// The region is durably a Tombstone of `peer`: its log goes. Its term and vote stay.
     fn destroyed(&mut self, id: RegionId, peer: PeerId, applied: &Applied, out: &mut Outbox) {
-        let grave = self.graves.get_mut(&id).filter(|grave| grave.peer == peer);
-        if grave.as_ref().is_some_and(|grave| grave.closed) {
+        let record = self.removed.get_mut(&id).filter(|record| record.peer == peer);
+        if record.as_ref().is_some_and(|record| record.closed) {
             return;
         }
-        let known = grave.map(|grave| grave.closed = true).is_some();
+        let known = record.map(|record| record.closed = true).is_some();
         let replica = self.replicas.get(&id).filter(|replica| replica.peer().id == peer);
         if replica.is_none() && peer == PeerId::NONE {
             return self.drop_orphan(id, out);
@@ -447,17 +463,17 @@ impl Shard {
             let region = applied.region.as_ref().expect("the entry changed the region");
             self.views.remove(id);
             self.leaving.insert(id, Some(region.range.clone()));
-            self.bury(region, peer).closed = true;
+            self.remember_removed(region, peer).closed = true;
         }
         let mut replica = self.replicas.remove(&id).expect("it was just there");
         self.touched.push(id);
         replica.leave(out);
-        let merged = self.graves.get(&id).is_some_and(|grave| grave.merged.is_some());
+        let merged = self.removed.get(&id).is_some_and(|record| record.merged.is_some());
         if replica.was_reported() {
             out.reports.push(Report::Lost(id));
         }
         if id.is_system() {
-            let others = self.graves.get(&id).map_or(&[][..], |grave| &grave.others);
+            let others = self.removed.get(&id).map_or(&[][..], |record| &record.others);
             let stores = others.iter().map(|peer| peer.store_id).collect();
             out.reports.push(Report::LeftPlacement(stores));
         }

@@ -5,7 +5,6 @@
 //! whose end its target carries learns it; and a source that is told that it is gone goes, once its
 //! target here cannot need its log any more.
 
-use base::rule::{Rule, keep};
 use base::{Epoch, KeyRange, PeerId, Region, RegionId};
 use raft::{Body, Snapshot};
 
@@ -90,7 +89,7 @@ impl Shard {
         }
         // The engine may have forgotten the split that made it, and will do it again.
         let may_come = self.log.last_index(source) > 0
-            && !self.graves.contains_key(&source)
+            && !self.removed.contains_key(&source)
             && !self.leaving.contains_key(&source);
         let patience = u64::from(self.config.election_ticks) * PATIENCE_TIMEOUTS;
         let Some(target) = self.replica(id) else { return };
@@ -117,7 +116,7 @@ impl Shard {
             let peer = replica.peer().id;
             self.touched.push(id);
             self.merging.remove(&id);
-            self.bury(&region, peer).merged = Some(Box::new((**target).clone()));
+            self.remember_removed(&region, peer).merged = Some(Box::new((**target).clone()));
         }
     }
 
@@ -183,13 +182,13 @@ impl Shard {
     /// Answers a message to a merged region with the region that absorbed it.
     pub(super) fn tell_of_merge(&self, message: &RaftMessage, out: &mut Outbox) -> bool {
         let id = message.region_id;
-        let buried = self.graves.get(&id).and_then(|grave| grave.merged.clone());
-        let target = buried.or_else(|| {
+        let recorded = self.removed.get(&id).and_then(|record| record.merged.clone());
+        let target = recorded.or_else(|| {
             let absorbs = |replica: &&Replica| replica.absorbed().holds(id);
             let target = self.replicas.values().find(absorbs)?;
             Some(Box::new((**target.region()).clone()))
         });
-        let Some(target) = target.filter(|_| keep(Rule::MergeIsTold)) else { return false };
+        let Some(target) = target else { return false };
         if message.tombstone || message.from.id == PeerId::NONE {
             return true;
         }

@@ -50,7 +50,7 @@ impl Shard {
             match target.cloned() {
                 Some(target) => {
                     let gone = Region { id, peers: Vec::new(), ..(*target).clone() };
-                    self.bury_orphan(gone, Some(Box::new((*target).clone())), out);
+                    self.remove_orphan(gone, Some(Box::new((*target).clone())), out);
                 }
                 None => out.reports.push(Report::Orphan(id)),
             }
@@ -62,7 +62,7 @@ impl Shard {
         let owned = self.replicas.contains_key(&id)
             || self.unborn.contains_key(&id)
             || self.leaving.contains_key(&id)
-            || self.graves.contains_key(&id);
+            || self.removed.contains_key(&id);
         !owned && !id.is_system() && self.log.last_index(id) > 0
     }
 
@@ -70,7 +70,7 @@ impl Shard {
     pub(super) fn orphan_known(&mut self, region: Region, out: &mut Outbox) {
         let is_member = region.peer_on(self.store_id).is_some();
         if !is_member && !region.peers.is_empty() && self.is_orphan(region.id) {
-            self.bury_orphan(region, None, out);
+            self.remove_orphan(region, None, out);
         }
     }
 
@@ -98,14 +98,14 @@ impl Shard {
     pub(super) fn orphan_merged(&mut self, id: RegionId, target: Box<Region>, out: &mut Outbox) {
         if self.is_orphan(id) {
             let gone = Region { id, peers: Vec::new(), ..(*target).clone() };
-            self.bury_orphan(gone, Some(target), out);
+            self.remove_orphan(gone, Some(target), out);
         }
     }
 
-    fn bury_orphan(&mut self, gone: Region, merged: Option<Box<Region>>, out: &mut Outbox) {
+    fn remove_orphan(&mut self, gone: Region, merged: Option<Box<Region>>, out: &mut Outbox) {
         tracing::info!(region = %gone.id, "the log here is that of a replica that was removed");
         self.leaving.insert(gone.id, None);
-        self.bury(&gone, PeerId::NONE).merged = merged.clone();
+        self.remember_removed(&gone, PeerId::NONE).merged = merged.clone();
         out.apply.push(ApplyInput::Destroy(Arc::new(gone), PeerId::NONE, merged));
     }
 

@@ -1,7 +1,6 @@
 //! The shard's part in snapshots: accepting or refusing received snapshots, and sending or
 //! discarding built snapshots.
 
-use base::rule::{Rule, keep};
 use base::{KeyRange, PeerId, RegionId};
 use raft::{Body, Snapshot};
 
@@ -84,7 +83,7 @@ impl Shard {
         snapshot: &Snapshot,
     ) -> Result<KeyRange, &'static str> {
         let region = replica.ok_or("no replica is here")?.admit(snapshot)?;
-        match self.is_taken(&region.range, id) && keep(Rule::SnapshotIntoFreeKeys) {
+        match self.is_taken(&region.range, id) {
             true => Err(TAKEN),
             false => Ok(region.range),
         }
@@ -122,8 +121,9 @@ impl Shard {
         tracing::error!(region = %id, %error, "a snapshot is not installed");
         let life = self.next_life();
         let replica = self.replicas.get_mut(&id).expect("it is here");
-        let life = (life, &mut self.prng);
-        if let Err(fatal) = replica.files_are_damaged(&self.log, &self.config, life, out) {
+        if let Err(fatal) =
+            replica.files_are_damaged(&self.log, &self.config, life, &mut self.prng, out)
+        {
             out.fatal = Some(fatal);
         }
         // As in a crash, the replica forgets the messages since the snapshot, including a later

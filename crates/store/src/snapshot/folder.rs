@@ -5,7 +5,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use base::rule::{Rule, keep};
 use base::{Index, PeerId, RegionId, Term, TimeStamp};
 use storage::disk::{Disk, DiskFile};
 use storage::engine::Cf;
@@ -298,7 +297,7 @@ impl SnapshotFolder {
     ) -> Result<PathBuf, SnapshotError> {
         let path = self.table_path(SnapshotName::Received(key), file.cf);
         let actual = self.checksum(&path, file.size)?;
-        if actual != file.checksum && keep(Rule::CheckReceivedFiles) {
+        if actual != file.checksum {
             return Err(SnapshotError::Checksum { path, expected: file.checksum, actual });
         }
         Ok(path)

@@ -16,8 +16,8 @@ use storage::engine::{Cf, Engine, IterOptions, Snapshot, WriteBatch};
 use storage::keys;
 
 use super::{
-    CHUNK_BYTES_MAX, SnapshotData, SnapshotError, SnapshotFile, SnapshotFolder, SnapshotKey,
-    SnapshotName, WishSeen,
+    CHUNK_BYTES_MAX, CancelToken, SnapshotData, SnapshotError, SnapshotFile, SnapshotFolder,
+    SnapshotKey, SnapshotName,
 };
 use crate::Absorbed;
 
@@ -39,7 +39,7 @@ pub struct BuildSnapshot {
     /// The engine at that moment.
     pub snapshot: Arc<dyn Snapshot>,
     /// Made in vain once this does not stand.
-    pub wish: WishSeen,
+    pub cancel: CancelToken,
 }
 
 impl fmt::Debug for BuildSnapshot {
@@ -124,7 +124,7 @@ impl BuildSnapshot {
     }
 
     fn check_wish(&self) -> Result<(), SnapshotError> {
-        if self.wish.stands() { Ok(()) } else { Err(SnapshotError::Unwanted(self.key())) }
+        if self.cancel.is_cancelled() { Err(SnapshotError::Unwanted(self.key())) } else { Ok(()) }
     }
 
     fn write_tables(

@@ -35,8 +35,9 @@
 //!
 //! Where to start: `jobs.rs` for what runs on the pool, `stream.rs` for the transport's two ends,
 //! `folder.rs` for names and for what a start sweeps away, `credits.rs` for when one may be made,
-//! `wish.rs` for how long it is wanted.
+//! `cancel.rs` for its cancellation.
 
+mod cancel;
 mod credits;
 mod data;
 mod error;
@@ -46,13 +47,13 @@ mod pace;
 mod stream;
 #[cfg(test)]
 mod tests;
-mod wish;
 
 use std::fmt;
 
 use base::{Index, RegionId, Term};
 use raft::LogPos;
 
+pub use cancel::{CancelOnDrop, CancelToken};
 pub(crate) use credits::{CREDIT_ASK_TICKS, Credits};
 pub use data::{SnapshotData, SnapshotFile};
 pub use error::SnapshotError;
@@ -61,7 +62,6 @@ pub(crate) use jobs::Doomed;
 pub use jobs::{BuildSnapshot, DestroyData, DiscardSnapshot, InstallSnapshot, SnapshotFiles};
 pub use pace::Pace;
 pub use stream::{SnapshotReader, SnapshotWriter};
-pub use wish::{Wish, WishSeen};
 
 /// The largest piece in which files are read, sent and checked.
 pub const CHUNK_BYTES_MAX: usize = 1 << 20;

@@ -15,7 +15,6 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use base::rule::{Rule, keep};
 use base::{PeerId, RegionId};
 use bytes::Bytes;
 use crc32fast::Hasher;
@@ -229,7 +228,7 @@ impl SnapshotWriter {
     fn complete_file(&mut self, path: PathBuf) -> Result<(), SnapshotError> {
         let expected = self.data.files[self.at].checksum;
         let actual = std::mem::take(&mut self.hasher).finalize();
-        if actual != expected && keep(Rule::CheckReceivedFiles) {
+        if actual != expected {
             return Err(SnapshotError::Checksum { path, expected, actual });
         }
         let file = self.file.take().expect("a file that is whole was written");

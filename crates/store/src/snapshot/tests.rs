@@ -67,11 +67,11 @@ impl Site {
     }
 
     fn build(&self, region: &Region) -> SnapshotFiles {
-        let wish = Wish::default();
-        self.job(region, &wish).run(&*self.engine, &self.folder).expect("it is built")
+        let cancel = CancelOnDrop::default();
+        self.job(region, &cancel).run(&*self.engine, &self.folder).expect("it is built")
     }
 
-    fn job(&self, region: &Region, wish: &Wish) -> BuildSnapshot {
+    fn job(&self, region: &Region, cancel: &CancelOnDrop) -> BuildSnapshot {
         BuildSnapshot {
             region: Arc::new(region.clone()),
             absorbed: Arc::default(),
@@ -79,7 +79,7 @@ impl Site {
             pos: POS,
             conf: ConfState::of_voters([PeerId(31), PeerId(32), PEER]),
             snapshot: self.engine.snapshot(),
-            wish: wish.seen(),
+            cancel: cancel.token(),
         }
     }
 

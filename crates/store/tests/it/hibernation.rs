@@ -194,7 +194,7 @@ fn a_group_stays_awake_and_reports_its_dead_follower() {
     assert_eq!(awake(&cluster), 0);
 }
 
-/// Known bug 16429: after an isolation step by step a sleeping group found no leader.
+/// TiKV issue 16429: after an isolation step by step a sleeping group found no leader.
 #[test]
 fn a_group_that_is_isolated_step_by_step_finds_a_leader() {
     for order in 0..6 {
@@ -217,7 +217,7 @@ fn a_group_that_is_isolated_step_by_step_finds_a_leader() {
     }
 }
 
-/// Known bug 18916: a replica that was woken went to sleep again by a word of before.
+/// TiKV issue 18916: a replica that was woken went to sleep again by a word of before.
 #[test]
 fn a_late_word_to_sleep_does_not_keep_a_group_without_its_leader() {
     let mut cluster = Cluster::new(3);

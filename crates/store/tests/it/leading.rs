@@ -281,8 +281,8 @@ fn a_lead_that_ends_while_the_region_changes_is_told_to_be_over() {
     let view = cluster.nodes[at].view();
     let other = *view.region.peers.iter().find(|peer| peer.id != view.peer.id).expect("three");
     let body = Body::Heartbeat { commit: 0, round: 1 };
-    let of = (view.region.epoch, everything());
-    let message = word(REGION, (other, view.peer), of, (view.term + 1, body));
+    let message =
+        word(REGION, other, view.peer, view.region.epoch, everything(), view.term + 1, body);
     let node = &mut cluster.nodes[at];
     node.inbox.push(ShardInput::Message(message));
     assert!(node.led.contains_key(&REGION));

@@ -19,7 +19,7 @@ fn cluster(members: u64) -> Cluster {
 fn greeting(cluster: &Cluster, to: Peer, epoch: Epoch) -> RaftMessage {
     let view = cluster.view(0, REGION);
     let body = Body::Heartbeat { commit: 0, round: 1 };
-    word(REGION, (view.peer, to), (epoch, everything()), (view.term, body))
+    word(REGION, view.peer, to, epoch, everything(), view.term, body)
 }
 
 /// One round: all stores but `frozen` settle, messages arrive, and `frozen` runs its shard and log

@@ -247,7 +247,7 @@ fn the_vote_of_an_uninitialised_peer_survives_a_power_loss() {
         let from = base::Peer::voter(PeerId(from), StoreId(from - 100));
         let to = base::Peer::voter(PeerId(to), StoreId(4));
         let epoch = base::Epoch { conf_ver: 9, version: 1 };
-        word(REGION, (from, to), (epoch, everything()), (term, body))
+        word(REGION, from, to, epoch, everything(), term, body)
     };
     cluster.cut.push(StoreId(4));
     let ask = |cluster: &mut Cluster, from: u64, to: u64| -> Vec<bool> {

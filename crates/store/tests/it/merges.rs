@@ -144,7 +144,7 @@ fn a_merging_region_serves_no_requests() {
     let at = cluster.leader_of(LEFT);
     let view = cluster.view(at, LEFT);
     assert!(view.has_lease(cluster.now));
-    // Bug 7: this store must stop serving before any other store learns of the merge.
+    // This store must stop serving before any other store learns of the merge.
     let slot = cluster.try_merge(LEFT, REGION);
     let now = cluster.now;
     cluster.nodes[at].turn_shard(now);
@@ -370,7 +370,7 @@ fn a_target_that_is_removed_right_after_it_took_a_region_over() {
     check_merged(&mut cluster);
 }
 
-/// Bug 17: what is learnt goes through the source's own log, so that a restart finds it.
+/// Learnt entries go through the source's own log, so that a restart finds them.
 #[test]
 fn a_member_stops_while_it_learns_the_end() {
     for power in [false, true] {
@@ -395,8 +395,8 @@ fn a_member_stops_while_it_learns_the_end() {
     }
 }
 
-/// A target that changes in the meantime takes nobody over; the source goes on as before. Bug 14:
-/// an entry that began a merge which is off is not taken for the one of a later merge.
+/// A target that changes in the meantime takes nobody over; the source goes on as before.
+/// An entry that began a merge which is off is not taken for the one of a later merge.
 #[test]
 fn a_merge_is_off_when_the_target_changed() {
     let mut cluster = two_regions();
@@ -461,7 +461,7 @@ fn a_target_that_is_not_heard_of_is_no_proof() {
     check_merged(&mut cluster);
 }
 
-/// Bug 16: a learner counts like everybody.
+/// A merge waits for learners as for voters.
 #[test]
 fn a_learner_that_lags_far_behind_holds_a_merge_back() {
     let mut cluster = regions_of(4, ShardConfig::default().log_entries_max);
@@ -484,7 +484,7 @@ fn a_learner_that_lags_far_behind_holds_a_merge_back() {
 }
 
 /// A store that was away for the whole merge, and for what came after, so that only a snapshot
-/// helps: its source goes, and the target comes with all keys. Bugs 15 and 18.
+/// helps: its source goes, and the target comes with all keys.
 #[test]
 fn a_store_that_missed_it_all_comes_back() {
     for power in [false, true] {
@@ -536,7 +536,7 @@ fn a_store_that_comes_back_stops_at_any_point() {
     }
 }
 
-/// Bug 21: what was meant for a replica that is gone meets nobody.
+/// Messages for a merged replica neither revive the replica nor reach the target.
 #[test]
 fn late_messages_of_a_region_that_is_gone_do_nothing() {
     let mut cluster = two_regions();

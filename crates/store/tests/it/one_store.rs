@@ -132,7 +132,7 @@ fn a_full_disk_refuses_writes_and_nothing_else() {
     assert!(node.views.is_disk_full());
     let mut last = Writes::new();
     last.delete(Cf::Default, b"k");
-    last.insist();
+    last.allow_on_full_disk();
     let header = node.header();
     let last = node.propose(header, last);
     node.settle(Instant(4));

@@ -44,8 +44,8 @@ fn a_follower_read_sees_all_earlier_acknowledged_writes() {
     assert!(matches!(asked, Err(ReadRefusal::Region(RegionError::NotLeader { .. }))), "{asked:?}");
 }
 
-/// Known bugs 3, 4, 5 and 6: whatever happens to leaders, messages and stores in between, a read
-/// anywhere sees all that was acknowledged when it was asked for.
+/// Under any faults of leaders, messages and stores, a read at any replica sees all writes that
+/// were acknowledged before the read began.
 #[test]
 fn reads_are_linearizable_in_any_disorder() {
     let seeds = std::env::var("SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(40);
@@ -106,7 +106,7 @@ fn read_in_disorder(seed: u64) -> (u64, u64) {
         }
         for _ in 0..prng.below(60) {
             cluster.step(&mut prng, 20);
-            settle(&cluster, &mut reads, seed, (&mut answered, &mut refused));
+            settle(&cluster, &mut reads, seed, &mut answered, &mut refused);
             if let Some((value, slot)) = &write
                 && let Some(answer) = slot.answer()
             {
@@ -126,7 +126,8 @@ fn settle(
     cluster: &Cluster,
     reads: &mut Vec<(usize, u64, Slot)>,
     seed: u64,
-    (answered, refused): (&mut u64, &mut u64),
+    answered: &mut u64,
+    refused: &mut u64,
 ) {
     reads.retain(|(at, least, slot)| {
         match slot.answer() {
@@ -228,7 +229,7 @@ fn an_answer_of_before_a_restart_is_nobodys() {
     assert!(second.is_ok() && number(&cluster.nodes[follower]) == 2);
 }
 
-/// Known bug 8: the lease is looked at again after the data was taken.
+/// The lease is looked at again after the data was taken.
 #[test]
 fn a_leader_that_was_replaced_between_two_looks_serves_nothing() {
     let mut cluster = Cluster::new(3);
@@ -292,7 +293,7 @@ fn there_is_no_lease_while_leadership_is_handed_over() {
     let asked = |m: &store::RaftMessage| matches!(m.message.body, Body::TimeoutNow { .. });
     assert!(cluster.nodes[leader].sent.iter().any(asked), "the successor has everything");
     assert!(!cluster.view(leader, REGION).has_lease(now));
-    // A read that comes now is not answered by what was confirmed before (known bug 3).
+    // A read that comes now is not answered by what was confirmed before.
     let slot = cluster.nodes[leader].read_index();
     cluster.nodes[leader].settle(now);
     assert_eq!(slot.answer(), None);
@@ -410,8 +411,8 @@ fn a_leader_of_before_confirms_nothing() {
     assert!(!cluster.nodes[old].views.confirm_claim(claim, TimeStamp(9), &by));
 }
 
-/// Known bug 9: what was known of a replica's data says nothing of those of the next one, or of
-/// the same one while a snapshot takes their place.
+/// A fact about a replica's data holds neither for the next replica on the store, nor while a
+/// snapshot replaces the data.
 #[test]
 fn a_safe_timestamp_is_dropped_with_its_replica() {
     let config = ShardConfig { log_entries_max: 10, ..ShardConfig::default() };

@@ -68,8 +68,8 @@ fn a_start_reads_states_and_no_entries() {
     let last = reader.last_index(REGION);
     assert!(reader.entries(REGION, 7, last + 1, u64::MAX).is_err(), "nothing is left of them");
     let found = store::recover(&machine.engine, &reader, machine.store_id).expect("it starts");
-    let [birth] = &found.births[..] else { panic!("{found:?}") };
-    assert_eq!((birth.region.id, birth.apply.applied), (REGION, last));
+    let [start] = &found.starts[..] else { panic!("{found:?}") };
+    assert_eq!((start.region.id, start.apply.applied), (REGION, last));
 }
 
 /// The engine fails when a split is applied: nobody is told of it or answered, the region on the

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use raft::Body;
 use storage::engine::{Cf, Engine};
 use storage::keys;
-use store::snapshot::{BUILDS_MAX, SnapshotError, Wish};
+use store::snapshot::{BUILDS_MAX, CancelOnDrop, SnapshotError};
 use store::{
     ApplyInput, ChangePeersRequest, Job, Milestone, RaftMessage, ShardConfig, ShardInput, Writes,
 };
@@ -509,12 +509,12 @@ fn only_so_many_are_made_at_once() {
     machine.found(&region_on(&[1]));
     let mut node = machine.start(ShardConfig::default());
     node.settle(Instant::ZERO);
-    let wish = Wish::default();
+    let cancel = CancelOnDrop::default();
     let wanted = |to| {
         let region_id = REGION;
         let to = PeerId(to);
-        let wish = wish.seen();
-        ApplyInput::Snapshot { region_id, to, at_least: 0, wish }
+        let cancel = cancel.token();
+        ApplyInput::Snapshot { region_id, to, at_least: 0, cancel }
     };
     node.apply_inbox.extend((201..=205).map(wanted));
     node.turn_applier();

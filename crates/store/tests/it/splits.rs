@@ -81,9 +81,8 @@ fn a_part_waits_until_its_keys_are_free() {
     let body = raft::Body::Heartbeat { commit: 0, round: 1 };
     let to = *leader.region.peer_on(StoreId(2)).expect("a part has the members of the whole");
     let region = &leader.region;
-    let peers = (leader.peer, to);
-    let of = (region.epoch, region.range.clone());
-    let message = word(LEFT, peers, of, (leader.term, body));
+    let message =
+        word(LEFT, leader.peer, to, region.epoch, region.range.clone(), leader.term, body);
     for _ in 0..blocked {
         let node = cluster.node(2);
         node.inbox.push(store::ShardInput::Message(message.clone()));

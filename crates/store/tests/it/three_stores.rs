@@ -172,7 +172,7 @@ fn a_group_lives_on_when_all_its_disks_are_short_of_room() {
     cluster.tick();
     let mut last = Writes::new();
     last.delete(Cf::Default, b"k");
-    last.insist();
+    last.allow_on_full_disk();
     cluster.write(REGION, &last);
     cluster.transfer(REGION, cluster.nodes[heir].view().peer.id);
     assert_eq!(cluster.leader(), heir, "it serves");

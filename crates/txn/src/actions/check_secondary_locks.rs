@@ -2,7 +2,6 @@
 //! missing one decides otherwise, and is made to stay missing.
 
 use base::TimeStamp;
-use base::rule::{Rule, keep};
 
 use super::changes::check_keys;
 use super::rollback::{Place, put_rollback, record_missing};
@@ -78,10 +77,7 @@ impl CheckSecondaryLocks {
     ) -> Result<SecondaryStatus, TxnError> {
         let overlapped = match reader.txn_record(key, self.start_ts)? {
             TxnRecord::Committed { commit_ts, .. } => {
-                return Ok(match keep(Rule::SecondaryTellsCommit) {
-                    true => SecondaryStatus::Committed(commit_ts),
-                    false => SecondaryStatus::RolledBack,
-                });
+                return Ok(SecondaryStatus::Committed(commit_ts));
             }
             TxnRecord::RolledBack { is_protected: true } => return Ok(SecondaryStatus::RolledBack),
             TxnRecord::RolledBack { is_protected: false } => {

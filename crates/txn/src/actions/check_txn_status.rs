@@ -73,8 +73,7 @@ impl CheckTxnStatus {
     /// may collide.
     pub fn reads_at(&self) -> Option<TimeStamp> {
         let all = [self.lock_ts, self.caller_start_ts, self.current_ts];
-        let all = all.into_iter().filter(|_| keep(Rule::ChecksRaiseMaxTs));
-        all.filter(|ts| *ts != TimeStamp::MAX).max()
+        all.into_iter().filter(|ts| *ts != TimeStamp::MAX).max()
     }
 
     /// Returns the transaction's status and the action taken.
@@ -140,7 +139,7 @@ impl CheckTxnStatus {
         mut lock: Lock,
     ) -> Result<Reply, TxnError> {
         // Whether an async commit is committed is decided by all its locks, not by this one.
-        if lock.is_async_commit() && !self.force_sync_commit && keep(Rule::AsyncAsksAll) {
+        if lock.is_async_commit() && !self.force_sync_commit {
             return Ok(self.alive(lock, StatusAction::None));
         }
         if self.current_ts == TimeStamp::MAX || lock.is_expired(self.current_ts) {

@@ -1,7 +1,6 @@
 //! Commit: the second phase. A lock becomes a record at the commit timestamp.
 
 use base::TimeStamp;
-use base::rule::{Rule, keep};
 
 use super::changes::distinct_keys;
 use super::{Changes, Outcome, check_commit_ts, check_start_ts, mvcc_by_key};
@@ -67,7 +66,7 @@ pub(super) fn commit_key(
     start_ts: TimeStamp,
     commit_ts: TimeStamp,
 ) -> Result<(), TxnError> {
-    let is_own = |lock: &Lock| lock.start_ts == start_ts || !keep(Rule::CommitOwnLock);
+    let is_own = |lock: &Lock| lock.start_ts == start_ts;
     let lock = reader.load_lock_of(key, start_ts)?.filter(is_own);
     let Some(lock) = lock else {
         return match reader.txn_record(key, start_ts)? {
@@ -79,7 +78,7 @@ pub(super) fn commit_key(
             }
         };
     };
-    if commit_ts < lock.min_commit_ts && keep(Rule::CommitAboveBound) {
+    if commit_ts < lock.min_commit_ts {
         return Err(KeyError::CommitTsExpired {
             start_ts,
             attempted_commit_ts: commit_ts,

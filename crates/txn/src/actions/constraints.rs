@@ -47,7 +47,7 @@ impl Asker<'_> {
             let reason = ConflictReason::SelfRolledBack;
             return Err(self.conflict(key, &write, commit_ts, reason).into());
         }
-        if commit_ts > self.start_ts && keep(Rule::PrewriteSeesConflicts) {
+        if commit_ts > self.start_ts {
             return Err(self.conflict(key, &write, commit_ts, reason).into());
         }
         Ok(Some((commit_ts, write)))
@@ -124,7 +124,8 @@ pub(super) fn check_assertion(
     reader: &mut Reader<'_>,
     start_ts: TimeStamp,
     key: &Key,
-    (assertion, level): (Assertion, AssertionLevel),
+    assertion: Assertion,
+    level: AssertionLevel,
     seen: &Seen,
 ) -> Result<Option<KeyError>, TxnError> {
     let is_change = |newest: &Option<(TimeStamp, Write)>| {

@@ -125,14 +125,15 @@ impl Flush {
                 if op.demands_absence() {
                     check_absent(reader, key)?;
                 }
-                let wanted = (*asserted, self.assertion_level);
+                let level = self.assertion_level;
                 if assertion.is_none() {
-                    *assertion = check_assertion(reader, self.start_ts, key, wanted, &seen)?;
+                    *assertion =
+                        check_assertion(reader, self.start_ts, key, *asserted, level, &seen)?;
                 }
             }
         }
         if *op != Op::CheckNotExists {
-            self.put(changes, (*op, key, value), earlier, &seen);
+            self.put(changes, *op, key, value, earlier, &seen);
         }
         Ok(())
     }
@@ -140,7 +141,9 @@ impl Flush {
     fn put(
         &self,
         changes: &mut Changes,
-        (op, key, value): (Op, &Key, &Bytes),
+        op: Op,
+        key: &Key,
+        value: &Bytes,
         earlier: Option<Lock>,
         seen: &Seen,
     ) {

@@ -13,7 +13,8 @@ use crate::{LockInfo, TxnError};
 /// caller raised max_ts to `max_version` and looked at the locks in the concurrency manager.
 pub fn scan_lock(
     reader: &Reader<'_>,
-    (start, end): (&Bytes, &Bytes),
+    start: &Bytes,
+    end: &Bytes,
     max_version: TimeStamp,
     limit: usize,
 ) -> Result<Vec<LockInfo>, TxnError> {

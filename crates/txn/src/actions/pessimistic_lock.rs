@@ -14,7 +14,6 @@
 use std::time::Duration;
 
 use base::TimeStamp;
-use base::rule::{Rule, keep};
 use bytes::Bytes;
 
 use super::changes::check_keys;
@@ -180,7 +179,7 @@ impl PessimisticLock {
                 if !self.shared || !lock.is_open() {
                     return Err(KeyError::locked(key, lock).into());
                 }
-                return self.lock_anew(reader, changes, (key, Some(lock)), must_be_absent);
+                return self.lock_anew(reader, changes, key, Some(lock), must_be_absent);
             }
             Some(lock) if lock.kind != LockKind::Pessimistic => {
                 let start_ts = self.start_ts;
@@ -192,12 +191,12 @@ impl PessimisticLock {
                 if let Some(others) = lock.clone().without(self.start_ts) {
                     return Err(KeyError::locked(key, others).into());
                 }
-                return self.lock_anew(reader, changes, (key, Some(lock)), must_be_absent);
+                return self.lock_anew(reader, changes, key, Some(lock), must_be_absent);
             }
             Some(lock) => Some(lock),
         };
         let Some(own) = own else {
-            return self.lock_anew(reader, changes, (key, None), must_be_absent);
+            return self.lock_anew(reader, changes, key, None, must_be_absent);
         };
         if must_be_absent {
             self.check_absent(reader, key)?;
@@ -237,7 +236,8 @@ impl PessimisticLock {
         &self,
         reader: &mut Reader<'_>,
         changes: &mut Changes,
-        (key, shared): (&Key, Option<Lock>),
+        key: &Key,
+        shared: Option<Lock>,
         must_be_absent: bool,
     ) -> Result<KeyLocked, TxnError> {
         let newest = reader.seek_write(key, TimeStamp::MAX)?;
@@ -248,9 +248,8 @@ impl PessimisticLock {
             return Err(self.asker().lock_not_found(key));
         }
         let newer = newest.as_ref().filter(|(commit_ts, _)| *commit_ts > self.for_update_ts);
-        let newer = newer.filter(|_| keep(Rule::LockNewest));
-        if let Some(newer) = newer.filter(|_| !self.allow_conflict) {
-            return Err(self.conflict(key, newer));
+        if let Some((commit_ts, write)) = newer.filter(|_| !self.allow_conflict) {
+            return Err(self.conflict(key, *commit_ts, write));
         }
         if must_be_absent {
             self.check_absent(reader, key)?;
@@ -260,7 +259,7 @@ impl PessimisticLock {
         let result = self.result(reader, key, at, conflict_ts)?;
         if self.only_if_exists && !result.exists {
             // Nothing is locked, so nothing may be said to be locked in spite of a conflict.
-            return newer.map_or(Ok(result), |newer| Err(self.conflict(key, newer)));
+            return newer.map_or(Ok(result), |(ts, write)| Err(self.conflict(key, *ts, write)));
         }
         let kind = LockKind::Pessimistic;
         let mut lock = Lock::new(kind, self.primary.clone(), self.start_ts, self.ttl_ms);
@@ -287,15 +286,15 @@ impl PessimisticLock {
     }
 
     /// Something newer than what the transaction asks about: it is to look again.
-    fn conflict(&self, key: &Key, (commit_ts, write): &(TimeStamp, Write)) -> TxnError {
-        self.asker().conflict(key, write, *commit_ts, ConflictReason::PessimisticRetry).into()
+    fn conflict(&self, key: &Key, commit_ts: TimeStamp, write: &Write) -> TxnError {
+        self.asker().conflict(key, write, commit_ts, ConflictReason::PessimisticRetry).into()
     }
 
     /// Refuses a key that has a value: for good if the transaction knows it, else it is to look
     /// again.
     fn check_absent(&self, reader: &mut Reader<'_>, key: &Key) -> Result<(), TxnError> {
         match reader.newest_put(key, TimeStamp::MAX)? {
-            Some(newer) if newer.0 > self.for_update_ts => Err(self.conflict(key, &newer)),
+            Some((ts, write)) if ts > self.for_update_ts => Err(self.conflict(key, ts, &write)),
             Some(_) => Err(KeyError::AlreadyExist { key: key.user().clone() }.into()),
             None => Ok(()),
         }

@@ -13,7 +13,6 @@
 use std::collections::BTreeMap;
 
 use base::TimeStamp;
-use base::rule::{Rule, keep};
 use bytes::Bytes;
 
 use super::constraints::{Asker, Seen, check_absent, check_assertion};
@@ -276,10 +275,9 @@ impl Prewrite {
     ) -> Result<KeyPlan, TxnError> {
         let own = match reader.load_lock_of(&item.key, self.start_ts)? {
             None => None,
-            Some(lock) if lock.start_ts != self.start_ts && keep(Rule::PrewriteSeesLocks) => {
+            Some(lock) if lock.start_ts != self.start_ts => {
                 return self.met_other_lock(reader, item, lock);
             }
-            Some(lock) if lock.start_ts != self.start_ts => None,
             Some(lock) if lock.kind != LockKind::Pessimistic => {
                 let min_commit_ts = lock.is_async_commit().then_some(lock.min_commit_ts);
                 return Ok(KeyPlan::Repeated(min_commit_ts));
@@ -298,8 +296,9 @@ impl Prewrite {
             Err(error) => return self.unless_committed(reader, item, error),
         };
         if assertion.is_none() {
-            let wanted = (item.assertion, self.assertion_level);
-            *assertion = check_assertion(reader, self.start_ts, &item.key, wanted, &seen)?;
+            let level = self.assertion_level;
+            *assertion =
+                check_assertion(reader, self.start_ts, &item.key, item.assertion, level, &seen)?;
             if assertion.is_some()
                 && own.is_none()
                 && let Err(error) = self.check_skipped(reader, item)
@@ -426,8 +425,7 @@ impl Prewrite {
     ) -> Result<Option<(TimeStamp, Write)>, TxnError> {
         let newest = reader.seek_write(&item.key, TimeStamp::MAX)?;
         let is_untouched = newest.as_ref().is_none_or(|(ts, _)| *ts < self.start_ts);
-        let may_amend = is_untouched || !keep(Rule::AmendUnwritten);
-        if item.expected_for_update_ts.is_some() || !may_amend {
+        if item.expected_for_update_ts.is_some() || !is_untouched {
             return Err(self.asker().lock_not_found(&item.key));
         }
         Ok(newest)

@@ -185,16 +185,14 @@ pub(super) fn put_rollback(
     if !keep(Rule::RecordRollbacks) {
         return;
     }
-    let protected = protected && keep(Rule::ProtectRollbacks);
     match overlapped {
         None => changes.put_write(key, start_ts, &Write::rollback(start_ts, protected)),
-        Some(Overlapped { mut write, gc_fence }) if keep(Rule::FlagOverlapped) => {
+        Some(Overlapped { mut write, gc_fence }) => {
             assert!(write.start_ts < start_ts, "a commit at {start_ts} began before it");
             write.has_overlapped_rollback = true;
             write.gc_fence = Some(gc_fence);
             changes.put_write(key, start_ts, &write);
         }
-        Some(_) => {}
     }
 }
 

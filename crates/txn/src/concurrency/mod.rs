@@ -164,23 +164,16 @@ impl Concurrency {
         max_commit_ts: TimeStamp,
     ) -> Option<TimeStamp> {
         let next = self.max_ts.0.checked_add(1).expect("max_ts is never the last timestamp");
-        let min_commit_ts = match keep(Rule::ComputedAboveReads) {
-            true => floor.max(TimeStamp(next)),
-            false => floor,
-        };
+        let min_commit_ts = floor.max(TimeStamp(next));
         if max_commit_ts.0 != 0 && min_commit_ts > max_commit_ts {
             return None;
         }
         for (key, lock) in locks {
-            if !keep(Rule::ShowLocks) {
-                break;
-            }
             let shown = Lock { min_commit_ts, ..lock.clone() };
             let before = self.locks.insert(key.clone(), shown);
             assert!(before.is_none(), "{key:?} has a lock here already: its latch was not held");
         }
-        let is_above = min_commit_ts > self.max_ts || !keep(Rule::ComputedAboveReads);
-        assert!(is_above, "a commit must be above every read");
+        assert!(min_commit_ts > self.max_ts, "a commit must be above every read");
         Some(min_commit_ts)
     }
 
@@ -189,7 +182,7 @@ impl Concurrency {
     pub fn withdraw<'a>(&mut self, keys: impl IntoIterator<Item = &'a Key>) {
         for key in keys {
             let lock = self.locks.remove(key);
-            assert!(lock.is_some() || !keep(Rule::ShowLocks), "{key:?} was not shown");
+            assert!(lock.is_some(), "{key:?} was not shown");
         }
     }
 
@@ -228,13 +221,12 @@ impl Concurrency {
 
     /// Whether async commit and one-phase commit are allowed in the region.
     pub fn is_synced(&self, region: RegionId) -> bool {
-        self.syncs.get(&region).is_some_and(|sync| sync.done) || !keep(Rule::SyncMaxTs)
+        self.syncs.get(&region).is_some_and(|sync| sync.done)
     }
 }
 
 fn meet(key: &Key, lock: &Lock, read: &ReadOptions) -> Result<(), ReadRefused> {
-    let is_blind = read.is_replica_read && !keep(Rule::ReplicasMeetShownLocks);
-    if read.isolation == Isolation::ReadCommitted || is_blind {
+    if read.isolation == Isolation::ReadCommitted {
         return Ok(());
     }
     match read.judge(key, lock.clone(), true) {

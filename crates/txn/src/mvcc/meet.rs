@@ -1,7 +1,6 @@
 //! The rules by which locks block reads.
 
 use base::TimeStamp;
-use base::rule::{Rule, keep};
 
 use super::{Isolation, Key, Lock, LockKind, ReadOptions};
 
@@ -45,7 +44,6 @@ impl Lock {
             {
                 LockVerdict::Pass
             }
-            Snapshot if !keep(Rule::ReadsMeetLocks) && !memory_only => LockVerdict::Pass,
             Snapshot => LockVerdict::Blocked,
         }
     }

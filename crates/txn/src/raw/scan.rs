@@ -113,7 +113,8 @@ impl View<'_> {
     /// rows take `bytes_max` bytes or a little more. Also returns whether the range has more rows.
     pub fn rows(
         &self,
-        (start, end): (&Bytes, &Bytes),
+        start: &Bytes,
+        end: &Bytes,
         bytes_max: usize,
     ) -> Result<(Vec<u8>, bool), RawError> {
         let bounds = self.scan_bounds(start, end, false)?;

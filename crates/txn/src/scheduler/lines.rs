@@ -38,7 +38,8 @@ impl Scheduler {
         now: Instant,
         ticket: &Ticket,
         region: RegionId,
-        (lock, deadline): (&LockCommand, Instant),
+        lock: &LockCommand,
+        deadline: Instant,
         info: &LockInfo,
     ) -> bool {
         let action = &lock.action;

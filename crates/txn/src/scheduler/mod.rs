@@ -23,7 +23,7 @@
 //!
 //! 1. Latches before anything is looked at: what an action read is still so when its writes are
 //!    applied.
-//! 2. Then the leader is found to lead, in a term ([`Under`]) in which alone the writes may be
+//! 2. Then the leader is found to lead, in a term ([`Leadership`]) in which alone the writes may be
 //!    proposed. Pessimistic locks in memory belong to a term too; [`Scheduler::start`] gives copies
 //!    of them *before* the snapshot is taken: a lock that is handed over to the engine in between
 //!    is seen twice, never not at all.
@@ -90,7 +90,7 @@ impl Default for Limits {
 
 /// Under which leadership, and over which keys, a command runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Under {
+pub struct Leadership {
     /// The region.
     pub region: RegionId,
     /// The leader's term: what is proposed must not be applied in another one.
@@ -294,7 +294,7 @@ impl Scheduler {
     /// A command that holds its latches begins under a leadership. To be asked for after the
     /// leadership was looked up and before the snapshot is taken; the leadership is looked at again
     /// after that.
-    pub fn start(&mut self, under: Under, command: &Command) -> Result<Started, NotSynced> {
+    pub fn start(&mut self, under: Leadership, command: &Command) -> Result<Started, NotSynced> {
         if command.needs_synced_max_ts() && !self.is_synced(under) {
             return Err(NotSynced);
         }
@@ -304,7 +304,7 @@ impl Scheduler {
     }
 
     /// Whether no key of a prewrite can have a record that it would have to look at.
-    fn is_unwritten(&self, under: Under, command: &Command) -> bool {
+    fn is_unwritten(&self, under: Leadership, command: &Command) -> bool {
         let Command::Prewrite(prewrite) = command else { return false };
         let is_above = |ts| prewrite.start_ts > ts;
         self.floor(under).is_some_and(is_above)
@@ -316,7 +316,7 @@ impl Scheduler {
         &mut self,
         now: Instant,
         ticket: Ticket,
-        under: Under,
+        under: Leadership,
         command: &Command,
         ran: Ran,
     ) -> Next {
@@ -332,7 +332,7 @@ impl Scheduler {
             && let Command::Lock(lock) = command
             && let Some(until) = lock.wait_until.filter(|until| *until > now)
         {
-            return match self.park(now, &ticket, under.region, (lock, until), info) {
+            return match self.park(now, &ticket, under.region, lock, until, info) {
                 true => Next::Wait(ticket),
                 false => self.answer(ticket, reply),
             };

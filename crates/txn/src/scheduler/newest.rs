@@ -17,7 +17,6 @@
 //! [`Limits::ahead_ms`]: super::Limits::ahead_ms
 
 use base::TimeStamp;
-use base::rule::{Rule, keep};
 use storage::engine::Cf;
 
 use crate::Mutation;
@@ -45,7 +44,6 @@ impl Newest {
         for write in writes {
             if let Mutation::Put { cf: Cf::Write, key, .. } = write
                 && let Ok((key, ts)) = split_versioned(key)
-                && keep(Rule::NoteRecords)
             {
                 if self.slots.is_empty() {
                     self.slots = vec![0; SLOTS].into();

@@ -14,10 +14,9 @@
 
 use std::collections::BTreeMap;
 
-use base::rule::{Rule, keep};
 use base::{HeldRecords, KeyRange, RegionId, Term, TimeStamp};
 
-use super::{Command, NotSynced, Scheduler, Under};
+use super::{Command, Leadership, NotSynced, Scheduler};
 use crate::Mutation;
 use crate::actions::Changes;
 use crate::concurrency::{PessimisticLocks, SyncTicket};
@@ -26,7 +25,7 @@ use crate::mvcc::{Key, Lock};
 /// A region that is led here.
 #[derive(Debug)]
 pub(super) struct Led {
-    under: Under,
+    under: Leadership,
     locks: PessimisticLocks,
     handing: Handing,
     /// The store's records when this term or version began.
@@ -71,7 +70,12 @@ impl Scheduler {
     /// engine. `held`: the store's summary of its records, taken after it reported the event.
     /// Returns a ticket if `max_ts` must be synced because the term or the keys are new: ask
     /// placement for a timestamp, and pass it with the ticket to [`Self::synced`].
-    pub fn leads(&mut self, under: Under, inherits: bool, held: HeldRecords) -> Option<SyncTicket> {
+    pub fn leads(
+        &mut self,
+        under: Leadership,
+        inherits: bool,
+        held: HeldRecords,
+    ) -> Option<SyncTicket> {
         let dated = self.dated;
         let bytes_max = self.limits.region_locks_bytes;
         let floor = (held.undated <= dated.0).then(|| held.newest.max(dated.1));
@@ -136,14 +140,18 @@ impl Scheduler {
     }
 
     /// Up to which timestamp there may be records that were not written under these circumstances.
-    pub(super) fn floor(&self, under: Under) -> Option<TimeStamp> {
+    pub(super) fn floor(&self, under: Leadership) -> Option<TimeStamp> {
         let led = self.led.get(&under.region).filter(|led| led.under == under)?;
-        if keep(Rule::RecordsBelowFloor) { led.floor } else { Some(TimeStamp(0)) }
+        led.floor
     }
 
     /// Whether the transaction of a request for pessimistic locks may have held some here that are
     /// lost with the memory of an earlier leader.
-    pub(super) fn may_have_lost(&self, under: Under, command: &Command) -> Result<bool, NotSynced> {
+    pub(super) fn may_have_lost(
+        &self,
+        under: Leadership,
+        command: &Command,
+    ) -> Result<bool, NotSynced> {
         let Command::Lock(lock) = command else { return Ok(false) };
         // Those clients that ask again for a lock that they hold say no `min_commit_ts`.
         if lock.is_first_lock || lock.action.min_commit_ts != TimeStamp(0) {
@@ -155,7 +163,7 @@ impl Scheduler {
     }
 
     /// Whether async commit and one-phase commit are allowed under these circumstances.
-    pub fn is_synced(&self, under: Under) -> bool {
+    pub fn is_synced(&self, under: Leadership) -> bool {
         let known = self.led.get(&under.region);
         known.is_some_and(|led| led.under == under) && self.concurrency.is_synced(under.region)
     }
@@ -207,13 +215,13 @@ impl Scheduler {
     }
 
     /// All pessimistic locks in memory, for a command that looks for locks.
-    pub fn all_memory_locks(&self, under: Under) -> BTreeMap<Key, Lock> {
+    pub fn all_memory_locks(&self, under: Leadership) -> BTreeMap<Key, Lock> {
         self.locks_of(under).map(PessimisticLocks::all).unwrap_or_default()
     }
 
     pub(super) fn memory_locks<'a>(
         &self,
-        under: Under,
+        under: Leadership,
         keys: impl Iterator<Item = &'a Key>,
     ) -> BTreeMap<Key, Lock> {
         match self.locks_of(under) {
@@ -224,13 +232,13 @@ impl Scheduler {
 
     /// Also those from before the keys changed: commands may know of that sooner than
     /// [`Self::leads`] is called.
-    fn locks_of(&self, under: Under) -> Option<&PessimisticLocks> {
+    fn locks_of(&self, under: Leadership) -> Option<&PessimisticLocks> {
         let led = self.led.get(&under.region).filter(|led| led.under.term == under.term);
         led.filter(|led| led.under.version <= under.version).map(|led| &led.locks)
     }
 
     /// Puts the pessimistic locks of `changes` into memory, or makes them writes.
-    pub(super) fn hold_in_memory(&mut self, under: Under, changes: &mut Changes) {
+    pub(super) fn hold_in_memory(&mut self, under: Leadership, changes: &mut Changes) {
         if changes.pessimistic.is_empty() {
             return;
         }
@@ -284,7 +292,7 @@ impl Scheduler {
 }
 
 impl Led {
-    fn new(under: Under, bytes_max: usize) -> Self {
+    fn new(under: Leadership, bytes_max: usize) -> Self {
         let mut locks = PessimisticLocks::new(bytes_max);
         locks.open(under.term, under.version);
         let held = HeldRecords::default();
@@ -292,7 +300,7 @@ impl Led {
     }
 
     /// The region is led on in the same term, perhaps with other keys.
-    fn lead_on(&mut self, under: Under, bytes_max: usize) {
+    fn lead_on(&mut self, under: Leadership, bytes_max: usize) {
         let moved = self.under.version != under.version;
         self.under = under;
         match self.handing {

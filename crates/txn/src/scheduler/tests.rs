@@ -12,7 +12,7 @@ use crate::actions::{Commit, Op, PessimisticLock, PessimisticRollback, Prewrite,
 use crate::mvcc::Reader;
 use crate::{ConflictReason, DeadlockFound, KeyError};
 
-const UNDER: Under = Under { region: RegionId(2), term: 6, version: 1 };
+const UNDER: Leadership = Leadership { region: RegionId(2), term: 6, version: 1 };
 
 /// The records of a store that started on existing data and has applied no writes since.
 const HELD: HeldRecords = HeldRecords { newest: TimeStamp(0), undated: 1 };
@@ -49,7 +49,7 @@ impl Store {
         store
     }
 
-    fn sync(&mut self, under: Under, ts: u64) {
+    fn sync(&mut self, under: Leadership, ts: u64) {
         let ticket = self.scheduler.leads(under, true, HELD).expect("it is news");
         self.scheduler.synced(under.region, ticket, TimeStamp(ts));
     }
@@ -131,7 +131,8 @@ fn lock(start_ts: u64, for_update_ts: u64, name: &str, until_ms: u64) -> LockCom
 }
 
 fn unlock(start_ts: u64, name: &str) -> Command {
-    let (start_ts, for_update_ts) = (TimeStamp(start_ts), TimeStamp(start_ts + 1000));
+    let for_update_ts = TimeStamp(start_ts + 1000);
+    let start_ts = TimeStamp(start_ts);
     Command::Unlock(PessimisticRollback { keys: vec![key(name)], start_ts, for_update_ts })
 }
 
@@ -185,7 +186,7 @@ fn only_a_synced_leader_computes_timestamps() {
     let Command::Prewrite(mut request) = prewrite(5, "k") else { unreachable!() };
     request.secondaries = Some(Vec::new());
     let command = Command::Prewrite(request);
-    let later = Under { term: 7, ..UNDER };
+    let later = Leadership { term: 7, ..UNDER };
     assert_eq!(store.scheduler.start(later, &command), Err(NotSynced));
     let ticket = store.scheduler.leads(later, true, HELD).expect("it is news");
     assert_eq!(store.scheduler.leads(later, true, HELD), None);
@@ -193,7 +194,7 @@ fn only_a_synced_leader_computes_timestamps() {
     store.scheduler.synced(later.region, ticket, TimeStamp(70));
     assert!(store.scheduler.start(later, &command).is_ok());
     assert_eq!(store.scheduler.start(UNDER, &command), Err(NotSynced), "of an earlier term");
-    let grown = Under { version: 2, ..later };
+    let grown = Leadership { version: 2, ..later };
     assert_eq!(store.scheduler.start(grown, &command), Err(NotSynced), "of other keys");
     assert!(store.scheduler.leads(grown, true, HELD).is_some());
     assert!(!store.scheduler.is_synced(grown));
@@ -202,7 +203,7 @@ fn only_a_synced_leader_computes_timestamps() {
 }
 
 /// Whether a prewrite of `name` that began at `start_ts` is told that it need not look.
-fn need_not_look(store: &mut Store, under: Under, start_ts: u64, name: &str) -> bool {
+fn need_not_look(store: &mut Store, under: Leadership, start_ts: u64, name: &str) -> bool {
     store.scheduler.start(under, &prewrite(start_ts, name)).expect("two phases").known.is_unwritten
 }
 
@@ -215,7 +216,7 @@ fn a_prewrite_looks_where_there_can_be_newer_records() {
     store.scheduler.synced(UNDER.region, ticket, TimeStamp(5));
     assert!(!need_not_look(&mut store, UNDER, 5, "k"), "others may have written until then");
     assert!(need_not_look(&mut store, UNDER, 6, "k"));
-    assert!(!need_not_look(&mut store, Under { term: 7, ..UNDER }, 6, "k"), "another term");
+    assert!(!need_not_look(&mut store, Leadership { term: 7, ..UNDER }, 6, "k"), "another term");
     store.run(at(0), &prewrite(6, "k"));
     assert!(need_not_look(&mut store, UNDER, 7, "k"), "a lock is no record, and is looked for");
     let Some(Next::Propose(writes, _, flight)) = store.begin(at(0), &commit(6, 8, "k")) else {
@@ -229,7 +230,7 @@ fn a_prewrite_looks_where_there_can_be_newer_records() {
 }
 
 /// The first start timestamp from which on a prewrite is told that it need not look.
-fn first_that_need_not_look(store: &mut Store, under: Under) -> Option<u64> {
+fn first_that_need_not_look(store: &mut Store, under: Leadership) -> Option<u64> {
     (1..100).find(|start_ts| need_not_look(store, under, *start_ts, "k"))
 }
 
@@ -237,7 +238,7 @@ fn first_that_need_not_look(store: &mut Store, under: Under) -> Option<u64> {
 fn a_store_knows_how_new_the_records_of_earlier_leaders_are() {
     let mut store = Store::new(Limits { ahead_ms: 0, ..Limits::default() });
     let held = |newest, undated| HeldRecords { newest: TimeStamp(newest), undated };
-    let version = |version| Under { version, ..UNDER };
+    let version = |version| Leadership { version, ..UNDER };
     let ticket = store.scheduler.leads(version(1), true, held(3, 0)).expect("it is news");
     assert_eq!(first_that_need_not_look(&mut store, version(1)), Some(4));
     store.scheduler.synced(UNDER.region, ticket, TimeStamp(20));
@@ -415,7 +416,7 @@ fn a_late_copy_of_a_waiter_does_not_wait_for_itself() {
 fn locks_in_memory_are_seen_under_keys_that_are_news() {
     let mut store = Store::leading();
     store.run(at(0), &Command::Lock(lock(5, 5, "k", 0)));
-    let grown = Under { version: 2, ..UNDER };
+    let grown = Leadership { version: 2, ..UNDER };
     let other = Command::Lock(lock(7, 7, "k", 0));
     let started = store.scheduler.start(grown, &other).expect("it needs no sync");
     assert!(started.memory.contains_key(&key("k")), "the region took over another one's keys");
@@ -463,13 +464,13 @@ fn locks_in_memory_follow_leadership() {
     store.scheduler.handed_over(UNDER.region, 6, 2, false);
     assert_eq!(store.scheduler.memory_lock_count(), 1, "they failed, so it is still here");
     // A merge is no hand-over, a split is one.
-    let grown = Under { version: 2, ..UNDER };
+    let grown = Leadership { version: 2, ..UNDER };
     assert!(store.scheduler.leads(grown, true, HELD).is_some());
     assert_eq!(store.scheduler.all_memory_locks(grown).len(), 1);
     assert_eq!(store.scheduler.all_memory_locks(UNDER).len(), 0, "the keys were others");
     assert!(store.scheduler.hand_over(UNDER.region, 6, 3).is_some());
     store.scheduler.handed_over(UNDER.region, 6, 3, true);
-    assert!(store.scheduler.leads(Under { version: 3, ..UNDER }, true, HELD).is_some());
+    assert!(store.scheduler.leads(Leadership { version: 3, ..UNDER }, true, HELD).is_some());
     assert_eq!(store.scheduler.memory_lock_count(), 0);
 }
 
@@ -507,7 +508,7 @@ fn a_leader_inherits_the_knowledge_of_lost_locks() {
     let mut store = Store::new(Limits::default());
     let ticket = store.scheduler.leads(UNDER, false, HELD).expect("it is news");
     store.scheduler.synced(UNDER.region, ticket, TimeStamp(9));
-    let part = Under { region: RegionId(77), ..UNDER };
+    let part = Leadership { region: RegionId(77), ..UNDER };
     assert!(store.scheduler.leads(part, true, HELD).is_some());
     let mut loses = |start_ts, min_commit_ts| {
         let mut command = lock(start_ts, 12, "k", 0);
@@ -522,7 +523,7 @@ fn a_leader_inherits_the_knowledge_of_lost_locks() {
 fn a_second_step_does_not_settle_the_locks_of_the_first() {
     let mut store = Store::leading();
     let take = |store: &mut Store| store.run(at(0), &Command::Lock(lock(5, 5, "a", 0)));
-    let moved = Under { version: 2, ..UNDER };
+    let moved = Leadership { version: 2, ..UNDER };
     for applied in [true, false] {
         take(&mut store);
         // The first step comes to nothing before it is known what became of the locks.
@@ -544,7 +545,7 @@ fn locks_of_a_split_region_are_lost_if_the_hand_over_fails() {
         let mut store = Store::leading();
         store.run(at(0), &Command::Lock(lock(5, 5, "a", 0)));
         assert!(store.scheduler.hand_over(UNDER.region, 6, 1).is_some());
-        let moved = Under { version: 2, ..UNDER };
+        let moved = Leadership { version: 2, ..UNDER };
         assert!(
             store.scheduler.leads(moved, true, HELD).is_some(),
             "cut before the locks are settled"

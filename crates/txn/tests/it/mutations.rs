@@ -1,4 +1,5 @@
-//! The check of the model: each rule, broken on purpose, makes it fail.
+//! The check of the model: each rule, broken on purpose, makes it fail. Most rules have their
+//! switch only under `./x sim mutations`, which runs this test too.
 
 use std::panic;
 
@@ -28,7 +29,8 @@ fn broken_rules_are_found() {
     let loud = panic::take_hook();
     panic::set_hook(Box::new(|_| {}));
     let mut missed = Vec::new();
-    for rule in Rule::OF_TXN.iter().copied().filter(|rule| !ELSEWHERE.contains(rule)) {
+    let is_here = |rule: &Rule| rule.can_be_broken() && !ELSEWHERE.contains(rule);
+    for rule in Rule::OF_TXN.iter().copied().filter(is_here) {
         break_rule(Some(rule));
         let fails = |seed: &u64| panic::catch_unwind(|| model::run(*seed)).is_err();
         let found = (0..SEEDS).find(fails);

@@ -220,7 +220,7 @@ impl BackupService {
         let written = match order.form {
             Form::Txn => {
                 let bounds = range.clone();
-                let read = self.backups.read_txn(&context, (&range, until), move |reader, read| {
+                let read = self.backups.read_txn(&context, &range, until, move |reader, read| {
                     let written = reader.for_each_change(&bounds, since, read, |change| {
                         tables.add_change(&change).map_err(TxnError::from)
                     });

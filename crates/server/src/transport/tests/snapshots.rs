@@ -11,7 +11,7 @@ use storage::disk::{Disk, DiskFile};
 use storage::engine::{Cf, Engine, MemoryEngine, WriteBatch};
 use storage::keys;
 use store::raft_message_to_proto;
-use store::snapshot::{BuildSnapshot, InstallSnapshot, SnapshotFiles, SnapshotKey, Wish};
+use store::snapshot::{BuildSnapshot, CancelOnDrop, InstallSnapshot, SnapshotFiles, SnapshotKey};
 use tonic::Code;
 
 use super::*;
@@ -45,7 +45,7 @@ fn engine(rows: u8) -> MemoryEngine {
 
 /// Makes the files of a snapshot for a store, and the message that goes with them.
 fn build(site: &Site, engine: &dyn Engine, to: u64) -> (SnapshotFiles, RaftMessage) {
-    let wish = Wish::default();
+    let cancel = CancelOnDrop::default();
     let job = BuildSnapshot {
         region: Arc::new(region()),
         absorbed: Arc::default(),
@@ -53,7 +53,7 @@ fn build(site: &Site, engine: &dyn Engine, to: u64) -> (SnapshotFiles, RaftMessa
         pos: POS,
         conf: ConfState::of_voters([peer_on(1).id, peer_on(2).id]),
         snapshot: engine.snapshot(),
-        wish: wish.seen(),
+        cancel: cancel.token(),
     };
     let files = job.run(engine, &site.snapshots).unwrap();
     let snapshot = Box::new(files.snapshot.clone());

@@ -28,7 +28,9 @@ type Objects = Arc<Mutex<BTreeMap<String, Bytes>>>;
 
 async fn object(
     State(objects): State<Objects>,
-    (method, uri, headers): (Method, Uri, HeaderMap),
+    method: Method,
+    uri: Uri,
+    headers: HeaderMap,
     body: Bytes,
 ) -> (StatusCode, Bytes) {
     let mut objects = objects.lock().unwrap();

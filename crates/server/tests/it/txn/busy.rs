@@ -22,16 +22,18 @@ fn with_one_thread(test: impl Future<Output = ()>) {
 
 async fn scan(
     client: &Client,
-    (from, limit): (&str, u32),
+    from: &str,
+    limit: u32,
     busy_threshold_ms: u32,
 ) -> kvrpcpb::ScanResponse {
     let context = Context { busy_threshold_ms, ..client.context.clone() };
-    scan_with(client, (from, limit), context).await
+    scan_with(client, from, limit, context).await
 }
 
 async fn scan_with(
     client: &Client,
-    (from, limit): (&str, u32),
+    from: &str,
+    limit: u32,
     context: Context,
 ) -> kvrpcpb::ScanResponse {
     let request = kvrpcpb::ScanRequest {
@@ -49,14 +51,14 @@ fn keep_busy(client: &Client) -> (mpsc::Sender<()>, JoinHandle<kvrpcpb::ScanResp
     let (release, released) = mpsc::channel::<()>();
     drop(tokio::task::spawn_blocking(move || released.recv()));
     let client = client.clone();
-    (release, tokio::spawn(async move { scan(&client, ("", MANY), 0).await }))
+    (release, tokio::spawn(async move { scan(&client, "", MANY, 0).await }))
 }
 
 /// How a scan is refused that is not ready to wait.
-async fn refusal(client: &Client, what: (&str, u32)) -> ServerIsBusy {
+async fn refusal(client: &Client, from: &str, limit: u32) -> ServerIsBusy {
     let refused = eventually("reads wait", async || {
         // One that comes before others are known to wait does so itself.
-        let answer = tokio::time::timeout(Duration::from_millis(100), scan(client, what, 1));
+        let answer = tokio::time::timeout(Duration::from_millis(100), scan(client, from, limit, 1));
         answer.await.ok().filter(|answer| answer.region_error.is_some())
     });
     let refused = refused.await;
@@ -70,16 +72,16 @@ fn a_read_that_will_not_wait_for_a_thread_is_redirected() {
     with_one_thread(async {
         let (node, mut client) = one_node("busy").await;
         client.put("a", "1").await;
-        assert_eq!(scan(&client, ("", MANY), 1).await.pairs.len(), 1, "nobody waits");
+        assert_eq!(scan(&client, "", MANY, 1).await.pairs.len(), 1, "nobody waits");
         let (release, patient) = keep_busy(&client);
-        let busy = refusal(&client, ("", MANY)).await;
+        let busy = refusal(&client, "", MANY).await;
         assert!(busy.estimated_wait_ms > 1, "{busy:?}");
         client.context.busy_threshold_ms = 1;
         let found = client.value("a", u64::MAX).await;
         assert_eq!(found.as_deref(), Some("1"), "a get needs no thread");
         drop(release);
         assert_eq!(patient.await.unwrap().pairs.len(), 1);
-        until("nobody waits", async || scan(&client, ("", MANY), 1).await.pairs.len() == 1).await;
+        until("nobody waits", async || scan(&client, "", MANY, 1).await.pairs.len() == 1).await;
         node.stop().await;
     });
 }
@@ -96,12 +98,12 @@ fn a_scan_for_one_row_behind_many_others_does_not_block_the_request_thread() {
         assert_ne!(client.prewrite(deletions).await.one_pc_commit_ts, 0);
         client.put("e", "2").await;
         let (release, patient) = keep_busy(&client);
-        refusal(&client, ("b", 1)).await;
-        let near = scan(&client, ("a", 1), 1).await.pairs;
+        refusal(&client, "b", 1).await;
+        let near = scan(&client, "a", 1, 1).await.pairs;
         assert_eq!(&near[0].value[..], b"1", "it is read at once");
         drop(release);
         assert_eq!(patient.await.unwrap().pairs.len(), 2);
-        assert_eq!(&scan(&client, ("b", 1), 0).await.pairs[0].value[..], b"2");
+        assert_eq!(&scan(&client, "b", 1, 0).await.pairs[0].value[..], b"2");
         node.stop().await;
     });
 }
@@ -112,11 +114,11 @@ fn a_scan_of_low_priority_waits_behind_queued_reads() {
         let (node, mut client) = one_node("low-priority").await;
         client.put("a", "1").await;
         let (release, patient) = keep_busy(&client);
-        refusal(&client, ("", MANY)).await;
+        refusal(&client, "", MANY).await;
         let context =
             Context { priority: kvrpcpb::CommandPri::Low.into(), ..client.context.clone() };
         let other = client.clone();
-        let low = tokio::spawn(async move { scan_with(&other, ("", MANY), context).await });
+        let low = tokio::spawn(async move { scan_with(&other, "", MANY, context).await });
         for _ in 0..10 {
             // The scan arrives meanwhile.
             assert_eq!(client.value("a", u64::MAX).await.as_deref(), Some("1"));

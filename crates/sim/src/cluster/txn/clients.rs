@@ -11,7 +11,7 @@ use bytes::Bytes;
 use client::{ClientError, Db, Link, Txn, TxnOptions};
 use proto::kvrpcpb::{self, LockInfo};
 
-use super::Wishes;
+use super::WorkMix;
 use super::executor::Route;
 use super::link::SimLink;
 use super::recorder::{BALANCE, NoteId, Recorder, TxnId};
@@ -89,7 +89,7 @@ pub(crate) struct Worker {
     /// One transaction in so many reads at any replica; none if zero.
     pub(crate) anywhere: u64,
     /// The relative frequencies of the client's operations.
-    pub(crate) wishes: Wishes,
+    pub(crate) mix: WorkMix,
 }
 
 impl Worker {
@@ -108,7 +108,7 @@ impl Worker {
     }
 
     async fn next(&mut self) {
-        let Wishes { lists, transfers, notes, looks } = self.wishes;
+        let WorkMix { lists, transfers, notes, looks } = self.mix;
         match self.prng.below(lists + transfers + notes + looks) {
             wish if wish < lists => self.lists().await,
             wish if wish < lists + transfers && self.prng.one_in(3) => self.change_rows().await,
@@ -187,14 +187,15 @@ impl Worker {
         let begun = self.db.link().now();
         let Ok(txn) = self.db.begin(options).await else { return };
         let id = self.recorder.begin(self.db.link().port().client(), style, begun);
-        let outcome = self.work_on_lists(txn, (id, begun), style).await;
+        let outcome = self.work_on_lists(txn, id, begun, style).await;
         self.recorder.end(id, self.db.link().now(), outcome);
     }
 
     async fn work_on_lists(
         &mut self,
         mut txn: Txn<SimLink>,
-        (id, begun): (TxnId, Instant),
+        id: TxnId,
+        begun: Instant,
         style: Style,
     ) -> Outcome {
         for _ in 0..1 + self.prng.below(4) {
@@ -252,7 +253,7 @@ impl Worker {
         self.read_somewhere();
         let Ok(txn) = self.db.begin(options).await else { return };
         let id = self.recorder.transfer(from, to, amount);
-        let outcome = self.move_money(txn, style, (from, to, amount), id).await;
+        let outcome = self.move_money(txn, style, from, to, amount, id).await;
         self.recorder.transferred(id, outcome);
     }
 
@@ -260,7 +261,9 @@ impl Worker {
         &mut self,
         mut txn: Txn<SimLink>,
         style: Style,
-        (from, to, amount): (u64, u64, i64),
+        from: u64,
+        to: u64,
+        amount: i64,
         id: u64,
     ) -> Outcome {
         let begun = self.db.link().now();

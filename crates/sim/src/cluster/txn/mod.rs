@@ -48,7 +48,7 @@ pub(crate) use self::floors::Floors;
 pub(crate) use self::gc::{Collecting, hash_live};
 use self::link::SimLink;
 pub(crate) use self::link::region_of;
-use self::observe::Wanted;
+use self::observe::ReadKeys;
 pub(crate) use self::observe::ask_for_commit_ts;
 pub(crate) use self::recorder::Recorder;
 pub(crate) use self::seen::Seen;
@@ -90,12 +90,12 @@ pub(crate) struct TxnPlan {
     /// Accounts of the bank, and places for notes.
     pub(crate) places: u64,
     /// The relative frequencies of client operations.
-    pub(crate) wishes: Wishes,
+    pub(crate) mix: WorkMix,
 }
 
 /// The weights of a client's kinds of operation.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Wishes {
+pub(crate) struct WorkMix {
     lists: u64,
     transfers: u64,
     notes: u64,
@@ -135,7 +135,7 @@ impl World {
             lock_ttl: plan.lock_ttl,
             version_life: plan.version_life,
             anywhere: if plan.anywhere > 0 { plan.anywhere } else { self.plan.replica_reads },
-            wishes: plan.wishes,
+            mix: plan.mix,
         })
     }
 
@@ -263,7 +263,7 @@ impl World {
 /// A parsed request.
 enum Parsed {
     Command(Command),
-    Read(ReadFrom, txn::mvcc::ReadOptions, Wanted),
+    Read(ReadFrom, txn::mvcc::ReadOptions, ReadKeys),
 }
 
 fn parse(
@@ -297,26 +297,26 @@ fn parse(
 fn parse_read(context: &Context, request: StoreRequest) -> Result<Parsed, BadRequest> {
     let (ts, wanted) = match request {
         StoreRequest::KvGet(kv::GetRequest { key, version, .. }) => {
-            (version, Wanted::Key(REQUESTS.key(context, key)?))
+            (version, ReadKeys::Key(REQUESTS.key(context, key)?))
         }
         StoreRequest::KvBatchGet(kv::BatchGetRequest { keys, version, .. }) => {
-            (version, Wanted::Keys(REQUESTS.keys(context, keys)?))
+            (version, ReadKeys::Keys(REQUESTS.keys(context, keys)?))
         }
         StoreRequest::KvScan(request) => {
             let version = request.version;
             let (_, range) = REQUESTS.scan(context, request)?;
-            (version, Wanted::Range(range))
+            (version, ReadKeys::Range(range))
         }
         StoreRequest::Coprocessor(request) => {
             let [range] = &request.ranges[..] else { unreachable!("clients ask for one range") };
             let range = REQUESTS.range(context, &range.start, &range.end)?;
-            (request.start_ts, Wanted::Range(range))
+            (request.start_ts, ReadKeys::Range(range))
         }
         StoreRequest::KvScanLock(request) => {
             let start = request.start_key;
             let end = request.end_key;
             let max_ts = TimeStamp(request.max_version);
-            (request.max_version, Wanted::Locks { start, end, max_ts })
+            (request.max_version, ReadKeys::Locks { start, end, max_ts })
         }
         other => unreachable!("{} is not served here", other.name()),
     };
@@ -346,7 +346,7 @@ impl World {
         let late = if link::is_read(&request) { Duration::ZERO } else { self.lateness() };
         self.last_encore = self.last_encore.max(self.now() + late);
         let request = Request::Store(request);
-        let id = self.call_late(caller, to, request, purpose, (late, patience));
+        let id = self.call_late(caller, to, request, purpose, late, patience);
         if let Some(copy) = copy {
             self.totals.encores += 1;
             let after = ENCORE_MS[self.prng.below(ENCORE_MS.len() as u64) as usize];
@@ -385,7 +385,7 @@ impl TxnPlan {
             anywhere: 0,
             restless: 0,
             places: 6,
-            wishes: Wishes { lists: 5, transfers: 3, notes: 2, looks: 2 },
+            mix: WorkMix { lists: 5, transfers: 3, notes: 2, looks: 2 },
         };
         if prng.one_in(2) { drawn.rough(prng) } else { drawn }
     }
@@ -395,9 +395,9 @@ impl TxnPlan {
     fn rough(self, prng: &mut Prng) -> Self {
         let pick = |prng: &mut Prng, of: &[u64]| of[prng.below(of.len() as u64) as usize];
         let all = [
-            Wishes { lists: 5, transfers: 3, notes: 2, looks: 2 },
-            Wishes { lists: 0, transfers: 10, notes: 0, looks: 1 },
-            Wishes { lists: 0, transfers: 1, notes: 20, looks: 1 },
+            WorkMix { lists: 5, transfers: 3, notes: 2, looks: 2 },
+            WorkMix { lists: 0, transfers: 10, notes: 0, looks: 1 },
+            WorkMix { lists: 0, transfers: 1, notes: 20, looks: 1 },
         ];
         Self {
             clients: 4 + prng.below(4) as usize,
@@ -409,7 +409,7 @@ impl TxnPlan {
             anywhere: pick(prng, &[0, 2]),
             restless: pick(prng, &[0, 12]),
             places: 3,
-            wishes: all[prng.below(all.len() as u64) as usize],
+            mix: all[prng.below(all.len() as u64) as usize],
             ..self
         }
     }
@@ -431,16 +431,6 @@ impl TxnPlan {
 }
 
 impl World {
-    /// Handles the events of transactional clients.
-    pub(crate) fn happen_to_txns(&mut self, event: Event) {
-        match event {
-            Event::Task(task) => self.poll_task(task),
-            Event::Slept(leaf) => self.executor.answer(leaf, None),
-            Event::KillClient => self.kill_client(),
-            _ => unreachable!("all others are taken before"),
-        }
-    }
-
     /// The histories of transactions are judged.
     pub(crate) fn check_txns(&mut self) {
         if self.plan.txn.is_none() {

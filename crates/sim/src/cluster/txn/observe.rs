@@ -15,7 +15,7 @@ use crate::cluster::world::World;
 
 /// The target of a read.
 #[derive(Clone, Debug)]
-pub(crate) enum Wanted {
+pub(crate) enum ReadKeys {
     Key(Key),
     Keys(Vec<Key>),
     Range(KeyRange),
@@ -72,20 +72,20 @@ impl World {
     fn note_read(
         &mut self,
         read: &ReadOptions,
-        wanted: &Wanted,
+        wanted: &ReadKeys,
         region: Option<&KeyRange>,
         reply: &StoreReply,
     ) {
         let sights = sights(wanted, reply);
         match (wanted, region) {
             _ if read.isolation != Isolation::Snapshot => {}
-            (Wanted::Key(_) | Wanted::Keys(_), _) => {
+            (ReadKeys::Key(_) | ReadKeys::Keys(_), _) => {
                 sights.iter().for_each(|sight| self.floors.seen(&sight.key, read.ts));
             }
-            (Wanted::Range(range), Some(region)) => {
+            (ReadKeys::Range(range), Some(region)) => {
                 self.floors.seen_all(region.intersect(range), (read.ts, "a scan"));
             }
-            (Wanted::Locks { start, end, max_ts }, Some(region)) => {
+            (ReadKeys::Locks { start, end, max_ts }, Some(region)) => {
                 let range = region.intersect(&txn::wire::requests::region_range(start, end));
                 self.floors.seen_all(range, (*max_ts, "who looked for locks"));
             }
@@ -114,18 +114,18 @@ impl World {
 }
 
 /// The result for each key in the reply.
-fn sights(wanted: &Wanted, reply: &StoreReply) -> Vec<Sight> {
+fn sights(wanted: &ReadKeys, reply: &StoreReply) -> Vec<Sight> {
     let value =
         |pair: &KvPair| Value { value: pair.value.clone(), commit_ts: TimeStamp(pair.commit_ts) };
     match (wanted, reply) {
-        (Wanted::Key(key), StoreReply::KvGet(reply)) if reply.error.is_none() => {
+        (ReadKeys::Key(key), StoreReply::KvGet(reply)) if reply.error.is_none() => {
             let found = (!reply.not_found).then(|| Value {
                 value: reply.value.clone(),
                 commit_ts: TimeStamp(reply.commit_ts),
             });
             vec![Sight { key: key.clone(), found }]
         }
-        (Wanted::Keys(keys), StoreReply::KvBatchGet(reply)) if reply.error.is_none() => {
+        (ReadKeys::Keys(keys), StoreReply::KvBatchGet(reply)) if reply.error.is_none() => {
             let sight = |key: &Key| {
                 let pair = reply.pairs.iter().find(|pair| pair.key == *key.user());
                 let is_locked = pair.is_some_and(|pair| pair.error.is_some());
@@ -133,7 +133,7 @@ fn sights(wanted: &Wanted, reply: &StoreReply) -> Vec<Sight> {
             };
             keys.iter().filter_map(sight).collect()
         }
-        (Wanted::Range(_), StoreReply::KvScan(reply)) if reply.error.is_none() => {
+        (ReadKeys::Range(_), StoreReply::KvScan(reply)) if reply.error.is_none() => {
             let found = reply.pairs.iter().filter(|pair| pair.error.is_none());
             found
                 .map(|pair| Sight { key: Key::new(pair.key.clone()), found: Some(value(pair)) })

@@ -218,8 +218,8 @@ fn a_snapshot_leaves_as_much_room_as_it_takes() {
     let site = Site { engine, folder, dir: tempfile::tempdir().expect("a folder") };
     site.put(&[(Cf::Default, "zc", &noise(1, 5000))]);
     let region = region(2, "b", "y");
-    let wish = Wish::default();
-    let build = || site.job(&region, &wish).run(&*site.engine, &site.folder);
+    let cancel = CancelOnDrop::default();
+    let build = || site.job(&region, &cancel).run(&*site.engine, &site.folder);
     disk.set_capacity(Some(disk.used() + 9_000));
     let error = build().expect_err("too little would be left");
     assert!(error.is_full() && !error.is_damage(), "{error}");
@@ -320,11 +320,11 @@ fn a_peer_waits_for_one_snapshot_at_a_time() {
     for kind in KINDS {
         let (source, target) = two_sites(kind);
         let region = region(2, "b", "y");
-        let wish = Wish::default();
+        let cancel = CancelOnDrop::default();
         let build = |to, index| {
             let to = PeerId(to);
             let pos = LogPos { index, term: 6 };
-            BuildSnapshot { to, pos, ..source.job(&region, &wish) }
+            BuildSnapshot { to, pos, ..source.job(&region, &cancel) }
         };
         let run = |job: BuildSnapshot| job.run(&*source.engine, &source.folder).expect("built");
         let first = run(build(33, 90));
@@ -341,7 +341,7 @@ fn a_peer_waits_for_one_snapshot_at_a_time() {
 }
 
 /// An engine whose reader loses interest when it comes to the family of locks.
-struct Fickle(Arc<dyn Snapshot>, Mutex<Option<Wish>>);
+struct Fickle(Arc<dyn Snapshot>, Mutex<Option<CancelOnDrop>>);
 
 impl Snapshot for Fickle {
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
@@ -365,9 +365,9 @@ fn a_cancelled_snapshot_is_given_up_half_way() {
     for kind in KINDS {
         let (source, _) = two_sites(kind);
         let region = region(2, "b", "y");
-        let wish = Wish::default();
-        let job = source.job(&region, &wish);
-        let snapshot = Arc::new(Fickle(job.snapshot.clone(), Mutex::new(Some(wish))));
+        let cancel = CancelOnDrop::default();
+        let job = source.job(&region, &cancel);
+        let snapshot = Arc::new(Fickle(job.snapshot.clone(), Mutex::new(Some(cancel))));
         let made = BuildSnapshot { snapshot, ..job }.run(&*source.engine, &source.folder);
         assert_eq!(made, Err(SnapshotError::Unwanted(KEY)), "{kind:?}");
         assert_eq!(source.files(), [""; 0], "{kind:?}");

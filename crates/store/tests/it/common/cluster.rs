@@ -500,9 +500,12 @@ pub(crate) fn everything() -> KeyRange {
 /// A message between members, whose range declares the receiver a member.
 pub(crate) fn word(
     region_id: RegionId,
-    (from, to): (Peer, Peer),
-    (epoch, range): (Epoch, KeyRange),
-    (term, body): (Term, Body),
+    from: Peer,
+    to: Peer,
+    epoch: Epoch,
+    range: KeyRange,
+    term: Term,
+    body: Body,
 ) -> RaftMessage {
     RaftMessage {
         region_id,

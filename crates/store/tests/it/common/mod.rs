@@ -144,10 +144,10 @@ impl Node {
             log.write(&recovered.log_repairs).expect("the log works");
             log.sync().expect("the log works");
         }
-        let applying = recovered.births.iter().filter(|b| b.local == LocalState::Applying);
-        let installing = applying.map(|birth| {
-            let (index, term) = birth.apply.truncated;
-            SnapshotKey { region: birth.region.id, term, index }
+        let applying = recovered.starts.iter().filter(|b| b.local == LocalState::Applying);
+        let installing = applying.map(|start| {
+            let (index, term) = start.apply.truncated;
+            SnapshotKey { region: start.region.id, term, index }
         });
         let disk = Arc::new(machine.disk.clone());
         let keep = installing.collect::<Vec<_>>();
@@ -156,7 +156,7 @@ impl Node {
         let shard = Shard::new(config, log.reader(), views.clone());
         let applier = Applier::new(Arc::new(machine.engine.clone()));
         let applier = applier.with_imports(store::import::ImportFolder::new(&folder));
-        let inbox = recovered.births.into_iter().map(ShardInput::Create).collect();
+        let inbox = recovered.starts.into_iter().map(ShardInput::Create).collect();
         Self {
             machine,
             views,
@@ -227,7 +227,7 @@ impl Node {
         self.fatal = self.fatal.take().or(out.fatal.map(|fatal| fatal.to_string()));
         self.sent.extend(out.send);
         out.done.into_iter().for_each(|done| done());
-        self.inbox.extend(out.births.into_iter().map(ShardInput::Create));
+        self.inbox.extend(out.starts.into_iter().map(ShardInput::Create));
         if !out.persisted.is_empty() {
             self.inbox.push(ShardInput::Persisted(out.persisted));
         }

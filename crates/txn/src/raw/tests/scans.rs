@@ -283,7 +283,7 @@ fn rows_for_a_backup_say_when_they_expire_and_whether_there_are_more() {
             let start = store.key(start);
             let end = store.key("z");
             let (rows, has_more) =
-                store.read(|view| view.rows((&start, &end), bytes_max)).expect("legal");
+                store.read(|view| view.rows(&start, &end, bytes_max)).expect("legal");
             let rows = base::RawRow::decode_all(rows.into()).expect("whole rows");
             let keys = rows.iter().map(|row| row.key.last().copied().unwrap_or_default());
             let keys = String::from_utf8(keys.collect()).expect("text");

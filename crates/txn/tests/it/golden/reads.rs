@@ -96,7 +96,7 @@ impl Bench {
         if let Err(refused) = self.node.concurrency.begin_read_range(&KeyRange::all(), &read) {
             return Ok(show_refused(&refused));
         }
-        let found = self.node.read(|reader| scan_lock(reader, (&start, &end), max, limit));
+        let found = self.node.read(|reader| scan_lock(reader, &start, &end, max, limit));
         Ok(answer(found, |locks| list(locks.iter().map(show::lock_info))))
     }
 }

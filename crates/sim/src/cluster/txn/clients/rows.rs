@@ -162,7 +162,7 @@ impl Worker {
             let bound = |mark| [&TABLE[..], &[b'_', mark]].concat();
             let start = bound(mark);
             let end = bound(mark + 1);
-            let Ok(answers) = snapshot.compute(plan, (&start[..], &end[..]), page).await else {
+            let Ok(answers) = snapshot.compute(plan, &start[..], &end[..], page).await else {
                 return;
             };
             let mut rows: Vec<_> = answers.iter().flat_map(rows).collect();

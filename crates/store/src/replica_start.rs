@@ -12,7 +12,7 @@ use crate::states::{ApplyState, LocalState};
 /// A region whose replica begins to exist on this store, at start-up or after the bootstrap; or
 /// which a restart remembers as gone.
 #[derive(Clone, Debug)]
-pub struct Birth {
+pub struct ReplicaStart {
     /// Its descriptor.
     pub region: Arc<Region>,
     /// How far it is applied.
@@ -27,7 +27,7 @@ pub struct Birth {
     pub absorbed: Arc<Absorbed>,
 }
 
-impl Birth {
+impl ReplicaStart {
     /// A region that was just bootstrapped on this store.
     pub fn initial(region: Region) -> Self {
         let hard_state = bootstrap::initial_hard_state();

@@ -15,15 +15,15 @@ use super::world::World;
 /// Of so many raw reads one is accompanied by a reader that stands still between its looks.
 const ACCOMPANIED: u64 = 2;
 
-/// Leave to read.
+/// The permit of a reader, and the state of the store when the permit was given.
 #[derive(Clone, Debug)]
-pub(crate) struct Leave {
+pub(crate) struct FirstLook {
     permit: ReadPermit,
     /// How often keys were cleared on this store before.
     cleared: usize,
 }
 
-impl Leave {
+impl FirstLook {
     pub(crate) fn view(&self) -> &RegionView {
         self.permit.view()
     }
@@ -39,38 +39,38 @@ impl World {
         let life = self.nodes[slot].life;
         let Some(core) = self.nodes[slot].core() else { return };
         let Ok(permit) = core.views.permit(header, from, local) else { return };
-        let leave = core.leave(permit);
+        let first = core.first_look(permit);
         if self.prng.one_in(32) {
-            self.meanwhile(slot, leave.view());
+            self.meanwhile(slot, first.view());
         }
         let delay = self.interruption();
-        self.queue.after(delay, Event::LookAgain(slot, life, Box::new(leave)));
+        self.queue.after(delay, Event::LookAgain(slot, life, Box::new(first)));
     }
 
     /// The second look of a stalled reader. The data of the read does not matter.
-    pub(crate) fn looks_again(&mut self, slot: Slot, leave: &Leave) {
+    pub(crate) fn looks_again(&mut self, slot: Slot, first: &FirstLook) {
         let local = self.local(slot);
         if let Some(core) = self.nodes[slot].core() {
-            let _ = core.look_again(leave, local);
+            let _ = core.look_again(first, local);
         }
     }
 }
 
 impl Core {
     /// The first look is done.
-    pub(crate) fn leave(&self, permit: ReadPermit) -> Leave {
-        Leave { permit, cleared: self.cleared.len() }
+    pub(crate) fn first_look(&self, permit: ReadPermit) -> FirstLook {
+        FirstLook { permit, cleared: self.cleared.len() }
     }
 
     /// The second look.
-    pub(crate) fn look_again(&self, leave: &Leave, now: Instant) -> Result<(), RegionError> {
-        self.views.recheck(&leave.permit, now)?;
-        let range = &leave.view().region.range;
-        let lost = self.cleared[leave.cleared..].iter().find(|cleared| cleared.overlaps(range));
+    pub(crate) fn look_again(&self, first: &FirstLook, now: Instant) -> Result<(), RegionError> {
+        self.views.recheck(&first.permit, now)?;
+        let range = &first.view().region.range;
+        let lost = self.cleared[first.cleared..].iter().find(|cleared| cleared.overlaps(range));
         assert!(
             lost.is_none(),
             "who is let in twice has read whole data: {:?} lost {lost:?}",
-            leave.view()
+            first.view()
         );
         Ok(())
     }
