@@ -85,13 +85,14 @@ pub fn long_files(files: &[Scanned<'_>]) -> Vec<Finding> {
     .collect()
 }
 
-/// Functions that do not fit a page.
+/// Functions that do not fit a page. A single `match` may be longer: cut in two, the `match` would
+/// need a catch-all arm, and a forgotten variant would compile.
 pub fn long_functions(files: &[Scanned<'_>]) -> Vec<Finding> {
     let mut found = Vec::new();
     for file in files {
         for function in file.source.functions() {
             let lines = function.lines.end() - function.lines.start() + 1;
-            if lines > FUNCTION_LINES_MAX {
+            if lines > FUNCTION_LINES_MAX && !function.is_one_match {
                 let why = format!(
                     "`{}` has {lines} lines, at most {FUNCTION_LINES_MAX}: let it decide, and move \
                      what it computes into functions of their own",
@@ -233,6 +234,16 @@ mod tests {
         assert!(long_functions(&scan(&file("a.rs", &format!("fn a() {{\n{body}}}\n")))).is_empty());
         let long = format!("fn a() {{\n{body}    y();\n}}\n");
         assert_eq!(lines(&long_functions(&scan(&file("a.rs", &long)))), [1]);
+    }
+
+    #[test]
+    fn a_single_match_may_be_long() {
+        let arms = "        A => { x(); }\n".repeat(70);
+        let found = |before: &str, after: &str| {
+            let text = format!("fn a() {{\n{before}    match a {{\n{arms}    }}\n{after}}}\n");
+            long_functions(&scan(&file("a.rs", &text))).len()
+        };
+        assert_eq!([found("", ""), found("y();\n", ""), found("", "y();\n")], [0, 1, 1]);
     }
 
     #[test]

@@ -9,7 +9,7 @@
 //!                                            │
 //!   manifest ── what a Cargo.toml names ─────┤
 //!                                            ▼
-//!   text_rules, code_rules, crate_rules, module_rules, prose ── findings ──▶ exceptions ──▶ test
+//!   the modules `*_rules`, and `prose` ────────────────────── findings ──▶ exceptions ──▶ test
 //! ```
 //!
 //! The limits are a ratchet. A place that does not keep one stands in [`exceptions`] by rule and
@@ -26,6 +26,7 @@ pub mod prose;
 pub mod source;
 pub mod text_rules;
 pub mod tree;
+pub mod tuple_rules;
 
 use std::fmt;
 

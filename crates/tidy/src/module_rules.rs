@@ -6,13 +6,16 @@ use crate::Finding;
 use crate::code_rules::Scanned;
 
 /// Crates whose modules have no import cycle. Add a crate once its cycles are gone.
-const WITHOUT_CIRCLES: [&str; 13] = [
+const WITHOUT_CIRCLES: [&str; 16] = [
     "base",
+    "client",
     "net",
     "placement",
     "pontoon",
     "proto",
+    "raft",
     "server",
+    "service",
     "sim",
     "storage",
     "store",

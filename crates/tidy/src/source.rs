@@ -17,6 +17,8 @@ pub struct Function {
     pub name: String,
     /// Lines from the one with `fn` to the closing brace, counted from 1.
     pub lines: RangeInclusive<usize>,
+    /// Whether the body is a single `match`.
+    pub is_one_match: bool,
 }
 
 /// A Rust file, scanned.
@@ -157,7 +159,15 @@ fn function_at(text: &[char], at: usize, line: usize) -> Option<Function> {
         return None;
     }
     let last = line + text[at..end].iter().filter(|c| **c == '\n').count();
-    Some(Function { name, lines: line..=last })
+    Some(Function { name, lines: line..=last, is_one_match: is_one_match(&text[at..end]) })
+}
+
+/// Whether the body of a function, given without its closing brace, is a single `match`.
+fn is_one_match(function: &[char]) -> bool {
+    let Some(open) = function.iter().position(|c| *c == '{') else { return false };
+    let body: String = function[open + 1..].iter().collect();
+    let Some(end) = item_end(function, open + 1) else { return false };
+    body.trim_start().starts_with("match ") && function[end + 1..].iter().all(|c| c.is_whitespace())
 }
 
 /// Where the item that begins at `from` ends: at its `;`, or at the brace that closes its body.

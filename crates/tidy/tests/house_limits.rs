@@ -2,10 +2,8 @@
 
 use pontoon_tidy::{
     Finding, code_rules, crate_rules, exceptions, module_rules, prose, text_rules, tree,
+    tuple_rules,
 };
-
-/// Sentences of comments in which three words of ten are pronouns. This number may only fall.
-const VAGUE_SENTENCES_MAX: usize = 1_250;
 
 fn expect_none(rule: &'static str, found: Vec<Finding>) {
     assert!(found.iter().all(|finding| finding.rule == rule), "{rule} found something else");
@@ -41,12 +39,17 @@ fn words_mean_something_to_a_reader() {
 
 #[test]
 fn sentences_name_their_subject() {
-    let found = prose::vague_sentences(&code_rules::scan(&tree::read()));
-    println!("{} vague sentences, at most {VAGUE_SENTENCES_MAX}", found.len());
-    let lines: Vec<_> = found.iter().map(Finding::to_string).collect();
-    let count = lines.len();
-    let lines = lines.join("\n");
-    assert!(count <= VAGUE_SENTENCES_MAX, "{lines}\n{count} vague sentences");
+    expect_none("vague-sentence", prose::vague_sentences(&code_rules::scan(&tree::read())));
+}
+
+#[test]
+fn independent_values_have_their_own_lets() {
+    expect_none("tuple-let", tuple_rules::tuple_lets(&code_rules::scan(&tree::read())));
+}
+
+#[test]
+fn parameters_are_not_tuples() {
+    expect_none("tuple-parameter", tuple_rules::tuple_parameters(&code_rules::scan(&tree::read())));
 }
 
 #[test]
