@@ -42,6 +42,7 @@ impl Inflights {
     /// Gives memory back if nothing is on the way.
     pub(crate) fn rest(&mut self) {
         if self.messages.is_empty() {
+            assert_eq!(self.bytes, 0, "bytes are counted for messages that are on the way");
             self.messages = VecDeque::new();
         }
     }

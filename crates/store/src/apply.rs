@@ -345,8 +345,7 @@ impl Applier {
                 .stage(entry, &*self.engine, &mut self.batch)
                 .map_err(|cause| Fatal::entry(id, entry.index, &cause))?;
             if let Some(takes) = region.takes_over.take() {
-                let (epoch, merge) = &*takes;
-                let Some(taken) = self.take_over(id, epoch, merge, out)? else {
+                let Some(taken) = self.take_over(id, &takes.0, &takes.1, out)? else {
                     let entries = task.entries[at..].to_vec();
                     let rest = ApplyTask { region_id: id, entries, waiting: waiting.collect() };
                     self.pause(rest, takes.1);

@@ -1,6 +1,6 @@
 //! The script commands that call a single node.
 
-use base::{Entry, PeerId};
+use base::Entry;
 use bytes::Bytes;
 use goldenscript::ArgumentConsumer;
 use pontoon_raft::LogPos;

@@ -270,6 +270,7 @@ impl<'a> Fields<'a> {
 
     /// A cursor over `field`, which this cursor has just passed.
     fn inside(&self, field: &'a [u8]) -> Self {
+        assert!(field.len() <= self.offset(), "the field lies before the cursor");
         Self { rest: field, end: self.offset() }
     }
 

@@ -112,6 +112,7 @@ impl Shard {
     /// Hands a message to the replica that it names, which is here.
     fn deliver(&mut self, message: RaftMessage, out: &mut Outbox) {
         let id = message.region_id;
+        assert!(self.replicas.contains_key(&id), "region {id}: a message for no replica");
         let patience = self.config.hand_over_ticks;
         if message.tombstone {
             if message.epoch.conf_ver > self.replicas[&id].region().epoch.conf_ver {
