@@ -1,8 +1,5 @@
 //! Numbers as keys, rows and datums have them.
 
-use crate::error::{Error, Result};
-use crate::values::{Decimal, JsonRef, VectorRef};
-
 /// Flags with which datums begin.
 pub mod datum {
     /// NULL.
@@ -87,32 +84,6 @@ pub fn read_varint(data: &[u8]) -> Option<(i64, usize)> {
     read_uvarint(data).map(|(number, length)| ((number >> 1) as i64 ^ -(number as i64 & 1), length))
 }
 
-/// Length of the datum that some data begin with, its flag included.
-pub fn datum_length(data: &[u8]) -> Result<usize> {
-    let broken = || Error::corrupt("a datum that is cut off or has an unknown flag");
-    let (flag, rest) = data.split_first().ok_or_else(broken)?;
-    let length = match *flag {
-        datum::NULL => Some(0),
-        datum::KEY_BYTES => base::codec::first_encoding(rest).map(<[u8]>::len),
-        datum::BYTES => read_varint(rest)
-            .and_then(|(length, head)| head.checked_add(usize::try_from(length).ok()?)),
-        datum::INT | datum::UNSIGNED | datum::REAL | datum::DURATION => Some(8),
-        datum::DECIMAL => Decimal::read_datum(rest).map(|(_, length)| length),
-        datum::VAR_INT | datum::VAR_UNSIGNED => read_uvarint(rest).map(|(_, length)| length),
-        datum::JSON => JsonRef::length(rest),
-        datum::VECTOR => VectorRef::read(rest).map(|vector| vector.bytes().len()),
-        _ => None,
-    };
-    length.filter(|length| *length <= rest.len()).map(|length| length + 1).ok_or_else(broken)
-}
-
-/// Cuts the first datum off.
-pub fn take_datum<'a>(data: &mut &'a [u8]) -> Result<&'a [u8]> {
-    let (first, rest) = data.split_at(datum_length(data)?);
-    *data = rest;
-    Ok(first)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -129,16 +100,5 @@ mod tests {
         assert!(reals.map(comparable_real).is_sorted());
         assert_eq!(reals.map(|r| read_comparable_real(&comparable_real(r)).unwrap()), reals);
         assert_eq!(comparable_real(-1.5), 0x4007_ffff_ffff_ffffu64.to_be_bytes());
-    }
-
-    #[test]
-    fn datums_are_cut_by_their_flags() {
-        let data = [&[0][..], &[8, 2], &[2, 6, 97, 98, 99], &[6, 4, 2, 0x8c, 0x22], &[9, 1]];
-        let whole = data.concat();
-        let mut rest = &whole[..];
-        for datum in data {
-            assert_eq!(take_datum(&mut rest).unwrap(), datum);
-        }
-        assert!(take_datum(&mut rest).is_err() && datum_length(&[2, 6, 97]).is_err());
     }
 }

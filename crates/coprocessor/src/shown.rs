@@ -9,11 +9,11 @@
 use base::codec::decode_bytes;
 use jiff::tz::TimeZone;
 
-use crate::codec::{self, datum, read_comparable_int, take_datum};
+use crate::codec::{self, datum, read_comparable_int};
 use crate::columns::{Column, Text};
 use crate::context::{Context, Surroundings};
 use crate::error::Result;
-use crate::rows::{Columns, Record, TableRows, split_key};
+use crate::rows::{Columns, Record, TableRows, split_key, take_datum};
 use crate::source::Pair;
 use crate::tipb;
 use crate::types::{FieldType, Kind};

@@ -4,50 +4,11 @@
 use std::borrow::Cow;
 
 use super::{CallNode, Expression, Node};
-use crate::columns::{Batch, Column, Value};
+use crate::columns::{Batch, Column};
 use crate::context::Context;
 use crate::error::Result;
-use crate::functions::{Call, Run};
+use crate::functions::{Branches, Call, Operand, Run};
 use crate::types::Kind;
-
-/// The values of an expression: a value per row, or a single constant.
-#[derive(Clone, Debug)]
-pub struct Operand<'a> {
-    column: Cow<'a, Column>,
-    is_constant: bool,
-}
-
-impl<'a> Operand<'a> {
-    /// Whether all rows have the same value.
-    pub fn is_constant(&self) -> bool {
-        self.is_constant
-    }
-
-    /// Where the value of a row lies in the column.
-    pub fn at(&self, row: usize) -> usize {
-        if self.is_constant { 0 } else { row }
-    }
-
-    /// The column.
-    pub fn column(&self) -> &Column {
-        &self.column
-    }
-
-    /// Whether a row is NULL.
-    pub fn is_null(&self, row: usize) -> bool {
-        self.column.is_null(self.at(row))
-    }
-
-    /// The value of a row, `None` for NULL.
-    pub fn get<V: Value>(&self, row: usize) -> Option<V::Ref<'_>> {
-        self.column.get::<V>(self.at(row))
-    }
-
-    /// A column with a value for each row.
-    pub fn into_column(self, rows: usize) -> Cow<'a, Column> {
-        if self.is_constant { Cow::Owned(self.column.pick(&vec![0; rows])) } else { self.column }
-    }
-}
 
 impl Expression {
     /// Its values in a batch that has rows.
@@ -82,6 +43,20 @@ impl Expression {
         let values = self.evaluate(context, batch)?;
         Ok(values.into_column(batch.rows).into_owned())
     }
+
+    /// Evaluates the expression for the listed rows of a batch only.
+    fn column_of_rows(&self, context: &Context, batch: &Batch, rows: &[u32]) -> Result<Column> {
+        if rows.len() == batch.rows {
+            return self.column_of(context, batch);
+        }
+        let mut reads = Vec::new();
+        self.add_reads(&mut reads);
+        let pick = |(index, column): (usize, &Column)| {
+            if reads.contains(&index) { column.pick(rows) } else { Column::new(Kind::Int, 0) }
+        };
+        let columns = batch.columns.iter().enumerate().map(pick).collect();
+        self.column_of(context, &Batch { columns, rows: rows.len() })
+    }
 }
 
 impl CallNode {
@@ -108,51 +83,14 @@ impl CallNode {
                 Ok(Operand { column, is_constant })
             }
             Run::Branches(run) => {
-                let branches = Branches { context, batch, arguments: &self.arguments };
+                let evaluate = &|argument: usize, rows: &[u32]| {
+                    self.arguments[argument].column_of_rows(context, batch, rows)
+                };
+                let arguments = self.arguments.len();
+                let branches = Branches { arguments, rows: batch.rows, evaluate };
                 let column = Cow::Owned(run(&call, &branches)?);
                 Ok(Operand { column, is_constant: false })
             }
         }
-    }
-}
-
-/// The arguments of a function that evaluates some of them for some rows only.
-#[derive(Debug)]
-pub struct Branches<'a> {
-    context: &'a Context,
-    batch: &'a Batch,
-    arguments: &'a [Expression],
-}
-
-impl Branches<'_> {
-    /// How many arguments there are.
-    pub fn len(&self) -> usize {
-        self.arguments.len()
-    }
-
-    /// Whether there is no argument.
-    pub fn is_empty(&self) -> bool {
-        self.arguments.is_empty()
-    }
-
-    /// How many rows there are.
-    pub fn rows(&self) -> usize {
-        self.batch.rows
-    }
-
-    /// The values of an argument in these rows, in their order. There must be a row.
-    pub fn evaluate(&self, argument: usize, rows: &[u32]) -> Result<Column> {
-        assert!(!rows.is_empty(), "a branch without rows is not evaluated");
-        let argument = &self.arguments[argument];
-        if rows.len() == self.batch.rows {
-            return argument.column_of(self.context, self.batch);
-        }
-        let mut reads = Vec::new();
-        argument.add_reads(&mut reads);
-        let pick = |(index, column): (usize, &Column)| {
-            if reads.contains(&index) { column.pick(rows) } else { Column::new(Kind::Int, 0) }
-        };
-        let columns = self.batch.columns.iter().enumerate().map(pick).collect();
-        argument.column_of(self.context, &Batch { columns, rows: rows.len() })
     }
 }

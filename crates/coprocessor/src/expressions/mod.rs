@@ -4,7 +4,7 @@ mod constant;
 mod evaluate;
 mod plan;
 
-pub use evaluate::{Branches, Operand};
+pub use crate::functions::{Branches, Operand};
 
 use bytes::Bytes;
 

@@ -4,7 +4,7 @@
 use super::shape::{Call, Function, Takes, branches};
 use crate::columns::Column;
 use crate::error::Result;
-use crate::expressions::Branches;
+use crate::functions::Branches;
 use crate::tipb::ScalarFuncSig as Sig;
 use crate::types::Kind;
 

@@ -3,7 +3,7 @@
 use super::shape::{Function, Takes, binary, branches, each_row, unary};
 use crate::columns::{Column, Value};
 use crate::error::Result;
-use crate::expressions::Branches;
+use crate::functions::Branches;
 use crate::tipb::ScalarFuncSig as Sig;
 use crate::types::Kind;
 use crate::values::{Decimal, Json, Tree};

@@ -12,6 +12,7 @@
 //!
 //! Each file has the functions of one family and ends its `find` with `_ => return None`.
 
+mod arguments;
 mod arithmetic;
 mod cast;
 mod compare;
@@ -26,6 +27,7 @@ mod text;
 mod time;
 mod vector;
 
+pub use arguments::{Branches, Operand};
 pub use shape::{Call, Function, Row, Run, Takes};
 
 use crate::tipb::ScalarFuncSig;

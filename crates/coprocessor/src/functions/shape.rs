@@ -3,11 +3,11 @@
 
 use bytes::Bytes;
 
+use super::{Branches, Operand};
 use crate::collations::Collation;
 use crate::columns::{Column, Output, Slots, Value};
 use crate::context::Context;
 use crate::error::{Error, Result, codes};
-use crate::expressions::{Branches, Operand};
 use crate::types::{FieldType, Kind};
 
 /// A call as its function sees it, beside the values.

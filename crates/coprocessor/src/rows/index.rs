@@ -6,8 +6,8 @@
 
 use super::record::{Found, Record};
 use super::table::special;
-use super::{Cell, split_key};
-use crate::codec::{datum, read_comparable_int, take_datum};
+use super::{Cell, split_key, take_datum};
+use crate::codec::{datum, read_comparable_int};
 use crate::collations::Collation;
 use crate::columns::{Column, Text};
 use crate::context::Context;

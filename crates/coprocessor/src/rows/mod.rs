@@ -1,11 +1,13 @@
 //! From keys and values of the store to columns.
 
 mod cell;
+mod datums;
 mod index;
 mod record;
 mod table;
 
 pub use cell::Cell;
+pub use datums::take_datum;
 pub use index::IndexRows;
 pub use record::{Columns, Record};
 pub use table::TableRows;

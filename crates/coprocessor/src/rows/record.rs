@@ -1,6 +1,7 @@
 //! The value of a record: its columns by their ids. Index entries have the same in their restored
 //! data.
 
+use super::take_datum;
 use crate::codec;
 use crate::error::{Error, Result};
 
@@ -82,8 +83,8 @@ impl<'a> Record<'a> {
             Self::Old(data) => {
                 let mut rest = *data;
                 while !rest.is_empty() {
-                    let name = codec::take_datum(&mut rest)?;
-                    let value = codec::take_datum(&mut rest)?;
+                    let name = take_datum(&mut rest)?;
+                    let value = take_datum(&mut rest)?;
                     let name = codec::read_varint(&name[1..]).map(|(id, _)| id);
                     if name == Some(id) {
                         return Ok(if value == [0] { Found::Null } else { Found::Datum(value) });

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::record::{Found, Record, Spot, Values};
-use super::{Cell, split_key};
-use crate::codec::{read_comparable_int, take_datum};
+use super::{Cell, split_key, take_datum};
+use crate::codec::read_comparable_int;
 use crate::columns::Column;
 use crate::context::Context;
 use crate::error::{Error, Result};

@@ -4,10 +4,9 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use super::sketches::{Counts, Distinct, Spread};
-use crate::codec::take_datum;
 use crate::error::{Error, Result};
 use crate::executors::Run;
-use crate::rows::split_key;
+use crate::rows::{split_key, take_datum};
 use crate::source::Pair;
 use crate::tipb;
 
