@@ -85,7 +85,8 @@ fn one_datum(data: &[u8], quote: Quote<'_>) -> Option<String> {
 pub fn columns(
     columns: &[tipb::ColumnInfo],
     primary: &[i64],
-    (key, value): (&[u8], &[u8]),
+    key: &[u8],
+    value: &[u8],
     quote: Quote<'_>,
 ) -> Result<Vec<String>> {
     let surroundings = Surroundings { clock: || 0, zone: TimeZone::UTC, seed: 0 };
@@ -213,7 +214,7 @@ mod tests {
             column(5, tp::DATETIME, 6),
         ];
         let key = bytes("74800000000000002d5f728000000000000001");
-        let shown = columns(&types, &[], (&key, &row), &quote).unwrap();
+        let shown = columns(&types, &[], &key, &row, &quote).unwrap();
         assert_eq!(shown, ["300", "\"abc\"", "NULL", "12.34", "2024-02-29 13:14:15.123456"]);
         let untyped = untyped(&row, &quote).unwrap();
         assert_eq!(untyped.len(), 5);

@@ -122,7 +122,7 @@ impl ImportSst for ImportService {
         &self,
         request: Request<Streaming<wire::WriteRequest>>,
     ) -> Result<Response<wire::WriteResponse>, Status> {
-        let metas = self.make_files(request.into_inner(), (files::read_write, false)).await?;
+        let metas = self.make_files(request.into_inner(), files::read_write, false).await?;
         Ok(Response::new(wire::WriteResponse { error: None, metas }))
     }
 
@@ -130,7 +130,7 @@ impl ImportSst for ImportService {
         &self,
         request: Request<Streaming<wire::RawWriteRequest>>,
     ) -> Result<Response<wire::RawWriteResponse>, Status> {
-        let metas = self.make_files(request.into_inner(), (files::read_raw_write, true)).await?;
+        let metas = self.make_files(request.into_inner(), files::read_raw_write, true).await?;
         Ok(Response::new(wire::RawWriteResponse { error: None, metas }))
     }
 
@@ -187,7 +187,7 @@ impl ImportSst for ImportService {
         let wire::SetDownloadSpeedLimitRequest { speed_limit, task_id, ttl_seconds } =
             request.into_inner();
         let now = self.store().runtime().now();
-        let set = self.shared.guards.limit(task_id, (speed_limit, ttl_seconds), now);
+        let set = self.shared.guards.limit(task_id, speed_limit, ttl_seconds, now);
         set.map_err(Status::invalid_argument)?;
         Ok(Response::new(wire::SetDownloadSpeedLimitResponse {}))
     }

@@ -139,7 +139,7 @@ fn read(
     if !meta.sha256.is_empty() && Sha256::digest(&bytes)[..] != meta.sha256[..] {
         return Err(named("the checksum differs".to_owned()));
     }
-    changes(bytes, meta, (rule, cf)).map(|changes| (cf, changes)).map_err(named)
+    changes(bytes, meta, rule, cf).map(|changes| (cf, changes)).map_err(named)
 }
 
 /// `length` is that of the plain bytes.
@@ -153,7 +153,8 @@ fn unpack(bytes: &[u8], length: u64) -> Result<Bytes, String> {
 fn changes(
     mut bytes: Bytes,
     meta: &wire::KvMeta,
-    (rule, cf): (&wire::RewriteRule, Cf),
+    rule: &wire::RewriteRule,
+    cf: Cf,
 ) -> Result<Vec<Change>, String> {
     let rule = wire::RewriteRule {
         ignore_before_timestamp: meta.start_ts,
@@ -161,7 +162,7 @@ fn changes(
         ..rule.clone()
     };
     let form = Form::Versions { plain_prefixes: false };
-    let rewrite = Rewrite::new(&wire::SstMeta::default(), rule, (cf, form))?;
+    let rewrite = Rewrite::new(&wire::SstMeta::default(), rule, cf, form)?;
     let range = KeyRange::new(meta.start_key.clone(), meta.end_key.clone());
     let mut newest: BTreeMap<Bytes, Change> = BTreeMap::new();
     while !bytes.is_empty() {
@@ -260,7 +261,7 @@ mod tests {
             ..Default::default()
         };
         let rule = wire::RewriteRule::default();
-        let found = changes(file.clone().into(), &meta, (&rule, Cf::Write)).expect("whole");
+        let found = changes(file.clone().into(), &meta, &rule, Cf::Write).expect("whole");
         let shown = found.iter().map(|(key, value)| {
             let (place, ts) = split_versioned(key).expect("a version");
             let write = Write::decode(value.as_ref().expect("a record")).expect("a record");
@@ -270,6 +271,6 @@ mod tests {
         let expected = [(b"b".to_vec(), 7, WriteKind::Delete), (b"d".to_vec(), 6, WriteKind::Put)];
         assert_eq!(shown.collect::<Vec<_>>(), expected);
         let cut = Bytes::from(file).slice(..40);
-        assert!(changes(cut, &meta, (&rule, Cf::Write)).is_err());
+        assert!(changes(cut, &meta, &rule, Cf::Write).is_err());
     }
 }

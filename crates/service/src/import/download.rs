@@ -156,9 +156,9 @@ impl ImportService {
             }
         };
         let rule = request.rewrite_rule.clone().unwrap_or_default();
-        let rewrite = Rewrite::new(&sst, rule, (file.cf, form))?;
+        let rewrite = Rewrite::new(&sst, rule, file.cf, form)?;
         let begin = folder.begin();
-        let made = copy(&**store.engine(), path, (&begin, file.cf), &rewrite);
+        let made = copy(&**store.engine(), path, &begin, file.cf, &rewrite);
         match made {
             Ok(Some((made, keys))) => {
                 // Clients name the file without the timestamps of these two keys.
@@ -188,7 +188,8 @@ impl ImportService {
 fn copy(
     engine: &dyn Engine,
     from: &Path,
-    (to, cf): (&Path, Cf),
+    to: &Path,
+    cf: Cf,
     rewrite: &Rewrite,
 ) -> Result<Option<(Made, u64)>, String> {
     let mut copy = Copy {

@@ -85,7 +85,8 @@ impl ImportService {
     pub(super) async fn make_files<M: 'static>(
         &self,
         mut stream: Streaming<M>,
-        (read, is_raw): (fn(M) -> Option<Chunk>, bool),
+        read: fn(M) -> Option<Chunk>,
+        is_raw: bool,
     ) -> Result<Vec<wire::SstMeta>, Status> {
         let first = stream.message().await?.and_then(read);
         let Some(Chunk::Meta(meta, source)) = first else {
@@ -218,8 +219,8 @@ impl Maker {
         let put = writer.put(Cf::Default, &pair.key, pair.value, ttl_s);
         let put = put.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let Mutation::Put { key, value, .. } = put else { unreachable!("it puts a value") };
-        let engine = (&*self.engine, &self.folder, Cf::Default);
-        self::put(&mut self.values, engine, &keys::data_key(&key), &value)?;
+        let place = keys::data_key(&key);
+        self::put(&mut self.values, &*self.engine, &self.folder, Cf::Default, &place, &value)?;
         if self.last.is_none() {
             self.file.first = key;
         }
@@ -240,11 +241,11 @@ impl Maker {
             short => (None, short),
         };
         if let Some(value) = long {
-            put(&mut self.values, (&*self.engine, &self.folder, Cf::Default), &place, &value)?;
+            put(&mut self.values, &*self.engine, &self.folder, Cf::Default, &place, &value)?;
         }
         let source = if let Form::Records(source) = self.form { source } else { 0 };
         let record = Write { source, ..Write::new(kind, ts, short) }.encode();
-        put(&mut self.records, (&*self.engine, &self.folder, Cf::Write), &place, &record)?;
+        put(&mut self.records, &*self.engine, &self.folder, Cf::Write, &place, &record)?;
         if self.last.is_none() {
             self.file.first = key.region();
         }
@@ -296,7 +297,9 @@ impl Drop for Maker {
 /// Adds a key to the table, which is begun if it is the first one.
 fn put(
     table: &mut Option<Table>,
-    (engine, folder, cf): (&dyn Engine, &ImportFolder, Cf),
+    engine: &dyn Engine,
+    folder: &ImportFolder,
+    cf: Cf,
     key: &[u8],
     value: &[u8],
 ) -> Result<(), Status> {

@@ -31,7 +31,8 @@ impl Guards {
     pub(super) fn limit(
         &self,
         task: String,
-        (speed, lasts_s): (u64, u64),
+        speed: u64,
+        lasts_s: u64,
         now: Instant,
     ) -> Result<(), String> {
         let mut state = self.state();
@@ -82,13 +83,13 @@ mod tests {
     fn the_smallest_limit_that_lasts_counts() {
         let guards = Guards::default();
         assert_eq!(guards.spend(1 << 30, at(1)), None, "there is no limit");
-        guards.limit(String::new(), (100, 0), at(1)).expect("it may last");
-        guards.limit("a".to_owned(), (10, 5), at(1)).expect("it has an end");
-        assert!(guards.limit("b".to_owned(), (10, 0), at(1)).is_err());
+        guards.limit(String::new(), 100, 0, at(1)).expect("it may last");
+        guards.limit("a".to_owned(), 10, 5, at(1)).expect("it has an end");
+        assert!(guards.limit("b".to_owned(), 10, 0, at(1)).is_err());
         assert_eq!(guards.spend(20, at(1)), Some(at(3)));
         assert_eq!(guards.spend(10, at(1)), Some(at(4)), "behind the others");
         assert_eq!(guards.spend(100, at(6)), Some(at(7)), "the task's limit is over");
-        guards.limit(String::new(), (0, 0), at(7)).expect("it ends");
+        guards.limit(String::new(), 0, 0, at(7)).expect("it ends");
         assert_eq!(guards.spend(100, at(7)), None);
     }
 

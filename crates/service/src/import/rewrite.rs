@@ -46,7 +46,8 @@ impl Rewrite {
     pub(super) fn new(
         sst: &wire::SstMeta,
         rule: wire::RewriteRule,
-        (cf, form): (Cf, Form),
+        cf: Cf,
+        form: Form,
     ) -> Result<Self, String> {
         let range = sst.range.clone().unwrap_or_default();
         let bound = |key: &[u8]| -> Result<Vec<u8>, String> {
@@ -181,7 +182,7 @@ mod tests {
             (rule(b"table100", b"table200"), sst(b"table200b", b"table200d"), plain),
             (rule(old, new), sst(&first, &last), encoded),
         ] {
-            let rewrite = Rewrite::new(&sst, rule, (Cf::Write, form)).expect("a right range");
+            let rewrite = Rewrite::new(&sst, rule, Cf::Write, form).expect("a right range");
             let applied = |key: &str| applied(&rewrite, key.as_bytes(), 7);
             assert_eq!(applied("table100a"), None, "below the range");
             assert_eq!(applied("table100b"), Some(("table200b".to_owned(), 7)));
@@ -190,12 +191,12 @@ mod tests {
             let foreign = rewrite.apply(&version(b"table100c", 7), b"").map(drop);
             assert_eq!(foreign, Ok(()));
         }
-        let whole = Rewrite::new(&sst(b"t2", b"t3"), rule(b"t1\xff", b"t2"), (Cf::Write, plain));
+        let whole = Rewrite::new(&sst(b"t2", b"t3"), rule(b"t1\xff", b"t2"), Cf::Write, plain);
         assert_eq!(whole.expect("a right range").end, encode_bytes(b"t2"));
-        let rewrite = Rewrite::new(&sst(b"", b""), rule(b"t1", b"t2"), (Cf::Write, plain));
+        let rewrite = Rewrite::new(&sst(b"", b""), rule(b"t1", b"t2"), Cf::Write, plain);
         let error = rewrite.expect("a right range").apply(&version(b"t3", 7), b"");
         assert!(error.is_err_and(|why| why.starts_with("wrong prefix")));
-        let range = Rewrite::new(&sst(b"t1", b""), rule(b"t1", b"t2"), (Cf::Write, plain));
+        let range = Rewrite::new(&sst(b"t1", b""), rule(b"t1", b"t2"), Cf::Write, plain);
         assert!(range.is_err(), "the range is not that of the new keys");
     }
 
@@ -208,7 +209,7 @@ mod tests {
             ..Default::default()
         };
         let seen = |rule: &wire::RewriteRule| {
-            let rewrite = Rewrite::new(&sst(b"", b""), rule.clone(), (Cf::Write, plain));
+            let rewrite = Rewrite::new(&sst(b"", b""), rule.clone(), Cf::Write, plain);
             let rewrite = rewrite.expect("no range");
             let versions = [4, 5, 8, 9].map(|ts| applied(&rewrite, b"k", ts));
             versions.map(|version| version.map_or(0, |(_, ts)| ts))
@@ -219,7 +220,7 @@ mod tests {
 
     #[test]
     fn raw_keys_lose_the_version_that_other_stores_keep() {
-        let new = |form| Rewrite::new(&sst(b"", b""), rule(b"", b""), (Cf::Default, form));
+        let new = |form| Rewrite::new(&sst(b"", b""), rule(b"", b""), Cf::Default, form);
         let entry = |key: &[u8]| Ok(Some(Entry { key: key.to_vec(), value: None }));
         assert_eq!(new(Form::Raw).expect("no range").apply(b"key", b"v"), entry(b"key"));
         let found = new(Form::VersionedRaw).expect("no range").apply(&version(b"r key", 1), b"v");

@@ -154,7 +154,7 @@ impl Session<'_> {
         let primary = description.primary();
         let mut table = Table::new(&names);
         for Pair { key, value } in rows {
-            let cells = shown::columns(&types, &primary, (key, value), &|bytes| self.show(bytes));
+            let cells = shown::columns(&types, &primary, key, value, &|bytes| self.show(bytes));
             table.row(cells.map_err(|error| damaged(&self.show(key), &error))?);
         }
         Ok(format!("table {}\n{}", description.name.original, table.text()))
