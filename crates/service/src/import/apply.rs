@@ -127,7 +127,9 @@ fn read(
     let cf = if meta.cf.is_empty() { Cf::Default.name() } else { &meta.cf };
     let cf = Cf::from_name(cf).filter(|cf| matches!(cf, Cf::Default | Cf::Write));
     let cf = cf.ok_or_else(|| named(format!("there is no family {:?} in backups", meta.cf)))?;
-    let bytes = match meta.compression_type() {
+    let compression = CompressionType::try_from(meta.compression_type)
+        .map_err(|_| named(format!("unknown compression {}", meta.compression_type)))?;
+    let bytes = match compression {
         CompressionType::Unknown => bytes,
         CompressionType::Zstd => unpack(&bytes, meta.length).map_err(named)?,
         other => return Err(named(format!("stores read no changes packed by {other:?}"))),
@@ -238,6 +240,9 @@ mod tests {
         assert_eq!((cf, changes.len()), (Cf::Write, 1));
         meta.length = 3;
         assert!(read(packed, &meta, &Default::default()).is_err());
+        meta.compression_type = 99;
+        let refused = read(file.into(), &meta, &Default::default()).err();
+        assert_eq!(refused.as_deref(), Some(": unknown compression 99"));
     }
 
     #[test]

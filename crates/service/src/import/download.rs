@@ -152,7 +152,9 @@ impl ImportService {
             (ApiVersion::V2, true) => Form::VersionedRaw,
             _ => {
                 let plain = wire::DownloadRequestType::Keyspace;
-                Form::Versions { plain_prefixes: request.request_type() == plain }
+                let request_type = wire::DownloadRequestType::try_from(request.request_type)
+                    .map_err(|_| format!("unknown type of download {}", request.request_type))?;
+                Form::Versions { plain_prefixes: request_type == plain }
             }
         };
         let rule = request.rewrite_rule.clone().unwrap_or_default();

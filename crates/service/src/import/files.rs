@@ -213,7 +213,7 @@ impl Maker {
     }
 
     fn add_raw(&mut self, writer: raw::Writer, pair: wire::Pair, ttl_s: u64) -> Result<(), Status> {
-        if pair.op() != wire::pair::Op::Put {
+        if operation(&pair)? != wire::pair::Op::Put {
             return Err(Status::invalid_argument("raw keys can be put, not deleted, by files"));
         }
         let put = writer.put(Cf::Default, &pair.key, pair.value, ttl_s);
@@ -232,7 +232,7 @@ impl Maker {
         let key = Key::new(pair.key.clone());
         let ts = self.ts;
         let place = key.versioned_data(ts);
-        let (kind, value) = match pair.op() {
+        let (kind, value) = match operation(&pair)? {
             wire::pair::Op::Put => (WriteKind::Put, Some(pair.value)),
             wire::pair::Op::Delete => (WriteKind::Delete, None),
         };
@@ -314,6 +314,12 @@ fn put(
     Ok(())
 }
 
+/// The accessor `op()` would read an unknown number as a put.
+fn operation(pair: &wire::Pair) -> Result<wire::pair::Op, Status> {
+    let unknown = |_| Status::invalid_argument(format!("unknown operation {} of a pair", pair.op));
+    wire::pair::Op::try_from(pair.op).map_err(unknown)
+}
+
 fn failed(error: &EngineError) -> Status {
     let word = if error.kind == EngineErrorKind::Full { NO_ROOM } else { "the engine failed" };
     Status::unknown(format!("{word}: {error}"))
@@ -330,4 +336,15 @@ async fn on_pool<T: Send + 'static>(
 ) -> Result<T, Status> {
     let lost = |_| Err(Status::unavailable("the request was not finished"));
     tokio::task::spawn_blocking(work).await.unwrap_or_else(lost)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_operation_is_not_a_put() {
+        let refused = operation(&wire::Pair { op: 99, ..Default::default() }).expect_err("unknown");
+        assert_eq!(refused.message(), "unknown operation 99 of a pair");
+    }
 }
