@@ -43,6 +43,19 @@ impl Error {
     pub fn corrupt(what: impl std::fmt::Display) -> Self {
         Self::data(codes::UNKNOWN, format!("corrupt data: {what}"))
     }
+
+    /// Adds the key of the pair that caused an error of the data.
+    #[cold]
+    pub(crate) fn at_key(self, key: &[u8]) -> Self {
+        let Self::Data { code, text } = self else { return self };
+        Self::data(code, format!("{text}, at key {}", key.escape_ascii()))
+    }
+}
+
+/// Reads the number of a protobuf enum. The generated accessors return the first variant for an
+/// unknown number, so each number passes this check before its accessor is used.
+pub(crate) fn known<E: TryFrom<i32>>(what: &str, number: i32) -> Result<E> {
+    E::try_from(number).map_err(|_| Error::plan(format!("unknown {what} {number}")))
 }
 
 /// Numbers of errors and warnings, as MySQL has them.
@@ -75,6 +88,8 @@ pub mod codes {
     pub const INVALID_JSON_PATH: u32 = 3143;
     /// The path `$` where it has no meaning.
     pub const JSON_PATH_IS_ROOT: u32 = 3153;
+    /// A document with too many levels.
+    pub const JSON_TOO_DEEP: u32 = 3157;
     /// NULL as a name in an object.
     pub const JSON_NULL_NAME: u32 = 3158;
     /// Bytes that have no place in the charset.

@@ -6,13 +6,16 @@ use prost::Message;
 
 use crate::answers::Encoder;
 use crate::context::{Context, Surroundings, Warnings};
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, known};
 use crate::executors::{self, Executor, Run, Scanner, Summary};
 use crate::source::Source;
 use crate::tipb::{self, ExecType};
 
 /// Bytes after which a page ends, however few rows it has.
-const PAGE_BYTES_MAX: usize = 8 << 20;
+const PAGE_BYTES_MAX: usize = 4 << 20;
+
+/// Executors of a plan. Each executor calls its child on the stack; TiDB sends fewer than ten.
+const STEPS_MAX: usize = 64;
 
 /// A request.
 #[derive(Clone, Debug, Default)]
@@ -54,6 +57,7 @@ pub fn select(
     let plan = tipb::DagRequest::decode(request.data.clone())
         .map_err(|cause| Error::plan(format!("the plan is damaged: {cause}")))?;
     let context = Context::new(&plan, surroundings)?;
+    check_steps(&plan.executors)?;
     let steps = index_side(&plan.executors)?;
     let (mut last, reverse) = executors::plan(steps, &plan, &context)?;
     let outputs = outputs(&plan, steps.len())?;
@@ -93,6 +97,14 @@ pub fn select(
     let pairs = pairs(&run);
     let steps = steps.iter().map(step_name).collect();
     Ok(Answer { data, covered, pairs, can_be_kept: is_whole, steps })
+}
+
+fn check_steps(steps: &[tipb::Executor]) -> Result<()> {
+    if steps.len() > STEPS_MAX {
+        let count = steps.len();
+        return Err(Error::plan(format!("a plan of {count} executors, more than {STEPS_MAX}")));
+    }
+    steps.iter().try_for_each(|step| known::<ExecType>("executor", step.tp).map(drop))
 }
 
 /// The steps that are run. An index look-up takes handles from an index and reads their rows, but
@@ -157,6 +169,7 @@ fn collect(
     while let Some(batch) = last.next(run)? {
         if batch.rows > 0 {
             for (encoder, output) in encoders.iter().zip(&mut outputs) {
+                run.scanner.answer_grows(bytes + encoder.estimate(&batch))?;
                 let rows_data = Bytes::from(encoder.encode(&batch, run.context));
                 bytes += rows_data.len();
                 output.chunks.push(tipb::Chunk { rows_data });

@@ -13,7 +13,7 @@ use crate::codec::{self, datum, read_comparable_int};
 use crate::columns::{Column, Text};
 use crate::context::{Context, Surroundings};
 use crate::error::Result;
-use crate::rows::{Columns, Record, TableRows, split_key, take_datum};
+use crate::rows::{Columns, Record, TableRows, check_columns, split_key, take_datum};
 use crate::source::Pair;
 use crate::tipb;
 use crate::types::{FieldType, Kind};
@@ -89,6 +89,7 @@ pub fn columns(
     value: &[u8],
     quote: Quote<'_>,
 ) -> Result<Vec<String>> {
+    check_columns(columns)?;
     let surroundings = Surroundings { clock: || 0, zone: TimeZone::UTC, seed: 0 };
     let context = Context::new(&tipb::DagRequest::default(), &surroundings)?;
     let types: Vec<_> = columns.iter().map(FieldType::from).collect();

@@ -7,7 +7,7 @@ pub use datums::write_datum;
 
 use crate::columns::{Batch, Column};
 use crate::context::Context;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, known};
 use crate::tipb::{self, EncodeType};
 use crate::types::{FieldType, tp};
 
@@ -32,16 +32,26 @@ impl Encoder {
         };
         let columns = offsets.iter().map(column).collect::<Result<Vec<_>>>()?;
         let layout = plan.chunk_memory_layout.unwrap_or_default();
-        let is_chunk = plan.encode_type() == EncodeType::TypeChunk
-            && layout.endian() == tipb::Endian::LittleEndian
+        let encoding: EncodeType = known("encoding", plan.encode_type)?;
+        let endian: tipb::Endian = known("byte order", layout.endian)?;
+        let is_chunk = encoding == EncodeType::TypeChunk
+            && endian == tipb::Endian::LittleEndian
             && columns.iter().all(|(_, field)| has_chunk_form(field));
         let encode_type = if is_chunk { EncodeType::TypeChunk } else { EncodeType::TypeDefault };
         Ok(Self { columns, encode_type })
     }
 
+    /// The approximate length of an encoded batch that has rows. Only the output columns count.
+    pub fn estimate(&self, batch: &Batch) -> usize {
+        /// The two counts and the first offset of a column in a chunk.
+        const HEAD: usize = 16;
+        let overhead = HEAD + batch.rows.div_ceil(8);
+        self.columns.iter().map(|(i, _)| batch.columns[*i].memory() + overhead).sum()
+    }
+
     /// The bytes of a batch that has rows.
     pub fn encode(&self, batch: &Batch, context: &Context) -> Vec<u8> {
-        let mut out = Vec::with_capacity(batch.memory());
+        let mut out = Vec::with_capacity(self.estimate(batch));
         let columns: Vec<(&Column, &FieldType)> =
             self.columns.iter().map(|(i, field)| (&batch.columns[*i], field)).collect();
         if self.encode_type == EncodeType::TypeChunk {

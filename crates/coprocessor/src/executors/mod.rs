@@ -19,7 +19,7 @@ use crate::types::FieldType;
 
 /// Bytes that an executor holds back. Above the limit rows go out early: clients sort, cut and
 /// merge the rows of all answers anyway.
-const HELD_BYTES_MAX: usize = 8 << 20;
+const HELD_BYTES_MAX: usize = 4 << 20;
 
 /// State shared by the executors of a running request.
 pub struct Run<'a> {

@@ -44,12 +44,11 @@ fn scan(executor: &tipb::Executor, for_all_rows: bool) -> Result<(Box<dyn Execut
         (ExecType::TypeTableScan, Some(scan), _) => {
             let primary = &scan.primary_column_ids;
             let changed = &scan.primary_prefix_column_ids;
-            (Scan::table(&scan.columns, primary, changed), scan.desc)
+            (Scan::table(&scan.columns, primary, changed)?, scan.desc)
         }
         (ExecType::TypeIndexScan, _, Some(scan)) => {
             let rows = IndexRows::new(&scan.columns, &scan.primary_column_ids);
-            let schema = scan.columns.iter().map(FieldType::from).collect();
-            (Scan::new(Rows::Index(rows), schema), scan.desc)
+            (Scan::new(Rows::Index(rows), &scan.columns)?, scan.desc)
         }
         (other, ..) => {
             return Err(Error::plan(format!("a plan begins with {}", other.as_str_name())));

@@ -1,14 +1,16 @@
 //! The first executor: rows of a table or of an index.
 
 use base::KeyRange;
+use bytes::Bytes;
 
 use super::{Executor, Run};
 use crate::columns::{Batch, Column};
 use crate::error::Result;
-use crate::rows::{IndexRows, TableRows};
+use crate::rows::{IndexRows, TableRows, check_columns};
 use crate::source::{Pair, Source};
 use crate::tipb;
-use crate::types::FieldType;
+use crate::types::{FieldType, Kind};
+use crate::values::Decimal;
 
 /// Rows of the first batch. Later ones are larger: a LIMIT may need few rows.
 const FIRST_ROWS: usize = 32;
@@ -16,8 +18,8 @@ const FIRST_ROWS: usize = 32;
 /// Rows of the largest batch.
 pub const ROWS_MAX: usize = 1024;
 
-/// Bytes of values after which a batch ends: rows may have megabytes each.
-const BATCH_BYTES_MAX: usize = 4 << 20;
+/// Bytes of keys and values after which a batch ends: rows may have megabytes each.
+const BATCH_BYTES_MAX: usize = 1 << 20;
 
 /// Walks over the ranges of a request, and knows how far it is.
 pub struct Scanner<'a> {
@@ -63,7 +65,6 @@ impl<'a> Scanner<'a> {
         let most = self.keys_left.map_or(most, |left| most.min(left as usize));
         let mut count = 0;
         let mut bytes = 0;
-        let mut key_bytes = 0;
         while self.done < self.ranges.len() {
             let index = if self.reverse { self.ranges.len() - 1 - self.done } else { self.done };
             if !self.is_begun {
@@ -74,8 +75,7 @@ impl<'a> Scanner<'a> {
             let last = &mut self.last;
             let is_full = self.source.each(&mut |pair| {
                 count += 1;
-                bytes += pair.value.len();
-                key_bytes += pair.key.len();
+                bytes += pair.key.len() + pair.value.len();
                 let is_full = count == most || bytes >= BATCH_BYTES_MAX;
                 if is_full {
                     *last = Some(pair.key.to_vec());
@@ -85,7 +85,7 @@ impl<'a> Scanner<'a> {
             })?;
             self.counts[index] += (count - before) as i64;
             if is_full {
-                self.bytes += (bytes + key_bytes) as u64;
+                self.bytes += bytes as u64;
                 self.keys_left = self.keys_left.map(|left| left - count as u64);
                 return Ok(true);
             }
@@ -142,13 +142,25 @@ pub struct Scan {
     rows: Rows,
     schema: Vec<FieldType>,
     next_size: usize,
+    /// Rows of the largest batch of this scan.
+    size_max: usize,
     is_done: bool,
 }
 
 impl Scan {
-    /// A scan whose columns have these types.
-    pub fn new(rows: Rows, schema: Vec<FieldType>) -> Self {
-        Self { rows, schema, next_size: FIRST_ROWS, is_done: false }
+    /// A scan of these columns.
+    pub fn new(rows: Rows, columns: &[tipb::ColumnInfo]) -> Result<Self> {
+        check_columns(columns)?;
+        let schema: Vec<_> = columns.iter().map(FieldType::from).collect();
+        // NULLs and default values take room in a batch, but none in the stored rows.
+        let slots = schema.iter().map(|field| match field.kind() {
+            Kind::Decimal => size_of::<Decimal>(),
+            _ => size_of::<i64>(),
+        });
+        let defaults = columns.iter().filter_map(|column| column.default_val.as_ref());
+        let row_bytes: usize = slots.chain(defaults.map(Bytes::len)).sum();
+        let size_max = (BATCH_BYTES_MAX / row_bytes.max(1)).clamp(1, ROWS_MAX);
+        Ok(Self { rows, schema, next_size: FIRST_ROWS, size_max, is_done: false })
     }
 
     /// Reads full-size batches from the start, for a parent that consumes all rows before returning
@@ -159,9 +171,9 @@ impl Scan {
     }
 
     /// A scan of these columns of a table: see [`TableRows::new`].
-    pub fn table(columns: &[tipb::ColumnInfo], primary: &[i64], changed: &[i64]) -> Self {
+    pub fn table(columns: &[tipb::ColumnInfo], primary: &[i64], changed: &[i64]) -> Result<Self> {
         let rows = Rows::Table(TableRows::new(columns, primary, changed));
-        Self::new(rows, columns.iter().map(FieldType::from).collect())
+        Self::new(rows, columns)
     }
 }
 
@@ -178,8 +190,8 @@ impl Executor for Scan {
         if self.is_done {
             return Ok(None);
         }
-        let size = self.next_size;
-        self.next_size = (size * 2).min(ROWS_MAX);
+        let size = self.next_size.min(self.size_max);
+        self.next_size = size * 2;
         let column = |field: &FieldType| Column::new(field.kind(), size);
         let mut columns: Vec<Column> = self.schema.iter().map(column).collect();
         let mut rows = 0;
@@ -191,11 +203,11 @@ impl Executor for Scan {
             }),
             Rows::Table(table) => run.scanner.read(size, |pair| {
                 rows += 1;
-                table.read(&pair, context, &mut columns)
+                table.read(&pair, context, &mut columns).map_err(|error| error.at_key(pair.key))
             }),
             Rows::Index(index) => run.scanner.read(size, |pair| {
                 rows += 1;
-                index.read(&pair, context, &mut columns)
+                index.read(&pair, context, &mut columns).map_err(|error| error.at_key(pair.key))
             }),
         }?;
         self.is_done = !more;

@@ -127,7 +127,7 @@ impl Executor for Top {
             }
             // A page may end here, and rows that are held back would be lost with it.
             let is_page_of_partitions = run.page > 0 && !self.partition_by.is_empty();
-            let is_full = self.kept.rows.memory() > HELD_BYTES_MAX;
+            let is_full = self.kept.is_full();
             if is_page_of_partitions || is_full || run.scanner.is_exhausted() {
                 append(&mut complete, self.kept.take());
             }
@@ -148,6 +148,8 @@ struct Kept {
     /// Rows that were kept once; now and then the others are dropped.
     rows: Batch,
     offered: usize,
+    /// Bytes of the keys in `heap`.
+    key_bytes: usize,
 }
 
 impl Kept {
@@ -158,23 +160,48 @@ impl Kept {
             if is_worse {
                 return;
             }
-            self.heap.pop();
+            self.key_bytes -= self.heap.pop().map_or(0, |(worst, ..)| worst.len());
         }
+        self.key_bytes += key.len();
         self.heap.push((key.to_vec(), self.offered, self.rows.rows));
         self.rows.push_from(batch, row);
         /// Rows that may lie idle, beside as many as are kept.
         const IDLE: usize = 1024;
         if self.rows.rows > 2 * self.heap.len() + IDLE {
-            let mut entries = std::mem::take(&mut self.heap).into_vec();
-            let places: Vec<u32> = entries.iter().map(|(.., place)| *place as u32).collect();
-            self.rows = self.rows.pick(&places);
-            entries.iter_mut().enumerate().for_each(|(i, entry)| entry.2 = i);
-            self.heap = entries.into();
+            self.drop_idle_rows();
         }
+    }
+
+    fn drop_idle_rows(&mut self) {
+        let mut entries = std::mem::take(&mut self.heap).into_vec();
+        let places: Vec<u32> = entries.iter().map(|(.., place)| *place as u32).collect();
+        self.rows = self.rows.pick(&places);
+        entries.iter_mut().enumerate().for_each(|(i, entry)| entry.2 = i);
+        self.heap = entries.into();
+    }
+
+    /// Whether the kept rows must go out early. Idle rows are no reason for that; half of the limit
+    /// must become free, so that the rows are not copied for each batch.
+    fn is_full(&mut self) -> bool {
+        if self.memory() <= HELD_BYTES_MAX {
+            return false;
+        }
+        if self.rows.rows > self.heap.len() {
+            self.drop_idle_rows();
+        }
+        self.memory() > HELD_BYTES_MAX / 2
+    }
+
+    /// Bytes of the rows and of their heap, about.
+    fn memory(&self) -> usize {
+        /// An entry of the heap, and the allocator's overhead for its key.
+        const ENTRY_BYTES: usize = 64;
+        self.rows.memory() + self.key_bytes + self.heap.len() * ENTRY_BYTES
     }
 
     /// Takes the rows out, sorted.
     fn take(&mut self) -> Batch {
+        self.key_bytes = 0;
         let sorted = std::mem::take(&mut self.heap).into_sorted_vec();
         let places: Vec<u32> = sorted.iter().map(|(.., place)| *place as u32).collect();
         std::mem::take(&mut self.rows).pick(&places)

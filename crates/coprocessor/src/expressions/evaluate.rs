@@ -7,7 +7,7 @@ use super::{CallNode, Expression, Node};
 use crate::columns::{Batch, Column};
 use crate::context::Context;
 use crate::error::Result;
-use crate::functions::{Branches, Call, Operand, Run};
+use crate::functions::{Branches, Call, Operand, Run, check_size};
 use crate::types::Kind;
 
 impl Expression {
@@ -41,6 +41,9 @@ impl Expression {
     /// Evaluates the expression over a batch into a column with a value per row.
     pub fn column_of(&self, context: &Context, batch: &Batch) -> Result<Column> {
         let values = self.evaluate(context, batch)?;
+        if values.is_constant {
+            check_size(values.column.memory().saturating_mul(batch.rows))?;
+        }
         Ok(values.into_column(batch.rows).into_owned())
     }
 

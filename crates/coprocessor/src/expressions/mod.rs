@@ -73,7 +73,7 @@ impl Expression {
     fn depth(&self) -> usize {
         match &self.node {
             Node::Constant(_) | Node::Column(_) => 0,
-            Node::Names(inner) => inner.depth(),
+            Node::Names(inner) => inner.depth() + 1,
             Node::Call(call) => call.depth,
         }
     }

@@ -8,7 +8,7 @@ use super::constant::constant;
 use super::{BRANCHES_DEPTH, CallNode, DEPTH_MAX, Expression, Node};
 use crate::columns::Column;
 use crate::context::Context;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, known};
 use crate::functions::{self, Function, Run};
 use crate::tipb::{self, ExprType, ScalarFuncSig};
 use crate::types::{FieldType, Kind, flag, tp};
@@ -20,20 +20,21 @@ impl Expression {
         let mut next = expr.clone();
         let mut open = Vec::<Open>::new();
         loop {
-            let mut done = if next.tp() != ExprType::ScalarFunc {
-                leaf(&next, schema, context)?
-            } else if open.len() < DEPTH_MAX {
-                open.push(Open::new(next)?);
-                match open.last().and_then(Open::next_argument) {
-                    Some(argument) => {
-                        next = read(argument)?;
-                        continue;
+            let mut done =
+                if known::<ExprType>("type of expression", next.tp)? != ExprType::ScalarFunc {
+                    leaf(&next, schema, context)?
+                } else if open.len() < DEPTH_MAX {
+                    open.push(Open::new(next)?);
+                    match open.last().and_then(Open::next_argument) {
+                        Some(argument) => {
+                            next = read(argument)?;
+                            continue;
+                        }
+                        None => open.pop().expect("it was just put there").finish()?,
                     }
-                    None => open.pop().expect("it was just put there").finish()?,
-                }
-            } else {
-                return Err(too_deep());
-            };
+                } else {
+                    return Err(too_deep());
+                };
             loop {
                 let Some(call) = open.last_mut() else { return Ok(done) };
                 call.take(done)?;
@@ -126,13 +127,14 @@ fn leaf(expr: &tipb::Expr, schema: &[FieldType], context: &Context) -> Result<Ex
         let value = constant(expr, &mut field, context)?;
         return Ok(Expression { field, node: Node::Constant(value) });
     }
-    let index = crate::codec::read_comparable_int(&expr.val);
-    let index = index.and_then(|index| usize::try_from(index).ok());
-    let column = index.and_then(|index| schema.get(index));
-    let (Some(index), Some(column)) = (index, column) else {
+    let offset = crate::codec::read_comparable_int(&expr.val);
+    let offset = offset.ok_or_else(|| Error::plan("a column reference without an offset"))?;
+    let Some(index) = usize::try_from(offset).ok().filter(|index| *index < schema.len()) else {
         let count = schema.len();
-        return Err(Error::plan(format!("column {index:?} of {count} in an expression")));
+        let text = format!("an expression reads column {offset}, but its input has {count}");
+        return Err(Error::plan(text));
     };
+    let column = &schema[index];
     if expr.field_type.is_none() {
         field = column.clone();
     }
@@ -156,8 +158,7 @@ struct Open {
 
 impl Open {
     fn new(expr: tipb::Expr) -> Result<Self> {
-        let signature = ScalarFuncSig::try_from(expr.sig)
-            .map_err(|_| Error::plan(format!("unknown function {}", expr.sig)))?;
+        let signature = known::<ScalarFuncSig>("function", expr.sig)?;
         let name = signature.as_str_name();
         let function = functions::find(signature)
             .ok_or_else(|| Error::plan(format!("function {name} ({}) is not served", expr.sig)))?;

@@ -28,6 +28,7 @@ mod time;
 mod vector;
 
 pub use arguments::{Branches, Operand};
+pub(crate) use shape::check_size;
 pub use shape::{Call, Function, Row, Run, Takes};
 
 use crate::tipb::ScalarFuncSig;

@@ -135,7 +135,7 @@ pub fn check_size(bytes: usize) -> Result<()> {
 fn put<O: Output>(result: &mut Column, value: O) -> Result<()> {
     value.put(result)?;
     match &result.slots {
-        Slots::Texts(texts) if O::KIND == Kind::Text => check_size(texts.bytes().len()),
+        Slots::Texts(texts) => check_size(texts.bytes().len()),
         _ => Ok(()),
     }
 }

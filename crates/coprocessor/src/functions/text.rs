@@ -59,11 +59,11 @@ fn of_many(sig: Sig) -> Option<Function> {
     Some(match sig {
         Sig::Concat => each_row(texts(1), |_, row| {
             let parts: Option<Vec<&[u8]>> = (0..row.len()).map(|i| row.get::<Text>(i)).collect();
-            parts.map(|parts| parts.concat())
+            parts.map(|parts| join(&parts, &[])).transpose()
         }),
         Sig::ConcatWs => each_row(texts(2), |_, row| {
             let parts = (1..row.len()).filter_map(|i| row.get::<Text>(i));
-            row.get::<Text>(0).map(|between| parts.collect::<Vec<_>>().join(between))
+            row.get::<Text>(0).map(|between| join(&parts.collect::<Vec<_>>(), between)).transpose()
         }),
         Sig::Elt => {
             each_row(Takes::these([Kind::Int, Kind::Text]).and_more([Kind::Text]), |_, row| {
@@ -90,6 +90,12 @@ fn of_many(sig: Sig) -> Option<Function> {
         Sig::FromBinary => unary::<Text, _>(from_binary),
         _ => return None,
     })
+}
+
+/// Checks the size before the result is allocated.
+fn join(parts: &[&[u8]], between: &[u8]) -> Result<Vec<u8>> {
+    check_size(parts.iter().map(|part| part.len() + between.len()).sum())?;
+    Ok(parts.join(between))
 }
 
 /// The place of the first argument among the others; 0 for none, and for NULL.

@@ -17,7 +17,7 @@ use crate::tipb;
 use crate::types::{FieldType, Kind};
 
 /// The partition whose row an entry of a global index means.
-const PARTITION: i64 = -2;
+pub(super) const PARTITION: i64 = -2;
 
 /// Turns index entries into columns.
 #[derive(Debug)]
@@ -74,7 +74,7 @@ impl IndexRows {
 
     /// Appends an entry to the columns.
     pub fn read(&self, pair: &Pair<'_>, context: &Context, to: &mut [Column]) -> Result<()> {
-        let broken = || Error::corrupt(format!("the key {:02x?} is no index entry", pair.key));
+        let broken = || Error::corrupt("a key that is no index entry");
         let (table, rest) = split_key(pair.key, b"_i").ok_or_else(broken)?;
         let mut rest = rest.get(8..).ok_or_else(broken)?;
         let entry = Entry::read(pair.value).ok_or_else(|| Error::corrupt("an index value"))?;
@@ -139,9 +139,12 @@ impl IndexColumn {
         self.cell.read_datum(in_key, context, &mut cut)?;
         let mut text = cut.get::<Text>(0).unwrap_or_default().to_vec();
         let spaces = value.iter().rev().fold(0usize, |sum, byte| sum << 8 | usize::from(*byte));
-        /// Longer than any key.
-        const SPACES_MAX: usize = 1 << 24;
-        text.resize(text.len() + spaces.min(SPACES_MAX), b' ');
+        /// More than TiDB's largest `max-index-length`, 12,288.
+        const SPACES_MAX: usize = 16 << 10;
+        if spaces > SPACES_MAX {
+            return Err(Error::corrupt(format!("an index value with {spaces} trailing spaces")));
+        }
+        text.resize(text.len() + spaces, b' ');
         to.push_bytes(&text);
         Ok(())
     }

@@ -115,7 +115,7 @@ impl TableRows {
     /// Appends a record to the columns.
     pub fn read(&mut self, pair: &Pair<'_>, context: &Context, to: &mut [Column]) -> Result<()> {
         let (table, handle) = split_key(pair.key, b"_r")
-            .ok_or_else(|| Error::corrupt(format!("the key {:02x?} is not a record", pair.key)))?;
+            .ok_or_else(|| Error::corrupt("a key that is not a record"))?;
         let record = if self.reads_value { pair.value } else { &[] };
         let values = self.look_at(record)?;
         let key_parts = if self.reads_key { datums(handle)? } else { Vec::new() };

@@ -3,9 +3,9 @@
 use base::Prng;
 use bytes::Bytes;
 
-use super::each_batch;
 use super::index::IndexStatistics;
 use super::sketches::{Counts, Distinct, Spread};
+use super::{SAMPLE_OVERHEAD, each_batch};
 use crate::answers::write_datum;
 use crate::codec::{self, datum};
 use crate::collations::Collation;
@@ -24,13 +24,15 @@ pub(super) fn collect(
 ) -> Result<(tipb::AnalyzeColumnsResp, Option<tipb::AnalyzeIndexResp>)> {
     let primary = &plan.primary_column_ids;
     let changed = &plan.primary_prefix_column_ids;
-    let mut scan = Scan::table(&plan.columns_info, primary, changed);
+    let mut scan = Scan::table(&plan.columns_info, primary, changed)?;
     let fields: Vec<_> = plan.columns_info.iter().map(FieldType::from).collect();
     let has_handle = plan.columns_info.first().is_some_and(|column| column.pk_handle);
     let mut handles = has_handle.then(|| Spread::new(plan.bucket_size, false));
     let sampled = &fields[usize::from(has_handle)..];
-    let mut samples: Vec<_> = sampled.iter().map(|_| Samples::new(plan)).collect();
-    let mut key = index.map(IndexStatistics::new);
+    let sketches = sampled.len() * Counts::bytes(plan.cmsketch_depth, plan.cmsketch_width)?;
+    run.scanner.answer_grows(sketches)?;
+    let mut samples = sampled.iter().map(|_| Samples::new(plan)).collect::<Result<Vec<_>>>()?;
+    let mut key = index.map(IndexStatistics::new).transpose()?;
     let mut random = Prng::new(run.context.seed);
     each_batch(&mut scan, run, |context, batch| {
         for row in 0..batch.rows {
@@ -50,7 +52,7 @@ pub(super) fn collect(
                 key.add(&parts.collect::<Vec<_>>().concat())?;
             }
         }
-        Ok(())
+        Ok(sketches + samples.iter().map(Samples::memory).sum::<usize>())
     })?;
     let columns = tipb::AnalyzeColumnsResp {
         collectors: samples.into_iter().map(Samples::into_message).collect(),
@@ -108,6 +110,7 @@ fn hashed_datum(value: &[u8], text: Option<&[u8]>) -> Vec<u8> {
 struct Samples {
     most: usize,
     values: Vec<Bytes>,
+    value_bytes: usize,
     nulls: i64,
     count: i64,
     size: i64,
@@ -116,16 +119,21 @@ struct Samples {
 }
 
 impl Samples {
-    fn new(plan: &tipb::AnalyzeColumnsReq) -> Self {
-        Self {
+    fn new(plan: &tipb::AnalyzeColumnsReq) -> Result<Self> {
+        Ok(Self {
             most: usize::try_from(plan.sample_size).unwrap_or_default(),
             values: Vec::new(),
+            value_bytes: 0,
             nulls: 0,
             count: 0,
             size: 0,
             distinct: Distinct::new(plan.sketch_size),
-            counts: Counts::new(plan.cmsketch_depth, plan.cmsketch_width),
-        }
+            counts: Counts::new(plan.cmsketch_depth, plan.cmsketch_width)?,
+        })
+    }
+
+    fn memory(&self) -> usize {
+        self.value_bytes + self.values.len() * SAMPLE_OVERHEAD + self.distinct.memory()
     }
 
     fn add(
@@ -149,10 +157,12 @@ impl Samples {
             counts.add(&hashed);
         }
         if self.values.len() < self.most {
+            self.value_bytes += value.len();
             self.values.push(value.into());
         } else if let Some(kept) =
             self.values.get_mut((random.next_u64() % self.count as u64) as usize)
         {
+            self.value_bytes = self.value_bytes + value.len() - kept.len();
             *kept = value.into();
         }
     }

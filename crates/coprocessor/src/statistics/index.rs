@@ -23,15 +23,15 @@ pub(super) struct IndexStatistics {
 }
 
 impl IndexStatistics {
-    pub fn new(plan: &tipb::AnalyzeIndexReq) -> Self {
+    pub fn new(plan: &tipb::AnalyzeIndexReq) -> Result<Self> {
         let has_frequent = plan.version >= WITH_FREQUENT;
-        Self {
+        Ok(Self {
             spread: Spread::new(plan.bucket_size, has_frequent),
-            counts: Counts::new(plan.cmsketch_depth, plan.cmsketch_width),
+            counts: Counts::new(plan.cmsketch_depth, plan.cmsketch_width)?,
             distinct: Distinct::new(plan.sketch_size),
             frequent: has_frequent.then(|| Frequent::new(plan.top_n_size)),
             columns: usize::try_from(plan.num_columns).unwrap_or_default(),
-        }
+        })
     }
 
     /// Adds the first datums of a key.
@@ -75,12 +75,13 @@ pub(super) fn collect(
     mark: &[u8; 2],
     run: &mut Run<'_>,
 ) -> Result<tipb::AnalyzeIndexResp> {
-    let mut statistics = IndexStatistics::new(plan);
+    let mut statistics = IndexStatistics::new(plan)?;
     let mut take = |pair: Pair<'_>| {
         let rest = split_key(pair.key, mark).map(|(_, rest)| rest);
         // An index has an id there.
         let datums = rest.and_then(|rest| rest.get(if mark == b"_i" { 8 } else { 0 }..));
-        statistics.add(datums.ok_or_else(|| Error::corrupt("a key that is no index entry"))?)
+        let datums = datums.ok_or_else(|| Error::corrupt("a key that is no index entry"));
+        datums.and_then(|datums| statistics.add(datums)).map_err(|error| error.at_key(pair.key))
     };
     while run.scanner.read(usize::MAX, &mut take)? {}
     Ok(statistics.into_message())

@@ -9,11 +9,14 @@ use prost::Message;
 
 use crate::columns::Batch;
 use crate::context::{Context, Surroundings};
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, known};
 use crate::executors::{Executor, Run, Scan, Scanner};
 use crate::select::{Answer, Request};
 use crate::source::Source;
 use crate::tipb::{self, AnalyzeType};
+
+/// Bytes that a sampled value takes beside its own: a handle, and the allocator's overhead.
+const SAMPLE_OVERHEAD: usize = 48;
 
 /// Serves a request for statistics.
 pub fn analyze(
@@ -39,7 +42,7 @@ pub fn analyze(
     };
     let columns = || plan.col_req.as_ref().ok_or_else(|| Error::plan("statistics of no column"));
     let index = || plan.idx_req.as_ref().ok_or_else(|| Error::plan("statistics of no index"));
-    let data = match plan.tp() {
+    let data = match known("type of statistics", plan.tp)? {
         AnalyzeType::TypeFullSampling => sampling::collect(columns()?, &mut run)?.encode_to_vec(),
         AnalyzeType::TypeColumn => columns::collect(columns()?, None, &mut run)?.0.encode_to_vec(),
         AnalyzeType::TypeIndex => index::collect(index()?, b"_i", &mut run)?.encode_to_vec(),
@@ -57,15 +60,16 @@ pub fn analyze(
     Ok(Answer { data, pairs, ..Answer::default() })
 }
 
-/// Calls `add` with all rows, batch by batch.
+/// Calls `add` with all rows, batch by batch. `add` returns the bytes that are collected so far.
 fn each_batch(
     scan: &mut Scan,
     run: &mut Run<'_>,
-    mut add: impl FnMut(&Context, &Batch) -> Result<()>,
+    mut add: impl FnMut(&Context, &Batch) -> Result<usize>,
 ) -> Result<()> {
     while let Some(batch) = scan.next(run)? {
         if batch.rows > 0 {
-            add(run.context, &batch)?;
+            let bytes = add(run.context, &batch)?;
+            run.scanner.answer_grows(bytes)?;
         }
     }
     Ok(())

@@ -5,8 +5,8 @@ use std::collections::BinaryHeap;
 use base::Prng;
 use bytes::Bytes;
 
-use super::each_batch;
 use super::sketches::Distinct;
+use super::{SAMPLE_OVERHEAD, each_batch};
 use crate::answers::write_datum;
 use crate::collations::Collation;
 use crate::columns::{Batch, Text};
@@ -31,6 +31,8 @@ struct Collector<'a> {
     counted: Vec<Counted>,
     rows: i64,
     samples: Samples,
+    /// The memory of `samples`.
+    sample_bytes: usize,
 }
 
 /// Gathers samples and counts of a table.
@@ -50,17 +52,19 @@ pub(super) fn collect(
         groups: &plan.column_groups,
         rows: 0,
         samples: Samples::new(plan, run.context.seed),
+        sample_bytes: 0,
     };
     let primary = &plan.primary_column_ids;
     let changed = &plan.primary_prefix_column_ids;
-    let mut scan = Scan::table(&plan.columns_info, primary, changed);
-    each_batch(&mut scan, run, |context, batch| collector.add(context, batch))?;
+    let mut scan = Scan::table(&plan.columns_info, primary, changed)?;
+    each_batch(&mut scan, run, |context, batch| Ok(collector.add(context, batch)))?;
     let row_collector = Some(collector.into_message());
     Ok(tipb::AnalyzeColumnsResp { row_collector, ..tipb::AnalyzeColumnsResp::default() })
 }
 
 impl Collector<'_> {
-    fn add(&mut self, context: &Context, batch: &Batch) -> Result<()> {
+    /// Adds rows, and returns the memory of all samples and sketches.
+    fn add(&mut self, context: &Context, batch: &Batch) -> usize {
         for row in 0..batch.rows {
             let mut values = Vec::with_capacity(self.fields.len());
             let mut keys = Vec::with_capacity(self.fields.len());
@@ -77,10 +81,12 @@ impl Collector<'_> {
                 values.push(datum);
             }
             self.count(&values, &keys);
-            self.samples.offer(values);
+            self.sample_bytes += row_bytes(&values);
+            self.sample_bytes -= self.samples.offer(values).map_or(0, |row| row_bytes(&row));
             self.rows += 1;
         }
-        Ok(())
+        let sketches = self.counted.iter().map(|counted| counted.distinct.memory());
+        self.sample_bytes + sketches.sum::<usize>()
     }
 
     fn count(&mut self, values: &[Vec<u8>], keys: &[Vec<u8>]) {
@@ -123,6 +129,10 @@ impl Collector<'_> {
     }
 }
 
+fn row_bytes(row: &[Vec<u8>]) -> usize {
+    SAMPLE_OVERHEAD + row.iter().map(|value| value.len() + SAMPLE_OVERHEAD).sum::<usize>()
+}
+
 /// Which rows are kept.
 enum Samples {
     /// Each with a probability.
@@ -140,19 +150,20 @@ impl Samples {
         }
     }
 
-    fn offer(&mut self, row: Vec<Vec<u8>>) {
+    /// Returns the row that is not kept: the offered row, or an earlier sample.
+    fn offer(&mut self, row: Vec<Vec<u8>>) -> Option<Vec<Vec<u8>>> {
         match self {
             Self::Rate(rate, random, rows) => {
                 // 53 bits fill a double.
                 if ((random.next_u64() >> 11) as f64 / (1u64 << 53) as f64) < *rate {
                     rows.push(row);
+                    return None;
                 }
+                Some(row)
             }
             Self::Reservoir(size, random, rows) => {
                 rows.push((std::cmp::Reverse((random.next_u64() >> 1) as i64), row));
-                if rows.len() > *size {
-                    rows.pop();
-                }
+                if rows.len() > *size { rows.pop().map(|(_, row)| row) } else { None }
             }
         }
     }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::error::{Error, Result};
 use crate::tipb;
 
 /// MurmurHash3 for 64-bit machines, 128 bits, seed 0.
@@ -63,10 +64,15 @@ impl Distinct {
         }
         self.hashes.insert(hash);
         if self.hashes.len() > self.most {
-            self.mask = self.mask * 2 + 1;
+            self.mask = self.mask << 1 | 1;
             let mask = self.mask;
             self.hashes.retain(|hash| hash & mask == 0);
         }
+    }
+
+    /// Bytes of the set, about: the nodes of a tree are half full.
+    pub fn memory(&self) -> usize {
+        self.hashes.len() * 2 * size_of::<u64>()
     }
 
     pub fn into_message(self) -> tipb::FmSketch {
@@ -81,14 +87,26 @@ pub(super) struct Counts {
 }
 
 impl Counts {
+    /// The memory of a sketch; 0 without rows or places. Refuses a sketch above the limit.
+    pub fn bytes(depth: i32, width: i32) -> Result<usize> {
+        /// TiDB accepts sketches of up to 5 MiB.
+        const BYTES_MAX: i128 = 8 << 20;
+        if depth <= 0 || width <= 0 {
+            return Ok(0);
+        }
+        let bytes = i128::from(depth) * (i128::from(width) * 4 + size_of::<Vec<u32>>() as i128);
+        if bytes > BYTES_MAX {
+            let most = BYTES_MAX >> 20;
+            let text = format!("a sketch of {depth} by {width} counters, more than {most} MiB");
+            return Err(Error::plan(text));
+        }
+        Ok(bytes as usize)
+    }
+
     /// `None` without rows or places.
-    pub fn new(depth: i32, width: i32) -> Option<Self> {
-        /// Far above what clients ask for.
-        const PLACES_MAX: usize = 1 << 24;
-        let depth = usize::try_from(depth).ok()?;
-        let width = usize::try_from(width).ok()?;
-        let is_fine = depth > 0 && width > 0 && depth.saturating_mul(width) <= PLACES_MAX;
-        is_fine.then(|| Self { rows: vec![vec![0; width]; depth] })
+    pub fn new(depth: i32, width: i32) -> Result<Option<Self>> {
+        let has_places = Self::bytes(depth, width)? > 0;
+        Ok(has_places.then(|| Self { rows: vec![vec![0; width as usize]; depth as usize] }))
     }
 
     fn each(&mut self, value: &[u8], change: impl Fn(u32) -> u32) {

@@ -421,8 +421,8 @@ fn number(text: &[u8]) -> Option<(i64, &[u8])> {
     const DIGITS_MAX: usize = 12;
     let length = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
     let (digits, rest) = text.split_at(length);
-    let value = digits.iter().fold(0, |sum, digit| sum * 10 + i64::from(digit - b'0'));
-    (1..=DIGITS_MAX).contains(&length).then_some((value, rest))
+    let value = || digits.iter().fold(0, |sum, digit| sum * 10 + i64::from(digit - b'0'));
+    (1..=DIGITS_MAX).contains(&length).then(|| (value(), rest))
 }
 
 /// `D h[:m[:s]]`

@@ -9,6 +9,8 @@ mod damage;
 #[allow(dead_code)] // What the recorded cases alone need.
 #[path = "../recorded/decode.rs"]
 mod decode;
+mod limits;
+mod mutate;
 #[path = "../recorded/pairs.rs"]
 mod pairs;
 mod plain;
@@ -18,11 +20,11 @@ mod table;
 use base::{KeyRange, Prng};
 use decode::{Column, Row};
 use jiff::tz::TimeZone;
-use plain::Kind;
+use plain::{Kind, Value};
 use plan::{Plan, Step};
 use pontoon_coprocessor::{Answer, Error, Request, Surroundings, requests, serve, tipb};
 use prost::Message;
-use table::{Table, key};
+use table::{Table, index_key, key};
 use tipb::{EncodeType, ExprType};
 
 const SEEDS: std::ops::Range<u64> = 0..1500;
@@ -38,6 +40,9 @@ fn columns(plan: &Plan) -> Vec<Column> {
         Kind::Real => "DOUBLE",
         Kind::Decimal => "DECIMAL(40,2)",
         Kind::String => "VARCHAR",
+        Kind::Time => "DATETIME",
+        Kind::Duration => "TIME",
+        Kind::Json => "JSON",
     };
     plan.schema.iter().map(|column| Column::read(name(column))).collect()
 }
@@ -69,7 +74,7 @@ fn ask(
 /// All pages, as a client asks for them.
 fn pages(plan: &Plan, table: &mut Table, size: &Request) -> Option<Vec<Row>> {
     let mut rows = Vec::new();
-    let mut left = everything();
+    let mut left = everything(plan.by_index);
     loop {
         let (page, covered) = ask(plan, table, EncodeType::TypeChunk, left.clone(), size)?;
         rows.extend(page);
@@ -90,8 +95,13 @@ fn pages(plan: &Plan, table: &mut Table, size: &Request) -> Option<Vec<Row>> {
     }
 }
 
-/// The table, in two ranges.
-fn everything() -> Vec<KeyRange> {
+/// The index or the records, in two ranges.
+fn everything(by_index: bool) -> Vec<KeyRange> {
+    if by_index {
+        let middle = index_key(&[Value::Int(2)]);
+        let end = [index_key(&[]), vec![0xff]].concat();
+        return vec![KeyRange::new(index_key(&[]), middle.clone()), KeyRange::new(middle, end)];
+    }
     vec![KeyRange::new(key(0), key(50)), KeyRange::new(key(50), key(i64::MAX))]
 }
 
@@ -123,12 +133,12 @@ fn try_seed(seed: u64) -> Result<bool, String> {
     let mut table = Table::random(count, &mut random);
     let plan = Plan::random(&mut random);
     let expected = plan.rows(&table).ok().map(|rows| {
-        let texts = |row: Vec<plain::Value>| row.iter().map(plain::Value::text).collect::<Row>();
+        let texts = |row: Vec<Value>| row.iter().map(Value::text).collect::<Row>();
         rows.into_iter().map(texts).collect::<Vec<_>>()
     });
     let whole = Request::default();
-    let chunk = ask(&plan, &mut table, EncodeType::TypeChunk, everything(), &whole);
-    let datums = ask(&plan, &mut table, EncodeType::TypeDefault, everything(), &whole);
+    let chunk = ask(&plan, &mut table, EncodeType::TypeChunk, everything(plan.by_index), &whole);
+    let datums = ask(&plan, &mut table, EncodeType::TypeDefault, everything(plan.by_index), &whole);
     let is_limited = matches!(plan.steps.last(), Some(Step::Limit(_)));
     let (Some(expected), Some((chunk, _)), Some((datums, _))) = (&expected, &chunk, &datums) else {
         // Rows behind a limit need not be looked at.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use pontoon_coprocessor::collations::Collation;
 use pontoon_coprocessor::tipb::{self, ExprType, ScalarFuncSig};
 use pontoon_coprocessor::types::tp;
-use pontoon_coprocessor::values::{Decimal, Rounding};
+use pontoon_coprocessor::values::{Decimal, Duration, Parts, Rounding, Time, TimeKind, Tree};
 use prost::Message;
 
 /// Collations by MySQL's number: one that tells letters by their case, and one that does not.
@@ -24,6 +24,10 @@ pub enum Value {
     Real(f64),
     Decimal(Decimal),
     Text(Vec<u8>),
+    Time(Time),
+    /// In nanoseconds.
+    Duration(i64),
+    Json(Tree),
 }
 
 /// The kinds of values, named as in the names of functions.
@@ -33,6 +37,16 @@ pub enum Kind {
     Real,
     Decimal,
     String,
+    Time,
+    Duration,
+    Json,
+}
+
+impl Kind {
+    pub fn random(random: &mut Prng) -> Self {
+        use Kind::{Decimal, Duration, Int, Json, Real, String, Time};
+        [Int, Real, Decimal, String, Time, Duration, Json][random.below(7) as usize]
+    }
 }
 
 /// The data have no answer.
@@ -51,6 +65,9 @@ impl Value {
                 rounded.to_string().into_bytes()
             }
             Self::Text(text) => text.clone(),
+            Self::Time(time) => time.to_string().into_bytes(),
+            Self::Duration(nanos) => Duration(*nanos).to_text(0).into_bytes(),
+            Self::Json(tree) => tree.to_text().into_bytes(),
         })
     }
 
@@ -66,6 +83,9 @@ impl Value {
             (Self::Text(a), Self::Text(b)) => {
                 Collation::from_id(collation).expect("it is served").compare(a, b)
             }
+            (Self::Time(a), Self::Time(b)) => a.packed().cmp(&b.packed()),
+            (Self::Duration(a), Self::Duration(b)) => a.cmp(b),
+            (Self::Json(a), Self::Json(b)) => a.cmp(b),
             _ => panic!("{self:?} beside {other:?}"),
         }
     }
@@ -189,6 +209,11 @@ impl Expr {
                     with(ExprType::MysqlDecimal, bytes.into())
                 }
                 Value::Text(text) => with(ExprType::String, text.clone().into()),
+                Value::Time(time) => {
+                    with(ExprType::MysqlTime, time.packed().to_be_bytes().to_vec().into())
+                }
+                Value::Duration(nanos) => with(ExprType::MysqlDuration, comparable(*nanos)),
+                Value::Json(_) => unreachable!("TiDB sends no JSON constants"),
             },
             Self::Call { name, arguments, .. } => {
                 let sig = ScalarFuncSig::from_str_name(name);
@@ -225,6 +250,7 @@ fn plain(does: &str, values: &[Value], collation: i32) -> Result<Value, Failed> 
         ("AsReal", [Value::Int(a)]) => Value::Real(*a as f64),
         ("AsDecimal", [Value::Int(a)]) => Value::Decimal((*a).into()),
         ("AsString", [Value::Int(a)]) => Value::Text(a.to_string().into_bytes()),
+        ("AsJson", [Value::Int(a)]) => Value::Json(Tree::Int(*a)),
         ("Length", [Value::Text(a)]) => Value::Int(a.len() as i64),
         ("Concat", [Value::Text(a), Value::Text(b)]) => Value::Text([&a[..], b].concat()),
         _ => panic!("{does} of {values:?}"),
@@ -242,6 +268,9 @@ pub fn field(kind: Kind, collate: i32) -> tipb::FieldType {
         Kind::Real => (tp::DOUBLE, -1, -1),
         Kind::Decimal => (tp::DECIMAL, 40, SCALE),
         Kind::String => (tp::VARCHAR, -1, -1),
+        Kind::Time => (tp::DATETIME, -1, 0),
+        Kind::Duration => (tp::DURATION, -1, 0),
+        Kind::Json => (tp::JSON, -1, -1),
     };
     tipb::FieldType { tp, flen, decimal, collate, ..tipb::FieldType::default() }
 }
@@ -265,6 +294,19 @@ pub fn value(kind: Kind, random: &mut Prng) -> Value {
             let texts = ["", "a", "A", "b ", "b", "é", "E", "中文", "a longer text of words"];
             Value::Text(texts[random.below(texts.len() as u64) as usize].into())
         }
+        Kind::Time => {
+            let year = [1000, 1999, 2024, 9999][random.below(4) as usize];
+            let hour = random.below(3) as u32 * 11;
+            let parts = Parts { year, month: 2, day: 28, hour, ..Parts::default() };
+            Value::Time(Time::new(parts, TimeKind::DateTime, 0))
+        }
+        Kind::Duration => Value::Duration((random.below(9) as i64 - 4) * 45_296_000_000_000),
+        Kind::Json => {
+            let texts =
+                ["null", "true", "1", "-2", "1.5", r#""a""#, "[]", "[1, [2]]", r#"{"a": 1}"#];
+            let text = texts[random.below(texts.len() as u64) as usize];
+            Value::Json(Tree::parse(text.as_bytes()).expect("the text is JSON"))
+        }
     }
 }
 
@@ -274,19 +316,19 @@ pub fn expression(gives: Kind, levels: u32, columns: &[(Kind, i32)], random: &mu
     let fitting: Vec<usize> = fitting.collect();
     if levels == 0 || random.one_in(5) {
         if fitting.is_empty() || random.one_in(4) {
-            return Expr::Constant(value(gives, random), gives);
+            let value = if gives == Kind::Json { Value::Null } else { value(gives, random) };
+            return Expr::Constant(value, gives);
         }
         let index = fitting[random.below(fitting.len() as u64) as usize];
         return Expr::Column(index, gives, columns[index].1);
     }
-    let kinds = [Kind::Int, Kind::Real, Kind::Decimal, Kind::String];
-    let other = kinds[random.below(4) as usize];
+    let other = Kind::random(random);
     let (does, takes) = pick(gives, other, random);
     let name = match does {
         "And" | "Or" => format!("Logical{does}"),
         "Not" => "UnaryNotInt".to_owned(),
         "IsNull" => format!("{:?}IsNull", takes[0]),
-        "AsReal" | "AsDecimal" | "AsString" => format!("CastInt{does}"),
+        "AsReal" | "AsDecimal" | "AsString" | "AsJson" => format!("CastInt{does}"),
         "Length" | "Concat" => does.to_owned(),
         // The kind that all but conditions have.
         _ => format!("{does}{:?}", takes[1.min(takes.len() - 1)]),
@@ -304,6 +346,8 @@ fn pick(gives: Kind, other: Kind, random: &mut Prng) -> (&'static str, Vec<Kind>
         (0, _) => ("If", vec![Kind::Int, gives, gives]),
         (1, _) => ("Coalesce", vec![gives; 3]),
         (2, _) => ("CaseWhen", vec![Kind::Int, gives, Kind::Int, gives]),
+        (_, Kind::Time | Kind::Duration) => ("Coalesce", vec![gives; 2]),
+        (_, Kind::Json) => ("AsJson", vec![Kind::Int]),
         (3, Kind::String) => ("AsString", vec![Kind::Int]),
         (_, Kind::String) => ("Concat", vec![Kind::String; 2]),
         (3, Kind::Real) => ("AsReal", vec![Kind::Int]),
@@ -312,7 +356,8 @@ fn pick(gives: Kind, other: Kind, random: &mut Prng) -> (&'static str, Vec<Kind>
         (5, _) => ("Minus", vec![gives; 2]),
         (6, _) => ("And", vec![Kind::Int; 2]),
         (7, _) => ("Or", vec![Kind::Int; 2]),
-        (8, _) => ("IsNull", vec![other]),
+        // TiDB sends no `JsonIsNull`.
+        (8, _) if other != Kind::Json => ("IsNull", vec![other]),
         (9, _) => ("In", vec![other; 3]),
         (10, _) if other == Kind::String => ("Length", vec![Kind::String]),
         (10, _) => ("Not", vec![Kind::Int]),

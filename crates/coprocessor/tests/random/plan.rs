@@ -8,7 +8,7 @@ use pontoon_coprocessor::values::Decimal;
 use prost::Message;
 
 use super::plain::{COLLATIONS, Expr, Failed, Kind, Value, expression, field};
-use super::table::{COLUMNS, Table};
+use super::table::{COLUMNS, Table, scanned};
 
 /// An executor that follows the scan.
 #[derive(Clone, Debug)]
@@ -34,6 +34,8 @@ pub enum Step {
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub desc: bool,
+    /// The plan scans the index, not the records.
+    pub by_index: bool,
     pub steps: Vec<Step>,
     /// The kinds of its columns.
     pub schema: Vec<(Kind, i32)>,
@@ -46,9 +48,8 @@ fn some(
     only: Option<Kind>,
 ) -> Vec<Expr> {
     let count = kinds.start + random.below(kinds.end - kinds.start);
-    let all = [Kind::Int, Kind::Real, Kind::Decimal, Kind::String];
     let mut one = || {
-        let kind = only.unwrap_or(all[random.below(4) as usize]);
+        let kind = only.unwrap_or_else(|| Kind::random(random));
         expression(kind, 3, schema, random)
     };
     (0..count).map(|_| one()).collect()
@@ -57,7 +58,8 @@ fn some(
 impl Plan {
     pub fn random(random: &mut Prng) -> Self {
         let desc = random.one_in(4);
-        let mut schema = COLUMNS.to_vec();
+        let by_index = random.one_in(3);
+        let mut schema: Vec<_> = scanned(by_index).into_iter().map(|id| COLUMNS[id]).collect();
         let mut steps = Vec::new();
         if !random.one_in(3) {
             steps.push(Step::Where(some(1..3, &schema, random, Some(Kind::Int))));
@@ -96,12 +98,12 @@ impl Plan {
             }
             _ => {}
         }
-        Self { desc, steps, schema }
+        Self { desc, by_index, steps, schema }
     }
 
     /// The rows that it gives.
     pub fn rows(&self, table: &Table) -> Result<Vec<Vec<Value>>, Failed> {
-        let mut rows = table.rows.clone();
+        let mut rows = table.scanned_rows(self.by_index);
         if self.desc {
             rows.reverse();
         }
@@ -114,7 +116,9 @@ impl Plan {
     pub fn message(&self, encode_type: tipb::EncodeType) -> tipb::DagRequest {
         let steps = self.steps.iter().map(Step::message);
         tipb::DagRequest {
-            executors: std::iter::once(Table::scan(self.desc)).chain(steps).collect(),
+            executors: std::iter::once(Table::scan(self.desc, self.by_index))
+                .chain(steps)
+                .collect(),
             output_offsets: (0..self.schema.len() as u32).collect(),
             encode_type: encode_type.into(),
             flags: 482,

@@ -3,7 +3,7 @@
 use base::KeyRange;
 use pontoon_coprocessor::{Pair, Result, Source};
 
-/// Pairs in the order of their keys.
+/// Pairs; those of each range are in the order of their keys.
 #[derive(Default)]
 pub struct Pairs {
     pub pairs: Vec<(Vec<u8>, Vec<u8>)>,

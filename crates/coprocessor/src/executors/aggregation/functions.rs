@@ -3,7 +3,7 @@
 use super::extremes::{Extreme, First};
 use crate::columns::{Column, Value};
 use crate::context::Context;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, known};
 use crate::expressions::{Expression, Operand};
 use crate::tipb::{self, ExprType};
 use crate::types::{FieldType, Kind, tp};
@@ -29,7 +29,7 @@ pub(super) fn argument(
     schema: &[FieldType],
     context: &Context,
 ) -> Result<Expression> {
-    let name = expr.tp().as_str_name();
+    let name = known::<ExprType>("aggregate", expr.tp)?.as_str_name();
     if expr.has_distinct {
         return Err(Error::plan(format!("{name} of distinct values is not served")));
     }
@@ -59,6 +59,12 @@ pub(super) fn plan(
     let is_kept = matches!(expr.tp(), ExprType::Min | ExprType::Max | ExprType::First);
     if is_kept && same.kind() != argument.kind() {
         return unserved();
+    }
+    let is_sum = matches!(expr.tp(), ExprType::Sum | ExprType::Avg);
+    if !is_kept && !is_sum && own.kind() != Kind::Int {
+        let name = expr.tp().as_str_name();
+        let kind = own.kind();
+        return Err(Error::plan(format!("aggregate {name} that gives {kind:?} is not served")));
     }
     Ok(match expr.tp() {
         ExprType::Count => (Box::new(Count::default()), vec![own]),

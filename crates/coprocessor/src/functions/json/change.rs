@@ -6,6 +6,7 @@ use crate::error::{Error, Result, codes};
 use crate::functions::shape::{Function, Row, Takes, each_row};
 use crate::tipb::ScalarFuncSig as Sig;
 use crate::types::Kind;
+use crate::values::json::DEPTH_MAX;
 use crate::values::{Json, JsonRef, Tree};
 
 /// The functions of this file.
@@ -56,6 +57,11 @@ fn change(row: Row<'_>, change: Change) -> Result<Option<Json>> {
         let Some(path) = path(row, argument)? else { return Ok(None) };
         path.single()?;
         change_at(&mut tree, &path.0, value(row, argument + 1)?, change);
+        // Each pair may add the depth of its value, and a call may have any number of pairs.
+        if tree.depth() > DEPTH_MAX {
+            let text = format!("The JSON document exceeds the maximum depth of {DEPTH_MAX}.");
+            return Err(Error::data(codes::JSON_TOO_DEEP, text));
+        }
     }
     Ok(Some(tree.to_json()))
 }

@@ -2,6 +2,7 @@
 
 use crate::error::{Error, Result, codes};
 use crate::values::Tree;
+use crate::values::json::DEPTH_MAX;
 
 /// Where something lies in a document.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,6 +129,10 @@ impl Path {
             return Err(bad());
         }
         while !rest.0.trim().is_empty() {
+            if legs.len() == DEPTH_MAX {
+                let text = format!("a JSON path of more than {DEPTH_MAX} legs");
+                return Err(Error::data(codes::INVALID_JSON_PATH, text));
+            }
             legs.push(rest.leg().ok_or_else(bad)?);
         }
         Ok(Self(legs))

@@ -41,8 +41,9 @@ pub mod types {
     pub const DURATION: u8 = 0x11;
 }
 
-/// How deep a document may be.
-const DEPTH_MAX: usize = 1000;
+/// Levels of a document, and legs of a path. Trees are walked by recursion, possibly at the bottom
+/// of a deep expression. TiDB accepts documents of 100 levels.
+pub(crate) const DEPTH_MAX: usize = 256;
 
 /// A document of one's own.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,6 +92,17 @@ impl Json {
     }
 }
 
+impl Tree {
+    /// The levels of arrays and objects; 0 for any other value.
+    pub(crate) fn depth(&self) -> usize {
+        match self {
+            Self::Array(items) => 1 + items.iter().map(Self::depth).max().unwrap_or(0),
+            Self::Object(members) => 1 + members.values().map(Self::depth).max().unwrap_or(0),
+            _ => 0,
+        }
+    }
+}
+
 impl<'a> JsonRef<'a> {
     /// A document in a column.
     pub fn new(bytes: &'a [u8]) -> Self {
@@ -109,10 +121,14 @@ impl<'a> JsonRef<'a> {
 
     /// The whole document.
     pub fn tree(self) -> Result<Tree> {
-        let values = Cell::new(self.0.len());
-        let room = read::Room { depth: DEPTH_MAX, values: &values };
+        let bytes = Cell::new(self.0.len());
+        let room = read::Room { depth: DEPTH_MAX, bytes: &bytes };
         let value = read::value(self.type_byte(), &self.0[1..], room);
-        value.ok_or_else(|| Error::corrupt("a JSON document"))
+        value.ok_or_else(|| {
+            Error::corrupt(format!(
+                "a JSON document that is damaged or has over {DEPTH_MAX} levels"
+            ))
+        })
     }
 
     /// The length of the document that some data begin with. `None`: they do not.

@@ -49,11 +49,16 @@ pub(super) fn length(kind: u8, data: &[u8]) -> Option<usize> {
 pub(super) struct Room<'a> {
     /// Levels.
     pub depth: usize,
-    /// Values.
-    pub values: &'a Cell<usize>,
+    /// Bytes of the document. Each value takes at least a byte, a text or a name its length.
+    pub bytes: &'a Cell<usize>,
 }
 
 impl Room<'_> {
+    fn take(self, bytes: usize) -> Option<()> {
+        self.bytes.set(self.bytes.get().checked_sub(bytes)?);
+        Some(())
+    }
+
     fn enter(self) -> Option<Self> {
         Some(Self { depth: self.depth.checked_sub(1)?, ..self })
     }
@@ -61,8 +66,8 @@ impl Room<'_> {
 
 /// Reads a value.
 pub(super) fn value(kind: u8, data: &[u8], room: Room<'_>) -> Option<Tree> {
-    room.values.set(room.values.get().checked_sub(1)?);
     let data = data.get(..length(kind, data)?)?;
+    room.take(if matches!(kind, types::TEXT | types::OPAQUE) { data.len() } else { 1 })?;
     let text = |data: &[u8]| codec::read_uvarint(data).map(|(_, head)| data[head..].to_vec());
     let time = |kind| eight(data).map(|b| Time::from_bits(u64::from_le_bytes(b)).with(kind, 6));
     Some(match kind {
@@ -110,6 +115,7 @@ fn object(data: &[u8], room: Room<'_>) -> Option<Tree> {
         let length = u16::from_le_bytes(*data.get(at + 4..)?.first_chunk()?);
         let start = number(data, at)?;
         let name = data.get(start..start + usize::from(length))?;
+        room.take(name.len())?;
         let value = entry(data, HEAD + count * NAME + i * ENTRY, room)?;
         members.insert(String::from_utf8_lossy(name).into_owned(), value);
     }
