@@ -6,6 +6,8 @@
 
 #[cfg(test)]
 mod figures;
+#[cfg(test)]
+mod tests;
 mod turns;
 
 use std::collections::BTreeMap;
@@ -18,7 +20,7 @@ use futures_util::future::{join, join_all};
 use jiff::tz::TimeZone;
 use proto::coprocessor as wire;
 use proto::kvrpcpb::{Context, ScanDetailV2};
-use store::{Purpose, RegionError, last_applied};
+use store::{Purpose, last_applied};
 use tonic::Status;
 use txn::TxnError;
 use txn::mvcc::{Isolation, ReadOptions, Reader, Rows};
@@ -29,7 +31,7 @@ pub(super) use self::turns::Turns;
 use super::reads::{INLINE_KEYS_MAX, Wanted};
 use super::{Target, TxnService, context_of, details};
 use crate::errors::Refusal;
-use crate::memory::{MemoryBudget, NO_MEMORY};
+use crate::memory::{AnswerMeter, MemoryBudget};
 use crate::runtime::Runtime;
 
 /// A plan runs no longer, if its client does not say how long it waits.
@@ -137,10 +139,7 @@ impl TxnService {
         self.store().metrics().plan(kind, times, keys.map(|answer| answer.pairs));
         self.store().metrics().steps(keys.map_or(&[][..], |answer| &answer.steps[..]));
         self.check_safe_point(&kept, &Wanted::Ranges(&ranges))?;
-        let answer = outcome.answer.map_err(|error| match error {
-            Error::Stopped => RegionError::ServerIsBusy { reason: NO_MEMORY.to_owned() }.into(),
-            other => Refusal::Text(other.to_string()),
-        })?;
+        let answer = outcome.answer.map_err(|error| Refusal::Text(error.to_string()))?;
         let can_be_cached = version.is_some() && outcome.is_steady && answer.can_be_kept;
         let response = answered(answer, &prefix, &target, (started, self.now()));
         let cache_last_version = version.unwrap_or_default();
@@ -257,7 +256,7 @@ fn attempt(
         begun: Vec::new(),
         current: None,
         stopped: None,
-        memory: &plan.memory,
+        meter: plan.memory.answer(),
         turn: plan.turns.as_ref().map(|(turns, runtime)| (turns.begin(runtime.now()), runtime)),
     };
     let surroundings = Surroundings {
@@ -290,8 +289,8 @@ struct Pairs<'r, 'a> {
     current: Option<(Bytes, Bytes)>,
     /// Why there are no more rows.
     stopped: Option<TxnError>,
-    /// Whether the node has no memory.
-    memory: &'r MemoryBudget,
+    /// Charges the answer to the node's memory.
+    meter: AnswerMeter<'r>,
     turn: Option<(Turn, &'r Runtime)>,
 }
 
@@ -314,13 +313,9 @@ impl Pairs<'_, '_> {
     }
 }
 
-/// An answer without pages may grow beyond this, but not while the node has no memory.
-const ANSWER_BYTES: usize = 32 << 20;
-
 impl Source for Pairs<'_, '_> {
     fn answer_grows(&mut self, bytes: usize) -> Result<(), Error> {
-        // Without a reason of its own: see `run_plan`.
-        if bytes > ANSWER_BYTES && self.memory.refuses() { Err(Error::Stopped) } else { Ok(()) }
+        self.meter.reach(bytes).map_err(|reason| self.stop(reason.into()))
     }
 
     fn begin(&mut self, range: &KeyRange, reverse: bool) -> Result<(), Error> {

@@ -65,7 +65,7 @@ fn row(handle: i64, random: &mut Prng) -> Vec<u8> {
     [row, ends, values].concat()
 }
 
-fn load(engine: &RocksEngine) {
+pub(super) fn load(engine: &RocksEngine, rows: u64) {
     let mut batch = WriteBatch::new();
     let mut random = Prng::new(1);
     let put = |batch: &mut WriteBatch, key: Vec<u8>, value: Vec<u8>| {
@@ -76,7 +76,7 @@ fn load(engine: &RocksEngine) {
             batch.clear();
         }
     };
-    for handle in 0..ROWS as i64 {
+    for handle in 0..rows as i64 {
         put(&mut batch, record_key(handle), row(handle, &mut random));
         put(&mut batch, index_key(handle / 3, handle), vec![b'0']);
     }
@@ -85,7 +85,7 @@ fn load(engine: &RocksEngine) {
     engine.compact_range(Cf::Write, &KeyRange::all()).expect("it is merged");
 }
 
-fn column(column_id: i64) -> tipb::ColumnInfo {
+pub(super) fn column(column_id: i64) -> tipb::ColumnInfo {
     let column_len = -1;
     let decimal = -1;
     tipb::ColumnInfo { column_id, tp: tp::LONG, column_len, decimal, ..<_>::default() }
@@ -115,7 +115,7 @@ fn step(tp: ExecType) -> tipb::Executor {
     tipb::Executor { tp: tp.into(), ..<_>::default() }
 }
 
-fn table(columns: &[i64]) -> tipb::Executor {
+pub(super) fn table(columns: &[i64]) -> tipb::Executor {
     let columns = columns.iter().copied().map(column).collect();
     let tbl_scan = Some(tipb::TableScan { table_id: 45, columns, ..<_>::default() });
     tipb::Executor { tbl_scan, ..step(ExecType::TypeTableScan) }
@@ -162,7 +162,7 @@ fn plans() -> Vec<(&'static str, Vec<tipb::Executor>, u32, bool)> {
     ]
 }
 
-fn request(executors: Vec<tipb::Executor>, outputs: u32, of_index: bool) -> Plan {
+pub(super) fn request(executors: Vec<tipb::Executor>, outputs: u32, of_index: bool) -> Plan {
     let dag = tipb::DagRequest {
         executors,
         output_offsets: (0..outputs).collect(),
@@ -188,6 +188,11 @@ fn request(executors: Vec<tipb::Executor>, outputs: u32, of_index: bool) -> Plan
         memory: <_>::default(),
         turns: None,
     }
+}
+
+pub(super) fn region() -> Region {
+    let range = KeyRange::all();
+    Region { id: RegionId(2), range, epoch: INIT_EPOCH, peers: Vec::new(), flashback: None }
 }
 
 /// Prints the best of a few rounds.
@@ -225,11 +230,9 @@ fn measure_what_a_row_costs() {
     let dir = tempfile::tempdir().expect("a folder");
     let options = RocksOptions { block_cache_bytes: 1 << 30, ..RocksOptions::default() };
     let engine = RocksEngine::open(dir.path(), &options).expect("the folder can be opened");
-    load(&engine);
+    load(&engine, ROWS);
     let snapshot = engine.snapshot();
-    let range = KeyRange::all();
-    let peers = Vec::new();
-    let region = Region { id: RegionId(2), range, epoch: INIT_EPOCH, peers, flashback: None };
+    let region = region();
     let read = ReadOptions::at(TimeStamp(20));
     for (name, is_index) in
         [("the engine alone: records", false), ("the engine alone: index", true)]
