@@ -190,6 +190,10 @@ fn the_shell_shows_rows_of_tidb() {
     let printed = shell(&node, &[], &lines);
     assert!(printed.contains("\n1  1: \"abc\"  2: NULL\ntable 46 has no rows\n"), "{printed}");
     assert!(printed.contains("\nrecord of table 45, handle 1\n"), "{printed}");
+    // Index 2 of the table; the only column is the integer 7.
+    let index = r"t\x80\x00\x00\x00\x00\x00\x00-_i\x80\x00\x00\x00\x00\x00\x00\x02";
+    let entry = format!(r#"mvcc "{index}\x03\x80\x00\x00\x00\x00\x00\x00\x07""#);
+    assert_eq!(shell(&node, &[], &[&entry]), "entry of table 45, index 2: 7\nnothing is stored\n");
 
     let column = |id, name, tp| {
         let of = format!(r#"{{"Tp":{tp},"Flag":0,"Flen":9,"Decimal":0}}"#);

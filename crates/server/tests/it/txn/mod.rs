@@ -19,5 +19,8 @@ mod one_phase;
 mod pessimistic;
 mod shares;
 mod tidb;
+mod tidb_figures;
+mod tidb_plans;
+mod tidb_table;
 mod timestamps;
 mod two_phase;

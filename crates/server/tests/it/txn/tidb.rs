@@ -27,6 +27,7 @@ use serde_json::{Value, json};
 use tonic::transport::Channel;
 
 use super::bench::{Client, ask, one_node, post, prewrite};
+use super::tidb_table::row;
 use crate::patience::eventually;
 
 /// The number of requests for a checksum.
@@ -37,12 +38,6 @@ const CHECKSUM: i64 = 105;
 struct Checksum {
     #[prost(uint64, tag = "2")]
     total_kvs: u64,
-}
-
-/// Table 5, and a row of it: `t`, the table, `_r`, the handle.
-fn row(handle: i64) -> Vec<u8> {
-    let number = |number: i64| (number as u64 ^ 1 << 63).to_be_bytes();
-    [&b"t"[..], &number(5), b"_r", &number(handle)].concat()
 }
 
 async fn get(node: &Node, path: &str) -> Value {
