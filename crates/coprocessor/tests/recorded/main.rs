@@ -43,7 +43,7 @@ enum Outcome {
 fn clock_of(case: &Value) -> fn() -> i64 {
     thread_local!(static NOW: std::cell::Cell<i64> = const { std::cell::Cell::new(0) });
     let time = case["time"].as_u64().expect("a case has a timestamp");
-    NOW.set((time >> 18) as i64 * 1_000_000);
+    NOW.set(((time >> 18) as i64).saturating_mul(1_000_000));
     || NOW.get()
 }
 
