@@ -20,8 +20,9 @@ use super::tidb_table::{entry, handles, insert, request, rows, scan, send};
 const ROWS: i64 = 200_000;
 const SCANS: usize = 10;
 
-/// Reads in a message of `BatchCommands`, by which TiDB sends both kinds.
-const BATCH: usize = 32;
+/// Reads in a message of `BatchCommands`, by which TiDB sends both kinds. The gets of a message
+/// share work that each plan does for itself, so the ratio depends on this number.
+const BATCHES: [usize; 2] = [1, 32];
 
 /// The time of each measurement, and how often each is repeated.
 const ROUND: Duration = Duration::from_secs(1);
@@ -47,7 +48,7 @@ fn get(client: &Client, key: Vec<u8>, version: u64) -> kvrpcpb::GetRequest {
 }
 
 /// The node's processor time for a read, in microseconds.
-async fn cost_us(client: &Client, read: impl Fn(Vec<u8>) -> Command) -> f64 {
+async fn cost_us(client: &Client, batch: usize, read: impl Fn(Vec<u8>) -> Command) -> f64 {
     let mut reads = scattered().map(|key| Request { cmd: Some(read(key)) });
     let (messages, mut queue) = tokio::sync::mpsc::channel(1);
     let queue = stream::poll_fn(move |context| queue.poll_recv(context));
@@ -56,8 +57,8 @@ async fn cost_us(client: &Client, read: impl Fn(Vec<u8>) -> Command) -> f64 {
     let began = Instant::now();
     let mut answered = 0;
     while began.elapsed() < ROUND {
-        let end = answered + BATCH as u64;
-        let requests = reads.by_ref().take(BATCH).collect();
+        let end = answered + batch as u64;
+        let requests = reads.by_ref().take(batch).collect();
         let request_ids = (answered..end).collect();
         let message = BatchCommandsRequest { requests, request_ids, ..Default::default() };
         messages.send(message).await.unwrap();
@@ -75,7 +76,7 @@ async fn cost_us(client: &Client, read: impl Fn(Vec<u8>) -> Command) -> f64 {
     (processor_time_of_node() - before) * 1e6 / answered as f64
 }
 
-async fn print_point_costs(client: &Client, ts: u64) {
+async fn print_point_costs(client: &Client, batch: usize, ts: u64) {
     let plan = scan(true);
     let select = |key: Vec<u8>| {
         let range = cop::KeyRange { end: [&key[..], &[0]].concat().into(), start: key.into() };
@@ -84,10 +85,11 @@ async fn print_point_costs(client: &Client, ts: u64) {
     let mut of_get = f64::MAX;
     let mut of_select = f64::MAX;
     for _ in 0..ROUNDS {
-        of_get = of_get.min(cost_us(client, |key| Command::Get(get(client, key, ts))).await);
-        of_select = of_select.min(cost_us(client, select).await);
+        of_get = of_get.min(cost_us(client, batch, |key| Command::Get(get(client, key, ts))).await);
+        of_select = of_select.min(cost_us(client, batch, select).await);
     }
     let ratio = of_select / of_get;
+    println!("reads in a message: {batch}");
     println!("a transactional get                {of_get:>8.2} µs of the node's processor");
     println!("a point select by a unique index   {of_select:>8.2} µs, {ratio:.2} times the get");
 }
@@ -131,7 +133,9 @@ fn measure_point_reads_and_long_scans() {
         let mut client = Client::of(&node, &node, b"").await;
         insert(&mut client, 0..ROWS).await;
         let ts = client.ts().await;
-        print_point_costs(&client, ts).await;
+        for batch in BATCHES {
+            print_point_costs(&client, batch, ts).await;
+        }
         let alone = p99_us(&client, ts).await;
         println!("p99 of point reads alone           {alone:>8.0} µs");
 
