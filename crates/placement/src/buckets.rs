@@ -64,7 +64,8 @@ impl Bucket {
     pub(crate) fn grant(
         &mut self,
         settings: &TokenLimitSettings,
-        (client, period): (u64, Duration),
+        client: u64,
+        period: Duration,
         needed: f64,
         now: Instant,
     ) -> Grant {

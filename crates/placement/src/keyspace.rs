@@ -9,7 +9,7 @@ use prost::Message;
 use proto::keyspacepb::{self, KeyspaceMeta, KeyspaceState, keyspace_meta};
 use proto::pdpb::ErrorType;
 
-use crate::keyspaces::seconds;
+use crate::keyspaces::{new_keyspace, seconds};
 use crate::rows::RowKey;
 use crate::{Change, DEFAULT_KEYSPACE_ID, KEYSPACE_ID_MAX, Placement, PlacementError, RowChanges};
 
@@ -145,15 +145,8 @@ impl Placement {
             return Err(PlacementError::refused("no keyspace ids are left"));
         }
         assert!(!self.keyspaces.by_id.contains_key(&id), "keyspace {id} is taken");
-        let created_at = seconds(wall_ms);
-        let keyspace = KeyspaceMeta {
-            name: name.to_owned(),
-            state: KeyspaceState::Enabled.into(),
-            created_at,
-            state_changed_at: created_at,
-            keyspace: Some(keyspace_meta::Keyspace::Id(id)),
-            config: config.clone().into_iter().collect(),
-        };
+        let mut keyspace = new_keyspace(id, name, wall_ms);
+        keyspace.config.extend(config.clone());
         let mut rows = RowChanges::default();
         rows.put(&RowKey::Keyspace(id), without_config(&keyspace).encode_to_vec());
         for (name, value) in config {

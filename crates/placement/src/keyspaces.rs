@@ -43,15 +43,7 @@ pub(crate) struct Tracked {
 
 impl Keyspaces {
     pub(crate) fn new(wall_ms: u64) -> Self {
-        let created_at = seconds(wall_ms);
-        let default = KeyspaceMeta {
-            name: DEFAULT_KEYSPACE_NAME.to_owned(),
-            state: KeyspaceState::Enabled.into(),
-            created_at,
-            state_changed_at: created_at,
-            keyspace: Some(keyspace_meta::Keyspace::Id(DEFAULT_KEYSPACE_ID)),
-            ..Default::default()
-        };
+        let default = new_keyspace(DEFAULT_KEYSPACE_ID, DEFAULT_KEYSPACE_NAME, wall_ms);
         let mut keyspaces = Self {
             by_id: BTreeMap::new(),
             by_name: BTreeMap::new(),
@@ -154,6 +146,19 @@ impl Keyspaces {
             config: config.map(|((_, name), value)| (name.clone(), value.clone())).collect(),
             ..keyspace.meta.clone()
         })
+    }
+}
+
+/// The record of a keyspace that is created now: enabled, and without config.
+pub(crate) fn new_keyspace(id: u32, name: &str, wall_ms: u64) -> KeyspaceMeta {
+    let created_at = seconds(wall_ms);
+    KeyspaceMeta {
+        name: name.to_owned(),
+        state: KeyspaceState::Enabled.into(),
+        created_at,
+        state_changed_at: created_at,
+        keyspace: Some(keyspace_meta::Keyspace::Id(id)),
+        ..Default::default()
     }
 }
 

@@ -43,15 +43,17 @@ impl Placement {
             0 => PERIOD,
             ms => Duration::from_millis(ms).min(PERIOD_MAX),
         };
-        let who = (request.client_unique_id, period);
-        let answers = request.requests.iter().filter_map(|asked| self.grant(asked, who, now));
+        let client = request.client_unique_id;
+        let answers =
+            request.requests.iter().filter_map(|asked| self.grant(asked, client, period, now));
         TokenBucketsResponse { error: None, responses: answers.collect() }
     }
 
     fn grant(
         &mut self,
         asked: &TokenBucketRequest,
-        (client, period): (u64, Duration),
+        client: u64,
+        period: Duration,
         now: Instant,
     ) -> Option<TokenBucketResponse> {
         let keyspace = keyspace_of(asked.keyspace_id.as_ref());
@@ -69,7 +71,7 @@ impl Placement {
         let bucket = bucket.or_insert_with(|| Bucket::new(&settings, now));
         let granted = items.request_r_u.iter().map(|item| {
             let needed = if item.value.is_finite() { item.value.max(0.0) } else { 0.0 };
-            let grant = bucket.grant(&settings, (client, period), needed, now);
+            let grant = bucket.grant(&settings, client, period, needed, now);
             let clients = i64::try_from(bucket.clients.len().max(1)).expect("a few thousand");
             let burst_limit = match settings.burst_limit {
                 limit if limit > 0 => (limit / clients).max(1),
