@@ -14,6 +14,7 @@ use proto::pdpb::ErrorType;
 use crate::checkers::Checker;
 use crate::chosen::{ALL_STORES, StoreSettings, evict_row, removed_row, store_row};
 use crate::cluster::PEERS_PER_REGION;
+use crate::label_syntax::check_key;
 use crate::remembered::{REMEMBERED, kept};
 use crate::rows::RowKey;
 use crate::schedule::wish::{
@@ -30,6 +31,9 @@ const EVICTED_AFTER_RESTART: Duration = Duration::from_secs(600);
 
 /// Schedulers that exist unless a user removes them.
 const DEFAULT_SCHEDULERS: [&str; 4] = [BALANCE_LEADER, BALANCE_REGION, BALANCE_HOT, EVICT_SLOW];
+
+/// Clients look for these words.
+const SCHEDULER_NOT_FOUND: &str = "[PD:scheduler:ErrSchedulerNotFound]scheduler not found";
 
 /// The state of a scheduler.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,7 +96,7 @@ impl Placement {
             check(&mut settings, name, value)?;
             rows.put(&RowKey::Setting(name.to_owned()), value.as_bytes().to_vec());
         }
-        check_isolation(&settings)?;
+        self.check_locations(&settings)?;
         assert!(rows.len() == changes.len(), "one row each");
         Ok(rows)
     }
@@ -112,7 +116,7 @@ impl Placement {
             }
             check(&mut settings, short(name), value)?;
         }
-        check_isolation(&settings)?;
+        self.check_locations(&settings)?;
         let chosen = &mut self.operators.chosen;
         for (name, value) in changes {
             chosen.set_for_a_while(short(name), (*value).to_owned(), now + time);
@@ -120,6 +124,16 @@ impl Placement {
         chosen.expire(now);
         self.refresh_rules();
         Ok(())
+    }
+
+    /// Checks changed location settings. Labels that are in effect already pass, because an earlier
+    /// release may have accepted them.
+    fn check_locations(&self, changed: &Settings) -> Result<(), PlacementError> {
+        let known = &self.settings().location_labels;
+        for name in changed.location_labels.iter().filter(|name| !known.contains(name)) {
+            check_key(name).map_err(|why| refused(format!("location-labels: {why}")))?;
+        }
+        check_isolation(changed)
     }
 
     /// The cluster's description with another number of copies.
@@ -227,7 +241,8 @@ impl Placement {
             rows.put(&RowKey::Setting(removed_row(name)), "removed");
         }
         if rows.is_empty() {
-            let text = "[PD:scheduler:ErrSchedulerNotFound]scheduler not found";
+            let detail = store.map(|id| format!(": the leaders of store {id} are not evicted"));
+            let text = format!("{SCHEDULER_NOT_FOUND}{}", detail.unwrap_or_default());
             return Err(PlacementError::refused_as(ErrorType::EntryNotFound, text));
         }
         Ok(Change { rows, reply: () })
@@ -243,8 +258,7 @@ impl Placement {
         let there = self.schedulers(now).into_iter().map(|scheduler| scheduler.name);
         let meant: Vec<_> = there.filter(|known| name == "all" || *known == name).collect();
         if meant.is_empty() {
-            let text = "[PD:scheduler:ErrSchedulerNotFound]scheduler not found";
-            return Err(PlacementError::refused_as(ErrorType::EntryNotFound, text));
+            return Err(PlacementError::refused_as(ErrorType::EntryNotFound, SCHEDULER_NOT_FOUND));
         }
         for name in meant {
             self.operators.pauses.pause(name, time, now);
@@ -300,6 +314,12 @@ fn put_store_rows(
     rows: &mut RowChanges,
 ) -> Result<(), PlacementError> {
     for (name, value) in changes {
+        if *value <= 0.0 && ["add-peer", "remove-peer"].contains(name) {
+            return Err(refused(format!(
+                "the store limit {name} cannot be {value}: a limit is above 0; \
+                 region-schedule-limit 0 stops the balancing of data"
+            )));
+        }
         if !(0.0..=STORE_NUMBER_MAX).contains(value) {
             let text = format!("{name} cannot be {value}: 0 to {STORE_NUMBER_MAX} can");
             return Err(refused(text));

@@ -77,6 +77,7 @@ mod heartbeat;
 mod ids;
 mod keyspace;
 mod keyspaces;
+mod label_syntax;
 mod load;
 mod look;
 mod lookup;

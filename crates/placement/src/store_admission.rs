@@ -4,6 +4,9 @@
 //! cluster's version is the lowest among live stores; it decides which features may be used, so it
 //! never goes down, and a store below it is let in only if major and minor agree. All stores that
 //! say how their data is laid out (the label of [`API_VERSION_LABEL`]) must say the same.
+//!
+//! A new store with a malformed label is refused. A known store always starts again, because an
+//! earlier release may have accepted its labels: it keeps those, and gets no new malformed label.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +17,7 @@ use semver::Version;
 
 use crate::bootstrap::replication_status;
 use crate::gc_round::GC_LIFE_TIME_LABEL;
+use crate::label_syntax::check_label;
 use crate::rows::RowKey;
 use crate::rulebook::rule::ENGINE_LABEL;
 use crate::stores::tombstone;
@@ -61,7 +65,7 @@ impl Placement {
         let id = StoreId(store.id);
         let merged = match self.store(id) {
             Some(known) => merge(&known.meta, store),
-            None => joined(store),
+            None => joined(store)?,
         };
         assert_eq!(merged.id, store.id, "a store never changes its id");
         let version = parse_version(&merged.version)?;
@@ -111,6 +115,9 @@ impl Placement {
             .iter()
             .map(|(key, value)| metapb::StoreLabel { key: key.clone(), value: value.clone() })
             .collect();
+        for label in &update {
+            check_new_label(&store.meta.labels, label, id.0)?;
+        }
         let mut meta = store.meta.clone();
         meta.labels.retain(|label| !replace || is_own_label(&label.key));
         meta.labels = merge_labels(&meta.labels, &update);
@@ -142,8 +149,8 @@ impl Placement {
         };
         let others = self.stores().filter(|other| other.meta.id != store.id);
         for other in others.filter(|other| !other.is_tombstone()) {
-            let (other, id) = (api_version(&other.meta), other.meta.id);
-            if let Some(other) = other.filter(|other| *other != version) {
+            let id = other.meta.id;
+            if let Some(other) = api_version(&other.meta).filter(|other| *other != version) {
                 let text = format!(
                     "a store of API version {version} cannot join: store {id} is of API \
                      version {other}"
@@ -176,14 +183,28 @@ pub fn api_version(store: &metapb::Store) -> Option<&str> {
     Some(&label.value)
 }
 
+/// Checks the syntax of a label, unless the label is among the `known` labels or is being removed.
+fn check_new_label(
+    known: &[metapb::StoreLabel],
+    label: &metapb::StoreLabel,
+    store_id: u64,
+) -> Result<(), PlacementError> {
+    if label.value.is_empty() || known.contains(label) {
+        return Ok(());
+    }
+    let refused = |why| PlacementError::refused(format!("store {store_id}: {why}"));
+    check_label(&label.key, &label.value).map_err(refused)
+}
+
 /// A store that joins serves at once: there is nothing to prepare.
-fn joined(store: &metapb::Store) -> metapb::Store {
+fn joined(store: &metapb::Store) -> Result<metapb::Store, PlacementError> {
+    store.labels.iter().try_for_each(|label| check_new_label(&[], label, store.id))?;
     let mut joined = store.clone();
     joined.set_state(metapb::StoreState::Up);
     joined.set_node_state(metapb::NodeState::Serving);
     joined.labels.retain(|label| !label.value.is_empty());
     assert!(joined.id != 0, "callers refuse stores without an id");
-    joined
+    Ok(joined)
 }
 
 /// A known store may change every field except its state, which the store does not control. Empty
@@ -200,6 +221,11 @@ fn merge(known: &metapb::Store, update: &metapb::Store) -> metapb::Store {
         0 => known.start_timestamp,
         start => start,
     };
+    let mut labels = update.labels.clone();
+    labels.retain(|label| {
+        let checked = check_new_label(&known.labels, label, known.id);
+        checked.inspect_err(|error| tracing::warn!(%error, "a label is ignored")).is_ok()
+    });
     metapb::Store {
         address: text(&update.address, &known.address),
         status_address: text(&update.status_address, &known.status_address),
@@ -208,7 +234,7 @@ fn merge(known: &metapb::Store, update: &metapb::Store) -> metapb::Store {
         git_hash: text(&update.git_hash, &known.git_hash),
         deploy_path: text(&update.deploy_path, &known.deploy_path),
         start_timestamp,
-        labels: merge_labels(&known.labels, &update.labels),
+        labels: merge_labels(&known.labels, &labels),
         ..known.clone()
     }
 }

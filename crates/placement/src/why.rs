@@ -243,9 +243,11 @@ impl Placement {
         }
         let is_leaders = scheduler == BALANCE_LEADER;
         let what = if is_leaders { "leaders" } else { "data" };
-        let side = if more { "more" } else { "less" };
+        let less = if is_leaders { "fewer" } else { "less" };
+        let side = if more { "more" } else { less };
         let (from, to) = if more { (id, lowest) } else { (highest, id) };
-        let why = self.idle(scheduler, view.now).unwrap_or_else(|| {
+        let stopped = || zero_limit(view, from, to).filter(|_| !is_leaders);
+        let why = self.idle(scheduler, view.now).or_else(stopped).unwrap_or_else(|| {
             let goals = self.operators.goals.iter().filter(|(_, goal)| goal.by == scheduler);
             let moves = obstacles::moves(view, goals.map(|(id, goal)| (id, &goal.goal)), id);
             let obstacle = match is_leaders {
@@ -282,6 +284,17 @@ impl Placement {
             return None;
         })
     }
+}
+
+/// Names a store limit of zero that stops moves between two stores. Only an earlier release can
+/// have saved such a limit.
+fn zero_limit(view: &View<'_>, from: StoreId, to: StoreId) -> Option<String> {
+    let limits = [
+        (from, "remove-peer", view.stores.get(&from)?.settings.remove_limit),
+        (to, "add-peer", view.stores.get(&to)?.settings.add_limit),
+    ];
+    let (store, name, _) = limits.into_iter().find(|(.., limit)| *limit <= 0.0)?;
+    Some(format!("the {name} limit of store {store} is 0"))
 }
 
 fn share_text(levels: &Levels, id: StoreId) -> String {
@@ -369,16 +382,17 @@ fn place(region: &RegionInfo, view: &View<'_>) -> Option<String> {
     if site.isolation() >= view.reachable(region) || stores.len() < wanted(view, region) {
         return None;
     }
-    let better = |from: &StoreId| {
-        let mut takers = view.stores.iter().filter(|(_, store)| store.fitness == Fitness::Takes);
-        takers.any(|(to, _)| site.gains(*from, *to).is_some())
-    };
+    let takers = || view.stores.iter().filter(|(_, store)| store.fitness == Fitness::Takes);
+    let moves = stores.iter().flat_map(|from| takers().map(|(to, _)| (*from, *to)));
+    let better = moves.filter(|(from, to)| site.gains(*from, *to).is_some());
+    // `None` is the minimum: a move that no limit stops.
+    let stopped = better.map(|(from, to)| zero_limit(view, from, to)).min();
     let why = if !view.settings.location_replacement {
         "enable-location-replacement is false"
     } else if matches!(view.resting.get(&region.id()), Some(Rest::Failed(_))) {
         "a move has failed, and is tried again in two minutes"
-    } else if stores.iter().any(better) {
-        "a copy moves as soon as limits allow"
+    } else if let Some(stopped) = &stopped {
+        stopped.as_deref().unwrap_or("a copy moves as soon as limits allow")
     } else {
         "no store in another place takes a copy"
     };

@@ -71,6 +71,12 @@ impl Host {
         self.placement = Placement::load(CLUSTER, rows, self.now, self.wall_ms).unwrap();
     }
 
+    /// Restarts with a row value that only an earlier release could write.
+    pub(crate) fn replace_value(&mut self, old: &str, new: &'static str) {
+        *self.rows.values_mut().find(|value| *value == old).unwrap() = new.into();
+        self.restart();
+    }
+
     pub(crate) fn pass(&mut self, time: Duration) {
         self.now = self.now + time;
         self.wall_ms += u64::try_from(time.as_millis()).unwrap();
@@ -139,7 +145,7 @@ pub(crate) fn header() -> Option<pdpb::RequestHeader> {
 pub(crate) fn store(id: u64) -> metapb::Store {
     metapb::Store {
         id,
-        address: format!("127.0.0.1:{}", 20_000 + id),
+        address: format!("127.0.0.1:{}", id.wrapping_add(20_000)),
         version: "8.5.0".to_owned(),
         ..Default::default()
     }

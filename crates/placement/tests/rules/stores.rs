@@ -286,3 +286,56 @@ fn all_stores_are_of_one_api_version() {
     host.put_store(of(6, "1")).unwrap();
     assert_eq!(pontoon_placement::api_version(&host.store(6).unwrap()), Some("1"));
 }
+
+fn refusal<T>(result: Result<T, PlacementError>) -> String {
+    result.err().expect("a refusal").to_string()
+}
+
+fn set_label(host: &mut Host, key: &str, value: &str) -> Result<(), PlacementError> {
+    let labels = [(key.to_owned(), value.to_owned())].into();
+    host.write(|placement| placement.set_labels(StoreId(1), &labels, false))
+}
+
+#[test]
+fn malformed_labels_are_refused_by_name() {
+    let mut host = Host::bootstrapped();
+    let rows = host.rows.clone();
+    let keys = ["zo ne", "zöne", "a=b", "-a", "a.", "$", "a\n"];
+    let values = ["a,b=c", "a\n", "\u{1b}[2J"];
+    for (key, value) in keys.map(|key| (key, "a")).into_iter().chain(values.map(|v| ("zone", v))) {
+        let named = format!("the label {key:?}");
+        assert!(refusal(set_label(&mut host, key, value)).contains(&named), "{key:?} {value:?}");
+        let joins = metapb::Store { labels: vec![label(key, value)], ..store(4) };
+        assert!(refusal(host.put_store(joins)).contains(&named), "{key:?} {value:?}");
+    }
+    let odd = [("location-labels", "zone,,ä")];
+    assert!(refusal(host.write(|p| p.change_settings(&odd))).contains("the label \"ä\""));
+    let temporary = host.placement.change_settings_for(&odd, Duration::from_secs(9), host.now);
+    assert!(refusal(temporary).contains("the label \"ä\""));
+    assert_eq!(host.rows, rows);
+    for key in ["a", "$mode", "topology.kubernetes.io/zone", "Rack_1-b"] {
+        set_label(&mut host, key, "Übersee 1").unwrap();
+    }
+}
+
+#[test]
+fn malformed_labels_of_an_earlier_release_stay_usable() {
+    let mut host = Host::bootstrapped();
+    let earlier = metapb::Store { labels: vec![label("zöne", "a,b")], ..store(1) };
+    let is_store = |value: &Bytes| {
+        metapb::Store::decode(&value[..]).is_ok_and(|s| s.address == earlier.address)
+    };
+    let row = host.rows.values_mut().find(|value| is_store(value)).unwrap();
+    *row = earlier.encode_to_vec().into();
+    host.write(|p| p.change_settings(&[("location-labels", "replaced")])).unwrap();
+    host.replace_value("replaced", "zöne");
+    assert_eq!(host.placement.settings().location_labels, ["zöne"]);
+    host.write(|p| p.change_settings(&[("location-labels", "zöne,host")])).unwrap();
+
+    let mut restarted = earlier.clone();
+    restarted.labels.push(label("ra ck", "1"));
+    host.put_store(restarted).unwrap();
+    assert_eq!(host.store(1).unwrap().labels, earlier.labels, "no new malformed label");
+    set_label(&mut host, "zöne", "").unwrap();
+    assert_eq!(host.store(1).unwrap().labels, []);
+}
