@@ -108,13 +108,13 @@ impl Goal {
             Self::RemovePeer(store) => members.remove(*store, leader).unwrap_or(Next::Done),
             Self::TransferLeader(store) => members.lead(*store, leader).unwrap_or(Next::Done),
             Self::TransferPeer(from, to) => {
-                let next = members.add_voter(*to);
+                let next = members.await_silent(*from, *to).or_else(|| members.add_voter(*to));
                 let next = next.or_else(|| members.succeed(*from, *to, leader));
                 next.or_else(|| members.remove(*from, leader)).unwrap_or(Next::Done)
             }
             Self::TransferLearner(from, to) => {
-                let next = members.add_learner(*to).or_else(|| members.remove(*from, leader));
-                next.unwrap_or(Next::Done)
+                let next = members.await_silent(*from, *to).or_else(|| members.add_learner(*to));
+                next.or_else(|| members.remove(*from, leader)).unwrap_or(Next::Done)
             }
             Self::TransferRegion(stores) => {
                 members.exactly(&voters(stores), leader).unwrap_or(Next::Done)
@@ -207,6 +207,13 @@ impl Members {
     /// Whether it can lead at once.
     fn is_well(&self, peer: &Peer) -> bool {
         !self.is_pending(peer) && !self.down.contains(&peer.id)
+    }
+
+    /// Holds a move while its new replica is silent: a working replica is not traded for it.
+    fn await_silent(&self, from: StoreId, to: StoreId) -> Option<Next> {
+        self.on(from)?;
+        let peer = self.on(to).filter(|peer| self.down.contains(&peer.id))?;
+        Some(Next::Wait(format!("peer {} on store {to} is silent", peer.id)))
     }
 
     /// `None`: there is a voter.

@@ -41,6 +41,9 @@ const TURN_OF_STORE: Duration = Duration::from_millis(1);
 const STEADY_AFTER: Duration = Duration::from_secs(10);
 /// Balancing begins without the regions that no leader has reported in this time.
 const UNKNOWN_MAX: Duration = Duration::from_secs(60);
+/// The load of a region is known from its second report on. Until all regions have sent that, the
+/// stores whose regions reported first would look hot.
+const LOAD_KNOWN_AFTER: Duration = Duration::from_secs(70);
 
 /// As in PD, a large disk with few regions may be fuller: other data fill it, and there is room.
 const FEW_REGIONS: u64 = 100;
@@ -361,7 +364,7 @@ impl Placement {
             regions: left(settings.region_limit),
             places: left(settings.replica_limit),
             merges: left(merges),
-            hot: left(settings.hot_limit),
+            hot: if runs < LOAD_KNOWN_AFTER { 0 } else { left(settings.hot_limit) },
             others: usize::MAX,
         };
         for (_, standing) in self.operators.goals.iter().filter(|(_, goal)| goal.by != BY_HAND) {

@@ -10,6 +10,9 @@ use crate::{Flow, RegionInfo};
 /// A region below this size counts as empty.
 pub(crate) const EMPTY_REGION_MAX: u64 = 1 << 20;
 
+/// A region of at least this size is oversized: several times what a split leaves.
+const OVERSIZED_MIN: u64 = 1 << 30;
+
 /// How much of the cluster lies on one store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StoreLoad {
@@ -66,9 +69,27 @@ struct Held {
     followed: BTreeSet<Shuffled>,
     /// Copies that have much to do, by how much.
     busy: BTreeSet<(u64, RegionId)>,
+    /// Oversized replicas, by size.
+    oversized: BTreeSet<(u64, RegionId)>,
 }
 
 impl Held {
+    fn add_size(&mut self, size: u64, id: RegionId) {
+        self.load.region_size += size;
+        self.padding += EMPTY_REGION_MAX.saturating_sub(size);
+        if size >= OVERSIZED_MIN {
+            self.oversized.insert((size, id));
+        }
+    }
+
+    fn take_size(&mut self, size: u64, id: RegionId) {
+        self.load.region_size -= size;
+        self.padding -= EMPTY_REGION_MAX.saturating_sub(size);
+        if size >= OVERSIZED_MIN {
+            self.oversized.remove(&(size, id));
+        }
+    }
+
     fn add_work(&mut self, work: u64, id: RegionId) {
         self.load.work += work;
         if work >= BUSY_MIN {
@@ -95,8 +116,7 @@ impl StoreIndex {
         for peer in &region.meta.peers {
             let held = self.0.entry(StoreId(peer.store_id)).or_default();
             held.load.regions += 1;
-            held.load.region_size += size;
-            held.padding += EMPTY_REGION_MAX.saturating_sub(size);
+            held.add_size(size, region.id());
             if region.leader_store() != Some(StoreId(peer.store_id)) {
                 held.followed.insert(region.id().into());
             }
@@ -121,8 +141,7 @@ impl StoreIndex {
         for peer in &region.meta.peers {
             let held = self.held(StoreId(peer.store_id));
             held.load.regions -= 1;
-            held.load.region_size -= size;
-            held.padding -= EMPTY_REGION_MAX.saturating_sub(size);
+            held.take_size(size, id);
             held.followed.remove(&id.into());
             held.take_work(region.work_on(StoreId(peer.store_id)), id);
         }
@@ -151,14 +170,13 @@ impl StoreIndex {
         if before == after && old.load == new.load {
             return;
         }
-        let padding = |size: u64| EMPTY_REGION_MAX.saturating_sub(size);
         for peer in &new.meta.peers {
             let store = StoreId(peer.store_id);
             let less = old.work_on(store);
             let more = new.work_on(store);
             let held = self.held(store);
-            held.load.region_size = held.load.region_size - before + after;
-            held.padding = held.padding - padding(before) + padding(after);
+            held.take_size(before, old.id());
+            held.add_size(after, new.id());
             if less != more {
                 held.take_work(less, old.id());
                 held.add_work(more, new.id());
@@ -205,6 +223,12 @@ impl StoreIndex {
     /// Regions whose copy on `store` has much to do, and how much in a second; the busiest first.
     pub(crate) fn busy(&self, store: StoreId) -> impl Iterator<Item = (u64, RegionId)> {
         self.0.get(&store).into_iter().flat_map(|held| held.busy.iter().rev().copied())
+    }
+
+    /// Oversized regions with a peer on `store`, the largest first.
+    pub(crate) fn oversized(&self, store: StoreId) -> impl Iterator<Item = RegionId> {
+        let sized = self.0.get(&store).into_iter().flat_map(|held| held.oversized.iter().rev());
+        sized.map(|(_, id)| *id)
     }
 
     /// Regions that are led on `store`.

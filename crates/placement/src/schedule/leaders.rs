@@ -30,7 +30,9 @@ fn takes_part(store: &StoreView) -> bool {
 
 /// Moves leaders from stores that lead more than their share.
 pub(crate) fn balance(view: &View<'_>) -> Vec<Wish> {
-    let (mut view, mut levels, mut wishes) = (view.clone(), levels(view), Vec::new());
+    let mut levels = levels(view);
+    let mut view = view.clone();
+    let mut wishes = Vec::new();
     while view.moves.leaders > 0 {
         let Some((region, from, to)) = next(&view, &levels) else { break };
         assert!(from != to, "region {region} is led there");
@@ -79,7 +81,8 @@ fn push<I: Iterator<Item = RegionId>>(
     None
 }
 
-/// To the lowest stores, which may be followers of few regions.
+/// To the lowest stores, which may be followers of few regions. The highest store gives: a store
+/// that gave more than its surplus would have to be filled again.
 fn pull(view: &View<'_>, levels: &Levels) -> Option<Move> {
     let order = levels.high_first();
     let highest = *order.first()?;
@@ -91,7 +94,9 @@ fn pull(view: &View<'_>, levels: &Levels) -> Option<Move> {
             looks += 1;
             Some((id, leader(id).filter(|from| levels.allow(*from, *to, 1.0))?))
         });
-        for (id, from) in found.take(TRIES) {
+        let mut found: Vec<(RegionId, StoreId)> = found.take(TRIES).collect();
+        found.sort_by(|(_, a), (_, b)| levels.compare(*b, *a));
+        for (id, from) in found {
             let fits = |heir: StoreId| heir == *to && may_go(view, id, from, heir);
             if heir(view, id, fits, levels).is_some() {
                 return Some((id, from, *to));

@@ -4,9 +4,11 @@
 //! lower store if two things hold:
 //!
 //! 1. The difference is more than chance would make: more than 0.6 √n, where n is how many pieces
-//!    the two have on average. 104 leaders beside 98 are even, 3 beside 1 are not.
+//!    the two have on average. 104 leaders beside 98 are even, 3 beside 1 are not. Below a hundred
+//!    pieces 6 % of n suffice, so that each of five stores is within 5 % of its share.
 //! 2. Afterwards the first is not lower than the second. So no move is ever taken back, and after
-//!    finitely many there are no more: calm.
+//!    finitely many there are no more: calm. An oversized piece may reverse the order, if the two
+//!    stores are even afterwards and closer than before.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -17,6 +19,11 @@ use super::view::View;
 
 /// See the first rule.
 const CHANCE: f64 = 0.6;
+
+/// A larger difference is uneven, as a fraction of the two stores' mean ...
+const SPREAD_MAX: f64 = 0.06;
+/// ... unless the difference is so few pieces that no move would reduce it.
+const PIECES_MIN: f64 = 1.5;
 
 /// Stands in for a weight of zero; smaller than any weight that users set in practice.
 const LEAST_WEIGHT: f64 = 1e-6;
@@ -34,6 +41,12 @@ impl Level {
     fn height(&self) -> f64 {
         self.amount / self.weight
     }
+}
+
+/// Whether the first height exceeds the second by more than the tolerance.
+fn differ(high: f64, low: f64) -> bool {
+    let mean = f64::midpoint(high, low);
+    high - low > (CHANCE * mean.sqrt()).min((SPREAD_MAX * mean).max(PIECES_MIN))
 }
 
 /// The levels of the stores that take part.
@@ -70,9 +83,7 @@ impl Levels {
     /// The first rule.
     pub(crate) fn are_uneven(&self, high: StoreId, low: StoreId) -> bool {
         let (Some(high), Some(low)) = (self.0.get(&high), self.0.get(&low)) else { return false };
-        let high = high.height();
-        let low = low.height();
-        high - low > CHANCE * f64::midpoint(high, low).sqrt()
+        differ(high.height(), low.height())
     }
 
     /// Both rules, for a move of so much.
@@ -80,6 +91,14 @@ impl Levels {
         let (Some(high), Some(low)) = (self.0.get(&from), self.0.get(&to)) else { return false };
         let left = (high.amount - amount) / high.weight;
         self.are_uneven(from, to) && left >= (low.amount + amount) / low.weight
+    }
+
+    /// Both rules, for the move of an oversized piece.
+    pub(crate) fn allow_oversized(&self, from: StoreId, to: StoreId, amount: f64) -> bool {
+        let (Some(high), Some(low)) = (self.0.get(&from), self.0.get(&to)) else { return false };
+        let left = (high.amount - amount) / high.weight;
+        let reached = (low.amount + amount) / low.weight;
+        self.are_uneven(from, to) && left > low.height() && !differ(reached, left)
     }
 
     /// Takes down a move.
@@ -128,7 +147,7 @@ mod tests {
         for (high, low) in [(1.0, 0.0), (104.0, 98.0), (11.0, 10.0), (1_000.0, 990.0)] {
             assert!(!moves(high, low), "{high} beside {low} is even");
         }
-        for (high, low) in [(2.0, 0.0), (3.0, 1.0), (12.0, 9.0), (108.0, 96.0)] {
+        for (high, low) in [(2.0, 0.0), (3.0, 1.0), (12.0, 9.0), (37.0, 34.0), (108.0, 96.0)] {
             assert!(moves(high, low), "{high} beside {low} is uneven");
         }
     }

@@ -92,8 +92,12 @@ impl<'v> Site<'v> {
         // The new copy takes the place of the old one.
         let leads = self.region.leader_store() == Some(from);
         let target = self.view.stores.get(&to)?;
-        let may_lead = !target.evicted && !target.learns;
-        (may_lead || !leads).then(|| self.swapped(&self.copies, from, to)).flatten()
+        let keeps_rules = || {
+            !self.minds_leader()
+                || self.led_among(&moved(&self.copies, from, to), to) >= self.led_now()
+        };
+        let may_lead = || !target.evicted && !target.learns && keeps_rules();
+        (!leads || may_lead()).then(|| self.swapped(&self.copies, from, to)).flatten()
     }
 
     /// The score of a region with `copies` after such a move.
@@ -101,11 +105,7 @@ impl<'v> Site<'v> {
         if copies.iter().any(|copy| copy.store == to) {
             return None;
         }
-        let moved = |copy: &Copy| match copy.store == from {
-            true => Copy { store: to, ..*copy },
-            false => *copy,
-        };
-        let moved: Vec<Copy> = copies.iter().map(moved).collect();
+        let moved = moved(copies, from, to);
         if self.asks.is_empty() {
             let others = copies.iter().map(|copy| copy.store).filter(|store| *store != from);
             let others: Vec<StoreId> = others.collect();
@@ -158,17 +158,27 @@ impl<'v> Site<'v> {
     /// How well the rules are kept if the copy on this store leads: whether a leader may be there,
     /// then how many copies stand for something.
     pub(crate) fn led_by(&self, store: StoreId) -> (bool, usize) {
-        let Some(at) = self.copies.iter().position(|copy| copy.store == store) else {
+        self.led_among(&self.copies, store)
+    }
+
+    fn led_among(&self, copies: &[Copy], store: StoreId) -> (bool, usize) {
+        let Some(at) = copies.iter().position(|copy| copy.store == store) else {
             return (false, 0);
         };
         let mut leaders = self.asks.iter().filter(|ask| ask.role == RuleRole::Leader);
         let may_be_there = leaders.all(|ask| ask.allows(self.labels(store)));
-        (may_be_there, filled(&self.fit(&self.copies, Some(at))))
+        (may_be_there, filled(&self.fit(copies, Some(at))))
     }
 
     pub(crate) fn led_now(&self) -> (bool, usize) {
         self.region.leader_store().map_or((false, 0), |store| self.led_by(store))
     }
+}
+
+/// The replicas after a move between two stores.
+fn moved(copies: &[Copy], from: StoreId, to: StoreId) -> Vec<Copy> {
+    let moved = |copy: &Copy| if copy.store == from { Copy { store: to, ..*copy } } else { *copy };
+    copies.iter().map(moved).collect()
 }
 
 /// Whether a store can begin with a new copy now, and another give one away.

@@ -4,6 +4,8 @@
 //! current size plus the free space: large disks get more data, and foreign files make a disk
 //! smaller. The room does not change while a removed replica still waits for compaction.
 //!
+//! Oversized regions move first, and once: one such move does the work of a hundred others.
+//!
 //! Stores that have a label of their own are evened among themselves.
 
 use std::collections::BTreeSet;
@@ -84,40 +86,71 @@ fn next(view: &View<'_>, levels: &Levels, unit: f64) -> Option<(RegionId, StoreI
     let targets: Vec<StoreId> = order.iter().rev().copied().filter(takes).take(STORES).collect();
     let sources = order.iter().take_while(|from| levels.are_uneven(**from, lowest));
     for from in sources.filter(|from| gives(from) && !targets.is_empty()).take(STORES) {
-        let mut second_best: Option<((bool, bool), _)> = None;
-        let index = view.regions.by_store();
-        let first = view.first(*from);
-        let led = index.led(*from, first).take(LED_TRIES);
-        for id in index.followed(*from, first).take(TRIES).chain(led) {
-            let worth = |region: &&RegionInfo| view.is_worth_moving(region);
-            let Some(region) = view.movable(id).filter(worth) else { continue };
-            if view.is_pinned(region) {
-                continue;
-            }
-            let site = Site::of(view, region);
-            let amount = view.size(region) as f64 / unit;
-            // It moves to a better place first, and perhaps to that one.
-            let moves_anyway = view.settings.location_replacement && view.moves.places > 0;
-            if moves_anyway && site.isolation() < view.reachable(region) {
-                continue;
-            }
-            let work = region.work_on(*from);
-            let fits =
-                |to: &StoreId| !view.overheats(*from, *to, work) && site.may_move(*from, *to);
-            let lower = targets.iter().take_while(|to| levels.allow(*from, **to, amount));
-            let Some(to) = lower.copied().find(|to| fits(to)) else { continue };
-            // One that moved lately would move in vain then. If it leads, its leader moves, too.
-            let faults = (view.moved.contains_key(&id), region.leader_store() == Some(*from));
-            if faults == (false, false) {
-                return Some((id, *from, to));
-            }
-            if second_best.is_none_or(|(least, _)| faults < least) {
-                second_best = Some((faults, (id, *from, to)));
-            }
-        }
-        if let Some((_, found)) = second_best {
-            return Some(found);
+        let search = Search { view, levels, unit, from: *from, targets: &targets };
+        if let Some((id, to)) = search.oversized().or_else(|| search.ordinary()) {
+            return Some((id, *from, to));
         }
     }
     None
+}
+
+/// The search for a replica that may leave one store.
+struct Search<'a> {
+    view: &'a View<'a>,
+    levels: &'a Levels,
+    /// Bytes of an average replica.
+    unit: f64,
+    from: StoreId,
+    /// The stores that take a replica now, the lowest first.
+    targets: &'a [StoreId],
+}
+
+/// Whether the levels allow a move of an amount from the first store to the second.
+type Allows = fn(&Levels, StoreId, StoreId, f64) -> bool;
+
+impl Search<'_> {
+    fn oversized(&self) -> Option<(RegionId, StoreId)> {
+        let regions = self.view.regions.by_store().oversized(self.from).take(TRIES);
+        let mut unmoved = regions.filter(|id| !self.view.moved.contains_key(id));
+        unmoved.find_map(|id| Some((id, self.target(id, Levels::allow_oversized)?)))
+    }
+
+    fn ordinary(&self) -> Option<(RegionId, StoreId)> {
+        let Self { view, from, .. } = *self;
+        let mut second_best: Option<((bool, bool), _)> = None;
+        let index = view.regions.by_store();
+        let first = view.first(from);
+        let followed = index.followed(from, first).take(TRIES).map(|id| (id, false));
+        let led = index.led(from, first).take(LED_TRIES).map(|id| (id, true));
+        for (id, leads) in followed.chain(led) {
+            let Some(to) = self.target(id, Levels::allow) else { continue };
+            // One that moved lately would move in vain then. If it leads, its leader moves, too.
+            let faults = (view.moved.contains_key(&id), leads);
+            if faults == (false, false) {
+                return Some((id, to));
+            }
+            if second_best.is_none_or(|(least, _)| faults < least) {
+                second_best = Some((faults, (id, to)));
+            }
+        }
+        second_best.map(|(_, found)| found)
+    }
+
+    /// The lowest store to which the region's replica may move.
+    fn target(&self, id: RegionId, allows: Allows) -> Option<StoreId> {
+        let Self { view, from, .. } = *self;
+        let may_move =
+            |region: &&RegionInfo| view.is_worth_moving(region) && !view.is_pinned(region);
+        let region = view.movable(id).filter(may_move)?;
+        let site = Site::of(view, region);
+        // It moves to a better place first, and perhaps to that one.
+        let moves_anyway = view.settings.location_replacement && view.moves.places > 0;
+        if moves_anyway && site.isolation() < view.reachable(region) {
+            return None;
+        }
+        let amount = view.size(region) as f64 / self.unit;
+        let work = region.work_on(from);
+        let lower = self.targets.iter().take_while(|to| allows(self.levels, from, **to, amount));
+        lower.copied().find(|to| !view.overheats(from, *to, work) && site.may_move(from, *to))
+    }
 }

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use base::{RegionId, StoreId};
-use pontoon_placement::Goal;
+use pontoon_placement::{Goal, RuleRole};
 
 use crate::model::{GIB, MIB, Model, assert_even};
+use crate::scenarios::rule;
 
 const SIZE: u64 = 96 * MIB;
 
@@ -121,4 +122,23 @@ fn a_copy_that_was_begun_on_a_lost_store_goes() {
     model.until(180, |model| model.copies()[3] == 0);
     model.settle(600);
     assert_eq!(model.copies()[..3], [100; 3]);
+}
+
+/// The model checks each step against the rules. Store 1 leads all its regions, so each replica
+/// that leaves store 1 would take its leader along.
+#[test]
+fn balancing_data_keeps_leaders_where_a_rule_wants_them() {
+    let mut model = Model::new(1, 0);
+    for (id, zone) in [(1, "a"), (2, "a"), (3, "b"), (4, "b")] {
+        model.join(id, 1 << 40, &[("zone", zone)]);
+    }
+    model.rules(&[
+        rule("leader", RuleRole::Leader, 1, "zone", &["a"]),
+        rule("others", RuleRole::Voter, 2, "", &[]),
+    ]);
+    model.set(&[("leader-schedule-limit", "0")]);
+    model.fill((0..40).map(|_| vec![1, 2, 3]), 96 << 20);
+    model.settle(600);
+    assert!(model.copies()[3] >= 20, "{:?}", model.copies());
+    assert_eq!(model.leaders(), [40, 0, 0, 0]);
 }

@@ -1,4 +1,5 @@
-//! The placement driver's costs in a very large cluster: time per second, and memory.
+//! The placement driver's costs in a very large cluster: time per second, memory, and the time that
+//! a new leader needs.
 
 use std::io::Write;
 use std::time::{Duration, Instant};
@@ -37,6 +38,12 @@ fn report(host: &mut Host, at: u64) {
         ..heartbeat(of(at))
     };
     host.placement.region_heartbeat(&request).unwrap();
+}
+
+fn report_system(host: &mut Host) {
+    let system = metapb::Region { id: u64::MAX, ..region(2, "", "", 1) };
+    let peers = (1..=3).map(|store| peer(u64::MAX - store, store)).collect();
+    host.heartbeat(metapb::Region { peers, ..system }).unwrap();
 }
 
 fn report_stores(host: &mut Host) {
@@ -106,15 +113,57 @@ fn live(host: &mut Host, seconds: u64, what: &str) -> f64 {
     looks
 }
 
+/// Another node takes over, as its host does: it loads the rows and recalls its own replicas.
+/// Returns the time until its first timestamp. The election is not included.
+fn take_over(host: &mut Host) -> Duration {
+    let is_here = |meta: &metapb::Region| meta.peers.iter().any(|peer| peer.store_id == 2);
+    let replicas: Vec<_> = (0..REGIONS).map(of).filter(is_here).collect();
+    let last = host.timestamps(1);
+    // The memory of the previous leader is on another node.
+    host.placement = Host::new().placement;
+    let began = Instant::now();
+    let clock = host.now;
+    host.restart();
+    host.placement.recall(replicas);
+    assert!(host.timestamps(1) > last);
+    began.elapsed() + host.now.since(clock)
+}
+
+/// All leaders report to a new placement driver at once, and stores every ten seconds. The
+/// cluster's clock follows the time that the work takes. Returns the time until the first order.
+fn schedule_again(host: &mut Host) -> Duration {
+    const BATCH: usize = 1_000;
+    let begun = host.now;
+    let mut unreported = 0..REGIONS;
+    let mut stores_at = begun + Duration::from_secs(10);
+    report_system(host);
+    loop {
+        let began = Instant::now();
+        if host.now >= stores_at {
+            report_stores(host);
+            stores_at = stores_at + Duration::from_secs(10);
+        }
+        unreported.by_ref().take(BATCH).for_each(|at| report(host, at));
+        let orders = look(host);
+        let idle = if unreported.is_empty() { Duration::from_millis(25) } else { Duration::ZERO };
+        // Whole milliseconds keep the host's two clocks together.
+        host.pass(Duration::from_millis((began.elapsed() + idle).as_millis() as u64 + 1));
+        let took = host.now.since(begun);
+        if orders > 0 {
+            assert!(unreported.is_empty(), "an order from an incomplete map after {took:?}");
+            return took;
+        }
+        assert!(took < Duration::from_secs(60), "no order; regions {unreported:?} are unreported");
+    }
+}
+
 #[test]
 #[ignore = "takes a minute and a gigabyte: ./x sim placement --large"]
 fn a_thousand_stores_and_a_million_regions() {
     let mut host = Host::bootstrapped();
     host.alloc(20_000_000);
     (2..=STORES).for_each(|id| host.put_store(store(id)).unwrap());
-    let system = metapb::Region { id: u64::MAX, ..region(2, "", "", 1) };
-    let peers = (1..=3).map(|store| peer(u64::MAX - store, store)).collect();
-    host.heartbeat(metapb::Region { peers, ..system }).unwrap();
+    report_system(&mut host);
     report_stores(&mut host);
     let before = memory_mib();
     let began = Instant::now();
@@ -132,6 +181,10 @@ fn a_thousand_stores_and_a_million_regions() {
     let busy = live(&mut host, 30, "a store joined");
     let memory = memory_mib() - before;
     say(&format!("{memory} MiB after that"));
+    let serves = take_over(&mut host);
+    let schedules = serves + schedule_again(&mut host);
+    say(&format!("a new leader: timestamps after {serves:.1?}, orders after {schedules:.1?}"));
+    assert!(serves < Duration::from_secs(1) && schedules < Duration::from_secs(60));
     let most = round.max(calm).max(busy);
     assert!(most < 10.0, "{round:.1} %, {calm:.1} % and {busy:.1} % of a core");
 }

@@ -11,6 +11,7 @@ mod checks;
 mod config;
 mod driver;
 mod etcd;
+mod fit;
 mod gc;
 mod gc_rounds;
 mod goals;

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use base::{Instant, PeerChange, Prng, StoreId};
-use pontoon_placement::{Flow, Order, RecordStatus, Step};
+use pontoon_placement::{Flow, Goal, Order, RecordStatus, Step};
 use proto::{metapb, pdpb};
 
 use crate::checks::Checks;
@@ -18,7 +18,7 @@ use crate::replicas::{Group, change};
 
 pub(crate) const MIB: u64 = 1 << 20;
 pub(crate) const GIB: u64 = 1 << 30;
-const SYSTEM: u64 = u64::MAX;
+pub(crate) const SYSTEM: u64 = u64::MAX;
 
 /// Data that a store can take in a second.
 const COPY_RATE: u64 = 40 * MIB;
@@ -179,6 +179,17 @@ impl Model {
         self.fill((0..count).map(place), size);
     }
 
+    /// Like `spread`, but each store's leaders have their followers on all other stores equally.
+    pub(crate) fn mix(&mut self, count: u64, stores: u64, size: u64) {
+        let place = move |at: u64| {
+            let round = at / stores;
+            let first = round % (stores - 1);
+            let second = (first + 1 + round / (stores - 1) % (stores - 2)) % (stores - 1);
+            [0, 1 + first, 1 + second].map(|step| (at + step) % stores + 1).to_vec()
+        };
+        self.fill((0..count).map(place), size);
+    }
+
     pub(crate) fn insert(&mut self, meta: metapb::Region, size: u64) {
         let id = meta.id;
         self.weigh(id, false);
@@ -186,6 +197,11 @@ impl Model {
         self.sizes.insert(id, size);
         self.weigh(id, true);
         self.changed.insert(id);
+    }
+
+    /// All leaders report their regions at the next look.
+    pub(crate) fn report_all(&mut self) {
+        self.changed.extend(self.groups.keys());
     }
 
     pub(crate) fn resize(&mut self, id: u64, size: u64) {
@@ -317,7 +333,7 @@ impl Model {
     /// Another placement driver takes over, and is told of everything.
     pub(crate) fn restart(&mut self) {
         self.host.restart();
-        self.changed.extend(self.groups.keys());
+        self.report_all();
         self.reported_at = None;
     }
 
@@ -389,7 +405,7 @@ impl Model {
     }
 
     /// A part of a second passes. Returns whether there was anything to do.
-    fn look(&mut self, time: Duration) -> bool {
+    pub(crate) fn look(&mut self, time: Duration) -> bool {
         self.host.pass(time);
         let now = self.host.now;
         let caught_up: Vec<u64> =
@@ -410,6 +426,7 @@ impl Model {
             self.cut_hot();
         }
         self.report_regions();
+        self.check_reasons();
         let regions = self.host.placement.regions_to_check(now);
         let planned = self.host.write(|placement| placement.plan_orders(&regions, now)).unwrap();
         let orders = self.host.placement.start_orders(planned, now);
@@ -473,6 +490,7 @@ impl Model {
 
     /// An hour passes in which nothing may happen.
     pub(crate) fn stay_calm(&mut self) {
+        self.check_no_surplus();
         let before = self.steps;
         for _ in 0..360 {
             let look = self.look(Duration::from_secs(10));
@@ -492,20 +510,20 @@ impl Model {
         self.changed.insert(id);
         let goal = self.host.placement.goal(order.region_id);
         let goal = goal.filter(|goal| goal.status == RecordStatus::Running);
-        let by = goal.map_or("", |goal| goal.by);
-        let group = self.groups.get_mut(&id).unwrap();
+        let by = goal.as_ref().map_or("", |goal| goal.by);
+        let goal = goal.map(|record| record.goal);
+        let fit = self.fit(id);
         match &order.step {
             Step::TransferLeader(to) => {
-                let disk = &self.disks[&to.store_id.0];
-                assert!(!disk.silent && !disk.stopping, "a leader for a store that is not there");
+                self.check_heir(to.store_id, by);
+                let group = self.groups.get_mut(&id).unwrap();
                 assert!(!group.pending.contains(&to.id.0), "a leader that lags");
-                let evicted = self.host.placement.evicted_stores();
-                assert!(!evicted.contains(&to.store_id), "a leader for an evicted store, by {by}");
                 group.leader = *group.meta.peers.iter().find(|p| p.id == to.id.0).unwrap();
+                self.check_fit(id, &fit, by);
                 self.steps.leaders += usize::from(id != SYSTEM);
             }
             Step::ChangePeers(changes) => {
-                let before = group.meta.peers.clone();
+                let before = self.groups[&id].meta.peers.clone();
                 self.weigh(id, false);
                 let group = self.groups.get_mut(&id).unwrap();
                 let epoch = group.meta.region_epoch.as_mut().unwrap();
@@ -513,9 +531,10 @@ impl Model {
                 change(group, changes);
                 self.weigh(id, true);
                 for change in changes {
-                    self.account(id, change, &before, by);
+                    self.account(id, change, &before, goal.as_ref(), by);
                 }
                 self.check(id);
+                self.check_fit(id, &fit, by);
             }
             Step::Merge(target) => self.merge(id, target.id.0),
             Step::Split(keys) => keys.iter().for_each(|key| self.cut(id, key.clone())),
@@ -530,15 +549,21 @@ impl Model {
     }
 
     /// Accounts for the effect of a membership change on the disks.
-    fn account(&mut self, id: u64, change: &PeerChange, before: &[metapb::Peer], by: &str) {
+    fn account(
+        &mut self,
+        id: u64,
+        change: &PeerChange,
+        before: &[metapb::Peer],
+        goal: Option<&Goal>,
+        by: &str,
+    ) {
         let size = self.sizes[&id];
         let now = self.host.now;
         match change {
             PeerChange::AddLearner(peer) if before.iter().all(|old| old.id != peer.id.0) => {
                 self.steps.peers += usize::from(id != SYSTEM);
+                self.check_arrival(id, peer.store_id.0, goal, by);
                 let disk = self.disks.get_mut(&peer.store_id.0).unwrap();
-                assert!(!disk.silent, "a copy for a store that is not there");
-                self.checks.arrives(id, peer.store_id.0, by, size, now);
                 let copy = Duration::from_secs_f64(size as f64 / COPY_RATE as f64);
                 disk.copies_until = disk.copies_until.max(now) + copy;
                 self.copying.insert(peer.id.0, (id, disk.copies_until));

@@ -45,12 +45,11 @@ fn the_default_rule_is_made_of_settings_and_makes_them() {
     }));
 
     // A default rule that settings cannot express is stored, and settings then cannot change it.
-    let only =
-        PlacementRule { group: "pd".into(), ..rule("default", RuleRole::Voter, 2, ("", &[])) };
+    let only = PlacementRule { group: "pd".into(), ..rule("default", RuleRole::Voter, 2, "", &[]) };
     let first = PlacementRule { end: "m".into(), ..only.clone() };
     let error = change(&mut host, &put(first)).unwrap_err();
     assert!(error.contains("for the keys from m on"), "{error}");
-    let other = rule("all", RuleRole::Voter, 1, ("", &[]));
+    let other = rule("all", RuleRole::Voter, 1, "", &[]);
     change(&mut host, &put(other)).unwrap();
     change(&mut host, &[RuleChange::Remove("pd".into(), "default".into())]).unwrap();
     assert_eq!(names(&host), ["test/all 1"]);
@@ -65,14 +64,14 @@ fn the_default_rule_is_made_of_settings_and_makes_them() {
 #[test]
 fn rules_that_make_no_sense_are_refused_as_a_whole() {
     let mut host = Host::bootstrapped();
-    let good = || rule("good", RuleRole::Learner, 1, ("", &[]));
+    let good = || rule("good", RuleRole::Learner, 1, "", &[]);
     let cases = [
         (PlacementRule { id: String::new(), ..good() }, "needs a group and an id"),
         (PlacementRule { count: 0, ..good() }, "it asks for 0 copies"),
         (PlacementRule { start: "b".into(), end: "a".into(), ..good() }, "no key can be in"),
         (PlacementRule { isolation_level: "zone".into(), ..good() }, "isolation_level"),
-        (rule("x", RuleRole::Learner, 1, ("engine", &["tiflash"])), "can not match any store"),
-        (rule("x", RuleRole::Leader, 2, ("", &[])), "2 leaders for the first keys"),
+        (rule("x", RuleRole::Learner, 1, "engine", &["tiflash"]), "can not match any store"),
+        (rule("x", RuleRole::Leader, 2, "", &[]), "2 leaders for the first keys"),
     ];
     for (bad, why) in cases {
         let error = change(&mut host, &[put(good()), put(bad)].concat()).unwrap_err();
@@ -91,7 +90,7 @@ fn groups_apply_in_their_order() {
         RuleChange::PutGroup(RuleGroup { id: id.into(), index, overrides: false })
     };
     let of = |group: &str, id: &str, index: i64| {
-        let rule = rule(id, RuleRole::Learner, 1, ("", &[]));
+        let rule = rule(id, RuleRole::Learner, 1, "", &[]);
         RuleChange::Put(PlacementRule { group: group.into(), index, ..rule })
     };
     let changes = [of("a", "x", 2), of("a", "y", 1), of("b", "z", 0), group("a", 7), group("c", 3)];

@@ -37,7 +37,7 @@ fn of_region(model: &Model, wanted: &str) {
 fn a_store_without_its_share_has_a_reason() {
     let mut model = grown();
     of_store(&model, 4, "less data than others: region-schedule-limit is 0");
-    of_store(&model, 4, "less leaders than others: beside store");
+    of_store(&model, 4, "fewer leaders than others: beside store");
     of_store(&model, 4, "have no copy there that could lead");
     let labels = vec![RegionLabel {
         key: "schedule".to_owned(),
@@ -59,6 +59,25 @@ fn a_store_without_its_share_has_a_reason() {
 }
 
 #[test]
+fn a_store_limit_of_zero_is_refused_and_a_saved_zero_is_named() {
+    let mut model = grown();
+    for name in ["add-peer", "remove-peer"] {
+        let one = model.host.write(|p| p.change_store(StoreId(4), &[(name, 0.0)]));
+        let all = model.host.write(|p| p.change_all_stores(&[(name, 0.0)]));
+        for error in [one.unwrap_err(), all.unwrap_err()] {
+            assert!(error.to_string().contains(&format!("{name} cannot be 0")), "{error}");
+        }
+    }
+    model.host.write(|p| p.change_store(StoreId(4), &[("add-peer", 77.0)])).unwrap();
+    model.host.replace_value("77", "0");
+    model.restart();
+    model.set(&[("region-schedule-limit", "2048")]);
+    model.pass(30);
+    assert_eq!(model.steps.peers, 0);
+    of_store(&model, 4, "less data than others: the add-peer limit of store 4 is 0");
+}
+
+#[test]
 fn a_region_that_breaks_a_rule_has_a_reason() {
     let mut model = grown();
     let now = model.host.now;
@@ -69,9 +88,8 @@ fn a_region_that_breaks_a_rule_has_a_reason() {
     model.set(&[("max-replicas", "3")]);
     // Two leaders at once there cannot be, so the others follow.
     let labels = [("host", "x")];
-    let on_x = ("host", &["x"][..]);
     model.join(4, 1 << 40, &labels);
-    let leader = rule("leader", RuleRole::Leader, 1, on_x);
-    model.rules(&[leader, rule("others", RuleRole::Follower, 2, ("", &[]))]);
+    let leader = rule("leader", RuleRole::Leader, 1, "host", &["x"]);
+    model.rules(&[leader, rule("others", RuleRole::Follower, 2, "", &[])]);
     of_region(&model, "it lacks a copy: ");
 }

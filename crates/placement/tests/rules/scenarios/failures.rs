@@ -16,7 +16,7 @@ const DOWN: Duration = Duration::from_secs(30 * 60);
 fn six(run: &Run, full: u64) -> (Model, u64) {
     let regions = run.of(full);
     let mut model = Model::new(run.seed, 6);
-    model.spread(regions, 6, SIZE);
+    model.mix(regions, 6, SIZE);
     model.settle(600);
     assert_eq!(model.steps.peers, 0);
     (model, regions)
@@ -30,7 +30,7 @@ pub(super) fn dies(run: &Run) -> Model {
     model.host.pass(DOWN);
     let took = model.settle(4_000);
     assert_even(&model.copies()[1..], regions * 3 / 5, 5);
-    assert!(model.steps.peers as u64 <= regions * 52 / 100, "{:?}", model.steps);
+    assert!(model.steps.peers as u64 <= run.of(1_550), "{:?}", model.steps);
     // A store receives a copy in 2.4 s: five of them work at once.
     assert!(took <= 60 + regions / 2 * 24 / 10 / 4, "{took} s");
     model.explained(3);
@@ -47,7 +47,7 @@ pub(super) fn comes_back(run: &Run) -> Model {
     model.wake(1);
     model.settle(10_000);
     assert_even(&model.copies(), regions / 2, 5);
-    assert!(model.steps.peers as u64 <= regions * 54 / 100, "{:?}", model.steps);
+    assert!(model.steps.peers as u64 <= run.of(1_600), "{:?}", model.steps);
     model.explained(3);
     model.stay_calm();
     model
@@ -66,9 +66,7 @@ pub(super) fn rolling_restart(run: &Run) -> Model {
     }
     assert_even(&model.leaders(), regions / 6, 6);
     assert_eq!(model.steps.peers, 0);
-    // A store's leaders leave and come back; that two of the others follow in none of its regions
-    // is evened out meanwhile.
-    assert!(model.steps.leaders as u64 <= regions * 245 / 100, "{:?}", model.steps);
+    assert!(model.steps.leaders as u64 <= run.of(12_500), "{:?}", model.steps);
     model.stay_calm();
     model
 }
@@ -107,7 +105,7 @@ pub(super) fn slow_disk(run: &Run) -> Model {
     model.pass(60);
     model.settle(600);
     assert_even(&model.leaders(), regions / 6, 6);
-    assert!(model.steps.leaders as u64 <= regions * 41 / 100 + 30, "{:?}", model.steps);
+    assert!(model.steps.leaders as u64 <= run.of(2_100), "{:?}", model.steps);
     assert_eq!(model.steps.peers, 0);
     model.stay_calm();
     model
@@ -150,7 +148,7 @@ pub(super) fn stuck_region(run: &Run) -> Model {
     assert!(why.reasons[1].contains(&format!("region {last} is still here")), "{why:?}");
     let progress = model.host.placement.removals();
     assert!((0.9..1.0).contains(&progress[0].done), "{progress:?}");
-    assert!(model.steps.peers as u64 <= regions * 79 / 100, "{:?}", model.steps);
+    assert!(model.steps.peers as u64 <= run.of(750), "{:?}", model.steps);
     model
 }
 

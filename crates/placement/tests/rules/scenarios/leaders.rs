@@ -47,8 +47,8 @@ pub(super) fn where_a_rule_wants_them(run: &Run) -> Model {
         model.join(id, 1_024 * GIB, &[("host", &format!("h{id}"))]);
     }
     model.rules(&[
-        rule("leader", RuleRole::Leader, 1, ("host", &["h1"])),
-        rule("others", RuleRole::Follower, 2, ("", &[])),
+        rule("leader", RuleRole::Leader, 1, "host", &["h1"]),
+        rule("others", RuleRole::Follower, 2, "", &[]),
     ]);
     model.fill((0..300).map(|_| vec![1, 2, 3]), SIZE);
     model.settle(600);

@@ -37,37 +37,58 @@ pub(super) fn one_hot_region(run: &Run) -> Model {
     for (store, reads) in model.reads() {
         assert!((25..=45).contains(&(reads * 100 / sum)), "store {store}: {:?}", model.reads());
     }
-    assert!(model.steps.leaders <= 8 && model.steps.peers == 0, "{:?}", model.steps);
+    assert!(model.steps.leaders <= 6 && model.steps.peers == 0, "{:?}", model.steps);
+    // A store halves every region that is read faster than its threshold, 40 MiB/s here. No part
+    // may stay above it, so 200 MiB/s end as eight parts, whatever the schedulers do.
+    assert_eq!(model.steps.splits, 7);
     model.stay_calm();
     model
 }
 
+/// Among idle regions, idle leaders also have to move the other way.
 pub(super) fn hot_reads(run: &Run) -> Model {
+    let mut crowded = Model::new(run.seed, 3);
+    crowded.spread(300, 3, SIZE);
+    spread_reads(crowded, 30, 16);
     let mut model = Model::new(run.seed, 3);
-    model.spread(300, 3, SIZE);
-    let hot: Vec<u64> = (0..12).map(|at| 1_000 + 30 * at).collect();
+    model.fill((0..12).map(|_| vec![1, 2, 3]), SIZE);
+    spread_reads(model, 10, 10)
+}
+
+/// Twelve regions, whose ids are `stride` apart, are read much.
+fn spread_reads(mut model: Model, stride: u64, moves_max: usize) -> Model {
+    let hot: Vec<u64> = (0..12).map(|at| 1_000 + stride * at).collect();
     assert!(hot.iter().all(|id| model.groups[id].leader.store_id == 1));
     hot.iter().for_each(|id| model.busy(*id, 10 * MIB, 0));
     model.wait(900);
     let leaders = of_busy(&model, &hot);
     assert!(leaders.iter().all(|(_, leaders)| (3..=5).contains(leaders)), "{leaders:?}");
-    assert!(model.steps.leaders <= 20 && model.steps.peers == 0, "{:?}", model.steps);
+    assert!(model.steps.leaders <= moves_max && model.steps.peers == 0, "{:?}", model.steps);
     model.stay_calm();
     model
 }
 
+/// Among idle regions, idle replicas and leaders also have to move the other way.
 pub(super) fn hot_writes(run: &Run) -> Model {
+    let mut crowded = Model::new(run.seed, 5);
+    crowded.spread(500, 5, SIZE);
+    crowded.settle(60);
+    spread_writes(crowded, 50, 20);
     let mut model = Model::new(run.seed, 5);
-    model.spread(500, 5, SIZE);
-    model.settle(60);
-    let hot: Vec<u64> = (0..5).map(|at| 1_000 + 50 * at).collect();
+    model.fill((0..5).map(|at| vec![1, 2 + at % 4, 2 + (at + 1) % 4]), SIZE);
+    spread_writes(model, 10, 10)
+}
+
+/// Five regions, whose ids are `stride` apart, are written much.
+fn spread_writes(mut model: Model, stride: u64, moves_max: usize) -> Model {
+    let hot: Vec<u64> = (0..5).map(|at| 1_000 + stride * at).collect();
     assert!(hot.iter().all(|id| model.groups[id].leader.store_id == 1));
     hot.iter().for_each(|id| model.busy(*id, 0, 10 * MIB));
     model.wait(1_800);
     let busy = of_busy(&model, &hot);
     assert!(difference(busy.iter().map(|(copies, _)| *copies)) <= 2, "{busy:?}");
     assert!(difference(busy.iter().map(|(_, leaders)| *leaders)) <= 2, "{busy:?}");
-    assert!(model.steps.leaders + model.steps.peers <= 20, "{:?}", model.steps);
+    assert!(model.steps.leaders + model.steps.peers <= moves_max, "{:?}", model.steps);
     model.stay_calm();
     model
 }

@@ -108,23 +108,25 @@ fn every_scenario_in_short() {
     assert!(failed.is_empty(), "scenarios and seeds that failed: {failed:?}");
 }
 
-/// `SCENARIO=26` plays one of them, `SEEDS=3` each with so many seeds in full, `SEEDS=3..5` with
-/// these alone.
+/// `SCENARIO=26,29` plays some of them, `SEEDS=3` each with so many seeds in full, `SEEDS=3..5`
+/// with these alone.
 #[test]
 #[ignore = "takes minutes: ./x sim placement"]
 fn every_scenario_in_full() {
     let number = |text: &str| text.parse::<u64>().expect("a number");
-    let one = std::env::var("SCENARIO").ok().map(|text| number(&text));
+    let some = std::env::var("SCENARIO").ok();
+    let some: Option<Vec<u64>> = some.map(|text| text.split(',').map(number).collect());
     let seeds = std::env::var("SEEDS").ok();
     let seeds = seeds.as_deref().map(|text| text.split_once("..").ok_or_else(|| number(text)));
     let (in_full, in_short) = match seeds {
         Some(Ok((first, end))) => (number(first)..number(end), 0..0),
         Some(Err(count)) => (0..count, count..SEEDS),
-        None if one.is_some() => (0..SEEDS, 0..0),
+        None if some.is_some() => (0..SEEDS, 0..0),
         None => (0..1, 1..SEEDS),
     };
-    let asked =
-        SCENARIOS.iter().filter(|(number, ..)| one.is_none_or(|one| one == u64::from(*number)));
+    let asked = SCENARIOS
+        .iter()
+        .filter(|(number, ..)| some.as_ref().is_none_or(|some| some.contains(&u64::from(*number))));
     // All situations first, then all of them with another seed.
     let runs = |seeds: Range<u64>| {
         seeds.flat_map(|seed| asked.clone().map(move |scenario| (scenario, seed))).collect()
@@ -177,7 +179,8 @@ pub(crate) fn rule(
     id: &str,
     role: RuleRole,
     count: u32,
-    (key, values): (&str, &[&str]),
+    key: &str,
+    values: &[&str],
 ) -> PlacementRule {
     let constraint = LabelConstraint {
         key: key.to_owned(),

@@ -1,8 +1,13 @@
 //! Merges, cuts, scattering, size.
 
+use std::fmt::{self, Write};
+use std::time::Duration;
+
 use base::RegionId;
 use bytes::Bytes;
-use pontoon_placement::{LabelRange, LabelRule, PlacementRule, RegionLabel, RuleChange, RuleRole};
+use pontoon_placement::{
+    LabelRange, LabelRule, PlacementRule, RegionLabel, RuleChange, RuleRole, Settings,
+};
 
 use super::space::GROWN;
 use super::{Run, SIZE, rule};
@@ -11,6 +16,9 @@ use crate::model::{EMPTY, GIB, MIB, Model, assert_even};
 /// The size of the regions that a split produces.
 const CUT_SIZE: u64 = 256 * MIB;
 
+/// In the scenarios of merges, a region above this size would be split again.
+const MERGED_MAX: u64 = 144 * MIB;
+
 fn user_regions(model: &Model) -> u64 {
     model.groups.len() as u64 - 1
 }
@@ -18,6 +26,7 @@ fn user_regions(model: &Model) -> u64 {
 /// A cluster that has run for more than an hour.
 fn grown(run: &Run, stores: u64, places: impl Iterator<Item = Vec<u64>>, size: u64) -> Model {
     let mut model = Model::new(run.seed, stores);
+    model.host.placement.configure(Settings { region_bytes: MERGED_MAX, ..Settings::default() });
     model.fill(places, size);
     model.wait(GROWN);
     model.set(&[("merge-schedule-limit", "8")]);
@@ -29,13 +38,14 @@ pub(super) fn small_ones(run: &Run) -> Model {
     let mut model = grown(run, 3, (0..regions).map(|_| vec![1, 2, 3]), 10 * MIB);
     model.settle(4_000);
     assert!(user_regions(&model) <= regions * 19 / 100, "{} are left", user_regions(&model));
-    assert!(model.sizes.values().all(|size| *size <= CUT_SIZE));
+    assert!(model.sizes.values().all(|size| *size <= MERGED_MAX));
+    assert!(model.steps.merges as u64 <= run.of(880), "{:?}", model.steps);
     model.stay_calm();
     model
 }
 
 pub(super) fn too_large_together(run: &Run) -> Model {
-    let mut model = grown(run, 3, (0..2).map(|_| vec![1, 2, 3]), 250 * MIB);
+    let mut model = grown(run, 3, (0..2).map(|_| vec![1, 2, 3]), 140 * MIB);
     model.resize(1_000, 10 * MIB);
     model.settle(600);
     assert_eq!(model.steps.merges, 0);
@@ -46,7 +56,7 @@ pub(super) fn borders(run: &Run) -> Model {
     let mut model = grown(run, 3, (0..4).map(|_| vec![1, 2, 3]), SIZE);
     let key = |at: u64| Bytes::from(format!("{at:07}"));
     // A rule begins at the first border, a label at the second, the last region stays apart.
-    let other = rule("other", RuleRole::Voter, 3, ("", &[]));
+    let other = rule("other", RuleRole::Voter, 3, "", &[]);
     model.rules(&[PlacementRule { start: key(1), end: key(2), ..other }]);
     let label = |id: &str, at: u64, key_value: (&str, &str)| LabelRule {
         id: id.to_owned(),
@@ -150,9 +160,49 @@ pub(super) fn missing_copies(run: &Run) -> Model {
         meta.region_epoch.as_mut().unwrap().conf_ver += 1;
         model.insert(meta, MIB / 2);
     }
-    model.until(20, |model| model.steps.peers as u64 >= missing);
+    let deadline = model.host.now + Duration::from_secs(20);
+    while (model.steps.peers as u64) < missing {
+        assert!(model.host.now < deadline, "{:?}", model.steps);
+        let began = thread_time();
+        model.look(Duration::from_millis(50));
+        let took = thread_time() - began;
+        // The short form also runs without optimisation.
+        assert!(!run.full || took < Duration::from_millis(100), "a round took {took:?}");
+    }
     model.settle(600);
     assert_eq!(model.copies().iter().sum::<u64>(), 3 * regions);
     model.stay_calm();
+    // The heat map is full after an hour of reports.
+    let live = |model: &mut Model, hours: u64| {
+        for _ in 0..hours {
+            model.report_all();
+            model.wait(3_600);
+        }
+        state_size(model)
+    };
+    let before = live(&mut model, 2);
+    let after = live(&mut model, run.of(24));
+    assert!(after <= before + before / 100, "the state grew from {before} to {after}");
     model
+}
+
+/// The processor time that this thread has used.
+fn thread_time() -> Duration {
+    let stat = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap();
+    Duration::from_nanos(stat.split(' ').next().unwrap().parse().unwrap())
+}
+
+/// The length of the placement driver's debug text, which shows all of its state. The memory of the
+/// process would include the scenarios on other threads.
+fn state_size(model: &Model) -> usize {
+    struct Length(usize);
+    impl Write for Length {
+        fn write_str(&mut self, text: &str) -> fmt::Result {
+            self.0 += text.len();
+            Ok(())
+        }
+    }
+    let mut length = Length(0);
+    write!(length, "{:?}", model.host.placement).unwrap();
+    length.0
 }

@@ -85,21 +85,24 @@ pub(super) fn unequal_disks(run: &Run) -> Model {
     model
 }
 
+/// Stores are compared by the share of their room that data fill. Equal shares leave store 5 with
+/// 452 of its 602 GiB, so 1,600 replicas have to move. PD moves only 1,150, because its score lets
+/// that disk stay 78 % full beside disks that are 61 % full.
 pub(super) fn files_of_others(run: &Run) -> Model {
     let mut model = Model::new(run.seed, 5);
     for disk in model.disks.values_mut() {
-        disk.capacity = run.of(500) * GIB;
+        disk.capacity = run.of(1_024) * GIB;
     }
     // 60 % of each.
-    model.spread(run.of(5_300), 5, SIZE);
+    model.spread(run.of(10_700), 5, SIZE);
     model.settle(600);
     let before = model.steps.peers as u64;
-    model.disks.get_mut(&5).unwrap().other = run.of(150) * GIB;
+    model.disks.get_mut(&5).unwrap().other = run.of(300) * GIB;
     model.checks.begin();
     model.settle(20_000);
     assert!(model.full().iter().all(|full| *full <= 80), "{:?}", model.full());
     let moved = model.steps.peers as u64 - before;
-    assert!(moved <= run.of(5_300) * 18 / 100, "{moved} copies");
+    assert!(moved <= run.of(1_680), "{moved} copies");
     model.stay_calm();
     model
 }
@@ -166,7 +169,8 @@ pub(super) fn empty_regions(run: &Run) -> Model {
 }
 
 pub(super) fn large_regions(run: &Run) -> Model {
-    let regions = run.of(2_000);
+    // Never fewer: two large regions cannot be spread over four stores.
+    let regions = 2_000;
     let mut model = Model::new(run.seed, 4);
     model.disks.values_mut().for_each(|disk| disk.capacity = 4_096 * GIB);
     model.spread(regions, 4, SIZE);
@@ -175,6 +179,8 @@ pub(super) fn large_regions(run: &Run) -> Model {
     }
     model.limit(60.0);
     model.settle(40_000);
+    // Two stores have ten large regions more than the two others. Four moves from each would do.
+    assert!(model.steps.peers <= 3 * 8, "{:?}", model.steps);
     let data: Vec<u64> = (1..=4).map(|id| model.data(id) / MIB).collect();
     let least = data.iter().min().unwrap();
     let most = data.iter().max().unwrap();

@@ -50,7 +50,7 @@ pub(super) fn labels_are_set(run: &Run) -> Model {
     model.settle(4_000);
     assert_eq!(spread(&model, &zones), [0, 0, 0, regions]);
     assert_even(&model.copies(), regions / 2, 5);
-    assert!(model.steps.peers as u64 <= regions * 106 / 100, "{:?}", model.steps);
+    assert!(model.steps.peers as u64 <= run.of(950), "{:?}", model.steps);
     model.stay_calm();
     model
 }
@@ -87,7 +87,7 @@ pub(super) fn zone_of_one_store(run: &Run) -> Model {
     let why = model.host.placement.why_store(StoreId(6), model.host.now).unwrap();
     assert!(why.reasons.iter().any(|why| why.contains("would lie closer together")), "{why:?}");
     assert_even(&copies[..5], regions * 2 / 5, 5);
-    assert!(model.steps.peers as u64 <= regions * 106 / 100, "{:?}", model.steps);
+    assert!(model.steps.peers as u64 <= run.of(1_050), "{:?}", model.steps);
     model.stay_calm();
     model
 }
@@ -159,7 +159,7 @@ pub(super) fn lost_with_level(run: &Run) -> Model {
 
 pub(super) fn lost_without_level(run: &Run) -> Model {
     let (model, made) = lost_zone(run, "");
-    assert!(model.steps.peers as u64 <= 2 * made * 11 / 10, "{:?}", model.steps);
+    assert!(model.steps.peers as u64 <= 2 * made, "{:?}", model.steps);
     model
 }
 
@@ -167,9 +167,9 @@ pub(super) fn five_places(run: &Run) -> Model {
     let mut model = Model::new(run.seed, 0);
     let places = ["a", "a", "a", "a", "b", "c", "d", "e", "x"];
     (1..).zip(places).for_each(|(id, place)| model.join(id, 1_024 * GIB, &[("place", place)]));
-    let voter = |place: &&str| rule(place, RuleRole::Voter, 1, ("place", &[*place]));
+    let voter = |place: &&str| rule(place, RuleRole::Voter, 1, "place", &[*place]);
     let mut rules: Vec<PlacementRule> = ["a", "b", "c", "d", "e"].iter().map(voter).collect();
-    rules.push(rule("x", RuleRole::Learner, 1, ("place", &["x"])));
+    rules.push(rule("x", RuleRole::Learner, 1, "place", &["x"]));
     model.rules(&rules);
     let regions = run.of(1_000).min(300);
     model.fill((0..regions).map(|at| vec![at % 4 + 1, 5, 6, 7, 8, 9]), SIZE);
@@ -193,7 +193,7 @@ pub(super) fn one_more_leader(run: &Run) -> Model {
     model.limit(6_000.0);
     let leader = PlacementRule {
         group: "pd".to_owned(),
-        ..rule("leader", RuleRole::Leader, 1, ("half", &["a"]))
+        ..rule("leader", RuleRole::Leader, 1, "half", &["a"])
     };
     let change = [RuleChange::Put(leader)];
     model.host.write(|placement| placement.change_rules(&change)).unwrap();
@@ -201,7 +201,7 @@ pub(super) fn one_more_leader(run: &Run) -> Model {
     model.settle(4_000);
     assert_even(&model.leaders()[..3], 100, 6);
     assert_eq!(model.leaders()[3..], [0; 3]);
-    assert!((300..=330).contains(&model.steps.peers), "{:?}", model.steps);
+    assert!(model.steps.peers == 300, "{:?}", model.steps);
     assert!(model.steps.leaders <= 250, "{:?}", model.steps);
     model.explained(4);
     assert_eq!(model.copies().iter().sum::<u64>(), 1_200);
@@ -226,7 +226,7 @@ pub(super) fn fewer_copies(run: &Run) -> Model {
 pub(super) fn tiflash(run: &Run) -> Model {
     let mut model = Model::new(run.seed, 3);
     model.join(4, 1_024 * GIB, &[("engine", "tiflash")]);
-    let learner = rule("learner", RuleRole::Learner, 1, ("engine", &["tiflash"]));
+    let learner = rule("learner", RuleRole::Learner, 1, "engine", &["tiflash"]);
     let learner = RuleChange::Put(PlacementRule { group: "tiflash".to_owned(), ..learner });
     model.host.write(|placement| placement.change_rules(&[learner])).unwrap();
     model.spread(100, 3, SIZE);
@@ -264,7 +264,7 @@ pub(super) fn table_on_three(run: &Run) -> Model {
     let key = |at: u64| Bytes::from(format!("{at:07}5"));
     let start = key(regions / 5);
     let end = key(2 * regions / 5);
-    let table = rule("table", RuleRole::Voter, 3, ("disk", &["ssd"]));
+    let table = rule("table", RuleRole::Voter, 3, "disk", &["ssd"]);
     model.rules(&[PlacementRule { start: start.clone(), end: end.clone(), ..table }]);
     model.settle(10_000);
     assert_eq!(model.steps.splits, 2);
@@ -278,7 +278,7 @@ pub(super) fn table_on_three(run: &Run) -> Model {
     assert_eq!(of_table, [regions / 5 + 1, regions / 5 + 1, regions / 5 + 1, 0, 0]);
     assert_even(&model.copies(), regions * 3 / 5, 5);
     // Two fifths of the table's copies move in, as many others out.
-    assert!(model.steps.peers as u64 <= regions * 6 / 10, "{:?}", model.steps);
+    assert!(model.steps.peers as u64 <= run.of(480 * 12 / 10), "{:?}", model.steps);
     model.stay_calm();
     model
 }
