@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/pdpb"
 	pdhttp "github.com/tikv/pd/client/http"
 )
 
@@ -111,6 +112,7 @@ func TestPagesOfStores(t *testing.T) {
 	equal(t, stores.Count, nodeCount(t))
 	id := stores.Stores[0].Store.ID
 	must(t, c.SetStoreLabels(ctx, id, map[string]string{"Zone": "Übersee/1", "disk": "ssd"}))
+	refused(t, c.SetStoreLabels(ctx, id, map[string]string{"zo ne": "a"}), "has an invalid key")
 	must(t, c.DeleteStoreLabel(ctx, id, "disk"))
 	store := got(c.GetStore(ctx, uint64(id)))(t)
 	labels := store.Store.Labels
@@ -258,6 +260,25 @@ func TestPagesOfGarbageCollection(t *testing.T) {
 	equal(t, safePoints.ServiceGCSafepoints[0].ServiceID, "backup")
 	equal(t, got(c.DeleteGCSafePoint(ctx, "backup"))(t), "Delete service GC safepoint successfully.")
 	equal(t, len(got(c.GetGCSafePoint(ctx))(t).ServiceGCSafepoints), 0)
+}
+
+func TestPagesOfResolvedTimestamps(t *testing.T) {
+	s := start(t, "1")
+	ctx, c := openPages(t, s.addr)
+	store := uint64(got(c.GetStores(ctx))(t).Stores[0].Store.ID)
+	_, _, err := c.GetMinResolvedTSByStoresIDs(ctx, nil)
+	refused(t, err, "min resolved ts is not enabled")
+	placement := openPlacement(t, s.addr)
+	connection := placement.GetServiceDiscovery().GetServingEndpointClientConn()
+	got(pdpb.NewPDClient(connection).ReportMinResolvedTS(ctx, &pdpb.ReportMinResolvedTsRequest{
+		Header: &pdpb.RequestHeader{ClusterId: placement.GetClusterID(ctx)}, StoreId: store, MinResolvedTs: 900,
+	}))(t)
+	lowest, byStore, err := c.GetMinResolvedTSByStoresIDs(ctx, []uint64{store})
+	must(t, err)
+	equal(t, lowest, 900)
+	equal(t, byStore[store], 900)
+	_, _, err = c.GetMinResolvedTSByStoresIDs(ctx, []uint64{7_777_777})
+	refused(t, err, "store 7777777 not found")
 }
 
 func TestPagesOfKeyspaces(t *testing.T) {

@@ -22,6 +22,8 @@ pub(super) fn routes() -> Router<Arc<ShownNode>> {
         .route("/pd/api/v1/gc/safepoint", get(safe_points))
         .route("/pd/api/v1/gc/safepoint/{service}", delete(remove_service))
         .route("/pd/api/v1/min-resolved-ts", get(min_resolved_ts))
+        .route("/pd/api/v1/min-resolved-ts/{store}", get(store_resolved_ts))
+        .route("/pd/api/v2/gc/safepoint/{keyspace}", get(keyspace_safe_point))
 }
 
 async fn safe_points(State(node): Node) -> Result<Json<Value>, HttpError> {
@@ -53,6 +55,23 @@ async fn safe_points(State(node): Node) -> Result<Json<Value>, HttpError> {
     })))
 }
 
+/// A keyspace without safe points of its own has the cluster's safe point.
+async fn keyspace_safe_point(
+    State(node): Node,
+    Path(keyspace): Path<String>,
+) -> Result<Json<Value>, HttpError> {
+    let id: u32 = number("keyspace id", &keyspace)?;
+    let keyspace = Some(pdpb::keyspace_scope::Keyspace::KeyspaceId(id));
+    let request = pdpb::GetGcStateRequest {
+        header: node.header(),
+        keyspace_scope: Some(pdpb::KeyspaceScope { keyspace }),
+        ..Default::default()
+    };
+    let time_ms = node.host.time_ms().await;
+    let state = node.placement(|p| p.get_gc_state(&request, time_ms))??.gc_state;
+    Ok(Json(json!({ "keyspace_id": id, "safe_point": state.unwrap_or_default().gc_safe_point })))
+}
+
 /// A service that is gone for good holds collection back no longer.
 async fn remove_service(
     State(node): Node,
@@ -80,10 +99,7 @@ fn expiry_s(wall_ms: u64, ttl_s: i64) -> i64 {
 
 /// `scope` asks for single stores besides: `cluster` for all, or a list of ids.
 async fn min_resolved_ts(State(node): Node, query: Query) -> Result<Json<Value>, HttpError> {
-    let stores: BTreeMap<u64, u64> = node.placement(|p| {
-        let live = p.stores().filter(|store| !store.is_tombstone());
-        live.map(|store| (store.meta.id, store.min_resolved_ts)).collect()
-    })?;
+    let stores = resolved_by_store(&node)?;
     let (asked, shown) = match query.text("scope")? {
         "" => (stores.clone(), json!(null)),
         "cluster" => (stores.clone(), json!(stores)),
@@ -94,12 +110,34 @@ async fn min_resolved_ts(State(node): Node, query: Query) -> Result<Json<Value>,
     };
     // A store that has never reported could hold a lock of any age.
     let lowest = asked.values().copied().min().unwrap_or(0);
-    Ok(Json(json!({
-        "min_resolved_ts": lowest,
-        "is_real_time": lowest > 0,
-        "persist_interval": if lowest > 0 { "1s" } else { "0s" },
-        "stores_min_resolved_ts": shown,
-    })))
+    let mut page = resolved_page(lowest);
+    page["stores_min_resolved_ts"] = shown;
+    Ok(Json(page))
+}
+
+async fn store_resolved_ts(
+    State(node): Node,
+    Path(store): Path<String>,
+) -> Result<Json<Value>, HttpError> {
+    let id = number("store id", &store)?;
+    let resolved = resolved_by_store(&node)?.remove(&id);
+    Ok(Json(resolved_page(resolved.ok_or_else(|| no_such_store(StoreId(id)))?)))
+}
+
+fn resolved_by_store(node: &ShownNode) -> Result<BTreeMap<u64, u64>, HttpError> {
+    node.placement(|p| {
+        let live = p.stores().filter(|store| !store.is_tombstone());
+        live.map(|store| (store.meta.id, store.min_resolved_ts)).collect()
+    })
+}
+
+fn resolved_page(resolved_ts: u64) -> Value {
+    json!({
+        "min_resolved_ts": resolved_ts,
+        "is_real_time": resolved_ts > 0,
+        "persist_interval": if resolved_ts > 0 { "1s" } else { "0s" },
+        "stores_min_resolved_ts": null,
+    })
 }
 
 fn scope(stores: &BTreeMap<u64, u64>, ids: &str) -> Result<BTreeMap<u64, u64>, HttpError> {

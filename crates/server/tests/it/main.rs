@@ -13,6 +13,7 @@ mod page;
 mod patience;
 mod pd;
 mod pd_examples;
+mod pd_resolved;
 mod pd_tools;
 mod placement_rules;
 mod reads;
