@@ -12,7 +12,7 @@ use std::time::Duration;
 use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use base::{Peer, RegionId};
+use base::{Instant, Peer, RegionId};
 use serde_json::{Value, json};
 use store::{
     InspectReply, Inspection, MemberProgress, RegionError, RegionRequest, RegionView,
@@ -119,6 +119,7 @@ fn page(status: &ReplicaStatus, view: Option<&RegionView>) -> Value {
         "log_bytes": status.log_bytes,
         "serves_reads": view.is_some_and(|view| view.serves_reads),
         "lease_left_ms": status.lease_left.as_millis() as u64,
+        "lease_is_endless": view.is_some_and(|view| view.lease_until == Instant::MAX),
         "quiet": status.quiet,
         "check": check,
         "members": status.members.iter().map(member).collect::<Vec<_>>(),

@@ -127,6 +127,36 @@ fn a_cluster_is_looked_at_and_changed_through_any_node() {
     refusals_say_why(&cluster, &left);
 }
 
+#[test]
+fn small_neighbours_merge_automatically() {
+    let cluster = Cluster::start(3);
+    for key in ["f", "m", "t"] {
+        let last = id(cluster.regions().last().expect("every key has a region"));
+        cluster.ctl(0, &["split", &last, key]);
+    }
+    assert_eq!(cluster.regions().len(), 4);
+    cluster.ctl(0, &["set", "split-merge-interval", "1s"]);
+    eventually("the merges", || {
+        let regions = cluster.regions();
+        let is_whole = |region: &Value| region["start_key"] == "" && region["end_key"] == "";
+        regions.iter().any(is_whole).then_some(())
+    });
+    let operators = cluster.ctl(1, &["operators"]);
+    assert!(operators.contains("merge-checker"), "{operators}");
+    assert!(cluster.ctl(2, &["check"]).ends_with("2 regions: all copies agree\n"));
+}
+
+#[test]
+fn a_single_node_keeps_its_leaders_and_has_an_endless_lease() {
+    let cluster = Cluster::start(1);
+    let error = cluster.refused(0, &["evict-leaders", "1"]);
+    assert!(error.contains("region 2 has no voter on another store"), "{error}");
+    let error = cluster.refused(0, &["evict-leaders", "1", "--end"]);
+    assert!(error.contains("the leaders of store 1 are not evicted"), "{error}");
+    let page = cluster.ctl(0, &["region", "2"]);
+    assert!(page.contains("endless"), "{page}");
+}
+
 fn looks(cluster: &Cluster) {
     for at in 0..3 {
         let stores = cluster.ctl(at, &["stores"]);

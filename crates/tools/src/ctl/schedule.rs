@@ -9,6 +9,9 @@ use crate::table::Table;
 
 const EVICT_LEADER: &str = "evict-leader-scheduler";
 
+/// With fewer stores, a region that lacks replicas keeps a single voter.
+const STORES_FOR_VOTERS: u64 = 3;
+
 /// Regions and stores never have the same number.
 pub(super) async fn why(cluster: &mut Cluster, id: u64, json: bool) -> Result<(), CommandError> {
     let region = cluster.find_one(&format!("/pd/api/v1/region/id/{id}/why")).await?;
@@ -72,6 +75,7 @@ pub(super) async fn evict_leaders(
         cluster.ask("DELETE", &path, None, Repeat::Yes).await?;
         return print(&format!("store {store} may lead again\n"));
     }
+    check_heirs(cluster, store).await?;
     let body = json!({ "name": EVICT_LEADER, "store_id": store });
     cluster.ask("POST", "/pd/api/v1/schedulers", Some(&body), Repeat::Yes).await?;
     let path = format!("/pd/api/v1/store/{store}");
@@ -82,7 +86,31 @@ pub(super) async fn evict_leaders(
                 "store {store} leads nothing; ctl evict-leaders {store} --end lets it lead again\n"
             ));
         }
-        cluster.check_time(|| format!("store {store} still leads {left} regions; it goes on"))?;
+        cluster.check_time(|| {
+            format!(
+                "store {store} still leads {left} regions; the eviction goes on until \
+                 ctl evict-leaders {store} --end"
+            )
+        })?;
         cluster.pause().await;
+    }
+}
+
+/// Refuses an eviction that cannot finish: the store holds the only voter of a region, and the
+/// cluster will not add another voter.
+async fn check_heirs(cluster: &mut Cluster, store: u64) -> Result<(), CommandError> {
+    let stores = number(&cluster.get("/pd/api/v1/stores").await?["count"]);
+    let replicas = number(&cluster.get("/pd/api/v1/config/replicate").await?["max-replicas"]);
+    if replicas > 1 && stores >= replicas.min(STORES_FOR_VOTERS) {
+        return Ok(());
+    }
+    let held = cluster.get(&format!("/pd/api/v1/regions/store/{store}")).await?;
+    let is_heir = |peer: &Value| peer["store_id"] != store && peer["role_name"] != "Learner";
+    match list(&held["regions"]).iter().find(|region| !list(&region["peers"]).iter().any(is_heir)) {
+        Some(region) => Err(CommandError::new(format!(
+            "store {store} cannot give up its leaders: region {} has no voter on another store",
+            region["id"]
+        ))),
+        None => Ok(()),
     }
 }
