@@ -2,8 +2,11 @@
 //! taken out: clients notice none of it, and stores have their shares of leaders and data.
 //!
 //! With data, and figures worth reading:
-//! `REGIONS=180 MIB=360 ./x test -p pontoon --test failover grows -- --nocapture`
+//! `REGIONS=180 MIB=2048 CALM_S=600 ./x test -p pontoon --test failover grows -- --nocapture`
+//!
+//! `CALM_S` is the number of seconds in which the grown cluster must give no order.
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -36,7 +39,10 @@ const DATA_AFTER: Duration = Duration::from_secs(150);
 /// Nothing moves for so long once all is even.
 const CALM: Duration = Duration::from_secs(5);
 
-/// How often whoever waits looks.
+/// While data move, the p99 of writes is at most so many times the quiet p99.
+const SLOWDOWN_MAX: f64 = 1.5;
+
+/// The interval between two looks at the cluster.
 const LOOK: Duration = Duration::from_millis(200);
 
 fn number(name: &str, default: usize) -> usize {
@@ -92,10 +98,11 @@ impl Load {
         }
     }
 
-    /// Prints how writes did since `began`. Returns the slowest of a hundred.
-    fn tell(&self, what: &str, began: Instant) -> Duration {
+    /// Prints the latency of the writes that began in `period`, and returns their p99.
+    fn tell(&self, what: &str, period: Range<Instant>) -> Duration {
         let calls = self.calls.lock().expect("nobody panics with it");
-        let mut took: Vec<_> = calls.iter().filter(|(at, _)| *at >= began).map(|c| c.1).collect();
+        let mut took: Vec<_> =
+            calls.iter().filter(|(at, _)| period.contains(at)).map(|c| c.1).collect();
         drop(calls);
         took.sort_unstable();
         let count = took.len();
@@ -147,14 +154,34 @@ async fn counts(address: &str) -> Vec<(u64, u64)> {
     up.filter(|store| store["store"]["state_name"] == "Up").map(count).collect()
 }
 
-/// Whether each has its share, within 5 % or what chance would make.
+/// Whether each store has its share within 5 %. Shares below 30 are too coarse for a percentage.
 fn is_even(counts: impl Iterator<Item = u64>, share: f64) -> bool {
-    let off = (0.05 * share).max(0.6 * share.sqrt());
+    let off = (0.05 * share).max(1.5);
     counts.into_iter().all(|count| (count as f64 - share).abs() <= off)
 }
 
-/// Until leaders and data are even, and then nothing moves for a while. Returns how long each took.
-async fn even(address: &str, stores: usize, regions: usize) -> [Duration; 2] {
+/// The running orders, and the records of the finished goals.
+async fn operators(address: &str) -> [Value; 2] {
+    let running = ask(address, "GET", "operators", None).await;
+    [running, ask(address, "GET", "operators/records", None).await]
+}
+
+/// Checks that the placement driver gives no order for so long.
+async fn stay_calm(address: &str, time: Duration) {
+    let began = Instant::now();
+    let before = operators(address).await;
+    assert_eq!(before[0], json!([]), "orders are running");
+    let mut looks = tokio::time::interval(LOOK);
+    while began.elapsed() < time {
+        looks.tick().await;
+        assert_eq!(operators(address).await, before, "an order after {:?}", began.elapsed());
+    }
+    println!("no order for {time:?}");
+}
+
+/// Waits until leaders and data are even, and nothing has moved for [`CALM`]. Returns the times
+/// until leaders were even, until data were even, and until the last move.
+async fn even(address: &str, stores: usize, regions: usize) -> [Duration; 3] {
     let began = Instant::now();
     let share = regions as f64 / stores as f64;
     let mut last = Vec::new();
@@ -177,7 +204,7 @@ async fn even(address: &str, stores: usize, regions: usize) -> [Duration; 2] {
             && last.len() == stores
             && since.elapsed() >= CALM
         {
-            return [leaders, data];
+            return [leaders, data, since - began];
         }
         assert!(passed < DATA_AFTER + CALM, "{last:?}: not {share} leaders each");
     }
@@ -220,23 +247,25 @@ async fn a_cluster_grows_and_shrinks_under_load_unnoticed_by_clients() {
     let cut = ask(&address, "POST", "regions/split", Some(&json!({ "split_keys": keys }))).await;
     assert_eq!(cut["processed-percentage"], 100, "{cut}");
     let raw = remote::connect(&address, ApiVersion::V1, 1).await.expect("it runs").raw();
-    fill(&raw, regions, mib / regions).await;
+    fill(&raw, regions, mib.div_ceil(regions)).await;
     even(&address, 3, regions).await;
 
     let load = Load::start(&cluster.addresses(), regions).await;
     let began = Instant::now();
     load.go_on(QUIET_WRITES).await;
-    let quiet = load.tell("quiet", began);
+    let quiet = load.tell("quiet", began..Instant::now());
 
     let began = Instant::now();
     (3..5).for_each(|_| cluster.join());
-    let [leaders, data] = even(&address, 5, regions).await;
-    let moving = load.tell("two nodes join", began);
+    let [leaders, data, moved] = even(&address, 5, regions).await;
+    let moving = load.tell("two nodes join", began..began + moved);
     let times = moving.as_secs_f64() / quiet.as_secs_f64();
     println!(
         "leaders even after {leaders:.0?}, data after {data:.0?}; p99 {times:.1} times the quiet"
     );
     assert!(leaders <= LEADERS_AFTER, "leaders were even after {leaders:?}");
+    stay_calm(&address, Duration::from_secs(number("CALM_S", 5) as u64)).await;
+    load.tell("until the end of the calm", began..Instant::now());
 
     let began = Instant::now();
     for node in 0..5 {
@@ -244,13 +273,15 @@ async fn a_cluster_grows_and_shrinks_under_load_unnoticed_by_clients() {
         cluster.start_again(node);
         whole(&address, 5).await;
     }
-    load.tell("each is restarted", began);
+    load.tell("each is restarted", began..Instant::now());
 
     let began = Instant::now();
     let stores = ask(&address, "GET", "stores", None).await;
     let last = stores["stores"].as_array().and_then(|all| all.last()).expect("there are five");
     cluster.ctl(0, &["remove-store", &last["store"]["id"].to_string()]);
     even(&address, 4, regions).await;
-    load.tell("one is taken out", began);
+    load.tell("one is taken out", began..Instant::now());
     load.stop().await;
+    // Without data no bytes move, and the ratio measures only the machine's other work.
+    assert!(mib == 0 || times <= SLOWDOWN_MAX, "p99 was {times:.2} times the quiet p99");
 }
