@@ -21,6 +21,7 @@ use proto::{metapb, pdpb, replication_modepb};
 
 use crate::cluster::PEERS_PER_REGION;
 use crate::rows::RowKey;
+use crate::store_admission::usable_labels;
 use crate::{Change, Placement, PlacementError, RegionInfo, RowChanges, gc_round};
 
 impl Placement {
@@ -65,7 +66,9 @@ impl Placement {
 
         let mut rows = RowChanges::default();
         self.ids.plan_used(&[store.id, region.id, region.peers[0].id], &mut rows)?;
-        self.plan_store(store, &mut rows)?;
+        // A founder repeats a refused call silently, so a malformed label only gets a warning.
+        let store = metapb::Store { labels: usable_labels(&[], store), ..store.clone() };
+        self.plan_store(&store, &mut rows)?;
         let meta = metapb::Cluster { id: self.cluster_id.0, max_peer_count: PEERS_PER_REGION };
         rows.put(&RowKey::Cluster, meta.encode_to_vec());
         rows.put_u64(&RowKey::BootstrappedAt, wall_ms);

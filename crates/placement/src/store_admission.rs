@@ -5,8 +5,8 @@
 //! never goes down, and a store below it is let in only if major and minor agree. All stores that
 //! say how their data is laid out (the label of [`API_VERSION_LABEL`]) must say the same.
 //!
-//! A new store with a malformed label is refused. A known store always starts again, because an
-//! earlier release may have accepted its labels: it keeps those, and gets no new malformed label.
+//! A joining store with a malformed label is refused. A known store always starts again, because
+//! an earlier release may have accepted its labels: it keeps those, and new ones are ignored.
 
 use std::collections::BTreeMap;
 
@@ -196,6 +196,18 @@ fn check_new_label(
     check_label(&label.key, &label.value).map_err(refused)
 }
 
+/// The labels that a store reports, without the malformed labels that are not `known`.
+pub(crate) fn usable_labels(
+    known: &[metapb::StoreLabel],
+    store: &metapb::Store,
+) -> Vec<metapb::StoreLabel> {
+    let is_usable = |label: &&metapb::StoreLabel| {
+        let checked = check_new_label(known, label, store.id);
+        checked.inspect_err(|error| tracing::warn!(%error, "a label is ignored")).is_ok()
+    };
+    store.labels.iter().filter(is_usable).cloned().collect()
+}
+
 /// A store that joins serves at once: there is nothing to prepare.
 fn joined(store: &metapb::Store) -> Result<metapb::Store, PlacementError> {
     store.labels.iter().try_for_each(|label| check_new_label(&[], label, store.id))?;
@@ -221,11 +233,7 @@ fn merge(known: &metapb::Store, update: &metapb::Store) -> metapb::Store {
         0 => known.start_timestamp,
         start => start,
     };
-    let mut labels = update.labels.clone();
-    labels.retain(|label| {
-        let checked = check_new_label(&known.labels, label, known.id);
-        checked.inspect_err(|error| tracing::warn!(%error, "a label is ignored")).is_ok()
-    });
+    let labels = usable_labels(&known.labels, update);
     metapb::Store {
         address: text(&update.address, &known.address),
         status_address: text(&update.status_address, &known.status_address),

@@ -319,6 +319,15 @@ fn malformed_labels_are_refused_by_name() {
 }
 
 #[test]
+fn a_founder_starts_without_its_malformed_labels() {
+    let mut host = Host::new();
+    let mut request = crate::host::bootstrap_request(1, 2, 3);
+    request.store.as_mut().unwrap().labels = vec![label("zo ne", "a"), label("host", "h")];
+    host.write(|placement| placement.bootstrap(&request, 1)).unwrap();
+    assert_eq!(host.store(1).unwrap().labels, [label("host", "h")]);
+}
+
+#[test]
 fn malformed_labels_of_an_earlier_release_stay_usable() {
     let mut host = Host::bootstrapped();
     let earlier = metapb::Store { labels: vec![label("zöne", "a,b")], ..store(1) };

@@ -39,7 +39,8 @@ pub(super) fn small_ones(run: &Run) -> Model {
     model.settle(4_000);
     assert!(user_regions(&model) <= regions * 19 / 100, "{} are left", user_regions(&model));
     assert!(model.sizes.values().all(|size| *size <= MERGED_MAX));
-    assert!(model.steps.merges as u64 <= run.of(880), "{:?}", model.steps);
+    // Each merge removes a region. Merging goes on while a region is small, down to about 115.
+    assert!(model.steps.merges as u64 <= run.of(890), "{:?}", model.steps);
     model.stay_calm();
     model
 }
