@@ -137,7 +137,10 @@ fn balancing_data_keeps_leaders_where_a_rule_wants_them() {
         rule("others", RuleRole::Voter, 2, "", &[]),
     ]);
     model.set(&[("leader-schedule-limit", "0")]);
-    model.fill((0..40).map(|_| vec![1, 2, 3]), 96 << 20);
+    // Store 2 keeps its replicas, so that only store 4 can relieve store 1.
+    let slow = [("remove-peer", 0.001)];
+    model.host.write(|placement| placement.change_store(StoreId(2), &slow)).unwrap();
+    model.fill((0..40).map(|_| vec![1, 2, 3]), SIZE);
     model.settle(600);
     assert!(model.copies()[3] >= 20, "{:?}", model.copies());
     assert_eq!(model.leaders(), [40, 0, 0, 0]);

@@ -119,8 +119,8 @@ fn take_over(host: &mut Host) -> Duration {
     let is_here = |meta: &metapb::Region| meta.peers.iter().any(|peer| peer.store_id == 2);
     let replicas: Vec<_> = (0..REGIONS).map(of).filter(is_here).collect();
     let last = host.timestamps(1);
-    // The memory of the previous leader is on another node.
-    host.placement = Host::new().placement;
+    // The previous leader's memory is on another node: to free it here would count as waiting.
+    std::mem::forget(std::mem::replace(&mut host.placement, Host::new().placement));
     let began = Instant::now();
     let clock = host.now;
     host.restart();
@@ -158,7 +158,7 @@ fn schedule_again(host: &mut Host) -> Duration {
 }
 
 #[test]
-#[ignore = "takes a minute and a gigabyte: ./x sim placement --large"]
+#[ignore = "takes a minute and two gigabytes: ./x sim placement --large"]
 fn a_thousand_stores_and_a_million_regions() {
     let mut host = Host::bootstrapped();
     host.alloc(20_000_000);
