@@ -206,7 +206,7 @@ fn copies_table(copies: &[Copy], leader: Option<&Value>) -> String {
         let of = |name: &str| copy.page.as_ref().map_or("-".to_owned(), |page| text(&page[name]));
         let truncated =
             copy.page.as_ref().map_or("-".to_owned(), |p| text(&p["truncated"]["index"]));
-        let is_endless = copy.page.as_ref().is_some_and(|page| page["lease_is_endless"] == true);
+        let is_endless = copy.page.as_ref().is_ok_and(|page| page["lease_is_endless"] == true);
         table.row(vec![
             copy.store.to_string(),
             copy.address.clone(),
