@@ -13,6 +13,7 @@
 //! compaction.
 
 use base::Index;
+use base::limits::RAFT_INIT_LOG_INDEX;
 use raft::{FlowStatus, MemberStatus};
 
 use super::Replica;
@@ -43,13 +44,32 @@ impl Replica {
             entries >= config.log_entries_max * factor
                 || self.log_bytes >= config.log_bytes_max * factor
         };
-        if !over(1) || !self.serves_reads() {
+        if !self.serves_reads() {
             return;
+        }
+        if !over(1) {
+            return self.announce_log_start(config, out);
         }
         let index = self.compactable(if over(2) { Leave::Fed } else { Leave::Living });
         let freed = index.saturating_sub(self.truncated.0);
         if freed > 0 && index > self.compact_asked() && freed * 2 >= entries {
             self.propose_compaction(index, Vec::new(), out);
+        }
+    }
+
+    /// Tells the members where the leader's log begins, once in a term. A log that began with a
+    /// snapshot is shorter than those of older members, which might otherwise exceed their limit.
+    fn announce_log_start(&mut self, config: &ShardConfig, out: &mut Outbox) {
+        let (index, term) = self.truncated;
+        let longest = self.applied.0.saturating_sub(RAFT_INIT_LOG_INDEX);
+        let may_differ = index > RAFT_INIT_LOG_INDEX && self.region.peers.len() > 1;
+        let is_due = longest >= config.log_entries_max && self.compact_asked() == 0;
+        if !may_differ || !is_due || self.is_merging() {
+            return;
+        }
+        let entry = command::encode_compact_log(self.region.epoch, index, term);
+        if let Some((term, _)) = self.propose_entry(entry, Vec::new(), out) {
+            self.compact_asked = (term, index);
         }
     }
 

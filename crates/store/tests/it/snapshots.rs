@@ -5,7 +5,7 @@ use pontoon_store as store;
 
 use std::path::Path;
 
-use crate::common::{Cluster, Machine, REGION, Slot, header_of, learner, region_on, remove};
+use crate::common::{Cluster, Machine, REGION, Slot, header_of, learner, region_on, remove, voter};
 use base::{Instant, PeerId, Prng, RegionId, StoreId};
 use bytes::Bytes;
 use raft::Body;
@@ -81,6 +81,28 @@ fn a_store_far_behind_gets_all_families_and_deletions() {
         let (truncated, _) = truncated(&mut cluster, store);
         assert!(applied - truncated <= 2 * LIMIT, "store {store}: {truncated} of {applied}");
     }
+}
+
+#[test]
+fn old_members_cut_their_logs_under_a_leader_that_began_with_a_snapshot() {
+    let mut cluster = Cluster::with(2, 1, config());
+    cluster.leader();
+    for i in 0..LIMIT / 2 {
+        cluster.put(REGION, b"k", &[i as u8]);
+    }
+    cluster.change(REGION, &[learner(202, 2)]);
+    cluster.ticks(6);
+    cluster.change(REGION, &[voter(202, 2)]);
+    cluster.transfer(REGION, PeerId(202));
+    cluster.ticks(5);
+    let start = truncated(&mut cluster, 2);
+    assert!(start.0 > 5, "the new leader began with a snapshot");
+    for i in 0..3 {
+        cluster.put(REGION, b"k", &[i]);
+    }
+    cluster.ticks(20);
+    assert_eq!(truncated(&mut cluster, 2), start, "the leader's own log is below its limit");
+    assert_eq!(truncated(&mut cluster, 1), start);
 }
 
 /// A leader is cut off with a write that reached the others. They commit it and forget their logs:
