@@ -28,7 +28,9 @@ usage() {
 ./x bench start|regions|cluster   starts, stops, load and memory; 10,000 regions on one node; three nodes
 ./x bench splits     three nodes whose regions are cut under the writes: how long these take, what a cut costs
 ./x bench size [KEYS...]  how costs grow from 100,000 to 10 million keys, in the cache and far beyond it
-./x bench gc [SECONDS]   disk and reads while the same keys are updated again and again
+./x bench values|history  the cost of values of 64 KiB to 8 MiB; of keys with ten versions each
+./x bench gc [SECONDS [KEYS [LIFE]]]  disk and reads while the same keys are updated again and again
+./x bench tls|backup|page  the cost of TLS; backup and restore beside the disk; the page at 10,000 regions
 ./x bench waiters    what a lock's hand-over costs while 100 to 10,000 transactions wait for it
 ./x bench versions   what a million versions or deleted keys cost a reader, before and after GC, on RocksDB
 ./x bench coprocessor  rows a second that a plan of TiDB reads on one core, beside the engine's own iteration
@@ -131,6 +133,7 @@ check() {
     begin_rocksdb
     step "shellcheck" lint_bash
     step "ruff" lint_python
+    step "promtool" lint_prometheus
     step "rustfmt" cargo fmt --all --check
     step "rustfmt of the clients" cargo fmt --all --check --manifest-path interop/rust/Cargo.toml
     step "rustfmt of bench/raft" cargo fmt --check --manifest-path bench/raft/Cargo.toml
@@ -176,7 +179,8 @@ bench_waiters() {
 bench_coprocessor() {
     need_build_tools
     need_rocksdb
-    cargo_release test -p pontoon-service --lib measure_what_a_row_costs -- --ignored --nocapture
+    cargo_release test --workspace --lib --test it --test bounded -- --include-ignored --nocapture --test-threads 1 \
+        measure_what_a_row_costs measure_point_reads_and_long_scans a_request_takes
 }
 
 bench() {
