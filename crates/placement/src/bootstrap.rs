@@ -20,8 +20,8 @@ use proto::pdpb::ErrorType;
 use proto::{metapb, pdpb, replication_modepb};
 
 use crate::cluster::PEERS_PER_REGION;
+use crate::label_syntax::usable_labels;
 use crate::rows::RowKey;
-use crate::store_admission::usable_labels;
 use crate::{Change, Placement, PlacementError, RegionInfo, RowChanges, gc_round};
 
 impl Placement {

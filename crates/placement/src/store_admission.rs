@@ -17,7 +17,7 @@ use semver::Version;
 
 use crate::bootstrap::replication_status;
 use crate::gc_round::GC_LIFE_TIME_LABEL;
-use crate::label_syntax::check_label;
+use crate::label_syntax::{check_new_label, usable_labels};
 use crate::rows::RowKey;
 use crate::rulebook::rule::ENGINE_LABEL;
 use crate::stores::tombstone;
@@ -181,31 +181,6 @@ pub(crate) fn is_own_label(key: &str) -> bool {
 pub fn api_version(store: &metapb::Store) -> Option<&str> {
     let label = store.labels.iter().find(|label| label.key == API_VERSION_LABEL)?;
     Some(&label.value)
-}
-
-/// Checks the syntax of a label, unless the label is among the `known` labels or is being removed.
-fn check_new_label(
-    known: &[metapb::StoreLabel],
-    label: &metapb::StoreLabel,
-    store_id: u64,
-) -> Result<(), PlacementError> {
-    if label.value.is_empty() || known.contains(label) {
-        return Ok(());
-    }
-    let refused = |why| PlacementError::refused(format!("store {store_id}: {why}"));
-    check_label(&label.key, &label.value).map_err(refused)
-}
-
-/// The labels that a store reports, without the malformed labels that are not `known`.
-pub(crate) fn usable_labels(
-    known: &[metapb::StoreLabel],
-    store: &metapb::Store,
-) -> Vec<metapb::StoreLabel> {
-    let is_usable = |label: &&metapb::StoreLabel| {
-        let checked = check_new_label(known, label, store.id);
-        checked.inspect_err(|error| tracing::warn!(%error, "a label is ignored")).is_ok()
-    };
-    store.labels.iter().filter(is_usable).cloned().collect()
 }
 
 /// A store that joins serves at once: there is nothing to prepare.

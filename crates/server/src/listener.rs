@@ -123,9 +123,8 @@ impl Services {
         let mut response = self.grpc.oneshot(request).await?;
         if let Some(method) = method {
             let status = response.headers().get(Status::GRPC_STATUS);
-            let times = (began, clock.now());
             let failed = status.is_some_and(|s| s != "0");
-            let long = self.store.metrics().call(method, times, failed, begun.get());
+            let long = self.store.metrics().call(method, began, clock.now(), failed, begun.get());
             if let Some(call) = long {
                 let store = self.store.clone();
                 response = response.map(|body| Body::new(Answer::new(body, store, call)));

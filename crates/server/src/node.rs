@@ -82,7 +82,7 @@ impl Node {
     /// get one soon).
     pub async fn open(mut config: Config) -> Result<Self, StartError> {
         config.check()?;
-        memory::settle(&mut config);
+        memory::size_caches(&mut config);
         let listener = listener::bind(&config);
         let listener = listener.map_err(|cause| listen_error(config.listen, cause))?;
         let folder = DataFolder::open(&config.data_dir)?;
@@ -94,7 +94,7 @@ impl Node {
     /// configured data folder is ignored.
     pub async fn embed(mut config: Config, in_memory: bool) -> Result<Self, StartError> {
         config.check()?;
-        memory::settle_embedded(&mut config.storage);
+        memory::size_caches_embedded(&mut config.storage);
         let folder = match in_memory {
             true => DataFolder::in_memory(),
             false => DataFolder::open(&config.data_dir)?,

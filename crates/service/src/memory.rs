@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   large request ── waits for its share of the intake ── is read, written, answered
-//!   large answer  ── is charged to the headroom as it grows ── none left: calls are refused as busy
+//!   large answer  ── is charged to the headroom as it grows ── none left: calls are refused
 //!   any call      ── refused as busy while the node is above its limit
 //! ```
 //!

@@ -197,7 +197,7 @@ impl StoreHandle {
         let request = |reply| ShardInput::ReadIndex(ReadRequest { header, any_replica, reply });
         let then = self.runtime().now();
         let asked = self.ask(request).await;
-        self.metrics().asked_group(header.region_id, (then, self.runtime().now()), &asked);
+        self.metrics().asked_group(header.region_id, then, self.runtime().now(), &asked);
         asked.map_err(|error| error.for_repeatable(header.region_id))?;
         let permit = self.views().permit_after_index(&header, from)?;
         Ok(ReadGuard { permit, store: self.clone() })

@@ -6,9 +6,10 @@ use crate::Finding;
 use crate::code_rules::Scanned;
 
 /// Crates whose modules have no import cycle. Add a crate once its cycles are gone.
-const WITHOUT_CIRCLES: [&str; 16] = [
+const WITHOUT_CIRCLES: [&str; 17] = [
     "base",
     "client",
+    "coprocessor",
     "net",
     "placement",
     "pontoon",

@@ -88,7 +88,8 @@ async fn remove_service(
     Ok(Json("Delete service GC safepoint successfully."))
 }
 
-fn service((id, expired_at, safe_point): &(&str, i64, u64)) -> Value {
+fn service(point: &(&str, i64, u64)) -> Value {
+    let (id, expired_at, safe_point) = point;
     json!({ "service_id": id, "expired_at": expired_at, "safe_point": safe_point })
 }
 

@@ -57,7 +57,8 @@ async fn of_one(State(node): Node, Path(name): Path<String>) -> Result<Json<Valu
     Ok(Json(page(found.ok_or_else(no_config)?)))
 }
 
-fn page((scheduler, settings, evicted): Known) -> Value {
+fn page(known: Known) -> Value {
+    let (scheduler, settings, evicted) = known;
     let setting = |(name, setting): (&str, SettingValue)| {
         let value = match value(&setting) {
             Value::String(text) if name.ends_with(LISTS) => text.split(',').collect(),

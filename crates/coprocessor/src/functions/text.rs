@@ -161,7 +161,8 @@ fn part(text: &[u8], at: i64, count: i64, in_characters: bool) -> Vec<u8> {
     if at == 0 || from < 0 || from >= all || count <= 0 {
         return Vec::new();
     }
-    let (from, count) = (from as usize, count.min(all - from) as usize);
+    let count = count.min(all - from) as usize;
+    let from = from as usize;
     if in_characters {
         slice(text, from, count).to_vec()
     } else {

@@ -29,8 +29,10 @@ pub(crate) use self::machine::resident;
 
 /// Fills in what the configuration leaves to the machine, and tells of a limit that it does not
 /// have. Where the system does not say what there is, sizes are those of a small machine.
-pub(crate) fn settle(config: &mut Config) {
-    let Some(available) = machine::available() else { return settle_embedded(&mut config.storage) };
+pub(crate) fn size_caches(config: &mut Config) {
+    let Some(available) = machine::available() else {
+        return size_caches_embedded(&mut config.storage);
+    };
     let limit = shares::limit(config.memory_limit, available);
     if matches!(config.memory_limit, MemoryLimit::Size(ByteSize(given)) if given > limit) {
         let given = config.memory_limit;
@@ -43,7 +45,7 @@ pub(crate) fn settle(config: &mut Config) {
 }
 
 /// The same for a store within another program, whose memory is not for it to divide.
-pub(crate) fn settle_embedded(storage: &mut StorageConfig) {
+pub(crate) fn size_caches_embedded(storage: &mut StorageConfig) {
     for (size, small) in [(&mut storage.block_cache_mib, 64), (&mut storage.write_buffer_mib, 32)] {
         if *size == 0 {
             *size = small;

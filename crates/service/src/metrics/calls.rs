@@ -169,7 +169,8 @@ impl Metrics {
     pub fn call(
         &self,
         method: Method,
-        (began, ended): (Instant, Instant),
+        began: Instant,
+        ended: Instant,
         failed: bool,
         begun: Option<&Bytes>,
     ) -> Option<LongCall> {
@@ -282,8 +283,8 @@ mod tests {
         let metrics = Metrics::default();
         let commit = Method::named("KvCommit").unwrap();
         let at = |ms| Instant::ZERO + Duration::from_millis(ms);
-        assert!(metrics.call(commit, (at(0), at(1)), false, Some(&request)).is_none());
-        let long = metrics.call(commit, (at(0), at(20)), false, Some(&request)).expect("20 ms");
+        assert!(metrics.call(commit, at(0), at(1), false, Some(&request)).is_none());
+        let long = metrics.call(commit, at(0), at(20), false, Some(&request)).expect("20 ms");
         metrics.long_call(long, Some(&answer));
         let slowest = metrics.slowest().now(at(30));
         let [told] = &slowest[..] else { panic!("{slowest:?}") };

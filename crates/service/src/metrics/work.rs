@@ -134,12 +134,7 @@ impl Default for Work {
 
 impl Metrics {
     /// A read asked its group from `then` to `now`.
-    pub fn asked_group(
-        &self,
-        region: RegionId,
-        (then, now): (Instant, Instant),
-        result: &WriteResult,
-    ) {
+    pub fn asked_group(&self, region: RegionId, then: Instant, now: Instant, result: &WriteResult) {
         self.read(region, [then, now, now, now]);
         self.work.asked.took.add(now.since(then));
         add(&self.work.asked.outcomes[outcome(result)], 1);
@@ -186,7 +181,9 @@ impl Metrics {
     pub fn plan(
         &self,
         kind: i64,
-        (came, began, ended): (Instant, Instant, Instant),
+        came: Instant,
+        began: Instant,
+        ended: Instant,
         keys: Option<u64>,
     ) {
         let Some(at) = PLANS.iter().position(|(known, _)| *known == kind) else { return };

@@ -28,7 +28,7 @@ use txn::wire::requests::region_range;
 
 use self::turns::Turn;
 pub(super) use self::turns::Turns;
-use super::reads::{INLINE_KEYS_MAX, Wanted};
+use super::reads::{INLINE_KEYS_MAX, ReadKeys};
 use super::{Target, TxnService, context_of, details};
 use crate::errors::Refusal;
 use crate::memory::{AnswerMeter, MemoryBudget};
@@ -116,7 +116,7 @@ impl TxnService {
             self.requests().range(&plan.context, &start, &end)
         };
         let ranges = plan.request.ranges.iter().map(whole).collect::<Result<Vec<_>, _>>()?;
-        let guard = self.guard(&target, &mut read, &Wanted::Ranges(&ranges)).await?;
+        let guard = self.guard(&target, &mut read, &ReadKeys::Ranges(&ranges)).await?;
         check_ranges(&ranges, guard.region())?;
         let kept = read.clone();
         let started = self.now();
@@ -134,11 +134,11 @@ impl TxnService {
             true => self.read_little(&target, guard, run).await?,
             false => self.read_later(&target, guard, BTreeMap::new(), run).await?,
         };
-        let times = (target.began, started, self.now());
         let keys = outcome.answer.as_ref().ok();
-        self.store().metrics().plan(kind, times, keys.map(|answer| answer.pairs));
+        let pairs = keys.map(|answer| answer.pairs);
+        self.store().metrics().plan(kind, target.began, started, self.now(), pairs);
         self.store().metrics().steps(keys.map_or(&[][..], |answer| &answer.steps[..]));
-        self.check_safe_point(&kept, &Wanted::Ranges(&ranges))?;
+        self.check_safe_point(&kept, &ReadKeys::Ranges(&ranges))?;
         let answer = outcome.answer.map_err(|error| Refusal::Text(error.to_string()))?;
         let can_be_cached = version.is_some() && outcome.is_steady && answer.can_be_kept;
         let response = answered(answer, &prefix, &target, (started, self.now()));

@@ -18,7 +18,7 @@ use txn::TxnError;
 use txn::concurrency::ReadRefused;
 use txn::mvcc::{Key, ReadOptions, Reader};
 
-use super::reads::Wanted;
+use super::reads::ReadKeys;
 use super::{Target, TxnService, context_of, details};
 use crate::errors::{self, Refusal, to_response, txn_refusal};
 use crate::raw::read_on_pool;
@@ -179,7 +179,7 @@ impl TxnService {
     /// The answer to a get that waits if it has to.
     pub(crate) async fn get_later(&self, mut point: Point) -> Result<kvrpcpb::GetResponse, Status> {
         point.wants_details = true;
-        let wanted = Wanted::Keys(std::slice::from_ref(&point.key));
+        let wanted = ReadKeys::Keys(std::slice::from_ref(&point.key));
         let guard = self.guard(&point.target, &mut point.read, &wanted).await;
         let source = match guard.and_then(|guard| Ok(Source::new(guard)?)) {
             Ok(source) => source,

@@ -8,7 +8,7 @@ use txn::TxnError;
 use txn::mvcc::{ReadOptions, Reader};
 
 use super::TxnService;
-use super::reads::Wanted;
+use super::reads::ReadKeys;
 use crate::errors::Refusal;
 
 impl TxnService {
@@ -23,11 +23,11 @@ impl TxnService {
         let target = self.read_target(context, ts)?;
         // Values are taken from records alone, so every lock is in the way.
         let mut options = self.read_options(context, ts.0, true);
-        let guard = self.guard(&target, &mut options, &Wanted::Range(range)).await?;
+        let guard = self.guard(&target, &mut options, &ReadKeys::Range(range)).await?;
         let kept = options.clone();
         let run = move |reader: &mut Reader<'_>| read(reader, &options);
         let found = self.read_later(&target, guard, BTreeMap::new(), run).await?;
-        self.check_safe_point(&kept, &Wanted::Range(range))?;
+        self.check_safe_point(&kept, &ReadKeys::Range(range))?;
         Ok(found)
     }
 }

@@ -41,7 +41,7 @@ pub(super) const INLINE_KEYS_MAX: usize = 64;
 const LEADER_PATIENCE: Duration = Duration::from_secs(30);
 
 /// The keys of a read, to be checked against the locks in memory.
-pub(super) enum Wanted<'a> {
+pub(super) enum ReadKeys<'a> {
     Keys(&'a [Key]),
     /// Region form.
     Range(&'a KeyRange),
@@ -49,7 +49,7 @@ pub(super) enum Wanted<'a> {
     Ranges(&'a [KeyRange]),
 }
 
-impl Wanted<'_> {
+impl ReadKeys<'_> {
     fn ranges(&self) -> Vec<kvrpcpb::KeyRange> {
         let range = |start_key, end_key| kvrpcpb::KeyRange { start_key, end_key };
         match self {
@@ -94,7 +94,7 @@ impl TxnService {
         let target = self.read_target(&context, TimeStamp(request.version))?;
         let mut read = self.read_options(&context, request.version, request.need_commit_ts);
         let keys = self.requests().keys(&context, request.keys)?;
-        let guard = self.guard(&target, &mut read, &Wanted::Keys(&keys)).await?;
+        let guard = self.guard(&target, &mut read, &ReadKeys::Keys(&keys)).await?;
         let first = keys.first().cloned();
         let kept = read.clone();
         let few = keys.len() <= INLINE_KEYS_MAX;
@@ -107,7 +107,7 @@ impl TxnService {
             true => self.read_little(&target, guard, get).await?,
             false => self.read_later(&target, guard, BTreeMap::new(), get).await?,
         };
-        self.check_safe_point(&kept, &Wanted::Keys(first.as_slice()))?;
+        self.check_safe_point(&kept, &ReadKeys::Keys(first.as_slice()))?;
         let pairs = replies::pairs(rows, request.need_commit_ts);
         let seen = seen(&pairs, total_versions);
         let details = details::of_read(target.began, started, self.now(), seen);
@@ -132,7 +132,7 @@ impl TxnService {
         let target = self.read_target(&context, TimeStamp(request.version))?;
         let mut read = self.requests().read_options(&context, request.version);
         let (scan, range) = self.requests().scan(&context, request)?;
-        let guard = self.guard(&target, &mut read, &Wanted::Range(&range)).await?;
+        let guard = self.guard(&target, &mut read, &ReadKeys::Range(&range)).await?;
         let kept = read.clone();
         let is_little = scan.limit <= INLINE_ROWS_MAX && !target.is_low;
         let get = move |reader: &mut Reader<'_>| reader.scan_pairs(&scan, &read);
@@ -140,7 +140,7 @@ impl TxnService {
             true => self.read_little(&target, guard, get).await?,
             false => self.read_later(&target, guard, BTreeMap::new(), get).await?,
         };
-        self.check_safe_point(&kept, &Wanted::Range(&range))?;
+        self.check_safe_point(&kept, &ReadKeys::Range(&range))?;
         Ok(kvrpcpb::ScanResponse { encoded: rows.finish(), ..Default::default() })
     }
 
@@ -180,7 +180,7 @@ impl TxnService {
         &self,
         target: &Target,
         read: &mut ReadOptions,
-        wanted: &Wanted<'_>,
+        wanted: &ReadKeys<'_>,
     ) -> Result<ReadGuard, Refusal> {
         let header = &target.header;
         self.check_safe_point(read, wanted)?;
@@ -201,24 +201,24 @@ impl TxnService {
     pub(super) fn check_safe_point(
         &self,
         read: &ReadOptions,
-        wanted: &Wanted<'_>,
+        wanted: &ReadKeys<'_>,
     ) -> Result<(), Refusal> {
         let gc = self.store().gc();
         match wanted {
-            Wanted::Keys([key, ..]) => gc.check(key, read.ts),
-            Wanted::Keys([]) => Ok(()),
-            Wanted::Range(range) => gc.check_range(&range.start, read.ts),
-            Wanted::Ranges([range, ..]) => gc.check_range(&range.start, read.ts),
-            Wanted::Ranges([]) => Ok(()),
+            ReadKeys::Keys([key, ..]) => gc.check(key, read.ts),
+            ReadKeys::Keys([]) => Ok(()),
+            ReadKeys::Range(range) => gc.check_range(&range.start, read.ts),
+            ReadKeys::Ranges([range, ..]) => gc.check_range(&range.start, read.ts),
+            ReadKeys::Ranges([]) => Ok(()),
         }
     }
 
-    fn begin_read(&self, read: &ReadOptions, wanted: &Wanted<'_>) -> Result<(), ReadRefused> {
+    fn begin_read(&self, read: &ReadOptions, wanted: &ReadKeys<'_>) -> Result<(), ReadRefused> {
         let mut state = self.state();
         match wanted {
-            Wanted::Keys(keys) => state.scheduler.begin_read(*keys, read),
-            Wanted::Range(range) => state.scheduler.begin_read_range(range, read),
-            Wanted::Ranges(ranges) => {
+            ReadKeys::Keys(keys) => state.scheduler.begin_read(*keys, read),
+            ReadKeys::Range(range) => state.scheduler.begin_read_range(range, read),
+            ReadKeys::Ranges(ranges) => {
                 ranges.iter().try_for_each(|range| state.scheduler.begin_read_range(range, read))
             }
         }
@@ -228,7 +228,7 @@ impl TxnService {
     async fn begin_believed(
         &self,
         read: &ReadOptions,
-        wanted: &Wanted<'_>,
+        wanted: &ReadKeys<'_>,
     ) -> Result<(), ReadRefused> {
         match self.begin_read(read, wanted) {
             Err(ReadRefused::Ts(_)) => {
@@ -244,7 +244,7 @@ impl TxnService {
         &self,
         target: &Target,
         read: &ReadOptions,
-        wanted: &Wanted<'_>,
+        wanted: &ReadKeys<'_>,
     ) -> Result<(), Refusal> {
         if read.isolation == Isolation::ReadCommitted {
             return Ok(());
@@ -292,7 +292,7 @@ impl TxnService {
             read.is_replica_read = true;
             for range in request.ranges {
                 let range = KeyRange::new(range.start_key, range.end_key);
-                if let Err(refused) = self.begin_believed(&read, &Wanted::Range(&range)).await {
+                if let Err(refused) = self.begin_believed(&read, &ReadKeys::Range(&range)).await {
                     return errors::refuse(refused.into());
                 }
             }
@@ -365,7 +365,7 @@ impl TxnService {
         start: &Bytes,
         end: &Bytes,
     ) -> Result<(), Refusal> {
-        Ok(self.begin_believed(read, &Wanted::Range(&region_range(start, end))).await?)
+        Ok(self.begin_believed(read, &ReadKeys::Range(&region_range(start, end))).await?)
     }
 }
 

@@ -216,7 +216,7 @@ impl World {
     pub(crate) fn hear_of(&mut self, slot: Slot, news: News) {
         match news {
             News::Ready => self.set_boot(slot, Boot::Ready),
-            News::Answer(call, reply) => self.answered(slot, call, *reply),
+            News::Answer((id, caller), reply) => self.answered(slot, id, caller, *reply),
             News::Knows(stores) => self.nodes[slot].known = stores,
             News::NoPlacement => {
                 if let Some(process) = &mut self.nodes[slot].process {

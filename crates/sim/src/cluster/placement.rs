@@ -96,7 +96,7 @@ impl World {
     }
 
     /// An answer of a node's task leaves.
-    pub(crate) fn answered(&mut self, slot: Slot, (id, caller): (CallId, Caller), reply: Reply) {
+    pub(crate) fn answered(&mut self, slot: Slot, id: CallId, caller: Caller, reply: Reply) {
         if let Reply::Driver(told) = &reply
             && let PlacementReply::GetRegion(region) = &**told
             && let Some(core) = self.nodes[slot].core()
@@ -110,7 +110,7 @@ impl World {
     }
 
     /// Another node reports its regions from now on, and gets the orders for them.
-    pub(crate) fn take_reports(&mut self, slot: Slot, (id, caller): (CallId, Caller), of: Reports) {
+    pub(crate) fn take_reports(&mut self, slot: Slot, id: CallId, caller: Caller, of: Reports) {
         let from = match caller {
             Caller::NodeTask(from) => self.nodes[from].store_id,
             _ => None,

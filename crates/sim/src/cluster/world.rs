@@ -341,7 +341,7 @@ impl World {
             }
             Request::Claims(claims) => self.check_claims(slot, id, caller, &claims),
             Request::Detect(waits) => self.detect(slot, id, caller, *waits),
-            Request::Reports(reports) => self.take_reports(slot, (id, caller), reports),
+            Request::Reports(reports) => self.take_reports(slot, id, caller, reports),
             request @ (Request::Placement(_) | Request::MoveSafePoint(_) | Request::Driver(_)) => {
                 self.placement_call(slot, (id, caller), request)
             }

@@ -94,14 +94,14 @@ impl RocksEngine {
         if logs == 0 && dir.join("CURRENT").exists() {
             // The process ended while it created the database, before there was a log. RocksDB
             // refuses that if it is to check the logs, and begins one if not.
-            drop(open_database(operation, dir, (options, &options.cache()), &database)?);
+            drop(open_database(operation, dir, options, &options.cache(), &database)?);
         }
         database.set_track_and_verify_wals(true);
         let doubt = dir.join(IN_DOUBT);
         let in_doubt = doubt.exists();
         database.set_avoid_flush_during_recovery(!in_doubt);
         let cache = options.cache();
-        let db = open_database(operation, dir, (options, &cache), &database)?;
+        let db = open_database(operation, dir, options, &cache, &database)?;
         if in_doubt {
             // If it stays, the next start writes files once more.
             let _ = std::fs::remove_file(doubt);
@@ -149,7 +149,8 @@ pub(super) fn sync_logs(disk: &dyn Disk, dir: &Path) -> io::Result<usize> {
 fn open_database(
     operation: &'static str,
     dir: &Path,
-    (options, cache): (&RocksOptions, &BlockCache),
+    options: &RocksOptions,
+    cache: &BlockCache,
     database: &Options,
 ) -> Result<DB, EngineError> {
     let families =

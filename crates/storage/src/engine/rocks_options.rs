@@ -44,7 +44,7 @@ const METADATA_PART: usize = 32 * KIB;
 /// sudden drop to a tenth for a client that loads data.
 const DELAYED_BYTES_PER_SECOND: u64 = 128 << 20;
 
-/// Files in level 0 at which writes stop. Long before that they are slowed to almost nothing.
+/// Files in level 0 at which writes stop. The slowdown reaches almost zero much earlier.
 const LEVEL0_FILES_MAX: i32 = 200;
 
 /// Cached blocks of a merged file are dropped with the file, while one try in twenty finds a block.

@@ -151,8 +151,7 @@ impl Cluster {
         let mut named_by = None;
         let timeout = ANSWER_TIMEOUT.min(self.time_left().max(Duration::from_millis(100)));
         for _ in 0..REDIRECTS_MAX {
-            let request = (&address[..], method, path);
-            let answer = request_over(&self.dialer, request, body, timeout).await;
+            let answer = request_over(&self.dialer, &address, method, path, body, timeout).await;
             let answer = answer.map_err(|failure| match (failure, &named_by) {
                 (HttpFailure::Unreachable { address, cause }, Some(node)) => {
                     let cause = format!("{cause} ({node} says that it leads)");
@@ -200,7 +199,7 @@ impl Cluster {
             _ => self.time_left(),
         };
         let timeout = timeout.max(Duration::from_millis(100));
-        request_over(&self.dialer, (address, method, path), body, timeout).await
+        request_over(&self.dialer, address, method, path, body, timeout).await
     }
 
     /// Where each store is reached: where it says, or where the user knows it.

@@ -27,13 +27,15 @@ pub async fn request(
     body: Option<&Value>,
     timeout: Duration,
 ) -> Result<Answer, HttpFailure> {
-    request_over(&Dialer::default(), (address, method, path), body, timeout).await
+    request_over(&Dialer::default(), address, method, path, body, timeout).await
 }
 
 /// The same to a node that may speak TLS.
 pub async fn request_over(
     dialer: &Dialer,
-    (address, method, path): (&str, &str, &str),
+    address: &str,
+    method: &str,
+    path: &str,
     body: Option<&Value>,
     timeout: Duration,
 ) -> Result<Answer, HttpFailure> {

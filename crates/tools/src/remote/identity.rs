@@ -57,7 +57,7 @@ async fn configured_version(dialer: &Dialer, address: &str) -> Option<ApiVersion
 }
 
 async fn page(dialer: &Dialer, address: &str, path: &str) -> Option<Value> {
-    let request = (host_and_port(address), "GET", path);
-    let answer = http::request_over(dialer, request, None, PAGE_TIMEOUT).await.ok()?;
+    let address = host_and_port(address);
+    let answer = http::request_over(dialer, address, "GET", path, None, PAGE_TIMEOUT).await.ok()?;
     (answer.status == 200).then_some(answer.body)
 }

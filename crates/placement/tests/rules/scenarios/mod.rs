@@ -155,8 +155,9 @@ fn play(runs: Vec<(&Described, u64)>, full: bool) -> Vec<(u32, u64)> {
     failed.into_inner().unwrap()
 }
 
-/// Prints a line on it, and returns whether it ended as it should.
-fn play_one((number, name, scenario): &Described, run: &Run) -> bool {
+/// Prints a line on the scenario, and returns whether the scenario passed.
+fn play_one(described: &Described, run: &Run) -> bool {
+    let (number, name, scenario) = described;
     let began = Instant::now();
     let model = catch_unwind(AssertUnwindSafe(|| scenario(run)));
     let line = match &model {
