@@ -1,6 +1,7 @@
 //! Clients that write and read more large values than the node has memory for.
 
 use bytes::Bytes;
+use futures_util::StreamExt;
 use futures_util::future::join_all;
 use proto::kvrpcpb;
 use proto::tikvpb::BatchCommandsRequest;
@@ -34,8 +35,9 @@ async fn put(store: &mut Store, key: Bytes, value: Bytes, in_stream: bool) -> bo
         let requests = vec![Request { cmd: Some(Cmd::RawPut(put)) }];
         let message = BatchCommandsRequest { requests, request_ids: vec![1], ..Default::default() };
         let answers = store.client.batch_commands(tokio_stream::iter([message])).await;
-        let message = answers.expect("a stream").into_inner().message().await;
-        match message.expect("no error").expect("an answer").responses.remove(0).cmd {
+        // Read to the end: h2 closes a connection on which many streams were abandoned.
+        let mut messages: Vec<_> = answers.expect("a stream").into_inner().collect().await;
+        match messages.remove(0).expect("no error").responses.remove(0).cmd {
             Some(Answer::RawPut(answer)) => answer,
             other => panic!("not the answer to a put: {other:?}"),
         }
