@@ -114,11 +114,12 @@ impl GarbageWalk for OldGoes {
 
 /// Small enough for tests that open many.
 pub(super) fn rocks(dir: &Path) -> RocksEngine {
-    let options = RocksOptions {
-        write_buffer_bytes: 1 << 20,
-        garbage: Arc::new(OldGoes),
-        ..RocksOptions::default()
-    };
+    rocks_with(dir, 1 << 20)
+}
+
+pub(super) fn rocks_with(dir: &Path, write_buffer_bytes: usize) -> RocksEngine {
+    let options =
+        RocksOptions { write_buffer_bytes, garbage: Arc::new(OldGoes), ..RocksOptions::default() };
     RocksEngine::open(dir, &options).expect("the folder can be opened")
 }
 

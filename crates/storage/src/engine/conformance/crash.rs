@@ -154,10 +154,15 @@ fn a_torn_log_with_several_logs_and_flushed_families() {
     assert!(counts.is_sorted() && counts[0] < counts[8], "{counts:?}");
 }
 
+/// An engine whose full memtables wait for others before they are flushed, and so keep their logs.
+fn with_several_logs(dir: &Path) -> RocksEngine {
+    rocks_with(dir, RocksOptions::default().write_buffer_bytes)
+}
+
 /// Fills the memtable of one family, so that the next write begins a new log. None of it stays.
 fn begin_log(engine: &dyn Engine) {
     let mut batch = WriteBatch::new();
-    batch.put(Cf::Lock, b"\xff", &vec![0; 100 << 10]);
+    batch.put(Cf::Lock, b"\xff", &vec![0; 2_100 << 10]);
     batch.delete(Cf::Lock, b"\xff");
     engine.write(&batch).expect("write");
 }
@@ -177,26 +182,27 @@ fn cut(log: &Path, len: u64) {
 /// The disk may have a log without the end of the one before, which nobody had synced yet.
 #[test]
 fn a_log_behind_one_that_lost_its_end_is_not_replayed() {
-    let bench = Bench::new(Kind::Rocks);
-    (0..100).for_each(|number| write_numbered(&*bench.engine, number));
-    bench.engine.sync().expect("sync");
-    let synced = logs(&bench.place);
-    (100..200).for_each(|number| write_numbered(&*bench.engine, number));
-    begin_log(&*bench.engine);
-    (200..300).for_each(|number| write_numbered(&*bench.engine, number));
-    bench.engine.sync().expect("sync");
-    assert_eq!(logs(&bench.place).len(), synced.len() + 1);
+    let folder = tempfile::tempdir().expect("a folder");
+    let engine = with_several_logs(folder.path());
+    (0..100).for_each(|number| write_numbered(&engine, number));
+    engine.sync().expect("sync");
+    let synced = logs(folder.path());
+    (100..200).for_each(|number| write_numbered(&engine, number));
+    begin_log(&engine);
+    (200..300).for_each(|number| write_numbered(&engine, number));
+    engine.sync().expect("sync");
+    assert_eq!(logs(folder.path()).len(), synced.len() + 1);
 
-    let copy = copy_folder(&bench.place);
+    let copy = copy_folder(folder.path());
     let (log, len) = synced.last_key_value().expect("there is a log");
     cut(&copy.path().join(log), *len);
-    let engine = rocks(copy.path());
+    let engine = with_several_logs(copy.path());
     assert_eq!(count_numbered(&engine), 100);
     // The remains of the later log are not replayed by the next start either.
     (100..150).for_each(|number| write_numbered(&engine, number));
     engine.sync().expect("sync");
     let copy = copy_folder(copy.path());
-    assert_eq!(count_numbered(&rocks(copy.path())), 150);
+    assert_eq!(count_numbered(&with_several_logs(copy.path())), 150);
 }
 
 /// Repeated power losses, each of which drops part of the unsynced data of every log.
@@ -208,7 +214,7 @@ fn power_losses_leave_a_prefix_of_several_logs() {
         let mut count = 0;
         let mut durable = 0;
         for _ in 0..4 {
-            let engine = rocks(folder.path());
+            let engine = with_several_logs(folder.path());
             let found = count_numbered(&engine);
             assert!((durable..=count).contains(&found), "seed {seed}: {durable} {found} {count}");
             (count, durable) = (found, found);
