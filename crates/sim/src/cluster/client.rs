@@ -19,7 +19,7 @@ use super::workload::{Task, Workload};
 use super::world::{World, ms};
 
 /// Tries of one operation.
-const TRIES_MAX: u32 = 40;
+pub(crate) const TRIES_MAX: u32 = 40;
 
 /// The state of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,6 +8,7 @@ use storage::engine::Cf;
 use storage::keys;
 use store::RegionView;
 
+use crate::cluster::client::TRIES_MAX;
 use crate::cluster::event::Slot;
 use crate::cluster::history::{Done, Op};
 use crate::cluster::world::{World, ms};
@@ -64,7 +65,10 @@ impl Script {
 
     /// Until `holds`.
     pub(crate) fn until(&mut self, what: &str, holds: impl Fn(&World) -> bool) {
-        let limit = self.limit();
+        self.until_before(self.limit(), what, holds);
+    }
+
+    fn until_before(&mut self, limit: Instant, what: &str, holds: impl Fn(&World) -> bool) {
         while !holds(&self.world) {
             assert!(self.world.now() < limit, "liveness: {what} does not come about");
             self.run(LOOK_MS);
@@ -80,7 +84,10 @@ impl Script {
     fn op(&mut self, client: usize, op: Op) -> Option<Done> {
         self.world.clients[client].say(op);
         self.world.client_step(client);
-        self.until("an answer", |world| world.clients[client].is_done());
+        // Each lost message costs the client a whole timeout, whatever the cluster does.
+        let lost = if self.world.network.loss.is_some() { TRIES_MAX } else { 0 };
+        let limit = self.limit() + self.world.plan.call_timeout * lost;
+        self.until_before(limit, "an answer", |world| world.clients[client].is_done());
         self.world.history.last().cloned()
     }
 
