@@ -192,7 +192,8 @@ async fn even(address: &str, stores: usize, regions: usize) -> [Duration; 3] {
         looks.tick().await;
         let now = counts(address).await;
         let passed = began.elapsed();
-        if now != last {
+        // The counts follow an order only with the stores' next reports.
+        if now != last || ask(address, "GET", "operators", None).await != json!([]) {
             (last, since) = (now, Instant::now());
         }
         let leaders = is_even(last.iter().map(|count| count.0), share);
