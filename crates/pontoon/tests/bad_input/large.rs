@@ -95,5 +95,6 @@ async fn large_values_of_many_clients_stay_within_the_memory_limit() {
     .await;
     // A container has a third more than the limit.
     let peak = server.peak_memory_mib();
+    println!("{peak} MiB at most, with a limit of {LIMIT_MIB}");
     assert!(peak < LIMIT_MIB * 4 / 3, "{peak} MiB");
 }

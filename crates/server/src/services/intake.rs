@@ -77,7 +77,7 @@ where
     }
 }
 
-/// The body of a request, which stops behind the head of each large message.
+/// The body of a request, which stops within the head of each large message.
 struct GatedBody {
     body: Body,
     store: StoreHandle,
@@ -85,8 +85,9 @@ struct GatedBody {
     framing: Framing,
     /// Received bytes that `framing` has not seen yet.
     rest: Bytes,
-    /// The wait of a large message whose head was passed on.
-    admitting: Option<BoxFuture<'static, Admission>>,
+    /// The wait of a large message, and the last byte of its head: tonic allocates the memory for
+    /// a message as soon as it has the whole head.
+    admitting: Option<(BoxFuture<'static, Admission>, Bytes)>,
 }
 
 impl GatedBody {
@@ -106,9 +107,11 @@ impl HttpBody for GatedBody {
         let this = &mut *self;
         // tonic asks for more bytes only when it has handed on all whole messages, so the slot
         // belongs to the next message that the service gets.
-        if let Some(admitting) = &mut this.admitting {
+        if let Some((admitting, last_byte)) = &mut this.admitting {
             this.slot.replace(Some(ready!(admitting.poll_unpin(context))));
+            let frame = Frame::data(std::mem::take(last_byte));
             this.admitting = None;
+            return Poll::Ready(Some(Ok(frame)));
         }
         if this.rest.is_empty() {
             match ready!(Pin::new(&mut this.body).poll_frame(context)) {
@@ -123,8 +126,9 @@ impl HttpBody for GatedBody {
             Some(LargeMessage { head_end, bytes }) => {
                 let store = this.store.clone();
                 let admit = async move { store.memory().admit(bytes, store.runtime()).await };
-                this.admitting = Some(admit.boxed());
-                this.rest.split_to(head_end)
+                let mut passed = this.rest.split_to(head_end);
+                this.admitting = Some((admit.boxed(), passed.split_off(head_end - 1)));
+                passed
             }
         };
         Poll::Ready(Some(Ok(Frame::data(passed))))
