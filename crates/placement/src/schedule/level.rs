@@ -6,9 +6,9 @@
 //! 1. The difference is more than chance would make: more than 0.6 √n, where n is how many pieces
 //!    the two have on average. 104 leaders beside 98 are even, 3 beside 1 are not. Below a hundred
 //!    pieces 6 % of n suffice, so that each of five stores is within 5 % of its share.
-//! 2. Afterwards the first is not lower than the second. So no move is ever taken back, and after
-//!    finitely many there are no more: calm. An oversized piece may reverse the order, if the two
-//!    stores are even afterwards and closer than before.
+//! 2. Afterwards the first is at most half a piece lower than the second. So no move is ever taken
+//!    back, and after finitely many there are no more: calm. An oversized piece may reverse the
+//!    order further, if the two stores are even afterwards and closer than before.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -24,6 +24,10 @@ const CHANCE: f64 = 0.6;
 const SPREAD_MAX: f64 = 0.06;
 /// ... unless the difference is so few pieces that no move would reduce it.
 const PIECES_MIN: f64 = 1.5;
+
+/// The part of a piece by which a move may reverse the order of two stores. With none, a move that
+/// makes two stores equal would depend on the last bytes of their free space, and come at any time.
+const REVERSAL: f64 = 0.5;
 
 /// Stands in for a weight of zero; smaller than any weight that users set in practice.
 const LEAST_WEIGHT: f64 = 1e-6;
@@ -90,7 +94,9 @@ impl Levels {
     pub(crate) fn allow(&self, from: StoreId, to: StoreId, amount: f64) -> bool {
         let (Some(high), Some(low)) = (self.0.get(&from), self.0.get(&to)) else { return false };
         let left = (high.amount - amount) / high.weight;
-        self.are_uneven(from, to) && left >= (low.amount + amount) / low.weight
+        let reached = (low.amount + amount) / low.weight;
+        let reversal = REVERSAL * amount.min(1.0) / high.weight.max(low.weight);
+        self.are_uneven(from, to) && left + reversal >= reached
     }
 
     /// Both rules, for the move of an oversized piece.
@@ -137,6 +143,17 @@ mod tests {
     fn levels(amounts: &[(f64, f64)]) -> Levels {
         let stores = amounts.iter().enumerate();
         Levels::new(stores.map(|(at, (amount, weight))| (StoreId(at as u64), *amount, *weight)))
+    }
+
+    #[test]
+    fn noise_in_the_free_space_decides_no_move() {
+        for weight in [0.99, 0.999_999, 1.0, 1.000_001, 1.01] {
+            let moves = |high: f64, low: f64| {
+                levels(&[(high, weight), (low, 1.0)]).allow(StoreId(0), StoreId(1), 1.0)
+            };
+            assert!(moves(15.0, 13.0), "a move makes the stores equal; weight {weight}");
+            assert!(!moves(15.0, 14.0), "a move would swap the stores; weight {weight}");
+        }
     }
 
     #[test]

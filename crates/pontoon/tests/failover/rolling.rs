@@ -36,7 +36,8 @@ const LEADERS_AFTER: Duration = Duration::from_secs(60);
 /// ... and of data after so long with the store limit of these tests.
 const DATA_AFTER: Duration = Duration::from_secs(150);
 
-/// Nothing moves for so long once all is even.
+/// Balancing counts as finished when nothing has moved for so long: the longest pause between two
+/// turns of the schedulers.
 const CALM: Duration = Duration::from_secs(5);
 
 /// While data move, the p99 of writes is at most so many times the quiet p99.
@@ -169,12 +170,14 @@ async fn operators(address: &str) -> [Value; 2] {
 /// Checks that the placement driver gives no order for so long.
 async fn stay_calm(address: &str, time: Duration) {
     let began = Instant::now();
-    let before = operators(address).await;
-    assert_eq!(before[0], json!([]), "orders are running");
+    let [_, records] = operators(address).await;
     let mut looks = tokio::time::interval(LOOK);
     while began.elapsed() < time {
         looks.tick().await;
-        assert_eq!(operators(address).await, before, "an order after {:?}", began.elapsed());
+        let [running, now] = operators(address).await;
+        let passed = began.elapsed();
+        assert_eq!(running, json!([]), "an order after {passed:?}");
+        assert!(now == records, "an order after {passed:?}: {:?}", counts(address).await);
     }
     println!("no order for {time:?}");
 }
