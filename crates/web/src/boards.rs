@@ -86,6 +86,15 @@ fn stalls(engine: &EngineProperties) -> Series {
     )
 }
 
+fn compactions(node: &ShownNode) -> Series {
+    let [read, written] = node.store.engine().compacted_bytes();
+    Series::count(
+        "tikv_engine_compaction_flow_bytes",
+        "Bytes that compactions and flushes have read and written, in steps of 10 MiB",
+        [(of_engine("bytes_read"), read as f64), (of_engine("bytes_written"), written as f64)],
+    )
+}
+
 fn store(node: &ShownNode, engine: &EngineProperties) -> Vec<Series> {
     let regions = regions_of_clients(node);
     let leaders = regions.iter().filter(|view| view.is_leader()).count();
@@ -116,6 +125,7 @@ fn store(node: &ShownNode, engine: &EngineProperties) -> Vec<Series> {
             "Bytes to compact, about",
             of_data(engine.pending_compaction_bytes),
         ),
+        compactions(node),
         Series::gauge(
             "tikv_worker_pending_task_total",
             "Reads that wait for a thread",

@@ -12,8 +12,7 @@ use crate::node::Node;
 const PATIENCE: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(20);
 
-/// The series that the overview dashboards of TiKV and PD query, one name a line. The list lacks
-/// `tikv_engine_compaction_flow_bytes`, which needs RocksDB's statistics.
+/// The series that the overview dashboards of TiKV and PD query, one name a line.
 const DASHBOARD_SERIES: &str = include_str!("dashboard_series.txt");
 
 async fn page(node: &Node, path: &str) -> String {
@@ -32,7 +31,7 @@ async fn the_series_of_dashboards_have_samples_before_the_first_request() {
         page.lines().filter_map(|line| line.split(['{', ' ']).next()).collect();
     let missing: Vec<&str> =
         DASHBOARD_SERIES.lines().filter(|name| !sampled.contains(name)).collect();
-    assert_eq!(DASHBOARD_SERIES.lines().count(), 59);
+    assert_eq!(DASHBOARD_SERIES.lines().count(), 60);
     assert!(missing.is_empty(), "{missing:?}");
     assert!(page.contains("tikv_storage_command_total{type=\"scan\"} 0"), "{page}");
 }

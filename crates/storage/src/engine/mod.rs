@@ -38,9 +38,9 @@ mod error;
 mod garbage;
 mod memory;
 mod rocks;
-mod rocks_events;
 mod rocks_garbage;
 mod rocks_options;
+mod rocks_properties;
 
 #[cfg(test)]
 mod conformance;
@@ -172,6 +172,11 @@ pub trait Engine: Send + Sync {
 
     /// Numbers about the engine's state, for metrics and for throttling.
     fn properties(&self) -> EngineProperties;
+
+    /// About how many bytes compactions and flushes have read and written since the start.
+    fn compacted_bytes(&self) -> [u64; 2] {
+        [0, 0]
+    }
 }
 
 /// The state of the engine at one moment.

@@ -30,7 +30,6 @@ use std::sync::Arc;
 
 use base::KeyRange;
 use bytes::Bytes;
-use rocksdb::properties;
 use rocksdb::{
     AsColumnFamilyRef, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, DBPinnableSlice,
     DBRawIterator, ErrorKind, FlushOptions, IngestExternalFileOptions, Options, Range, ReadOptions,
@@ -38,7 +37,7 @@ use rocksdb::{
 };
 use self_cell::self_cell;
 
-use super::rocks_events::stalled_us;
+use super::rocks_properties;
 use super::{
     BlockCache, Cached, Cf, Cursor, Engine, EngineError, EngineErrorKind, EngineProperties,
     GarbageRule, IterOptions, RocksOptions, Snapshot, SstWriter, WriteBatch,
@@ -229,10 +228,6 @@ impl Shared {
             .collect::<Result<_, _>>()
             .map_err(|error| self.fail("read from", error))
     }
-
-    fn number(&self, cf: Cf, property: &properties::PropName) -> u64 {
-        self.db().property_int_value_cf(self.family(cf), property).ok().flatten().unwrap_or(0)
-    }
 }
 
 impl Engine for RocksEngine {
@@ -350,37 +345,11 @@ impl Engine for RocksEngine {
     }
 
     fn properties(&self) -> EngineProperties {
-        let shared = &self.shared;
-        let sum = |property| Cf::ALL.iter().map(|cf| shared.number(*cf, property)).sum::<u64>();
-        let once = |property| shared.number(Cf::Default, property);
-        let files_at = |level: u32| {
-            let name = format!("rocksdb.num-files-at-level{level}");
-            let count = |cf: &Cf| {
-                let value = shared.db().property_int_value_cf(shared.family(*cf), &name);
-                value.ok().flatten().unwrap_or(0)
-            };
-            Cf::ALL.iter().map(count).sum::<u64>()
-        };
-        let level0_files = files_at(0);
-        let stats = shared.db().property_value(properties::DBSTATS).ok().flatten();
-        EngineProperties {
-            memtable_bytes: sum(properties::CUR_SIZE_ALL_MEM_TABLES),
-            block_cache_bytes: once(properties::BLOCK_CACHE_USAGE),
-            block_cache_pinned_bytes: once(properties::BLOCK_CACHE_PINNED_USAGE),
-            table_readers_bytes: sum(properties::ESTIMATE_TABLE_READERS_MEM),
-            files: level0_files + (1..7).map(files_at).sum::<u64>(),
-            file_bytes: sum(properties::TOTAL_SST_FILES_SIZE),
-            level0_files,
-            keys: sum(properties::ESTIMATE_NUM_KEYS),
-            pending_compaction_bytes: sum(properties::ESTIMATE_PENDING_COMPACTION_BYTES),
-            running_compactions: once(properties::NUM_RUNNING_COMPACTIONS),
-            running_flushes: once(properties::NUM_RUNNING_FLUSHES),
-            delayed_write_rate: once(properties::ACTUAL_DELAYED_WRITE_RATE),
-            write_stopped: once(properties::IS_WRITE_STOPPED) != 0,
-            stalled_us: stats.and_then(|stats| stalled_us(&stats)).unwrap_or(0),
-            background_errors: once(properties::BACKGROUND_ERRORS),
-            snapshots: once(properties::NUM_SNAPSHOTS),
-        }
+        rocks_properties::of(self.db(), self.shared.opened.borrow_dependent())
+    }
+
+    fn compacted_bytes(&self) -> [u64; 2] {
+        rocks_properties::compacted(self.db(), self.shared.opened.borrow_dependent())
     }
 }
 
