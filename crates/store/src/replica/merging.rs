@@ -41,7 +41,7 @@ pub(super) struct Merging {
     waits: Option<(Arc<Merge>, u64)>,
     /// The region is no more, it became a part of this one.
     told: Option<Box<Region>>,
-    /// When the leader was asked to hand over.
+    /// When the merge began, or the leader was last asked to hand over.
     asked_at: u64,
 }
 
@@ -172,13 +172,15 @@ impl Replica {
         Some(Merge { source: (*self.region).clone(), entries })
     }
 
-    /// The target will never take this region over: the leader proposes the rollback, and any other
-    /// voter asks for the leadership.
+    /// The target will never take this region over: the leader proposes the rollback. The leader's
+    /// store may not know, so after `patience` any other voter asks for the leadership.
     pub(crate) fn roll_back(&mut self, patience: u64, out: &mut Outbox) {
         let Some(commit) = self.merging.state.as_ref().map(|state| state.commit) else { return };
         if !self.node.is_leader() {
             let votes = self.peer.role == PeerRole::Voter;
-            if votes && self.ticks.saturating_sub(self.merging.asked_at) >= patience {
+            // The rollback may be among the entries that are not applied yet.
+            let is_current = self.applied.0 >= self.node.status().committed;
+            if votes && is_current && self.ticks.saturating_sub(self.merging.asked_at) >= patience {
                 self.merging.asked_at = self.ticks;
                 let _ = self.node.transfer_leader(self.peer.id);
             }
@@ -271,6 +273,7 @@ impl Replica {
         if let Some(state) = &news.state {
             self.merging.state = state.clone();
             self.merging.waited = 0;
+            self.merging.asked_at = self.ticks;
             self.report_anew();
         }
         if let Some(absorbed) = &news.absorbed {
