@@ -1,5 +1,5 @@
-//! The check of the checks: clusters that break one rule on purpose must be found, by seeds that
-//! know nothing of it.
+//! The check of the checks: clusters that break one rule on purpose must be found. Seeds search
+//! first; the scripted scenarios follow, for situations that seeds seldom reach.
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -8,8 +8,11 @@ use base::rule;
 use store::ShardConfig;
 
 use super::plan::Plan;
-use super::{Options, run_caught};
+use super::{Options, run_caught, scenarios};
 use crate::Broken;
+
+/// The scripted scenarios are played when so many seeds have found nothing.
+const SEEDS_BEFORE_SCRIPTS: u64 = 20;
 
 /// A rule that every node breaks on purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,6 +82,8 @@ pub struct Hunt {
     pub seeds: u64,
     /// The processor time that the seeds took.
     pub took: Duration,
+    /// The scenario that exposed the mutation, if no seed did.
+    pub scenario: Option<String>,
     /// The failure that exposed the mutation, if found.
     pub found: Option<Broken>,
 }
@@ -92,16 +97,29 @@ pub fn hunt(mutation: Mutation, limit: Duration) -> Hunt {
     let before = processor_time();
     let mut seeds = 0;
     loop {
-        let found = run_caught(seeds, &options).err();
+        let mut found = run_caught(seeds, &options).err();
+        let mut scenario = None;
         seeds += 1;
+        if found.is_none() && seeds == SEEDS_BEFORE_SCRIPTS {
+            (scenario, found) = play_scripts(mutation).unzip();
+        }
         let took = match (before, processor_time()) {
             (Some(before), Some(now)) => now.saturating_sub(before),
             _ => began.elapsed(),
         };
         if found.is_some() || took >= limit {
-            return Hunt { mutation, seeds, took, found };
+            return Hunt { mutation, seeds, took, scenario, found };
         }
     }
+}
+
+/// The first scripted scenario that fails under the mutation, and its failure.
+fn play_scripts(mutation: Mutation) -> Option<(String, Broken)> {
+    scenarios::scripted().into_iter().find_map(|mut scenario| {
+        scenario.options.breaks = Some(mutation);
+        let broken = scenario.run().err()?;
+        Some((scenario.name, broken))
+    })
 }
 
 /// The processor time of this thread as the system counts it, with a resolution of 10 ms.
@@ -125,7 +143,8 @@ impl fmt::Display for Hunt {
                 let line: String =
                     broken.what.lines().next().unwrap_or_default().chars().take(70).collect();
                 let who = if broken.is_of_core() { "itself: " } else { "" };
-                write!(f, "{who}{line} |")
+                let scenario = self.scenario.as_ref().map(|name| format!(" ({name})"));
+                write!(f, "{who}{line}{} |", scenario.unwrap_or_default())
             }
         }
     }

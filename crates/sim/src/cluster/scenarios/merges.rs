@@ -2,6 +2,7 @@
 //! system, step by step. Their weather is in `known_bugs`.
 
 use base::{Instant, PeerChange};
+use storage::engine::Engine;
 
 use super::script::{Script, region_on};
 use super::{Scenario, Told};
@@ -9,7 +10,7 @@ use crate::cluster::event::{Actor, Slot};
 use crate::cluster::network::Kind;
 use crate::cluster::world::ms;
 
-const STORIES: [Told; 8] = [
+const STORIES: [Told; 11] = [
     ("bug_07_a_source_that_knows_last_of_its_merge_8034", 3, known_last_at_home),
     ("bug_14_a_merge_that_was_off_and_one_for_good_6460", 3, off_and_for_good),
     ("bug_15_stops_on_its_way_back_into_a_merge_7027", 3, stops_on_its_way_back),
@@ -17,6 +18,9 @@ const STORIES: [Told; 8] = [
     ("bug_17_stops_while_it_learns_the_end_4560", 3, stops_while_it_learns),
     ("bug_18_away_for_a_merge_and_what_came_after_15919", 3, away_for_it_all),
     ("a_target_is_led_where_its_source_lags", 3, led_where_it_lags),
+    ("a_restart_between_a_merge_that_was_off_and_the_next", 3, restart_between_merges),
+    ("a_merging_region_is_led_where_its_log_is_short", 4, led_with_a_short_log),
+    ("a_sleeping_group_without_clients_replaces_its_leader", 3, leader_lost_while_asleep),
     ("bug_16429_step_by_step_while_asleep", 3, step_by_step_while_asleep),
 ];
 
@@ -129,6 +133,100 @@ fn off_and_for_good(script: &mut Script) {
     assert_eq!(script.leader("a").1.region.id, script.leader("n").1.region.id, "they are one");
     assert_eq!(script.get("a").as_deref(), Some("now it is not"));
     assert_eq!(script.get("b").as_deref(), Some("the merge is off"));
+}
+
+/// A store restarts with a merge applied that was called off, and with the next merge in its logs.
+/// The target may replay first, and must wait for the source's writes between the two merges.
+fn restart_between_merges(script: &mut Script) {
+    two_regions(script);
+    for round in 0..2 {
+        let slow = follower_of_both(script);
+        let before = script.leader("x").1.region.clone();
+        script.split("t");
+        script.merge("n", "x");
+        script.well();
+        let source = script.leader("a").1.region.clone();
+        script.ask_merge("a", &before);
+        script.until("the slow node waits for the merge", |world| {
+            let view = world.nodes[slow].views().and_then(|views| views.get(source.id));
+            view.is_some_and(|view| view.region.epoch.version > source.epoch.version)
+        });
+        script.world.nodes[slow].machine.engine.sync().expect("the disk works");
+        let stalled_until = stall_applier(script, slow, 8_000);
+        script.run(2_000);
+        let value = format!("v{round}");
+        script.put("b", &value);
+        assert!(script.world.now() < stalled_until, "a node that applies nothing took the lead");
+        script.merge("a", "x");
+        // The log records the commit of the merge with the next entry.
+        script.put("y", &value);
+        script.run(100);
+        script.restart(slow, false);
+        script.well();
+        check_merged(script, &[("a", "v"), ("b", &value), ("x", "v")]);
+        script.split("m");
+        script.well();
+    }
+}
+
+/// A replica that came back by snapshot leads a merging region, and its log is too short for a
+/// learner. The learner gets no snapshot of a region that is about to end.
+fn led_with_a_short_log(script: &mut Script) {
+    two_regions(script);
+    script.rule_members(true);
+    let view = script.leader("a").1;
+    let stores: Vec<_> = script.world.stores.iter().map(|(id, slot)| (*id, *slot)).collect();
+    let free = stores.into_iter().find(|(store, _)| view.region.peer_on(*store).is_none());
+    let (store_id, learner) = free.expect("four nodes, three replicas");
+    for key in ["a", "x"] {
+        let learner = script.new_learner(store_id);
+        script.change(key, &[PeerChange::AddLearner(learner)]);
+    }
+    let (home, _) = script.leader("a");
+    let (heir, _) = script.follower("a");
+    let mut voters = view.region.peers.iter().map(|peer| script.world.stores[&peer.store_id]);
+    let third = voters.find(|slot| ![home, heir].contains(slot)).expect("three replicas");
+    lead_x_on(script, third);
+    script.world.network.filter = Some((heir, Kind::Append));
+    write_much(script);
+    script.part(&[learner]);
+    script.put("b", "the learner lacks this");
+    script.world.network.filter = None;
+    let view = script.leader("a").1;
+    script.until("the snapshot is in", |world| {
+        let theirs = world.nodes[heir].views().and_then(|views| views.get(view.region.id));
+        theirs.is_some_and(|theirs| theirs.has_data && theirs.applied >= view.applied)
+    });
+    script.run(200);
+    // The target's leader hears nothing of the merge, and cannot become the source's leader.
+    script.world.network.filter = Some((third, Kind::Append));
+    let target = script.leader("x").1.region.clone();
+    script.world.merge_into(home, &view, (*target).clone());
+    script.run(100);
+    script.join();
+    script.part(&[home]);
+    script.run(4_000);
+    script.world.network.filter = None;
+    script.join();
+    script.rule_members(false);
+    script.well();
+    assert_eq!(script.get("b").as_deref(), Some("the learner lacks this"));
+}
+
+/// No client wakes the followers: only the silence of the leader's store does.
+fn leader_lost_while_asleep(script: &mut Script) {
+    script.put("a", "v");
+    script.sleep_after(3);
+    script.run(4_000);
+    let (lost, view) = script.leader("a");
+    script.part(&[lost]);
+    script.until("another leader", |world| {
+        let mut views = world.nodes.iter().filter_map(|node| node.views()?.get(view.region.id));
+        views.any(|other| other.is_leader() && other.term > view.term)
+    });
+    script.join();
+    script.well();
+    assert_eq!(script.get("a").as_deref(), Some("v"));
 }
 
 /// So many writes that nothing of before is in the logs.

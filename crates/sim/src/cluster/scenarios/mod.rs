@@ -107,6 +107,12 @@ fn told(stories: &[Told]) -> Vec<Scenario> {
     stories.iter().map(scenario).collect()
 }
 
+/// The scenarios that follow a script.
+#[cfg(feature = "mutations")]
+pub(super) fn scripted() -> Vec<Scenario> {
+    [stories::all(), merges::all()].concat()
+}
+
 /// Every scenario.
 pub fn all() -> Vec<Scenario> {
     let mut all = generic::all();

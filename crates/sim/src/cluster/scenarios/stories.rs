@@ -6,14 +6,16 @@ use std::sync::Arc;
 use base::{Peer, PeerChange, PeerRole, RegionId, StoreId};
 use bytes::Bytes;
 use storage::engine::Cf;
-use store::{Proposal, RegionView, ReplyTo, RequestHeader, ShardInput, Writes};
+use store::{
+    Proposal, RegionReport, RegionView, ReplyTo, Report, RequestHeader, ShardInput, Writes,
+};
 
 use super::script::{Script, region_on};
 use super::{Scenario, Told};
 use crate::cluster::event::{Actor, Slot};
 use crate::cluster::world::{World, ms};
 
-const STORIES: [Told; 15] = [
+const STORIES: [Told; 16] = [
     ("test_different_db_path_2b", 5, different_disks),
     ("test_one_partition_2b", 5, one_partition),
     ("test_one_snapshot_2c", 3, one_snapshot),
@@ -29,6 +31,7 @@ const STORIES: [Told; 15] = [
     ("a_log_that_stands_still_for_long", 3, log_stands_still),
     ("a_region_is_cut_while_all_is_looked_at", 3, cut_while_looked_at),
     ("members_change_while_the_system_region_moves", 5, founder_leaves),
+    ("a_report_of_a_former_leader_comes_late", 4, late_report),
 ];
 
 pub(super) fn all() -> Vec<Scenario> {
@@ -343,6 +346,26 @@ fn ends_as_it_leaves(script: &mut Script, node: Slot) {
             return script.world.crash(node, false);
         }
     }
+}
+
+/// The report of a former leader arrives after its successor has changed the members. New clients
+/// are told of the new members before and after that.
+fn late_report(script: &mut Script) {
+    script.put("k", "v");
+    script.rule_members(true);
+    let (former, old) = script.leader("k");
+    let (_, heir) = script.follower("k");
+    script.transfer("k", heir);
+    let free = script.world.stores.keys().find(|store| old.region.peer_on(**store).is_none());
+    script.add("k", *free.expect("four nodes, three replicas"));
+    assert_eq!(script.get_by(1, "k").as_deref(), Some("v"));
+    let late = RegionReport::new(old.region.clone(), old.peer, old.term, old.applied);
+    script.world.report(former, Report::Leads(late));
+    script.world.report(former, Report::Lost(old.region.id));
+    script.run(100);
+    assert_eq!(script.get_by(2, "k").as_deref(), Some("v"));
+    script.rule_members(false);
+    script.well();
 }
 
 /// A region's leader, and where it is.
