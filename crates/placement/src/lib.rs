@@ -36,7 +36,8 @@
 //! | `goals`, `need`, `order`, `operators`, `standing`, `checkers` | doing it |
 //! | `settings`, `chosen`, `controls`, `rules`, `rulebook` | scheduling settings and rules |
 //! | `remembered`, `scheduler_settings` | settings kept for tools, without effect |
-//! | `load`, `traffic`, `slowness` | what clients have regions do, disks that do not keep up |
+//! | `load`, `traffic`, `slowness` | client traffic of regions, disks that do not keep up |
+//! | `repeats` | which reports of idle regions a store sends |
 //! | `why`, `diagnosis`, `progress`, `removals` | why something is not as it should be |
 //! | `manual`, `split`, `scatter`, `scattered` | changes on request |
 //! | `rescue`, `stranded`, `recovery` | lost majorities, restores of whole clusters |
@@ -97,6 +98,7 @@ mod region_info;
 mod region_map;
 mod remembered;
 mod removals;
+mod repeats;
 mod rescue;
 mod resource_groups;
 mod rounds;
@@ -142,8 +144,9 @@ pub use order::{Order, Step};
 pub use placement::Placement;
 pub use progress::Progress;
 pub use recovery::RecoveryMark;
-pub use region_info::RegionInfo;
+pub use region_info::{RegionInfo, read_requests};
 pub use region_map::RegionMap;
+pub use repeats::Repeats;
 pub use rescue::{RescueState, decides_without};
 pub use rows::{Change, RowChanges, STORE_ROWS, known_stores};
 pub use rulebook::labels::{LabelRange, LabelRule, RegionLabel};

@@ -1,7 +1,8 @@
 //! The client load of a region: traffic per second, measured over the reports of its leaders.
 //!
-//! Schedulers compare *work*: a key or a KiB read or written costs the leader one unit, and a write
-//! costs each replica one more unit. The measure is rough, but uniform across regions.
+//! Schedulers compare *work*: a key or a KiB read or written costs the leader one unit, and so does
+//! a read request. A write costs each replica one more unit. The measure is rough, but uniform
+//! across regions.
 
 use std::time::Duration;
 
@@ -9,6 +10,10 @@ use base::Instant;
 
 /// Reports that arrive within this window are measured together.
 const WINDOW_MIN: Duration = Duration::from_secs(10);
+
+/// A region with traffic is reported at least this often. Any longer silence before a report was
+/// without traffic: see [`Repeats`](crate::Repeats).
+const WINDOW_MAX: Duration = Duration::from_secs(120);
 
 /// A measurement over so many seconds counts as much as all before it.
 const MEMORY: u32 = 60;
@@ -24,6 +29,8 @@ pub struct Flow {
     pub read_bytes: u64,
     /// Keys read by clients.
     pub read_keys: u64,
+    /// Read requests. For writes, each key counts as a request.
+    pub read_requests: u64,
 }
 
 impl Flow {
@@ -33,6 +40,7 @@ impl Flow {
             written_keys: with(self.written_keys, other.written_keys),
             read_bytes: with(self.read_bytes, other.read_bytes),
             read_keys: with(self.read_keys, other.read_keys),
+            read_requests: with(self.read_requests, other.read_requests),
         }
     }
 }
@@ -80,7 +88,7 @@ impl Load {
         let weight = seconds / (seconds + f64::from(self.measured));
         let mixed = |old: u64, sum: u64| {
             let old = old as f64;
-            let new = sum as f64 / seconds;
+            let new = sum as f64 / passed.min(WINDOW_MAX).as_secs_f64();
             let mean = old + (new - old) * weight;
             // Towards the new one: the last steps are smaller than one.
             (if new > old { mean.ceil() } else { mean.floor() }) as u64
@@ -100,7 +108,8 @@ impl Load {
 
     /// The additional work of the leader.
     pub(crate) fn leading(&self) -> u64 {
-        self.writes() + self.rate.read_keys + self.rate.read_bytes / 1_024
+        let Flow { read_requests, read_keys, read_bytes, .. } = self.rate;
+        self.writes() + read_requests + read_keys + read_bytes / 1_024
     }
 }
 
@@ -123,6 +132,22 @@ mod tests {
             load = load.after(Flow::default(), now + Duration::from_secs(600));
             assert!(load.rate.read_keys < 10, "{step}: {load:?}");
         }
+    }
+
+    #[test]
+    fn many_small_reads_are_more_work_than_few_scans_of_the_same_keys() {
+        let work = |read_requests| {
+            let flow = Flow { read_keys: 60_000, read_requests, ..Flow::default() };
+            Load::new(Instant::ZERO).after(flow, Instant::ZERO + Duration::from_secs(60)).leading()
+        };
+        assert_eq!([work(60), work(60_000)], [1_001, 2_000]);
+    }
+
+    #[test]
+    fn traffic_after_a_long_silence_is_not_spread_over_the_silence() {
+        let flow = Flow { read_keys: 120_000, ..Flow::default() };
+        let load = Load::new(Instant::ZERO).after(flow, Instant::ZERO + Duration::from_secs(3_600));
+        assert_eq!(load.rate.read_keys, 1_000);
     }
 
     #[test]

@@ -90,6 +90,7 @@ impl RegionInfo {
                 written_keys: request.keys_written,
                 read_bytes: request.bytes_read,
                 read_keys: request.keys_read,
+                read_requests: request.query_stats.as_ref().map_or(0, read_requests),
             },
             ..Self::bare(meta)?
         })
@@ -173,6 +174,11 @@ impl RegionInfo {
     pub(crate) fn is_before_end(&self, key: &[u8]) -> bool {
         self.meta.end_key.is_empty() || key < &self.meta.end_key[..]
     }
+}
+
+/// The requests that read, among the counts of a heartbeat.
+pub fn read_requests(counts: &pdpb::QueryStats) -> u64 {
+    counts.get.saturating_add(counts.scan).saturating_add(counts.coprocessor)
 }
 
 /// A heartbeat that is older than what is known.

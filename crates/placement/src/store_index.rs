@@ -26,7 +26,7 @@ pub struct StoreLoad {
     pub region_size: u64,
     /// Rough bytes of the regions led there.
     pub leader_size: u64,
-    /// The store's client load per second, in keys and KiB.
+    /// The store's client load per second, in requests, keys and KiB.
     pub work: u64,
     /// Client reads and writes per second in the regions that the store leads.
     pub rate: Flow,

@@ -416,6 +416,10 @@ impl PlacementHost {
         let mut led = self.led();
         let before = led.replace(Led { placement, term: report.term, header, since });
         tracing::info!(term = report.term, "the placement driver runs here");
+        if before.is_some() {
+            // A store reports every region again when its stream ends.
+            self.0.order_streams.close();
+        }
         self.0.leads.send_replace(true);
         drop(led);
         drop(before);

@@ -1,6 +1,7 @@
 //! The store's reports to the placement driver: region heartbeats when something changed and once a
-//! minute, store heartbeats every ten seconds, and, for the system region itself, that the
-//! placement driver lives here now. And back: the orders that come for the regions led here.
+//! minute (less often for idle regions: [`placement::Repeats`]), store heartbeats every ten
+//! seconds, and, for the system region itself, that the placement driver lives here now. And back:
+//! the orders that come for the regions led here.
 //!
 //! ```text
 //!   store thread ── Report ──> pass_on ─> PlacementHost: lead, step down

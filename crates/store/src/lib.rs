@@ -118,6 +118,7 @@ pub use read::{ReadFrom, ReadPermit, ReadRefusal};
 pub use recover::{RecoverError, Recovered, last_applied, recover};
 pub use replica_start::ReplicaStart;
 pub use reply::{ReplyTo, WriteResult};
+pub use report_to_proto::query_stats;
 pub use safe_time::{SafePoint, SafeTimes};
 pub use shard::Shard;
 pub use states::{ApplyState, LocalState, StateError, StoreIdent};

@@ -56,6 +56,8 @@ pub struct RegionReport {
     pub read_bytes: u64,
     /// Keys read since the last report.
     pub read_keys: u64,
+    /// Read requests since the last report.
+    pub read_requests: u64,
     /// Bytes that the region's data take up, about; zero: not known yet.
     pub approximate_bytes: u64,
     /// Keys in the region, about; zero: not known yet.
@@ -81,12 +83,23 @@ impl RegionReport {
             written_keys: 0,
             read_bytes: 0,
             read_keys: 0,
+            read_requests: 0,
             approximate_bytes: 0,
             approximate_keys: 0,
             lag: 0,
             pending: Vec::new(),
             down: Vec::new(),
         }
+    }
+
+    /// Whether the report has no traffic, and tells the placement driver the same as `earlier`.
+    pub fn repeats(&self, earlier: &Self) -> bool {
+        self.written_bytes + self.written_keys + self.read_requests == 0
+            && (&self.region, self.leader, self.term)
+                == (&earlier.region, earlier.leader, earlier.term)
+            && self.approximate_bytes == earlier.approximate_bytes
+            && self.approximate_keys == earlier.approximate_keys
+            && (&self.pending, &self.down) == (&earlier.pending, &earlier.down)
     }
 
     /// A region that was just cut off one that `store_id` leads.

@@ -165,9 +165,9 @@ async fn top(
     let value: fn(&RegionInfo) -> u64 = match &by[..] {
         "writeflow" => |region| region.flow.written_bytes,
         "readflow" => |region| region.flow.read_bytes,
-        // Keys are counted, and not requests.
+        // A written key counts as a request.
         "writequery" => |region| region.flow.written_keys,
-        "readquery" => |region| region.flow.read_keys,
+        "readquery" => |region| region.flow.read_requests,
         "size" => |region| region.approximate_size,
         "keys" => |region| region.approximate_keys,
         "version" => |region| region.epoch().version,

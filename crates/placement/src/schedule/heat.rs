@@ -26,7 +26,7 @@ const UNEVEN: f64 = 0.2;
 /// A copy with less than this part of the mean of a store is not worth a move.
 const WORTH: f64 = 0.04;
 
-/// Work of a store that is no trouble: keys and KiB in a second.
+/// Work of a store that is no trouble: requests, keys and KiB in a second.
 const LITTLE: f64 = 1_000.0;
 
 /// The mean work of the stores that take part in balancing.
@@ -98,8 +98,8 @@ pub(crate) fn excess(view: &View<'_>, id: StoreId) -> Option<String> {
         .map(|(work, region)| format!("; region {region} alone has {work}"));
     let region = region.unwrap_or_default();
     Some(format!(
-        "it has more to do than others: {work:.0} keys and KiB a second, on average stores have \
-         {mean:.0}{region}"
+        "it has more to do than others: {work:.0} requests, keys and KiB a second, on average \
+         stores have {mean:.0}{region}"
     ))
 }
 

@@ -62,7 +62,7 @@ pub(crate) struct StoreView {
     pub(crate) leaders: u64,
     /// Size of the replicas in bytes, including incoming replicas.
     pub(crate) bytes: u64,
-    /// Client load per second, in keys and KiB.
+    /// Client load per second, in requests, keys and KiB.
     pub(crate) work: u64,
     /// Bytes available to regions: their current size plus the free space.
     pub(crate) room: u64,

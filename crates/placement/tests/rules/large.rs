@@ -4,6 +4,8 @@
 use std::io::Write;
 use std::time::{Duration, Instant};
 
+use base::RegionId;
+use pontoon_placement::Repeats;
 use proto::{metapb, pdpb};
 
 use crate::host::{Host, header, heartbeat, peer, region, store};
@@ -83,8 +85,26 @@ fn say(text: &str) {
     std::io::stderr().write_all(format!("{text}\n").as_bytes()).unwrap();
 }
 
-/// So many seconds of the cluster's life. Prints what one of them costs.
-fn live(host: &mut Host, seconds: u64, what: &str) -> f64 {
+/// Which regions are reported in the next minute, when no client has used any for a long time.
+fn reported_when_idle() -> Vec<bool> {
+    let is_sent = |at: u64| {
+        let mut repeats = Repeats::default();
+        let id = RegionId(1_000 + 10 * at);
+        let minutes = (0..20).map(|_| repeats.count(true, id, (REGIONS / STORES) as usize));
+        minutes.fold(false, |_, is_sent| is_sent)
+    };
+    (0..REGIONS).map(is_sent).collect()
+}
+
+/// Hundredths of a core.
+struct Cost {
+    reports: f64,
+    checks: f64,
+}
+
+/// So many seconds of the cluster's life, in which the regions of `reported` are reported. Prints
+/// what a second costs.
+fn live(host: &mut Host, seconds: u64, reported: &[bool], what: &str) -> Cost {
     let mut reports = Duration::ZERO;
     let mut looks = Duration::ZERO;
     let mut orders = 0;
@@ -97,7 +117,8 @@ fn live(host: &mut Host, seconds: u64, what: &str) -> f64 {
             let of_second = REGIONS / REPORTS;
             let first = (second % REPORTS) * of_second + part * (of_second / LOOKS);
             let began = Instant::now();
-            (first..first + of_second / LOOKS).for_each(|at| report(host, at));
+            let due = (first..first + of_second / LOOKS).filter(|at| reported[*at as usize]);
+            due.for_each(|at| report(host, at));
             reports += began.elapsed();
             let began = Instant::now();
             orders += look(host);
@@ -110,7 +131,7 @@ fn live(host: &mut Host, seconds: u64, what: &str) -> f64 {
     say(&format!(
         "{what:<44} reports {reports:>5.1} %  checks {looks:>5.1} % of a core  {orders} orders"
     ));
-    looks
+    Cost { reports, checks: looks }
 }
 
 /// Another node takes over, as its host does: it loads the rows and recalls its own replicas.
@@ -173,12 +194,16 @@ fn a_thousand_stores_and_a_million_regions() {
     say(&format!("{STORES} stores, {REGIONS} regions: {memory} MiB, all reported in {took:.1} s"));
     assert!(memory < 1_536, "{memory} MiB");
 
-    let round = live(&mut host, 30, "after the start, all regions in turn");
+    let all = vec![true; REGIONS as usize];
+    let round = live(&mut host, 30, &all, "after the start, all regions in turn").checks;
     host.pass(Duration::from_secs(60));
-    live(&mut host, 10, "then");
-    let calm = live(&mut host, 30, "nothing changes");
+    live(&mut host, 10, &all, "then");
+    let calm = live(&mut host, 30, &all, "all regions are read, nothing else changes");
+    let idle = live(&mut host, 30, &reported_when_idle(), "all regions are idle");
+    assert!(idle.reports < calm.reports / 5.0, "idle regions are reported");
+    let calm = calm.checks;
     host.put_store(store(STORES + 1)).unwrap();
-    let busy = live(&mut host, 30, "a store joined");
+    let busy = live(&mut host, 30, &all, "a store joined").checks;
     let memory = memory_mib() - before;
     say(&format!("{memory} MiB after that"));
     let serves = take_over(&mut host);

@@ -271,7 +271,7 @@ impl Model {
     pub(crate) fn busy(&mut self, id: u64, read_bytes: u64, written_bytes: u64) {
         let read_keys = read_bytes / 1_024;
         let written_keys = written_bytes / 1_024;
-        let flow = Flow { written_bytes, written_keys, read_bytes, read_keys };
+        let flow = Flow { written_bytes, written_keys, read_bytes, read_keys, read_requests: 0 };
         self.traffic.insert(id, (flow, self.host.now));
     }
 
@@ -297,6 +297,7 @@ impl Model {
             written_keys: sum(flow.written_keys),
             read_bytes: sum(flow.read_bytes),
             read_keys: sum(flow.read_keys),
+            read_requests: sum(flow.read_requests),
         }
     }
 

@@ -171,11 +171,13 @@ fn a_heartbeat_replaces_leader_peers_and_sizes() {
     request.down_peers = vec![pdpb::PeerStats { peer: Some(peer(3, 1)), down_seconds: 60 }];
     (request.approximate_size, request.approximate_keys) = (4_096, 77);
     (request.bytes_written, request.keys_read) = (9, 3);
+    request.query_stats = Some(pdpb::QueryStats { get: 1, scan: 1, put: 7, ..Default::default() });
     host.placement.region_heartbeat(&request).unwrap();
     let known = host.placement.regions().get(RegionId(2)).unwrap().clone();
     assert_eq!(known.leader_store(), Some(StoreId(4)));
     assert_eq!((known.approximate_size, known.approximate_keys), (4_096, 77));
-    assert_eq!(known.flow, Flow { written_bytes: 9, read_keys: 3, ..Flow::default() });
+    let flow = Flow { written_bytes: 9, read_keys: 3, read_requests: 2, ..Flow::default() };
+    assert_eq!(known.flow, flow);
     let response = host.get_region("k");
     assert_eq!(response.leader, request.leader);
     assert_eq!(response.pending_peers, request.pending_peers);

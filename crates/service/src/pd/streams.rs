@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use base::{KeyRange, StoreId};
+use base::{KeyRange, StoreId, Term};
 use futures_util::{FutureExt, Stream, StreamExt, stream};
 use placement::{Order, Placement, PlacementError, header};
 use proto::pdpb;
@@ -78,7 +78,7 @@ pub(super) fn region_heartbeat(
     host: PlacementHost,
     requests: Inbound<pdpb::RegionHeartbeatRequest>,
 ) -> impl Stream<Item = Result<pdpb::RegionHeartbeatResponse, Status>> + Send {
-    let heartbeats = Heartbeats { host, requests, store: None, orders: None };
+    let heartbeats = Heartbeats { term: None, host, requests, store: None, orders: None };
     // The state `None` ends the stream.
     stream::unfold(Some(heartbeats), |state| async move {
         let mut heartbeats = state?;
@@ -96,6 +96,8 @@ pub(super) fn region_heartbeat(
 /// A store's stream of region heartbeats.
 struct Heartbeats {
     host: PlacementHost,
+    /// The term of the placement driver that got the first report.
+    term: Option<Term>,
     requests: Inbound<pdpb::RegionHeartbeatRequest>,
     /// The store, once it has reported a region.
     store: Option<StoreId>,
@@ -119,6 +121,10 @@ impl Heartbeats {
                 Some(order) => {
                     Then::Answer(order.to_wire(header::success(self.host.cluster_id())))
                 }
+                // The placement driver has ended, and its successor here knows none of the reports.
+                None if self.host.term() != self.term => {
+                    Then::Fail(status(&NotPlacementLeader.into()))
+                }
                 None => {
                     self.orders = None;
                     Then::Nothing
@@ -136,6 +142,7 @@ impl Heartbeats {
         request: &pdpb::RegionHeartbeatRequest,
     ) -> Then<pdpb::RegionHeartbeatResponse> {
         let host = &self.host;
+        self.term = self.term.or_else(|| host.term());
         let result = host.update(|placement| placement.region_heartbeat(request));
         let result = result.map_err(HostError::from).and_then(|taken| Ok(taken?));
         let answer = |header| pdpb::RegionHeartbeatResponse { header, ..Default::default() };

@@ -7,13 +7,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use proto::pdpb;
 use store::RegionReport;
 
-/// Sums of bytes and keys.
+/// Sums of bytes, keys and requests.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Flow {
     written_bytes: u64,
     written_keys: u64,
     read_bytes: u64,
     read_keys: u64,
+    read_requests: u64,
 }
 
 impl AddAssign for Flow {
@@ -22,6 +23,7 @@ impl AddAssign for Flow {
         self.written_keys += other.written_keys;
         self.read_bytes += other.read_bytes;
         self.read_keys += other.read_keys;
+        self.read_requests += other.read_requests;
     }
 }
 
@@ -31,6 +33,7 @@ impl SubAssign for Flow {
         self.written_keys -= other.written_keys;
         self.read_bytes -= other.read_bytes;
         self.read_keys -= other.read_keys;
+        self.read_requests -= other.read_requests;
     }
 }
 
@@ -41,6 +44,7 @@ impl Flow {
         stats.keys_written = self.written_keys;
         stats.bytes_read = self.read_bytes;
         stats.keys_read = self.read_keys;
+        stats.query_stats = Some(store::query_stats(self.read_requests, self.written_keys));
         let interval = pdpb::TimeInterval { start_timestamp: start, end_timestamp: end };
         stats.interval = Some(interval);
     }
@@ -57,6 +61,7 @@ impl Unreported {
             written_keys: report.written_keys,
             read_bytes: report.read_bytes,
             read_keys: report.read_keys,
+            read_requests: report.read_requests,
         };
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base::RegionId;
 use futures_util::StreamExt;
-use placement::{Order, Step};
+use placement::{Order, Repeats, Step};
 use proto::pdpb;
 use store::{
     ChangePeersRequest, MergeRequest, RegionError, RegionReport, Report, RequestHeader, ShardInput,
@@ -39,8 +39,8 @@ pub(super) struct Regions {
     /// Pauses until the next stream.
     pub(super) retries: Backoff,
     pub(super) regions: mpsc::UnboundedReceiver<Report>,
-    /// The latest report of each region led here.
-    pub(super) led: BTreeMap<RegionId, RegionReport>,
+    /// The latest report of each region led here, and how often that report was repeated.
+    pub(super) led: BTreeMap<RegionId, (RegionReport, Repeats)>,
     /// Told what was read and written.
     pub(super) unreported: Unreported,
     pub(super) again: Arc<Notify>,
@@ -82,15 +82,19 @@ impl Regions {
         let mut leads = self.link.host().leads();
         let mut orders = self.link.host().bind(self.link.host().store().store_id());
         self.hurry.notify_one();
-        self.led.values().for_each(|report| self.tell(report));
+        self.tell_all();
         let again = self.again.clone();
         loop {
             tokio::select! {
                 // Reports come last: there may always be another one.
                 biased;
                 () = until(&mut leads, false) => return Then::GoOn,
-                () = again.notified() => self.led.values().for_each(|report| self.tell(report)),
-                Some(order) = orders.recv() => self.obey(order),
+                () = again.notified() => self.tell_all(),
+                order = orders.recv() => match order {
+                    Some(order) => self.obey(order),
+                    // The placement driver has ended. Its successor may run here, too.
+                    None => return Then::GoOn,
+                },
                 report = self.regions.recv() => match report {
                     Some(report) => if let Some(report) = self.take(report) {
                         self.tell(&report);
@@ -123,7 +127,7 @@ impl Regions {
         let opened = runtime.now();
         let leader = link.host().placement_leader();
         self.hurry.notify_one();
-        let led: Vec<_> = self.led.values().cloned().collect();
+        let led: Vec<_> = self.led.values().map(|(report, _)| report.clone()).collect();
         for report in &led {
             if !self.send(&stream.heartbeats, report).await {
                 return Then::GoOn;
@@ -167,8 +171,12 @@ impl Regions {
                 metrics.region_size(report.approximate_bytes);
                 metrics.lag(report.lag);
                 metrics.ordered(Ordered::Nothing);
-                self.led.insert(report.region.id, report.clone());
-                Some(report)
+                let id = report.region.id;
+                let earlier = self.led.remove(&id).filter(|(earlier, _)| report.repeats(earlier));
+                let mut repeats = earlier.as_ref().map(|(_, repeats)| *repeats).unwrap_or_default();
+                let is_sent = repeats.count(earlier.is_some(), id, self.led.len() + 1);
+                self.led.insert(id, (report.clone(), repeats));
+                is_sent.then_some(report)
             }
             Report::Lost(region) => {
                 self.led.remove(&region);
@@ -179,6 +187,10 @@ impl Regions {
             | Report::Silent(_)
             | Report::LeftPlacement(_) => None,
         }
+    }
+
+    fn tell_all(&self) {
+        self.led.values().for_each(|(report, _)| self.tell(report));
     }
 
     /// Tells the placement driver here.

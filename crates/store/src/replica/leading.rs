@@ -188,6 +188,7 @@ impl Replica {
             written_keys: self.written_keys - told_keys,
             read_bytes: self.told_reads.bytes - before.bytes,
             read_keys: self.told_reads.keys - before.keys,
+            read_requests: self.told_reads.requests - before.requests,
             approximate_bytes: size.bytes,
             approximate_keys: size.keys,
             lag: self.lag(),

@@ -113,7 +113,7 @@ fn shown_regions(placement: &Placement, also: impl Iterator<Item = u64>) -> Vec<
     regions
 }
 
-/// The measure by which schedulers compare regions: keys and KiB.
+/// The traffic by which the page orders regions: keys and KiB.
 fn work(rate: &Flow) -> u64 {
     rate.written_keys + rate.read_keys + (rate.written_bytes + rate.read_bytes) / 1_024
 }
