@@ -26,11 +26,12 @@ pub fn task(store: StoreHandle) -> Task {
             store.runtime().sleep(LOOK_INTERVAL).await;
             if written.is_quiet(store.engine().properties().memtable_bytes) {
                 let engine = store.engine().clone();
-                if let Some(Err(error)) = store.runtime().block(move || engine.flush()).await {
-                    // The engine tries again by itself once there is enough for a file.
-                    tracing::debug!(%error, "the engine's memory was not flushed");
+                match store.runtime().block(move || engine.flush()).await {
+                    Some(Ok(())) => written.empty = store.engine().properties().memtable_bytes,
+                    // The next look tries again.
+                    Some(Err(error)) => tracing::debug!(%error, "the engine was not flushed"),
+                    None => return,
                 }
-                written.empty = store.engine().properties().memtable_bytes;
             }
         }
     })

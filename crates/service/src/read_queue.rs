@@ -93,9 +93,9 @@ impl ReadQueue {
     }
 
     /// Waits until a read may have a thread, which the read keeps with the returned permit. A node
-    /// with little memory runs only about `threads_max` reads at a time.
+    /// with little memory runs at most `threads_max` reads at a time.
     pub(crate) async fn thread(&self, threads_max: u64) -> OwnedSemaphorePermit {
-        let permits = THREADS as u32 / threads_max.clamp(2, THREADS as u64) as u32;
+        let permits = (THREADS as u32).div_ceil(threads_max.clamp(2, THREADS as u64) as u32);
         self.0.threads.clone().acquire_many_owned(permits).await.expect("it is never closed")
     }
 
@@ -166,6 +166,17 @@ mod tests {
         assert!(queue.wait() <= since_start());
         drop(second);
         assert_eq!(queue.wait(), Duration::ZERO, "all are served");
+    }
+
+    #[tokio::test]
+    async fn no_more_reads_run_than_the_memory_allows() {
+        for threads_max in [2, 3, 17, 32] {
+            let queue = new_queue();
+            let threads: Vec<_> =
+                std::iter::from_fn(|| queue.thread(threads_max).now_or_never()).collect();
+            let count = threads.len() as u64;
+            assert!(count <= threads_max && count > threads_max / 2, "{count} of {threads_max}");
+        }
     }
 
     #[tokio::test]

@@ -25,6 +25,9 @@ use crate::config::{ByteSize, Config, MemoryLimit, StorageConfig};
 /// Time between two measurements. Large answers can use the headroom once in this time.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The limit of a container may be changed while it runs, and is read with every tenth measurement.
+const LOOKS_A_LIMIT: u32 = 10;
+
 pub(crate) use self::machine::resident;
 
 /// Fills in what the configuration leaves to the machine, and tells of a limit that it does not
@@ -73,12 +76,13 @@ impl MemoryWatch {
     pub(crate) async fn run(self) {
         let mut keeper = Keeper::new(self.cache_bytes);
         let mut looks = tokio::time::interval(LOOK_INTERVAL);
-        loop {
+        let mut available = None;
+        for look in (0..LOOKS_A_LIMIT).cycle() {
             looks.tick().await;
-            let (Some(in_use), Some(available)) = (machine::in_use(), machine::available()) else {
-                return;
-            };
-            // The limit of a container may be changed while it runs.
+            if look == 0 {
+                available = machine::available();
+            }
+            let (Some(in_use), Some(available)) = (machine::in_use(), available) else { return };
             let limit = shares::limit(self.limit, available);
             let before = keeper.cache();
             let refused = keeper.refuses();
