@@ -30,6 +30,11 @@ const PAIR_TAG: u8 = 0x12;
 const KEY_TAG: u8 = 0x12;
 const VALUE_TAG: u8 = 0x1a;
 
+/// The size of an answer is estimated from so many pairs ...
+const SAMPLE_PAIRS: usize = 8;
+/// ... but no more is reserved than this: a scan may end long before its limit.
+const RESERVED_MAX: usize = 2 << 20;
+
 /// Encodes the pairs of an answer.
 #[derive(Debug, Default)]
 pub struct PairWriter {
@@ -50,6 +55,16 @@ impl PairWriter {
         self.field(VALUE_TAG, value);
         self.len += 1;
         self.byte_size += key.len() + value.len();
+    }
+
+    /// Called after each pair with the most `pairs` that the answer may get. The buffer then grows
+    /// once, and is not copied at each doubling.
+    pub fn expect(&mut self, pairs: usize) {
+        if self.len == SAMPLE_PAIRS {
+            let each = self.encoded.len().div_ceil(SAMPLE_PAIRS);
+            let left = pairs.saturating_sub(SAMPLE_PAIRS) + 1;
+            self.encoded.reserve(left.saturating_mul(each).min(RESERVED_MAX));
+        }
     }
 
     /// Adds a pair with more in it: an error, as a rule.

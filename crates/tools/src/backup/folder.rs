@@ -66,6 +66,9 @@ impl Folder {
             let mut file = File::create_new(&part)?;
             file.write_all(bytes)?;
             file.sync_all()?;
+            // A backup is not read soon: its pages would push a node's files out of the system's
+            // cache. The advice may fail without harm.
+            let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
             fs::rename(&part, &path)
         };
         write().map_err(|error| {

@@ -30,6 +30,8 @@ pub(super) struct Source {
     readers: Vec<Reader>,
     /// Whether values of transactions may lie among the raw keys.
     has_txn: bool,
+    /// Whether the stores send rows. TiKV does not: its raw keys of API V1 are read with scans.
+    sends_rows: bool,
 }
 
 #[derive(Clone)]
@@ -69,9 +71,10 @@ impl Source {
             let snapshot = db.snapshot_at(ts).in_all_keyspaces().aside();
             readers.push(Reader { version, raw: db.raw().in_all_keyspaces(), snapshot, db });
         }
-        let mut source = Self { served, readers, has_txn: false };
+        let mut source = Self { served, readers, has_txn: false, sends_rows: true };
         if served == ApiVersion::V1 {
             source.has_txn = !source.readers[0].snapshot.scan(b"", b"", 1).await?.is_empty();
+            source.sends_rows = source.readers[0].raw.rows(b"", b"\0").await.is_ok();
         }
         Ok(source)
     }
@@ -144,18 +147,18 @@ impl Walk<'_> {
         let Some(start) = self.next.take() else { return Ok(Vec::new()) };
         let reader = self.source.reader(self.part);
         let end = &self.part.range.end;
-        if self.part.kind == Kind::Raw && self.source.served != ApiVersion::V1 {
-            let (rows, next) = reader.raw.rows(&start, end).await?;
-            self.next = next;
-            return Ok(rows);
-        }
         if self.part.kind == Kind::Txn {
             let (rows, next) = reader.snapshot.changes(&start, end, self.since).await?;
             self.next = next;
             return Ok(rows);
         }
-        if self.source.has_txn {
+        if self.source.has_txn && self.source.served == ApiVersion::V1 {
             return self.raw_among_versions(&start).await;
+        }
+        if self.source.sends_rows {
+            let (rows, next) = reader.raw.rows(&start, end).await?;
+            self.next = next;
+            return Ok(rows);
         }
         let pairs = reader.raw.scan(&start, end, self.rows).await?;
         self.go_on_behind(pairs.last().map(|pair| &pair.key), pairs.len());

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use base::TimeStamp;
+use base::{RawRow, TimeStamp};
 use bytes::Bytes;
 use client::ApiVersion;
 use tokio::task::{JoinHandle, JoinSet};
@@ -180,20 +180,36 @@ impl Shared {
         let earlier = self.earlier.as_ref().filter(|_| !knows_changes);
         let earlier = earlier.map(|chain| chain.rows(part.kind, &part.range));
         let mut changes = earlier.map(|earlier| Changes::since(earlier, unix_seconds()));
-        while !walk.is_over() {
-            let mut page = walk.page().await?;
+        let mut page = walk.page().await?;
+        loop {
             let bytes = bytes_of(&page);
             self.progress.add(page.len() as u64, bytes);
             self.pace.spend(bytes).await;
             if let Some(changes) = &mut changes {
                 page = changes.among(page, walk.goes_on_at()).await?;
             }
-            page.iter().for_each(|row| file.push(row));
-            if file.size() >= FILE_BYTES {
-                self.write(part.kind, file).await?;
+            if walk.is_over() {
+                self.add(part.kind, &page, file).await?;
+                return self.write(part.kind, file).await;
             }
+            // The store reads the next page while this page goes into the file.
+            let (next, added) = tokio::join!(walk.page(), self.add(part.kind, &page, file));
+            added?;
+            page = next?;
         }
-        self.write(part.kind, file).await
+    }
+
+    async fn add(
+        &self,
+        kind: Kind,
+        rows: &[RawRow],
+        file: &mut FileBuilder,
+    ) -> Result<(), CommandError> {
+        rows.iter().for_each(|row| file.push(row));
+        if file.size() >= FILE_BYTES {
+            self.write(kind, file).await?;
+        }
+        Ok(())
     }
 
     async fn write(&self, kind: Kind, file: &mut FileBuilder) -> Result<(), CommandError> {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use storage::engine::Cf;
 
-use super::{RawError, View};
+use super::{Pass, RawError, View};
 
 /// The checksum of some ranges. Pairs may be summed in any order and in any grouping of ranges.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -30,7 +30,7 @@ impl View<'_> {
             if bounds.is_empty() {
                 continue;
             }
-            self.for_each_live(cf, &bounds, false, |key, value| {
+            self.for_each_row(cf, &bounds, Pass::Uncached, |key, value, _| {
                 total.checksum ^= Crc64::new().update(key).update(value).finish();
                 total.total_kvs += 1;
                 total.total_bytes += (key.len() + value.len()) as u64;

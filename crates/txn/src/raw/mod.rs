@@ -42,7 +42,7 @@ use thiserror::Error;
 
 pub use cas::{CompareAndSwap, Swapped};
 pub use checksum::{Checksum, Crc64};
-pub use scan::Scan;
+pub use scan::{Pass, Scan};
 pub use value::{Damaged, RawValue};
 pub use write::Writer;
 

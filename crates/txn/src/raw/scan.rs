@@ -39,6 +39,18 @@ pub struct Scan {
     pub reverse: bool,
 }
 
+/// How a read walks over a range.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pass {
+    /// From low to high keys.
+    Forward,
+    /// From high to low keys.
+    Reverse,
+    /// Forward, leaving nothing in the cache: a backup or a checksum reads each row once, and would
+    /// push out the blocks that clients need.
+    Uncached,
+}
+
 impl View<'_> {
     /// The pairs of one range.
     pub fn scan(&self, scan: &Scan) -> Result<PairWriter, RawError> {
@@ -55,8 +67,10 @@ impl View<'_> {
         }
         let enough = pairs.len() + scan.limit;
         let mut room = Ok(());
-        self.for_each_live(scan.cf, &bounds, scan.reverse, |key, value| {
+        let pass = if scan.reverse { Pass::Reverse } else { Pass::Forward };
+        self.for_each_row(scan.cf, &bounds, pass, |key, value, _| {
             pairs.push(key, if scan.key_only { b"" } else { value });
+            pairs.expect(enough);
             room = (self.room)(pairs.byte_size());
             room.is_ok() && pairs.len() < enough
         })?;
@@ -118,10 +132,10 @@ impl View<'_> {
         bytes_max: usize,
     ) -> Result<(Vec<u8>, bool), RawError> {
         let bounds = self.scan_bounds(start, end, false)?;
-        let mut rows = Vec::new();
+        let mut rows = Vec::with_capacity(bytes_max + bytes_max / 16);
         let mut has_more = false;
         if !bounds.is_empty() {
-            self.for_each_row(Cf::Default, &bounds, false, |key, value, expiry_s| {
+            self.for_each_row(Cf::Default, &bounds, Pass::Uncached, |key, value, expiry_s| {
                 has_more = rows.len() >= bytes_max && !rows.is_empty();
                 if !has_more {
                     RawRow::encode(key, value, expiry_s, &mut rows);
@@ -132,28 +146,19 @@ impl View<'_> {
         Ok((rows, has_more))
     }
 
-    /// Shows `visit` the user key and the user value of each pair in `bounds` (region form) that is
-    /// not expired, until it returns false.
-    pub(super) fn for_each_live(
-        &self,
-        cf: Cf,
-        bounds: &KeyRange,
-        reverse: bool,
-        mut visit: impl FnMut(&[u8], &[u8]) -> bool,
-    ) -> Result<(), RawError> {
-        self.for_each_row(cf, bounds, reverse, |key, value, _| visit(key, value))
-    }
-
-    /// The same with the expiry time.
+    /// Shows `visit` the user key, the user value and the expiry time of each pair in `bounds`
+    /// (region form) that is not expired, until `visit` returns false.
     pub fn for_each_row(
         &self,
         cf: Cf,
         bounds: &KeyRange,
-        reverse: bool,
+        pass: Pass,
         mut visit: impl FnMut(&[u8], &[u8], u64) -> bool,
     ) -> Result<(), RawError> {
         let (first, end) = keys::data_range(self.region.id, bounds);
-        let options = IterOptions::within(KeyRange::new(first, end));
+        let reverse = pass == Pass::Reverse;
+        let fill_cache = pass != Pass::Uncached;
+        let options = IterOptions { fill_cache, ..IterOptions::within(KeyRange::new(first, end)) };
         let mut cursor = self.snapshot.iter(cf, options)?;
         let mut valid = if reverse { cursor.seek_to_last()? } else { cursor.seek_to_first()? };
         let mut seen = KEYS_PER_QUESTION;

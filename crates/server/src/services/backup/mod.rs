@@ -231,10 +231,15 @@ impl BackupService {
             Form::Raw | Form::EncodedRaw => {
                 let read = self.backups.read_raw(&context, move |view| {
                     let mut outcome = Ok(());
-                    view.for_each_row(Cf::Default, &range, false, |key, value, expiry_s| {
-                        outcome = tables.add_raw(view.api, key, value, expiry_s);
-                        outcome.is_ok()
-                    })?;
+                    view.for_each_row(
+                        Cf::Default,
+                        &range,
+                        txn::raw::Pass::Uncached,
+                        |key, value, expiry_s| {
+                            outcome = tables.add_raw(view.api, key, value, expiry_s);
+                            outcome.is_ok()
+                        },
+                    )?;
                     outcome?;
                     Ok(tables)
                 });
