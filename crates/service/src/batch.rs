@@ -19,8 +19,10 @@
 //! 3. A stream that is cut leaves nothing behind: its work ends by itself, and its answers go
 //!    nowhere.
 
+mod gets;
 mod health;
 mod large;
+mod misses;
 mod ready;
 mod transactions;
 
@@ -29,7 +31,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::{Instant, RegionId};
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{FutureExt, Stream, StreamExt, stream};
 use proto::calls::{OtherCommand, StoreRequest};
 use proto::kvrpcpb;
 use proto::tikvpb::batch_commands_request::request::Cmd as Command;
@@ -39,14 +41,16 @@ use proto::tikvpb::{
     BatchCommandsEmptyRequest, BatchCommandsEmptyResponse, BatchCommandsRequest,
     BatchCommandsResponse,
 };
-use store::{ReadFrom, ReadRefusal, RequestHeader, WriteResult};
+use store::WriteResult;
 use tokio::sync::{mpsc, watch};
 use tonic::{Code, Status};
 
+use self::gets::RawGets;
 pub(crate) use self::health::Health;
 use self::large::LargeMessages;
+use self::misses::{MISSED_TOGETHER, Misses};
 use self::ready::{ANSWERS_MAX, Ready};
-use crate::errors::{self, Refusal};
+use crate::errors::Refusal;
 use crate::memory::AdmissionSlot;
 use crate::metrics::calls::Awaited;
 use crate::raw::{RawService, Write, WriteGroup, WriteKind};
@@ -55,10 +59,6 @@ use crate::txn::{Job, TxnService};
 
 /// While so many requests of a stream wait for their answers, no more are taken.
 const WAITING_MAX: usize = 16 << 10;
-
-/// Gets that are not in the cache are read by so many at a time, one after another. A disk that
-/// takes long is asked by several groups at once.
-const MISSED_TOGETHER: usize = 8;
 
 /// So often a message tells of the store's health as well, if there is one to send.
 const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
@@ -93,6 +93,7 @@ pub(crate) struct Batch {
     /// Pending requests, tracked for metrics.
     awaited: Awaited,
     large: LargeMessages,
+    misses: Misses,
 }
 
 /// An item of the queue.
@@ -103,13 +104,10 @@ enum Done {
     Writes(Vec<(u64, WriteKind)>, WriteResult),
 }
 
-/// Gets of one region, with their request ids.
-type Gets = Vec<(u64, kvrpcpb::RawGetRequest)>;
-
 /// The raw commands of one message, sorted.
 #[derive(Default)]
 struct Sorted {
-    reads: Vec<((RequestHeader, ReadFrom), Gets)>,
+    reads: RawGets,
     writes: Vec<WriteGroup>,
 }
 
@@ -138,6 +136,7 @@ impl Batch {
             gets: Vec::new(),
             awaited: Awaited::default(),
             large: LargeMessages::new(admitted),
+            misses: Misses::default(),
         }
     }
 
@@ -196,13 +195,39 @@ impl Batch {
             tokio::select! {
                 biased;
                 done = self.done.recv() => self.take_done(done.expect("the stream has a sender"))?,
-                message = inbound.next(), if takes_more => match message.transpose()? {
-                    Some(message) => self.take(message)?,
-                    None => *open = false,
-                },
+                message = inbound.next(), if takes_more => {
+                    *open = self.take_from(message, inbound)?;
+                }
                 _ = closed.wait_for(|closed| *closed), if *open => *open = false,
             }
         }
+    }
+
+    /// Takes the `first` message. While gets that missed the cache do not fill a group, a few more
+    /// messages are taken if they have already arrived. Returns whether `inbound` goes on.
+    fn take_from<S: Inbound>(
+        &mut self,
+        first: Option<Result<BatchCommandsRequest, Status>>,
+        inbound: &mut S,
+    ) -> Result<bool, Status> {
+        let mut is_open = self.take_if_any(first)?;
+        for _ in 1..MISSED_TOGETHER {
+            let wants_more = is_open && self.misses.wants_more();
+            let Some(next) = wants_more.then(|| inbound.next().now_or_never()).flatten() else {
+                break;
+            };
+            is_open = self.take_if_any(next)?;
+        }
+        self.start_misses();
+        Ok(is_open)
+    }
+
+    fn take_if_any(
+        &mut self,
+        message: Option<Result<BatchCommandsRequest, Status>>,
+    ) -> Result<bool, Status> {
+        let Some(message) = message.transpose()? else { return Ok(false) };
+        self.take(message).map(|()| true)
     }
 
     /// Adds the store's health, if no message had it for a while or the client asked for it.
@@ -259,9 +284,7 @@ impl Batch {
         for group in sorted.writes {
             self.propose(group);
         }
-        for ((header, from), requests) in sorted.reads {
-            self.answer_gets(header, from, requests)?;
-        }
+        self.answer_raw_gets(sorted.reads)?;
         self.txn.begin_all(std::mem::take(&mut self.jobs));
         self.answer_txn_gets()
     }
@@ -270,7 +293,7 @@ impl Batch {
         let raw = self.raw.clone();
         match command {
             command if self.must_wait_for_leader(&command) => self.start(id, command),
-            Command::RawGet(request) => self.sort_get(id, request, sorted)?,
+            Command::RawGet(request) => self.sort_get(id, request, &mut sorted.reads)?,
             Command::RawPut(request) if !request.for_cas => {
                 self.join(id, WriteKind::Put, raw.put_write(request), sorted)?;
             }
@@ -371,81 +394,6 @@ impl Batch {
         });
     }
 
-    /// Puts a get to those of the same region.
-    fn sort_get(
-        &mut self,
-        id: u64,
-        request: kvrpcpb::RawGetRequest,
-        sorted: &mut Sorted,
-    ) -> Result<(), Status> {
-        let target = match self.raw.target(request.context.as_ref()) {
-            Ok(target) => (target.header, target.from),
-            Err(refusal) => return self.refuse_get(id, refusal),
-        };
-        match sorted.reads.iter_mut().find(|(of, _)| *of == target) {
-            Some((_, requests)) => requests.push((id, request)),
-            None => sorted.reads.push((target, vec![(id, request)])),
-        }
-        Ok(())
-    }
-
-    /// Answers gets of one region: those in the cache at once, under one guard.
-    fn answer_gets(
-        &mut self,
-        header: RequestHeader,
-        from: ReadFrom,
-        requests: Gets,
-    ) -> Result<(), Status> {
-        let guard = match self.raw.store().read(&header, from) {
-            Ok(guard) => guard,
-            Err(ReadRefusal::NeedsReadIndex) => {
-                requests.into_iter().for_each(|(id, request)| self.get_later(id, request));
-                return Ok(());
-            }
-            Err(ReadRefusal::Region(error)) => {
-                let mut ids = requests.into_iter().map(|(id, _)| id);
-                return ids.try_for_each(|id| self.refuse_get(id, error.clone().into()));
-            }
-        };
-        let before = self.ready.len();
-        let mut missed = Vec::new();
-        for (id, request) in requests {
-            match self.raw.get_cached(&guard, &request) {
-                Some(answer) => self.ready.push(id, Some(Answer::RawGet(answer?))),
-                None if has_wishes(&request) => self.get_later(id, request),
-                None => missed.push((id, request)),
-            }
-        }
-        in_parts(missed).for_each(|part| self.gets_later(part));
-        self.raw.store().metrics().raw_reads((self.ready.len() - before) as u64);
-        if let Err(error) = guard.check() {
-            // The values may be stale: withdraw the answers.
-            let mut ids = self.ready.withdraw(before).into_iter();
-            return ids.try_for_each(|id| self.refuse_get(id, error.clone().into()));
-        }
-        Ok(())
-    }
-
-    fn get_later(&mut self, id: u64, request: kvrpcpb::RawGetRequest) {
-        let raw = self.raw.clone();
-        self.later(id, async move { raw.get(request).await.map(Answer::RawGet) });
-    }
-
-    /// Gets of one region that are not in the cache.
-    fn gets_later(&mut self, gets: Gets) {
-        let (ids, requests): (Vec<u64>, Vec<_>) = gets.into_iter().unzip();
-        let raw = self.raw.clone();
-        self.all_later(ids, async move {
-            let answers = raw.gets_from_disk(requests).await;
-            answers.into_iter().map(|answer| answer.map(Answer::RawGet)).collect()
-        });
-    }
-
-    fn refuse_get(&mut self, id: u64, refusal: Refusal) -> Result<(), Status> {
-        self.ready.push(id, Some(Answer::RawGet(errors::refuse(refusal)?)));
-        Ok(())
-    }
-
     /// Joins a write with others to its region, or answers why not.
     fn join(
         &mut self,
@@ -512,21 +460,6 @@ impl Batch {
             }
         });
     }
-}
-
-/// Groups of reads that one thread answers, as they may wait for the disk.
-fn in_parts<T>(mut all: Vec<T>) -> impl Iterator<Item = Vec<T>> {
-    std::iter::from_fn(move || {
-        let rest = all.split_off(all.len().min(MISSED_TOGETHER));
-        Some(std::mem::replace(&mut all, rest)).filter(|part| !part.is_empty())
-    })
-}
-
-/// Whether the client says how long the get may wait, or lets others go first.
-fn has_wishes(request: &kvrpcpb::RawGetRequest) -> bool {
-    request.context.as_ref().is_some_and(|context| {
-        context.busy_threshold_ms != 0 || context.priority != kvrpcpb::CommandPri::Normal as i32
-    })
 }
 
 /// The answer of the request's own method. A call that is not served is told so in an answer of its

@@ -69,7 +69,7 @@ pub(crate) struct Target {
     pub(crate) allowed_on_full_disk: bool,
     /// Whether the data that a transaction reads may stay in the cache. Clients that list or
     /// collect say no: one pass over much data would drive out the data that others read all the
-    /// time. Raw reads always fill the cache, as in TiKV.
+    /// time. Raw gets and scans always fill the cache, as in TiKV.
     pub(crate) fills_cache: bool,
     /// Whether a long read lets others go first.
     pub(crate) is_low: bool,
@@ -154,43 +154,41 @@ impl RawService {
         .await
     }
 
-    /// Answers gets of one region that [`get_cached`](Self::get_cached) could not: one thread reads
-    /// all of them, as it costs more to wake a thread than to read a value that the system has.
+    /// Answers gets that [`get_cached`](Self::get_cached) did not, on one thread. Each get has the
+    /// guard of its region.
     pub(crate) async fn gets_from_disk(
         &self,
-        requests: Vec<kvrpcpb::RawGetRequest>,
+        gets: Vec<(ReadGuard, kvrpcpb::RawGetRequest)>,
     ) -> Vec<Result<kvrpcpb::RawGetResponse, Status>> {
-        if let Ok(found) = self.try_gets(&requests).await {
-            self.store.metrics().raw_reads(requests.len() as u64);
+        let gets = Arc::new(gets);
+        if let Ok(found) = self.try_gets(gets.clone()).await {
+            self.store.metrics().raw_reads(gets.len() as u64);
             return found.into_iter().map(|value| Ok(replies::value(value))).collect();
         }
-        // A get or the region failed. Run the gets separately, to give each its own result.
-        let mut answers = Vec::with_capacity(requests.len());
-        for request in requests {
-            answers.push(self.get(request).await);
+        // A get or a region failed. Run the gets separately, to give each its own result.
+        let mut answers = Vec::with_capacity(gets.len());
+        for (_, request) in gets.iter() {
+            answers.push(self.get(request.clone()).await);
         }
         answers
     }
 
     async fn try_gets(
         &self,
-        requests: &[kvrpcpb::RawGetRequest],
+        gets: Arc<Vec<(ReadGuard, kvrpcpb::RawGetRequest)>>,
     ) -> Result<Vec<Option<Bytes>>, Refusal> {
-        let Some(first) = requests.first() else { return Ok(Vec::new()) };
+        let Some((_, first)) = gets.first() else { return Ok(Vec::new()) };
         let target = self.target(first.context.as_ref())?;
-        let points = requests.iter().map(|request| self.point(&request.cf, &request.key));
-        let points = points.collect::<Result<Vec<_>, _>>()?;
-        let guard = self.store.guard(&target.header, target.from).await?;
         let service = self.clone();
         read_on_pool(&self.store, &target, move || {
-            let read = |point: Point| {
+            let read = |(guard, request): &(ReadGuard, kvrpcpb::RawGetRequest)| {
+                let point = service.point(&request.cf, &request.key)?;
                 guard.check_key(&point.key)?;
                 let stored = guard.get(point.cf, &point.key)?;
-                service.live(stored, &guard, point.key)
+                guard.check()?;
+                service.live(stored, guard, point.key)
             };
-            let values = points.into_iter().map(read).collect::<Result<Vec<_>, Refusal>>()?;
-            guard.check()?;
-            Ok(values)
+            gets.iter().map(read).collect()
         })
         .await
     }

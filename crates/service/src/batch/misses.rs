@@ -74,7 +74,7 @@ impl Looks {
         tries
     }
 
-    /// Counts gets that `looked` into the cache, and those of them that `missed`.
+    /// Counts looks into the cache, and the misses among the looks.
     pub(super) fn count(&mut self, looked: usize, missed: usize) {
         self.looked += looked;
         self.missed += missed;

@@ -5,7 +5,7 @@ use proto::calls::ReplyFields;
 use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
 use tonic::Status;
 
-use super::{Batch, Owed, in_parts};
+use super::{Batch, Owed};
 use crate::errors::Refusal;
 use crate::txn::{Prepared, Unanswered};
 
@@ -29,27 +29,23 @@ impl Batch {
             return Ok(());
         }
         let gets = std::mem::take(&mut self.gets);
+        let count = gets.len();
+        let tries_cache = self.misses.looks.tries_cache(count);
         let ready = &mut self.ready;
         let mut failed = Ok(());
-        let Unanswered { alone, missed } = self.txn.get_together(gets, |id, answer| match answer {
+        let answer = |id, answer| match answer {
             Ok(answer) => ready.push(id, Some(Answer::Get(answer))),
             Err(status) => failed = Err(status),
-        });
+        };
+        let Unanswered { alone, missed } = self.txn.get_together(gets, tries_cache, answer);
+        if tries_cache {
+            self.misses.looks.count(count, missed.len());
+        }
         for (id, point) in alone {
             let txn = self.txn.clone();
             self.later(id, async move { txn.get_later(point).await.map(Answer::Get) });
         }
-        for (source, points) in missed {
-            for part in in_parts(points) {
-                let txn = self.txn.clone();
-                let source = source.clone();
-                let ids = part.iter().map(|(id, _)| *id).collect();
-                self.all_later(ids, async move {
-                    let answers = txn.gets_from_disk(source, part).await;
-                    answers.into_iter().map(|answer| answer.map(Answer::Get)).collect()
-                });
-            }
-        }
+        self.misses.txn.extend(missed);
         failed
     }
 }

@@ -79,7 +79,6 @@ impl Point {
 
 /// The data from which gets of one region are answered. Changes of the region after the snapshot do
 /// not matter.
-#[derive(Clone)]
 pub(crate) struct Source {
     guard: ReadGuard,
     snapshot: Arc<dyn Snapshot>,
@@ -96,9 +95,9 @@ impl Source {
         self.guard.store().runtime().now()
     }
 
-    fn reader<'a>(&'a self, snapshot: &'a dyn Snapshot, points: &[(u64, Point)]) -> Reader<'a> {
-        let fills_cache = points.iter().all(|(_, point)| point.target.fills_cache);
-        Reader::new(snapshot, self.guard.region()).filling_cache(fills_cache)
+    /// A reader for `first` and the points of the same [place](Point::place).
+    fn reader<'a>(&'a self, snapshot: &'a dyn Snapshot, first: &Point) -> Reader<'a> {
+        Reader::new(snapshot, self.guard.region()).filling_cache(first.target.fills_cache)
     }
 
     /// Answers the gets that memory alone can answer, and gives the others back.
@@ -107,8 +106,9 @@ impl Source {
         points: Vec<(u64, Point)>,
         mut answer: impl FnMut(u64, Result<kvrpcpb::GetResponse, Status>),
     ) -> Vec<(u64, Point)> {
+        let Some((_, first)) = points.first() else { return points };
         let in_memory = self.snapshot.in_memory();
-        let mut reader = self.reader(in_memory.as_deref().unwrap_or(&*self.snapshot), &points);
+        let mut reader = self.reader(in_memory.as_deref().unwrap_or(&*self.snapshot), first);
         let mut now = self.now();
         let mut missed = Vec::new();
         for (id, point) in points {
@@ -120,14 +120,6 @@ impl Source {
             }
         }
         missed
-    }
-
-    /// Answers gets, if need be from files.
-    fn get(&self, points: &[(u64, Point)]) -> Vec<Result<kvrpcpb::GetResponse, Status>> {
-        let mut reader = self.reader(&*self.snapshot, points);
-        let mut now = self.now();
-        let mut get = |point: &Point| point.get(&mut reader, &self.guard, &mut now);
-        points.iter().map(|(_, point)| self.point_response(point, get(point))).collect()
     }
 
     /// A value counts only if the safe point is still below the read's timestamp: else versions
@@ -143,13 +135,34 @@ impl Source {
     }
 }
 
+/// A get that may have to read files.
+pub(crate) struct Missed {
+    source: Arc<Source>,
+    point: Point,
+}
+
+/// Answers gets, if need be from files. Neighbours with the same source share a reader.
+fn get_from_files(gets: &[Missed]) -> Vec<Result<kvrpcpb::GetResponse, Status>> {
+    let mut answers = Vec::with_capacity(gets.len());
+    for together in gets.chunk_by(|a, b| Arc::ptr_eq(&a.source, &b.source)) {
+        let Missed { source, point: first } = &together[0];
+        let mut reader = source.reader(&*source.snapshot, first);
+        let mut now = source.now();
+        for Missed { point, .. } in together {
+            let found = point.get(&mut reader, &source.guard, &mut now);
+            answers.push(source.point_response(point, found));
+        }
+    }
+    answers
+}
+
 /// Gets that came together and are not answered yet.
 #[derive(Default)]
 pub(crate) struct Unanswered {
     /// To be asked for by [`TxnService::get_later`], each by itself.
     pub(crate) alone: Vec<(u64, Point)>,
-    /// To be asked for by [`TxnService::gets_from_disk`], some of one source at a time.
-    pub(crate) missed: Vec<(Source, Vec<(u64, Point)>)>,
+    /// To be asked for by [`TxnService::gets_from_disk`], some at a time.
+    pub(crate) missed: Vec<(u64, Missed)>,
 }
 
 impl TxnService {
@@ -186,34 +199,33 @@ impl TxnService {
             Err(refusal) => return errors::refuse(refusal),
         };
         let mut found = None;
-        let missed = source.get_in_memory(vec![(0, point)], |_, answer| found = Some(answer));
+        let mut missed = source.get_in_memory(vec![(0, point)], |_, answer| found = Some(answer));
         if let Some(answer) = found {
             return answer;
         }
-        self.gets_from_disk(source, missed).await.remove(0)
+        let (_, point) = missed.remove(0);
+        self.gets_from_disk(vec![Missed { source: Arc::new(source), point }]).await.remove(0)
     }
 
-    /// The answers to gets of one source that memory could not answer, in their order: one thread
-    /// reads all of them, as it costs more to wake a thread than to read a value that the system
-    /// has.
+    /// The answers to gets that memory did not answer, in order, read on a single thread.
     pub(crate) async fn gets_from_disk(
         &self,
-        source: Source,
-        points: Vec<(u64, Point)>,
+        gets: Vec<Missed>,
     ) -> Vec<Result<kvrpcpb::GetResponse, Status>> {
-        let target = points.first().expect("there are some").1.target;
-        let count = points.len();
-        match read_on_pool(self.store(), &target, move || Ok(source.get(&points))).await {
+        let target = gets.first().expect("there are some").point.target;
+        let count = gets.len();
+        match read_on_pool(self.store(), &target, move || Ok(get_from_files(&gets))).await {
             Ok(answers) => answers,
             Err(refusal) => vec![errors::refuse(refusal); count],
         }
     }
 
     /// Answers gets that came together, as far as a leader's lease covers them and memory has what
-    /// they read.
+    /// they read. Without `tries_cache` every get counts as a miss.
     pub(crate) fn get_together(
         &self,
         requests: Vec<(u64, kvrpcpb::GetRequest)>,
+        tries_cache: bool,
         mut answer: impl FnMut(u64, Result<kvrpcpb::GetResponse, Status>),
     ) -> Unanswered {
         self.store().metrics().txn_reads(requests.len() as u64);
@@ -233,7 +245,7 @@ impl TxnService {
             let others = others.collect();
             let together = std::mem::replace(&mut points, others);
             match self.store().read(&header, ReadFrom::Leader) {
-                Ok(guard) => self.get_under(guard, together, &mut rest, &mut answer),
+                Ok(guard) => self.get_under(guard, together, tries_cache, &mut rest, &mut answer),
                 Err(ReadRefusal::NeedsReadIndex) => rest.alone.extend(together),
                 // Older versions are still readable: handle the gets separately.
                 Err(ReadRefusal::Region(RegionError::FlashbackInProgress { .. })) => {
@@ -260,6 +272,7 @@ impl TxnService {
         &self,
         guard: ReadGuard,
         points: Vec<(u64, Point)>,
+        tries_cache: bool,
         rest: &mut Unanswered,
         answer: &mut impl FnMut(u64, Result<kvrpcpb::GetResponse, Status>),
     ) {
@@ -285,10 +298,12 @@ impl TxnService {
             }
         };
         refused.into_iter().for_each(|(id, refusal)| answer(id, errors::refuse(refusal)));
-        let mut missed = source.get_in_memory(begun, answer);
+        let mut missed = if tries_cache { source.get_in_memory(begun, answer) } else { begun };
         rest.alone.extend(missed.extract_if(.., |(_, point)| point.has_wishes()));
         if !missed.is_empty() {
-            rest.missed.push((source, missed));
+            let source = Arc::new(source);
+            let with_source = |(id, point)| (id, Missed { source: source.clone(), point });
+            rest.missed.extend(missed.into_iter().map(with_source));
         }
     }
 }

@@ -62,7 +62,7 @@ use crate::runtime::{Runtime, Task};
 use crate::store_handle::StoreHandle;
 use deadlocks::{Graph, Report};
 use details::Spent;
-pub(crate) use gets::Unanswered;
+pub(crate) use gets::{Missed, Unanswered};
 use joined::Joined;
 
 /// Called once, with what a command came to, what it took, and the time.

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{self, ThreadId};
 
 use base::KeyRange;
@@ -23,6 +24,8 @@ type Edge = Arc<OnceLock<ThreadId>>;
 struct Cold {
     inner: MemoryEngine,
     edge: Edge,
+    /// Counts the raw gets that looked into the cache.
+    looks: Arc<AtomicUsize>,
 }
 
 struct ColdSnapshot {
@@ -86,6 +89,7 @@ impl Engine for Cold {
     }
 
     fn get_if_cached(&self, _: Cf, _: &[u8]) -> Result<Cached, EngineError> {
+        self.looks.fetch_add(1, Ordering::Relaxed);
         Ok(Cached::Unknown)
     }
 
@@ -135,10 +139,10 @@ impl Engine for Cold {
 }
 
 /// A store whose connections are all on the thread of the test.
-async fn cold_node() -> Node {
+async fn cold_node(looks: Arc<AtomicUsize>) -> Node {
     let region = Region::first(REGION, Peer::voter(PEER, STORE));
     let edge = Edge::default();
-    let engine = Cold { inner: MemoryEngine::new(), edge: edge.clone() };
+    let engine = Cold { inner: MemoryEngine::new(), edge: edge.clone(), looks };
     let node = Node::start_on(Arc::new(engine), ApiVersion::V1, region).await;
     edge.set(thread::current().id()).expect("it is set once");
     node
@@ -180,7 +184,7 @@ async fn put_all(node: &Node, client: &mut TikvClient<Channel>) {
 /// They carry raft's heartbeats too: a disk that stands still must not cost leaderships.
 #[tokio::test]
 async fn threads_with_connections_do_not_wait_for_the_disk() {
-    let node = cold_node().await;
+    let node = cold_node(Arc::default()).await;
     let mut client = node.client().await;
     put_all(&node, &mut client).await;
     let context = node.context();
@@ -219,4 +223,41 @@ async fn threads_with_connections_do_not_wait_for_the_disk() {
         }
     }
     assert_eq!(seen, keys.len());
+}
+
+#[tokio::test]
+async fn a_stream_of_misses_stops_looking_into_the_cache_and_each_get_has_its_own_answer() {
+    const GETS: u64 = 500;
+    const REFUSED: u64 = 300;
+    let looks = Arc::<AtomicUsize>::default();
+    let node = cold_node(looks.clone()).await;
+    let mut client = node.client().await;
+    let key_of = |id: u64| Bytes::from(format!("k{:02}", id % 20));
+    for key in names() {
+        let context = node.context();
+        let put = kvrpcpb::RawPutRequest { context, value: key.clone(), key, ..Default::default() };
+        assert_eq!(client.raw_put(put).await.expect("answered").into_inner().error, "");
+    }
+    let message = |id: u64| {
+        let cf = if id == REFUSED { "no such family" } else { "" }.into();
+        let get = kvrpcpb::RawGetRequest { context: node.context(), key: key_of(id), cf };
+        let requests = vec![Request { cmd: Some(Command::RawGet(get)) }];
+        BatchCommandsRequest { requests, request_ids: vec![id], ..Default::default() }
+    };
+    let messages: Vec<_> = (0..GETS).map(message).collect();
+    let answers = client.batch_commands(tokio_stream::iter(messages)).await.expect("a stream");
+    let mut answers = answers.into_inner();
+    let mut answered = Vec::new();
+    while let Some(message) = answers.message().await.expect("the stream goes on") {
+        for (id, answer) in message.request_ids.into_iter().zip(message.responses) {
+            let Some(Answer::RawGet(found)) = answer.cmd else { panic!("{answer:?}") };
+            let value = if id == REFUSED { Bytes::new() } else { key_of(id) };
+            assert_eq!((found.error.is_empty(), found.value), (id != REFUSED, value), "get {id}");
+            answered.push(id);
+        }
+    }
+    answered.sort_unstable();
+    assert!(answered.into_iter().eq(0..GETS));
+    let looks = looks.load(Ordering::Relaxed);
+    assert!(looks < 100, "{looks} of {GETS} gets looked twice");
 }
