@@ -13,7 +13,7 @@ backup() {
     serve "$work/source"
     "$PONTOON" bench raw load --addr "$server_address" --keys "$backup_keys" --value-size "$backup_value_bytes" \
         --clients 4 >/dev/null || fail "the load failed"
-    wait_until_idle
+    await_rest
     printf '%-58s %12s %12s\n' "$backup_mib MiB of raw keys, values of $backup_value_bytes bytes, one node" target here
     disk=$(disk_speed)
     measured "disk: sequential write and sync" "$disk MB/s"
@@ -29,17 +29,6 @@ backup() {
     serve "$work/target"
     timed_ctl "$disk" restore --from "$work/whole"
     stop_server TERM
-}
-
-# Waits until the splits and compactions after the load have ended: a second with less than 5 % of a core.
-wait_until_idle() {
-    local before deadline=$((SECONDS + 60))
-    while ((SECONDS < deadline)); do
-        before=$(server_ticks)
-        sleep 1
-        (($(server_ticks) - before >= 5)) || return 0
-    done
-    say "the server is still busy a minute after the load"
 }
 
 # Prints the MB/s at which the disk takes a file of the backup's size, past the page cache.
@@ -76,7 +65,8 @@ p99_during_backups() {
     foreground_p99 >"$work/p99" &
     clients=$!
     while kill -0 "$clients" 2>/dev/null; do
-        "$PONTOON" ctl --addr "$server_address" backup --to "$work/more/$((count++))" "${@:3}" >/dev/null &
+        count=$((count + 1))
+        "$PONTOON" ctl --addr "$server_address" backup --to "$work/more/$count" "${@:3}" >/dev/null &
         all_pids=("$!")
         wait -n "$clients" "${all_pids[0]}" || fail "a backup or the clients failed"
     done

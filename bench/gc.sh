@@ -14,7 +14,7 @@ updates() {
     gc_look=$((seconds > 300 ? seconds / 20 : 15))
     printf '[gc]\nlife-time = "%ss"\npoll-interval = "2s"\n' "$gc_life" >"$work/config"
     launch_pontoon "$folder" "$(free_port)" --config "$work/config"
-    await_ready "$folder.ready"
+    await_ready "$folder"
     printf '%s keys, %s updates a second, versions live for %s s\n' "$gc_keys" "$gc_updates" "$gc_life"
     printf '%8s %9s %9s %10s %15s %12s\n' \
         seconds updates "disk MiB" "get cpu us" "100 rows cpu us" "sweeps cpu s"

@@ -34,6 +34,29 @@ launch_pontoon() {
     server_pid=$!
 }
 
+# `await_ready FOLDER`: waits for the line that says that the server serves.
+await_ready() {
+    local deadline=$((SECONDS + 60))
+    until grep -qs '^ready ' "$1.ready"; do
+        { kill -0 "$server_pid" 2>/dev/null && ((SECONDS < deadline)); } ||
+            fail "the server did not start: $(tail -n 1 "$1.log")"
+        sleep 0.02
+    done
+}
+
+is_compacting() { [[ $(metric pontoon_engine_running_compactions) != 0 ]]; }
+
+# Waits until nothing has been compacted for three seconds.
+await_rest() {
+    local quiet=0 deadline=$((SECONDS + 1800))
+    while ((quiet < 3)); do
+        ((SECONDS < deadline)) || fail "the server does not come to rest"
+        sleep 1
+        quiet=$((quiet + 1))
+        ! is_compacting || quiet=0
+    done
+}
+
 # `launch_etcd FOLDER`: with its defaults, and so with every write synced.
 launch_etcd() {
     local client peer
@@ -84,6 +107,12 @@ metric() {
     awk -v name="$1" '$1 == name { print $2 }' <&3
     exec 3<&-
 }
+
+# `calculate EXPRESSION [DECIMALS]`, by default to two decimals.
+calculate() { awk "BEGIN { printf \"%.${2:-2}f\", $1 }"; }
+
+# `quotient A B`: zero if B is zero.
+quotient() { calculate "($2) ? ($1) / ($2) : 0"; }
 
 # The median of its arguments.
 median() { printf '%s\n' "$@" | sort -g | awk '{ v[NR] = $1 } END { print v[int((NR + 1) / 2)] }'; }

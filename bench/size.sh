@@ -75,7 +75,7 @@ start_store() {
     all_pids+=("$server_pid")
     size_pid[$1]=$server_pid
     size_address[$1]=$server_address
-    await_ready "$work/$1.ready"
+    await_ready "$work/$1"
     store=$1
 }
 
@@ -109,9 +109,6 @@ note() {
     # shellcheck disable=SC2059 # the callers' formats are literals
     printf "%9d keys: $1\n" "${size_keys[large]}" "${@:2}" >>"$work/notes"
 }
-
-# `quotient A B`
-quotient() { awk -v a="$1" -v b="$2" 'BEGIN { printf "%.2f", b ? a / b : 0 }'; }
 
 # MiB of the store's folder. Files may go while they are counted.
 store_mib() { { du -sm "$work/$store" 2>/dev/null || true; } | cut -f1; }
@@ -185,8 +182,6 @@ turn() {
 }
 
 server_reads() { awk '$1 == "syscr:" { print $2 }' "/proc/$server_pid/io"; }
-
-is_compacting() { [[ $(metric pontoon_engine_running_compactions) != 0 ]]; }
 
 # Puts, a second at a time, until ten such seconds have had a compaction from beginning to end.
 puts_beside_compactions() {
@@ -262,23 +257,3 @@ many_versions() {
 
 # `number NAME JSON`: the first field of that name.
 number() { grep -o "\"$1\":[0-9.e+-]*" <<<"$2" | head -n 1 | cut -d: -f2; }
-
-# Waits for the line that says that the server serves.
-await_ready() {
-    local deadline=$((SECONDS + 60))
-    until grep -qs '^ready ' "$1"; do
-        ((SECONDS < deadline)) || fail "the server did not start: see $1"
-        sleep 0.02
-    done
-}
-
-# Waits until nothing has been compacted for three seconds.
-await_rest() {
-    local quiet=0 deadline=$((SECONDS + 1800))
-    while ((quiet < 3)); do
-        ((SECONDS < deadline)) || fail "the server does not come to rest"
-        sleep 1
-        quiet=$((quiet + 1))
-        ! is_compacting || quiet=0
-    done
-}

@@ -11,7 +11,7 @@ tls() {
     "$PONTOON" dev --tls --nodes 1 --listen "127.0.0.1:$(free_port)" --data-dir "$work/authority" \
         >"$work/authority.ready" 2>"$work/authority.log" &
     server_pid=$!
-    wait_for_ready "$work/authority"
+    await_ready "$work/authority"
     stop_server TERM
     for mode in plain tls; do
         tls_flags "$mode" "$keys" node
