@@ -25,6 +25,7 @@ usage() {
 ./x check            what must be clean before a commit: linters, rustfmt, clippy, house limits, documentation
 ./x bench [ARGS]     this machine's figures beside etcd's, on the same disk, in one run (scripts/bench.sh)
 ./x bench txn        transactions beside etcd's, and beside raw calls
+./x bench against PROGRAM  this build beside another build of Pontoon, in turns
 ./x bench start|regions|cluster   starts, stops, load and memory; 10,000 regions on one node; three nodes
 ./x bench splits     three nodes whose regions are cut under the writes: how long these take, what a cut costs
 ./x bench size [KEYS...]  how costs grow from 100,000 to 10 million keys, in the cache and far beyond it
@@ -64,13 +65,17 @@ readonly breakable=pontoon-sim/mutations
 # Where `build_binary` leaves the program.
 readonly binary="$CARGO_TARGET_DIR/release/pontoon"
 
+# After an edit the compiler makes anew only the few of these units that changed. Packages and benchmarks clear
+# the list, and get the slower build of Cargo.toml with the faster program.
+quick_edits=(--config profile.release.incremental=true --config profile.release.codegen-units=256)
+
 # Cargo with the one profile. In CI the versions are those of Cargo.lock; nothing is resolved anew. Wherever it
 # is for all crates, also where one program is wanted: features of other crates, and so their builds, are then
 # the same for all commands.
 cargo_release() {
     local command=$1
     shift
-    cargo "$command" --release ${CI:+--locked} "$@"
+    cargo "$command" --release ${CI:+--locked} "${quick_edits[@]}" "$@"
 }
 
 # `pontoon version` names the commit.
@@ -184,6 +189,7 @@ bench_coprocessor() {
 }
 
 bench() {
+    quick_edits=()
     if [[ ${1:-} == raft ]]; then
         bench_raft "${@:2}"
     elif [[ ${1:-} == versions ]]; then
@@ -281,7 +287,7 @@ command=${1:-help}
 case $command in
     run) run "$@" ;;
     test) run_tests "$@" ;;
-    package) package "$@" ;;
+    package) quick_edits=() && package "$@" ;;
     check) check ;;
     bench) bench "$@" ;;
     example) with_binary examples/run "$@" ;;

@@ -15,8 +15,6 @@ readonly oldest_debian=bullseye
 package() {
     need_build_tools
     need_debian_packages binutils dpkg-dev
-    # Each crate as a whole: this takes minutes longer, and the program is a seventh smaller.
-    export CARGO_PROFILE_RELEASE_CODEGEN_UNITS=1 CARGO_PROFILE_RELEASE_INCREMENTAL=false
     build_binary
     link_for_old_systems
     package_program "$binary" "${1:-$CARGO_TARGET_DIR/packages}"
