@@ -55,7 +55,8 @@ async fn a_tidb_finds_all_that_it_needs_to_start() {
     becomes_owner(&channel).await;
     keeps_meta_data(&mut client).await;
     learns_of_resource_groups(&channel).await;
-    changes_tables(&node, &mut client).await;
+    splits_tables(&mut client).await;
+    labels_tables(&node).await;
     collects_garbage(&mut client).await;
     let probe = MultiIngestRequest::default();
     let ready = ImportSstClient::new(channel).multi_ingest(probe).await.unwrap().into_inner();
@@ -220,8 +221,9 @@ async fn learns_of_resource_groups(channel: &Channel) {
     assert_eq!(granted.granted_r_u_tokens[0].granted_tokens.as_ref().unwrap().tokens, 1_000.0);
 }
 
-/// DDL: labels of regions, placement rules, and a region for each table.
-async fn changes_tables(node: &Node, client: &mut Client) {
+/// DDL: labels of regions and placement rules. The placement driver then splits regions at the
+/// label's borders, so the client's context is of no use afterwards.
+async fn labels_tables(node: &Node) {
     let rules = "/pd/api/v1/config/region-label/rules";
     let rule = json!({
         "id": "schema/test/t",
@@ -239,7 +241,10 @@ async fn changes_tables(node: &Node, client: &mut Client) {
     assert!(get(node, bundles).await.is_array());
     let none = json!([{ "group_id": "TiDB_DDL_5", "rules": [] }]).to_string();
     assert_eq!(post(node, &format!("{bundles}?partial=true"), &none).await.0, 200);
+}
 
+/// DDL: a region for each table.
+async fn splits_tables(client: &mut Client) {
     let request = kvrpcpb::SplitRegionRequest {
         context: client.context(),
         split_keys: vec![row(0)[..9].to_vec().into()],
