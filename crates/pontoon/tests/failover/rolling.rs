@@ -50,6 +50,11 @@ fn number(name: &str, default: usize) -> usize {
     std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
 }
 
+struct Latency {
+    p99: Duration,
+    longest: Duration,
+}
+
 /// Writes that go on all the time, to all regions in turn.
 struct Load {
     stop: Arc<AtomicBool>,
@@ -99,8 +104,8 @@ impl Load {
         }
     }
 
-    /// Prints the latency of the writes that began in `period`, and returns their p99.
-    fn tell(&self, what: &str, period: Range<Instant>) -> Duration {
+    /// Prints the latency of the writes that began in `period`.
+    fn tell(&self, what: &str, period: Range<Instant>) -> Latency {
         let calls = self.calls.lock().expect("nobody panics with it");
         let mut took: Vec<_> =
             calls.iter().filter(|(at, _)| period.contains(at)).map(|c| c.1).collect();
@@ -111,8 +116,7 @@ impl Load {
         let p99 = took[count * 99 / 100];
         let [p99_ms, longest_ms] = [p99, longest].map(|time| time.as_secs_f64() * 1e3);
         println!("{what}: {count} writes, p99 {p99_ms:.1} ms, the longest {longest_ms:.0} ms");
-        assert!(longest < PAUSE_MAX, "{what}: a write took {longest:?}");
-        p99
+        Latency { p99, longest }
     }
 
     async fn stop(self) {
@@ -255,15 +259,15 @@ async fn a_cluster_grows_and_shrinks_under_load_unnoticed_by_clients() {
     even(&address, 3, regions).await;
 
     let load = Load::start(&cluster.addresses(), regions).await;
-    let began = Instant::now();
+    let first_write = Instant::now();
     load.go_on(QUIET_WRITES).await;
-    let quiet = load.tell("quiet", began..Instant::now());
+    let quiet = load.tell("quiet", first_write..Instant::now());
 
     let began = Instant::now();
     (3..5).for_each(|_| cluster.join());
     let [leaders, data, moved] = even(&address, 5, regions).await;
     let moving = load.tell("two nodes join", began..began + moved);
-    let times = moving.as_secs_f64() / quiet.as_secs_f64();
+    let times = moving.p99.as_secs_f64() / quiet.p99.as_secs_f64();
     println!(
         "leaders even after {leaders:.0?}, data after {data:.0?}; p99 {times:.1} times the quiet"
     );
@@ -285,7 +289,9 @@ async fn a_cluster_grows_and_shrinks_under_load_unnoticed_by_clients() {
     cluster.ctl(0, &["remove-store", &last["store"]["id"].to_string()]);
     even(&address, 4, regions).await;
     load.tell("one is taken out", began..Instant::now());
+    let longest = load.tell("all writes", first_write..Instant::now()).longest;
     load.stop().await;
+    assert!(longest < PAUSE_MAX, "a write took {longest:?}");
     // Without data no bytes move, and the ratio measures only the machine's other work.
     assert!(mib == 0 || times <= SLOWDOWN_MAX, "p99 was {times:.2} times the quiet p99");
 }

@@ -5,7 +5,7 @@
 //! on a busy machine. A region is read when enough of it must be garbage by now: how much that is
 //! follows from what the last sweep left there, and from what was written since.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -29,6 +29,17 @@ const STEP_RECORDS: u64 = 4_096;
 const REST_FACTOR: u32 = 4;
 /// ... or by this factor if half of the records seen were garbage.
 const REST_FACTOR_BUSY: u32 = 1;
+
+/// After a deleted range was compacted, the next waits so many times as long as that took. Such a
+/// compaction also rewrites the neighbours in the same files, many times the range's size: without
+/// a rest, a store that gives regions away would keep its disk busy.
+const REST_FACTOR_RECLAIM: u32 = 9;
+
+/// Time between two looks at the deleted ranges that wait.
+const RECLAIM_LOOK: Duration = Duration::from_millis(100);
+
+/// Further deleted ranges are left to the engine's own compactions.
+const DELETED_MAX: usize = 1_024;
 
 /// A region is swept when one in so many of its records is garbage: a sweep reads all of them ...
 const GARBAGE_SHARE: u64 = 4;
@@ -67,6 +78,10 @@ struct Memory {
     regions: BTreeMap<RegionId, Swept>,
     /// Safe points moved while it was sweeping.
     again: bool,
+    /// Deleted ranges that wait for their compaction.
+    deleted: VecDeque<(Cf, KeyRange)>,
+    /// The first of `deleted` is not compacted before this time, unless the disk is full.
+    reclaim_at: Instant,
 }
 
 /// A region that was swept.
@@ -115,11 +130,7 @@ impl Sweeper {
     pub fn run(self) {
         let mut memory = Memory::default();
         loop {
-            let task = match std::mem::take(&mut memory.again) {
-                true => GcTask::Sweep,
-                false => self.gc.tasks.1.recv().expect("its own sender lives"),
-            };
-            match self.take(task, &mut memory) {
+            match self.take_next(&mut memory) {
                 Ok(Then::GoOn) if !self.gc.is_stopping() => {}
                 Ok(_) => return,
                 Err(error) => return (self.on_fatal)(error.to_string()),
@@ -127,22 +138,58 @@ impl Sweeper {
         }
     }
 
-    fn take(&self, task: GcTask, memory: &mut Memory) -> Result<Then, EngineError> {
-        match task {
-            GcTask::Stop => return Ok(Then::Stop),
-            GcTask::Compact(cf, range) => self.compact(cf, &range)?,
-            GcTask::Sweep => return self.sweep(memory),
+    fn take_next(&self, memory: &mut Memory) -> Result<Then, EngineError> {
+        if std::mem::take(&mut memory.again) {
+            return self.sweep(memory);
         }
-        Ok(Then::GoOn)
+        let task = match memory.deleted.is_empty() {
+            true => Ok(self.gc.tasks.1.recv().expect("its own sender lives")),
+            false => self.gc.tasks.1.recv_timeout(RECLAIM_LOOK),
+        };
+        match task {
+            Ok(GcTask::Stop) => return Ok(Then::Stop),
+            Ok(GcTask::Compact(cf, range)) => self.take_deleted(cf, range, memory)?,
+            Ok(GcTask::Sweep) => memory.again = true,
+            Err(_) => {}
+        }
+        self.reclaim_due(memory).map(|()| Then::GoOn)
     }
 
-    fn compact(&self, cf: Cf, range: &KeyRange) -> Result<(), EngineError> {
-        if self.engine.approximate_size(cf, range)? >= RECLAIM_BYTES_MIN {
-            self.engine.compact_range(cf, range)?;
+    /// Queues a deleted range for a compaction, if the range is worth that.
+    fn take_deleted(
+        &self,
+        cf: Cf,
+        range: KeyRange,
+        memory: &mut Memory,
+    ) -> Result<(), EngineError> {
+        match self.is_large(cf, &range)? && memory.deleted.len() < DELETED_MAX {
+            true => memory.deleted.push_back((cf, range)),
+            // Whole files may have gone before.
+            false => self.reclaimed(&range),
         }
-        // Whole files may have gone before.
-        self.reclaimed(range);
         Ok(())
+    }
+
+    /// Compacts the deleted ranges whose time has come.
+    fn reclaim_due(&self, memory: &mut Memory) -> Result<(), EngineError> {
+        while !self.gc.is_stopping()
+            && (self.clock.now() >= memory.reclaim_at || self.views.is_disk_full())
+            && let Some((cf, range)) = memory.deleted.pop_front()
+        {
+            // Another compaction may have passed over the range while it waited.
+            if self.is_large(cf, &range)? {
+                let began = self.clock.now();
+                self.engine.compact_range(cf, &range)?;
+                let now = self.clock.now();
+                memory.reclaim_at = now + now.since(began) * REST_FACTOR_RECLAIM;
+            }
+            self.reclaimed(&range);
+        }
+        Ok(())
+    }
+
+    fn is_large(&self, cf: Cf, range: &KeyRange) -> Result<bool, EngineError> {
+        Ok(self.engine.approximate_size(cf, range)? >= RECLAIM_BYTES_MIN)
     }
 
     /// A store that has stopped need not know.
@@ -225,12 +272,13 @@ impl Sweeper {
 
     /// Rests, and does what else is asked for meanwhile. True: the node stops.
     fn rest(&self, time: Duration, memory: &mut Memory) -> Result<bool, EngineError> {
+        self.reclaim_due(memory)?;
         let until = self.clock.now() + time;
         loop {
             match self.gc.tasks.1.recv_timeout(until.since(self.clock.now())) {
                 Ok(_) if self.gc.is_stopping() => return Ok(true),
                 Ok(GcTask::Stop) | Err(RecvTimeoutError::Disconnected) => return Ok(true),
-                Ok(GcTask::Compact(cf, range)) => self.compact(cf, &range)?,
+                Ok(GcTask::Compact(cf, range)) => self.take_deleted(cf, range, memory)?,
                 Ok(GcTask::Sweep) => memory.again = true,
                 Err(RecvTimeoutError::Timeout) => return Ok(false),
             }
