@@ -312,6 +312,7 @@ impl Placement {
             self.operators.start(order.clone(), now);
             orders.push(order);
         }
+        self.operators.follow_balancing(now);
         orders
     }
 
@@ -332,8 +333,10 @@ impl Placement {
             reachable: &operators.patrol.reachable,
             busy: BTreeSet::new(),
             merging: operators.goals.iter().any(|(_, goal)| goal.goal.target().is_some()),
+            is_balancing: operators.is_balancing,
             resting: operators.resting(),
             moved: operators.moved(),
+            left: operators.left(),
             young: operators.young(),
             moves: self.moves_left(now),
         };

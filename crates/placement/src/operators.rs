@@ -21,7 +21,7 @@ use crate::removals::Removals;
 use crate::rounds::Patrol;
 use crate::scattered::Scattered;
 use crate::schedule::view::Rest;
-use crate::schedule::wish::BALANCE_REGION;
+use crate::schedule::wish::{BALANCE_REGION, LOCATION};
 use crate::standing::{BY_HAND, Goals, RecordStatus};
 
 /// An order without effect is given again after this time.
@@ -37,9 +37,9 @@ const BY_HAND_REST: Duration = Duration::from_secs(600);
 
 /// Balance prefers regions of which no copy has moved for so long.
 const MOVED_REST: Duration = Duration::from_secs(3_600);
-/// Interval between scans for expired entries in `young` and `moved`.
+/// Interval between scans for expired entries in `young`, `moved` and `left`.
 const TIDY_INTERVAL: Duration = Duration::from_secs(10);
-/// Maximum number of entries in `moved`.
+/// Maximum number of entries in `moved`, and in `left`.
 const MOVED_MAX: usize = 100_000;
 
 /// An order that was given.
@@ -63,6 +63,8 @@ pub(crate) struct Operators {
     young: BTreeMap<RegionId, Instant>,
     /// Regions of which a copy moved for balance's sake, and when.
     moved: BTreeMap<RegionId, Instant>,
+    /// Stores that a region has left for a better location, and when.
+    left: BTreeMap<(RegionId, StoreId), Instant>,
     /// Of each store: when it may get, and give away, a copy.
     paces: BTreeMap<StoreId, (Pace, Pace)>,
     pub(crate) removals: Removals,
@@ -86,6 +88,8 @@ pub(crate) struct Operators {
     pub(crate) is_turn: bool,
     /// Every region's leader has reported once since this placement driver began.
     pub(crate) knows_all: bool,
+    /// Data have begun to move for balance, and the stores are not even yet.
+    pub(crate) is_balancing: bool,
 }
 
 impl Operators {
@@ -165,6 +169,11 @@ impl Operators {
         &self.moved
     }
 
+    /// Stores that a region has lately left for a better location, and when.
+    pub(crate) fn left(&self) -> &BTreeMap<(RegionId, StoreId), Instant> {
+        &self.left
+    }
+
     /// Regions that schedulers leave alone.
     pub(crate) fn resting(&self) -> &BTreeMap<RegionId, Rest> {
         &self.resting
@@ -182,6 +191,7 @@ impl Operators {
             let grown = self.young.extract_if(.., |_, cut_at| now.since(*cut_at) >= interval);
             self.news.extend(grown.map(|(id, _)| id));
             self.moved.retain(|_, at| now.since(*at) < MOVED_REST);
+            self.left.retain(|_, at| now.since(*at) < MOVED_REST);
         }
         self.young.extend(std::mem::take(&mut self.cut).into_iter().map(|id| (id, now)));
         let is_late = |operator: &Operator| now.since(operator.started_at) >= GIVE_UP_AFTER;
@@ -232,8 +242,20 @@ impl Operators {
             let adds = limit(to).add_limit;
             self.paces.entry(from).or_default().1.spend(cost, removes, now);
             self.paces.entry(to).or_default().0.spend(cost, adds, now);
+            if by == LOCATION && self.left.len() < MOVED_MAX {
+                self.left.insert((region.id(), from), now);
+            }
         }
         self.goals.begin(region, goal, by, now);
+    }
+
+    /// After the orders of a look: a balancing lasts until a turn moves nothing although the limits
+    /// would allow a move.
+    pub(crate) fn follow_balancing(&mut self, now: Instant) {
+        let moves = self.goals.iter().any(|(_, goal)| goal.by == BALANCE_REGION);
+        let is_free = |(adds, removes): &(Pace, Pace)| adds.allows(now) && removes.allows(now);
+        let has_ended = self.is_turn && self.paces.values().all(is_free);
+        self.is_balancing = moves || self.is_balancing && !has_ended;
     }
 
     /// Whether the limits let the store get, and give away, a copy now.

@@ -5,7 +5,9 @@
 //!
 //! 1. The difference is more than chance would make: more than 0.6 √n, where n is how many pieces
 //!    the two have on average. 104 leaders beside 98 are even, 3 beside 1 are not. Below a hundred
-//!    pieces 6 % of n suffice, so that each of five stores is within 5 % of its share.
+//!    pieces 6 % of n suffice, so that each of five stores is within 5 % of its share. Once data
+//!    move, they move until the difference is smaller still: sizes and free space are estimates,
+//!    and stores that stopped at the bound would cross it again with the next report.
 //! 2. Afterwards the first is at most half a piece lower than the second. So no move is ever taken
 //!    back, and after finitely many there are no more: calm. An oversized piece may reverse the
 //!    order further, if the two stores are even afterwards and closer than before.
@@ -24,6 +26,9 @@ const CHANCE: f64 = 0.6;
 const SPREAD_MAX: f64 = 0.06;
 /// ... unless the difference is so few pieces that no move would reduce it.
 const PIECES_MIN: f64 = 1.5;
+
+/// The part of the tolerance that is left when a balancing of data ends.
+const ONGOING: f64 = 0.6;
 
 /// The part of a piece by which a move may reverse the order of two stores. With none, a move that
 /// makes two stores equal would depend on the last bytes of their free space, and come at any time.
@@ -47,15 +52,13 @@ impl Level {
     }
 }
 
-/// Whether the first height exceeds the second by more than the tolerance.
-fn differ(high: f64, low: f64) -> bool {
-    let mean = f64::midpoint(high, low);
-    high - low > (CHANCE * mean.sqrt()).min((SPREAD_MAX * mean).max(PIECES_MIN))
-}
-
 /// The levels of the stores that take part.
 #[derive(Clone, Debug)]
-pub(crate) struct Levels(BTreeMap<StoreId, Level>);
+pub(crate) struct Levels {
+    stores: BTreeMap<StoreId, Level>,
+    /// The part of the tolerance that applies.
+    tolerated: f64,
+}
 
 impl Levels {
     /// Of each store its amount, in pieces of average size, and its weight.
@@ -68,31 +71,48 @@ impl Levels {
             level.weight = (level.weight / mean).max(LEAST_WEIGHT);
             assert!(level.amount >= 0.0 && level.weight.is_finite(), "{level:?}");
         }
-        Self(levels)
+        Self { stores: levels, tolerated: 1.0 }
+    }
+
+    /// The same levels with the smaller tolerance of a balancing that has begun.
+    pub(crate) fn ongoing(self) -> Self {
+        Self { tolerated: ONGOING, ..self }
+    }
+
+    /// Whether the first height exceeds the second by more than the tolerance.
+    fn differ(&self, high: f64, low: f64) -> bool {
+        let mean = f64::midpoint(high, low);
+        let chance = CHANCE * mean.sqrt();
+        let tolerance = self.tolerated * chance.min(SPREAD_MAX * mean);
+        high - low > tolerance.max(chance.min(PIECES_MIN))
     }
 
     /// The stores, the highest first.
     pub(crate) fn high_first(&self) -> Vec<StoreId> {
-        let mut stores: Vec<_> = self.0.iter().collect();
+        let mut stores: Vec<_> = self.stores.iter().collect();
         stores.sort_by(|(a, high), (b, low)| low.height().total_cmp(&high.height()).then(a.cmp(b)));
         stores.into_iter().map(|(id, _)| *id).collect()
     }
 
     /// The store's level beside that of another; one that takes no part is the highest.
     pub(crate) fn compare(&self, a: StoreId, b: StoreId) -> Ordering {
-        let height = |id| self.0.get(&id).map_or(f64::INFINITY, Level::height);
+        let height = |id| self.stores.get(&id).map_or(f64::INFINITY, Level::height);
         height(a).total_cmp(&height(b)).then(a.cmp(&b))
     }
 
     /// The first rule.
     pub(crate) fn are_uneven(&self, high: StoreId, low: StoreId) -> bool {
-        let (Some(high), Some(low)) = (self.0.get(&high), self.0.get(&low)) else { return false };
-        differ(high.height(), low.height())
+        let (Some(high), Some(low)) = (self.stores.get(&high), self.stores.get(&low)) else {
+            return false;
+        };
+        self.differ(high.height(), low.height())
     }
 
     /// Both rules, for a move of so much.
     pub(crate) fn allow(&self, from: StoreId, to: StoreId, amount: f64) -> bool {
-        let (Some(high), Some(low)) = (self.0.get(&from), self.0.get(&to)) else { return false };
+        let (Some(high), Some(low)) = (self.stores.get(&from), self.stores.get(&to)) else {
+            return false;
+        };
         let left = (high.amount - amount) / high.weight;
         let reached = (low.amount + amount) / low.weight;
         let reversal = REVERSAL * amount.min(1.0) / high.weight.max(low.weight);
@@ -101,28 +121,31 @@ impl Levels {
 
     /// Both rules, for the move of an oversized piece.
     pub(crate) fn allow_oversized(&self, from: StoreId, to: StoreId, amount: f64) -> bool {
-        let (Some(high), Some(low)) = (self.0.get(&from), self.0.get(&to)) else { return false };
+        let (Some(high), Some(low)) = (self.stores.get(&from), self.stores.get(&to)) else {
+            return false;
+        };
         let left = (high.amount - amount) / high.weight;
         let reached = (low.amount + amount) / low.weight;
-        self.are_uneven(from, to) && left > low.height() && !differ(reached, left)
+        self.are_uneven(from, to) && left > low.height() && !self.differ(reached, left)
     }
 
     /// Takes down a move.
     pub(crate) fn shift(&mut self, from: StoreId, to: StoreId, amount: f64) {
-        if let Some(from) = self.0.get_mut(&from) {
+        if let Some(from) = self.stores.get_mut(&from) {
             from.amount = (from.amount - amount).max(0.0);
         }
-        if let Some(to) = self.0.get_mut(&to) {
+        if let Some(to) = self.stores.get_mut(&to) {
             to.amount += amount;
         }
     }
 
     /// The store's current amount and its fair share, in pieces of average size.
     pub(crate) fn share(&self, store: StoreId) -> Option<(f64, f64)> {
-        let (amounts, weights) = self.0.values().fold((0.0, 0.0), |(amounts, weights), level| {
-            (amounts + level.amount, weights + level.weight)
-        });
-        let level = self.0.get(&store)?;
+        let (amounts, weights) =
+            self.stores.values().fold((0.0, 0.0), |(amounts, weights), level| {
+                (amounts + level.amount, weights + level.weight)
+            });
+        let level = self.stores.get(&store)?;
         Some((level.amount, amounts * level.weight / weights))
     }
 }
@@ -154,6 +177,14 @@ mod tests {
             assert!(moves(15.0, 13.0), "a move makes the stores equal; weight {weight}");
             assert!(!moves(15.0, 14.0), "a move would swap the stores; weight {weight}");
         }
+    }
+
+    #[test]
+    fn a_balancing_ends_well_below_the_difference_that_begins_it() {
+        let uneven = |levels: Levels| levels.are_uneven(StoreId(0), StoreId(1));
+        let apart = |by: f64| levels(&[(100.0 + by, 1.0), (100.0, 1.0)]);
+        assert!(uneven(apart(7.0)) && !uneven(apart(6.0)));
+        assert!(uneven(apart(4.0).ongoing()) && !uneven(apart(3.0).ongoing()));
     }
 
     #[test]

@@ -32,7 +32,9 @@ pub(crate) fn levels(view: &View<'_>, exclusive: bool) -> Levels {
     let stores = || view.stores.iter().filter(|(_, store)| is_one(store));
     let unit = piece(view);
     let weight = |store: &StoreView| store.room as f64 * store.settings.region_weight;
-    Levels::new(stores().map(|(id, store)| (*id, store.bytes as f64 / unit, weight(store))))
+    let levels = stores().map(|(id, store)| (*id, store.bytes as f64 / unit, weight(store)));
+    let levels = Levels::new(levels);
+    if view.is_balancing { levels.ongoing() } else { levels }
 }
 
 /// Bytes of a copy on average.
@@ -151,6 +153,7 @@ impl Search<'_> {
         let amount = view.size(region) as f64 / self.unit;
         let work = region.work_on(from);
         let lower = self.targets.iter().take_while(|to| allows(self.levels, from, **to, amount));
-        lower.copied().find(|to| !view.overheats(from, *to, work) && site.may_move(from, *to))
+        let mut lower = lower.copied().filter(|to| !view.left.contains_key(&(id, *to)));
+        lower.find(|to| !view.overheats(from, *to, work) && site.may_move(from, *to))
     }
 }

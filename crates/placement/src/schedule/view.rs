@@ -94,10 +94,14 @@ pub(crate) struct View<'a> {
     pub(crate) busy: BTreeSet<RegionId>,
     /// Whether a merge is under way.
     pub(crate) merging: bool,
+    /// Whether data have begun to move for balance, and the stores are not even yet.
+    pub(crate) is_balancing: bool,
     /// Regions that schedulers leave alone for a while.
     pub(crate) resting: &'a BTreeMap<RegionId, Rest>,
     /// Regions of which a copy moved for balance's sake lately, and when.
     pub(crate) moved: &'a BTreeMap<RegionId, Instant>,
+    /// Stores that a region has lately left for a better location: balance brings no replica back.
+    pub(crate) left: &'a BTreeMap<(RegionId, StoreId), Instant>,
     /// Regions that were cut a short time ago, and when.
     pub(crate) young: &'a BTreeMap<RegionId, Instant>,
     /// Moves that may still begin.

@@ -102,7 +102,7 @@ pub(super) fn files_of_others(run: &Run) -> Model {
     model.settle(20_000);
     assert!(model.full().iter().all(|full| *full <= 80), "{:?}", model.full());
     let moved = model.steps.peers as u64 - before;
-    assert!(moved <= run.of(1_680), "{moved} copies");
+    assert!(moved <= run.of(1_700), "{moved} copies");
     model.stay_calm();
     model
 }
