@@ -204,10 +204,13 @@ puts_beside_compactions() {
     note 'the folder had up to %d MiB while random keys were overwritten' "$most"
 }
 
+# The compactions of the deleted regions follow each other with rests, so this waits for the space, not for silence.
 delete_all() {
-    local began=$SECONDS
+    local began=$SECONDS logs_mib=200
     "$PONTOON" shell --addr "$server_address" -e 'delete-range kvbench: kvbench;' >/dev/null
-    await_rest
+    while (($(store_mib) > logs_mib && SECONDS - began < 300)); do
+        sleep 1
+    done
     note 'all keys deleted: %d MiB are left after %d s' "$(store_mib)" "$((SECONDS - began))"
 }
 
