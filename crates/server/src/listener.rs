@@ -176,17 +176,21 @@ fn connections_max(config: &Config) -> usize {
     wanted.min(possible)
 }
 
-/// Takes the address. As many clients as may be connected may come at the same moment: when a node
-/// is back, all of them do. By default the system keeps 128 waiting, and others try again after a
-/// second. It allows `net.core.somaxconn` at most.
-pub(crate) fn bind(config: &Config) -> std::io::Result<TcpListener> {
-    let address = config.listen;
-    let waiting = u32::try_from(config.server.connections_max).unwrap_or(u32::MAX);
+/// Takes the address, and refuses connections until [`listen`]. A client of a node that still
+/// recovers then asks another node at once; a connection that is taken would keep it waiting.
+pub(crate) fn bind(address: SocketAddr) -> std::io::Result<TcpSocket> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     // A node that is started again takes its address although old connections linger.
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
-    socket.listen(waiting)
+    Ok(socket)
+}
+
+/// Takes connections from now on. When a node is back, all of its clients connect at the same
+/// moment. By default the system keeps 128 waiting, and others try again after a second. The system
+/// allows `net.core.somaxconn` at most.
+pub(crate) fn listen(socket: TcpSocket, config: &Config) -> std::io::Result<TcpListener> {
+    socket.listen(u32::try_from(config.server.connections_max).unwrap_or(u32::MAX))
 }
 
 /// Serves until the node closes, and then until all connections have ended. They are cut off when
@@ -296,11 +300,22 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn a_port_refuses_connections_until_the_node_listens() {
+        let socket = bind(SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
+        let address = socket.local_addr().unwrap();
+        let refusal = TcpStream::connect(address).await.unwrap_err();
+        assert_eq!(refusal.kind(), std::io::ErrorKind::ConnectionRefused);
+        let _listener = listen(socket, &Config::default()).unwrap();
+        TcpStream::connect(address).await.unwrap();
+        assert_eq!(bind(address).unwrap_err().kind(), std::io::ErrorKind::AddrInUse);
+    }
+
     /// All clients of a node that is back, before it has taken up the first of them.
     #[tokio::test]
     async fn a_crowd_is_connected_at_once() {
-        let listen = SocketAddr::from(([127, 0, 0, 1], 0));
-        let listener = bind(&Config { listen, ..Config::default() }).unwrap();
+        let socket = bind(SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
+        let listener = listen(socket, &Config::default()).unwrap();
         let address = listener.local_addr().unwrap();
         let mut crowd = Vec::new();
         for _ in 0..600 {

@@ -1,8 +1,8 @@
 //! A node, assembled: the page of start-up.
 //!
 //! ```text
-//!   listen ─ folder ─ engine ─ log ─ identity: found, or join ─ recover ─ threads, transport
-//!          ─ serve ─ placement ─ first region ─ announce ─ heartbeats ─ ready
+//!   bind ─ folder ─ engine ─ log ─ identity: found, or join ─ recover ─ listen ─ threads
+//!        ─ transport ─ serve ─ placement ─ first region ─ announce ─ heartbeats ─ ready
 //! ```
 //!
 //! All checks that can fail the start (a port in use, a folder of another program, a lost entry,
@@ -26,7 +26,7 @@ use service::start_up::StartUp;
 use service::txn::{LockWaits, TxnService};
 use service::{import, quiet, safe_ts};
 use store::{Recovered, ShardInput};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -83,10 +83,10 @@ impl Node {
     pub async fn open(mut config: Config) -> Result<Self, StartError> {
         config.check()?;
         memory::size_caches(&mut config);
-        let listener = listener::bind(&config);
-        let listener = listener.map_err(|cause| listen_error(config.listen, cause))?;
+        let socket = listener::bind(config.listen);
+        let socket = socket.map_err(|cause| listen_error(config.listen, cause))?;
         let folder = DataFolder::open(&config.data_dir)?;
-        Self::start(config, Some(listener), folder).await
+        Self::start(config, Some(socket), folder).await
     }
 
     /// Opens a node without a port, which only this process can call, through its [`Calls`]. The
@@ -104,28 +104,28 @@ impl Node {
 
     /// A box, so that the threads' work is compiled in this crate, not in each program that starts
     /// a node.
-    fn start(config: Config, listener: Option<TcpListener>, folder: DataFolder) -> Starting {
-        Box::pin(Self::assemble(config, listener, folder))
+    fn start(config: Config, socket: Option<TcpSocket>, folder: DataFolder) -> Starting {
+        Box::pin(Self::assemble(config, socket, folder))
     }
 
     async fn assemble(
         config: Config,
-        listener: Option<TcpListener>,
+        socket: Option<TcpSocket>,
         folder: DataFolder,
     ) -> Result<Self, StartError> {
         let clock = Clock::start();
-        let reach = Reach::open(&config, listener.as_ref())?;
+        let reach = Reach::open(&config, socket.as_ref())?;
         let disk = Disk::open(&config, &folder, &clock)?;
         let (ident, joins) = disk.identity(&config, &clock, &reach).await?;
         let cache = disk.cache.clone();
         let opened = disk.recover(&folder, &ident)?;
-        opened.check_reach(listener.is_some())?;
+        opened.check_reach(socket.is_some())?;
+        let listener = socket.map(|socket| listen(socket, &config)).transpose()?;
         let known = KnownMembers::open(folder.members(), &config.join);
         let core = Core::start(&config, clock, &ident, opened, known, &reach)?;
         let Core { store, threads, sweeper, link, members, .. } = core;
         let record = store_record(&store, &reach.advertise, &folder, clock.unix_seconds(), &config);
         let disk = disk_watch(&config, &folder);
-        let mut tasks = JoinSet::new();
         let (closing, closed) = watch::channel(false);
         let reporter = reporter(&link, &record, &disk);
         let stopping = reporter.stopping();
@@ -135,7 +135,7 @@ impl Node {
         let (desk, clerk) = EtcdQueue::open(link.host().clone());
         let own = own_tasks(&link, &txn, &config, &members, core.on_fatal);
         let all = reporting.into_iter().chain(txn_tasks).chain(own).chain([clerk]);
-        all.for_each(|task| drop(tasks.spawn(task)));
+        let mut tasks: JoinSet<()> = all.collect();
         let rounds = gc::rounds(link.clone(), txn.clone());
         tasks.spawn(disk.run(threads.mailbox().clone()));
         if listener.is_some() {
@@ -260,6 +260,10 @@ impl Node {
             Err(error) => tracing::error!(%error, "the store did not stop in order"),
         }
     }
+}
+
+fn listen(socket: TcpSocket, config: &Config) -> Result<TcpListener, StartError> {
+    listener::listen(socket, config).map_err(|cause| listen_error(config.listen, cause))
 }
 
 fn listen_error(address: SocketAddr, cause: std::io::Error) -> StartError {

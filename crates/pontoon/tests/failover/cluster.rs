@@ -35,7 +35,8 @@ impl Process {
     /// Starts a node on what is in `folder`, and waits until it says that it serves.
     fn launch(program: &Path, folder: &Path, listen: &str, join: Option<&str>) -> (Child, String) {
         let mut command = Command::new(program);
-        command.args(["start", "--log-level", "error", "--listen", listen, "--data-dir"]);
+        let level = std::env::var("NODE_LOG").unwrap_or("error".to_owned());
+        command.args(["start", "--log-level", &level, "--listen", listen, "--data-dir"]);
         command.arg(folder.join("data")).stdin(Stdio::null()).stdout(Stdio::piped());
         if let Some(join) = join {
             command.args(["--join", join]);

@@ -4,7 +4,8 @@
 //! With data, and figures worth reading:
 //! `REGIONS=180 MIB=2048 CALM_S=600 ./x test -p pontoon --test failover grows -- --nocapture`
 //!
-//! `CALM_S` is the number of seconds in which the grown cluster must give no order.
+//! `CALM_S` is the number of seconds in which the grown cluster must give no order. With
+//! `NODE_LOG=info` the slow writes are printed between the lines of the nodes' logs.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -84,6 +85,9 @@ impl Load {
                     let written = raw.put(key.as_bytes(), "v", 0).await;
                     let took = began.elapsed();
                     written.unwrap_or_else(|error| panic!("{key}, after {took:?}: {error}"));
+                    if took > PAUSE_MAX / 4 {
+                        eprintln!("{key} took {took:.0?}");
+                    }
                     calls.lock().expect("nobody panics with it").push((began, took));
                     pace.tick().await;
                 }
@@ -273,7 +277,7 @@ async fn a_cluster_grows_and_shrinks_under_load_unnoticed_by_clients() {
     );
     assert!(leaders <= LEADERS_AFTER, "leaders were even after {leaders:?}");
     stay_calm(&address, Duration::from_secs(number("CALM_S", 5) as u64)).await;
-    load.tell("until the end of the calm", began..Instant::now());
+    load.tell("five nodes, calm", began + moved..Instant::now());
 
     let began = Instant::now();
     for node in 0..5 {

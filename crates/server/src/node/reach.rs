@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use net::{Certificates, Dialer, Use};
-use tokio::net::TcpListener;
+use tokio::net::TcpSocket;
 
 use super::{StartError, listen_error};
 use crate::config::Config;
@@ -18,17 +18,14 @@ pub(super) struct Reach {
 }
 
 impl Reach {
-    /// A node without a listener is reached by nobody, and reaches nobody.
-    pub(super) fn open(
-        config: &Config,
-        listener: Option<&TcpListener>,
-    ) -> Result<Self, StartError> {
-        let Some(listener) = listener else {
+    /// A node without a socket is reached by nobody, and reaches nobody.
+    pub(super) fn open(config: &Config, socket: Option<&TcpSocket>) -> Result<Self, StartError> {
+        let Some(socket) = socket else {
             let listen = SocketAddr::from(([127, 0, 0, 1], 0));
             let advertise = config.advertise.clone().unwrap_or_else(|| listen.to_string());
             return Ok(Self { listen, advertise, dialer: Dialer::default() });
         };
-        let listen = listener.local_addr().map_err(|cause| listen_error(config.listen, cause))?;
+        let listen = socket.local_addr().map_err(|cause| listen_error(config.listen, cause))?;
         let advertise = config.advertise.clone().unwrap_or_else(|| listen.to_string());
         let purpose = || Use::Node(config.security.allowed_names());
         let certificates = config
