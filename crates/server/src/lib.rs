@@ -41,4 +41,4 @@ pub use placement_link::{JoinError, LinkError};
 pub use services::Calls;
 pub use web::{SetLogLevel, let_log_level_change};
 
-use service::{COMPATIBLE_VERSION, backoff, clock, gc, metrics, placement_host, store_handle};
+use service::{COMPATIBLE_VERSION, clock, gc, metrics, placement_host, store_handle};

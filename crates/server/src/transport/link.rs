@@ -8,17 +8,21 @@ use futures_util::{Stream, stream};
 use proto::tikvpb::BatchRaftMessage;
 use store::{alive_to_proto, credit_to_proto, raft_message_to_proto};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use super::TransportParts;
 use super::connect::{LinkError, connect, signed};
 use super::queue::{Batch, Queue};
-use crate::backoff::Backoff;
 
-/// The first pause before a store is connected to again, about.
+/// The shortest pause before a store is connected to again.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 
 /// The longest. A store that comes back is reached within this time: a group may wait for its vote.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// A pause is this part of the time for which the store has been away. In a rolling restart the
+/// next store stops moments after a store is back, and their groups then need the store.
+const PAUSE_PARTS: u32 = 20;
 
 /// A stream that lasts so long has proved itself: neither cluster nor store are the wrong ones.
 const SETTLED_AFTER: Duration = Duration::from_millis(500);
@@ -28,14 +32,13 @@ pub(super) struct Link {
     store: StoreId,
     queue: Arc<Queue>,
     parts: Arc<TransportParts>,
-    backoff: Backoff,
+    /// When the first of the failures since the last settled stream came.
+    away_since: Option<Instant>,
 }
 
 impl Link {
     pub(super) fn new(store: StoreId, queue: Arc<Queue>, parts: Arc<TransportParts>) -> Self {
-        let seed = store.0 ^ parts.store_id.0.rotate_left(32);
-        let backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX, seed);
-        Self { store, queue, parts, backoff }
+        Self { store, queue, parts, away_since: None }
     }
 
     /// Runs until it is aborted.
@@ -51,7 +54,8 @@ impl Link {
                 tracing::debug!(%store, %error, dropped = lost.messages, "still unreachable");
             }
             self.parts.note(store, lost);
-            tokio::time::sleep(self.backoff.pause()).await;
+            let away = self.away_since.get_or_insert_with(Instant::now).elapsed();
+            tokio::time::sleep(pause_after(away)).await;
         }
     }
 
@@ -70,7 +74,7 @@ impl Link {
         let outcome = tokio::select! {
             outcome = call.as_mut() => outcome,
             () = tokio::time::sleep(SETTLED_AFTER) => {
-                self.backoff.reset();
+                self.away_since = None;
                 self.queue.settle();
                 tracing::debug!(store = %self.store, "connected");
                 call.await
@@ -81,6 +85,11 @@ impl Link {
             Err(status) => status.into(),
         }
     }
+}
+
+/// The pause before the next try to reach a store that has been `away` for so long.
+fn pause_after(away: Duration) -> Duration {
+    (away / PAUSE_PARTS).clamp(PAUSE_MIN, PAUSE_MAX)
 }
 
 /// Batches from the queue, until the sender of `ended` is dropped.
@@ -104,4 +113,15 @@ fn batches(
         let msgs = messages.chain(behind).collect();
         Some((BatchRaftMessage { msgs, ..Default::default() }, (queue, parts, ended)))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restarted_store_is_reached_soon_and_a_dead_store_is_tried_seldom() {
+        let pause_ms = |away_s| pause_after(Duration::from_secs(away_s)).as_millis();
+        assert_eq!([0, 2, 10, 3_600].map(pause_ms), [50, 100, 500, 1_000]);
+    }
 }
