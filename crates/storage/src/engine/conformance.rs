@@ -399,3 +399,21 @@ fn a_read_of_the_cache_alone_never_guesses() {
     assert_eq!(bench.engine.get(Cf::Default, &key).expect("get"), value);
     assert_eq!(cached(&bench), Cached::Known(value));
 }
+
+#[test]
+fn a_cursor_that_must_not_wait_gives_up_among_many_deleted_keys() {
+    let bench = Bench::new(Kind::Rocks);
+    let mut batch = WriteBatch::new();
+    (0..10_000u32).for_each(|number| batch.delete(Cf::Write, &number.to_be_bytes()));
+    batch.put(Cf::Write, b"last", b"v");
+    bench.engine.write(&batch).expect("write");
+    let snapshot = bench.engine.snapshot();
+    let in_memory = snapshot.in_memory().expect("there are files");
+    let seek = |snapshot: &dyn Snapshot, from: u32| {
+        let mut cursor = snapshot.iter(Cf::Write, IterOptions::default()).expect("a cursor");
+        cursor.seek(&from.to_be_bytes()).map_err(|error| error.kind)
+    };
+    assert_eq!(seek(&*in_memory, 9_000), Ok(true));
+    assert_eq!(seek(&*in_memory, 0), Err(EngineErrorKind::Uncached));
+    assert_eq!(seek(&*snapshot, 0), Ok(true));
+}

@@ -197,8 +197,9 @@ pub trait Snapshot: Send + Sync {
     /// seek.
     fn iter(&self, cf: Cf, options: IterOptions) -> Result<Box<dyn Cursor + '_>, EngineError>;
 
-    /// The same snapshot for threads that must not wait for the disk: what memory alone cannot tell
-    /// fails as [`Uncached`](EngineErrorKind::Uncached). `None`: it never reads files.
+    /// The same snapshot for threads that must not wait: a read that needs a file, or has to pass
+    /// thousands of deleted keys, fails as [`Uncached`](EngineErrorKind::Uncached). `None`: the
+    /// snapshot never reads files.
     fn in_memory(&self) -> Option<Box<dyn Snapshot + '_>> {
         None
     }

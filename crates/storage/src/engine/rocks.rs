@@ -58,6 +58,10 @@ self_cell! {
 /// Above every key of ours: keys begin with 01, 's' or 'z'.
 const BEHIND_ALL_KEYS: [u8; 8] = [0xff; 8];
 
+/// A cursor that must not wait gives up after so many deleted or older records in a row: about a
+/// millisecond. RocksDB then reports `Incomplete`, as for a block that is not cached.
+const IN_MEMORY_SKIPS_MAX: u64 = 4_096;
+
 /// A file with this name says that the engine failed there, perhaps to sync a log. The system may
 /// then show records that the disk does not have, and take them for synced, so that no later sync
 /// helps: the next start writes what it replays into files.
@@ -418,6 +422,9 @@ impl RocksSnapshot {
         let shared = self.0.borrow_owner();
         let mut reads = ReadOptions::default();
         reads.set_read_tier(tier);
+        if tier == ReadTier::BlockCache {
+            reads.set_max_skippable_internal_keys(IN_MEMORY_SKIPS_MAX);
+        }
         reads.set_iterate_lower_bound(options.range.start);
         if !options.range.end.is_empty() {
             reads.set_iterate_upper_bound(options.range.end);
