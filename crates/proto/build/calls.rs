@@ -85,7 +85,7 @@ pub fn module(service: &Service, messages: &Messages) -> String {
         .replace("{REPLIES}", &each("/// See `NAME`.\nVARIANT(REPLY),"))
         .replace("{NAMES}", &each("Self::VARIANT(_) => \"NAME\","))
         .replace("{FIELDS_BY_NAME}", &lines(&by_name, |call| call.fill("(\"NAME\", FIELD),")))
-        .replace("{COMMAND_NAMES}", &each_streamed("Command::COMMAND(_) => \"NAME\","))
+        .replace("{COMMAND_PLACES}", &command_places(&by_name))
         .replace("{CONTEXTS}", &each("Self::VARIANT(request) => &mut request.context,"))
         .replace("{EMPTY}", &each("Self::VARIANT(_) => StoreReply::VARIANT(Default::default()),"))
         .replace("{CALLS}", &each(CALL))
@@ -103,6 +103,13 @@ pub fn module(service: &Service, messages: &Messages) -> String {
         .replace("{OTHERS}", &each_other("/// See `COMMAND`.\nCOMMAND(REQUEST),"))
         .replace("{OF_OTHER}", &each_other(OF_OTHER))
         .replace("{IMPLS}", &replies)
+}
+
+/// For each call that is a command of `BatchCommands`, an arm that gives its place in `by_name`.
+fn command_places(by_name: &[&Call<'_>]) -> String {
+    let streamed = by_name.iter().enumerate().filter(|(_, call)| call.command.is_some());
+    let streamed: Vec<_> = streamed.collect();
+    lines(&streamed, |(place, call)| call.fill(&format!("Command::COMMAND(_) => {place},")))
 }
 
 const OF_OTHER: &str = "Command::COMMAND(request) => return Err(OtherCommand::COMMAND(request)),";
@@ -142,10 +149,10 @@ pub mod calls {
         {FIELDS_BY_NAME}
     ];
 
-    /// The name of the call that does the same as a command of a stream.
-    pub fn name_of(command: &Command) -> Option<&'static str> {
+    /// The place in [`NAMES`] of the call that does the same as a command of a stream.
+    pub fn place_of(command: &Command) -> Option<usize> {
         Some(match command {
-            {COMMAND_NAMES}
+            {COMMAND_PLACES}
             _ => return None,
         })
     }

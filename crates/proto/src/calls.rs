@@ -11,7 +11,7 @@ use tonic::Status;
 
 use crate::errorpb;
 use crate::kvrpcpb::{ExecDetailsV2, KeyError, KvPair, LockInfo};
-pub use crate::tikvpb::calls::{NAMES, OtherCommand, StoreReply, StoreRequest, name_of};
+pub use crate::tikvpb::calls::{NAMES, OtherCommand, StoreReply, StoreRequest, place_of};
 use crate::tikvpb::tikv_server::Tikv;
 
 /// A call that is on its way.

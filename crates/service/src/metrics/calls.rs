@@ -1,14 +1,14 @@
 //! How long the calls of clients take, from their arrival to their answer.
 
-use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use base::Instant;
 use bytes::Bytes;
+use foldhash::HashMap;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
-use proto::calls::{NAMES, name_of};
+use proto::calls::{NAMES, place_of};
 use proto::tikvpb::batch_commands_request::Request;
 use proto::tikvpb::batch_commands_request::request::Cmd as Command;
 use proto::tikvpb::batch_commands_response::Response;
@@ -38,7 +38,7 @@ impl Method {
 
     /// The method that does the same as a command of a batch.
     fn of(command: &Command) -> Option<Self> {
-        Self::named(name_of(command)?)
+        place_of(command).map(Self)
     }
 
     /// The target of a request to this method. `begun` is the first piece of the request on the
