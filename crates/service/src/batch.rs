@@ -49,7 +49,7 @@ use self::gets::RawGets;
 pub(crate) use self::health::Health;
 use self::large::LargeMessages;
 use self::misses::{MISSED_TOGETHER, Misses};
-use self::ready::{ANSWERS_MAX, Ready};
+use self::ready::Ready;
 use crate::errors::Refusal;
 use crate::memory::AdmissionSlot;
 use crate::metrics::calls::Awaited;
@@ -179,7 +179,7 @@ impl Batch {
         open: &mut bool,
     ) -> Result<Option<BatchCommandsResponse>, Status> {
         loop {
-            while self.ready.len() < ANSWERS_MAX
+            while self.ready.has_room()
                 && let Ok(done) = self.done.try_recv()
             {
                 self.take_done(done)?;
@@ -247,7 +247,7 @@ impl Batch {
         match done {
             Done::One(id, answer) => {
                 self.waiting -= 1;
-                self.ready.push(id, Some(*answer?));
+                self.ready.push_finished(id, *answer?);
             }
             Done::Writes(requests, result) => {
                 self.waiting -= requests.len();
@@ -290,7 +290,7 @@ impl Batch {
     }
 
     fn sort(&mut self, id: u64, command: Command, sorted: &mut Sorted) -> Result<(), Status> {
-        let raw = self.raw.clone();
+        let raw = &self.raw;
         match command {
             command if self.must_wait_for_leader(&command) => self.start(id, command),
             Command::RawGet(request) => self.sort_get(id, request, &mut sorted.reads)?,

@@ -40,7 +40,9 @@ trait Write: Send + Sync {
 
 impl<M: Message> Write for M {
     fn write(&self, buffer: &mut EncodeBuf<'_>) {
-        self.encode(buffer).expect("the buffer grows as needed");
+        // prost reserves nothing: a large message would be copied at each doubling of the buffer.
+        buffer.reserve(self.encoded_len());
+        self.encode_raw(buffer);
     }
 }
 

@@ -7,19 +7,36 @@ use proto::tikvpb::batch_commands_response::Response;
 use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
 
 /// The most answers in one message.
-pub(super) const ANSWERS_MAX: usize = 128;
+const ANSWERS_MAX: usize = 128;
+
+/// A message takes no further finished answers once these have so many bytes. Its encoding is a
+/// copy of all of them, and a small copy fits the processor's cache and memory that is in use.
+const FINISHED_BYTES_MAX: usize = 256 << 10;
 
 /// Answers that wait to be sent.
 #[derive(Default)]
 pub(super) struct Ready {
     responses: VecDeque<Response>,
     ids: VecDeque<u64>,
+    /// Bytes of the answers that tasks have finished since the last message.
+    finished_bytes: usize,
 }
 
 impl Ready {
     pub(super) fn push(&mut self, id: u64, cmd: Option<Answer>) {
         self.ids.push_back(id);
         self.responses.push_back(Response { cmd });
+    }
+
+    /// Adds the answer that a task has finished.
+    pub(super) fn push_finished(&mut self, id: u64, answer: Answer) {
+        self.finished_bytes += answer.encoded_len();
+        self.push(id, Some(answer));
+    }
+
+    /// Whether the next message has room for another finished answer.
+    pub(super) fn has_room(&self) -> bool {
+        self.len() < ANSWERS_MAX && self.finished_bytes < FINISHED_BYTES_MAX
     }
 
     pub(super) fn len(&self) -> usize {
@@ -43,6 +60,7 @@ impl Ready {
         if self.ids.is_empty() {
             return None;
         }
+        self.finished_bytes = 0;
         let (responses, request_ids) = if self.len() <= ANSWERS_MAX {
             // The usual case: the buffers go as they are.
             (std::mem::take(&mut self.responses).into(), std::mem::take(&mut self.ids).into())

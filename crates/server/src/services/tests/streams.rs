@@ -162,6 +162,18 @@ async fn large_messages_are_answered_in_pieces() {
 }
 
 #[tokio::test]
+async fn large_answers_that_wait_together_leave_in_separate_messages() {
+    let node = Node::start(ApiVersion::V1).await;
+    let put = node.put("k", vec![7; 1 << 20]);
+    node.client().await.raw_put(put).await.expect("answered");
+    let mut stream = Stream::open(&node).await;
+    stream.send((0..20).map(|id| (id, Some(Command::RawScan(node.scan("a", "z", 1))))));
+    for _ in 0..20 {
+        assert_eq!(stream.receive().await.expect("no error").len(), 1);
+    }
+}
+
+#[tokio::test]
 async fn a_slow_command_does_not_delay_other_commands() {
     let node = Node::start(ApiVersion::V1).await;
     let mut stream = Stream::open(&node).await;
