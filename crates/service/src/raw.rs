@@ -102,6 +102,18 @@ impl Target {
     pub(crate) fn is_late(&self, runtime: &Runtime) -> bool {
         self.deadline.is_some_and(|deadline| runtime.now() >= deadline)
     }
+
+    /// The current wait for a thread, if that is longer than the client accepts.
+    fn unwanted_wait(&self, store: &StoreHandle) -> Option<Duration> {
+        let threshold = self.busy_threshold?;
+        Some(store.read_queue().wait()).filter(|wait| *wait > threshold)
+    }
+
+    /// Whether a get that missed the cache may share a thread's turn with other gets: the get
+    /// neither lets others go first, nor is to be refused for the wait.
+    pub(crate) fn may_join_group(&self, store: &StoreHandle) -> bool {
+        !self.is_low && self.unwanted_wait(store).is_none()
+    }
 }
 
 /// One key to read.
@@ -178,7 +190,8 @@ impl RawService {
         gets: Arc<Vec<(ReadGuard, kvrpcpb::RawGetRequest)>>,
     ) -> Result<Vec<Option<Bytes>>, Refusal> {
         let Some((_, first)) = gets.first() else { return Ok(Vec::new()) };
-        let target = self.target(first.context.as_ref())?;
+        // Each get has accepted the wait already.
+        let target = Target { busy_threshold: None, ..self.target(first.context.as_ref())? };
         let service = self.clone();
         read_on_pool(&self.store, &target, move || {
             let read = |(guard, request): &(ReadGuard, kvrpcpb::RawGetRequest)| {
@@ -527,11 +540,8 @@ pub(crate) async fn read_on_pool<T: Send + 'static>(
     target: &Target,
     read: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
 ) -> Result<T, Refusal> {
-    if let Some(threshold) = target.busy_threshold {
-        let wait = store.read_queue().wait();
-        if wait > threshold {
-            return Err(Refusal::Region(Box::new(errors::reads_wait(wait))));
-        }
+    if let Some(wait) = target.unwanted_wait(store) {
+        return Err(Refusal::Region(Box::new(errors::reads_wait(wait))));
     }
     let permitted = store.runtime().now();
     let turn = match target.is_low {

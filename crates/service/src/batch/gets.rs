@@ -5,7 +5,7 @@
 //!                                 └─ `misses` ─────────────────────────────────► answers later
 //! ```
 
-use proto::kvrpcpb::{self, RawGetRequest};
+use proto::kvrpcpb::RawGetRequest;
 use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
 use store::{ReadFrom, ReadRefusal, RequestHeader};
 use tonic::Status;
@@ -74,7 +74,7 @@ impl Batch {
         for (id, request) in requests {
             match tries_cache.then(|| self.raw.get_cached(guard, &request)).flatten() {
                 Some(answer) => self.ready.push(id, Some(Answer::RawGet(answer?))),
-                None if has_wishes(&request) => self.get_later(id, request),
+                None if !self.may_join_group(&request) => self.get_later(id, request),
                 None => self.misses.raw.push((id, (guard.clone(), request))),
             }
         }
@@ -87,6 +87,11 @@ impl Batch {
         Ok(())
     }
 
+    fn may_join_group(&self, request: &RawGetRequest) -> bool {
+        let target = self.raw.target(request.context.as_ref());
+        target.is_ok_and(|target| target.may_join_group(self.raw.store()))
+    }
+
     fn get_later(&mut self, id: u64, request: RawGetRequest) {
         let raw = self.raw.clone();
         self.later(id, async move { raw.get(request).await.map(Answer::RawGet) });
@@ -96,11 +101,4 @@ impl Batch {
         self.ready.push(id, Some(Answer::RawGet(errors::refuse(refusal)?)));
         Ok(())
     }
-}
-
-/// Whether the client says how long the get may wait, or lets others go first.
-fn has_wishes(request: &RawGetRequest) -> bool {
-    request.context.as_ref().is_some_and(|context| {
-        context.busy_threshold_ms != 0 || context.priority != kvrpcpb::CommandPri::Normal as i32
-    })
 }

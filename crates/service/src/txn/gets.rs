@@ -5,6 +5,9 @@
 //!                                            └─ no ── some together, on the pool ──► answers
 //! ```
 //!
+//! Gets that come together share a snapshot and a cursor, whatever their regions: in a large store
+//! each get of a message is for another region.
+//!
 //! The thread that took a request carries connections, raft's too, so it never waits for the disk.
 
 use std::sync::Arc;
@@ -35,16 +38,9 @@ pub(crate) struct Point {
 }
 
 impl Point {
-    /// The region, whatever the timestamp, and whether the cache may be filled: points that have
-    /// both in common are read together.
-    fn place(&self) -> (RequestHeader, bool) {
-        let header = RequestHeader { purpose: Purpose::Any, ..self.target.header };
-        (header, self.target.fills_cache)
-    }
-
-    /// Whether the client says how long the get may wait for a thread, or lets others go first.
-    fn has_wishes(&self) -> bool {
-        self.target.busy_threshold.is_some() || self.target.is_low
+    /// The region, whatever the timestamp: points with the same header share a guard.
+    fn header(&self) -> RequestHeader {
+        RequestHeader { purpose: Purpose::Any, ..self.target.header }
     }
 
     /// Begins at `now`, and moves that on to its end. Says how it went if that is asked for or
@@ -75,82 +71,113 @@ impl Point {
         }
         Ok(response)
     }
-}
-
-/// The data from which gets of one region are answered. Changes of the region after the snapshot do
-/// not matter.
-pub(crate) struct Source {
-    guard: ReadGuard,
-    snapshot: Arc<dyn Snapshot>,
-}
-
-impl Source {
-    fn new(guard: ReadGuard) -> Result<Self, RegionError> {
-        let snapshot = guard.snapshot();
-        guard.check()?;
-        Ok(Self { guard, snapshot })
-    }
-
-    fn now(&self) -> Instant {
-        self.guard.store().runtime().now()
-    }
-
-    /// A reader for `first` and the points of the same [place](Point::place).
-    fn reader<'a>(&'a self, snapshot: &'a dyn Snapshot, first: &Point) -> Reader<'a> {
-        Reader::new(snapshot, self.guard.region()).filling_cache(first.target.fills_cache)
-    }
-
-    /// Answers the gets that memory alone can answer, and gives the others back.
-    fn get_in_memory(
-        &self,
-        points: Vec<(u64, Point)>,
-        mut answer: impl FnMut(u64, Result<kvrpcpb::GetResponse, Status>),
-    ) -> Vec<(u64, Point)> {
-        let Some((_, first)) = points.first() else { return points };
-        let in_memory = self.snapshot.in_memory();
-        let mut reader = self.reader(in_memory.as_deref().unwrap_or(&*self.snapshot), first);
-        let mut now = self.now();
-        let mut missed = Vec::new();
-        for (id, point) in points {
-            match point.get(&mut reader, &self.guard, &mut now) {
-                Err(TxnError::Engine(error)) if error.kind == EngineErrorKind::Uncached => {
-                    missed.push((id, point));
-                }
-                found => answer(id, self.point_response(&point, found)),
-            }
-        }
-        missed
-    }
 
     /// A value counts only if the safe point is still below the read's timestamp: else versions
     /// that the read needed may be gone.
-    fn point_response(
+    fn response(
         &self,
-        point: &Point,
+        guard: &ReadGuard,
         found: Result<kvrpcpb::GetResponse, TxnError>,
     ) -> Result<kvrpcpb::GetResponse, Status> {
-        let found = found.map_err(|error| txn_refusal(error, self.guard.region()));
-        let in_time = self.guard.store().gc().check(&point.key, point.read.ts);
+        let found = found.map_err(|error| txn_refusal(error, guard.region()));
+        let in_time = guard.store().gc().check(&self.key, self.read.ts);
         to_response(found.and_then(|found| in_time.map(|()| found)))
+    }
+}
+
+/// Takes the answer to the get with a request id.
+pub(crate) trait Answers: FnMut(u64, Result<kvrpcpb::GetResponse, Status>) {}
+
+impl<F: FnMut(u64, Result<kvrpcpb::GetResponse, Status>)> Answers for F {}
+
+/// The unanswered gets of one region, with their request ids.
+struct RegionGets {
+    guard: ReadGuard,
+    points: Vec<(u64, Point)>,
+    /// Refused by the scheduler, which counts only if the guard still holds afterwards.
+    refused: Vec<(u64, Refusal)>,
+}
+
+impl RegionGets {
+    fn new(guard: ReadGuard, points: Vec<(u64, Point)>) -> Self {
+        Self { guard, points, refused: Vec::new() }
+    }
+
+    /// Checks the guard once the snapshot is taken; later changes of the region do not matter.
+    /// Answers the refused gets, and returns whether the others may read.
+    fn confirm(&mut self, answer: &mut impl Answers) -> bool {
+        let refused = self.refused.drain(..);
+        let Err(error) = self.guard.check() else {
+            refused.for_each(|(id, refusal)| answer(id, errors::refuse(refusal)));
+            return true;
+        };
+        for id in self.points.iter().map(|(id, _)| *id).chain(refused.map(|(id, _)| id)) {
+            answer(id, errors::refuse(error.clone().into()));
+        }
+        false
+    }
+
+    fn leave_unanswered(self, snapshot: &Arc<dyn Snapshot>, rest: &mut Unanswered) {
+        for (id, mut point) in self.points {
+            if point.target.may_join_group(self.guard.store()) {
+                // The wait is accepted, and must not refuse the whole group later.
+                point.target.busy_threshold = None;
+                let guard = self.guard.clone();
+                rest.missed.push((id, Missed { guard, snapshot: snapshot.clone(), point }));
+            } else {
+                rest.alone.push((id, point));
+            }
+        }
+    }
+}
+
+/// Answers the gets that memory alone can answer, and leaves the misses in `regions`.
+fn get_in_memory(snapshot: &dyn Snapshot, regions: &mut [RegionGets], mut answer: impl Answers) {
+    let in_memory = snapshot.in_memory();
+    let snapshot = in_memory.as_deref().unwrap_or(snapshot);
+    let mut reader = None;
+    for RegionGets { guard, points, .. } in regions {
+        let guard: &ReadGuard = guard;
+        let reader = reader.get_or_insert_with(|| Reader::new(snapshot, guard.region()));
+        reader.jump_to(guard.region());
+        let mut now = guard.store().runtime().now();
+        points.retain(|(id, point)| match point.get(reader, guard, &mut now) {
+            Err(TxnError::Engine(error)) if error.kind == EngineErrorKind::Uncached => true,
+            found => {
+                answer(*id, point.response(guard, found));
+                false
+            }
+        });
     }
 }
 
 /// A get that may have to read files.
 pub(crate) struct Missed {
-    source: Arc<Source>,
+    guard: ReadGuard,
+    /// Taken while the guard held.
+    snapshot: Arc<dyn Snapshot>,
     point: Point,
 }
 
-/// Answers gets, if need be from files. Neighbours with the same source share a reader.
+impl Missed {
+    /// Whether both gets can share a reader.
+    fn reads_like(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.snapshot, &other.snapshot)
+            && Arc::ptr_eq(self.guard.region(), other.guard.region())
+            && self.point.target.fills_cache == other.point.target.fills_cache
+    }
+}
+
+/// Answers gets, if need be from files.
 fn get_from_files(gets: &[Missed]) -> Vec<Result<kvrpcpb::GetResponse, Status>> {
     let mut answers = Vec::with_capacity(gets.len());
-    for together in gets.chunk_by(|a, b| Arc::ptr_eq(&a.source, &b.source)) {
-        let Missed { source, point: first } = &together[0];
-        let mut reader = source.reader(&*source.snapshot, first);
-        let mut now = source.now();
+    for together in gets.chunk_by(Missed::reads_like) {
+        let Missed { guard, snapshot, point: first } = &together[0];
+        let reader = Reader::new(&**snapshot, guard.region());
+        let mut reader = reader.filling_cache(first.target.fills_cache);
+        let mut now = guard.store().runtime().now();
         for Missed { point, .. } in together {
-            let found = point.get(&mut reader, &source.guard, &mut now);
-            answers.push(source.point_response(point, found));
+            answers.push(point.response(guard, point.get(&mut reader, guard, &mut now)));
         }
     }
     answers
@@ -193,18 +220,23 @@ impl TxnService {
     pub(crate) async fn get_later(&self, mut point: Point) -> Result<kvrpcpb::GetResponse, Status> {
         point.wants_details = true;
         let wanted = ReadKeys::Keys(std::slice::from_ref(&point.key));
-        let guard = self.guard(&point.target, &mut point.read, &wanted).await;
-        let source = match guard.and_then(|guard| Ok(Source::new(guard)?)) {
-            Ok(source) => source,
+        let guard = match self.guard(&point.target, &mut point.read, &wanted).await {
+            Ok(guard) => guard,
             Err(refusal) => return errors::refuse(refusal),
         };
+        let snapshot = guard.snapshot();
+        if let Err(error) = guard.check() {
+            return errors::refuse(error.into());
+        }
         let mut found = None;
-        let mut missed = source.get_in_memory(vec![(0, point)], |_, answer| found = Some(answer));
+        let mut region = [RegionGets::new(guard, vec![(0, point)])];
+        get_in_memory(&*snapshot, &mut region, |_, answer| found = Some(answer));
         if let Some(answer) = found {
             return answer;
         }
-        let (_, point) = missed.remove(0);
-        self.gets_from_disk(vec![Missed { source: Arc::new(source), point }]).await.remove(0)
+        let [RegionGets { guard, mut points, .. }] = region;
+        let (_, point) = points.remove(0);
+        self.gets_from_disk(vec![Missed { guard, snapshot, point }]).await.remove(0)
     }
 
     /// The answers to gets that memory did not answer, in order, read on a single thread.
@@ -226,7 +258,7 @@ impl TxnService {
         &self,
         requests: Vec<(u64, kvrpcpb::GetRequest)>,
         tries_cache: bool,
-        mut answer: impl FnMut(u64, Result<kvrpcpb::GetResponse, Status>),
+        mut answer: impl Answers,
     ) -> Unanswered {
         self.store().metrics().txn_reads(requests.len() as u64);
         let mut points = Vec::with_capacity(requests.len());
@@ -238,26 +270,14 @@ impl TxnService {
                 Err(refusal) => answer(id, errors::refuse(refusal)),
             }
         }
-        while let Some((_, first)) = points.first() {
-            let place = first.place();
-            let (header, _) = place;
-            let others = points.extract_if(.., |(_, point)| point.place() != place);
-            let others = others.collect();
-            let together = std::mem::replace(&mut points, others);
-            match self.store().read(&header, ReadFrom::Leader) {
-                Ok(guard) => self.get_under(guard, together, tries_cache, &mut rest, &mut answer),
-                Err(ReadRefusal::NeedsReadIndex) => rest.alone.extend(together),
-                // Older versions are still readable: handle the gets separately.
-                Err(ReadRefusal::Region(RegionError::FlashbackInProgress { .. })) => {
-                    rest.alone.extend(together);
-                }
-                Err(ReadRefusal::Region(error)) => {
-                    for (id, _) in together {
-                        answer(id, errors::refuse(error.clone().into()));
-                    }
-                }
-            }
+        let mut regions = self.permit(points, &mut rest, &mut answer);
+        self.begin_reads(&mut regions, &mut rest);
+        let snapshot = self.store().engine().snapshot();
+        regions.retain_mut(|gets| gets.confirm(&mut answer));
+        if tries_cache {
+            get_in_memory(&*snapshot, &mut regions, answer);
         }
+        regions.into_iter().for_each(|gets| gets.leave_unanswered(&snapshot, &mut rest));
         rest
     }
 
@@ -266,44 +286,48 @@ impl TxnService {
             && !self.store().views().is_awaiting_leader(point.target.header.region_id)
     }
 
-    /// Gets of one region, on one snapshot. Those from the future ask by themselves: placement is
-    /// to be asked how late it is.
-    fn get_under(
+    /// Sorts gets by region, and keeps those that a leader's lease covers.
+    fn permit(
         &self,
-        guard: ReadGuard,
-        points: Vec<(u64, Point)>,
-        tries_cache: bool,
+        mut points: Vec<(u64, Point)>,
         rest: &mut Unanswered,
-        answer: &mut impl FnMut(u64, Result<kvrpcpb::GetResponse, Status>),
-    ) {
-        let mut begun = Vec::with_capacity(points.len());
-        let mut refused = Vec::new();
-        let mut state = self.state();
-        for (id, point) in points {
-            match state.scheduler.begin_read([&point.key], &point.read) {
-                Ok(()) => begun.push((id, point)),
-                Err(ReadRefused::Ts(_)) => rest.alone.push((id, point)),
-                Err(why) => refused.push((id, Refusal::from(why))),
+        answer: &mut impl Answers,
+    ) -> Vec<RegionGets> {
+        let mut regions = Vec::new();
+        while let Some((_, first)) = points.first() {
+            let header = first.header();
+            let others = points.extract_if(.., |(_, point)| point.header() != header).collect();
+            let together = std::mem::replace(&mut points, others);
+            match self.store().read(&header, ReadFrom::Leader) {
+                Ok(guard) => regions.push(RegionGets::new(guard, together)),
+                // During a flashback older versions are still readable.
+                Err(
+                    ReadRefusal::NeedsReadIndex
+                    | ReadRefusal::Region(RegionError::FlashbackInProgress { .. }),
+                ) => rest.alone.extend(together),
+                Err(ReadRefusal::Region(error)) => {
+                    for (id, _) in together {
+                        answer(id, errors::refuse(error.clone().into()));
+                    }
+                }
             }
         }
-        drop(state);
-        let source = match Source::new(guard) {
-            Ok(source) => source,
-            Err(error) => {
-                let refused = refused.into_iter().map(|(id, _)| id);
-                for id in begun.into_iter().map(|(id, _)| id).chain(refused) {
-                    answer(id, errors::refuse(error.clone().into()));
+        regions
+    }
+
+    /// Tells the scheduler of the reads, which must come before their snapshot. Gets from the
+    /// future go alone: they ask the placement driver for the time.
+    fn begin_reads(&self, regions: &mut [RegionGets], rest: &mut Unanswered) {
+        let mut state = self.state();
+        for gets in regions {
+            let begun = Vec::with_capacity(gets.points.len());
+            for (id, point) in std::mem::replace(&mut gets.points, begun) {
+                match state.scheduler.begin_read([&point.key], &point.read) {
+                    Ok(()) => gets.points.push((id, point)),
+                    Err(ReadRefused::Ts(_)) => rest.alone.push((id, point)),
+                    Err(why) => gets.refused.push((id, Refusal::from(why))),
                 }
-                return;
             }
-        };
-        refused.into_iter().for_each(|(id, refusal)| answer(id, errors::refuse(refusal)));
-        let mut missed = if tries_cache { source.get_in_memory(begun, answer) } else { begun };
-        rest.alone.extend(missed.extract_if(.., |(_, point)| point.has_wishes()));
-        if !missed.is_empty() {
-            let source = Arc::new(source);
-            let with_source = |(id, point)| (id, Missed { source: source.clone(), point });
-            rest.missed.extend(missed.into_iter().map(with_source));
         }
     }
 }

@@ -93,6 +93,8 @@ pub struct Reader<'a> {
     interrupted: &'a dyn Fn() -> bool,
     pub(super) room: AnswerRoom<'a>,
     writes: Option<Box<dyn Cursor + 'a>>,
+    /// The reader [jumps](Self::jump_to), so `writes` is not bounded by a region.
+    jumps: bool,
     seen: u64,
 }
 
@@ -108,6 +110,7 @@ impl<'a> Reader<'a> {
             interrupted: &|| false,
             room: &|_| Ok(()),
             writes: None,
+            jumps: false,
             seen: 0,
         }
     }
@@ -132,6 +135,17 @@ impl<'a> Reader<'a> {
     pub fn with_memory_locks(mut self, locks: &'a BTreeMap<Key, Lock>) -> Self {
         self.memory = Some(locks);
         self
+    }
+
+    /// Goes on with a single key of `region`, far from the last key. The reader keeps one cursor
+    /// for all regions of the snapshot: to open a cursor costs more than to find a key. A search
+    /// for a missing key may then pass the deleted keys of any region, so the snapshot should be
+    /// [in memory](Snapshot::in_memory).
+    pub fn jump_to(&mut self, region: &'a Region) {
+        if !std::mem::replace(&mut self.jumps, true) {
+            self.writes = None;
+        }
+        self.region = region;
     }
 
     /// Sets the leader's knowledge about the keys of the current command.
@@ -203,8 +217,12 @@ impl<'a> Reader<'a> {
         ts: TimeStamp,
     ) -> Result<Option<(TimeStamp, Write)>, TxnError> {
         self.check_key(key)?;
+        let jumps = self.jumps;
         let cursor = self.write_cursor()?;
-        if !go_forward_to(cursor, &key.versioned_data(ts))? || !key.is_of(cursor.key()) {
+        let target = key.versioned_data(ts);
+        let is_far = jumps && !(cursor.valid() && key.is_of(cursor.key()));
+        let is_valid = if is_far { cursor.seek(&target)? } else { go_forward_to(cursor, &target)? };
+        if !is_valid || !key.is_of(cursor.key()) {
             return Ok(None);
         }
         let found = decode_write(&*cursor)?;
@@ -385,10 +403,14 @@ impl<'a> Reader<'a> {
         Ok(self.snapshot.iter(cf, IterOptions { fill_cache: self.fill_cache, ..options })?)
     }
 
-    /// The cursor over all versions of the region. Where it stands is nobody's promise.
-    pub(super) fn write_cursor(&mut self) -> Result<&mut (dyn Cursor + 'a), TxnError> {
+    /// The cursor over all versions of the region, at any place.
+    fn write_cursor(&mut self) -> Result<&mut (dyn Cursor + 'a), TxnError> {
         if self.writes.is_none() {
-            self.writes = Some(self.cursor(Cf::Write, &KeyRange::all())?);
+            let everywhere = IterOptions { fill_cache: self.fill_cache, ..IterOptions::default() };
+            self.writes = Some(match self.jumps {
+                true => self.snapshot.iter(Cf::Write, everywhere)?,
+                false => self.cursor(Cf::Write, &KeyRange::all())?,
+            });
         }
         Ok(self.writes.as_deref_mut().expect("it was made just now"))
     }

@@ -90,6 +90,33 @@ fn one_by_one(reader: &mut Reader<'_>, read: &ReadOptions, reverse: bool) -> Vec
 }
 
 #[test]
+fn a_reader_that_jumps_between_regions_agrees_with_a_model() {
+    let border = Key::new("key3").region();
+    let ranges = [KeyRange::new(Bytes::new(), border.clone()), KeyRange::new(border, Bytes::new())];
+    let regions = ranges.map(|range| Region { range, ..region() });
+    for seed in 0..300 {
+        let mut prng = Prng::new(seed);
+        let engine = MemoryEngine::new();
+        let data = random_data(&mut prng, &engine);
+        let snapshot = engine.snapshot();
+        let mut reader = Reader::new(&*snapshot, &regions[0]);
+        reader.get(&Key::new("key0"), &ReadOptions::at(ts(9))).expect("readable");
+        for _ in 0..30 {
+            let at = prng.below(120);
+            let i = prng.below(data.len() as u64) as usize;
+            let (user, history) = data.iter().nth(i).expect("below the count");
+            reader.jump_to(&regions[i / 3]);
+            let found = reader.get(&Key::new(user.clone()), &ReadOptions::at(ts(at)));
+            let found = found.expect("readable").map(|value| value.value);
+            assert_eq!(found, expected(history, at), "seed {seed} {user:?} at {at}");
+        }
+        reader.jump_to(&regions[0]);
+        let outside = reader.get(&Key::new("key4"), &ReadOptions::at(ts(9)));
+        assert!(matches!(outside, Err(TxnError::KeyNotInRegion { .. })), "{outside:?}");
+    }
+}
+
+#[test]
 fn gets_and_scans_agree_with_a_model() {
     for seed in 0..300 {
         let mut prng = Prng::new(seed);
