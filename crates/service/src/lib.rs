@@ -28,7 +28,7 @@
 //! | `placement_host`, `placement_link`, `network` | the placement driver and other nodes |
 //! | `reporter`, `splitter`, `safe_ts`, `gc`, `gc_handle`, `quiet` | background work |
 //! | `start_up`, `founding`, `keyspace_borders`, `hand_over` | how a node starts and stops |
-//! | `runtime`, `clock`, `backoff`, `metrics`, `slow_score` | time and counters |
+//! | `runtime`, `clock`, `backoff`, `metrics`, `slow_score`, `stall` | time and counters |
 //!
 //! Where to start: `store_handle` for the way of a read and a write, then `raw`.
 
@@ -67,6 +67,7 @@ pub mod runtime;
 pub mod safe_ts;
 mod slow_score;
 mod splitter;
+mod stall;
 pub mod start_up;
 pub mod store_handle;
 pub mod testing;

@@ -27,6 +27,7 @@ use self::slowest::Slowest;
 use self::transport::TransportCounters;
 use self::work::Work;
 use crate::slow_score::SlowScore;
+use crate::stall::Stall;
 
 pub mod calls;
 mod remembered;
@@ -69,7 +70,13 @@ pub struct Metrics {
     slow_reads: Remembered,
     /// Of the raft log's writes.
     slow_score: Mutex<SlowScore>,
+    log_stall: Stall,
+    engine_stall: Stall,
 }
+
+/// The writers of the disk, as the log calls them.
+const RAFT_LOG: &str = "raft log";
+const ENGINE: &str = "engine";
 
 fn set(counter: &AtomicU64, value: u64) {
     counter.store(value, Ordering::Relaxed);
@@ -96,12 +103,19 @@ impl Metrics {
     pub fn log_write_begins(&self, now: Instant) {
         set(&self.log_write, now.0);
         self.log_pace().begin(now);
+        self.log_stall.begin(now);
     }
 
     /// The write of the raft log is synced.
     pub fn log_write_ends(&self, now: Instant) {
         self.log_times.add(now.since(Instant(get(&self.log_write))));
         self.log_pace().end(now);
+        self.log_stall.end(RAFT_LOG, now);
+    }
+
+    /// Whether the raft log or the engine has been busy with the same write for seconds.
+    pub(crate) fn is_stalled(&self, now: Instant) -> bool {
+        self.log_stall.lasts(RAFT_LOG, now) || self.engine_stall.lasts(ENGINE, now)
     }
 
     /// How long the raft log has been written and synced since the start.
@@ -127,11 +141,13 @@ impl Metrics {
     pub fn apply_turn_begins(&self, now: Instant) {
         self.rounds.applier_begins(now);
         set(&self.apply_turn, now.0);
+        self.engine_stall.begin(now);
     }
 
     /// The turn is over.
     pub fn apply_turn_ends(&self, now: Instant) {
         self.apply_times.add(now.since(self.apply_turn()));
+        self.engine_stall.end(ENGINE, now);
     }
 
     /// When the applier's last turn began. A write that the applier answers was applied in that

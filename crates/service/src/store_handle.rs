@@ -27,6 +27,7 @@ use crate::memory::{MemoryBudget, NO_MEMORY};
 use crate::metrics::Metrics;
 use crate::read_queue::ReadQueue;
 use crate::runtime::Runtime;
+use crate::stall::STALLED;
 
 /// A region that was just cut off another one has a leader within a few round-trips; requests wait
 /// no longer than this for it.
@@ -249,12 +250,26 @@ impl StoreHandle {
     /// Hands a request over. If the store has no room for it, the request is answered with that.
     pub fn request(&self, input: ShardInput) {
         let input = self.0.parts.metrics.watched(input);
-        let refused = match self.memory().refuses() && writes_data(&input) {
-            true => Err((Box::new(input), NO_MEMORY)),
-            false => self.0.parts.mailbox.request(input),
+        let refused = match self.overload(&input) {
+            Some(reason) => Err((Box::new(input), reason)),
+            None => self.0.parts.mailbox.request(input),
         };
         let Err((input, reason)) = refused else { return };
         input.refuse(RegionError::ServerIsBusy { reason: reason.to_owned() });
+    }
+
+    /// Why a write of clients' data cannot be taken now. Without the placement driver's rows no
+    /// call could go on, and a stall does not hold up the end of a transaction.
+    fn overload(&self, input: &ShardInput) -> Option<&'static str> {
+        let ShardInput::Propose(Proposal { header, writes, .. }) = input else { return None };
+        if header.region_id.is_system() {
+            None
+        } else if self.memory().refuses() {
+            Some(NO_MEMORY)
+        } else {
+            let is_stalled = || self.metrics().is_stalled(self.runtime().now());
+            (!writes.allowed_on_full_disk() && is_stalled()).then_some(STALLED)
+        }
     }
 
     /// Hands over what must not be refused for want of room. Gives it back if the store stopped.
@@ -272,11 +287,6 @@ impl StoreHandle {
     pub async fn latch<'a>(&self, keys: impl IntoIterator<Item = &'a [u8]>) -> LatchGuard {
         LatchTable::acquire(&self.0.latches, keys).await
     }
-}
-
-/// Whether it writes data of clients. Without the placement driver's rows no call could go on.
-fn writes_data(input: &ShardInput) -> bool {
-    matches!(input, ShardInput::Propose(write) if !write.header.region_id.is_system())
 }
 
 /// A reply that goes to the other end of `send`.

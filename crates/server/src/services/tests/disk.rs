@@ -1,4 +1,4 @@
-//! Data that only files have.
+//! Data that only files have, and a disk that stands still.
 
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -26,7 +26,11 @@ struct Cold {
     edge: Edge,
     /// Counts the raw gets that looked into the cache.
     looks: Arc<AtomicUsize>,
+    gate: Gate,
 }
+
+/// Once it is set, writes wait until the sender is dropped.
+type Gate = Arc<OnceLock<crossbeam_channel::Receiver<()>>>;
 
 struct ColdSnapshot {
     inner: Arc<dyn Snapshot>,
@@ -98,6 +102,9 @@ impl Engine for Cold {
     }
 
     fn write(&self, batch: &WriteBatch) -> Result<(), EngineError> {
+        if let Some(gate) = self.gate.get() {
+            gate.recv().expect_err("nothing is sent");
+        }
         self.inner.write(batch)
     }
 
@@ -139,10 +146,10 @@ impl Engine for Cold {
 }
 
 /// A store whose connections are all on the thread of the test.
-async fn cold_node(looks: Arc<AtomicUsize>) -> Node {
+async fn cold_node(looks: Arc<AtomicUsize>, gate: Gate) -> Node {
     let region = Region::first(REGION, Peer::voter(PEER, STORE));
     let edge = Edge::default();
-    let engine = Cold { inner: MemoryEngine::new(), edge: edge.clone(), looks };
+    let engine = Cold { inner: MemoryEngine::new(), edge: edge.clone(), looks, gate };
     let node = Node::start_on(Arc::new(engine), ApiVersion::V1, region).await;
     edge.set(thread::current().id()).expect("it is set once");
     node
@@ -184,7 +191,7 @@ async fn put_all(node: &Node, client: &mut TikvClient<Channel>) {
 /// They carry raft's heartbeats too: a disk that stands still must not cost leaderships.
 #[tokio::test]
 async fn threads_with_connections_do_not_wait_for_the_disk() {
-    let node = cold_node(Arc::default()).await;
+    let node = cold_node(Arc::default(), Gate::default()).await;
     let mut client = node.client().await;
     put_all(&node, &mut client).await;
     let context = node.context();
@@ -230,7 +237,7 @@ async fn a_stream_of_misses_stops_looking_into_the_cache_and_each_get_has_its_ow
     const GETS: u64 = 500;
     const REFUSED: u64 = 300;
     let looks = Arc::<AtomicUsize>::default();
-    let node = cold_node(looks.clone()).await;
+    let node = cold_node(looks.clone(), Gate::default()).await;
     let mut client = node.client().await;
     let key_of = |id: u64| Bytes::from(format!("k{:02}", id % 20));
     for key in names() {
@@ -240,7 +247,10 @@ async fn a_stream_of_misses_stops_looking_into_the_cache_and_each_get_has_its_ow
     }
     let message = |id: u64| {
         let cf = if id == REFUSED { "no such family" } else { "" }.into();
-        let get = kvrpcpb::RawGetRequest { context: node.context(), key: key_of(id), cf };
+        // TiDB names a threshold in every read.
+        let context =
+            node.context().map(|context| Context { busy_threshold_ms: 60_000, ..context });
+        let get = kvrpcpb::RawGetRequest { context, key: key_of(id), cf };
         let requests = vec![Request { cmd: Some(Command::RawGet(get)) }];
         BatchCommandsRequest { requests, request_ids: vec![id], ..Default::default() }
     };
@@ -260,4 +270,44 @@ async fn a_stream_of_misses_stops_looking_into_the_cache_and_each_get_has_its_ow
     assert!(answered.into_iter().eq(0..GETS));
     let looks = looks.load(Ordering::Relaxed);
     assert!(looks < 100, "{looks} of {GETS} gets looked twice");
+}
+
+#[tokio::test]
+async fn writes_wait_for_a_disk_that_stands_still_and_are_then_refused_as_busy() {
+    let gate = Gate::default();
+    let node = cold_node(Arc::default(), gate.clone()).await;
+    let mut client = node.client().await;
+    let (stands_still, closed) = crossbeam_channel::bounded(0);
+    gate.set(closed).expect("the gate is set once");
+    let mut puts = tokio::task::JoinSet::new();
+    let mut pace = tokio::time::interval(Duration::from_millis(100));
+    let mut sent = 0;
+    let refused = loop {
+        pace.tick().await;
+        if let Some(answer) = puts.try_join_next() {
+            break answer.expect("the call is answered");
+        }
+        assert!(sent < 600, "no write was refused within a minute");
+        let put = node.put(&format!("k{sent}"), "v");
+        let mut client = client.clone();
+        puts.spawn(
+            async move { (sent, client.raw_put(put).await.expect("answered").into_inner()) },
+        );
+        sent += 1;
+    };
+    let (first_refused, answer) = refused;
+    let busy = answer.region_error.and_then(|error| error.server_is_busy).expect("busy");
+    assert!(busy.reason.contains("disk") && busy.backoff_ms > 0, "{busy:?}");
+    assert!(first_refused > 0, "the first write only waits");
+
+    drop(stands_still);
+    let mut answers = puts.join_all().await;
+    answers.push((first_refused, kvrpcpb::RawPutResponse::default()));
+    for (number, answer) in answers {
+        let is_taken = number != first_refused && answer.region_error.is_none();
+        let found = client.raw_get(node.get(&format!("k{number}"))).await.expect("answered");
+        assert_eq!(found.into_inner().not_found, !is_taken, "write {number}");
+    }
+    let answer = client.raw_put(node.put("later", "v")).await.expect("answered").into_inner();
+    assert_eq!(answer.region_error, None);
 }
