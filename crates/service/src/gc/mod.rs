@@ -17,6 +17,7 @@
 mod destroy;
 mod link;
 mod poll;
+mod reclaims;
 mod rounds;
 mod sweeper;
 

@@ -5,7 +5,7 @@
 //! on a busy machine. A region is read when enough of it must be garbage by now: how much that is
 //! follows from what the last sweep left there, and from what was written since.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -17,6 +17,7 @@ use storage::keys;
 use store::{RECLAIM_BYTES_MIN, RegionView, RegionViews, ShardInput};
 use txn::gc::{Outlook, SafePoints, Sweep};
 
+use super::reclaims::Reclaims;
 use super::{Gc, GcTask};
 use crate::clock::Clock;
 use crate::mailbox::Mailbox;
@@ -30,16 +31,8 @@ const REST_FACTOR: u32 = 4;
 /// ... or by this factor if half of the records seen were garbage.
 const REST_FACTOR_BUSY: u32 = 1;
 
-/// After a deleted range was compacted, the next waits so many times as long as that took. Such a
-/// compaction also rewrites the neighbours in the same files, many times the range's size: without
-/// a rest, a store that gives regions away would keep its disk busy.
-const REST_FACTOR_RECLAIM: u32 = 9;
-
 /// Time between two looks at the deleted ranges that wait.
 const RECLAIM_LOOK: Duration = Duration::from_millis(100);
-
-/// Further deleted ranges are left to the engine's own compactions.
-const DELETED_MAX: usize = 1_024;
 
 /// A region is swept when one in so many of its records is garbage: a sweep reads all of them ...
 const GARBAGE_SHARE: u64 = 4;
@@ -78,10 +71,7 @@ struct Memory {
     regions: BTreeMap<RegionId, Swept>,
     /// Safe points moved while it was sweeping.
     again: bool,
-    /// Deleted ranges that wait for their compaction.
-    deleted: VecDeque<(Cf, KeyRange)>,
-    /// The first of `deleted` is not compacted before this time, unless the disk is full.
-    reclaim_at: Instant,
+    deleted: Reclaims,
 }
 
 /// A region that was swept.
@@ -162,8 +152,8 @@ impl Sweeper {
         range: KeyRange,
         memory: &mut Memory,
     ) -> Result<(), EngineError> {
-        match self.is_large(cf, &range)? && memory.deleted.len() < DELETED_MAX {
-            true => memory.deleted.push_back((cf, range)),
+        match self.is_large(cf, &range)? && memory.deleted.has_room() {
+            true => memory.deleted.push(cf, range),
             // Whole files may have gone before.
             false => self.reclaimed(&range),
         }
@@ -173,15 +163,14 @@ impl Sweeper {
     /// Compacts the deleted ranges whose time has come.
     fn reclaim_due(&self, memory: &mut Memory) -> Result<(), EngineError> {
         while !self.gc.is_stopping()
-            && (self.clock.now() >= memory.reclaim_at || self.views.is_disk_full())
-            && let Some((cf, range)) = memory.deleted.pop_front()
+            && let Some((cf, range)) =
+                memory.deleted.take_due(self.clock.now(), self.views.is_disk_full())
         {
             // Another compaction may have passed over the range while it waited.
             if self.is_large(cf, &range)? {
                 let began = self.clock.now();
                 self.engine.compact_range(cf, &range)?;
-                let now = self.clock.now();
-                memory.reclaim_at = now + now.since(began) * REST_FACTOR_RECLAIM;
+                memory.deleted.rest_after(began, self.clock.now());
             }
             self.reclaimed(&range);
         }
@@ -219,17 +208,27 @@ impl Sweeper {
             };
             let written = self.views.get(id).map_or(view.written, |view| view.written);
             if swept.is_littered(written) {
-                let range = data_range(&view);
-                for cf in [Cf::Write, Cf::Default] {
-                    self.engine.compact_range(cf, &range)?;
+                if self.compact_littered(&data_range(&view), memory)? {
+                    return Ok(Then::Stop);
                 }
-                self.reclaimed(&range);
                 swept.dead = 0;
             }
             memory.regions.insert(id, swept);
         }
         self.gc.sweeps.fetch_add(1, Ordering::Relaxed);
         Ok(Then::GoOn)
+    }
+
+    /// Merges away the records that sweeps have deleted, and rests unless the disk is full. True:
+    /// the node stops.
+    fn compact_littered(&self, range: &KeyRange, memory: &mut Memory) -> Result<bool, EngineError> {
+        let began = self.clock.now();
+        for cf in [Cf::Write, Cf::Default] {
+            self.engine.compact_range(cf, range)?;
+        }
+        self.reclaimed(range);
+        let factor = if self.views.is_disk_full() { 0 } else { REST_FACTOR };
+        self.rest(self.clock.now().since(began) * factor, memory)
     }
 
     /// Reads all records of a region and deletes garbage; `None`: the node stops.
