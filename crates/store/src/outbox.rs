@@ -92,14 +92,17 @@ impl RegionReport {
         }
     }
 
-    /// Whether the report has no traffic, and tells the placement driver the same as `earlier`.
+    /// Whether the report has no traffic, and tells the placement driver the same as `earlier`. The
+    /// seconds for which a member is down do not count: no decision depends on them.
     pub fn repeats(&self, earlier: &Self) -> bool {
+        let member = |(id, _): &(PeerId, u64)| *id;
         self.written_bytes + self.written_keys + self.read_requests == 0
             && (&self.region, self.leader, self.term)
                 == (&earlier.region, earlier.leader, earlier.term)
             && self.approximate_bytes == earlier.approximate_bytes
             && self.approximate_keys == earlier.approximate_keys
-            && (&self.pending, &self.down) == (&earlier.pending, &earlier.down)
+            && self.pending == earlier.pending
+            && self.down.iter().map(member).eq(earlier.down.iter().map(member))
     }
 
     /// A region that was just cut off one that `store_id` leads.

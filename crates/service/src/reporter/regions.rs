@@ -174,7 +174,7 @@ impl Regions {
                 let id = report.region.id;
                 let earlier = self.led.remove(&id).filter(|(earlier, _)| report.repeats(earlier));
                 let mut repeats = earlier.as_ref().map(|(_, repeats)| *repeats).unwrap_or_default();
-                let is_sent = repeats.count(earlier.is_some(), id, self.led.len() + 1);
+                let is_sent = earlier.is_none() || repeats.count(id, self.led.len() + 1);
                 self.led.insert(id, (report.clone(), repeats));
                 is_sent.then_some(report)
             }
