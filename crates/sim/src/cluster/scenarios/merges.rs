@@ -175,13 +175,7 @@ fn led_with_a_short_log(script: &mut Script) {
     two_regions(script);
     script.rule_members(true);
     let view = script.leader("a").1;
-    let stores: Vec<_> = script.world.stores.iter().map(|(id, slot)| (*id, *slot)).collect();
-    let free = stores.into_iter().find(|(store, _)| view.region.peer_on(*store).is_none());
-    let (store_id, learner) = free.expect("four nodes, three replicas");
-    for key in ["a", "x"] {
-        let learner = script.new_learner(store_id);
-        script.change(key, &[PeerChange::AddLearner(learner)]);
-    }
+    let learner = add_learners(script);
     let (home, _) = script.leader("a");
     let (heir, _) = script.follower("a");
     let mut voters = view.region.peers.iter().map(|peer| script.world.stores[&peer.store_id]);
@@ -268,17 +262,21 @@ fn away_for_it_all(script: &mut Script) {
     check_merged(script, &[("a", "v"), ("x", "v"), ("c039", "value")]);
 }
 
-/// Learners of both regions on a store that is cut off then: they lack what is written since.
-fn learner_hears_nothing(script: &mut Script) {
-    two_regions(script);
+/// Gives both regions a learner on the free store, and returns the node of that store.
+fn add_learners(script: &mut Script) -> Slot {
     let view = script.leader("a").1;
-    let stores: Vec<_> = script.world.stores.iter().map(|(id, slot)| (*id, *slot)).collect();
-    let free = stores.into_iter().find(|(store, _)| view.region.peer_on(*store).is_none());
-    let (store_id, slot) = free.expect("four nodes, three replicas");
+    let store_id = script.free_store(&view.region);
     for key in ["a", "x"] {
         let learner = script.new_learner(store_id);
         script.change(key, &[PeerChange::AddLearner(learner)]);
     }
+    script.world.stores[&store_id]
+}
+
+/// Learners of both regions on a store that is cut off then: they lack what is written since.
+fn learner_hears_nothing(script: &mut Script) {
+    two_regions(script);
+    let slot = add_learners(script);
     script.part(&[slot]);
     for i in 0..5 {
         script.put("b", &format!("v{i}"));

@@ -213,6 +213,12 @@ impl Script {
         (0..self.world.nodes.len()).for_each(|slot| self.world.pause_checker(slot));
     }
 
+    /// The first store without a replica of `region`.
+    pub(crate) fn free_store(&self, region: &base::Region) -> StoreId {
+        let free = self.world.stores.keys().find(|store| region.peer_on(**store).is_none());
+        *free.expect("the story has more nodes than replicas")
+    }
+
     /// A peer that never was, on this store.
     pub(crate) fn new_learner(&mut self, store_id: StoreId) -> Peer {
         self.peers += 1;

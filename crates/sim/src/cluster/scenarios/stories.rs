@@ -217,8 +217,7 @@ fn stamps_without_lease(script: &mut Script) {
     script.run(4_000);
     assert!(script.stamp(), "the placement driver runs");
     let (slot, view) = placement_leader(script);
-    let free = script.world.stores.keys().find(|store| view.region.peer_on(**store).is_none());
-    let store_id = *free.expect("four nodes, three members");
+    let store_id = script.free_store(&view.region);
     let until = script.world.now() + ms(1_500);
     for node in &mut script.world.nodes {
         node.stalled = Some((Actor::Log, until));
@@ -356,8 +355,7 @@ fn late_report(script: &mut Script) {
     let (former, old) = script.leader("k");
     let (_, heir) = script.follower("k");
     script.transfer("k", heir);
-    let free = script.world.stores.keys().find(|store| old.region.peer_on(**store).is_none());
-    script.add("k", *free.expect("four nodes, three replicas"));
+    script.add("k", script.free_store(&old.region));
     assert_eq!(script.get_by(1, "k").as_deref(), Some("v"));
     let late = RegionReport::new(old.region.clone(), old.peer, old.term, old.applied);
     script.world.report(former, Report::Leads(late));
