@@ -74,7 +74,11 @@ impl Source {
         let mut source = Self { served, readers, has_txn: false, sends_rows: true };
         if served == ApiVersion::V1 {
             source.has_txn = !source.readers[0].snapshot.scan(b"", b"", 1).await?.is_empty();
-            source.sends_rows = source.readers[0].raw.rows(b"", b"\0").await.is_ok();
+            source.sends_rows = match source.readers[0].raw.rows(b"", b"\0").await {
+                Ok(_) => true,
+                Err(ClientError::Refused { .. }) => false,
+                Err(error) => return Err(error.into()),
+            };
         }
         Ok(source)
     }
