@@ -65,9 +65,13 @@ readonly breakable=pontoon-sim/mutations
 # Where `build_binary` leaves the program.
 readonly binary="$CARGO_TARGET_DIR/release/pontoon"
 
-# After an edit the compiler makes anew only the few of these units that changed. Packages and benchmarks clear
-# the list, and get the slower build of Cargo.toml with the faster program.
-quick_edits=(--config profile.release.incremental=true --config profile.release.codegen-units=256)
+# Changes to the profile of Cargo.toml. After an edit the compiler makes anew only the few of these units that
+# changed.
+profile=(--config profile.release.incremental=true --config profile.release.codegen-units=256)
+
+# For packages, and for benchmarks of the program: a request costs about a twentieth less, and all libraries are
+# compiled a second time.
+optimise_across_crates() { profile=(--config 'profile.release.lto="thin"'); }
 
 # Cargo with the one profile. In CI the versions are those of Cargo.lock; nothing is resolved anew. Wherever it
 # is for all crates, also where one program is wanted: features of other crates, and so their builds, are then
@@ -75,7 +79,7 @@ quick_edits=(--config profile.release.incremental=true --config profile.release.
 cargo_release() {
     local command=$1
     shift
-    cargo "$command" --release ${CI:+--locked} "${quick_edits[@]}" "$@"
+    cargo "$command" --release ${CI:+--locked} "${profile[@]}" "$@"
 }
 
 # `pontoon version` names the commit.
@@ -189,7 +193,7 @@ bench_coprocessor() {
 }
 
 bench() {
-    quick_edits=()
+    profile=()
     if [[ ${1:-} == raft ]]; then
         bench_raft "${@:2}"
     elif [[ ${1:-} == versions ]]; then
@@ -199,6 +203,7 @@ bench() {
     elif [[ ${1:-} == coprocessor ]]; then
         bench_coprocessor
     else
+        optimise_across_crates
         with_binary scripts/bench.sh "$@"
     fi
 }
@@ -287,7 +292,7 @@ command=${1:-help}
 case $command in
     run) run "$@" ;;
     test) run_tests "$@" ;;
-    package) quick_edits=() && package "$@" ;;
+    package) optimise_across_crates && package "$@" ;;
     check) check ;;
     bench) bench "$@" ;;
     example) with_binary examples/run "$@" ;;
