@@ -254,6 +254,8 @@ many_versions() {
     note 'ten versions of each take %d MiB of disk' "$(store_mib)"
     fill_cache txn
     compare all "txn get" "txn scan 100" "txn put" >"$work/rows"
+    remove_store small
+    remove_store large
     cat "$work/notes"
     awk -F '\t' -v small="${size_keys[small]}" -f bench/size.awk "$work/rows"
 }
