@@ -157,9 +157,12 @@ impl RocksOptions {
         options.set_max_background_jobs(bounded(self.background_jobs + flushes));
         options.set_delayed_write_rate(DELAYED_BYTES_PER_SECOND);
 
-        // Written files go to the disk bit by bit, so that no sync meets a mountain.
+        // Written files go to the disk a MiB at a time, so that a sync of the raft log has little
+        // to wait for. Unless strict, RocksDB only begins each write-back (`options.h`), and a slow
+        // disk gets a queue of whole files.
         options.set_bytes_per_sync(MIB as u64);
         options.set_wal_bytes_per_sync(MIB as u64);
+        options.set_strict_bytes_per_sync(true);
 
         let log = self.log.clone();
         options.set_callback_logger(LogLevel::Warn, move |_, line| {
