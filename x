@@ -69,8 +69,8 @@ readonly binary="$CARGO_TARGET_DIR/release/pontoon"
 # changed.
 profile=(--config profile.release.incremental=true --config profile.release.codegen-units=256)
 
-# For packages, and for benchmarks of the program: a request costs about a twentieth less, and all libraries are
-# compiled a second time.
+# For packages, and for benchmarks of the program: requests cost a little less, and all libraries are compiled a
+# second time.
 optimise_across_crates() { profile=(--config 'profile.release.lto="thin"'); }
 
 # Cargo with the one profile. In CI the versions are those of Cargo.lock; nothing is resolved anew. Wherever it
