@@ -17,10 +17,9 @@ const A_MINUTE: usize = 60;
 pub struct Repeats(u64);
 
 impl Repeats {
-    /// Counts a repeated report of `region` on a store that leads `led` regions. Returns whether to
-    /// send the report.
-    pub fn count(&mut self, region: RegionId, led: usize) -> bool {
-        self.0 += 1;
+    /// Counts a report of `region` on a store that leads `led` regions. Returns whether to send it.
+    pub fn count(&mut self, is_repeated: bool, region: RegionId, led: usize) -> bool {
+        self.0 = if is_repeated { self.0 + 1 } else { 0 };
         let minutes = led.div_ceil(A_MINUTE).max(1) as u64;
         // Regions that fell idle together get different turns.
         let turn = Prng::new(region.0).below(minutes);
@@ -36,7 +35,7 @@ mod tests {
     fn sent(led: usize, minutes: u64) -> Vec<Vec<usize>> {
         let mut repeats = vec![Repeats::default(); led];
         let mut minute = |_| {
-            let is_sent = |at: &usize| repeats[*at].count(RegionId(2 + 4 * *at as u64), led);
+            let is_sent = |at: &usize| repeats[*at].count(true, RegionId(2 + 4 * *at as u64), led);
             (0..led).filter(is_sent).collect()
         };
         (0..minutes).map(&mut minute).collect()
@@ -60,8 +59,9 @@ mod tests {
     }
 
     #[test]
-    fn the_first_reports_after_a_change_are_sent() {
-        let mut repeats = Repeats::default();
-        assert!((0..SETTLING).all(|_| repeats.count(RegionId(2), 100_000)));
+    fn a_change_and_the_next_reports_are_sent() {
+        let mut repeats = Repeats(1_000);
+        assert!(repeats.count(false, RegionId(2), 100_000));
+        assert!((0..SETTLING).all(|_| repeats.count(true, RegionId(2), 100_000)));
     }
 }

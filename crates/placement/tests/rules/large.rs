@@ -90,7 +90,7 @@ fn reported_when_idle() -> Vec<bool> {
     let is_sent = |at: u64| {
         let mut repeats = Repeats::default();
         let id = RegionId(1_000 + 10 * at);
-        let minutes = (0..20).map(|_| repeats.count(id, (REGIONS / STORES) as usize));
+        let minutes = (0..20).map(|_| repeats.count(true, id, (REGIONS / STORES) as usize));
         minutes.fold(false, |_, is_sent| is_sent)
     };
     (0..REGIONS).map(is_sent).collect()

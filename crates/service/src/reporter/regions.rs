@@ -172,9 +172,10 @@ impl Regions {
                 metrics.lag(report.lag);
                 metrics.ordered(Ordered::Nothing);
                 let id = report.region.id;
-                let earlier = self.led.remove(&id).filter(|(earlier, _)| report.repeats(earlier));
-                let mut repeats = earlier.as_ref().map(|(_, repeats)| *repeats).unwrap_or_default();
-                let is_sent = earlier.is_none() || repeats.count(id, self.led.len() + 1);
+                let (earlier, repeats) = self.led.remove(&id).unzip();
+                let mut repeats = repeats.unwrap_or_default();
+                let is_repeated = earlier.is_some_and(|earlier| report.repeats(&earlier));
+                let is_sent = repeats.count(is_repeated, id, self.led.len() + 1);
                 self.led.insert(id, (report.clone(), repeats));
                 is_sent.then_some(report)
             }
