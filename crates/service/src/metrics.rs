@@ -57,7 +57,6 @@ pub struct Metrics {
     timestamps: AtomicU64,
     transport: TransportCounters,
     apply_turn: AtomicU64,
-    log_write: AtomicU64,
     /// How long the raft log takes to write and sync, and the applier for a turn.
     log_times: Durations,
     apply_times: Durations,
@@ -101,16 +100,14 @@ impl Metrics {
 
     /// A write of the raft log begins. The last one has ended.
     pub fn log_write_begins(&self, now: Instant) {
-        set(&self.log_write, now.0);
         self.log_pace().begin(now);
         self.log_stall.begin(now);
     }
 
     /// The write of the raft log is synced.
     pub fn log_write_ends(&self, now: Instant) {
-        self.log_times.add(now.since(Instant(get(&self.log_write))));
+        self.log_times.add(self.log_stall.end(RAFT_LOG, now));
         self.log_pace().end(now);
-        self.log_stall.end(RAFT_LOG, now);
     }
 
     /// Whether the raft log or the engine has been busy with the same write for seconds.
@@ -146,8 +143,7 @@ impl Metrics {
 
     /// The turn is over.
     pub fn apply_turn_ends(&self, now: Instant) {
-        self.apply_times.add(now.since(self.apply_turn()));
-        self.engine_stall.end(ENGINE, now);
+        self.apply_times.add(self.engine_stall.end(ENGINE, now));
     }
 
     /// When the applier's last turn began. A write that the applier answers was applied in that

@@ -28,16 +28,18 @@ impl Stall {
         self.since.store(now.0, Ordering::Relaxed);
     }
 
-    pub(crate) fn end(&self, writer: &str, now: Instant) {
-        let since = Instant(self.since.swap(0, Ordering::Relaxed));
+    /// Returns how long the write took.
+    pub(crate) fn end(&self, writer: &str, now: Instant) -> Duration {
+        let took = now.since(Instant(self.since.swap(0, Ordering::Relaxed)));
         if self.is_logged.swap(false, Ordering::Relaxed) {
-            let took_ms = now.since(since).as_millis() as u64;
+            let took_ms = took.as_millis() as u64;
             tracing::info!(
                 writer,
                 took_ms,
                 "the disk has finished a write, writes are taken again"
             );
         }
+        took
     }
 
     /// Whether the write of `writer` takes too long. The log names each such write once.
