@@ -271,6 +271,9 @@ impl TxnService {
             }
         }
         let mut regions = self.permit(points, &mut rest, &mut answer);
+        if regions.is_empty() {
+            return rest;
+        }
         self.begin_reads(&mut regions, &mut rest);
         let snapshot = self.store().engine().snapshot();
         regions.retain_mut(|gets| gets.confirm(&mut answer));
