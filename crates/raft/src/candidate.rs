@@ -33,7 +33,7 @@ impl Candidate {
     pub(crate) fn ask(&self, common: &mut Common) {
         let last = common.log.last();
         for to in common.conf.members() {
-            if to == common.id() || !common.conf.is_voter(to) {
+            if to == common.id() || !common.has_vote(to) {
                 continue;
             }
             match self.pre {
@@ -79,7 +79,7 @@ impl Candidate {
             self.votes.push((voter, granted));
         }
         let vote = |id| self.votes.iter().find(|(voter, _)| *voter == id).map(|(_, yes)| *yes);
-        match common.deciding().vote_result(vote) {
+        match common.vote_result(vote) {
             VoteResult::Pending => Next::Stay,
             VoteResult::Lost => Next::Follow { leader: PeerId::NONE },
             VoteResult::Won if self.pre => Next::Campaign,

@@ -207,7 +207,7 @@ impl Common {
         let lacks_nothing = last.is_up_to_date_with(&own) || !self.keeps(Rule::VoteForUpToDateLogs);
         // A node that cannot win, or may not campaign, must not block candidates by its priority.
         let could_lead =
-            own.is_up_to_date_with(&last) && self.conf.is_voter(self.id()) && !self.needs_snapshot;
+            own.is_up_to_date_with(&last) && self.has_vote(self.id()) && !self.needs_snapshot;
         lacks_nothing && (!could_lead || priority >= self.config.priority)
     }
 

@@ -22,6 +22,9 @@ pub(crate) struct Follower {
     timeout: u32,
     /// The timeout is a short one, for a leader that seemed to be gone.
     hurries: bool,
+    /// The leader was silent for a whole timeout. A learner still calls that leader, but no longer
+    /// names a leader.
+    leader_is_silent: bool,
 }
 
 /// The contents of an `Append`.
@@ -36,7 +39,13 @@ impl Follower {
     /// A follower of `leader` (nobody, if none is known) that has waited for `elapsed` ticks
     /// already.
     pub(crate) fn new(leader: PeerId, elapsed: u32, common: &mut Common) -> Self {
-        Self { leader, elapsed, round: 0, timeout: common.draw_timeout(), hurries: false }
+        let timeout = common.draw_timeout();
+        Self { leader, elapsed, round: 0, timeout, hurries: false, leader_is_silent: false }
+    }
+
+    /// The leader, if known and not silent.
+    pub(crate) fn heard_leader(&self) -> Option<PeerId> {
+        (self.leader != PeerId::NONE && !self.leader_is_silent).then_some(self.leader)
     }
 
     /// Messages to a peer are being lost. If it leads, its process has probably ended: then this
@@ -61,13 +70,13 @@ impl Follower {
         if self.elapsed < self.timeout {
             return Next::Stay;
         }
-        if !common.conf.is_voter(common.id()) {
-            // It cannot wake the others by a campaign. If the leader sleeps this wakes it.
-            self.elapsed = 0;
+        self.elapsed = 0;
+        if !common.has_vote(common.id()) {
+            // A learner cannot wake the group by a campaign. The call wakes a leader that sleeps.
+            self.leader_is_silent = true;
             self.call_leader(common);
             return Next::Stay;
         }
-        self.elapsed = 0;
         Next::Elect
     }
 
@@ -146,6 +155,7 @@ impl Follower {
         }
         self.leader = from;
         self.elapsed = 0;
+        self.leader_is_silent = false;
         if std::mem::take(&mut self.hurries) {
             self.timeout = common.draw_timeout();
         }

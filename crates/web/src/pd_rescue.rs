@@ -16,7 +16,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use base::{PeerRole, RegionId, StoreId};
+use base::{Peer, PeerRole, RegionId, StoreId};
 use bytes::Bytes;
 use placement::{Placement, RescueState, Stranded, decides_without};
 use proto::{pdpb, region_to_proto};
@@ -168,13 +168,24 @@ fn line(stranded: &Stranded, lost: &[StoreId]) -> String {
     format!("region {}, keys from {start:?} to {end:?}: {}{done}", region.id, copies(region, lost))
 }
 
-/// How many of a region's voters are left, and where.
+/// How many of a region's voters are left, and the stores with any copy of the region.
 fn copies(region: &proto::metapb::Region, lost: &[StoreId]) -> String {
-    let voters = region.peers.iter().map(proto::peer_from_proto);
-    let voters: Vec<_> = voters.filter(|peer| peer.role != PeerRole::Learner).collect();
-    let left = voters.iter().filter(|peer| !lost.contains(&peer.store_id));
-    let left: Vec<String> = left.map(|peer| peer.store_id.to_string()).collect();
-    let count = left.len();
-    let of = voters.len();
-    format!("{count} of {of} voting copies left, on store {}", left.join(", "))
+    let peers = || region.peers.iter().map(proto::peer_from_proto);
+    let is_left = |peer: &Peer| !lost.contains(&peer.store_id);
+    let stores = |learns: bool| -> Vec<String> {
+        let left =
+            peers().filter(|peer| is_left(peer) && (peer.role == PeerRole::Learner) == learns);
+        left.map(|peer| peer.store_id.to_string()).collect()
+    };
+    let voting = stores(false);
+    let learning = stores(true);
+    let of = peers().filter(|peer| peer.role != PeerRole::Learner).count();
+    let mut text = format!("{} of {of} voting copies left", voting.len());
+    if !voting.is_empty() {
+        text += &format!(", on store {}", voting.join(", "));
+    }
+    if !learning.is_empty() {
+        text += &format!("; copies without a vote on store {}", learning.join(", "));
+    }
+    text
 }

@@ -89,7 +89,7 @@ impl Leader {
             self.quorum_elapsed = 0;
             // A leader that is removed by its predecessor's proposal keeps leading until this
             // timeout, so that the other members learn of the change.
-            let is_voter = common.conf.is_voter(common.id());
+            let is_voter = common.has_vote(common.id());
             if !is_voter || (common.config.check_quorum && !self.hears_quorum(common)) {
                 return Next::Follow { leader: PeerId::NONE };
             }
@@ -194,7 +194,7 @@ impl Leader {
         if self.transfer.is_some() {
             return Err(ProposeError::Transferring);
         }
-        if !common.conf.is_voter(common.id()) {
+        if !common.has_vote(common.id()) {
             return Err(ProposeError::NotLeader { leader: None });
         }
         let waiting = self.uncommitted_bytes;
@@ -270,7 +270,7 @@ impl Leader {
         // After a change of members, the remaining voters may decide without this leader as soon as
         // they know of the change.
         let settled = self.conf_change <= common.log.applied();
-        if !settled || !common.conf.is_voter(common.id()) {
+        if !settled || !common.has_vote(common.id()) {
             return 0;
         }
         let round = self.confirmed_round(common);

@@ -35,12 +35,10 @@ impl RawNode {
         self.common.term()
     }
 
-    /// The leader of the term, if it is known.
+    /// The leader of the term, if it is known and was heard within an election timeout.
     pub fn leader(&self) -> Option<PeerId> {
         match &self.state {
-            State::Follower(follower) => {
-                (follower.leader != PeerId::NONE).then_some(follower.leader)
-            }
+            State::Follower(follower) => follower.heard_leader(),
             State::Candidate(_) => None,
             State::Leader(_) => Some(self.id()),
         }

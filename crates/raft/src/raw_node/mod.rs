@@ -198,7 +198,7 @@ impl RawNode {
     pub fn campaign(&mut self) -> bool {
         self.wake();
         let idle = self.stopped || self.is_leader();
-        if idle || !self.common.conf.is_voter(self.id()) || self.common.voteless_ticks > 0 {
+        if idle || !self.common.has_vote(self.id()) || self.common.voteless_ticks > 0 {
             return false;
         }
         self.turn_to(Next::Elect);

@@ -5,8 +5,8 @@
 //!                                                          votes of the lost ones ──> as usual
 //! ```
 //!
-//! Any surviving replica may get the request; the replica with the newest log leads, as in any
-//! election. Every change of the region is an entry of its log. Entries that only the lost stores
+//! Any surviving replica may get the request; the replica with the newest log leads, even a
+//! learner. Every change of the region is an entry of its log. Entries that only the lost stores
 //! had are gone.
 
 use base::{EntryKind, Peer, PeerChange, PeerRole, StoreId};
@@ -40,11 +40,14 @@ impl Replica {
         let gone: Vec<_> = gone.map(|peer| peer.id).collect();
         match self.node.go_on_without(&gone) {
             true => Ok(()),
-            false => Err(self.busy("it has a majority without these stores, or no voter here")),
+            false => {
+                Err(self.busy("it has a majority without these stores, or this store is named"))
+            }
         }
     }
 
-    /// With each tick: a leader that decides without lost members takes their votes.
+    /// With each tick: a leader that decides without lost members takes their votes, and becomes a
+    /// voter if it was a learner.
     pub(super) fn take_lost_votes(&mut self) {
         if !self.node.goes_on_alone() || !self.serves_reads() || self.region.is_joint() {
             return;
@@ -53,7 +56,10 @@ impl Replica {
         let voters = self.region.peers.iter().filter(|peer| peer.role == PeerRole::Voter);
         let demoted =
             |peer: &Peer| PeerChange::AddLearner(Peer { role: PeerRole::Learner, ..*peer });
-        let changes: Vec<PeerChange> = voters.filter(is_lost).map(demoted).collect();
+        let mut changes: Vec<PeerChange> = voters.filter(is_lost).map(demoted).collect();
+        if self.region.peer(self.peer.id).is_some_and(|own| own.role == PeerRole::Learner) {
+            changes.push(PeerChange::AddVoter(Peer { role: PeerRole::Voter, ..self.peer }));
+        }
         if changes.is_empty() {
             return;
         }
