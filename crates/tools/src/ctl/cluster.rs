@@ -115,11 +115,14 @@ impl Cluster {
         repeat: Repeat,
     ) -> Result<Answer, CommandError> {
         loop {
-            let mut last = String::new();
+            let mut refused = None;
+            let mut failed = String::new();
             for at in 0..self.addresses.len() {
                 let address = self.addresses[at].clone();
                 match self.follow(&address, method, path, body).await {
-                    Ok(answer) if answer.status == 503 => last = refusal(&address, &answer),
+                    Ok(answer) if answer.status == 503 => {
+                        refused = Some(refusal(&address, &answer))
+                    }
                     Ok(answer) => {
                         self.addresses.swap(0, at);
                         return Ok(answer);
@@ -128,9 +131,11 @@ impl Cluster {
                         let text = format!("{error}; it may have been taken: ctl operators shows");
                         return Err(CommandError::new(text));
                     }
-                    Err(error) => last = error.to_string(),
+                    Err(error) => failed = error.to_string(),
                 }
             }
+            // A node that answers tells more than a node that is down.
+            let last = refused.unwrap_or(failed);
             let nobody = self.addresses.len() == 1 && last.starts_with("cannot reach");
             if nobody && self.time_left() + Duration::from_secs(3) < self.timeout {
                 return Err(CommandError::new(last));

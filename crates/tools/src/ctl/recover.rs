@@ -51,29 +51,31 @@ async fn begin(cluster: &mut Cluster, stores: &[u64], yes: bool) -> Result<bool,
     let body = json!({ "stores": stores, "plan-only": !yes });
     let mut told = false;
     loop {
-        let mut last = String::new();
+        let mut said = None;
+        let mut failed = String::new();
         // Each node that has a copy of the placement driver's data must hear of it.
         for address in cluster.nodes().to_vec() {
             match cluster.tell(&address, "POST", PATH, Some(&body)).await {
-                Ok(answer) if answer.status == 503 => last = refusal(&address, &answer),
+                Ok(answer) if answer.status == 503 => said = Some(refusal(&address, &answer)),
                 Ok(answer) if answer.status >= 300 => {
                     return Err(CommandError::new(format!("refused: {}", text(&answer.body))));
                 }
                 Ok(answer) if answer.body == ACCEPTED => return Ok(true),
                 Ok(answer) => {
-                    last = text(&answer.body);
+                    let said = said.insert(text(&answer.body));
                     if !std::mem::replace(&mut told, true) {
-                        print(&format!("{last}\n"))?;
+                        print(&format!("{said}\n"))?;
                     }
                 }
-                Err(error) => last = error.to_string(),
+                Err(error) => failed = error.to_string(),
             }
         }
         if told && !yes {
             print("Which regions need these stores is known once there is a placement driver.\n")?;
             return Ok(false);
         }
-        cluster.check_time(|| last)?;
+        // The lost stores never answer: a survivor's words tell more.
+        cluster.check_time(|| said.unwrap_or(failed))?;
         cluster.pause().await;
     }
 }
