@@ -78,7 +78,7 @@ pub(super) fn region_heartbeat(
     host: PlacementHost,
     requests: Inbound<pdpb::RegionHeartbeatRequest>,
 ) -> impl Stream<Item = Result<pdpb::RegionHeartbeatResponse, Status>> + Send {
-    let heartbeats = Heartbeats { term: None, host, requests, store: None, orders: None };
+    let heartbeats = Heartbeats { term: None, host, requests, orders: None };
     // The state `None` ends the stream.
     stream::unfold(Some(heartbeats), |state| async move {
         let mut heartbeats = state?;
@@ -99,9 +99,7 @@ struct Heartbeats {
     /// The term of the placement driver that got the first report.
     term: Option<Term>,
     requests: Inbound<pdpb::RegionHeartbeatRequest>,
-    /// The store, once it has reported a region.
-    store: Option<StoreId>,
-    /// Its orders, unless a newer stream has them.
+    /// The store's orders, unless another stream of the store has reported since.
     orders: Option<mpsc::Receiver<Order>>,
 }
 
@@ -121,10 +119,7 @@ impl Heartbeats {
                 Some(order) => {
                     Then::Answer(order.to_wire(header::success(self.host.cluster_id())))
                 }
-                // The placement driver has ended, and its successor here knows none of the reports.
-                None if self.host.term() != self.term => {
-                    Then::Fail(status(&NotPlacementLeader.into()))
-                }
+                None if self.is_outdated() => Then::Fail(status(&NotPlacementLeader.into())),
                 None => {
                     self.orders = None;
                     Then::Nothing
@@ -137,10 +132,18 @@ impl Heartbeats {
         }
     }
 
+    /// Whether the placement driver has ended, and its successor here knows none of the reports.
+    fn is_outdated(&self) -> bool {
+        self.term.is_some() && self.term != self.host.term()
+    }
+
     fn take(
         &mut self,
         request: &pdpb::RegionHeartbeatRequest,
     ) -> Then<pdpb::RegionHeartbeatResponse> {
+        if self.is_outdated() {
+            return Then::Fail(status(&NotPlacementLeader.into()));
+        }
         let host = &self.host;
         self.term = self.term.or_else(|| host.term());
         let result = host.update(|placement| placement.region_heartbeat(request));
@@ -156,10 +159,10 @@ impl Heartbeats {
                 None => return Then::Fail(status(error)),
             },
         };
-        if let Some(leader) = request.leader.as_ref().filter(|_| self.store.is_none()) {
-            let store = StoreId(leader.store_id);
-            self.store = Some(store);
-            self.orders = Some(host.bind(store));
+        // A late report on a stream that the store has abandoned takes the orders away from the
+        // stream in use. The next report on that stream takes them back.
+        if let Some(leader) = request.leader.as_ref().filter(|_| self.orders.is_none()) {
+            self.orders = Some(host.bind(StoreId(leader.store_id)));
         }
         host.look_soon();
         then

@@ -58,7 +58,7 @@ impl OrderStreams {
 }
 
 impl PlacementHost {
-    /// The orders for the leaders on `store`, from now on; whoever had them before gets no more.
+    /// The orders for the leaders on `store`, from now on. The store's earlier receiver ends.
     pub fn bind(&self, store: StoreId) -> mpsc::Receiver<Order> {
         let (sender, receiver) = mpsc::channel(STREAM_ORDERS_MAX);
         self.0.order_streams.map().insert(store, sender);
