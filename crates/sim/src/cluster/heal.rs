@@ -122,7 +122,8 @@ impl World {
         }
         let led = self.led()?;
         for (slot, view) in led.values() {
-            self.is_region_well(*slot, view)?;
+            let opinion = |reason| format!("{reason}; {}", self.opinion_on(view.region.id));
+            self.is_region_well(*slot, view).map_err(opinion)?;
         }
         for (slot, node) in self.nodes.iter().enumerate() {
             let views = node.views().map(|views| views.all()).unwrap_or_default();
@@ -181,6 +182,14 @@ impl World {
             true => Err(format!("nobody serves the keys from {next:?} on")),
             false => Ok(led),
         }
+    }
+
+    /// The placement driver's reasons for the state of a region, as `pontoon ctl why` has them.
+    fn opinion_on(&self, id: RegionId) -> String {
+        let cores = self.nodes.iter().filter_map(|node| node.process.as_ref()?.core.as_ref());
+        let mut hosts = cores.map(|core| core.calls.placement());
+        let reasons = hosts.find_map(|host| host.read(|p| p.why_region(id, host.now())).ok());
+        format!("the placement driver says {reasons:?}")
     }
 
     fn is_region_well(&self, slot: Slot, view: &Arc<RegionView>) -> Result<(), String> {
