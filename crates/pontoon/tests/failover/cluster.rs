@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use base::RegionId;
+use pontoon::remote::http;
 use proto::pdpb::pd_client::PdClient;
 use proto::{metapb, pdpb};
 use rustix::process::{Pid, Signal, kill_process};
@@ -141,12 +143,29 @@ impl Cluster {
         let began = Instant::now();
         let mut tries = tokio::time::interval(Duration::from_millis(20));
         loop {
-            if let Some(placed) = self.look().await {
+            if let Some(placed) = self.look().await
+                && self.all_vote_on_placement().await
+            {
                 return placed;
             }
             assert!(began.elapsed() < PATIENCE, "the cluster is not whole again");
             tries.tick().await;
         }
+    }
+
+    /// Whether every node knows all nodes as voters of the system region. Members of the placement
+    /// driver are listed as soon as they are learners.
+    async fn all_vote_on_placement(&self) -> bool {
+        let path = format!("/region/{}", RegionId::SYSTEM.0);
+        for node in &self.nodes {
+            let answer = http::request(&node.address, "GET", &path, None, PATIENCE).await;
+            let page = answer.map(|answer| answer.body).unwrap_or_default();
+            let peers = page["peers"].as_array().into_iter().flatten();
+            if peers.filter(|peer| peer["role"] == "Voter").count() != self.nodes.len() {
+                return false;
+            }
+        }
+        true
     }
 
     async fn look(&self) -> Option<Placed> {
