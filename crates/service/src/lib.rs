@@ -32,7 +32,7 @@
 //!
 //! Where to start: `store_handle` for the way of a read and a write, then `raw`.
 
-pub mod backoff;
+mod backoff;
 pub mod backup;
 mod batch;
 pub mod clock;

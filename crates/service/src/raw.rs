@@ -114,6 +114,12 @@ impl Target {
     pub(crate) fn may_join_group(&self, store: &StoreHandle) -> bool {
         !self.is_low && self.unwanted_wait(store).is_none()
     }
+
+    /// The target of a group that begins with this get. Each get has accepted the wait on joining,
+    /// so the first get's threshold must not refuse the group.
+    pub(crate) fn for_group(self) -> Self {
+        Self { busy_threshold: None, ..self }
+    }
 }
 
 /// One key to read.
@@ -190,8 +196,7 @@ impl RawService {
         gets: Arc<Vec<(ReadGuard, kvrpcpb::RawGetRequest)>>,
     ) -> Result<Vec<Option<Bytes>>, Refusal> {
         let Some((_, first)) = gets.first() else { return Ok(Vec::new()) };
-        // Each get has accepted the wait already.
-        let target = Target { busy_threshold: None, ..self.target(first.context.as_ref())? };
+        let target = self.target(first.context.as_ref())?.for_group();
         let service = self.clone();
         read_on_pool(&self.store, &target, move || {
             let read = |(guard, request): &(ReadGuard, kvrpcpb::RawGetRequest)| {

@@ -120,8 +120,7 @@ impl RegionGets {
     fn leave_unanswered(self, snapshot: &Arc<dyn Snapshot>, rest: &mut Unanswered) {
         for (id, mut point) in self.points {
             if point.target.may_join_group(self.guard.store()) {
-                // The wait is accepted, and must not refuse the whole group later.
-                point.target.busy_threshold = None;
+                point.target = point.target.for_group();
                 let guard = self.guard.clone();
                 rest.missed.push((id, Missed { guard, snapshot: snapshot.clone(), point }));
             } else {
