@@ -130,7 +130,10 @@ impl ComputeHash {
     fn iter(&self, cf: Cf, range: &KeyRange) -> Result<Box<dyn Cursor + '_>, EngineError> {
         let range = range.clone();
         let readahead_bytes = READAHEAD_BYTES;
-        self.snapshot.iter(cf, IterOptions { range, fill_cache: false, readahead_bytes })
+        self.snapshot.iter(
+            cf,
+            IterOptions { fill_cache: false, readahead_bytes, ..IterOptions::within(range) },
+        )
     }
 }
 

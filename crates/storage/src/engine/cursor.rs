@@ -4,6 +4,19 @@ use base::KeyRange;
 
 use super::EngineError;
 
+/// Bytes at the end of a key of family `write` that tell its versions apart.
+const VERSION_BYTES: usize = 8;
+
+/// The part of a key of family `write` that all its versions share.
+pub(super) fn without_version(key: &[u8]) -> &[u8] {
+    &key[..key.len().saturating_sub(VERSION_BYTES)]
+}
+
+/// Whether a key is long enough to have a version. Raw clients may write any key.
+pub(super) fn has_version(key: &[u8]) -> bool {
+    key.len() > VERSION_BYTES
+}
+
 /// The bounds and read settings of a cursor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IterOptions {
@@ -14,11 +27,14 @@ pub struct IterOptions {
     pub fill_cache: bool,
     /// Bytes to read ahead from files. Zero: the engine finds out from the pattern of access.
     pub readahead_bytes: usize,
+    /// For family `write`, and for `seek` and `next` alone: the cursor sees only the versions of
+    /// the key last sought. A file without that key then costs no read of its blocks.
+    pub only_versions: bool,
 }
 
 impl Default for IterOptions {
     fn default() -> Self {
-        Self { range: KeyRange::all(), fill_cache: true, readahead_bytes: 0 }
+        Self { range: KeyRange::all(), fill_cache: true, readahead_bytes: 0, only_versions: false }
     }
 }
 

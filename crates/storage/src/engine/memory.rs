@@ -40,6 +40,7 @@ use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use base::KeyRange;
 use bytes::Bytes;
 
+use super::cursor::without_version;
 use super::{
     Cached, Cf, Cursor, Engine, EngineError, EngineErrorKind, EngineProperties, GarbageRule,
     GarbageWalk, IterOptions, KeepAll, Op, Snapshot, SstWriter, WriteBatch, garbage,
@@ -434,7 +435,8 @@ impl Snapshot for MemorySnapshot {
     }
 
     fn iter(&self, cf: Cf, options: IterOptions) -> Result<Box<dyn Cursor + '_>, EngineError> {
-        Ok(Box::new(MemoryCursor { snapshot: self, cf, range: options.range, current: None }))
+        let IterOptions { range, only_versions, .. } = options;
+        Ok(Box::new(MemoryCursor { snapshot: self, cf, range, only_versions, current: None }))
     }
 }
 
@@ -459,6 +461,7 @@ struct MemoryCursor<'a> {
     snapshot: &'a MemorySnapshot,
     cf: Cf,
     range: KeyRange,
+    only_versions: bool,
     current: Option<(Bytes, Bytes)>,
 }
 
@@ -472,6 +475,14 @@ impl MemoryCursor<'_> {
             .take_while(|(key, _)| self.range.is_before_end(key))
             .find_map(|(key, versions)| Some((key.clone(), visible(versions, seq)?.clone())));
         Ok(self.current.is_some())
+    }
+
+    /// The same. A cursor that sees only versions stops behind the versions of `key`.
+    fn forward(&mut self, start: Bound<&[u8]>, key: &[u8]) -> Result<bool, EngineError> {
+        if self.first_from(start)? && self.only_versions {
+            self.current.take_if(|(found, _)| without_version(found) != without_version(key));
+        }
+        Ok(self.valid())
     }
 
     fn last_in(&mut self, range: KeyRange) -> Result<bool, EngineError> {
@@ -496,7 +507,7 @@ impl MemoryCursor<'_> {
 impl Cursor for MemoryCursor<'_> {
     fn seek(&mut self, key: &[u8]) -> Result<bool, EngineError> {
         let start = self.range.start.clone();
-        self.first_from(Bound::Included(key.max(&start)))
+        self.forward(Bound::Included(key.max(&start)), key)
     }
 
     fn seek_for_prev(&mut self, key: &[u8]) -> Result<bool, EngineError> {
@@ -514,7 +525,7 @@ impl Cursor for MemoryCursor<'_> {
 
     fn next(&mut self) -> Result<bool, EngineError> {
         match self.current.take() {
-            Some((key, _)) => self.first_from(Bound::Excluded(&key)),
+            Some((key, _)) => self.forward(Bound::Excluded(&key), &key),
             None => Ok(false),
         }
     }

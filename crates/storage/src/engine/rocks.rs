@@ -430,6 +430,7 @@ impl RocksSnapshot {
             reads.set_iterate_upper_bound(options.range.end);
         }
         reads.fill_cache(options.fill_cache);
+        reads.set_prefix_same_as_start(options.only_versions);
         if options.readahead_bytes > 0 {
             reads.set_readahead_size(options.readahead_bytes);
         }

@@ -10,18 +10,19 @@
 //!   with [`Engine::sync`](super::Engine::sync). See `rocks.rs` for what a crash leaves of it;
 //! - fast starts: what has to be replayed is bounded, and no file is opened or measured before it
 //!   is needed;
-//! - cheap point reads: bloom filters over whole keys, so that a file without the key costs no
-//!   block read, and filters and indexes in parts, so that a read costs the same however large the
-//!   files are and however little of them is in memory.
+//! - cheap point reads: bloom filters, so that a file without the key costs no block read, and
+//!   filters and indexes in parts, so that a read costs the same however large the files are and
+//!   however little of them is in memory.
 
 use std::fmt;
 use std::sync::Arc;
 
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, BlockBasedPinningTier, Cache, DBCompressionType,
-    DBRecoveryMode, LogLevel, LruCacheOptions, Options,
+    DBRecoveryMode, LogLevel, LruCacheOptions, Options, SliceTransform,
 };
 
+use super::cursor::{has_version, without_version};
 use super::rocks_garbage::Filters;
 use super::{Cf, GarbageRule, KeepAll};
 
@@ -53,6 +54,10 @@ const UNCACHE_AGGRESSIVENESS: u32 = 300;
 
 /// Files for other stores have a form that TiKV's RocksDB reads too: newer ones begin with 6.
 const OUTGOING_FORMAT: i32 = 5;
+
+/// Files of family `write` record this name. RocksDB ignores the filters of files with another name
+/// or none (`BlockBasedTable::PrefixExtractorChanged`), so a new rule needs a new name.
+const VERSIONS_FILTER: &str = "pontoon.WithoutVersion";
 
 /// Takes the lines that RocksDB would write into its own log: warnings and worse.
 pub type LogSink = Arc<dyn Fn(&str) + Send + Sync>;
@@ -137,6 +142,9 @@ impl RocksOptions {
         options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
         options.set_max_total_wal_size(2 * self.write_buffer_bytes as u64);
 
+        // By default every cursor of a family with a prefix extractor skips files by their filters.
+        options.set_prefix_seek_opt_in_only(true);
+
         // Nothing ahead of time.
         options.set_allow_fallocate(false);
         options.set_manifest_preallocation_size(64 * KIB);
@@ -183,6 +191,24 @@ impl RocksOptions {
 
     /// The options of one family.
     pub(super) fn family(&self, cf: Cf, cache: &Cache) -> Options {
+        let mut options = self.with_whole_keys(cf, cache);
+        if cf == Cf::Write {
+            // A read knows the key and not the version, so filters hold keys without versions.
+            let rule = SliceTransform::create(VERSIONS_FILTER, without_version, Some(has_version));
+            options.set_prefix_extractor(rule);
+            options.set_memtable_whole_key_filtering(false);
+            let mut table = self.table(cache);
+            table.set_whole_key_filtering(false);
+            options.set_block_based_table_factory(&table);
+            // The last level has most keys, and no filters: they would make each get of a key that
+            // is there a seventh dearer. A missing key costs a block of that level instead.
+            options.set_optimize_filters_for_hits(true);
+        }
+        options
+    }
+
+    /// The options of a family whose filters hold whole keys.
+    fn with_whole_keys(&self, cf: Cf, cache: &Cache) -> Options {
         let mut options = Options::default();
         let write_buffer = match cf {
             Cf::Default | Cf::Write => self.write_buffer_bytes,
@@ -227,11 +253,12 @@ impl RocksOptions {
         options
     }
 
-    /// The options of a family for files that may leave the store.
+    /// The options of a family for files that may leave the store. Their readers may not know
+    /// [`VERSIONS_FILTER`].
     pub(super) fn outgoing(&self, cf: Cf) -> Options {
         // Readers of the file have a cache; the writer needs no memory for blocks.
         let cache = Cache::new_lru_cache(0);
-        let mut options = self.family(cf, &cache);
+        let mut options = self.with_whole_keys(cf, &cache);
         let mut table = self.table(&cache);
         table.set_format_version(OUTGOING_FORMAT);
         options.set_block_based_table_factory(&table);

@@ -153,7 +153,11 @@ impl BuildSnapshot {
     ) -> Result<Option<u64>, SnapshotError> {
         let (start, end) = keys::data_range(self.region.id, &self.region.range);
         let range = KeyRange::new(start, end);
-        let options = IterOptions { range, fill_cache: false, readahead_bytes: CHUNK_BYTES_MAX };
+        let options = IterOptions {
+            fill_cache: false,
+            readahead_bytes: CHUNK_BYTES_MAX,
+            ..IterOptions::within(range)
+        };
         let mut cursor = self.snapshot.iter(cf, options)?;
         if !cursor.seek_to_first()? {
             return Ok(None);

@@ -1,9 +1,9 @@
 //! Finding records: the lock of a key, its versions, what became of a transaction on it.
 //!
-//! A reader walks the versions of keys with one cursor that it keeps. A short way (a few records
-//! forward) is stepped, a long one is a seek. So a commit that looks at the newest version does one
-//! seek, and a reader above a million records that change nothing follows the hint in the first one
-//! that has it.
+//! A reader walks the versions of keys with one cursor that it keeps. Each key costs a seek, which
+//! skips the files without that key. Among the versions of a key a short way is stepped, and a long
+//! way is a seek. A reader above a million records that change nothing follows the hint in the
+//! first record that has a hint.
 
 use std::collections::BTreeMap;
 
@@ -93,8 +93,6 @@ pub struct Reader<'a> {
     interrupted: &'a dyn Fn() -> bool,
     pub(super) room: AnswerRoom<'a>,
     writes: Option<Box<dyn Cursor + 'a>>,
-    /// The reader [jumps](Self::jump_to), so `writes` is not bounded by a region.
-    jumps: bool,
     seen: u64,
 }
 
@@ -110,7 +108,6 @@ impl<'a> Reader<'a> {
             interrupted: &|| false,
             room: &|_| Ok(()),
             writes: None,
-            jumps: false,
             seen: 0,
         }
     }
@@ -137,14 +134,9 @@ impl<'a> Reader<'a> {
         self
     }
 
-    /// Goes on with a single key of `region`, far from the last key. The reader keeps one cursor
-    /// for all regions of the snapshot: to open a cursor costs more than to find a key. A search
-    /// for a missing key may then pass the deleted keys of any region, so the snapshot should be
-    /// [in memory](Snapshot::in_memory).
+    /// Goes on with keys of another region of the snapshot. The reader keeps its cursor: to open a
+    /// cursor costs more than to find a key.
     pub fn jump_to(&mut self, region: &'a Region) {
-        if !std::mem::replace(&mut self.jumps, true) {
-            self.writes = None;
-        }
         self.region = region;
     }
 
@@ -217,12 +209,12 @@ impl<'a> Reader<'a> {
         ts: TimeStamp,
     ) -> Result<Option<(TimeStamp, Write)>, TxnError> {
         self.check_key(key)?;
-        let jumps = self.jumps;
         let cursor = self.write_cursor()?;
         let target = key.versioned_data(ts);
-        let is_far = jumps && !(cursor.valid() && key.is_of(cursor.key()));
-        let is_valid = if is_far { cursor.seek(&target)? } else { go_forward_to(cursor, &target)? };
-        if !is_valid || !key.is_of(cursor.key()) {
+        let is_near = cursor.valid() && key.is_of(cursor.key());
+        let is_valid =
+            if is_near { go_forward_to(cursor, &target)? } else { cursor.seek(&target)? };
+        if !is_valid {
             return Ok(None);
         }
         let found = decode_write(&*cursor)?;
@@ -403,14 +395,12 @@ impl<'a> Reader<'a> {
         Ok(self.snapshot.iter(cf, IterOptions { fill_cache: self.fill_cache, ..options })?)
     }
 
-    /// The cursor over all versions of the region, at any place.
+    /// The cursor over the versions of the key last sought.
     fn write_cursor(&mut self) -> Result<&mut (dyn Cursor + 'a), TxnError> {
         if self.writes.is_none() {
-            let everywhere = IterOptions { fill_cache: self.fill_cache, ..IterOptions::default() };
-            self.writes = Some(match self.jumps {
-                true => self.snapshot.iter(Cf::Write, everywhere)?,
-                false => self.cursor(Cf::Write, &KeyRange::all())?,
-            });
+            let versions = IterOptions { only_versions: true, ..IterOptions::default() };
+            let options = IterOptions { fill_cache: self.fill_cache, ..versions };
+            self.writes = Some(self.snapshot.iter(Cf::Write, options)?);
         }
         Ok(self.writes.as_deref_mut().expect("it was made just now"))
     }
@@ -429,9 +419,9 @@ pub(super) fn before(ts: TimeStamp) -> Option<TimeStamp> {
     ts.0.checked_sub(1).map(TimeStamp)
 }
 
-/// Goes to the first key at or after `target`: by steps if that is near, else by a seek.
+/// Moves a valid cursor to the first key from `target` on: by steps if near, else by a seek.
 fn go_forward_to(cursor: &mut dyn Cursor, target: &[u8]) -> Result<bool, TxnError> {
-    if cursor.valid() && cursor.key() <= target {
+    if cursor.key() <= target {
         for _ in 0..NEAR_STEPS {
             if cursor.key() >= target {
                 return Ok(true);
