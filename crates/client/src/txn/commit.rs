@@ -133,32 +133,29 @@ impl<L: Link> Committer<L> {
             self.commit_later(locked, at);
             return Ok(Some(at));
         }
-        let at = Box::pin(self.commit_primary(&locked)).await?;
-        if prewritten.lost && self.plan.one_pc {
-            // A first try whose answer was lost may have committed it, at its own timestamp.
-            let fate = self.core.settle(self.plan.keys, &self.plan.life.primary, self.start_ts());
-            if let Ok(Fate::Committed(at)) = Box::pin(fate).await {
-                return Ok(Some(at));
-            }
-        }
-        Ok(Some(at))
+        // A first try whose answer was lost may have committed the transaction, at its own
+        // timestamp.
+        let may_be_committed = prewritten.lost && self.plan.one_pc;
+        Box::pin(self.commit_primary(&locked, may_be_committed)).await.map(Some)
     }
 
     fn start_ts(&self) -> TimeStamp {
         self.plan.life.start_ts
     }
 
-    /// The prewrite failed. The timestamp is that of a commit that others have completed.
+    /// Finds the transaction's fate at its primary, and decides that fate if it is still open.
+    async fn settle(&self) -> Result<Fate, ClientError> {
+        Box::pin(self.core.settle(self.plan.keys, &self.plan.life.primary, self.start_ts())).await
+    }
+
+    /// A request failed. The timestamp is that of a commit that was completed nevertheless.
     async fn fail(&self, failure: Failure) -> Result<TimeStamp, ClientError> {
         let others_may_commit = self.plan.async_commit || self.plan.one_pc;
         if !others_may_commit || failure.is_final {
             self.roll_back_later();
             return Err(failure.error);
         }
-        let core = &self.core;
-        let keys = self.plan.keys;
-        let start_ts = self.start_ts();
-        match Box::pin(core.settle(keys, &self.plan.life.primary, start_ts)).await {
+        match self.settle().await {
             Ok(Fate::Committed(at)) => {
                 self.commit_later(self.plan.locked_keys(), at);
                 Ok(at)
@@ -175,12 +172,19 @@ impl<L: Link> Committer<L> {
     }
 
     /// Commits the primary, with what lies next to it, and sees to the rest later.
-    async fn commit_primary(&self, locked: &[Bytes]) -> Result<TimeStamp, ClientError> {
+    async fn commit_primary(
+        &self,
+        locked: &[Bytes],
+        may_be_committed: bool,
+    ) -> Result<TimeStamp, ClientError> {
         let mut lost = false;
         match self.try_commit_primary(locked, &mut lost).await {
             Ok((at, done)) => {
                 let rest = locked.iter().filter(|key| !done.contains(*key)).cloned().collect();
                 self.commit_later(rest, at);
+                if may_be_committed && let Ok(Fate::Committed(first)) = self.settle().await {
+                    return Ok(first);
+                }
                 Ok(at)
             }
             // A rollback record, or no lock, stays: whatever was sent, nothing is committed.
@@ -191,6 +195,7 @@ impl<L: Link> Committer<L> {
             Err(error) if lost => {
                 Err(ClientError::Undetermined { call: CALL, cause: error.to_string() })
             }
+            Err(error) if may_be_committed => self.fail(Failure { error, is_final: false }).await,
             Err(error) => {
                 self.roll_back_later();
                 Err(error)

@@ -208,7 +208,13 @@ async fn prewrite_part<L: Link>(
             }
         };
         if !reply.errors.is_empty() {
-            clear_way(core, plan, reply.errors, &mut backoff).await?;
+            if let Err(error) = clear_way(core, plan, reply.errors, &mut backoff).await {
+                let mut failure = Failure::from(error);
+                // The lost try may have committed in one phase, before the write that is now in the
+                // way. A key that is only checked has no record that would show the commit.
+                failure.is_final &= !(done.lost && plan.one_pc);
+                return Err(failure);
+            }
             continue;
         }
         is_async &= reply.min_commit_ts != 0;

@@ -366,3 +366,33 @@ fn futures_may_move_between_threads() {
     is_send(&whole);
     drop(whole);
 }
+
+/// Commits a key in one phase, and loses the answer. The stores then answer with `replies`.
+fn commit_after_a_lost_answer(replies: Vec<StoreReply>) -> Result<Option<u64>, ClientError> {
+    let (script, db) = Script::with_borders(&[]);
+    script.answer(|_| lost());
+    replies.into_iter().for_each(|reply| script.reply(reply));
+    let at = run(async {
+        let mut txn = db.begin(TxnOptions::optimistic()).await?;
+        txn.put(b"a", "1").await?;
+        txn.commit().await
+    });
+    at.map(|at| at.map(|at| at.0))
+}
+
+/// The retry locks nothing new and does not show the commit, so the client takes the second phase.
+#[test]
+fn a_refused_second_phase_does_not_deny_a_lost_one_phase_commit() {
+    let refusal = || commit_error(kvrpcpb::KeyError { abort: "no".into(), ..Default::default() });
+    let replies = vec![prewritten(0, 0), refusal(), status(0, 77, None)];
+    assert_eq!(commit_after_a_lost_answer(replies).expect("committed"), Some(77));
+    let replies = vec![prewritten(0, 0), refusal(), status(0, 0, None)];
+    let error = commit_after_a_lost_answer(replies).expect_err("rolled back");
+    assert!(!matches!(error, ClientError::Undetermined { .. }), "{error}");
+}
+
+#[test]
+fn a_conflict_of_the_retry_does_not_deny_a_lost_one_phase_commit() {
+    let replies = vec![prewrite_error(conflict("a")), status(0, 77, None)];
+    assert_eq!(commit_after_a_lost_answer(replies).expect("committed"), Some(77));
+}
