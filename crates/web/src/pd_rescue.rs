@@ -18,7 +18,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use base::{Peer, PeerRole, RegionId, StoreId};
 use bytes::Bytes;
-use placement::{Placement, RescueState, Stranded, decides_without};
+use placement::{Change, Placement, RescueState, RowChanges, Stranded, decides_without};
 use proto::{pdpb, region_to_proto};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -77,10 +77,12 @@ async fn begin(State(node): Node, body: Bytes) -> Result<Json<String>, HttpError
         let ids = pdpb::AllocIdRequest { header: node.header(), count: IDS_SKIPPED };
         node.host.write(|p| p.alloc_id(&ids)).await?;
         for id in lost {
-            let is_there = |p: &Placement| p.store(id).is_some_and(|s| !s.is_tombstone());
-            if node.placement(is_there)? {
-                node.host.write(|p| p.remove_store(id, true)).await?;
-            }
+            // An earlier request's removal may end at any moment, so the write itself looks.
+            let remove = |p: &Placement| match p.store(id).is_some_and(|s| !s.is_tombstone()) {
+                true => p.remove_store(id, true),
+                false => Ok(Change { rows: RowChanges::default(), reply: () }),
+            };
+            node.host.write(remove).await?;
         }
         node.host.look_soon();
     }
