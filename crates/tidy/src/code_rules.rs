@@ -31,6 +31,22 @@ pub const CODE_LINES_PER_ASSERTION: usize = 25;
 /// The two places of the core that do touch files.
 const FILE_PLACES: [&str; 2] = ["crates/storage/src/disk", "crates/storage/src/engine"];
 
+/// The files of `service` through which the rest of that crate reaches clocks and threads.
+const RUNTIME_PLACES: [&str; 2] = ["crates/service/src/clock.rs", "crates/service/src/runtime.rs"];
+
+/// The names that the rest of `service` must not use, so that the simulator can run the crate.
+const BANNED_IN_SERVICE: [(&str, &str); 9] = [
+    ("Instant::now", "ask the Runtime for the time"),
+    ("SystemTime", "ask the Runtime for the time"),
+    ("TimeZone::system", "ask the Runtime for the time zone"),
+    ("tokio::time", "the Runtime has timers"),
+    ("std::thread", "the Runtime has tasks and threads"),
+    ("tokio::spawn", "the Runtime has tasks and threads"),
+    ("spawn_blocking", "the Runtime has tasks and threads"),
+    ("std::net", "other nodes are reached through the Network"),
+    ("std::fs", "files are reached through storage::disk or the engine"),
+];
+
 /// A Rust file and its scan.
 pub struct Scanned<'a> {
     /// The file.
@@ -133,10 +149,10 @@ pub fn silent_ignores(files: &[Scanned<'_>]) -> Vec<Finding> {
     found
 }
 
-/// Clocks, threads, sockets, files and unordered maps in the crates that decide.
+/// Clocks, threads, sockets, files and unordered maps in the crates that the simulator runs.
 pub fn impure_core(files: &[Scanned<'_>]) -> Vec<Finding> {
     let mut found = Vec::new();
-    for file in files.iter().filter(|file| file.file.is_source_of(&CORE)) {
+    for file in files {
         let banned = banned_in(file.file);
         for (line, code) in file.source.program() {
             for (word, why) in banned.iter().filter(|(word, _)| contains_word(code, word)) {
@@ -160,6 +176,12 @@ fn is_within(path: &str, module: &str) -> bool {
 
 /// The names that are banned in this file, with the reasons.
 fn banned_in(file: &File) -> Vec<(&'static str, &'static str)> {
+    if file.is_source_of(&["service"]) && !RUNTIME_PLACES.contains(&&file.path[..]) {
+        return BANNED_IN_SERVICE.to_vec();
+    }
+    if !file.is_source_of(&CORE) {
+        return Vec::new();
+    }
     let mut banned = vec![
         ("Instant::now", "time is given to a core crate: take a base::Instant"),
         ("SystemTime", "time is given to a core crate: take a base::Instant"),

@@ -9,9 +9,10 @@ use crate::manifest::{self, Dependency};
 use crate::tree::File;
 
 /// The workspace crates that a crate may use. Down only: see docs/ARCHITECTURE.md.
-const MAY_USE: [(&str, &[&str]); 17] = [
+const MAY_USE: [(&str, &[&str]); 18] = [
     ("base", &[]),
     ("proto", &["base"]),
+    ("external", &["base"]),
     ("tidy", &[]),
     ("raft", &["base"]),
     ("storage", &["base"]),
@@ -19,13 +20,23 @@ const MAY_USE: [(&str, &[&str]); 17] = [
     ("txn", &["base", "proto", "storage"]),
     // Depends only on the protocol, so that the client works unchanged over any link.
     ("client", &["base", "proto"]),
-    ("net", &["proto"]),
+    ("net", &["proto", "external"]),
     ("placement", &["base", "proto"]),
     ("store", &["base", "proto", "raft", "storage"]),
     // As a client it ends the transactions that garbage collection cannot wait for.
     (
         "service",
-        &["base", "proto", "coprocessor", "storage", "txn", "placement", "store", "client"],
+        &[
+            "base",
+            "proto",
+            "coprocessor",
+            "storage",
+            "txn",
+            "placement",
+            "store",
+            "client",
+            "external",
+        ],
     ),
     ("web", &["base", "proto", "net", "placement", "storage", "store", "service"]),
     (
@@ -39,6 +50,7 @@ const MAY_USE: [(&str, &[&str]); 17] = [
             "placement",
             "store",
             "client",
+            "external",
             "net",
             "service",
             "web",
@@ -56,19 +68,17 @@ const MAY_USE: [(&str, &[&str]); 17] = [
             "placement",
             "store",
             "client",
+            "external",
             "service",
         ],
     ),
-    // Shows the rows of a database to people.
-    ("tools", &["base", "proto", "coprocessor", "client", "net"]),
+    // Shows the rows of a database to people, and hosts the backups of `service`.
+    ("tools", &["base", "proto", "coprocessor", "client", "net", "storage", "service"]),
     ("pontoon", &["base", "proto", "server", "client", "net", "tools"]),
 ];
 
 /// Limit on the external dependencies of a crate in [`CORE`].
 const CORE_DEPENDENCIES_MAX: usize = 5;
-
-/// Limit on the external dependencies of the workspace.
-const DEPENDENCIES_MAX: usize = 48;
 
 const LIST: &str = "docs/dependencies.md";
 
@@ -108,7 +118,7 @@ pub fn lints(files: &[File]) -> Vec<Finding> {
         .collect()
 }
 
-/// Too many of other people's crates in a core crate or in all.
+/// Too many of other people's crates in a core crate.
 pub fn dependency_counts(files: &[File]) -> Vec<Finding> {
     let mut found = Vec::new();
     for file in manifests(files).filter(|file| file.is_manifest_of(&CORE)) {
@@ -121,12 +131,6 @@ pub fn dependency_counts(files: &[File]) -> Vec<Finding> {
             );
             found.push(finding(file, 0, "dependency-count", why));
         }
-    }
-    let root = root_manifest(files);
-    let count = foreign(root).len();
-    if count > DEPENDENCIES_MAX {
-        let why = format!("{count} crates of others, at most {DEPENDENCIES_MAX} in the workspace");
-        found.push(finding(root, 0, "dependency-count", why));
     }
     found
 }

@@ -10,6 +10,13 @@ pub const EXCEPTIONS: &[(&str, &str, usize)] = &[
     // The engine's snapshots and cursors borrow from their owner, which needs `self_cell` beside
     // the crates for RocksDB, checksums and files.
     ("dependency-count", "crates/storage/Cargo.toml", 1),
+    // The parts of the simulated world all extend one type.
+    ("folder-size", "crates/sim/src/cluster", 11),
+    // Crates whose subjects still lie side by side.
+    ("folder-size", "crates/placement/src", 47),
+    ("folder-size", "crates/service/src", 16),
+    ("folder-size", "crates/store/src", 16),
+    ("folder-size", "crates/web/src", 13),
 ];
 
 /// The findings that remain after subtracting the exceptions. An exception that allows too many

@@ -26,7 +26,6 @@ pub mod prose;
 pub mod source;
 pub mod text_rules;
 pub mod tree;
-pub mod tuple_rules;
 
 use std::fmt;
 

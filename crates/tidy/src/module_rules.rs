@@ -1,15 +1,23 @@
-//! Limits on modules: the imports between the modules of a crate must have no cycle.
+//! Limits on modules: a folder holds one subject, and the subjects of a crate have no import cycle.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::Finding;
 use crate::code_rules::Scanned;
+use crate::tree::File;
+
+/// Source files directly in one folder.
+pub const FOLDER_FILES_MAX: usize = 20;
+
+/// The module that holds a crate's public calls, which all subjects of the crate may import.
+const CALLS: &str = "calls";
 
 /// Crates whose modules have no import cycle. Add a crate once its cycles are gone.
-const WITHOUT_CIRCLES: [&str; 17] = [
+const WITHOUT_CIRCLES: [&str; 18] = [
     "base",
     "client",
     "coprocessor",
+    "external",
     "net",
     "placement",
     "pontoon",
@@ -29,8 +37,23 @@ const WITHOUT_CIRCLES: [&str; 17] = [
 /// The modules that each module of a crate imports from.
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
-/// Finds import cycles between modules. Only modules directly below a crate's root count: a module
-/// and its submodules may import each other.
+/// Finds folders with too many source files: a finding for each file beyond the limit.
+pub fn full_folders(files: &[File]) -> Vec<Finding> {
+    let mut counts = BTreeMap::<&str, usize>::new();
+    for file in files.iter().filter(|file| file.is_rust() && file.path.contains("/src/")) {
+        let (folder, _) = file.path.rsplit_once('/').expect("the path has a folder");
+        *counts.entry(folder).or_default() += 1;
+    }
+    let beyond = counts.into_iter().flat_map(|(folder, count)| {
+        let why = format!("{count} files, at most {FOLDER_FILES_MAX}: give a subject its folder");
+        let finding = Finding { path: folder.to_owned(), line: 0, rule: "folder-size", why };
+        std::iter::repeat_n(finding, count.saturating_sub(FOLDER_FILES_MAX))
+    });
+    beyond.collect()
+}
+
+/// Finds import cycles between the subjects of a crate, which are the modules directly below its
+/// root. Cycles inside a subject's folder are allowed, and so are those through a folder `calls`.
 pub fn import_circles(files: &[Scanned<'_>]) -> Vec<Finding> {
     let mut found = Vec::new();
     for name in WITHOUT_CIRCLES {
@@ -38,7 +61,8 @@ pub fn import_circles(files: &[Scanned<'_>]) -> Vec<Finding> {
         let of_crate = files.iter().filter(|file| file.file.path.starts_with(&root));
         let modules = of_crate.filter_map(|file| {
             let path = file.file.path.strip_prefix(&root)?.trim_end_matches(".rs");
-            Some((path.split('/').next()?.to_owned(), file))
+            let (module, inner) = path.split_once('/').unwrap_or((path, ""));
+            (module != CALLS || inner.is_empty()).then(|| (module.to_owned(), file))
         });
         let modules: Vec<_> = modules.collect();
         let imports = imports(&modules);
@@ -110,7 +134,6 @@ fn reaches(imports: &Imports, from: &str, to: &str) -> bool {
 mod tests {
     use super::*;
     use crate::code_rules;
-    use crate::tree::File;
 
     fn found(files: &[(&str, &str)]) -> usize {
         let file = |(path, text): &(&str, &str)| File {
@@ -130,5 +153,15 @@ mod tests {
         assert_eq!(found(&[root, a, b, ("c.rs", "use crate::Thing;\n")]), 1);
         assert_eq!(found(&[root, a, b, ("c.rs", "fn f() { crate::a::g() }\n")]), 1);
         assert_eq!(found(&[root, a, ("b/part.rs", "use crate::b::Whole;\n")]), 0);
+        let calls = ("calls/a.rs", "use crate::a::Thing;\n");
+        assert_eq!(found(&[root, calls, ("a.rs", "use crate::calls::Call;\n")]), 0);
+    }
+
+    #[test]
+    fn each_file_beyond_the_limit_of_a_folder_counts() {
+        let file = |at| File { path: format!("crates/base/src/a/{at}.rs"), text: String::new() };
+        let files: Vec<_> = (0..FOLDER_FILES_MAX + 2).map(file).collect();
+        assert_eq!(full_folders(&files).len(), 2);
+        assert_eq!(full_folders(&files[2..]), []);
     }
 }

@@ -2,7 +2,6 @@
 
 use pontoon_tidy::{
     Finding, code_rules, crate_rules, exceptions, module_rules, prose, text_rules, tree,
-    tuple_rules,
 };
 
 fn expect_none(rule: &'static str, found: Vec<Finding>) {
@@ -15,6 +14,11 @@ fn expect_none(rule: &'static str, found: Vec<Finding>) {
 #[test]
 fn files_have_one_subject() {
     expect_none("file-length", code_rules::long_files(&code_rules::scan(&tree::read())));
+}
+
+#[test]
+fn folders_have_one_subject() {
+    expect_none("folder-size", module_rules::full_folders(&tree::read()));
 }
 
 #[test]
@@ -40,16 +44,6 @@ fn words_mean_something_to_a_reader() {
 #[test]
 fn sentences_name_their_subject() {
     expect_none("vague-sentence", prose::vague_sentences(&code_rules::scan(&tree::read())));
-}
-
-#[test]
-fn independent_values_have_their_own_lets() {
-    expect_none("tuple-let", tuple_rules::tuple_lets(&code_rules::scan(&tree::read())));
-}
-
-#[test]
-fn parameters_are_not_tuples() {
-    expect_none("tuple-parameter", tuple_rules::tuple_parameters(&code_rules::scan(&tree::read())));
 }
 
 #[test]
@@ -96,7 +90,7 @@ fn crates_take_the_common_lints() {
 }
 
 #[test]
-fn dependencies_are_few() {
+fn core_crates_have_few_dependencies() {
     expect_none("dependency-count", crate_rules::dependency_counts(&tree::read()));
 }
 

@@ -40,9 +40,10 @@ fn each_rule_is_hunted_and_has_its_switches_in_one_place() {
     let rules = &rules.expect("the list of rules").text;
     let all = names_after(between(rules, "pub enum Rule {", "\n}"), "\n    ");
     let listed = |name| names_after(between(rules, name, "];"), "Self::");
-    assert_eq!(&listed("const OF_STORE") | &listed("const OF_TXN"), all);
+    let hunted = ["const OF_STORE", "const OF_TXN", "const OF_BACKUP"].map(listed);
+    assert_eq!(hunted.into_iter().flatten().collect::<BTreeSet<_>>(), all);
 
-    let crates = ["storage", "store", "placement", "txn"];
+    let crates = ["storage", "store", "placement", "txn", "service"];
     let product = files.iter().filter(|file| file.is_source_of(&crates));
     let product: String = product.map(|file| file.text.as_str()).collect();
     let in_product = names_after(&product, "keep(Rule::");
