@@ -72,6 +72,7 @@ Architecture: $arch
 Maintainer: The developers of Pontoon <pontoon@localhost>
 Installed-Size: $(du -sk --apparent-size "$root/usr" | cut -f1)
 Depends: libc6 (>= $(newest_glibc "$root/usr/bin/pontoon")), $libraries
+Recommends: ca-certificates
 Section: database
 Priority: optional
 Description: distributed, transactional key-value store

@@ -1,5 +1,5 @@
-//! The rules of `storage`, `store`, `placement` and `txn` by name, so that a test can break one and
-//! see that the checks find it.
+//! The rules of `storage`, `store`, `placement`, `txn` and backups by name, so that a test can
+//! break a rule and see that the checks find it.
 //!
 //! Code that enforces a rule calls [`keep`]. The call is always true, and free, except in builds
 //! with the feature `mutations`: there a thread can be told to break one rule (`break_rule`). Never
@@ -143,6 +143,12 @@ pub enum Rule {
     NoteRecords,
     /// A prewrite skips the lookup only if it is newer than all records not noted by the leader.
     RecordsBelowFloor,
+    /// The cluster remembers another collector after that collector has stopped.
+    RememberCollector,
+    /// An incremental backup trusts versions only where a checksum shows that they tell everything.
+    CheckChanges,
+    /// A backup claims its place, and never replaces a manifest.
+    ClaimPlace,
 }
 
 #[cfg(feature = "mutations")]
@@ -160,6 +166,9 @@ impl Rule {
         Self::PushMinCommitTs,
         Self::PrewriteOnce,
         Self::ReadsRaiseMaxTs,
+        Self::RememberCollector,
+        Self::CheckChanges,
+        Self::ClaimPlace,
     ];
 
     /// Whether this build has the switch of the rule.
@@ -213,6 +222,9 @@ impl Rule {
         Self::SyncBeforeMembersAreTold,
         Self::SilenceWakes,
     ];
+
+    /// The rules of backups and of the history that a cluster keeps.
+    pub const OF_BACKUP: &[Self] = &[Self::RememberCollector, Self::CheckChanges, Self::ClaimPlace];
 
     /// The rules of crate `txn`.
     pub const OF_TXN: &[Self] = &[

@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::Instant;
@@ -47,6 +48,44 @@ pub trait Link: Send + Sync + 'static {
     /// Runs `task` in the background. Dropping a task half-way is harmless: other clients find its
     /// locks and resolve them.
     fn spawn(&self, task: Task);
+}
+
+/// Several clients may share a link.
+impl<L: Link> Link for Arc<L> {
+    fn cluster_id(&self) -> u64 {
+        (**self).cluster_id()
+    }
+
+    fn store(
+        &self,
+        store_id: u64,
+        request: StoreRequest,
+    ) -> impl Future<Output = Result<StoreReply, LinkError>> + Send {
+        (**self).store(store_id, request)
+    }
+
+    fn placement(
+        &self,
+        request: PlacementRequest,
+    ) -> impl Future<Output = Result<PlacementReply, LinkError>> + Send {
+        (**self).placement(request)
+    }
+
+    fn now(&self) -> Instant {
+        (**self).now()
+    }
+
+    fn wait(&self, duration: Duration) -> impl Future<Output = ()> + Send {
+        (**self).wait(duration)
+    }
+
+    fn seed(&self) -> u64 {
+        (**self).seed()
+    }
+
+    fn spawn(&self, task: Task) {
+        (**self).spawn(task);
+    }
 }
 
 /// How a request ended without an answer.

@@ -229,13 +229,23 @@ impl<L: Link> Snapshot<L> {
     }
 
     fn pass_by(&self, request: &mut StoreRequest) {
-        let passed_by = self.passed_by.lock().expect("no holder of this lock panics");
         let context = request.context_mut();
-        context.resolved_locks = passed_by.iter().copied().collect();
+        context.resolved_locks = self.passed_transactions();
         if self.is_aside {
             context.not_fill_cache = true;
             context.priority = kvrpcpb::CommandPri::Low.into();
         }
+    }
+
+    /// The transactions whose locks a read may pass, for `resolved_locks` of its context.
+    pub fn passed_transactions(&self) -> Vec<u64> {
+        self.passed_by.lock().expect("no holder of this lock panics").iter().copied().collect()
+    }
+
+    /// Resolves the locks that a read of the caller's own met. Fails with
+    /// [`ClientError::Locked`] if the read has to wait for a transaction.
+    pub async fn resolve(&self, errors: Vec<KeyError>) -> Result<(), ClientError> {
+        self.meet("read", errors).await?.map_or(Ok(()), |lock| Err(self.locked(&lock)))
     }
 
     /// Resolves the locks that a read met, or waits for them; other errors end the read.
@@ -245,6 +255,16 @@ impl<L: Link> Snapshot<L> {
         errors: Vec<KeyError>,
         backoff: &mut Backoff,
     ) -> Result<(), ClientError> {
+        let Some(lock) = self.meet(call, errors).await? else { return Ok(()) };
+        self.core.pause(backoff, call, String::new()).await.map_err(|_| self.locked(&lock))
+    }
+
+    /// Returns a lock that stays in the way.
+    async fn meet(
+        &self,
+        call: &'static str,
+        errors: Vec<KeyError>,
+    ) -> Result<Option<LockInfo>, ClientError> {
         let locks: Result<Vec<LockInfo>, ClientError> = errors
             .into_iter()
             .map(|mut error| {
@@ -253,11 +273,11 @@ impl<L: Link> Snapshot<L> {
             .collect();
         let met = Box::pin(self.core.meet(self.keys, locks?, Reader::At(self.ts))).await?;
         self.passed_by.lock().expect("no holder of this lock panics").extend(met.pushed);
-        let Some(lock) = met.alive else { return Ok(()) };
-        let paused = self.core.pause(backoff, call, String::new()).await;
-        paused.map_err(|_| ClientError::Locked {
-            key: self.keys.user_key(&lock.key),
-            holder: TimeStamp(lock.lock_version),
-        })
+        Ok(met.alive)
+    }
+
+    fn locked(&self, lock: &LockInfo) -> ClientError {
+        let holder = TimeStamp(lock.lock_version);
+        ClientError::Locked { key: self.keys.user_key(&lock.key), holder }
     }
 }

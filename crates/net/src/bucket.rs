@@ -1,33 +1,36 @@
-//! A bucket of S3, or of a server that speaks as S3 does: the few calls that backups need, each on
-//! a connection of its own.
+//! A bucket of S3, GCS or Azure as a [`Storage`], by way of the crate `object_store`.
+
+mod backends;
+mod errors;
 
 use std::fmt;
 use std::ops::Range;
-use std::path::Path;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::sync::Arc;
+use std::time::Duration;
 
-use crate::http::{HttpFailure, RawAnswer, exchange};
-use crate::sign::{self, Request};
-use crate::{CertificateFiles, Certificates, Dialer, Use, host_and_port};
+use bytes::Bytes;
+use external::{Answer, Entry, Part, Storage, StorageError, check_name};
+use object_store::path::Path;
+use object_store::{
+    Attributes, GetOptions, MultipartUpload, ObjectStore, ObjectStoreExt, PutMode,
+    PutMultipartOptions, PutOptions, PutPayload,
+};
+use proto::backup::S3;
+use proto::backup::storage_backend::Backend;
 
-pub use crate::sign::Keys;
+pub use self::backends::Keys;
+use self::errors::{explain, is_broken_off, status_of};
 
-/// Tries of one request, and the first wait between two; each is twice the last.
-const TRIES: u32 = 5;
-const FIRST_WAIT: Duration = Duration::from_millis(200);
+/// Larger objects are sent in parts, so that a slow line gets through within the timeout.
+const WHOLE_BYTES_MAX: usize = 24 << 20;
 
-/// How long one request may take.
-const TIMEOUT: Duration = Duration::from_secs(300);
+/// S3 takes parts from 5 MiB on, and Cloudflare R2 only parts of equal size.
+const PART_BYTES: usize = 8 << 20;
 
-/// Where systems keep the certificates of authorities that everybody trusts.
-const AUTHORITIES: [&str; 4] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/ssl/ca-bundle.pem",
-    "/etc/ssl/cert.pem",
-];
+/// The waits between the tries of the calls that have no patient caller.
+const WAITS_MS: [u64; 4] = [200, 400, 800, 1_600];
 
-/// Where a bucket is, and how to write to it.
+/// Where a bucket of S3 is, and how to write to the bucket.
 #[derive(Clone)]
 pub struct BucketSettings {
     /// The bucket.
@@ -48,13 +51,14 @@ pub struct BucketSettings {
 
 /// The objects of a bucket with a prefix.
 pub struct Bucket {
-    settings: BucketSettings,
-    dialer: Dialer,
-    /// With its port, for the connection; as it is signed, for the request.
-    address: String,
-    host: String,
-    /// Before each object's name: a slash, perhaps the bucket's name.
-    root: String,
+    store: Arc<dyn ObjectStore>,
+    prefix: Path,
+    /// The storage class of new objects.
+    attributes: Attributes,
+    /// Scheme and bucket, for messages.
+    url: String,
+    /// The server, for messages.
+    server: String,
 }
 
 /// Why something was not done.
@@ -68,185 +72,260 @@ pub enum BucketError {
     Failed(String),
 }
 
-impl From<HttpFailure> for BucketError {
-    fn from(failure: HttpFailure) -> Self {
+impl From<crate::http::HttpFailure> for BucketError {
+    fn from(failure: crate::http::HttpFailure) -> Self {
         Self::Failed(failure.to_string())
     }
 }
 
 impl Bucket {
-    /// The way to a bucket. Nothing is sent yet.
-    pub fn open(settings: BucketSettings) -> Result<Self, BucketError> {
-        let BucketSettings { name, endpoint, region, in_path, .. } = &settings;
-        let server = endpoint.clone().unwrap_or_else(|| format!("s3.{region}.amazonaws.com"));
-        let is_secret = !server.starts_with("http://");
-        let dialer = if is_secret { Dialer::new(Some(authorities()?)) } else { Dialer::default() };
-        let server = host_and_port(&server);
-        let (host, root) = match in_path {
-            true => (server.to_owned(), format!("/{name}/")),
-            false => (format!("{name}.{server}"), "/".to_owned()),
+    /// The way to the bucket that a request names. Nothing is sent yet. An error is a text for the
+    /// client.
+    pub fn of(backend: &Backend) -> Result<Self, String> {
+        backends::open(backend, Vec::new())
+    }
+
+    fn path(&self, name: &str) -> Result<Path, StorageError> {
+        check_name(name)?;
+        let path = Path::parse(format!("{}/{name}", self.prefix));
+        path.map_err(|error| StorageError::Refused(error.to_string()))
+    }
+
+    fn failed(&self, error: &object_store::Error) -> StorageError {
+        explain(error, &self.server)
+    }
+
+    async fn get_range(&self, name: &str, range: Range<u64>) -> Result<Part, StorageError> {
+        let path = self.path(name)?;
+        let options = GetOptions { range: Some(range.into()), ..GetOptions::default() };
+        let found = match self.store.get_opts(&path, options).await {
+            Ok(found) => found,
+            // The object ends before the range begins.
+            Err(error) if status_of(&error) == Some(416) => {
+                let meta = self.store.head(&path).await.map_err(|error| self.failed(&error))?;
+                return Ok(Part { bytes: Bytes::new(), size: meta.size });
+            }
+            Err(error) => return Err(self.failed(&error)),
         };
-        let port = if is_secret { 443 } else { 80 };
-        let has_port = host.rsplit(':').next().is_some_and(|port| port.parse::<u16>().is_ok());
-        let address = if has_port { host.clone() } else { format!("{host}:{port}") };
-        Ok(Self { settings, dialer, address, host, root })
+        let size = found.meta.size;
+        Ok(Part { bytes: found.bytes().await.map_err(|error| self.failed(&error))?, size })
+    }
+
+    async fn put_whole(
+        &self,
+        path: &Path,
+        payload: PutPayload,
+        mode: PutMode,
+    ) -> object_store::Result<()> {
+        let options = PutOptions { mode, attributes: self.attributes.clone(), ..<_>::default() };
+        self.store.put_opts(path, payload, options).await.map(drop)
+    }
+
+    async fn begin_parts(&self, path: &Path) -> object_store::Result<Box<dyn MultipartUpload>> {
+        let options = PutMultipartOptions { attributes: self.attributes.clone(), ..<_>::default() };
+        self.store.put_multipart_opts(path, options).await
+    }
+
+    async fn put_parts(&self, path: &Path, chunks: Vec<Bytes>) -> object_store::Result<()> {
+        let mut upload = self.begin_parts(path).await?;
+        let sent = async {
+            for part in parts(chunks) {
+                upload.put_part(part).await?;
+            }
+            upload.complete().await.map(drop)
+        };
+        let sent = sent.await;
+        if sent.is_err() {
+            // Parts that stay are paid for; the first error is the one to tell.
+            let _ = upload.abort().await;
+        }
+        sent
+    }
+
+    /// A server may refuse an upload and close before the body is sent, and the answer is lost with
+    /// the connection. The request that begins an upload in parts has no body, and gets the answer.
+    async fn cause_of_broken_upload(&self, path: &Path) -> Option<StorageError> {
+        match self.begin_parts(path).await {
+            Ok(mut upload) => {
+                let _ = upload.abort().await;
+                None
+            }
+            Err(error) => matches!(status_of(&error), Some(400 | 401 | 403 | 404))
+                .then(|| self.failed(&error)),
+        }
+    }
+
+    async fn put_chunks(&self, name: &str, chunks: Vec<Bytes>) -> Result<(), StorageError> {
+        let path = self.path(name)?;
+        let sent = match chunks.iter().map(Bytes::len).sum::<usize>() {
+            0..=WHOLE_BYTES_MAX => {
+                self.put_whole(&path, chunks.into_iter().collect(), PutMode::Overwrite).await
+            }
+            _ => self.put_parts(&path, chunks).await,
+        };
+        let Err(error) = sent else { return Ok(()) };
+        if is_broken_off(&error)
+            && let Some(cause) = self.cause_of_broken_upload(&path).await
+        {
+            return Err(cause);
+        }
+        Err(self.failed(&error))
+    }
+
+    async fn put_first(&self, name: &str, bytes: Bytes) -> Result<(), StorageError> {
+        let path = self.path(name)?;
+        match self.put_whole(&path, bytes.clone().into(), PutMode::Create).await {
+            Ok(()) => Ok(()),
+            // The server knows no `If-None-Match`. Callers read the object back.
+            Err(error) if status_of(&error) == Some(501) => {
+                match self.get_range(name, 0..1).await {
+                    Ok(_) => Err(StorageError::Exists),
+                    Err(StorageError::Missing) => self.put_chunks(name, vec![bytes]).await,
+                    Err(other) => Err(other),
+                }
+            }
+            Err(error) => Err(self.failed(&error)),
+        }
+    }
+
+    async fn entries(&self) -> Result<Vec<Entry>, StorageError> {
+        let listed = self.store.list_with_delimiter(Some(&self.prefix)).await;
+        let listed = listed.map_err(|error| self.failed(&error))?;
+        let objects = listed.objects.into_iter().map(|object| (object.location, Some(object.size)));
+        let folders = listed.common_prefixes.into_iter().map(|folder| (folder, None));
+        // "Create folder" of a console writes an object whose name is the prefix.
+        let below = objects.chain(folders).filter(|(path, _)| *path != self.prefix);
+        let entry =
+            |(path, size): (Path, _)| Some(Entry { name: path.filename()?.to_owned(), size });
+        let mut entries: Vec<Entry> = below.filter_map(entry).collect();
+        entries.sort();
+        Ok(entries)
+    }
+}
+
+impl Storage for Bucket {
+    fn get<'a>(&'a self, name: &'a str, range: Range<u64>) -> Answer<'a, Part> {
+        Box::pin(self.get_range(name, range))
+    }
+
+    fn put<'a>(&'a self, name: &'a str, chunks: Vec<Bytes>) -> Answer<'a, ()> {
+        Box::pin(self.put_chunks(name, chunks))
+    }
+
+    fn put_new<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()> {
+        Box::pin(self.put_first(name, bytes))
+    }
+
+    fn list(&self) -> Answer<'_, Vec<Entry>> {
+        Box::pin(self.entries())
+    }
+
+    fn delete<'a>(&'a self, name: &'a str) -> Answer<'a, ()> {
+        Box::pin(async move {
+            match self.store.delete(&self.path(name)?).await.map_err(|error| self.failed(&error)) {
+                Err(StorageError::Missing) => Ok(()),
+                outcome => outcome,
+            }
+        })
+    }
+}
+
+/// Calls for programs that need no [`Storage`]. A passing failure is tried again for three seconds.
+impl Bucket {
+    /// The way to a bucket of S3. Nothing is sent yet.
+    pub fn open(settings: BucketSettings) -> Result<Self, BucketError> {
+        let BucketSettings { name, prefix, endpoint, region, keys, in_path, headers } = settings;
+        let s3 = S3 {
+            endpoint: endpoint.unwrap_or_default(),
+            region,
+            bucket: name,
+            prefix,
+            access_key: keys.id,
+            secret_access_key: keys.secret,
+            session_token: keys.token.unwrap_or_default(),
+            force_path_style: in_path,
+            ..S3::default()
+        };
+        backends::open(&Backend::S3(s3), headers).map_err(BucketError::Failed)
     }
 
     /// Whether there is an object with the prefix.
     pub async fn has_any(&self) -> Result<bool, BucketError> {
-        let prefix = self.key("");
-        let query = [("list-type", "2"), ("max-keys", "1"), ("prefix", &prefix[..])];
-        let answer = self.ask("GET", None, &query, &[], b"").await?;
-        Ok(element(&String::from_utf8_lossy(&answer), "Key").is_some())
+        Ok(!briefly(|| self.list()).await?.is_empty())
     }
 
     /// Writes an object.
     pub async fn write(&self, name: &str, bytes: &[u8]) -> Result<(), BucketError> {
-        let headers = self.settings.headers.iter().map(|(name, value)| (*name, &value[..]));
-        let headers: Vec<_> = headers.collect();
-        self.ask("PUT", Some(name), &[], &headers, bytes).await.map(drop)
+        let bytes = Bytes::copy_from_slice(bytes);
+        briefly(|| self.put(name, vec![bytes.clone()])).await
     }
 
     /// Removes an object, if that can be done.
     pub async fn remove(&self, name: &str) {
-        let _ = self.ask("DELETE", Some(name), &[], &[], b"").await;
+        let _ = briefly(|| self.delete(name)).await;
     }
 
     /// A whole object.
     pub async fn read(&self, name: &str) -> Result<Vec<u8>, BucketError> {
-        self.ask("GET", Some(name), &[], &[], b"").await
+        self.read_part(name, 0..i64::MAX.unsigned_abs()).await
     }
 
-    /// A part of an object; less if that ends before.
+    /// A part of an object; less if the object ends before.
     pub async fn read_part(&self, name: &str, part: Range<u64>) -> Result<Vec<u8>, BucketError> {
         assert!(!part.is_empty(), "{name}: a part of nothing");
-        let range = format!("bytes={}-{}", part.start, part.end - 1);
-        self.ask("GET", Some(name), &[], &[("range", &range)], b"").await
+        Ok(briefly(|| self.get(name, part.clone())).await?.bytes.into())
     }
+}
 
-    /// The name of an object in the bucket.
-    fn key(&self, name: &str) -> String {
-        match &self.settings.prefix[..] {
-            "" => name.to_owned(),
-            prefix => format!("{prefix}/{name}"),
-        }
-    }
-
-    /// Sends a request until it is answered by something else than trouble that passes. Returns the
-    /// body of a good answer.
-    async fn ask(
-        &self,
-        method: &str,
-        object: Option<&str>,
-        query: &[(&str, &str)],
-        headers: &[(&str, &str)],
-        body: &[u8],
-    ) -> Result<Vec<u8>, BucketError> {
-        let path = match object {
-            Some(name) => format!("{}{}", self.root, self.key(name)),
-            None => self.root.clone(),
-        };
-        let path = sign::encode(&path, "/");
-        let request = Request { method, host: &self.host, path: &path, query, headers, body };
-        let mut tries = 1;
-        let mut wait = FIRST_WAIT;
-        let answer = loop {
-            let head = self.head(&request);
-            let answer = exchange(&self.dialer, &self.address, &head, body, TIMEOUT).await;
-            let passes = !matches!(&answer, Ok(answer) if answer.status < 500);
-            if !passes || tries == TRIES {
-                break answer?;
+async fn briefly<'a, T>(call: impl Fn() -> Answer<'a, T>) -> Result<T, BucketError> {
+    let mut waits = WAITS_MS.into_iter();
+    loop {
+        match (call().await, waits.next()) {
+            (Ok(answer), _) => return Ok(answer),
+            (Err(StorageError::Passing(_)), Some(ms)) => {
+                tokio::time::sleep(Duration::from_millis(ms)).await;
             }
-            tokio::time::sleep(wait).await;
-            (tries, wait) = (tries + 1, wait * 2);
-        };
-        match answer.status {
-            200..300 => Ok(answer.body),
-            404 if says(&answer).contains("NoSuchKey") => Err(BucketError::Missing),
-            _ => Err(BucketError::Failed(says(&answer))),
+            (Err(StorageError::Missing), _) => return Err(BucketError::Missing),
+            (Err(error), _) => return Err(BucketError::Failed(error.to_string())),
         }
     }
+}
 
-    /// The signed head of a request, as of now.
-    fn head(&self, request: &Request<'_>) -> String {
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let time = i64::try_from(since.as_secs()).unwrap_or(i64::MAX);
-        let BucketSettings { keys, region, .. } = &self.settings;
-        let headers = sign::headers(request, keys, region, time);
-        let lines = headers.iter().map(|(name, value)| format!("{name}: {value}\r\n"));
-        let query = match request.query {
-            [] => String::new(),
-            query => format!("?{}", sign::query(query)),
-        };
-        format!(
-            "{} {}{query} HTTP/1.1\r\n{}connection: close\r\ncontent-length: {}\r\n\r\n",
-            request.method,
-            request.path,
-            lines.collect::<String>(),
-            request.body.len()
-        )
+/// The chunks, cut anew into parts of [`PART_BYTES`]. No byte is copied.
+fn parts(chunks: Vec<Bytes>) -> Vec<PutPayload> {
+    let mut parts: Vec<Vec<Bytes>> = Vec::new();
+    let mut room = 0;
+    for mut chunk in chunks {
+        while !chunk.is_empty() {
+            if room == 0 {
+                parts.push(Vec::new());
+                room = PART_BYTES;
+            }
+            let piece = chunk.split_to(room.min(chunk.len()));
+            room -= piece.len();
+            parts.last_mut().expect("a part is begun").push(piece);
+        }
     }
+    parts.into_iter().map(PutPayload::from_iter).collect()
 }
 
 impl fmt::Display for Bucket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "s3://{}/{}", self.settings.name, self.key(""))
+        match self.prefix.as_ref() {
+            "" => write!(f, "{}/", self.url),
+            prefix => write!(f, "{}/{prefix}/", self.url),
+        }
     }
-}
-
-/// Loads the certificate authorities trusted by this machine.
-fn authorities() -> Result<Certificates, BucketError> {
-    let given = std::env::var("SSL_CERT_FILE").ok();
-    let known = AUTHORITIES.iter().find(|path| Path::new(path).exists());
-    let ca = given.or_else(|| known.map(|path| (*path).to_owned()));
-    let failed = |why: String| BucketError::Failed(why);
-    let none = "this machine has no list of certificate authorities: SSL_CERT_FILE names one";
-    let ca = ca.ok_or_else(|| failed(none.to_owned()))?.into();
-    Certificates::open(CertificateFiles { ca, own: None }, Use::Client)
-        .map_err(|error| failed(error.to_string()))
-}
-
-/// The error message of a failed request.
-fn says(answer: &RawAnswer) -> String {
-    let text = String::from_utf8_lossy(&answer.body);
-    match (element(&text, "Code"), element(&text, "Message")) {
-        (Some(code), Some(message)) => format!("{code}: {message}"),
-        (Some(code), None) => code.to_owned(),
-        _ => format!("the server answers with status {}", answer.status),
-    }
-}
-
-/// The content of the first XML element with this name.
-fn element<'a>(text: &'a str, name: &str) -> Option<&'a str> {
-    let (_, rest) = text.split_once(&format!("<{name}>"))?;
-    Some(rest.split_once(&format!("</{name}>"))?.0)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn opened(endpoint: Option<&str>, in_path: bool, prefix: &str) -> Bucket {
-        let keys = Keys { id: "id".to_owned(), secret: "secret".to_owned(), token: None };
-        let settings = BucketSettings {
-            name: "b".to_owned(),
-            prefix: prefix.to_owned(),
-            endpoint: endpoint.map(str::to_owned),
-            region: "r".to_owned(),
-            keys,
-            in_path,
-            headers: Vec::new(),
-        };
-        Bucket::open(settings).expect("nothing is sent")
-    }
-
     #[test]
-    fn the_name_of_a_bucket_stands_in_the_path_or_before_the_server() {
-        let own = opened(Some("http://127.0.0.1:9000"), true, "a/b");
-        assert_eq!((&own.address[..], &own.host[..]), ("127.0.0.1:9000", "127.0.0.1:9000"));
-        assert_eq!((&own.root[..], own.key("x")), ("/b/", "a/b/x".to_owned()));
-        let other = opened(Some("http://s3.example"), false, "");
-        assert_eq!((&other.address[..], &other.host[..]), ("b.s3.example:80", "b.s3.example"));
-        assert_eq!((&other.root[..], other.to_string()), ("/", "s3://b/".to_owned()));
+    fn parts_have_one_size_but_for_the_last() {
+        let chunks = [10, 2 * PART_BYTES, 5].map(|length| Bytes::from(vec![0; length]));
+        let sizes: Vec<_> = parts(chunks.into()).iter().map(PutPayload::content_length).collect();
+        assert_eq!(sizes, [PART_BYTES, PART_BYTES, 15]);
     }
 }

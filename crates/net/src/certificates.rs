@@ -195,7 +195,7 @@ impl Loaded {
 /// The library that encrypts. It has no key exchange that withstands quantum computers, for which
 /// rustls calls it outdated; the one that has needs cmake, and minutes to compile.
 #[allow(deprecated, reason = "newer releases of rustls say so, and older ones do not")]
-fn provider() -> CryptoProvider {
+pub(crate) fn provider() -> CryptoProvider {
     rustls::crypto::ring::default_provider()
 }
 

@@ -10,7 +10,7 @@
 //! without this crate. With them, both sides show a certificate that the same authority has signed,
 //! and the server looks whether the client's name is among those that it allows.
 //!
-//! [`bucket`] and [`http`] are requests over such connections, for backups and tools.
+//! [`http`] asks a node's pages over such a connection. [`bucket`] is the way to object stores.
 //!
 //! Invariant: a connection uses the files as they were when it was opened. A change of the files is
 //! seen by the next connection. Files that make no sense are told in the log, and the ones before
@@ -24,7 +24,6 @@ mod certificates;
 mod dial;
 pub mod http;
 mod names;
-mod sign;
 mod stream;
 
 pub use accept::Acceptor;

@@ -8,8 +8,8 @@
 //!
 //! Names of rows: a setting's own name; `store/<id>/<what>` for weights and limits of a store;
 //! `scheduler/<name>` for a scheduler that somebody removed; `evict-leader/<id>` for a store that
-//! shall lead nothing; `recovery/<what>` and `scheduler-config/<scheduler>/<name>` are read where
-//! their names say. Rows that a newer version wrote are kept and have no effect.
+//! shall lead nothing; `gc/`, `restore/`, `recovery/` and `scheduler-config/` are read where their
+//! names say. Rows that a newer version wrote are kept and have no effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -147,6 +147,11 @@ impl Chosen {
         &self.evicted
     }
 
+    /// The names and values of all rows.
+    pub(crate) fn rows(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.rows.iter().map(|(name, value)| (&name[..], &value[..]))
+    }
+
     /// Whether there is a row of this name.
     pub(crate) fn has_row(&self, name: &str) -> bool {
         self.rows.contains_key(name)
@@ -209,7 +214,8 @@ pub(crate) const SCATTERED_RANGES: &str = "scatter-range/";
 pub(crate) const CLOCK_AHEAD: &str = "recovery/clock-ahead-ms";
 
 /// Rows of these names are read elsewhere.
-const OTHERS: [&str; 4] = ["store/", RECOVERY, SCHEDULER_SETTINGS, SCATTERED_RANGES];
+const OTHERS: [&str; 6] =
+    ["store/", "gc/", "restore/", RECOVERY, SCHEDULER_SETTINGS, SCATTERED_RANGES];
 
 /// A reserved store id, whose rows hold the defaults for stores without their own settings.
 pub(crate) const ALL_STORES: StoreId = StoreId(0);

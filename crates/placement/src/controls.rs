@@ -14,6 +14,7 @@ use proto::pdpb::ErrorType;
 use crate::checkers::Checker;
 use crate::chosen::{ALL_STORES, StoreSettings, evict_row, removed_row, store_row};
 use crate::cluster::PEERS_PER_REGION;
+use crate::gc::{collector, life_time};
 use crate::label_syntax::check_key;
 use crate::remembered::{REMEMBERED, kept};
 use crate::rows::RowKey;
@@ -77,7 +78,17 @@ impl Placement {
         if changes.iter().any(|(name, _)| of_default.contains(&short(name))) {
             self.check_own_default()?;
         }
-        Ok(Change { rows: self.plan_settings(changes)?, reply: () })
+        let mut rows = RowChanges::default();
+        let mut scheduling = Vec::new();
+        for &(name, value) in changes {
+            match name {
+                collector::SETTING => self.plan_collector(value, &mut rows)?,
+                life_time::SETTING => self.plan_life_time(value, &mut rows)?,
+                _ => scheduling.push((name, value)),
+            }
+        }
+        rows.extend(self.plan_settings(&scheduling)?);
+        Ok(Change { rows, reply: () })
     }
 
     /// Like `change_settings`, but also allowed when the default placement rule was replaced.

@@ -238,7 +238,10 @@ impl Placement {
     }
 
     /// The same for a call that moves safe points: the scope must have a state of its own.
-    fn own_keyspace(&self, scope: Option<&pdpb::KeyspaceScope>) -> Result<u32, PlacementError> {
+    pub(crate) fn own_keyspace(
+        &self,
+        scope: Option<&pdpb::KeyspaceScope>,
+    ) -> Result<u32, PlacementError> {
         let id = scope_id(scope)?;
         if self.state_keyspace(scope)? == id {
             return Ok(id);

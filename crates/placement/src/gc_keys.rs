@@ -11,6 +11,7 @@
 //! in PD. Clients that collect garbage by themselves write it as well, and a call does not set it
 //! back.
 
+use crate::etcd::collector::SAVED_SAFE_POINT;
 use crate::gc_state::{Blocker, NULL_KEYSPACE};
 use crate::{Placement, PlacementError, RowChanges};
 
@@ -25,12 +26,6 @@ impl Placement {
         let barrier = barrier.map(|(id, barrier)| Blocker::Barrier(id, barrier));
         let transaction = self.oldest_transaction(keyspace)?;
         Ok(barrier.into_iter().chain(transaction).min_by_key(Blocker::ts))
-    }
-
-    /// Whether a TiDB server is registered whose GC is the cluster's: its keyspace, if it has one,
-    /// has no safe points of its own.
-    pub(crate) fn has_tidb(&self) -> bool {
-        !self.etcd.with_prefix(&tidb_servers(NULL_KEYSPACE)).is_empty()
     }
 
     /// The oldest transaction reported by the TiDB servers of a keyspace. A start of zero means
@@ -74,7 +69,7 @@ fn tidb_servers(keyspace: u32) -> String {
 }
 
 fn saved_key(keyspace: u32) -> String {
-    format!("{}/tidb/store/gcworker/saved_safe_point", key_space(keyspace))
+    format!("{}{SAVED_SAFE_POINT}", key_space(keyspace))
 }
 
 /// The key prefix of a keyspace.

@@ -46,7 +46,7 @@ pub(crate) struct SafePoints {
 pub(crate) struct Barrier {
     /// The safe point may reach it but not pass it.
     pub(crate) ts: u64,
-    ends_at_ms: u64,
+    pub(crate) ends_at_ms: u64,
 }
 
 impl Barrier {

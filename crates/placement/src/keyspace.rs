@@ -130,6 +130,17 @@ impl Placement {
         config: &BTreeMap<String, String>,
         wall_ms: u64,
     ) -> Result<Change<KeyspaceMeta>, PlacementError> {
+        self.create_keyspace_with_id(name, None, config, wall_ms)
+    }
+
+    /// The same with a chosen id, such as that of rows in a backup without names.
+    pub fn create_keyspace_with_id(
+        &self,
+        name: &str,
+        id: Option<u32>,
+        config: &BTreeMap<String, String>,
+        wall_ms: u64,
+    ) -> Result<Change<KeyspaceMeta>, PlacementError> {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
         if name.is_empty() || name.len() > NAME_LEN_MAX || !name.bytes().all(is_allowed) {
             let text = format!("a keyspace cannot be called {name:?}: {NAME_RULE}");
@@ -140,10 +151,16 @@ impl Placement {
             return Err(PlacementError::refused_as(ErrorType::DuplicatedEntry, text));
         }
         let (largest, _) = self.keyspaces.by_id.last_key_value().expect("DEFAULT is there");
-        let id = largest + 1;
-        if id > KEYSPACE_ID_MAX {
-            return Err(PlacementError::refused("no keyspace ids are left"));
-        }
+        let is_free = |id: &u32| *id <= KEYSPACE_ID_MAX && !self.keyspaces.by_id.contains_key(id);
+        let id = match id {
+            Some(id) if !is_free(&id) => {
+                let text = format!("keyspace id {id} is taken, or above {KEYSPACE_ID_MAX}");
+                return Err(PlacementError::refused_as(ErrorType::InvalidValue, text));
+            }
+            Some(id) => id,
+            None if is_free(&(largest + 1)) => largest + 1,
+            None => return Err(PlacementError::refused("no keyspace ids are left: choose an id")),
+        };
         assert!(!self.keyspaces.by_id.contains_key(&id), "keyspace {id} is taken");
         let mut keyspace = new_keyspace(id, name, wall_ms);
         keyspace.config.extend(config.clone());

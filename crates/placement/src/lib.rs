@@ -42,6 +42,8 @@
 //! | `manual`, `split`, `scatter`, `scattered` | changes on request |
 //! | `rescue`, `stranded`, `recovery` | lost majorities, restores of whole clusters |
 //! | `gc_state`, `gc_barrier`, `gc_safe_point`, `gc_keys`, `gc_round`, `gc_report` | safe points |
+//! | `gc` | other collectors, the life time of versions |
+//! | `backup` | the cluster's state in a backup, and back |
 //! | `ids`, `time`, `tso`, `numbers`, `external_timestamp` | numbers |
 //! | `keyspace`, `keyspaces`, `etcd`, `etcd_keys` | data that clients keep here |
 //! | `global_config`, `old_config` | settings that clients share |
@@ -54,6 +56,7 @@
 //! map, `tso` for timestamps, `schedule` for what keeps regions on enough stores and stores even.
 //! The tests in `tests/rules` state every rule once.
 
+pub mod backup;
 mod bootstrap;
 mod buckets;
 mod checkers;
@@ -65,6 +68,7 @@ mod error;
 pub mod etcd;
 mod etcd_keys;
 mod external_timestamp;
+mod gc;
 mod gc_barrier;
 mod gc_keys;
 mod gc_report;
@@ -131,8 +135,9 @@ pub use cluster::{Liveness, StoreInfo};
 pub use controls::{SchedulerState, default_settings, has_effect};
 pub use diagnosis::Diagnosis;
 pub use error::PlacementError;
+pub use gc::life_time::{GC_LIFE_TIME_LABEL, GC_PAUSED_LABEL, LifeTime};
 pub use gc_report::GcReport;
-pub use gc_round::{GC_LIFE_TIME_LABEL, GcRound, LifeTime};
+pub use gc_round::GcRound;
 pub use gc_state::{GC_WORKER, NATIVE_BR};
 pub use global_config::{ConfigPath, config_changes, config_event, config_values};
 pub use goals::Goal;

@@ -16,7 +16,7 @@ use proto::{metapb, pdpb};
 use semver::Version;
 
 use crate::bootstrap::replication_status;
-use crate::gc_round::GC_LIFE_TIME_LABEL;
+use crate::gc::life_time::{GC_LIFE_TIME_LABEL, GC_PAUSED_LABEL, is_life_time};
 use crate::label_syntax::{check_new_label, usable_labels};
 use crate::rows::RowKey;
 use crate::rulebook::rule::ENGINE_LABEL;
@@ -75,6 +75,7 @@ impl Placement {
         if self.store(id).is_none() {
             self.check_labels(&merged)?;
         }
+        self.plan_told_life_time(&merged, rows);
         rows.put(&RowKey::Store(id), merged.encode_to_vec());
         if let Some(version) = self.raised_version(id, version) {
             assert!(self.cluster.version.as_ref().is_none_or(|old| old < &version), "it falls");
@@ -110,6 +111,10 @@ impl Placement {
         if let Some(key) = labels.keys().find(|key| key.is_empty() || fixed(key)) {
             let text = format!("the label {key:?} of store {id} cannot be set");
             return Err(PlacementError::refused(text));
+        }
+        if labels.iter().any(|(key, value)| is_life_time(key) && value.is_empty()) {
+            let text = format!("the label {GC_LIFE_TIME_LABEL} stays; the setting of this name");
+            return Err(PlacementError::refused(format!("{text} changes the life time")));
         }
         let update: Vec<_> = labels
             .iter()
@@ -173,7 +178,7 @@ impl Placement {
 
 /// Whether a store tells this of itself.
 pub(crate) fn is_own_label(key: &str) -> bool {
-    let own = [API_VERSION_LABEL, ENGINE_LABEL, GC_LIFE_TIME_LABEL];
+    let own = [API_VERSION_LABEL, ENGINE_LABEL, GC_LIFE_TIME_LABEL, GC_PAUSED_LABEL];
     own.iter().any(|own| own.eq_ignore_ascii_case(key))
 }
 
@@ -208,7 +213,9 @@ fn merge(known: &metapb::Store, update: &metapb::Store) -> metapb::Store {
         0 => known.start_timestamp,
         start => start,
     };
-    let labels = usable_labels(&known.labels, update);
+    let mut labels = usable_labels(&known.labels, update);
+    // A node that starts without its configuration file must not shorten the life time.
+    labels.retain(|label| !(is_life_time(&label.key) && label.value.is_empty()));
     metapb::Store {
         address: text(&update.address, &known.address),
         status_address: text(&update.status_address, &known.status_address),

@@ -6,9 +6,10 @@ use crate::calls::{self, Messages};
 
 /// The services that Pontoon has. The others have a trait and a client, but no server: that would
 /// cost everybody the time to compile it.
-const SERVED: [&str; 14] = [
+const SERVED: [&str; 16] = [
     "backup.Backup",
     "deadlock.Deadlock",
+    "debugpb.Debug",
     "etcdserverpb.Auth",
     "etcdserverpb.Cluster",
     "etcdserverpb.KV",
@@ -19,6 +20,7 @@ const SERVED: [&str; 14] = [
     "keyspacepb.Keyspace",
     "meta_storagepb.MetaStorage",
     "pdpb.PD",
+    "pontoonpb.Backups",
     "resource_manager.ResourceManager",
     "tikvpb.Tikv",
 ];

@@ -126,6 +126,11 @@ pub mod pdpb {
     tonic::include_proto!("pdpb");
 }
 
+/// Calls that only Pontoon has.
+pub mod pontoonpb {
+    tonic::include_proto!("pontoonpb");
+}
+
 /// Commands in the log of a region.
 pub mod raft_cmdpb {
     tonic::include_proto!("raft_cmdpb");

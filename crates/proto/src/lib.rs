@@ -35,7 +35,8 @@
 //!    small for this protocol: whoever builds a server or a client raises it.
 //!
 //! Invariant: the descriptors equal the table `tests/wire.tsv`, message by message and call by
-//! call. A change of a `.proto` file that changes the wire fails the test.
+//! call. A change of a `.proto` file that changes the wire fails the test. `pontoonpb` is ours
+//! alone, and not in the table.
 //!
 //! Where to start: `proto/kvrpcpb.proto` for data, `proto/pdpb.proto` for placement.
 
@@ -50,9 +51,9 @@ pub use generated::pairs::{EncodedPairs, PairWriter};
 pub use generated::{
     apipb, authpb, backup, cdcpb, coprocessor, deadlock, debugpb, diagnosticspb, disaggregated,
     disk_usage, encryptionpb, eraftpb, errorpb, etcdserverpb, gcpb, import_sstpb, keyspacepb,
-    kvrpcpb, logbackup, meta_storagepb, metapb, mpp, mvccpb, pdpb, raft_cmdpb, raft_serverpb,
-    recover_data, replication_modepb, resource_manager, routerpb, schedulingpb, tikvpb, tracepb,
-    tsopb,
+    kvrpcpb, logbackup, meta_storagepb, metapb, mpp, mvccpb, pdpb, pontoonpb, raft_cmdpb,
+    raft_serverpb, recover_data, replication_modepb, resource_manager, routerpb, schedulingpb,
+    tikvpb, tracepb, tsopb,
 };
 pub use nouns::{
     epoch_from_proto, epoch_to_proto, peer_from_proto, peer_to_proto, region_from_proto,

@@ -58,8 +58,11 @@ fn every_file_is_proto3_without_options() {
 }
 
 fn descriptors() -> FileDescriptorSet {
-    FileDescriptorSet::decode(pontoon_proto::FILE_DESCRIPTOR_SET)
-        .expect("the build script wrote it")
+    let mut set = FileDescriptorSet::decode(pontoon_proto::FILE_DESCRIPTOR_SET)
+        .expect("the build script wrote it");
+    // The table holds the public protocol.
+    set.file.retain(|file| file.package() != "pontoonpb");
+    set
 }
 
 fn facts_of_table() -> Facts {

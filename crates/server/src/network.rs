@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use base::{ClusterId, StoreId};
 use client::LinkError;
+use external::Storage;
 use futures_util::future::BoxFuture;
 use net::host_and_port;
 use proto::calls::{StoreReply, StoreRequest};
@@ -17,7 +18,6 @@ use proto::import_sstpb::import_sst_client::ImportSstClient;
 use proto::tikvpb::tikv_client::TikvClient;
 use proto::{backup, import_sstpb, kvrpcpb, metapb, pdpb};
 use service::Network;
-use service::external::Objects;
 use service::network::{Failure, Inbound, PlacementAnswer, PlacementCall};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
@@ -45,6 +45,7 @@ pub(crate) struct GrpcNetwork {
     known: KnownMembers,
     /// Connections to other stores.
     stores: Mutex<BTreeMap<StoreId, Channel>>,
+    buckets: buckets::Buckets,
 }
 
 impl GrpcNetwork {
@@ -62,6 +63,7 @@ impl GrpcNetwork {
             members: members.clone(),
             known: known.clone(),
             stores: Mutex::default(),
+            buckets: buckets::Buckets::default(),
         }
     }
 
@@ -104,8 +106,11 @@ impl GrpcNetwork {
 }
 
 impl Network for GrpcNetwork {
-    fn bucket(&self, bucket: &backup::S3) -> Result<Arc<dyn Objects>, String> {
-        buckets::open(bucket)
+    fn storage(
+        &self,
+        backend: &backup::storage_backend::Backend,
+    ) -> Result<Arc<dyn Storage>, String> {
+        self.buckets.open(backend)
     }
 
     fn store(

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::{ClusterId, StoreId};
-use placement::{API_VERSION_LABEL, GC_LIFE_TIME_LABEL};
+use placement::{API_VERSION_LABEL, GC_LIFE_TIME_LABEL, GC_PAUSED_LABEL};
 use proto::metapb;
 use service::etcd::Etcd;
 use service::hand_over::hand_over;
@@ -293,18 +293,19 @@ fn store_record(
 }
 
 /// The store's labels: the configured labels, the API version (fixed once there are data), and the
-/// GC life time. An empty life time clears an earlier value.
+/// store's settings of garbage collection. Without a life time the cluster keeps the last one told.
 fn labels(config: &Config, store: &StoreHandle) -> Vec<metapb::StoreLabel> {
     let label =
-        |(key, value): (&str, &str)| metapb::StoreLabel { key: key.into(), value: value.into() };
-    let given = config.server.labels.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+        |key: &str, value: &str| metapb::StoreLabel { key: key.into(), value: value.into() };
+    let own = [API_VERSION_LABEL, GC_LIFE_TIME_LABEL, GC_PAUSED_LABEL];
+    let is_own = |key: &str| own.iter().any(|own| key.eq_ignore_ascii_case(own));
+    let given = config.server.labels.iter().filter(|(key, _)| !is_own(key));
+    let mut labels: Vec<_> = given.map(|(key, value)| label(key, value)).collect();
+    labels.push(label(API_VERSION_LABEL, store.api_version().name()));
     let life_time = config.gc.life_time.map(|time| time.life_time().to_string());
-    let own = [
-        (API_VERSION_LABEL, store.api_version().name()),
-        (GC_LIFE_TIME_LABEL, life_time.as_deref().unwrap_or_default()),
-    ];
-    let is_own = |key: &str| own.iter().any(|(own, _)| key.eq_ignore_ascii_case(own));
-    given.filter(|(key, _)| !is_own(key)).chain(own).map(label).collect()
+    labels.extend(life_time.map(|time| label(GC_LIFE_TIME_LABEL, &time)));
+    labels.push(gc::paused_label(store));
+    labels
 }
 
 fn reporter(link: &PlacementLink, record: &metapb::Store, disk: &DiskWatch) -> Reporter {

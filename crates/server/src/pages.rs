@@ -31,7 +31,8 @@ pub(crate) fn process(members: &LocalMembers, config: &Config) -> Process {
 ///
 /// Two keys are spelled as TiKV spells them, because test suites of clients read them to learn what
 /// they talk to: `storage.api-version` is the number 1 or 2, `storage.enable-ttl` says whether
-/// version 1 keeps expiry times.
+/// version 1 keeps expiry times. BR reads the sizes of regions, `import.num-threads` and
+/// `log-backup.enable`: it waits a minute for a size that is missing, and ends without threads.
 fn effective(config: &Config, advertise: &str) -> Value {
     let version = config.storage.api_version.version();
     // A path may be any bytes, JSON is text.
@@ -46,8 +47,15 @@ fn effective(config: &Config, advertise: &str) -> Value {
     ] {
         *path = text(path);
     }
+    let split = config.split();
+    config.coprocessor.region_max_size = Some(ByteSize(split.max_bytes));
+    config.coprocessor.region_split_size = Some(ByteSize(split.piece_bytes));
+    config.coprocessor.region_max_keys = Some(split.max_keys);
+    config.coprocessor.region_split_keys = Some(split.piece_keys);
     let mut shown = serde_json::to_value(config).expect("text and numbers only");
     shown["storage"]["api-version"] = json!(if version == ApiVersion::V2 { 2 } else { 1 });
     shown["storage"]["enable-ttl"] = json!(version.has_ttl());
+    shown["import"] = json!({ "num-threads": service::import::DOWNLOADS_MAX });
+    shown["log-backup"] = json!({ "enable": false });
     shown
 }

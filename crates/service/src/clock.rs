@@ -34,3 +34,9 @@ impl Clock {
         self.wall_ms() / 1000
     }
 }
+
+/// Nanoseconds since 1970. May jump, also backwards.
+pub(crate) fn nanos_since_1970() -> i64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since.as_nanos()).unwrap_or(i64::MAX)
+}

@@ -1,18 +1,16 @@
-//! Storage outside of the cluster, where backups lie: a folder that all stores see, or a bucket.
+//! The forms in which programs that embed a node name outside storage. The node itself works with
+//! the trait of crate `external`.
 
 use std::fmt;
-use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
-use std::path::{Component, Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use external::{Answer, Entry, Part, StorageError, check_name};
+use futures_util::future::{BoxFuture, ready};
 use proto::backup::storage_backend::Backend;
 use proto::backup::{S3, StorageBackend};
-
-use crate::runtime::Runtime;
 
 /// Files that are reached over the network. Errors are texts for clients.
 pub trait Objects: Send + Sync {
@@ -59,40 +57,46 @@ impl Storage {
     /// Where the file of this name lies in a folder, which it must not lead out of.
     pub fn path(&self, name: &str) -> Result<PathBuf, String> {
         let Self::Folder(folder) = self else { return Err("there is no folder".to_owned()) };
-        check_name(name)?;
+        check_name(name).map_err(|error| error.to_string())?;
         Ok(folder.join(name))
-    }
-
-    /// A part of a file.
-    pub(crate) async fn read(
-        &self,
-        runtime: &Runtime,
-        name: &str,
-        part: Range<u64>,
-    ) -> Result<Bytes, String> {
-        check_name(name)?;
-        if let Self::Bucket(bucket) = self {
-            return bucket.read(name.to_owned(), part).await;
-        }
-        let path = self.path(name)?;
-        let read = move || -> io::Result<Bytes> {
-            let mut file = File::open(path)?;
-            let mut bytes = Vec::new();
-            file.seek(SeekFrom::Start(part.start))?;
-            file.take(part.end - part.start).read_to_end(&mut bytes)?;
-            Ok(bytes.into())
-        };
-        let read = runtime.block(read).await;
-        read.ok_or("the request was not finished")?.map_err(|error| error.to_string())
     }
 }
 
-fn check_name(name: &str) -> Result<(), String> {
-    let is_inside = |part| matches!(part, Component::Normal(_));
-    if name.is_empty() || !Path::new(name).components().all(is_inside) {
-        return Err(format!("{name:?} is no name of a file in a storage"));
+/// [`Objects`] as a storage that can only get and put.
+pub(crate) struct GetAndPut(pub(crate) Arc<dyn Objects>);
+
+impl external::Storage for GetAndPut {
+    fn get<'a>(&'a self, name: &'a str, range: Range<u64>) -> Answer<'a, Part> {
+        Box::pin(async move {
+            // An object tells its length only by ending.
+            let whole = self.0.read(name.to_owned(), 0..i64::MAX.unsigned_abs()).await;
+            let whole = whole.map_err(StorageError::Refused)?;
+            let size = whole.len() as u64;
+            let bytes = whole.slice(range.start.min(size) as usize..range.end.min(size) as usize);
+            Ok(Part { bytes, size })
+        })
     }
-    Ok(())
+
+    fn put<'a>(&'a self, name: &'a str, chunks: Vec<Bytes>) -> Answer<'a, ()> {
+        let written = self.0.write(name.to_owned(), chunks.concat().into());
+        Box::pin(async move { written.await.map_err(StorageError::Refused) })
+    }
+
+    fn put_new<'a>(&'a self, _: &'a str, _: Bytes) -> Answer<'a, ()> {
+        not_offered()
+    }
+
+    fn list(&self) -> Answer<'_, Vec<Entry>> {
+        not_offered()
+    }
+
+    fn delete<'a>(&'a self, _: &'a str) -> Answer<'a, ()> {
+        not_offered()
+    }
+}
+
+fn not_offered<T: Send + 'static>() -> Answer<'static, T> {
+    Box::pin(ready(Err(StorageError::Refused("the storage can only read and write".to_owned()))))
 }
 
 impl fmt::Debug for Storage {
@@ -107,6 +111,8 @@ impl fmt::Debug for Storage {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use proto::backup::{Gcs, Local, Noop};
 
     use super::*;

@@ -7,6 +7,7 @@ use base::{KeyRange, TimeStamp};
 use crossbeam_channel::{Receiver, Sender};
 use storage::engine::{Cf, GarbageRule};
 use storage::keys;
+use tokio::sync::watch;
 use txn::gc::{GcRule, GcState};
 use txn::mvcc::Key;
 use txn::{Abort, KeyError};
@@ -39,6 +40,8 @@ pub struct Gc {
     pub(crate) tasks: (Sender<GcTask>, Receiver<GcTask>),
     stopping: Arc<AtomicBool>,
     pub(crate) sweeps: Arc<AtomicU64>,
+    /// Set when the ratio has changed, until the placement driver knows.
+    pub(crate) is_untold: watch::Sender<bool>,
 }
 
 impl Default for Gc {
@@ -56,6 +59,7 @@ impl Gc {
             tasks: crossbeam_channel::bounded(TASKS_MAX),
             stopping: Arc::default(),
             sweeps: Arc::default(),
+            is_untold: watch::Sender::new(false),
         }
     }
 

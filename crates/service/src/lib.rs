@@ -20,8 +20,9 @@
 //!
 //! | files | what |
 //! | --- | --- |
-//! | `kv`, `batch`, `raw`, `txn`, `deadlock`, `import`, `errors` | calls on the store |
-//! | `backup`, `external` | reads for backups, and the storage of their files |
+//! | `kv`, `batch`, `raw`, `txn`, `deadlock`, `errors` | calls on the store |
+//! | `backup` | backups, restores and imports: the stores' side and the commands' side |
+//! | `external` | outside storage as embedding programs name it |
 //! | `pd`, `etcd`, `keyspace`, `resource_manager`, `members` | calls on the placement driver |
 //! | `host_status` | their errors |
 //! | `store_handle`, `mailbox`, `latch_table`, `read_queue`, `memory` | the way to the store |
@@ -45,7 +46,6 @@ pub mod gc;
 mod gc_handle;
 pub mod hand_over;
 mod host_status;
-pub mod import;
 pub mod keyspace;
 pub mod keyspace_borders;
 pub mod kv;
@@ -73,6 +73,7 @@ pub mod store_handle;
 pub mod testing;
 pub mod txn;
 
+pub use backup::import;
 pub use kv::KvService;
 pub use network::Network;
 pub use runtime::Runtime;

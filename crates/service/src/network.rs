@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use base::{ClusterId, StoreId};
 use client::LinkError;
+use external::Storage;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use placement::PlacementError;
+use proto::backup::storage_backend::Backend;
 use proto::calls::{StoreReply, StoreRequest};
 use proto::deadlock::{DeadlockRequest, DeadlockResponse};
 use proto::{backup, import_sstpb, kvrpcpb, metapb, pdpb};
@@ -17,7 +19,7 @@ use tokio::sync::mpsc;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Response, Status};
 
-use crate::external::Objects;
+use crate::external::{GetAndPut, Objects};
 
 /// The metadata of a call between stores that holds the caller's cluster id, as a decimal number.
 pub const CLUSTER_ID: &str = "cluster-id";
@@ -90,6 +92,14 @@ pub trait Network: Send + Sync {
     fn remember(&self, stores: Vec<metapb::Store>) -> BoxFuture<'_, ()>;
 
     /// The way to a bucket, where backups lie. An error is a text for the client.
+    fn storage(&self, backend: &Backend) -> Result<Arc<dyn Storage>, String> {
+        match backend {
+            Backend::S3(s3) => Ok(Arc::new(GetAndPut(self.bucket(s3)?))),
+            _ => Err("bad storage backend: no way leads to such a storage".to_owned()),
+        }
+    }
+
+    /// For a network that does not implement [`storage`](Self::storage): the way to S3.
     fn bucket(&self, bucket: &backup::S3) -> Result<Arc<dyn Objects>, String> {
         Err(format!("bad storage backend: no way leads to s3://{}", bucket.bucket))
     }

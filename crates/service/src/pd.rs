@@ -470,6 +470,9 @@ impl Pd for PdService {
     ) -> Result<Response<pdpb::AdvanceTxnSafePointResponse>, Status> {
         let request = request.into_inner();
         let time_ms = self.host.time_ms().await;
+        let (header, scope) = (request.header.as_ref(), request.keyspace_scope.as_ref());
+        // The call itself fails for the same reasons, and tells them.
+        let _ = self.host.write(|p| p.note_collector(header, scope, request.target, time_ms)).await;
         let refused = |header| pdpb::AdvanceTxnSafePointResponse { header, ..Default::default() };
         self.write(|placement| placement.advance_txn_safe_point(&request, time_ms), refused).await
     }
@@ -479,6 +482,9 @@ impl Pd for PdService {
         request: Request<pdpb::AdvanceGcSafePointRequest>,
     ) -> Result<Response<pdpb::AdvanceGcSafePointResponse>, Status> {
         let request = request.into_inner();
+        let time_ms = self.host.time_ms().await;
+        let (header, scope) = (request.header.as_ref(), request.keyspace_scope.as_ref());
+        let _ = self.host.write(|p| p.note_collector(header, scope, request.target, time_ms)).await;
         let refused = |header| pdpb::AdvanceGcSafePointResponse { header, ..Default::default() };
         self.write(|placement| placement.advance_gc_safe_point(&request), refused).await
     }

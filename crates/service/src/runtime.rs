@@ -10,10 +10,11 @@ use std::time::Duration;
 
 use base::Instant;
 use futures_util::future::{BoxFuture, Either, select};
+use jiff::tz::TimeZone;
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 
-use crate::clock::Clock;
+use crate::clock::{Clock, nanos_since_1970};
 
 /// Work for the host to run: it does nothing before, and ends when it is dropped.
 pub type Task = BoxFuture<'static, ()>;
@@ -95,6 +96,28 @@ impl Runtime {
             Kind::Tokio(..) => time_ms,
             Kind::Simulated(machine) => machine.stamp_ms(time_ms),
         }
+    }
+
+    /// The machine's time zone.
+    pub(crate) fn time_zone(&self) -> TimeZone {
+        match &self.0 {
+            Kind::Tokio(..) => TimeZone::system(),
+            Kind::Simulated(_) => TimeZone::UTC,
+        }
+    }
+
+    /// A clock of nanoseconds since 1970, for code that takes a plain function. Such a function
+    /// cannot reach a simulated machine, so there the clock stands still.
+    pub(crate) fn wall_clock(&self) -> fn() -> i64 {
+        match &self.0 {
+            Kind::Tokio(..) => nanos_since_1970,
+            Kind::Simulated(_) => || 0,
+        }
+    }
+
+    /// Lets other threads have the processor of the calling thread.
+    pub(crate) fn yield_processor() {
+        std::thread::yield_now();
     }
 
     /// The processors of the machine.

@@ -66,6 +66,7 @@ impl Command {
                 "--twice" => command.twice = true,
                 "--minimise" => command.minimise = true,
                 "--no-admin" => command.options.admin.clear(),
+                "--backups" => command.options.backups = true,
                 "--transactions" => command.options.transactions = Some(true),
                 "--no-transactions" => command.options.transactions = Some(false),
                 _ => {
@@ -309,6 +310,9 @@ fn flags(command: &Command) -> String {
     }
     if options.admin.is_empty() && !usual.admin.is_empty() {
         flags += " --no-admin";
+    }
+    if options.backups {
+        flags += " --backups";
     }
     match options.transactions.filter(|_| options.transactions != usual.transactions) {
         Some(true) => flags += " --transactions",

@@ -29,6 +29,26 @@ fn clusters_keep_their_promises() {
     assert_eq!(totals.tangled, 0, "histories that nobody can tell: {totals}");
 }
 
+/// The same with backups: each restore equals the model, and promised history stays.
+#[test]
+fn backups_keep_their_promises() {
+    let options = Options { backups: true, ..Options::default() };
+    let mut totals = Totals::default();
+    for seed in 0..24 {
+        match run_caught(seed, &options) {
+            Ok(report) => totals.add(&report.totals),
+            Err(broken) => panic!("{broken}\nagain: ./x sim --seed {seed} --backups --trace"),
+        }
+    }
+    let counts = totals.backups;
+    assert!(counts.incremental > 50 && counts.failed > 20 && counts.resumed > 0, "{totals}");
+    assert!(counts.ranges_deleted > 10 && counts.imports > 10 && counts.old_reads > 10, "{totals}");
+    assert!(counts.keys_certain > counts.keys_compared / 3, "the model says little: {totals}");
+    assert!(totals.collected > 100 && totals.merges > 10, "{totals}");
+    let twice = [0, 0].map(|seed| run_caught(seed, &options).map(|report| report.hash).ok());
+    assert_eq!(twice[0], twice[1], "a seed is one history");
+}
+
 /// The same with transactional clients.
 #[test]
 fn transactions_keep_their_promises() {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use pontoon_sim::cluster::{self, Mutation};
 use pontoon_sim::raft::{Rule, hunt};
 
 /// How long the hunt for one rule may take.
@@ -19,4 +20,12 @@ fn every_broken_rule_is_found() {
         }
     }
     assert_eq!(missed, [], "broken, and not found");
+}
+
+#[test]
+fn every_broken_rule_of_backups_is_found() {
+    let of_backups = Mutation::all().into_iter().filter(|it| matches!(it, Mutation::Backup(_)));
+    let hunts: Vec<_> = of_backups.map(|mutation| cluster::hunt(mutation, LIMIT)).collect();
+    hunts.iter().for_each(|hunt| println!("{hunt}"));
+    assert_eq!(hunts.iter().filter(|hunt| hunt.found.is_some()).count(), 3);
 }

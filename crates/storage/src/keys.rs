@@ -43,6 +43,8 @@ pub const DESTROYED_RANGES: [u8; 2] = [LOCAL_PREFIX, 0x20];
 /// Safe points below which versions may be gone from this store. Also specific to Pontoon: TiKV
 /// serves reads below them and finds nothing.
 pub const COLLECTED_BELOW: [u8; 2] = [LOCAL_PREFIX, 0x21];
+/// The store's `gc.ratio-threshold`, as a tool has set it. TiKV keeps this in its file of settings.
+pub const GC_RATIO_THRESHOLD: [u8; 2] = [LOCAL_PREFIX, 0x22];
 
 const REGION_RAFT_PREFIX: u8 = 0x02;
 const REGION_META_PREFIX: u8 = 0x03;

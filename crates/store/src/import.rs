@@ -29,7 +29,7 @@ use storage::engine::{Cf, Engine, EngineError, IterOptions};
 use storage::keys;
 
 use crate::RegionError;
-use crate::snapshot::{SnapshotError, SnapshotFolder};
+use crate::snapshot::{KeptImport, SnapshotError, SnapshotFolder};
 use crate::split_check::rows::record_ts;
 use crate::states::{self, LocalState, RegionRecord};
 
@@ -49,7 +49,7 @@ pub struct ImportedFile {
     pub region: RegionId,
     /// The region's epoch at that time.
     pub epoch: Epoch,
-    /// The file's family: `default` or `write`.
+    /// The file's family. A file of family `lock` holds raw keys alone.
     pub cf: Cf,
     /// The first key that was written, in the form in which regions are split. Family `default` may
     /// lack it.
@@ -78,7 +78,7 @@ impl ImportedFile {
         }
     }
 
-    /// `None` if it names no file: the number has 16 bytes, the family is one of those two.
+    /// `None` if it names no file: the number has 16 bytes, the family is one of clients.
     pub fn from_proto(meta: &import_sstpb::SstMeta) -> Option<Self> {
         let range = meta.range.clone().unwrap_or_default();
         let cf = if meta.cf_name.is_empty() { Cf::Default.name() } else { &meta.cf_name };
@@ -86,7 +86,7 @@ impl ImportedFile {
             id: meta.uuid[..].try_into().ok()?,
             region: RegionId(meta.region_id),
             epoch: meta.region_epoch.as_ref().map(proto::epoch_from_proto).unwrap_or_default(),
-            cf: Cf::from_name(cf).filter(|cf| matches!(cf, Cf::Default | Cf::Write))?,
+            cf: Cf::from_name(cf).filter(|cf| *cf != Cf::Raft)?,
             first: range.start,
             last: range.end,
             keys: meta.total_kvs,
@@ -101,11 +101,15 @@ impl ImportedFile {
         hasher.update(&(self.first.len() as u64).to_le_bytes());
         hasher.update(&self.first);
         hasher.update(&self.last);
+        format!("{}{:08x}-{}", self.stem(), hasher.finalize(), self.cf.name())
+    }
+
+    /// The beginning of the name: without range and family.
+    fn stem(&self) -> String {
         let id = u128::from_be_bytes(self.id);
-        let range = hasher.finalize();
         let region = self.region;
         let Epoch { conf_ver, version } = self.epoch;
-        format!("{PREFIX}{region}-{conf_ver}-{version}-{id:032x}-{range:08x}-{}", self.cf.name())
+        format!("{PREFIX}{region}-{conf_ver}-{version}-{id:032x}-")
     }
 }
 
@@ -160,8 +164,26 @@ impl ImportFolder {
         let to = self.path(file);
         let kept = disk.rename(path, &to).and_then(|()| disk.sync_dir(self.folder.dir()));
         kept.map_err(|error| SnapshotError::disk("keep", &to, &error))?;
-        self.folder.imported().insert(file.name(), newest);
+        assert!(file.first <= file.last, "the keys of a table ascend");
+        let kept = KeptImport { first: file.first.clone(), last: file.last.clone(), newest };
+        self.folder.imported().insert(file.name(), kept);
         Ok(())
+    }
+
+    /// The file with the range under which this process has kept a file of that id, region, epoch
+    /// and family. An unknown file is returned unchanged.
+    pub fn as_kept(&self, file: ImportedFile) -> ImportedFile {
+        let (known, stem) = (self.folder.imported(), file.stem());
+        if known.contains_key(&file.name()) {
+            return file;
+        }
+        let mut alike = known.range(stem.clone()..).take_while(|(name, _)| name.starts_with(&stem));
+        match alike.find(|(name, _)| name.ends_with(file.cf.name())) {
+            Some((_, kept)) => {
+                ImportedFile { first: kept.first.clone(), last: kept.last.clone(), ..file }
+            }
+            None => file,
+        }
     }
 
     /// How new the records of `files` are. `None`: an earlier process made one of them.
@@ -169,7 +191,7 @@ impl ImportFolder {
         let known = self.folder.imported();
         files
             .iter()
-            .map(|file| known.get(&file.name()).copied())
+            .map(|file| known.get(&file.name()).map(|kept| kept.newest))
             .try_fold(TimeStamp(0), |a, b| Some(a.max(b?)))
     }
 
@@ -192,7 +214,17 @@ impl ImportFolder {
     pub fn drop_all_unfinished(&self) -> Result<(), SnapshotError> {
         let names = self.names()?;
         let mut unfinished = names.iter().filter(|name| name.ends_with(UNFINISHED));
-        unfinished.try_for_each(|name| self.folder.remove_file(&self.folder.dir().join(name)))
+        unfinished.try_for_each(|name| self.folder.remove_file(&self.folder.dir().join(name)))?;
+        let (disk, dir) = (self.folder.disk(), self.folder.dir());
+        let entries =
+            disk.entries(dir).map_err(|error| SnapshotError::disk("list", dir, &error))?;
+        for (name, _) in
+            entries.iter().filter(|(name, size)| size.is_none() && name.starts_with(PREFIX))
+        {
+            let path = dir.join(name);
+            disk.remove_dir(&path).map_err(|error| SnapshotError::disk("remove", &path, &error))?;
+        }
+        Ok(())
     }
 
     /// Removes the files that no entry will name any more: those of regions that are gone from this
@@ -233,7 +265,7 @@ impl ImportFolder {
         engine: &dyn Engine,
         files: &[ImportedFile],
     ) -> Result<(), EngineError> {
-        [Cf::Default, Cf::Write].into_iter().try_for_each(|cf| {
+        [Cf::Default, Cf::Write, Cf::Lock].into_iter().try_for_each(|cf| {
             let of_family = files.iter().filter(|file| file.cf == cf);
             let paths: Vec<_> = of_family.map(|file| self.path(file)).collect();
             if paths.is_empty() { Ok(()) } else { engine.ingest(cf, &paths) }

@@ -5,10 +5,10 @@
 //!   shell ─┐
 //!   bench ─┴─▶ client over remote ── gRPC ──▶ any node, this one or TiKV
 //!   ctl ─────▶ remote ── HTTP ──▶ the nodes of a cluster
-//!     └─ backup ─▶ client, ImportSST ── gRPC ──▶ stores
+//!     └─ backup ─▶ service::backup ── gRPC ──▶ stores
 //! ```
 //!
-//! A change of the server does not compile this crate anew.
+//! A change of crate `server` does not compile this crate anew.
 
 mod backup;
 pub mod bench;

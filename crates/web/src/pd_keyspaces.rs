@@ -27,6 +27,7 @@ pub(super) fn routes() -> Router<Arc<ShownNode>> {
 #[derive(Deserialize)]
 struct NewKeyspace {
     name: String,
+    id: Option<u32>,
     #[serde(default)]
     config: Option<BTreeMap<String, String>>,
 }
@@ -35,7 +36,8 @@ async fn create(State(node): Node, body: Bytes) -> Result<Json<Value>, HttpError
     let new: NewKeyspace = read_json(&body)?;
     let config = new.config.unwrap_or_default();
     let wall_ms = node.host.wall_ms();
-    let made = node.host.write(|p| p.create_keyspace(&new.name, &config, wall_ms)).await?;
+    let made =
+        node.host.write(|p| p.create_keyspace_with_id(&new.name, new.id, &config, wall_ms)).await?;
     Ok(Json(page(&made)))
 }
 

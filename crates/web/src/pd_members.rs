@@ -36,6 +36,8 @@ pub(super) fn routes() -> Router<Arc<ShownNode>> {
         .route("/pd/api/v1/leader/resign", post(resign))
         .route("/pd/api/v1/leader/transfer/{name}", post(transfer))
         .route("/pd/api/v1/health", get(health))
+        // Older releases of TiCDC ask with the slash.
+        .route("/pd/api/v1/health/", get(health))
         .route("/pd/api/v1/ping", get(ping))
         .route("/pd/health", get(health))
         .route("/pd/ping", get(ping))

@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a test says what it expects by unwrapping it")]
 
+mod buckets;
+
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;

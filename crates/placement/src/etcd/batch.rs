@@ -89,7 +89,7 @@ impl EtcdKeys {
         let renewed = planner.renewed;
         let last_lease = planner.draft.last_lease;
         let reply = EtcdBatch { replies, renewed, last_lease };
-        Change { rows: planner.draft.into_rows(), reply }
+        Change { rows: planner.draft.into_client_rows(), reply }
     }
 
     /// The revision of the last write.

@@ -63,14 +63,14 @@ impl EtcdKeys {
         }
         if let Some(from) = store.sweep {
             let (garbage, next) = store.sweep_step(from);
-            let mut rows = draft.into_rows();
+            let mut rows = draft.into_client_rows();
             garbage.into_iter().for_each(|revision| rows.delete(&RowKey::EtcdEvent(revision)));
             return Change { rows, reply: EtcdChores { swept: Some(next) } };
         }
         if let Some(revision) = store.revision_to_compact(now) {
             draft.compact(revision);
         }
-        Change { rows: draft.into_rows(), reply: EtcdChores::default() }
+        Change { rows: draft.into_client_rows(), reply: EtcdChores::default() }
     }
 }
 

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use prost::Message;
 use proto::mvccpb::KeyValue;
 
+use super::collector::Collector;
 use super::lease::Terms;
 use super::span::Span;
 use super::store::{EtcdStore, Event};
@@ -67,6 +68,21 @@ impl<'a> Draft<'a> {
     pub(crate) fn into_rows(self) -> RowChanges {
         assert!(self.sub == 0, "a write is under way");
         self.rows
+    }
+
+    /// The rows of changes that clients or their leases caused, with a record of the collector
+    /// that the changes give away.
+    pub(super) fn into_client_rows(mut self) -> RowChanges {
+        let sign = |(key, events): (&Bytes, &Vec<(Revision, Event)>)| {
+            let collector = Collector::of_key(key)?;
+            // A TiDB server renews its keys all the time: only their coming and going counts.
+            let comes_or_goes = events.iter().any(|(_, event)| event.kv.version <= 1);
+            (comes_or_goes || collector == Collector::Client).then_some(collector)
+        };
+        if let Some(collector) = self.events.iter().find_map(sign) {
+            collector.plan(&mut self.rows);
+        }
+        self.into_rows()
     }
 
     /// A revision that a request names: 0 or less is now.

@@ -34,8 +34,10 @@
 //! Where to start: [`EtcdKeys`], then [`EtcdWrite`] and `batch`, then `draft`; `store` for what is
 //! in memory, `tree` for how it is copied.
 
+pub(crate) mod backup;
 mod batch;
 mod chores;
+pub(crate) mod collector;
 mod draft;
 mod error;
 mod hash;

@@ -121,7 +121,7 @@ struct Place {
 /// The events of a key, by revision.
 #[derive(Clone, Debug)]
 pub(super) struct History {
-    newest: Revision,
+    pub(super) newest: Revision,
     event: Arc<Event>,
     /// Whether the newest event is a put.
     is_live: bool,
@@ -158,7 +158,7 @@ impl History {
     }
 
     /// The newest event if it is a put.
-    fn live(&self) -> Option<&Event> {
+    pub(super) fn live(&self) -> Option<&Event> {
         self.is_live.then_some(&*self.event)
     }
 

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use base::TimeStamp;
-use pontoon_placement::{GC_LIFE_TIME_LABEL, GcRound, LifeTime};
+use base::{StoreId, TimeStamp};
+use pontoon_placement::{GC_LIFE_TIME_LABEL, GC_PAUSED_LABEL, GcRound, LifeTime};
+use prost::Message;
 use proto::{metapb, pdpb};
 
 use crate::host::{Host, header, store};
@@ -116,9 +117,53 @@ fn the_longest_life_time_of_all_stores_counts() {
         host.pass(10 * DAY);
         assert_eq!(due(&host), None);
     }
-    start(&mut host, 1, "");
+}
+
+fn set(host: &mut Host, name: &str, value: &str) -> Result<(), String> {
+    host.write(|p| p.change_settings(&[(name, value)])).map_err(|error| error.to_string())
+}
+
+#[test]
+fn only_an_explicit_act_shortens_the_life_time() {
+    let mut host = Host::bootstrapped();
+    let life_time = |host: &Host| host.placement.gc_life_time().unwrap();
+    start(&mut host, 1, "3600000ms");
+    start(&mut host, 2, "never");
     start(&mut host, 2, "");
-    assert_eq!(host.placement.gc_life_time(), Some(LifeTime::After(HOUR)));
+    assert_eq!(life_time(&host), LifeTime::Forever, "a start without the file");
+    let removal = BTreeMap::from([(GC_LIFE_TIME_LABEL.to_owned(), String::new())]);
+    assert!(host.write(|p| p.set_labels(StoreId(2), &removal, false)).is_err());
+    host.write(|p| p.set_labels(StoreId(2), &BTreeMap::new(), true)).unwrap();
+    assert_eq!(life_time(&host), LifeTime::Forever, "labels that are replaced");
+
+    let mut removed = host.placement.store(StoreId(2)).unwrap().meta.clone();
+    removed.set_state(metapb::StoreState::Tombstone);
+    removed.set_node_state(metapb::NodeState::Removed);
+    host.rows.insert(b"store/\0\0\0\0\0\0\0\x02"[..].into(), removed.encode_to_vec().into());
+    host.restart();
+    start(&mut host, 1, "3600000ms");
+    assert_eq!(life_time(&host), LifeTime::Forever, "the store is removed, and another restarts");
+    start(&mut host, 1, "60000ms");
+    assert_eq!(life_time(&host), LifeTime::After(MINUTE), "a shorter setting");
+
+    set(&mut host, "gc-life-time", "1d").unwrap();
+    start(&mut host, 1, "60000ms");
+    host.restart();
+    assert_eq!(life_time(&host), LifeTime::After(DAY));
+    set(&mut host, "gc-life-time", "1s").unwrap();
+    assert_eq!(life_time(&host), LifeTime::After(SECOND));
+    assert!(set(&mut host, "gc-life-time", "0s").unwrap_err().contains("1s to 3650d"));
+}
+
+#[test]
+fn no_round_begins_while_a_store_has_collection_switched_off() {
+    let mut host = Host::bootstrapped();
+    host.pass(2 * HOUR);
+    for (value, is_due) in [("true", false), ("", true)] {
+        let labels = vec![metapb::StoreLabel { key: GC_PAUSED_LABEL.into(), value: value.into() }];
+        host.put_store(metapb::Store { labels, ..store(1) }).unwrap();
+        assert_eq!(due(&host).is_some(), is_due);
+    }
 }
 
 #[test]
@@ -129,33 +174,35 @@ fn a_cluster_of_an_earlier_release_keeps_everything_until_a_node_says_otherwise(
     start(&mut host, 1, "3600000ms");
     let round = due(&host).unwrap();
     assert_eq!(finish(&mut host, &round), Some(ago(&host, HOUR)));
-    start(&mut host, 1, "");
+    host.pass(HOUR);
+    assert!(due(&host).is_some(), "the rounds' own safe point is no sign of a client");
+}
+
+/// No round begins, however long the collector stays away, until an operator says so.
+fn assert_left_alone_until_told(host: &mut Host, collector: &str) {
     host.restart();
-    assert_eq!(host.placement.gc_life_time(), None);
+    host.pass(400 * DAY);
+    assert_eq!(due(host), None);
+    let why = host.placement.gc_report(host.time_ms()).held_by.unwrap();
+    assert!(why.starts_with(collector) && why.contains("gc-collector self"), "{why}");
+    set(host, "gc-collector", "self").unwrap();
+    host.restart();
+    let round = due(host).unwrap();
+    assert_eq!(finish(host, &round), Some(ago(host, HOUR)));
 }
 
 #[test]
-fn a_client_that_moved_the_safe_point_is_left_alone_for_a_day() {
+fn a_client_that_moved_the_safe_point_is_remembered() {
     for mut host in [Host::bootstrapped(), old_cluster()] {
         start(&mut host, 1, "3600000ms");
         host.pass(10 * HOUR);
         let present = ago(&host, Duration::ZERO);
         move_safe_point(&mut host, present);
-        host.restart();
-        host.pass(DAY - SECOND);
-        assert_eq!(due(&host), None);
-        host.pass(SECOND);
-        let round = due(&host).unwrap();
-        assert_eq!(finish(&mut host, &round), Some(ago(&host, HOUR)));
-        // It has not gone away for ever.
+        assert_left_alone_until_told(&mut host, "a client");
+        // The client comes back, with a safe point that has been passed.
         let old = ago(&host, 5 * HOUR);
         move_safe_point(&mut host, old);
-        assert_eq!(safe_points(&host).0, round.safe_point);
-        host.restart();
-        host.pass(DAY - SECOND);
-        assert_eq!(due(&host), None);
-        host.pass(SECOND);
-        assert!(due(&host).is_some());
+        assert_left_alone_until_told(&mut host, "a client");
     }
 }
 
@@ -174,14 +221,12 @@ fn a_client_that_writes_the_safe_point_among_etcds_keys_is_left_alone() {
     host.pass(2 * HOUR);
     let present = ago(&host, Duration::ZERO).0.to_string();
     host.put("/tidb/store/gcworker/saved_safe_point", &present);
-    host.pass(DAY - SECOND);
-    assert_eq!(due(&host), None);
-    host.pass(SECOND);
-    assert!(due(&host).is_some());
+    host.delete("/tidb/store/gcworker/saved_safe_point", "");
+    assert_left_alone_until_told(&mut host, "a client");
 }
 
 #[test]
-fn nothing_goes_by_itself_while_a_tidb_server_is_registered() {
+fn nothing_goes_by_itself_once_a_tidb_server_was_registered() {
     let mut host = Host::bootstrapped();
     host.pass(2 * HOUR);
     let round = due(&host).unwrap();
@@ -191,8 +236,20 @@ fn nothing_goes_by_itself_while_a_tidb_server_is_registered() {
     assert_eq!(safe_points(&host).0.0, 0);
     host.pass(30 * DAY);
     assert_eq!(due(&host), None);
+    assert!(set(&mut host, "gc-collector", "self").unwrap_err().contains("is registered"));
     host.delete("/tidb/server/minstartts/a", "");
-    assert!(due(&host).is_some());
+    assert_left_alone_until_told(&mut host, "TiDB");
+    // A server that stops within half a minute has never told its oldest transaction.
+    host.put("/tidb/server/info/a", "{}");
+    host.delete("/tidb/server/info/a", "");
+    assert_left_alone_until_told(&mut host, "TiDB");
+}
+
+#[test]
+fn a_tidb_that_stopped_before_an_upgrade_is_known_by_its_schema() {
+    let mut host = Host::bootstrapped();
+    host.put("/tidb/ddl/global_schema_version", "7");
+    assert_left_alone_until_told(&mut host, "TiDB");
 }
 
 #[test]

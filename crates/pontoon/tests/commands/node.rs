@@ -43,6 +43,16 @@ impl Node {
     pub(crate) fn address(&self) -> &str {
         &self.address
     }
+
+    /// The processor time that the node has used, in steps of 10 ms.
+    pub(crate) fn processor_ms(&self) -> u32 {
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id()));
+        let stat = stat.expect("the node runs");
+        // The 14th and 15th field, user and system. The second is a name, which may have spaces.
+        let (_, fields) = stat.rsplit_once(") ").expect("the name is in brackets");
+        let ticks = fields.split(' ').skip(11).take(2).map(str::parse::<u32>);
+        10 * ticks.sum::<Result<u32, _>>().expect("numbers")
+    }
 }
 
 impl Drop for Node {

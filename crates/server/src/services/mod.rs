@@ -3,9 +3,11 @@
 //! ```text
 //!   tikvpb.Tikv            service::kv         data: single calls and the BatchCommands stream
 //!   pdpb.PD                service::pd         the placement driver
-//!   backup.Backup          backup              regions as files of a backup, written by stores
+//!   pontoonpb.Backups      service::backup     Pontoon's own backups and restores
+//!   backup.Backup          service::backup     regions as files of BR, written by stores
+//!   debugpb.Debug          debug               metrics, for Lightning
 //!   deadlock.Deadlock      service::deadlock   waits for locks, told by other stores
-//!   import_sstpb.ImportSST  service::import    many sorted rows at once, past the log
+//!   import_sstpb.ImportSST  service::backup    many sorted rows at once, past the log
 //!   keyspacepb.Keyspace    service::keyspace   names of keyspaces
 //!   etcdserverpb.*         service::etcd       etcd's keys, leases and watches, as rows of the
 //!   meta_storagepb.*                           placement driver; the same in other messages
@@ -19,8 +21,8 @@
 //!
 //! Where to start: [`router`].
 
-mod backup;
 mod calls;
+mod debug;
 mod forward;
 mod intake;
 pub(crate) mod raft;
@@ -36,8 +38,9 @@ use std::sync::Arc;
 use axum::Router;
 use net::Dialer;
 use proto::tikvpb::tikv_server::TikvServer;
+use service::backup::BackupService;
 use service::txn::TxnService;
-use service::{KvService, deadlock, etcd, import, keyspace, pd, resource_manager};
+use service::{KvService, deadlock, etcd, keyspace, pd, resource_manager};
 use tokio::sync::watch;
 use tonic::codec::CompressionEncoding;
 use tonic::service::Routes;
@@ -98,12 +101,15 @@ pub(crate) fn router(
     // It says "serving" for the empty name, which means the whole server, from the start.
     let (_, health) = tonic_health::server::health_reporter();
     let health = health.accept_compressed(CompressionEncoding::Gzip);
+    let backups = BackupService::new(&calls.txn, link);
     let routes = Routes::new(store_server(calls.kv.clone(), link, dialer))
         .add_service(deadlock::server(calls.txn.clone(), link.cluster_id(), closed.clone()))
         .add_service(pd::server(calls.pd.clone()))
         .add_service(keyspace::server(calls.pd.clone(), closed.clone()))
-        .add_service(import::server(&calls.txn, link))
-        .add_service(backup::server(&calls.txn, link))
+        .add_service(backups.import().server())
+        .add_service(backups.export_server())
+        .add_service(backups.server())
+        .add_service(debug::server(link.host().store(), backups.import()))
         .add_service(resource_manager::server(calls.pd.clone(), closed.clone()))
         .add_service(health);
     etcd::add(routes, etcd).into_axum_router()

@@ -542,7 +542,7 @@ async fn unknown_paths_and_methods_are_named() {
     let running = start("unknown", ApiVersionName::V1).await;
     running.refused("/nowhere/x?y", 404, "no such path: /nowhere/x").await;
     running.refused("/pd/api/v1/nowhere", 404, "/pd/api/v1/nowhere").await;
-    for (method, path) in [("POST", "/config"), ("DELETE", "/pd/api/v1/stores"), ("PUT", "/")] {
+    for (method, path) in [("DELETE", "/config"), ("DELETE", "/pd/api/v1/stores"), ("PUT", "/")] {
         let answer = running.ask(method, path, "").await;
         assert_eq!(answer.status, 405, "{method} {path}");
         let text = answer.json();

@@ -16,6 +16,7 @@
 
 mod destroy;
 mod link;
+mod pause;
 mod poll;
 mod reclaims;
 mod rounds;
@@ -28,14 +29,23 @@ use crate::runtime::{OnFatal, Task};
 use crate::txn::TxnService;
 
 pub use crate::gc_handle::{Gc, GcTask};
+pub use pause::{paused_label, set_ratio_threshold};
 use poll::Poll;
 use rounds::Rounds;
 pub use sweeper::Sweeper;
+pub use txn::gc::RATIO_THRESHOLD;
 
-/// The task that asks placement for safe points, once in `interval`.
+/// The task that asks placement for safe points, once in `interval`, and tells it of pauses.
 pub fn poll(link: PlacementLink, interval: Duration, on_fatal: OnFatal) -> Task {
     let gc = link.host().store().gc().clone();
-    Box::pin(Poll { link, gc, interval, on_fatal }.run())
+    let pauses = pause::tell_changes(link.clone());
+    Box::pin(async move {
+        tokio::select! {
+            biased;
+            () = Poll { link, gc, interval, on_fatal }.run() => {}
+            () = pauses => {}
+        }
+    })
 }
 
 /// The task that moves safe points where no client does. To be started once placement knows the

@@ -39,6 +39,9 @@ enum RoundError {
     Locks(#[from] ClientError),
 }
 
+/// The life time of versions, and the reason for which no round begins.
+type Outlook = (Option<LifeTime>, Option<String>);
+
 /// The task that runs GC rounds.
 pub(crate) struct Rounds {
     host: PlacementHost,
@@ -77,7 +80,7 @@ impl Rounds {
     }
 
     /// While the placement driver runs here.
-    async fn collect(&self, db: &Db<NodeLink>, told: &mut Option<Option<LifeTime>>) {
+    async fn collect(&self, db: &Db<NodeLink>, told: &mut Option<Outlook>) {
         while let Ok(is_founded) = self.host.read(Placement::is_bootstrapped) {
             let began = self.host.now();
             let mut pause = LOOK_INTERVAL;
@@ -95,24 +98,28 @@ impl Rounds {
     }
 
     /// Says what becomes of old versions: once, and when that changes.
-    fn tell(&self, told: &mut Option<Option<LifeTime>>) {
-        let Ok(life_time) = self.host.read(Placement::gc_life_time) else { return };
-        if *told == Some(life_time) {
+    fn tell(&self, told: &mut Option<Outlook>) {
+        let outlook = |p: &Placement| (p.gc_life_time(), p.why_no_gc_rounds());
+        let Ok(outlook) = self.host.read(outlook) else { return };
+        if told.as_ref() == Some(&outlook) {
             return;
         }
-        match life_time {
-            None => tracing::info!(
+        match &outlook {
+            (None, _) => tracing::info!(
                 "old versions stay until a client moves the safe point, as this cluster is from \
                  an earlier release: set gc.life-time to have them go by themselves"
             ),
-            Some(LifeTime::Forever) => {
+            (Some(LifeTime::Forever), _) => {
                 tracing::info!("old versions stay until a client moves the safe point");
             }
-            Some(LifeTime::After(life_time)) => {
+            (Some(LifeTime::After(_)), Some(held_by)) => {
+                tracing::info!(held_by, "old versions do not go by themselves");
+            }
+            (Some(LifeTime::After(life_time)), None) => {
                 tracing::info!(?life_time, "old versions go by themselves");
             }
         }
-        *told = Some(life_time);
+        *told = Some(outlook);
     }
 
     async fn round(&self, db: &Db<NodeLink>) -> Result<(), RoundError> {

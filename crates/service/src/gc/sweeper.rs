@@ -189,6 +189,11 @@ impl Sweeper {
     /// Comes by every region once.
     fn sweep(&self, memory: &mut Memory) -> Result<Then, EngineError> {
         let points = self.gc.state().used();
+        if points.is_zero() {
+            // Collection is paused. The end of the pause asks for a sweep, of every region.
+            memory.regions.clear();
+            return Ok(Then::GoOn);
+        }
         memory.regions.retain(|id, _| self.views.get(*id).is_some());
         for view in self.views.all() {
             let id = view.region.id;
@@ -245,6 +250,10 @@ impl Sweeper {
             let began = (self.processor_time)();
             let step = {
                 let _replacing = self.gc.replacing();
+                if self.gc.state().is_paused() {
+                    memory.again = true;
+                    break;
+                }
                 let step = sweep.step(&*self.engine.snapshot(), STEP_RECORDS)?;
                 if !step.batch.is_empty() {
                     self.engine.write(&step.batch)?;

@@ -11,7 +11,7 @@ mod tests;
 mod turns;
 
 use std::collections::BTreeMap;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use base::{Instant, KeyRange, Region, TimeStamp, codec};
 use bytes::Bytes;
@@ -54,6 +54,9 @@ struct Plan {
     memory: MemoryBudget,
     /// Unless it reads little.
     turns: Option<(Turns, Runtime)>,
+    /// Nanoseconds since 1970, and the time zone of the node.
+    clock: fn() -> i64,
+    zone: TimeZone,
 }
 
 impl TxnService {
@@ -101,7 +104,8 @@ impl TxnService {
         let plan = plan.map_err(Refusal::Text)?;
         let is_little = reads_few_keys(&plan.request.ranges);
         let turns = (!is_little).then(|| (self.shared.turns.clone(), self.runtime().clone()));
-        let plan = Plan { memory: self.store().memory().clone(), turns, ..plan };
+        let (clock, zone) = (self.runtime().wall_clock(), self.runtime().time_zone());
+        let plan = Plan { memory: self.store().memory().clone(), turns, clock, zone, ..plan };
         let ts = TimeStamp(plan.start_ts);
         let mut target = self.read_target(&plan.context, ts)?;
         target.deadline = Some(target.deadline.unwrap_or(target.began + TIME_MAX));
@@ -182,7 +186,8 @@ fn plan(
     let kept_version = None;
     let memory = MemoryBudget::default();
     let turns = None;
-    Ok(Plan { context, tp, start_ts, request: own, kept_version, prefix, memory, turns })
+    let (request, clock, zone) = (own, || 0, TimeZone::UTC);
+    Ok(Plan { context, tp, start_ts, request, kept_version, prefix, memory, turns, clock, zone })
 }
 
 fn joined(prefix: &Bytes, key: &Bytes) -> Bytes {
@@ -259,11 +264,8 @@ fn attempt(
         meter: plan.memory.answer(),
         turn: plan.turns.as_ref().map(|(turns, runtime)| (turns.begin(runtime.now()), runtime)),
     };
-    let surroundings = Surroundings {
-        clock: nanos_since_1970,
-        zone: TimeZone::system(),
-        seed: nanos_since_1970() as u64,
-    };
+    let clock = plan.clock;
+    let surroundings = Surroundings { clock, zone: plan.zone.clone(), seed: clock() as u64 };
     let answer = coprocessor::serve(plan.tp, &plan.request, &mut pairs, &surroundings);
     match pairs.stopped.take() {
         Some(reason) => Err(reason),
@@ -272,11 +274,6 @@ fn attempt(
             Ok((Outcome { answer, is_steady }, pairs.passed()))
         }
     }
-}
-
-fn nanos_since_1970() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_nanos()).unwrap_or(i64::MAX)
 }
 
 /// The rows of a reader, without what their keys have before the table.

@@ -166,9 +166,10 @@ impl World {
         let most = 1 + self.prng.below(2) as usize;
         let prng = &mut self.prng;
         let fits = |key: &Bytes| range.contains(key) && range.start != *key;
-        let drawn = (0..KEY_DRAWS).map(|_| match txns && prng.one_in(2) {
-            true => txn::mvcc::Key::new(some_key(prng)).region(),
-            false => split_key(prng, keys),
+        let drawn = (0..KEY_DRAWS).map(|_| match &self.plan.backups {
+            Some(backups) => backups.some_border(prng),
+            None if txns && prng.one_in(2) => txn::mvcc::Key::new(some_key(prng)).region(),
+            None => split_key(prng, keys),
         });
         let mut cuts: Vec<Bytes> = drawn.filter(fits).take(most).collect();
         cuts.sort_unstable();

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use base::{ClusterId, Peer, Region, RegionId, StoreId};
-use placement::API_VERSION_LABEL;
+use placement::{API_VERSION_LABEL, GC_LIFE_TIME_LABEL, LifeTime};
 use proto::{metapb, pdpb};
 use service::COMPATIBLE_VERSION;
 use service::founding::FoundingError;
@@ -17,6 +17,7 @@ use service::start_up::StartUpError;
 use storage::log::{LogBatch, LogError};
 use store::{Recovered, ShardInput, StoreIdent, bootstrap};
 
+use super::backups::LIFE_TIME;
 use super::event::{Actor, Event, Reply, Slot, Timer};
 use super::process::{Core, Process};
 use super::txn::{News, Owner};
@@ -93,7 +94,11 @@ impl World {
         if !self.effect(slot) {
             return;
         }
-        let ident = StoreIdent { cluster_id: CLUSTER, store_id, api_version: 0 };
+        let ident = StoreIdent {
+            cluster_id: CLUSTER,
+            store_id,
+            api_version: self.plan.api().number().into(),
+        };
         let engine = self.nodes[slot].machine.engine.clone();
         if let Err(error) = bootstrap::bootstrap_store(&engine, &ident) {
             return self.stop_on(slot, &error.to_string());
@@ -267,8 +272,12 @@ impl World {
         let address = format!("node-{slot}:20160");
         let label = metapb::StoreLabel {
             key: API_VERSION_LABEL.to_owned(),
-            value: txn::ApiVersion::V1.name().to_owned(),
+            value: self.plan.api().name().to_owned(),
         };
+        let life_time = self.plan.backups.as_ref().map(|_| metapb::StoreLabel {
+            key: GC_LIFE_TIME_LABEL.to_owned(),
+            value: LifeTime::After(LIFE_TIME).to_string(),
+        });
         // A wiped node comes back under another address, as a new machine would.
         let id = self.nodes[slot].store_id.map_or(0, |id| id.0);
         let address = format!("{address}/{id}");
@@ -279,7 +288,7 @@ impl World {
             address,
             version: COMPATIBLE_VERSION.to_owned(),
             node_state: metapb::NodeState::Serving.into(),
-            labels: vec![label],
+            labels: [label].into_iter().chain(life_time).collect(),
             ..Default::default()
         }
     }

@@ -15,6 +15,7 @@ use proto::tikvpb::batch_commands_response::Response;
 use proto::tikvpb::tikv_server::Tikv;
 use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
 use proto::{kvrpcpb, metapb};
+use service::backup::BackupService;
 use service::etcd::Etcd;
 use service::gc::{self, Gc};
 use service::mailbox::Mailbox;
@@ -37,6 +38,7 @@ use tokio::sync::{mpsc, watch};
 use txn::ApiVersion;
 use txn::scheduler::Limits;
 
+use super::backups::{BackupPlan, Services};
 use super::boot::CLUSTER;
 use super::clock::Clock;
 use super::cold::ColdEngine;
@@ -64,6 +66,8 @@ const SAFE_POINT_INTERVAL: Duration = Duration::from_secs(5);
 /// The services of a running store.
 pub(crate) struct Calls {
     service: Arc<KvService>,
+    backups: BackupService,
+    etcd: EtcdQueue,
     txn: TxnService,
     store: StoreHandle,
     link: PlacementLink,
@@ -111,6 +115,7 @@ struct NodeMachine {
 /// The settings of a node's service that the seed decides.
 struct ServicePlan {
     txn: Option<TxnPlan>,
+    backups: Option<BackupPlan>,
     settings: Settings,
 }
 
@@ -149,14 +154,14 @@ impl Calls {
         snapshots: &SnapshotFolder,
         gc: Gc,
         node: NodeMachine,
-        ServicePlan { txn: plan, settings }: ServicePlan,
+        ServicePlan { txn: plan, backups, settings }: ServicePlan,
     ) -> (Self, Vec<Task>) {
         let (mailbox, next) = Mailbox::with_taker();
         let port = node.port.clone();
         let broken = node.port.clone();
         let store = StoreHandle::new(StoreParts {
             cluster_id: CLUSTER,
-            api_version: ApiVersion::V1,
+            api_version: backups.as_ref().map_or(ApiVersion::V1, |plan| plan.api),
             engine: Arc::new(ColdEngine::new(machine.engine.clone())),
             gc,
             views: Arc::new(RegionViews::new(StoreId(record.id))),
@@ -166,7 +171,10 @@ impl Calls {
             metrics: Arc::default(),
         });
         let host = PlacementHost::new(store.clone(), settings);
-        let link = PlacementLink::new(host.clone(), Arc::new(NodeNetwork { port }));
+        let link = PlacementLink::new(
+            host.clone(),
+            Arc::new(NodeNetwork { port, shelf: backups.as_ref().map(|plan| plan.shelf.clone()) }),
+        );
         let region_locks_bytes = plan.map_or(0, |plan| plan.memory_bytes);
         let limits = Limits { region_locks_bytes, ..Limits::default() };
         let txn = TxnService::with_limits(store.clone(), link.clone(), limits);
@@ -176,18 +184,15 @@ impl Calls {
         let on_fatal: OnFatal = Arc::new(move |reason| broken.tell(News::Broken(reason)));
         let (open, closed) = watch::channel(false);
         let (reports, accepted, reporting) = start_reports(&link, record, on_fatal.clone());
-        let (pd, clerk) = start_pd(&host, &closed);
+        let (pd, etcd, clerk) = start_pd(&host, &closed);
         tasks.extend(reporting.into_iter().chain([host.scheduler(), clerk]));
-        if plan.is_some() {
-            tasks.push(safe_ts::task(link.clone(), txn.clone(), PAST_INTERVAL));
-        }
-        if plan.is_some_and(|plan| plan.collects()) {
-            tasks.push(gc::poll(link.clone(), SAFE_POINT_INTERVAL, on_fatal));
-        }
+        tasks.extend(chores(&link, &txn, plan, backups.is_some(), on_fatal));
         let service =
             KvService::new(store.clone(), link.clone(), txn.clone(), Arc::new(Nobody), closed);
         let calls = Self {
             service: Arc::new(service),
+            backups: BackupService::new(&txn, &link),
+            etcd,
             txn,
             store,
             link,
@@ -223,6 +228,12 @@ impl Calls {
     /// The placement driver's service for clients.
     pub(crate) fn pd(&self) -> &Arc<PdService> {
         &self.pd
+    }
+
+    /// The services, for an errand.
+    pub(crate) fn services(&self) -> Services {
+        let (kv, pd) = (self.service.clone(), self.pd.clone());
+        Services { kv, pd, etcd: self.etcd.clone(), backups: self.backups.clone() }
     }
 
     /// Whether the placement driver knows that the store lives.
@@ -262,7 +273,7 @@ impl World {
         let stamp_step_ms = txn.map_or(1, |plan| plan.stamp_step_ms);
         let node = NodeMachine { clock: self.nodes[slot].clock.clone(), port, stamp_step_ms };
         let settings = Settings { max_store_down, ..Settings::default() };
-        let plan = ServicePlan { txn, settings };
+        let plan = ServicePlan { txn, backups: self.plan.backups.clone(), settings };
         let record = self.store_record(slot);
         let (calls, tasks) = Calls::start(machine, record, snapshots, gc, node, plan);
         tasks.into_iter().for_each(|task| self.executor.spawn(Owner::Node(slot), task));
@@ -392,7 +403,9 @@ impl World {
             Ask::Travel(to) => return self.travel(slot, leaf, to),
             Ask::Knock(at) => return self.knock(slot, leaf, at),
             Ask::Node { to, request, patience } => (to, request, patience),
-            Ask::Call { .. } | Ask::Store { .. } => unreachable!("a node is no client"),
+            Ask::Call { .. } | Ask::Store { .. } | Ask::At { .. } => {
+                unreachable!("a node is no client")
+            }
         };
         let (to, purpose) = match to {
             Some(store) => (self.slot_of(store), Purpose::Leaf(leaf)),
@@ -520,6 +533,23 @@ impl World {
     }
 }
 
+/// The tasks that only some runs need.
+fn chores(
+    link: &PlacementLink,
+    txn: &TxnService,
+    plan: Option<TxnPlan>,
+    has_rounds: bool,
+    on_fatal: OnFatal,
+) -> Vec<Task> {
+    let mut tasks =
+        Vec::from_iter(plan.map(|_| safe_ts::task(link.clone(), txn.clone(), PAST_INTERVAL)));
+    if has_rounds || plan.is_some_and(|plan| plan.collects()) {
+        tasks.push(gc::poll(link.clone(), SAFE_POINT_INTERVAL, on_fatal));
+    }
+    tasks.extend(has_rounds.then(|| gc::rounds(link.clone(), txn.clone())));
+    tasks
+}
+
 /// A store's reports to the placement driver: where they go in, whether a heartbeat was taken, and
 /// the tasks that pass them on.
 fn start_reports(
@@ -534,10 +564,13 @@ fn start_reports(
 }
 
 /// Creates the placement driver's service for clients, and the task that writes etcd's keys.
-fn start_pd(host: &PlacementHost, closed: &watch::Receiver<bool>) -> (Arc<PdService>, Task) {
+fn start_pd(
+    host: &PlacementHost,
+    closed: &watch::Receiver<bool>,
+) -> (Arc<PdService>, EtcdQueue, Task) {
     let (desk, clerk) = EtcdQueue::open(host.clone());
-    let etcd = Etcd::new(desk, Arc::new(NoMembers), closed.clone());
-    (Arc::new(pd::service(host.clone(), etcd, closed.clone())), clerk)
+    let etcd = Etcd::new(desk.clone(), Arc::new(NoMembers), closed.clone());
+    (Arc::new(pd::service(host.clone(), etcd, closed.clone())), desk, clerk)
 }
 
 /// The request, if the answer is noted for the checks.

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use base::{Entry, Index, Instant, KeyRange, PeerId, Region, RegionId, StoreId, Term};
 use prost::Message;
-use proto::raft_serverpb;
+use proto::{raft_cmdpb, raft_serverpb};
 use storage::engine::{Cf, Engine, Snapshot};
 use storage::keys;
 use storage::log::LogReader;
@@ -49,6 +49,8 @@ pub(crate) struct Checks {
     applied: BTreeMap<(StoreId, RegionId), Index>,
     /// The index of the last snapshot that each store installed for a region.
     installed: BTreeMap<(StoreId, RegionId), Index>,
+    /// The entries that take files in.
+    imports: BTreeSet<(RegionId, Index)>,
     model: Model,
     pub(crate) promises: Promises,
     pub(crate) states_compared: u64,
@@ -100,6 +102,11 @@ fn end_is_durable(region: RegionId, end: &End, nodes: &[Node]) {
             peer.store_id
         );
     }
+}
+
+fn is_import(entry: &Entry) -> bool {
+    let command = raft_cmdpb::RaftCmdRequest::decode(entry.data.clone());
+    command.is_ok_and(|command| command.requests.iter().any(|it| it.ingest_sst.is_some()))
 }
 
 fn hash_entry(entry: &Entry) -> u64 {
@@ -252,6 +259,9 @@ impl Checks {
             let hash = hash_entry(entry);
             let first = *known.entry(entry.index).or_insert_with(|| {
                 self.promises.committed(region, entry);
+                if self.collects && is_import(entry) {
+                    self.imports.insert((region, entry.index));
+                }
                 if let Some(end) = self.model.end(region).filter(|end| end.commit == entry.index) {
                     end_is_durable(region, end, nodes);
                 }
@@ -365,6 +375,10 @@ impl Checks {
     /// stores.
     fn compare(&mut self, slot: Slot, machine: &Machine, id: RegionId) {
         let Some((region, applied)) = region_on_disk(machine, id) else { return };
+        // After a crash the files may be in, and their entry is applied once more.
+        if self.imports.contains(&(id, applied + 1)) {
+            return;
+        }
         let hash = hash_region(machine, &region, self.collects);
         self.states_compared += 1;
         if let Some(expected) = self.model.state(id, applied) {

@@ -1,5 +1,7 @@
 //! The events of a run, and the messages between nodes and clients.
 
+use std::any::Any;
+
 use base::{KeyRange, RegionId, StoreId, TimeStamp};
 use bytes::Bytes;
 use client::{PlacementReply, PlacementRequest, StoreReply, StoreRequest};
@@ -10,6 +12,7 @@ use store::snapshot::SnapshotReader;
 use store::{RaftMessage, SnapshotCredit, StoreAlive};
 use tokio::sync::mpsc;
 
+use super::backups::Errand;
 use super::calls::Work;
 use super::read_checks::FirstLook;
 use super::txn::{LeafId, TaskId};
@@ -138,6 +141,8 @@ pub(crate) enum Request {
     Claims(Box<kvrpcpb::CheckLeaderRequest>),
     /// Waits for locks, for the detector.
     Detect(Box<DeadlockRequest>),
+    /// Work on the node's services.
+    Errand(Errand),
 }
 
 /// The answer.
@@ -155,6 +160,8 @@ pub(crate) enum Reply {
     Agreed(Box<kvrpcpb::CheckLeaderResponse>),
     /// The cycles that the waits close. `None`: the detector is elsewhere.
     Detected(Option<Vec<DeadlockResponse>>),
+    /// The outcome of an errand.
+    Ran(Box<dyn Any + Send>),
 }
 
 /// The result that a raw client receives.

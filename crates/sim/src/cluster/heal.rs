@@ -235,7 +235,7 @@ impl World {
             Err(reason) => panic!("liveness: it does not stay well: {reason}"),
         };
         self.totals.regions = led.len() as u64;
-        let collects = self.plan.txn.is_some_and(|plan| plan.collects());
+        let collects = self.plan.collects();
         let safe_point = collects.then(|| self.last_safe_point());
         for (id, (slot, view)) in &led {
             let hash_all = |machine: &Machine| {

@@ -23,12 +23,14 @@
 //! | the environment of the placement driver | `placement` |
 //! | the service of production, on a node | `calls`, `cold`, `node_network` |
 //! | clients and workloads | `client`, `raw_calls`, `workload`; for transactions `txn` |
+//! | backups, restores and imports | `backups` |
 //! | admin traffic | `admin`, `bursts` |
 //! | faults and their bounds | `faults`, `network`, `clock` |
 //! | promises of each step | `checks`, `promises`, `read_checks` |
 //! | of clients, and of the end | `history`, `linear`, `heal` |
 
 mod admin;
+mod backups;
 mod boot;
 mod bursts;
 mod calls;
@@ -73,7 +75,7 @@ pub use self::minimise::{Minimal, minimise};
 #[cfg(feature = "mutations")]
 pub use self::mutations::{Hunt, Mutation, hunt};
 pub use self::plan::Options;
-pub use self::totals::Totals;
+pub use self::totals::{BackupCounts, Totals};
 pub use self::trace::TraceFilter;
 use self::world::World;
 use crate::Broken;
@@ -93,6 +95,9 @@ pub struct RunReport {
 pub fn run(seed: u64, options: &Options) -> RunReport {
     if let Some(story) = options.story {
         return story.tell(seed, options);
+    }
+    if options.backups {
+        return backups::run(seed, options);
     }
     let mut world = World::new(seed, options);
     world.begin();

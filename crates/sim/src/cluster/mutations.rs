@@ -23,6 +23,8 @@ pub enum Mutation {
     Raft(raft::Rule),
     /// Of `txn`.
     Txn(rule::Rule),
+    /// Of backups, and of the history that garbage collection keeps.
+    Backup(rule::Rule),
 }
 
 impl Mutation {
@@ -34,7 +36,8 @@ impl Mutation {
         let store = built(rule::Rule::OF_STORE).map(Self::Store);
         let raft = raft::Rule::ALL.into_iter().map(Self::Raft);
         let txn = built(rule::Rule::OF_TXN).map(Self::Txn);
-        store.chain(txn).chain(raft).collect()
+        let backup = built(rule::Rule::OF_BACKUP).map(Self::Backup);
+        store.chain(txn).chain(backup).chain(raft).collect()
     }
 
     /// Its name.
@@ -43,6 +46,7 @@ impl Mutation {
             Self::Store(rule) => format!("{rule:?}"),
             Self::Raft(rule) => format!("raft {rule:?}"),
             Self::Txn(rule) => format!("txn {rule:?}"),
+            Self::Backup(rule) => format!("backup {rule:?}"),
         }
     }
 }
@@ -53,7 +57,9 @@ pub(crate) struct Breaking;
 impl Breaking {
     pub(crate) fn new(mutation: Option<Mutation>) -> Self {
         rule::break_rule(match mutation {
-            Some(Mutation::Store(broken) | Mutation::Txn(broken)) => Some(broken),
+            Some(Mutation::Store(broken) | Mutation::Txn(broken) | Mutation::Backup(broken)) => {
+                Some(broken)
+            }
             _ => None,
         });
         Self
@@ -92,7 +98,8 @@ pub struct Hunt {
 /// processes may share the machine.
 pub fn hunt(mutation: Mutation, limit: Duration) -> Hunt {
     let transactions = matches!(mutation, Mutation::Txn(_)).then_some(true);
-    let options = Options { transactions, breaks: Some(mutation), ..Options::default() };
+    let backups = matches!(mutation, Mutation::Backup(_));
+    let options = Options { transactions, backups, breaks: Some(mutation), ..Options::default() };
     let began = Instant::now();
     let before = processor_time();
     let mut seeds = 0;
@@ -100,7 +107,7 @@ pub fn hunt(mutation: Mutation, limit: Duration) -> Hunt {
         let mut found = run_caught(seeds, &options).err();
         let mut scenario = None;
         seeds += 1;
-        if found.is_none() && seeds == SEEDS_BEFORE_SCRIPTS {
+        if found.is_none() && seeds == SEEDS_BEFORE_SCRIPTS && !backups {
             (scenario, found) = play_scripts(mutation).unzip();
         }
         let took = match (before, processor_time()) {

@@ -1,19 +1,24 @@
 //! The way of a simulated node's service to other nodes: its calls are messages that may be late or
 //! lost, and what the placement driver answers comes in the product's types.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::StoreId;
 use client::{LinkError, StoreReply, StoreRequest};
+use external::Storage;
 use futures_util::future::{BoxFuture, ready};
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt, stream};
+use proto::backup::storage_backend::Backend;
 use proto::deadlock::{DeadlockRequest, DeadlockResponse};
+use proto::import_sstpb::import_sst_server::ImportSst;
 use proto::{import_sstpb, kvrpcpb, metapb, pdpb};
 use service::Network;
 use service::network::{Failure, Inbound, PlacementAnswer, PlacementCall};
 use tokio::sync::mpsc;
 
+use super::backups::{Errand, Shelf};
 use super::event::{Reply, Reports, Request};
 use super::txn::{News, Port};
 
@@ -35,6 +40,8 @@ const STREAM_PATIENCE: Duration = Duration::from_secs(2);
 /// The way of a node's service to other nodes.
 pub(crate) struct NodeNetwork {
     pub(crate) port: Port,
+    /// The bucket of a run with backups.
+    pub(crate) shelf: Option<Shelf>,
 }
 
 /// Carries messages to a store, in their order, until one is lost or nobody takes them there.
@@ -97,11 +104,24 @@ impl Network for NodeNetwork {
 
     fn has_files(
         &self,
-        _: StoreId,
-        _: import_sstpb::MultiIngestRequest,
-        _: Duration,
+        to: StoreId,
+        files: import_sstpb::MultiIngestRequest,
+        patience: Duration,
     ) -> BoxFuture<'_, Result<import_sstpb::IngestResponse, LinkError>> {
-        Box::pin(ready(Err(LinkError::Refused("no client imports files".to_owned()))))
+        let errand = Errand::request(|node| async move {
+            let answer = node.backups.import().multi_ingest(tonic::Request::new(files)).await;
+            answer.map(tonic::Response::into_inner)
+        });
+        Box::pin(
+            async move { Errand::outcome(self.port.call_node(Some(to), errand, patience).await) },
+        )
+    }
+
+    fn storage(&self, backend: &Backend) -> Result<Arc<dyn Storage>, String> {
+        match (&self.shelf, backend) {
+            (Some(shelf), Backend::S3(s3)) => Ok(shelf.open(&s3.prefix, &self.port)),
+            _ => Err("the run has no such storage".to_owned()),
+        }
     }
 
     fn detector(

@@ -6,8 +6,10 @@ use std::time::Duration;
 use base::Prng;
 use store::ShardConfig;
 use store::split_check::SplitConfig;
+use txn::ApiVersion;
 
 use super::admin::AdminKind;
+use super::backups::BackupPlan;
 use super::faults::Fault;
 use super::scenarios::Story;
 use super::txn::TxnPlan;
@@ -36,6 +38,8 @@ pub struct Options {
     pub loss: Option<u64>,
     /// Whether there are transactional clients; `None`: the seed decides.
     pub transactions: Option<bool>,
+    /// The clients are those of backups, and a second cluster is restored.
+    pub backups: bool,
     /// Whether each applied state is compared, or one in eight.
     pub thorough: bool,
     /// A story that replaces the seeded clients, admin traffic and faults; `None`: no story.
@@ -60,6 +64,7 @@ impl Default for Options {
             think: None,
             loss: None,
             transactions: None,
+            backups: false,
             thorough: true,
             story: None,
             trace: None,
@@ -131,6 +136,7 @@ pub(crate) struct Plan {
     pub(crate) balances: bool,
     /// Transactional clients, where the options want them.
     pub(crate) txn: Option<TxnPlan>,
+    pub(crate) backups: Option<BackupPlan>,
 }
 
 /// Patience with one call.
@@ -151,6 +157,15 @@ fn draws_transactions(options: &Options, prng: &mut Prng) -> bool {
 }
 
 impl Plan {
+    pub(crate) fn api(&self) -> ApiVersion {
+        self.backups.as_ref().map_or(ApiVersion::V1, |plan| plan.api)
+    }
+
+    /// Whether old versions go.
+    pub(crate) fn collects(&self) -> bool {
+        self.backups.is_some() || self.txn.is_some_and(|plan| plan.collects())
+    }
+
     pub(crate) fn new(options: &Options, prng: &mut Prng) -> Self {
         let pick = |prng: &mut Prng, of: &[u64]| of[prng.below(of.len() as u64) as usize];
         let ms = Duration::from_millis;
@@ -183,6 +198,7 @@ impl Plan {
             members_stay: false,
             balances: true,
             txn: draws_transactions(options, prng).then(|| TxnPlan::draw(prng)),
+            backups: None,
             options: options.clone(),
         };
         let calm = options.faults.is_empty();

@@ -9,6 +9,7 @@ use base::{Instant, KeyRange, Prng, StoreId, Term};
 use storage::disk::MemoryDisk;
 use storage::engine::{GarbageRule, MemoryEngine};
 use storage::log::{LogError, LogOptions, LogReader, Preparer, RaftLog};
+use store::import::ImportFolder;
 use store::snapshot::{SnapshotFolder, SnapshotKey};
 use store::{
     Applier, ApplyInput, DiskRoom, Job, LocalState, LogWrite, LogWriter, Recovered, RegionViews,
@@ -216,7 +217,8 @@ impl Core {
             cleared: Vec::new(),
             preparing: false,
             writer,
-            applier: Applier::new(Arc::new(machine.engine.clone())),
+            applier: Applier::new(Arc::new(machine.engine.clone()))
+                .with_imports(ImportFolder::new(&folder)),
             folder,
             inbox: Vec::new(),
             log_inbox: Vec::new(),

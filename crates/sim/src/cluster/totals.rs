@@ -101,6 +101,61 @@ pub struct Totals {
     pub admin: BTreeMap<&'static str, (u64, u64)>,
     /// Faults by kind.
     pub faults: BTreeMap<Fault, u64>,
+    /// The work of the clients of backups.
+    pub backups: BackupCounts,
+}
+
+/// Counts of runs with backups.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BackupCounts {
+    /// Backups that were reported done.
+    pub taken: u64,
+    /// The incremental backups among these.
+    pub incremental: u64,
+    /// Runs that failed, were killed or lost their place.
+    pub failed: u64,
+    /// Ranges that were deleted without a record.
+    pub ranges_deleted: u64,
+    /// Keys that were imported with an old timestamp.
+    pub imports: u64,
+    /// Reads of the history of a TiDB that is away.
+    pub old_reads: u64,
+    /// Restores that were compared with the model.
+    pub restored: u64,
+    /// Those that went on from an earlier run.
+    pub resumed: u64,
+    /// Keys that were compared.
+    pub keys_compared: u64,
+    /// Compared keys for which the model allowed a single value.
+    pub keys_certain: u64,
+}
+
+impl BackupCounts {
+    fn add(&mut self, other: &Self) {
+        self.taken += other.taken;
+        self.incremental += other.incremental;
+        self.failed += other.failed;
+        self.ranges_deleted += other.ranges_deleted;
+        self.imports += other.imports;
+        self.old_reads += other.old_reads;
+        self.restored += other.restored;
+        self.resumed += other.resumed;
+        self.keys_compared += other.keys_compared;
+        self.keys_certain += other.keys_certain;
+    }
+}
+
+impl fmt::Display for BackupCounts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { taken, incremental, failed, ranges_deleted, imports, old_reads, .. } = self;
+        let Self { restored, resumed, keys_compared, keys_certain, .. } = self;
+        write!(
+            f,
+            "backups: taken {taken} ({incremental} incremental), failed {failed}; ranges deleted \
+             {ranges_deleted}, imports {imports}, reads of history {old_reads}; restored \
+             {restored} ({resumed} resumed), keys compared {keys_compared} ({keys_certain} certain)"
+        )
+    }
 }
 
 impl Totals {
@@ -166,6 +221,7 @@ impl Totals {
         self.deadlocks += other.deadlocks;
         self.hand_overs += other.hand_overs;
         self.virtual_ms += other.virtual_ms;
+        self.backups.add(&other.backups);
         self.heal_ms = self.heal_ms.max(other.heal_ms);
         for (kind, (dones, all)) in &other.admin {
             let sum = self.admin.entry(kind).or_default();
@@ -248,6 +304,9 @@ impl fmt::Display for Totals {
             self.heal_ms as f64 / 1e3
         )?;
         self.fmt_transactions(f)?;
+        if self.backups.taken > 0 {
+            writeln!(f, "{}", self.backups)?;
+        }
         let admin = self.admin.iter().map(|(kind, (done, all))| format!("{kind} {done}/{all}"));
         writeln!(f, "admin: {}", admin.collect::<Vec<_>>().join(", "))?;
         let faults = self.faults.iter().map(|(fault, count)| format!("{} {count}", fault.name()));

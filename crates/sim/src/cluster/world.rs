@@ -103,7 +103,7 @@ impl World {
             network,
             clients,
             history: History::default(),
-            checks: Checks::new(options.thorough, plan.txn.is_some_and(|plan| plan.collects())),
+            checks: Checks::new(options.thorough, plan.collects()),
             faults: Faults::new(prng.fork()),
             trace: Trace::new(options.trace.clone()),
             queue: Queue::default(),
@@ -339,6 +339,7 @@ impl World {
             Request::Raw(request) | Request::Store(request) => {
                 self.serve(slot, (id, caller), *request);
             }
+            Request::Errand(errand) => self.run_errand(slot, (id, caller), errand),
             Request::Claims(claims) => self.check_claims(slot, id, caller, &claims),
             Request::Detect(waits) => self.detect(slot, id, caller, *waits),
             Request::Reports(reports) => self.take_reports(slot, id, caller, reports),

@@ -53,11 +53,30 @@ pub trait Disk: Send + Sync {
     /// Opens a file to read and write. `NotFound` if there is none.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
 
+    /// Opens a file that is only read, and may be on a disk that allows no more.
+    fn open_to_read(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        self.open(path)
+    }
+
+    /// Names of all entries of `dir`, sorted, with the length of each file; a folder has none.
+    fn entries(&self, dir: &Path) -> io::Result<Vec<(String, Option<u64>)>> {
+        let sized = |name: String| {
+            let size = self.open_to_read(&dir.join(&name))?.size()?;
+            Ok((name, Some(size)))
+        };
+        self.list(dir)?.into_iter().map(sized).collect()
+    }
+
     /// Gives a file another name in the same folder; a file that had that name is gone.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Removes a file. Open handles can still read the file.
     fn remove(&self, path: &Path) -> io::Result<()>;
+
+    /// Removes a folder with its files.
+    fn remove_dir(&self, dir: &Path) -> io::Result<()> {
+        self.list(dir)?.iter().try_for_each(|name| self.remove(&dir.join(name)))
+    }
 
     /// Makes the names in `dir` durable: creations, renames and removals up to now.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
@@ -85,4 +104,16 @@ pub trait DiskFile: Send + Sync {
 
     /// Waits until all bytes written so far survive a power loss.
     fn sync_data(&self) -> io::Result<()>;
+
+    /// The synced file is not read soon: its pages need not push other files out of the cache.
+    fn leave_cache(&self) {}
+
+    /// Up to `length` bytes from `offset` on.
+    fn read_vec(&self, offset: u64, length: u64) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; length.min(self.size()?.saturating_sub(offset)) as usize];
+        if !bytes.is_empty() {
+            self.read_at(&mut bytes, offset)?;
+        }
+        Ok(bytes)
+    }
 }

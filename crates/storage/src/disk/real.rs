@@ -61,6 +61,27 @@ impl Disk for RealDisk {
         Ok(Arc::new(RealFile { file }))
     }
 
+    fn open_to_read(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        // Opening a pipe would wait for a writer.
+        if !fs::metadata(path)?.is_file() {
+            return Err(io::Error::other("it is no regular file"));
+        }
+        Ok(Arc::new(RealFile { file: File::open(path)? }))
+    }
+
+    fn entries(&self, dir: &Path) -> io::Result<Vec<(String, Option<u64>)>> {
+        let mut entries = Vec::new();
+        for item in fs::read_dir(dir)? {
+            let item = item?;
+            // An entry may go between the two calls.
+            let Ok(about) = fs::metadata(item.path()) else { continue };
+            let name = item.file_name().to_string_lossy().into_owned();
+            entries.push((name, (!about.is_dir()).then_some(about.len())));
+        }
+        entries.sort();
+        Ok(entries)
+    }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         assert_eq!(from.parent(), to.parent(), "a file is renamed within its folder");
         fs::rename(from, to)
@@ -68,6 +89,10 @@ impl Disk for RealDisk {
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         fs::remove_file(path)
+    }
+
+    fn remove_dir(&self, dir: &Path) -> io::Result<()> {
+        fs::remove_dir_all(dir)
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
@@ -111,5 +136,10 @@ impl DiskFile for RealFile {
 
     fn sync_data(&self) -> io::Result<()> {
         self.file.sync_data()
+    }
+
+    fn leave_cache(&self) {
+        // The advice may fail without harm.
+        let _ = rustix::fs::fadvise(&self.file, 0, None, rustix::fs::Advice::DontNeed);
     }
 }

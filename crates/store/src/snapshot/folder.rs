@@ -6,10 +6,19 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use base::{Index, PeerId, RegionId, Term, TimeStamp};
+use bytes::Bytes;
 use storage::disk::{Disk, DiskFile};
 use storage::engine::Cf;
 
 use super::{CHUNK_BYTES_MAX, SnapshotData, SnapshotError, SnapshotFile, SnapshotKey};
+
+/// The facts of an imported file that its name does not give back.
+pub(crate) struct KeptImport {
+    pub(crate) first: Bytes,
+    pub(crate) last: Bytes,
+    /// No record in the file is newer.
+    pub(crate) newest: TimeStamp,
+}
 
 /// Identifies the files of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -40,7 +49,7 @@ struct Shared {
     /// Bytes that the snapshots will take which are being made.
     set_aside: Mutex<u64>,
     /// How new the newest record of each file is that a client's import has made, by its name.
-    imported: Mutex<BTreeMap<String, TimeStamp>>,
+    imported: Mutex<BTreeMap<String, KeptImport>>,
 }
 
 /// Room for a snapshot that is being made.
@@ -101,7 +110,7 @@ impl SnapshotFolder {
     }
 
     /// The newest record timestamp of each file made by an import since the process began.
-    pub(crate) fn imported(&self) -> MutexGuard<'_, BTreeMap<String, TimeStamp>> {
+    pub(crate) fn imported(&self) -> MutexGuard<'_, BTreeMap<String, KeptImport>> {
         self.shared.imported.lock().expect("no holder of this lock panics")
     }
 
@@ -225,6 +234,11 @@ impl SnapshotFolder {
             return Err(SnapshotError::Disk { operation, path: dir.to_owned(), full: true, cause });
         }
         Ok(())
+    }
+
+    /// The machine's disk.
+    pub fn shared_disk(&self) -> Arc<dyn Disk> {
+        self.shared.disk.clone()
     }
 
     pub(crate) fn disk(&self) -> &dyn Disk {

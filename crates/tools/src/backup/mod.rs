@@ -1,128 +1,169 @@
-//! `pontoon ctl backup` and `pontoon ctl restore`: the data of a cluster in files, and back.
-//!
-//! ```text
-//!   stores ──source──▶ rows ──files──▶ a file of some MiB ──place──▶ …, then the manifest   take
-//!   place ──▶ manifest ──▶ files, checked ──▶ rows ──import──▶ stores of the regions    restore
-//!                                 record: which files are in, kept by the new cluster
-//!   earlier backups ──▶ their newest rows, to find what changed since, and to restore      chain
-//! ```
-//!
-//! 1. A transaction is in the backup as a whole or not at all: all its keys are read as of one
-//!    timestamp, whose versions garbage collection leaves alone meanwhile. Raw keys have no
-//!    versions, so each is as it was when it was read.
-//! 2. The manifest is written last. A folder without one is no backup, and is never taken for one.
-//! 3. Nothing is restored before all files were found to be whole, nor where data lie already.
-//! 4. The file format has been versioned from the start: see [`files`] and [`manifest`]. A backup
-//!    in a released format can be restored by every later release.
-//!
-//! Memory is bounded by the readers or writers at work, each with one file, not by the data.
+//! `pontoon ctl backup` and `pontoon ctl restore`. The work is that of [`service::backup`]; here
+//! are the flags, the real network, disk and clock, and the output.
 
-mod bucket;
-mod chain;
-mod files;
-mod folder;
-mod import;
-mod manifest;
-mod pace;
-mod place;
-mod plan;
-mod progress;
-mod record;
-mod restore;
-mod room;
-mod source;
-mod take;
+mod cluster;
+mod flags;
+mod places;
+mod show;
 
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
-use base::RawRow;
-use client::ApiVersion;
-use tokio::task::JoinSet;
+use base::KeyRange;
+use service::Runtime;
+use service::backup::{
+    BackupError, Chain, Job, JobOptions, Keys, MasterKey, Places, Progress, RestoreOrder, TakeOrder,
+};
+use service::clock::Clock;
+use tokio::signal::unix::{SignalKind, signal};
 
-use crate::remote::{self, GrpcLink};
-use crate::{CommandError, TlsArgs};
+use self::cluster::GrpcCluster;
+pub use self::flags::{BackupArgs, RestoreArgs};
+use self::flags::{Look, Shared};
+use self::places::RealPlaces;
+use self::show::Screen;
+use crate::shell::{quote, read_key};
+use crate::{CommandError, TlsArgs, remote};
 
-pub(crate) use restore::run as restore;
-pub(crate) use take::run as take;
+/// How long a storage may fail, unless `--timeout` says otherwise. TiKV tries about as long.
+const STORAGE_PATIENCE: Duration = Duration::from_secs(300);
 
-/// Connections to each store.
-const CONNECTIONS: usize = 2;
+/// More of a key's file is not read: it may be a device.
+const KEY_FILE_BYTES_MAX: u64 = 16 << 10;
 
-/// Flags of `pontoon ctl backup`.
-#[derive(Clone, Debug, clap::Args)]
-pub struct BackupArgs {
-    /// Where to: a folder that is empty or not there yet, or `s3://BUCKET/PREFIX`.
-    #[arg(long, value_name = "FOLDER|URL")]
-    pub to: String,
-    /// Write only what changed since an earlier backup: its folder or URL, which has to stay.
-    #[arg(long, value_name = "FOLDER|URL")]
-    pub since: Option<String>,
-    /// Read at most so many megabytes a second, to leave room for others.
-    #[arg(long, value_name = "MB", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
-    pub limit: Option<u64>,
+/// The flags that all commands of `ctl` have.
+pub(crate) struct Way<'a> {
+    pub(crate) tls: &'a TlsArgs,
+    pub(crate) addresses: &'a [String],
+    pub(crate) patience: Duration,
+    pub(crate) json: bool,
 }
 
-/// Flags of `pontoon ctl restore`.
-#[derive(Clone, Debug, clap::Args)]
-pub struct RestoreArgs {
-    /// Where the backup lies: a folder, or `s3://BUCKET/PREFIX`. If it goes on from others, they
-    /// are looked for where they were; once more for each that lies elsewhere now.
-    #[arg(long, value_name = "FOLDER|URL", required = true)]
-    pub from: Vec<String>,
-    /// The first key to restore.
-    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
-    pub from_key: Option<String>,
-    /// The first key to leave out again.
-    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
-    pub to_key: Option<String>,
-    /// Restore even if the rows, uncompressed, are larger than the free space of the stores.
-    #[arg(long)]
-    pub skip_space_check: bool,
-    /// Write at most so many megabytes a second, to leave room for others.
-    #[arg(long, value_name = "MB", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
-    pub limit: Option<u64>,
+impl From<BackupError> for CommandError {
+    fn from(error: BackupError) -> Self {
+        Self::new(show::one_line(&error.0))
+    }
 }
 
-/// Of keys and values.
-fn bytes_of(rows: &[RawRow]) -> u64 {
-    rows.iter().map(|row| (row.key.len() + row.value.len()) as u64).sum()
+/// The parts of one command's run.
+struct Session<'a> {
+    way: &'a Way<'a>,
+    flags: &'a Shared,
+    places: RealPlaces,
+    progress: Arc<Progress>,
+    screen: Screen,
 }
 
-/// Now, as expiry times have it.
-fn unix_seconds() -> u64 {
-    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    since.map_or(0, |since| since.as_secs())
+impl<'a> Session<'a> {
+    fn new(way: &'a Way<'a>, flags: &'a Shared) -> Self {
+        let progress = Arc::new(Progress::default());
+        let screen = Screen::new(progress.clone(), way.json);
+        let patience = if flags.timeout.is_given { way.patience } else { STORAGE_PATIENCE };
+        let runtime = Runtime::tokio(Clock::start());
+        let places = RealPlaces { runtime, patience, on_wait: screen.on_wait() };
+        Self { way, flags, places, progress, screen }
+    }
+
+    fn keys(&self, from: Option<&str>, to: Option<&str>) -> Result<Keys, CommandError> {
+        let key = |key: Option<&str>| key.map_or(Ok(Vec::new()), |it| read_key(it, false));
+        let range = KeyRange::new(key(from)?, key(to)?);
+        if range.is_empty() {
+            return Err(CommandError::new("--from-key must lie below --to-key"));
+        }
+        Ok(Keys { range, keyspace: self.flags.keyspace.clone() })
+    }
+
+    async fn job(&self, limit: Option<u64>) -> Result<Job<GrpcCluster>, CommandError> {
+        let Way { tls, addresses, patience, .. } = *self.way;
+        let dialer = tls.dialer(addresses.iter().map(String::as_str))?;
+        let link = remote::link_over(&dialer, &addresses.join(","), 1).await?;
+        let options = JobOptions {
+            patience,
+            bytes_a_second: limit.map_or(0, |megabytes| megabytes * 1_000_000),
+            through_command: self.flags.through_command,
+            show_key: quote,
+            ..JobOptions::default()
+        };
+        let (cluster, runtime) = (Arc::new(GrpcCluster::new(link)), self.places.runtime.clone());
+        Ok(Job::begin(cluster, runtime, options, self.progress.clone()).await?)
+    }
 }
 
-/// Waits for all tasks. The first failure stops the others.
-async fn all_of(mut tasks: JoinSet<Result<(), CommandError>>) -> Result<(), CommandError> {
-    while let Some(ended) = tasks.join_next().await {
-        if let Err(error) = ended.map_err(CommandError::new).flatten() {
-            tasks.shutdown().await;
-            return Err(error);
+/// Takes a backup, or looks at backups.
+pub(crate) async fn take(way: &Way<'_>, args: &BackupArgs) -> Result<(), CommandError> {
+    let session = Session::new(way, &args.shared);
+    let Session { places, screen, progress, .. } = &session;
+    match &args.look {
+        Some(Look::Verify { places: names, key_file }) => {
+            let chain = Chain::open(places, names, &read_keys(key_file)?).await?;
+            screen.verified(&chain, &chain.verify(progress).await?);
+        }
+        Some(Look::List { place, key_file }) => {
+            screen.listed(&service::backup::list(places, place, &read_keys(key_file)?).await?);
+        }
+        None => {
+            let keys = read_keys(&args.shared.key_file)?;
+            let (place, range) = (
+                places.open(&args.to)?,
+                session.keys(args.from_key.as_deref(), args.to_key.as_deref())?,
+            );
+            let since = match &args.since {
+                Some(since) => Some(Chain::open(places, std::slice::from_ref(since), &keys).await?),
+                None => None,
+            };
+            let order = TakeOrder { place, since, keys: range, key: keys.into_iter().next() };
+            let taken =
+                Box::pin(session.job(args.limit).await?.take(&order, interruption()?)).await?;
+            screen.taken(&args.to, order.since.as_ref(), &taken);
         }
     }
     Ok(())
 }
 
-/// The way to a cluster, and how long to wait for a region that does not answer.
-pub(crate) struct Way<'a> {
-    pub(crate) tls: &'a TlsArgs,
-    pub(crate) addresses: &'a [String],
-    pub(crate) patience: Duration,
+/// Restores a backup.
+pub(crate) async fn restore(way: &Way<'_>, args: &RestoreArgs) -> Result<(), CommandError> {
+    let session = Session::new(way, &args.shared);
+    let order = RestoreOrder {
+        keys: session.keys(args.from_key.as_deref(), args.to_key.as_deref())?,
+        chain: Chain::open(&session.places, &args.from, &read_keys(&args.shared.key_file)?).await?,
+        data_only: args.data_only,
+        skip_space_check: args.skip_space_check,
+    };
+    let job = session.job(args.limit).await?;
+    let interrupted = "interrupted; the restore is incomplete, the same command resumes it";
+    let restored = tokio::select! {
+        restored = Box::pin(job.restore(&order)) => restored?,
+        () = interruption()? => return Err(CommandError::new(interrupted)),
+    };
+    session.screen.restored(&order.chain, &restored);
+    Ok(())
 }
 
-impl Way<'_> {
-    async fn link(&self) -> Result<GrpcLink, CommandError> {
-        let dialer = self.tls.dialer(self.addresses.iter().map(String::as_str))?;
-        Ok(remote::link_over(&dialer, &self.addresses.join(","), CONNECTIONS).await?)
-    }
+/// Returns at Ctrl-C or SIGTERM, which no longer end the program.
+fn interruption() -> Result<impl Future<Output = ()>, CommandError> {
+    let listen =
+        |kind| signal(kind).map_err(|why| CommandError::new(format!("cannot start: {why}")));
+    let (mut interrupt, mut end) =
+        (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+    Ok(async move {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = end.recv() => {}
+        }
+    })
+}
 
-    /// A link, and the version of the API that the cluster serves: keys mean nothing without it.
-    async fn open(&self) -> Result<(GrpcLink, ApiVersion), CommandError> {
-        let link = self.link().await?;
-        let served = link.api_version().await;
-        let unknown = "no store says which version of the API it serves";
-        Ok((link, served.ok_or_else(|| CommandError::new(unknown))?))
-    }
+fn read_keys(files: &[PathBuf]) -> Result<Vec<MasterKey>, CommandError> {
+    let read = |path: &Path| {
+        let mut bytes = Vec::new();
+        let file = std::fs::File::open(path);
+        let read = file.and_then(|file| file.take(KEY_FILE_BYTES_MAX).read_to_end(&mut bytes));
+        read.map_err(|error| error.to_string()).and_then(|_| MasterKey::parse(&bytes))
+    };
+    let named = |path: &PathBuf| {
+        read(path).map_err(|why| CommandError::new(format!("--key-file {}: {why}", path.display())))
+    };
+    files.iter().map(named).collect()
 }

@@ -200,9 +200,9 @@ pub enum CtlCommand {
         #[arg(long)]
         yes: bool,
     },
-    /// Write all data into a folder, as of now, while the cluster works.
+    /// Write the cluster into a folder or a bucket, as of now; or verify or list backups.
     Backup(BackupArgs),
-    /// Put the data of a backup into a cluster that has none there.
+    /// Put a backup into a cluster that has no data there.
     Restore(RestoreArgs),
     /// Pause a checker (replica, learner, joint-state, merge) so that nothing moves by itself.
     Pause {
@@ -235,7 +235,7 @@ pub fn run(args: &CtlArgs) -> Result<(), CommandError> {
         .build()
         .map_err(|error| CommandError::new(format!("cannot start: {error}")))?;
     let patience = Duration::from_secs(args.timeout);
-    let way = Way { tls: &args.tls, addresses: &args.addr, patience };
+    let way = Way { tls: &args.tls, addresses: &args.addr, patience, json: args.json };
     runtime.block_on(async {
         match &args.command {
             CtlCommand::Backup(backup) => backup::take(&way, backup).await,

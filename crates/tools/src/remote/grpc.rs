@@ -43,6 +43,21 @@ impl GrpcLink {
         identity::api_version(&self.placement).await
     }
 
+    /// Where a store is reached: at an address that the user gave, else where the store says.
+    pub(crate) async fn address_of(&self, store_id: u64) -> Result<String, ClientError> {
+        let placement = &self.placement;
+        let advertised = placement.store(store_id).await?.address;
+        let others = placement.given().iter().filter(|_| !placement.given().contains(&advertised));
+        for address in others {
+            if identity::store_at(placement.dialer(), address, self.cluster_id()).await
+                == Some(store_id)
+            {
+                return Ok(address.clone());
+            }
+        }
+        Ok(advertised)
+    }
+
     /// The placement driver, for what concerns the cluster and not the data.
     pub fn placement(&self) -> &Placement {
         &self.placement

@@ -60,6 +60,7 @@ pub struct Placement {
 #[derive(Clone, Debug)]
 struct Member {
     client: PdClient<Channel>,
+    channel: Channel,
     /// The member's address and the source of the address.
     at: String,
     /// Why the leader is not asked instead, if there is such a reason.
@@ -70,6 +71,7 @@ struct Member {
 struct Answer {
     address: String,
     client: PdClient<Channel>,
+    channel: Channel,
     members: pdpb::GetMembersResponse,
 }
 
@@ -185,12 +187,6 @@ impl Placement {
         store.ok_or(ClientError::Malformed { call: "GetStore", what: "store" })
     }
 
-    /// Free bytes on a store's disk as of its last heartbeat; `None` before the first heartbeat.
-    pub(crate) async fn free_space(&self, id: u64) -> Result<Option<u64>, ClientError> {
-        let stats = self.get_store(id).await?.stats;
-        Ok(stats.filter(|stats| stats.capacity > 0).map(|stats| stats.available))
-    }
-
     async fn get_store(&self, id: u64) -> Result<pdpb::GetStoreResponse, ClientError> {
         let request = pdpb::GetStoreRequest { header: self.header(), store_id: id };
         let call = |mut client: PdClient<Channel>| {
@@ -252,7 +248,7 @@ impl Placement {
         Ok(TimeStamp(reply.min_safe_point))
     }
 
-    fn header(&self) -> Option<pdpb::RequestHeader> {
+    pub(crate) fn header(&self) -> Option<pdpb::RequestHeader> {
         Some(pdpb::RequestHeader { cluster_id: self.cluster_id, ..Default::default() })
     }
 
@@ -261,8 +257,13 @@ impl Placement {
     }
 
     /// A connection to the leader, as far as it is known.
-    pub(super) fn leader(&self) -> PdClient<Channel> {
+    pub(crate) fn leader(&self) -> PdClient<Channel> {
         self.member().client
+    }
+
+    /// The same connection, for other services of the leader.
+    pub(crate) fn leader_channel(&self) -> Channel {
+        self.member().channel
     }
 
     fn member(&self) -> Member {
@@ -298,7 +299,7 @@ impl Placement {
     }
 
     /// A call that only reads: lost and not sent are the same.
-    async fn try_once<T>(
+    pub(crate) async fn try_once<T>(
         &self,
         call: impl Future<Output = Result<T, Status>>,
     ) -> Result<T, LinkError> {
@@ -347,7 +348,7 @@ impl Placement {
     }
 
     /// Turns to the present leader, if a member can be asked for it.
-    pub(super) async fn find_leader(&self) {
+    pub(crate) async fn find_leader(&self) {
         let Ok(answer) = first_answer(&self.dialer, &self.known()).await else { return };
         learn(&mut self.known.lock().expect("no holder of this lock panics"), &answer.members);
         let leader = answer.leader(&self.dialer).await;
@@ -357,10 +358,10 @@ impl Placement {
 
 impl Answer {
     async fn of(dialer: &Dialer, address: &str) -> Result<Answer, ClientError> {
-        let client = channel(dialer, address).await?;
-        let client = PdClient::new(client).max_decoding_message_size(usize::MAX);
+        let channel = channel(dialer, address).await?;
+        let client = PdClient::new(channel.clone()).max_decoding_message_size(usize::MAX);
         let members = ask_members(client.clone(), address).await?;
-        Ok(Answer { address: address.to_owned(), client, members })
+        Ok(Answer { address: address.to_owned(), client, channel, members })
     }
 
     fn cluster_id(&self) -> u64 {
@@ -370,8 +371,12 @@ impl Answer {
     /// The leader that the node names. The node itself where there is none, or where its address
     /// leads elsewhere: nodes behind a proxy advertise what only their own network knows.
     async fn leader(&self, dialer: &Dialer) -> Member {
-        let itself =
-            |instead| Member { client: self.client.clone(), at: self.address.clone(), instead };
+        let itself = |instead| Member {
+            client: self.client.clone(),
+            channel: self.channel.clone(),
+            at: self.address.clone(),
+            instead,
+        };
         let leader = self.members.leader.as_ref().and_then(|leader| leader.client_urls.first());
         let Some(leader) = leader else { return itself(String::new()) };
         let is_itself = host_and_port(leader) == host_and_port(&self.address);
@@ -381,7 +386,12 @@ impl Answer {
         let cause = match Answer::of(dialer, leader).await {
             Ok(other) if other.cluster_id() == self.cluster_id() => {
                 let at = format!("{leader} (the leader, says {})", self.address);
-                return Member { client: other.client, at, instead: String::new() };
+                return Member {
+                    client: other.client,
+                    channel: other.channel,
+                    at,
+                    instead: String::new(),
+                };
             }
             Ok(_) => format!("{leader} is of another cluster"),
             Err(error) => error.to_string(),

@@ -64,7 +64,7 @@ mod walk;
 
 pub use outlook::Outlook;
 pub use rule::GcRule;
-pub use safe_points::{GcState, SafePoints};
+pub use safe_points::{GcState, RATIO_THRESHOLD, SafePoints};
 pub use sweep::{Sweep, SweepStep};
 pub use walk::Walk;
 

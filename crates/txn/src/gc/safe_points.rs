@@ -18,6 +18,9 @@ const TXN_MODE: u8 = b'x';
 /// Ranges that were destroyed are remembered one by one up to this number, then together.
 const DESTROYED_MAX: usize = 64;
 
+/// TiKV's default of `gc.ratio-threshold`.
+pub const RATIO_THRESHOLD: f64 = 1.1;
+
 /// Below which timestamps nobody reads or writes. Zero: everything may be read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SafePoints {
@@ -128,6 +131,8 @@ struct Inner {
     time: Option<Time>,
     /// The current time by this store's own clock, in seconds since 1970.
     clock_s: Option<u64>,
+    /// The store's `gc.ratio-threshold`, if a tool has set it.
+    ratio_threshold: Option<f64>,
 }
 
 impl GcState {
@@ -142,6 +147,8 @@ impl GcState {
         if let Some(destroyed) = engine.get(Cf::Raft, &keys::DESTROYED_RANGES)? {
             self.recall_destroyed(&destroyed);
         }
+        let ratio = engine.get(Cf::Raft, &keys::GC_RATIO_THRESHOLD)?;
+        self.inner().ratio_threshold = ratio.and_then(|mut row| row.try_get_f64().ok());
         if let Some(collected) = engine.get(Cf::Raft, &keys::COLLECTED_BELOW)? {
             let collected = SafePoints::decode(&collected);
             self.note_collected(&collected.expect("the engine returns what was written"));
@@ -158,7 +165,7 @@ impl GcState {
     /// store that has not reached placement yet refuses reads of collected versions.
     pub fn learn(&self, points: &SafePoints, engine: &dyn Engine) -> Result<bool, EngineError> {
         let _writing = self.writing();
-        let used = self.used();
+        let used = self.inner().used.clone();
         let told = self.told();
         self.collect(&told, engine)?;
         let mut inner = self.inner();
@@ -237,9 +244,29 @@ impl GcState {
         self.inner().told.clone()
     }
 
-    /// Below which versions are dropped.
+    /// Below which versions are dropped: nowhere while collection [is paused](Self::is_paused).
     pub fn used(&self) -> Arc<SafePoints> {
-        self.inner().used.clone()
+        if self.is_paused() { Arc::default() } else { self.inner().used.clone() }
+    }
+
+    /// TiKV's `gc.ratio-threshold`. Only the sign has an effect.
+    pub fn ratio_threshold(&self) -> f64 {
+        self.inner().ratio_threshold.unwrap_or(RATIO_THRESHOLD)
+    }
+
+    /// Whether a negative ratio has switched collection off. A restore of a log brings versions in
+    /// any order, and a deletion that is dropped early would no longer hide an older value.
+    pub fn is_paused(&self) -> bool {
+        self.ratio_threshold() < 0.0
+    }
+
+    /// Sets the ratio, durably: a restore goes on over a restart of the node.
+    pub fn set_ratio_threshold(&self, ratio: f64, engine: &dyn Engine) -> Result<(), EngineError> {
+        assert!(ratio.is_finite(), "callers refuse a ratio of {ratio}");
+        let _writing = self.writing();
+        write_row(&keys::GC_RATIO_THRESHOLD, &ratio.to_be_bytes(), engine)?;
+        self.inner().ratio_threshold = Some(ratio);
+        Ok(())
     }
 
     /// Below which versions may be gone here.

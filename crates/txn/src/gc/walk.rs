@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use base::TimeStamp;
+use base::{TimeStamp, is_border};
 use storage::engine::{Fate, GarbageWalk, Gone};
 use storage::keys;
 
@@ -63,8 +63,12 @@ impl Walk {
         if key.first() != Some(&keys::DATA_PREFIX) {
             return Fate::Stays;
         }
-        let Ok((data, commit_ts)) = split_versioned(key) else { return Fate::Stays };
+        let Ok((data @ [_, ..], commit_ts)) = split_versioned(key) else { return Fate::Stays };
         if data != self.key {
+            // Raw calls may write to this family too, and their keys are not encoded.
+            if !is_border(&data[1..]) {
+                return Fate::Stays;
+            }
             self.key.clear();
             self.key.extend_from_slice(data);
             self.safe_point = self.points.of(data);

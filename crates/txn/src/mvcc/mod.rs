@@ -28,13 +28,16 @@
 //! Where to start: [`Lock`] and [`Write`] for what is stored, [`Reader`] for how it is found again,
 //! `scan.rs` for ranges.
 
+mod foreign;
 mod get;
 mod meet;
 mod oldest;
 mod reader;
 mod rows;
 mod scan;
+mod states;
 
+pub use foreign::Owners;
 pub use get::{ReadOptions, Value};
 pub use meet::LockVerdict;
 pub use oldest::oldest_locks;
@@ -42,6 +45,7 @@ pub use reader::{Isolation, Known, LockScan, Overlapped, Reader, TxnRecord};
 pub(crate) use reader::{damaged, decode_key, decode_write};
 pub use rows::{Pair, Rows};
 pub use scan::{Change, Row, Scan};
+pub use states::{Earlier, KeyState};
 
 pub use crate::records::{
     BadRecord, Key, LastChange, Lock, LockKind, SHORT_VALUE_MAX, Shares, Write, WriteKind,

@@ -35,7 +35,10 @@ pub fn oldest_locks(
             cursor.seek(&start)?;
         }
         while cursor.valid() && cursor.key() < &end[..] {
-            oldest[at] = oldest[at].min(bound(cursor.value()));
+            // A key that is not encoded was written by a raw call.
+            if base::is_border(&cursor.key()[1..]) {
+                oldest[at] = oldest[at].min(bound(cursor.value()));
+            }
             cursor.next()?;
         }
         from = Some(end);

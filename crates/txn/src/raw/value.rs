@@ -94,6 +94,11 @@ impl ApiVersion {
         Ok((!is_expired(expiry_s, now_s)).then(|| (&stored[..len], expiry_s)))
     }
 
+    /// Whether the bytes are a raw value as a store of this version keeps one.
+    pub fn is_raw_value(self, stored: &[u8]) -> bool {
+        self.split_raw_value(stored).is_some()
+    }
+
     /// Length of the user's value and the expiry time; `None` if damaged.
     fn split_raw_value(self, stored: &[u8]) -> Option<(usize, u64)> {
         match self {

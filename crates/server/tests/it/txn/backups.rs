@@ -1,5 +1,7 @@
 //! A store writes its regions into files of a backup, and takes them in again, as BR has it do.
 
+mod forms;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
@@ -7,6 +9,7 @@ use std::sync::{Arc, Mutex};
 
 use axum::extract::State;
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use proto::backup::backup_client::BackupClient;
@@ -32,18 +35,20 @@ async fn object(
     uri: Uri,
     headers: HeaderMap,
     body: Bytes,
-) -> (StatusCode, Bytes) {
+) -> Response {
     let mut objects = objects.lock().unwrap();
     let path = uri.path().to_owned();
     if method == Method::PUT {
         objects.insert(path, body);
-        return (StatusCode::OK, Bytes::new());
+        return [("etag", "\"1\"")].into_response();
     }
     let part = headers["range"].to_str().unwrap().strip_prefix("bytes=").unwrap();
     let (start, last) = part.split_once('-').unwrap();
     let start = start.parse::<usize>().unwrap();
-    let last = last.parse::<usize>().unwrap();
-    (StatusCode::PARTIAL_CONTENT, objects[&path].slice(start..=last))
+    let size = objects[&path].len();
+    let last = last.parse::<usize>().unwrap().min(size - 1);
+    let range = [("content-range", format!("bytes {start}-{last}/{size}"))];
+    (StatusCode::PARTIAL_CONTENT, range, objects[&path].slice(start..=last)).into_response()
 }
 
 async fn bucket() -> (Objects, StorageBackend) {

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use base::{RegionId, codec};
 use pontoon_server::{Config, GcLifeTime, Interval, Node};
-use proto::{kvrpcpb, pdpb};
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::{backup, etcdserverpb, kvrpcpb, pdpb};
 use storage::engine::{Cf, Engine, RocksEngine, RocksOptions, WriteBatch};
 use storage::keys;
 
-use super::bench::{Client, config, lock, operator, prewrite, regions};
+use super::bench::{Client, ask, config, lock, operator, post, prewrite, regions};
 use crate::patience::until;
 
 /// Longer than it takes until versions go in these tests.
@@ -45,6 +46,14 @@ impl Client {
     async fn wait_long(&mut self) {
         let began = self.ts().await >> 18;
         until("time passes", async || self.ts().await >> 18 > began + LONG_MS).await;
+    }
+
+    /// Writes two versions of a key, and sees that the first stays.
+    async fn see_versions_stay(&mut self, key: &str) {
+        let first = self.put(key, "1").await;
+        self.put(key, "2").await;
+        self.wait_long().await;
+        assert_eq!(self.value(key, first).await.as_deref(), Some("1"));
     }
 
     fn header(&self) -> Option<pdpb::RequestHeader> {
@@ -256,4 +265,130 @@ async fn locks_are_ended_on_other_stores_too() {
     for node in [third, second, first] {
         node.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn history_stays_when_tidb_is_away_until_an_operator_says_otherwise() {
+    let config = short_lived("rounds-tidb");
+    let (node, _) = open(&config).await;
+    let mut etcd = KvClient::connect(format!("http://{}", node.address())).await.unwrap();
+    let key = bytes::Bytes::from("/tidb/server/minstartts/x");
+    etcd.put(etcdserverpb::PutRequest {
+        key: key.clone(),
+        value: "0".into(),
+        ..Default::default()
+    })
+    .await
+    .unwrap();
+    etcd.delete_range(etcdserverpb::DeleteRangeRequest { key, ..Default::default() })
+        .await
+        .unwrap();
+    node.stop().await;
+    let (node, mut client) = open(&config).await;
+    client.see_versions_stay("k").await;
+    assert_eq!(post(&node, "/pd/api/v1/config", r#"{"gc-collector":"self"}"#).await.0, 200);
+    client.see_versions_go("k").await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_life_time_stays_without_its_setting_and_its_label() {
+    let mut config = short_lived("rounds-sticky");
+    config.gc.life_time = Some(GcLifeTime::Never);
+    open(&config).await.0.stop().await;
+    change_foundation(&config, Some(1_000));
+    config.gc.life_time = None;
+    let (node, mut client) = open(&config).await;
+    ask(
+        &node,
+        "DELETE",
+        &format!("/pd/api/v1/store/{}/label", node.store_id()),
+        "\"gc-life-time\"",
+    )
+    .await;
+    client.see_versions_stay("k").await;
+    assert_eq!(post(&node, "/pd/api/v1/config", r#"{"gc-life-time":"1s"}"#).await.0, 200);
+    client.see_versions_go("k").await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_collector_whose_target_is_refused_stops_the_rounds() {
+    let (node, mut client) = open(&short_lived("rounds-refused")).await;
+    let target = client.ts().await;
+    client.see_versions_go("k").await;
+    let request =
+        pdpb::AdvanceTxnSafePointRequest { header: client.header(), target, keyspace_scope: None };
+    let answer = client.pd.advance_txn_safe_point(request).await.unwrap().into_inner();
+    assert!(answer.header.unwrap().error.unwrap().message.contains("ErrDecreasingTxnSafePoint"));
+    client.see_versions_stay("k").await;
+
+    // A backup that comes too late is told so.
+    let storage_backend = Some(backup::StorageBackend {
+        backend: Some(backup::storage_backend::Backend::Noop(backup::Noop {})),
+    });
+    let request =
+        backup::BackupRequest { end_version: target, storage_backend, ..Default::default() };
+    let mut store =
+        backup::backup_client::BackupClient::connect(format!("http://{}", node.address()))
+            .await
+            .unwrap();
+    let answer =
+        store.backup(request).await.unwrap().into_inner().message().await.unwrap().unwrap();
+    assert!(answer.error.as_ref().unwrap().msg.contains("GC life time is shorter"), "{answer:?}");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn raw_keys_in_the_families_of_transactions_neither_go_nor_stop_collection() {
+    let (node, mut client) = open(&short_lived("rounds-families")).await;
+    let rows =
+        [("write", &b"id\xff\xff\xff\xff\xff\xff\xff\xff"[..], "R1"), ("lock", b"x", "hello")];
+    for (cf, key, value) in rows {
+        let (context, cf) = (client.context(), cf.to_owned());
+        let put = kvrpcpb::RawPutRequest {
+            context,
+            key: key.into(),
+            value: value.into(),
+            cf,
+            ..Default::default()
+        };
+        client.kv.raw_put(put).await.unwrap();
+    }
+    client.see_versions_go("k").await;
+    for (cf, key, value) in rows {
+        let get = kvrpcpb::RawGetRequest {
+            context: client.context(),
+            key: key.into(),
+            cf: cf.to_owned(),
+        };
+        assert_eq!(client.kv.raw_get(get).await.unwrap().into_inner().value, value);
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_negative_ratio_stops_collection_across_a_restart_until_it_is_taken_back() {
+    let config = short_lived("rounds-ratio");
+    let (node, _) = open(&config).await;
+    assert_eq!(post(&node, "/config", r#"{"gc.ratio-threshold":"-1.0"}"#).await.0, 200);
+    node.stop().await;
+    let (node, mut client) = open(&config).await;
+    assert!(
+        ask(&node, "GET", "/config", "")
+            .await
+            .1
+            .replace(' ', "")
+            .contains("\"ratio-threshold\":-1")
+    );
+    client.see_versions_stay("k").await;
+    // A client's safe point takes nothing either.
+    let request =
+        pdpb::UpdateGcSafePointRequest { header: client.header(), safe_point: client.ts().await };
+    client.pd.update_gc_safe_point(request).await.unwrap();
+    client.wait_long().await;
+    assert_eq!(client.count_versions("k").await, 2);
+    assert_eq!(post(&node, "/config", r#"{"gc.ratio-threshold":""}"#).await.0, 200);
+    until("the old version is gone", async || client.count_versions("k").await == 1).await;
+    node.stop().await;
 }

@@ -187,6 +187,8 @@ pub(super) fn request(executors: Vec<tipb::Executor>, outputs: u32, of_index: bo
         prefix: Bytes::new(),
         memory: <_>::default(),
         turns: None,
+        clock: || 0,
+        zone: jiff::tz::TimeZone::UTC,
     }
 }
 

@@ -5,10 +5,11 @@
 //! threads go first.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::thread;
 use std::time::Duration;
 
 use base::Instant;
+
+use crate::runtime::Runtime;
 
 /// A plan computes for so long before it takes turns.
 const FREE: Duration = Duration::from_millis(2);
@@ -86,7 +87,9 @@ impl Turn {
         let time = now().since(self.since);
         match self.is_mine {
             false if time < FREE => return,
-            true if time < TURN || !self.turns.somebody_waits() => return thread::yield_now(),
+            true if time < TURN || !self.turns.somebody_waits() => {
+                return Runtime::yield_processor();
+            }
             _ => {}
         }
         if std::mem::take(&mut self.is_mine) {
@@ -108,6 +111,8 @@ impl Drop for Turn {
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use std::thread;
 
     use super::*;
 

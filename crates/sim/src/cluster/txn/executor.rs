@@ -65,6 +65,12 @@ pub(crate) enum Ask {
         request: Box<Request>,
         patience: Duration,
     },
+    /// A client's call to the node of a store, as it is.
+    At {
+        store: StoreId,
+        request: Box<Request>,
+        patience: Duration,
+    },
     Sleep(Duration),
     /// Of a node: that a message gets to another store.
     Travel(StoreId),
@@ -155,6 +161,16 @@ impl Port {
         patience: Duration,
     ) -> Option<Reply> {
         self.ask(Ask::Store { store, request: Box::new(request), route, patience }).await
+    }
+
+    /// Calls the node of a store. The call comes once or not at all.
+    pub(crate) async fn call_at(
+        &self,
+        store: StoreId,
+        request: Request,
+        patience: Duration,
+    ) -> Option<Reply> {
+        self.ask(Ask::At { store, request: Box::new(request), patience }).await
     }
 
     /// Calls another store, or (`None`) the placement driver, for a node.

@@ -38,7 +38,7 @@ pub(crate) struct Collecting {
 impl World {
     /// Schedules the node's next check for garbage.
     pub(crate) fn gc_later(&mut self, slot: Slot) {
-        if self.plan.txn.is_some_and(|plan| plan.collects()) {
+        if self.plan.collects() {
             let life = self.nodes[slot].life;
             self.queue.after(ms(LOOK_MS), Event::Timer(slot, life, Timer::Garbage));
         }

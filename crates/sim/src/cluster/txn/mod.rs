@@ -213,30 +213,38 @@ impl World {
                     continue;
                 }
             };
-            self.totals.txn_asks += 1;
-            let caller = Caller::Task(client);
-            match ask {
-                Ask::Sleep(time) => self.queue.after(time, Event::Slept(leaf)),
-                Ask::Node { .. } | Ask::Travel(_) | Ask::Knock(_) => {
-                    unreachable!("a client is no node")
-                }
-                Ask::Call { to, request, patience } => {
-                    self.call(caller, to, *request, Purpose::Leaf(leaf), patience);
-                }
-                Ask::Store { store, mut request, route, patience } => {
-                    match self.slot_of(store) {
-                        Some(to) => {
-                            let to = self.elsewhere(&mut request, route).unwrap_or(to);
-                            let now = self.now();
-                            let region = region_of(&mut request);
-                            self.trace.line(now, Some(to), region, "txn", || {
-                                format!("client {client}: {request:?}")
-                            });
-                            self.call_twice(caller, to, request, Purpose::Leaf(leaf), patience);
-                        }
-                        // No address is known.
-                        None => self.executor.answer(leaf, Some(Reply::NotLeader)),
+            self.begin_clients_ask(client, leaf, ask);
+        }
+    }
+
+    fn begin_clients_ask(&mut self, client: usize, leaf: LeafId, ask: Ask) {
+        self.totals.txn_asks += 1;
+        let caller = Caller::Task(client);
+        match ask {
+            Ask::Sleep(time) => self.queue.after(time, Event::Slept(leaf)),
+            Ask::Node { .. } | Ask::Travel(_) | Ask::Knock(_) => {
+                unreachable!("a client is no node")
+            }
+            Ask::Call { to, request, patience } => {
+                self.call(caller, to, *request, Purpose::Leaf(leaf), patience);
+            }
+            Ask::At { store, request, patience } => match self.slot_of(store) {
+                Some(to) => _ = self.call(caller, to, *request, Purpose::Leaf(leaf), patience),
+                None => self.executor.answer(leaf, Some(Reply::NotLeader)),
+            },
+            Ask::Store { store, mut request, route, patience } => {
+                match self.slot_of(store) {
+                    Some(to) => {
+                        let to = self.elsewhere(&mut request, route).unwrap_or(to);
+                        let now = self.now();
+                        let region = region_of(&mut request);
+                        self.trace.line(now, Some(to), region, "txn", || {
+                            format!("client {client}: {request:?}")
+                        });
+                        self.call_twice(caller, to, request, Purpose::Leaf(leaf), patience);
                     }
+                    // No address is known.
+                    None => self.executor.answer(leaf, Some(Reply::NotLeader)),
                 }
             }
         }

@@ -1,0 +1,199 @@
+//! etcd's keys and leases as rows of a backup, and back.
+//!
+//! A cluster without keys of its own takes the keys with their revisions, and gives up its history.
+//! A cluster in use takes the keys as new puts, since clients rely on its revisions.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use prost::Message;
+use proto::kvrpcpb::KvPair;
+use proto::mvccpb::KeyValue;
+use proto::pontoonpb::ControlResponse;
+
+use super::collector::{REGISTRATIONS, SAVED_SAFE_POINT};
+use super::draft::Draft;
+use super::lease::Terms;
+use super::span::Span;
+use super::store::{EtcdStore, Event};
+use super::{EVENT_BYTES, LEASE_TTL_MAX};
+use crate::rows::{Revision, RowKey, bad_row};
+use crate::{Change, PlacementError};
+
+/// The rows sort behind all others of a backup.
+pub(crate) const ROWS: &[u8] = b"~etcd/";
+const CURRENT: &[u8] = b"~etcd/current";
+const LEASE: &[u8] = b"~etcd/lease/";
+const VALUE: &[u8] = b"~etcd/value/";
+
+/// Bytes of keys in a page, about. The placement driver waits while a page is made.
+const PAGE_BYTES: usize = 2 << 20;
+
+/// Restored events count from here within their revision, far above the events of any write.
+const RESTORED_SUB: u32 = 1 << 31;
+
+/// The records of restores that earlier releases kept.
+const OLD_MARKS: &str = "/pontoon/restore/";
+
+pub(crate) fn pair(key: impl Into<Bytes>, value: impl Into<Bytes>) -> KvPair {
+    KvPair { key: key.into(), value: value.into(), ..KvPair::default() }
+}
+
+/// Whether a key steers garbage collection or a restore, in timestamps and ids of one cluster. The
+/// keys of a TiDB in a keyspace have a prefix.
+fn is_local(key: &[u8]) -> bool {
+    let mut names = REGISTRATIONS.into_iter().chain([SAVED_SAFE_POINT, OLD_MARKS]);
+    std::str::from_utf8(key).is_ok_and(|key| names.any(|name| key.contains(name)))
+}
+
+fn number(row: &KvPair, bytes: &[u8]) -> Result<i64, PlacementError> {
+    let bytes = bytes.try_into().map_err(|_| bad_row(&row.key, "not a number of 8 bytes"))?;
+    Ok(i64::from_be_bytes(bytes))
+}
+
+impl EtcdStore {
+    /// Adds keys from `start` on to the page, as of the page's revision. A page without a revision
+    /// gets the present one, and the leases.
+    pub(crate) fn export(
+        &self,
+        start: &Bytes,
+        page: &mut ControlResponse,
+    ) -> Result<(), PlacementError> {
+        if page.revision == 0 {
+            page.revision = self.revision;
+            page.rows.push(pair(CURRENT, self.revision.to_be_bytes().to_vec()));
+            let mut leases: Vec<_> = self.leases.from(&i64::MIN).collect();
+            leases.sort_by_key(|(id, _)| id.to_be_bytes());
+            for (id, lease) in leases {
+                let key = [LEASE, &id.to_be_bytes()].concat();
+                page.rows.push(pair(key, lease.terms.ttl.to_be_bytes().to_vec()));
+            }
+        }
+        if page.revision < self.compacted || page.revision > self.revision {
+            let text = format!("revision {} of etcd's keys was compacted meanwhile", page.revision);
+            return Err(PlacementError::refused(text));
+        }
+        let span = Span::From(start.clone());
+        let mut bytes = 0;
+        for kv in self.in_span(&span, page.revision).filter(|kv| !is_local(&kv.key)) {
+            if bytes >= PAGE_BYTES {
+                page.next = kv.key.clone();
+                break;
+            }
+            bytes += kv.encoded_len();
+            page.rows.push(pair([VALUE, &kv.key].concat(), kv.encode_to_vec()));
+        }
+        Ok(())
+    }
+
+    /// Whether every key of clients was put by a restore.
+    fn has_only_restored_keys(&self) -> bool {
+        let mut live = self.keys.from(&[][..]).filter(|(_, history)| history.live().is_some());
+        live.all(|(key, history)| history.newest.sub >= RESTORED_SUB || is_local(key))
+    }
+
+    /// Plans rows of a backup, which come in key order.
+    pub(crate) fn adopt(
+        &self,
+        rows: &[KvPair],
+        plan: &mut Change<ControlResponse>,
+    ) -> Result<(), PlacementError> {
+        let is_fresh = !rows.is_empty() && self.has_only_restored_keys();
+        let mut adoption =
+            Adoption { draft: Draft::new(self), is_fresh, subs: BTreeMap::new(), plan };
+        for row in rows {
+            if row.key == CURRENT {
+                adoption.revision(row)?;
+            } else if let Some(id) = row.key.strip_prefix(LEASE) {
+                adoption.lease(row, number(row, id)?)?;
+            } else {
+                adoption.key(row)?;
+            }
+        }
+        let Adoption { mut draft, plan, .. } = adoption;
+        draft.end_write();
+        let room = draft.check_room(plan.rows.len() * EVENT_BYTES);
+        room.map_err(|error| PlacementError::refused(error.to_string()))?;
+        plan.rows.extend(draft.into_rows());
+        Ok(())
+    }
+}
+
+struct Adoption<'a> {
+    draft: Draft<'a>,
+    is_fresh: bool,
+    /// The number of the last restored event of each revision.
+    subs: BTreeMap<i64, u32>,
+    plan: &'a mut Change<ControlResponse>,
+}
+
+impl Adoption<'_> {
+    fn revision(&mut self, row: &KvPair) -> Result<(), PlacementError> {
+        let revision = number(row, &row.value)?;
+        if !(1..i64::MAX / 2).contains(&revision) || self.draft.bytes() > 0 {
+            return Err(bad_row(&row.key, "not a revision before the keys"));
+        }
+        if revision == 1 {
+            return Ok(());
+        }
+        if !self.is_fresh {
+            let text = "etcd's keys get new revisions, as the cluster has keys of its own";
+            self.plan.reply.notices.push(text.to_owned());
+        } else if revision > self.draft.compacted() {
+            self.draft.skip_to(revision);
+            self.draft.compact(self.draft.revision());
+        }
+        Ok(())
+    }
+
+    /// The lease begins its time anew, as under a new leader.
+    fn lease(&mut self, row: &KvPair, id: i64) -> Result<(), PlacementError> {
+        let ttl = number(row, &row.value)?;
+        if id == 0 || !(1..=LEASE_TTL_MAX).contains(&ttl) {
+            return Err(bad_row(&row.key, "not a lease"));
+        }
+        if self.draft.lease(id).is_none() {
+            self.draft.put_lease(id, Terms::new(ttl));
+        }
+        Ok(())
+    }
+
+    fn key(&mut self, row: &KvPair) -> Result<(), PlacementError> {
+        let is_sound = |kv: &KeyValue| {
+            let has_revisions = (1..=kv.mod_revision).contains(&kv.create_revision);
+            row.key.strip_prefix(VALUE) == Some(&kv.key) && has_revisions && kv.version > 0
+        };
+        let kv = KeyValue::decode(row.value.clone()).ok().filter(is_sound);
+        let kv = kv.ok_or_else(|| bad_row(&row.key, "not a key of etcd"))?;
+        let store = self.draft.store;
+        if let Some(own) = self.draft.now(&kv.key) {
+            if own.value != kv.value {
+                let key = kv.key.escape_ascii();
+                let text =
+                    format!("not restored, as the cluster has its own: etcd's key \"{key}\"");
+                self.plan.reply.notices.push(text);
+            }
+        } else if kv.lease != 0 && self.draft.lease(kv.lease).is_none() {
+            // The lease has ended since its page was adopted, and takes the key along.
+        } else if self.is_fresh
+            && kv.mod_revision <= self.draft.compacted()
+            && store.keys.get(&kv.key[..]).is_none()
+        {
+            let revision = self.next_event(kv.mod_revision);
+            let event = Event { deleted: false, kv }.to_wire();
+            self.plan.rows.put(&RowKey::EtcdEvent(revision), event.encode_to_vec());
+        } else {
+            self.draft.put(&kv.key, &kv.value, kv.lease);
+        }
+        Ok(())
+    }
+
+    fn next_event(&mut self, main: i64) -> Revision {
+        let last = self.draft.store.events.last_to(&Revision { main, sub: u32::MAX });
+        let last = last.filter(|(last, _)| last.main == main).map_or(0, |(last, _)| last.sub);
+        let sub = self.subs.entry(main).or_insert(last.max(RESTORED_SUB));
+        *sub += 1;
+        assert!(*sub > RESTORED_SUB, "a restored event takes no place of another event");
+        Revision { main, sub: *sub }
+    }
+}

@@ -1,0 +1,194 @@
+//! A backup holds the whole cluster: keyspaces, etcd's keys, rules and settings.
+
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::lease_client::LeaseClient;
+use proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest};
+use proto::mvccpb::KeyValue;
+use proto::resource_manager as groups;
+use proto::resource_manager::resource_manager_client::ResourceManagerClient;
+use serde_json::{Value, json};
+
+use super::*;
+
+impl Cluster {
+    async fn http(&self, method: &str, path: &str, body: Option<Value>) -> Value {
+        let patience = Duration::from_secs(30);
+        let answer =
+            remote::http::request(self.node.address(), method, path, body.as_ref(), patience).await;
+        let answer = answer.expect("it answers");
+        assert_eq!(answer.status, 200, "{path}: {}", answer.body);
+        answer.body
+    }
+
+    /// Returns the new keyspace's id.
+    async fn create_keyspace(&self, name: &str) -> u8 {
+        let body = json!({"name": name, "config": {"owner": name}});
+        self.http("POST", "/pd/api/v2/keyspaces", Some(body)).await["id"].as_u64().expect("an id")
+            as u8
+    }
+
+    async fn put_in(&self, keyspace: u8, value: &'static str) {
+        let raw = self.db.raw().in_all_keyspaces();
+        raw.put(&[b'r', 0, 0, keyspace, b'k'], value, 0).await.expect("put");
+    }
+
+    async fn get_in(&self, keyspace: u8) -> Option<bytes::Bytes> {
+        self.db.raw().in_all_keyspaces().get(&[b'r', 0, 0, keyspace, b'k']).await.expect("read")
+    }
+
+    async fn put_etcd(&self, key: &'static str, value: &str, lease: i64) -> i64 {
+        let put = PutRequest {
+            key: key.into(),
+            value: value.to_owned().into(),
+            lease,
+            ..Default::default()
+        };
+        let answer = KvClient::connect(self.url()).await.expect("it serves").put(put).await;
+        answer.expect("put").into_inner().header.expect("a header").revision
+    }
+
+    async fn etcd_keys(&self) -> Vec<KeyValue> {
+        let range =
+            RangeRequest { key: "/app/".into(), range_end: "/app0".into(), ..Default::default() };
+        let client = KvClient::connect(self.url()).await.expect("it serves");
+        client
+            .max_decoding_message_size(usize::MAX)
+            .range(range)
+            .await
+            .expect("read")
+            .into_inner()
+            .kvs
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_stay_with_the_name_of_their_keyspace() {
+    let old = Cluster::start(ApiVersion::V2).await;
+    let (shop, mail) = (old.create_keyspace("shop").await, old.create_keyspace("mail").await);
+    for (keyspace, value) in [(shop, "of shop"), (mail, "of mail"), (9, "of no name")] {
+        old.put_in(keyspace, value).await;
+    }
+    let folder = old.backup();
+    let from = ["restore", "--from", text(&folder)];
+
+    let taken = Cluster::start(ApiVersion::V2).await;
+    assert_eq!(taken.create_keyspace("other").await, shop);
+    let error = taken.refused(&from);
+    assert!(
+        error.contains("\"shop\" has id 1 in the backup") && error.contains("\"other\""),
+        "{error}"
+    );
+    assert_eq!(taken.get_in(shop).await, None);
+    taken.must(&[&from[..], &["--keyspace", "mail"]].concat());
+    assert_eq!(
+        (taken.get_in(shop).await, taken.get_in(mail).await),
+        (None, Some("of mail".into()))
+    );
+
+    let new = Cluster::start(ApiVersion::V2).await;
+    assert!(new.notices(&from).contains("no name for keyspace 9: it is called \"restored-9\""));
+    let path = "/pd/api/v2/keyspaces/shop";
+    assert_eq!(new.http("GET", path, None).await, old.http("GET", path, None).await);
+    assert_eq!(new.create_keyspace("later").await, 10, "a new keyspace gets no restored rows");
+
+    let one = old.folder.path().join("one");
+    assert!(old.must(&["backup", "--to", text(&one), "--keyspace", "shop"]).contains(": 1 rows"));
+    let part = Cluster::start(ApiVersion::V2).await;
+    part.must(&["restore", "--from", text(&one)]);
+    assert_eq!((part.get_in(shop).await, part.get_in(mail).await), (Some("of shop".into()), None));
+    assert_eq!(part.create_keyspace("mail").await, mail);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn etcds_keys_keep_their_revisions_and_leases() {
+    let old = Cluster::start(ApiVersion::V1).await;
+    let grant = LeaseGrantRequest { ttl: 600, id: 77 };
+    LeaseClient::connect(old.url())
+        .await
+        .expect("it serves")
+        .lease_grant(grant)
+        .await
+        .expect("granted");
+    // More than one page of the state.
+    let large = "v".repeat(1_200_000);
+    for (key, value, lease) in
+        [("/app/a", "1", 0), ("/app/b", &large, 77), ("/app/c", &large, 0), ("/app/d", "4", 0)]
+    {
+        old.put_etcd(key, value, lease).await;
+    }
+    let revision = old.put_etcd("/app/a", "2", 0).await;
+    let folder = old.backup();
+    let from = ["restore", "--from", text(&folder)];
+
+    let new = Cluster::start(ApiVersion::V1).await;
+    new.must(&from);
+    assert!(new.etcd_keys().await == old.etcd_keys().await);
+    assert_eq!(new.put_etcd("/later", "", 0).await, revision + 1);
+    let mut leases = LeaseClient::connect(new.url()).await.expect("it serves");
+    leases.lease_revoke(LeaseRevokeRequest { id: 77 }).await.expect("the lease is there");
+    assert_eq!(new.etcd_keys().await.len(), 3, "its key goes with the lease");
+
+    let used = Cluster::start(ApiVersion::V1).await;
+    used.put_etcd("/app/a", "own", 0).await;
+    assert!(
+        used.notices(&[&from[..], &["--data-only"]].concat()).contains("not restored: settings")
+    );
+    assert_eq!(used.etcd_keys().await.len(), 1);
+    let notices = used.notices(&from);
+    assert!(
+        notices.contains("new revisions") && notices.contains("its own: etcd's key \"/app/a\""),
+        "{notices}"
+    );
+    let keys = used.etcd_keys().await;
+    assert_eq!((keys.len(), &keys[0].value[..]), (4, &b"own"[..]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rules_settings_and_resource_groups_come_back() {
+    let old = Cluster::start_with(ApiVersion::V1, "[gc]\nlife-time = \"never\"").await;
+    old.must(&["set", "max-replicas", "5"]);
+    old.must(&["set", "leader-schedule-limit", "7"]);
+    old.must(&["set", "gc-collector", "tidb"]);
+    let rule = json!({
+        "group_id": "app", "id": "a", "start_key": "", "end_key": "", "role": "learner", "count": 1,
+    });
+    old.http("POST", "/pd/api/v1/config/rule", Some(rule)).await;
+    let settings = Some(groups::TokenLimitSettings { fill_rate: 500, ..Default::default() });
+    let r_u = Some(groups::TokenBucket { settings, ..Default::default() });
+    let group = groups::ResourceGroup {
+        r_u_settings: Some(groups::GroupRequestUnitSettings { r_u }),
+        name: "batch".to_owned(),
+        mode: 1,
+        priority: 3,
+        ..Default::default()
+    };
+    let manager = async |cluster: &Cluster| {
+        let client = ResourceManagerClient::connect(cluster.url());
+        client.await.expect("it serves")
+    };
+    let add = groups::PutResourceGroupRequest { group: Some(group) };
+    manager(&old).await.add_resource_group(add).await.expect("added");
+    let folder = old.backup_folder();
+    assert!(
+        old.notices(&["backup", "--to", text(&folder)]).contains("not in the backup: old versions")
+    );
+
+    let new = Cluster::start(ApiVersion::V1).await;
+    assert_eq!(new.notices(&["restore", "--from", text(&folder)]), "");
+    for path in
+        ["/pd/api/v1/config/rules", "/pd/api/v1/config/schedule", "/pd/api/v1/config/replicate"]
+    {
+        assert_eq!(new.http("GET", path, None).await, old.http("GET", path, None).await, "{path}");
+    }
+    let list = groups::ListResourceGroupsRequest::default();
+    let found =
+        manager(&new).await.list_resource_groups(list).await.expect("listed").into_inner().groups;
+    assert!(found.iter().any(|group| group.name == "batch" && group.priority == 3), "{found:?}");
+    let again = new.backup();
+    let state = fs::read(again.join(&names(&again)[0])).expect("the state's file");
+    let state = String::from_utf8_lossy(&state);
+    assert!(
+        state.contains("gc/collectortidb") && state.contains("gc/life-timenever"),
+        "history stays"
+    );
+}

@@ -1,0 +1,137 @@
+//! Encryption of a backup, with AES-256-GCM.
+//!
+//! ```text
+//!   the user's key ──HMAC(id, timestamp)──▶ the backup's key ──HMAC(name)──▶ a file's key
+//! ```
+//!
+//! Stores get the backup's key alone. No name is written twice with different rows, so a file's key
+//! seals one message, and the nonce can be fixed. A file cannot pass for another.
+
+use bytes::Bytes;
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use ring::hmac;
+
+use super::hex::{from_hex, to_hex};
+
+/// Bytes that sealing adds.
+pub(super) const TAG_BYTES: usize = 16;
+
+/// A key is not stretched, so a short one could be guessed.
+const SECRET_BYTES: std::ops::RangeInclusive<usize> = 32..=4_096;
+
+/// The key in a user's file.
+#[derive(Clone)]
+pub struct MasterKey(Vec<u8>);
+
+impl MasterKey {
+    /// The key in a file of random bytes, or of random text as editors and shells save text: the
+    /// encoding, blanks around the text and the case of hex digits do not count.
+    pub fn parse(file: &[u8]) -> Result<Self, String> {
+        let text = text_of(file);
+        let secret = text.as_deref().map_or(file, |text| text.trim().as_bytes());
+        if !SECRET_BYTES.contains(&secret.len()) {
+            let (least, most) = SECRET_BYTES.into_inner();
+            let length = if secret.len() > most { "more".into() } else { secret.len().to_string() };
+            return Err(format!(
+                "a key has {least} to {most} random bytes or characters, and the file has \
+                 {length}: `openssl rand -hex 32` makes a key"
+            ));
+        }
+        let digits = text.as_deref().and_then(|text| from_hex(text.trim()));
+        Ok(Self(digits.unwrap_or_else(|| secret.to_vec())))
+    }
+
+    pub(crate) fn for_backup(&self, id: &str, timestamp: u64) -> Cipher {
+        Cipher(derive(&self.0, &format!("backup {id} {timestamp}")))
+    }
+}
+
+fn text_of(file: &[u8]) -> Option<String> {
+    let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
+        let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();
+        String::from_utf16(&units).ok()
+    };
+    let text = match file {
+        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
+    };
+    // Random bytes may begin as a byte order mark does.
+    text.filter(|text| text.is_ascii() || std::str::from_utf8(file).is_ok())
+}
+
+fn derive(key: &[u8], purpose: &str) -> Bytes {
+    let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), purpose.as_bytes());
+    Bytes::copy_from_slice(tag.as_ref())
+}
+
+/// The key of one backup.
+#[derive(Clone)]
+pub(crate) struct Cipher(pub(crate) Bytes);
+
+impl Cipher {
+    /// Tells a wrong key from a damaged file, and gives nothing of the key away.
+    pub(crate) fn check(&self) -> String {
+        to_hex(&derive(&self.0, "check")[..8])
+    }
+
+    fn of_file(&self, name: &str) -> (LessSafeKey, Nonce) {
+        let key = UnboundKey::new(&AES_256_GCM, &derive(&self.0, &format!("file {name}")));
+        let key = LessSafeKey::new(key.expect("SHA-256 gives 32 bytes"));
+        (key, Nonce::assume_unique_for_key([0; 12]))
+    }
+
+    /// Encrypts `body`. The plain `head` cannot be changed unnoticed either.
+    pub(super) fn seal(&self, name: &str, head: &[u8], body: Bytes) -> [Bytes; 2] {
+        let (key, nonce) = self.of_file(name);
+        let mut body = Vec::from(body);
+        let tag = key.seal_in_place_separate_tag(nonce, Aad::from(head), &mut body);
+        let tag = tag.expect("a file is far below the 64 GiB that GCM allows");
+        [body.into(), Bytes::copy_from_slice(tag.as_ref())]
+    }
+
+    /// Decrypts a file whose first `head` bytes are plain. `None` if any byte was changed.
+    pub(super) fn open(&self, name: &str, file: Bytes, head: usize) -> Option<Bytes> {
+        let (key, nonce) = self.of_file(name);
+        let mut file = Vec::from(file);
+        let (plain, sealed) = file.split_at_mut_checked(head)?;
+        let length = key.open_in_place(nonce, Aad::from(&*plain), sealed).ok()?.len();
+        Some(Bytes::from(file).slice(head..head + length))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DIGITS: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
+
+    #[test]
+    fn a_key_is_the_same_however_its_file_was_saved() {
+        let key = |file: &[u8]| MasterKey::parse(file).expect("a key").0;
+        let line = format!("\u{feff}{}\r\n", DIGITS.to_uppercase());
+        let wide: Vec<u8> = line.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let bytes = from_hex(DIGITS).expect("digits");
+        for file in [line.as_bytes(), &wide, &bytes, format!(" {DIGITS}\n\n").as_bytes()] {
+            assert_eq!(key(file), key(DIGITS.as_bytes()));
+        }
+        for file in [&b""[..], b"secret\n", &[b' '; 40], &[0x80; 5_000]] {
+            assert!(MasterKey::parse(file).is_err_and(|why| why.contains("openssl rand")));
+        }
+    }
+
+    #[test]
+    fn a_sealed_file_opens_only_whole_and_under_its_name() {
+        let master = MasterKey::parse(DIGITS.as_bytes()).expect("a key");
+        let cipher = master.for_backup("a", 1);
+        let file = [b"head", &cipher.seal("f", b"head", "body".into()).concat()[..]].concat();
+        assert_eq!(cipher.open("f", file.clone().into(), 4), Some("body".into()));
+        assert_eq!(cipher.open("g", file.clone().into(), 4), None);
+        assert_eq!(master.for_backup("b", 1).open("f", file.clone().into(), 4), None);
+        for at in 0..file.len() {
+            let mut changed = file.clone();
+            changed[at] ^= 1;
+            assert_eq!(cipher.open("f", changed.into(), 4), None, "byte {at}");
+        }
+    }
+}

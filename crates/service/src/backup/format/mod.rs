@@ -1,0 +1,34 @@
+//! The files of Pontoon's own backups. Every released format stays readable.
+//!
+//! ```text
+//!   manifest.jsonl           the source, the files, the sums of key ranges      manifest
+//!   raw-000001-ID.rows       a line of JSON, then rows in key order             file, rows
+//!   cluster-000001-ID.state  the same, with the rows of `placement::backup`
+//! ```
+//!
+//! | format | adds |
+//! | --- | --- |
+//! | 1 | whole backups of raw and transactional rows |
+//! | 2 | `since`: a backup holds the changes since another |
+//! | 3 | sums, the cluster's state, key ranges, raw families, encryption (`cipher`) |
+//!
+//! `archive` reads and writes the files in a storage; the other modules touch bytes alone.
+
+mod archive;
+mod cipher;
+mod file;
+mod hex;
+mod manifest;
+mod rows;
+mod span;
+
+pub(super) use self::archive::{Archive, Layer, Layers, Page, Unread};
+pub(super) use self::cipher::Cipher;
+pub use self::cipher::MasterKey;
+pub(super) use self::file::Listed;
+pub(super) use self::hex::from_hex;
+pub(super) use self::manifest::{BadManifest, FORMAT, MANIFEST, Manifest, Piece, Since};
+pub use self::manifest::{Head, version_name};
+pub(super) use self::rows::{ROW_HEAD, Row, Rows, Sum, Tally};
+pub use self::span::Kind;
+pub(super) use self::span::{Scope, Span, keyspace_prefix};

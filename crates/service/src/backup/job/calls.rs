@@ -1,0 +1,261 @@
+//! Calls to the cluster, and how long a task is tried again.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use base::{Instant, TimeStamp};
+use bytes::Bytes;
+use client::{ClientError, Db, DbOptions, LinkError, PlacementReply, PlacementRequest};
+use proto::kvrpcpb::Context;
+use proto::pontoonpb::{ControlRequest, ControlResponse, WorkRequest, WorkResponse};
+use proto::pontoonpb::{control_request, work_request};
+use proto::{errorpb, metapb, pdpb};
+use txn::ApiVersion;
+
+use super::{BackupError, Cluster, Job, fail, locked};
+use crate::backoff::Backoff;
+use crate::backup::format::{Layers, Page, Span, Unread};
+
+const FIRST_WAIT: Duration = Duration::from_millis(20);
+const LONGEST_WAIT: Duration = Duration::from_millis(500);
+
+/// A task is tried so often even if the storage has used up the patience.
+const TRIES_MIN: usize = 6;
+
+/// A store that could not use the storage, or gave no answer, is asked again after this time.
+const GRUDGE: Duration = Duration::from_secs(60);
+
+/// Why a try failed.
+pub(super) enum Failure {
+    /// The store cannot use the storage: the next try goes through the command.
+    Blind,
+    /// The store runs a release without tasks.
+    Older,
+    Passing(String),
+    /// The store names another replica as the leader.
+    Elsewhere(metapb::Peer),
+    ForGood(BackupError),
+}
+
+impl From<Unread> for Failure {
+    fn from(unread: Unread) -> Self {
+        Self::ForGood(BackupError(unread.to_string()))
+    }
+}
+
+impl From<ClientError> for Failure {
+    fn from(error: ClientError) -> Self {
+        Self::Passing(error.to_string())
+    }
+}
+
+/// The tries of one task.
+pub(super) struct Tries {
+    pub(super) failures: usize,
+    first_failure: Option<Instant>,
+    backoff: Backoff,
+    leader: Option<metapb::Peer>,
+}
+
+/// A region, and the replica to ask.
+pub(super) struct Located {
+    pub(super) region: metapb::Region,
+    pub(super) leader: metapb::Peer,
+}
+
+impl Located {
+    pub(super) fn context(&self, peer: metapb::Peer) -> Context {
+        let (region_id, region_epoch) = (self.region.id, self.region.region_epoch);
+        Context { region_id, region_epoch, peer: Some(peer), ..Context::default() }
+    }
+}
+
+/// A request about a span, without files.
+pub(super) fn request(span: &Span, context: Context, task: work_request::Task) -> WorkRequest {
+    WorkRequest {
+        context: Some(context),
+        kind: span.kind.name().to_owned(),
+        start: span.start.clone(),
+        end: span.end.clone(),
+        task: Some(task),
+        ..WorkRequest::default()
+    }
+}
+
+/// The request, with files for the store to read.
+pub(super) fn with_layers(request: WorkRequest, layers: &Layers) -> WorkRequest {
+    WorkRequest { layers: layers.to_wire(), prefix: layers.prefix.clone(), ..request }
+}
+
+/// The page in an answer about `span`.
+pub(super) fn page_of(answer: WorkResponse, span: &Span) -> Result<Page, Failure> {
+    let moves_on = |page: &Page| page.next.clone().is_none_or(|next| span.inside(next).is_some());
+    let page = Page::from_wire(answer).filter(moves_on);
+    page.ok_or_else(|| Failure::ForGood(BackupError("a store's answer makes no sense".to_owned())))
+}
+
+/// Where `whole` goes on after a page of `part`, its beginning.
+pub(super) fn next_key(whole: &Span, part: &Span, page: &Page) -> Option<Bytes> {
+    page.next.clone().or_else(|| whole.inside(part.end.clone()))
+}
+
+impl<C: Cluster> Job<C> {
+    pub(super) fn tries(&self) -> Tries {
+        let backoff = Backoff::new(FIRST_WAIT, LONGEST_WAIT, self.runtime.wall_ms());
+        Tries { failures: 0, first_failure: None, backoff, leader: None }
+    }
+
+    /// Waits before the next try, or gives up.
+    pub(super) async fn after(
+        &self,
+        failure: Failure,
+        tries: &mut Tries,
+    ) -> Result<(), BackupError> {
+        let why = match failure {
+            Failure::Blind => return Ok(()),
+            Failure::ForGood(error) => return Err(error),
+            Failure::Older => {
+                return fail("a store runs an earlier release: finish the upgrade first");
+            }
+            Failure::Passing(why) => why,
+            Failure::Elsewhere(leader) => {
+                tries.leader = Some(leader);
+                "a region's leader keeps changing".to_owned()
+            }
+        };
+        let now = self.runtime.now();
+        let waited = now.since(*tries.first_failure.get_or_insert(now));
+        tries.failures += 1;
+        if waited > self.options.patience && tries.failures >= TRIES_MIN {
+            return fail(format!("the cluster has not got on for {} s: {why}", waited.as_secs()));
+        }
+        self.runtime.sleep(tries.backoff.pause()).await;
+        Ok(())
+    }
+
+    /// Gives the placement driver a task, until there is an answer.
+    pub(super) async fn control(
+        &self,
+        task: control_request::Task,
+    ) -> Result<ControlResponse, BackupError> {
+        let request = ControlRequest { cluster_id: self.cluster.cluster_id(), task: Some(task) };
+        let mut tries = self.tries();
+        loop {
+            match self.cluster.control(request.clone()).await {
+                Ok(answer) if answer.refusal.is_empty() => return Ok(answer),
+                Ok(answer) => return fail(answer.refusal),
+                Err(LinkError::Refused(why)) => {
+                    return fail(format!("the placement driver refuses: {why}"));
+                }
+                Err(error) => {
+                    self.after(
+                        Failure::Passing(format!("the placement driver: {error}")),
+                        &mut tries,
+                    )
+                    .await?;
+                }
+            }
+        }
+    }
+
+    /// A client for the transactions of a span. TiDB's own keys are asked for as in version 1.
+    pub(super) fn client(&self, span: Option<&Span>) -> Db<Arc<C>> {
+        let is_v2 =
+            self.api == ApiVersion::V2 && span.is_some_and(|span| span.start.starts_with(b"x"));
+        let api_version = if is_v2 { client::ApiVersion::V2 } else { client::ApiVersion::V1 };
+        Db::new(self.cluster.clone(), DbOptions { api_version, patience: self.options.patience })
+    }
+
+    pub(super) async fn timestamp(&self) -> Result<TimeStamp, BackupError> {
+        self.client(None).timestamp().await.map_err(|error| BackupError(error.to_string()))
+    }
+
+    pub(super) fn header(&self) -> Option<pdpb::RequestHeader> {
+        crate::placement_link::header(base::ClusterId(self.cluster.cluster_id()))
+    }
+
+    /// The region in which a span begins. After failures every second try goes to another replica:
+    /// the placement driver hears of a new leader late, and a region that sleeps elects none.
+    pub(super) async fn locate(&self, span: &Span, tries: &mut Tries) -> Result<Located, Failure> {
+        let region_key = span.kind.region_key(self.api, &span.start);
+        let request =
+            pdpb::GetRegionRequest { header: self.header(), region_key, ..<_>::default() };
+        let answer = self.cluster.placement(PlacementRequest::GetRegion(request)).await;
+        let answer =
+            answer.map_err(|error| Failure::Passing(format!("the placement driver: {error}")))?;
+        let (region, leader) = match answer {
+            PlacementReply::GetRegion(pdpb::GetRegionResponse {
+                region: Some(region),
+                leader,
+                ..
+            }) if !region.peers.is_empty() => (region, leader),
+            _ => {
+                return Err(Failure::Passing(
+                    "the placement driver knows no region for a key".into(),
+                ));
+            }
+        };
+        let named = tries.leader.take().filter(|leader| region.peers.contains(leader));
+        let known = leader.filter(|_| tries.failures.is_multiple_of(2));
+        let leader =
+            named.or(known).unwrap_or(region.peers[tries.failures / 2 % region.peers.len()]);
+        Ok(Located { region, leader })
+    }
+
+    fn is_recent(&self, stores: &Mutex<BTreeMap<u64, Instant>>, store: u64) -> bool {
+        locked(stores).get(&store).is_some_and(|at| self.runtime.now().since(*at) < GRUDGE)
+    }
+
+    pub(super) fn is_blind(&self, store: u64) -> bool {
+        self.options.through_command || self.is_recent(&self.blind, store)
+    }
+
+    pub(super) fn is_silent(&self, store: u64) -> bool {
+        self.is_recent(&self.silent, store)
+    }
+
+    /// One try of a task at a store. The answer may hold locks.
+    pub(super) async fn work(
+        &self,
+        store: u64,
+        mut request: WorkRequest,
+    ) -> Result<WorkResponse, Failure> {
+        request.context.get_or_insert_default().cluster_id = self.cluster.cluster_id();
+        let had_storage = !request.layers.is_empty()
+            || matches!(&request.task, Some(work_request::Task::Read(read)) if read.file.is_some());
+        let answer = self.cluster.work(store, request).await.transpose().ok_or(Failure::Older)?;
+        let refusal = match answer {
+            Ok(WorkResponse { region_error: Some(error), .. }) => {
+                return Err(of_region(store, error));
+            }
+            Ok(answer) if !answer.storage_error.is_empty() && had_storage => {
+                locked(&self.blind).insert(store, self.runtime.now());
+                return Err(Failure::Blind);
+            }
+            Ok(answer) if answer.refusal.is_empty() && answer.storage_error.is_empty() => {
+                return Ok(answer);
+            }
+            Ok(answer) => answer.refusal + &answer.storage_error,
+            Err(LinkError::Refused(why)) => why,
+            Err(error) => {
+                locked(&self.silent).insert(store, self.runtime.now());
+                return Err(Failure::Passing(format!("store {store}: {error}")));
+            }
+        };
+        Err(Failure::ForGood(BackupError(format!("store {store} refuses: {refusal}"))))
+    }
+}
+
+fn of_region(store: u64, error: errorpb::Error) -> Failure {
+    let text = format!("store {store}: {}", error.message);
+    if let Some(full) = &error.disk_full {
+        let store = full.store_id.first().unwrap_or(&store);
+        return Failure::ForGood(BackupError(format!("the disk of store {store} is full")));
+    }
+    match error.not_leader.and_then(|error| error.leader) {
+        Some(leader) => Failure::Elsewhere(leader),
+        None if error.raft_entry_too_large.is_some() => Failure::ForGood(BackupError(text)),
+        None => Failure::Passing(text),
+    }
+}

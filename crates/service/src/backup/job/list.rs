@@ -1,0 +1,85 @@
+//! The backups in a place, from their manifests alone.
+
+use external::Storage;
+
+use super::chain::Link;
+use super::claim::claim_number;
+use super::place::{Place, Places};
+use super::{BackupError, fail, for_all};
+use crate::backup::format::{Head, Listed, MANIFEST, MasterKey, Scope};
+
+/// Folders that are looked into at a time.
+const AT_ONCE: usize = 8;
+
+/// A backup, or what is left of one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Found {
+    /// The folder in the place that was listed; `.` for the place itself.
+    pub name: String,
+    /// `None` without a manifest that begins as one.
+    pub head: Option<Head>,
+    /// The files with rows of clients, their rows and their bytes; `None` without the manifest's
+    /// key.
+    pub files: Option<(usize, u64, u64)>,
+    /// Whether the backup is of a key range or a keyspace.
+    pub is_partial: bool,
+    /// Why the backup cannot be restored.
+    pub fault: Option<String>,
+}
+
+/// The backup in the place, and those in its folders, the oldest first.
+pub async fn list(
+    places: &dyn Places,
+    name: &str,
+    keys: &[MasterKey],
+) -> Result<Vec<Found>, BackupError> {
+    let place = places.open(name)?;
+    let entries = place.patient().list().await.map_err(|why| place.failed(why))?;
+    let folders = entries.into_iter().filter(|entry| entry.size.is_none()).map(|entry| entry.name);
+    let names: Vec<String> = [".".to_owned()].into_iter().chain(folders).collect();
+    let place = &place;
+    let look = |name: String| async move {
+        // A folder that cannot be read is not known to hold a backup.
+        let found = look(places.open(&place.child(&name))?, keys).await.ok().flatten();
+        Ok(found.map(|found| Found { name, ..found }))
+    };
+    let mut found: Vec<Found> =
+        for_all(AT_ONCE, names, look).await?.into_iter().flatten().collect();
+    if found.is_empty() {
+        return fail(format!("{place} holds no backup, nor does a folder in it"));
+    }
+    found.sort_by_key(|found| found.head.as_ref().map_or(u64::MAX, |head| head.timestamp));
+    Ok(found)
+}
+
+async fn look(place: Place, keys: &[MasterKey]) -> Result<Option<Found>, BackupError> {
+    let entries = place.patient().list().await.map_err(|why| place.failed(why))?;
+    let faulty = |fault: String| Some(Found { fault: Some(fault), ..Found::default() });
+    let Some(first) = place.peek(MANIFEST).await? else {
+        let is_begun =
+            entries.iter().any(|it| claim_number(&it.name).is_some() || it.name.ends_with(".rows"));
+        return Ok(faulty("unfinished".to_owned()).filter(|_| is_begun));
+    };
+    let head = match Head::decode(&first.bytes) {
+        Ok(head) => head,
+        Err(why) => return Ok(faulty(format!("{MANIFEST}: {why}"))),
+    };
+    let mut found = Found { head: Some(head.clone()), ..Found::default() };
+    if head.cipher(keys).is_err() {
+        return Ok(Some(found));
+    }
+    let Ok(Link { manifest, .. }) = Link::open(place, keys).await else {
+        return Ok(Some(Found { fault: Some(format!("{MANIFEST} is damaged")), ..found }));
+    };
+    let size = |file: &Listed| file.size(head.key_check.is_some());
+    let is_there = |name: &str, size| {
+        entries.binary_search_by(|it| (&it.name[..], it.size).cmp(&(name, Some(size)))).is_ok()
+    };
+    let lacking = manifest.files.iter().find(|file| !is_there(&file.name, size(file)));
+    found.fault = lacking.map(|file| format!("{} is missing or has another length", file.name));
+    let rows = manifest.data_files().map(|file| file.about.rows).sum();
+    found.files =
+        Some((manifest.data_files().count(), rows, manifest.files.iter().map(size).sum()));
+    found.is_partial = manifest.scope != Scope::all(head.api());
+    Ok(Some(found))
+}

@@ -1,0 +1,227 @@
+//! The command's side of a backup or a restore: plans tasks, gives them to the stores, and checks
+//! the outcome. A store that cannot use the storage leaves that part of its tasks to the command.
+//!
+//! | files | subject |
+//! | --- | --- |
+//! | `place`, `chain`, `list` | where backups lie, and which backup goes on from which |
+//! | `calls`, `read`, `load` | tasks at stores, tried until they are done |
+//! | `older` | reads at stores of an earlier release, for a backup before an upgrade |
+//! | `take`, `claim`, `hold` | a backup |
+//! | `check`, `restore`, `plan` | a restore, and the check of files that also stands alone |
+//! | `state` | the cluster's state, both ways |
+
+mod calls;
+mod chain;
+mod check;
+mod claim;
+mod hold;
+mod list;
+mod load;
+mod older;
+mod place;
+mod plan;
+mod progress;
+mod read;
+mod restore;
+mod state;
+mod take;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use base::{Instant, KeyRange};
+use client::{Link, LinkError};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use proto::pontoonpb::control_request::Task;
+use proto::pontoonpb::{self as wire, ControlRequest, ControlResponse, WorkRequest, WorkResponse};
+use tokio::sync::Semaphore;
+use txn::ApiVersion;
+
+pub use self::chain::Chain;
+pub use self::check::Verified;
+pub use self::list::{Found, list};
+pub use self::place::{Place, Places};
+pub use self::progress::Progress;
+pub use self::restore::{RestoreOrder, Restored};
+pub use self::take::{TakeOrder, Taken};
+use super::format::Scope;
+use super::node::PAGES_MAX;
+use crate::runtime::Runtime;
+
+/// Tasks at a time, however many stores there are.
+const WORKERS_MAX: usize = 256;
+
+/// Pages in the command's memory at a time.
+const RELAYED_MAX: usize = 3;
+
+/// The way to a cluster.
+pub trait Cluster: Link {
+    /// Gives a store a task, and waits as long as the store is seen to live. `None`: the store runs
+    /// a release without such tasks.
+    fn work(
+        &self,
+        store_id: u64,
+        request: WorkRequest,
+    ) -> impl Future<Output = Result<Option<WorkResponse>, LinkError>> + Send;
+
+    /// Gives the placement driver's leader a task. After a failure the next call tries another
+    /// node.
+    fn control(
+        &self,
+        request: ControlRequest,
+    ) -> impl Future<Output = Result<ControlResponse, LinkError>> + Send;
+}
+
+/// Why a backup or a restore failed: one line for people.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct BackupError(pub String);
+
+fn fail<T>(text: impl Into<String>) -> Result<T, BackupError> {
+    Err(BackupError(text.into()))
+}
+
+/// The keys that a command is about.
+#[derive(Clone, Debug, Default)]
+pub struct Keys {
+    /// Within the keyspace if one is named; else as stores have the keys.
+    pub range: KeyRange,
+    /// The name of a keyspace.
+    pub keyspace: Option<String>,
+}
+
+/// How a job treats its cluster.
+#[derive(Clone, Debug)]
+pub struct JobOptions {
+    /// How long a region or the placement driver may fail.
+    pub patience: Duration,
+    /// The rate of reading or writing; 0 is no limit.
+    pub bytes_a_second: u64,
+    /// The stores get neither the storage's credentials nor the backup's key.
+    pub through_command: bool,
+    /// The size of a page, and so of a file.
+    pub page_bytes: u64,
+    /// A key as people read it.
+    pub show_key: fn(&[u8]) -> String,
+}
+
+impl Default for JobOptions {
+    fn default() -> Self {
+        Self {
+            patience: Duration::from_secs(30),
+            bytes_a_second: 0,
+            through_command: false,
+            page_bytes: 16 << 20,
+            show_key: |key| format!("\"{}\"", key.escape_ascii()),
+        }
+    }
+}
+
+/// One run of a backup or a restore.
+pub struct Job<C> {
+    cluster: Arc<C>,
+    runtime: Runtime,
+    options: JobOptions,
+    progress: Arc<Progress>,
+    api: ApiVersion,
+    description: wire::Description,
+    /// The stores that cannot use the storage, and when they said so last.
+    blind: Mutex<BTreeMap<u64, Instant>>,
+    /// The stores that gave no answer, and when.
+    silent: Mutex<BTreeMap<u64, Instant>>,
+    relay: Semaphore,
+    /// Counts the files or tables that the run has begun.
+    numbers: AtomicU64,
+    notices: Mutex<Vec<String>>,
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl<C: Cluster> Job<C> {
+    /// Asks the cluster what the plan has to go by.
+    pub async fn begin(
+        cluster: Arc<C>,
+        runtime: Runtime,
+        options: JobOptions,
+        progress: Arc<Progress>,
+    ) -> Result<Self, BackupError> {
+        let mut job = Self {
+            cluster,
+            runtime,
+            options,
+            progress,
+            api: ApiVersion::V1,
+            description: wire::Description::default(),
+            blind: Mutex::default(),
+            silent: Mutex::default(),
+            relay: Semaphore::new(RELAYED_MAX),
+            numbers: AtomicU64::new(1),
+            notices: Mutex::default(),
+        };
+        let answer = job.control(Task::Describe(wire::Describe {})).await?;
+        job.description = answer.description.unwrap_or_default();
+        let api = u8::try_from(job.description.api_version).ok().and_then(ApiVersion::from_number);
+        job.api =
+            api.ok_or_else(|| BackupError("the cluster serves an unknown API version".into()))?;
+        Ok(job)
+    }
+
+    /// Tasks at a time: enough for each store. Under a limit, the pages of about one second.
+    fn workers(&self) -> usize {
+        let JobOptions { bytes_a_second, page_bytes, .. } = self.options;
+        let most = if bytes_a_second == 0 { u64::MAX } else { 1 + bytes_a_second / page_bytes };
+        (PAGES_MAX * self.description.stores.len()).clamp(1, most.min(WORKERS_MAX as u64) as usize)
+    }
+
+    /// Something that people are told when the job has succeeded.
+    fn notice(&self, text: impl Into<String>) {
+        locked(&self.notices).push(text.into());
+    }
+
+    /// The notices so far, with one about the stores that left their work to the command.
+    fn take_notices(&self) -> Vec<String> {
+        let blind: Vec<String> = locked(&self.blind).keys().map(u64::to_string).collect();
+        if !blind.is_empty() {
+            let stores = blind.join(", ");
+            self.notice(format!(
+                "rows went through the command for stores that could not use the place: {stores}"
+            ));
+        }
+        std::mem::take(&mut locked(&self.notices))
+    }
+
+    /// The id of a keyspace of the cluster.
+    fn keyspace_id(&self, name: &str) -> Result<u32, BackupError> {
+        if self.api != ApiVersion::V2 {
+            return fail("--keyspace needs a cluster of API version 2");
+        }
+        let found = self.description.keyspaces.iter().find(|keyspace| keyspace.name == name);
+        found.map_or_else(|| fail(format!("the cluster has no keyspace {name:?}")), |it| Ok(it.id))
+    }
+}
+
+/// The keys of a cluster of version `api` in a range, and in a keyspace if there is one.
+fn scope_of(api: ApiVersion, range: &KeyRange, keyspace: Option<u32>) -> Scope {
+    keyspace.map_or_else(|| Scope::all(api).within(range), |id| Scope::of_keyspace(id, range))
+}
+
+/// Runs `work` for each task, so many at a time. The first failure stops the others. The outcomes
+/// are in the order of the tasks.
+async fn for_all<T, R, F: Future<Output = Result<R, BackupError>>>(
+    workers: usize,
+    tasks: Vec<T>,
+    work: impl Fn(T) -> F,
+) -> Result<Vec<R>, BackupError> {
+    let numbered = |(number, task)| {
+        let outcome = work(task);
+        async move { outcome.await.map(|outcome| (number, outcome)) }
+    };
+    let running = stream::iter(tasks).enumerate().map(numbered).buffer_unordered(workers);
+    let mut outcomes: Vec<(usize, R)> = running.try_collect().await?;
+    outcomes.sort_by_key(|(number, _)| *number);
+    Ok(outcomes.into_iter().map(|(_, outcome)| outcome).collect())
+}

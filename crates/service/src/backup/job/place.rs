@@ -1,0 +1,189 @@
+//! Where a backup lies, and how one place names another.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use external::{Storage, StorageError};
+use proto::backup::StorageBackend;
+
+use super::BackupError;
+use crate::backup::format::{Archive, Cipher, Head, MANIFEST};
+use crate::backup::storage::{OnWait, Patient};
+use crate::runtime::Runtime;
+
+/// The first line of a manifest lies within so many bytes.
+const HEAD_BYTES: u64 = 1 << 20;
+
+/// A manifest is read into memory. This is enough for 30 TB of rows.
+const MANIFEST_BYTES_MAX: u64 = 1 << 30;
+
+/// Opens the places that people and manifests name.
+pub trait Places: Send + Sync {
+    /// Nothing is read yet.
+    fn open(&self, name: &str) -> Result<Place, BackupError>;
+}
+
+/// A folder, or a prefix in a bucket.
+#[derive(Clone)]
+pub struct Place {
+    /// For people.
+    pub name: String,
+    /// A whole path without links, or a URL whose settings follow a `?`. No secret is in it.
+    pub address: String,
+    /// Tries each call once.
+    pub storage: Arc<dyn Storage>,
+    /// The place as a store is told of it.
+    pub backend: StorageBackend,
+    /// The clock.
+    pub runtime: Runtime,
+    /// How long the storage may fail.
+    pub patience: Duration,
+    /// Told while the storage fails.
+    pub on_wait: OnWait,
+}
+
+impl Place {
+    /// The storage, waiting out failures for so long.
+    pub(super) fn within(&self, patience: Duration) -> Patient {
+        let (storage, runtime) = (self.storage.clone(), self.runtime.clone());
+        Patient { storage, runtime, patience, on_wait: self.on_wait.clone() }
+    }
+
+    pub(super) fn patient(&self) -> Patient {
+        self.within(self.patience)
+    }
+
+    pub(super) fn archive(&self, cipher: Option<Cipher>) -> Archive {
+        Archive {
+            storage: Arc::new(self.patient()),
+            backend: self.backend.clone(),
+            cipher,
+            runtime: self.runtime.clone(),
+            label: format!("{self}: "),
+        }
+    }
+
+    pub(super) fn failed(&self, why: impl fmt::Display) -> BackupError {
+        BackupError(format!("{self}: {why}"))
+    }
+
+    /// The beginning of a small object; `None` if there is no such object.
+    pub(super) async fn peek(&self, name: &str) -> Result<Option<external::Part>, BackupError> {
+        match self.patient().get(name, 0..HEAD_BYTES).await {
+            Ok(part) => Ok(Some(part)),
+            Err(StorageError::Missing) => Ok(None),
+            Err(why) => Err(self.failed(format_args!("{name}: {why}"))),
+        }
+    }
+
+    /// The text of the manifest, if there is one. A large file that does not begin as a manifest is
+    /// not read to its end.
+    pub(super) async fn manifest(&self) -> Result<Option<Bytes>, BackupError> {
+        let Some(first) = self.peek(MANIFEST).await? else { return Ok(None) };
+        if first.size <= HEAD_BYTES
+            || first.size > MANIFEST_BYTES_MAX
+            || Head::decode(&first.bytes).is_err()
+        {
+            return Ok(Some(first.bytes));
+        }
+        let whole = self.patient().get(MANIFEST, 0..first.size).await;
+        whole
+            .map(|part| Some(part.bytes))
+            .map_err(|why| self.failed(format_args!("{MANIFEST}: {why}")))
+    }
+
+    /// How a backup at `other` names this place: by a relative path if both lie in one file system
+    /// or bucket, so that they can be moved together.
+    pub(super) fn seen_from(&self, other: &Self) -> String {
+        relative(&self.address, &other.address)
+    }
+
+    /// The addresses that a backup here may mean by `name`, the likeliest first.
+    pub(super) fn candidates(&self, name: &str) -> Vec<String> {
+        let Address { root, path, .. } = Address::of(name);
+        match path.last() {
+            // Earlier releases wrote the whole URL, which a copy of the chain has left behind.
+            Some(last) if !root.is_empty() && self.address.contains("://") => {
+                vec![resolve(&self.address, &format!("../{last}")), name.to_owned()]
+            }
+            _ if !root.is_empty() || name.starts_with('/') => vec![name.to_owned()],
+            _ => vec![resolve(&self.address, name)],
+        }
+    }
+
+    /// The address of a folder in this place.
+    pub(super) fn child(&self, name: &str) -> String {
+        resolve(&self.address, name)
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.name)
+    }
+}
+
+/// An address in its parts.
+struct Address<'a> {
+    /// Scheme and bucket; empty for a folder.
+    root: &'a str,
+    path: Vec<&'a str>,
+    /// The query, with the question mark.
+    settings: &'a str,
+}
+
+impl<'a> Address<'a> {
+    fn of(address: &'a str) -> Self {
+        let (mut root, mut path, mut settings) = ("", address, "");
+        if let Some(scheme) = address.find("://") {
+            (path, settings) = address.split_at(address.find('?').unwrap_or(address.len()));
+            let bucket = path.get(scheme + 3..).and_then(|rest| rest.find('/'));
+            (root, path) = path.split_at(bucket.map_or(path.len(), |length| scheme + 3 + length));
+        }
+        Self { root, path: path.split('/').filter(|part| !part.is_empty()).collect(), settings }
+    }
+}
+
+fn relative(to: &str, from: &str) -> String {
+    let (there, here) = (Address::of(to), Address::of(from));
+    if (there.root, there.settings) != (here.root, here.settings) {
+        return to.to_owned();
+    }
+    let common = there.path.iter().zip(&here.path).take_while(|(a, b)| a == b).count();
+    let up = here.path[common..].iter().map(|_| "..");
+    up.chain(there.path[common..].iter().copied()).collect::<Vec<_>>().join("/")
+}
+
+fn resolve(from: &str, relative: &str) -> String {
+    let Address { root, mut path, settings } = Address::of(from);
+    for part in relative.split('/').filter(|part| !["", "."].contains(part)) {
+        match part {
+            ".." => drop(path.pop()),
+            _ => path.push(part),
+        }
+    }
+    format!("{root}/{}{settings}", path.join("/"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn places_in_one_file_system_or_bucket_name_each_other_by_relative_paths() {
+        for (to, from, name) in [
+            ("/b/monday", "/b/tuesday", "../monday"),
+            ("/b/what?/monday", "/c/d/e", "../../../b/what?/monday"),
+            ("s3://b/x/monday?region=r", "s3://b/x/tuesday?region=r", "../monday"),
+            ("s3://b/", "s3://b/tuesday", ".."),
+        ] {
+            assert_eq!(relative(to, from), name);
+            assert_eq!(resolve(from, name), to);
+        }
+        for (to, from) in [("s3://b/a", "s3://c/b"), ("s3://b/a", "/b"), ("/a", "s3://b/c")] {
+            assert_eq!(relative(to, from), to);
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! The cluster's state in a backup: keyspaces, rules, settings, etcd's keys. The rows are those of
+//! [`placement::backup`], and pass through the command.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use placement::backup::{Subject, keyspace_of_row, keyspaces_of_rows, row_subject};
+use proto::kvrpcpb::KvPair;
+use proto::pontoonpb::control_request::Task;
+use proto::pontoonpb::{Adopt, Export};
+
+use super::chain::Chain;
+use super::claim::Claim;
+use super::{BackupError, Cluster, Job};
+use crate::backup::format::{Archive, Kind, Listed, Row, Rows, Scope};
+
+/// The weight of rows in one request; a row weighs some bytes more than it has.
+const PAGE_BYTES: usize = 1 << 20;
+const ROW_WEIGHT: usize = 64;
+
+/// Notices of the placement driver that are passed on.
+const NOTICES_MAX: usize = 20;
+
+/// The things that no backup holds, and those that a part of a cluster comes without.
+const NEVER_HELD: &str = "old versions, GC safe points, stores with their labels and limits";
+pub(super) const OF_WHOLE: &str = "settings, placement rules, resource groups, etcd's keys";
+
+fn pairs(rows: &Rows) -> Vec<KvPair> {
+    let own = |part| rows.bytes().slice_ref(part);
+    rows.iter()
+        .map(|row| KvPair { key: own(row.key), value: own(row.value), ..<_>::default() })
+        .collect()
+}
+
+impl Chain {
+    fn state_files(&self) -> Vec<&Listed> {
+        self.last().manifest.files.iter().filter(|file| file.about.kind == Kind::Cluster).collect()
+    }
+
+    async fn state_rows(&self, file: &Listed) -> Result<Vec<KvPair>, BackupError> {
+        let rows = self.last().archive.read(file).await;
+        Ok(pairs(&rows.map_err(|why| BackupError(format!("nothing more is restored: {why}")))?))
+    }
+
+    /// Reads the whole state, so that damage is found before a restore writes. Returns the rows of
+    /// keyspaces.
+    pub(super) async fn keyspace_rows(&self) -> Result<Vec<KvPair>, BackupError> {
+        let mut kept = Vec::new();
+        for file in self.state_files() {
+            let rows = self.last().archive.read(file).await;
+            let rows = rows.map_err(|why| {
+                BackupError(format!("nothing is restored, as files are damaged: {why}"))
+            })?;
+            kept.extend(pairs(&rows).into_iter().filter(|row| keyspace_of_row(&row.key).is_some()));
+        }
+        Ok(kept)
+    }
+
+    /// Whether the backup has more of the state than keyspaces.
+    pub(super) fn has_whole_state(&self) -> bool {
+        let manifest = &self.last().manifest;
+        !self.state_files().is_empty() && manifest.scope == Scope::all(manifest.head.api())
+    }
+}
+
+impl<C: Cluster> Job<C> {
+    /// Writes the state's files. A backup of a part of the keys holds their keyspaces alone.
+    pub(super) async fn export_state(
+        &self,
+        scope: &Scope,
+        claim: &Claim,
+        archive: &Archive,
+    ) -> Result<Vec<Listed>, BackupError> {
+        let is_whole = *scope == Scope::all(self.api);
+        let is_wanted = |row: &&KvPair| {
+            is_whole || keyspace_of_row(&row.key).is_some_and(|id| scope.touches_keyspace(id))
+        };
+        let (mut files, mut request) = (Vec::new(), Export::default());
+        loop {
+            let page = self.control(Task::Export(request)).await?;
+            let mut bytes = Vec::new();
+            for KvPair { key, value, .. } in page.rows.iter().filter(is_wanted) {
+                Row { key, value, expiry_s: 0 }.append_to(&mut bytes);
+            }
+            let name = claim.file_name(Kind::Cluster, files.len() as u64 + 1);
+            let file = archive.write(name, Kind::Cluster, Rows::appended(bytes)).await;
+            files.extend(file.map_err(|why| BackupError(why.to_string()))?);
+            page.notices.into_iter().for_each(|text| self.notice(text));
+            if page.next.is_empty() || !is_whole {
+                break;
+            }
+            request = Export { start: page.next, revision: page.revision };
+        }
+        let more = if is_whole { String::new() } else { format!("other keys, {OF_WHOLE}, ") };
+        self.notice(format!("not in the backup: {more}{NEVER_HELD}"));
+        Ok(files)
+    }
+
+    /// Gives the cluster the backup's keyspaces, and takes the ids of `used` keyspaces that have no
+    /// name. A trial only looks for a reason to refuse.
+    pub(super) async fn adopt_keyspaces(
+        &self,
+        rows: &[KvPair],
+        used: &BTreeSet<u32>,
+        is_trial: bool,
+    ) -> Result<(), BackupError> {
+        let named: BTreeSet<u32> = keyspaces_of_rows(rows).into_iter().map(|(id, _)| id).collect();
+        let nameless: Vec<u32> = used.difference(&named).copied().collect();
+        let nameless = nameless.chunks(PAGE_BYTES / ROW_WEIGHT / 4);
+        let nameless = nameless.map(|ids| Adopt { keyspaces: ids.to_vec(), ..Adopt::default() });
+        let pages: Vec<Adopt> = pages(rows.to_vec()).into_iter().chain(nameless).collect();
+        let mut notices = Vec::new();
+        for page in pages {
+            notices.extend(self.control(Task::Adopt(Adopt { is_trial, ..page })).await?.notices);
+        }
+        if !is_trial {
+            self.pass_on(notices);
+        }
+        Ok(())
+    }
+
+    /// Gives the cluster the state beside keyspaces. Rules and labels name keys, so they are left
+    /// out where the keys are moved.
+    pub(super) async fn adopt_state(
+        &self,
+        chain: &Chain,
+        moves_keys: bool,
+    ) -> Result<(), BackupError> {
+        let mut notices = Vec::new();
+        for file in chain.state_files() {
+            let mut rows = chain.state_rows(file).await?;
+            rows.retain(|row| keyspace_of_row(&row.key).is_none());
+            let count = rows.len();
+            rows.retain(|row| {
+                !moves_keys
+                    || !matches!(row_subject(&row.key), Some(Subject::Rules | Subject::Labels))
+            });
+            if rows.len() < count {
+                self.notice(
+                    "not restored, as they name keys of another API version: placement rules, \
+                     region labels",
+                );
+            }
+            for page in pages(rows) {
+                notices.extend(self.control(Task::Adopt(page)).await?.notices);
+            }
+        }
+        self.pass_on(notices);
+        Ok(())
+    }
+
+    fn pass_on(&self, notices: Vec<String>) {
+        let more = notices.len().saturating_sub(NOTICES_MAX);
+        notices.into_iter().take(NOTICES_MAX).for_each(|text| self.notice(text));
+        if more > 0 {
+            self.notice(format!("and {more} more of this kind"));
+        }
+    }
+}
+
+/// The rows in requests. The rules stay together.
+fn pages(rows: Vec<KvPair>) -> Vec<Adopt> {
+    let is_rule = |key: &Bytes| row_subject(key) == Some(Subject::Rules);
+    let mut pages = Vec::<Adopt>::new();
+    let mut bytes = 0;
+    for row in rows {
+        let weight = row.key.len() + row.value.len() + ROW_WEIGHT;
+        let last = pages.last().and_then(|page| page.rows.last());
+        if last.is_none_or(|last| {
+            bytes + weight > PAGE_BYTES && !(is_rule(&last.key) && is_rule(&row.key))
+        }) {
+            pages.push(Adopt::default());
+            bytes = 0;
+        }
+        bytes += weight;
+        pages.last_mut().expect("a page is begun").rows.push(row);
+    }
+    pages
+}

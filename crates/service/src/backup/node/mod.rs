@@ -1,0 +1,214 @@
+//! The service `pontoonpb.Backups`: the cluster's side of Pontoon's own backups and restores.
+//!
+//! A task covers one page of one region, and the store remembers nothing of it. So a command can
+//! send any task again, to whichever store has the region by then.
+
+mod control;
+mod load;
+mod read;
+
+use std::sync::Arc;
+
+use base::{Region, RegionId};
+use proto::backup::backup_server::BackupServer;
+use proto::kvrpcpb::Context;
+use proto::pontoonpb::backups_server::{self, BackupsServer};
+use proto::pontoonpb::work_request::Task;
+use proto::pontoonpb::{self as wire, ControlRequest, ControlResponse, WorkRequest, WorkResponse};
+use store::RegionError;
+use tokio::sync::Semaphore;
+use tonic::codec::CompressionEncoding;
+use tonic::{Request, Response, Status};
+
+use super::export::ExportService;
+use super::format::{Archive, Cipher, Kind, Layer, Layers, Listed, Scope, Span, Unread};
+use super::import::ImportService;
+use super::regions::{Backups, key_error_text};
+use super::storage;
+use crate::errors::{Refusal, check_cluster};
+use crate::placement_link::PlacementLink;
+use crate::store_handle::StoreHandle;
+use crate::txn::TxnService;
+
+/// Pages in memory at a time; other tasks wait. A task that merges files counts twice.
+pub(super) const PAGES_MAX: usize = 4;
+
+/// A request holds the rows of a file, or the ranges of very many tables.
+const REQUEST_BYTES_MAX: usize = 256 << 20;
+
+/// The services of a store for backups. Cheap to clone.
+#[derive(Clone)]
+pub struct BackupService {
+    link: PlacementLink,
+    regions: Backups,
+    import: ImportService,
+    pages: Arc<Semaphore>,
+}
+
+/// Why a task was not done.
+enum Undone {
+    Refused(Refusal),
+    /// The command may be able to use the storage.
+    Storage(String),
+}
+
+impl From<Refusal> for Undone {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+impl From<RegionError> for Undone {
+    fn from(error: RegionError) -> Self {
+        Self::Refused(error.into())
+    }
+}
+
+impl From<Unread> for Undone {
+    fn from(unread: Unread) -> Self {
+        Self::Storage(unread.to_string())
+    }
+}
+
+fn refused(why: impl Into<String>) -> Undone {
+    Undone::Refused(Refusal::Text(why.into()))
+}
+
+/// The parts of a request that all tasks share.
+struct Work {
+    context: Context,
+    /// With the span of the task.
+    layers: Layers,
+    horizon_s: u64,
+}
+
+impl BackupService {
+    /// A store has one such service, and no [`import::server`](super::import::server) beside it.
+    pub fn new(txn: &TxnService, link: &PlacementLink) -> Self {
+        Self {
+            link: link.clone(),
+            regions: Backups::new(txn),
+            import: ImportService::new(txn, link),
+            pages: Arc::new(Semaphore::new(PAGES_MAX)),
+        }
+    }
+
+    /// `pontoonpb.Backups` on a port.
+    pub fn server(&self) -> BackupsServer<Self> {
+        BackupsServer::new(self.clone()).max_decoding_message_size(REQUEST_BYTES_MAX)
+    }
+
+    /// `backup.Backup` on a port.
+    pub fn export_server(&self) -> BackupServer<ExportService> {
+        BackupServer::new(ExportService { regions: self.regions.clone(), link: self.link.clone() })
+            .accept_compressed(CompressionEncoding::Gzip)
+            .max_decoding_message_size(REQUEST_BYTES_MAX)
+    }
+
+    /// The store's service for imports.
+    pub fn import(&self) -> &ImportService {
+        &self.import
+    }
+
+    fn store(&self) -> &StoreHandle {
+        self.regions.store()
+    }
+
+    async fn try_work(&self, mut request: WorkRequest) -> Result<WorkResponse, Undone> {
+        let task = request.task.take().ok_or_else(|| refused("the task is of a later release"))?;
+        let work = self.understand(request)?;
+        let weight = match &task {
+            Task::Ingest(_) | Task::Discard(_) => 0,
+            Task::Read(read) if read.compares => 2,
+            _ => work.layers.layers.len().clamp(1, 2) as u32,
+        };
+        let _room = self.pages.acquire_many(weight).await;
+        match task {
+            Task::Read(read) => self.read(work, read).await,
+            Task::Check(check) => {
+                Ok(work.layers.check(work.horizon_s, check.has_keyspaces).await?.into_wire())
+            }
+            Task::Load(load) => self.load(work, load).await,
+            Task::Ingest(tables) => self.ingest(work.context, &tables.tables).await,
+            Task::Discard(tables) => self.discard(&tables.tables).await,
+        }
+    }
+
+    fn understand(&self, request: WorkRequest) -> Result<Work, Undone> {
+        let WorkRequest { context, kind, start, end, layers, prefix, horizon_s, .. } = request;
+        let context = context.unwrap_or_default();
+        check_cluster(&context, self.store().cluster_id())?;
+        let span = Kind::named(&kind).map(|kind| Span { kind, start, end });
+        let is_known = |span: &Span| {
+            let has_prefix = [0, 4].contains(&prefix.len()) && span.start.starts_with(&prefix);
+            has_prefix && Scope::all(self.store().api_version()).covers(span)
+        };
+        let span = span.filter(|span| !span.range().is_empty() && is_known(span));
+        let span =
+            span.ok_or_else(|| refused(format!("the store has no such keys of kind {kind:?}")))?;
+        let layer = |layer: wire::Layer| -> Result<Layer, Undone> {
+            let files: Option<_> = layer.files.iter().map(|line| Listed::parse(line)).collect();
+            let files = files.ok_or_else(|| refused("a file is not described as in a manifest"))?;
+            Ok(Layer { archive: self.archive(layer.archive)?, files })
+        };
+        let layers = layers.into_iter().map(layer).collect::<Result<_, _>>()?;
+        let runtime = self.store().runtime().clone();
+        Ok(Work { context, layers: Layers { span, prefix, layers, runtime }, horizon_s })
+    }
+
+    /// The store tries a storage once. Patience is the command's.
+    fn archive(&self, archive: Option<wire::Archive>) -> Result<Archive, Undone> {
+        let wire::Archive { backend, key } = archive.unwrap_or_default();
+        Ok(Archive {
+            storage: storage::open_files(&self.link, backend.as_ref()).map_err(Undone::Storage)?,
+            backend: backend.unwrap_or_default(),
+            cipher: (!key.is_empty()).then_some(Cipher(key)),
+            runtime: self.store().runtime().clone(),
+            label: String::new(),
+        })
+    }
+
+    /// The region of the task, if the replica here has the epoch that the command knows, and the
+    /// span begins in the region.
+    fn region_of(&self, work: &Work) -> Result<Arc<Region>, RegionError> {
+        let id = RegionId(work.context.region_id);
+        let view = self.store().views().get(id).filter(|_| !id.is_system());
+        let region = view.ok_or(RegionError::RegionNotFound(id))?.region.clone();
+        if work.context.region_epoch != Some(proto::epoch_to_proto(region.epoch)) {
+            return Err(RegionError::EpochNotMatch { current: vec![region] });
+        }
+        let span = &work.layers.span;
+        let key = span.kind.region_key(self.store().api_version(), &span.start);
+        if region.range.contains(&key) {
+            Ok(region)
+        } else {
+            Err(RegionError::KeyNotInRegion { key, region })
+        }
+    }
+}
+
+#[tonic::async_trait]
+impl backups_server::Backups for BackupService {
+    async fn work(&self, request: Request<WorkRequest>) -> Result<Response<WorkResponse>, Status> {
+        let mut answer = WorkResponse::default();
+        match self.try_work(request.into_inner()).await {
+            Ok(done) => answer = done,
+            Err(Undone::Storage(why)) => answer.storage_error = why,
+            Err(Undone::Refused(Refusal::Call(status))) => return Err(status),
+            Err(Undone::Refused(Refusal::Region(error))) => answer.region_error = Some(*error),
+            Err(Undone::Refused(Refusal::Key(error))) if error.locked.is_some() => {
+                answer.locks.push(*error);
+            }
+            Err(Undone::Refused(Refusal::Key(error))) => answer.refusal = key_error_text(&error),
+            Err(Undone::Refused(Refusal::Text(why))) => answer.refusal = why,
+        }
+        Ok(Response::new(answer))
+    }
+
+    async fn control(
+        &self,
+        request: Request<ControlRequest>,
+    ) -> Result<Response<ControlResponse>, Status> {
+        control::answer(self.link.host(), request.into_inner()).await.map(Response::new)
+    }
+}

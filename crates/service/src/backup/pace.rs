@@ -1,0 +1,39 @@
+//! Keeps many tasks together below a number of bytes a second.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use base::Instant;
+
+use crate::runtime::Runtime;
+
+/// A task that was slow may catch up by this much, so that the time of the work itself counts.
+const CREDIT: Duration = Duration::from_secs(1);
+
+pub(super) struct Pace {
+    /// 0: no limit.
+    bytes_a_second: u64,
+    runtime: Runtime,
+    /// The time at which the bytes counted so far are due.
+    due: Mutex<Instant>,
+}
+
+impl Pace {
+    pub(super) fn new(bytes_a_second: u64, runtime: &Runtime) -> Self {
+        Self { bytes_a_second, runtime: runtime.clone(), due: Mutex::new(runtime.now()) }
+    }
+
+    /// Counts bytes, and waits until their time is over.
+    pub(super) async fn spend(&self, bytes: u64) {
+        if self.bytes_a_second == 0 {
+            return;
+        }
+        let time = Duration::from_secs_f64(bytes as f64 / self.bytes_a_second as f64);
+        let due = {
+            let mut due = self.due.lock().unwrap_or_else(PoisonError::into_inner);
+            *due = (*due).max(self.runtime.now() - CREDIT) + time;
+            *due
+        };
+        self.runtime.sleep_until(Some(due)).await;
+    }
+}

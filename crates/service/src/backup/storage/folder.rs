@@ -1,0 +1,134 @@
+//! A folder as a storage.
+
+use std::io::{self, ErrorKind};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use external::{Answer, Entry, Part, Storage, StorageError, check_name};
+use storage::disk::{Disk, DiskFile};
+
+use crate::runtime::Runtime;
+
+/// The end of a file's name while the file is written.
+pub(crate) const UNFINISHED: &str = ".part";
+
+/// Files below a folder, which is made by the first write.
+pub struct Folder {
+    disk: Arc<dyn Disk>,
+    runtime: Runtime,
+    path: PathBuf,
+}
+
+impl Folder {
+    /// The folder at `path` of the disk.
+    pub fn new(disk: Arc<dyn Disk>, runtime: Runtime, path: &Path) -> Self {
+        Self { disk, runtime, path: path.to_owned() }
+    }
+
+    /// Runs `work` on the file of this name, where `work` may wait for the disk.
+    fn on_file<T: Send + 'static>(
+        &self,
+        name: &str,
+        work: impl FnOnce(&dyn Disk, &Path) -> io::Result<T> + Send + 'static,
+    ) -> Answer<'_, T> {
+        let (disk, path, allowed) = (self.disk.clone(), self.path.join(name), check_name(name));
+        Box::pin(async move {
+            allowed?;
+            self.block(move || work(&*disk, &path).map_err(|error| failed(&error))).await
+        })
+    }
+
+    async fn block<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, StorageError> + Send + 'static,
+    ) -> Result<T, StorageError> {
+        let stopped = || Err(StorageError::Refused("the program stops".to_owned()));
+        self.runtime.block(work).await.unwrap_or_else(stopped)
+    }
+}
+
+impl Storage for Folder {
+    fn get<'a>(&'a self, name: &'a str, range: Range<u64>) -> Answer<'a, Part> {
+        self.on_file(name, move |disk, path| {
+            let file = disk.open_to_read(path)?;
+            let bytes = file.read_vec(range.start, range.end - range.start)?;
+            Ok(Part { bytes: bytes.into(), size: file.size()? })
+        })
+    }
+
+    fn put<'a>(&'a self, name: &'a str, chunks: Vec<Bytes>) -> Answer<'a, ()> {
+        self.on_file(name, move |disk, path| {
+            let mut part = path.as_os_str().to_owned();
+            part.push(UNFINISHED);
+            remove(disk, part.as_ref())?;
+            create(disk, part.as_ref(), &chunks)?;
+            disk.rename(part.as_ref(), path)?;
+            disk.sync_dir(parent(path))
+        })
+    }
+
+    fn put_new<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()> {
+        self.on_file(name, move |disk, path| {
+            create(disk, path, &[bytes])?;
+            disk.sync_dir(parent(path))
+        })
+    }
+
+    fn list(&self) -> Answer<'_, Vec<Entry>> {
+        let (disk, path) = (self.disk.clone(), self.path.clone());
+        Box::pin(self.block(move || match disk.entries(&path) {
+            Ok(found) => Ok(found.into_iter().map(|(name, size)| Entry { name, size }).collect()),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+            Err(error) => Err(failed(&error)),
+        }))
+    }
+
+    fn delete<'a>(&'a self, name: &'a str) -> Answer<'a, ()> {
+        self.on_file(name, remove)
+    }
+}
+
+fn parent(path: &Path) -> &Path {
+    path.parent().expect("a name was joined to the folder")
+}
+
+/// Makes a file that is not there yet. A file that cannot be finished is removed.
+fn create(disk: &dyn Disk, path: &Path, chunks: &[Bytes]) -> io::Result<()> {
+    // `AlreadyExists` is kept for the file itself.
+    let unmade = |why| io::Error::other(format!("cannot make {}: {why}", parent(path).display()));
+    disk.create_dir(parent(path)).map_err(unmade)?;
+    let file = disk.create(path)?;
+    fill(&*file, chunks).inspect_err(|_| drop(disk.remove(path)))
+}
+
+fn fill(file: &dyn DiskFile, chunks: &[Bytes]) -> io::Result<()> {
+    let mut offset = 0;
+    for chunk in chunks {
+        file.write_at(chunk, offset)?;
+        offset += chunk.len() as u64;
+    }
+    file.sync_data()?;
+    file.leave_cache();
+    Ok(())
+}
+
+fn remove(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    match disk.remove(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        outcome => outcome,
+    }
+}
+
+/// Callers name the file.
+fn failed(error: &io::Error) -> StorageError {
+    let text = error.to_string();
+    match error.kind() {
+        ErrorKind::NotFound => StorageError::Missing,
+        ErrorKind::AlreadyExists => StorageError::Exists,
+        // A network file system whose server is away.
+        ErrorKind::TimedOut | ErrorKind::StaleNetworkFileHandle => StorageError::Passing(text),
+        _ => StorageError::Refused(text),
+    }
+}

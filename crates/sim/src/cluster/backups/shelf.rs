@@ -1,0 +1,148 @@
+//! The bucket of a run: slow, with lost requests and answers, and at times away for seconds.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use base::{Instant, Prng};
+use bytes::Bytes;
+use external::{Answer, Entry, MemoryStorage, Part, Storage, StorageError};
+use proto::backup::storage_backend::Backend;
+use proto::backup::{S3, StorageBackend};
+use service::backup::{BackupError, Place, Places};
+
+use super::Client;
+use crate::cluster::txn::Port;
+use crate::cluster::world::ms;
+
+/// One call in so many begins an outage, where there are faults at all.
+const OUTAGES: u64 = 300;
+
+/// The places of a run, by prefix. Clones are the same bucket.
+#[derive(Clone)]
+pub(crate) struct Shelf(Arc<Mutex<State>>);
+
+struct State {
+    places: BTreeMap<String, MemoryStorage>,
+    prng: Prng,
+    /// One call in so many fails; none if zero.
+    faults: u64,
+    away_until: Instant,
+}
+
+impl fmt::Debug for Shelf {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Shelf")
+    }
+}
+
+impl Shelf {
+    pub(super) fn new(mut prng: Prng) -> Self {
+        let faults = [0, 10, 50][prng.below(3) as usize];
+        Self(Arc::new(Mutex::new(State {
+            places: BTreeMap::new(),
+            prng,
+            faults,
+            away_until: Instant::ZERO,
+        })))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().expect("one thread")
+    }
+
+    /// The time of the next cluster begins anew.
+    pub(super) fn end_outage(&self) {
+        self.state().away_until = Instant::ZERO;
+    }
+
+    pub(super) fn prefixes(&self) -> Vec<String> {
+        self.state().places.keys().cloned().collect()
+    }
+
+    /// A place, as the owner of `port` reaches it.
+    pub(crate) fn open(&self, prefix: &str, port: &Port) -> Arc<dyn Storage> {
+        let State { places, prng, faults, .. } = &mut *self.state();
+        let objects = places.entry(prefix.to_owned()).or_insert_with(|| {
+            let objects = MemoryStorage::default();
+            objects.fail(*faults, prng.next_u64());
+            objects
+        });
+        Arc::new(Remote { objects: objects.clone(), shelf: self.clone(), port: port.clone() })
+    }
+
+    /// How long a message takes, and whether the bucket is there.
+    fn weather(&self, now: Instant) -> (Duration, bool) {
+        let state = &mut *self.state();
+        if state.faults > 0 && state.prng.one_in(OUTAGES) {
+            state.away_until = now + ms(state.prng.below(5_000));
+        }
+        let most_ms = if state.prng.one_in(50) { 2_000 } else { 10 };
+        (ms(1 + state.prng.below(most_ms)), now >= state.away_until)
+    }
+}
+
+struct Remote {
+    objects: MemoryStorage,
+    shelf: Shelf,
+    port: Port,
+}
+
+impl Remote {
+    fn travel<'a, T: Send + 'a>(
+        &'a self,
+        call: impl FnOnce() -> Answer<'a, T> + Send + 'a,
+    ) -> Answer<'a, T> {
+        Box::pin(async move {
+            let (delay, is_there) = self.shelf.weather(self.port.now());
+            self.port.sleep(delay).await;
+            if !is_there {
+                return Err(StorageError::Passing("the bucket is away".to_owned()));
+            }
+            let outcome = call().await;
+            self.port.sleep(delay).await;
+            outcome
+        })
+    }
+}
+
+impl Storage for Remote {
+    fn get<'a>(&'a self, name: &'a str, range: Range<u64>) -> Answer<'a, Part> {
+        self.travel(move || self.objects.get(name, range))
+    }
+
+    fn put<'a>(&'a self, name: &'a str, chunks: Vec<Bytes>) -> Answer<'a, ()> {
+        self.travel(move || self.objects.put(name, chunks))
+    }
+
+    fn put_new<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()> {
+        self.travel(move || self.objects.put_new(name, bytes))
+    }
+
+    fn list(&self) -> Answer<'_, Vec<Entry>> {
+        self.travel(|| self.objects.list())
+    }
+
+    fn delete<'a>(&'a self, name: &'a str) -> Answer<'a, ()> {
+        self.travel(move || self.objects.delete(name))
+    }
+}
+
+impl Places for Client {
+    fn open(&self, name: &str) -> Result<Place, BackupError> {
+        let prefix = name.rsplit('/').next().unwrap_or(name).to_owned();
+        Ok(Place {
+            address: format!("s3://shelf/{prefix}"),
+            storage: self.plan.shelf.open(&prefix, &self.port),
+            backend: StorageBackend {
+                backend: Some(Backend::S3(S3 { prefix: prefix.clone(), ..S3::default() })),
+            },
+            name: prefix,
+            runtime: self.runtime(),
+            patience: Duration::from_secs(60),
+            on_wait: Arc::new(|_| {}),
+        })
+    }
+}

@@ -1,0 +1,127 @@
+//! The flags of `pontoon ctl backup` and `pontoon ctl restore`.
+
+use std::path::PathBuf;
+
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Command};
+
+/// Flags of `pontoon ctl backup`.
+#[derive(Clone, Debug, clap::Args)]
+#[command(subcommand_negates_reqs = true, disable_help_subcommand = true)]
+pub struct BackupArgs {
+    /// Where to: a folder that is empty or not there yet, or `s3://BUCKET/PREFIX`, `gs://…`,
+    /// `azure://…`.
+    #[arg(long, value_name = "FOLDER|URL", required = true, default_value = "")]
+    #[arg(hide_default_value = true)]
+    pub to: String,
+    /// Write only what changed since an earlier backup: its folder or URL, which has to stay.
+    #[arg(long, value_name = "FOLDER|URL")]
+    pub since: Option<String>,
+    /// Only the keys from this key on.
+    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
+    pub from_key: Option<String>,
+    /// Only the keys below this key.
+    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
+    pub to_key: Option<String>,
+    /// Read at most so many megabytes a second, to leave room for others.
+    #[arg(long, value_name = "MB", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    pub limit: Option<u64>,
+    #[command(flatten)]
+    pub(super) shared: Shared,
+    #[command(subcommand)]
+    pub(super) look: Option<Look>,
+}
+
+/// Commands that need no cluster.
+#[derive(Clone, Debug, clap::Subcommand)]
+pub(super) enum Look {
+    /// Read all files of a backup and of those that it goes on from, and check their sums.
+    Verify {
+        /// The backup; once more for each earlier backup that has moved.
+        #[arg(value_name = "FOLDER|URL", required = true)]
+        places: Vec<String>,
+        /// The key of an encrypted backup; once more for each other key of the chain.
+        #[arg(long, value_name = "FILE")]
+        key_file: Vec<PathBuf>,
+    },
+    /// Show the backup in a place, and the backups in its folders.
+    List {
+        /// The place.
+        #[arg(value_name = "FOLDER|URL")]
+        place: String,
+        /// A key of encrypted backups, to show their sizes too.
+        #[arg(long, value_name = "FILE")]
+        key_file: Vec<PathBuf>,
+    },
+}
+
+/// Flags of `pontoon ctl restore`.
+#[derive(Clone, Debug, clap::Args)]
+pub struct RestoreArgs {
+    /// Where the backup lies: a folder or a URL. If it goes on from others, they are looked for
+    /// where they were; once more for each that lies elsewhere now.
+    #[arg(long, value_name = "FOLDER|URL", required = true)]
+    pub from: Vec<String>,
+    /// Only the keys from this key on.
+    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
+    pub from_key: Option<String>,
+    /// Only the keys below this key.
+    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
+    pub to_key: Option<String>,
+    /// Write at most so many megabytes a second, to leave room for others.
+    #[arg(long, value_name = "MB", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    pub limit: Option<u64>,
+    #[command(flatten)]
+    pub(super) shared: Shared,
+    /// Restore rows and keyspaces, without settings, rules, resource groups and etcd's keys.
+    #[arg(long)]
+    pub data_only: bool,
+    /// Restore even if the rows, uncompressed, are larger than the free space of the stores.
+    #[arg(long)]
+    pub skip_space_check: bool,
+}
+
+/// Flags of both commands.
+#[derive(Clone, Debug, clap::Args)]
+pub(super) struct Shared {
+    /// Only the keys of a keyspace. For a backup of API version 1: the keyspace to restore it into.
+    #[arg(long, value_name = "NAME")]
+    pub(super) keyspace: Option<String>,
+    /// The key that encrypts the backup; once more for each other key of earlier backups.
+    #[arg(long, value_name = "FILE")]
+    pub(super) key_file: Vec<PathBuf>,
+    /// Send all rows through this command: the stores get neither credentials nor keys.
+    #[arg(long)]
+    pub(super) through_command: bool,
+    #[command(flatten)]
+    pub(super) timeout: Timeout,
+}
+
+/// Whether `--timeout` of `ctl` stands on the command line, or has its default.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Timeout {
+    pub(super) is_given: bool,
+}
+
+impl clap::FromArgMatches for Timeout {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let is_known = matches.try_contains_id("timeout").is_ok();
+        Ok(Self {
+            is_given: is_known && matches.value_source("timeout") == Some(ValueSource::CommandLine),
+        })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|timeout| *self = timeout)
+    }
+}
+
+impl clap::Args for Timeout {
+    fn augment_args(command: Command) -> Command {
+        command
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        command
+    }
+}

@@ -1,0 +1,79 @@
+//! Tells the entries of transactions from raw keys. In API V1 both share the three families.
+
+use base::{TimeStamp, is_border};
+use storage::engine::{Cf, Cursor, EngineError, IterOptions, Snapshot};
+use storage::keys;
+
+use super::{Lock, Write, split_versioned};
+
+/// Whether an entry of family `lock` is a lock. The key is in region form.
+pub(super) fn is_lock(key: &[u8], value: &[u8]) -> bool {
+    is_border(key) && Lock::decode(value).is_ok()
+}
+
+/// The encoded key and the timestamp of a version. The key is in region form.
+pub(super) fn version(key: &[u8]) -> Option<(&[u8], TimeStamp)> {
+    split_versioned(key).ok().filter(|(key, _)| is_border(key))
+}
+
+/// Finds the owners of entries in one snapshot. Fastest when the keys ascend.
+pub struct Owners<'a> {
+    snapshot: &'a dyn Snapshot,
+    records: Box<dyn Cursor + 'a>,
+    /// The key that was asked about last, in engine form.
+    key: Vec<u8>,
+    /// The transactions that gave that key a long value, in ascending order.
+    writers: Vec<TimeStamp>,
+}
+
+impl<'a> Owners<'a> {
+    /// Looks into `snapshot`, and leaves nothing in the cache.
+    pub fn new(snapshot: &'a dyn Snapshot) -> Result<Self, EngineError> {
+        let options = IterOptions { fill_cache: false, ..IterOptions::default() };
+        let records = snapshot.iter(Cf::Write, options)?;
+        Ok(Self { snapshot, records, key: Vec::new(), writers: Vec::new() })
+    }
+
+    /// Whether a transaction wrote this entry of a family. The key is in region form.
+    pub fn is_of_transaction(
+        &mut self,
+        cf: Cf,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<bool, EngineError> {
+        assert!(cf != Cf::Raft, "the store's own records have no owner");
+        Ok(match (cf, version(key)) {
+            (Cf::Lock, _) => is_lock(key, value),
+            (_, None) => false,
+            (Cf::Write, Some(_)) => Write::decode(value).is_ok(),
+            (_, Some((key, start_ts))) => self.has_long_value(key, start_ts)?,
+        })
+    }
+
+    /// A long value is written with its lock, and goes with its lock or its record.
+    fn has_long_value(&mut self, key: &[u8], start_ts: TimeStamp) -> Result<bool, EngineError> {
+        if self.key.get(1..) != Some(key) {
+            self.find_writers(keys::data_key(key))?;
+        }
+        if self.writers.binary_search(&start_ts).is_ok() {
+            return Ok(true);
+        }
+        let lock = self.snapshot.get_aside(Cf::Lock, &self.key)?;
+        Ok(lock.is_some_and(|lock| Lock::peek(&lock).is_ok_and(|(_, ts)| ts == start_ts)))
+    }
+
+    fn find_writers(&mut self, key: Vec<u8>) -> Result<(), EngineError> {
+        // The cursor stands behind the records of the last key, so mostly at those of this key.
+        let stands = self.key < key && self.records.valid() && self.records.key() >= &key[..];
+        let mut valid = stands || self.records.seek(&key)?;
+        self.writers.clear();
+        while valid && self.records.key().starts_with(&key) {
+            let write = Write::decode(self.records.value()).ok().filter(Write::has_long_value);
+            self.writers.extend(write.map(|write| write.start_ts));
+            valid = self.records.next()?;
+        }
+        self.writers.sort_unstable();
+        self.key = key;
+        Ok(())
+    }
+}
