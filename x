@@ -31,8 +31,9 @@ usage() {
 ./x bench size [KEYS...]  how costs grow from 100,000 to 10 million keys, in the cache and far beyond it
 ./x bench values|history  the cost of values of 64 KiB to 8 MiB; of keys with ten versions each
 ./x bench gc [SECONDS [KEYS [LIFE]]]  disk and reads while the same keys are updated again and again
-./x bench tls|backup|page  the cost of TLS; backup and restore beside the disk; the page at 10,000 regions
+./x bench tls|backup|page  the cost of TLS; backup and restore; the page at 10,000 regions
 ./x bench waiters    what a lock's hand-over costs while 100 to 10,000 transactions wait for it
+./x bench tiny-files what a store spends on the Download of a tiny file of BR
 ./x bench versions   what a million versions or deleted keys cost a reader, before and after GC, on RocksDB
 ./x bench coprocessor  rows a second that a plan of TiDB reads on one core, beside the engine's own iteration
 ./x bench raft       our consensus core beside TiKV's: processor time, allocations, idle memory (bench/raft)
@@ -184,6 +185,12 @@ bench_waiters() {
     cargo_release test --workspace --test it measure_what_a_hand_over_costs -- --ignored --nocapture
 }
 
+# `./x bench tiny-files`: the same.
+bench_tiny_files() {
+    run_tests --quiet --workspace --features "$breakable" --test commands tiny_file -- --nocapture 2>&1 |
+        grep '^Download of'
+}
+
 # `./x bench coprocessor`: the same.
 bench_coprocessor() {
     need_build_tools
@@ -202,6 +209,8 @@ bench() {
         bench_waiters
     elif [[ ${1:-} == coprocessor ]]; then
         bench_coprocessor
+    elif [[ ${1:-} == tiny-files ]]; then
+        bench_tiny_files
     else
         optimise_across_crates
         with_binary scripts/bench.sh "$@"

@@ -1,56 +1,79 @@
-# Backup and restore beside the disk's sequential speed, and their effect on clients. Sourced by scripts/bench.sh.
+# The processor time and memory of backup and restore, and their effect on clients. Sourced by scripts/bench.sh.
 
-readonly backup_mib=${MIB:-1024}
-readonly backup_value_bytes=1000
+readonly backup_mib=${MIB:-2048}
+readonly backup_value_bytes=${VALUE_BYTES:-1000}
 readonly backup_keys=$((backup_mib * 1024 * 1024 / backup_value_bytes))
 # The rate of the limited backup, in MB/s.
 readonly backup_limit=${LIMIT:-30}
 readonly backup_load_seconds=${SECONDS_A_RUN:-5}
+# The processor seconds a GiB of the last measured commands, by program and command.
+declare -A backup_cost
 
+# `backup [PROGRAM]`: beside another program of Pontoon, if one is named.
 backup() {
-    local disk quiet
-    need_debian_packages fio jq
-    serve "$work/source"
-    "$PONTOON" bench raw load --addr "$server_address" --keys "$backup_keys" --value-size "$backup_value_bytes" \
-        --clients 4 >/dev/null || fail "the load failed"
-    await_rest
-    printf '%-58s %12s %12s\n' "$backup_mib MiB of raw keys, values of $backup_value_bytes bytes, one node" target here
-    disk=$(disk_speed)
-    measured "disk: sequential write and sync" "$disk MB/s"
-    timed_ctl "$disk" backup --to "$work/whole"
+    local kind command
+    need_debian_packages jq time
+    [[ -z ${1:-} || -x $1 ]] || fail "$1 is no program"
+    for kind in ${KINDS:-raw txn}; do
+        printf '%-58s %12s %12s\n' "$backup_mib MiB of $kind keys, values of $backup_value_bytes bytes, one node" \
+            target here
+        serve "$work/source"
+        "$PONTOON" bench "$kind" load --addr "$server_address" --keys "$backup_keys" \
+            --value-size "$backup_value_bytes" --clients 4 >/dev/null || fail "the load failed"
+        await_rest
+        stop_server TERM
+        [[ -z ${1:-} ]] || PONTOON=$1 there_and_back other
+        there_and_back this
+        for command in ${1:+backup restore}; do
+            figure "$command: processor time, of the other program's" at-most \
+                "$([[ $command == backup ]] && echo 0.6 || echo 0.5)" "" \
+                "$(quotient "${backup_cost[this $command]}" "${backup_cost[other $command]}")"
+        done
+        [[ $kind != raw || $backup_load_seconds == 0 ]] || effect_on_clients
+        rm -rf "$work/source"
+    done
+}
 
+# `there_and_back NAME`: node and command are the program $PONTOON.
+there_and_back() {
+    serve "$work/source"
+    timed_ctl "$1" backup --to "$work/whole"
+    stop_server TERM
+    serve "$work/target"
+    timed_ctl "$1" restore --from "$work/whole"
+    stop_server TERM
+    rm -rf "$work/whole" "$work/target"
+}
+
+# `timed_ctl NAME COMMAND ARGS...`: the node's time counts until its compactions have ended.
+timed_ctl() {
+    local before rest seconds user system command_kib node command peak
+    await_rest
+    before=$(server_ticks)
+    rest=$(server_memory)
+    echo 5 >"/proc/$server_pid/clear_refs"
+    /usr/bin/time -o "$work/time" -f '%e %U %S %M' "$PONTOON" ctl --addr "$server_address" "${@:2}" \
+        >/dev/null 2>"$work/errors" || fail "pontoon ctl $2 failed: $(<"$work/errors")"
+    await_rest
+    read -r seconds user system command_kib <"$work/time"
+    node=$(calculate "$(($(server_ticks) - before)) / 100 * 1024 / $backup_mib")
+    command=$(calculate "($user + $system) * 1024 / $backup_mib")
+    backup_cost[$1 $2]=$(calculate "$node + $command")
+    peak=$(awk -v rest="$rest" '/^VmHWM:/ { printf "%.0f", $2 / 1024 - rest }' "/proc/$server_pid/status")
+    measured "$1, $2" "$(calculate "$backup_mib * 1.048576 / $seconds" 0) MB/s"
+    measured "$1, $2: processor seconds a GiB, node + command" "$node + $command"
+    figure "$1, $2: memory of the node above its rest" at-most 256 " MiB" "$peak"
+    figure "$1, $2: memory of the command" at-most 256 " MiB" "$((command_kib / 1024))"
+}
+
+effect_on_clients() {
+    local quiet
+    serve "$work/source"
     quiet=$(foreground_p99)
     measured "p99 of 16 clients that put and get" "$quiet ms"
     p99_during_backups "$quiet" "without a limit"
     p99_during_backups "$quiet" "with --limit $backup_limit" --limit "$backup_limit"
     stop_server TERM
-    rm -rf "$work/source"
-
-    serve "$work/target"
-    timed_ctl "$disk" restore --from "$work/whole"
-    stop_server TERM
-}
-
-# Prints the MB/s at which the disk takes a file of the backup's size, past the page cache.
-disk_speed() {
-    fio --name=sequential --filename="$work/sequential" --size="${backup_mib}M" --rw=write --bs=4M --direct=1 \
-        --end_fsync=1 --output-format=json | jq '.jobs[0].write.bw_bytes / 1e6 | round'
-    rm "$work/sequential"
-}
-
-# `timed_ctl DISK_SPEED COMMAND ARGS...`: the speed of the whole command, a restore's check of all files included.
-timed_ctl() {
-    local since before bytes speed TIMEFORMAT='%U + %S'
-    since=$(now)
-    before=$(server_ticks)
-    { time "$PONTOON" ctl --addr "$server_address" "${@:2}" >/dev/null 2>&3; } 3>&2 2>"$work/time" ||
-        fail "pontoon ctl $2 failed"
-    bytes=$(du -sb "$work/whole" | cut -f1)
-    speed=$(calculate "$bytes * 1000 / $(($(now) - since))")
-    measured "$2" "$speed MB/s"
-    measured "$2: CPU seconds of the server" "$(calculate "$(($(server_ticks) - before)) / 100")"
-    measured "$2: CPU seconds of the tool" "$(calculate "$(<"$work/time")")"
-    figure "$2: share of the disk's speed" at-least 50 " %" "$(calculate "100 * $speed / $1")"
 }
 
 # Prints the larger of the p99 of puts and the p99 of gets, in milliseconds.
@@ -66,7 +89,7 @@ p99_during_backups() {
     clients=$!
     while kill -0 "$clients" 2>/dev/null; do
         count=$((count + 1))
-        "$PONTOON" ctl --addr "$server_address" backup --to "$work/more/$count" "${@:3}" >/dev/null &
+        "$PONTOON" ctl --addr "$server_address" backup --to "$work/more/$count" "${@:3}" >/dev/null 2>&1 &
         all_pids=("$!")
         wait -n "$clients" "${all_pids[0]}" || fail "a backup or the clients failed"
     done

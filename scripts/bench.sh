@@ -14,7 +14,7 @@
 #     ./x bench history [KEYS]  what transactions cost on keys with ten versions each
 #     ./x bench gc [SECONDS [KEYS [LIFE-TIME-SECONDS]]]  disk and reads while the same keys are updated again and again
 #     ./x bench tls          puts and gets per processor second, over TLS and in plain text
-#     ./x bench backup       backup and restore of 1 GiB beside the disk's speed; p99 of clients meanwhile
+#     ./x bench backup [PROGRAM]  backup and restore of 2 GiB, beside another build; p99 of clients meanwhile
 #     ./x bench page         the web page and a scrape with 10,000 regions
 #
 # Nothing else should run meanwhile. Servers run on fresh folders of the same disk, and each is ended by
@@ -54,7 +54,7 @@ elif [[ ${1:-} =~ ^(tls|backup|page)$ ]]; then
     source bench/tls.sh
     source bench/backup.sh
     source bench/page.sh
-    "$1"
+    "$@"
     exit
 fi
 need_go
