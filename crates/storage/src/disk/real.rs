@@ -6,6 +6,9 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
+use rustix::buffer::spare_capacity;
+use rustix::io::Errno;
+
 use super::{Disk, DiskFile};
 
 /// Zeros are written in pieces of this many bytes.
@@ -117,6 +120,22 @@ impl DiskFile for RealFile {
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
         self.file.read_exact_at(buf, offset)
+    }
+
+    /// Without zeros first, which cost a third of a read from the cache.
+    fn read_vec(&self, offset: u64, length: u64) -> io::Result<Vec<u8>> {
+        let length = length.min(self.size()?.saturating_sub(offset)) as usize;
+        let mut bytes = Vec::with_capacity(length);
+        while bytes.len() < length {
+            let at = offset + bytes.len() as u64;
+            match rustix::io::pread(&self.file, spare_capacity(&mut bytes), at) {
+                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+                Ok(_) | Err(Errno::INTR) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        bytes.truncate(length);
+        Ok(bytes)
     }
 
     fn write_at(&self, data: &[u8], offset: u64) -> io::Result<()> {

@@ -98,11 +98,15 @@ impl<C: Cluster> Job<C> {
         }
 
         let files = missing.len();
-        let files_before = steps.iter().filter(|(_, sums)| sums.whole().rows > 0).count() - files;
+        let has_rows = |(_, sums): &(Step, Tally)| sums.whole().rows > 0;
+        let files_before = steps.iter().filter(|step| has_rows(step)).count() - files;
         let written = async {
             run.mark(Some(true)).await?;
             self.adopt_keyspaces(&run.keyspaces, &used, false).await?;
             let loaded = run.load_all(missing).await?;
+            // The other steps were found empty. In API V1 a look for raw keys there would read
+            // the values of all transactions once more.
+            let steps: Vec<_> = steps.into_iter().filter(has_rows).collect();
             self.progress.begin("compare", steps.len());
             for_all(self.workers(), steps, |(step, sums)| run.compare(step, sums, horizon_s))
                 .await?;
