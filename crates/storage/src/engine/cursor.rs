@@ -43,6 +43,11 @@ impl IterOptions {
     pub fn within(range: KeyRange) -> Self {
         Self { range, ..Self::default() }
     }
+
+    /// Reads all keys of `range` once: past the cache, and many blocks with a system call.
+    pub fn sweep(range: KeyRange) -> Self {
+        Self { fill_cache: false, readahead_bytes: 256 << 10, ..Self::within(range) }
+    }
 }
 
 /// A place in the sequence of keys of one family of a [`Snapshot`](super::Snapshot).

@@ -390,14 +390,19 @@ impl<'a> Reader<'a> {
         cf: Cf,
         range: &KeyRange,
     ) -> Result<Box<dyn Cursor + 'a>, TxnError> {
+        let options = IterOptions::within(self.engine_range(range));
+        Ok(self.snapshot.iter(cf, IterOptions { fill_cache: self.fill_cache, ..options })?)
+    }
+
+    /// The part of `range` (region form) that lies in the region, in engine form.
+    pub(super) fn engine_range(&self, range: &KeyRange) -> KeyRange {
         let range = self.region.range.intersect(range);
         let (start, end) = if range.is_empty() {
             (range.start.to_vec(), range.start.to_vec())
         } else {
             keys::data_range(self.region.id, &range)
         };
-        let options = IterOptions::within(KeyRange::new(start, end));
-        Ok(self.snapshot.iter(cf, IterOptions { fill_cache: self.fill_cache, ..options })?)
+        KeyRange::new(start, end)
     }
 
     /// The cursor over the versions of the key last sought.

@@ -3,7 +3,7 @@
 
 use base::{KeyRange, TimeStamp, codec};
 use bytes::Bytes;
-use storage::engine::{Cf, Cursor};
+use storage::engine::{Cf, Cursor, IterOptions};
 
 use super::foreign::version;
 use super::{LockVerdict, ReadOptions, Reader, Write, WriteKind};
@@ -56,8 +56,8 @@ impl Reader<'_> {
         earlier: TimeStamp,
         mut visit: impl FnMut(KeyState<'_>) -> bool,
     ) -> Result<(), TxnError> {
-        let mut records = self.cursor(Cf::Write, range)?;
-        let mut values = self.cursor(Cf::Default, range)?;
+        let sweep = |cf| self.snapshot.iter(cf, IterOptions::sweep(self.engine_range(range)));
+        let (mut records, mut values) = (sweep(Cf::Write)?, sweep(Cf::Default)?);
         let (mut place, mut user) = (Vec::new(), Vec::new());
         records.seek_to_first()?;
         while records.valid() {

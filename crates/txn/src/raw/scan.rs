@@ -157,8 +157,10 @@ impl View<'_> {
     ) -> Result<(), RawError> {
         let (first, end) = keys::data_range(self.region.id, bounds);
         let reverse = pass == Pass::Reverse;
-        let fill_cache = pass != Pass::Uncached;
-        let options = IterOptions { fill_cache, ..IterOptions::within(KeyRange::new(first, end)) };
+        let options = match pass {
+            Pass::Uncached => IterOptions::sweep(KeyRange::new(first, end)),
+            Pass::Forward | Pass::Reverse => IterOptions::within(KeyRange::new(first, end)),
+        };
         let mut cursor = self.snapshot.iter(cf, options)?;
         let mut valid = if reverse { cursor.seek_to_last()? } else { cursor.seek_to_first()? };
         let mut seen = KEYS_PER_QUESTION;
