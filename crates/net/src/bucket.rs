@@ -190,7 +190,13 @@ impl Bucket {
 
     async fn entries(&self) -> Result<Vec<Entry>, StorageError> {
         let listed = self.store.list_with_delimiter(Some(&self.prefix)).await;
-        let listed = listed.map_err(|error| self.failed(&error))?;
+        let listed = listed.map_err(|error| match self.failed(&error) {
+            // An empty prefix is an empty list.
+            StorageError::Missing => {
+                StorageError::Refused("no bucket is there: is the endpoint's path right?".into())
+            }
+            other => other,
+        })?;
         let objects = listed.objects.into_iter().map(|object| (object.location, Some(object.size)));
         let folders = listed.common_prefixes.into_iter().map(|folder| (folder, None));
         // "Create folder" of a console writes an object whose name is the prefix.

@@ -50,6 +50,7 @@ pub(super) fn routes() -> Router<Arc<ShownNode>> {
 
 async fn config(State(node): Node) -> Result<Json<Value>, HttpError> {
     let url = node.process.dialer.url(&node.process.advertise);
+    let gc = node.placement(|p| p.gc_settings())?.map(|(name, value)| (name.into(), json!(value)));
     Ok(Json(json!({
         "name": format!("pontoon-{}", node.store.store_id()),
         "data-dir": node.process.config["data-dir"],
@@ -63,6 +64,7 @@ async fn config(State(node): Node) -> Result<Json<Value>, HttpError> {
         "pd-server": page(&node, Section::Server)?,
         "replication-mode": { "replication-mode": MAJORITY },
         "label-property": {},
+        "gc": serde_json::Map::from_iter(gc),
     })))
 }
 

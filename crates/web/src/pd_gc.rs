@@ -8,8 +8,10 @@ use axum::extract::{Path, State};
 use axum::routing::{delete, get};
 use axum::{Json, Router};
 use base::StoreId;
+use placement::backup::HOLDS;
 use placement::{GC_WORKER, NATIVE_BR};
 use proto::pdpb;
+use proto::pontoonpb::Hold;
 use serde_json::{Value, json};
 
 use super::error::HttpError;
@@ -42,8 +44,11 @@ async fn safe_points(State(node): Node) -> Result<Json<Value>, HttpError> {
         .collect();
     // A service to its own eyes, though its barrier is one for all keyspaces.
     let global = answer.global_gc_barriers.unwrap_or_default().barriers;
-    let backup = global.iter().filter(|b| b.barrier_id == NATIVE_BR);
-    services.extend(backup.map(|b| (NATIVE_BR, expiry_s(wall_ms, b.ttl_seconds), b.barrier_ts)));
+    let backups =
+        global.iter().filter(|b| b.barrier_id == NATIVE_BR || b.barrier_id.starts_with(HOLDS));
+    services.extend(
+        backups.map(|b| (&b.barrier_id[..], expiry_s(wall_ms, b.ttl_seconds), b.barrier_ts)),
+    );
     if state.txn_safe_point > 0 {
         services.push((GC_WORKER, i64::MAX, state.txn_safe_point));
     }
@@ -77,14 +82,19 @@ async fn remove_service(
     State(node): Node,
     Path(service): Path<String>,
 ) -> Result<Json<&'static str>, HttpError> {
-    let request = pdpb::UpdateServiceGcSafePointRequest {
-        header: node.header(),
-        service_id: service.into(),
-        ttl: 0,
-        safe_point: 0,
-    };
     let time_ms = node.host.time_ms().await;
-    node.host.write(|p| p.update_service_gc_safe_point(&request, time_ms)).await?;
+    if service.starts_with(HOLDS) {
+        let ended = Hold { name: service, ..Hold::default() };
+        node.host.write(|p| p.hold(&ended, time_ms)).await?;
+    } else {
+        let request = pdpb::UpdateServiceGcSafePointRequest {
+            header: node.header(),
+            service_id: service.into(),
+            ttl: 0,
+            safe_point: 0,
+        };
+        node.host.write(|p| p.update_service_gc_safe_point(&request, time_ms)).await?;
+    }
     Ok(Json("Delete service GC safepoint successfully."))
 }
 

@@ -57,10 +57,13 @@ pub(super) fn explain(error: &object_store::Error, server: &str) -> StorageError
     let root = causes(error).last().map(ToString::to_string).unwrap_or_default();
     let root = one_line(&root);
     // Waiting mends neither a certificate nor a server that speaks another protocol.
-    let is_lasting = ["certificate", "corrupt message", "invalid HTTP", "invalid URL", "scheme"]
+    let is_lasting = ["certificate", "invalid HTTP", "invalid URL", "scheme"]
         .iter()
         .any(|words| root.contains(words));
     match http_error(error).map(HttpError::kind) {
+        Some(_) if root.contains("corrupt message") => StorageError::Refused(format!(
+            "cannot talk to {server}: it speaks no TLS, so the endpoint needs http://"
+        )),
         Some(_) if is_lasting => StorageError::Refused(format!("cannot talk to {server}: {root}")),
         Some(HttpErrorKind::Connect) => {
             StorageError::Passing(format!("cannot reach {server}: {root}"))

@@ -122,12 +122,19 @@ impl Placement {
             assert_eq!(row.key, REPLICAS, "the subjects were looked at");
             return self.adopt_replicas(&text, plan);
         };
+        let planned = plan.rows.len();
         match (&key, known) {
             (RowKey::Setting(name), _) if name == collector::ROW => {
                 self.plan_restored_collector(&text, &mut plan.rows);
+                plan.reply
+                    .notices
+                    .extend((plan.rows.len() > planned).then(|| kept_longer("collector")));
             }
             (RowKey::Setting(name), _) if name == life_time::ROW => {
                 self.plan_restored_life_time(&text, &mut plan.rows);
+                plan.reply
+                    .notices
+                    .extend((plan.rows.len() > planned).then(|| kept_longer("life-time")));
             }
             (_, None) => plan.rows.put(&key, row.value.clone()),
             (RowKey::Keyspace(_), Some(_)) => {}
@@ -156,4 +163,8 @@ impl Placement {
 
 fn kept(what: &str) -> String {
     format!("not restored, as the cluster has its own: {what}")
+}
+
+fn kept_longer(setting: &str) -> String {
+    format!("gc-{setting} is now that of the backup, which keeps old versions longer")
 }

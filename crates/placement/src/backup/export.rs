@@ -56,11 +56,6 @@ impl Placement {
         let mut page = ControlResponse { revision: request.revision, ..<_>::default() };
         if request.revision == 0 {
             page.rows = self.own_rows();
-            if self.operators.chosen.names(MARKS).next().is_some() {
-                let text =
-                    "a restore into this cluster is unfinished: the backup has its rows so far";
-                page.notices.push(text.to_owned());
-            }
         }
         self.etcd.export(&request.start, &mut page)?;
         assert!(page.rows.is_sorted_by(|a, b| a.key < b.key), "the rows of a file ascend");

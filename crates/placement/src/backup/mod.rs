@@ -29,6 +29,9 @@ use crate::{Change, Placement, PlacementError, RowChanges};
 /// Settings of this prefix mark restores that are under way.
 const MARKS: &str = "restore/";
 
+/// The name of a backup's hold is this and the backup's id.
+pub const HOLDS: &str = "pontoon-backup-";
+
 const REPLICAS: &[u8] = b"replicas";
 
 /// The subject of a row of the state. A restore may take some subjects and leave others.
@@ -61,6 +64,7 @@ impl Placement {
             replicas: self.wanted_copies().min(stores.len()) as u32,
             stores,
             keyspaces: self.keyspaces.by_name.iter().map(named).collect(),
+            unfinished_restores: self.operators.chosen.names(MARKS).count() as u64,
         }
     }
 

@@ -154,6 +154,9 @@ impl Adoption<'_> {
         }
         if self.draft.lease(id).is_none() {
             self.draft.put_lease(id, Terms::new(ttl));
+        } else {
+            let text = format!("the cluster has etcd's lease {id}: restored keys end with that");
+            self.plan.reply.notices.push(text);
         }
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! Collectors other than the placement driver's own rounds.
 
+use super::life_time::{self, LifeTime};
 use crate::etcd::collector::{Collector, REGISTRATIONS, ROW};
 use crate::gc_state::{NULL_KEYSPACE, RoundsRow};
 use crate::rows::RowKey;
@@ -86,5 +87,12 @@ impl Placement {
     /// The collector as a backup holds it.
     pub(crate) fn collector_name(&self) -> Option<&'static str> {
         self.collector().map(Collector::name)
+    }
+
+    /// The names and values of the settings that say how long versions stay, as they are in effect.
+    pub fn gc_settings(&self) -> [(&'static str, String); 2] {
+        let life_time = self.gc_life_time().unwrap_or(LifeTime::Forever);
+        let collector = self.collector_name().unwrap_or(ROUNDS);
+        [(SETTING, collector.to_owned()), (life_time::SETTING, life_time.as_setting())]
     }
 }

@@ -47,6 +47,17 @@ impl LifeTime {
         let ms = text.strip_suffix("ms").and_then(|ms| ms.parse().ok());
         ms.map_or(Self::Forever, |ms| Self::After(Duration::from_millis(ms)))
     }
+
+    /// As an operator sets it.
+    pub(crate) fn as_setting(self) -> String {
+        let Self::After(time) = self else { return self.to_string() };
+        let units = [(3_600_000, "h"), (60_000, "m"), (1_000, "s")];
+        let whole = units.into_iter().find(|(ms, _)| time.as_millis() % ms == 0);
+        whole.map_or_else(
+            || self.to_string(),
+            |(ms, unit)| format!("{}{unit}", time.as_millis() / ms),
+        )
+    }
 }
 
 /// As a label has it.

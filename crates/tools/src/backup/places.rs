@@ -11,6 +11,8 @@ use service::Runtime;
 use service::backup::{BackupError, Folder, OnWait, Place, Places};
 use storage::disk::RealDisk;
 
+const SCHEMES: [&str; 5] = ["s3", "gs", "gcs", "azure", "azblob"];
+
 /// The folders of this machine, and the buckets that its environment has credentials for.
 pub(super) struct RealPlaces {
     pub(super) runtime: Runtime,
@@ -30,7 +32,9 @@ impl Places for RealPlaces {
             on_wait: self.on_wait.clone(),
         };
         let path = name.strip_prefix("file://").or(name.strip_prefix("local://")).unwrap_or(name);
-        if !path.is_empty() && !path.contains("://") {
+        // `s3:/b` is a slip, and no folder named `s3:`.
+        let is_url = |(scheme, _): (&str, &str)| SCHEMES.contains(&&scheme.to_lowercase()[..]);
+        if !path.is_empty() && !path.contains("://") && !path.split_once(":/").is_some_and(is_url) {
             let whole =
                 whole_path(Path::new(path)).map_err(|why| BackupError(format!("{path}: {why}")))?;
             let folder = Folder::new(Arc::new(RealDisk), self.runtime.clone(), Path::new(path));
@@ -100,7 +104,7 @@ fn backend(url: &str, of: impl Fn(&str) -> Option<String>) -> Result<Backend, St
     };
     let (endpoint, storage_class) = (settings.take("endpoint"), settings.take("storage-class"));
     let backend = match &scheme.to_ascii_lowercase()[..] {
-        "s3" | "gs" | "gcs" | "azure" | "azblob" if bucket.is_empty() => {
+        known if SCHEMES.contains(&known) && bucket.is_empty() => {
             return Err(format!("{place}: there is no bucket: {scheme}://BUCKET/PREFIX has one"));
         }
         "s3" => {

@@ -78,8 +78,8 @@ impl Screen {
     }
 
     /// Ends a command that only looks.
-    fn end_look(&self, text: &str, json: &Value) {
-        if self.json { self.end(&[], &format!("{json:#}")) } else { self.end(&[], text) }
+    fn end_look(&self, notices: &[String], text: &str, json: &Value) {
+        if self.json { self.end(notices, &format!("{json:#}")) } else { self.end(notices, text) }
     }
 
     pub(super) fn taken(&self, place: &str, earlier: Option<&Chain>, taken: &Taken) {
@@ -110,7 +110,7 @@ impl Screen {
             "head": chain.head(), "backups": backups, "files": files,
             "rows": rows.0, "bytes": rows.1,
         });
-        self.end_look(&text, &json);
+        self.end_look(chain.head().warning().as_slice(), &text, &json);
     }
 
     pub(super) fn listed(&self, found: &[Found]) {
@@ -126,7 +126,7 @@ impl Screen {
                 "bytes": files.map(|it| it.2),
             })
         };
-        self.end_look(table.text().trim_end(), &found.iter().map(entry).collect());
+        self.end_look(&[], table.text().trim_end(), &found.iter().map(entry).collect());
     }
 }
 
@@ -136,6 +136,7 @@ fn cells(Found { name, head, files, is_partial, fault }: &Found) -> [String; 9] 
     let state = [
         Some(fault.as_deref().unwrap_or("finished")),
         is_partial.then_some("some keys"),
+        head.filter(|head| head.half_restored).map(|_| "of a half-restored cluster"),
         head.and_then(|head| head.key_check.as_ref()).map(|_| "encrypted"),
     ];
     [

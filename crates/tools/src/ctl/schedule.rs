@@ -44,6 +44,8 @@ pub(super) async fn settings(cluster: &mut Cluster, json: bool) -> Result<(), Co
         let page = cluster.get(&format!("/pd/api/v1/config/{page}{which}")).await?;
         all.extend(page.as_object().cloned().unwrap_or_default());
     }
+    let config = cluster.get("/pd/api/v1/config").await?;
+    all.extend(config["gc"].as_object().cloned().unwrap_or_default());
     if json {
         return print_json(&Value::Object(all));
     }

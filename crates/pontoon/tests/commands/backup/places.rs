@@ -46,6 +46,13 @@ async fn the_place_of_a_killed_backup_is_taken_over() {
     let (cluster, folder, mut first) = slow_backup(ApiVersion::V1).await;
     first.kill().and_then(|()| first.wait()).expect("it is our child");
     let left = row_files(&folder);
+    let holds = async || {
+        let page = cluster.http("GET", "/pd/api/v1/gc/safepoint", None).await;
+        page["service_gc_safe_points"][0]["service_id"].as_str().map(str::to_owned)
+    };
+    let hold = holds().await.expect("the hold of the killed backup is shown");
+    cluster.http("DELETE", &format!("/pd/api/v1/gc/safepoint/{hold}"), None).await;
+    assert_eq!(holds().await, None);
     assert!(looked_at(&["list", text(&folder)]).contains("unfinished"));
     assert!(
         refusal(&[], without_cluster(&["verify", text(&folder)])).contains("is no whole backup")
@@ -157,6 +164,30 @@ async fn a_backup_of_a_range_has_and_claims_that_range_alone() {
     old.must(&since);
     let new = Cluster::start(ApiVersion::V1).await;
     new.put_raw(kilobytes("z", 1)).await;
+    let error = new.refused(&["restore", "--from", text(&next), "--to-key", "c"]);
+    assert!(error.contains("covers none of these keys"), "{error}");
     new.must(&["restore", "--from", text(&next)]);
     assert_eq!(new.raw_rows("", "z").await, old.raw_rows("k00010", "k00020").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_backup_goes_on_from_a_broken_chain() {
+    let cluster = Cluster::start(ApiVersion::V1).await;
+    cluster.put_raw(kilobytes("k", 10)).await;
+    let all = cluster.backup_folder();
+    let [first, second, third, fourth] = ["1", "2", "3", "4"].map(|name| all.join(name));
+    cluster.must(&["backup", "--to", text(&first)]);
+    cluster.must(&["backup", "--to", text(&second), "--since", text(&first)]);
+    cluster.must(&["backup", "--to", text(&third), "--since", text(&second)]);
+    let finished = || looked_at(&["list", text(&all)]).matches("finished").count();
+    assert_eq!(finished(), 3);
+
+    let file = row_files(&first).remove(0);
+    fs::remove_file(first.join(&file)).expect("it is there");
+    let error = cluster.refused(&["backup", "--to", text(&fourth), "--since", text(&third)]);
+    assert!(error.contains(&format!("{file} is missing")), "{error}");
+    assert_eq!(finished(), 0);
+    fs::remove_dir_all(first).expect("it is there");
+    assert_eq!(finished(), 0);
+    assert!(cluster.refused(&["backup", "--to", "S3:/b/x"]).contains("is no folder"));
 }

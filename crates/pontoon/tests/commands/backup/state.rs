@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::*;
 
 impl Cluster {
-    async fn http(&self, method: &str, path: &str, body: Option<Value>) -> Value {
+    pub(super) async fn http(&self, method: &str, path: &str, body: Option<Value>) -> Value {
         let patience = Duration::from_secs(30);
         let answer =
             remote::http::request(self.node.address(), method, path, body.as_ref(), patience).await;
@@ -134,7 +134,10 @@ async fn etcds_keys_keep_their_revisions_and_leases() {
         used.notices(&[&from[..], &["--data-only"]].concat()).contains("not restored: settings")
     );
     assert_eq!(used.etcd_keys().await.len(), 1);
+    let mut leases = LeaseClient::connect(used.url()).await.expect("it serves");
+    leases.lease_grant(LeaseGrantRequest { ttl: 500, id: 77 }).await.expect("granted");
     let notices = used.notices(&from);
+    assert!(notices.contains("the cluster has etcd's lease 77"), "{notices}");
     assert!(
         notices.contains("new revisions") && notices.contains("its own: etcd's key \"/app/a\""),
         "{notices}"
@@ -174,7 +177,8 @@ async fn rules_settings_and_resource_groups_come_back() {
     );
 
     let new = Cluster::start(ApiVersion::V1).await;
-    assert_eq!(new.notices(&["restore", "--from", text(&folder)]), "");
+    let notices = new.notices(&["restore", "--from", text(&folder)]);
+    assert!(notices.lines().all(|line| line.contains("keeps old versions longer")), "{notices}");
     for path in
         ["/pd/api/v1/config/rules", "/pd/api/v1/config/schedule", "/pd/api/v1/config/replicate"]
     {
@@ -191,4 +195,16 @@ async fn rules_settings_and_resource_groups_come_back() {
         state.contains("gc/collectortidb") && state.contains("gc/life-timenever"),
         "history stays"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_longer_life_time_is_restored_told_and_shown() {
+    let old = Cluster::start(ApiVersion::V1).await;
+    old.must(&["set", "gc-life-time", "2d"]);
+    let new = Cluster::start(ApiVersion::V1).await;
+    let shown = || -> Value { new.must(&["settings", "--json"]).parse().expect("JSON") };
+    assert_eq!(shown()["gc-life-time"], "1h");
+    let notices = new.notices(&["restore", "--from", text(&old.backup())]);
+    assert!(notices.contains("gc-life-time is now that of the backup"), "{notices}");
+    assert_eq!([&shown()["gc-life-time"], &shown()["gc-collector"]], ["48h", "self"]);
 }

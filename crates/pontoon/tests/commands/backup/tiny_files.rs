@@ -19,6 +19,7 @@ async fn the_download_of_a_tiny_file_costs_little() {
     let cluster = Cluster::start(ApiVersion::V1).await;
     let tables: Vec<_> = (0..TABLES).map(|table| format!("t{table:03}")).collect();
     cluster.put_txn(tables.iter().flat_map(|table| kilobytes(table, 5))).await;
+    std::fs::create_dir(cluster.backup_folder()).expect("it can be made");
     let path = text(&cluster.backup_folder()).to_owned();
     let storage_backend = Some(StorageBackend { backend: Some(Backend::Local(Local { path })) });
     let range = |table: &String| KeyRange {

@@ -84,6 +84,14 @@ async fn a_restore_that_is_begun_anew_leaves_no_key_out() {
     until("rows are restored", async || !new.raw_rows("", "").await.is_empty()).await;
     let error = places::interrupt(first);
     assert!(error.contains("the same command resumes it"), "{error}");
+    let error = new.refused(&[&from[..], &["--to-key", "l"]].concat());
+    assert!(error.contains("another restore is unfinished here"), "{error}");
+    let half = new.backup();
+    for args in
+        [["backup", "verify", text(&half)], ["backup", "--to", &format!("{}2", text(&half))]]
+    {
+        assert!(new.notices(&args).contains("cluster was unfinished"), "{args:?}");
+    }
 
     // A row that no run of the restore has written is not overwritten.
     new.db.raw().put(b"k00001", "a client's", 0).await.expect("put");

@@ -25,10 +25,10 @@ pub struct MasterKey(Vec<u8>);
 
 impl MasterKey {
     /// The key in a file of random bytes, or of random text as editors and shells save text: the
-    /// encoding, blanks around the text and the case of hex digits do not count.
+    /// encoding, blanks, line ends and the case of hex digits do not count.
     pub fn parse(file: &[u8]) -> Result<Self, String> {
         let text = text_of(file);
-        let secret = text.as_deref().map_or(file, |text| text.trim().as_bytes());
+        let secret = text.as_deref().map_or(file, str::as_bytes);
         if !SECRET_BYTES.contains(&secret.len()) {
             let (least, most) = SECRET_BYTES.into_inner();
             let length = if secret.len() > most { "more".into() } else { secret.len().to_string() };
@@ -37,7 +37,7 @@ impl MasterKey {
                  {length}: `openssl rand -hex 32` makes a key"
             ));
         }
-        let digits = text.as_deref().and_then(|text| from_hex(text.trim()));
+        let digits = text.as_deref().and_then(from_hex);
         Ok(Self(digits.unwrap_or_else(|| secret.to_vec())))
     }
 
@@ -46,18 +46,12 @@ impl MasterKey {
     }
 }
 
+/// The text without blanks. ASCII in UTF-16 or UTF-32 is ASCII among zeros.
 fn text_of(file: &[u8]) -> Option<String> {
-    let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16(&units).ok()
-    };
-    let text = match file {
-        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
-    };
-    // Random bytes may begin as a byte order mark does.
-    text.filter(|text| text.is_ascii() || std::str::from_utf8(file).is_ok())
+    let narrow: Vec<u8> = file.iter().copied().filter(|byte| *byte != 0).collect();
+    let ([0xff, 0xfe, text @ ..] | [0xfe, 0xff, text @ ..] | [0xef, 0xbb, 0xbf, text @ ..] | text) =
+        &narrow[..];
+    Some(std::str::from_utf8(text).ok()?.split_whitespace().collect())
 }
 
 fn derive(key: &[u8], purpose: &str) -> Bytes {
@@ -112,7 +106,9 @@ mod tests {
         let line = format!("\u{feff}{}\r\n", DIGITS.to_uppercase());
         let wide: Vec<u8> = line.encode_utf16().flat_map(u16::to_le_bytes).collect();
         let bytes = from_hex(DIGITS).expect("digits");
-        for file in [line.as_bytes(), &wide, &bytes, format!(" {DIGITS}\n\n").as_bytes()] {
+        let wider: Vec<u8> = line.chars().map(u32::from).flat_map(u32::to_be_bytes).collect();
+        let wrapped = format!(" {}\n\n", DIGITS.replace('1', "1\r\n"));
+        for file in [line.as_bytes(), &wide, &wide[2..], &wider, &bytes, wrapped.as_bytes()] {
             assert_eq!(key(file), key(DIGITS.as_bytes()));
         }
         for file in [&b""[..], b"secret\n", &[b' '; 40], &[0x80; 5_000]] {

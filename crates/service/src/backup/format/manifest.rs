@@ -42,6 +42,9 @@ pub struct Head {
     /// Tells the right key of an encrypted backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_check: Option<String>,
+    /// A restore into the cluster was begun and not finished.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub half_restored: bool,
 }
 
 /// An earlier backup.
@@ -249,6 +252,7 @@ mod tests {
             timestamp: 469_000_000_000_000_000,
             since: Some(Since { id: "1".to_owned(), place: "../a".to_owned() }),
             key_check: None,
+            half_restored: false,
         };
         let file = |(kind, key): (Kind, &str)| {
             let mut bytes = Vec::new();

@@ -149,11 +149,7 @@ impl<C: Cluster> Job<C> {
                     return fail(format!("the placement driver refuses: {why}"));
                 }
                 Err(error) => {
-                    self.after(
-                        Failure::Passing(format!("the placement driver: {error}")),
-                        &mut tries,
-                    )
-                    .await?;
+                    self.after(no_placement(&error), &mut tries).await?;
                 }
             }
         }
@@ -182,8 +178,7 @@ impl<C: Cluster> Job<C> {
         let request =
             pdpb::GetRegionRequest { header: self.header(), region_key, ..<_>::default() };
         let answer = self.cluster.placement(PlacementRequest::GetRegion(request)).await;
-        let answer =
-            answer.map_err(|error| Failure::Passing(format!("the placement driver: {error}")))?;
+        let answer = answer.map_err(|error| no_placement(&error))?;
         let (region, leader) = match answer {
             PlacementReply::GetRegion(pdpb::GetRegionResponse {
                 region: Some(region),
@@ -245,6 +240,10 @@ impl<C: Cluster> Job<C> {
         };
         Err(Failure::ForGood(BackupError(format!("store {store} refuses: {refusal}"))))
     }
+}
+
+fn no_placement(error: &LinkError) -> Failure {
+    Failure::Passing(format!("the placement driver, which needs a majority of its nodes: {error}"))
 }
 
 fn of_region(store: u64, error: errorpb::Error) -> Failure {

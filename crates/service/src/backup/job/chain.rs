@@ -68,8 +68,16 @@ impl Link {
                 Err(error) => error.0,
             };
         }
-        let text = "has only what changed since an earlier backup, which is not where it was";
-        fail(format!("{} {text}: {why}; another --from names it", self.place))
+        let text = "has only what changed since an earlier backup, which cannot be opened";
+        fail(format!("{} {text}: {why}; if that backup has moved, name it too", self.place))
+    }
+
+    /// Which file is not as the manifest lists it, by the lengths alone.
+    pub(super) async fn lacks(&self) -> Result<Option<String>, BackupError> {
+        let Self { place, manifest, .. } = self;
+        let (entries, is_encrypted) = (place.entries().await?, manifest.head.key_check.is_some());
+        let file = place.lacking(&entries, &manifest.files, is_encrypted).await?;
+        Ok(file.map(|file| format!("{} is missing or has another length", file.name)))
     }
 }
 
@@ -113,6 +121,16 @@ impl Chain {
         Ok(Self { links })
     }
 
+    /// Fails if a file is gone. A backup that goes on from such a chain could not be restored.
+    pub(super) async fn check_lengths(&self) -> Result<(), BackupError> {
+        for link in &self.links {
+            if let Some(why) = link.lacks().await? {
+                return Err(link.place.failed(why + ": take a whole backup, without --since"));
+            }
+        }
+        Ok(())
+    }
+
     /// The newest backup.
     pub(super) fn last(&self) -> &Link {
         self.links.last().expect("a chain has a backup")
@@ -153,6 +171,13 @@ impl Chain {
 }
 
 impl Head {
+    /// Why the backup, though whole, may lack rows that people expect.
+    pub fn warning(&self) -> Option<String> {
+        let text =
+            "a restore into the backed-up cluster was unfinished: the backup has its rows so far";
+        self.half_restored.then(|| text.to_owned())
+    }
+
     /// When the backup was taken, for people.
     pub fn time(&self) -> String {
         let ms = i64::try_from(TimeStamp(self.timestamp).physical_ms()).unwrap_or(i64::MAX);

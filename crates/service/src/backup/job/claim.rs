@@ -57,13 +57,9 @@ fn taken<T>(place: &Place, what: &str) -> Result<T, BackupError> {
     fail(format!("{place} {what}: a backup needs a place of its own"))
 }
 
-async fn entries(place: &Place) -> Result<Vec<Entry>, BackupError> {
-    place.patient().list().await.map_err(|why| place.failed(why))
-}
-
 /// The claims in a place that holds nothing but claims and the files of their runs.
 async fn claims(place: &Place) -> Result<Claims, BackupError> {
-    let entries = entries(place).await?;
+    let entries = place.entries().await?;
     if entries.iter().any(|entry| entry.name == MANIFEST) {
         return taken(place, "holds a backup already");
     }
@@ -167,25 +163,15 @@ impl Claim {
 
     /// Looks whether the place is still this run's, and has the files.
     async fn check_files(&self, files: &[Listed], is_encrypted: bool) -> Result<(), BackupError> {
-        let entries = entries(&self.place).await?;
+        let entries = self.place.entries().await?;
         let is_later = |it: &Entry| claim_number(&it.name) > claim_number(&self.name);
         if keep(Rule::ClaimPlace) && entries.iter().any(|it| it.name == MANIFEST || is_later(it)) {
             return taken(&self.place, "was taken by another backup");
         }
-        for file in files {
-            let size = file.size(is_encrypted);
-            if entries.binary_search(&Entry { name: file.name.clone(), size: Some(size) }).is_ok() {
-                continue;
-            }
-            // A network file system lists late what other machines wrote.
-            if self.place.peek(&file.name).await?.is_none_or(|part| part.size != size) {
-                return Err(self.place.failed(format_args!(
-                    "{}: it was written, and is gone or cut off",
-                    file.name
-                )));
-            }
-        }
-        Ok(())
+        let Some(file) = self.place.lacking(&entries, files, is_encrypted).await? else {
+            return Ok(());
+        };
+        Err(self.place.failed(format!("{}: it was written, and is gone or cut off", file.name)))
     }
 
     /// The last look before the manifest is written.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use base::TimeStamp;
+use placement::backup::HOLDS;
 use proto::pontoonpb::Hold;
 use proto::pontoonpb::control_request::Task;
 
@@ -20,7 +21,7 @@ const SILENCE: Duration = Duration::from_secs(5);
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 
 fn hold_name(id: &str) -> String {
-    format!("pontoon-backup-{id}")
+    format!("{HOLDS}{id}")
 }
 
 fn hold(id: &str, ts: TimeStamp, seconds: u32) -> Task {

@@ -1,12 +1,12 @@
 //! The backups in a place, from their manifests alone.
 
-use external::Storage;
+use std::collections::BTreeMap;
 
 use super::chain::Link;
 use super::claim::claim_number;
 use super::place::{Place, Places};
 use super::{BackupError, fail, for_all};
-use crate::backup::format::{Head, Listed, MANIFEST, MasterKey, Scope};
+use crate::backup::format::{Head, Listed, MANIFEST, MasterKey, Scope, Since};
 
 /// Folders that are looked into at a time.
 const AT_ONCE: usize = 8;
@@ -34,13 +34,13 @@ pub async fn list(
     keys: &[MasterKey],
 ) -> Result<Vec<Found>, BackupError> {
     let place = places.open(name)?;
-    let entries = place.patient().list().await.map_err(|why| place.failed(why))?;
+    let entries = place.entries().await?;
     let folders = entries.into_iter().filter(|entry| entry.size.is_none()).map(|entry| entry.name);
     let names: Vec<String> = [".".to_owned()].into_iter().chain(folders).collect();
     let place = &place;
     let look = |name: String| async move {
         // A folder that cannot be read is not known to hold a backup.
-        let found = look(places.open(&place.child(&name))?, keys).await.ok().flatten();
+        let found = look(places, places.open(&place.child(&name))?, keys).await.ok().flatten();
         Ok(found.map(|found| Found { name, ..found }))
     };
     let mut found: Vec<Found> =
@@ -49,13 +49,43 @@ pub async fn list(
         return fail(format!("{place} holds no backup, nor does a folder in it"));
     }
     found.sort_by_key(|found| found.head.as_ref().map_or(u64::MAX, |head| head.timestamp));
+    pass_faults_on(&mut found);
     Ok(found)
 }
 
-async fn look(place: Place, keys: &[MasterKey]) -> Result<Option<Found>, BackupError> {
-    let entries = place.patient().list().await.map_err(|why| place.failed(why))?;
+/// A backup cannot be restored if an earlier backup of its chain cannot.
+fn pass_faults_on(oldest_first: &mut [Found]) {
+    let mut is_sound = BTreeMap::new();
+    for Found { head, fault, .. } in oldest_first {
+        let Some(head) = head else { continue };
+        if head.since.as_ref().is_some_and(|since| is_sound.get(&since.id) == Some(&false)) {
+            fault.get_or_insert_with(|| "an earlier backup of its chain is damaged".to_owned());
+        }
+        is_sound.insert(head.id.clone(), fault.is_none());
+    }
+}
+
+/// Whether the backup before lies where a restore looks for it.
+async fn is_at_hand(places: &dyn Places, place: &Place, since: &Since) -> bool {
+    for address in place.candidates(&since.place) {
+        if let Ok(there) = places.open(&address)
+            && let Ok(Some(first)) = there.peek(MANIFEST).await
+            && Head::decode(&first.bytes).is_ok_and(|head| head.id == since.id)
+        {
+            return true;
+        }
+    }
+    false
+}
+
+async fn look(
+    places: &dyn Places,
+    place: Place,
+    keys: &[MasterKey],
+) -> Result<Option<Found>, BackupError> {
     let faulty = |fault: String| Some(Found { fault: Some(fault), ..Found::default() });
     let Some(first) = place.peek(MANIFEST).await? else {
+        let entries = place.entries().await?;
         let is_begun =
             entries.iter().any(|it| claim_number(&it.name).is_some() || it.name.ends_with(".rows"));
         return Ok(faulty("unfinished".to_owned()).filter(|_| is_begun));
@@ -65,18 +95,20 @@ async fn look(place: Place, keys: &[MasterKey]) -> Result<Option<Found>, BackupE
         Err(why) => return Ok(faulty(format!("{MANIFEST}: {why}"))),
     };
     let mut found = Found { head: Some(head.clone()), ..Found::default() };
+    if let Some(since) = &head.since
+        && !is_at_hand(places, &place, since).await
+    {
+        found.fault = Some("the backup before is not where it was".to_owned());
+    }
     if head.cipher(keys).is_err() {
         return Ok(Some(found));
     }
-    let Ok(Link { manifest, .. }) = Link::open(place, keys).await else {
+    let Ok(link) = Link::open(place, keys).await else {
         return Ok(Some(Found { fault: Some(format!("{MANIFEST} is damaged")), ..found }));
     };
     let size = |file: &Listed| file.size(head.key_check.is_some());
-    let is_there = |name: &str, size| {
-        entries.binary_search_by(|it| (&it.name[..], it.size).cmp(&(name, Some(size)))).is_ok()
-    };
-    let lacking = manifest.files.iter().find(|file| !is_there(&file.name, size(file)));
-    found.fault = lacking.map(|file| format!("{} is missing or has another length", file.name));
+    found.fault = link.lacks().await?.or(found.fault);
+    let manifest = link.manifest;
     let rows = manifest.data_files().map(|file| file.about.rows).sum();
     found.files =
         Some((manifest.data_files().count(), rows, manifest.files.iter().map(size).sum()));

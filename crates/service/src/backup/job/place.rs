@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use external::{Storage, StorageError};
+use external::{Entry, Storage, StorageError};
 use proto::backup::StorageBackend;
 
 use super::BackupError;
-use crate::backup::format::{Archive, Cipher, Head, MANIFEST};
+use crate::backup::format::{Archive, Cipher, Head, Listed, MANIFEST};
 use crate::backup::storage::{OnWait, Patient};
 use crate::runtime::Runtime;
 
@@ -76,6 +76,30 @@ impl Place {
             Err(StorageError::Missing) => Ok(None),
             Err(why) => Err(self.failed(format_args!("{name}: {why}"))),
         }
+    }
+
+    pub(super) async fn entries(&self) -> Result<Vec<Entry>, BackupError> {
+        self.patient().list().await.map_err(|why| self.failed(why))
+    }
+
+    /// The first of the files that is not there with its length. `entries` are the place's.
+    pub(super) async fn lacking<'a>(
+        &self,
+        entries: &[Entry],
+        files: &'a [Listed],
+        is_encrypted: bool,
+    ) -> Result<Option<&'a Listed>, BackupError> {
+        for file in files {
+            let size = file.size(is_encrypted);
+            let entry = Entry { name: file.name.clone(), size: Some(size) };
+            // A network file system lists late what other machines wrote.
+            if entries.binary_search(&entry).is_err()
+                && self.peek(&file.name).await?.is_none_or(|part| part.size != size)
+            {
+                return Ok(Some(file));
+            }
+        }
+        Ok(None)
     }
 
     /// The text of the manifest, if there is one. A large file that does not begin as a manifest is

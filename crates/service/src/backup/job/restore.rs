@@ -63,6 +63,9 @@ pub struct Restored {
     pub notices: Vec<String>,
 }
 
+const OTHER_RESTORE: &str =
+    "; another restore is unfinished here, and resumes with its own backup and keys";
+
 /// The plan of a run.
 struct Run<'a, C> {
     job: &'a Job<C>,
@@ -79,14 +82,17 @@ impl<C: Cluster> Job<C> {
     /// Restores a backup. A run may be dropped at any time; the same order resumes it.
     pub async fn restore(&self, order: &RestoreOrder) -> Result<Restored, BackupError> {
         let run = self.plan_restore(order).await?;
+        order.chain.head().warning().into_iter().for_each(|text| self.notice(text));
         let steps = run.steps();
         let horizon_s = self.runtime.unix_seconds() + FIRST_HORIZON_S;
         let sums = run.check_files(&steps, horizon_s).await?;
         let steps: Vec<(Step, Tally)> = steps.into_iter().zip(sums).collect();
         let used: BTreeSet<u32> = steps.iter().flat_map(|(_, it)| &it.keyspaces).copied().collect();
 
-        let untouched = |error| BackupError(format!("{error}: nothing is restored"));
         let is_resumed = run.mark(None).await?;
+        let has_other = self.description.unfinished_restores > u64::from(is_resumed);
+        let hint = if has_other { OTHER_RESTORE } else { "" };
+        let untouched = |error| BackupError(format!("{error}: nothing is restored{hint}"));
         self.progress.begin("look", steps.len());
         let survey = |(step, sums)| run.survey(step, sums, horizon_s, is_resumed);
         let missing = for_all(self.workers(), steps.clone(), survey).await.map_err(untouched)?;
@@ -155,6 +161,9 @@ impl<C: Cluster> Job<C> {
             range,
             keyspace.filter(|_| from == to),
         ));
+        if scope.0.is_empty() {
+            return fail(format!("{} covers none of these keys", chain.place()));
+        }
         let is_kept = |span: &Span| Scope::all(to).0.iter().any(|it| it.kind == span.kind);
         if let Some(lost) =
             scope.0.iter().find(|span| !is_kept(span) && !plan::files(chain, span).is_empty())

@@ -103,6 +103,9 @@ impl<C: Cluster> Job<C> {
     ) -> Result<Taken, BackupError> {
         let scope = self.scope_to_take(order)?;
         let earlier = order.since.as_ref();
+        if let Some(chain) = earlier {
+            unless(stop.as_mut(), chain.check_lengths()).await?;
+        }
         let (ts, since) = unless(stop.as_mut(), self.hold_versions(id, earlier)).await?;
         let cipher = order.key.as_ref().map(|key| key.for_backup(id, ts.0));
         let head = Head {
@@ -117,6 +120,7 @@ impl<C: Cluster> Job<C> {
                 place: chain.last().place.seen_from(&order.place),
             }),
             key_check: cipher.as_ref().map(|cipher| cipher.check()),
+            half_restored: self.description.unfinished_restores > 0,
         };
         let pace = Pace::new(self.options.bytes_a_second, &self.runtime);
         let run = Run {
@@ -259,6 +263,7 @@ impl<C: Cluster> Run<'_, C> {
         for dead in self.claim.dead_runs() {
             job.release(dead).await;
         }
+        head.warning().into_iter().for_each(|text| job.notice(text));
         let mut files = job.export_state(&scope, self.claim, &self.archive).await?;
         let known = self.earlier.map_or(&[][..], |chain| &chain.last().manifest.pieces);
         let mut tasks: Vec<_> = known.iter().map(|it| (it.span.clone(), Some(it.sum))).collect();
