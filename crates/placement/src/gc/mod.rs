@@ -7,7 +7,7 @@
 //!
 //! | fact | kept in | ended by |
 //! | --- | --- | --- |
-//! | another collector (`collector`) | `setting/gc/collector` | `ctl set gc-collector self` |
+//! | a client collects (`collector`) | `setting/gc/collector` | `ctl set gc-collector self` |
 //! | the life time (`life_time`) | labels of stores, `setting/gc/life-time` | a shorter setting |
 //!
 //! The facts are rows of settings because a placement driver of an earlier release loads an unknown
