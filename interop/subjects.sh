@@ -60,6 +60,18 @@ expect() {
     fi
 }
 
+# `refused_with WORDS COMMAND...`: one line with these words.
+refused_with() {
+    local words=$1 said
+    shift
+    if said=$("$@" 2>&1 >/dev/null); then
+        printf 'not refused: %s\n' "$*" >&2
+        return 1
+    fi
+    expect "lines of $said" "$(wc -l <<<"$said")" 1
+    grep --quiet --fixed-strings "$words" <<<"$said" || expect 'the words' "$said" "$words"
+}
+
 # `until_holds COMMAND...`: waits until the command succeeds.
 until_holds() {
     local end=$((SECONDS + patience))

@@ -45,18 +45,6 @@ outage() {
 
 is_past() { ((SECONDS >= $1)); }
 
-# `refused WORDS COMMAND...`: one line with these words.
-refused() {
-    local words=$1 said
-    shift
-    if said=$("$@" 2>&1 >/dev/null); then
-        printf 'not refused: %s\n' "$*" >&2
-        return 1
-    fi
-    expect "lines of $said" "$(wc -l <<<"$said")" 1
-    grep --quiet --fixed-strings "$words" <<<"$said" || expect 'the words' "$said" "$words"
-}
-
 the_stores_write_the_files() {
     local said
     said=$(ctl backup --to 's3://backups/some folder/one' 2>&1)
@@ -89,13 +77,13 @@ a_restore_outlasts_an_outage() {
 
 a_backup_that_gave_up_is_run_again() {
     local backup
-    refused 'tried for' ctl --timeout 3 backup --to s3://backups/three --limit 10 &
+    refused_with 'tried for' ctl --timeout 3 backup --to s3://backups/three --limit 10 &
     backup=$!
     until_holds has_files three
     end_minio
     wait "$backup"
     start_minio
-    refused 'is no whole backup' ctl backup verify s3://backups/three
+    refused_with 'is no whole backup' ctl backup verify s3://backups/three
     ctl backup --to s3://backups/three
     ctl backup verify s3://backups/three | grep --quiet "whole, $rows rows"
 }
@@ -113,9 +101,9 @@ one_of_two_backups_gets_the_place() {
 }
 
 refusals() {
-    refused SignatureDoesNotMatch env AWS_SECRET_ACCESS_KEY=wrong "$PONTOON" ctl --addr "$address" backup \
+    refused_with SignatureDoesNotMatch env AWS_SECRET_ACCESS_KEY=wrong "$PONTOON" ctl --addr "$address" backup \
         --to s3://backups/five
-    refused NoSuchBucket ctl backup --to s3://nowhere/five
+    refused_with NoSuchBucket ctl backup --to s3://nowhere/five
 }
 
 start

@@ -40,28 +40,16 @@ changes() {
     expect 'the rows' "$("$PONTOON" shell --addr "$address" -e 'scan ""')" "$at"
 }
 
-# `refused WORDS COMMAND...`: one line with these words.
-refused() {
-    local words=$1 said
-    shift
-    if said=$("$@" 2>&1 >/dev/null); then
-        printf 'not refused: %s\n' "$*" >&2
-        return 1
-    fi
-    expect "lines of $said" "$(wc -l <<<"$said")" 1
-    grep --quiet --fixed-strings "$words" <<<"$said" || expect 'the words' "$said" "$words"
-}
-
 refusals() {
-    refused 'holds a backup already' "$PONTOON" ctl --addr "$address" backup --to 's3://backups/some folder/one'
-    refused 'NoSuchBucket' "$PONTOON" ctl --addr "$address" backup --to s3://nowhere/one
-    refused 'is no whole backup' "$PONTOON" ctl --addr "$address" restore --from s3://backups/two
-    refused 'AWS_SECRET_ACCESS_KEY is not set' env --unset=AWS_SECRET_ACCESS_KEY \
+    refused_with 'holds a backup already' "$PONTOON" ctl --addr "$address" backup --to 's3://backups/some folder/one'
+    refused_with 'NoSuchBucket' "$PONTOON" ctl --addr "$address" backup --to s3://nowhere/one
+    refused_with 'is no whole backup' "$PONTOON" ctl --addr "$address" restore --from s3://backups/two
+    refused_with 'AWS_SECRET_ACCESS_KEY is not set' env --unset=AWS_SECRET_ACCESS_KEY \
         "$PONTOON" ctl --addr "$address" backup --to s3://backups/two
     # This one looks at keys, but for the call that makes the bucket.
     start_buckets INITIAL_NO_AUTH_ACTION_COUNT=1
     trap 'kill "${buckets##* }"' EXIT
-    refused 'InvalidAccessKeyId' "$PONTOON" ctl --addr "$address" backup --to s3://backups/two
+    refused_with 'InvalidAccessKeyId' "$PONTOON" ctl --addr "$address" backup --to s3://backups/two
 }
 
 start
