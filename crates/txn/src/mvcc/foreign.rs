@@ -6,9 +6,9 @@ use storage::keys;
 
 use super::{Lock, Write, split_versioned};
 
-/// Whether an entry of family `lock` is a lock. The key is in region form.
-pub(super) fn is_lock(key: &[u8], value: &[u8]) -> bool {
-    is_border(key) && Lock::decode(value).is_ok()
+/// The lock in an entry of family `lock`; `None` for a raw key. The key is in region form.
+pub(super) fn lock_in(key: &[u8], value: &[u8]) -> Option<Lock> {
+    if is_border(key) { Lock::decode(value).ok() } else { None }
 }
 
 /// The encoded key and the timestamp of a version. The key is in region form.
@@ -43,7 +43,7 @@ impl<'a> Owners<'a> {
     ) -> Result<bool, EngineError> {
         assert!(cf != Cf::Raft, "the store's own records have no owner");
         Ok(match (cf, version(key)) {
-            (Cf::Lock, _) => is_lock(key, value),
+            (Cf::Lock, _) => lock_in(key, value).is_some(),
             (_, None) => false,
             (Cf::Write, Some(_)) => Write::decode(value).is_ok(),
             (_, Some((key, start_ts))) => self.has_long_value(key, start_ts)?,

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use storage::engine::{Cf, Cursor, IterOptions, Snapshot};
 use storage::keys;
 
-use super::foreign::is_lock;
+use super::foreign::lock_in;
 use super::{BadRecord, Key, LastChange, Lock, LockKind, Write, WriteKind, split_versioned};
 use crate::{AnswerRoom, TxnError};
 
@@ -351,12 +351,12 @@ impl<'a> Reader<'a> {
             let (key, lock) = match (stored, first) {
                 (None, None) => break,
                 (Some(stored), first) if first.is_none_or(|first| stored <= first) => {
-                    if !is_lock(&stored[1..], cursor.value()) {
+                    let Some(lock) = lock_in(&stored[1..], cursor.value()) else {
                         valid = cursor.next()?;
                         continue;
-                    }
+                    };
                     let copy = (first == Some(stored)).then(|| in_memory.remove(0).1);
-                    let lock = newer_of(decode_lock(cursor.key(), cursor.value())?, copy.as_ref());
+                    let lock = newer_of(lock, copy.as_ref());
                     let key = decode_key(Cf::Lock, cursor.key())?;
                     valid = cursor.next()?;
                     (key, lock)

@@ -16,6 +16,15 @@ pub struct Checksum {
     pub total_bytes: u64,
 }
 
+impl Checksum {
+    /// Adds a pair.
+    pub fn add(&mut self, key: &[u8], value: &[u8]) {
+        self.checksum ^= Crc64::new().update(key).update(value).finish();
+        self.total_kvs += 1;
+        self.total_bytes += (key.len() + value.len()) as u64;
+    }
+}
+
 impl View<'_> {
     /// The checksum of the pairs in `ranges`, each given as start and end like those of a forward
     /// [`Scan`](super::Scan).
@@ -31,9 +40,7 @@ impl View<'_> {
                 continue;
             }
             self.for_each_row(cf, &bounds, Pass::Uncached, |key, value, _| {
-                total.checksum ^= Crc64::new().update(key).update(value).finish();
-                total.total_kvs += 1;
-                total.total_bytes += (key.len() + value.len()) as u64;
+                total.add(key, value);
                 true
             })?;
         }

@@ -12,11 +12,11 @@ use storage::engine::Cf;
 use storage::keys;
 use txn::ApiVersion;
 use txn::mvcc::{Change, Write};
-use txn::raw::{Checksum, Crc64};
+use txn::raw::Checksum;
 
 use super::order::Order;
 use super::pieces::{Form, Piece};
-use crate::backup::format::{Kind, Span, keyspace_prefix};
+use crate::backup::format::{Kind, Span, keyspace_prefix, to_hex};
 use crate::backup::import::Content;
 use crate::backup::table::{IV_BYTES, TableWriter};
 use crate::store_handle::StoreHandle;
@@ -80,7 +80,7 @@ impl Tables {
         let record =
             Write { source, ..Write::new(kind, start_ts, change.write.short_value.clone()) };
         self.records.writer.put(&change.key.versioned_data(change.commit_ts), &record.encode());
-        if is_long { &mut self.values } else { &mut self.records }.count(user, value);
+        if is_long { &mut self.values } else { &mut self.records }.sum.add(user, value);
         true
     }
 
@@ -98,7 +98,7 @@ impl Tables {
         self.values
             .writer
             .put(&place, &api.encode_raw_value(Bytes::copy_from_slice(value), expiry_s));
-        self.values.count(&key, value);
+        self.values.sum.add(&key, value);
         true
     }
 
@@ -151,18 +151,9 @@ impl Tables {
     }
 }
 
-impl Table {
-    fn count(&mut self, key: &[u8], value: &[u8]) {
-        self.sum.checksum ^= Crc64::new().update(key).update(value).finish();
-        self.sum.total_kvs += 1;
-        self.sum.total_bytes += (key.len() + value.len()) as u64;
-    }
-}
-
 /// The beginning of the names of the files that begin where the piece does. Never used twice.
 pub(super) fn stem(store: &StoreHandle, piece: &Piece) -> String {
-    let hash = Sha256::digest(&piece.plain.start);
-    let hash: String = hash.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hash = to_hex(&Sha256::digest(&piece.plain.start));
     let id = store.store_id();
     let millis = store.runtime().wall_ms();
     format!("{id}/{}_{}_{hash}_{millis}", piece.region.id, piece.region.epoch.version)

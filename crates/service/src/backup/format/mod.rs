@@ -26,7 +26,7 @@ pub(super) use self::archive::{Archive, Layer, Layers, Page, Unread};
 pub(super) use self::cipher::Cipher;
 pub use self::cipher::MasterKey;
 pub(super) use self::file::Listed;
-pub(super) use self::hex::from_hex;
+pub(super) use self::hex::{from_hex, to_hex};
 pub(super) use self::manifest::{BadManifest, FORMAT, MANIFEST, Manifest, Piece, Since};
 pub use self::manifest::{Head, version_name};
 pub(super) use self::rows::{ROW_HEAD, Row, Rows, Sum, Tally};

@@ -150,9 +150,6 @@ impl Rows {
 
     /// The rows with `prefix` before each key.
     pub(crate) fn behind(self, prefix: &[u8]) -> Self {
-        if prefix.is_empty() {
-            return self;
-        }
         let mut moved = Vec::with_capacity(self.0.len() + self.0.len() / 4);
         let mut key = prefix.to_vec();
         for row in self.iter() {

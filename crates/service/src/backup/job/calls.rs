@@ -159,6 +159,11 @@ impl<C: Cluster> Job<C> {
     pub(super) fn client(&self, span: Option<&Span>) -> Db<Arc<C>> {
         let is_v2 =
             self.api == ApiVersion::V2 && span.is_some_and(|span| span.start.starts_with(b"x"));
+        self.client_of(is_v2)
+    }
+
+    /// A client of API version 2, or of version 1.
+    pub(super) fn client_of(&self, is_v2: bool) -> Db<Arc<C>> {
         let api_version = if is_v2 { client::ApiVersion::V2 } else { client::ApiVersion::V1 };
         Db::new(self.cluster.clone(), DbOptions { api_version, patience: self.options.patience })
     }

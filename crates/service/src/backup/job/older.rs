@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base::{RawRow, TimeStamp, codec};
-use client::{ClientError, Db, DbOptions, Snapshot};
+use client::{ClientError, Snapshot};
 use proto::pontoonpb::Read;
 use txn::ApiVersion;
 
@@ -31,13 +31,7 @@ impl<C: Cluster> Job<C> {
             notices.push(LEFT_OUT.to_owned());
             return Ok(Page::default());
         }
-        let api_version = if self.api == ApiVersion::V2 {
-            client::ApiVersion::V2
-        } else {
-            client::ApiVersion::V1
-        };
-        let options = DbOptions { api_version, patience: self.options.patience };
-        let raw = Db::new(self.cluster.clone(), options).raw().in_all_keyspaces();
+        let raw = self.client_of(self.api == ApiVersion::V2).raw().in_all_keyspaces();
         let is_shared = span.kind == Kind::Raw && self.api == ApiVersion::V1;
         let (mut bytes, mut next) = (Vec::new(), Some(span.start.clone()));
         while let Some(start) = next.clone().filter(|_| (bytes.len() as u64) < read.bytes_max) {
