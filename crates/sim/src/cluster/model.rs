@@ -43,6 +43,9 @@ struct ModelRegion {
     applied: Index,
     data: Data,
     sum: u64,
+    /// Rows came in files, which the log does not show: the data are unknown, the descriptor is
+    /// not.
+    has_imports: bool,
     /// Old versions of transactions may go unasked.
     collects: bool,
     /// It waits to be taken over.
@@ -102,6 +105,7 @@ impl Model {
                 applied,
                 data: Data::new(),
                 sum: 0,
+                has_imports: false,
                 collects: self.collects,
                 merge: None,
             })
@@ -122,6 +126,12 @@ impl Model {
         self.ends.get(&region)
     }
 
+    fn note_state(&mut self, region: &ModelRegion) {
+        if !region.has_imports {
+            self.states.insert((region.region.id, region.applied), region.state());
+        }
+    }
+
     /// A committed entry, seen perhaps for the first time.
     pub(crate) fn commit(&mut self, id: RegionId, entry: &Entry) {
         let Some(Some(region)) = self.regions.get(&id) else { return };
@@ -133,7 +143,7 @@ impl Model {
         region.applied = entry.index;
         let effect = region.execute(entry, &self.regions);
         if effect.is_some() {
-            self.states.insert((id, entry.index), region.state());
+            self.note_state(&region);
         }
         if let Some(Merge { commit, min_index, .. }) = region.merge
             && commit == entry.index
@@ -145,7 +155,7 @@ impl Model {
         match effect {
             Some(Effect::Children(children)) => {
                 for child in children {
-                    self.states.insert((child.region.id, child.applied), child.state());
+                    self.note_state(&child);
                     self.regions.insert(child.region.id, Some(child));
                 }
             }
@@ -288,6 +298,7 @@ impl ModelRegion {
         self.region = next;
         self.data.extend(source.data.iter().map(|(place, value)| (place.clone(), value.clone())));
         self.sum = self.sum.wrapping_add(source.sum);
+        self.has_imports |= source.has_imports;
         Some(Effect::TookOver(id))
     }
 
@@ -297,6 +308,8 @@ impl ModelRegion {
             self.set(&name(put.cf), &put.key, Some(put.value));
         } else if let Some(delete) = request.delete {
             self.set(&name(delete.cf), &delete.key, None);
+        } else if request.ingest_sst.is_some() {
+            self.has_imports = true;
         } else {
             let range = request.delete_range?;
             let cf = name(range.cf);
@@ -310,13 +323,13 @@ impl ModelRegion {
 
     fn split(&mut self, region: Region, children: Vec<Region>) -> Vec<Self> {
         let data = std::mem::take(&mut self.data);
-        let collects = self.collects;
+        let (collects, has_imports) = (self.collects, self.has_imports);
         let part = |region: Region, applied| {
             let inside = data.iter().filter(|((_, key), _)| region.range.contains(key));
             let data: Data = inside.map(|(place, value)| (place.clone(), value.clone())).collect();
             let sums = data.iter().map(|((cf, key), value)| hash_pair(collects, cf, key, value));
             let sum = sums.fold(0, u64::wrapping_add);
-            Self { region, applied, data, sum, collects, merge: None }
+            Self { region, applied, data, sum, has_imports, collects, merge: None }
         };
         let start = base::limits::RAFT_INIT_LOG_INDEX;
         let parts = children.into_iter().map(|child| part(child, start)).collect();
