@@ -22,7 +22,12 @@ impl Node {
 
     /// Starts a node that writes its log to `log`.
     pub(crate) fn start_with_log(folder: &Path, flags: &[&str], log: Stdio) -> Node {
-        let mut child = Command::new(PONTOON)
+        Self::start_program(Path::new(PONTOON), folder, flags, log)
+    }
+
+    /// Starts a node of any version.
+    pub(crate) fn start_program(program: &Path, folder: &Path, flags: &[&str], log: Stdio) -> Node {
+        let mut child = Command::new(program)
             .args(["start", "--listen", "127.0.0.1:0", "--data-dir"])
             .arg(folder)
             .args(flags)
