@@ -43,6 +43,8 @@ usage() {
                      go-newest-txn, java, juicefs, juicefs-tls, page (in a browser), s3
 ./x kill-loop [N]    N rounds (20) of kill -9 under load; every acknowledged write must be there
 ./x kill-loop --txn [--nodes 3] [N]  the same of transfers between accounts, whose sum stays what it is
+./x soak [ARGS]      five real nodes on small disks, with checked clients and a rough operator: --seed S,
+                     --minutes M (2); of the program $PONTOON, if that is set (docs/soak.md)
 ./x sim [ARGS]       whole clusters under seeded faults, every history checked: --seed S (again, with --trace or
                      --minimise), --seeds A..B, --jobs N, --minutes M; docs/simulation.md has more
 ./x sim scenarios    the directed scenarios, in one process
@@ -111,7 +113,7 @@ run() {
 cargo_test() {
     local command=$1 crate soon=()
     shift
-    for crate in pontoon pontoon-server pontoon-tools pontoon-web; do
+    for crate in pontoon pontoon-server pontoon-soak pontoon-tools pontoon-web; do
         soon+=(--config "profile.release.package.$crate.opt-level=1")
     done
     # A test needs no commit: with one, each commit would compile the program anew.
@@ -282,7 +284,16 @@ sim() {
     exec "$CARGO_TARGET_DIR/release/pontoon-sim" "$@"
 }
 
-# Needs no server either. It builds beside it, because everything is instrumented.
+# Both programs are those of the tests, with debug assertions, unless $PONTOON names another build.
+soak() {
+    need_build_tools
+    need_rocksdb
+    # As for `sim`: Cargo makes each program for its tests.
+    cargo_test test --quiet --workspace --features "$breakable" --test arguments --test ctl --no-run
+    PONTOON=${PONTOON:-$binary} exec "$CARGO_TARGET_DIR/release/pontoon-soak" "$@"
+}
+
+# Needs no server. It builds beside it, because everything is instrumented.
 fuzz() {
     CARGO_TARGET_DIR="$(dirname "$CARGO_TARGET_DIR")/fuzz"
     need_build_tools
@@ -308,6 +319,7 @@ case $command in
     interop) with_binary interop/run "$@" ;;
     fuzz) fuzz "$@" ;;
     sim) sim "$@" ;;
+    soak) soak "$@" ;;
     kill-loop) with_binary scripts/kill-loop.sh "$@" ;;
     setup) need_build_tools ;;
     help | -h | --help) usage ;;

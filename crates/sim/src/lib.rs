@@ -4,11 +4,11 @@
 //! disk. [`raft`] runs groups of the raft core alone, for what needs very many steps. Start with
 //! docs/simulation.md. [`check`] judges histories of transactions.
 
-pub mod check;
 pub mod cluster;
 mod memory;
 pub mod raft;
 mod verdict;
 
+pub use checkers as check;
 pub use memory::peak_memory_mib;
 pub use verdict::Broken;

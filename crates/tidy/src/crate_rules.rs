@@ -9,7 +9,7 @@ use crate::manifest::{self, Dependency};
 use crate::tree::File;
 
 /// The workspace crates that a crate may use. Down only: see docs/ARCHITECTURE.md.
-const MAY_USE: [(&str, &[&str]); 18] = [
+const MAY_USE: [(&str, &[&str]); 20] = [
     ("base", &[]),
     ("proto", &["base"]),
     ("external", &["base"]),
@@ -56,10 +56,12 @@ const MAY_USE: [(&str, &[&str]); 18] = [
             "web",
         ],
     ),
+    ("checkers", &["base"]),
     (
         "sim",
         &[
             "base",
+            "checkers",
             "proto",
             "raft",
             "coprocessor",
@@ -74,6 +76,8 @@ const MAY_USE: [(&str, &[&str]); 18] = [
     ),
     // Shows the rows of a database to people, and hosts the backups of `service`.
     ("tools", &["base", "proto", "coprocessor", "client", "net", "storage", "service"]),
+    // Knows the nodes only as processes, so that it tests any build.
+    ("soak", &["base", "checkers", "proto", "coprocessor", "client", "net", "tools"]),
     ("pontoon", &["base", "proto", "server", "client", "net", "tools"]),
 ];
 

@@ -11,7 +11,7 @@ pub const EXCEPTIONS: &[(&str, &str, usize)] = &[
     // the crates for RocksDB, checksums and files.
     ("dependency-count", "crates/storage/Cargo.toml", 1),
     // The parts of the simulated world all extend one type.
-    ("folder-size", "crates/sim/src/cluster", 11),
+    ("folder-size", "crates/sim/src/cluster", 10),
     // Crates whose subjects still lie side by side.
     ("folder-size", "crates/placement/src", 47),
     ("folder-size", "crates/service/src", 16),

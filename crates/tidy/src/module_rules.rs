@@ -13,8 +13,9 @@ pub const FOLDER_FILES_MAX: usize = 20;
 const CALLS: &str = "calls";
 
 /// Crates whose modules have no import cycle. Add a crate once its cycles are gone.
-const WITHOUT_CIRCLES: [&str; 18] = [
+const WITHOUT_CIRCLES: [&str; 20] = [
     "base",
+    "checkers",
     "client",
     "coprocessor",
     "external",
@@ -26,6 +27,7 @@ const WITHOUT_CIRCLES: [&str; 18] = [
     "server",
     "service",
     "sim",
+    "soak",
     "storage",
     "store",
     "tidy",

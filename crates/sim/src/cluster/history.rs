@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Instant, TimeStamp};
 use bytes::Bytes;
-
-use super::linear::{self, Act, Call};
+use checkers::linear::{self, Act, Call};
 
 /// Steps of the search for one key before it is given up.
 const SEARCH_STEPS_MAX: u64 = 400_000;

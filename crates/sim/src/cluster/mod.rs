@@ -27,7 +27,7 @@
 //! | admin traffic | `admin`, `bursts` |
 //! | faults and their bounds | `faults`, `network`, `clock` |
 //! | promises of each step | `checks`, `promises`, `read_checks` |
-//! | of clients, and of the end | `history`, `linear`, `heal` |
+//! | of clients, and of the end | `history`, `heal` |
 
 mod admin;
 mod backups;
@@ -43,7 +43,6 @@ mod event;
 mod faults;
 mod heal;
 mod history;
-mod linear;
 mod minimise;
 mod model;
 #[cfg(feature = "mutations")]

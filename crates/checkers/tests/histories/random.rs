@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use base::{Instant, Prng};
-use pontoon_sim::check::lists::check;
-use pontoon_sim::check::{Act, Kind, Outcome, Style, Txn};
+use pontoon_checkers::lists::check;
+use pontoon_checkers::{Act, Kind, Outcome, Style, Txn};
 
 const LISTS: u64 = 3;
 

@@ -1,8 +1,8 @@
 //! Histories of lists, each written by hand to show one thing.
 
 use base::Instant;
-use pontoon_sim::check::lists::check;
-use pontoon_sim::check::{Act, Anomaly, Kind, Outcome, Style, Txn};
+use pontoon_checkers::lists::check;
+use pontoon_checkers::{Act, Anomaly, Kind, Outcome, Style, Txn};
 
 /// A committed transaction: `r1[2 3]` reads list 1, `a1(4)` appends 4 to it; from second to second.
 pub fn txn(text: &str, begun: u64, ended: u64) -> Txn {

@@ -1,5 +1,7 @@
-//! Checkers of transactional histories: what clients did and saw, and whether snapshot isolation,
-//! in the order of real time, allows it.
+//! Checkers of histories: what clients did and saw, and whether the promises allow it. The
+//! simulator and the soak test record the histories.
+//!
+//! [`linear`]: the calls on one key can be put in a sequence, in the order of real time.
 //!
 //! [`lists`]: transactions append unique numbers to lists and read whole lists. No G0, G1a, G1b,
 //! G1c, G-single, no lost update; reads repeat; who begins after an acknowledgement sees it.
@@ -14,6 +16,7 @@
 
 pub mod bank;
 mod graph;
+pub mod linear;
 pub mod lists;
 
 use std::fmt;

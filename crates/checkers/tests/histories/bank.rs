@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use pontoon_sim::check::bank::{Balances, Transfer, check_end, check_sum};
-use pontoon_sim::check::{Kind, Outcome};
+use pontoon_checkers::bank::{Balances, Transfer, check_end, check_sum};
+use pontoon_checkers::{Kind, Outcome};
 
 fn balances(of: [i64; 3]) -> Balances {
     (0..).zip(of).collect()

@@ -14,8 +14,10 @@ use bytes::Bytes;
 
 /// The operation of a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Act {
+pub enum Act {
+    /// A read, with the value found.
     Read(Option<Bytes>),
+    /// Sets the value, or deletes the key.
     Write(Option<Bytes>),
     /// Replaces the first value with the second. A swap with a known end succeeded.
     Swap(Option<Bytes>, Bytes),
@@ -23,11 +25,15 @@ pub(crate) enum Act {
 
 /// A call. Without an end: it took effect at some time after its begin, or never.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Call {
-    pub(crate) client: usize,
-    pub(crate) act: Act,
-    pub(crate) begun: Instant,
-    pub(crate) end: Option<Instant>,
+pub struct Call {
+    /// The client that made the call.
+    pub client: usize,
+    /// The operation.
+    pub act: Act,
+    /// A moment before the request was sent.
+    pub begun: Instant,
+    /// A moment after the answer came.
+    pub end: Option<Instant>,
 }
 
 impl fmt::Display for Call {
@@ -60,7 +66,7 @@ fn observed(act: &Act) -> Option<&Bytes> {
 
 /// Takes out what cannot matter. Each value is written once: a write in doubt whose value nobody
 /// saw might as well not have happened, and one that somebody saw took effect before that.
-pub(crate) fn simplify(mut calls: Vec<Call>) -> Vec<Call> {
+pub fn simplify(mut calls: Vec<Call>) -> Vec<Call> {
     while bound_what_was_seen(&mut calls) {}
     calls.retain(|call| call.end.is_some() || call.act == Act::Write(None));
     calls
@@ -85,14 +91,14 @@ fn bound_what_was_seen(calls: &mut [Call]) -> bool {
 }
 
 /// The history as it was known at `time`.
-pub(crate) fn until(calls: &[Call], time: Instant) -> Vec<Call> {
+pub fn until(calls: &[Call], time: Instant) -> Vec<Call> {
     let known = calls.iter().filter(|call| call.begun <= time);
     let cut = known.map(|call| Call { end: call.end.filter(|end| *end <= time), ..call.clone() });
     simplify(cut.collect())
 }
 
 /// Whether every value that is read is written by some call.
-pub(crate) fn reads_are_written(calls: &[Call]) -> bool {
+pub fn reads_are_written(calls: &[Call]) -> bool {
     let values: HashSet<&Bytes> = calls.iter().filter_map(|call| written(&call.act)).collect();
     calls.iter().filter_map(|call| observed(&call.act)).all(|value| values.contains(value))
 }
@@ -120,7 +126,7 @@ struct Search<'a> {
 }
 
 /// Whether the calls fit; `None`: not known after so many steps. A register begins empty.
-pub(crate) fn check(calls: &[Call], steps_max: u64) -> Option<bool> {
+pub fn check(calls: &[Call], steps_max: u64) -> Option<bool> {
     Search::new(calls).run(steps_max)
 }
 
