@@ -79,7 +79,9 @@ impl Pauses {
     pub(crate) fn forbid(&self, need: Need, now: Instant) -> bool {
         let by = match need {
             Need::LeaveJoint => &[Checker::JointState][..],
-            Need::Promote(_) => &[Checker::Learner, Checker::Replica, Checker::Rule],
+            Need::Promote(_) | Need::PromoteBoth(..) => {
+                &[Checker::Learner, Checker::Replica, Checker::Rule]
+            }
             Need::AddLearner(_) | Need::Demote(_) | Need::Remove(_) | Need::TransferLeader(_) => {
                 &[Checker::Replica, Checker::Rule]
             }

@@ -279,13 +279,26 @@ impl Members {
         Some(Next::Need(Need::Remove(peer.id).demoted_first(&self.peers)))
     }
 
+    /// The next step of a single voter towards three; `None` in any other case.
+    fn add_two_voters(&self, places: &Places) -> Option<Next> {
+        let has_vote = |store| self.on(store).is_some_and(|peer| peer.role == PeerRole::Voter);
+        let mut new = places.iter().filter(|(store, votes)| *votes && !has_vote(*store));
+        let (&(first, _), &(second, _)) = new.next().zip(new.next())?;
+        if self.voters().count() != 1 || first == second {
+            return None;
+        }
+        let learners = self.add_learner(first).or_else(|| self.add_learner(second));
+        learners
+            .or_else(|| Some(Next::Need(Need::PromoteBoth(*self.on(first)?, *self.on(second)?))))
+    }
+
     /// The next step towards replicas at exactly `places`; `None` if the region matches already.
     fn exactly(&self, places: &Places, leader: PeerId) -> Option<Next> {
         let add = |(store, votes): &(StoreId, bool)| match votes {
             true => self.add_voter(*store),
             false => self.add_learner(*store),
         };
-        if let Some(missing) = places.iter().find_map(add) {
+        if let Some(missing) = self.add_two_voters(places).or_else(|| places.iter().find_map(add)) {
             return Some(missing);
         }
         let stays = |peer: &&Peer| places.contains(&(peer.store_id, true));

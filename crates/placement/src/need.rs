@@ -10,6 +10,9 @@ pub(crate) enum Need {
     LeaveJoint,
     AddLearner(StoreId),
     Promote(Peer),
+    /// Promotes two learners in a joint change. One after the other, a single voter would pass
+    /// through two voters, and the region would stop with either store.
+    PromoteBoth(Peer, Peer),
     /// Takes a peer its vote.
     Demote(Peer),
     Remove(PeerId),
@@ -27,6 +30,11 @@ impl Need {
                 Step::ChangePeers(vec![PeerChange::AddLearner(peer)])
             }
             Self::Promote(peer) => Step::ChangePeers(vec![PeerChange::AddVoter(peer)]),
+            Self::PromoteBoth(first, second) => {
+                assert_ne!(first.id, second.id, "two learners");
+                let voter = |peer| PeerChange::AddVoter(Peer { role: PeerRole::Voter, ..peer });
+                Step::ChangePeers(vec![voter(first), voter(second)])
+            }
             Self::Demote(peer) => {
                 let learner = Peer { role: PeerRole::Learner, ..peer };
                 Step::ChangePeers(vec![PeerChange::AddLearner(learner)])

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   [v1]        + stores 2, 3     add learner on 2 ─> add learner on 3 ─> both have caught up:
-//!   [v1 l2 l3]                    promote one ─> promote the other
+//!   [v1 l2 l3]                    promote both in a joint change
 //!   [v1 v2 x3]  + store 4         add learner on 4 ─> caught up: promote ─> remove the peer on 3
 //! ```
 //!
@@ -127,7 +127,7 @@ fn need(view: &View<'_>, region: &RegionInfo) -> Option<Need> {
     let needed = useless_learner(view, &copies)
         .map(Need::Remove)
         .or_else(|| missing_copy(view, region, &copies).map(Need::AddLearner))
-        .or_else(|| promotion(view, region, &copies).map(Need::Promote))
+        .or_else(|| promotion(view, region, &copies))
         .or_else(|| superfluous_voter(view, region, &copies));
     assert!(needed != Some(Need::Remove(leader)), "the leader is never removed");
     needed.map(|need| need.demoted_first(&region.peers()))
@@ -187,18 +187,21 @@ fn missing_copy(view: &View<'_>, region: &RegionInfo, copies: &Copies) -> Option
     Some(*id)
 }
 
-fn promotion(view: &View<'_>, region: &RegionInfo, copies: &Copies) -> Option<Peer> {
-    let reachable = reachable(view, region, copies);
-    // A number of voters that is even and not asked for tolerates no more than one less.
-    let voters = if reachable < view.wanted && reachable.is_multiple_of(2) {
-        reachable.saturating_sub(1)
-    } else {
-        reachable
-    };
+/// The voters among so many copies, where `wanted` are asked for. A number of voters that is even
+/// and not asked for tolerates no more failures than one less.
+pub(crate) fn voters_of(copies: usize, wanted: usize) -> usize {
+    if copies < wanted && copies.is_multiple_of(2) { copies.saturating_sub(1) } else { copies }
+}
+
+fn promotion(view: &View<'_>, region: &RegionInfo, copies: &Copies) -> Option<Need> {
+    let voters = voters_of(reachable(view, region, copies), view.wanted);
     let missing = voters.saturating_sub(copies.voters.len());
     let peer = copies.ready.first().filter(|_| missing > 0 && copies.ready.len() >= missing)?;
     assert!(peer.role == PeerRole::Learner, "a voter is one already");
-    Some(Peer { role: PeerRole::Voter, ..*peer })
+    Some(match missing {
+        1 => Need::Promote(Peer { role: PeerRole::Voter, ..*peer }),
+        _ => Need::PromoteBoth(*peer, copies.ready[1]),
+    })
 }
 
 fn superfluous_voter(view: &View<'_>, region: &RegionInfo, copies: &Copies) -> Option<Need> {

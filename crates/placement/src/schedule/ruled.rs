@@ -117,7 +117,12 @@ impl Fitting<'_> {
         let (too_few, too_many): (Vec<_>, Vec<_>) =
             wrong.map(|(_, peer)| *peer).partition(|peer| peer.role == PeerRole::Learner);
         let voters = self.peers.iter().filter(|peer| peer.role == PeerRole::Voter).count();
-        if let Some(peer) = too_few.iter().find(|peer| !self.pending.contains(&peer.id)) {
+        let mut ready = too_few.iter().filter(|peer| !self.pending.contains(&peer.id));
+        if let Some(peer) = ready.next() {
+            let lost_voters = self.lost.iter().filter(|peer| peer.role == PeerRole::Voter).count();
+            if voters + lost_voters == 1 && too_few.len() > 1 {
+                return ready.next().map(|second| Need::PromoteBoth(*peer, *second));
+            }
             // An even number of voters that nobody asked for tolerates no more than one less.
             let lacks = |slot: &Slot| slot.held.is_none() && self.asks[slot.ask].votes();
             let is_short = self.slots.iter().any(lacks) && self.peers.len() <= self.slots.len();

@@ -276,10 +276,8 @@ fn regions_grow_with_their_cluster() {
     let third = "\
         2 add-learner: 1v 4l -> 1v 4l 5l\n\
         system add-learner: 1v 4l -> 1v 4l 5l\n\
-        2 promote-learner: 1v 4l 5l -> 1v 4v 5l\n\
-        system promote-learner: 1v 4l 5l -> 1v 4v 5l\n\
-        2 promote-learner: 1v 4v 5l -> 1v 4v 5v\n\
-        system promote-learner: 1v 4v 5l -> 1v 4v 5v\n";
+        2 promote-learner: 1v 4l 5l -> 1v 4v 5v\n\
+        system promote-learner: 1v 4l 5l -> 1v 4v 5v\n";
     assert_eq!(fake.settle(), third);
     fake.join(6);
     assert_eq!(fake.settle(), "", "three copies are enough");
@@ -301,7 +299,7 @@ fn two_stores_at_once_are_waited_for() {
     fake.groups.get_mut(&2).unwrap().pending.remove(&learner);
     (0..100).for_each(|_| assert_eq!(fake.round(), 0));
     assert_eq!(fake.trace, "");
-    assert!(fake.settle().contains("2 promote-learner: 1v 4v 5l -> 1v 4v 5v"));
+    assert!(fake.settle().contains("2 promote-learner: 1v 4l 5l -> 1v 4v 5v"));
 }
 
 #[test]
