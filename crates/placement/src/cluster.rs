@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use base::{Instant, StoreId};
+use base::{ClusterId, Instant, StoreId};
 use bytes::Bytes;
 use proto::{metapb, pdpb};
 use semver::Version;
@@ -31,6 +31,19 @@ pub enum Liveness {
     Down,
 }
 
+/// The result of asking the node at a store's address for its identity.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Probe {
+    /// The store answers.
+    Answers,
+    /// The store answers, and refuses writes for lack of space.
+    DiskFull,
+    /// The store does not answer, for this reason.
+    Fails(String),
+    /// A node of this other cluster answers.
+    Stranger(ClusterId),
+}
+
 /// The placement driver's information about a store.
 #[derive(Clone, Debug)]
 pub struct StoreInfo {
@@ -46,6 +59,8 @@ pub struct StoreInfo {
     pub min_resolved_ts: u64,
     /// Whether its disk keeps up.
     pub(crate) slowness: Slowness,
+    /// The last probe, and when it was sent.
+    pub(crate) probe: Option<(Instant, Probe)>,
 }
 
 impl StoreInfo {
@@ -58,6 +73,19 @@ impl StoreInfo {
             Liveness::Disconnected
         } else {
             Liveness::Down
+        }
+    }
+
+    /// The last probe, unless a heartbeat came since.
+    pub(crate) fn latest_probe(&self) -> Option<&Probe> {
+        self.probe.as_ref().filter(|(at, _)| *at >= self.heard_at).map(|(_, probe)| probe)
+    }
+
+    /// The other cluster that answered at the store's address since the last heartbeat.
+    pub(crate) fn stranger(&self) -> Option<ClusterId> {
+        match self.latest_probe()? {
+            Probe::Stranger(cluster) => Some(*cluster),
+            _ => None,
         }
     }
 
@@ -131,12 +159,15 @@ impl Cluster {
             }
             None => {
                 let heard_at = self.loaded_at;
-                let stats = None;
-                let up_since = heard_at;
-                let min_resolved_ts = 0;
-                let slowness = Slowness::default();
-                let store =
-                    StoreInfo { meta, stats, heard_at, up_since, min_resolved_ts, slowness };
+                let store = StoreInfo {
+                    meta,
+                    stats: None,
+                    heard_at,
+                    up_since: heard_at,
+                    min_resolved_ts: 0,
+                    slowness: Slowness::default(),
+                    probe: None,
+                };
                 self.stores.insert(id, store);
             }
         }

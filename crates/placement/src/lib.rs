@@ -38,7 +38,7 @@
 //! | `remembered`, `scheduler_settings` | settings kept for tools, without effect |
 //! | `load`, `traffic`, `slowness` | client traffic of regions, disks that do not keep up |
 //! | `repeats` | which reports of idle regions a store sends |
-//! | `why`, `diagnosis`, `progress`, `removals` | why something is not as it should be |
+//! | `health`, `why`, `diagnosis`, `progress`, `removals` | why something is not as it should be |
 //! | `manual`, `split`, `scatter`, `scattered` | changes on request |
 //! | `rescue`, `stranded`, `recovery` | lost majorities, restores of whole clusters |
 //! | `gc_state`, `gc_barrier`, `gc_safe_point`, `gc_keys`, `gc_round`, `gc_report` | safe points |
@@ -78,6 +78,7 @@ mod gc_state;
 mod global_config;
 mod goals;
 pub mod header;
+mod health;
 mod heartbeat;
 mod ids;
 mod keyspace;
@@ -131,7 +132,7 @@ mod why;
 
 pub use checkers::Checker;
 pub use chosen::StoreSettings;
-pub use cluster::{Liveness, StoreInfo};
+pub use cluster::{Liveness, Probe, StoreInfo};
 pub use controls::{SchedulerState, default_settings, has_effect};
 pub use diagnosis::Diagnosis;
 pub use error::PlacementError;
@@ -141,6 +142,7 @@ pub use gc_round::GcRound;
 pub use gc_state::{GC_WORKER, NATIVE_BR};
 pub use global_config::{ConfigPath, config_changes, config_event, config_values};
 pub use goals::Goal;
+pub use health::{Health, HealthStatus, RegionCounts, StoreHealth};
 pub use keyspaces::{DEFAULT_KEYSPACE_ID, DEFAULT_KEYSPACE_NAME, KEYSPACE_ID_MAX};
 pub use load::{Flow, Load};
 pub use look::Planned;

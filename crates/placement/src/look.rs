@@ -149,7 +149,10 @@ impl Placement {
             Some(_) if let Some(store) = self.lost_store(goal, now) => {
                 Next::Failed(format!("store {store} is lost"))
             }
-            Some(region) => goal.next(region, &self.regions),
+            Some(region) => match goal.next(region, &self.regions) {
+                next @ (Next::Done | Next::Failed(_)) => next,
+                next => self.lost_majority(region, now).map_or(next, |w| Next::Wait(w.join("; "))),
+            },
             None => goal.without_region(&self.regions),
         };
         let goals = self.operators.goals.iter();

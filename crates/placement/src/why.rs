@@ -43,6 +43,11 @@ impl Placement {
         let count = stores.len();
         let wanted = wanted(&view, region);
         let summary = format!("{count} of {wanted} copies, on {}, {leader}", stores.join(", "));
+        // The last report is of the past, and no scheduler can help.
+        if let Some(reasons) = self.lost_majority(region, now) {
+            let summary = format!("unavailable; when last reported: {summary}");
+            return Ok(Reasons { summary, reasons });
+        }
         let mut reasons = Vec::new();
         if region.leader.is_none() {
             reasons.push("no leader has reported it: most of its copies may be down".to_owned());
@@ -95,9 +100,12 @@ impl Placement {
                 let silent = span_text(silent);
                 let text = format!("store {id} is silent for {silent}: replaced in {left}");
                 reasons.push(text);
+            } else {
+                reasons.extend(self.absence(store, now).into_iter().take(1));
             }
         }
-        for peer in &region.pending_peers {
+        let is_there = |id| self.store(id).is_some_and(|store| self.absence(store, now).is_empty());
+        for peer in region.pending_peers.iter().filter(|peer| is_there(StoreId(peer.store_id))) {
             reasons.push(format!("the copy on store {} is catching up", peer.store_id));
         }
         reasons
@@ -125,6 +133,8 @@ impl Placement {
                 Fitness::Takes if store.adding >= ADDS_PER_STORE_MAX => {
                     format!("is catching up with {} copies already", store.adding)
                 }
+                Fitness::Takes if !self.absence(info, now).is_empty() => "is missing".to_owned(),
+                Fitness::Takes if !self.paused(now).is_empty() => "can take one".to_owned(),
                 Fitness::Takes => "can take one, and soon will".to_owned(),
             };
             reasons.push(format!("store {id} {why}"));
@@ -171,7 +181,7 @@ impl Placement {
             store.leaders,
             share_text(&leaders, id)
         );
-        let mut reasons = Vec::new();
+        let mut reasons = self.absence(info, now);
         if store.fitness == Fitness::Lost {
             let why = state_of(info, now.since(info.heard_at));
             reasons.push(format!("it {why}"));

@@ -13,6 +13,7 @@ use crate::placement_link::LocalMembers;
 
 pub(crate) fn process(members: &LocalMembers, config: &Config) -> Process {
     let disk = DiskWatch::new(config.data_dir.clone(), 0, 0);
+    let (for_stores, remote) = (members.clone(), members.remote().clone());
     Process {
         dialer: members.dialer().clone(),
         advertise: members.advertise().to_owned(),
@@ -23,6 +24,8 @@ pub(crate) fn process(members: &LocalMembers, config: &Config) -> Process {
             MemoryLimit::Percent(_) => 0,
         },
         resident,
+        known_stores: Box::new(move || for_stores.stores()),
+        known_addresses: Box::new(move || remote.known_addresses()),
         disk_space: Box::new(move || disk.space()),
     }
 }

@@ -1,8 +1,9 @@
 //! The way from a command to a cluster, in the version of the API that the cluster serves.
 
-use client::{ApiVersion, Db};
+use client::{ApiVersion, ClientError, Db};
 
 use super::{CommandError, TlsArgs, complain};
+use crate::outage::{SLOW_AFTER, Watch};
 use crate::remote::{self, GrpcLink};
 
 /// A client, and what to say when its version is the reason for an error.
@@ -21,7 +22,15 @@ impl Connection {
         connections: usize,
     ) -> Result<Self, CommandError> {
         let dialer = tls.dialer(addresses.split(','))?;
-        let link = remote::link_over(&dialer, addresses, connections).await?;
+        let link = match remote::link_over(&dialer, addresses, connections).await {
+            Ok(link) => link,
+            Err(error @ ClientError::Unreachable { .. }) => {
+                let watch =
+                    Watch::new(&dialer, addresses.split(',').map(str::to_owned).collect(), None);
+                return Err(watch.with_outage(error.into()).await);
+            }
+            Err(error) => return Err(error.into()),
+        };
         let served = link.api_version().await;
         if served.is_none() && given.is_none() {
             let text = "no store says which version of the API it serves, so it is taken for 1";
@@ -31,12 +40,19 @@ impl Connection {
         Ok(Self { db: remote::client(link, version), version, contradiction })
     }
 
-    /// The error, with the contradiction between flag and cluster that may have caused it.
-    pub(crate) fn explain(&self, error: CommandError) -> CommandError {
-        match &self.contradiction {
+    /// Runs calls of the client. An error names the outage, or the contradiction between flag and
+    /// cluster, that may have caused the error.
+    pub(crate) async fn explain<T, E: Into<CommandError>>(
+        &self,
+        calls: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, CommandError> {
+        let placement = self.db.link().placement();
+        let watch = Watch::new(placement.dialer(), placement.known(), Some(placement.cluster_id()));
+        let done = watch.explain(SLOW_AFTER, Box::pin(calls)).await;
+        done.map_err(|error| match &self.contradiction {
             Some(contradiction) => CommandError::new(format_args!("{error} ({contradiction})")),
             None => error,
-        }
+        })
     }
 }
 

@@ -15,6 +15,7 @@ pub mod bench;
 mod connection;
 pub mod ctl;
 mod flags;
+mod outage;
 pub mod remote;
 pub mod shell;
 mod table;

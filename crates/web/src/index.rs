@@ -14,6 +14,7 @@ use super::{ShownNode, page};
 const PATHS: &[(&str, &str)] = &[
     ("/status", "this node: version, uptime, ids, number of regions"),
     ("/ready", "200 once every region here has a leader"),
+    ("/cluster/health", "missing stores, troubled regions and remedies, even without a majority"),
     ("/config", "the configuration in effect"),
     ("/metrics", "counters for Prometheus"),
     ("/engine_type", "how data is stored"),

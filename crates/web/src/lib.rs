@@ -4,6 +4,7 @@
 //! ```text
 //!   /status /ready /config /metrics ...    this node        status, config, metrics
 //!   / /page/...                            the cluster      page, for people with a browser
+//!   /cluster/health                        the cluster      health, even without a majority
 //!   /region/{id}                           a replica here   region
 //!   /pd/api/v1, /pd/api/v2                 the cluster      pd_*, one file a subject; where the
 //!                                                           placement driver is not: forward
@@ -26,6 +27,7 @@ mod boards;
 mod config;
 mod error;
 mod forward;
+mod health;
 mod index;
 mod log_level;
 mod metrics;
@@ -85,6 +87,10 @@ pub struct Process {
     pub memory_limit: u64,
     /// Bytes that the process has in memory, if the system tells.
     pub resident: fn() -> Option<u64>,
+    /// The stores as the local replica of the system region has them; none without a replica.
+    pub known_stores: Box<dyn Fn() -> Vec<proto::metapb::Store> + Send + Sync>,
+    /// The last known addresses of other nodes.
+    pub known_addresses: Box<dyn Fn() -> Vec<String> + Send + Sync>,
     /// Bytes of the disk, and those that are free.
     pub disk_space: Box<dyn Fn() -> (u64, u64) + Send + Sync>,
 }
@@ -103,6 +109,7 @@ pub fn router(host: &PlacementHost, members: Arc<dyn Membership>, process: Proce
     Router::new()
         .merge(index::routes())
         .merge(status::routes())
+        .merge(health::routes())
         .merge(region::routes())
         .merge(config::routes())
         .merge(metrics::routes())

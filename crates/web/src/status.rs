@@ -33,6 +33,7 @@ async fn status(State(node): Node) -> Json<Value> {
         "api_version": node.store.api_version().name(),
         "regions": regions.len(),
         "leaders": leaders,
+        "disk_is_full": node.store.views().is_disk_full(),
         "leads_placement": node.host.read(|_| ()).is_ok(),
     }))
 }

@@ -15,6 +15,7 @@ mod fit;
 mod gc;
 mod gc_rounds;
 mod goals;
+mod health;
 mod host;
 mod keyspaces;
 mod large;

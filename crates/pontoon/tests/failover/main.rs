@@ -7,6 +7,7 @@
 
 mod away;
 mod cluster;
+mod disasters;
 #[path = "../metrics/mod.rs"]
 mod metrics;
 mod probe;

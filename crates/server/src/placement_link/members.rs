@@ -24,6 +24,10 @@ const LEADER_WAIT: Duration = Duration::from_millis(700);
 /// told late or never: then others are asked, too. Longer than any election.
 const LEFT_AFTER: Duration = Duration::from_secs(5);
 
+/// A member without a leader waits so long for the opinion of other nodes. Questions to nodes that
+/// stand still queue up, and tools must still hear this node's own list.
+const OTHERS_WAIT: Duration = Duration::from_secs(1);
+
 /// Interval at which a waiting call checks for a leader.
 const LEADER_LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -71,6 +75,11 @@ impl LocalMembers {
         &self.0.remote
     }
 
+    /// The stores as the replica of the system region here has them.
+    pub(crate) fn stores(&self) -> Vec<metapb::Store> {
+        stores(&*self.0.engine)
+    }
+
     /// The members as soon as one of them is known to lead: clients that hear of no leader give up.
     /// That must come soon after the last one was lost, or they get what is known: a member that is
     /// cut off must not hold up clients that go from one to the next.
@@ -106,7 +115,10 @@ impl LocalMembers {
         let since = *self.leaderless();
         let was_left = since.is_some_and(|since| since.elapsed() >= LEFT_AFTER);
         if members.is_none() || was_left && !is_led(&members) {
-            let others = self.elsewhere().await;
+            let others = match members {
+                Some(_) => tokio::time::timeout(OTHERS_WAIT, self.elsewhere()).await.ok().flatten(),
+                None => self.elsewhere().await,
+            };
             if members.is_none() || is_led(&others) {
                 members = others;
             }

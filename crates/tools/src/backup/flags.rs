@@ -125,3 +125,10 @@ impl clap::Args for Timeout {
         command
     }
 }
+
+impl BackupArgs {
+    /// Whether the command only looks at backups.
+    pub(crate) fn is_look(&self) -> bool {
+        self.look.is_some()
+    }
+}

@@ -21,8 +21,7 @@ pub(super) async fn run(args: &RawArgs) -> Result<Report, CommandError> {
     let db = &connection.db;
     for _ in 0..common.connections {
         // Connections and regions are looked up before the clock starts.
-        let looked = db.raw().get(&key(0)).await;
-        looked.map_err(|error| connection.explain(error.into()))?;
+        connection.explain(db.raw().get(&key(0))).await?;
     }
     let pace = Pace::new(common, args.workload == Workload::Load);
     let client = |prng| {

@@ -34,8 +34,7 @@ pub(super) async fn run(args: &TxnArgs) -> Result<Report, CommandError> {
     let db = &connection.db;
     for _ in 0..common.connections {
         // Connections and regions are looked up before the clock starts.
-        let looked = db.snapshot().await?.get(&key(0)).await;
-        looked.map_err(|error| connection.explain(error.into()))?;
+        connection.explain(async { db.snapshot().await?.get(&key(0)).await }).await?;
     }
     if args.workload == TxnWorkload::Transfer {
         open_accounts(db, common.keys).await?;

@@ -8,14 +8,18 @@ use net::{Dialer, host_and_port};
 use serde_json::Value;
 
 use crate::CommandError;
+use crate::outage::{NoReport, Report, Watch};
 use crate::remote::http::{Answer, HttpFailure, request_over};
-use crate::remote::store_at;
+use crate::remote::{clusters_at, one_cluster, store_at};
 
 /// An answer from memory is there in this time.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time between two looks.
 pub(super) const LOOK_INTERVAL: Duration = Duration::from_millis(150);
+
+/// A command that only looks waits so long for a lost majority to return.
+pub(super) const GRACE: Duration = Duration::from_secs(5);
 
 /// Maximum number of redirects per request.
 const REDIRECTS_MAX: usize = 4;
@@ -40,28 +44,68 @@ pub(super) enum Repeat {
 }
 
 impl Cluster {
-    /// Finds the members by one that answers.
-    pub(super) async fn find(
+    /// The way through the given addresses, which must be of one cluster.
+    pub(super) async fn at(
         dialer: Dialer,
         given: &[String],
         timeout: Duration,
     ) -> Result<Self, CommandError> {
-        let addresses: Vec<String> =
-            given.iter().map(|given| host_and_port(given).to_owned()).collect();
         let deadline = Instant::now() + timeout;
-        let given = addresses.clone();
-        let mut cluster = Self { addresses, given, dialer, cluster_id: 0, deadline, timeout };
-        let members = cluster.get("/pd/api/v1/members").await?;
-        cluster.cluster_id = number(&members["header"]["cluster_id"]);
+        let given: Vec<String> =
+            given.iter().map(|given| host_and_port(given).to_owned()).collect();
+        let answering = one_cluster(&dialer, &given).await?;
+        let mut addresses = given.clone();
+        addresses.sort_by_key(|address| !answering.contains(address));
+        Ok(Self { addresses, given, dialer, cluster_id: 0, deadline, timeout })
+    }
+
+    /// Finds the members by a node that answers. Another cluster may answer at a member's address.
+    pub(super) async fn find_members(&mut self) -> Result<(), CommandError> {
+        let members = self.get("/pd/api/v1/members").await?;
+        self.cluster_id = number(&members["header"]["cluster_id"]);
         for member in list(&members["members"]) {
             for url in list(&member["client_urls"]).iter().filter_map(Value::as_str) {
                 let address = host_and_port(url).to_owned();
-                if !cluster.addresses.contains(&address) {
-                    cluster.addresses.push(address);
+                if !self.addresses.contains(&address) {
+                    self.addresses.push(address);
                 }
             }
         }
-        Ok(cluster)
+        if self.addresses.len() > self.given.len() {
+            let told = clusters_at(&self.dialer, &self.addresses).await;
+            let foreign = told.iter().filter(|(_, cluster)| *cluster != self.cluster_id);
+            self.addresses.retain(|address| foreign.clone().all(|(at, _)| at != address));
+        }
+        Ok(())
+    }
+
+    /// The nodes to ask about an outage.
+    pub(super) fn watch(&self) -> Watch {
+        Watch::new(&self.dialer, self.given.clone(), None)
+    }
+
+    /// The cluster's health, with all stores probed just now.
+    pub(super) async fn health(&self) -> Result<Report, NoReport> {
+        self.watch().ask(self.time_left().max(Duration::from_millis(100))).await
+    }
+
+    /// The same once there is a placement driver. A lost majority is waited for during `grace`
+    /// only, as nodes may be starting; an election until the time is over.
+    pub(super) async fn health_after(&self, grace: Duration) -> Result<Report, NoReport> {
+        let mut report = self.health().await?;
+        loop {
+            let is_final = report.is_outage() && self.time_left() + grace <= self.timeout;
+            if report.has_driver() || is_final || self.time_left().is_zero() {
+                return Ok(report);
+            }
+            self.pause().await;
+            report = self.health().await.unwrap_or(report);
+        }
+    }
+
+    /// The store that answers at the address, if it is of this cluster.
+    pub(super) async fn store_at(&self, address: &str) -> Option<u64> {
+        store_at(&self.dialer, address, self.cluster_id).await
     }
 
     /// Time that is left; an error if none is. `what` was waited for.
@@ -216,7 +260,7 @@ impl Cluster {
         let mut addresses: BTreeMap<_, _> = stores.map(address).collect();
         for given in &self.given {
             if !addresses.values().any(|advertised| advertised == given)
-                && let Some(store_id) = store_at(&self.dialer, given, self.cluster_id).await
+                && let Some(store_id) = self.store_at(given).await
             {
                 addresses.insert(store_id, given.clone());
             }
@@ -248,7 +292,7 @@ impl Cluster {
     }
 
     /// Whether every key has a region in the placement driver's map, whose leader has reported.
-    async fn knows_all_regions(&mut self) -> Result<bool, CommandError> {
+    pub(super) async fn knows_all_regions(&mut self) -> Result<bool, CommandError> {
         let map = self.get("/pd/api/v1/regions").await?;
         if list(&map["regions"]).iter().any(|region| region["leader"].is_null()) {
             return Ok(false);

@@ -5,6 +5,7 @@
 //!        │                     ├─ /pd/api/v1/...  of the leader: stores, regions, operators
 //!        │                     └─ /region/ID      of each store with a copy
 //!   show: what there is     change: an operator, then wait what comes of it     check: compare
+//!   health: verdicts        survivor: the same looks without a majority
 //! ```
 //!
 //! Every command ends within its timeout (`--timeout`), and says what it waited for. The output is
@@ -13,17 +14,24 @@
 mod change;
 mod check;
 mod cluster;
+mod health;
+mod line;
 mod recover;
 mod schedule;
 mod show;
+mod survivor;
 
 use std::time::Duration;
 
+use base::StoreId;
 use clap::Subcommand;
 
-use super::{CommandError, TlsArgs};
+use super::{CommandError, TlsArgs, complain};
 use crate::backup::{self, BackupArgs, RestoreArgs, Way};
-use cluster::Cluster;
+use crate::outage::{Report, SLOW_AFTER, Watch};
+use cluster::{Cluster, GRACE};
+pub use line::CtlLine;
+use line::{Flags, Later, Parsed};
 
 /// Flags of `pontoon ctl`.
 #[derive(Clone, Debug, clap::Args)]
@@ -222,46 +230,102 @@ fn region_id(text: &str) -> Result<u64, String> {
     text.parse().map_err(|_| format!("{text:?} is no region: a number is one, or system"))
 }
 
+/// Runs any command of the command line to completion.
+pub fn run_line(line: &CtlLine) -> Result<(), CommandError> {
+    match &line.0 {
+        Parsed::Released(args) => run(args),
+        Parsed::Later(flags, command) => runtime(false)?.block_on(judge(flags, command)),
+    }
+}
+
 /// Runs a command to completion.
 pub fn run(args: &CtlArgs) -> Result<(), CommandError> {
-    let mut runtime = match args.command {
-        CtlCommand::Backup(_) | CtlCommand::Restore(_) => {
-            tokio::runtime::Builder::new_multi_thread()
-        }
-        _ => tokio::runtime::Builder::new_current_thread(),
-    };
-    let runtime = runtime
-        .enable_all()
-        .build()
-        .map_err(|error| CommandError::new(format!("cannot start: {error}")))?;
+    let moves_data = matches!(args.command, CtlCommand::Backup(_) | CtlCommand::Restore(_));
     let patience = Duration::from_secs(args.timeout);
     let way = Way { tls: &args.tls, addresses: &args.addr, patience, json: args.json };
-    runtime.block_on(async {
+    let dialer = || args.tls.dialer(args.addr.iter().map(String::as_str));
+    let watch = || dialer().map(|dialer| Watch::new(&dialer, args.addr.clone(), None));
+    let slow_after = SLOW_AFTER.min(patience / 4);
+    runtime(moves_data)?.block_on(async {
         match &args.command {
-            CtlCommand::Backup(backup) => backup::take(&way, backup).await,
-            CtlCommand::Restore(restore) => backup::restore(&way, restore).await,
-            _ => execute(args).await,
+            // Looking at backups needs no cluster.
+            CtlCommand::Backup(backup) if backup.is_look() => backup::take(&way, backup).await,
+            CtlCommand::Backup(backup) => {
+                watch()?.explain(slow_after, Box::pin(backup::take(&way, backup))).await
+            }
+            CtlCommand::Restore(restore) => {
+                watch()?.explain(slow_after, Box::pin(backup::restore(&way, restore))).await
+            }
+            command => {
+                let cluster = &mut Cluster::at(dialer()?, &args.addr, patience).await?;
+                match command {
+                    CtlCommand::Recover { .. } => execute(cluster, args, &[]).await,
+                    _ if survivor::looks(command) => look(cluster, args).await,
+                    _ => watch()?.explain(slow_after, Box::pin(execute(cluster, args, &[]))).await,
+                }
+            }
         }
     })
 }
 
-async fn execute(args: &CtlArgs) -> Result<(), CommandError> {
-    let dialer = args.tls.dialer(args.addr.iter().map(String::as_str))?;
+fn runtime(has_threads: bool) -> Result<tokio::runtime::Runtime, CommandError> {
+    let mut runtime = match has_threads {
+        true => tokio::runtime::Builder::new_multi_thread(),
+        false => tokio::runtime::Builder::new_current_thread(),
+    };
+    let runtime = runtime.enable_all().build();
+    runtime.map_err(|error| CommandError::new(format!("cannot start: {error}")))
+}
+
+async fn judge(flags: &Flags, command: &Later) -> Result<(), CommandError> {
+    let dialer = flags.tls.dialer(flags.addr.iter().map(String::as_str))?;
+    let timeout = Duration::from_secs(flags.timeout);
+    let cluster = &mut Cluster::at(dialer, &flags.addr, timeout).await?;
+    match command {
+        Later::Health => health::health(cluster, flags.json).await,
+        Later::MayStop { store } => health::may_stop(cluster, *store, flags.json).await,
+    }
+}
+
+/// Runs a command that looks. Missing stores are named on standard error: the placement driver's
+/// pages show the last reports, which a dead store leaves as they were.
+async fn look(cluster: &mut Cluster, args: &CtlArgs) -> Result<(), CommandError> {
+    // A script may use the command to wait for a cluster that starts.
     let timeout = Duration::from_secs(args.timeout);
-    let mut cluster = Cluster::find(dialer, &args.addr, timeout).await?;
+    let grace = if args.json { timeout } else { GRACE.min(timeout / 2) };
+    let report = cluster.health_after(grace).await.ok();
+    if let Some(report) = report.as_ref().filter(|report| !report.has_driver()) {
+        if !args.json {
+            survivor::show(cluster, &args.command, report).await?;
+        }
+        return Err(CommandError::new(report.line()));
+    }
+    let missing = report.as_ref().map(Report::missing).unwrap_or_default();
+    execute(cluster, args, &missing).await?;
+    if let Some(report) = report.filter(|report| report.is_outage() || !missing.is_empty()) {
+        complain(format_args!("pontoon: warning: {}", report.line()));
+    }
+    Ok(())
+}
+
+async fn execute(
+    cluster: &mut Cluster,
+    args: &CtlArgs,
+    missing: &[StoreId],
+) -> Result<(), CommandError> {
+    cluster.find_members().await?;
     let json = args.json;
-    let cluster = &mut cluster;
     match &args.command {
         CtlCommand::Stores => show::stores(cluster, json).await,
-        CtlCommand::Regions { store } => show::regions(cluster, *store, json).await,
-        CtlCommand::Region { region } => show::region(cluster, *region, json).await,
+        CtlCommand::Regions { store } => show::regions(cluster, *store, missing, json).await,
+        CtlCommand::Region { region } => show::region(cluster, *region, missing, json).await,
         CtlCommand::Why { id } => schedule::why(cluster, *id, json).await,
         CtlCommand::Settings => schedule::settings(cluster, json).await,
         CtlCommand::Set { name, value } => schedule::set(cluster, name, value).await,
         CtlCommand::EvictLeaders { store, end } => {
             schedule::evict_leaders(cluster, *store, *end).await
         }
-        CtlCommand::Operators => show::operators(cluster, json).await,
+        CtlCommand::Operators => show::operators(cluster, missing, json).await,
         CtlCommand::Cancel { region } => change::cancel(cluster, *region).await,
         CtlCommand::AddPeer { region, store } => change::add_peer(cluster, *region, *store).await,
         CtlCommand::RemovePeer { region, store } => {

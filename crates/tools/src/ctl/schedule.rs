@@ -3,9 +3,10 @@
 use serde_json::{Map, Value, json};
 
 use super::cluster::{Cluster, Repeat, list, name_of, number, text};
+use super::health::Stop;
 use super::show::{print, print_json};
-use crate::CommandError;
 use crate::table::Table;
+use crate::{CommandError, complain};
 
 const EVICT_LEADER: &str = "evict-leader-scheduler";
 
@@ -78,6 +79,11 @@ pub(super) async fn evict_leaders(
         return print(&format!("store {store} may lead again\n"));
     }
     check_heirs(cluster, store).await?;
+    // Only a warning: an eviction harms nothing, and scripts rely on the exit code.
+    let stop = Stop::judge(cluster, store).await;
+    if let Some(objection) = stop.ok().and_then(|stop| stop.objection()) {
+        complain(format_args!("pontoon: warning: {objection}; ctl may-stop {store} checks again"));
+    }
     let body = json!({ "name": EVICT_LEADER, "store_id": store });
     cluster.ask("POST", "/pd/api/v1/schedulers", Some(&body), Repeat::Yes).await?;
     let path = format!("/pd/api/v1/store/{store}");

@@ -1,9 +1,13 @@
 //! Shows stores, regions, and a single region as seen by its replicas.
 
+use std::collections::BTreeMap;
+
+use base::StoreId;
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, list, name_of, number, refusal, text};
 use crate::CommandError;
+use crate::outage::decides_without;
 use crate::shell::{parse_hex, quote};
 use crate::table::Table;
 
@@ -36,6 +40,7 @@ pub(super) async fn stores(cluster: &mut Cluster, json: bool) -> Result<(), Comm
 pub(super) async fn regions(
     cluster: &mut Cluster,
     store: Option<u64>,
+    missing: &[StoreId],
     json: bool,
 ) -> Result<(), CommandError> {
     let path = match store {
@@ -53,11 +58,19 @@ pub(super) async fn regions(
     if json {
         return print_json(&json!({ "regions": regions["regions"], "system": system }));
     }
-    print(&table_of(list(&regions["regions"]).iter().chain(&system)))
+    print(&table_with(list(&regions["regions"]).iter().chain(&system), missing))
 }
 
 /// One line a region.
 pub(super) fn table_of<'a>(regions: impl Iterator<Item = &'a Value>) -> String {
+    table_with(regions, &[])
+}
+
+/// The same while these stores are missing.
+pub(super) fn table_with<'a>(
+    regions: impl Iterator<Item = &'a Value>,
+    missing: &[StoreId],
+) -> String {
     let mut table = Table::new(&[
         "region",
         "keys",
@@ -83,19 +96,30 @@ pub(super) fn table_of<'a>(regions: impl Iterator<Item = &'a Value>) -> String {
             on(false),
             on(true),
             text(&region["approximate_size"]),
-            remarks(region),
+            remarks(region, missing),
         ]);
     }
     table.text()
 }
 
-fn remarks(region: &Value) -> String {
+/// The region's leader may be gone, and with it the reports: the missing stores tell more.
+fn remarks(region: &Value, missing: &[StoreId]) -> String {
     let stores = |peers: &[&Value]| {
         let stores: Vec<String> = peers.iter().map(|peer| text(&peer["store_id"])).collect();
         stores.join(",")
     };
-    let down: Vec<&Value> = list(&region["down_peers"]).iter().map(|down| &down["peer"]).collect();
-    let pending: Vec<&Value> = list(&region["pending_peers"]).iter().collect();
+    let is_missing = |peer: &Value| missing.contains(&StoreId(number(&peer["store_id"])));
+    let is_down = |peer: &Value| {
+        list(&region["down_peers"]).iter().any(|down| down["peer"]["id"] == peer["id"])
+    };
+    let peers = list(&region["peers"]).iter();
+    if !missing.is_empty() && !decides_without(region, missing) {
+        let gone: Vec<&Value> = peers.filter(|peer| is_missing(peer)).collect();
+        return format!("no majority: missing on {}", stores(&gone));
+    }
+    let down: Vec<&Value> = peers.filter(|peer| is_missing(peer) || is_down(peer)).collect();
+    let pending = list(&region["pending_peers"]).iter();
+    let pending: Vec<&Value> = pending.filter(|peer| !is_missing(peer)).collect();
     let mut remarks = Vec::new();
     if !down.is_empty() {
         remarks.push(format!("silent on {}", stores(&down)));
@@ -133,9 +157,27 @@ struct Copy {
     page: Result<Value, String>,
 }
 
-pub(super) async fn region(cluster: &mut Cluster, id: u64, json: bool) -> Result<(), CommandError> {
+pub(super) async fn region(
+    cluster: &mut Cluster,
+    id: u64,
+    missing: &[StoreId],
+    json: bool,
+) -> Result<(), CommandError> {
     let region = cluster.region(id).await?;
-    let copies = copies(cluster, id, &region).await?;
+    let addresses = cluster.addresses().await?;
+    replicas(cluster, &region, &addresses, missing, json).await
+}
+
+/// Shows the state of the region on every store with a replica.
+pub(super) async fn replicas(
+    cluster: &Cluster,
+    region: &Value,
+    addresses: &BTreeMap<u64, String>,
+    missing: &[StoreId],
+    json: bool,
+) -> Result<(), CommandError> {
+    let id = number(&region["id"]);
+    let copies = copies(cluster, region, addresses, missing).await;
     if json {
         let page = |copy: &Copy| match &copy.page {
             Ok(page) => page.clone(),
@@ -150,13 +192,13 @@ pub(super) async fn region(cluster: &mut Cluster, id: u64, json: bool) -> Result
     print(&format!(
         "region {}  keys {}  epoch {}\nleader: peer {} on store {}  about {} MiB, {} keys  {}\n\n",
         name_of(id),
-        keys(&region),
-        epoch(&region),
+        keys(region),
+        epoch(region),
         text(&region["leader"]["id"]),
         text(&region["leader"]["store_id"]),
         text(&region["approximate_size"]),
         text(&region["approximate_keys"]),
-        remarks(&region),
+        remarks(region, missing),
     ))?;
     let leader = copies.iter().filter_map(|copy| copy.page.as_ref().ok()).find(|page| {
         page["leader"]["id"] == page["peer"]["id"] && !list(&page["members"]).is_empty()
@@ -164,21 +206,30 @@ pub(super) async fn region(cluster: &mut Cluster, id: u64, json: bool) -> Result
     print(&copies_table(&copies, leader))
 }
 
-async fn copies(cluster: &mut Cluster, id: u64, region: &Value) -> Result<Vec<Copy>, CommandError> {
-    let addresses = cluster.addresses().await?;
+async fn copies(
+    cluster: &Cluster,
+    region: &Value,
+    addresses: &BTreeMap<u64, String>,
+    missing: &[StoreId],
+) -> Vec<Copy> {
+    let path = format!("/region/{}", region["id"]);
     let mut copies = Vec::new();
     for peer in list(&region["peers"]) {
         let store = number(&peer["store_id"]);
         let address = addresses.get(&store).cloned().unwrap_or_else(|| "-".to_owned());
-        let page = match cluster.node(&address, "GET", &format!("/region/{id}")).await {
-            Ok(answer) if answer.status == 200 => Ok(answer.body),
-            Ok(answer) => Err(refusal(&address, &answer)),
-            Err(error) => Err(error.to_string()),
+        // A store that stands still would use up the time, and another cluster has other regions.
+        let page = match missing.contains(&StoreId(store)) {
+            true => Err(format!("missing at {address}")),
+            false => match cluster.node(&address, "GET", &path).await {
+                Ok(answer) if answer.status == 200 => Ok(answer.body),
+                Ok(answer) => Err(refusal(&address, &answer)),
+                Err(error) => Err(error.to_string()),
+            },
         };
         let role = text(&peer["role_name"]);
         copies.push(Copy { store, peer: number(&peer["id"]), role, address, page });
     }
-    Ok(copies)
+    copies
 }
 
 fn copies_table(copies: &[Copy], leader: Option<&Value>) -> String {
@@ -246,7 +297,11 @@ fn state(copy: &Copy) -> String {
     format!("{role}{quiet}, {}", activity.to_lowercase())
 }
 
-pub(super) async fn operators(cluster: &mut Cluster, json: bool) -> Result<(), CommandError> {
+pub(super) async fn operators(
+    cluster: &mut Cluster,
+    missing: &[StoreId],
+    json: bool,
+) -> Result<(), CommandError> {
     let running = cluster.get("/pd/api/v1/operators?object").await?;
     let records = cluster.get("/pd/api/v1/operators/records?object").await?;
     if json {
@@ -254,12 +309,19 @@ pub(super) async fn operators(cluster: &mut Cluster, json: bool) -> Result<(), C
     }
     let mut table = Table::new(&["region", "what", "for", "status", "detail"]);
     for operator in list(&records).iter().chain(list(&running)) {
+        let mut detail = text(&operator["step"]);
+        if operator["status"] == "RUNNING" && !missing.is_empty() {
+            let path = format!("/pd/api/v1/region/id/{}", operator["region_id"]);
+            let region = cluster.find_one(&path).await?.filter(|region| !region.is_null());
+            let stranded = region.filter(|region| !decides_without(region, missing));
+            detail = stranded.map_or(detail, |region| remarks(&region, missing));
+        }
         table.row(vec![
             name_of(number(&operator["region_id"])),
             text(&operator["desc"]),
             text(&operator["kind"]),
             text(&operator["status"]),
-            text(&operator["step"]),
+            detail,
         ]);
     }
     print(&table.text())

@@ -2,16 +2,73 @@
 
 use std::time::Duration;
 
-use client::ApiVersion;
+use client::{ApiVersion, ClientError};
 use net::{Dialer, host_and_port};
 use proto::metapb;
 use serde_json::Value;
+use tokio::task::JoinSet;
 
-use super::http;
+use super::http::{self, Answer, HttpFailure};
 use super::placement::Placement;
 
 /// Timeout for a page about a node. The node serves the page from memory.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Once a node has told its cluster, the other nodes have so long to tell theirs.
+const STRAGGLER_WAIT: Duration = Duration::from_secs(1);
+
+/// Gets a page from all nodes at once. A result comes with the address asked.
+pub(crate) fn get_all(
+    dialer: &Dialer,
+    addresses: &[String],
+    path: &'static str,
+    timeout: Duration,
+) -> JoinSet<(String, Result<Answer, HttpFailure>)> {
+    let get = |address: &String| {
+        let (dialer, address) = (dialer.clone(), host_and_port(address).to_owned());
+        async move {
+            let answer = http::request_over(&dialer, &address, "GET", path, None, timeout).await;
+            (address, answer)
+        }
+    };
+    addresses.iter().map(get).collect()
+}
+
+/// The addresses whose nodes tell their cluster, each with the cluster's id, in the given order.
+pub(crate) async fn clusters_at(dialer: &Dialer, addresses: &[String]) -> Vec<(String, u64)> {
+    let mut asked = get_all(dialer, addresses, "/status", STRAGGLER_WAIT + PAGE_TIMEOUT);
+    let mut told = Vec::new();
+    loop {
+        let patience = if told.is_empty() { super::CALL_TIMEOUT } else { STRAGGLER_WAIT };
+        let next = tokio::time::timeout(patience, asked.join_next()).await;
+        let Ok(Some(Ok((address, answer)))) = next else { break };
+        let cluster = answer.ok().and_then(|answer| answer.body["cluster_id"].as_u64());
+        told.extend(cluster.map(|cluster| (address, cluster)));
+    }
+    told.sort_by_key(|(at, _)| addresses.iter().position(|given| host_and_port(given) == at));
+    told
+}
+
+/// Refuses addresses of different clusters. Of several addresses, returns those that answer.
+pub(crate) async fn one_cluster(
+    dialer: &Dialer,
+    addresses: &[String],
+) -> Result<Vec<String>, ClientError> {
+    if addresses.len() < 2 {
+        return Ok(Vec::new());
+    }
+    let told = clusters_at(dialer, addresses).await;
+    if told.iter().all(|(_, cluster)| *cluster == told[0].1) {
+        return Ok(told.into_iter().map(|(address, _)| address).collect());
+    }
+    let each: Vec<_> = told.iter().map(|(at, id)| format!("{at} is of cluster {id}")).collect();
+    let message = format!(
+        "the addresses belong to different clusters: {}; a node that lost its disk and started \
+         without --join has founded a new cluster",
+        each.join(", ")
+    );
+    Err(ClientError::Refused { call: "the list of addresses", message })
+}
 
 /// The store that the node at `address` is, if it is one of the cluster. Placement drivers of their
 /// own are none.

@@ -24,7 +24,7 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 pub use grpc::GrpcLink;
-pub(crate) use identity::store_at;
+pub(crate) use identity::{clusters_at, get_all, one_cluster, store_at};
 pub use placement::{Placement, RegionInfo};
 
 /// How long one call may take before it is given up.

@@ -85,7 +85,8 @@ impl Placement {
     /// The same to a cluster that may speak TLS.
     pub async fn connect_over(dialer: &Dialer, addresses: &str) -> Result<Placement, ClientError> {
         let given: Vec<String> = addresses.split(',').map(str::to_owned).collect();
-        let answer = first_answer(dialer, &given).await?;
+        identity::one_cluster(dialer, &given).await?;
+        let answer = first_answer(dialer, &given, None).await?;
         let cluster_id = answer.cluster_id();
         if cluster_id == 0 {
             return Err(ClientError::Malformed { call: "GetMembers", what: "cluster id" });
@@ -122,7 +123,7 @@ impl Placement {
 
     /// The members, and which of them leads.
     pub async fn members(&self) -> Result<pdpb::GetMembersResponse, ClientError> {
-        Ok(first_answer(&self.dialer, &self.known()).await?.members)
+        Ok(first_answer(&self.dialer, &self.known(), Some(self.cluster_id)).await?.members)
     }
 
     /// The region that holds a placement key.
@@ -252,7 +253,8 @@ impl Placement {
         Some(pdpb::RequestHeader { cluster_id: self.cluster_id, ..Default::default() })
     }
 
-    fn known(&self) -> Vec<String> {
+    /// The given addresses, then those of the members.
+    pub(crate) fn known(&self) -> Vec<String> {
         self.known.lock().expect("no holder of this lock panics").clone()
     }
 
@@ -349,7 +351,8 @@ impl Placement {
 
     /// Turns to the present leader, if a member can be asked for it.
     pub(crate) async fn find_leader(&self) {
-        let Ok(answer) = first_answer(&self.dialer, &self.known()).await else { return };
+        let ours = Some(self.cluster_id);
+        let Ok(answer) = first_answer(&self.dialer, &self.known(), ours).await else { return };
         learn(&mut self.known.lock().expect("no holder of this lock panics"), &answer.members);
         let leader = answer.leader(&self.dialer).await;
         *self.leader.lock().expect("no holder of this lock panics") = leader;
@@ -401,11 +404,20 @@ impl Answer {
 }
 
 /// The first node that says who the members are, and of these rather one that knows a leader.
-async fn first_answer(dialer: &Dialer, known: &[String]) -> Result<Answer, ClientError> {
+/// Nodes of another cluster than `ours` are passed over.
+async fn first_answer(
+    dialer: &Dialer,
+    known: &[String],
+    ours: Option<u64>,
+) -> Result<Answer, ClientError> {
     let mut without_leader = None;
     let mut failure = None;
     for address in known {
         match Answer::of(dialer, address).await {
+            Ok(answer) if ours.is_some_and(|ours| ours != answer.cluster_id()) => {
+                let cause = format!("a node of another cluster, {}, answers", answer.cluster_id());
+                failure = Some(ClientError::Unreachable { address: address.clone(), cause });
+            }
             Ok(answer) if answer.members.leader.is_some() => return Ok(answer),
             Ok(answer) => without_leader = Some(answer),
             Err(error) => failure = failure.or(Some(error)),

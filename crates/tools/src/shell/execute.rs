@@ -35,8 +35,8 @@ impl<'a> Session<'a> {
 
     /// Carries out one command.
     pub(super) async fn execute(&mut self, command: Command) -> Result<Next, CommandError> {
-        let done = self.carry_out(command).await;
-        done.map_err(|error| self.connection.explain(error))
+        let connection = self.connection;
+        connection.explain(self.carry_out(command)).await
     }
 
     async fn carry_out(&mut self, command: Command) -> Result<Next, CommandError> {

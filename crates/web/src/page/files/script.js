@@ -12,6 +12,7 @@ const PARTS = [
 
 const byId = (id) => document.getElementById(id);
 let state = null;
+let health = null;
 let heat = null;
 let heatAt = -Infinity;
 let heardAt = null;
@@ -139,7 +140,12 @@ function bar(parts, title) {
 const isLow = (store) => store.capacity > 0 && store.available < 0.2 * store.capacity;
 const isDiskSlow = (store) => store.slow_score >= 80;
 
+// Why the store is missing. A probe knows of a dead store sooner than the heartbeats.
+const absence = (store) => ((health && health.stores.find((probed) => probed.id === store.id)) || {}).missing;
+const isWell = () => !health || health.status === 'healthy';
+
 function troubleOf(store) {
+  if (absence(store)) return 'bad';
   if (store.state !== 'Up') return store.state === 'Offline' ? 'warn' : 'bad';
   return isLow(store) || isDiskSlow(store) ? 'warn' : 'good';
 }
@@ -152,20 +158,46 @@ function drawHealth() {
   let [tone, text] = ['good', stores.length === 1 ? 'The store is up' : `All ${stores.length} stores are up`];
   if (warn.length) [tone, text] = ['warn', `${plural(warn.length, 'store needs', 'stores need')} a look: ${names(warn)}`];
   if (bad.length) [tone, text] = ['bad', `${bad.length} of ${plural(stores.length, 'store is', 'stores are')} silent: ${names(bad)}`];
+  if (!isWell() && tone === 'good') [tone, text] = ['warn', 'Some regions have too few replicas'];
+  if (health && health.status === 'unavailable') [tone, text] = ['bad', `Unavailable: ${health.problems[0]}`];
   if (!stores.length) [tone, text] = ['warn', 'The cluster has no store yet'];
+  tellHealth(tone, text);
+}
+
+function tellHealth(tone, text) {
   byId('health').firstElementChild.className = `dot ${tone}`;
   const said = byId('health').lastElementChild;
   if (said.textContent !== text) said.textContent = text;
 }
 
+function drawProblems() {
+  byId('problems').hidden = isWell();
+  if (isWell()) return;
+  const lines = [...health.problems, ...health.advice.map((line) => `Advice: ${line}`)];
+  // A screen reader announces every change of an alert.
+  if (byId('problems').textContent !== lines.join('')) byId('problems').replaceChildren(...lines.map((line) => make('li', {}, line)));
+}
+
+// Without a placement driver only the surviving node's probes are known.
+function drawSurvivor() {
+  tellHealth('bad', `Unavailable: ${health.problems[0]}`);
+  byId('no-orders').hidden = true;
+  fillTable('store-rows', health.stores.map((store) => [
+    [make('b', {}, String(store.id)), small(store.address)],
+    [make('span', {}, make('span', { className: `dot ${store.missing ? 'bad' : 'good'}` }), store.missing ? 'Missing' : 'Answers'), small(store.missing || '')],
+    ...Array(7).fill('–'),
+  ]));
+}
+
 function drawFigures() {
+  const regions = health && `${count(health.regions.unavailable)} unavailable, ${count(health.regions.under_replicated)} under-replicated`;
   const sum = (of) => state.stores.reduce((all, store) => all + of(store), 0);
   const [capacity, available] = [sum((store) => store.capacity), sum((store) => store.available)];
   const rate = (at) => sum((store) => store.rate[at]);
   const figures = [
     ['Data on disk', bytes(sum((store) => store.used)), null],
     ['Free', bytes(available), `of ${bytes(capacity)}`],
-    ['Regions', count(state.region_count), null],
+    ['Regions', count(state.region_count), regions],
     ['Keys read', `${short(rate(0))}/s`, `${bytes(rate(2))}/s`],
     ['Keys written', `${short(rate(1))}/s`, `${bytes(rate(3))}/s`],
   ];
@@ -177,6 +209,7 @@ function stateCell(store) {
   let text = store.state;
   if (store.state === 'Offline') text = 'Being removed';
   else if (store.state !== 'Up') text = store.silent_s === null ? 'Not heard yet' : `Silent for ${span(store.silent_s)}`;
+  else if (absence(store)) text = 'Missing';
   else if (isLow(store)) text = 'Disk nearly full';
   else if (isDiskSlow(store)) text = 'Disk is slow';
   const why = (store.reasons || []).slice(0, 3).map(small);
@@ -189,8 +222,8 @@ function drawStores() {
     const space = bar([['fill', full]], `${Math.round(100 * full)} % of the disk is full`);
     if (isLow(store)) space.classList.add('full');
     const labels = store.labels.map(([name, value]) => `${name} ${value}`).join(', ');
-    const behind = store.catching_up ? small(`${count(store.catching_up)} catching up`) : null;
-    const started = store.started_s && store.state === 'Up' ? span(state.now_ms / 1000 - store.started_s) : '–';
+    const behind = store.catching_up && troubleOf(store) !== 'bad' ? small(`${count(store.catching_up)} catching up`) : null;
+    const started = store.started_s && store.state === 'Up' && !absence(store) ? span(state.now_ms / 1000 - store.started_s) : '–';
     return [
       [make('b', {}, String(store.id)), small(store.address)],
       stateCell(store),
@@ -244,6 +277,8 @@ function drawSlow() {
 function drawOrders() {
   const item = (order) => make('li', {}, `Region ${order.region}: ${order.what}`,
     small([order.why, order.detail, order.status === 'RUNNING' ? '' : (order.status || '').toLowerCase()].filter(Boolean).join(' · ')));
+  const isSettled = isWell() && state.stores.every((store) => store.state === 'Up');
+  byId('no-orders').textContent = `Nothing is being moved${isSettled ? ': copies and leaders are where they should be.' : '.'}`;
   byId('no-orders').hidden = state.orders.length > 0;
   byId('order-rows').replaceChildren(...state.orders.map(item));
   byId('done-title').hidden = state.done.length === 0;
@@ -360,6 +395,13 @@ function moveCursor(event) {
 
 // ---- Asking ----
 
+// Null where the placement driver runs an older version.
+async function askHealth() {
+  health = null;
+  const answer = await fetch('cluster/health', { signal: AbortSignal.timeout(ANSWER_MS) });
+  if (answer.ok) health = await answer.json();
+}
+
 async function ask() {
   const wantsHeat = performance.now() - heatAt >= HEAT_EVERY_MS;
   const answer = await fetch(`page/cluster${wantsHeat ? '?heat' : ''}`, { signal: AbortSignal.timeout(ANSWER_MS) });
@@ -383,14 +425,20 @@ async function refresh() {
   if (!document.hidden) {
     try {
       const before = heat;
-      await ask();
+      await askHealth();
+      drawProblems();
+      if (health && !health.has_placement_driver) {
+        drawSurvivor();
+      } else {
+        await ask();
+        draw();
+        if (heat !== before) drawHeat();
+      }
       byId('trouble').hidden = true;
-      draw();
-      if (heat !== before) drawHeat();
     } catch (error) {
       byId('trouble').textContent = `The cluster does not answer, and is asked again: ${error.message}`;
       byId('trouble').hidden = false;
-      byId('health').firstElementChild.className = 'dot bad';
+      tellHealth('bad', 'No answer');
     }
   }
   setTimeout(refresh, PAUSE_MS);

@@ -1,0 +1,106 @@
+//! `/cluster/health`: the state of the cluster, at any node and with or without a majority.
+//!
+//! ```text
+//!   the placement driver runs here ──> probe all stores ──> its judgement
+//!   it runs elsewhere, and answers ──> that node's page
+//!   else ──> `survivor`: this node's own knowledge, or that of a member
+//! ```
+//!
+//! The status of the answer is 200 whenever there is a judgement, good or bad. With `?here` the
+//! node passes the request on to no other node.
+
+mod probe;
+mod survivor;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::routing::get;
+use axum::{Json, Router};
+use base::StoreId;
+use placement::{Health, Placement, StoreHealth};
+use proto::metapb;
+use serde_json::{Value, json};
+
+use crate::error::HttpError;
+use crate::query::Query;
+use crate::{Node, ShownNode};
+
+const PATH: &str = "/cluster/health";
+const HERE: &str = "/cluster/health?here";
+
+/// Another node probes the stores before it answers.
+const PAGE_TIMEOUT: Duration = probe::TIMEOUT.saturating_add(Duration::from_secs(2));
+
+/// A leader is found in this time unless members stand still.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(super) fn routes() -> Router<Arc<ShownNode>> {
+    Router::new().route(PATH, get(health))
+}
+
+async fn health(State(node): Node, query: Query) -> Result<Json<Value>, HttpError> {
+    if let Some(health) = of_driver(&node).await {
+        return Ok(Json(page(&node, &health, true)));
+    }
+    let passes_on = !query.flag("here");
+    let leader = tokio::time::timeout(LEADER_TIMEOUT, node.members.leader_elsewhere());
+    if passes_on && let Ok(Some(leader)) = leader.await {
+        match probe::get(&node, &leader, HERE, PAGE_TIMEOUT).await {
+            Ok((200, page)) if is_ours(&node, &page) => return Ok(Json(page)),
+            Ok((404, _)) => {
+                let text = format!("the placement driver, at {leader}, runs an earlier release");
+                return Err(HttpError::not_found(text));
+            }
+            _ => {}
+        }
+    }
+    Ok(Json(survivor::page(&node, passes_on).await))
+}
+
+/// `None` if the placement driver does not run here.
+async fn of_driver(node: &ShownNode) -> Option<Health> {
+    let records = |placement: &Placement| -> Vec<metapb::Store> {
+        let stores = placement.stores().filter(|store| !store.is_tombstone());
+        stores.map(|store| store.meta.clone()).collect()
+    };
+    let stores = node.host.read(records).ok()?;
+    let sent_at = node.host.now();
+    let probes = probe::all(node, &stores).await;
+    let now = node.host.now();
+    let judge = |placement: &mut Placement| {
+        for (store, probe) in stores.iter().zip(probes) {
+            placement.probed(StoreId(store.id), probe, sent_at);
+        }
+        placement.health(now)
+    };
+    node.host.update(judge).ok()
+}
+
+/// Whether another node's page is about this node's cluster.
+fn is_ours(node: &ShownNode, page: &Value) -> bool {
+    page["cluster_id"] == node.host.cluster_id().0
+}
+
+fn page(node: &ShownNode, health: &Health, has_driver: bool) -> Value {
+    let store = |StoreHealth { id, address, absence, .. }: &StoreHealth| {
+        let id = id.0;
+        json!({ "id": id, "address": address, "missing": absence })
+    };
+    json!({
+        "status": health.status.name(),
+        "problems": health.problems,
+        "advice": health.advice,
+        "cluster_id": node.host.cluster_id().0,
+        "seen_from": node.process.advertise,
+        "has_placement_driver": has_driver,
+        "is_settling": health.is_early,
+        "stores": health.stores.iter().map(store).collect::<Vec<_>>(),
+        "regions": {
+            "count": health.regions.all,
+            "unavailable": health.regions.unavailable,
+            "under_replicated": health.regions.under_replicated,
+        },
+    })
+}

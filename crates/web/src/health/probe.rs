@@ -1,0 +1,61 @@
+//! Probes: asks the node at a store's address for its identity. An address that takes connections
+//! proves nothing: the process may stand still, or be another store.
+
+use std::time::Duration;
+
+use base::ClusterId;
+use futures_util::future::join_all;
+use net::http::{HttpFailure, exchange};
+use placement::Probe;
+use proto::metapb;
+use serde_json::Value;
+
+use crate::ShownNode;
+
+/// A node serves `/status` from memory, and is of no use to its regions if that takes longer.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Probes the stores at once. The results are in the order of `stores`.
+pub(super) async fn all(node: &ShownNode, stores: &[metapb::Store]) -> Vec<Probe> {
+    join_all(stores.iter().map(|store| one(node, store))).await
+}
+
+async fn one(node: &ShownNode, store: &metapb::Store) -> Probe {
+    let answers = |is_full| if is_full { Probe::DiskFull } else { Probe::Answers };
+    if store.id == node.store.store_id().0 {
+        return answers(node.store.views().is_disk_full());
+    }
+    let address =
+        if store.status_address.is_empty() { &store.address } else { &store.status_address };
+    let status = match get(node, address, "/status", TIMEOUT).await {
+        Ok((_, status)) => status,
+        Err(cause) => return Probe::Fails(cause),
+    };
+    match (status["cluster_id"].as_u64(), status["store_id"].as_u64()) {
+        (Some(id), _) if id != node.host.cluster_id().0 => Probe::Stranger(ClusterId(id)),
+        (_, Some(id)) if id != store.id => Probe::Fails(format!("store {id} answers there")),
+        // A store of another make (TiFlash) tells no identity: its heartbeats decide.
+        _ => answers(status["disk_is_full"] == true),
+    }
+}
+
+/// The status and the JSON of another node's page, or why there is no answer.
+pub(super) async fn get(
+    node: &ShownNode,
+    address: &str,
+    path: &str,
+    timeout: Duration,
+) -> Result<(u16, Value), String> {
+    let head = format!("GET {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
+    // The outer limit comes first, and includes the connecting.
+    let asked = exchange(&node.process.dialer, address, &head, &[], 2 * timeout);
+    match tokio::time::timeout(timeout, asked).await {
+        Ok(Ok(answer)) => {
+            Ok((answer.status, serde_json::from_slice(&answer.body).unwrap_or_default()))
+        }
+        Ok(Err(HttpFailure::Unreachable { cause, .. } | HttpFailure::Lost { cause, .. })) => {
+            Err(cause)
+        }
+        Err(_) => Err(format!("no answer within {} s", timeout.as_secs())),
+    }
+}
