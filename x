@@ -126,6 +126,7 @@ readonly tests_mib=1024
 run_tests() {
     need_build_tools
     need_rocksdb
+    hash openssl faketime 2>/dev/null || need_debian_packages openssl faketime
     if (($#)); then
         cargo_test test "$@"
         return
