@@ -6,7 +6,7 @@
 # The program's size and glibc version are checked on any machine. Then the .deb is installed with apt in a new root
 # of each Debian RELEASE (by default the oldest supported release), and the time to the first put is measured. That
 # part needs root. It runs in namespaces of its own, and so uses no port of this machine. The root has no systemd:
-# the script runs the unit's command as the unit's user.
+# the script runs the unit's command as the unit's user, and a recorder stands for systemctl.
 set -euo pipefail
 folder=$(realpath "${1:?usage: scripts/package-check.sh FOLDER [RELEASE...]}")
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -53,7 +53,7 @@ install_and_put() {
     # As on a system in use, apt has its index, and the root's files are on disk.
     apt-cache gencaches >&2 && sync --file-system / || return
     began=$(date +%s%N)
-    apt-get install --yes /tmp/pontoon.deb >&2 || return
+    apt-get install --yes --no-install-recommends /tmp/pontoon.deb >&2 || return
     user=$(sed -n 's/^User=//p' "$unit")
     read -r -a command < <(sed -n 's/^ExecStart=//p' "$unit")
     setpriv --reuid="$user" --regid="$user" --init-groups "${command[@]}" >&2 &
@@ -66,9 +66,43 @@ install_and_put() {
     kill "$node" && wait "$node" && apt-get purge --yes pontoon >&2 && test -f /var/lib/pontoon/PONTOON
 }
 
+# Runs inside a root. Prints for each step what the package asks of systemd, and whether the service is enabled then.
+# shellcheck disable=SC2317 # passed to the inner shell as text
+life_of_service() {
+    local link=/etc/systemd/system/multi-user.target.wants/pontoon.service
+    mkdir -p /run/systemd/system
+    cat >/usr/local/bin/systemctl <<RECORDER
+#!/bin/sh
+case "\$*" in
+*is-enabled*) if [ -L $link ]; then echo enabled; else echo disabled; exit 1; fi ;;
+*is-active*) exit 3 ;;
+*) for word; do case \$word in *start | stop) printf '%s ' "\$word" ;; esac; done >>/tmp/asked ;;
+esac
+RECORDER
+    chmod +x /usr/local/bin/systemctl
+    step() {
+        : >/tmp/asked
+        dpkg "$@" >&2
+        printf '%s%s, ' "$(</tmp/asked)" "$(systemctl is-enabled)"
+    }
+    step --install /tmp/pontoon.deb
+    step --install /tmp/pontoon.deb
+    step --remove pontoon
+    step --install /tmp/pontoon.deb
+    rm "$link"
+    step --install /tmp/pontoon.deb
+    step --purge pontoon
+    printf '#!/bin/sh\nexit 101\n' >/usr/sbin/policy-rc.d && chmod +x /usr/sbin/policy-rc.d
+    step --install /tmp/pontoon.deb
+}
+
+# Install, upgrade, remove, install; disable and upgrade, purge; install where policy-rc.d forbids a start.
+readonly expected_life="start enabled, try-restart enabled, stop enabled, start enabled, \
+try-restart disabled, stop disabled, enabled, "
+
 # `check_release RELEASE`
 check_release() {
-    local root="$work/$1" log="$work/$1.log" mirror ms
+    local root="$work/$1" log="$work/$1.log" mirror ms life
     mirror=$(sed -n '0,/^URIs: /s/^URIs: //p' /etc/apt/sources.list.d/debian.sources 2>/dev/null || true)
     say "creating a root of Debian $1"
     # The mounts of debootstrap end with its namespace.
@@ -85,6 +119,8 @@ check_release() {
         tail -n 8 "$log" >&2
         check "$1: install, put, stop, and purge without the data" false
     fi
+    life=$(chroot "$root" bash -c "$(declare -f life_of_service); life_of_service" 2>"$log" || true)
+    check "$1: the service: $life" test "$life" = "$expected_life"
     rm -rf --one-file-system "$root"
 }
 

@@ -50,7 +50,7 @@ package_tar() {
 }
 
 package_deb() {
-    local folder=$1 version=$2 root arch libraries="libgcc-s1, passwd"
+    local folder=$1 version=$2 root arch libraries="libgcc-s1, passwd, init-system-helpers (>= 1.54)"
     root=$(mktemp -d)
     arch=$(dpkg --print-architecture)
     # Unless it has its own copy.
@@ -63,7 +63,7 @@ package_deb() {
     install -D -m 0644 ops/package/pontoon.toml "$root/etc/pontoon/pontoon.toml"
     install -D -m 0644 LICENSE "$root/usr/share/doc/pontoon/copyright"
     install -d "$root/DEBIAN"
-    install -m 0755 ops/package/{postinst,prerm,postrm} "$root/DEBIAN/"
+    install -m 0755 ops/package/{preinst,postinst,prerm,postrm} "$root/DEBIAN/"
     echo /etc/pontoon/pontoon.toml >"$root/DEBIAN/conffiles"
     cat >"$root/DEBIAN/control" <<CONTROL
 Package: pontoon
