@@ -24,6 +24,7 @@ mod certificates;
 mod dial;
 pub mod http;
 mod names;
+pub mod secret;
 mod stream;
 
 pub use accept::Acceptor;

@@ -17,6 +17,7 @@ use reqwest::header::{HeaderMap, HeaderValue};
 
 use super::Bucket;
 use crate::address::{host, host_and_port};
+use crate::secret;
 
 /// For DNS, TCP and TLS together. TiKV's client allows 3.1 s for TCP alone.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -79,6 +80,10 @@ pub(super) fn open(backend: &Backend, headers: Headers) -> Result<Bucket, String
         _ => return Err("bad storage backend: stores know S3, GCS, Azure and folders".to_owned()),
     };
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || ".-_".contains(c);
+    // A secret key may hold a slash, which makes the rest of the key the prefix.
+    if bucket.contains([':', '@']) {
+        return Err(bad("the name of a bucket has no : or @: keys come from the environment"));
+    }
     if bucket.is_empty() || !bucket.chars().all(is_allowed) {
         return Err(format!("bad storage backend: {bucket:?} is no name of a bucket"));
     }
@@ -94,7 +99,7 @@ pub(super) fn open(backend: &Backend, headers: Headers) -> Result<Bucket, String
 }
 
 fn bad(error: impl ToString) -> String {
-    format!("bad storage backend: {}", error.to_string())
+    format!("bad storage backend: {}", secret::hide(&error.to_string()))
 }
 
 /// The caller decides how long to go on.
@@ -111,8 +116,11 @@ fn url_of(endpoint: &str) -> Result<Option<String>, String> {
     let parsed =
         reqwest::Url::parse(&url).ok().filter(|_| url.parse::<tonic::codegen::http::Uri>().is_ok());
     match parsed {
+        Some(parsed) if parsed.password().is_some() => {
+            Err(bad("the endpoint has a password: keys come from the environment"))
+        }
         Some(parsed) if ["http", "https"].contains(&parsed.scheme()) => Ok(Some(url)),
-        _ => Err(bad(format!("the endpoint {endpoint:?} is no http or https URL"))),
+        _ => Err(bad(format!("the endpoint {url:?} is no http or https URL"))),
     }
 }
 

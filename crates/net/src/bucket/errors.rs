@@ -55,7 +55,7 @@ pub(super) fn explain(error: &object_store::Error, server: &str) -> StorageError
         return of_refusal(status, &body, server);
     }
     let root = causes(error).last().map(ToString::to_string).unwrap_or_default();
-    let root = one_line(&root);
+    let root = one_line(&crate::secret::hide(&root));
     // Waiting mends neither a certificate nor a server that speaks another protocol.
     let is_lasting = ["certificate", "invalid HTTP", "invalid URL", "scheme"]
         .iter()
@@ -63,6 +63,10 @@ pub(super) fn explain(error: &object_store::Error, server: &str) -> StorageError
     match http_error(error).map(HttpError::kind) {
         Some(_) if root.contains("corrupt message") => StorageError::Refused(format!(
             "cannot talk to {server}: it speaks no TLS, so the endpoint needs http://"
+        )),
+        Some(_) if root.contains("CaUsedAsEndEntity") => StorageError::Refused(format!(
+            "cannot talk to {server}: its certificate is an authority's (CA:TRUE): give the server \
+             a certificate with CA:FALSE (openssl req -addext basicConstraints=CA:FALSE)"
         )),
         Some(_) if is_lasting => StorageError::Refused(format!("cannot talk to {server}: {root}")),
         Some(HttpErrorKind::Connect) => {
