@@ -91,6 +91,27 @@ impl Placement {
         Ok(Change { rows, reply: () })
     }
 
+    /// Whether a new cluster would take these settings.
+    pub fn check_settings(changes: &[(&str, &str)]) -> Result<(), PlacementError> {
+        let mut settings = Settings::default();
+        for (name, value) in changes {
+            match short(name) {
+                "max-replicas" => copies(value).map(drop)?,
+                name => check(&mut settings, name, value)?,
+            }
+        }
+        check_new_locations(&[], &settings)
+    }
+
+    /// Whether a setting has this value, however the value is spelt.
+    pub fn has_setting(&self, name: &str, value: &str) -> bool {
+        let mut changed = self.settings().clone();
+        match short(name) {
+            "max-replicas" => copies(value).is_ok_and(|it| it as usize == self.wanted_copies()),
+            name => check(&mut changed, name, value).is_ok() && changed == *self.settings(),
+        }
+    }
+
     /// Like `change_settings`, but also allowed when the default placement rule was replaced.
     pub(crate) fn plan_settings(
         &self,
@@ -140,19 +161,13 @@ impl Placement {
     /// Checks changed location settings. Labels that are in effect already pass, because an earlier
     /// release may have accepted them.
     fn check_locations(&self, changed: &Settings) -> Result<(), PlacementError> {
-        let known = &self.settings().location_labels;
-        for name in changed.location_labels.iter().filter(|name| !known.contains(name)) {
-            check_key(name).map_err(|why| refused(format!("location-labels: {why}")))?;
-        }
-        check_isolation(changed)
+        check_new_locations(&self.settings().location_labels, changed)
     }
 
     /// The cluster's description with another number of copies.
     fn cluster_of_copies(&self, text: &str) -> Result<metapb::Cluster, PlacementError> {
         let Some(meta) = self.cluster.meta else { return Err(PlacementError::NotBootstrapped) };
-        let copies = text.parse().ok().filter(|copies| (1..=REPLICAS_MAX).contains(copies));
-        let wrong = || refused(format!("max-replicas: {text:?}: it must be 1 to {REPLICAS_MAX}"));
-        Ok(metapb::Cluster { max_peer_count: copies.ok_or_else(wrong)?, ..meta })
+        Ok(metapb::Cluster { max_peer_count: copies(text)?, ..meta })
     }
 
     /// The weights and limits of a store.
@@ -355,6 +370,18 @@ fn check(settings: &mut Settings, name: &str, value: &str) -> Result<(), Placeme
         (None, None) => return Err(refused(format!("config item {name} not found"))),
     };
     checked.map_err(|why| refused(format!("{name}: {value:?}: {why}")))
+}
+
+fn copies(text: &str) -> Result<u32, PlacementError> {
+    let copies = text.parse().ok().filter(|copies| (1..=REPLICAS_MAX).contains(copies));
+    copies.ok_or_else(|| refused(format!("max-replicas: {text:?}: it must be 1 to {REPLICAS_MAX}")))
+}
+
+fn check_new_locations(known: &[String], changed: &Settings) -> Result<(), PlacementError> {
+    for name in changed.location_labels.iter().filter(|name| !known.contains(name)) {
+        check_key(name).map_err(|why| refused(format!("location-labels: {why}")))?;
+    }
+    check_isolation(changed)
 }
 
 fn check_isolation(settings: &Settings) -> Result<(), PlacementError> {

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{Parser, Subcommand};
-use pontoon::commands::{self, CommandError, bench, ctl, dev, shell, start};
+use pontoon::commands::{self, CommandError, bench, config, ctl, dev, shell, start};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -31,6 +31,8 @@ enum Command {
     Ctl(ctl::CtlArgs),
     /// Load a server and say how it did.
     Bench(bench::BenchArgs),
+    /// Check a configuration file.
+    Config(config::ConfigArgs),
     /// Show the version.
     Version,
 }
@@ -42,10 +44,7 @@ fn main() -> ExitCode {
     };
     match run(&cli.command) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            commands::complain(format_args!("pontoon: {error}"));
-            ExitCode::FAILURE
-        }
+        Err(error) => fail(&error.to_string()),
     }
 }
 
@@ -56,6 +55,7 @@ fn run(command: &Command) -> Result<(), CommandError> {
         Command::Shell(args) => shell::run(args),
         Command::Ctl(args) => ctl::run(args),
         Command::Bench(args) => bench::run(args),
+        Command::Config(args) => config::run(args),
         Command::Version => {
             commands::say(commands::version());
             Ok(())
@@ -70,6 +70,11 @@ fn on_wrong_flags(error: &clap::Error) -> ExitCode {
         let _ = error.print();
         return ExitCode::SUCCESS;
     }
-    commands::complain(format_args!("pontoon: {}", commands::flag_error(error)));
+    fail(&commands::flag_error(error))
+}
+
+/// An error may quote an argument, and the argument may be a key or a URL with a password.
+fn fail(line: &str) -> ExitCode {
+    commands::complain(format_args!("pontoon: {}", net::secret::hide(line)));
     ExitCode::FAILURE
 }

@@ -1,4 +1,11 @@
 //! Node configuration and its defaults: one struct, read from one file and overridden by flags.
+//!
+//! ```text
+//!   file ── own keys ─────────────────────────────▶ Config ──┐
+//!        ├─ keys of TiKV and PD: `aliases` ────────▶          ├─▶ Setup
+//!        ├─ `cluster`, the log ──────────────────────────────┘
+//!        └─ all others: `strays`, `protection` ───▶ a warning, or an error
+//! ```
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,16 +17,26 @@ use serde::{Deserialize, Serialize};
 use store::ShardConfig;
 use txn::ApiVersion;
 
+mod addresses;
+mod aliases;
+mod cluster;
 mod file;
+mod keys;
 mod life_time;
 mod memory;
 mod protection;
 mod security;
+mod setup;
 mod split;
+mod strays;
+#[cfg(test)]
+mod tests_of_files;
 
+pub use addresses::listen_address;
 pub use life_time::GcLifeTime;
 pub use memory::MemoryLimit;
 pub use security::SecurityConfig;
+pub use setup::{Ignored, Setup};
 pub use split::{ByteSize, CoprocessorConfig, Interval, LoadConfig, RaftstoreConfig};
 
 /// Everything a node can be told. Absent keys of the file have the defaults given here.
@@ -29,12 +46,15 @@ pub struct Config {
     /// Folder of everything the node keeps. Default `pontoon-data`.
     pub data_dir: PathBuf,
     /// Listen address for all services. Port 0 picks a free port. Default `127.0.0.1:2379`.
+    #[serde(deserialize_with = "addresses::listen")]
     pub listen: SocketAddr,
     /// `host:port` at which clients and peers reach the node. Default: the listen address. Required
     /// if the listen address is a wildcard such as `0.0.0.0`.
+    #[serde(deserialize_with = "addresses::advertise")]
     pub advertise: Option<String>,
     /// `host:port` of nodes of a cluster that an empty data folder joins; without any it founds a
     /// cluster of its own. A store that has joined does not need them again. Default: none.
+    #[serde(deserialize_with = "addresses::join")]
     pub join: Vec<String>,
     /// Seconds after which a node gives up to join, 1 to 86,400. Default 60.
     pub join_timeout_s: u32,
@@ -201,6 +221,7 @@ pub struct ServerConfig {
     /// Where this store is, such as `zone = "a"`: clients that name the same labels read from it
     /// rather than from a store farther away. Default none. One that was told stays until it is
     /// given an empty value.
+    #[serde(deserialize_with = "addresses::labels")]
     pub labels: BTreeMap<String, String>,
 }
 
@@ -342,6 +363,13 @@ impl Config {
 
     /// Whether every value is in its range.
     pub fn check(&self) -> Result<(), ConfigError> {
+        self.check_numbers()?;
+        self.check_addresses()?;
+        self.check_security()
+    }
+
+    /// The checks that no flag for an address or a file can change.
+    fn check_numbers(&self) -> Result<(), ConfigError> {
         self.memory_limit.check()?;
         let storage = &self.storage;
         let raft = &self.raft;
@@ -358,8 +386,6 @@ impl Config {
         let max_store_down_s = self.placement.max_store_down_s;
         let rule = "10 to 8640000";
         in_range("placement.max-store-down-s", max_store_down_s, 10..=8_640_000, rule)?;
-        self.check_addresses()?;
-        self.check_security()?;
         self.check_split()?;
         in_range("raft.log-mib-max", raft.log_mib_max, 1..=1 << 20, "1 to 1048576")?;
         let log_store = raft.log_store_mib_max;
@@ -406,18 +432,17 @@ impl ApiVersionName {
 
 #[cfg(test)]
 mod tests {
-    use super::file::unknown_keys;
     use super::*;
 
     #[test]
     fn an_empty_file_is_the_default_and_unknown_keys_are_named() {
         let (config, unknown) = Config::from_text("").expect("valid");
         assert_eq!((config, unknown), (Config::default(), vec![]));
-        let text = "listen = '127.0.0.1:1'\nadvertise = 'x:1'\nlog-level = 'info'\n\
+        let text = "listen = '127.0.0.1:1'\nadvertise = 'x:1'\nlease = 3\n\
                     [storage]\napi-version = '2'\nscheduler-concurrency = 7\n[raftdb]\nx = 1";
         let (config, unknown) = Config::from_text(text).expect("valid");
         assert_eq!(config.storage.api_version, ApiVersionName::V2);
-        assert_eq!(unknown, ["log-level", "raftdb", "storage.scheduler-concurrency"]);
+        assert_eq!(unknown, ["lease", "raftdb", "storage.scheduler-concurrency"]);
     }
 
     #[test]
@@ -427,10 +452,15 @@ mod tests {
         let (text, _) = block.split_once("```").expect("the file ends");
         let (config, unknown) = Config::from_text(text).expect("valid");
         assert_eq!(unknown, Vec::<String>::new());
-        let all = Config::all_keys(BTreeMap::new());
-        let mut absent = Vec::new();
-        unknown_keys(&all, &toml::from_str(text).expect("valid"), "", &mut absent);
+        let (all, shown) = (Config::all_keys(), toml::from_str(text).expect("valid"));
+        let all = keys::leaves(&all).into_iter().map(|(key, _)| key);
+        let absent: Vec<_> = all.filter(|key| keys::get(&shown, key).is_none()).collect();
         assert_eq!(absent, Vec::<String>::new());
+        for (key, own, _) in aliases::ALIASES {
+            let is_row =
+                |line: &str| [key, own].iter().all(|key| line.contains(&format!("`{key}`")));
+            assert!(page.lines().any(is_row), "{key} has no row");
+        }
         assert_eq!(format!("{:?}", config.split()), format!("{:?}", Config::default().split()));
         let background_jobs = Config::default().storage.background_jobs;
         let in_new_clusters = GcLifeTime::After(Interval(Duration::from_secs(3_600)));

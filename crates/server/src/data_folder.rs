@@ -12,8 +12,9 @@
 //! A node in memory has the same folders on a disk in memory, and no marker and no members: it
 //! begins and ends with its process.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, ErrorKind, Read, Seek, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
@@ -22,6 +23,7 @@ use storage::disk::{Disk, RealDisk};
 /// The format this program writes.
 const FORMAT: u32 = 1;
 const MARKER: &str = "PONTOON";
+const ENGINE: &str = "engine";
 /// The name of what is not on a disk of the machine.
 const MEMORY: &str = "memory";
 /// Some file systems make this folder at their root, which may be the data folder.
@@ -96,6 +98,18 @@ fn sync_names(folder: &Path, sync: impl Fn(&Path) -> io::Result<()>) -> io::Resu
     Ok(())
 }
 
+/// Makes a new folder private, and with the folder its files. The owner may have opened a folder
+/// with data on purpose, and a mounted volume may belong to another user: both get a warning.
+fn make_private(path: &Path, is_new: bool) -> io::Result<()> {
+    let mode = fs::metadata(path)?.permissions().mode();
+    let close = || fs::set_permissions(path, Permissions::from_mode(mode & !0o077));
+    if mode & 0o007 != 0 && !(is_new && close().is_ok()) {
+        let folder = path.display();
+        tracing::warn!(%folder, "all users can read the data: chmod o-rwx closes the folder");
+    }
+    Ok(())
+}
+
 /// A folder that this process alone uses, until it is dropped.
 #[derive(Debug)]
 pub(crate) struct DataFolder {
@@ -121,6 +135,7 @@ impl DataFolder {
             // Any of them may be new: made just now, or by a start that ended here.
             sync_names(path, |parent| RealDisk::new().sync_dir(parent)).map_err(at(path))?;
         }
+        make_private(path, new).map_err(at(path))?;
         let options =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).clone();
         let mut lock = options.open(&marker).map_err(at(&marker))?;
@@ -135,6 +150,11 @@ impl DataFolder {
         Self::check_format(path, &mut lock)?;
         File::open(path).and_then(|folder| folder.sync_all()).map_err(at(path))?;
         Ok(Self { path: path.to_owned(), lock: Some(lock) })
+    }
+
+    /// Whether a node has been started on this folder.
+    pub(crate) fn holds_data(path: &Path) -> bool {
+        path.join(ENGINE).exists()
     }
 
     /// A folder in memory, which no other process can see.
@@ -169,7 +189,7 @@ impl DataFolder {
 
     /// Where the engine keeps its files.
     pub(crate) fn engine(&self) -> PathBuf {
-        self.path.join("engine")
+        self.path.join(ENGINE)
     }
 
     /// Where the raft log keeps its files.

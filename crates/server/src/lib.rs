@@ -9,7 +9,7 @@
 //!
 //! | files | what |
 //! | --- | --- |
-//! | `node`, `data_folder`, `config` | start and stop |
+//! | `node`, `set_up`, `data_folder`, `config` | start and stop |
 //! | `runtime` | the store's threads |
 //! | `disk_watch`, `memory`, `open_files` | what it may use of the machine |
 //! | `listener`, `http2`, `services`, `pages` | calls |
@@ -30,10 +30,11 @@ mod pages;
 mod placement_link;
 mod runtime;
 mod services;
+mod set_up;
 mod transport;
 
 pub use config::{
-    ApiVersionName, Config, ConfigError, GcLifeTime, Interval, MemoryLimit, SecurityConfig,
+    ApiVersionName, Config, ConfigError, GcLifeTime, Interval, MemoryLimit, SecurityConfig, Setup,
 };
 pub use data_folder::FolderError;
 pub use node::{Node, StartError};

@@ -1,6 +1,7 @@
 //! The commands of the binary, one module each. Those that need no node in their process are in
 //! crate `tools`.
 
+pub mod config;
 pub mod dev;
 pub mod start;
 mod version;

@@ -3,12 +3,14 @@
 //! One line goes to standard output, when the node serves; everything else goes to standard error.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use server::{ApiVersionName, Config, MemoryLimit, Node, SetLogLevel, let_log_level_change};
+use net::host_and_port;
+use server::config::{Setup, listen_address};
+use server::{ApiVersionName, MemoryLimit, Node, SetLogLevel, let_log_level_change};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::reload::Handle;
@@ -19,11 +21,33 @@ use super::{CommandError, TlsArgs, say};
 /// from the defaults.
 #[derive(Args, Clone, Debug)]
 pub struct StartArgs {
+    #[command(flatten)]
+    flags: NodeFlags,
+    /// Configuration file (TOML)
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Form of the log on standard error [default: text]
+    #[arg(long, value_enum)]
+    log_format: Option<LogFormat>,
+    /// Log filter: a level, or a filter such as `info,pontoon_store=debug` [default: info]
+    #[arg(long, value_name = "FILTER")]
+    log_level: Option<EnvFilterArg>,
+    /// Exit when standard input closes, which means that the parent process is gone
+    #[arg(long, hide = true)]
+    until_stdin_closes: bool,
+    /// Several nodes share the file, so its addresses for TiKV or PD do not count
+    #[arg(long, hide = true)]
+    shares_config: bool,
+}
+
+/// The flags that override keys of the file.
+#[derive(Args, Clone, Debug)]
+pub(super) struct NodeFlags {
     /// Folder of everything the node keeps [default: pontoon-data]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Address that carries all services; port 0 takes a free one [default: 127.0.0.1:2379]
-    #[arg(long, value_name = "ADDRESS:PORT")]
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = listen)]
     listen: Option<SocketAddr>,
     /// Where clients and other nodes reach this node [default: the listen address]. Needed with
     /// `--listen 0.0.0.0:PORT`
@@ -45,18 +69,6 @@ pub struct StartArgs {
     /// Certificates of the node: all three, or none for plain text
     #[command(flatten)]
     tls: TlsArgs,
-    /// Configuration file (TOML)
-    #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
-    /// Form of the log on standard error
-    #[arg(long, value_enum, default_value = "text")]
-    log_format: LogFormat,
-    /// Log filter: a level, or a filter such as `info,pontoon_store=debug`
-    #[arg(long, value_name = "FILTER", default_value = "info")]
-    log_level: EnvFilterArg,
-    /// Exit when standard input closes, which means that the parent process is gone
-    #[arg(long, hide = true)]
-    until_stdin_closes: bool,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -87,29 +99,37 @@ const BLOCKING_THREADS: usize = 64;
 
 /// Runs the node until SIGTERM or SIGINT, or until it fails.
 pub fn run(args: &StartArgs) -> Result<(), CommandError> {
-    init_log(args);
+    let mut setup = args.flags.setup(args.config.as_deref())?;
+    if args.shares_config {
+        setup.forget_foreign_addresses();
+    }
+    init_log(args, &setup);
     abort_on_panic();
     raise_file_limit();
-    let config = config(args)?;
+    for ignored in setup.ignored() {
+        let file = args.config.as_deref().map(|path| tracing::field::display(path.display()));
+        let hint = Some(&ignored.hint).filter(|hint| !hint.is_empty());
+        tracing::warn!(file, key = ignored.key, hint, "unknown key, ignored");
+    }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .thread_name("edge")
         .max_blocking_threads(BLOCKING_THREADS)
         .build()
         .map_err(|error| CommandError::new(format!("threads: {error}")))?;
-    let result = runtime.block_on(serve(config, args.until_stdin_closes));
+    let result = runtime.block_on(serve(setup, args.until_stdin_closes));
     // Unfinished calls keep the engine open. A process that exits while the engine is being closed
     // is aborted.
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     result
 }
 
-async fn serve(config: Config, until_stdin_closes: bool) -> Result<(), CommandError> {
+async fn serve(setup: Setup, until_stdin_closes: bool) -> Result<(), CommandError> {
     let stop = |kind| signal(kind).map_err(|error| CommandError::new(format!("signals: {error}")));
     let mut terminate = stop(SignalKind::terminate())?;
     let mut interrupt = stop(SignalKind::interrupt())?;
     let mut orphaned = watch_stdin(until_stdin_closes);
-    let mut opening = Box::pin(Node::open(config));
+    let mut opening = Box::pin(Node::open_with(setup));
     let opened = tokio::select! {
         node = &mut opening => Some(node.map_err(CommandError::new)?),
         _ = terminate.recv() => None,
@@ -156,34 +176,43 @@ fn watch_stdin(watches: bool) -> Pin<Box<dyn Future<Output = ()>>> {
     Box::pin(async move { drop(receiver.await) })
 }
 
-fn config(args: &StartArgs) -> Result<Config, CommandError> {
-    let mut config = Config::default();
-    if let Some(path) = &args.config {
-        let (from_file, unknown) = Config::from_file(path).map_err(CommandError::new)?;
-        for key in unknown {
-            tracing::warn!(file = %path.display(), key, "unknown key, ignored");
+impl NodeFlags {
+    /// The settings of the file, overridden by the flags.
+    pub(super) fn setup(&self, file: Option<&Path>) -> Result<Setup, CommandError> {
+        let from_file = file.map(Setup::from_file).transpose().map_err(CommandError::new)?;
+        let mut setup = from_file.unwrap_or_default();
+        let (config, flags) = (&mut setup.config, self.clone());
+        config.data_dir = flags.data_dir.unwrap_or(config.data_dir.clone());
+        config.listen = flags.listen.unwrap_or(config.listen);
+        config.memory_limit = flags.memory_limit.unwrap_or(config.memory_limit);
+        config.server.labels.extend(flags.labels);
+        config.storage.api_version = flags.api_version.unwrap_or(config.storage.api_version);
+        let security = &mut config.security;
+        for (path, given) in [
+            (&mut security.ca_path, flags.tls.ca),
+            (&mut security.cert_path, flags.tls.cert),
+            (&mut security.key_path, flags.tls.key),
+        ] {
+            *path = given.unwrap_or_else(|| std::mem::take(path));
         }
-        config = from_file;
+        let mut urls = flags.join.iter().chain(&flags.advertise);
+        if security.files().is_none() && urls.any(|url| url.starts_with("https://")) {
+            return Err(CommandError::new("https:// asks for TLS: give --ca, --cert and --key"));
+        }
+        let address = |url: &String| host_and_port(url).to_owned();
+        config.advertise = flags.advertise.as_ref().map(address).or(config.advertise.take());
+        if !flags.join.is_empty() {
+            config.join = flags.join.iter().map(address).collect();
+        }
+        Ok(setup)
     }
-    let args = args.clone();
-    config.data_dir = args.data_dir.unwrap_or(config.data_dir);
-    config.listen = args.listen.unwrap_or(config.listen);
-    config.advertise = args.advertise.or(config.advertise);
-    if !args.join.is_empty() {
-        config.join = args.join;
+}
+
+fn listen(text: &str) -> Result<SocketAddr, String> {
+    match text.contains("://") {
+        true => Err("HOST:PORT is needed: the certificates decide on TLS".to_owned()),
+        false => listen_address(text),
     }
-    config.memory_limit = args.memory_limit.unwrap_or(config.memory_limit);
-    config.server.labels.extend(args.labels);
-    let security = &mut config.security;
-    for (path, given) in [
-        (&mut security.ca_path, args.tls.ca),
-        (&mut security.cert_path, args.tls.cert),
-        (&mut security.key_path, args.tls.key),
-    ] {
-        *path = given.unwrap_or_else(|| std::mem::take(path));
-    }
-    config.storage.api_version = args.api_version.unwrap_or(config.storage.api_version);
-    Ok(config)
 }
 
 fn label(text: &str) -> Result<(String, String), String> {
@@ -194,14 +223,16 @@ fn label(text: &str) -> Result<(String, String), String> {
     }
 }
 
-fn init_log(args: &StartArgs) {
-    let filter = EnvFilter::new(&args.log_level.0);
+fn init_log(args: &StartArgs, setup: &Setup) {
+    let level = args.log_level.as_ref().map(|level| &level.0[..]).or(setup.log_level());
+    let filter = EnvFilter::new(level.unwrap_or("info"));
+    let of_file = if setup.logs_json() { LogFormat::Json } else { LogFormat::Text };
     // A line that cannot be written is lost. To say so on standard error, too, would be a panic.
     let log = tracing_subscriber::fmt()
         .log_internal_errors(false)
         .with_writer(std::io::stderr)
         .with_env_filter(filter);
-    match args.log_format {
+    match args.log_format.unwrap_or(of_file) {
         LogFormat::Text => {
             let log = log.with_ansi(false).with_filter_reloading();
             let_log_level_change(setter(log.reload_handle()));

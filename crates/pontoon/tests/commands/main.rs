@@ -8,6 +8,7 @@ mod node;
 #[path = "../refusal/mod.rs"]
 mod refusal;
 mod scripts;
+mod settings;
 mod tls;
 mod watching;
 

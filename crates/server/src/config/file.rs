@@ -1,7 +1,6 @@
 //! Reads a configuration file as people have it: saved by any editor, numbers in quotes, or written
 //! for TiKV or PD.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
 
@@ -9,77 +8,102 @@ use base::text;
 use toml::Value;
 use toml::de::{DeTable, DeValue, Error};
 
+use super::aliases::{self, ALIASES};
+use super::setup::ForeignPlaces;
 use super::{
-    ApiVersionName, Config, ConfigError, CoprocessorConfig, GcConfig, GcLifeTime, ServerConfig,
-    protection,
+    ApiVersionName, Config, ConfigError, CoprocessorConfig, GcConfig, GcLifeTime, Ignored, Setup,
+    keys, protection, strays,
 };
 
 /// With API version 1 this key of TiKV's section `storage` says that raw values can expire.
 const ENABLE_TTL: &str = "enable-ttl";
 
-impl Config {
-    /// Reads a file. Returns the keys in it that nobody knows, to warn about: they may be of a TiKV
-    /// file. A setting of TiKV or PD that protects something in a way that is not known
-    /// here is an error instead.
-    pub fn from_file(path: &Path) -> Result<(Self, Vec<String>), ConfigError> {
+impl Setup {
+    /// Reads a file, which may be written for TiKV or PD. A key that has no effect is
+    /// [ignored](Self::ignored), unless it may be meant to protect data or to decide their place:
+    /// that is an error.
+    pub fn from_file(path: &Path) -> Result<Self, ConfigError> {
         let bytes = std::fs::read(path)
             .map_err(|cause| ConfigError::Read { path: path.to_owned(), cause })?;
         let text = text::decode(&bytes).map_err(|error| error.to_string());
-        text.and_then(|text| Self::from_text(&text))
-            .map_err(|cause| ConfigError::Parse { path: path.to_owned(), cause })
+        text.and_then(|text| Self::from_text(&text)).map_err(|cause| ConfigError::Parse {
+            path: path.to_owned(),
+            cause: net::secret::hide(&cause),
+        })
     }
 
     /// The same for the text of a file. The error is one line, without the file's name.
-    pub(super) fn from_text(text: &str) -> Result<(Self, Vec<String>), String> {
+    pub(super) fn from_text(text: &str) -> Result<Self, String> {
         let text = unquote(text).map_err(|error| one_line(text, error))?;
         let mut given: toml::Table =
             toml::from_str(&text).map_err(|error| one_line(&text, error))?;
-        protection::check(&mut given)?;
-        let mut config: Self = toml::from_str(&text).map_err(|error| one_line(&text, error))?;
+        let mut config: Config = toml::from_str(&text).map_err(|error| one_line(&text, error))?;
+        let strays = strays::judge(&given, &known_keys())?;
+        protection::check(&given)?;
         config.security.normalise();
-        let storage = given.get_mut("storage").and_then(Value::as_table_mut);
-        match storage.and_then(|storage| storage.remove(ENABLE_TTL)) {
+        if config.data_dir.as_os_str().is_empty() {
+            config.data_dir = Config::default().data_dir;
+        }
+        match keys::take(&mut given, &format!("storage.{ENABLE_TTL}")) {
             Some(Value::Boolean(true)) if config.storage.api_version == ApiVersionName::V1 => {
                 config.storage.api_version = ApiVersionName::V1Ttl;
             }
             None | Some(Value::Boolean(_)) => {}
             Some(other) => return Err(format!("storage.{ENABLE_TTL} = {other}: true or false")),
         }
-        let known = Self::all_keys(config.server.labels.clone());
-        let mut unknown = Vec::new();
-        unknown_keys(&given, &known, "", &mut unknown);
-        Ok((config, unknown))
+        let applied = aliases::apply(&mut config, &mut given)?;
+        let is_foreign = |key| applied.keys.contains(&key);
+        let foreign = ForeignPlaces {
+            data_dir: is_foreign("data-dir").then(|| config.data_dir.clone()),
+            advertise: config.advertise.clone().filter(|_| is_foreign("advertise")),
+            join: if is_foreign("join") { config.join.clone() } else { Vec::new() },
+        };
+        let mut setup = Self::take(config, &mut given)?;
+        setup.foreign = foreign;
+        let ignored = applied.ignored.into_iter().chain(strays);
+        setup.ignored = ignored.map(|(key, hint)| Ignored { key, hint }).collect();
+        Ok(setup)
     }
 
-    /// A file with every key. Those of the labels are the user's own.
-    pub(super) fn all_keys(labels: BTreeMap<String, String>) -> toml::Table {
+    /// The configuration, and the keys that are ignored.
+    fn into_config(self) -> (Config, Vec<String>) {
+        let config = self.without_own_endpoints();
+        let of_cluster = self.cluster.settings.into_iter().map(|(key, _)| key);
+        (config, self.ignored.into_iter().map(|ignored| ignored.key).chain(of_cluster).collect())
+    }
+}
+
+impl Config {
+    /// Reads a file as [`Setup::from_file`] does. Returns the keys that are ignored, to warn about;
+    /// the settings of the cluster are among them, because only a `Setup` holds those.
+    pub fn from_file(path: &Path) -> Result<(Self, Vec<String>), ConfigError> {
+        Setup::from_file(path).map(Setup::into_config)
+    }
+
+    #[cfg(test)]
+    pub(super) fn from_text(text: &str) -> Result<(Self, Vec<String>), String> {
+        Setup::from_text(text).map(Setup::into_config)
+    }
+
+    /// A file with every key.
+    pub(super) fn all_keys() -> toml::Table {
         let complete = Self {
             advertise: Some(String::new()),
             coprocessor: CoprocessorConfig::complete(),
             gc: GcConfig { life_time: Some(GcLifeTime::Never), ..Default::default() },
-            server: ServerConfig { labels, ..Default::default() },
             ..Self::default()
         };
         toml::Table::try_from(complete).expect("a config is a table")
     }
 }
 
-pub(super) fn unknown_keys(
-    given: &toml::Table,
-    known: &toml::Table,
-    path: &str,
-    unknown: &mut Vec<String>,
-) {
-    for (key, value) in given {
-        let name = format!("{path}{key}");
-        match (value, known.get(key)) {
-            (_, None) => unknown.push(name),
-            (Value::Table(given), Some(Value::Table(known))) => {
-                unknown_keys(given, known, &format!("{name}."), unknown);
-            }
-            (_, Some(_)) => {}
-        }
-    }
+/// The keys that have an effect, the own keys first.
+fn known_keys() -> Vec<String> {
+    let all = Config::all_keys();
+    let own = keys::leaves(&all).into_iter().map(|(key, _)| key);
+    let aliases = ALIASES.iter().map(|(key, ..)| *key);
+    let others = aliases.chain(["server.labels", "security.cacert-path"]).map(str::to_owned);
+    own.chain(others).chain([format!("storage.{ENABLE_TTL}")]).chain(Setup::keys()).collect()
 }
 
 /// Line, cause and key of an error.
@@ -98,7 +122,7 @@ fn one_line(text: &str, mut error: Error) -> String {
 /// The text with its numbers and switches out of quotes. They are as long as before, so that all
 /// else stays in its place.
 fn unquote(text: &str) -> Result<String, Error> {
-    let mut known = Config::all_keys(BTreeMap::new());
+    let mut known = Config::all_keys();
     if let Some(Value::Table(storage)) = known.get_mut("storage") {
         storage.insert(ENABLE_TTL.to_owned(), Value::Boolean(false));
     }

@@ -4,6 +4,8 @@
 
 use toml::Value;
 
+use super::keys;
+
 /// The section that holds only protection settings, in both TiKV's and PD's files.
 const SECTION: &str = "security";
 
@@ -33,19 +35,21 @@ const DETAILS: [&str; 3] = [
 ];
 
 /// Where PD, and TiKV for its way to PD, ask for TLS by the scheme of an address.
-const ADDRESSES: [&[&str]; 5] = [
-    &["client-urls"],
-    &["advertise-client-urls"],
-    &["peer-urls"],
-    &["advertise-peer-urls"],
-    &["pd", "endpoints"],
+const ADDRESSES: [&str; 8] = [
+    "listen",
+    "advertise",
+    "join",
+    "client-urls",
+    "advertise-client-urls",
+    "peer-urls",
+    "advertise-peer-urls",
+    "pd.endpoints",
 ];
 
-/// Names the first setting that asks for protection in vain. If there is none, the section is taken
-/// out: it is obeyed, and nothing to warn about.
-pub(super) fn check(given: &mut toml::Table) -> Result<(), String> {
-    let section = given.remove(SECTION);
-    let asked = section.as_ref().and_then(|section| first_in_use(SECTION, section));
+/// Names the first setting that asks for protection in vain.
+pub(super) fn check(given: &toml::Table) -> Result<(), String> {
+    let section = given.get(SECTION);
+    let asked = section.and_then(|section| first_in_use(SECTION, section));
     if let Some(name) = asked {
         let missing = match &name[..] {
             name if name.starts_with("security.encryption") => "encryption of files",
@@ -54,8 +58,8 @@ pub(super) fn check(given: &mut toml::Table) -> Result<(), String> {
         let rest = "which this version does not have: remove the setting to start without";
         return Err(format!("{name} asks for {missing}, {rest}"));
     }
-    let has_tls = section.as_ref().is_some_and(has_authority);
-    match first_https(given).filter(|_| !has_tls) {
+    let has_tls = section.is_some_and(has_authority);
+    match ADDRESSES.into_iter().find(|key| !has_tls && is_https(given, key)) {
         Some(name) => {
             let rest = "security.ca-path, cert-path and key-path switch it on";
             Err(format!("{name} asks for TLS: {rest}"))
@@ -90,14 +94,9 @@ fn first_in_use(name: &str, value: &Value) -> Option<String> {
     (is_in_use && !DETAILS.contains(&name) && !OBEYED.contains(&name)).then(|| name.to_owned())
 }
 
-fn first_https(given: &toml::Table) -> Option<String> {
-    let is_https = |path: &&[&str]| {
-        let (last, sections) = path.split_last().expect("no path is empty");
-        let section = sections.iter().try_fold(given, |table, key| table.get(*key)?.as_table());
-        let value = section.and_then(|section| section.get(*last));
-        value.is_some_and(|value| value.to_string().to_ascii_lowercase().contains("https://"))
-    };
-    ADDRESSES.iter().copied().find(is_https).map(|path| path.join("."))
+fn is_https(given: &toml::Table, key: &str) -> bool {
+    let value = keys::get(given, key).map(keys::text);
+    value.is_some_and(|value| value.to_ascii_lowercase().contains("https://"))
 }
 
 #[cfg(test)]
@@ -119,7 +118,7 @@ mod tests {
     fn settings_that_ask_for_no_protection_are_obeyed() {
         let (config, unknown) = Config::from_text(NOTHING_SET).expect("nothing is asked for");
         assert_eq!(config, Config::default());
-        assert_eq!(unknown, ["client-urls", "pd"], "the section is no unknown one");
+        assert_eq!(unknown, Vec::<String>::new());
         Config::from_text("security = { redact-info-log = 'OFF' }").expect("it is off");
     }
 
@@ -144,7 +143,8 @@ mod tests {
             let says = format!("{named} asks for {missing}");
             assert!(error.contains(&says) && !error.contains('\n'), "{text}: {error}");
         }
-        let secured = "client-urls = 'https://pd:2379'\n[security]\ncacert-path = '/tls/ca.crt'";
+        let secured =
+            "client-urls = 'https://127.0.0.1:2379'\n[security]\ncacert-path = '/tls/ca.crt'";
         Config::from_text(secured).expect("TLS is on");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use net::{AllowedNames, CertificateFiles};
+use net::{AllowedNames, CertificateError, CertificateFiles, Certificates, Use};
 use serde::{Deserialize, Serialize};
 
 use super::{Config, ConfigError};
@@ -86,7 +86,27 @@ impl SecurityConfig {
         is_on.then(|| CertificateFiles { ca: self.ca_path.clone(), own: Some(own) })
     }
 
-    pub(crate) fn allowed_names(&self) -> AllowedNames {
+    /// Opens the node's certificates, if it has some. Wrong names are only warnings: a node that is
+    /// alone, and whose clients do not look, works with them.
+    pub(crate) fn open(
+        &self,
+        advertise: &str,
+    ) -> Result<(Option<Certificates>, Vec<String>), CertificateError> {
+        let Some(files) = self.files() else { return Ok((None, Vec::new())) };
+        let certificates = Certificates::open(files, Use::Node(self.allowed_names()))?;
+        let mut warnings = Vec::new();
+        if !certificates.name(advertise) {
+            let why = "clients and other nodes refuse it";
+            warnings
+                .push(format!("the certificate does not name this address: {advertise}: {why}"));
+        }
+        if let Some(name) = certificates.refused_by_own_names() {
+            warnings.push(format!("nodes with the same allowed names refuse this one: {name}"));
+        }
+        Ok((Some(certificates), warnings))
+    }
+
+    fn allowed_names(&self) -> AllowedNames {
         let names =
             |list: &[String]| list.iter().filter(|name| !name.is_empty()).cloned().collect();
         AllowedNames {

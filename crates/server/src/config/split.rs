@@ -81,7 +81,7 @@ impl Default for LoadConfig {
     }
 }
 
-/// A number of bytes: `256MiB`, `256MB` (the same, as in TiKV), `1024`.
+/// A number of bytes: `256MiB`, `256MB` (the same, as in TiKV), `1.5GiB`, `4Gi`, `1024`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ByteSize(pub u64);
 
@@ -89,45 +89,48 @@ pub struct ByteSize(pub u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Interval(pub Duration);
 
-/// Factors of the units of sizes, the longer names first.
-const SIZE_UNITS: [(&str, u64); 12] = [
-    ("KiB", 1 << 10),
-    ("MiB", 1 << 20),
-    ("GiB", 1 << 30),
-    ("TiB", 1 << 40),
-    ("KB", 1 << 10),
-    ("MB", 1 << 20),
-    ("GB", 1 << 30),
-    ("TB", 1 << 40),
-    ("B", 1),
-    ("K", 1 << 10),
-    ("M", 1 << 20),
-    ("G", 1 << 30),
-];
+/// The first letters of the units of sizes. Each unit is 1,024 times the unit before it.
+const SIZE_UNITS: [char; 5] = ['K', 'M', 'G', 'T', 'P'];
+
+/// More digits behind the point could overflow, and tell no further byte.
+const FRACTION_DIGITS_MAX: usize = 18;
 
 impl FromStr for ByteSize {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || format!("{text:?} is no size such as 256MiB");
-        let text = text.trim();
-        let unit = SIZE_UNITS.iter().find(|(name, _)| text.ends_with(name));
-        let (number, factor) = match unit {
-            Some((name, factor)) => (&text[..text.len() - name.len()], *factor),
-            None => (text, 1),
-        };
-        let number: u64 = number.trim().parse().map_err(|_| wrong())?;
-        number.checked_mul(factor).map(Self).ok_or_else(wrong)
+        bytes_of(text).map(Self).ok_or_else(|| format!("{text:?} is no size such as 256MiB"))
     }
+}
+
+fn bytes_of(text: &str) -> Option<u64> {
+    let text = text.trim().to_ascii_uppercase();
+    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
+    let shift = match unit.strip_suffix('B').unwrap_or(unit) {
+        "" => 0,
+        unit => {
+            let letter = unit.strip_suffix('I').unwrap_or(unit).parse::<char>().ok()?;
+            10 + 10 * SIZE_UNITS.iter().position(|known| *known == letter)?
+        }
+    };
+    let (whole, fraction) = number.trim().split_once('.').unwrap_or((number.trim(), ""));
+    // `1.5` alone is a slip: no byte has halves.
+    if fraction.len() > FRACTION_DIGITS_MAX || (shift == 0 && !fraction.is_empty()) {
+        return None;
+    }
+    let digits: u128 = format!("{whole}{fraction}").parse().ok()?;
+    let bytes = digits.checked_mul(1 << shift)? / 10_u128.pow(fraction.len().try_into().ok()?);
+    bytes.try_into().ok()
 }
 
 impl fmt::Display for ByteSize {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let binary = SIZE_UNITS[..4].iter().rev();
-        let unit = binary.copied().find(|(_, factor)| self.0 > 0 && self.0.is_multiple_of(*factor));
-        match unit {
-            Some((name, factor)) => write!(f, "{}{name}", self.0 / factor),
-            None => write!(f, "{}B", self.0),
+        // Earlier releases read no unit above TiB.
+        match (self.0.trailing_zeros() / 10).min(4) as usize {
+            steps @ 1.. if self.0 > 0 => {
+                write!(f, "{}{}iB", self.0 >> (10 * steps), SIZE_UNITS[steps - 1])
+            }
+            _ => write!(f, "{}B", self.0),
         }
     }
 }
@@ -241,12 +244,21 @@ mod tests {
 
     #[test]
     fn sizes_and_times_are_read_as_tikv_spells_them() {
-        for (text, bytes) in
-            [("1MiB", 1 << 20), ("144MB", 144 << 20), ("7", 7), ("1 KiB", 1 << 10), ("3B", 3)]
-        {
+        for (text, bytes) in [
+            ("1MiB", 1 << 20),
+            ("144MB", 144 << 20),
+            ("7", 7),
+            ("1 KiB", 1 << 10),
+            ("3B", 3),
+            ("1.5GiB", 3 << 29),
+            ("0.1k", 102),
+            ("4Gi", 4 << 30),
+            ("2gb", 2 << 30),
+            ("1PB", 1 << 50),
+        ] {
             assert_eq!(text.parse(), Ok(ByteSize(bytes)), "{text}");
         }
-        for text in ["", "MiB", "-1MiB", "1.5GiB", "99999999TiB"] {
+        for text in ["", "MiB", "-1MiB", "1,5GiB", "1.5", "1.2.3M", "1iB", "1e3", "99999999TiB"] {
             assert!(text.parse::<ByteSize>().is_err(), "{text}");
         }
         for (text, ms) in [("1s", 1_000), ("500ms", 500), ("1m30s", 90_000), ("1h", 3_600_000)] {

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use net::{Certificates, Dialer, Use};
+use net::Dialer;
 use tokio::net::TcpSocket;
 
 use super::{StartError, listen_error};
@@ -27,28 +27,10 @@ impl Reach {
         };
         let listen = socket.local_addr().map_err(|cause| listen_error(config.listen, cause))?;
         let advertise = config.advertise.clone().unwrap_or_else(|| listen.to_string());
-        let purpose = || Use::Node(config.security.allowed_names());
-        let certificates = config
-            .security
-            .files()
-            .map(|files| Certificates::open(files, purpose()))
-            .transpose()?;
-        if let Some(certificates) = &certificates {
-            warn_of_names(certificates, &advertise);
+        let (certificates, warnings) = config.security.open(&advertise)?;
+        for warning in warnings {
+            tracing::warn!("{warning}");
         }
         Ok(Self { listen, advertise, dialer: Dialer::new(certificates) })
-    }
-}
-
-/// Both are the rule, and neither is needed by a node that is alone and whose clients do not look.
-fn warn_of_names(certificates: &Certificates, advertise: &str) {
-    if !certificates.name(advertise) {
-        tracing::warn!(
-            advertise,
-            "the certificate does not name this address: clients and other nodes refuse it"
-        );
-    }
-    if let Some(name) = certificates.refused_by_own_names() {
-        tracing::warn!(name, "nodes with the same allowed names refuse this one");
     }
 }

@@ -53,6 +53,10 @@ impl Calls {
         self.store_id
     }
 
+    pub(crate) fn host(&self) -> &PlacementHost {
+        &self.host
+    }
+
     /// The store's client API.
     pub fn tikv(&self) -> &impl Tikv {
         &*self.kv

@@ -174,7 +174,7 @@ impl Keeper {
         command.arg("start").arg("--until-stdin-closes").arg("--data-dir").arg(folder);
         command.arg("--listen").arg(listen.to_string()).args(flags);
         if let Some(config) = config {
-            command.arg("--config").arg(config);
+            command.arg("--shares-config").arg("--config").arg(config);
         }
         // In a group of its own: an interrupt of the terminal is for the one who started it.
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log).process_group(0);
