@@ -32,7 +32,8 @@ impl Placement {
             let time = load.region_size as f64 / removal.speed;
             let time = Some(time).filter(|time| removal.speed > 0.0 && *time < 1e9);
             let left_time = time.map(Duration::from_secs_f64);
-            assert!((0.0..=1.0).contains(&left), "store {id} has more than all: {left}");
+            // Regions may have grown or split since the last look took down `all`.
+            let left = left.min(1.0);
             Progress { store: *id, done: 1.0 - left, speed: removal.speed, left: left_time }
         };
         self.operators.removals.0.iter().map(progress).collect()

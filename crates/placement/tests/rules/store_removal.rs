@@ -1,9 +1,9 @@
 //! Stores that leave: emptied first, then buried, and what may come in their place.
 
 use base::StoreId;
-use proto::metapb;
+use proto::{metapb, pdpb};
 
-use crate::host::store;
+use crate::host::{heartbeat, peer, region, store};
 use crate::replicas::Fake;
 
 fn four() -> Fake {
@@ -106,4 +106,15 @@ fn a_tombstone_that_was_struck_off_is_known_if_it_comes_back() {
         assert!(error.to_string().contains("tombstone"), "{error}");
         fake.host.restart();
     }
+}
+
+#[test]
+fn a_store_that_grows_during_its_removal_has_made_no_progress() {
+    let mut fake = four();
+    fake.host.write(|p| p.remove_store(StoreId(4), false)).unwrap();
+    fake.round();
+    let grown = metapb::Region { peers: vec![peer(9_001, 4)], ..region(9_000, "", "", 1_000) };
+    let report = pdpb::RegionHeartbeatRequest { approximate_size: 1 << 40, ..heartbeat(grown) };
+    fake.host.placement.region_heartbeat(&report).unwrap();
+    assert_eq!(fake.host.placement.removals()[0].done, 0.0);
 }
