@@ -1,46 +1,78 @@
 //! The disk's free space: seen ahead, so that writes are refused one by one before a write of ours
-//! fails.
+//! fails, and won back when data are deleted.
+//!
+//! `reserve` divides the free space, `gauge` measures it and tells the store and the engine, and
+//! `reclaimer` gives back the room of dead records. `engine_log` passes on RocksDB's warnings.
+
+mod engine_log;
+mod gauge;
+mod reclaimer;
+mod reserve;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
-use store::{DiskRoom, ShardInput};
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
+use storage::engine::{RocksEngine, RocksOptions};
 
-use crate::runtime::Mailbox;
-
-/// Time between two looks. At two gigabytes a second the reserve of [`DiskWatch::new`] lasts
-/// longer.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+use self::gauge::Gauge;
+use self::reclaimer::Reclaimer;
+use self::reserve::Reserve;
+use crate::config::Config;
+use crate::data_folder::DataFolder;
+use crate::runtime::Running;
+use crate::store_handle::StoreHandle;
 
 /// The disk space that an in-memory node reports; the value is not measured.
 const MEMORY_BYTES: u64 = 1 << 40;
+
+/// A table file takes one part in so many of a small disk, so that a compaction of a few files fits
+/// into the reserve.
+const FILE_PARTS: u64 = 128;
+const FILE_BYTES_MIN: u64 = 2 << 20;
 
 /// Looks at the file system of one folder.
 #[derive(Clone, Debug)]
 pub(crate) struct DiskWatch {
     /// None for a node in memory, which reports no end of space.
     folder: Option<PathBuf>,
-    /// Below this there is little room, ...
-    reserve_bytes: u64,
-    /// ... and below this many bytes the disk is full.
-    least_bytes: u64,
+    reserve: Reserve,
+}
+
+/// The threads that watch a disk. Dropping the value stops them, and waits for them.
+pub(crate) struct DiskThreads {
+    _stop: Sender<()>,
+    _running: Running,
+}
+
+/// Ends the waits of a thread when the node stops.
+#[derive(Clone)]
+struct Stop(Receiver<()>);
+
+impl Stop {
+    /// Waits for `time`, or until the node stops. True: the node stops.
+    fn comes_within(&self, time: Duration) -> bool {
+        self.0.recv_timeout(time) != Err(RecvTimeoutError::Timeout)
+    }
 }
 
 impl DiskWatch {
-    /// Keeps `reserve_bytes` free, but no more than a tenth of the disk and no less than twice
-    /// `least_bytes`. The last quarter of it, or `least_bytes` if that is more, is for this store
-    /// alone.
-    pub(crate) fn new(folder: PathBuf, reserve_bytes: u64, least_bytes: u64) -> Self {
-        let mut watch = Self { folder: Some(folder), reserve_bytes, least_bytes };
-        let (capacity, _) = watch.space();
-        watch.reserve_bytes = reserve_bytes.min(capacity / 10).max(2 * least_bytes);
-        watch.least_bytes = least_bytes.max(watch.reserve_bytes / 4);
-        watch
+    /// The watch of a node's data folder.
+    pub(crate) fn of(config: &Config, folder: &DataFolder) -> Self {
+        if folder.is_in_memory() {
+            return Self { folder: None, reserve: Reserve::default() };
+        }
+        let reserve = u64::from(config.storage.reserve_mib) << 20;
+        let write_buffer = u64::from(config.storage.write_buffer_mib) << 20;
+        Self::new(folder.path().to_owned(), reserve, write_buffer)
     }
 
-    /// For a node that keeps nothing on a disk.
-    pub(crate) fn of_memory() -> Self {
-        Self { folder: None, reserve_bytes: 0, least_bytes: 0 }
+    /// Keeps about `reserve_bytes` free; see [`Reserve::of`].
+    pub(crate) fn new(folder: PathBuf, reserve_bytes: u64, write_buffer_bytes: u64) -> Self {
+        let mut watch = Self { folder: Some(folder), reserve: Reserve::default() };
+        watch.reserve = Reserve::of(watch.space().0, reserve_bytes, write_buffer_bytes);
+        watch
     }
 
     /// Bytes of the file system, and bytes that are free to us. Zeros if the system does not tell.
@@ -55,37 +87,43 @@ impl DiskWatch {
         }
     }
 
-    fn room(&self) -> DiskRoom {
+    /// Bytes that are free to us; no end of them if the system does not tell.
+    fn available(&self) -> u64 {
         match self.space() {
-            (0, _) => DiskRoom::Enough,
-            (_, available) => DiskRoom::of(available, self.reserve_bytes, self.least_bytes),
+            (0, _) => MEMORY_BYTES,
+            (_, available) => available,
         }
     }
 
-    /// Tells the store whenever it has another kind of room, until the store is gone.
-    pub(crate) async fn run(self, store: Mailbox) {
-        let Some(folder) = self.folder.clone() else { return };
-        let mut looks = tokio::time::interval(LOOK_INTERVAL);
-        let mut known = DiskRoom::Enough;
-        loop {
-            looks.tick().await;
-            let room = self.room();
-            if room == known {
-                continue;
-            }
-            known = room;
-            let folder = folder.display();
-            let reserve_mib = self.reserve_bytes >> 20;
-            match room {
-                DiskRoom::Enough => tracing::info!(%folder, "disk has space again"),
-                DiskRoom::Short => {
-                    tracing::error!(%folder, reserve_mib, "disk full, writes are refused");
-                }
-                DiskRoom::None => tracing::error!(%folder, "disk full, nothing is replicated here"),
-            }
-            if store.tell(ShardInput::DiskRoom(room)).is_err() {
-                return;
-            }
-        }
+    /// Fits an engine that is about to be opened to this disk, and sends its warnings to the log.
+    pub(crate) fn fit(&self, options: RocksOptions) -> RocksOptions {
+        let file_bytes = match self.space() {
+            (0, _) => options.file_bytes,
+            (capacity, _) => (capacity / FILE_PARTS).clamp(FILE_BYTES_MIN, options.file_bytes),
+        };
+        let compaction_room_bytes = self.available().saturating_sub(self.reserve.deletions);
+        let log = Some(engine_log::sink());
+        RocksOptions { file_bytes, compaction_room_bytes, log, ..options }
+    }
+
+    /// Begins to watch the disk of `engine`, and to reclaim its room. Data in memory need no watch.
+    pub(crate) fn start(
+        &self,
+        engine: Option<RocksEngine>,
+        store: &StoreHandle,
+    ) -> std::io::Result<Option<DiskThreads>> {
+        let Some(engine) = engine else { return Ok(None) };
+        let (stop, stopped) = crossbeam_channel::bounded(0);
+        let stopped = Stop(stopped);
+        let gauge =
+            Gauge { disk: self.clone(), engine, store: store.clone(), signals: Arc::default() };
+        let reclaimer = Reclaimer::new(gauge.clone(), stopped.clone());
+        // Neither thread steps aside: on a full disk the clients wait for their work.
+        let thread = |name: &str| std::thread::Builder::new().name(name.to_owned());
+        let threads = vec![
+            thread("room").spawn(move || gauge.run(&stopped))?,
+            thread("reclaim").spawn(move || reclaimer.run())?,
+        ];
+        Ok(Some(DiskThreads { _stop: stop, _running: Running(threads) }))
     }
 }

@@ -33,7 +33,7 @@ use tokio::task::JoinSet;
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::data_folder::DataFolder;
-use crate::disk_watch::DiskWatch;
+use crate::disk_watch::{DiskThreads, DiskWatch};
 use crate::listener::{self, Services};
 use crate::memory::{self, MemoryWatch};
 use crate::placement_host::EtcdQueue;
@@ -64,6 +64,8 @@ pub struct Node {
     store: StoreHandle,
     threads: Threads,
     sweeper: SweeperThread,
+    /// None for data in memory.
+    room: Option<DiskThreads>,
     tasks: JoinSet<()>,
     lock_waits: LockWaits,
     stopping: watch::Sender<bool>,
@@ -117,7 +119,7 @@ impl Node {
         let reach = Reach::open(&config, socket.as_ref())?;
         let disk = Disk::open(&config, &folder, &clock)?;
         let (ident, joins) = disk.identity(&config, &clock, &reach).await?;
-        let cache = disk.cache.clone();
+        let (rocks, cache) = (disk.rocks.clone(), disk.cache());
         let opened = disk.recover(&folder, &ident)?;
         opened.check_reach(socket.is_some())?;
         let listener = socket.map(|socket| listen(socket, &config)).transpose()?;
@@ -125,7 +127,7 @@ impl Node {
         let core = Core::start(&config, clock, &ident, opened, known, &reach)?;
         let Core { store, threads, sweeper, link, members, .. } = core;
         let record = store_record(&store, &reach.advertise, &folder, clock.unix_seconds(), &config);
-        let disk = disk_watch(&config, &folder);
+        let disk = DiskWatch::of(&config, &folder);
         let (closing, closed) = watch::channel(false);
         let reporter = reporter(&link, &record, &disk);
         let stopping = reporter.stopping();
@@ -137,7 +139,6 @@ impl Node {
         let all = reporting.into_iter().chain(txn_tasks).chain(own).chain([clerk]);
         let mut tasks: JoinSet<()> = all.collect();
         let rounds = gc::rounds(link.clone(), txn.clone());
-        tasks.spawn(disk.run(threads.mailbox().clone()));
         if listener.is_some() {
             // The memory of a program that has the store within it is not for the store to watch.
             tasks.spawn(MemoryWatch::new(&config, cache, store.memory().clone()).run());
@@ -150,6 +151,7 @@ impl Node {
         let mut node = Self {
             address: reach.listen,
             calls,
+            room: disk.start(rocks, &store).map_err(StartError::Threads)?,
             store,
             threads,
             sweeper,
@@ -244,11 +246,11 @@ impl Node {
         }
         self.tasks.shutdown().await;
         let threads = self.threads;
-        let sweeper = self.sweeper;
+        let (sweeper, room) = (self.sweeper, self.room);
         let lock_waits = self.lock_waits;
         let engine = self.store.engine().clone();
         let ended = tokio::task::spawn_blocking(move || {
-            drop((sweeper, threads));
+            drop((sweeper, room, threads));
             drop(lock_waits);
             engine.sync()
         });
@@ -332,13 +334,4 @@ fn own_tasks(
 
 fn join_timeout(config: &Config) -> Duration {
     Duration::from_secs(config.join_timeout_s.into())
-}
-
-fn disk_watch(config: &Config, folder: &DataFolder) -> DiskWatch {
-    if folder.is_in_memory() {
-        return DiskWatch::of_memory();
-    }
-    let least = 2 * (u64::from(config.storage.write_buffer_mib) << 20);
-    let reserve = u64::from(config.storage.reserve_mib) << 20;
-    DiskWatch::new(folder.path().to_owned(), reserve, least)
 }

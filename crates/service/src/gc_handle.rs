@@ -40,6 +40,8 @@ pub struct Gc {
     pub(crate) tasks: (Sender<GcTask>, Receiver<GcTask>),
     stopping: Arc<AtomicBool>,
     pub(crate) sweeps: Arc<AtomicU64>,
+    removals: Arc<AtomicU64>,
+    is_out_of_room: Arc<AtomicBool>,
     /// Set when the ratio has changed, until the placement driver knows.
     pub(crate) is_untold: watch::Sender<bool>,
 }
@@ -59,6 +61,8 @@ impl Gc {
             tasks: crossbeam_channel::bounded(TASKS_MAX),
             stopping: Arc::default(),
             sweeps: Arc::default(),
+            removals: Arc::default(),
+            is_out_of_room: Arc::default(),
             is_untold: watch::Sender::new(false),
         }
     }
@@ -91,6 +95,9 @@ impl Gc {
     /// Hands something to the "gc" thread. If too much waits there already it is left to the engine
     /// and to the next move of a safe point.
     pub fn ask(&self, task: GcTask) {
+        if matches!(task, GcTask::Compact(..)) {
+            self.count_removal();
+        }
         if self.tasks.0.try_send(task).is_err() {
             tracing::debug!("the gc thread is busy");
         }
@@ -110,6 +117,24 @@ impl Gc {
     /// How often all regions were looked at for old versions.
     pub fn sweeps(&self) -> u64 {
         self.sweeps.load(Ordering::Relaxed)
+    }
+
+    /// How often a sweep has deleted records, or a range was deleted.
+    pub fn removals(&self) -> u64 {
+        self.removals.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn count_removal(&self) {
+        self.removals.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Says whether the disk is too full for the deletions that a sweep writes.
+    pub fn set_out_of_room(&self, is_out: bool) {
+        self.is_out_of_room.store(is_out, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_out_of_room(&self) -> bool {
+        self.is_out_of_room.load(Ordering::Relaxed)
     }
 
     pub(crate) fn is_stopping(&self) -> bool {

@@ -252,9 +252,10 @@ pub enum DiskRoom {
     /// Enough.
     #[default]
     Enough,
-    /// Leaders refuse writes that are not [allowed on a full disk](Writes::allow_on_full_disk).
+    /// Leaders refuse writes that neither [only delete](Writes::only_delete) nor are [allowed on a
+    /// full disk](Writes::allow_on_full_disk).
     Short,
-    /// Followers take no entries of users any more either.
+    /// Leaders take only a few more deletions, and followers take no entries of users.
     None,
 }
 

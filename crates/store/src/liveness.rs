@@ -252,14 +252,26 @@ impl Liveness {
             wake.extend(pair.wake(now, (LATE_PATIENCE * silence).clamp(least, most)));
             if now >= pair.tell_at {
                 pair.tell_at = now + self.interval;
-                out.push(StoreAlive { from, to: *to, incarnation, asks: true });
+                out.push(StoreAlive {
+                    from,
+                    to: *to,
+                    incarnation,
+                    asks: true,
+                    is_disk_short: false,
+                });
             }
         }
         wake
     }
 
-    fn say(&self, to: StoreId, asks: bool) -> StoreAlive {
-        StoreAlive { from: self.store_id, to, incarnation: self.incarnation, asks }
+    pub(crate) fn say(&self, to: StoreId, asks: bool) -> StoreAlive {
+        StoreAlive {
+            from: self.store_id,
+            to,
+            incarnation: self.incarnation,
+            asks,
+            is_disk_short: false,
+        }
     }
 }
 
@@ -272,7 +284,7 @@ mod tests {
     const REGION: RegionId = RegionId(7);
 
     fn sign(incarnation: u64, asks: bool) -> StoreAlive {
-        StoreAlive { from: OTHER, to: US, incarnation, asks }
+        StoreAlive { from: OTHER, to: US, incarnation, asks, is_disk_short: false }
     }
 
     /// A group that is led on another store, which was heard at tick 103.
@@ -300,7 +312,10 @@ mod tests {
         let mut liveness = asleep();
         let mut out = Vec::new();
         assert!(liveness.tick(112, &mut out).is_empty());
-        assert_eq!(out, [StoreAlive { from: US, to: OTHER, incarnation: 5, asks: true }]);
+        assert_eq!(
+            out,
+            [StoreAlive { from: US, to: OTHER, incarnation: 5, asks: true, is_disk_short: false }]
+        );
         liveness.sleeps(RegionId(8), true, [OTHER].into_iter(), 112);
         assert_eq!(wakes(&mut liveness, 113..150), [(113, 1), (133, 1)]);
     }
@@ -318,7 +333,8 @@ mod tests {
     #[test]
     fn a_store_that_holds_nothing_asleep_with_the_sender_says_so() {
         let mut liveness = Liveness::new(US, 5, 10);
-        let answer = StoreAlive { from: US, to: OTHER, incarnation: 5, asks: false };
+        let answer =
+            StoreAlive { from: US, to: OTHER, incarnation: 5, asks: false, is_disk_short: false };
         assert_eq!(liveness.hear(sign(1, true)), Some(answer));
         assert_eq!(liveness.hear(sign(1, false)), None, "no answer to an answer");
     }

@@ -37,6 +37,9 @@ pub struct StoreAlive {
     pub incarnation: u64,
     /// The receiver shall answer. If not, this is an answer.
     pub asks: bool,
+    /// The sender's disk is below its reserve. Such a store gives signs of life to the stores of
+    /// all its groups.
+    pub is_disk_short: bool,
 }
 
 /// A request for, or grant of, room for a snapshot that a leader wants to send to a member.

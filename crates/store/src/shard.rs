@@ -7,10 +7,11 @@
 //! `life` how replicas come and go; `early` calls for votes that come before a split; `orphans`
 //! logs without a replica; `awake` which of them tick; `merge` takeovers; `splits` which regions
 //! are looked at; `log_budget` what the log may hold; `snapshots` the shard's part in making and
-//! installing them, `credits` which may be made.
+//! installing them, `credits` which may be made; `disks` which writes a full disk takes.
 
 mod awake;
 mod credits;
+mod disks;
 mod early;
 mod life;
 mod log_budget;
@@ -27,6 +28,7 @@ use raft::Ready;
 use storage::log::LogReader;
 
 use self::awake::Awake;
+use self::disks::Disks;
 use self::early::Early;
 use self::life::RemovedReplica;
 use crate::RegionError;
@@ -86,6 +88,7 @@ pub struct Shard {
     next_tick: Instant,
     next_orphans: Instant,
     disk: DiskRoom,
+    disks: Disks,
     /// The store is about to stop.
     handing_over: bool,
     /// Looked at when the turn is done.
@@ -126,6 +129,7 @@ impl Shard {
             next_tick: Instant::ZERO,
             next_orphans: Instant::ZERO,
             disk: DiskRoom::Enough,
+            disks: Disks::default(),
             handing_over: false,
             inspections: Vec::new(),
             sync: None,
@@ -138,7 +142,7 @@ impl Shard {
     /// back at the latest, if nothing arrives before. After a turn that set `fatal` the shard must
     /// not be used again.
     pub fn turn(&mut self, now: Instant, inbox: &mut Vec<ShardInput>, out: &mut Outbox) -> Instant {
-        let jobs = out.jobs.len();
+        let (jobs, signs) = (out.jobs.len(), out.alive.len());
         for input in inbox.drain(..) {
             self.take(input, out);
         }
@@ -166,6 +170,7 @@ impl Shard {
         self.admitted.clear();
         self.remember_doomed(&out.jobs[jobs..]);
         self.answer_signs_of_life(out);
+        self.tell_of_disk(signs, out);
         self.answer_asks(out);
         self.check_splits(now, out);
         self.inspect(now, out);
@@ -185,9 +190,8 @@ impl Shard {
             ShardInput::Message(message) => self.message(message, out),
             ShardInput::Propose(proposal) => {
                 let id = proposal.header.region_id;
-                let is_short = self.disk != DiskRoom::Enough;
-                if is_short && !id.is_system() && !proposal.writes.allowed_on_full_disk() {
-                    out.replies.push((proposal.reply, Err(RegionError::DiskFull(self.store_id))));
+                if let Some(store) = self.full_disk(&proposal) {
+                    out.replies.push((proposal.reply, Err(RegionError::DiskFull(store))));
                 } else if let Some(replica) = self.replica(id) {
                     replica.propose(proposal, out);
                 } else {
@@ -234,7 +238,10 @@ impl Shard {
                 applied.iter().for_each(|applied| self.applied(applied, out));
             }
             ShardInput::EngineSynced => self.engine_synced(out),
-            ShardInput::Alive(alive) => self.awake.hear(alive),
+            ShardInput::Alive(alive) => {
+                self.hear_of_disk(&alive);
+                self.awake.hear(alive);
+            }
             ShardInput::Credit(credit) => self.credit(credit, out),
             ShardInput::StandsStill(store) => self.awake.stands_still(store),
             ShardInput::Unreachable(store) => {
@@ -286,15 +293,10 @@ impl Shard {
         }
     }
 
-    fn disk_has(&mut self, room: DiskRoom) {
-        self.disk = room;
-        self.views.disk_is_full(room != DiskRoom::Enough);
-    }
-
     fn import(&mut self, request: ImportRequest, out: &mut Outbox) {
         let id = request.header.region_id;
-        if self.disk != DiskRoom::Enough {
-            out.replies.push((request.reply, Err(RegionError::DiskFull(self.store_id))));
+        if let Some(store) = self.views.full_disk_of(id) {
+            out.replies.push((request.reply, Err(RegionError::DiskFull(store))));
         } else if let Some(replica) = self.replica(id) {
             replica.import(request, out);
         } else {
@@ -343,6 +345,7 @@ impl Shard {
         self.tick_merges(out);
         self.tick_replicas(now, out);
         self.keep_log_budget(out);
+        self.tick_disks(out);
         self.look_for_orphans(now, out);
         if self.handing_over {
             self.hand_over(out);

@@ -1,10 +1,10 @@
 //! The views of all regions of a store.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use base::{HeldRecords, KeyRange, Region, RegionId, StoreId, TimeStamp};
+use base::{HeldRecords, KeyRange, PeerRole, Region, RegionId, StoreId, TimeStamp};
 
 use crate::RegionError;
 use crate::ranges::Ranges;
@@ -22,6 +22,10 @@ pub struct RegionViews {
     /// How many regions await their first leader: usually none.
     awaiting_count: AtomicUsize,
     disk_full: AtomicBool,
+    /// Whether `short_stores` has a member: usually not.
+    any_disk_full: AtomicBool,
+    /// The stores, local or remote, whose disks are below the reserve.
+    short_stores: RwLock<BTreeSet<StoreId>>,
     /// The parts of [`HeldRecords`].
     newest_record: AtomicU64,
     undated_records: AtomicU64,
@@ -48,6 +52,8 @@ impl RegionViews {
             inner: RwLock::default(),
             awaiting_count: AtomicUsize::new(0),
             disk_full: AtomicBool::new(false),
+            any_disk_full: AtomicBool::new(false),
+            short_stores: RwLock::default(),
             newest_record: AtomicU64::new(0),
             undated_records: AtomicU64::new(0),
             safe_times: SafeTimes::default(),
@@ -59,14 +65,32 @@ impl RegionViews {
         self.store_id
     }
 
-    /// Whether writes that are not [allowed on a full disk](crate::Writes::allow_on_full_disk)
-    /// are refused, so that callers need not begin them.
+    /// Whether the disk of this store is below its reserve.
     pub fn is_disk_full(&self) -> bool {
         self.disk_full.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn disk_is_full(&self, full: bool) {
-        self.disk_full.store(full, Ordering::Relaxed);
+    /// The store for whose full disk writes that add data to the region are refused, so that
+    /// callers need not begin them: this store, or another if the voters with room are no majority.
+    pub fn full_disk_of(&self, region: RegionId) -> Option<StoreId> {
+        if !self.any_disk_full.load(Ordering::Relaxed) {
+            return None;
+        }
+        if self.is_disk_full() {
+            return Some(self.store_id);
+        }
+        let view = self.get(region)?;
+        let short = self.short_stores.read().unwrap_or_else(PoisonError::into_inner);
+        let voters = view.region.peers.iter().filter(|peer| peer.role != PeerRole::Learner);
+        let mut full = voters.clone().map(|peer| peer.store_id).filter(|id| short.contains(id));
+        let is_too_many = full.clone().count() * 2 >= voters.count();
+        full.next().filter(|_| is_too_many)
+    }
+
+    pub(crate) fn disks_are_short(&self, stores: BTreeSet<StoreId>) {
+        self.disk_full.store(stores.contains(&self.store_id), Ordering::Relaxed);
+        self.any_disk_full.store(!stores.is_empty(), Ordering::Relaxed);
+        *self.short_stores.write().unwrap_or_else(PoisonError::into_inner) = stores;
     }
 
     /// How new the records are that the replicas here hold. After the event that a region is led

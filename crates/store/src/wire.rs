@@ -36,6 +36,7 @@
 
 use base::{Entry, EntryKind, KeyRange, Peer, PeerId, RegionId, StoreId};
 use bytes::Bytes;
+use proto::disk_usage::DiskUsage;
 use proto::eraftpb::{self, MessageType};
 use proto::raft_serverpb::{self, ExtraMessageType};
 use proto::{
@@ -139,11 +140,13 @@ pub fn alive_to_proto(alive: StoreAlive) -> raft_serverpb::RaftMessage {
         index: alive.incarnation,
         ..Default::default()
     };
+    let usage = if alive.is_disk_short { DiskUsage::AlmostFull } else { DiskUsage::Normal };
     let peer = |store: StoreId| metapb::Peer { store_id: store.0, ..Default::default() };
     raft_serverpb::RaftMessage {
         region_id: RegionId::SYSTEM.0,
         from_peer: Some(peer(alive.from)),
         to_peer: Some(peer(alive.to)),
+        disk_usage: usage.into(),
         extra_msg: Some(extra),
         ..Default::default()
     }
@@ -163,7 +166,8 @@ pub fn alive_from_proto(message: &raft_serverpb::RaftMessage) -> Option<StoreAli
     };
     let from = store(&message.from_peer)?;
     let to = store(&message.to_peer)?;
-    Some(StoreAlive { from, to, incarnation: extra.index, asks })
+    let is_disk_short = message.disk_usage() != DiskUsage::Normal;
+    Some(StoreAlive { from, to, incarnation: extra.index, asks, is_disk_short })
 }
 
 /// A word about room for a snapshot as it is sent: `MsgSnapGenPrecheckRequest` from a leader that

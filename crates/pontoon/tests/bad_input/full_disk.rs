@@ -4,6 +4,8 @@
 //! The disk is a memory file system of 64 MiB. Mounting it needs a right; without it the tests say
 //! so and do nothing.
 
+mod way_back;
+
 use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};

@@ -15,6 +15,7 @@ use super::{Reach, StartError};
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::data_folder::DataFolder;
+use crate::disk_watch::DiskWatch;
 use crate::gc::Gc;
 use crate::open_files::OpenFiles;
 use crate::placement_link::Joiner;
@@ -24,14 +25,14 @@ use crate::runtime::step_aside;
 pub(super) struct Disk {
     pub(super) engine: Arc<dyn Engine>,
     /// None for data in memory.
-    pub(super) cache: Option<BlockCache>,
+    pub(super) rocks: Option<RocksEngine>,
     gc: Gc,
     disk: Arc<dyn Medium>,
     log: RaftLog,
 }
 
-/// A disk for files, and the engine with its cache.
-type Media = (Arc<dyn Medium>, Arc<dyn Engine>, Option<BlockCache>);
+/// A disk for files, the engine, and the same engine if it is RocksDB.
+type Media = (Arc<dyn Medium>, Arc<dyn Engine>, Option<RocksEngine>);
 
 /// The opened and checked on-disk state.
 pub(super) struct Opened {
@@ -64,11 +65,16 @@ impl Disk {
         clock: &Clock,
     ) -> Result<Self, StartError> {
         let gc = Gc::new();
-        let (disk, engine, cache) = Self::media(config, folder, &gc)?;
+        let (disk, engine, rocks) = Self::media(config, folder, &gc)?;
         gc.state().recall(&*engine)?;
         let log_options = LogOptions { salt: random(clock), ..LogOptions::default() };
         let log = RaftLog::open(disk.clone(), &folder.log(), log_options)?;
-        Ok(Self { engine, cache, gc, disk, log })
+        Ok(Self { engine, rocks, gc, disk, log })
+    }
+
+    /// The engine's memory for blocks. None for data in memory.
+    pub(super) fn cache(&self) -> Option<BlockCache> {
+        self.rocks.as_ref().map(RocksEngine::block_cache)
     }
 
     /// Opens the storage media: on disk, or in memory.
@@ -77,9 +83,9 @@ impl Disk {
             let disk = Arc::new(MemoryDisk::new());
             return Ok((disk.clone(), Arc::new(MemoryEngine::with_disk(disk)), None));
         }
-        let engine = RocksEngine::open(&folder.engine(), &rocks(config, gc))?;
-        let cache = engine.block_cache();
-        Ok((Arc::new(RealDisk::new()), Arc::new(engine), Some(cache)))
+        let options = DiskWatch::of(config, folder).fit(rocks(config, gc));
+        let engine = RocksEngine::open(&folder.engine(), &options)?;
+        Ok((Arc::new(RealDisk::new()), Arc::new(engine.clone()), Some(engine)))
     }
 
     /// The identity of the local store. An empty store joins the cluster that the configuration

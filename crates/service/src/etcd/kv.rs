@@ -1,7 +1,9 @@
 //! `etcdserverpb.KV`: reads and writes.
 
+use base::RegionId;
 use placement::etcd::{EtcdError, EtcdKeys, EtcdReply, EtcdWrite, only_reads};
 use proto::etcdserverpb::kv_server::Kv;
+use proto::etcdserverpb::request_op;
 use proto::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
     PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
@@ -14,9 +16,17 @@ use super::status::{of_desk, of_host, refused};
 /// A range of more keys is read on a thread of its own.
 const KEYS_AT_ONCE: usize = 1_000;
 
+/// Keys with this prefix are taken on a full disk: TiDB writes them to drop a table and to collect
+/// old versions.
+const TIDB_PREFIX: &[u8] = b"/tidb/";
+
 impl Etcd {
     /// Writes. The answer is of the kind of the request.
     pub(super) async fn write(&self, write: EtcdWrite) -> Result<EtcdReply, Status> {
+        let views = self.desk.host().store().views();
+        if views.full_disk_of(RegionId::SYSTEM).is_some() && needs_room(&write) {
+            return Err(refused(EtcdError::NoSpace));
+        }
         self.desk.write(write).await.map_err(of_desk)
     }
 
@@ -102,6 +112,22 @@ impl Kv for Etcd {
         };
         self.complete(&mut response.header);
         Ok(Response::new(response))
+    }
+}
+
+/// Whether a full disk refuses the write. As in etcd, a transaction counts with both branches.
+fn needs_room(write: &EtcdWrite) -> bool {
+    fn has_put(txn: &TxnRequest) -> bool {
+        txn.success.iter().chain(&txn.failure).any(|op| match &op.request {
+            Some(request_op::Request::RequestPut(put)) => !put.key.starts_with(TIDB_PREFIX),
+            Some(request_op::Request::RequestTxn(nested)) => has_put(nested),
+            _ => false,
+        })
+    }
+    match write {
+        EtcdWrite::Put(put) => !put.key.starts_with(TIDB_PREFIX),
+        EtcdWrite::Txn(txn) => has_put(txn),
+        _ => false,
     }
 }
 

@@ -1,6 +1,7 @@
 //! The deleted ranges that wait for the compaction that gives their space back.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use base::{Instant, KeyRange};
 use storage::engine::Cf;
@@ -10,6 +11,9 @@ use storage::engine::Cf;
 /// a rest, a store that gives regions away would keep its disk busy.
 const REST_FACTOR: u32 = 9;
 
+/// After a failed compaction all ranges wait for so long.
+const RETRY_PAUSE: Duration = Duration::from_secs(15);
+
 /// Further deleted ranges are left to the engine's own compactions.
 const WAITING_MAX: usize = 1_024;
 
@@ -18,6 +22,7 @@ const WAITING_MAX: usize = 1_024;
 pub(super) struct Reclaims {
     waiting: VecDeque<(Cf, KeyRange)>,
     rest_until: Instant,
+    retry_at: Instant,
 }
 
 impl Reclaims {
@@ -35,7 +40,14 @@ impl Reclaims {
 
     /// The oldest range, if the rest is over. A full disk gets no rest.
     pub(super) fn take_due(&mut self, now: Instant, is_disk_full: bool) -> Option<(Cf, KeyRange)> {
-        self.waiting.pop_front_if(|_| now >= self.rest_until || is_disk_full)
+        self.waiting
+            .pop_front_if(|_| now >= self.retry_at && (now >= self.rest_until || is_disk_full))
+    }
+
+    /// The compaction of a range has failed at `now`, or found no room.
+    pub(super) fn retry(&mut self, cf: Cf, range: KeyRange, now: Instant) {
+        self.retry_at = now + RETRY_PAUSE;
+        self.push(cf, range);
     }
 
     /// A compaction has run from `began` until `now`.
@@ -46,8 +58,6 @@ impl Reclaims {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]
@@ -62,5 +72,14 @@ mod tests {
         assert_eq!(family(reclaims.take_due(at(29), true)), Some(Cf::Lock));
         assert_eq!(family(reclaims.take_due(at(30), false)), Some(Cf::Write));
         assert!(reclaims.is_empty());
+    }
+
+    #[test]
+    fn a_failed_range_is_tried_again_after_a_pause_even_on_a_full_disk() {
+        let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
+        let mut reclaims = Reclaims::default();
+        reclaims.retry(Cf::Write, KeyRange::all(), at(10));
+        assert_eq!(reclaims.take_due(at(24), true), None);
+        assert_eq!(reclaims.take_due(at(25), true), Some((Cf::Write, KeyRange::all())));
     }
 }

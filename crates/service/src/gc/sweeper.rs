@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use base::{Instant, KeyRange, RegionId, TimeStamp};
 use crossbeam_channel::RecvTimeoutError;
-use storage::engine::{Cf, Engine, EngineError};
+use storage::engine::{Cf, Engine, EngineError, EngineErrorKind};
 use storage::keys;
 use store::{RECLAIM_BYTES_MIN, RegionView, RegionViews, ShardInput};
 use txn::gc::{Outlook, SafePoints, Sweep};
@@ -34,16 +34,18 @@ const REST_FACTOR_BUSY: u32 = 1;
 /// Time between two looks at the deleted ranges that wait.
 const RECLAIM_LOOK: Duration = Duration::from_millis(100);
 
-/// A region is swept when one in so many of its records is garbage: a sweep reads all of them ...
+/// A region is swept when one in so many of its records or bytes may be garbage: a sweep reads all
+/// records ...
 const GARBAGE_SHARE: u64 = 4;
 /// ... or if the last time was so long ago ...
 const SWEEP_INTERVAL_MAX: Duration = Duration::from_secs(3600);
-/// ... or if it has so few that it does not matter.
+/// ... or if the disk is full, or the region has so few records that it does not matter.
 const RECORDS_FEW: u64 = 10_000;
 
-/// So many records that the thread has deleted are worth merging away ...
+/// So many records that the thread has deleted are worth merging away, as they slow reads down.
+/// The room of large values comes back without this, by the files' share of dead bytes.
 const COMPACT_DEAD_MIN: u64 = 10_000;
-/// ... if they are one for so many that are left, and the region is not written to. If it is,
+/// The deleted records must also be one for so many that are left. In a region that is written to,
 /// RocksDB has reasons of its own to merge, and there must be as many as are left.
 const COMPACT_DEAD_SHARE: u64 = 4;
 
@@ -93,14 +95,6 @@ impl Swept {
         (self.generation, self.version) == (view.generation, view.region.epoch.version)
     }
 
-    /// Whether it should be swept again.
-    fn is_due(&self, view: &RegionView, safe_point: TimeStamp, now: Instant) -> bool {
-        let garbage = self.outlook.garbage(safe_point, view.written - self.written);
-        let records = self.outlook.records();
-        let is_much = garbage * GARBAGE_SHARE >= records || records <= RECORDS_FEW;
-        garbage > 0 && (is_much || now.since(self.at) >= SWEEP_INTERVAL_MAX)
-    }
-
     /// Whether what was deleted should be merged away now that `written` keys were written.
     fn is_littered(&mut self, written: u64) -> bool {
         let is_quiet = std::mem::replace(&mut self.seen_written, written) == written;
@@ -145,6 +139,24 @@ impl Sweeper {
         self.reclaim_due(memory).map(|()| Then::GoOn)
     }
 
+    /// Whether a region should be swept again.
+    fn is_due(
+        &self,
+        swept: &Swept,
+        view: &RegionView,
+        safe_point: TimeStamp,
+    ) -> Result<bool, EngineError> {
+        let garbage = swept.outlook.garbage(safe_point, view.written - swept.written);
+        if garbage == 0 {
+            return Ok(false);
+        }
+        let range = data_range(view);
+        let size = |cf| self.engine.approximate_size(cf, &range);
+        Ok(self.views.is_disk_full()
+            || self.clock.now().since(swept.at) >= SWEEP_INTERVAL_MAX
+            || is_much(garbage, &swept.outlook, size(Cf::Write)?, size(Cf::Default)?))
+    }
+
     /// Queues a deleted range for a compaction, if the range is worth that.
     fn take_deleted(
         &self,
@@ -169,12 +181,26 @@ impl Sweeper {
             // Another compaction may have passed over the range while it waited.
             if self.is_large(cf, &range)? {
                 let began = self.clock.now();
-                self.engine.compact_range(cf, &range)?;
+                if !self.compact(cf, &range) {
+                    memory.deleted.retry(cf, range, self.clock.now());
+                    continue;
+                }
                 memory.deleted.rest_after(began, self.clock.now());
             }
             self.reclaimed(&range);
         }
         Ok(())
+    }
+
+    /// False if the compaction has to be tried again. The data are intact then, and an engine that
+    /// cannot go on fails the next write.
+    fn compact(&self, cf: Cf, range: &KeyRange) -> bool {
+        let Err(error) = self.engine.compact_range(cf, range) else { return true };
+        match error.kind {
+            EngineErrorKind::Full => tracing::info!(%error, "a compaction waits for room"),
+            _ => tracing::warn!(%error, "a compaction has failed, and will be tried again"),
+        }
+        false
     }
 
     fn is_large(&self, cf: Cf, range: &KeyRange) -> Result<bool, EngineError> {
@@ -202,7 +228,7 @@ impl Sweeper {
             }
             let before = memory.regions.remove(&id).filter(|swept| swept.is_of(&view));
             let mut swept = match before {
-                Some(swept) if !swept.is_due(&view, points.latest(), self.clock.now()) => swept,
+                Some(swept) if !self.is_due(&swept, &view, points.latest())? => swept,
                 before => match self.sweep_region(&view, &points, memory)? {
                     Some(swept) => {
                         let dead = before.map_or(0, |before| before.dead);
@@ -229,7 +255,9 @@ impl Sweeper {
     fn compact_littered(&self, range: &KeyRange, memory: &mut Memory) -> Result<bool, EngineError> {
         let began = self.clock.now();
         for cf in [Cf::Write, Cf::Default] {
-            self.engine.compact_range(cf, range)?;
+            if !self.compact(cf, range) && memory.deleted.has_room() {
+                memory.deleted.retry(cf, range.clone(), self.clock.now());
+            }
         }
         self.reclaimed(range);
         let factor = if self.views.is_disk_full() { 0 } else { REST_FACTOR };
@@ -247,6 +275,12 @@ impl Sweeper {
         let mut records = 0;
         let mut dead = 0;
         while !sweep.is_done() {
+            if self.gc.is_out_of_room() {
+                match self.rest(RECLAIM_LOOK, memory)? {
+                    true => return Ok(None),
+                    false => continue,
+                }
+            }
             let began = (self.processor_time)();
             let step = {
                 let _replacing = self.gc.replacing();
@@ -257,6 +291,7 @@ impl Sweeper {
                 let step = sweep.step(&*self.engine.snapshot(), STEP_RECORDS)?;
                 if !step.batch.is_empty() {
                     self.engine.write(&step.batch)?;
+                    self.gc.count_removal();
                 }
                 step
             };
@@ -264,6 +299,7 @@ impl Sweeper {
             dead += step.gone;
             let busy = step.gone * 2 > step.records;
             let factor = if busy { REST_FACTOR_BUSY } else { REST_FACTOR };
+            let factor = if self.views.is_disk_full() { 0 } else { factor };
             if self.rest(((self.processor_time)() - began) * factor, memory)? {
                 return Ok(None);
             }
@@ -297,4 +333,44 @@ impl Sweeper {
 fn data_range(view: &RegionView) -> KeyRange {
     let (start, end) = keys::data_range(view.region.id, &view.region.range);
     KeyRange::new(start, end)
+}
+
+/// Whether so many records of garbage are worth a sweep of a region whose families `write` and
+/// `default` have these sizes. Any of the records may own a long value.
+fn is_much(garbage: u64, outlook: &Outlook, write_bytes: u64, default_bytes: u64) -> bool {
+    let records = outlook.records();
+    let long_share = garbage as f64 / outlook.long_values().max(garbage) as f64;
+    let bytes = (default_bytes as f64 * long_share) as u64;
+    garbage * GARBAGE_SHARE >= records
+        || records <= RECORDS_FEW
+        || bytes >= RECLAIM_BYTES_MIN && bytes * GARBAGE_SHARE >= write_bytes + default_bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::engine::{MemoryEngine, WriteBatch};
+    use txn::mvcc::{Key, Write, WriteKind};
+
+    use super::*;
+
+    #[test]
+    fn few_records_are_worth_a_sweep_if_their_values_may_be_much_of_the_region() {
+        let engine = MemoryEngine::new();
+        let mut batch = WriteBatch::new();
+        for number in 0..20_000 {
+            let short = (number % 1_000 != 0).then(|| "v".into());
+            let key = Key::new(format!("{number:05}"));
+            let key = [key.data(), &(!2u64).to_be_bytes()].concat();
+            batch.put(Cf::Write, &key, &Write::new(WriteKind::Put, TimeStamp(1), short).encode());
+        }
+        engine.write(&batch).unwrap();
+        let mut sweep = Sweep::new(KeyRange::new("z", "{"), Arc::default());
+        sweep.step(&*engine.snapshot(), u64::MAX).unwrap();
+        let is_much = |garbage, default_mib: u64| {
+            is_much(garbage, sweep.outlook(), 1 << 20, default_mib << 20)
+        };
+        assert!(is_much(7, 100), "7 of 20 large values");
+        assert!(!is_much(2, 100) && !is_much(7, 1));
+        assert!(is_much(5_000, 0));
+    }
 }

@@ -27,6 +27,12 @@ pub(crate) struct Write {
     pub(crate) mutations: Vec<Mutation>,
 }
 
+impl Write {
+    fn only_deletes(&self) -> bool {
+        !self.mutations.iter().any(|mutation| matches!(mutation, Mutation::Put { .. }))
+    }
+}
+
 impl RawService {
     fn writer(&self) -> Writer {
         Writer { api: self.store.api_version(), now_s: self.store.runtime().unix_seconds() }
@@ -297,6 +303,8 @@ pub(crate) struct WriteGroup {
     /// then.
     view: Arc<RegionView>,
     writes: Writes,
+    /// A full disk refuses puts, so deletions must not share a proposal with them.
+    is_disk_full: bool,
     waiting: Vec<(u64, WriteKind)>,
 }
 
@@ -309,7 +317,8 @@ impl WriteGroup {
         if target.allowed_on_full_disk {
             writes.allow_on_full_disk();
         }
-        Ok(Self { header, view, writes, waiting: Vec::new() })
+        let is_disk_full = service.store.views().full_disk_of(header.region_id).is_some();
+        Ok(Self { header, view, writes, is_disk_full, waiting: Vec::new() })
     }
 
     /// Whether `write` may join: it goes to the same region, and all together are not too much for
@@ -318,6 +327,7 @@ impl WriteGroup {
         let size = self.writes.byte_size() + encoded_size(&write.mutations);
         self.header == write.target.header
             && self.writes.allowed_on_full_disk() == write.target.allowed_on_full_disk
+            && (!self.is_disk_full || self.writes.only_delete() == write.only_deletes())
             && (self.writes.is_empty() || size <= GROUP_BYTES_MAX)
     }
 

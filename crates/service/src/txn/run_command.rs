@@ -196,11 +196,13 @@ impl TxnService {
 
     /// A transaction from below the safe point may take no more locks. Versions are collected one
     /// poll after the store learned the safe point, so a command that passes here still sees the
-    /// versions it needs. On a full disk only commands that end a transaction are admitted.
+    /// versions it needs. A full disk admits only commands that delete or end a transaction.
     fn cannot_begin(&self, job: &Job) -> Option<Refusal> {
-        let views = self.store().views();
-        if views.is_disk_full() && !job.allowed_on_full_disk() {
-            return Some(RegionError::DiskFull(views.store_id()).into());
+        if let Some(store) = self.store().views().full_disk_of(job.target.header.region_id)
+            && !job.allowed_on_full_disk()
+            && !job.command.only_deletes()
+        {
+            return Some(RegionError::DiskFull(store).into());
         }
         let (start_ts, key) = job.command.locks_since()?;
         self.store().gc().check(key, start_ts).err()
@@ -331,6 +333,7 @@ impl TxnService {
         let Some((first, ..)) = ran.first() else { return };
         let header = first.target.header;
         let allowed_on_full_disk = ran.iter().all(|(job, ..)| job.allowed_on_full_disk());
+        let only_deletes = ran.iter().all(|(job, ..)| job.command.only_deletes());
         let mut answers = Vec::new();
         let mut waits = false;
         let mut writes = Vec::with_capacity(ran.len());
@@ -365,6 +368,8 @@ impl TxnService {
         let proposal = |mut writes: Writes, reply| {
             if allowed_on_full_disk {
                 writes.allow_on_full_disk();
+            } else if only_deletes {
+                writes.count_as_deletions();
             }
             let only_in_term = Some(under.term);
             ShardInput::Propose(Proposal { header, writes, only_in_term, reply })

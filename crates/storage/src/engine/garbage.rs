@@ -57,6 +57,11 @@ pub trait GarbageWalk: Send {
     fn drops_value(&self, _key: &[u8], _value: &[u8]) -> bool {
         false
     }
+
+    /// Whether the passing of time alone will make a record of family `default` garbage.
+    fn expires(&self, _key: &[u8], _value: &[u8]) -> bool {
+        false
+    }
 }
 
 /// Whether a compaction of the family `write` or `default` drops a record.

@@ -30,7 +30,7 @@
 //!
 //! Where to start: [`WriteBatch`] for how data goes in, [`Snapshot`] and [`Cursor`] for how it
 //! comes out, `rocks.rs` for what of this RocksDB does by itself, `memory.rs` for a model of it in
-//! a few hundred lines.
+//! a few hundred lines, `room` for how disk space comes back.
 
 mod batch;
 mod cursor;
@@ -41,6 +41,8 @@ mod rocks;
 mod rocks_garbage;
 mod rocks_options;
 mod rocks_properties;
+mod rocks_writer;
+mod room;
 
 #[cfg(test)]
 mod conformance;
@@ -59,7 +61,8 @@ pub use error::{EngineError, EngineErrorKind};
 pub use garbage::{Fate, GarbageRule, GarbageWalk, Gone, KeepAll};
 pub use memory::MemoryEngine;
 pub use rocks::RocksEngine;
-pub use rocks_options::{BlockCache, LogSink, RocksOptions};
+pub use rocks_options::{BlockCache, LogSink, RocksOptions, Severity};
+pub use room::{Compacted, Merge, Survey, Tables, Witness, next_merge};
 
 /// A column family: a key space of its own. A batch may write to several.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -152,6 +155,7 @@ pub trait Engine: Send + Sync {
 
     /// Merges all files with keys in `range` into one level, and waits for it: deletions and, in
     /// family `write`, garbage take no more room then. Costs reading and writing all of it.
+    /// After an error the data are intact, and the call may be repeated.
     fn compact_range(&self, cf: Cf, range: &KeyRange) -> Result<(), EngineError>;
 
     /// Takes in table files made by [`sst_writer`](Self::sst_writer) for the same family,
@@ -235,6 +239,8 @@ pub struct EngineProperties {
     pub file_bytes: u64,
     /// Table files on the first level, where each costs every read of a key.
     pub level0_files: u64,
+    /// The most such files in a single family. RocksDB slows writes down from 20 on.
+    pub level0_files_of_family: u64,
     /// Keys, about.
     pub keys: u64,
     /// Bytes that compactions still have to rewrite.

@@ -33,16 +33,17 @@ use bytes::Bytes;
 use rocksdb::{
     AsColumnFamilyRef, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, DBPinnableSlice,
     DBRawIterator, ErrorKind, FlushOptions, IngestExternalFileOptions, Options, Range, ReadOptions,
-    ReadTier, SizeApproximationFlags, SstFileWriter, WriteOptions,
+    ReadTier, SizeApproximationFlags, WriteOptions,
 };
 use self_cell::self_cell;
 
-use super::rocks_properties;
+use super::room::Background;
 use super::{
     BlockCache, Cached, Cf, Cursor, Engine, EngineError, EngineErrorKind, EngineProperties,
-    GarbageRule, IterOptions, RocksOptions, Snapshot, SstWriter, WriteBatch,
+    GarbageRule, IterOptions, RocksOptions, Snapshot, SstWriter, WriteBatch, rocks_properties,
+    rocks_writer,
 };
-use crate::disk::{Disk, LONG_FILE_SYNC_BYTES, RealDisk};
+use crate::disk::{Disk, RealDisk};
 
 type Families<'db> = [&'db ColumnFamily; Cf::ALL.len()];
 
@@ -67,7 +68,8 @@ const IN_MEMORY_SKIPS_MAX: u64 = 4_096;
 /// helps: the next start writes what it replays into files.
 pub(super) const IN_DOUBT: &str = "LOGS-IN-DOUBT";
 
-/// An engine in a folder on disk.
+/// An engine in a folder on disk. Clones are the same engine.
+#[derive(Clone)]
 pub struct RocksEngine {
     shared: Arc<Shared>,
     options: RocksOptions,
@@ -80,6 +82,7 @@ struct Shared {
     cached_reads: ReadOptions,
     writes: WriteOptions,
     cache: BlockCache,
+    background: Background,
 }
 
 impl RocksEngine {
@@ -93,18 +96,18 @@ impl RocksEngine {
         let operation = "open the engine in";
         let logs = sync_logs(&RealDisk::new(), dir)
             .map_err(|error| EngineError::from_io("sync the logs of", dir, &error))?;
-        let mut database = options.database();
         if logs == 0 && dir.join("CURRENT").exists() {
             // The process ended while it created the database, before there was a log. RocksDB
             // refuses that if it is to check the logs, and begins one if not.
-            drop(open_database(operation, dir, options, &options.cache(), &database)?);
+            drop(open_database(operation, dir, options, &options.cache(), options.database())?);
         }
+        let mut database = options.database();
         database.set_track_and_verify_wals(true);
         let doubt = dir.join(IN_DOUBT);
         let in_doubt = doubt.exists();
         database.set_avoid_flush_during_recovery(!in_doubt);
         let cache = options.cache();
-        let db = open_database(operation, dir, options, &cache, &database)?;
+        let (db, background) = open_database(operation, dir, options, &cache, database)?;
         if in_doubt {
             // If it stays, the next start writes files once more.
             let _ = std::fs::remove_file(doubt);
@@ -119,6 +122,7 @@ impl RocksEngine {
             cached_reads,
             writes: WriteOptions::default(),
             cache,
+            background,
         });
         Ok(Self { shared, options: options.clone() })
     }
@@ -128,11 +132,35 @@ impl RocksEngine {
         self.shared.cache.clone()
     }
 
-    fn db(&self) -> &DB {
+    pub(super) fn db(&self) -> &DB {
         self.shared.db()
     }
 
-    fn fail(&self, operation: &'static str, error: rocksdb::Error) -> EngineError {
+    pub(super) fn family(&self, cf: Cf) -> &ColumnFamily {
+        self.shared.family(cf)
+    }
+
+    pub(super) fn background(&self) -> &Background {
+        &self.shared.background
+    }
+
+    /// A snapshot, and RocksDB's number of the last write that it sees.
+    pub(super) fn numbered_snapshot(&self) -> (Arc<dyn Snapshot>, u64) {
+        let pinned = self.pin();
+        let sequence = pinned.borrow_dependent().snapshot.sequence_number();
+        (Arc::new(RocksSnapshot(pinned)), sequence.expect("a plain database has snapshots"))
+    }
+
+    fn pin(&self) -> Pinned {
+        Pinned::new(self.shared.clone(), |shared| {
+            let snapshot = shared.db().snapshot();
+            let mut reads = ReadOptions::default();
+            reads.set_snapshot(&snapshot);
+            View { reads, snapshot }
+        })
+    }
+
+    pub(super) fn fail(&self, operation: &'static str, error: rocksdb::Error) -> EngineError {
         self.shared.fail(operation, error)
     }
 }
@@ -154,11 +182,13 @@ fn open_database(
     dir: &Path,
     options: &RocksOptions,
     cache: &BlockCache,
-    database: &Options,
-) -> Result<DB, EngineError> {
+    mut database: Options,
+) -> Result<(DB, Background), EngineError> {
+    let background = Background::of(&mut database, dir, options);
     let families =
         Cf::ALL.map(|cf| ColumnFamilyDescriptor::new(cf.name(), options.family(cf, &cache.0)));
-    DB::open_cf_descriptors(database, dir, families)
+    DB::open_cf_descriptors(&database, dir, families)
+        .map(|db| (db, background))
         .map_err(|error| EngineError::from_rocksdb(operation, dir, error))
 }
 
@@ -249,12 +279,7 @@ impl Engine for RocksEngine {
     }
 
     fn snapshot(&self) -> Arc<dyn Snapshot> {
-        Arc::new(RocksSnapshot(Pinned::new(self.shared.clone(), |shared| {
-            let snapshot = shared.db().snapshot();
-            let mut reads = ReadOptions::default();
-            reads.set_snapshot(&snapshot);
-            View { reads, snapshot }
-        })))
+        Arc::new(RocksSnapshot(self.pin()))
     }
 
     fn write(&self, batch: &WriteBatch) -> Result<(), EngineError> {
@@ -292,8 +317,8 @@ impl Engine for RocksEngine {
         options.set_exclusive_manual_compaction(false);
         let end = (!range.end.is_empty()).then_some(&range.end[..]);
         let family = self.shared.family(cf);
-        self.db().compact_range_cf_opt(family, Some(&range.start[..]), end, &options);
-        Ok(())
+        let compact = || self.db().compact_range_cf_opt(family, Some(&range.start), end, &options);
+        self.outcome_of(compact)
     }
 
     fn ingest(&self, cf: Cf, files: &[PathBuf]) -> Result<(), EngineError> {
@@ -322,12 +347,7 @@ impl Engine for RocksEngine {
     }
 
     fn sst_writer(&self, cf: Cf, path: &Path) -> Result<Box<dyn SstWriter>, EngineError> {
-        let options = self.options.outgoing(cf);
-        let mut writer = Writer::new(options, |options| SstFileWriter::create(options));
-        writer
-            .with_dependent_mut(|_, writer| writer.open(path))
-            .map_err(|error| EngineError::from_rocksdb("create the table", path, error))?;
-        Ok(Box::new(RocksSstWriter { writer, path: path.to_path_buf(), synced: 0 }))
+        rocks_writer::create(self.options.outgoing(cf), path)
     }
 
     fn garbage(&self) -> Arc<dyn GarbageRule> {
@@ -349,7 +369,8 @@ impl Engine for RocksEngine {
     }
 
     fn properties(&self) -> EngineProperties {
-        rocks_properties::of(self.db(), self.shared.opened.borrow_dependent())
+        let failures = self.background().failures();
+        rocks_properties::of(self.db(), self.shared.opened.borrow_dependent(), failures)
     }
 
     fn compacted_bytes(&self) -> [u64; 2] {
@@ -517,53 +538,5 @@ impl Cursor for RocksCursor<'_> {
 
     fn value(&self) -> &[u8] {
         self.iter.value().expect("the cursor stands on a key")
-    }
-}
-
-self_cell! {
-    struct Writer {
-        owner: Options,
-        #[covariant]
-        dependent: SstFileWriter,
-    }
-}
-
-struct RocksSstWriter {
-    writer: Writer,
-    path: PathBuf,
-    synced: u64,
-}
-
-impl RocksSstWriter {
-    /// A failure is left to the last sync, which tells it.
-    fn sync_some(&mut self) {
-        let size = self.file_size();
-        if size - self.synced >= LONG_FILE_SYNC_BYTES {
-            self.synced = size;
-            if let Ok(file) = File::open(&self.path) {
-                file.sync_data().unwrap_or_default();
-            }
-        }
-    }
-}
-
-impl SstWriter for RocksSstWriter {
-    fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
-        self.writer
-            .with_dependent_mut(|_, writer| writer.put(key, value))
-            .map_err(|error| EngineError::from_rocksdb("write the table", &self.path, error))?;
-        self.sync_some();
-        Ok(())
-    }
-
-    fn file_size(&self) -> u64 {
-        self.writer.borrow_dependent().file_size()
-    }
-
-    fn finish(mut self: Box<Self>) -> Result<u64, EngineError> {
-        self.writer
-            .with_dependent_mut(|_, writer| writer.finish())
-            .map_err(|error| EngineError::from_rocksdb("write the table", &self.path, error))?;
-        Ok(self.file_size())
     }
 }

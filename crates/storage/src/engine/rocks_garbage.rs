@@ -12,6 +12,7 @@ use rocksdb::compaction_filter::CompactionFilter;
 use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory};
 
 use super::garbage::goes;
+use super::room::{Visible, own_compaction};
 use super::{Cf, GarbageRule, GarbageWalk};
 
 const NAME: &CStr = c"pontoon.garbage";
@@ -19,10 +20,10 @@ const NAME: &CStr = c"pontoon.garbage";
 /// Makes a filter for each compaction of a family. RocksDB may do so on several threads at once;
 /// nothing here changes.
 pub(super) struct Filters {
-    /// `write` or `default`.
+    /// The rule applies to `write` and `default`.
     pub(super) cf: Cf,
     pub(super) rule: Arc<dyn GarbageRule>,
-    /// Called with each filter, which RocksDB makes on the thread of its compaction.
+    /// Called with each filter that RocksDB makes on a background thread.
     pub(super) before: fn(),
 }
 
@@ -30,8 +31,12 @@ impl CompactionFilterFactory for Filters {
     type Filter = Filter;
 
     fn create(&mut self, _: CompactionFilterContext) -> Filter {
-        (self.before)();
-        Filter { cf: self.cf, walk: self.rule.compaction() }
+        let visible = own_compaction().unwrap_or_else(|| {
+            (self.before)();
+            None
+        });
+        let walk = self.rule.compaction().filter(|_| self.cf != Cf::Lock);
+        Filter { cf: self.cf, walk, visible }
     }
 
     fn name(&self) -> &CStr {
@@ -43,12 +48,14 @@ impl CompactionFilterFactory for Filters {
 pub(super) struct Filter {
     cf: Cf,
     walk: Option<Box<dyn GarbageWalk>>,
+    /// In a rewrite, the records that are neither deleted nor overwritten.
+    visible: Option<Visible>,
 }
 
 impl CompactionFilter for Filter {
     fn filter(&mut self, _: u32, key: &[u8], value: &[u8]) -> CompactionDecision {
-        let Some(walk) = &mut self.walk else { return CompactionDecision::Keep };
-        match goes(&mut **walk, self.cf, key, value) {
+        let is_garbage = self.walk.as_mut().is_some_and(|it| goes(&mut **it, self.cf, key, value));
+        match is_garbage || self.visible.as_mut().is_some_and(|it| !it.has(key, value)) {
             true => CompactionDecision::Remove,
             false => CompactionDecision::Keep,
         }

@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, BlockBasedPinningTier, Cache, DBCompressionType,
-    DBRecoveryMode, LogLevel, LruCacheOptions, Options, SliceTransform,
+    DBRecoveryMode, LruCacheOptions, Options, SliceTransform,
 };
 
 use super::cursor::{has_version, without_version};
@@ -60,7 +60,16 @@ const OUTGOING_FORMAT: i32 = 5;
 const VERSIONS_FILTER: &str = "pontoon.WithoutVersion";
 
 /// Takes the lines that RocksDB would write into its own log: warnings and worse.
-pub type LogSink = Arc<dyn Fn(&str) + Send + Sync>;
+pub type LogSink = Arc<dyn Fn(Severity, &str) + Send + Sync>;
+
+/// The level of a line of RocksDB's log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Severity {
+    /// Writes are slowed down, for example, or the end of a log was dropped.
+    Warning,
+    /// A flush or a compaction has failed, for example.
+    Error,
+}
 
 /// The memory for blocks of table files, of which an engine may have more or less at any time.
 /// Cheap to clone.
@@ -91,6 +100,11 @@ pub struct RocksOptions {
     pub background_jobs: usize,
     /// Table files that are kept open.
     pub open_files_max: usize,
+    /// Bytes of a file that a compaction writes.
+    pub file_bytes: u64,
+    /// Disk space for compactions, until the first
+    /// [`limit_compactions`](super::RocksEngine::limit_compactions).
+    pub compaction_room_bytes: u64,
     /// Where RocksDB's warnings go. None: nowhere.
     pub log: Option<LogSink>,
     /// Selects the records that compactions of the families `write` and `default` drop.
@@ -106,6 +120,8 @@ impl Default for RocksOptions {
             write_buffer_bytes: 32 * MIB,
             background_jobs: 2,
             open_files_max: 1024,
+            file_bytes: 32 * MIB as u64,
+            compaction_room_bytes: u64::MAX,
             log: None,
             garbage: Arc::new(KeepAll),
             before_compaction: || (),
@@ -171,13 +187,6 @@ impl RocksOptions {
         options.set_bytes_per_sync(MIB as u64);
         options.set_wal_bytes_per_sync(MIB as u64);
         options.set_strict_bytes_per_sync(true);
-
-        let log = self.log.clone();
-        options.set_callback_logger(LogLevel::Warn, move |_, line| {
-            if let Some(log) = &log {
-                log(line);
-            }
-        });
         options
     }
 
@@ -232,7 +241,7 @@ impl RocksOptions {
         options.set_level_zero_stop_writes_trigger(LEVEL0_FILES_MAX);
         options.set_hard_pending_compaction_bytes_limit(0);
         options.set_level_compaction_dynamic_level_bytes(true);
-        options.set_target_file_size_base(32 * MIB as u64);
+        options.set_target_file_size_base(self.file_bytes);
         options.set_max_bytes_for_level_base(4 * write_buffer as u64);
         // Level 0, the level it is merged into, and all further down, where nine tenths of much
         // data lie.
@@ -242,7 +251,7 @@ impl RocksOptions {
 
         options.set_uncache_aggressiveness(UNCACHE_AGGRESSIVENESS);
         options.set_block_based_table_factory(&self.table(cache));
-        if matches!(cf, Cf::Default | Cf::Write) {
+        if cf != Cf::Raft {
             let rule = self.garbage.clone();
             options.set_compaction_filter_factory(Filters {
                 cf,

@@ -8,7 +8,7 @@ use super::EngineProperties;
 const LEVELS: u32 = 7;
 
 /// The state of the database, whose first family is `default`.
-pub(super) fn of(db: &DB, families: &[&ColumnFamily]) -> EngineProperties {
+pub(super) fn of(db: &DB, families: &[&ColumnFamily], background_errors: u64) -> EngineProperties {
     let number = |family: &ColumnFamily, property: &properties::PropName| {
         db.property_int_value_cf(family, property).ok().flatten().unwrap_or(0)
     };
@@ -17,7 +17,9 @@ pub(super) fn of(db: &DB, families: &[&ColumnFamily]) -> EngineProperties {
     };
     let once = |property| number(families[0], property);
     let files_at = |level: u32| sum(&properties::num_files_at_level(level as usize));
-    let level0_files = files_at(0);
+    let level0 = families.iter().map(|family| number(family, &properties::num_files_at_level(0)));
+    let level0: Vec<u64> = level0.collect();
+    let level0_files = level0.iter().sum();
     let stats = db.property_value(properties::DBSTATS).ok().flatten();
     EngineProperties {
         memtable_bytes: sum(properties::CUR_SIZE_ALL_MEM_TABLES),
@@ -27,6 +29,7 @@ pub(super) fn of(db: &DB, families: &[&ColumnFamily]) -> EngineProperties {
         files: level0_files + (1..LEVELS).map(files_at).sum::<u64>(),
         file_bytes: sum(properties::TOTAL_SST_FILES_SIZE),
         level0_files,
+        level0_files_of_family: level0.into_iter().max().unwrap_or(0),
         keys: sum(properties::ESTIMATE_NUM_KEYS),
         pending_compaction_bytes: sum(properties::ESTIMATE_PENDING_COMPACTION_BYTES),
         running_compactions: once(properties::NUM_RUNNING_COMPACTIONS),
@@ -34,7 +37,7 @@ pub(super) fn of(db: &DB, families: &[&ColumnFamily]) -> EngineProperties {
         delayed_write_rate: once(properties::ACTUAL_DELAYED_WRITE_RATE),
         write_stopped: once(properties::IS_WRITE_STOPPED) != 0,
         stalled_us: stats.and_then(|stats| stalled_us(&stats)).unwrap_or(0),
-        background_errors: once(properties::BACKGROUND_ERRORS),
+        background_errors,
         snapshots: once(properties::NUM_SNAPSHOTS),
     }
 }

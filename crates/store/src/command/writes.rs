@@ -54,6 +54,7 @@ pub struct Writes {
     /// Behind room for the header of their entry, if there are any.
     encoded: Vec<u8>,
     allowed_on_full_disk: bool,
+    adds_data: bool,
 }
 
 impl Writes {
@@ -78,6 +79,16 @@ impl Writes {
         self.allowed_on_full_disk
     }
 
+    /// Whether the writes put no value. A full disk takes such writes from its reserve.
+    pub fn only_delete(&self) -> bool {
+        !self.adds_data
+    }
+
+    /// Declares that the puts so far hold no values, but locks and records of deletions.
+    pub fn count_as_deletions(&mut self) {
+        self.adds_data = false;
+    }
+
     /// Bytes these writes add to an entry.
     pub fn byte_size(&self) -> usize {
         self.body().len()
@@ -100,6 +111,7 @@ impl Writes {
 
     /// Sets `key` to `value`.
     pub fn put(&mut self, cf: Cf, key: &[u8], value: &[u8]) {
+        self.adds_data = true;
         self.request(raft_cmdpb::CmdType::Put, PUT, cf, key, Some(value));
     }
 

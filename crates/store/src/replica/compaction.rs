@@ -7,6 +7,7 @@
 //!                                        once it has the snapshot that is on its way
 //!   the store's budget:       over half  as over one, the largest logs of the store first
 //!                             over all   up to what is applied here
+//!   a member's disk is full:             up to what every member has
 //! ```
 //!
 //! A member that lacks compacted entries gets a snapshot. A silent member does not delay
@@ -27,6 +28,8 @@ use crate::reply::ReplyTo;
 /// The members for which a compaction leaves entries that they lack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Leave {
+    /// Every member, also a silent one. A full disk has no room for a snapshot.
+    Everybody,
     /// Every living member.
     Living,
     /// Every living member that is receiving a snapshot. Such a member would never catch up if each
@@ -116,6 +119,10 @@ impl Replica {
             // The end of its log may be wanted yet.
             _ if self.is_merging() => self.truncated.0,
             Leave::Living => self.applied.0.min(self.slowest(|_| true)),
+            Leave::Everybody => {
+                let members = self.node.status().members;
+                members.iter().map(|member| member.matched).fold(self.applied.0, Index::min)
+            }
             Leave::Fed => {
                 let is_fed = |member: &MemberStatus| {
                     lacks_snapshot(member) && !self.waits_for_credit(member.id)

@@ -70,6 +70,11 @@ impl Awake {
         self.heard.push(alive);
     }
 
+    /// A sign of life beyond the regular ones. Unlike an answer, a question wakes no group.
+    pub(super) fn ask(&self, to: StoreId) -> StoreAlive {
+        self.liveness.say(to, true)
+    }
+
     /// The process of a store that was [silent](Report::Silent) lives.
     pub(super) fn stands_still(&mut self, store: StoreId) {
         self.liveness.stands_still(store);

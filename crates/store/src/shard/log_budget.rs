@@ -9,7 +9,9 @@
 //! How much goes is known when the engine is synced past it (rule W1); until then a compaction that
 //! was proposed counts as done.
 
-use base::RegionId;
+use std::collections::BTreeSet;
+
+use base::{RegionId, StoreId};
 
 use super::Shard;
 use crate::outbox::Outbox;
@@ -18,7 +20,23 @@ use crate::replica::{Leave, Replica};
 /// Logs below this are not worth a compaction, unless nothing else helps.
 const WORTH_BYTES: u64 = 4 << 10;
 
+/// The logs led here that have a member on a full disk are kept to about so many bytes together.
+const FULL_DISK_BYTES: u64 = 2 << 20;
+
 impl Shard {
+    /// Compacts the logs of the regions that have a member on one of the `short` stores.
+    pub(super) fn shorten_logs(&mut self, short: &BTreeSet<StoreId>, out: &mut Outbox) {
+        let size = |(id, replica): (&RegionId, &Replica)| {
+            let is_short = replica.region().peers.iter().any(|peer| short.contains(&peer.store_id));
+            (replica.is_leader() && is_short).then(|| (self.log.live_bytes_of(*id), *id))
+        };
+        let logs = self.replicas.iter().filter_map(size);
+        let mut logs: Vec<_> = logs.filter(|(bytes, _)| *bytes >= WORTH_BYTES).collect();
+        logs.sort_unstable_by(|a, b| b.cmp(a));
+        let live: u64 = logs.iter().map(|(bytes, _)| bytes).sum();
+        self.shrink(&logs, live.saturating_sub(FULL_DISK_BYTES), Leave::Everybody, out);
+    }
+
     /// Keeps the log within its budget.
     pub(super) fn keep_log_budget(&mut self, out: &mut Outbox) {
         let live = self.log.live_bytes();

@@ -46,13 +46,24 @@ struct Shared {
     /// The snapshots being received. Code that creates or removes files of a received snapshot must
     /// hold the lock or have the snapshot's key in this set.
     receiving: Mutex<BTreeSet<SnapshotKey>>,
-    /// Bytes that the snapshots will take which are being made.
+    /// Bytes that the snapshots will take which are being made or received.
     set_aside: Mutex<u64>,
+    kept_free: Mutex<KeptFree>,
     /// How new the newest record of each file is that a client's import has made, by its name.
     imported: Mutex<BTreeMap<String, KeptImport>>,
 }
 
-/// Room for a snapshot that is being made.
+/// Bytes of the disk that snapshots leave to other writers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct KeptFree {
+    /// For a snapshot that is made here, or that holds the placement driver's rows. Regions must be
+    /// able to leave a full store.
+    pub making: u64,
+    /// For a snapshot of clients' data that is received.
+    pub receiving: u64,
+}
+
+/// Room for a snapshot that is being made or received.
 pub(super) struct SetAside {
     folder: SnapshotFolder,
     bytes: u64,
@@ -90,8 +101,9 @@ impl SnapshotFolder {
         let receiving = Mutex::default();
         let set_aside = Mutex::default();
         let imported = Mutex::default();
-        let folder =
-            Self { shared: Arc::new(Shared { disk, dir, receiving, set_aside, imported }) };
+        let kept_free = Mutex::default();
+        let shared = Shared { disk, dir, receiving, set_aside, kept_free, imported };
+        let folder = Self { shared: Arc::new(shared) };
         folder.sweep(keep)?;
         Ok(folder)
     }
@@ -205,13 +217,49 @@ impl SnapshotFolder {
         self.shared.receiving.lock().expect("no thread panics while it holds the lock")
     }
 
-    /// Room for a snapshot of about `bytes` that is to be made here. Refused as a full disk unless
-    /// as much stays free as it takes: without any room the raft log and the engine stop the node.
+    /// Sets what snapshots that begin from now on leave free.
+    pub fn keep_free(&self, kept: KeptFree) {
+        *self.kept_free() = kept;
+    }
+
+    /// The most bytes that the snapshots under way will still write.
+    pub fn set_aside_bytes(&self) -> u64 {
+        *self.all_set_aside()
+    }
+
+    /// Room for a snapshot of about `bytes` that is to be made here.
     pub(super) fn set_aside(&self, bytes: u64) -> Result<SetAside, SnapshotError> {
+        let kept = self.kept_free().making;
+        self.take_room("make a snapshot in", bytes, kept)
+    }
+
+    /// Room for a snapshot of `bytes` that is to be received.
+    pub(super) fn room_to_receive(
+        &self,
+        region: RegionId,
+        bytes: u64,
+    ) -> Result<SetAside, SnapshotError> {
+        let KeptFree { making, receiving } = *self.kept_free();
+        let kept = if region.is_system() { making } else { receiving };
+        self.take_room("receive a snapshot in", bytes, kept)
+    }
+
+    /// Refused as a full disk unless `kept` bytes stay free, and as much as the snapshot takes: the
+    /// size of a new snapshot is an estimate, and the engine may have to copy a received one.
+    fn take_room(
+        &self,
+        operation: &'static str,
+        bytes: u64,
+        kept: u64,
+    ) -> Result<SetAside, SnapshotError> {
         let mut all = self.all_set_aside();
-        self.check_room("make a snapshot in", all.saturating_add(bytes.saturating_mul(2)))?;
+        self.check_room(operation, all.saturating_add(bytes).saturating_add(bytes.max(kept)))?;
         *all += bytes;
         Ok(SetAside { folder: self.clone(), bytes })
+    }
+
+    fn kept_free(&self) -> MutexGuard<'_, KeptFree> {
+        self.shared.kept_free.lock().expect("no thread panics while it holds the lock")
     }
 
     fn all_set_aside(&self) -> MutexGuard<'_, u64> {
@@ -219,11 +267,7 @@ impl SnapshotFolder {
     }
 
     /// Refused as a full disk unless so many bytes are free.
-    pub(super) fn check_room(
-        &self,
-        operation: &'static str,
-        wanted: u64,
-    ) -> Result<(), SnapshotError> {
+    fn check_room(&self, operation: &'static str, wanted: u64) -> Result<(), SnapshotError> {
         let dir = self.dir();
         let room = self
             .disk()

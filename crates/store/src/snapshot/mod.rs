@@ -58,7 +58,7 @@ pub(crate) use credits::{CREDIT_ASK_TICKS, Credits};
 pub use data::{SnapshotData, SnapshotFile};
 pub use error::SnapshotError;
 pub(crate) use folder::KeptImport;
-pub use folder::{SnapshotFolder, SnapshotName};
+pub use folder::{KeptFree, SnapshotFolder, SnapshotName};
 pub(crate) use jobs::Doomed;
 pub use jobs::{BuildSnapshot, DestroyData, DiscardSnapshot, InstallSnapshot, SnapshotFiles};
 pub use pace::Pace;

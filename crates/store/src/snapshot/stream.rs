@@ -20,6 +20,7 @@ use bytes::Bytes;
 use crc32fast::Hasher;
 use storage::disk::{DiskFile, LONG_FILE_SYNC_BYTES};
 
+use super::folder::SetAside;
 use super::{
     CHUNK_BYTES_MAX, SnapshotData, SnapshotError, SnapshotFolder, SnapshotKey, SnapshotName,
 };
@@ -87,9 +88,18 @@ impl SnapshotFolder {
         }
         self.remove_received(key)?;
         claim.keep = false;
-        self.check_room("receive a snapshot in", data.byte_size().saturating_mul(2))?;
+        let _room = self.room_to_receive(region, data.byte_size())?;
         let hasher = Hasher::new();
-        Ok(SnapshotWriter { claim, data, at: 0, file: None, offset: 0, hasher, failed: None })
+        Ok(SnapshotWriter {
+            claim,
+            _room,
+            data,
+            at: 0,
+            file: None,
+            offset: 0,
+            hasher,
+            failed: None,
+        })
     }
 }
 
@@ -150,6 +160,7 @@ impl Drop for Claim {
 /// [`finish`](Self::finish), it leaves nothing.
 pub struct SnapshotWriter {
     claim: Claim,
+    _room: SetAside,
     data: SnapshotData,
     /// Which file is being written.
     at: usize,

@@ -244,3 +244,12 @@ fn words_about_room_for_a_snapshot_come_back() {
         assert_eq!(credit_from_proto(&nobody), None);
     }
 }
+
+#[test]
+fn a_sign_of_life_tells_of_the_disk() {
+    for is_disk_short in [false, true] {
+        let (from, to) = (StoreId(1), StoreId(2));
+        let alive = StoreAlive { from, to, incarnation: 7, asks: true, is_disk_short };
+        assert_eq!(alive_from_proto(&alive_to_proto(alive)), Some(alive));
+    }
+}

@@ -178,3 +178,66 @@ fn a_group_lives_on_when_all_its_disks_are_short_of_room() {
     assert_eq!(cluster.leader(), heir, "it serves");
     assert_eq!(cluster.nodes[heir].get(b"k"), None);
 }
+
+fn delete(cluster: &mut Cluster, at: usize, key: &[u8]) -> Slot {
+    let mut writes = Writes::new();
+    writes.delete(Cf::Default, key);
+    let header = cluster.nodes[at].header();
+    let slot = cluster.nodes[at].propose(header, writes);
+    cluster.ticks(3);
+    slot
+}
+
+/// The followers would run out of room behind puts that no deletion can pass.
+#[test]
+fn a_leader_with_room_takes_only_deletions_while_the_voters_with_room_are_no_majority() {
+    let mut cluster = Cluster::new(3);
+    let leader = cluster.leader();
+    let followers = [(leader + 1) % 3, (leader + 2) % 3];
+    cluster.nodes[followers[0]].inbox.push(ShardInput::DiskRoom(DiskRoom::Short));
+    cluster.ticks(2);
+    cluster.put(REGION, b"k", b"a minority stops nothing");
+    cluster.nodes[followers[1]].inbox.push(ShardInput::DiskRoom(DiskRoom::Short));
+    // Longer than a single word of a store holds.
+    cluster.ticks(150);
+    let refused = put(&mut cluster, leader, b"k", b"v");
+    cluster.ticks(3);
+    let own = cluster.nodes[leader].views.store_id();
+    assert!(matches!(refused.error(), RegionError::DiskFull(store) if store != own));
+    assert!(delete(&mut cluster, leader, b"k").is_ok());
+    cluster.ticks(3);
+    assert!(cluster.nodes.iter().all(|node| node.get(b"k").is_none()));
+    cluster.nodes[followers[0]].inbox.push(ShardInput::DiskRoom(DiskRoom::Enough));
+    cluster.ticks(2);
+    assert_eq!(cluster.nodes[leader].views.full_disk_of(REGION), None);
+}
+
+#[test]
+fn a_disk_without_any_room_takes_only_a_few_deletions() {
+    let mut cluster = Cluster::new(3);
+    let leader = cluster.leader();
+    cluster.nodes[leader].inbox.push(ShardInput::DiskRoom(DiskRoom::None));
+    let key = [b'k'; 100 << 10];
+    let taken = [(); 3].map(|()| delete(&mut cluster, leader, &key).is_ok());
+    assert_eq!(taken, [true, true, false]);
+    cluster.nodes[leader].inbox.push(ShardInput::DiskRoom(DiskRoom::Short));
+    assert!((0..5).all(|_| delete(&mut cluster, leader, &key).is_ok()));
+}
+
+#[test]
+fn a_full_disk_shortens_the_log_but_leaves_what_a_silent_member_lacks() {
+    let mut cluster = Cluster::new(3);
+    let leader = cluster.leader();
+    let (full, silent) = ((leader + 1) % 3, (leader + 2) % 3);
+    let log_bytes =
+        |cluster: &Cluster| cluster.nodes[full].machine.open_log_reader().live_bytes_of(REGION);
+    cluster.stop(silent as u64 + 1, None);
+    (0..12u8).for_each(|key| cluster.put(REGION, &[key], &[0; 256 << 10]));
+    cluster.nodes[full].inbox.push(ShardInput::DiskRoom(DiskRoom::Short));
+    cluster.ticks(60);
+    assert!(log_bytes(&cluster) > 3 << 20);
+    cluster.start(silent as u64 + 1);
+    cluster.ticks(120);
+    assert!(log_bytes(&cluster) < 1 << 20, "{}", log_bytes(&cluster));
+    assert_eq!(cluster.snapshots, []);
+}

@@ -10,6 +10,8 @@ use base::TimeStamp;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Outlook {
     records: u64,
+    /// Of `records`, those whose values lie in family `default`.
+    long_values: u64,
     waiting: u64,
     /// The safe points from which on the first and the last of those that wait are garbage.
     from: TimeStamp,
@@ -26,6 +28,17 @@ impl Outlook {
         self.from = if self.waiting == 0 { goes_at } else { self.from.min(goes_at) };
         self.until = self.until.max(goes_at);
         self.waiting += 1;
+    }
+
+    /// The record that stayed last has its value in family `default`.
+    pub(super) fn long_value_stays(&mut self) {
+        self.long_values += 1;
+        assert!(self.long_values <= self.records, "a long value has a record");
+    }
+
+    /// Values in family `default` that the sweep left.
+    pub fn long_values(&self) -> u64 {
+        self.long_values
     }
 
     /// Garbage stays for this time.

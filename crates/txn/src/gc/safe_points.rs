@@ -227,6 +227,11 @@ impl GcState {
         self.inner().clock_s = Some(now_s);
     }
 
+    /// Whether the store was [told the time](Self::tell_time) by which raw values expire.
+    pub fn knows_time(&self) -> bool {
+        self.time().is_some()
+    }
+
     pub(super) fn time(&self) -> Option<Time> {
         self.inner().time
     }

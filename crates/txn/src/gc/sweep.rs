@@ -90,6 +90,9 @@ impl Sweep {
                 Fate::Stays => {
                     pending.end_run(&mut step);
                     self.outlook.stays(self.walk.goes_at(key, cursor.value()));
+                    if Walk::has_long_value(cursor.value()) {
+                        self.outlook.long_value_stays();
+                    }
                 }
                 Fate::Goes(gone) => pending.take(&mut step, key, gone),
             }

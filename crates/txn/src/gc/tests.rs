@@ -88,11 +88,12 @@ fn raw_values_go_some_minutes_after_their_time() {
         let expires = |at_s| api.encode_raw_value("v".into(), at_s);
         let (_, rule) = told(api, 10_000);
         let walk = rule.compaction().expect("there may be some");
-        assert!(walk.drops_value(raw, &expires(9_400)));
-        assert!(!walk.drops_value(raw, &expires(9_401)), "a slower clock might still show it");
+        assert!(walk.drops_value(raw, &expires(9_700)));
+        assert!(!walk.drops_value(raw, &expires(9_701)), "a slower clock might still show it");
         assert!(!walk.drops_value(raw, &expires(0)), "it lives for ever");
+        assert!(walk.expires(raw, &expires(99_999)) && !walk.expires(raw, &expires(0)));
         assert!(!walk.drops_value(raw, b""), "damaged");
-        assert!(!walk.drops_value(other, &expires(9_400)), "no raw value");
+        assert!(!walk.drops_value(other, &expires(9_700)), "no raw value");
     }
     let (_, rule) = told(ApiVersion::V1, 10_000);
     assert!(rule.compaction().is_none(), "all live for ever");
@@ -110,10 +111,10 @@ fn a_raw_value_stays_while_it_lives_by_the_stores_own_clock() {
     assert!(drops(10_100));
     state.tell_clock(10_000);
     assert!(!drops(10_100));
-    assert!(drops(9_400));
+    assert!(drops(9_700));
     // One that is ahead itself lets nothing go early either.
     state.tell_clock(20_000);
-    assert!(!drops(13_100));
+    assert!(!drops(13_400));
 }
 
 /// Replicas drop them in their own time, which a comparison must not see.
@@ -124,13 +125,13 @@ fn a_comparison_leaves_out_raw_values_that_any_replica_may_have_dropped() {
     let (_, leader) = told(api, 10_000);
     let horizon = leader.horizon();
     let expires = |at_s| api.encode_raw_value("v".into(), at_s);
-    for now_s in [9_000, 10_000, 10_600] {
+    for now_s in [9_000, 10_000, 10_300] {
         let (_, replica) = told(api, now_s);
         let walk = replica.beyond(&horizon, &all).expect("it has dropped less");
         assert!(walk.drops_value(b"zk", &expires(10_000)));
         assert!(!walk.drops_value(b"zk", &expires(10_001)), "none has dropped it");
     }
-    let (_, ahead) = told(api, 10_601);
+    let (_, ahead) = told(api, 10_301);
     assert!(ahead.beyond(&horizon, &all).is_none(), "it may have dropped more");
     let untold = GcRule::new(Arc::new(GcState::new()));
     assert!(untold.beyond(&horizon, &all).is_none() && leader.beyond(b"", &all).is_none());

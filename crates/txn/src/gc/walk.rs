@@ -58,6 +58,11 @@ impl Walk {
         }
     }
 
+    /// Whether a record of family `write` has its value in family `default`.
+    pub(super) fn has_long_value(value: &[u8]) -> bool {
+        Write::decode(value).is_ok_and(|write| write.has_long_value())
+    }
+
     /// Decides the fate of a record. Data that is not a valid record stays.
     pub fn fate(&mut self, key: &[u8], value: &[u8]) -> Fate {
         if key.first() != Some(&keys::DATA_PREFIX) {
@@ -105,5 +110,9 @@ impl GarbageWalk for Walk {
 
     fn drops_value(&self, key: &[u8], value: &[u8]) -> bool {
         self.expired.is_some_and(|expired| expired.contain(key, value))
+    }
+
+    fn expires(&self, key: &[u8], value: &[u8]) -> bool {
+        self.expired.is_some_and(|expired| expired.will_contain(key, value))
     }
 }

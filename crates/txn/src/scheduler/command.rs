@@ -187,6 +187,18 @@ impl Command {
         }
     }
 
+    /// Whether the command writes no value, so that a full disk takes it from the reserve. A
+    /// pessimistic lock may be the first step of a deletion.
+    pub fn only_deletes(&self) -> bool {
+        let has_no_value = |op: Op| !matches!(op, Op::Put | Op::Insert);
+        match self {
+            Self::Prewrite(prewrite) => prewrite.keys.iter().all(|key| has_no_value(key.op)),
+            Self::Flush(flush) => flush.keys.iter().all(|(op, ..)| has_no_value(*op)),
+            Self::Lock(_) => true,
+            other => other.ends_work(),
+        }
+    }
+
     /// Whether it does no harm when it is carried out twice. Commands of a transaction do none, as
     /// records tell what became of it. The deletion of a range does: others may have written there
     /// in between.

@@ -56,7 +56,7 @@ impl ImportService {
         let mut copy = Copy {
             api: store.api_version(),
             content: table.content.as_deref().and_then(Content::named),
-            staging: Staging::new(store.engine(), &self.shared.folder),
+            staging: Staging::new(store, &self.shared.folder),
             request,
             file,
             rewrite: None,

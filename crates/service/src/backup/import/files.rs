@@ -171,7 +171,7 @@ impl Maker {
         if store.memory().refuses() {
             return Err(Status::unknown("ResourceNotEnough: the store's memory is full"));
         }
-        let staging = Staging::new(store.engine(), &service.shared.folder);
+        let staging = Staging::new(store, &service.shared.folder);
         Ok(Self { staging, file, form, ts: TimeStamp(0), last: None })
     }
 

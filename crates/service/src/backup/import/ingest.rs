@@ -7,6 +7,7 @@ use base::{Peer, Region};
 use futures_util::future::try_join_all;
 use proto::import_sstpb as wire;
 use proto::{errorpb, kvrpcpb};
+use storage::engine::EngineProperties;
 use store::import::{ImportedFile, newest_record};
 use store::{ImportRequest, ReadFrom, RegionError, RequestHeader, ShardInput};
 use tonic::Status;
@@ -16,6 +17,17 @@ use crate::errors::{self, Refusal, check_cluster};
 
 /// Timeout for asking another store whether the files are there.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Imports wait from so many files in level 0 of a family on: half of the number at which RocksDB
+/// slows down the writes of all clients.
+const LEVEL0_FILES_MAX: u64 = 10;
+
+/// Whether the engine is so far behind that another file would soon hold up clients.
+fn must_yield(engine: &EngineProperties) -> bool {
+    engine.level0_files_of_family >= LEVEL0_FILES_MAX
+        || engine.delayed_write_rate > 0
+        || engine.write_stopped
+}
 
 /// A call's claim on the files being ingested; other calls for the files are refused meanwhile.
 struct Claim {
@@ -71,7 +83,7 @@ impl ImportService {
         if let Some(rest) = self.shared.guards.paused(self.store().runtime().now()) {
             return Err(Refusal::Region(Box::new(errors::imports_wait(rest))));
         }
-        if self.store().engine().properties().write_stopped {
+        if must_yield(&self.store().engine().properties()) {
             let reason = "too many sst files are ingesting".to_owned();
             return Err(RegionError::ServerIsBusy { reason }.into());
         }
@@ -240,4 +252,20 @@ fn text(message: impl Into<String>) -> Refusal {
 /// The work was cut off: the node stops, or has a defect.
 fn unfinished() -> Refusal {
     Refusal::Call(Status::internal("the request was not finished"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn imports_wait_before_the_writes_of_clients_are_slowed_down() {
+        let with_files = |level0_files_of_family| EngineProperties {
+            level0_files: 4 * level0_files_of_family,
+            level0_files_of_family,
+            ..Default::default()
+        };
+        assert!(!must_yield(&with_files(9)) && must_yield(&with_files(10)));
+        assert!(must_yield(&EngineProperties { delayed_write_rate: 1, ..with_files(0) }));
+    }
 }

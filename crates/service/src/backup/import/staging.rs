@@ -1,15 +1,16 @@
 //! Tables that are written for a region, one for each family, until they lie ready for ingestion.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use base::{TimeStamp, codec};
 use bytes::Bytes;
-use storage::engine::{Cf, Engine, EngineError, EngineErrorKind, SstWriter};
+use storage::engine::{Cf, EngineError, EngineErrorKind, SstWriter};
 use storage::keys;
 use store::import::{ImportFolder, ImportedFile};
 use store::snapshot::SnapshotError;
 use txn::mvcc::{SHORT_VALUE_MAX, Write, WriteKind};
+
+use crate::store_handle::StoreHandle;
 
 /// Clients look for this word, and end the whole job.
 pub(crate) const NO_ROOM: &str = "DiskSpaceNotEnough";
@@ -23,7 +24,7 @@ struct Table {
 
 /// Unfinished tables are removed on drop. Errors are texts for clients.
 pub(crate) struct Staging {
-    engine: Arc<dyn Engine>,
+    store: StoreHandle,
     folder: ImportFolder,
     tables: Vec<Table>,
     /// The key of the last entry, in engine form.
@@ -31,16 +32,21 @@ pub(crate) struct Staging {
 }
 
 impl Staging {
-    pub(crate) fn new(engine: &Arc<dyn Engine>, folder: &ImportFolder) -> Self {
-        Self { engine: engine.clone(), folder: folder.clone(), tables: Vec::new(), key: Vec::new() }
+    pub(crate) fn new(store: &StoreHandle, folder: &ImportFolder) -> Self {
+        Self { store: store.clone(), folder: folder.clone(), tables: Vec::new(), key: Vec::new() }
     }
 
-    /// Adds an entry whose key is in region form. The keys of a family must ascend.
+    /// Adds an entry whose key is in region form. The keys of a family must ascend. A file may
+    /// be larger than the disk's reserve, so it ends as soon as the disk is full.
     pub(crate) fn put(&mut self, cf: Cf, key: &[u8], value: &[u8]) -> Result<(), String> {
+        if self.store.views().is_disk_full() {
+            return Err(format!("{NO_ROOM}: the disk of store {} is full", self.store.store_id()));
+        }
         let at = self.tables.iter().position(|table| table.cf == cf).unwrap_or(self.tables.len());
         if at == self.tables.len() {
             let path = self.folder.begin();
-            let writer = self.engine.sst_writer(cf, &path).map_err(|error| failed(&error))?;
+            let writer =
+                self.store.engine().sst_writer(cf, &path).map_err(|error| failed(&error))?;
             self.tables.push(Table { cf, path, writer, keys: 0 });
         }
         self.key.clear();

@@ -91,7 +91,7 @@ impl BackupService {
         mut encoder: Encoder,
         horizon_s: u64,
     ) -> Result<(Tally, Vec<SstMeta>), Undone> {
-        let mut staging = Staging::new(self.store().engine(), self.import.folder());
+        let mut staging = Staging::new(self.store(), self.import.folder());
         let (region, epoch, store) = (region.id, region.epoch, self.store().store_id());
         let stage = move || -> Result<_, String> {
             let mut tally = Tally::default();

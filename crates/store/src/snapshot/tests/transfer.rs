@@ -209,6 +209,24 @@ fn a_full_disk_is_told_before_and_on_the_way() {
     assert_eq!(names(&disk), [""; 0]);
 }
 
+#[test]
+fn received_snapshots_leave_the_reserve_and_the_room_of_each_other() {
+    let (snapshot, _) = made_up();
+    let disk = MemoryDisk::new();
+    let folder = memory_folder(&disk, &[]);
+    folder.keep_free(crate::snapshot::KeptFree { making: 1_000, receiving: 20_000 });
+    disk.set_capacity(Some(20_000 + 5_700 - 1));
+    assert!(folder.writer(REGION, &snapshot).err().expect("no room").is_full());
+    let made = folder.set_aside(5_700).expect("a region can leave a full store");
+    disk.set_capacity(Some(20_000 + 5_700));
+    assert!(folder.writer(REGION, &snapshot).err().expect("no room").is_full());
+    drop(made);
+    let writer = folder.writer(REGION, &snapshot).expect("room");
+    assert_eq!(folder.set_aside_bytes(), 5_700);
+    drop(writer);
+    assert_eq!(folder.set_aside_bytes(), 0);
+}
+
 /// Regions are moved away from a store because its disk is full: it must survive that.
 #[test]
 fn a_snapshot_leaves_as_much_room_as_it_takes() {

@@ -1,0 +1,303 @@
+use std::collections::BTreeSet;
+use std::sync::{Arc, Barrier, Mutex};
+
+use base::{KeyRange, Prng};
+
+use super::{Compacted, Tables, next_merge};
+use crate::engine::{
+    Cf, Engine, EngineErrorKind, Fate, GarbageRule, GarbageWalk, IterOptions, RocksEngine,
+    RocksOptions, Severity, WriteBatch,
+};
+
+const CF: Cf = Cf::Default;
+const MIB: u64 = 1 << 20;
+
+/// An engine in which RocksDB begins no compaction.
+struct Bench {
+    engine: RocksEngine,
+    dir: tempfile::TempDir,
+}
+
+fn key(number: u64) -> Vec<u8> {
+    format!("zrow/{number:08}").into_bytes()
+}
+
+fn noise(seed: u64, bytes: u64) -> Vec<u8> {
+    let mut prng = Prng::new(seed);
+    (0..bytes / 8).flat_map(|_| prng.next_u64().to_le_bytes()).collect()
+}
+
+impl Bench {
+    fn with(options: RocksOptions) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let options = RocksOptions { compaction_room_bytes: 0, ..options };
+        Self { engine: RocksEngine::open(dir.path(), &options).unwrap(), dir }
+    }
+
+    fn new() -> Self {
+        Self::with(RocksOptions::default())
+    }
+
+    fn flushed(&self, write: impl FnOnce(&mut WriteBatch)) {
+        let mut batch = WriteBatch::new();
+        write(&mut batch);
+        self.engine.write(&batch).unwrap();
+        self.engine.flush_at_once().unwrap();
+    }
+
+    /// Writes a file, and returns the file.
+    fn put(&self, numbers: impl Iterator<Item = u64>, bytes: impl Fn(u64) -> u64) -> Tables {
+        self.flushed(|batch| numbers.for_each(|n| batch.put(CF, &key(n), &noise(n, bytes(n)))));
+        self.tables().remove(0)
+    }
+
+    fn delete(&self, numbers: impl Iterator<Item = u64>) {
+        self.flushed(|batch| numbers.for_each(|n| batch.delete(CF, &key(n))));
+    }
+
+    fn tables(&self) -> Vec<Tables> {
+        self.engine.tables(CF).unwrap()
+    }
+
+    fn bytes(&self) -> u64 {
+        self.tables().iter().map(|tables| tables.bytes).sum()
+    }
+
+    fn dead(&self, tables: &Tables) -> f64 {
+        self.engine.survey(tables).unwrap().dead
+    }
+
+    fn rewrite(&self, tables: &Tables, room: u64) -> Compacted {
+        self.engine.rewrite(tables, &self.engine.witness(CF).unwrap(), room).unwrap()
+    }
+
+    fn rows(&self) -> Vec<(Vec<u8>, Vec<u8>)> {
+        let snapshot = self.engine.snapshot();
+        let mut cursor = snapshot.iter(CF, IterOptions::default()).unwrap();
+        let mut rows = Vec::new();
+        cursor.seek_to_first().unwrap();
+        while cursor.valid() {
+            rows.push((cursor.key().to_vec(), cursor.value().to_vec()));
+            cursor.next().unwrap();
+        }
+        rows
+    }
+
+    /// Merges until no merge is left.
+    fn merge_all(&self, room: u64) {
+        let mut whole = BTreeSet::new();
+        for _ in 0..1_000 {
+            let Some(merge) = next_merge(&self.tables(), room, &whole) else { return };
+            if self.engine.merge(&merge).unwrap() == Compacted::Into(1) && merge.is_cut {
+                whole.extend(self.tables().into_iter().flat_map(|tables| tables.names));
+            }
+        }
+        panic!("the merges do not end: {:?}", self.tables());
+    }
+}
+
+#[test]
+fn a_survey_weighs_records_by_their_bytes() {
+    let bench = Bench::new();
+    let is_large = |n: &u64| n % 500 == 250;
+    let file = bench.put(0..10_000, |n| if is_large(&n) { 200_000 } else { 32 });
+    assert_eq!(bench.dead(&file), 0.0);
+    bench.delete((0..10_000).filter(is_large));
+    assert!(bench.dead(&file) > 0.7, "20 of 10,000 keys are {}", bench.dead(&file));
+}
+
+#[test]
+fn a_survey_finds_values_behind_a_long_row_of_deletions() {
+    let bench = Bench::new();
+    bench.flushed(|batch| {
+        (0..20_000).for_each(|n| batch.delete(CF, &key(n)));
+        (20_000..20_020).for_each(|n| batch.put(CF, &key(n), &noise(n, 100_000)));
+    });
+    let file = bench.tables().remove(0);
+    bench.delete(20_000..20_020);
+    assert!(bench.dead(&file) > 0.9, "{}", bench.dead(&file));
+}
+
+#[test]
+fn a_rewrite_drops_deleted_and_overwritten_records_within_less_room_than_the_file_has() {
+    let bench = Bench::new();
+    let file = bench.put(0..3_000, |_| 1_000);
+    bench.delete((0..1_000).step_by(2));
+    bench.flushed(|batch| batch.delete_range(CF, &key(1_000), &key(2_000)));
+    bench.put(2_500..3_000, |_| 8);
+    let rows = bench.rows();
+    assert!((0.55..0.8).contains(&bench.dead(&file)), "{}", bench.dead(&file));
+    assert_eq!(bench.rewrite(&file, file.bytes / 4), Compacted::NoRoom);
+    assert_eq!(bench.rewrite(&file, file.bytes / 2), Compacted::Into(1));
+    assert!(bench.bytes() < file.bytes * 2 / 5, "{:?}", bench.tables());
+    assert!(bench.rows() == rows);
+    assert!(bench.tables().iter().all(|tables| bench.dead(tables) == 0.0));
+    assert_eq!(bench.rewrite(&file, u64::MAX), Compacted::Busy, "the file is gone");
+}
+
+#[test]
+fn a_rewrite_waits_for_older_snapshots_and_spares_newer_ones() {
+    let bench = Bench::new();
+    let file = bench.put(0..2, |_| 1_000);
+    let older = bench.engine.snapshot();
+    bench.delete(0..1);
+    let witness = bench.engine.witness(CF).unwrap();
+    let newer = bench.engine.snapshot();
+    bench.delete(1..2);
+    let late = bench.put(5..6, |_| 1_000);
+    let rewrite = |tables| bench.engine.rewrite(tables, &witness, MIB).unwrap();
+    assert_eq!(rewrite(&file), Compacted::Busy);
+    assert!(older.get(CF, &key(0)).unwrap().is_some());
+    drop(older);
+    assert_eq!(rewrite(&file), Compacted::Into(1));
+    assert!(newer.get(CF, &key(1)).unwrap().is_some());
+    assert_eq!(rewrite(&late), Compacted::Busy, "the witness has not seen its records");
+}
+
+#[test]
+fn ingested_files_are_surveyed_and_rewritten() {
+    let bench = Bench::new();
+    let path = bench.dir.path().join("incoming");
+    let mut writer = bench.engine.sst_writer(CF, &path).unwrap();
+    (0..1_000).for_each(|n| writer.put(&key(n), &noise(n, 1_000)).unwrap());
+    writer.finish().unwrap();
+    bench.engine.ingest(CF, &[path]).unwrap();
+    let file = bench.tables().remove(0);
+    bench.delete(0..500);
+    assert!((0.4..0.6).contains(&bench.dead(&file)), "{}", bench.dead(&file));
+    assert_eq!(bench.rewrite(&file, 600_000), Compacted::Into(1));
+    assert!(bench.bytes() < 600_000 && bench.rows().len() == 500);
+}
+
+/// Values of 800 bytes have expired, and all others will.
+#[derive(Debug)]
+struct Expiring;
+
+impl GarbageRule for Expiring {
+    fn compaction(&self) -> Option<Box<dyn GarbageWalk>> {
+        Some(Box::new(Self))
+    }
+
+    fn horizon(&self) -> bytes::Bytes {
+        bytes::Bytes::new()
+    }
+
+    fn beyond(&self, _: &[u8], _: &KeyRange) -> Option<Box<dyn GarbageWalk>> {
+        None
+    }
+}
+
+impl GarbageWalk for Expiring {
+    fn next(&mut self, _: &[u8], _: &[u8]) -> Fate {
+        Fate::Stays
+    }
+
+    fn drops_value(&self, _: &[u8], value: &[u8]) -> bool {
+        value.len() == 800
+    }
+
+    fn expires(&self, _: &[u8], _: &[u8]) -> bool {
+        true
+    }
+}
+
+#[test]
+fn expired_values_are_found_without_a_deletion() {
+    let bench = Bench::with(RocksOptions { garbage: Arc::new(Expiring), ..Default::default() });
+    let file = bench.put(0..1_000, |n| if n < 900 { 800 } else { 1_000 });
+    let survey = bench.engine.survey(&file).unwrap();
+    assert!(survey.dead > 0.75 && survey.expires, "{survey:?}");
+    assert_eq!(bench.rewrite(&file, file.bytes / 4), Compacted::Into(1));
+    assert!(bench.bytes() < 120_000 && bench.rows().len() == 100);
+}
+
+#[test]
+fn merges_bring_deletions_down_through_levels_that_are_larger_than_the_room() {
+    let bench = Bench::new();
+    let (keys, room) = (160_000, 2 * MIB);
+    for file in 0..10 {
+        bench.put(file * keys / 10..(file + 1) * keys / 10, |_| 32);
+        bench.merge_all(room);
+    }
+    let before = bench.bytes();
+    assert!(before > 2 * room);
+    bench.delete((0..keys).filter(|n| n % 10 != 0));
+    let rows = bench.rows();
+    bench.merge_all(room);
+    assert!(bench.bytes() < before / 5, "{} of {before} bytes", bench.bytes());
+    assert!(bench.rows() == rows);
+}
+
+#[test]
+fn a_compaction_without_room_is_put_off_and_is_no_failure() {
+    let bench = Bench::new();
+    bench.engine.compress_all_levels().unwrap();
+    let file = bench.put(0..1_000, |_| 1_000);
+    bench.delete(0..999);
+    let error = bench.engine.compact_range(CF, &KeyRange::all()).unwrap_err();
+    assert_eq!(error.kind, EngineErrorKind::Full, "{error}");
+    assert!(bench.bytes() > file.bytes);
+    assert!(bench.engine.compactions_put_off() > 0);
+    assert_eq!(bench.engine.properties().background_errors, 0);
+    bench.engine.limit_compactions(2 * file.bytes);
+    bench.engine.compact_range(CF, &KeyRange::all()).unwrap();
+    assert!(bench.bytes() < file.bytes / 100);
+}
+
+#[test]
+fn a_failed_compaction_is_reported_and_logged() {
+    let lines = Arc::new(Mutex::new(Vec::new()));
+    let sink = lines.clone();
+    let log = move |severity, line: &str| sink.lock().unwrap().push((severity, line.to_owned()));
+    let bench = Bench::with(RocksOptions { log: Some(Arc::new(log)), ..Default::default() });
+    let file = bench.put(0..1_000, |_| 1_000);
+    bench.put(0..1_000, |_| 8);
+    assert_eq!(*lines.lock().unwrap(), [], "a healthy engine is silent");
+    let path = bench.dir.path().join(file.names[0].trim_start_matches('/'));
+    let damaged = std::fs::File::options().write(true).open(path).unwrap();
+    std::os::unix::fs::FileExt::write_all_at(&damaged, &[0; 100], file.bytes / 2).unwrap();
+    bench.engine.limit_compactions(u64::MAX);
+    let error = bench.engine.compact_range(CF, &KeyRange::all()).unwrap_err();
+    assert_eq!(error.kind, EngineErrorKind::Io, "{error}");
+    assert!(bench.engine.properties().background_errors > 0);
+    let lines = lines.lock().unwrap();
+    let tells =
+        |(level, line): &(_, String)| *level == Severity::Warning && line.contains("checksum");
+    assert!(lines.iter().any(tells), "{lines:?}");
+}
+
+/// Holds up each compaction twice: until the test knows of it, and until the test has looked.
+#[derive(Debug)]
+struct Gate(Barrier);
+
+impl GarbageRule for Gate {
+    fn compaction(&self) -> Option<Box<dyn GarbageWalk>> {
+        self.0.wait();
+        self.0.wait();
+        None
+    }
+
+    fn horizon(&self) -> bytes::Bytes {
+        bytes::Bytes::new()
+    }
+
+    fn beyond(&self, _: &[u8], _: &KeyRange) -> Option<Box<dyn GarbageWalk>> {
+        None
+    }
+}
+
+#[test]
+fn a_running_compaction_counts_with_the_bytes_of_its_inputs() {
+    let gate = Arc::new(Gate(Barrier::new(2)));
+    let bench = Bench::with(RocksOptions { garbage: gate.clone(), ..Default::default() });
+    bench.engine.limit_compactions(u64::MAX);
+    let inputs: u64 = (0..4).map(|_| bench.put(0..100, |_| 1_000).bytes).sum();
+    gate.0.wait();
+    let running = bench.engine.uncompacted_bytes();
+    gate.0.wait();
+    assert_eq!(running, inputs);
+    while bench.engine.properties().running_compactions > 0 {
+        std::thread::yield_now();
+    }
+    assert_eq!(bench.engine.uncompacted_bytes(), 0);
+}
