@@ -13,6 +13,7 @@
 #     ./x bench values [FLAGS]  what a MiB costs in values of 64 KiB to 8 MiB; the flags are the server's
 #     ./x bench history [KEYS]  what transactions cost on keys with ten versions each
 #     ./x bench gc [SECONDS [KEYS [LIFE-TIME-SECONDS]]]  disk and reads while the same keys are updated again and again
+#     ./x bench full-disk [range|oldest|scattered|txn...]  from a deletion on a full disk of DISK_MIB to new writes
 #     ./x bench tls          puts and gets per processor second, over TLS and in plain text
 #     ./x bench backup [PROGRAM]  backup and restore of 2 GiB, beside another build; p99 of clients meanwhile
 #     ./x bench page         the web page and a scrape with 10,000 regions
@@ -88,6 +89,11 @@ case "${1:-}" in
         source bench/nodes.sh
         source bench/cluster.sh
         cluster
+        ;;
+    full-disk)
+        source bench/nodes.sh
+        source bench/full-disk.sh
+        full_disk "${@:2}"
         ;;
     regions)
         source bench/figures.sh

@@ -34,13 +34,14 @@ type options struct {
 	since     int64
 	storeAddr string
 	probeKey  string
+	deletion  string
 }
 
 func parse() options {
 	var o options
 	flag.StringVar(&o.kind, "kind", "raw", "raw, txn (async commit and 1PC), txnasync, txn2pc or etcd")
 	flag.StringVar(&o.addr, "addr", "127.0.0.1:2379", "placement driver or etcd, comma separated")
-	flag.StringVar(&o.op, "op", "put", "put, get, mix (half and half), put2, swap (read two, write two), getat, commit, load (in order) or probe")
+	flag.StringVar(&o.op, "op", "put", "put, get, mix (half and half), put2, swap (read two, write two), getat, commit, load (in order), probe or full-disk")
 	flag.IntVar(&o.clients, "clients", 16, "callers at once")
 	flag.IntVar(&o.ops, "ops", 100000, "operations in all")
 	flag.IntVar(&o.valueSize, "size", 100, "bytes of a value")
@@ -53,6 +54,7 @@ func parse() options {
 	flag.Int64Var(&o.since, "since", 0, "probe: nanoseconds since 1970 at the server's launch")
 	flag.StringVar(&o.storeAddr, "tikv", "127.0.0.1:20160", "probe: the store's address")
 	flag.StringVar(&o.probeKey, "probekey", "", "probe: read this key; empty: put one")
+	flag.StringVar(&o.deletion, "deletion", "range", "full-disk: range, oldest, scattered or txn")
 	flag.Parse()
 	return o
 }
@@ -73,6 +75,8 @@ func run(o options) error {
 	switch o.op {
 	case "probe":
 		return probe(o)
+	case "full-disk":
+		return fullDisk(o)
 	case "load", "put", "get", "mix", "put2", "swap", "getat", "commit":
 	default:
 		return fmt.Errorf("unknown operation %q", o.op)
