@@ -40,6 +40,9 @@ pub const PREPARE_BOOTSTRAP: [u8; 2] = [LOCAL_PREFIX, 0x02];
 /// Ranges whose data were removed from this store alone, bypassing their regions. Specific to
 /// Pontoon: TiKV does not record such ranges.
 pub const DESTROYED_RANGES: [u8; 2] = [LOCAL_PREFIX, 0x20];
+/// The newest of such ranges, which comparisons of replicas leave out. They move on to
+/// [`DESTROYED_RANGES`] when there are too many.
+pub const RECENTLY_DESTROYED_RANGES: [u8; 2] = [LOCAL_PREFIX, 0x23];
 /// Safe points below which versions may be gone from this store. Also specific to Pontoon: TiKV
 /// serves reads below them and finds nothing.
 pub const COLLECTED_BELOW: [u8; 2] = [LOCAL_PREFIX, 0x21];

@@ -14,7 +14,8 @@
 //! descriptor and state in its `RegionLocalState`, as stored. The hash omits state that may differ:
 //! the log, data that was applied but is gone, and garbage. The entry carries the leader's garbage
 //! horizon. Each replica omits all versions that a store may have dropped up to the horizon,
-//! whether dropped locally or not; a store that has collected further skips the check.
+//! whether dropped locally or not; a store that has collected further skips the check. The horizon
+//! also lists the ranges whose data were removed past the log, and the hash omits those too.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -26,7 +27,7 @@ use crc32fast::Hasher;
 use prost::Message;
 use proto::raft_serverpb::RegionLocalState;
 use storage::engine::{
-    Cf, Cursor, Engine, EngineError, Fate, GarbageWalk, Gone, IterOptions, Snapshot,
+    Cf, Cursor, Engine, EngineError, Fate, GarbageWalk, Gone, IterOptions, Removed, Snapshot,
 };
 use storage::keys;
 
@@ -91,7 +92,7 @@ impl fmt::Debug for ComputeHash {
 impl ComputeHash {
     /// Scans the whole region. `None`: this store has collected garbage beyond the horizon, so
     /// replicas may differ. Fails if the engine cannot read its data.
-    pub fn run(&self, engine: &dyn Engine) -> Result<Option<RegionHash>, EngineError> {
+    pub fn run(&self, engine: &dyn Engine) -> Result<Option<(RegionHash, Removed)>, EngineError> {
         let (start, end) = keys::data_range(self.region.id, &self.region.range);
         let range = KeyRange::new(start, end);
         let rule = engine.garbage();
@@ -99,6 +100,10 @@ impl ComputeHash {
         let walk = || rule.beyond(&self.horizon, &range);
         let Some(values) = walk() else { return Ok(None) };
         let mut values = GarbageValues::new(self.iter(Cf::Write, &range)?, values)?;
+        let Some(Removed { mut left_out, .. }) = rule.removed(&self.horizon, &range) else {
+            return Ok(None);
+        };
+        left_out.sort_by(|a, b| a.start.cmp(&b.start));
         let mut sum = Sum::default();
         let key = keys::region_state_key(self.region.id);
         let value = self.snapshot.get(Cf::Raft, &key)?.unwrap_or_default();
@@ -108,10 +113,12 @@ impl ComputeHash {
             sum.hasher.update(cf.name().as_bytes());
             let mut cursor = self.iter(cf, &range)?;
             let mut valid = cursor.seek_to_first()?;
+            let mut ahead = &left_out[..];
             while valid {
                 let key = cursor.key();
                 let value = cursor.value();
                 let counts = match cf {
+                    _ if is_left_out(&mut ahead, key) => false,
                     Cf::Default => !values.contain(key)? && !walk.drops_value(key, value),
                     Cf::Write => walk.next(key, value) == Fate::Stays,
                     Cf::Lock | Cf::Raft => true,
@@ -123,8 +130,9 @@ impl ComputeHash {
             }
         }
         assert!(sum.keys > 0, "the region's own state is there");
-        // A compaction takes garbage out of snapshots too: what was collected meanwhile counts.
-        Ok(walk().map(|_| sum.finish(self.index)))
+        // Compactions and dropped files change snapshots too: what has gone meanwhile counts.
+        let removed = walk().and_then(|_| rule.removed(&self.horizon, &range));
+        Ok(removed.map(|removed| (sum.finish(self.index), removed)))
     }
 
     fn iter(&self, cf: Cf, range: &KeyRange) -> Result<Box<dyn Cursor + '_>, EngineError> {
@@ -135,6 +143,18 @@ impl ComputeHash {
             IterOptions { fill_cache: false, readahead_bytes, ..IterOptions::within(range) },
         )
     }
+}
+
+/// Whether one of the ranges holds the key. The ranges are ordered by their starts, and keys must
+/// ascend from call to call: ranges that end before the key are dropped.
+fn is_left_out(ranges: &mut &[KeyRange], key: &[u8]) -> bool {
+    while let [first, rest @ ..] = ranges
+        && !first.end.is_empty()
+        && first.end[..] <= *key
+    {
+        *ranges = rest;
+    }
+    ranges.first().is_some_and(|range| range.contains(key))
 }
 
 /// Which values of family `default` are of records that are garbage. Asked in the order of keys, it

@@ -1,6 +1,7 @@
 //! Input of a shard. With `outbox`, the only way into or out of the deciding code.
 
 use base::{Cut, KeyRange, PeerChange, PeerId, Region, RegionId, StoreId, Term, TimeStamp};
+use storage::engine::Removed;
 use storage::log::LogBatch;
 
 use crate::RegionError;
@@ -232,7 +233,7 @@ pub enum ShardInput {
         /// The region.
         region_id: RegionId,
         /// The hash; `None` if this store has collected garbage beyond the horizon.
-        hash: Option<RegionHash>,
+        hash: Option<(RegionHash, Removed)>,
     },
     /// Placement's descriptor of a region, the answer to `Report::Orphan`.
     OrphanKnown(Region),

@@ -7,7 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::{Index, Peer, PeerId, Region, RegionId, Term};
+use base::{Index, KeyRange, Peer, PeerId, Region, RegionId, Term};
 use raft::FlowStatus;
 
 use crate::consistency::RegionHash;
@@ -106,10 +106,15 @@ pub struct MemberProgress {
 }
 
 /// How a comparison of replicas stands here.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckStatus {
     /// The hash of this replica.
     pub hash: RegionHash,
-    /// Whether the leader's hash was found equal. A different hash would have stopped the store.
+    /// Whether the leader's hash was found equal.
     pub agreed: bool,
+    /// Whether the leader's hash differs, and UnsafeDestroyRange may be the cause. Without
+    /// such a cause a difference stops the store.
+    pub differs: bool,
+    /// The destroyed ranges that the hash leaves out, engine form.
+    pub left_out: Vec<KeyRange>,
 }

@@ -305,9 +305,9 @@ impl Shard {
     }
 
     fn check(&mut self, request: RegionRequest, out: &mut Outbox) {
-        let horizon = self.config.garbage.horizon();
+        let garbage = self.config.garbage.clone();
         match self.replica(request.header.region_id) {
-            Some(replica) => replica.check_replicas(request, horizon, out),
+            Some(replica) => replica.check_replicas(request, &*garbage, out),
             None => not_found(request.header.region_id, request.reply, out),
         }
     }

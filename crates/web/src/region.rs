@@ -91,6 +91,12 @@ async fn request(
     })
 }
 
+/// A range of the engine, with keys in the form of a region's borders.
+fn left_out(range: &base::KeyRange) -> Value {
+    let key = |key: &[u8]| text::hex(key.get(1..).unwrap_or_default());
+    json!({ "start_key": key(&range.start), "end_key": key(&range.end) })
+}
+
 fn page(status: &ReplicaStatus, view: Option<&RegionView>) -> Value {
     let region = &status.region;
     let check = status.check.as_ref().map(|check| {
@@ -100,6 +106,8 @@ fn page(status: &ReplicaStatus, view: Option<&RegionView>) -> Value {
             "keys": check.hash.keys(),
             "bytes": check.hash.bytes(),
             "agreed": check.agreed,
+            "differs": check.differs,
+            "left_out": check.left_out.iter().map(left_out).collect::<Vec<_>>(),
         })
     });
     json!({

@@ -72,6 +72,27 @@ pub(super) fn goes(walk: &mut dyn GarbageWalk, cf: Cf, key: &[u8], value: &[u8])
     }
 }
 
+/// The part that data removed past the log play in a comparison of replicas.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Removed {
+    /// Ranges (engine form) that every replica leaves out of its hash.
+    pub left_out: Vec<KeyRange>,
+    /// Whether data may have been removed elsewhere in the region.
+    pub doubt: Doubt,
+}
+
+/// Whether replicas may differ without any damage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Doubt {
+    /// A difference is damage.
+    #[default]
+    None,
+    /// The horizon tells every replica that they may differ.
+    Shared,
+    /// This store has removed data of which the horizon does not tell.
+    Own,
+}
+
 /// Defines the garbage of a store. May be called from any thread.
 pub trait GarbageRule: Send + Sync + fmt::Debug {
     /// For a compaction that begins now; `None`: everything stays.
@@ -80,6 +101,18 @@ pub trait GarbageRule: Send + Sync + fmt::Debug {
     /// The point up to which stores may have collected by now, as far as this store knows, in an
     /// encoding that any store can read.
     fn horizon(&self) -> Bytes;
+
+    /// The [horizon](Self::horizon) for a comparison of the replicas of `range` (engine form),
+    /// which also tells of data that this store has removed there past the log.
+    fn horizon_of(&self, _range: &KeyRange) -> Bytes {
+        self.horizon()
+    }
+
+    /// The removed data of `range` in a comparison up to `horizon`. `None`: this store cannot
+    /// decode `horizon`.
+    fn removed(&self, _horizon: &[u8], _range: &KeyRange) -> Option<Removed> {
+        Some(Removed::default())
+    }
 
     /// A walk that skips the records that a store collecting up to `horizon` may have dropped.
     /// `None`: this store may have dropped more than that in `range` (engine form), or cannot

@@ -58,7 +58,7 @@ use bytes::Bytes;
 pub use batch::{Op, Ops, WriteBatch};
 pub use cursor::{Cursor, IterOptions};
 pub use error::{EngineError, EngineErrorKind};
-pub use garbage::{Fate, GarbageRule, GarbageWalk, Gone, KeepAll};
+pub use garbage::{Doubt, Fate, GarbageRule, GarbageWalk, Gone, KeepAll, Removed};
 pub use memory::MemoryEngine;
 pub use rocks::RocksEngine;
 pub use rocks_options::{BlockCache, LogSink, RocksOptions, Severity};

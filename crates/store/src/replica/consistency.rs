@@ -2,8 +2,9 @@
 //!
 //! [`ComputeHash`]: crate::ComputeHash
 
-use base::Term;
-use bytes::Bytes;
+use base::{KeyRange, Term};
+use storage::engine::{Doubt, GarbageRule, Removed};
+use storage::keys;
 
 use super::Replica;
 use crate::apply::Waiting;
@@ -21,17 +22,21 @@ pub(super) struct Comparison {
     ours: Option<RegionHash>,
     leaders: Option<RegionHash>,
     agreed: Option<RegionHash>,
+    /// Our hash, if it differs from the leader's and removed data may be the cause.
+    differs: Option<RegionHash>,
+    /// Belongs to `ours`.
+    removed: Removed,
     /// The local caller, and the term in which the hash was requested.
     asked: Option<(Term, ReplyTo)>,
 }
 
 impl Replica {
-    /// Has every member make a hash of what it holds, but for what stores may have collected up to
-    /// `horizon`.
+    /// Has every member make a hash of what it holds, but for what stores may have collected or
+    /// removed by `garbage`.
     pub(crate) fn check_replicas(
         &mut self,
         request: RegionRequest,
-        horizon: Bytes,
+        garbage: &dyn GarbageRule,
         out: &mut Outbox,
     ) {
         let RegionRequest { header, reply } = request;
@@ -49,6 +54,8 @@ impl Replica {
             out.replies.push((reply, Err(error)));
             return;
         }
+        let (start, end) = keys::data_range(self.region.id, &self.region.range);
+        let horizon = garbage.horizon_of(&KeyRange::new(start, end));
         match self.node.propose(command::encode_compute_hash(self.region.epoch, horizon)) {
             Ok((term, index)) => {
                 self.drop_comparison(out);
@@ -61,8 +68,11 @@ impl Replica {
 
     /// Takes the local hash; `None` if this store has collected garbage beyond the check's horizon.
     /// A leader sends its hash to the other replicas, no matter where the check was requested.
-    pub(crate) fn hash_computed(&mut self, hash: Option<RegionHash>, out: &mut Outbox) {
-        let Some(hash) = hash else {
+    pub(crate) fn hash_computed(&mut self, hash: Option<(RegionHash, Removed)>, out: &mut Outbox) {
+        // The other replicas would take for damage what a leader has removed since its horizon.
+        let hash =
+            hash.filter(|(_, removed)| removed.doubt != Doubt::Own || !self.node.is_leader());
+        let Some((hash, removed)) = hash else {
             if let Some((_, reply)) = self.comparison.asked.take() {
                 let what =
                     "how far garbage is collected is not known, or was not the same throughout";
@@ -75,6 +85,7 @@ impl Replica {
             return;
         }
         self.comparison.ours = Some(hash);
+        self.comparison.removed = removed;
         self.compare(out);
         if !self.node.is_leader() {
             return;
@@ -103,6 +114,12 @@ impl Replica {
         if ours.index != leaders.index {
             return;
         }
+        if ours != leaders && self.comparison.removed.doubt != Doubt::None {
+            let why = "the replica differs from the leader's, perhaps by UnsafeDestroyRange";
+            tracing::warn!(region = %id, index = ours.index, %ours, %leaders, "{why}");
+            self.comparison.differs = Some(ours);
+            return;
+        }
         if ours != leaders {
             out.fatal = Some(Fatal::diverged(id, ours.index, &ours, &leaders));
             return;
@@ -120,6 +137,11 @@ impl Replica {
 
     pub(super) fn check_status(&self) -> Option<CheckStatus> {
         let hash = self.comparison.ours?;
-        Some(CheckStatus { hash, agreed: self.comparison.agreed == Some(hash) })
+        Some(CheckStatus {
+            hash,
+            agreed: self.comparison.agreed == Some(hash),
+            differs: self.comparison.differs == Some(hash),
+            left_out: self.comparison.removed.left_out.clone(),
+        })
     }
 }

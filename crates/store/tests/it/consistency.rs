@@ -8,7 +8,9 @@ use crate::common::{Cluster, REGION, Slot, header_of, learner};
 use base::{KeyRange, RegionId, StoreId};
 use bytes::Bytes;
 use pontoon_store as store;
-use storage::engine::{Cf, Engine, Fate, GarbageRule, GarbageWalk, Gone, WriteBatch};
+use storage::engine::{
+    Cf, Doubt, Engine, Fate, GarbageRule, GarbageWalk, Gone, Removed, WriteBatch,
+};
 use storage::keys;
 use store::{CheckStatus, InspectReply, Inspection, RegionError, RegionRequest, ReplicaStatus};
 use store::{ShardConfig, ShardInput};
@@ -59,7 +61,7 @@ fn equal_replicas_agree_and_say_so() {
     let first = check_status(&mut cluster, 1).expect("it made its hash");
     assert!(first.agreed && first.hash.keys() == 41, "{first:?}");
     for store in 2..=4 {
-        assert_eq!(check_status(&mut cluster, store), Some(first), "store {store}");
+        assert_eq!(check_status(&mut cluster, store), Some(first.clone()), "store {store}");
     }
     // A later write changes the hash.
     cluster.put(REGION, b"k", b"v");
@@ -238,7 +240,7 @@ fn replicas_may_differ_by_garbage() {
     let first = check_status(&mut cluster, 1).expect("it made its hash");
     assert!(first.agreed && first.hash.keys() == 8, "{first:?}");
     for store in 2..=3 {
-        assert_eq!(check_status(&mut cluster, store), Some(first), "store {store}");
+        assert_eq!(check_status(&mut cluster, store), Some(first.clone()), "store {store}");
     }
     // A store that has collected beyond the leader's horizon gives no hash, and no store stops.
     rule.used.store(5, Ordering::Relaxed);
@@ -391,4 +393,47 @@ fn without_entries(cluster: &mut Cluster, store: StoreId, happen: impl FnOnce(&m
     cluster.starved = Some(store);
     happen(cluster);
     cluster.starved = None;
+}
+
+/// The keys from `b` to `d` were destroyed past the log.
+#[derive(Debug)]
+struct Destroyed(Doubt);
+
+impl GarbageRule for Destroyed {
+    fn compaction(&self) -> Option<Box<dyn GarbageWalk>> {
+        None
+    }
+
+    fn horizon(&self) -> Bytes {
+        Bytes::new()
+    }
+
+    fn removed(&self, _: &[u8], _: &KeyRange) -> Option<Removed> {
+        Some(Removed { left_out: vec![KeyRange::new("zb", "zd")], doubt: self.0 })
+    }
+
+    fn beyond(&self, _: &[u8], _: &KeyRange) -> Option<Box<dyn GarbageWalk>> {
+        Some(Box::new(Walk))
+    }
+}
+
+#[test]
+fn a_destroyed_range_is_left_out_and_the_rest_is_compared() {
+    let garbage = Arc::new(Destroyed(Doubt::Shared));
+    let mut cluster = Cluster::with(3, 3, ShardConfig { garbage, ..awake() });
+    [b"a", b"b", b"c", b"d"].iter().for_each(|key| cluster.put(REGION, *key, b"v"));
+    let follower = (cluster.leader() + 1) % 3;
+    let mut after_losing = |key: &[u8]| {
+        cluster.ticks(6);
+        let mut batch = WriteBatch::new();
+        batch.delete(Cf::Default, &keys::data_key(key));
+        cluster.nodes[follower].machine.engine.write(&batch).expect("the engine works");
+        assert!(check(&mut cluster, REGION).is_ok());
+        cluster.ticks(4);
+        check_status(&mut cluster, follower as u64 + 1).expect("it made its hash")
+    };
+    let inside = after_losing(b"c");
+    assert!(inside.agreed && inside.hash.keys() == 3 && inside.left_out.len() == 1, "{inside:?}");
+    let outside = after_losing(b"d");
+    assert!(outside.differs && !outside.agreed, "{outside:?}");
 }

@@ -31,10 +31,16 @@ pub(super) async fn run(
     let mut table =
         Table::new(&["region", "at entry", "keys", "bytes", "copies agree on", "otherwise"]);
     let mut pages = Vec::new();
+    let mut notes = String::new();
     let mut bad = 0;
     for region in &regions {
         let checked = check(cluster, *region).await?;
         bad += usize::from(!checked.otherwise.is_empty());
+        for range in list(&checked.hash["left_out"]) {
+            let (start, end) = (text(&range["start_key"]), text(&range["end_key"]));
+            let name = name_of(*region);
+            notes += &format!("region {name}: left out after UnsafeDestroyRange: {start}..{end}\n");
+        }
         table.row(vec![
             name_of(*region),
             text(&checked.hash["index"]),
@@ -56,7 +62,7 @@ pub(super) async fn run(
     }
     match json {
         true => print_json(&Value::Array(pages))?,
-        false => print(&table.text())?,
+        false => print(&(table.text() + &notes))?,
     }
     if bad > 0 {
         return Err(CommandError::new(format!("{bad} of {} regions are not sound", regions.len())));
@@ -152,6 +158,9 @@ async fn look(cluster: &Cluster, region: u64, address: &str, index: u64) -> Verd
     match at {
         // A later comparison than ours includes it.
         at if at >= index && check["agreed"].as_bool() == Some(true) => Verdict::Agrees,
+        at if at >= index && check["differs"].as_bool() == Some(true) => Verdict::Never(
+            "its copy differs, perhaps because UnsafeDestroyRange has missed a store".to_owned(),
+        ),
         0 if applied > index && number(&page["truncated"]["index"]) >= index => {
             Verdict::Never("a snapshot carried it beyond the entry: check it again".to_owned())
         }

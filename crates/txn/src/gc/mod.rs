@@ -55,6 +55,7 @@
 //! One whose time is over is as good as absent to all readers, so compactions of family `default`
 //! drop it, some minutes later: the clocks of stores differ ([`GcState::tell_time`]).
 
+mod destroyed;
 mod expired;
 mod outlook;
 mod rule;

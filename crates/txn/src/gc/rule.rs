@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use base::{KeyRange, TimeStamp};
 use bytes::Bytes;
-use storage::engine::{Engine, EngineError, GarbageRule, GarbageWalk};
+use storage::engine::{Engine, EngineError, GarbageRule, GarbageWalk, Removed};
 
+use super::destroyed::Horizon;
 use super::expired::Expired;
 use super::{GcState, SafePoints, Walk};
 
@@ -39,8 +40,18 @@ impl GarbageRule for GcRule {
         points.encode()
     }
 
-    fn beyond(&self, horizon: &[u8], range: &KeyRange) -> Option<Box<dyn GarbageWalk>> {
-        let mut points = SafePoints::decode(horizon)?;
+    fn horizon_of(&self, range: &KeyRange) -> Bytes {
+        let points = self.horizon();
+        self.0.destroyed(|destroyed| destroyed.horizon(points, range))
+    }
+
+    fn removed(&self, horizon: &[u8], range: &KeyRange) -> Option<Removed> {
+        let horizon = Horizon::decode(horizon)?;
+        Some(self.0.destroyed(|destroyed| destroyed.removed(horizon, range)))
+    }
+
+    fn beyond(&self, horizon: &[u8], _: &KeyRange) -> Option<Box<dyn GarbageWalk>> {
+        let mut points = SafePoints::decode(Horizon::decode(horizon)?.points)?;
         let expired = match (points.own.remove(&TIME), self.0.time()) {
             (None, None) => None,
             (Some(TimeStamp(at_s)), Some(time)) if time.garbage().at_s <= at_s => {
@@ -48,7 +59,7 @@ impl GarbageRule for GcRule {
             }
             _ => return None,
         };
-        if !points.covers(&self.0.collected()) || self.0.is_destroyed(range) {
+        if !points.covers(&self.0.collected()) {
             return None;
         }
         Some(Box::new(Walk::new(Arc::new(points)).with_expired(expired)))

@@ -9,14 +9,12 @@ use bytes::{Buf, Bytes};
 use storage::engine::{Cf, Engine, EngineError, WriteBatch};
 use storage::keys;
 
+use super::destroyed::Destroyed;
 use super::expired::{Expired, Time};
 use crate::{Abort, ApiVersion};
 
 /// First byte of transactional keys that name their keyspace.
 const TXN_MODE: u8 = b'x';
-
-/// Ranges that were destroyed are remembered one by one up to this number, then together.
-const DESTROYED_MAX: usize = 64;
 
 /// TiKV's default of `gc.ratio-threshold`.
 pub const RATIO_THRESHOLD: f64 = 1.1;
@@ -126,7 +124,7 @@ struct Inner {
     /// from which a region came. It covers `used`, and `told` covers it.
     collected: Arc<SafePoints>,
     /// Ranges whose data were removed without their regions knowing, engine form.
-    destroyed: Vec<KeyRange>,
+    destroyed: Destroyed,
     /// The current time, if raw values can expire on this store.
     time: Option<Time>,
     /// The current time by this store's own clock, in seconds since 1970.
@@ -144,9 +142,9 @@ impl GcState {
     /// Learns from what `engine` holds what earlier processes did to it. To be called before
     /// anybody else is.
     pub fn recall(&self, engine: &dyn Engine) -> Result<(), EngineError> {
-        if let Some(destroyed) = engine.get(Cf::Raft, &keys::DESTROYED_RANGES)? {
-            self.recall_destroyed(&destroyed);
-        }
+        let recent = engine.get(Cf::Raft, &keys::RECENTLY_DESTROYED_RANGES)?.unwrap_or_default();
+        let older = engine.get(Cf::Raft, &keys::DESTROYED_RANGES)?.unwrap_or_default();
+        self.inner().destroyed = Destroyed::recall(&recent, &older);
         let ratio = engine.get(Cf::Raft, &keys::GC_RATIO_THRESHOLD)?;
         self.inner().ratio_threshold = ratio.and_then(|mut row| row.try_get_f64().ok());
         if let Some(collected) = engine.get(Cf::Raft, &keys::COLLECTED_BELOW)? {
@@ -294,7 +292,7 @@ impl GcState {
     }
 
     /// The data of `ranges` (engine form) will be removed from this store alone: its replicas there
-    /// cannot be compared with others from now on.
+    /// may differ from others from now on.
     ///
     /// `engine` has it durably before anything is gone: whoever is started again must not compare
     /// what is left.
@@ -304,46 +302,21 @@ impl GcState {
         engine: &dyn Engine,
     ) -> Result<(), EngineError> {
         let _writing = self.writing();
-        ranges.for_each(|range| self.note_destroyed(range.clone()));
-        write_row(&keys::DESTROYED_RANGES, &self.destroyed(), engine)
+        let [recent, older] = {
+            let mut inner = self.inner();
+            ranges.for_each(|range| inner.destroyed.add(range));
+            inner.destroyed.rows()
+        };
+        let mut batch = WriteBatch::new();
+        batch.put(Cf::Raft, &keys::RECENTLY_DESTROYED_RANGES, &recent);
+        batch.put(Cf::Raft, &keys::DESTROYED_RANGES, &older);
+        engine.write(&batch)?;
+        engine.sync()
     }
 
-    fn note_destroyed(&self, range: KeyRange) {
-        let mut inner = self.inner();
-        if inner.destroyed.contains(&range) {
-            return;
-        }
-        inner.destroyed.push(range);
-        if inner.destroyed.len() > DESTROYED_MAX {
-            let ends = inner.destroyed.drain(..).map(|range| (range.start, range.end));
-            let (starts, ends): (Vec<_>, Vec<_>) = ends.unzip();
-            let start = starts.into_iter().min().expect("there are many");
-            let end = ends.into_iter().max().expect("there are many");
-            inner.destroyed.push(KeyRange::new(start, end));
-        }
-    }
-
-    /// All of these ranges, for the next start.
-    fn destroyed(&self) -> Bytes {
-        let mut out = Vec::new();
-        for range in &self.inner().destroyed {
-            for end in [&range.start, &range.end] {
-                out.extend_from_slice(&(end.len() as u64).to_be_bytes());
-                out.extend_from_slice(end);
-            }
-        }
-        out.into()
-    }
-
-    /// Notes what [`destroyed`](Self::destroyed) wrote. If it cannot be understood nothing here can
-    /// be compared.
-    fn recall_destroyed(&self, encoded: &[u8]) {
-        let ranges = decode_ranges(encoded).unwrap_or_else(|| vec![KeyRange::all()]);
-        ranges.into_iter().for_each(|range| self.note_destroyed(range));
-    }
-
-    pub(super) fn is_destroyed(&self, range: &KeyRange) -> bool {
-        self.inner().destroyed.iter().any(|gone| gone.overlaps(range))
+    /// Looks at the destroyed ranges.
+    pub(super) fn destroyed<T>(&self, look: impl FnOnce(&Destroyed) -> T) -> T {
+        look(&self.inner().destroyed)
     }
 
     fn writing(&self) -> MutexGuard<'_, ()> {
@@ -361,22 +334,4 @@ fn write_row(key: &[u8], row: &[u8], engine: &dyn Engine) -> Result<(), EngineEr
     batch.put(Cf::Raft, key, row);
     engine.write(&batch)?;
     engine.sync()
-}
-
-fn decode_ranges(mut encoded: &[u8]) -> Option<Vec<KeyRange>> {
-    let mut take = || {
-        let len = usize::try_from(encoded.try_get_u64().ok()?).ok()?;
-        let (end, rest) = encoded.split_at_checked(len)?;
-        encoded = rest;
-        Some((end.to_vec(), rest.is_empty()))
-    };
-    let mut ranges = Vec::new();
-    loop {
-        let (start, _) = take()?;
-        let (end, is_last) = take()?;
-        ranges.push(KeyRange::new(start, end));
-        if is_last {
-            return Some(ranges);
-        }
-    }
 }

@@ -3,7 +3,9 @@ use std::sync::Arc;
 
 use base::{KeyRange, Prng, TimeStamp};
 use bytes::Bytes;
-use storage::engine::{Cf, Engine, GarbageRule, IterOptions, MemoryEngine, WriteBatch};
+use storage::engine::{
+    Cf, Doubt, Engine, GarbageRule, IterOptions, MemoryEngine, Removed, WriteBatch,
+};
 use storage::keys;
 
 use super::*;
@@ -60,16 +62,35 @@ fn a_replica_that_collected_beyond_the_horizon_has_nothing_to_say() {
     assert!(rule.beyond(&points(10, &[]).encode(), &all).is_some());
     assert!(rule.beyond(&points(10, &[(3, 9)]).encode(), &all).is_none());
     assert!(rule.beyond(b"?", &all).is_none());
-    state.destroy([KeyRange::new("zb", "zd")].iter(), &engine).expect("memory");
-    let horizon = points(10, &[]).encode();
-    assert!(rule.beyond(&horizon, &KeyRange::new("zc", "ze")).is_none());
-    assert!(rule.beyond(&horizon, &KeyRange::new("zd", "ze")).is_some());
-    for number in 0..200u32 {
-        let name = |suffix| Bytes::from(format!("zm{number:04}{suffix}"));
-        state.destroy([KeyRange::new(name("a"), name("b"))].iter(), &engine).expect("memory");
+}
+
+/// A store that has destroyed so many small ranges, with live data between them.
+fn with_destroyed(count: u32) -> GcRule {
+    let (state, engine) = (Arc::new(GcState::new()), MemoryEngine::new());
+    let name = |number, suffix| format!("zm{number:04}{suffix}");
+    let ranges: Vec<_> = (0..count).map(|n| KeyRange::new(name(n, "a"), name(n, "b"))).collect();
+    state.destroy(ranges.iter(), &engine).expect("memory");
+    GcRule::new(state)
+}
+
+#[test]
+fn a_comparison_leaves_out_the_leaders_destroyed_ranges_and_no_data_between_them() {
+    let (leader, region) = (with_destroyed(200), KeyRange::new("zm0100", "zm0102"));
+    let horizon = leader.horizon_of(&region);
+    let left_out = vec![KeyRange::new("zm0100a", "zm0100b"), KeyRange::new("zm0101a", "zm0101b")];
+    for replica in [&leader, &with_destroyed(0)] {
+        let removed = Removed { left_out: left_out.clone(), doubt: Doubt::None };
+        assert_eq!(replica.removed(&horizon, &region), Some(removed));
+        assert!(replica.beyond(&horizon, &region).is_some());
     }
-    assert!(rule.beyond(&horizon, &KeyRange::new("zm0199a", "zm0199b")).is_none());
-    assert!(rule.beyond(&horizon, &KeyRange::new("za", "zb")).is_some());
+    assert_eq!(SafePoints::decode(&horizon), None, "an earlier release skips the comparison");
+    assert_eq!(leader.horizon_of(&KeyRange::new("za", "zb")), leader.horizon());
+    let doubt = |of: &GcRule, horizon: &[u8]| of.removed(horizon, &region).expect("read").doubt;
+    assert_eq!(doubt(&leader, &with_destroyed(101).horizon_of(&region)), Doubt::Own);
+    assert_eq!(
+        doubt(&with_destroyed(0), &with_destroyed(1_300).horizon_of(&region)),
+        Doubt::Shared
+    );
 }
 
 /// A store in a mode with times to live, and the time by its clock.
@@ -283,22 +304,26 @@ fn destroyed_ranges_are_recalled_at_the_next_start() {
     let ranges = [KeyRange::new("zb", "zd"), KeyRange::new("zx", "")];
     GcState::new().destroy(ranges.iter(), &engine).expect("memory");
     engine.power_loss(&mut Prng::new(1));
-    let rule_after = |row: &[u8]| {
-        let engine = MemoryEngine::new();
+    let rule_of = |engine: &MemoryEngine| {
         let state = GcState::new();
+        state.recall(engine).expect("memory");
+        GcRule::new(Arc::new(state))
+    };
+    let (rule, all) = (rule_of(&engine), KeyRange::all());
+    assert_eq!(rule.removed(&rule.horizon_of(&all), &all).expect("read").left_out, ranges);
+    // Earlier releases kept all ranges in the row of the older ones.
+    let doubt_after = |row: &[u8], (start, end): (&'static str, &'static str)| {
+        let engine = MemoryEngine::new();
         let mut batch = WriteBatch::new();
         batch.put(Cf::Raft, &keys::DESTROYED_RANGES, row);
         engine.write(&batch).expect("memory");
-        state.recall(&engine).expect("memory");
-        GcRule::new(Arc::new(state))
+        rule_of(&engine).removed(b"", &KeyRange::new(start, end)).expect("read").doubt
     };
-    let row = engine.get(Cf::Raft, &keys::DESTROYED_RANGES).expect("memory").expect("durable");
-    let rule = rule_after(&row);
-    for (range, compares) in [(("za", "zb"), true), (("zc", "ze"), false), (("zz", ""), false)] {
-        let compared = rule.beyond(b"", &KeyRange::new(range.0, range.1));
-        assert_eq!(compared.is_some(), compares, "{range:?}");
-    }
-    assert!(rule_after(&row[..19]).beyond(b"", &KeyRange::new("za", "zb")).is_none(), "damaged");
+    let row = engine.get(Cf::Raft, &keys::RECENTLY_DESTROYED_RANGES).expect("memory");
+    let row = row.expect("durable");
+    let doubts = [("za", "zb"), ("zc", "ze"), ("zz", "")].map(|range| doubt_after(&row, range));
+    assert_eq!(doubts, [Doubt::None, Doubt::Own, Doubt::Own]);
+    assert_eq!(doubt_after(&row[..19], ("za", "zb")), Doubt::Own, "damaged");
 }
 
 /// A store that was started again knows how far it had collected before it has reached placement.

@@ -217,6 +217,11 @@ async fn transactions_delete_on_a_full_disk_and_the_room_comes_back_after_the_li
     let answer = node.store.client.unsafe_destroy_range(request).await.expect("an answer");
     assert_eq!(answer.into_inner(), kvrpcpb::UnsafeDestroyRangeResponse::default());
     node.expect_room("the room of ranges comes back", deleted).await;
+    let check = ["ctl", "--addr", node.server.address(), "check"];
+    let check = Command::new(PONTOON).args(check).output().expect("the binary runs");
+    let printed = String::from_utf8_lossy(&check.stdout);
+    assert!(check.status.success(), "{printed}");
+    assert!(printed.contains("left out after UnsafeDestroyRange: 30"), "{printed}");
 }
 
 #[tokio::test]
