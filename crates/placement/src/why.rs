@@ -194,7 +194,7 @@ impl Placement {
         }
         if store.evicted {
             reasons.push(format!("it is to lead nothing: {}", self.why_evicted(id, info)));
-        } else if store.up && !store.steady {
+        } else if store.up && !store.steady && self.absence(info, now).is_empty() {
             reasons.push("it has been up for a few seconds only".to_owned());
         }
         if store.exclusive {

@@ -28,7 +28,7 @@ enum Command {
     /// Read and write by hand.
     Shell(shell::ShellArgs),
     /// Look at a cluster and change it by hand.
-    Ctl(ctl::CtlArgs),
+    Ctl(ctl::CtlLine),
     /// Load a server and say how it did.
     Bench(bench::BenchArgs),
     /// Check a configuration file.
@@ -53,7 +53,7 @@ fn run(command: &Command) -> Result<(), CommandError> {
         Command::Start(args) => start::run(args),
         Command::Dev(args) => dev::run(args),
         Command::Shell(args) => shell::run(args),
-        Command::Ctl(args) => ctl::run(args),
+        Command::Ctl(args) => ctl::run_line(args),
         Command::Bench(args) => bench::run(args),
         Command::Config(args) => config::run(args),
         Command::Version => {

@@ -3,6 +3,8 @@
 use std::process::{Command, Output};
 use std::time::Instant;
 
+use serde_json::Value;
+
 use crate::PATIENCE;
 use crate::cluster::{Cluster, PONTOON};
 
@@ -49,7 +51,7 @@ pub(crate) fn until(address: &str, line: &[&str], wanted: impl Fn(&Ran) -> bool)
 
 #[track_caller]
 pub(crate) fn until_healthy(address: &str) -> Ran {
-    until(address, &["ctl", "stores"], |ran| ran.code == Some(0) && ran.err.is_empty())
+    until(address, &["ctl", "health"], |ran| ran.code == Some(0))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -59,11 +61,18 @@ async fn tools_name_the_missing_stores_with_and_without_a_majority() {
     let at = cluster.addresses();
     let ids: Vec<String> = placed.stores.iter().map(u64::to_string).collect();
     let missing = |node: usize| format!("store {} at {} is missing", ids[node], at[node]);
-    until_healthy(&at[2]);
+    until_healthy(&at[2]).says(0, &["healthy: 3 of 3 stores answer"]);
+    until(&at[2], &["ctl", "may-stop", &ids[0]], |ran| ran.code == Some(0));
+    run(&at[2], &["ctl", "may-stop", "999"]).says(1, &["999"]);
 
     // No heartbeat is overdue yet.
     cluster.kill(1);
     let at_risk = format!("store {} must not stop now: regions system, 2", ids[0]);
+    run(&at[2], &["ctl", "may-stop", &ids[0]]).says(1, &[&at_risk, &missing(1)]);
+    run(&at[2], &["ctl", "may-stop", &ids[1]]).says(0, &["may stop"]);
+    let health = until(&at[2], &["ctl", "health", "--json"], |ran| ran.out.contains("degraded"));
+    let page: Value = serde_json::from_str(&health.says(1, &[&missing(1)]).out).expect("JSON");
+    assert_eq!(page["regions"]["under_replicated"], 2, "{page}");
     run(&at[2], &["ctl", "stores"]).says(0, &[&missing(1)]);
     run(&at[2], &["ctl", "evict-leaders", &ids[0]]).says(0, &["leads nothing", &at_risk]);
     run(&at[2], &["ctl", "evict-leaders", &ids[0], "--end"]).says(0, &[]);
@@ -71,13 +80,14 @@ async fn tools_name_the_missing_stores_with_and_without_a_majority() {
     cluster.kill(0);
     let recover = format!("pontoon ctl recover {} {}", ids[0], ids[1]);
     let cause = ["1 of 3 members answer", &missing(0), &missing(1), &recover];
-    until(&at[2], &["ctl", "--timeout", "2", "stores"], |ran| ran.err.contains("members answer"));
-    let looks: [(&[&str], &str); 7] = [
+    until(&at[2], &["ctl", "health"], |ran| ran.out.contains("members answer")).says(1, &cause);
+    let looks: [(&[&str], &str); 8] = [
         (&["ctl", "stores"], "answers"),
         (&["ctl", "regions"], "no majority: missing on"),
         (&["ctl", "region", "system"], "committed"),
         (&["ctl", "why", "2"], "no majority: missing on"),
         (&["ctl", "operators"], ""),
+        (&["ctl", "may-stop", &ids[2]], "must not stop"),
         (&["ctl", "--timeout", "8", "split", "2", "m"], "not done within"),
         (&["shell", "-e", "begin"], "Tso"),
     ];
