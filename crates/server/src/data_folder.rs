@@ -7,6 +7,7 @@
 //!     log/         the raft log
 //!     snap/        snapshots of regions, coming and going; files of imports, for a while
 //!     members      addresses of the cluster's members as last heard, one a line
+//!     other-cluster   why the node stopped for another cluster at its address; rare
 //! ```
 //!
 //! A node in memory has the same folders on a disk in memory, and no marker and no members: it

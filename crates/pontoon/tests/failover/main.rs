@@ -8,6 +8,7 @@
 mod away;
 mod cluster;
 mod disasters;
+mod identity;
 #[path = "../metrics/mod.rs"]
 mod metrics;
 mod probe;

@@ -23,8 +23,8 @@ use crate::metrics::Metrics;
 use crate::network::GrpcNetwork;
 use crate::placement_host::PlacementHost;
 use crate::placement_link::{
-    AddressBook, KnownMembers, LocalMembers, PlacementLink, Remote, addresses_to_keep, members_in,
-    stores,
+    AddressBook, Brake, KnownMembers, LocalMembers, PlacementLink, Remote, addresses_to_keep,
+    members_in, stores,
 };
 use crate::runtime::{OnFatal, OnReport, Parts, Peers, SweeperThread, Threads, processor_time};
 use crate::store_handle::{StoreHandle, StoreParts};
@@ -57,10 +57,10 @@ impl Core {
         reach: &Reach,
     ) -> Result<Self, StartError> {
         let Opened { engine, gc, log, recovered, snapshots } = opened;
-        let metrics = metrics(config);
-        let views = Arc::new(RegionViews::new(ident.store_id));
+        let (metrics, views) = (metrics(config), Arc::new(RegionViews::new(ident.store_id)));
         let remote = remote(ident, &engine, &views, &known, reach);
         let (on_fatal, fatal) = fatal_channel();
+        let brake = Brake::open(config, reach.listen.port() != 0, &on_fatal)?;
         let (report_sender, reports) = mpsc::unbounded_channel();
         let leaving = Leaving::begin(&engine, &known, ident, &recovered);
         let (leading_sender, leading) = mpsc::unbounded_channel();
@@ -81,7 +81,7 @@ impl Core {
         })
         .map_err(StartError::Threads)?;
         let sweeper = sweeper(&gc, &engine, &views, clock, threads.mailbox(), &on_fatal)?;
-        let members = LocalMembers::new(&engine, &views, &remote, &reach.advertise);
+        let members = LocalMembers::new(&engine, &views, &remote, &reach.advertise, brake);
         let store = StoreHandle::new(StoreParts {
             cluster_id: ident.cluster_id,
             api_version: config.storage.api_version.version(),

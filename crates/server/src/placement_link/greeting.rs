@@ -7,14 +7,16 @@
 
 use std::time::Duration;
 
+use base::StoreId;
 use futures_util::future;
-use placement::Placement;
+use placement::{Placement, Probe};
 use proto::{metapb, pdpb};
 use service::network::sign_caller;
 use tonic::Request;
 
 use super::LocalMembers;
-use super::remote::connect;
+use super::remote::{cluster_of, connect};
+use super::strangers::Strangers;
 use crate::placement_host::PlacementHost;
 
 /// How often those that are silent are looked for.
@@ -26,25 +28,32 @@ const SILENT_AFTER: Duration = Duration::from_secs(15);
 /// A store must take the greeting within this time.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Greets silent stores for as long as this node runs, while the placement driver is here.
+/// Greets silent stores for as long as this node runs, while the placement driver is here. Also
+/// hears the greetings of other clusters.
 pub(crate) async fn greet_the_silent(host: PlacementHost, members: LocalMembers) {
+    let strangers = Strangers { host: &host, members: &members };
+    future::join(Box::pin(greet_all(&host, &members)), Box::pin(strangers.run())).await;
+}
+
+async fn greet_all(host: &PlacementHost, members: &LocalMembers) {
     loop {
         tokio::time::sleep(INTERVAL).await;
         let now = host.now();
-        let silent = |placement: &Placement| -> Vec<String> {
+        let silent = |placement: &Placement| -> Vec<(StoreId, String)> {
             let silent =
                 placement.stores().filter(|store| now.since(store.heard_at) > SILENT_AFTER);
             let there = silent.filter(|store| store.meta.state() != metapb::StoreState::Tombstone);
-            there.map(|store| store.meta.address.clone()).collect()
+            there.map(|store| (StoreId(store.meta.id), store.meta.address.clone())).collect()
         };
         let Ok(silent) = host.read(silent) else { continue };
-        let greetings = silent.iter().map(|address| greet(&host, &members, address));
+        let greetings = silent.iter().map(|(id, address)| greet(host, members, *id, address));
         future::join_all(greetings).await;
     }
 }
 
-/// Asks the store who the members are, and says who asks. The answer does not matter.
-async fn greet(host: &PlacementHost, members: &LocalMembers, address: &str) {
+/// Asks the store who the members are, and says who asks. Of the answer only the cluster matters.
+async fn greet(host: &PlacementHost, members: &LocalMembers, id: StoreId, address: &str) {
+    let sent_at = host.now();
     let greeting = async {
         let mut client = connect(members.dialer(), address).await?;
         let mut request = Request::new(pdpb::GetMembersRequest::default());
@@ -52,6 +61,11 @@ async fn greet(host: &PlacementHost, members: &LocalMembers, address: &str) {
         client.get_members(request).await.map_err(|status| status.message().to_owned())
     };
     match tokio::time::timeout(GREETING_TIMEOUT, greeting).await {
+        Ok(Ok(answer)) if cluster_of(answer.get_ref()) != host.cluster_id() => {
+            let probe = Probe::Stranger(cluster_of(answer.get_ref()));
+            // The next placement driver greets again.
+            let _ = host.update(|placement| placement.probed(id, probe, sent_at));
+        }
         Ok(Ok(_)) => tracing::info!(address, "a silent store was told where the members are"),
         Ok(Err(cause)) => tracing::debug!(address, cause, "a silent store was not reached"),
         Err(_) => tracing::debug!(address, "a silent store does not answer"),

@@ -72,7 +72,8 @@ pub enum JoinError {
     /// The data folder belongs to another cluster.
     #[error(
         "the data folder is that of store {store} of cluster {ours}, but {target} is of cluster \
-         {theirs}: a store does not change its cluster"
+         {theirs}: a store does not change its cluster (if that node lost its disk and founded a \
+         new cluster, stop it first)"
     )]
     OtherCluster {
         /// The store in the folder.

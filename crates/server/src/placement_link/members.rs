@@ -11,8 +11,8 @@ use proto::{metapb, pdpb};
 use storage::engine::Engine;
 use store::{RegionView, RegionViews};
 
-use super::KnownMembers;
 use super::remote::{Remote, addresses_of, cluster_of};
+use super::{Brake, KnownMembers};
 use crate::COMPATIBLE_VERSION;
 use crate::config::is_host_and_port;
 use crate::placement_host::rows;
@@ -43,6 +43,7 @@ struct Shared {
     advertise: String,
     /// Since when no leader is known, as far as anybody asked.
     leaderless: Mutex<Option<Instant>>,
+    brake: Brake,
 }
 
 impl LocalMembers {
@@ -51,13 +52,14 @@ impl LocalMembers {
         views: &Arc<RegionViews>,
         remote: &Remote,
         advertise: &str,
+        brake: Brake,
     ) -> Self {
         let engine = engine.clone();
         let views = views.clone();
         let remote = remote.clone();
         let advertise = advertise.to_owned();
         let leaderless = Mutex::default();
-        Self(Arc::new(Shared { engine, views, remote, advertise, leaderless }))
+        Self(Arc::new(Shared { engine, views, remote, advertise, leaderless, brake }))
     }
 
     /// How this node opens connections to others.
@@ -68,6 +70,11 @@ impl LocalMembers {
     /// Where this node is reached, `host:port`.
     pub(crate) fn advertise(&self) -> &str {
         &self.0.advertise
+    }
+
+    /// Stops the node if it belongs among the members of another cluster.
+    pub(super) fn brake(&self) -> &Brake {
+        &self.0.brake
     }
 
     /// The placement driver elsewhere.

@@ -13,7 +13,7 @@
 //! at most a second old, however many nodes passed it on. If all known nodes have moved, the
 //! placement driver misses the store and sends it the new address (`greeting`).
 //!
-//! Where to start: `remote`; `join` for a store's first start.
+//! Where to start: `remote`; `join` for a store's first start; `strangers` for other clusters.
 
 mod addresses;
 mod greeting;
@@ -21,6 +21,7 @@ mod join;
 mod known;
 mod members;
 mod remote;
+mod strangers;
 
 pub(crate) use addresses::AddressBook;
 pub(crate) use greeting::greet_the_silent;
@@ -31,3 +32,4 @@ pub(crate) use members::{LocalMembers, addresses_to_keep, members_in, stores};
 pub(crate) use remote::{Pd, Remote};
 pub use service::placement_link::LinkError;
 pub(crate) use service::placement_link::{PlacementLink, header};
+pub(crate) use strangers::Brake;

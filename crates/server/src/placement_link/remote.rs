@@ -111,9 +111,10 @@ impl Remote {
         addresses
     }
 
-    /// The placement driver is, or was just now, at `address`.
+    /// A placement driver is, or was just now, at `address`: perhaps that of another cluster.
     pub(crate) fn greeted_from(&self, address: &str) {
         *self.greeted() = Some(address.to_owned());
+        self.0.callers.suspect(address);
     }
 
     /// The addresses of stores with a stream to this store.

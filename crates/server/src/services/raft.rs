@@ -32,7 +32,7 @@ use proto::raft_serverpb::{self, Done, SnapshotChunk};
 use proto::tikvpb::BatchRaftMessage;
 use proto::tikvpb::tikv_server::Tikv;
 use raft::Body;
-use service::network::check_cluster;
+use service::network::{caller_in, check_cluster};
 use store::snapshot::{SnapshotError, SnapshotFolder};
 use store::{
     RaftMessage, ShardConfig, ShardInput, alive_from_proto, credit_from_proto,
@@ -179,7 +179,11 @@ impl RaftService {
 
     /// Whether the caller is of this cluster.
     fn check_cluster(&self, metadata: &MetadataMap) -> Result<(), Status> {
-        check_cluster(self.parts.cluster_id, metadata)
+        check_cluster(self.parts.cluster_id, metadata).inspect_err(|_| {
+            if let Some((_, address)) = caller_in(metadata) {
+                self.parts.callers.suspect(address);
+            }
+        })
     }
 
     fn check_store(&self, message: &raft_serverpb::RaftMessage) -> Result<(), Status> {

@@ -37,7 +37,8 @@ use crate::gc::Gc;
 use crate::metrics::Metrics;
 use crate::network::GrpcNetwork;
 use crate::placement_host::PlacementHost;
-use crate::placement_link::{KnownMembers, LocalMembers, PlacementLink, Remote};
+use crate::placement_link::{Brake, KnownMembers, LocalMembers, PlacementLink, Remote};
+use crate::runtime::OnFatal;
 use crate::runtime::{Mailbox, Parts, Peers, Threads};
 use crate::store_handle::{StoreHandle, StoreParts};
 use crate::transport::Resolver;
@@ -160,7 +161,10 @@ impl Node {
         let remote =
             Remote::new(store.cluster_id(), "127.0.0.1:1", &Dialer::default(), Box::new(Vec::new));
         let resolver: Resolver = Arc::new(|_| Box::pin(async { None }));
-        let members = LocalMembers::new(store.engine(), &self.views, &remote, "127.0.0.1:1");
+        let on_fatal: OnFatal = Arc::new(drop);
+        let brake =
+            Brake::open(&crate::Config::default(), false, &on_fatal).expect("no file is read");
+        let members = LocalMembers::new(store.engine(), &self.views, &remote, "127.0.0.1:1", brake);
         let known = KnownMembers::open(None, &[]);
         let network = GrpcNetwork::new(&resolver, &remote, &members, &known);
         let link = PlacementLink::new(host, Arc::new(network));

@@ -10,11 +10,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use base::StoreId;
 use service::network::caller_in;
+use tokio::sync::Notify;
 use tonic::metadata::MetadataMap;
+
+use crate::config::is_host_and_port;
 
 /// The stores that have a stream of messages open to this one. Clones are the same.
 #[derive(Clone, Default)]
-pub(crate) struct Callers(Arc<Mutex<Open>>);
+pub(crate) struct Callers(Arc<Mutex<Open>>, Arc<Notify>);
 
 #[derive(Default)]
 struct Open {
@@ -22,6 +25,8 @@ struct Open {
     streams: BTreeMap<StoreId, (u64, String)>,
     /// Streams so far.
     count: u64,
+    /// The address of the latest caller that may be of another cluster.
+    suspect: Option<String>,
 }
 
 /// A stream of messages from another store, while it is open.
@@ -50,6 +55,24 @@ impl Callers {
     /// The addresses of the stores with an open stream to this store.
     pub(crate) fn addresses(&self) -> Vec<String> {
         self.open().streams.values().map(|(_, address)| address.clone()).collect()
+    }
+
+    /// The caller at this address may be of another cluster.
+    pub(crate) fn suspect(&self, address: &str) {
+        if is_host_and_port(address) {
+            self.open().suspect = Some(address.to_owned());
+            self.1.notify_one();
+        }
+    }
+
+    /// Waits for a suspect, and returns its address.
+    pub(crate) async fn next_suspect(&self) -> String {
+        loop {
+            self.1.notified().await;
+            if let Some(address) = self.open().suspect.take() {
+                return address;
+            }
+        }
     }
 
     fn open(&self) -> MutexGuard<'_, Open> {

@@ -1,0 +1,162 @@
+//! Another cluster calls at this node's address, because it has a store on record there.
+//!
+//! ```text
+//!   a refused stream, a greeting ──> ask the caller for its cluster ── this cluster: nothing
+//!        another cluster ──┬─ this node founded its cluster lately, and is alone: the node stops
+//!                          └─ else: an error in the log
+//! ```
+//!
+//! The first case is a node that lost its disk and was started with its usual command line. Clients
+//! that know several addresses would write to both clusters. An older or a larger cluster is taken
+//! to be intended, and goes on: the address may have been given to it after the other store died.
+//!
+//! The reason for the stop is kept in a file, because a service manager starts the node again. An
+//! operator who wants the new cluster empties the file.
+
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use base::ClusterId;
+use placement::Placement;
+use serde_json::Value;
+
+use super::LocalMembers;
+use super::remote::{addresses_of, ask_members, cluster_of};
+use crate::config::Config;
+use crate::data_folder::FolderError;
+use crate::placement_host::PlacementHost;
+use crate::runtime::OnFatal;
+
+/// The file in the data folder.
+const NOTE: &str = "other-cluster";
+
+/// A cluster is young for so long. The other cluster may have been down when the node started.
+const YOUNG_FOR: Duration = Duration::from_secs(24 * 3_600);
+
+/// The pause after a caller was asked. A caller comes again at least once a second.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// A node that goes on logs the other cluster so often.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The page of health comes only after a probe of the stores.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The means to stop a node that founded its cluster by mistake.
+pub(crate) struct Brake {
+    /// `None` for a node that never stops for another cluster: a port that the system chose was no
+    /// part of an earlier command line.
+    note: Option<PathBuf>,
+    on_fatal: OnFatal,
+}
+
+impl Brake {
+    /// Fails if the node in this folder has stopped for another cluster before.
+    pub(crate) fn open(
+        config: &Config,
+        has_port: bool,
+        on_fatal: &OnFatal,
+    ) -> Result<Self, FolderError> {
+        let is_fixed = has_port && (config.listen.port() != 0 || config.advertise.is_some());
+        let note = is_fixed.then(|| config.data_dir.join(NOTE));
+        let cause = match note.as_ref().map(std::fs::read_to_string) {
+            Some(Ok(text)) if !text.trim().is_empty() => io::Error::other(text.trim().to_owned()),
+            Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => error,
+            _ => return Ok(Self { note, on_fatal: on_fatal.clone() }),
+        };
+        Err(FolderError::Io { path: config.data_dir.clone(), cause })
+    }
+}
+
+/// The watch for other clusters.
+pub(super) struct Strangers<'a> {
+    pub(super) host: &'a PlacementHost,
+    pub(super) members: &'a LocalMembers,
+}
+
+impl Strangers<'_> {
+    /// Looks into suspect callers for as long as the node runs.
+    pub(super) async fn run(self) {
+        let mut logged: Option<Instant> = None;
+        loop {
+            let caller = self.members.remote().callers().next_suspect().await;
+            if let Some((theirs, store)) = self.other_cluster(&caller).await {
+                let us = self.members.advertise();
+                let fact = format!(
+                    "cluster {theirs}, of the node at {caller}, has a store on record at {us}"
+                );
+                let note = self.members.brake().note.as_ref();
+                if let Some(note) = note.filter(|note| !note.exists() && self.is_mistake()) {
+                    let store = self.store_at_us(&caller).await.or(store);
+                    return self.stop(note, &fact, &caller, store);
+                }
+                if logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+                    logged = Some(Instant::now());
+                    let ours = self.host.cluster_id();
+                    tracing::error!(
+                        "{fact}, but this node is of cluster {ours}: clients of that cluster may \
+                         come here; pontoon ctl --addr {caller} health names the remedy"
+                    );
+                }
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// The cluster of the node at `address` if it is another, and its member at this node's
+    /// address. A call's head alone stops no node.
+    async fn other_cluster(&self, address: &str) -> Option<(ClusterId, Option<u64>)> {
+        let status = self.page(address, "/status").await?;
+        let theirs = ClusterId(status["cluster_id"].as_u64()?);
+        if theirs == self.host.cluster_id() {
+            return None;
+        }
+        let members = ask_members(self.members.dialer(), address).await.ok();
+        let members = members.filter(|members| cluster_of(members) == theirs);
+        let mut members = members.iter().flat_map(addresses_of);
+        Some((theirs, members.find(|(_, at)| at == self.members.advertise()).map(|(id, _)| id)))
+    }
+
+    fn is_mistake(&self) -> bool {
+        let now_ms = self.host.wall_ms();
+        let is_young_and_alone = |placement: &Placement| {
+            let age = placement.bootstrapped_at_ms().map(|then| now_ms.saturating_sub(then));
+            let is_young = age.is_none_or(|age| Duration::from_millis(age) < YOUNG_FOR);
+            is_young && placement.stores().count() <= 1
+        };
+        self.host.read(is_young_and_alone).unwrap_or(false)
+    }
+
+    /// The other cluster's store at this node's address. The question also makes that cluster probe
+    /// the address, so its log and `ctl why` know of this node after the stop.
+    async fn store_at_us(&self, caller: &str) -> Option<u64> {
+        let health = self.page(caller, "/cluster/health").await?;
+        let mut stores = health["stores"].as_array()?.iter();
+        stores.find(|store| store["address"] == self.members.advertise())?["id"].as_u64()
+    }
+
+    async fn page(&self, address: &str, path: &str) -> Option<Value> {
+        let head = format!("GET {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
+        let dialer = self.members.dialer();
+        let answer = net::http::exchange(dialer, address, &head, &[], HEALTH_TIMEOUT).await;
+        serde_json::from_slice(&answer.ok()?.body).ok()
+    }
+
+    fn stop(&self, note: &Path, fact: &str, caller: &str, store: Option<u64>) {
+        let store = store.map_or("STORE".to_owned(), |id| id.to_string());
+        let text = format!(
+            "this node founded a new cluster, but another cluster expects it: {fact}. If the node \
+             lost its disk: run pontoon ctl --addr {caller} remove-store {store} --destroyed, \
+             empty the data folder, and start the node with --join {caller}. Writes that the new \
+             cluster took are only in this folder. To serve the new cluster all the same, make \
+             the file {} empty",
+            note.display()
+        );
+        let write = |mut file: std::fs::File| writeln!(file, "{text}").and(file.sync_all());
+        if let Err(error) = std::fs::File::create(note).and_then(write) {
+            tracing::warn!(%error, "the next start will not know of the other cluster");
+        }
+        (self.members.brake().on_fatal)(text);
+    }
+}
