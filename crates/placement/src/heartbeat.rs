@@ -52,7 +52,7 @@ impl Placement {
             header: Some(header),
             replication_status: Some(replication_status()),
             cluster_version,
-            recovery_plan: self.rescue_with(id, request.store_report.as_ref(), now),
+            recovery_plan: self.rescue_with(stats, request.store_report.as_ref(), now),
             state,
             ..Default::default()
         })

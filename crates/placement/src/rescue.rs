@@ -2,29 +2,31 @@
 //! left of them.
 //!
 //! ```text
-//!   begin ──> each store that lives reports its copies of regions that cannot decide any more
-//!         ──> the plan: which regions, and who has copies ── confirmed ──> stores are told, region
-//!         by region ──> one copy leads and takes the votes of the lost ones ──> its leader reports
+//!   begin ──> each store that lives reports its replicas ──> the plan (`round`) ── confirmed ──>
+//!         ──> stores are told: a replica leads and takes the votes of the lost ones; keys without
+//!             a replica become an empty region ──> the next round, until every key has a leader
 //! ```
 //!
 //! A store counts as lost only if a user names it and the store is silent. A region that has a
-//! leader, or a majority without the lost stores, is never touched. The state of a rescue is in
+//! majority without the lost stores is never touched. The state of a rescue is in
 //! memory only. A new placement driver starts without that state and can be asked again; rescued
 //! regions need no further work.
 //!
 //! The messages are those of PD's protocol: `StoreReport` with the heartbeat of a store, and
 //! `RecoveryPlan` in its answer.
 
-use std::collections::BTreeMap;
+mod round;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use base::{Instant, PeerRole, RegionId, StoreId};
 use bytes::Bytes;
-use proto::{epoch_from_proto, metapb, pdpb, peer_from_proto};
+use proto::{metapb, pdpb, peer_from_proto};
 
-use crate::region_map::holes;
-use crate::stranded::Rescue;
-use crate::{Liveness, Placement, PlacementError, Stranded};
+use crate::stranded::{Plan, Rescue};
+use crate::{Liveness, Placement, PlacementError, RegionInfo, Stranded};
 
 /// Stores that live have spoken to a new placement driver in this time.
 const GREETING: Duration = Duration::from_secs(5);
@@ -44,6 +46,12 @@ pub struct RescueState {
     pub regions: Vec<Stranded>,
     /// Keys of which no store that lives has a copy.
     pub gone: Vec<(Bytes, Bytes)>,
+    /// Replicas that newer regions have replaced, and that are dropped.
+    pub outdated: Vec<(StoreId, RegionId)>,
+    /// Keys that cannot become an empty region yet, with the reason.
+    pub obstacles: Vec<(Bytes, Bytes, String)>,
+    /// Whether every key has a region with a leader and a majority again.
+    pub is_finished: bool,
 }
 
 impl RescueState {
@@ -54,7 +62,7 @@ impl RescueState {
 
     /// Whether all is done that can be.
     pub fn is_done(&self) -> bool {
-        self.is_confirmed && self.is_planned() && self.regions.iter().all(|region| region.is_led)
+        self.is_finished
     }
 }
 
@@ -98,11 +106,26 @@ impl Placement {
             }
         }
         let step = self.rescue.as_ref().map_or(1, |before| before.step + 1);
-        let lost = lost.to_vec();
-        let until = now + patience;
-        let reports = BTreeMap::new();
-        self.rescue = Some(Rescue { lost, step, is_confirmed, until, reports, plan: None });
+        self.rescue = Some(Rescue {
+            lost: lost.to_vec(),
+            step,
+            is_confirmed,
+            until: now + patience,
+            is_finished: false,
+            reports: BTreeMap::new(),
+            partial: BTreeSet::new(),
+            ids: 0..0,
+            plan: None,
+        });
         Ok(())
+    }
+
+    /// Gives the rescue allocated ids for empty regions. Without ids no hole is filled.
+    pub fn give_rescue_ids(&mut self, ids: Range<u64>) {
+        assert!(ids.end <= self.ids.last + 1, "ids are used only after they are saved");
+        if let Some(rescue) = &mut self.rescue {
+            rescue.ids = ids;
+        }
     }
 
     /// Whether it is too early to say that the store is lost: the placement driver has just begun.
@@ -119,17 +142,25 @@ impl Placement {
     /// The state of the last rescue, if there was any.
     pub fn rescue(&self, now: Instant) -> Option<RescueState> {
         let rescue = self.rescue.as_ref()?;
-        let is_planned = rescue.plan.is_some();
-        let mut regions = rescue.plan.clone().unwrap_or_default();
+        let none = Plan::default();
+        let plan = rescue.plan.as_ref().unwrap_or(&none);
+        let mut regions = plan.stranded.clone();
         for stranded in &mut regions {
-            stranded.is_led = self.is_rescued(rescue, stranded);
+            stranded.is_led |= self.is_rescued(rescue, stranded);
         }
+        let gone = plan.filled.iter().chain(plan.holes.iter().map(|hole| &hole.range));
+        let obstacles = plan.holes.iter().filter_map(|hole| {
+            Some((hole.range.start.clone(), hole.range.end.clone(), hole.waits.clone()?))
+        });
         Some(RescueState {
             lost: rescue.lost.clone(),
             is_confirmed: rescue.is_confirmed,
-            is_late: now >= rescue.until && !regions.iter().all(|region| region.is_led),
-            awaited: if is_planned { Vec::new() } else { self.awaited(rescue, now) },
-            gone: if is_planned { self.gone(rescue) } else { Vec::new() },
+            is_late: now >= rescue.until && !rescue.is_finished,
+            awaited: if rescue.plan.is_some() { Vec::new() } else { self.awaited(rescue, now) },
+            gone: gone.map(|range| (range.start.clone(), range.end.clone())).collect(),
+            outdated: plan.outdated.clone(),
+            obstacles: obstacles.collect(),
+            is_finished: rescue.is_finished,
             regions,
         })
     }
@@ -137,48 +168,68 @@ impl Placement {
     /// Takes a store's report on its replicas, and returns the recovery plan for that store.
     pub(crate) fn rescue_with(
         &mut self,
-        store: StoreId,
+        stats: &pdpb::StoreStats,
         report: Option<&pdpb::StoreReport>,
         now: Instant,
     ) -> Option<pdpb::RecoveryPlan> {
-        let mut rescue = self.rescue.take()?;
+        let store = StoreId(stats.store_id);
+        let goes_on = |rescue: &Rescue| {
+            let is_shown = rescue.plan.is_some() && !rescue.is_confirmed;
+            !is_shown && !rescue.is_finished && now < rescue.until && !rescue.lost.contains(&store)
+        };
+        let mut rescue = self.rescue.take_if(|rescue| goes_on(rescue))?;
         if let Some(report) = report.filter(|report| report.step == rescue.step) {
             let states = report.peer_reports.iter().filter_map(|peer| peer.region_state.as_ref());
             let regions = states.filter_map(|state| state.region.clone());
             rescue.reports.insert(store, regions.collect());
+            if report.peer_reports.len() < stats.region_count as usize {
+                rescue.partial.insert(store);
+            }
         }
-        if rescue.plan.is_none() && self.awaited(&rescue, now).is_empty() {
-            rescue.plan = Some(self.stranded(&rescue));
+        if self.awaited(&rescue, now).is_empty() {
+            self.plan_round(&mut rescue, now);
+            rescue.is_finished = rescue.is_confirmed && self.serves_all_keys(&rescue);
+            rescue.step += 1;
+            rescue.reports.clear();
+            rescue.partial.clear();
         }
-        let orders = self.rescue_orders(&rescue, store, now);
+        let orders = goes_on(&rescue).then(|| self.rescue_orders(&rescue, store));
         self.rescue = Some(rescue);
         orders
     }
 
-    fn rescue_orders(
-        &self,
-        rescue: &Rescue,
-        store: StoreId,
-        now: Instant,
-    ) -> Option<pdpb::RecoveryPlan> {
-        if rescue.lost.contains(&store) || now >= rescue.until {
-            return None;
+    fn rescue_orders(&self, rescue: &Rescue, store: StoreId) -> pdpb::RecoveryPlan {
+        let none = Plan::default();
+        let plan = rescue.plan.as_ref().unwrap_or(&none);
+        assert!(rescue.plan.is_none() || rescue.is_confirmed, "a plan is shown before it is done");
+        let here = plan.stranded.iter().filter(|it| !it.is_led && it.left.contains(&store));
+        let waits = here.filter(|stranded| !self.is_rescued(rescue, stranded));
+        let force_leader = Some(pdpb::ForceLeader {
+            failed_stores: rescue.lost.iter().map(|id| id.0).collect(),
+            enter_force_leaders: waits.map(|stranded| stranded.region.id).collect(),
+        });
+        let free = plan.holes.iter().filter(|hole| hole.waits.is_none());
+        let empty = free.filter_map(|hole| hole.filling.clone());
+        let outdated = plan.outdated.iter().filter(|(at, _)| *at == store);
+        pdpb::RecoveryPlan {
+            step: rescue.step,
+            force_leader,
+            creates: empty.filter(|region| region.peers[0].store_id == store.0).collect(),
+            tombstones: outdated.map(|(_, region)| region.0).collect(),
+            ..Default::default()
         }
-        let regions: Vec<u64> = match &rescue.plan {
-            None => Vec::new(),
-            Some(_) if !rescue.is_confirmed => return None,
-            Some(plan) => {
-                let here = plan.iter().filter(|stranded| stranded.left.contains(&store));
-                let waits = here.filter(|stranded| !self.is_rescued(rescue, stranded));
-                waits.map(|stranded| stranded.region.id).collect()
-            }
+    }
+
+    /// Whether the last round found no work, and leaders have reported all keys. Backups, garbage
+    /// collection and the removal of stores visit every region, and need no more than that.
+    fn serves_all_keys(&self, rescue: &Rescue) -> bool {
+        let is_done = |plan: &Plan| {
+            let is_led = plan.stranded.iter().all(|stranded| stranded.is_led);
+            is_led && plan.holes.is_empty() && plan.outdated.is_empty()
         };
-        if rescue.plan.is_some() && regions.is_empty() {
-            return None;
-        }
-        let failed_stores = rescue.lost.iter().map(|id| id.0).collect();
-        let force_leader = Some(pdpb::ForceLeader { failed_stores, enter_force_leaders: regions });
-        Some(pdpb::RecoveryPlan { step: rescue.step, force_leader, ..Default::default() })
+        rescue.plan.as_ref().is_some_and(is_done)
+            && self.regions.holes().is_empty()
+            && self.regions.iter().all(|region| serves(rescue, region))
     }
 
     /// Stores that live and have not reported.
@@ -190,60 +241,14 @@ impl Placement {
         live.filter(is_awaited).collect()
     }
 
-    /// The regions that cannot decide, by the newest of their copies.
-    fn stranded(&self, rescue: &Rescue) -> Vec<Stranded> {
-        let mut newest: BTreeMap<u64, Stranded> = BTreeMap::new();
-        for (store, regions) in &rescue.reports {
-            for region in regions {
-                let found = Stranded { region: region.clone(), left: vec![*store], is_led: false };
-                let Some(known) = newest.get_mut(&region.id) else {
-                    newest.insert(region.id, found);
-                    continue;
-                };
-                let epoch = |region: &metapb::Region| {
-                    epoch_from_proto(&region.region_epoch.unwrap_or_default())
-                };
-                let ours = epoch(region);
-                let theirs = epoch(&known.region);
-                if ours == theirs {
-                    known.left.push(*store);
-                } else if theirs.is_behind(&ours) {
-                    *known = found;
-                }
-            }
-        }
-        let is_stranded = |stranded: &Stranded| {
-            let id = RegionId(stranded.region.id);
-            // A leader that has lost its majority reports like the others.
-            let leader = self.regions.get(id).and_then(|region| region.leader_store());
-            let leads = |store: StoreId| {
-                let reports = rescue.reports.get(&store);
-                reports.is_some_and(|reports| reports.iter().all(|region| region.id != id.0))
-            };
-            !leader.is_some_and(leads) && !decides_without(&stranded.region, &rescue.lost)
-        };
-        newest.into_values().filter(is_stranded).collect()
-    }
-
     /// Whether a leader has reported the region without votes on lost stores.
     fn is_rescued(&self, rescue: &Rescue, stranded: &Stranded) -> bool {
         let region = self.regions.get(RegionId(stranded.region.id));
-        region.is_some_and(|region| {
-            let leader = region.leader_store();
-            let is_led = leader.is_some_and(|leader| !rescue.lost.contains(&leader));
-            is_led && decides_without(&region.meta, &rescue.lost)
-        })
+        region.is_some_and(|region| serves(rescue, region))
     }
+}
 
-    /// Keys that belong to no region with a copy on a store that is left.
-    fn gone(&self, rescue: &Rescue) -> Vec<(Bytes, Bytes)> {
-        let has_copy = |region: &metapb::Region| {
-            region.peers.iter().any(|peer| !rescue.lost.contains(&StoreId(peer.store_id)))
-        };
-        let known = self.regions.iter().map(|region| &region.meta).filter(|meta| has_copy(meta));
-        let planned = rescue.plan.iter().flatten().map(|stranded| &stranded.region);
-        let mut left: Vec<&metapb::Region> = known.chain(planned).collect();
-        left.sort_unstable_by(|a, b| a.start_key.cmp(&b.start_key));
-        holes(left.into_iter())
-    }
+fn serves(rescue: &Rescue, region: &RegionInfo) -> bool {
+    let is_led = region.leader_store().is_some_and(|leader| !rescue.lost.contains(&leader));
+    is_led && decides_without(&region.meta, &rescue.lost)
 }

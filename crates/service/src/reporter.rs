@@ -266,11 +266,16 @@ impl Stores {
             ..Default::default()
         };
         flow.tell(&mut stats, self.told_unix_seconds, now);
+        let report = self.rescue.as_ref().and_then(|plan| rescue::report(handle, plan));
+        if let Some(report) = &report {
+            // The equal numbers tell the placement driver that the report is complete.
+            stats.region_count = u32::try_from(report.peer_reports.len()).unwrap_or(u32::MAX);
+        }
         let header = link.header();
         let request = pdpb::StoreHeartbeatRequest {
             header,
             stats: Some(stats),
-            store_report: self.rescue.as_ref().map(|plan| rescue::report(handle, plan)),
+            store_report: report,
             ..Default::default()
         };
         match link.store_heartbeat(request, HEARTBEAT_BUDGET).await {

@@ -119,6 +119,8 @@ pub enum ApplyInput {
     /// Removes the replica for good. The descriptor has the epoch as of which the replica is no
     /// longer a member, or at which the region was merged into a neighbour.
     Destroy(Arc<Region>, PeerId, Option<Box<Region>>),
+    /// An empty region begins to exist, over keys that no replica here has.
+    Found(Arc<Region>),
     /// The data of a removed region are deleted too.
     Forget(RegionId),
 }
@@ -312,6 +314,7 @@ impl Applier {
             ApplyInput::Destroy(region, peer, merged_into) => {
                 self.destroy(&region, peer, merged_into, out)
             }
+            ApplyInput::Found(region) => self.found(region, out),
             ApplyInput::Forget(region) => {
                 self.batch.delete(Cf::Raft, &keys::apply_state_key(region));
                 Ok(())

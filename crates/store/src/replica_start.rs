@@ -38,6 +38,17 @@ impl ReplicaStart {
         Self { region: Arc::new(region), apply, hard_state, local, merge, absorbed }
     }
 
+    /// An empty region for keys whose replicas are all lost. Its states are not written yet: the
+    /// shard has them written if the keys are free on this store, and else drops the start.
+    pub fn unwritten(region: Region) -> Self {
+        Self { apply: ApplyState::default(), ..Self::initial(region) }
+    }
+
+    /// A written replica has applied at least the initial index.
+    pub(crate) fn is_unwritten(&self) -> bool {
+        self.local == LocalState::Normal && self.apply == ApplyState::default()
+    }
+
     /// Whether it may hold records of transactions: any but a cluster's first region to which
     /// nothing was written.
     pub(crate) fn may_hold_records(&self) -> bool {

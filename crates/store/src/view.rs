@@ -13,6 +13,7 @@ use base::{Epoch, Index, Instant, Peer, PeerId, Region, RegionId, StoreId, Term,
 use proto::kvrpcpb;
 
 use crate::RegionError;
+use crate::messages::RaftMessage;
 use crate::split_check::Traffic;
 
 /// The purpose of a request. A region in a flashback admits only some purposes.
@@ -105,6 +106,22 @@ impl RegionView {
     /// Whether the replica here leads.
     pub fn is_leader(&self) -> bool {
         self.leader.is_some_and(|leader| leader.id == self.peer.id)
+    }
+
+    /// A tombstone message for the replica. An unsafe recovery sends the message in
+    /// the place of lost members.
+    pub fn removal(&self) -> RaftMessage {
+        let (id, term) = (self.peer.id, self.term.max(1));
+        RaftMessage {
+            region_id: self.region.id,
+            from: self.peer,
+            to: self.peer,
+            epoch: Epoch { conf_ver: self.region.epoch.conf_ver + 1, ..self.region.epoch },
+            message: raft::Message { from: id, to: id, term, body: raft::Body::TermOver },
+            range: None,
+            tombstone: true,
+            merged_into: None,
+        }
     }
 
     /// Whether a read may be answered from the engine at `now` without asking the group.

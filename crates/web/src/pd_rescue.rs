@@ -36,6 +36,9 @@ const TIMEOUT_S: u64 = 300;
 /// Numbers that the lost stores may have known as given out, and the others not.
 const IDS_SKIPPED: u32 = 10_000;
 
+/// Numbers for empty regions and their peers. More holes need another request.
+const IDS_OF_HOLES: u32 = 10_000;
+
 pub(super) fn routes() -> Router<Arc<ShownNode>> {
     Router::new()
         .route(PATH, post(begin))
@@ -74,8 +77,9 @@ async fn begin(State(node): Node, body: Bytes) -> Result<Json<String>, HttpError
     let patience = Duration::from_secs(request.timeout.unwrap_or(TIMEOUT_S));
     node.host.update(|p| p.begin_rescue(&lost, is_confirmed, patience, now))??;
     if is_confirmed {
-        let ids = pdpb::AllocIdRequest { header: node.header(), count: IDS_SKIPPED };
-        node.host.write(|p| p.alloc_id(&ids)).await?;
+        let ids = pdpb::AllocIdRequest { header: node.header(), count: IDS_SKIPPED + IDS_OF_HOLES };
+        let end = node.host.write(|p| p.alloc_id(&ids)).await?.id + 1;
+        node.host.update(|p| p.give_rescue_ids(end - u64::from(IDS_OF_HOLES)..end))?;
         for id in lost {
             // An earlier request's removal may end at any moment, so the write itself looks.
             let remove = |p: &Placement| match p.store(id).is_some_and(|s| !s.is_tombstone()) {
@@ -143,11 +147,21 @@ fn stages(state: &RescueState) -> Vec<Stage> {
         return vec![(info.to_owned(), state.awaited.iter().map(waits).collect())];
     }
     let mut plan: Vec<String> = state.regions.iter().map(|s| line(s, &state.lost)).collect();
-    plan.extend(state.gone.iter().map(|(start, end)| {
-        let start = text::hex(start);
-        let end = text::hex(end);
-        format!("keys from {start:?} to {end:?}: no copy is left")
+    let keys = |start: &Bytes, end: &Bytes| {
+        format!("keys from {:?} to {:?}", text::hex(start), text::hex(end))
+    };
+    plan.extend(state.outdated.iter().map(|(store, region)| {
+        format!(
+            "region {region}: newer regions have its keys; the copy on store {store} is dropped"
+        )
     }));
+    plan.extend(state.gone.iter().map(|(start, end)| {
+        format!("{}: no copy is left; they become an empty region", keys(start, end))
+    }));
+    let obstacles = state.obstacles.iter();
+    let obstacles = obstacles.map(|(start, end, why)| format!("{} wait: {why}", keys(start, end)));
+    let obstacles: Vec<String> = obstacles.collect();
+    plan.extend(obstacles.iter().cloned());
     let mut stages = vec![("Plan".to_owned(), plan)];
     let left = state.regions.iter().filter(|region| !region.is_led).count();
     if state.is_done() {
@@ -157,7 +171,8 @@ fn stages(state: &RescueState) -> Vec<Stage> {
             true => "Unsafe recovery Failed: some regions are not led again",
             false => "Regions go on without the lost stores",
         };
-        stages.push((info.to_owned(), vec![format!("{left} of {} left", state.regions.len())]));
+        let left = format!("{left} of {} left", state.regions.len());
+        stages.push((info.to_owned(), [vec![left], obstacles].concat()));
     }
     stages
 }

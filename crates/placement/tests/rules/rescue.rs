@@ -25,8 +25,20 @@ fn on(id: u64, keys: (&str, &str), version: u64, stores: &[u64]) -> metapb::Regi
     metapb::Region { peers, ..region(id, keys.0, keys.1, version) }
 }
 
-/// A store's heartbeat, with its copies that have no majority if it was asked for them.
+/// A store's heartbeat, with its copies if it was asked for them. Returns the regions to rescue.
 fn beat(host: &mut Host, id: u64, step: u64, copies: &[metapb::Region]) -> Vec<u64> {
+    let plan = answer(host, id, step, copies, 0).and_then(|plan| plan.force_leader);
+    plan.map(|plan| plan.enter_force_leaders).unwrap_or_default()
+}
+
+/// The same of a store that says that it has `region_count` copies. Returns the whole plan.
+fn answer(
+    host: &mut Host,
+    id: u64,
+    step: u64,
+    copies: &[metapb::Region],
+    region_count: u32,
+) -> Option<pdpb::RecoveryPlan> {
     let report = |region: &metapb::Region| pdpb::PeerReport {
         region_state: Some(raft_serverpb::RegionLocalState {
             region: Some(region.clone()),
@@ -37,13 +49,11 @@ fn beat(host: &mut Host, id: u64, step: u64, copies: &[metapb::Region]) -> Vec<u
     let peer_reports = copies.iter().map(report).collect();
     let request = pdpb::StoreHeartbeatRequest {
         header: header(),
-        stats: Some(pdpb::StoreStats { store_id: id, ..Default::default() }),
+        stats: Some(pdpb::StoreStats { store_id: id, region_count, ..Default::default() }),
         store_report: (step > 0).then_some(pdpb::StoreReport { peer_reports, step }),
         ..Default::default()
     };
-    let answer = host.placement.store_heartbeat(&request, host.now, host.wall_ms).unwrap();
-    let plan = answer.recovery_plan.and_then(|plan| plan.force_leader);
-    plan.map(|plan| plan.enter_force_leaders).unwrap_or_default()
+    host.placement.store_heartbeat(&request, host.now, host.wall_ms).unwrap().recovery_plan
 }
 
 fn state(host: &Host) -> RescueState {
@@ -75,7 +85,8 @@ fn only_regions_without_a_majority_are_rescued_and_once_confirmed() {
         let mut meta = metapb::Region { peers: vec![peer(53, 3)], ..stranded };
         meta.region_epoch.as_mut().unwrap().conf_ver += 2;
         host.heartbeat(meta).unwrap();
-        assert_eq!(state(&host).is_done(), is_confirmed);
+        assert!(state(&host).regions[0].is_led);
+        assert!(!state(&host).is_done(), "some keys have no region yet");
         assert!(beat(&mut host, 3, 0, &[]).is_empty(), "never twice");
     }
 }
@@ -91,4 +102,105 @@ fn a_store_that_lives_is_not_lost() {
     assert_eq!(refused.to_string(), "invalid store ID 9, not found");
     assert!(host.placement.begin_rescue(&[], true, PATIENCE, now).is_err());
     assert_eq!(host.placement.rescue(now), None);
+}
+
+/// Begins a confirmed rescue, with ids for empty regions.
+fn begin(host: &mut Host) {
+    [3, 4].into_iter().for_each(|id| drop(beat(host, id, 0, &[])));
+    let now = host.now;
+    host.placement.begin_rescue(&LOST, true, PATIENCE, now).unwrap();
+    let last = host.alloc(100);
+    host.placement.give_rescue_ids(last - 9..last + 1);
+}
+
+/// A round in which stores 3 and 4 report these replicas. Returns the orders for both stores.
+fn round(host: &mut Host, replicas: [&[metapb::Region]; 2]) -> pdpb::RecoveryPlan {
+    let step = answer(host, 3, 0, &[], 0).expect("the rescue goes on").step;
+    answer(host, 3, step, replicas[0], 0);
+    let mut all = answer(host, 4, step, replicas[1], 0).unwrap_or_default();
+    let other = answer(host, 3, 0, &[], 0).unwrap_or_default();
+    all.creates.extend(other.creates);
+    all.tombstones.extend(other.tombstones);
+    all
+}
+
+fn keys(region: &metapb::Region) -> (&[u8], &[u8]) {
+    (&region.start_key, &region.end_key)
+}
+
+#[test]
+fn a_hole_becomes_one_empty_region_and_then_the_rescue_is_done() {
+    let mut host = bereft();
+    let alive = [on(5, ("", "m"), 2, &[3, 4])];
+    host.heartbeat(alive[0].clone()).unwrap();
+    host.heartbeat(on(6, ("m", ""), 7, &[1, 2])).unwrap();
+    begin(&mut host);
+    assert_eq!(round(&mut host, [&alive, &alive]).creates, [], "one round is no proof");
+    let empty = round(&mut host, [&alive, &alive]).creates;
+    assert_eq!(empty.iter().map(keys).collect::<Vec<_>>(), [(&b"m"[..], &b""[..])]);
+    assert_eq!(round(&mut host, [&alive, &alive]).creates, empty, "the same order again");
+    assert!(!state(&host).is_done());
+
+    host.heartbeat(empty[0].clone()).unwrap();
+    assert_eq!(round(&mut host, [&empty, &alive]).creates, []);
+    assert!(state(&host).is_done());
+    assert_eq!(state(&host).gone, [(Bytes::from_static(b"m"), Bytes::new())]);
+    assert_eq!(host.placement.copies_on(StoreId(1)), 0, "the store can be buried");
+}
+
+#[test]
+fn keys_that_a_store_may_still_hold_are_never_emptied() {
+    let alive = [on(5, ("", "m"), 2, &[3, 4])];
+    let rounds = |host: &mut Host, on_3: &[metapb::Region]| {
+        (0..3).for_each(|_| assert_eq!(round(host, [on_3, &alive]).creates, []));
+        assert!(!state(host).is_done());
+        state(host).obstacles.into_iter().map(|(.., why)| why).collect::<String>()
+    };
+    // A region that elects its leader has not reported to this placement driver.
+    let mut host = bereft();
+    begin(&mut host);
+    assert_eq!(rounds(&mut host, &[on(6, ("m", ""), 2, &[3, 4, 1])]), "");
+    // A replica has yet to apply the split, of which a part may come to be there.
+    assert!(rounds(&mut host, &[on(5, ("", ""), 1, &[3, 4])]).contains("store 3 has an older"));
+
+    let mut host = bereft();
+    host.put_store(store(5)).unwrap();
+    host.restart();
+    host.pass(Duration::from_secs(60));
+    begin(&mut host);
+    assert!(rounds(&mut host, &alive).contains("store 5 is silent"));
+    // The silent store is no obstacle once the map shows where the keys were.
+    host.heartbeat(on(6, ("m", ""), 2, &[1, 2])).unwrap();
+    round(&mut host, [&alive, &alive]);
+    assert_eq!(round(&mut host, [&alive, &alive]).creates.len(), 1);
+
+    // A store of an earlier release tells of fewer replicas than it has.
+    let mut host = bereft();
+    begin(&mut host);
+    for step in 1..4 {
+        answer(&mut host, 3, step, &[], 5);
+        assert_eq!(answer(&mut host, 4, step, &alive, 1).unwrap().creates, []);
+    }
+    assert!(state(&host).obstacles[0].2.contains("store 3 does not list all"));
+}
+
+#[test]
+fn a_survivor_that_missed_a_split_is_believed_unless_a_part_lives() {
+    let whole = on(5, ("", ""), 2, &[1, 2, 3]);
+    let mut host = bereft();
+    host.heartbeat(on(5, ("m", ""), 3, &[1, 2, 3])).unwrap();
+    host.heartbeat(on(6, ("", "m"), 3, &[1, 2, 3])).unwrap();
+    begin(&mut host);
+    round(&mut host, [std::slice::from_ref(&whole), &[]]);
+    let mut rescued = metapb::Region { peers: vec![peer(53, 3)], ..whole.clone() };
+    rescued.region_epoch.as_mut().unwrap().conf_ver += 2;
+    host.heartbeat(rescued.clone()).expect("the reports of the lost leaders are forgotten");
+    round(&mut host, [&[rescued], &[]]);
+    assert!(state(&host).is_done());
+
+    let mut host = bereft();
+    let part = [on(6, ("", "m"), 3, &[4])];
+    begin(&mut host);
+    assert_eq!(round(&mut host, [&[whole], &part]).tombstones, [5]);
+    assert_eq!(state(&host).regions, [], "two regions would serve the same keys");
 }

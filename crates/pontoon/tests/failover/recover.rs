@@ -1,10 +1,12 @@
-//! Two of three nodes are lost for ever: what the third has serves again.
+//! Nodes are lost for ever: the surviving replicas serve again, and so do keys without a replica.
 
 use client::ApiVersion;
 use pontoon::remote;
+use serde_json::Value;
 
 use crate::away::replica_has;
 use crate::cluster::Cluster;
+use crate::disasters::{run, until};
 use crate::probe;
 
 const KEYS: u64 = 50;
@@ -44,4 +46,40 @@ async fn the_data_of_the_last_of_three_nodes_serve_again() {
     let db = remote::connect(&addresses[2], ApiVersion::V1, 1).await.expect("it runs");
     crate::check(&db.raw(), 0, KEYS).await;
     db.raw().put(b"later", "v", 0).await.expect("it takes writes");
+}
+
+/// One replica a region is the smallest cluster in which a store has all replicas of some keys.
+#[test]
+fn keys_without_a_replica_become_an_empty_region_and_all_tools_work_again() {
+    let mut cluster = Cluster::start(1);
+    cluster.ctl(0, &["set", "max-replicas", "1"]);
+    cluster.ctl(0, &["set", "region-schedule-limit", "0"]);
+    cluster.ctl(0, &["split", "2", "m"]);
+    cluster.join();
+    let at = cluster.addresses().remove(0);
+    let json = |what| -> Value {
+        serde_json::from_str(&cluster.ctl(0, &["--json", what])).expect("it prints JSON")
+    };
+    let store = json("stores")["stores"][1]["store"]["id"].to_string();
+    let region = json("regions")["regions"][1]["id"].to_string();
+    cluster.ctl(0, &["transfer-region", &region, &store]);
+    run(&at, &["shell", "-e", "put a kept", "-e", "put x saved"]).says(0, &[]);
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let place = |name| folder.path().join(name).to_str().expect("text").to_owned();
+    cluster.ctl(0, &["backup", "--to", &place("before")]);
+
+    cluster.kill(1);
+    let remedy = format!("pontoon ctl recover {store}");
+    run(&at, &["ctl", "regions"]).says(0, &["no majority: missing on", &remedy]);
+    run(&at, &["ctl", "why", &region]).says(0, &["it has no majority", &remedy]);
+    let plan = until(&at, &["ctl", "recover", &store], |ran| ran.code == Some(0));
+    plan.says(0, &["they become an empty region", "nothing was changed"]);
+    run(&at, &["ctl", "recover", &store, "--yes"]).says(0, &["serve again"]);
+
+    cluster.ctl(0, &["backup", "--to", &place("after")]);
+    until(&at, &["ctl", "stores"], |ran| ran.err.is_empty() && !ran.out.contains("Offline"));
+    cluster.ctl(0, &["restore", "--from", &place("before"), "--from-key", "n"]);
+    cluster.kill(0);
+    cluster.start_again(0);
+    run(&at, &["shell", "-e", "put y new", "-e", "scan a z"]).says(0, &["kept", "saved", "new"]);
 }

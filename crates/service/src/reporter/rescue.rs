@@ -1,10 +1,12 @@
 //! Regions whose majority is lost for ever: what the placement driver is told of the copies here,
 //! and what it wants done with them.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use base::{RegionId, StoreId};
-use placement::decides_without;
-use proto::{pdpb, raft_serverpb, region_to_proto};
-use store::{RegionView, RescueRequest, ShardInput};
+use proto::{pdpb, raft_serverpb, region_from_proto, region_to_proto};
+use store::{RegionView, ReplicaStart, RescueRequest, ShardInput};
 
 use crate::store_handle::{StoreHandle, reply_into};
 
@@ -13,31 +15,36 @@ fn lost(plan: &pdpb::RecoveryPlan) -> Vec<StoreId> {
     lost.copied().map(StoreId).collect()
 }
 
-/// The copies here of regions that cannot decide without the lost stores, and have no leader that
-/// lives.
-pub(super) fn report(store: &StoreHandle, plan: &pdpb::RecoveryPlan) -> pdpb::StoreReport {
-    let lost = lost(plan);
-    let is_led = |view: &RegionView| {
-        view.has_data && view.leader.is_some_and(|leader| !lost.contains(&leader.store_id))
+/// All replicas here: the placement driver takes keys of which no store tells for lost. `None`
+/// while a region is being born, which has its keys already and no descriptor yet.
+pub(super) fn report(store: &StoreHandle, plan: &pdpb::RecoveryPlan) -> Option<pdpb::StoreReport> {
+    let views = store.views().all();
+    let shown: BTreeSet<RegionId> = views.iter().map(|view| view.region.id).collect();
+    if store.views().ranges().iter().any(|(id, _)| !shown.contains(id)) {
+        return None;
+    }
+    // The system region counts as a replica, and has no keys of clients to describe.
+    let report = |view: &Arc<RegionView>| pdpb::PeerReport {
+        region_state: (!view.region.id.is_system()).then(|| raft_serverpb::RegionLocalState {
+            region: Some(region_to_proto(&view.region)),
+            ..Default::default()
+        }),
+        applied_index: view.applied,
+        ..Default::default()
     };
-    let views = store.views().all().into_iter().filter(|view| !view.region.id.is_system());
-    let reports = views.filter(|view| !is_led(view)).filter_map(|view| {
-        let region = region_to_proto(&view.region);
-        let region_state = raft_serverpb::RegionLocalState {
-            region: (!decides_without(&region, &lost)).then_some(region),
-            ..Default::default()
-        };
-        region_state.region.is_some().then(|| pdpb::PeerReport {
-            region_state: Some(region_state),
-            applied_index: view.applied,
-            ..Default::default()
-        })
-    });
-    pdpb::StoreReport { peer_reports: reports.collect(), step: plan.step }
+    Some(pdpb::StoreReport { peer_reports: views.iter().map(report).collect(), step: plan.step })
 }
 
-/// Lets the replicas here that are named go on without the lost stores.
+/// Lets the replicas here that are named go on without the lost stores, drops outdated replicas,
+/// and makes empty regions.
 pub(super) fn obey(store: &StoreHandle, plan: &pdpb::RecoveryPlan) {
+    let outdated = plan.tombstones.iter().filter_map(|id| store.views().get(RegionId(*id)));
+    // A replica that knows a leader is not outdated, whatever was true when it was reported.
+    let outdated = outdated.filter(|view| view.leader.is_none() && !view.region.id.is_system());
+    let removals = outdated.map(|view| ShardInput::Message(view.removal()));
+    let empty = plan.creates.iter().map(region_from_proto).map(ReplicaStart::unwritten);
+    // The placement driver repeats an order that was not taken.
+    removals.chain(empty.map(ShardInput::Create)).for_each(|input| store.request(input));
     let regions = plan.force_leader.iter().flat_map(|order| &order.enter_force_leaders);
     for region_id in regions.copied().map(RegionId) {
         let (send, receive) = tokio::sync::oneshot::channel();

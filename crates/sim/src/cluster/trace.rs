@@ -145,7 +145,9 @@ impl Trace {
 
 fn region_of_input(input: &ApplyInput) -> Option<RegionId> {
     match input {
-        ApplyInput::Create { region, .. } | ApplyInput::Destroy(region, ..) => Some(region.id),
+        ApplyInput::Create { region, .. }
+        | ApplyInput::Found(region)
+        | ApplyInput::Destroy(region, ..) => Some(region.id),
         ApplyInput::Apply(task) => Some(task.region_id),
         ApplyInput::Snapshot { region_id, .. } | ApplyInput::Forget(region_id) => Some(*region_id),
         ApplyInput::BeginInstall(install) | ApplyInput::FinishInstall(install) => {

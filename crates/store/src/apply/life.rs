@@ -17,7 +17,7 @@ use crate::job::Job;
 use crate::merge::{Absorbed, MergeState};
 use crate::snapshot::{BUILDS_MAX, BuildSnapshot, CancelToken};
 use crate::states::{self, ApplyState, LocalState};
-use crate::{Fatal, members};
+use crate::{Fatal, bootstrap, members};
 
 /// A snapshot that replaces what a replica holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -164,6 +164,22 @@ impl Applier {
         let Installation { region, peer, pos, absorbed, .. } = installation;
         let region = ApplyRegion::new(region, state, pos.term, peer);
         self.create(ApplyRegion { absorbed, ..region });
+        self.write(out)
+    }
+
+    /// Writes the states of an empty region. No log could repeat this step, so the region's log
+    /// begins only after a sync. An interrupted snapshot may have left data in the range.
+    pub(super) fn found(
+        &mut self,
+        region: Arc<Region>,
+        out: &mut ApplyOutbox,
+    ) -> Result<(), Fatal> {
+        assert!(!self.regions.contains_key(&region.id), "region {} is applied already", region.id);
+        let (start, end) = keys::data_range(region.id, &region.range);
+        Cf::DATA.iter().for_each(|cf| self.batch.delete_range(*cf, &start, &end));
+        bootstrap::put_initial_states(&mut self.batch, &region);
+        let founded = Applied::milestone(region.id, Milestone::Founded);
+        self.unsynced.push(Applied { children: vec![region], ..founded });
         self.write(out)
     }
 

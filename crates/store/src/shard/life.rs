@@ -15,6 +15,8 @@
 //! A replica's term and vote outlive the replica: they stay in the log for later replicas of the
 //! region, which may be stricter than necessary but never laxer.
 
+mod empty;
+
 use std::sync::Arc;
 
 use base::limits::{RAFT_INIT_LOG_INDEX, RAFT_INIT_LOG_TERM};
@@ -264,6 +266,9 @@ impl Shard {
         if start.local == LocalState::Tombstone {
             return self.remember(start, out);
         }
+        if start.is_unwritten() {
+            return self.found(&start.region, out);
+        }
         assert!(!self.replicas.contains_key(&id), "region {id} is here already");
         let cut_off = self.unborn.remove(&id);
         if cut_off.is_none() && start.may_hold_records() {
@@ -377,6 +382,7 @@ impl Shard {
                 self.replica(id).expect(LIVES).installed(out);
                 self.publish(id);
             }
+            Some(Milestone::Founded) => self.parted(applied, false, out),
             Some(Milestone::Destroyed(peer)) => {
                 // It may have taken others over just before it was removed.
                 self.taken(applied, out);

@@ -3,8 +3,8 @@
 use pontoon_store as store;
 
 use crate::common::{Cluster, REGION, Slot, learner};
-use base::{PeerRole, RegionId, StoreId};
-use store::{RegionError, RescueRequest, ShardConfig, ShardInput};
+use base::{Peer, PeerId, PeerRole, Prng, Region, RegionId, StoreId};
+use store::{RegionError, ReplicaStart, RescueRequest, ShardConfig, ShardInput};
 
 fn rescue(cluster: &mut Cluster, on: u64, region: RegionId, lost: &[u64]) -> Slot {
     let slot = Slot::default();
@@ -162,4 +162,33 @@ fn a_learner_without_a_replica_does_not_hold_up_the_last_voter() {
     cluster.ticks(40);
     assert_eq!(voters(&mut cluster, 3), [3]);
     assert_eq!(cluster.node(4).get(b"a").as_deref(), Some(&b"v"[..]));
+}
+
+#[test]
+fn an_empty_region_is_made_once_an_outdated_replica_has_left_its_keys() {
+    let mut cluster = Cluster::with_rows(3, 10);
+    cluster.ticks(10);
+    [1, 2].into_iter().for_each(|store| cluster.stop(store, None));
+    cluster.ticks(60);
+    let empty = Region::first(RegionId(90), Peer::voter(PeerId(91), StoreId(3)));
+    let order = |cluster: &mut Cluster| {
+        let start = ReplicaStart::unwritten(empty.clone());
+        cluster.node(3).inbox.extend([start.clone(), start].map(ShardInput::Create));
+        cluster.ticks(5);
+    };
+    order(&mut cluster);
+    assert!(cluster.node(3).views.get(empty.id).is_none(), "the keys are taken");
+    assert!(cluster.node(3).get(b"a").is_some());
+
+    let removal = cluster.node(3).views.get(REGION).expect("it is here").removal();
+    cluster.node(3).inbox.push(ShardInput::Message(removal));
+    cluster.ticks(5);
+    order(&mut cluster);
+    assert_eq!(cluster.node(3).get(b"a"), None);
+    cluster.put(empty.id, b"b", b"new");
+    order(&mut cluster);
+    cluster.stop(3, Some(&mut Prng::new(1)));
+    cluster.start(3);
+    cluster.ticks(5);
+    assert_eq!(cluster.node(3).get(b"b").as_deref(), Some(&b"new"[..]));
 }

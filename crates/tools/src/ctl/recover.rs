@@ -14,6 +14,8 @@ const PATH: &str = "/pd/api/v1/admin/unsafe/remove-failed-stores";
 /// The placement driver's response when the recovery has begun.
 const ACCEPTED: &str = "Request has been accepted.";
 
+const NOTHING: &str = "every region has a majority without these stores: nothing to do\n";
+
 const WARNING: &str = "\
 What only these stores had is lost: the latest writes, though they were acknowledged. Of\n\
 transactions that were under way a part may be there. The stores must never start again with the\n\
@@ -31,19 +33,24 @@ pub(super) async fn run(
     if !begin(cluster, stores, yes).await? {
         return print(&hint);
     }
-    let stages = wait_for(cluster, "Plan").await?;
-    let plan = stages.iter().find(|stage| stage["info"] == "Plan");
-    let plan = plan.map_or(&[][..], |stage| list(&stage["details"]));
-    let lines: String = plan.iter().map(|line| text(line) + "\n").collect();
-    if plan.is_empty() {
-        return print("every region has a majority without these stores: nothing to do\n");
-    }
-    print(&lines)?;
+    let stages = wait_for(cluster, stores, yes, "Plan").await?;
+    let plan = plan_in(&stages);
+    print(&plan.concat())?;
     if !yes {
-        return print(&hint);
+        return print(if plan.is_empty() { NOTHING } else { &hint });
     }
-    wait_for(cluster, "Unsafe recovery Finished").await?;
-    print("all regions that have a copy left serve again\n")
+    // Later rounds may find more: a rescued region may split, as its log says.
+    let all = plan_in(&wait_for(cluster, stores, yes, "Unsafe recovery Finished").await?);
+    let subject = |line: &String| line.split(':').next().map(str::to_owned);
+    let later = all.iter().filter(|line| plan.iter().all(|shown| subject(shown) != subject(line)));
+    print(&later.cloned().collect::<String>())?;
+    print(if all.is_empty() && plan.is_empty() { NOTHING } else { "all regions serve again\n" })
+}
+
+/// The lines of the plan.
+fn plan_in(stages: &[Value]) -> Vec<String> {
+    let plan = stages.iter().filter(|stage| stage["info"] == "Plan");
+    plan.flat_map(|stage| list(&stage["details"])).map(|line| text(line) + "\n").collect()
 }
 
 /// Returns whether the placement driver has taken the request.
@@ -81,12 +88,21 @@ async fn begin(cluster: &mut Cluster, stores: &[u64], yes: bool) -> Result<bool,
 }
 
 /// The stages, once there is one of this name.
-async fn wait_for(cluster: &mut Cluster, name: &str) -> Result<Vec<Value>, CommandError> {
+async fn wait_for(
+    cluster: &mut Cluster,
+    stores: &[u64],
+    yes: bool,
+    name: &str,
+) -> Result<Vec<Value>, CommandError> {
     loop {
         let page = cluster.get(&format!("{PATH}/show")).await?;
         let stages = list(&page);
         if stages.iter().any(|stage| stage["info"] == name) {
             return Ok(stages.to_vec());
+        }
+        if stages.is_empty() {
+            // The placement driver has moved, and its successor knows of no recovery.
+            begin(cluster, stores, yes).await?;
         }
         let now = stages.last().map_or_else(String::new, |last| {
             let details: Vec<String> = list(&last["details"]).iter().map(text).collect();

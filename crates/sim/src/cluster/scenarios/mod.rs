@@ -6,9 +6,11 @@
 //! | the generic test with all its flags (2B, 2C, 3B) | `generic` |
 //! | single stories (a partition, a snapshot, members, a split) | `stories` |
 //! | a node stops after each effect of the bootstrap, with its power or alone | `founding` |
+//! | an unsafe recovery, growth from one voter | `disasters` |
 //! | known bugs, under the faults that exposed them | `known_bugs`, `known_txn_bugs` |
 //! | known bugs of merges and of sleep, step by step | `merges` |
 
+mod disasters;
 mod founding;
 mod generic;
 mod known_bugs;
@@ -117,6 +119,7 @@ pub(super) fn scripted() -> Vec<Scenario> {
 pub fn all() -> Vec<Scenario> {
     let mut all = generic::all();
     all.extend(stories::all());
+    all.extend(disasters::all());
     all.extend(founding::all());
     all.extend(known_bugs::all());
     all.extend(merges::all());
