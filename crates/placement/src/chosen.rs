@@ -36,6 +36,8 @@ pub struct StoreSettings {
     pub remove_limit: f64,
     /// The placement driver runs on the member with the highest priority.
     pub driver_priority: f64,
+    /// The store leads every region of which it has a voter, and balancing takes none away.
+    pub is_granted: bool,
 }
 
 impl Default for StoreSettings {
@@ -46,6 +48,7 @@ impl Default for StoreSettings {
             add_limit: STORE_LIMIT,
             remove_limit: STORE_LIMIT,
             driver_priority: 0.0,
+            is_granted: false,
         }
     }
 }
@@ -53,6 +56,7 @@ impl Default for StoreSettings {
 impl StoreSettings {
     /// Sets a field by name. Unknown names, written by a newer version, are ignored.
     fn set(&mut self, name: &str, value: f64) {
+        self.is_granted |= name == GRANTED;
         if let Some(field) = self.field(name) {
             *field = value;
         }
@@ -83,6 +87,8 @@ pub(crate) struct Chosen {
     all_stores: StoreSettings,
     removed: BTreeSet<String>,
     evicted: BTreeMap<StoreId, u64>,
+    /// Whether rows have changed since the effective values were derived.
+    is_stale: bool,
 }
 
 impl Chosen {
@@ -92,13 +98,20 @@ impl Chosen {
         self.read();
     }
 
-    /// Applies the put or the deletion of a row.
+    /// Applies the put or the deletion of a row. [`settle`](Self::settle) gives it its effect.
     pub(crate) fn apply(&mut self, name: &str, value: Option<String>) {
         match value {
             Some(value) => self.rows.insert(name.to_owned(), value),
             None => self.rows.remove(name),
         };
-        self.read();
+        self.is_stale = true;
+    }
+
+    /// Derives the effective values, once for all rows of a change.
+    pub(crate) fn settle(&mut self) {
+        if std::mem::take(&mut self.is_stale) {
+            self.read();
+        }
     }
 
     /// Sets a temporary value; `until` in the past withdraws the value.
@@ -124,6 +137,11 @@ impl Chosen {
     /// The effective settings of a store.
     pub(crate) fn store(&self, id: StoreId) -> StoreSettings {
         self.stores.get(&id).copied().unwrap_or(self.all_stores)
+    }
+
+    /// The stores of the grant-leader scheduler.
+    pub(crate) fn granted(&self) -> impl Iterator<Item = StoreId> {
+        self.stores.iter().filter(|(_, store)| store.is_granted).map(|(id, _)| *id)
     }
 
     /// The text that a user set under `name`, whether or not the setting has an effect.
@@ -213,9 +231,14 @@ pub(crate) const SCATTERED_RANGES: &str = "scatter-range/";
 /// The row that says how many ms the bound of timestamps was put ahead of the time.
 pub(crate) const CLOCK_AHEAD: &str = "recovery/clock-ahead-ms";
 
+/// The per-store value that marks a store of the grant-leader scheduler.
+pub(crate) const GRANTED: &str = "grant-leader";
+/// The row of the maintenance task that is under way.
+pub(crate) const MAINTENANCE: &str = "maintenance/task";
+
 /// Rows of these names are read elsewhere.
-const OTHERS: [&str; 6] =
-    ["store/", "gc/", "restore/", RECOVERY, SCHEDULER_SETTINGS, SCATTERED_RANGES];
+const OTHERS: [&str; 7] =
+    [MAINTENANCE, "store/", "gc/", "restore/", RECOVERY, SCHEDULER_SETTINGS, SCATTERED_RANGES];
 
 /// A reserved store id, whose rows hold the defaults for stores without their own settings.
 pub(crate) const ALL_STORES: StoreId = StoreId(0);
@@ -299,6 +322,7 @@ mod tests {
             assert!(chosen.has_row(name));
         }
         chosen.apply("leader-schedule-limit", Some("many".to_owned()));
+        chosen.settle();
         assert_eq!(chosen.settings(), &Settings::default());
         assert_eq!(chosen.store(StoreId(4)), StoreSettings::default());
         assert!(chosen.evicted().is_empty());

@@ -12,14 +12,14 @@ use proto::metapb;
 use proto::pdpb::ErrorType;
 
 use crate::checkers::Checker;
-use crate::chosen::{ALL_STORES, StoreSettings, evict_row, removed_row, store_row};
+use crate::chosen::{ALL_STORES, GRANTED, StoreSettings, evict_row, removed_row, store_row};
 use crate::cluster::PEERS_PER_REGION;
 use crate::gc::{collector, life_time};
 use crate::label_syntax::check_key;
-use crate::remembered::{REMEMBERED, kept};
+use crate::remembered::{HIGH_SPACE_RATIO, REMEMBERED, kept};
 use crate::rows::RowKey;
 use crate::schedule::wish::{
-    BALANCE_HOT, BALANCE_LEADER, BALANCE_REGION, EVICT_LEADER, EVICT_SLOW,
+    BALANCE_HOT, BALANCE_LEADER, BALANCE_REGION, EVICT_LEADER, EVICT_SLOW, GRANT_LEADER,
 };
 use crate::settings::{ITEMS, Item, REPLICAS_MAX, Section, SettingValue, Settings, item};
 use crate::{Change, Placement, PlacementError, RowChanges};
@@ -32,6 +32,20 @@ const EVICTED_AFTER_RESTART: Duration = Duration::from_secs(600);
 
 /// Schedulers that exist unless a user removes them.
 const DEFAULT_SCHEDULERS: [&str; 4] = [BALANCE_LEADER, BALANCE_REGION, BALANCE_HOT, EVICT_SLOW];
+
+/// PD's schedulers that have no use here, each with the reason.
+const ABSENT_SCHEDULERS: [(&str, &str); 9] = [
+    ("shuffle-leader", FOR_TESTS),
+    ("shuffle-region", FOR_TESTS),
+    ("shuffle-hot-region", FOR_TESTS),
+    ("random-merge", FOR_TESTS),
+    ("label", "a placement rule of the role follower keeps leaders off stores with a label"),
+    ("evict-slow-trend", "evict-slow-store-scheduler moves the leaders off a slow store"),
+    ("evict-stopping-store", "a stopping store gives up its leaders by itself"),
+    ("balance-range", "scatter-range-scheduler spreads the regions of a key range"),
+    ("grant-hot-region", "a placement rule keeps a key range on chosen stores"),
+];
+const FOR_TESTS: &str = "it disturbs a cluster for tests; operators move and merge regions by hand";
 
 /// Clients look for these words.
 const SCHEDULER_NOT_FOUND: &str = "[PD:scheduler:ErrSchedulerNotFound]scheduler not found";
@@ -129,6 +143,7 @@ impl Placement {
             rows.put(&RowKey::Setting(name.to_owned()), value.as_bytes().to_vec());
         }
         self.check_locations(&settings)?;
+        self.check_space_ratios(&settings, changes)?;
         assert!(rows.len() == changes.len(), "one row each");
         Ok(rows)
     }
@@ -149,6 +164,7 @@ impl Placement {
             check(&mut settings, short(name), value)?;
         }
         self.check_locations(&settings)?;
+        self.check_space_ratios(&settings, changes)?;
         let chosen = &mut self.operators.chosen;
         for (name, value) in changes {
             chosen.set_for_a_while(short(name), (*value).to_owned(), now + time);
@@ -162,6 +178,27 @@ impl Placement {
     /// release may have accepted them.
     fn check_locations(&self, changed: &Settings) -> Result<(), PlacementError> {
         check_new_locations(&self.settings().location_labels, changed)
+    }
+
+    /// As in PD, `low-space-ratio` must lie above `high-space-ratio`. The latter has no effect
+    /// here, so only a value that somebody has chosen is in the way, and only of a change.
+    fn check_space_ratios(
+        &self,
+        changed: &Settings,
+        changes: &[(&str, &str)],
+    ) -> Result<(), PlacementError> {
+        let chosen = self.operators.chosen.text(HIGH_SPACE_RATIO);
+        let given = changes.iter().rfind(|(name, _)| short(name) == HIGH_SPACE_RATIO);
+        let Some(text) = given.map(|(_, text)| *text).or(chosen) else { return Ok(()) };
+        let kept = kept(HIGH_SPACE_RATIO).expect("it is remembered");
+        let (high, low) = (kept.value(Some(text)), changed.low_space_ratio);
+        let is_new = high != kept.value(chosen) || low != self.settings().low_space_ratio;
+        if is_new && matches!(high, SettingValue::Ratio(high) if low <= high) {
+            let text =
+                format!("low-space-ratio {low} should be larger than high-space-ratio {text}");
+            return Err(refused(text));
+        }
+        Ok(())
     }
 
     /// The cluster's description with another number of copies.
@@ -204,13 +241,14 @@ impl Placement {
     pub fn schedulers(&self, now: Instant) -> Vec<SchedulerState> {
         let chosen = &self.operators.chosen;
         let evicts = (!chosen.evicted().is_empty()).then_some(EVICT_LEADER);
+        let grants = chosen.granted().next().map(|_| GRANT_LEADER);
         let there = DEFAULT_SCHEDULERS.into_iter().filter(|name| !chosen.is_removed(name));
         let state = |name: &'static str| {
             let pause = self.operators.pauses.pause_of(name, now);
             let paused = pause.map(|(since, until)| (now.since(since), until.since(now)));
             SchedulerState { name, paused }
         };
-        there.chain(evicts).map(state).collect()
+        there.chain(evicts).chain(grants).map(state).collect()
     }
 
     /// The default schedulers that a user removed.
@@ -224,8 +262,17 @@ impl Placement {
         self.operators.chosen.evicted().keys().copied().collect()
     }
 
-    /// Adds a scheduler: either a removed default scheduler, or the scheduler that evicts all
-    /// leaders from `store`. The reply says whether anything changed.
+    /// The stores that a scheduler takes leaders from or gives leaders to.
+    pub fn stores_of_scheduler(&self, name: &str) -> Vec<StoreId> {
+        match name {
+            EVICT_LEADER => self.evicted_stores(),
+            GRANT_LEADER => self.operators.chosen.granted().collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Adds a scheduler: a removed default scheduler, or the scheduler that evicts all leaders from
+    /// `store`, or grants it all leaders. The reply says whether anything changed.
     pub fn add_scheduler(
         &self,
         name: &str,
@@ -233,10 +280,10 @@ impl Placement {
         time_ms: u64,
     ) -> Result<Change<bool>, PlacementError> {
         let mut rows = RowChanges::default();
-        if name == EVICT_LEADER {
+        if [EVICT_LEADER, GRANT_LEADER].contains(&name) {
             let Some(store) = store else { return Err(refused("missing store id")) };
             self.live_store(store.0)?;
-            let row = evict_row(store);
+            let row = scheduler_row(name, store);
             if !self.operators.chosen.has_row(&row) {
                 rows.put(&RowKey::Setting(row), time_ms.to_string());
             }
@@ -247,27 +294,32 @@ impl Placement {
             }
             rows.delete(&RowKey::Setting(row));
         } else {
-            let text = format!("unknown scheduler {name:?}: there is none of this name here");
+            let short = name.strip_suffix("-scheduler").unwrap_or(name);
+            let absent = ABSENT_SCHEDULERS.iter().find(|(known, _)| *known == short);
+            let why = absent.map(|(_, why)| format!(": {why}")).unwrap_or_default();
+            let text = format!("unknown scheduler {name:?}: there is none of this name here{why}");
             return Err(refused(text));
         }
         let reply = !rows.is_empty();
         Ok(Change { rows, reply })
     }
 
-    /// Removes a scheduler. For the evict-leader scheduler, `NAME-STORE` selects a single store.
+    /// Removes a scheduler. For a scheduler of stores, `NAME-STORE` selects a single store.
     pub fn remove_scheduler(&self, name: &str) -> Result<Change<()>, PlacementError> {
         let mut rows = RowChanges::default();
-        let store = name.strip_prefix(EVICT_LEADER).and_then(|rest| rest.strip_prefix('-'));
+        let of_stores = if name.starts_with(GRANT_LEADER) { GRANT_LEADER } else { EVICT_LEADER };
+        let store = name.strip_prefix(of_stores).and_then(|rest| rest.strip_prefix('-'));
         let store = store.and_then(|id| id.parse().ok()).map(StoreId);
-        let evicted = self.operators.chosen.evicted();
-        if name == EVICT_LEADER || store.is_some() {
-            let ends = evicted.keys().filter(|id| store.is_none_or(|store| store == **id));
-            ends.for_each(|id| rows.delete(&RowKey::Setting(evict_row(*id))));
+        if name == of_stores || store.is_some() {
+            let ends = self.stores_of_scheduler(of_stores).into_iter();
+            let ends = ends.filter(|id| store.is_none_or(|store| store == *id));
+            ends.for_each(|id| rows.delete(&RowKey::Setting(scheduler_row(of_stores, id))));
         } else if DEFAULT_SCHEDULERS.contains(&name) && !self.operators.chosen.is_removed(name) {
             rows.put(&RowKey::Setting(removed_row(name)), "removed");
         }
         if rows.is_empty() {
-            let detail = store.map(|id| format!(": the leaders of store {id} are not evicted"));
+            let done = if of_stores == GRANT_LEADER { "granted" } else { "evicted" };
+            let detail = store.map(|id| format!(": the leaders of store {id} are not {done}"));
             let text = format!("{SCHEDULER_NOT_FOUND}{}", detail.unwrap_or_default());
             return Err(PlacementError::refused_as(ErrorType::EntryNotFound, text));
         }
@@ -305,6 +357,11 @@ impl Placement {
             }
         }
     }
+}
+
+/// The row by which a scheduler of stores applies to a store.
+fn scheduler_row(scheduler: &str, store: StoreId) -> String {
+    if scheduler == GRANT_LEADER { store_row(store, GRANTED) } else { evict_row(store) }
 }
 
 /// A setting: where it is shown, its name and its value.

@@ -141,6 +141,7 @@ impl Placement {
         let ttl_s = request.ttl_seconds;
         check_barrier(id, ts, ttl_s)?;
         check_in_time(ts, self.gc.safe_points(keyspace).txn, "ErrGCBarrierTSBehindTxnSafePoint")?;
+        self.gc.check_room(keyspace, id, time_ms)?;
         let barrier = Barrier::new(ts, ttl_s, time_ms);
         let mut rows = RowChanges::default();
         self.gc.plan_barrier(keyspace, id, barrier, time_ms, &mut rows);
@@ -180,6 +181,9 @@ impl Placement {
         check_barrier(id, ts, ttl_s)?;
         let safe_point = self.gc.highest_txn_safe_point();
         check_in_time(ts, safe_point, "ErrGlobalGCBarrierTSBehindTxnSafePoint")?;
+        if self.gc.global_barriers(time_ms).all(|(known, _)| known != id) {
+            self.gc.check_new(id, time_ms)?;
+        }
         let barrier = Barrier::new(ts, ttl_s, time_ms);
         let mut rows = RowChanges::default();
         self.gc.plan_global_barrier(id, barrier, time_ms, &mut rows);
@@ -225,7 +229,10 @@ impl Placement {
     }
 
     /// The keyspace whose state counts for the scope: its own or the null keyspace.
-    fn state_keyspace(&self, scope: Option<&pdpb::KeyspaceScope>) -> Result<u32, PlacementError> {
+    pub(crate) fn state_keyspace(
+        &self,
+        scope: Option<&pdpb::KeyspaceScope>,
+    ) -> Result<u32, PlacementError> {
         let id = scope_id(scope)?;
         if id == NULL_KEYSPACE {
             return Ok(id);
@@ -265,7 +272,7 @@ fn scope_id(scope: Option<&pdpb::KeyspaceScope>) -> Result<u32, PlacementError> 
     }
 }
 
-fn scope_of(keyspace: u32) -> Option<pdpb::KeyspaceScope> {
+pub(crate) fn scope_of(keyspace: u32) -> Option<pdpb::KeyspaceScope> {
     Some(pdpb::KeyspaceScope { keyspace: Some(Keyspace::KeyspaceId(keyspace)) })
 }
 

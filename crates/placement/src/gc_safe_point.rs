@@ -27,18 +27,33 @@ impl Placement {
         time_ms: u64,
     ) -> Result<Change<pdpb::UpdateGcSafePointResponse>, PlacementError> {
         self.check_bootstrapped(request.header.as_ref())?;
-        self.check_not_ahead(request.safe_point, time_ms)?;
-        let old = self.gc.safe_points(NULL_KEYSPACE);
-        let blocker = self.gc_blocker(NULL_KEYSPACE, time_ms)?;
-        let txn = self.gc.reachable_txn(NULL_KEYSPACE, request.safe_point, blocker.as_ref());
-        let gc = old.gc.max(request.safe_point.min(txn));
+        let Change { rows, reply } = self.raise_gc(NULL_KEYSPACE, request.safe_point, time_ms)?;
+        let header = Some(self.header());
+        Ok(Change {
+            rows,
+            reply: pdpb::UpdateGcSafePointResponse { header, new_safe_point: reply },
+        })
+    }
+
+    /// The same for a keyspace with a state of its own. Replies with the GC safe point.
+    pub(crate) fn raise_gc(
+        &self,
+        keyspace: u32,
+        target: u64,
+        time_ms: u64,
+    ) -> Result<Change<u64>, PlacementError> {
+        self.check_not_ahead(target, time_ms)?;
+        let old = self.gc.safe_points(keyspace);
+        let blocker = self.gc_blocker(keyspace, time_ms)?;
+        let txn = self.gc.reachable_txn(keyspace, target, blocker.as_ref());
+        let gc = old.gc.max(target.min(txn));
         assert!(old.gc <= gc && gc <= txn, "{old:?}, then {txn} and {gc}");
         let mut rows = RowChanges::default();
-        self.gc.plan_advance(NULL_KEYSPACE, SafePoints { txn, gc }, time_ms, &mut rows);
-        self.plan_client_move(request.safe_point, time_ms, &mut rows);
-        let header = Some(self.header());
-        let reply = pdpb::UpdateGcSafePointResponse { header, new_safe_point: gc };
-        Ok(Change { rows, reply })
+        self.gc.plan_advance(keyspace, SafePoints { txn, gc }, time_ms, &mut rows);
+        if keyspace == NULL_KEYSPACE {
+            self.plan_client_move(target, time_ms, &mut rows);
+        }
+        Ok(Change { rows, reply: gc })
     }
 
     /// UpdateServiceGCSafePoint: a service says which versions it still needs, for `ttl` seconds. A
@@ -50,22 +65,35 @@ impl Placement {
         time_ms: u64,
     ) -> Result<Change<pdpb::UpdateServiceGcSafePointResponse>, PlacementError> {
         self.check_bootstrapped(request.header.as_ref())?;
+        self.update_service(NULL_KEYSPACE, request, time_ms)
+    }
+
+    /// The same for a keyspace with a state of its own.
+    pub(crate) fn update_service(
+        &self,
+        keyspace: u32,
+        request: &pdpb::UpdateServiceGcSafePointRequest,
+        time_ms: u64,
+    ) -> Result<Change<pdpb::UpdateServiceGcSafePointResponse>, PlacementError> {
         let Ok(service) = std::str::from_utf8(&request.service_id) else {
             return Err(PlacementError::invalid("the service's id is not UTF-8"));
         };
         match service {
-            GC_WORKER => return self.update_gc_worker(request, time_ms),
-            NATIVE_BR => return Ok(self.update_backup(request, time_ms)),
+            GC_WORKER => return self.update_gc_worker(keyspace, request, time_ms),
+            NATIVE_BR if keyspace == NULL_KEYSPACE => {
+                return Ok(self.update_backup(request, time_ms));
+            }
             _ => {}
         }
         let mut rows = RowChanges::default();
-        let txn = self.gc.safe_points(NULL_KEYSPACE).txn;
-        let lowest = self.gc.blocker(NULL_KEYSPACE, time_ms);
+        let txn = self.gc.safe_points(keyspace).txn;
+        let lowest = self.gc.blocker(keyspace, time_ms);
         if request.ttl <= 0 {
-            self.gc.plan_removal(NULL_KEYSPACE, service, &mut rows);
+            self.gc.plan_removal(keyspace, service, &mut rows);
         } else if request.safe_point >= txn {
+            self.gc.check_room(keyspace, service, time_ms)?;
             let barrier = Barrier::new(request.safe_point, request.ttl, time_ms);
-            self.gc.plan_barrier(NULL_KEYSPACE, service, barrier, time_ms, &mut rows);
+            self.gc.plan_barrier(keyspace, service, barrier, time_ms, &mut rows);
         }
         assert!(service != GC_WORKER, "it has no barrier");
         // The safe point itself is the minimum, but if a service is what holds it there, name it.
@@ -103,6 +131,7 @@ impl Placement {
     /// The service that runs GC: its safe point is the transaction safe point.
     fn update_gc_worker(
         &self,
+        keyspace: u32,
         request: &pdpb::UpdateServiceGcSafePointRequest,
         time_ms: u64,
     ) -> Result<Change<pdpb::UpdateServiceGcSafePointResponse>, PlacementError> {
@@ -111,14 +140,16 @@ impl Placement {
             return Err(PlacementError::invalid(text));
         }
         self.check_not_ahead(request.safe_point, time_ms)?;
-        let old = self.gc.safe_points(NULL_KEYSPACE);
-        let blocker = self.gc_blocker(NULL_KEYSPACE, time_ms)?;
-        let txn = self.gc.reachable_txn(NULL_KEYSPACE, request.safe_point, blocker.as_ref());
+        let old = self.gc.safe_points(keyspace);
+        let blocker = self.gc_blocker(keyspace, time_ms)?;
+        let txn = self.gc.reachable_txn(keyspace, request.safe_point, blocker.as_ref());
         let mut rows = RowChanges::default();
         let new = SafePoints { txn, gc: old.gc };
-        self.gc.plan_advance(NULL_KEYSPACE, new, time_ms, &mut rows);
-        self.plan_saved_safe_point(NULL_KEYSPACE, txn, &mut rows);
-        self.plan_client_move(request.safe_point, time_ms, &mut rows);
+        self.gc.plan_advance(keyspace, new, time_ms, &mut rows);
+        self.plan_saved_safe_point(keyspace, txn, &mut rows);
+        if keyspace == NULL_KEYSPACE {
+            self.plan_client_move(request.safe_point, time_ms, &mut rows);
+        }
         assert!(txn >= old.txn, "{old:?}, then {txn}");
         let holder = blocker.filter(|blocker| blocker.ts() == txn);
         let reply = self.minimum(holder, txn, time_ms);
@@ -140,7 +171,7 @@ impl Placement {
         Err(PlacementError::refused_as(ErrorType::InvalidValue, text))
     }
 
-    fn minimum(
+    pub(crate) fn minimum(
         &self,
         holder: Option<Blocker<'_>>,
         min_safe_point: u64,

@@ -32,6 +32,11 @@ pub const NATIVE_BR: &str = "native_br";
 /// A barrier with this end never expires.
 const NEVER_MS: u64 = u64::MAX;
 
+/// Live barriers and service safe points: each call about safe points looks at them all.
+const BARRIERS_MAX: usize = 20_000;
+/// Bytes of a barrier's id.
+const ID_BYTES_MAX: usize = 1_024;
+
 /// The two safe points of a keyspace.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SafePoints {
@@ -163,6 +168,35 @@ impl GcStates {
             .take_while(move |((of, _), _)| *of == keyspace)
             .map(|((_, id), barrier)| (id.as_str(), *barrier))
             .filter(move |(_, barrier)| barrier.is_live(time_ms))
+    }
+
+    /// A live barrier of a keyspace.
+    pub(crate) fn barrier(&self, keyspace: u32, id: &str, time_ms: u64) -> Option<Barrier> {
+        let barrier = self.barriers.get(&(keyspace, id.to_owned()));
+        barrier.copied().filter(|barrier| barrier.is_live(time_ms))
+    }
+
+    /// Checks that a barrier may be set. A barrier that exists can always be renewed.
+    pub(crate) fn check_room(
+        &self,
+        keyspace: u32,
+        id: &str,
+        time_ms: u64,
+    ) -> Result<(), PlacementError> {
+        self.barrier(keyspace, id, time_ms).map_or_else(|| self.check_new(id, time_ms), |_| Ok(()))
+    }
+
+    /// Checks that there is room for another barrier.
+    pub(crate) fn check_new(&self, id: &str, time_ms: u64) -> Result<(), PlacementError> {
+        let all = self.barriers.values().chain(self.global_barriers.values());
+        let text = if id.len() > ID_BYTES_MAX {
+            format!("the id of a GC barrier has {} bytes: {ID_BYTES_MAX} can be", id.len())
+        } else if all.filter(|barrier| barrier.is_live(time_ms)).count() >= BARRIERS_MAX {
+            format!("there are {BARRIERS_MAX} GC barriers and service safe points: delete some")
+        } else {
+            return Ok(());
+        };
+        Err(PlacementError::refused(text))
     }
 
     /// The live barriers that hold for all keyspaces, by id.

@@ -15,6 +15,9 @@ use crate::{Change, DEFAULT_KEYSPACE_ID, KEYSPACE_ID_MAX, Placement, PlacementEr
 
 const NAME_LEN_MAX: usize = 20;
 
+/// Entries of a keyspace's config, and of one change to them. Each entry is a row.
+const CONFIG_MAX: usize = 1_024;
+
 impl Placement {
     /// LoadKeyspace: by name.
     pub fn load_keyspace(
@@ -141,6 +144,7 @@ impl Placement {
         config: &BTreeMap<String, String>,
         wall_ms: u64,
     ) -> Result<Change<KeyspaceMeta>, PlacementError> {
+        check_config(name, config.len())?;
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
         if name.is_empty() || name.len() > NAME_LEN_MAX || !name.bytes().all(is_allowed) {
             let text = format!("a keyspace cannot be called {name:?}: {NAME_RULE}");
@@ -180,6 +184,7 @@ impl Placement {
         changes: &BTreeMap<String, Option<String>>,
         before: &BTreeMap<String, Option<String>>,
     ) -> Result<Change<KeyspaceMeta>, PlacementError> {
+        check_config(name, changes.len().max(before.len()))?;
         let mut keyspace = self.keyspace_named(name)?;
         if keyspace.state() != KeyspaceState::Enabled {
             let text = format!("keyspace {name} cannot change: it is {:?}", keyspace.state());
@@ -206,6 +211,9 @@ impl Placement {
                 None => {}
             }
         }
+        if changes.values().any(Option::is_some) {
+            check_config(name, keyspace.config.len())?;
+        }
         Ok(Change { rows, reply: keyspace })
     }
 
@@ -219,6 +227,14 @@ impl Placement {
         let keyspace = self.keyspaces.get(id);
         keyspace.ok_or_else(|| not_found(format!("keyspace {id} not found")))
     }
+}
+
+fn check_config(name: &str, entries: usize) -> Result<(), PlacementError> {
+    if entries > CONFIG_MAX {
+        let text = format!("keyspace {name}: a config of {entries} entries: {CONFIG_MAX} can be");
+        return Err(PlacementError::refused_as(ErrorType::InvalidValue, text));
+    }
+    Ok(())
 }
 
 const NAME_RULE: &str = "1 to 20 letters, digits, '-' and '_'";

@@ -47,6 +47,7 @@
 //! | `ids`, `time`, `tso`, `numbers`, `external_timestamp` | numbers |
 //! | `keyspace`, `keyspaces`, `etcd`, `etcd_keys` | data that clients keep here |
 //! | `global_config`, `old_config` | settings that clients share |
+//! | `tools` | the lock of maintenance, settings of resource control |
 //! | `resource_groups`, `tokens`, `buckets` | limits on what clients spend |
 //!
 //! Each subject has one file for its state in [`Placement`] and another file for its calls, so that
@@ -126,6 +127,7 @@ mod stores;
 mod stranded;
 mod time;
 mod tokens;
+mod tools;
 mod traffic;
 mod tso;
 mod why;
@@ -159,13 +161,16 @@ pub use rows::{Change, RowChanges, STORE_ROWS, known_stores};
 pub use rulebook::labels::{LabelRange, LabelRule, RegionLabel};
 pub use rulebook::rule::{ConstraintOp, LabelConstraint, PlacementRule, RuleGroup, RuleRole};
 pub use rules::calls::RuleChange;
+pub use rules::copy::{PreparedRules, RulePlan, Rulebook};
 pub use rules::tell::{Replication, RuleFit};
+pub use scan::{Scan, Scanned};
 pub use settings::{Section, SettingValue, Settings};
 pub use split::Borders;
-pub use standing::{GoalCounts, Record, RecordStatus};
+pub use standing::{GoalCounts, Origin, Record, RecordStatus};
 pub use store_admission::{API_VERSION_LABEL, api_version};
 pub use store_index::StoreLoad;
 pub use stranded::Stranded;
+pub use tools::Maintenance;
 pub use traffic::{HeatMap, HeatRound};
 pub use tso::{BATCH_MAX, TsoWait, WINDOW_MS};
 pub use why::Reasons;

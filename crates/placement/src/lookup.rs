@@ -1,11 +1,15 @@
 //! Looking up single regions: by key, by the key behind it, by id, and many at once.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::RegionId;
 use proto::pdpb;
 
 use crate::{Placement, PlacementError, RegionInfo};
+
+/// Keys and ids in one message of QueryRegion. PD's Go client sends up to 10,000.
+const QUERIED_MAX: usize = 20_000;
 
 impl Placement {
     /// GetRegion: the region that holds a key. An answer without a region says that none is known.
@@ -42,11 +46,17 @@ impl Placement {
         request: &pdpb::QueryRegionRequest,
     ) -> Result<pdpb::QueryRegionResponse, PlacementError> {
         self.check_bootstrapped(request.header.as_ref())?;
+        let count = request.keys.len() + request.prev_keys.len() + request.ids.len();
+        if count > QUERIED_MAX {
+            let text = format!("a query for {count} regions: {QUERIED_MAX} can be asked at once");
+            return Err(PlacementError::refused(text));
+        }
         let by_key: Vec<_> = request.keys.iter().map(|key| self.regions.find(key)).collect();
         let by_next: Vec<_> =
             request.prev_keys.iter().map(|key| self.regions.find_before(key)).collect();
         let by_id = request.ids.iter().map(|id| self.regions.get(RegionId(*id)));
         let found = by_key.iter().chain(&by_next).copied().chain(by_id).flatten();
+        let found: BTreeMap<u64, _> = found.map(|region| (region.meta.id, region)).collect();
         assert_eq!(by_key.len(), request.keys.len(), "aligned with the request");
         assert_eq!(by_next.len(), request.prev_keys.len(), "aligned with the request");
         let ids = |regions: &[Option<&Arc<RegionInfo>>]| {
@@ -56,7 +66,7 @@ impl Placement {
             header: Some(self.header()),
             key_id_map: ids(&by_key),
             prev_key_id_map: ids(&by_next),
-            regions_by_id: found.map(|region| (region.meta.id, queried(region))).collect(),
+            regions_by_id: found.into_iter().map(|(id, region)| (id, queried(region))).collect(),
         })
     }
 

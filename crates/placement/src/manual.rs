@@ -79,7 +79,8 @@ impl Placement {
     /// one.
     pub fn cancel_goal(&mut self, id: RegionId) -> bool {
         self.operators.withdraw(id);
-        let ended = self.operators.goals.end(id, RecordStatus::Cancel, "taken back".to_owned());
+        let (why, now) = ("taken back".to_owned(), self.operators.now);
+        let ended = self.operators.goals.end(id, RecordStatus::Cancel, why, now);
         ended.is_some()
     }
 

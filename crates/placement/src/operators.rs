@@ -132,7 +132,7 @@ impl Operators {
         let source = self.goals.merges_into(id).map(|(source, _)| source);
         for id in source.into_iter().chain([id]) {
             let why = "somebody wants something else by hand".to_owned();
-            let ended = self.goals.end(id, RecordStatus::Cancel, why);
+            let ended = self.goals.end(id, RecordStatus::Cancel, why, self.now);
             assert!(ended.is_none_or(|goal| goal.by != BY_HAND), "callers look for goals by hand");
         }
     }
@@ -145,7 +145,7 @@ impl Operators {
         detail: String,
         now: Instant,
     ) {
-        let Some(ended) = self.goals.end(id, status, detail) else { return };
+        let Some(ended) = self.goals.end(id, status, detail, now) else { return };
         if status != RecordStatus::Success {
             self.withdraw(id);
         }

@@ -11,6 +11,7 @@
 //! A region's need depends on the region and on what is common to all. So what has not changed
 //! costs next to nothing, whatever the number of regions.
 
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -18,13 +19,16 @@ use base::{Instant, RegionId};
 
 use crate::Placement;
 use crate::rounds::Ground;
-use crate::schedule::places::ruled_isolation;
 use crate::schedule::{Outlook, outlook};
 
 /// With many stores reports are gathered for so long for each of them: a look begins with all.
 const GATHER: Duration = Duration::from_micros(100);
 /// With fewer there is a look after each report.
 const MANY_STORES: usize = 100;
+
+/// The isolation of so many demands is found at once, to see whether a new ground changes it. With
+/// more demands each new ground begins a round through all regions.
+const DEMANDS_COMPARED: usize = 32;
 
 impl Placement {
     /// Whether enough time has passed for another look.
@@ -78,19 +82,19 @@ impl Placement {
             return;
         }
         let view = self.view(now);
-        let plain = view.plain_isolation();
-        let demands = self.rules.ranges.demands().iter();
-        let reachable = demands.map(|demand| match demand.asks.is_empty() {
-            true => plain,
-            false => ruled_isolation(&view, demand),
+        let demands = self.rules.ranges.demands().iter().enumerate();
+        let reachable = demands.map(|(at, demand)| match at < DEMANDS_COMPARED {
+            true => OnceCell::from(view.isolation_for(demand)),
+            false => OnceCell::new(),
         });
-        let reachable: Vec<u64> = reachable.collect();
+        let reachable: Vec<OnceCell<u64>> = reachable.collect();
         let before = self.operators.patrol.ground.take().unwrap_or_default();
         for store in ground.lost().filter(|id| before.lost().all(|lost| lost != *id)) {
             self.operators.news.extend(index.regions(store, 0));
         }
         let patrol = &mut self.operators.patrol;
-        if reachable != patrol.reachable || !ground.is_like(&before) {
+        let may_differ = reachable.len() > DEMANDS_COMPARED || reachable != patrol.reachable;
+        if may_differ || !ground.is_like(&before) {
             patrol.round = self.regions.len();
         }
         (patrol.reachable, patrol.ground) = (reachable, Some(ground));

@@ -89,6 +89,7 @@ impl Placement {
         for (key, value) in rows {
             placement.apply(&key, Some(&value))?;
         }
+        placement.operators.chosen.settle();
         placement.refresh_rules();
         placement.tso.start();
         // An earlier leader saved the bound when it was so much earlier.
@@ -104,6 +105,7 @@ impl Placement {
         for (key, value) in rows.iter() {
             self.apply(key, value).expect("this struct planned the row");
         }
+        self.operators.chosen.settle();
         self.refresh_rules();
     }
 
@@ -134,7 +136,7 @@ impl Placement {
                 Ok(())
             }
             RowKey::Store(_) => {
-                self.rules.is_stale = true;
+                self.rules.has_stale_places = true;
                 self.cluster.apply_store(&row, value)
             }
             RowKey::Region(_) => self.apply_region(&row, value),
@@ -150,7 +152,7 @@ impl Placement {
             }
             RowKey::Rule(..) | RowKey::RuleGroup(_) | RowKey::RegionLabel(_) => {
                 self.operators.hurry_turn();
-                self.rules.apply(&row, value)
+                self.rules.book_mut().apply(&row, value)
             }
             RowKey::Keyspace(_) | RowKey::KeyspaceConfig(..) => self.keyspaces.apply(&row, value),
             RowKey::Config(path) => self.old_config.apply(&row, path, value),
@@ -183,7 +185,7 @@ impl Placement {
             }
             RowKey::Rule(..) | RowKey::RuleGroup(_) | RowKey::RegionLabel(_) => {
                 self.operators.hurry_turn();
-                self.rules.apply_delete(row);
+                self.rules.book_mut().apply_delete(row);
                 Ok(())
             }
             RowKey::Config(name) => {

@@ -8,6 +8,9 @@ use proto::{epoch_from_proto, metapb, pdpb, peer_from_proto};
 
 use crate::load::{Flow, Load};
 
+/// Peers of a region. Schedulers compare the peers pairwise.
+const PEERS_MAX: usize = 256;
+
 /// The known state of a region. Never changed in place.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RegionInfo {
@@ -50,6 +53,9 @@ impl RegionInfo {
         if meta.region_epoch.is_none() {
             return Err("the region has no epoch");
         }
+        if meta.peers.len() > PEERS_MAX {
+            return Err("the region has more than 256 peers");
+        }
         if meta.peers.iter().any(|peer| peer.id == 0 || peer.store_id == 0) {
             return Err("a peer of the region has no id, or no store");
         }
@@ -75,6 +81,9 @@ impl RegionInfo {
     pub(crate) fn reported(request: &pdpb::RegionHeartbeatRequest) -> Result<Self, &'static str> {
         let meta = request.region.clone().ok_or("no region in the heartbeat")?;
         let leader = request.leader.ok_or("no leader in the heartbeat")?;
+        if request.down_peers.len().max(request.pending_peers.len()) > PEERS_MAX {
+            return Err("the region has more than 256 peers that are down or pending");
+        }
         if !meta.peers.iter().any(|peer| peer.id == leader.id) {
             return Err("the leader is not one of the region's peers");
         }

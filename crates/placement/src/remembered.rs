@@ -22,6 +22,9 @@ pub(crate) enum Kept {
 use Kept::{Name, Number, On, Span, Switch, Text};
 use Section::{Replication, Schedule, Server};
 
+/// Has no effect, but must lie below `low-space-ratio`, as in PD.
+pub(crate) const HIGH_SPACE_RATIO: &str = "high-space-ratio";
+
 /// The settings that are only remembered.
 pub(crate) const REMEMBERED: &[(&str, Section, Kept)] = &[
     ("max-snapshot-count", Schedule, Number(64.0)),
@@ -35,7 +38,7 @@ pub(crate) const REMEMBERED: &[(&str, Section, Kept)] = &[
     ("max-movable-hot-peer-size", Schedule, Number(512.0)),
     ("hot-regions-write-interval", Schedule, Span("10m0s")),
     ("hot-regions-reserved-days", Schedule, Number(7.0)),
-    ("high-space-ratio", Schedule, Number(0.7)),
+    (HIGH_SPACE_RATIO, Schedule, Number(0.7)),
     ("tolerant-size-ratio", Schedule, Number(0.0)),
     ("region-score-formula-version", Schedule, Name(&["v2", "v1"])),
     ("leader-schedule-policy", Schedule, Name(&["count", "size"])),
@@ -58,7 +61,6 @@ pub(crate) const REMEMBERED: &[(&str, Section, Kept)] = &[
     ("enable-placement-rules", Replication, On),
     ("enable-placement-rules-cache", Replication, Switch(false)),
     ("use-region-storage", Server, Switch(true)),
-    ("key-type", Server, Name(&["table", "raw", "txn"])),
     ("metric-storage", Server, Text("")),
     // There is no dashboard of PD.
     ("dashboard-address", Server, Text("none")),

@@ -1,5 +1,6 @@
 //! Rounds through the regions: where they are, and which regions are next.
 
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::time::Duration;
@@ -94,7 +95,7 @@ pub(crate) struct Patrol {
     small: Turns,
     pub(crate) ground: Option<Ground>,
     /// How far apart copies can be on this ground, for each demand of the rules.
-    pub(crate) reachable: Vec<u64>,
+    pub(crate) reachable: Vec<OnceCell<u64>>,
 }
 
 /// The next of the ids behind `last`; from the first one on again when there are no more.

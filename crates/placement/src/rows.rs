@@ -90,10 +90,32 @@ impl RowChanges {
         Self { changes: others.cloned().collect() }
     }
 
+    /// Whether the rows change placement rules or region labels.
+    pub fn change_rules(&self) -> bool {
+        self.changes.iter().any(|(key, _)| is_of_rules(key))
+    }
+
+    /// The rows of placement rules and region labels.
+    pub(crate) fn rule_rows(&self) -> impl Iterator<Item = (RowKey, Option<&Bytes>)> {
+        let rows = self.iter().filter(|(key, _)| is_of_rules(key));
+        rows.map(|(key, value)| (RowKey::parse(key).expect("it was checked"), value))
+    }
+
+    /// The rows other than those of placement rules and region labels.
+    pub fn without_rules(&self) -> Self {
+        Self {
+            changes: self.changes.iter().filter(|(key, _)| !is_of_rules(key)).cloned().collect(),
+        }
+    }
+
     /// The changes in order: key and new value, or `None` for a row that goes away.
     pub fn iter(&self) -> impl Iterator<Item = (&Bytes, Option<&Bytes>)> {
         self.changes.iter().map(|(key, value)| (key, value.as_ref()))
     }
+}
+
+fn is_of_rules(key: &[u8]) -> bool {
+    ["rule/", "rule_group/", "region_label/"].iter().any(|start| key.starts_with(start.as_bytes()))
 }
 
 /// The planned effect of a call. The reply is valid only after the rows are applied and committed.

@@ -8,53 +8,103 @@ use proto::pdpb::ErrorType;
 
 use crate::{Placement, PlacementError, RegionInfo};
 
-impl Placement {
-    /// ScanRegions: the regions that share a key with a range, in order.
-    pub fn scan_regions(
-        &self,
-        request: &pdpb::ScanRegionsRequest,
-    ) -> Result<pdpb::ScanRegionsResponse, PlacementError> {
-        self.check_bootstrapped(request.header.as_ref())?;
+/// A scan of regions, checked. A host makes the scan and its reply without the placement driver's
+/// lock: both grow with the request or the cluster.
+#[derive(Debug)]
+pub struct Scan<'a> {
+    header: Option<&'a pdpb::RequestHeader>,
+    /// In order, and none is empty; or what is wrong with them.
+    ranges: Result<Vec<KeyRange>, &'static str>,
+    limit: usize,
+    /// Whether keys without a known region are an error.
+    is_whole: bool,
+}
+
+impl<'a> From<&'a pdpb::ScanRegionsRequest> for Scan<'a> {
+    fn from(request: &'a pdpb::ScanRegionsRequest) -> Self {
         let range = KeyRange::new(request.start_key.clone(), request.end_key.clone());
-        let found = self.regions.overlapping(&range).take(limit(request.limit));
-        let regions: Vec<pdpb::Region> = found.map(|region| scanned(region)).collect();
-        assert!(regions.len() <= limit(request.limit), "more than was asked for");
+        let ranges = Ok([range].into_iter().filter(|range| !range.is_empty()).collect());
+        let header = request.header.as_ref();
+        Self { header, ranges, limit: limit(request.limit), is_whole: false }
+    }
+}
+
+impl<'a> From<&'a pdpb::BatchScanRegionsRequest> for Scan<'a> {
+    fn from(request: &'a pdpb::BatchScanRegionsRequest) -> Self {
+        Self {
+            header: request.header.as_ref(),
+            ranges: checked_ranges(&request.ranges),
+            limit: limit(request.limit),
+            is_whole: request.contain_all_key_range,
+        }
+    }
+}
+
+/// The regions that a scan found, in order.
+#[derive(Debug)]
+pub struct Scanned {
+    header: pdpb::ResponseHeader,
+    regions: Vec<Arc<RegionInfo>>,
+}
+
+impl From<Scanned> for pdpb::ScanRegionsResponse {
+    fn from(found: Scanned) -> Self {
+        let pdpb::BatchScanRegionsResponse { header, regions } = found.into();
         assert!(regions.iter().all(|region| region.leader.is_some()), "clients align the lists");
-        Ok(pdpb::ScanRegionsResponse {
-            header: Some(self.header()),
+        Self {
+            header,
             // The same once more, for clients from before the field `regions`.
             region_metas: regions.iter().filter_map(|region| region.region.clone()).collect(),
             leaders: regions.iter().filter_map(|region| region.leader).collect(),
             regions,
-        })
+        }
+    }
+}
+
+impl From<Scanned> for pdpb::BatchScanRegionsResponse {
+    fn from(Scanned { header, regions }: Scanned) -> Self {
+        Self { header: Some(header), regions: regions.iter().map(|it| scanned(it)).collect() }
+    }
+}
+
+impl Placement {
+    /// ScanRegions and BatchScanRegions: the regions that share a key with any range of the scan.
+    pub fn scan(&self, scan: &Scan<'_>) -> Result<Scanned, PlacementError> {
+        self.check_bootstrapped(scan.header)?;
+        let ranges = scan.ranges.as_ref().map_err(|why| PlacementError::refused(*why))?;
+        let (found, is_whole) = self.regions_of(ranges, scan.limit);
+        if scan.is_whole && !is_whole {
+            let kind = ErrorType::RegionsNotContainAllKeyRange;
+            let text = "the known regions do not hold all keys of the ranges";
+            return Err(PlacementError::refused_as(kind, text));
+        }
+        assert!(found.len() <= scan.limit, "more than was asked for");
+        Ok(Scanned { header: self.header(), regions: found.into_iter().cloned().collect() })
     }
 
-    /// BatchScanRegions: the regions that share a key with any of several ranges, which must be in
-    /// order and not overlap. With `contain_all_key_range` a gap is an error.
-    pub fn batch_scan_regions(
-        &self,
-        request: &pdpb::BatchScanRegionsRequest,
-    ) -> Result<pdpb::BatchScanRegionsResponse, PlacementError> {
-        self.check_bootstrapped(request.header.as_ref())?;
-        let ranges = checked_ranges(&request.ranges)?;
-        let limit = limit(request.limit);
-        let mut found: Vec<&Arc<RegionInfo>> = Vec::new();
-        for range in ranges.iter().filter(|range| !range.is_empty()) {
+    /// Whether the leaders of all regions that the scan would find have reported.
+    pub fn can_scan(&self, scan: &Scan<'_>) -> bool {
+        let Ok(ranges) = &scan.ranges else { return true };
+        let (found, is_whole) = self.regions_of(ranges, scan.limit);
+        is_whole && found.iter().all(|region| region.leader.is_some())
+    }
+
+    /// The first regions of the ranges, and whether these leave no gap. Ranges inside of a region
+    /// that was found are skipped, so the work grows with the regions and not with the ranges.
+    fn regions_of(&self, mut ranges: &[KeyRange], limit: usize) -> (Vec<&Arc<RegionInfo>>, bool) {
+        let (mut found, mut is_whole): (Vec<&Arc<RegionInfo>>, _) = (Vec::new(), true);
+        while let Some((range, rest)) = ranges.split_first().filter(|_| found.len() < limit) {
             // A region that holds keys of the range before, too, is in the list once.
             let first = self.regions.overlapping(range).next();
             found.pop_if(|last| first.is_some_and(|first| first.id() == last.id()));
             let room = limit - found.len();
-            let regions = || self.regions.overlapping(range);
-            if request.contain_all_key_range && !hold(regions(), range, room) {
-                let kind = ErrorType::RegionsNotContainAllKeyRange;
-                let text = "the known regions do not hold all keys of the ranges";
-                return Err(PlacementError::refused_as(kind, text));
-            }
-            found.extend(regions().take(room));
+            is_whole &= hold(self.regions.overlapping(range), range, room);
+            found.extend(self.regions.overlapping(range).take(room));
+            let last = found.last().filter(|_| first.is_some()).map(|region| region.range());
+            let is_held = |next: &KeyRange| last.as_ref().is_some_and(|last| last.covers(next));
+            ranges = &rest[rest.partition_point(is_held)..];
         }
-        assert!(found.len() <= limit, "more than was asked for");
-        let regions = found.into_iter().map(|region| scanned(region)).collect();
-        Ok(pdpb::BatchScanRegionsResponse { header: Some(self.header()), regions })
+        (found, is_whole)
     }
 }
 
@@ -116,17 +166,17 @@ fn scanned(region: &RegionInfo) -> pdpb::Region {
     }
 }
 
-fn checked_ranges(ranges: &[pdpb::KeyRange]) -> Result<Vec<KeyRange>, PlacementError> {
-    let ranges: Vec<KeyRange> = ranges
+fn checked_ranges(ranges: &[pdpb::KeyRange]) -> Result<Vec<KeyRange>, &'static str> {
+    let mut ranges: Vec<KeyRange> = ranges
         .iter()
         .map(|range| KeyRange::new(range.start_key.clone(), range.end_key.clone()))
         .collect();
     if ranges.iter().any(|range| !range.end.is_empty() && range.start > range.end) {
-        return Err(PlacementError::refused("invalid key range: it starts after its end"));
+        return Err("invalid key range: it starts after its end");
     }
     if ranges.windows(2).any(|pair| pair[0].is_before_end(&pair[1].start)) {
-        let text = "invalid key ranges: they overlap or are not in order";
-        return Err(PlacementError::refused(text));
+        return Err("invalid key ranges: they overlap or are not in order");
     }
+    ranges.retain(|range| !range.is_empty());
     Ok(ranges)
 }

@@ -16,6 +16,9 @@ use crate::schedule::view::View;
 use crate::schedule::wish::{Act, SCATTER, Wish};
 use crate::{Placement, PlacementError, RecordStatus, StoreInfo};
 
+/// Operators that may run at once beside a scatter. Each look of the schedulers passes over them.
+const GOALS_MAX: usize = 10_000;
+
 impl Placement {
     /// Spreads regions over the stores, evenly within the group. Returns those that cannot move
     /// now, and why.
@@ -29,7 +32,12 @@ impl Placement {
         let mut begun = Vec::new();
         let mut failed = Vec::new();
         let mut view = self.view(now);
+        let room = GOALS_MAX.saturating_sub(self.operators.goals.len());
         for id in regions {
+            if begun.len() >= room {
+                failed.push((*id, format!("{GOALS_MAX} operators are running already")));
+                continue;
+            }
             match scattered(&view, &mut of_group, *id) {
                 Ok(Some(goal)) => {
                     view.take(&Wish { region: *id, act: Act::Goal(goal.clone()) }, SCATTER);

@@ -49,6 +49,18 @@ pub struct Settings {
     pub hot_limit: u64,
     /// So far ahead timestamps may be set without force.
     pub reset_gap: Duration,
+    /// `table`, `raw` or `txn`.
+    pub key_type: &'static str,
+}
+
+/// PD's kinds of keys. All but `raw` are encoded.
+const KEY_TYPES: [&str; 3] = ["table", "raw", "txn"];
+
+impl Settings {
+    /// Whether the cluster is declared to have no transactions, so that any key can be a border.
+    pub fn has_raw_keys(&self) -> bool {
+        self.key_type == "raw"
+    }
 }
 
 impl Default for Settings {
@@ -73,6 +85,7 @@ impl Default for Settings {
             strict_labels: false,
             hot_limit: 4,
             reset_gap: Duration::from_secs(24 * 3_600),
+            key_type: KEY_TYPES[0],
         }
     }
 }
@@ -208,6 +221,12 @@ pub(crate) const ITEMS: &[Item] = &[
         read: |s| Text(span_text(s.reset_gap)),
         write: |s, t| set(&mut s.reset_gap, span(t)),
     },
+    Item {
+        name: "key-type",
+        section: Section::Server,
+        read: |s| Text(s.key_type.to_owned()),
+        write: |s, t| set(&mut s.key_type, key_type(t)),
+    },
 ];
 
 /// The setting of this name.
@@ -232,6 +251,11 @@ fn ratio(text: &str) -> Result<f64, String> {
     inside.ok_or_else(|| "it must be above 0, and 1 at most".to_owned())
 }
 
+fn key_type(text: &str) -> Result<&'static str, String> {
+    let known = KEY_TYPES.into_iter().find(|known| *known == text);
+    known.ok_or_else(|| format!("it must be one of {}", KEY_TYPES.join(", ")))
+}
+
 fn switch(text: &str) -> Result<bool, String> {
     text.parse().map_err(|_| "it must be true or false".to_owned())
 }
@@ -247,14 +271,14 @@ fn not_too_short(span: Duration) -> Result<Duration, String> {
 
 fn labels(text: &str) -> Result<Vec<String>, String> {
     let names = text.split(',').map(str::trim).filter(|name| !name.is_empty());
-    let names: Vec<String> = names.map(str::to_owned).collect();
+    let names: Vec<String> = names.take(LABELS_MAX + 1).map(str::to_owned).collect();
+    if names.len() > LABELS_MAX {
+        return Err(format!("it can name {LABELS_MAX} labels at most"));
+    }
     for (at, name) in names.iter().enumerate() {
         if names[..at].iter().any(|other| other.eq_ignore_ascii_case(name)) {
             return Err(format!("it names {name} twice"));
         }
-    }
-    if names.len() > LABELS_MAX {
-        return Err(format!("it can name {LABELS_MAX} labels at most"));
     }
     Ok(names)
 }

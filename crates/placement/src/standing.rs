@@ -12,7 +12,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use base::{Epoch, Instant, KeyRange, RegionId};
+use base::{Epoch, Instant, KeyRange, RegionId, StoreId};
 
 use crate::goals::{Goal, Next};
 use crate::{RegionInfo, RegionMap};
@@ -41,9 +41,24 @@ pub(crate) struct Standing {
     began: Epoch,
     /// The keys when it was set: where to look for what became of them.
     range: KeyRange,
-    until: Instant,
+    origin: Origin,
     /// The reason for waiting, while no order is given.
     waits: String,
+}
+
+/// The time and the state of the region at which a goal was set.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Origin {
+    /// When the goal was set.
+    pub at: Instant,
+    /// When the goal is given up.
+    pub until: Instant,
+    /// The store that led the region.
+    pub leader: Option<StoreId>,
+    /// The stores of the region's replicas.
+    pub stores: Vec<StoreId>,
+    /// The region's size.
+    pub bytes: u64,
 }
 
 /// The progress or the outcome of a goal.
@@ -59,6 +74,10 @@ pub struct Record {
     pub status: RecordStatus,
     /// The reason why the goal is waiting, or why it ended.
     pub detail: String,
+    /// Where the goal began.
+    pub origin: Origin,
+    /// When the goal ended.
+    pub ended_at: Option<Instant>,
 }
 
 /// The status of a goal. The names are PD's.
@@ -120,6 +139,11 @@ impl Goals {
         self.standing.get(&id)
     }
 
+    /// The number of active goals.
+    pub(crate) fn len(&self) -> usize {
+        self.standing.len()
+    }
+
     /// The number of active manual goals.
     pub(crate) fn by_hand(&self) -> usize {
         self.standing.values().filter(|standing| standing.by == BY_HAND).count()
@@ -157,7 +181,14 @@ impl Goals {
         *self.counts.entry((goal.name(), "create")).or_default() += 1;
         let began = region.epoch();
         let range = region.range();
-        let standing = Standing { goal, by, began, range, until: now + time, waits: String::new() };
+        let origin = Origin {
+            at: now,
+            until: now + time,
+            leader: region.leader_store(),
+            stores: region.meta.peers.iter().map(|peer| StoreId(peer.store_id)).collect(),
+            bytes: region.approximate_size,
+        };
+        let standing = Standing { goal, by, began, range, origin, waits: String::new() };
         let other = self.standing.insert(region.id(), standing);
         assert!(other.is_none(), "two goals for one region: {other:?}");
     }
@@ -168,6 +199,7 @@ impl Goals {
         region_id: RegionId,
         status: RecordStatus,
         detail: String,
+        now: Instant,
     ) -> Option<Standing> {
         let standing = self.standing.remove(&region_id)?;
         let by = standing.by;
@@ -177,7 +209,9 @@ impl Goals {
         if self.records.len() == RECORDS_MAX {
             self.records.pop_front();
         }
-        self.records.push_back(Record { region_id, goal, by, status, detail });
+        let origin = standing.origin.clone();
+        let ended_at = Some(now.max(origin.at));
+        self.records.push_back(Record { region_id, goal, by, status, detail, origin, ended_at });
         Some(standing)
     }
 
@@ -196,7 +230,7 @@ impl Standing {
 
     /// Whether its time is over.
     pub(crate) fn is_late(&self, now: Instant) -> bool {
-        now >= self.until
+        now >= self.origin.until
     }
 
     /// The next action after the region has left the map, which is how a merge ends.
@@ -214,6 +248,7 @@ impl Standing {
     pub(crate) fn record(&self, region_id: RegionId) -> Record {
         let goal = self.goal.clone();
         let detail = self.waits.clone();
-        Record { region_id, goal, by: self.by, status: RecordStatus::Running, detail }
+        let (status, origin) = (RecordStatus::Running, self.origin.clone());
+        Record { region_id, goal, by: self.by, status, detail, origin, ended_at: None }
     }
 }

@@ -29,6 +29,9 @@ pub const API_VERSION_LABEL: &str = "api-version";
 /// The version assumed for a store that reports no version.
 const OLDEST: Version = Version::new(1, 0, 0);
 
+/// Labels of a store. A merge of labels compares the labels pairwise.
+const LABELS_MAX: usize = 256;
+
 impl Placement {
     /// PutStore: a store joins, or tells what changed about it.
     pub fn put_store(
@@ -63,11 +66,15 @@ impl Placement {
             return Err(PlacementError::refused("invalid store: its id is zero"));
         }
         let id = StoreId(store.id);
+        check_label_count(store.labels.len(), id)?;
         let merged = match self.store(id) {
             Some(known) => merge(&known.meta, store),
             None => joined(store)?,
         };
         assert_eq!(merged.id, store.id, "a store never changes its id");
+        if self.store(id).is_some_and(|known| known.meta.labels.len() < merged.labels.len()) {
+            check_label_count(merged.labels.len(), id)?;
+        }
         let version = parse_version(&merged.version)?;
         self.check_version(&version)?;
         self.check_address(&merged)?;
@@ -105,6 +112,7 @@ impl Placement {
         replace: bool,
     ) -> Result<Change<()>, PlacementError> {
         let store = self.live_store(id.0)?;
+        check_label_count(labels.len(), id)?;
         let fixed = |key: &str| {
             [API_VERSION_LABEL, ENGINE_LABEL].iter().any(|fixed| fixed.eq_ignore_ascii_case(key))
         };
@@ -126,6 +134,9 @@ impl Placement {
         let mut meta = store.meta.clone();
         meta.labels.retain(|label| !replace || is_own_label(&label.key));
         meta.labels = merge_labels(&meta.labels, &update);
+        if store.meta.labels.len() < meta.labels.len() {
+            check_label_count(meta.labels.len(), id)?;
+        }
         self.check_labels(&meta)?;
         let mut rows = RowChanges::default();
         rows.put(&RowKey::Store(id), meta.encode_to_vec());
@@ -227,6 +238,14 @@ fn merge(known: &metapb::Store, update: &metapb::Store) -> metapb::Store {
         labels: merge_labels(&known.labels, &labels),
         ..known.clone()
     }
+}
+
+fn check_label_count(count: usize, store: StoreId) -> Result<(), PlacementError> {
+    if count > LABELS_MAX {
+        let text = format!("store {store} would have {count} labels: {LABELS_MAX} can be");
+        return Err(PlacementError::refused(text));
+    }
+    Ok(())
 }
 
 /// New labels replace old ones of the same key (in any case of letters); an empty value removes.

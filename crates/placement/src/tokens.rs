@@ -32,6 +32,9 @@ use crate::resource_groups::{keyspace_of, keyspace_value, limits};
 const PERIOD: Duration = Duration::from_secs(5);
 const PERIOD_MAX: Duration = Duration::from_secs(60);
 
+/// Groups and amounts in one request. A client asks once for each of its groups.
+const ASKED_MAX: usize = 10_000;
+
 impl Placement {
     /// Takes down what was spent, and grants tokens. Groups that are not there get no answer.
     pub fn acquire_tokens(
@@ -39,6 +42,15 @@ impl Placement {
         request: &TokenBucketsRequest,
         now: Instant,
     ) -> TokenBucketsResponse {
+        let amounts = |asked: &TokenBucketRequest| match &asked.request {
+            Some(Request::RuItems(items)) => items.request_r_u.len().max(1),
+            _ => 1,
+        };
+        if request.requests.iter().take(ASKED_MAX + 1).map(amounts).sum::<usize>() > ASKED_MAX {
+            let message = format!("a request can ask for tokens {ASKED_MAX} times at most");
+            let error = Some(proto::resource_manager::Error { message });
+            return TokenBucketsResponse { error, responses: Vec::new() };
+        }
         let period = match request.target_request_period_ms {
             0 => PERIOD,
             ms => Duration::from_millis(ms).min(PERIOD_MAX),

@@ -285,9 +285,7 @@ impl Pd for PdService {
     ) -> Result<Response<pdpb::ScanRegionsResponse>, Status> {
         let request = request.into_inner();
         let refused = |header| pdpb::ScanRegionsResponse { header, ..Default::default() };
-        let range = KeyRange::new(request.start_key.clone(), request.end_key.clone());
-        let enough = |placement: &Placement| placement.has_leaders(&range, request.limit);
-        self.read_reported(enough, |placement| placement.scan_regions(&request), refused).await
+        self.scan((&request).into(), refused).await
     }
 
     async fn batch_scan_regions(
@@ -296,13 +294,7 @@ impl Pd for PdService {
     ) -> Result<Response<pdpb::BatchScanRegionsResponse>, Status> {
         let request = request.into_inner();
         let refused = |header| pdpb::BatchScanRegionsResponse { header, ..Default::default() };
-        let enough = |placement: &Placement| {
-            let ranges = request.ranges.iter();
-            let mut ranges = ranges.map(|r| KeyRange::new(r.start_key.clone(), r.end_key.clone()));
-            ranges.all(|range| placement.has_leaders(&range, request.limit))
-        };
-        self.read_reported(enough, |placement| placement.batch_scan_regions(&request), refused)
-            .await
+        self.scan((&request).into(), refused).await
     }
 
     async fn ask_split(
@@ -347,7 +339,7 @@ impl Pd for PdService {
     ) -> Result<Response<pdpb::ScatterRegionResponse>, Status> {
         let request = request.into_inner();
         let refused = |header| pdpb::ScatterRegionResponse { header, ..Default::default() };
-        self.update(|placement| placement.scatter_region(&request), refused)
+        answer(&self.host, self.host.scatter(request).await, refused)
     }
 
     async fn split_regions(
@@ -369,35 +361,9 @@ impl Pd for PdService {
         &self,
         request: Request<pdpb::SplitAndScatterRegionsRequest>,
     ) -> Result<Response<pdpb::SplitAndScatterRegionsResponse>, Status> {
-        let request = request.into_inner();
-        let header = request.header;
-        let keys = request.split_keys;
         let refused =
             |header| pdpb::SplitAndScatterRegionsResponse { header, ..Default::default() };
-        let outcome = match split::split(&self.host, header.as_ref(), keys).await {
-            Ok(outcome) => outcome,
-            Err(error) => return answer(&self.host, Err(error), refused),
-        };
-        let scatter = pdpb::ScatterRegionRequest {
-            header,
-            regions_id: outcome.new.clone(),
-            group: request.group,
-            ..Default::default()
-        };
-        let scattered = match outcome.new.is_empty() {
-            true => 100,
-            false => self
-                .host
-                .update(|placement| placement.scatter_region(&scatter))
-                .map_err(|error| status(&error.into()))?
-                .map_or(0, |reply| reply.finished_percentage),
-        };
-        Ok(Response::new(pdpb::SplitAndScatterRegionsResponse {
-            header: Some(header::success(self.host.cluster_id())),
-            split_finished_percentage: outcome.percentage,
-            scatter_finished_percentage: scattered,
-            regions_id: outcome.new,
-        }))
+        answer(&self.host, split::and_scatter(&self.host, request.into_inner()).await, refused)
     }
 
     async fn get_operator(
@@ -441,6 +407,42 @@ impl Pd for PdService {
         let plan =
             |placement: &Placement| placement.update_service_gc_safe_point(&request, time_ms);
         self.write(plan, refused).await
+    }
+
+    async fn get_gc_safe_point_v2(
+        &self,
+        request: Request<pdpb::GetGcSafePointV2Request>,
+    ) -> Result<Response<pdpb::GetGcSafePointV2Response>, Status> {
+        let (request, time_ms) = (request.into_inner(), self.host.time_ms().await);
+        let refused = |header| pdpb::GetGcSafePointV2Response { header, ..<_>::default() };
+        self.read(|p| p.get_gc_safe_point_v2(&request, time_ms), refused)
+    }
+
+    async fn get_all_gc_safe_point_v2(
+        &self,
+        request: Request<pdpb::GetAllGcSafePointV2Request>,
+    ) -> Result<Response<pdpb::GetAllGcSafePointV2Response>, Status> {
+        let (request, time_ms) = (request.into_inner(), self.host.time_ms().await);
+        let refused = |header| pdpb::GetAllGcSafePointV2Response { header, ..<_>::default() };
+        self.read(|p| p.get_all_gc_safe_point_v2(&request, time_ms), refused)
+    }
+
+    async fn update_gc_safe_point_v2(
+        &self,
+        request: Request<pdpb::UpdateGcSafePointV2Request>,
+    ) -> Result<Response<pdpb::UpdateGcSafePointV2Response>, Status> {
+        let (request, time_ms) = (request.into_inner(), self.host.time_ms().await);
+        let refused = |header| pdpb::UpdateGcSafePointV2Response { header, ..<_>::default() };
+        self.write(|p| p.update_gc_safe_point_v2(&request, time_ms), refused).await
+    }
+
+    async fn update_service_safe_point_v2(
+        &self,
+        request: Request<pdpb::UpdateServiceSafePointV2Request>,
+    ) -> Result<Response<pdpb::UpdateServiceSafePointV2Response>, Status> {
+        let (request, time_ms) = (request.into_inner(), self.host.time_ms().await);
+        let refused = |header| pdpb::UpdateServiceSafePointV2Response { header, ..<_>::default() };
+        self.write(|p| p.update_service_safe_point_v2(&request, time_ms), refused).await
     }
 
     async fn get_gc_state(

@@ -29,6 +29,8 @@ use tokio::sync::watch;
 
 mod etcd;
 mod orders;
+mod parts;
+mod rules;
 #[cfg(test)]
 mod tests;
 
@@ -378,11 +380,20 @@ impl PlacementHost {
             self.leave(|led| led.term == term);
         }
         result?;
+        let mut rules = self.prepare_rules(rows).await?;
+        let others = rules.as_ref().map(|_| rows.without_rules());
+        let rows = others.as_ref().unwrap_or(rows);
         let prepared = self.prepare(rows);
-        match (self.led().as_mut().filter(|led| led.term == term), &prepared) {
-            (Some(led), Some(prepared)) => led.placement.commit_prepared(rows, prepared),
-            (Some(led), None) => led.placement.commit(rows),
-            (None, _) => return Err(NotPlacementLeader.into()),
+        {
+            let mut led = self.led();
+            let led = led.as_mut().filter(|led| led.term == term).ok_or(NotPlacementLeader)?;
+            if let Some(rules) = &mut rules {
+                led.placement.commit_rules(rules);
+            }
+            match &prepared {
+                Some(prepared) => led.placement.commit_prepared(rows, prepared),
+                None => led.placement.commit(rows),
+            }
         }
         if rows.change_keys() {
             self.0.keys_changed.send_replace(());

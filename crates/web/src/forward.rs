@@ -113,12 +113,12 @@ fn unreachable(leader: &str, cause: &dyn std::error::Error) -> HttpError {
 pub(super) async fn get(
     node: &ShownNode,
     address: &str,
-    path: &'static str,
+    path: &str,
 ) -> Result<Response, HttpError> {
     let stream = node.process.dialer.stream(address).await;
     let stream = stream.map_err(|error| unreachable(address, &error))?;
     let mut request = Request::new(Body::empty());
-    *request.uri_mut() = Uri::from_static(path);
+    *request.uri_mut() = path.parse().map_err(|error| unreachable(address, &error))?;
     pass_on(address, stream, &node.process.advertise, request).await
 }
 

@@ -24,6 +24,7 @@
 //! Where to start: [`router`], then the table of `index`.
 
 mod boards;
+mod borders;
 mod config;
 mod error;
 mod forward;
@@ -51,6 +52,7 @@ mod pd_scheduling;
 mod pd_store_labels;
 mod pd_store_settings;
 mod pd_stores;
+mod pd_tools;
 mod query;
 mod region;
 mod resource_groups;
@@ -111,6 +113,7 @@ pub fn router(host: &PlacementHost, members: Arc<dyn Membership>, process: Proce
         .merge(status::routes())
         .merge(health::routes())
         .merge(region::routes())
+        .merge(borders::routes())
         .merge(config::routes())
         .merge(metrics::routes())
         .merge(page::routes())
@@ -132,6 +135,7 @@ pub fn router(host: &PlacementHost, members: Arc<dyn Membership>, process: Proce
         .merge(pd_store_labels::routes())
         .merge(pd_store_settings::routes())
         .merge(pd_stores::routes())
+        .merge(pd_tools::routes())
         .merge(resource_groups::routes())
         .fallback(no_such_path)
         .method_not_allowed_fallback(no_such_method)

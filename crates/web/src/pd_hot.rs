@@ -104,17 +104,18 @@ fn by_store(of: BTreeMap<u64, Vec<(Rate, Value)>>) -> Map<String, Value> {
     of.into_iter().map(store).collect()
 }
 
-/// Each store's traffic rates between its last two heartbeats.
+/// Each store's traffic rates between its last two heartbeats; 0 for an idle store.
 async fn stores(State(node): Node) -> Result<Json<Value>, HttpError> {
-    let stats: Vec<StoreStats> =
-        node.placement(|p| p.stores().filter_map(|store| store.stats.clone()).collect())?;
+    let stats: Vec<StoreStats> = node.placement(|p| {
+        p.stores().filter(|it| !it.is_tombstone()).filter_map(|store| store.stats.clone()).collect()
+    })?;
     let rates = |sum: fn(&StoreStats) -> u64| -> Map<String, Value> {
         let rate = |stats: &StoreStats| {
             let interval = stats.interval.unwrap_or_default();
             let seconds = interval.end_timestamp.saturating_sub(interval.start_timestamp).max(1);
             (stats.store_id.to_string(), json!(sum(stats) / seconds))
         };
-        stats.iter().filter(|stats| sum(stats) > 0).map(rate).collect()
+        stats.iter().map(rate).collect()
     };
     Ok(Json(json!({
         "bytes-write-rate": rates(|stats| stats.bytes_written),

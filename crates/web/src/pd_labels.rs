@@ -6,21 +6,23 @@
 //!   POST, GET, DELETE config/region-label/rule, rule/ID
 //! ```
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::extract::{Path, State};
+use axum::response::Response;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use base::RegionId;
+use base::{KeyRange, RegionId};
 use bytes::Bytes;
 use placement::{LabelRange, LabelRule, RegionLabel};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::error::HttpError;
-use super::pd_rules::{hex, unhex};
+use super::pd_rules::{hex, show, unhex};
 use super::query::{json as read_json, number};
-use super::{Node, ShownNode, text};
+use super::{Node, ShownNode, borders, text};
 
 /// The only kind that there is.
 const KEY_RANGE: &str = "key-range";
@@ -108,27 +110,46 @@ impl RulePage {
         };
         let ranges: Result<Vec<_>, HttpError> = self.data.into_iter().map(range).collect();
         let labels = self.labels.into_iter().map(label).collect();
-        Ok(LabelRule { id: self.id, index: self.index, labels, ranges: ranges? })
+        Ok(LabelRule { id: self.id, index: self.index, labels, ranges: ranges?, is_rounded: false })
     }
 }
 
-async fn write(node: &ShownNode, sets: &[LabelRule], deletes: &[String]) -> Result<(), HttpError> {
+async fn write(
+    node: &ShownNode,
+    mut sets: Vec<LabelRule>,
+    deletes: Vec<String>,
+    done: &'static str,
+) -> Result<Json<&'static str>, HttpError> {
+    let is_unreadable =
+        |it: &LabelRange| borders::is_unreadable(&it.start) || borders::is_unreadable(&it.end);
+    let unreadable = sets.iter_mut().filter(|rule| rule.ranges.iter().any(is_unreadable));
+    let unreadable: Vec<&mut LabelRule> = unreadable.collect();
+    let is_rounded = !unreadable.is_empty() && borders::rounds(node).await?;
+    for rule in unreadable {
+        let given: Vec<KeyRange> = rule.keys().collect();
+        rule.is_rounded = is_rounded;
+        for (given, rounded) in given.into_iter().zip(rule.keys()) {
+            borders::check_rounded(&rule.id, given, &rounded)?;
+        }
+    }
     let time_ms = node.host.time_ms().await;
-    node.host.write(|p| p.change_label_rules(sets, deletes, time_ms)).await?;
+    node.host.write_rules(move |book| book.plan_labels(&sets, &deletes, time_ms)).await?;
     node.host.look_soon();
-    Ok(())
+    Ok(Json(done))
 }
 
-async fn rules(State(node): Node) -> Result<Json<Vec<RulePage>>, HttpError> {
-    Ok(Json(node.placement(|p| p.label_rules().map(RulePage::from).collect())?))
+async fn rules(State(node): Node) -> Result<Response, HttpError> {
+    show(&node, |book| Ok(Vec::from_iter(book.label_rules().map(RulePage::from)))).await
 }
 
 /// Those that are not there are left out.
-async fn rules_by_id(State(node): Node, body: Bytes) -> Result<Json<Vec<RulePage>>, HttpError> {
-    let ids: Vec<String> = if body.is_empty() { Vec::new() } else { read_json(&body)? };
-    let mut rules = node.placement(|p| p.label_rules().cloned().collect::<Vec<_>>())?;
-    rules.retain(|rule| ids.contains(&rule.id));
-    Ok(Json(rules.iter().map(RulePage::from).collect()))
+async fn rules_by_id(State(node): Node, body: Bytes) -> Result<Response, HttpError> {
+    let ids: BTreeSet<String> = if body.is_empty() { BTreeSet::new() } else { read_json(&body)? };
+    show(&node, move |book| {
+        let rules = book.label_rules().filter(|rule| ids.contains(&rule.id));
+        Ok(Vec::from_iter(rules.map(RulePage::from)))
+    })
+    .await
 }
 
 #[derive(Deserialize)]
@@ -143,36 +164,46 @@ async fn change(State(node): Node, body: Bytes) -> Result<Json<&'static str>, Ht
     let Patch { sets, deletes } = read_json(&body)?;
     let sets = sets.unwrap_or_default().into_iter().map(RulePage::read);
     let sets = sets.collect::<Result<Vec<_>, _>>()?;
-    write(&node, &sets, &deletes.unwrap_or_default()).await?;
-    Ok(Json("Update region label rules successfully."))
+    write(&node, sets, deletes.unwrap_or_default(), "Update region label rules successfully.").await
 }
 
 async fn set_rule(State(node): Node, body: Bytes) -> Result<Json<&'static str>, HttpError> {
     let rule: RulePage = read_json(&body)?;
-    write(&node, &[rule.read()?], &[]).await?;
-    Ok(Json("Update region label rule successfully."))
+    write(&node, vec![rule.read()?], Vec::new(), "Update region label rule successfully.").await
 }
 
-async fn rule(State(node): Node, Path(id): Path<String>) -> Result<Json<RulePage>, HttpError> {
-    let rule = node.placement(|p| p.label_rules().find(|rule| rule.id == id).cloned())?;
-    let missing = || HttpError::not_found(format!("there is no rule {id} of region labels"));
-    Ok(Json(RulePage::from(&rule.ok_or_else(missing)?)))
+async fn rule(State(node): Node, Path(id): Path<String>) -> Result<Response, HttpError> {
+    show(&node, move |book| {
+        let missing = || HttpError::not_found(format!("there is no rule {id} of region labels"));
+        Ok(RulePage::from(book.label_rules().find(|rule| rule.id == id).ok_or_else(missing)?))
+    })
+    .await
 }
 
 /// The answer is no JSON, as in PD.
 async fn remove_rule(State(node): Node, Path(id): Path<String>) -> Result<&'static str, HttpError> {
-    node.host.write(|p| p.remove_label_rule(&id)).await?;
+    node.host.write_rules(move |book| book.plan_label_removal(&id)).await?;
     Ok("Delete rule successfully.")
+}
+
+/// None for a region that is not known.
+async fn labels_of(node: &ShownNode, id: &str) -> Result<Vec<RegionLabel>, HttpError> {
+    let id = RegionId(number("region id", id)?);
+    let Some(range) = node.placement(|p| p.regions().get(id).map(|region| region.range()))? else {
+        return Ok(Vec::new());
+    };
+    Ok(node
+        .host
+        .read_rules(move |book| book.labels_of(&range).into_iter().cloned().collect())
+        .await?)
 }
 
 async fn labels_of_region(
     State(node): Node,
     Path(id): Path<String>,
 ) -> Result<Json<Vec<Value>>, HttpError> {
-    let id = RegionId(number("region id", &id)?);
-    let label =
-        |(_, label): (&LabelRule, &RegionLabel)| json!({ "key": label.key, "value": label.value });
-    Ok(Json(node.placement(|p| p.region_labels(id).into_iter().map(label).collect())?))
+    let label = |label: &RegionLabel| json!({ "key": label.key, "value": label.value });
+    Ok(Json(labels_of(&node, &id).await?.iter().map(label).collect()))
 }
 
 /// The value of one label; empty without it.
@@ -180,10 +211,6 @@ async fn label_of_region(
     State(node): Node,
     Path((id, key)): Path<(String, String)>,
 ) -> Result<Json<String>, HttpError> {
-    let id = RegionId(number("region id", &id)?);
-    Ok(Json(node.placement(|p| {
-        let labels = p.region_labels(id);
-        let found = labels.into_iter().find(|(_, label)| label.key == key);
-        found.map_or_else(String::new, |(_, label)| label.value.clone())
-    })?))
+    let found = labels_of(&node, &id).await?.into_iter().find(|label| label.key == key);
+    Ok(Json(found.map(|label| label.value).unwrap_or_default()))
 }

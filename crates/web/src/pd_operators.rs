@@ -9,6 +9,9 @@
 //! The bodies are PD's: operators are texts, and objects where the query has `object`
 //! ([`AsObjects`]).
 
+mod story;
+
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, Path, State};
@@ -16,16 +19,17 @@ use axum::http::header::{ACCEPT, CONTENT_TYPE, HeaderMap, USER_AGENT};
 use axum::http::request::Parts;
 use axum::routing::get;
 use axum::{Json, Router};
-use base::{Epoch, RegionId, StoreId};
+use base::{Epoch, Instant, RegionId, StoreId};
 use bytes::Bytes;
-use placement::{Goal, Order, Placement, Record, RegionInfo};
+use placement::{Goal, Order, Placement, Record, RecordStatus, RegionInfo};
+use proto::metapb::PeerRole;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::error::HttpError;
 use super::pd_region_lists::scatter;
 use super::query::{Query, json as read_json, number};
-use super::{Node, ShownNode, text};
+use super::{Node, ShownNode, borders, text};
 
 pub(super) fn routes() -> Router<Arc<ShownNode>> {
     Router::new()
@@ -74,23 +78,31 @@ async fn all(
     }
     let is_asked = |operator: &Operator| kinds.is_empty() || kinds.iter().any(|k| operator.is(k));
     let (goals, orders): (Vec<_>, Vec<Order>) = node.placement(|p| {
-        let goals = p.goals().map(|goal| (epoch(p, goal.region_id), goal));
+        let goals = p.goals().map(|goal| (region(p, goal.region_id), goal));
         (goals.collect(), p.orders().cloned().collect())
     })?;
-    let has_goal = |order: &&Order| goals.iter().any(|(_, goal)| goal.region_id == order.region_id);
-    let others = orders.iter().filter(|order| !has_goal(order)).map(Operator::of_order);
-    let all = goals.iter().map(|(epoch, goal)| Operator::of_goal(goal, *epoch)).chain(others);
+    let with_goal: BTreeSet<RegionId> = goals.iter().map(|(_, goal)| goal.region_id).collect();
+    let others = orders.iter().filter(|order| !with_goal.contains(&order.region_id));
+    let all = goals.iter().map(|(region, goal)| Operator::of_goal(&node, goal, region.as_deref()));
+    let all = all.chain(others.map(Operator::of_order));
     Ok(Json(all.filter(is_asked).map(|operator| operator.page(&form)).collect()))
 }
 
-/// The finished goals, the latest last.
-async fn records(State(node): Node, form: AsObjects) -> Result<Json<Vec<Value>>, HttpError> {
+/// The finished goals, the latest last. With `from`, in seconds since 1970, those that ended since.
+async fn records(
+    State(node): Node,
+    form: AsObjects,
+    query: Query,
+) -> Result<Json<Vec<Value>>, HttpError> {
+    let from_s = query.number::<u64>("from")?.unwrap_or(0);
+    let is_asked =
+        |it: &&Record| it.ended_at.is_some_and(|at| unix_ms(&node, at) / 1_000 >= from_s);
     let records: Vec<_> = node.placement(|p| {
-        let records = p.goal_records().cloned();
-        records.map(|record| (epoch(p, record.region_id), record)).collect()
+        let records = p.goal_records().filter(is_asked).cloned();
+        records.map(|record| (region(p, record.region_id), record)).collect()
     })?;
-    let page = |(epoch, record): &(Epoch, Record)| Operator::of_goal(record, *epoch).page(&form);
-    Ok(Json(records.iter().map(page).collect()))
+    let all = records.iter().map(|(region, it)| Operator::of_goal(&node, it, region.as_deref()));
+    Ok(Json(all.map(|operator| operator.page(&form)).collect()))
 }
 
 async fn by_region(
@@ -99,10 +111,10 @@ async fn by_region(
     form: AsObjects,
 ) -> Result<Json<Value>, HttpError> {
     let id = RegionId(number("region id", &id)?);
-    let (goal, epoch, order) = node.placement(|p| {
-        (p.goal(id), epoch(p, id), p.orders().find(|order| order.region_id == id).cloned())
+    let (goal, region, order) = node.placement(|p| {
+        (p.goal(id), region(p, id), p.orders().find(|order| order.region_id == id).cloned())
     })?;
-    let operator = goal.as_ref().map(|goal| Operator::of_goal(goal, epoch));
+    let operator = goal.as_ref().map(|goal| Operator::of_goal(&node, goal, region.as_deref()));
     let operator = operator.or_else(|| order.as_ref().map(Operator::of_order));
     let missing = || no_operator(id);
     let operator = operator.ok_or_else(missing)?;
@@ -112,11 +124,15 @@ async fn by_region(
     }))
 }
 
-async fn create(State(node): Node, body: Bytes) -> Result<Json<Value>, HttpError> {
+async fn create(
+    State(node): Node,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Json<Value>, HttpError> {
     let request: Request = read_json(&body)?;
     let now = node.host.now();
     if request.name == "scatter-regions" {
-        return scatter(&node, &body);
+        return scatter(&node, &body).await;
     }
     if request.name == "scatter-region" {
         let id = RegionId(request.id("region_id", request.region_id)?);
@@ -127,10 +143,39 @@ async fn create(State(node): Node, body: Bytes) -> Result<Json<Value>, HttpError
         node.host.look_soon();
         return Ok(Json("The operator is created.".into()));
     }
-    let (region, goal) = request.goal()?;
-    node.host.update(|p| p.set_goal(region, goal, now))??;
+    let (id, goal) = request.goal()?;
+    if let Goal::Split(keys) = &goal {
+        borders::check_split(&node, keys).await?;
+    }
+    // `pontoon ctl` asks for a state, and succeeds if the region is in that state.
+    if let Some(region) = node.placement(|p| region(p, id))?.filter(|_| !is_older_ctl(&headers)) {
+        check_peers(&goal, &region)?;
+    }
+    node.host.update(|p| p.set_goal(id, goal, node.host.now()))??;
     node.host.look_soon();
     Ok(Json("The operator is created.".into()))
+}
+
+/// Refuses a change of peers that has nothing to change, in PD's words and with PD's status.
+fn check_peers(goal: &Goal, region: &RegionInfo) -> Result<(), HttpError> {
+    let on = |store: &StoreId| region.meta.peers.iter().find(|peer| peer.store_id == store.0);
+    let text = match goal {
+        // A learner is promoted.
+        Goal::AddPeer(to) if on(to).is_some_and(|peer| peer.role() != PeerRole::Learner) => {
+            format!("region already has peer in store {to}")
+        }
+        Goal::AddLearner(to) if on(to).is_some() => {
+            format!("region already has peer in store {to}")
+        }
+        Goal::RemovePeer(from) | Goal::TransferPeer(from, _) if on(from).is_none() => {
+            format!("region has no peer in store {from}")
+        }
+        Goal::TransferPeer(from, to) if from == to => {
+            format!("region already has peer in store {to}")
+        }
+        _ => return Ok(()),
+    };
+    Err(HttpError::internal(text))
 }
 
 async fn cancel(
@@ -158,13 +203,17 @@ async fn cancel_all(State(node): Node) -> Result<Json<&'static str>, HttpError> 
     Ok(Json("All pending operators are canceled."))
 }
 
-/// The region's epoch as it is known now.
-fn epoch(placement: &Placement, id: RegionId) -> Epoch {
-    let region = match id.is_system() {
-        true => placement.system_region(),
-        false => placement.regions().get(id).map(|region| &**region),
-    };
-    region.map(RegionInfo::epoch).unwrap_or_default()
+/// The region as it is known now.
+fn region(placement: &Placement, id: RegionId) -> Option<Arc<RegionInfo>> {
+    match id.is_system() {
+        true => placement.system_region().cloned().map(Arc::new),
+        false => placement.regions().get(id).cloned(),
+    }
+}
+
+/// A time of this node's steady clock, in ms since 1970.
+fn unix_ms(node: &ShownNode, at: Instant) -> u64 {
+    node.started_at_ms() + at.since(Instant::ZERO).as_millis() as u64
 }
 
 /// A running or finished operator of a region.
@@ -176,13 +225,41 @@ struct Operator {
     step: String,
     /// The requester: `admin`, or a scheduler.
     kind: &'static str,
+    brief: String,
+    /// Times and steps, as in PD's text.
+    course: String,
+    /// When the operator ended, and after how long.
+    end: String,
 }
 
 impl Operator {
-    fn of_goal(record: &Record, epoch: Epoch) -> Self {
+    fn of_goal(node: &ShownNode, record: &Record, region: Option<&RegionInfo>) -> Self {
+        let story::Story { brief, steps, done } = story::of(record, region);
+        let (origin, time) = (&record.origin, |at| text::time(unix_ms(node, at)));
+        let done = match record.status {
+            RecordStatus::Success => steps.len(),
+            _ => done,
+        };
+        let steps = steps.iter().enumerate().map(|(at, step)| format!("{at}:{{{step}}}"));
+        let detail = (!record.detail.is_empty()).then(|| format!(", detail:{{{}}}", record.detail));
+        let course = format!(
+            "createAt:{began}, startAt:{began}, currentStep:{done}, size:{}, steps:[{}], \
+             timeout:[{}]{}",
+            text::mib(origin.bytes),
+            Vec::from_iter(steps).join(", "),
+            text::duration(origin.until.since(origin.at)),
+            detail.unwrap_or_default(),
+            began = time(origin.at),
+        );
+        let end = record.ended_at.map(|at| {
+            format!(", finishAt:{}, duration:{}", time(at), text::duration(at.since(origin.at)))
+        });
         Self {
+            brief,
+            course,
+            end: end.unwrap_or_default(),
             region: record.region_id,
-            epoch,
+            epoch: region.map(RegionInfo::epoch).unwrap_or_default(),
             desc: record.goal.name(),
             status: record.status.name(),
             step: record.detail.clone(),
@@ -191,12 +268,16 @@ impl Operator {
     }
 
     fn of_order(order: &Order) -> Self {
+        let step = format!("{:?}", order.step);
         Self {
+            brief: step.clone(),
+            course: format!("steps:[0:{{{step}}}]"),
+            end: String::new(),
             region: order.region_id,
             epoch: order.epoch,
             desc: order.name(),
             status: "RUNNING",
-            step: format!("{:?}", order.step),
+            step,
             kind: "replica",
         }
     }
@@ -213,26 +294,26 @@ impl Operator {
 
     /// A text, like an operator of PD, or an object.
     fn page(&self, form: &AsObjects) -> Value {
-        let Self { region, epoch, desc, status, step, kind } = self;
+        let Self { region, epoch, desc, status, step, kind, brief, course, end } = self;
         if form.0 {
             return json!({
                 "region_id": region.0,
                 "region_epoch": { "conf_ver": epoch.conf_ver, "version": epoch.version },
                 "desc": desc,
+                "brief": brief,
                 "status": status,
                 "step": step,
                 "kind": kind,
             });
         }
         let Epoch { version, conf_ver } = epoch;
-        let end = match *status {
+        let outcome = match *status {
             "SUCCESS" => " finished",
             "TIMEOUT" => " timeout",
             _ => "",
         };
         let region = format!("{region}({version}, {conf_ver})");
-        format!("{desc} {{{step}}} (kind:{kind}, region:{region}, steps:[0:{{{step}}}]){end}")
-            .into()
+        format!("{desc} {{{brief}}} (kind:{kind}, region:{region}, {course}{end}){outcome}").into()
     }
 }
 

@@ -21,6 +21,7 @@ use base::{KeyRange, RegionId, StoreId};
 use bytes::Bytes;
 use placement::{KEYSPACE_ID_MAX, Placement, RegionInfo};
 use proto::metapb::{PeerRole, StoreState};
+use proto::pdpb::ScatterRegionRequest;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use service::keyspace_borders::borders;
@@ -172,6 +173,11 @@ async fn top(
         "keys" => |region| region.approximate_keys,
         "version" => |region| region.epoch().version,
         "confver" => |region| region.epoch().conf_ver,
+        "cpu" => {
+            let text = "stores do not measure the processor time of regions: see regions/readquery \
+                        and regions/writequery";
+            return Err(HttpError::bad_request(text));
+        }
         _ => return Err(HttpError::not_found(format!("no list of regions by {by}"))),
     };
     let mut found = node.placement(|p| p.regions().iter().cloned().collect::<Vec<_>>())?;
@@ -210,7 +216,9 @@ struct Split {
 /// Answers once the regions are cut, or after ten seconds with how far that went.
 async fn split(State(node): Node, body: Bytes) -> Result<Json<Value>, HttpError> {
     let Split { split_keys } = read_json(&body)?;
-    let keys = split_keys.iter().map(|key| unhex("split_keys", key)).collect::<Result<_, _>>()?;
+    let keys = split_keys.iter().map(|key| unhex("split_keys", key));
+    let keys = keys.collect::<Result<Vec<_>, _>>()?;
+    crate::borders::check_split(&node, &keys).await?;
     let outcome = split_regions(&node.host, node.header().as_ref(), keys).await?;
     Ok(Json(json!({ "processed-percentage": outcome.percentage, "regions-id": outcome.new })))
 }
@@ -226,24 +234,34 @@ struct Scatter {
 }
 
 async fn scatter_regions(State(node): Node, body: Bytes) -> Result<Json<Value>, HttpError> {
-    scatter(&node, &body)
+    scatter(&node, &body).await
 }
 
 /// Regions by their numbers, or those of a range.
-pub(super) fn scatter(node: &ShownNode, body: &[u8]) -> Result<Json<Value>, HttpError> {
+pub(super) async fn scatter(node: &ShownNode, body: &[u8]) -> Result<Json<Value>, HttpError> {
     let Scatter { regions_id, start_key, end_key, group } = read_json(body)?;
     let range = KeyRange::new(unhex("start_key", &start_key)?, unhex("end_key", &end_key)?);
-    let now = node.host.now();
-    let (all, failed) = node.host.update(|p| {
-        let ids: Vec<RegionId> = match regions_id.is_empty() {
-            true => p.regions().overlapping(&range).map(|region| region.id()).collect(),
-            false => regions_id.into_iter().map(RegionId).collect(),
-        };
-        (ids.len(), p.scatter(&ids, &group, now).len())
-    })?;
-    node.host.look_soon();
-    let percentage = ((all - failed) * 100).checked_div(all).unwrap_or(100);
+    let ids = if regions_id.is_empty() { ids_of(node, &range)? } else { regions_id };
+    let percentage = scatter_ids(node, ids, group).await?;
     Ok(Json(json!({ "processed-percentage": percentage })))
+}
+
+pub(super) fn ids_of(node: &ShownNode, range: &KeyRange) -> Result<Vec<u64>, HttpError> {
+    node.placement(|p| p.regions().overlapping(range).map(|region| region.meta.id).collect())
+}
+
+/// Returns the percentage of the regions that are scattered or on their way.
+pub(super) async fn scatter_ids(
+    node: &ShownNode,
+    regions_id: Vec<u64>,
+    group: String,
+) -> Result<u64, HttpError> {
+    if regions_id.is_empty() {
+        return Ok(100);
+    }
+    let request =
+        ScatterRegionRequest { header: node.header(), regions_id, group, ..<_>::default() };
+    Ok(node.host.scatter(request).await?.finished_percentage)
 }
 
 #[derive(Deserialize)]
@@ -269,6 +287,11 @@ async fn hurry(State(node): Node, body: Bytes) -> Result<String, HttpError> {
 
 async fn hurry_all(State(node): Node, body: Bytes) -> Result<String, HttpError> {
     let ranges: Vec<Range> = read_json(&body)?;
-    let ranges = ranges.iter().map(|range| range.hurry(&node)).collect::<Result<Vec<_>, _>>()?;
-    Ok(format!("Accelerate regions scheduling in given ranges {}", ranges.join(" ")))
+    let mut told = Vec::new();
+    for range in ranges {
+        told.push(range.hurry(&node)?);
+        // Each range may hold thousands of regions.
+        tokio::task::yield_now().await;
+    }
+    Ok(format!("Accelerate regions scheduling in given ranges {}", told.join(" ")))
 }

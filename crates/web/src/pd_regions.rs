@@ -56,6 +56,8 @@ struct RegionPage {
     read_keys: u64,
     /// In MiB.
     approximate_size: u64,
+    /// The same: a region holds nothing but keys and values.
+    approximate_kv_size: u64,
     approximate_keys: u64,
 }
 
@@ -291,6 +293,7 @@ fn page(region: &RegionInfo) -> RegionPage {
         written_keys: region.flow.written_keys,
         read_keys: region.flow.read_keys,
         approximate_size: text::mib(region.approximate_size),
+        approximate_kv_size: text::mib(region.approximate_size),
         approximate_keys: region.approximate_keys,
     }
 }

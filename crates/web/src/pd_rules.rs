@@ -13,21 +13,23 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use base::{KeyRange, RegionId};
 use bytes::Bytes;
 use placement::{
     ConstraintOp, LabelConstraint, PlacementRule, RuleChange, RuleFit, RuleGroup, RuleRole,
+    Rulebook,
 };
 use regex::Regex;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::error::HttpError;
-use super::pd_regions::peer_page;
+use super::pd_regions::{no_such_region, peer_page};
 use super::query::{Query, json as read_json, number};
-use super::{Node, ShownNode, text};
+use super::{Node, ShownNode, borders, text};
 
 pub(super) fn routes() -> Router<Arc<ShownNode>> {
     Router::new()
@@ -167,62 +169,99 @@ impl RulePage {
             isolation_level: self.isolation_level,
             version: self.version,
             create_timestamp: self.create_timestamp,
+            is_rounded: false,
         })
     }
 }
 
-fn pages(rules: Vec<PlacementRule>) -> Vec<RulePage> {
-    rules.into_iter().map(RulePage::from).collect()
+fn pages(rules: Vec<&PlacementRule>) -> Vec<RulePage> {
+    rules.into_iter().cloned().map(RulePage::from).collect()
 }
 
-async fn write(node: &ShownNode, changes: &[RuleChange]) -> Result<(), HttpError> {
-    node.host.write(|p| p.change_rules(changes)).await?;
+/// A page of any length, made on a copy of the rules.
+pub(super) async fn show<T: Serialize + 'static>(
+    node: &ShownNode,
+    page: impl FnOnce(&Rulebook) -> Result<T, HttpError> + Send + 'static,
+) -> Result<Response, HttpError> {
+    node.host.read_rules(|book| page(book).map(|page| Json(page).into_response())).await?
+}
+
+/// Carries out `first`, which is made from the rules of that moment, and then `changes`.
+async fn write_after(
+    node: &ShownNode,
+    first: impl FnOnce(&Rulebook) -> Vec<RuleChange> + Send + 'static,
+    mut changes: Vec<RuleChange>,
+    done: &'static str,
+) -> Result<Json<&'static str>, HttpError> {
+    let unreadable = changes.iter_mut().filter_map(|change| match change {
+        RuleChange::Put(rule) => Some(rule)
+            .filter(|it| borders::is_unreadable(&it.start) || borders::is_unreadable(&it.end)),
+        _ => None,
+    });
+    let unreadable: Vec<&mut PlacementRule> = unreadable.collect();
+    let is_rounded = !unreadable.is_empty() && borders::rounds(node).await?;
+    for rule in unreadable {
+        let given = rule.keys();
+        rule.is_rounded = is_rounded;
+        borders::check_rounded(&rule.id, given, &rule.keys())?;
+    }
+    node.host.write_rules(move |book| book.plan(&[first(book), changes].concat())).await?;
     node.host.look_soon();
-    Ok(())
+    Ok(Json(done))
 }
 
-async fn rules(State(node): Node) -> Result<Json<Vec<RulePage>>, HttpError> {
-    Ok(Json(pages(node.placement(|p| p.rules())?)))
+async fn write(
+    node: &ShownNode,
+    changes: Vec<RuleChange>,
+    done: &'static str,
+) -> Result<Json<&'static str>, HttpError> {
+    write_after(node, |_| Vec::new(), changes, done).await
+}
+
+async fn rules(State(node): Node) -> Result<Response, HttpError> {
+    show(&node, |book| Ok(pages(book.rules(|_| true)))).await
 }
 
 /// A group that nobody knows is null.
 async fn rules_of_group(
     State(node): Node,
     Path(group): Path<String>,
-) -> Result<Json<Option<Vec<RulePage>>>, HttpError> {
-    let mut rules = node.placement(|p| p.rules())?;
-    rules.retain(|rule| rule.group == group);
-    Ok(Json(unless_empty(pages(rules))))
+) -> Result<Response, HttpError> {
+    show(&node, move |book| Ok(unless_empty(pages(book.rules_of_group(&group))))).await
 }
 
-async fn rules_at_key(
-    State(node): Node,
-    Path(key): Path<String>,
-) -> Result<Json<Vec<RulePage>>, HttpError> {
+async fn rules_at_key(State(node): Node, Path(key): Path<String>) -> Result<Response, HttpError> {
     let key = unhex("key", &key)?;
-    Ok(Json(pages(node.placement(|p| p.rules_at(&key))?)))
+    let range = KeyRange::new(key.clone(), [&key[..], &[0]].concat());
+    show(&node, move |book| Ok(pages(book.rules_of(&range)))).await
 }
 
 async fn rules_of_region(
     State(node): Node,
     Path(id): Path<String>,
 ) -> Result<Json<Vec<RulePage>>, HttpError> {
-    let (fits, _) = fit(&node, &id)?;
-    Ok(Json(pages(fits.into_iter().map(|fit| fit.rule).collect())))
+    let (fits, _) = fit(&node, &id).await?;
+    Ok(Json(fits.into_iter().map(|fit| fit.rule.into()).collect()))
 }
 
-fn fit(node: &ShownNode, id: &str) -> Result<(Vec<RuleFit>, Vec<proto::metapb::Peer>), HttpError> {
+async fn fit(
+    node: &ShownNode,
+    id: &str,
+) -> Result<(Vec<RuleFit>, Vec<proto::metapb::Peer>), HttpError> {
     let id = RegionId(number("region id", id)?);
-    let missing =
-        || HttpError::not_found(format!("[PD:region:ErrRegionNotFound]region {id} not found"));
-    node.placement(|p| p.rule_fit(id))?.ok_or_else(missing)
+    let region = node.placement(|p| p.regions().get(id).cloned())?;
+    let region = region.ok_or_else(|| no_such_region(id))?;
+    let range = region.range();
+    let rules = move |book: &Rulebook| book.rules_of(&range).into_iter().cloned().collect();
+    let rules: Vec<PlacementRule> = node.host.read_rules(rules).await?;
+    node.placement(|p| p.rule_fit(&region, &rules))
 }
 
 async fn fit_of_region(
     State(node): Node,
     Path(id): Path<String>,
 ) -> Result<Json<Value>, HttpError> {
-    let (fits, orphans) = fit(&node, &id)?;
+    let (fits, orphans) = fit(&node, &id).await?;
     let peers = |peers: &[proto::metapb::Peer]| peers.iter().map(peer_page).collect::<Vec<_>>();
     let fits = fits.into_iter().map(|fit| {
         json!({
@@ -237,14 +276,12 @@ async fn fit_of_region(
 async fn set_rules(State(node): Node, body: Bytes) -> Result<Json<&'static str>, HttpError> {
     let pages: Vec<RulePage> = read_json(&body)?;
     let puts = pages.into_iter().map(|page| page.read().map(RuleChange::Put));
-    write(&node, &puts.collect::<Result<Vec<_>, _>>()?).await?;
-    Ok(Json("Update rules successfully."))
+    write(&node, puts.collect::<Result<_, _>>()?, "Update rules successfully.").await
 }
 
 async fn set_rule(State(node): Node, body: Bytes) -> Result<Json<&'static str>, HttpError> {
     let page: RulePage = read_json(&body)?;
-    write(&node, &[RuleChange::Put(page.read()?)]).await?;
-    Ok(Json("Update rule successfully."))
+    write(&node, vec![RuleChange::Put(page.read()?)], "Update rule successfully.").await
 }
 
 #[derive(Deserialize)]
@@ -259,41 +296,33 @@ struct OnePage {
 /// Adds and removes rules: all or none.
 async fn change_rules(State(node): Node, body: Bytes) -> Result<Json<&'static str>, HttpError> {
     let pages: Vec<OnePage> = read_json(&body)?;
-    let known = node.placement(|p| p.rules())?;
-    let mut changes = Vec::new();
-    for OnePage { rule, action, delete_by_id_prefix } in pages {
-        match &action[..] {
-            "add" => changes.push(RuleChange::Put(rule.read()?)),
-            "del" if delete_by_id_prefix => {
-                let meant = known
-                    .iter()
-                    .filter(|one| one.group == rule.group_id && one.id.starts_with(&rule.id));
-                changes.extend(meant.map(|r| RuleChange::Remove(r.group.clone(), r.id.clone())));
-            }
-            "del" => changes.push(RuleChange::Remove(rule.group_id, rule.id)),
-            _ => return Err(HttpError::bad_request(format!("there is no action {action:?}"))),
-        }
-    }
-    write(&node, &changes).await?;
-    Ok(Json("Batch operations successfully."))
+    let change = |OnePage { rule, action, delete_by_id_prefix }| match &action[..] {
+        "add" => Ok(RuleChange::Put(rule.read()?)),
+        "del" if delete_by_id_prefix => Ok(RuleChange::RemoveNamed(rule.group_id, rule.id)),
+        "del" => Ok(RuleChange::Remove(rule.group_id, rule.id)),
+        _ => Err(HttpError::bad_request(format!("there is no action {action:?}"))),
+    };
+    let changes = pages.into_iter().map(change).collect::<Result<_, _>>()?;
+    write(&node, changes, "Batch operations successfully.").await
 }
 
 async fn rule(
     State(node): Node,
     Path((group, id)): Path<(String, String)>,
-) -> Result<Json<RulePage>, HttpError> {
-    let rules = node.placement(|p| p.rules())?;
-    let rule = rules.into_iter().find(|rule| rule.group == group && rule.id == id);
-    let missing = || HttpError::not_found(format!("rule not found: {group}/{id}"));
-    Ok(Json(rule.ok_or_else(missing)?.into()))
+) -> Result<Response, HttpError> {
+    show(&node, move |book| {
+        let rule = book.rules(|rule| rule.group == group && rule.id == id).pop();
+        let missing = || HttpError::not_found(format!("rule not found: {group}/{id}"));
+        Ok(RulePage::from(rule.ok_or_else(missing)?.clone()))
+    })
+    .await
 }
 
 async fn remove_rule(
     State(node): Node,
     Path((group, id)): Path<(String, String)>,
 ) -> Result<Json<&'static str>, HttpError> {
-    write(&node, &[RuleChange::Remove(group, id)]).await?;
-    Ok(Json("Delete rule successfully."))
+    write(&node, vec![RuleChange::Remove(group, id)], "Delete rule successfully.").await
 }
 
 #[derive(Default, Deserialize, Serialize)]
@@ -312,15 +341,17 @@ impl From<RuleGroup> for GroupPage {
     }
 }
 
-async fn groups(State(node): Node) -> Result<Json<Vec<GroupPage>>, HttpError> {
-    Ok(Json(node.placement(|p| p.rule_groups())?.into_iter().map(GroupPage::from).collect()))
+async fn groups(State(node): Node) -> Result<Response, HttpError> {
+    show(&node, |book| Ok(Vec::from_iter(book.groups().into_iter().map(GroupPage::from)))).await
 }
 
-async fn group(State(node): Node, Path(id): Path<String>) -> Result<Json<GroupPage>, HttpError> {
-    let groups = node.placement(|p| p.rule_groups())?;
-    let missing = || HttpError::not_found(format!("there is no group {id} of placement rules"));
-    let group = groups.into_iter().find(|group| group.id == id).ok_or_else(missing)?;
-    Ok(Json(group.into()))
+async fn group(State(node): Node, Path(id): Path<String>) -> Result<Response, HttpError> {
+    show(&node, move |book| {
+        let missing = || HttpError::not_found(format!("there is no group {id} of placement rules"));
+        let group = book.groups().into_iter().find(|group| group.id == id);
+        Ok(GroupPage::from(group.ok_or_else(missing)?))
+    })
+    .await
 }
 
 async fn set_group(State(node): Node, body: Bytes) -> Result<Json<&'static str>, HttpError> {
@@ -328,16 +359,15 @@ async fn set_group(State(node): Node, body: Bytes) -> Result<Json<&'static str>,
     if id.is_empty() {
         return Err(HttpError::bad_request("a group of rules needs an id"));
     }
-    write(&node, &[RuleChange::PutGroup(RuleGroup { id, index, overrides })]).await?;
-    Ok(Json("Update rule group successfully."))
+    let change = RuleChange::PutGroup(RuleGroup { id, index, overrides });
+    write(&node, vec![change], "Update rule group successfully.").await
 }
 
 async fn remove_group(
     State(node): Node,
     Path(id): Path<String>,
 ) -> Result<Json<&'static str>, HttpError> {
-    write(&node, &[RuleChange::RemoveGroup(id)]).await?;
-    Ok(Json("Delete rule group successfully."))
+    write(&node, vec![RuleChange::RemoveGroup(id)], "Delete rule group successfully.").await
 }
 
 /// A group with its rules.
@@ -351,56 +381,46 @@ struct BundlePage {
 }
 
 impl BundlePage {
-    fn of(group: RuleGroup, rules: &[PlacementRule]) -> Self {
-        let rules = rules.iter().filter(|rule| rule.group == group.id).cloned().collect();
-        Self {
-            group_id: group.id,
-            group_index: group.index,
-            group_override: group.overrides,
-            rules: unless_empty(pages(rules)),
-        }
+    fn of(group: RuleGroup, book: &Rulebook) -> Self {
+        let rules = unless_empty(pages(book.rules_of_group(&group.id)));
+        let RuleGroup { id, index, overrides } = group;
+        Self { group_id: id, group_index: index, group_override: overrides, rules }
     }
 
     /// The group has these rules and no others.
-    fn changes(self, known: &[PlacementRule]) -> Result<Vec<RuleChange>, HttpError> {
-        let pages = self.rules.unwrap_or_default();
-        let ids: BTreeSet<String> = pages.iter().map(|page| page.id.clone()).collect();
-        let mut changes = remove_all(&self.group_id, known, |rule| !ids.contains(&rule.id));
+    fn changes(self) -> Result<Vec<RuleChange>, HttpError> {
+        let Self { group_id: id, group_index: index, group_override: overrides, rules } = self;
+        let Some(pages) = rules.filter(|pages| !pages.is_empty()) else {
+            return Ok(remove_all(id).into());
+        };
+        let mut changes = vec![RuleChange::RemoveNamed(id.clone(), String::new())];
         for page in pages {
-            let rule = page.read()?;
-            changes.push(RuleChange::Put(PlacementRule { group: self.group_id.clone(), ..rule }));
+            changes.push(RuleChange::Put(PlacementRule { group: id.clone(), ..page.read()? }));
         }
-        let id = self.group_id;
-        let index = self.group_index;
-        let overrides = self.group_override;
-        changes.push(match ids.is_empty() {
-            true => RuleChange::RemoveGroup(id),
-            false => RuleChange::PutGroup(RuleGroup { id, index, overrides }),
-        });
+        changes.push(RuleChange::PutGroup(RuleGroup { id, index, overrides }));
         Ok(changes)
     }
 }
 
-fn remove_all(
-    group: &str,
-    known: &[PlacementRule],
-    gone: impl Fn(&PlacementRule) -> bool,
-) -> Vec<RuleChange> {
-    let rules = known.iter().filter(|rule| rule.group == group && gone(rule));
-    rules.map(|rule| RuleChange::Remove(rule.group.clone(), rule.id.clone())).collect()
+fn remove_all(group: String) -> [RuleChange; 2] {
+    [RuleChange::RemoveNamed(group.clone(), String::new()), RuleChange::RemoveGroup(group)]
 }
 
-async fn bundles(State(node): Node) -> Result<Json<Vec<BundlePage>>, HttpError> {
-    let (groups, rules) = node.placement(|p| (p.rule_groups(), p.rules()))?;
-    Ok(Json(groups.into_iter().map(|group| BundlePage::of(group, &rules)).collect()))
+/// Removes the groups of these names, with their rules.
+fn remove_groups(book: &Rulebook, is_meant: impl Fn(&str) -> bool) -> Vec<RuleChange> {
+    let groups = book.groups().into_iter().filter(|group| is_meant(&group.id));
+    groups.flat_map(|group| remove_all(group.id)).collect()
 }
 
-async fn bundle(
-    State(node): Node,
-    Path(group): Path<String>,
-) -> Result<Json<BundlePage>, HttpError> {
-    let (group, rules) = node.placement(|p| (p.rule_group(&group), p.rules()))?;
-    Ok(Json(BundlePage::of(group, &rules)))
+async fn bundles(State(node): Node) -> Result<Response, HttpError> {
+    show(&node, |book| {
+        Ok(Vec::from_iter(book.groups().into_iter().map(|group| BundlePage::of(group, book))))
+    })
+    .await
+}
+
+async fn bundle(State(node): Node, Path(group): Path<String>) -> Result<Response, HttpError> {
+    show(&node, move |book| Ok(BundlePage::of(book.group(&group), book))).await
 }
 
 /// With `partial` groups that are not named stay.
@@ -410,18 +430,15 @@ async fn set_bundles(
     body: Bytes,
 ) -> Result<Json<&'static str>, HttpError> {
     let bundles: Vec<BundlePage> = read_json(&body)?;
-    let (groups, known) = node.placement(|p| (p.rule_groups(), p.rules()))?;
+    let named: BTreeSet<String> = bundles.iter().map(|bundle| bundle.group_id.clone()).collect();
+    let is_partial = query.flag("partial");
+    let others =
+        move |book: &Rulebook| remove_groups(book, |id| !is_partial && !named.contains(id));
     let mut changes = Vec::new();
-    let named = |id: &str| bundles.iter().any(|bundle| bundle.group_id == id);
-    for group in groups.iter().filter(|group| !query.flag("partial") && !named(&group.id)) {
-        changes.extend(remove_all(&group.id, &known, |_| true));
-        changes.push(RuleChange::RemoveGroup(group.id.clone()));
-    }
     for bundle in bundles {
-        changes.extend(bundle.changes(&known)?);
+        changes.extend(bundle.changes()?);
     }
-    write(&node, &changes).await?;
-    Ok(Json("Update rules and groups successfully."))
+    write_after(&node, others, changes, "Update rules and groups successfully.").await
 }
 
 async fn set_bundle(
@@ -434,9 +451,8 @@ async fn set_bundle(
         let text = format!("the bundle is of group {}, the path names {group}", bundle.group_id);
         return Err(HttpError::bad_request(text));
     }
-    let known = node.placement(|p| p.rules())?;
-    write(&node, &BundlePage { group_id: group, ..bundle }.changes(&known)?).await?;
-    Ok(Json("Update group and rules successfully."))
+    let changes = BundlePage { group_id: group, ..bundle }.changes()?;
+    write(&node, changes, "Update group and rules successfully.").await
 }
 
 /// With `regexp` the name is a pattern, and all groups go in whose names it matches.
@@ -445,25 +461,14 @@ async fn remove_bundle(
     Path(group): Path<String>,
     query: Query,
 ) -> Result<Json<&'static str>, HttpError> {
-    let (known, groups) = node.placement(|p| (p.rules(), p.rule_groups()))?;
-    let groups: BTreeSet<String> = match query.flag("regexp") {
-        false => BTreeSet::from([group]),
-        true => {
-            let pattern = Regex::new(&group).map_err(|error| {
-                HttpError::bad_request(format!("{group:?} is no pattern: {error}"))
-            })?;
-            let with_rules = known.iter().map(|rule| &rule.group);
-            let names = groups.iter().map(|group| &group.id).chain(with_rules);
-            names.filter(|name| pattern.is_match(name)).cloned().collect()
-        }
-    };
-    let mut changes = Vec::new();
-    for group in groups {
-        changes.extend(remove_all(&group, &known, |_| true));
-        changes.push(RuleChange::RemoveGroup(group));
+    let done = "Delete group and rules successfully.";
+    if !query.flag("regexp") {
+        return write(&node, remove_all(group).into(), done).await;
     }
-    write(&node, &changes).await?;
-    Ok(Json("Delete group and rules successfully."))
+    let pattern = Regex::new(&group)
+        .map_err(|error| HttpError::bad_request(format!("{group:?} is no pattern: {error}")))?;
+    let matching = move |book: &Rulebook| remove_groups(book, |name| pattern.is_match(name));
+    write_after(&node, matching, Vec::new(), done).await
 }
 
 /// How far the regions of a range are from what rules ask for.
@@ -473,5 +478,7 @@ async fn replicated(State(node): Node, query: Query) -> Result<Json<&'static str
         query.get(name).ok_or_else(missing).and_then(|_| unhex(name, query.text(name)?))
     });
     let range = KeyRange::new(start?, end?);
-    Ok(Json(node.placement(|p| p.replication(&range))?.name()))
+    let regions: Vec<_> = node.placement(|p| p.regions().overlapping(&range).cloned().collect())?;
+    let states = node.host.in_parts(&regions, |p, part| Ok(p.replication(part))).await?;
+    Ok(Json(states.into_iter().max().expect("there is one part at least").name()))
 }

@@ -31,6 +31,7 @@ pub(super) fn routes() -> Router<Arc<ShownNode>> {
 }
 
 const EVICT_LEADER: &str = "evict-leader-scheduler";
+const GRANT_LEADER: &str = "grant-leader-scheduler";
 const BALANCE_LEADER: &str = "balance-leader-scheduler";
 
 /// Lists in PD's answers, texts with commas here.
@@ -43,7 +44,7 @@ fn known(node: &ShownNode) -> Result<Vec<Known>, HttpError> {
     let now = node.host.now();
     node.placement(|p| {
         let names = p.schedulers(now).into_iter().map(|state| state.name);
-        names.map(|name| (name, p.scheduler_settings(name), p.evicted_stores())).collect()
+        names.map(|name| (name, p.scheduler_settings(name), p.stores_of_scheduler(name))).collect()
     })
 }
 
@@ -58,7 +59,7 @@ async fn of_one(State(node): Node, Path(name): Path<String>) -> Result<Json<Valu
 }
 
 fn page(known: Known) -> Value {
-    let (scheduler, settings, evicted) = known;
+    let (scheduler, settings, stores) = known;
     let setting = |(name, setting): (&str, SettingValue)| {
         let value = match value(&setting) {
             Value::String(text) if name.ends_with(LISTS) => text.split(',').collect(),
@@ -68,8 +69,8 @@ fn page(known: Known) -> Value {
     };
     let mut page: Map<_, _> = settings.into_iter().map(setting).collect();
     let everything = json!([{ "start-key": "", "end-key": "" }]);
-    if scheduler == EVICT_LEADER {
-        let ranges = evicted.into_iter().map(|id| (id.to_string(), everything.clone()));
+    if names_stores(scheduler) {
+        let ranges = stores.into_iter().map(|id| (id.to_string(), everything.clone()));
         page.insert("store-id-ranges".to_owned(), Value::Object(ranges.collect()));
     } else if scheduler == BALANCE_LEADER {
         page.insert("ranges".to_owned(), everything);
@@ -85,7 +86,7 @@ async fn change(
     let mut body: Map<String, Value> = read_json(&body)?;
     // pd-ctl names the scheduler here, too.
     body.remove("name");
-    let store = if name == EVICT_LEADER { body.remove("store_id") } else { None };
+    let store = if names_stores(&name) { body.remove("store_id") } else { None };
     if let Some(store) = &store {
         let bad = || HttpError::bad_request(format!("store_id: {store} is no number"));
         let store = store.as_u64().ok_or_else(bad)?;
@@ -117,13 +118,16 @@ async fn take_store(
     Path((name, store)): Path<(String, String)>,
 ) -> Result<Json<&'static str>, HttpError> {
     let store: u64 = number("store id", &store)?;
-    let is_evicted = node.placement(|p| p.evicted_stores().contains(&StoreId(store)))?;
-    if name != EVICT_LEADER || !is_evicted {
+    if !node.placement(|p| p.stores_of_scheduler(&name).contains(&StoreId(store)))? {
         return Err(no_config());
     }
     node.host.write(|p| p.remove_scheduler(&format!("{name}-{store}"))).await?;
     node.host.look_soon();
     Ok(Json("The scheduler is removed."))
+}
+
+fn names_stores(scheduler: &str) -> bool {
+    [EVICT_LEADER, GRANT_LEADER].contains(&scheduler)
 }
 
 fn no_config() -> HttpError {

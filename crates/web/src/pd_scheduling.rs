@@ -20,13 +20,14 @@ use std::time::Duration;
 use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use base::{KeyRange, RegionId, StoreId};
+use base::{KeyRange, StoreId};
 use bytes::Bytes;
 use placement::{Checker, Placement};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::error::HttpError;
+use super::pd_region_lists::{ids_of, scatter_ids};
 use super::query::{Query, json as read_json, unescape};
 use super::{Node, ShownNode, text};
 
@@ -112,12 +113,7 @@ async fn scatter_range(
     let key = |escaped: &str| unescape(escaped).map(Bytes::from);
     let range = KeyRange::new(key(&new.start_key)?, key(&new.end_key)?);
     node.host.write(|p| p.name_scattered_range(&new.range_name, true)).await?;
-    let now = node.host.now();
-    node.host.update(|p| {
-        let regions: Vec<RegionId> = p.regions().overlapping(&range).map(|r| r.id()).collect();
-        p.scatter(&regions, &new.range_name, now)
-    })?;
-    node.host.look_soon();
+    scatter_ids(node, ids_of(node, &range)?, new.range_name.clone()).await?;
     Ok(Json("The scheduler is created."))
 }
 

@@ -100,7 +100,7 @@ impl Placement {
     fn adopt_rules(&self, rules: &[KvPair], own: &[KvPair], plan: &mut Plan) {
         let own: Vec<&KvPair> =
             own.iter().filter(|row| row_subject(&row.key) == Some(Subject::Rules)).collect();
-        assert_eq!(own.len(), self.rules.rules.len() + self.rules.groups.len());
+        assert_eq!(own.len(), self.rules.book.rules.len() + self.rules.book.groups.len());
         if own.is_empty() {
             for row in rules {
                 plan.rows.put(&RowKey::parse(&row.key).expect("it is a rule"), row.value.clone());

@@ -7,7 +7,7 @@ use proto::kvrpcpb::KvPair;
 use proto::pontoonpb::{ControlResponse, Export};
 
 use super::{MARKS, REPLICAS, Subject};
-use crate::chosen::RECOVERY;
+use crate::chosen::{MAINTENANCE, RECOVERY};
 use crate::etcd::backup::{self as etcd, pair};
 use crate::etcd::collector;
 use crate::gc::life_time;
@@ -46,7 +46,7 @@ pub fn keyspaces_of_rows(rows: &[KvPair]) -> Vec<(u32, String)> {
 /// Whether a setting has a meaning in a cluster of other stores.
 fn is_portable(name: &str) -> bool {
     let is_of_store = name.starts_with("store/") && !name.starts_with("store/0/");
-    let is_of_moment = [MARKS, RECOVERY].iter().any(|prefix| name.starts_with(prefix));
+    let is_of_moment = [MARKS, RECOVERY, MAINTENANCE].iter().any(|prefix| name.starts_with(prefix));
     !is_of_store && !is_of_moment && !name.contains("evict-leader")
 }
 
@@ -72,13 +72,13 @@ impl Placement {
         for ((id, name), value) in &self.keyspaces.config {
             rows.put(&RowKey::KeyspaceConfig(*id, name.clone()), value.clone());
         }
-        for ((group, id), rule) in &self.rules.rules {
+        for ((group, id), rule) in &self.rules.book.rules {
             rows.put(&RowKey::Rule(group.clone(), id.clone()), rule.encode_to_vec());
         }
-        for (id, group) in &self.rules.groups {
+        for (id, group) in &self.rules.book.groups {
             rows.put(&RowKey::RuleGroup(id.clone()), group.encode_to_vec());
         }
-        for (id, label) in &self.rules.labels {
+        for (id, label) in &self.rules.book.labels {
             rows.put(&RowKey::RegionLabel(id.clone()), label.encode_to_vec());
         }
         let life_time = self.chosen_life_time().map(|time| time.to_string());

@@ -15,3 +15,4 @@
 
 pub(crate) mod collector;
 pub(crate) mod life_time;
+mod of_keyspaces;

@@ -73,9 +73,17 @@ pub struct LabelRule {
     /// The key ranges to which the labels apply.
     #[prost(message, repeated, tag = "4")]
     pub ranges: Vec<LabelRange>,
+    /// The labels apply from and up to the next encoded keys, and regions are split there.
+    #[prost(bool, tag = "5")]
+    pub is_rounded: bool,
 }
 
 impl LabelRule {
+    /// The keys to which the labels apply.
+    pub fn keys(&self) -> impl Iterator<Item = KeyRange> {
+        self.ranges.iter().map(|it| super::keys_between(&it.start, &it.end, self.is_rounded))
+    }
+
     pub(crate) fn value(&self, name: &str) -> Option<&str> {
         self.labels.iter().find(|label| label.key == name).map(|label| &label.value[..])
     }
@@ -92,15 +100,14 @@ impl LabelRule {
         if self.ranges.is_empty() || self.ranges.len() > RANGES_MAX {
             return Err(format!("the rule {name:?} needs 1 to {RANGES_MAX} ranges of keys"));
         }
-        let range = |range: &LabelRange| KeyRange::new(range.start.clone(), range.end.clone());
-        match self.ranges.iter().map(range).find(KeyRange::is_empty) {
+        match self.keys().find(KeyRange::is_empty) {
             Some(_) => Err(format!("the rule {name:?} has a range that can hold no key")),
             None => Ok(()),
         }
     }
 
-    /// Whether one of its labels is over.
-    pub(crate) fn is_over(&self, time_ms: u64) -> bool {
-        self.labels.iter().any(|label| (1..=time_ms).contains(&label.ends_ms))
+    /// When the first of its labels is over, in ms since 1970.
+    pub(crate) fn first_end_ms(&self) -> Option<u64> {
+        self.labels.iter().map(|label| label.ends_ms).filter(|ms| *ms > 0).min()
     }
 }

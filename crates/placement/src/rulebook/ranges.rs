@@ -16,9 +16,11 @@ use std::ops::Bound;
 
 use base::KeyRange;
 use bytes::Bytes;
+use prost::Message;
 
 use super::labels::{LabelRule, MERGE_OPTION, SCHEDULE};
-use super::rule::{Ask, PlacementRule, RuleGroup, RuleRole};
+use super::rule::{Ask, PlacementRule, RuleRole};
+use super::{Book, limits};
 use crate::RegionInfo;
 
 /// The requirements on the regions of a key range.
@@ -44,70 +46,78 @@ impl Demand {
 pub(crate) struct Ranges {
     by_start: BTreeMap<Bytes, usize>,
     demands: Vec<Demand>,
+    /// The asks that stand for the default rule beside other rules: demand, and place in it.
+    of_default: Vec<(usize, usize)>,
+    /// When the first label's time is over, in ms since 1970.
+    pub(crate) labels_end_ms: u64,
 }
 
 impl Default for Ranges {
     /// The default rule alone.
     fn default() -> Self {
         let by_start = BTreeMap::from([(Bytes::new(), 0)]);
-        Self { by_start, demands: vec![Demand::default()] }
+        let demands = vec![Demand::default()];
+        Self { by_start, demands, of_default: Vec::new(), labels_end_ms: u64::MAX }
     }
 }
 
-/// The sort key of the rules that are valid at a key: the order in which the rules apply.
-type Order<'a> = (i64, &'a str, i64, &'a str);
+/// The number that stands for the default rule of the settings among the numbers of asks.
+const OWN_DEFAULT: usize = usize::MAX;
 
 impl Ranges {
-    /// Puts rules in the order of keys. `own_default`: the default rule is as the settings make it.
-    /// Fails if some key has no rule for a voter, or two leaders.
+    /// Puts rules in the order of keys, in O(n log n) within the [`limits`]. Fails if some key has
+    /// no rule for a voter, or two leaders; with `is_limited` also beyond the limits.
     pub(crate) fn compile(
-        rules: &[&PlacementRule],
-        groups: &BTreeMap<String, RuleGroup>,
-        labels: &[&LabelRule],
-        own_default: Option<&PlacementRule>,
+        book: &Book,
+        default: &PlacementRule,
+        is_limited: bool,
     ) -> Result<Self, String> {
-        let mut ranges = Self { by_start: BTreeMap::new(), demands: vec![Demand::default()] };
-        let order = |rule: &PlacementRule| -> (i64, bool) {
-            groups.get(&rule.group).map_or((0, false), |group| (group.index, group.overrides))
+        let ends = book.labels.values().filter_map(LabelRule::first_end_ms);
+        let mut ranges = Self { labels_end_ms: ends.min().unwrap_or(u64::MAX), ..Self::default() };
+        let (asks, mut bytes) = (numbered_asks(book), 0);
+        let ask = |rule: &&PlacementRule| match std::ptr::eq(*rule, default) {
+            true => OWN_DEFAULT,
+            false => asks[&(&rule.group[..], &rule.id[..])],
         };
+        let mut demands = BTreeMap::from([((vec![OWN_DEFAULT], false, false), 0)]);
         let mut valid = BTreeMap::new();
-        let mut labelled = Vec::new();
-        for (start, change) in borders(rules.iter().copied().chain(own_default), labels) {
-            for rule in change.ends {
-                valid.remove(&place_of(rule, order(rule).0));
+        let mut labels = [SCHEDULE, MERGE_OPTION].map(Labelled::new);
+        for (start, change) in borders(book, default) {
+            for rule in &change.ends {
+                valid.remove(&book.place_of(rule));
             }
-            for rule in change.begins {
-                valid.insert(place_of(rule, order(rule).0), rule);
+            valid.extend(change.begins.iter().map(|rule| (book.place_of(rule), *rule)));
+            labels.iter_mut().for_each(|label| label.follow(&change));
+            let applied = applied(valid.values().copied(), |rule| book.group_overrides(rule));
+            if is_limited {
+                limits::check_key(valid.len(), &applied)?;
+                limits::check_demands(bytes)?;
             }
-            // A label may hold in several ranges side by side.
-            for label in change.label_ends {
-                let at = labelled.iter().position(|other: &&LabelRule| other.id == label.id);
-                at.map(|at| labelled.remove(at));
-            }
-            labelled.extend(change.label_begins);
-            let applied = applied(valid.values().copied(), |rule| order(rule).1);
             check(&start, &applied)?;
-            let is_own = |rule: &PlacementRule| own_default.is_some_and(|o| std::ptr::eq(o, rule));
-            let is_default = applied.len() == 1 && is_own(applied[0]);
-            let asks = if is_default { &[][..] } else { &applied[..] };
-            let demand = Demand {
-                asks: asks.iter().map(|rule| Ask::of(rule)).collect(),
-                stays: value(&labelled, SCHEDULE) == Some("deny"),
-                stays_apart: value(&labelled, MERGE_OPTION) == Some("deny"),
-            };
-            ranges.insert(start, demand);
+            let numbers: Vec<usize> = applied.iter().map(ask).collect();
+            let key = (numbers, labels[0].denies(), labels[1].denies());
+            let at = demands.entry(key).or_insert_with_key(|(numbers, stays, stays_apart)| {
+                let rules = if numbers == &[OWN_DEFAULT] { &[][..] } else { &applied[..] };
+                bytes += rules.iter().map(|rule| rule.encoded_len()).sum::<usize>();
+                let at = ranges.demands.len();
+                let own = rules.iter().position(|rule| std::ptr::eq(*rule, default));
+                ranges.of_default.extend(own.map(|own| (at, own)));
+                let asks = rules.iter().map(|rule| Ask::of(rule)).collect();
+                ranges.demands.push(Demand { asks, stays: *stays, stays_apart: *stays_apart });
+                at
+            });
+            ranges.by_start.insert(start, *at);
         }
+        assert_eq!(demands.len(), ranges.demands.len(), "each demand is kept once");
         Ok(ranges)
     }
 
-    fn insert(&mut self, start: Bytes, demand: Demand) {
-        let known = self.demands.iter().position(|known| *known == demand);
-        let at = known.unwrap_or_else(|| {
-            self.demands.push(demand);
-            self.demands.len() - 1
-        });
-        let other = self.by_start.insert(start, at);
-        assert!(other.is_none(), "two demands from one key on");
+    /// Follows a change of the settings, which moves no border.
+    pub(crate) fn set_default(&mut self, default: &PlacementRule) {
+        assert!(default.count > 0 && default.role() == RuleRole::Voter, "every key keeps a voter");
+        for (demand, ask) in &self.of_default {
+            self.demands[*demand].asks[*ask] = Ask::of(default);
+        }
     }
 
     /// The number of the region's demand. `None`: the region lies across a border.
@@ -144,36 +154,80 @@ impl Ranges {
 struct Changes<'a> {
     begins: Vec<&'a PlacementRule>,
     ends: Vec<&'a PlacementRule>,
-    label_begins: Vec<&'a LabelRule>,
-    label_ends: Vec<&'a LabelRule>,
+    label_begins: Vec<Effects<'a>>,
+    label_ends: Vec<Effects<'a>>,
 }
 
+/// A label rule's rank, and its labels that have an effect, each with whether it denies.
+type Effects<'a> = ((i64, &'a str), [Option<(&'static str, bool)>; 2]);
+
 /// The changes of rules and labels, by key.
-fn borders<'a>(
-    rules: impl Iterator<Item = &'a PlacementRule>,
-    labels: &[&'a LabelRule],
-) -> BTreeMap<Bytes, Changes<'a>> {
+fn borders<'a>(book: &'a Book, default: &'a PlacementRule) -> BTreeMap<Bytes, Changes<'a>> {
     let mut borders: BTreeMap<Bytes, Changes<'_>> = BTreeMap::new();
     borders.entry(Bytes::new()).or_default();
-    for rule in rules {
-        borders.entry(rule.start.clone()).or_default().begins.push(rule);
-        if !rule.end.is_empty() {
-            borders.entry(rule.end.clone()).or_default().ends.push(rule);
+    for rule in book.all(default) {
+        let KeyRange { start, end } = rule.keys();
+        borders.entry(start).or_default().begins.push(rule);
+        if !end.is_empty() {
+            borders.entry(end).or_default().ends.push(rule);
         }
     }
-    for label in labels.iter().copied() {
-        for range in &label.ranges {
-            borders.entry(range.start.clone()).or_default().label_begins.push(label);
-            if !range.end.is_empty() {
-                borders.entry(range.end.clone()).or_default().label_ends.push(label);
+    for label in book.labels.values() {
+        let effect = |name| label.value(name).map(|value| (name, value == "deny"));
+        let effects = ((label.index, &label.id[..]), [SCHEDULE, MERGE_OPTION].map(effect));
+        for KeyRange { start, end } in label.keys() {
+            borders.entry(start).or_default().label_begins.push(effects);
+            if !end.is_empty() {
+                borders.entry(end).or_default().label_ends.push(effects);
             }
         }
     }
     borders
 }
 
-fn place_of(rule: &PlacementRule, group_index: i64) -> Order<'_> {
-    (group_index, &rule.group, rule.index, &rule.id)
+/// A number for each rule, by group and id. Rules with equal asks share a number.
+fn numbered_asks(book: &Book) -> BTreeMap<(&str, &str), usize> {
+    let mut numbers = BTreeMap::new();
+    let rules = book.rules.values().map(|rule| {
+        let next = numbers.len();
+        ((&rule.group[..], &rule.id[..]), *numbers.entry(Ask::of(rule)).or_insert(next))
+    });
+    rules.collect()
+}
+
+/// The rules that give one label at a key.
+struct Labelled<'a> {
+    name: &'static str,
+    /// By rank and whether they deny: how many ranges of the rule hold the key.
+    rules: BTreeMap<((i64, &'a str), bool), usize>,
+}
+
+impl<'a> Labelled<'a> {
+    fn new(name: &'static str) -> Self {
+        Self { name, rules: BTreeMap::new() }
+    }
+
+    fn follow(&mut self, change: &Changes<'a>) {
+        let name = self.name;
+        let key = |(rank, effects): &Effects<'a>| {
+            let (_, denies) = effects.iter().flatten().find(|(of, _)| *of == name)?;
+            Some((*rank, *denies))
+        };
+        for key in change.label_begins.iter().filter_map(key) {
+            *self.rules.entry(key).or_default() += 1;
+        }
+        for key in change.label_ends.iter().filter_map(key) {
+            match self.rules.get_mut(&key) {
+                Some(ranges) if *ranges > 1 => *ranges -= 1,
+                _ => drop(self.rules.remove(&key)),
+            }
+        }
+    }
+
+    /// Of several rules that give the label, the rule with the highest index counts.
+    fn denies(&self) -> bool {
+        self.rules.last_key_value().is_some_and(|((_, denies), _)| *denies)
+    }
 }
 
 /// Filters out overridden rules. `valid` must be in the order in which the rules apply.
@@ -210,10 +264,4 @@ fn check(start: &Bytes, applied: &[&PlacementRule]) -> Result<(), String> {
         0 | 1 => Ok(()),
         leaders => Err(format!("rules would ask for {leaders} leaders for {}", from())),
     }
-}
-
-/// The value of a label: of several rules that give it the one with the highest index counts.
-fn value<'a>(labelled: &[&'a LabelRule], name: &str) -> Option<&'a str> {
-    let with = labelled.iter().filter(|rule| rule.value(name).is_some());
-    with.max_by_key(|rule| (rule.index, &rule.id)).and_then(|rule| rule.value(name))
 }

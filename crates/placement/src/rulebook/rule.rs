@@ -1,5 +1,6 @@
 //! The types of placement rules. Rows store the same values.
 
+use base::KeyRange;
 use bytes::Bytes;
 use prost::{Enumeration, Message};
 use proto::metapb::StoreLabel;
@@ -36,7 +37,7 @@ pub enum ConstraintOp {
 }
 
 /// A condition on a store's labels.
-#[derive(Clone, PartialEq, Eq, Message)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
 pub struct LabelConstraint {
     /// The label's name.
     #[prost(string, tag = "1")]
@@ -104,6 +105,16 @@ pub struct PlacementRule {
     /// See above; seconds since 1970.
     #[prost(uint64, tag = "13")]
     pub create_timestamp: u64,
+    /// The rule applies from and up to the next encoded keys, and regions are split there.
+    #[prost(bool, tag = "14")]
+    pub is_rounded: bool,
+}
+
+impl PlacementRule {
+    /// The keys to which the rule applies.
+    pub fn keys(&self) -> KeyRange {
+        super::keys_between(&self.start, &self.end, self.is_rounded)
+    }
 }
 
 /// A group of rules.
@@ -121,7 +132,7 @@ pub struct RuleGroup {
 }
 
 /// A rule's requirements without its name and key range, so that many rules can share a value.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Ask {
     pub(crate) role: RuleRole,
     pub(crate) count: usize,

@@ -2,16 +2,20 @@
 
 use std::sync::Arc;
 
-use base::KeyRange;
 use prost::Message;
 use proto::metapb;
 
+use super::copy::{RulePlan, Rulebook};
 use crate::place::Place;
 use crate::rows::RowKey;
+use crate::rulebook::ranges::Ranges;
 use crate::rulebook::rule::{self, Ask, PlacementRule, RuleGroup, RuleRole};
-use crate::rulebook::{DEFAULT, Rules, default_name};
+use crate::rulebook::{Book, DEFAULT, default_name, limits};
 use crate::settings::REPLICAS_MAX;
 use crate::{Change, Placement, PlacementError, RowChanges};
+
+/// Location labels and values of constraints in one rule. A fit of a region reads the whole list.
+const NAMES_MAX: usize = 1_024;
 
 /// One change of the rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,6 +24,8 @@ pub enum RuleChange {
     Put(PlacementRule),
     /// There is no rule of this group and id.
     Remove(String, String),
+    /// The group has no rule whose id begins with this text.
+    RemoveNamed(String, String),
     /// The group has this place.
     PutGroup(RuleGroup),
     /// Removes the group's own settings. The group's rules stay.
@@ -34,23 +40,21 @@ fn is_plain(rule: &PlacementRule) -> bool {
 
 /// Rules as they will be after some changes.
 struct Draft {
-    rules: Rules,
+    rules: Book,
     default: PlacementRule,
     rows: RowChanges,
 }
 
 impl Draft {
-    fn new(now: &Rules) -> Self {
-        let rules = now.rules.clone();
-        let groups = now.groups.clone();
-        let rules = Rules { rules, groups, labels: now.labels.clone(), ..Default::default() };
-        Self { rules, default: now.default.clone(), rows: RowChanges::default() }
-    }
-
     fn take(&mut self, change: &RuleChange) {
         match change {
             RuleChange::Put(rule) => self.put(rule),
             RuleChange::Remove(group, id) => self.remove((group.clone(), id.clone())),
+            RuleChange::RemoveNamed(group, prefix) => {
+                let named = self.rules.named(&self.default, group, prefix);
+                let ids: Vec<String> = named.map(|rule| rule.id.clone()).collect();
+                ids.into_iter().for_each(|id| self.remove((group.clone(), id)));
+            }
             RuleChange::PutGroup(group) => {
                 self.rows.put(&RowKey::RuleGroup(group.id.clone()), group.encode_to_vec());
                 self.rules.groups.insert(group.id.clone(), group.clone());
@@ -89,6 +93,57 @@ impl Draft {
     }
 }
 
+impl Rulebook {
+    /// Changes rules and groups: all or none. Refused if a rule makes no sense or fits no store, if
+    /// some key would be left without a rule for a voter, or beyond a limit.
+    pub fn plan(&self, changes: &[RuleChange]) -> Result<RulePlan, PlacementError> {
+        let (rules, default) = (Book::clone(&self.book), self.default.clone());
+        let mut draft = Draft { rules, default, rows: RowChanges::default() };
+        for change in changes {
+            if let RuleChange::Put(rule) = change {
+                self.check_rule(rule).map_err(PlacementError::refused)?;
+            }
+            draft.take(change);
+        }
+        let Draft { rules, default, rows } = draft;
+        let adds =
+            changes.iter().any(|it| matches!(it, RuleChange::Put(_) | RuleChange::PutGroup(_)));
+        if adds {
+            limits::check_size(&rules).map_err(PlacementError::refused)?;
+        }
+        Ranges::compile(&rules, &default, adds).map_err(PlacementError::refused)?;
+        Ok(RulePlan { rows, default: (default != self.default).then_some(default) })
+    }
+
+    fn check_rule(&self, rule: &PlacementRule) -> Result<(), String> {
+        let PlacementRule { group, id, count, .. } = rule;
+        let wrong = |why: String| Err(format!("rule '{id}' from rule group '{group}': {why}"));
+        if group.is_empty() || id.is_empty() {
+            return wrong("it needs a group and an id".to_owned());
+        }
+        if !(1..=REPLICAS_MAX).contains(count) {
+            return wrong(format!("it asks for {count} copies: 1 to {REPLICAS_MAX} can be"));
+        }
+        if rule.keys().is_empty() {
+            return wrong("no key can be in its range".to_owned());
+        }
+        let values: usize = rule.constraints.iter().map(|one| one.values.len().max(1)).sum();
+        let names = values + rule.location_labels.len();
+        if names > NAMES_MAX {
+            return wrong(format!("it names {names} labels and values: {NAMES_MAX} can be"));
+        }
+        let level = &rule.isolation_level;
+        if !level.is_empty() && !rule.location_labels.contains(level) {
+            return wrong(format!("isolation_level: {level:?} is none of its location_labels"));
+        }
+        let ask = Ask::of(rule);
+        if !self.stores.iter().any(|labels| ask.allows(labels)) {
+            return Err(format!("rule '{id}' from rule group '{group}' can not match any store"));
+        }
+        Ok(())
+    }
+}
+
 impl Placement {
     fn default_rule(&self) -> PlacementRule {
         let settings = self.settings();
@@ -106,67 +161,45 @@ impl Placement {
     /// After each change of rules, labels, settings and stores.
     pub(crate) fn refresh_rules(&mut self) {
         let default = self.default_rule();
-        if !self.rules.is_stale && default == self.rules.default {
+        let rules = &mut self.rules;
+        let has_new_default = default != rules.default;
+        if !rules.is_stale && !rules.has_stale_places && !has_new_default {
             return;
         }
         let names = &default.location_labels;
         let stores = self.cluster.stores.iter();
         let places = stores.map(|(id, s)| (*id, Arc::new(Place::of(&s.meta.labels, names))));
-        self.rules.places = places.collect();
-        self.rules.changes += 1;
-        match self.rules.compile(&default) {
-            Ok(ranges) => self.rules.ranges = ranges,
-            Err(why) => tracing::warn!(why, "placement rules without effect"),
+        rules.places = places.collect();
+        rules.changes += 1;
+        if rules.is_stale {
+            match Ranges::compile(&rules.book, &default, false) {
+                Ok(ranges) => rules.ranges = ranges,
+                Err(why) => tracing::warn!(why, "placement rules without effect"),
+            }
+        } else if has_new_default {
+            rules.ranges.set_default(&default);
         }
-        (self.rules.default, self.rules.is_stale) = (default, false);
+        (rules.default, rules.is_stale, rules.has_stale_places) = (default, false, false);
     }
 
-    /// Every rule, in order of application.
-    pub fn rules(&self) -> Vec<PlacementRule> {
-        let own = Some(&self.rules.default).filter(|_| self.rules.has_own_default());
-        let kept = self.rules.rules.values().filter(|rule| rule.count > 0);
-        let mut rules: Vec<PlacementRule> = kept.chain(own).cloned().collect();
-        let place = |rule: &PlacementRule| self.rule_group(&rule.group).index;
-        rules.sort_by(|a, b| {
-            let order = |rule: &PlacementRule| (place(rule), rule.group.clone(), rule.index);
-            order(a).cmp(&order(b)).then_with(|| a.id.cmp(&b.id))
-        });
-        rules
+    /// The rows of a plan that was made on a [copy](Self::rulebook) in this turn of writing.
+    pub fn finish_rule_plan(&self, plan: RulePlan) -> Result<Change<()>, PlacementError> {
+        if !self.is_bootstrapped() {
+            return Err(PlacementError::NotBootstrapped);
+        }
+        let RulePlan { mut rows, default } = plan;
+        if let Some(default) = default {
+            self.plan_default(&default, &mut rows)?;
+        }
+        Ok(Change { rows, reply: () })
     }
 
-    /// The group of this name; a group without settings of its own gets the default index.
-    pub fn rule_group(&self, id: &str) -> RuleGroup {
-        let unknown = || RuleGroup { id: id.to_owned(), index: 0, overrides: false };
-        self.rules.groups.get(id).cloned().unwrap_or_else(unknown)
-    }
-
-    /// The groups that have rules or a place, in their order.
-    pub fn rule_groups(&self) -> Vec<RuleGroup> {
-        let names = self.rules().into_iter().map(|rule| rule.group);
-        let names = names.chain(self.rules.groups.keys().cloned());
-        let mut groups: Vec<_> = names.map(|name| self.rule_group(&name)).collect();
-        groups.sort_by(|a, b| (a.index, &a.id).cmp(&(b.index, &b.id)));
-        groups.dedup();
-        groups
-    }
-
-    /// Changes rules and groups: all or none. Refused if a rule makes no sense or fits no store, or
-    /// if some key would be left without a rule for a voter.
+    /// [`Rulebook::plan`] in one step, for a host that serves nobody meanwhile.
     pub fn change_rules(&self, changes: &[RuleChange]) -> Result<Change<()>, PlacementError> {
         if !self.is_bootstrapped() {
             return Err(PlacementError::NotBootstrapped);
         }
-        let mut draft = Draft::new(&self.rules);
-        for change in changes {
-            if let RuleChange::Put(rule) = change {
-                self.check_rule(rule).map_err(PlacementError::refused)?;
-            }
-            draft.take(change);
-        }
-        let Draft { rules, default, mut rows } = draft;
-        rules.compile(&default).map_err(PlacementError::refused)?;
-        self.plan_default(&default, &mut rows)?;
-        Ok(Change { rows, reply: () })
+        self.finish_rule_plan(self.rulebook().plan(changes)?)
     }
 
     /// A plain default rule is kept as settings.
@@ -194,35 +227,11 @@ impl Placement {
 
     /// Whether somebody has made something else of the default rule than settings can say.
     pub(crate) fn check_own_default(&self) -> Result<(), PlacementError> {
-        if self.rules.has_own_default() {
+        if self.rules.book.has_own_default() {
             return Ok(());
         }
         let text = "the placement rule pd/default was replaced: change the rules instead";
         Err(PlacementError::refused(text))
-    }
-
-    fn check_rule(&self, rule: &PlacementRule) -> Result<(), String> {
-        let PlacementRule { group, id, count, .. } = rule;
-        let wrong = |why: String| Err(format!("rule '{id}' from rule group '{group}': {why}"));
-        if group.is_empty() || id.is_empty() {
-            return wrong("it needs a group and an id".to_owned());
-        }
-        if !(1..=REPLICAS_MAX).contains(count) {
-            return wrong(format!("it asks for {count} copies: 1 to {REPLICAS_MAX} can be"));
-        }
-        if KeyRange::new(rule.start.clone(), rule.end.clone()).is_empty() {
-            return wrong("no key can be in its range".to_owned());
-        }
-        let level = &rule.isolation_level;
-        if !level.is_empty() && !rule.location_labels.contains(level) {
-            return wrong(format!("isolation_level: {level:?} is none of its location_labels"));
-        }
-        let ask = Ask::of(rule);
-        let mut live = self.stores().filter(|store| !store.is_tombstone());
-        if !live.any(|store| ask.allows(&store.meta.labels)) {
-            return Err(format!("rule '{id}' from rule group '{group}' can not match any store"));
-        }
-        Ok(())
     }
 
     /// Whether a store has all labels that say where it is, and no others: with

@@ -13,9 +13,13 @@
 //! the *default rule* applies: `max-replicas` voters anywhere. The default rule is not stored: it
 //! is derived from the settings, and changing the rule changes the settings.
 //!
+//! There may be many rules, and timestamps wait while the placement driver is locked. A host
+//! therefore lists rules, plans their changes and compiles them on a copy (`copy`).
+//!
 //! Invariant: every key has a rule that asks for a voter, and at most one leader. A change after
 //! which this would not hold is refused as a whole.
 
 pub(crate) mod calls;
+pub(crate) mod copy;
 pub(crate) mod labels;
 pub(crate) mod tell;

@@ -1,14 +1,11 @@
 //! The effect of rules on single regions, for users and tools.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base::{KeyRange, RegionId, StoreId};
-use bytes::Bytes;
+use base::{KeyRange, StoreId};
 use proto::metapb;
 
 use crate::rulebook::fit;
-use crate::rulebook::ranges::applied;
 use crate::rulebook::rule::{Ask, PlacementRule};
 use crate::schedule::site::Site;
 use crate::schedule::view::View;
@@ -54,32 +51,13 @@ impl Replication {
 }
 
 impl Placement {
-    /// The rules that apply to all keys of a range, in their order.
-    pub fn rules_of(&self, range: &KeyRange) -> Vec<PlacementRule> {
-        let rules = self.rules();
-        let holds = |rule: &&PlacementRule| {
-            KeyRange::new(rule.start.clone(), rule.end.clone()).covers(range)
-        };
-        let group = |rule: &PlacementRule| self.rule_group(&rule.group);
-        let place = |rule: &PlacementRule| {
-            (group(rule).index, rule.group.clone(), rule.index, rule.id.clone())
-        };
-        let valid: BTreeMap<_, _> = rules.iter().filter(holds).map(|r| (place(r), r)).collect();
-        let applied = applied(valid.values().copied(), |rule| group(rule).overrides);
-        applied.into_iter().cloned().collect()
-    }
-
-    /// The same for the keys from one on.
-    pub fn rules_at(&self, key: &Bytes) -> Vec<PlacementRule> {
-        let end = [&key[..], &[0]].concat();
-        self.rules_of(&KeyRange::new(key.clone(), end))
-    }
-
-    /// The replicas of a region that match each rule, and the replicas that match no rule. `None`
-    /// if the region does not exist.
-    pub fn rule_fit(&self, id: RegionId) -> Option<(Vec<RuleFit>, Vec<metapb::Peer>)> {
-        let region = self.regions.get(id)?;
-        let rules = self.rules_of(&region.range());
+    /// The replicas of a region that match each of [its rules](crate::Rulebook::rules_of), and the
+    /// replicas that match no rule.
+    pub fn rule_fit(
+        &self,
+        region: &RegionInfo,
+        rules: &[PlacementRule],
+    ) -> (Vec<RuleFit>, Vec<metapb::Peer>) {
         let asks: Vec<Ask> = rules.iter().map(Ask::of).collect();
         let labels = |peer: &metapb::Peer| {
             let store = self.cluster.stores.get(&StoreId(peer.store_id));
@@ -99,13 +77,13 @@ impl Placement {
         let fits = rules.iter().enumerate().map(fit).collect();
         let stands = |at: &usize| slots.iter().any(|slot| slot.held == Some(*at));
         let orphans = (0..peers.len()).filter(|at| !stands(at)).map(|at| peers[at]).collect();
-        Some((fits, orphans))
+        (fits, orphans)
     }
 
-    /// How far the regions of a range are from what is asked for them.
-    pub fn replication(&self, range: &KeyRange) -> Replication {
+    /// How far regions are from what is asked for them.
+    pub fn replication(&self, regions: &[Arc<RegionInfo>]) -> Replication {
         let view = self.view(self.operators.now);
-        let regions = self.regions.overlapping(range);
+        let regions = regions.iter().filter_map(|region| self.regions.get(region.id()));
         let states = regions.map(|region| self.replication_of(&view, region));
         states.max().unwrap_or(Replication::Replicated)
     }

@@ -121,6 +121,7 @@ fn movable<'v>(view: &'v View<'_>, id: RegionId) -> Option<&'v RegionInfo> {
 /// To the followers' stores, the one that does least first.
 fn leader(view: &View<'_>, order: &[(u64, StoreId)], from: StoreId, id: RegionId) -> Option<Wish> {
     let region = movable(view, id).filter(|region| region.leader_store() == Some(from))?;
+    view.stores.get(&from).filter(|store| !store.settings.is_granted)?;
     let site = Site::of(view, region);
     let follows = |to: &StoreId| {
         let mut peers = region.meta.peers.iter();

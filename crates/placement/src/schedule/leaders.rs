@@ -1,6 +1,8 @@
 //! Leaders: each store leads its share of the regions, and a store that is to lead nothing gives
 //! its leaders away.
 
+use std::collections::BTreeSet;
+
 use base::{RegionId, StoreId};
 use proto::metapb;
 
@@ -18,9 +20,10 @@ const BUSY_TRIES: usize = 16;
 /// Regions among which those are found that a store has and does not lead, for all stores.
 const LOOKS: usize = 2_048;
 
-/// The leader counts of the stores, relative to their weights.
+/// The leader counts of the stores, relative to their weights. A store that is granted all its
+/// leaders takes no part in balancing.
 pub(crate) fn levels(view: &View<'_>) -> Levels {
-    let stores = view.stores.iter().filter(|(_, store)| takes_part(store));
+    let stores = view.stores.iter().filter(|(_, it)| takes_part(it) && !it.settings.is_granted);
     Levels::new(stores.map(|(id, store)| (*id, store.leaders as f64, store.settings.leader_weight)))
 }
 
@@ -173,6 +176,25 @@ pub(crate) fn evict(view: &View<'_>) -> Vec<Wish> {
         }
     }
     wishes
+}
+
+/// Moves leaders to the stores that are granted them, from stores that are not.
+pub(crate) fn grant(view: &View<'_>) -> Vec<Wish> {
+    let levels = levels(view);
+    let is_granted = |id: &StoreId| view.stores.get(id).is_some_and(|it| it.settings.is_granted);
+    let is_free = |id: &RegionId| {
+        let region = view.regions.get(*id).filter(|_| !view.resting.contains_key(id));
+        region.is_some_and(|it| !view.is_pinned(it) && !it.leader_store().iter().any(is_granted))
+    };
+    let granted = view.stores.keys().filter(|id| is_granted(id));
+    let followed =
+        |to: &StoreId| view.regions.by_store().followed(*to, view.first(*to)).take(LOOKS);
+    let regions: BTreeSet<RegionId> = granted.flat_map(followed).filter(is_free).collect();
+    let wishes = regions.into_iter().filter_map(|region| {
+        let to = heir(view, region, |to| is_granted(&to), &levels)?;
+        Some(Wish { region, act: Act::Goal(Goal::TransferLeader(to)) })
+    });
+    wishes.take(view.moves.leaders).collect()
 }
 
 /// Moves the placement driver to the member with the highest priority.

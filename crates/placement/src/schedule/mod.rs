@@ -37,8 +37,8 @@ pub(crate) mod wish;
 
 use self::view::View;
 use self::wish::{
-    Act, BALANCE_HOT, BALANCE_LEADER, BALANCE_REGION, CUT, DRIVER, EVICT_LEADER, LOCATION, MERGE,
-    REPLICA, Wish,
+    Act, BALANCE_HOT, BALANCE_LEADER, BALANCE_REGION, CUT, DRIVER, EVICT_LEADER, GRANT_LEADER,
+    LOCATION, MERGE, REPLICA, Wish,
 };
 use crate::RegionInfo;
 use crate::checkers::Checker;
@@ -74,6 +74,7 @@ pub(crate) const SCHEDULERS: &[Scheduler] = &[
     },
     Scheduler { name: MERGE, work: Work::Region(merges::merge), rests_with: &[Checker::Merge] },
     Scheduler { name: EVICT_LEADER, work: Work::Stores(leaders::evict), rests_with: &[] },
+    Scheduler { name: GRANT_LEADER, work: Work::Stores(leaders::grant), rests_with: &[] },
     Scheduler { name: DRIVER, work: Work::Stores(leaders::prefer), rests_with: &[] },
     Scheduler { name: BALANCE_HOT, work: Work::Stores(heat::balance), rests_with: MOVES_COPIES },
     Scheduler { name: BALANCE_LEADER, work: Work::Stores(leaders::balance), rests_with: &[] },

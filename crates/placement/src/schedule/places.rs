@@ -57,6 +57,15 @@ impl View<'_> {
         others.iter().all(parted)
     }
 
+    /// The isolation that regions with this demand can have.
+    pub(crate) fn isolation_for(&self, demand: &Demand) -> u64 {
+        if demand.asks.is_empty() {
+            return self.plain_isolation();
+        }
+        let has_places = demand.asks.iter().any(|ask| !ask.location_labels.is_empty());
+        if has_places { ruled_isolation(self, demand) } else { 0 }
+    }
+
     /// The isolation that a region can have here: copies go one by one where they are farthest
     /// from the ones before.
     pub(crate) fn plain_isolation(&self) -> u64 {
@@ -86,7 +95,7 @@ pub(crate) fn others_of(region: &RegionInfo, store: StoreId) -> Vec<StoreId> {
 }
 
 /// The isolation that regions with these rules can have, found in the same way.
-pub(crate) fn ruled_isolation(view: &View<'_>, demand: &Demand) -> u64 {
+fn ruled_isolation(view: &View<'_>, demand: &Demand) -> u64 {
     let takes = view.stores.iter().filter(|(_, store)| store.fitness == Fitness::Takes);
     let takes = takes.filter_map(|(id, store)| {
         let labels = &view.infos.get(id)?.meta.labels[..];

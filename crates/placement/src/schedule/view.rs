@@ -4,6 +4,7 @@
 //! A scheduler that wants several things at once works on a copy and takes down there what it has
 //! wanted so far, so that its second wish knows of the first.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -88,8 +89,8 @@ pub(crate) struct View<'a> {
     pub(crate) wanted: usize,
     /// Placement rules and labels, by key range.
     pub(crate) rules: &'a Ranges,
-    /// How far apart copies can be, for each demand of `rules`.
-    pub(crate) reachable: &'a [u64],
+    /// How far apart copies can be, for each demand of `rules`: found when a region needs it.
+    pub(crate) reachable: &'a [OnceCell<u64>],
     /// Regions to which something is being done, or was in vain a short time ago.
     pub(crate) busy: BTreeSet<RegionId>,
     /// Whether a merge is under way.
@@ -214,7 +215,8 @@ impl View<'_> {
     /// How far apart the region's copies could be.
     pub(crate) fn reachable(&self, region: &RegionInfo) -> u64 {
         let at = if region.id().is_system() { Some(0) } else { self.rules.at(region) };
-        at.and_then(|at| self.reachable.get(at)).copied().unwrap_or(0)
+        let known = at.and_then(|at| self.reachable.get(at).zip(self.rules.demands().get(at)));
+        known.map_or(0, |(known, demand)| *known.get_or_init(|| self.isolation_for(demand)))
     }
 
     /// Whether the label `schedule=deny` keeps the region where it is.

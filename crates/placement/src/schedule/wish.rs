@@ -28,6 +28,8 @@ pub(crate) const BALANCE_HOT: &str = "balance-hot-region-scheduler";
 pub(crate) const EVICT_SLOW: &str = "evict-slow-store-scheduler";
 /// It exists while a store is to lead nothing.
 pub(crate) const EVICT_LEADER: &str = "evict-leader-scheduler";
+/// This scheduler exists while a store is granted leaders.
+pub(crate) const GRANT_LEADER: &str = "grant-leader-scheduler";
 
 /// The others are told where it stands in the way of somebody.
 pub(crate) const DRIVER: &str = "driver-priority";

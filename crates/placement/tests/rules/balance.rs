@@ -145,3 +145,16 @@ fn balancing_data_keeps_leaders_where_a_rule_wants_them() {
     assert!(model.copies()[3] >= 20, "{:?}", model.copies());
     assert_eq!(model.leaders(), [40, 0, 0, 0]);
 }
+
+#[test]
+fn a_store_that_is_granted_leaders_gets_them_all_and_keeps_them() {
+    const GRANT: &str = "grant-leader-scheduler";
+    let mut model = led(1, [20, 20, 20], 64 << 20);
+    model.host.write(|p| p.add_scheduler(GRANT, Some(base::StoreId(2)), 1)).unwrap();
+    model.settle(120);
+    assert_eq!(model.leaders(), [0, 60, 0]);
+    model.stay_calm();
+    model.host.write(|p| p.remove_scheduler(&format!("{GRANT}-2"))).unwrap();
+    model.settle(120);
+    assert!(model.leaders().iter().all(|leaders| *leaders >= 18), "{:?}", model.leaders());
+}

@@ -155,7 +155,7 @@ fn before_bootstrap_calls_on_the_cluster_say_so() {
             .get_region(&pdpb::GetRegionRequest { header: our_header(), ..Default::default() })
             .unwrap_err(),
         placement
-            .scan_regions(&pdpb::ScanRegionsRequest { header: our_header(), ..Default::default() })
+            .scan(&(&pdpb::ScanRegionsRequest { header: our_header(), ..<_>::default() }).into())
             .unwrap_err(),
         placement
             .get_store(&pdpb::GetStoreRequest { header: our_header(), store_id: 1 })

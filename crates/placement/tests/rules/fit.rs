@@ -43,7 +43,8 @@ impl Model {
 
     pub(crate) fn rules_of(&self, id: u64) -> Vec<PlacementRule> {
         let meta = &self.groups[&id].meta;
-        self.host.placement.rules_of(&KeyRange::new(meta.start_key.clone(), meta.end_key.clone()))
+        let range = KeyRange::new(meta.start_key.clone(), meta.end_key.clone());
+        self.host.placement.rulebook().rules_of(&range).into_iter().cloned().collect()
     }
 
     /// Whether the store has the labels that the rule asks for. A store with the label `engine`

@@ -292,3 +292,92 @@ fn keyspaces_with_safe_points_of_their_own_are_spared() {
     let own = all.gc_states.iter().find(|state| state.is_keyspace_level_gc).unwrap();
     assert_eq!((own.txn_safe_point, own.gc_safe_point), (0, 0));
 }
+
+/// UpdateServiceSafePointV2. Returns the lowest safe point of all services.
+fn serve(host: &mut Host, keyspace: u32, service: &'static str, at: TimeStamp, ttl: i64) -> u64 {
+    use pdpb::update_service_safe_point_v2_request::Keyspace;
+    let request = pdpb::UpdateServiceSafePointV2Request {
+        header: header(),
+        // Older clients leave the id 0 out.
+        keyspace: (keyspace > 0).then_some(Keyspace::KeyspaceId(keyspace)),
+        service_id: service.into(),
+        safe_point: at.0,
+        ttl,
+    };
+    let time_ms = host.time_ms();
+    host.write(|p| p.update_service_safe_point_v2(&request, time_ms)).unwrap().min_safe_point
+}
+
+/// UpdateGCSafePointV2.
+fn collect(host: &mut Host, keyspace: u32, at: TimeStamp) -> u64 {
+    let keyspace = Some(pdpb::update_gc_safe_point_v2_request::Keyspace::KeyspaceId(keyspace));
+    let request = pdpb::UpdateGcSafePointV2Request { header: header(), keyspace, safe_point: at.0 };
+    let time_ms = host.time_ms();
+    host.write(|p| p.update_gc_safe_point_v2(&request, time_ms)).unwrap().new_safe_point
+}
+
+/// GetAllGCSafePointV2, by id; GetGCSafePointV2 must agree.
+fn safe_points_v2(host: &Host) -> Vec<u64> {
+    let request = pdpb::GetAllGcSafePointV2Request { header: header() };
+    let all = host.placement.get_all_gc_safe_point_v2(&request, host.time_ms()).unwrap();
+    let all: Vec<u64> = all.gc_safe_points.iter().map(|one| one.gc_safe_point).collect();
+    for (id, safe_point) in (0..).zip(&all) {
+        let keyspace = Some(pdpb::get_gc_safe_point_v2_request::Keyspace::KeyspaceId(id));
+        let request = pdpb::GetGcSafePointV2Request { header: header(), keyspace };
+        let one = host.placement.get_gc_safe_point_v2(&request, host.time_ms()).unwrap();
+        assert_eq!(one.safe_point, *safe_point, "keyspace {id}");
+    }
+    all
+}
+
+/// A day old, with the keyspaces 0 and 1, which share their safe points, and 2, which has its own.
+fn with_keyspaces() -> Host {
+    let mut host = Host::bootstrapped();
+    let own = BTreeMap::from([("gc_management_type".to_owned(), "keyspace_level".to_owned())]);
+    let time_ms = host.time_ms();
+    host.write(|p| p.create_keyspace("shared", &BTreeMap::new(), time_ms)).unwrap();
+    host.write(|p| p.create_keyspace("own", &own, time_ms)).unwrap();
+    host.pass(DAY);
+    host
+}
+
+fn round(host: &mut Host) -> Option<TimeStamp> {
+    due(host).and_then(|round| finish(host, &round))
+}
+
+#[test]
+fn a_service_of_any_keyspace_holds_rounds_back() {
+    let mut host = with_keyspaces();
+    let (early, late) = (ago(&host, 9 * HOUR), ago(&host, 5 * HOUR));
+    serve(&mut host, 0, "cdc", early, 600);
+    serve(&mut host, 1, "cdc", late, 600);
+    host.restart();
+    assert_eq!(round(&mut host), Some(early), "one name in two keyspaces is two services");
+    assert_eq!(serve(&mut host, 0, "cdc", early, 0), early.0);
+    assert_eq!(round(&mut host), Some(late));
+    assert_eq!(serve(&mut host, 1, "br", early, 600), late.0, "it comes too late, and hears so");
+    assert_eq!(safe_points_v2(&host), [late.0, late.0, 0]);
+    host.pass(11 * MINUTE);
+    assert_eq!(round(&mut host), Some(ago(&host, HOUR)), "the service has expired");
+}
+
+#[test]
+fn the_collector_of_a_keyspace_holds_rounds_back_and_collects_for_no_other() {
+    let mut host = with_keyspaces();
+    let [early, middle, late] = [9, 7, 5].map(|hours| ago(&host, hours * HOUR));
+    assert_eq!(collect(&mut host, 1, early), early.0);
+    assert_eq!(safe_points_v2(&host), [0, early.0, 0]);
+    assert_eq!(round(&mut host), Some(early));
+    serve(&mut host, 1, "cdc", middle, 600);
+    assert_eq!(serve(&mut host, 1, "gc_worker", late, i64::MAX), middle.0);
+    assert_eq!(collect(&mut host, 1, early), middle.0, "a safe point never goes back");
+    host.pass(DAY);
+    assert_eq!(round(&mut host), Some(middle));
+    assert_eq!(round(&mut host), None);
+
+    serve(&mut host, 2, "cdc", early, 600);
+    assert_eq!(collect(&mut host, 2, late), early.0);
+    serve(&mut host, 2, "cdc", early, 0);
+    assert_eq!(collect(&mut host, 2, late), late.0);
+    assert_eq!(safe_points_v2(&host), [middle.0, middle.0, late.0]);
+}

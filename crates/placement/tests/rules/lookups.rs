@@ -24,7 +24,8 @@ fn scan(host: &Host, start: &'static str, end: &'static str, limit: i32) -> Vec<
         limit,
         end_key: end.into(),
     };
-    let response = host.placement.scan_regions(&request).unwrap();
+    let response =
+        pdpb::ScanRegionsResponse::from(host.placement.scan(&(&request).into()).unwrap());
     assert_eq!(response.regions.len(), response.region_metas.len());
     assert_eq!(response.regions.len(), response.leaders.len());
     response.regions.iter().map(|region| region.region.as_ref().unwrap().id).collect()
@@ -49,7 +50,8 @@ fn batch(
         contain_all_key_range,
         ..Default::default()
     };
-    let response = host.placement.batch_scan_regions(&request).map_err(|error| kind(&error))?;
+    let found = host.placement.scan(&(&request).into()).map_err(|error| kind(&error))?;
+    let response = pdpb::BatchScanRegionsResponse::from(found);
     Ok(response.regions.iter().map(|region| region.region.as_ref().unwrap().id).collect())
 }
 
@@ -151,7 +153,8 @@ fn a_scanned_region_without_a_leader_has_an_empty_one() {
     let mut host = Host::bootstrapped();
     host.restart();
     let request = pdpb::ScanRegionsRequest { header: header(), ..Default::default() };
-    let response = host.placement.scan_regions(&request).unwrap();
+    let response =
+        pdpb::ScanRegionsResponse::from(host.placement.scan(&(&request).into()).unwrap());
     assert_eq!(response.leaders, [peer(0, 0)]);
     assert_eq!(response.regions[0].leader, Some(peer(0, 0)));
 }

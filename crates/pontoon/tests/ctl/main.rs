@@ -159,6 +159,38 @@ fn a_single_node_keeps_its_leaders_and_has_an_endless_lease() {
     assert!(page.contains("endless"), "{page}");
 }
 
+#[test]
+fn raw_keys_are_split_where_the_command_says_and_transactions_at_encoded_keys() {
+    let cluster = Cluster::start(1);
+    let shell = |lines: &[&str]| {
+        let lines = lines.iter().flat_map(|line| ["-e", line]);
+        let mut shell = Command::new(PONTOON);
+        let output = shell.args(["shell", "--addr", &cluster.addresses[0]]).args(lines).output();
+        assert!(output.expect("the binary was built for this test").status.success());
+    };
+    let split = |key: &str| {
+        let output = cluster.run(0, &["split", "2", key]);
+        let notice = String::from_utf8(output.stderr).expect("it prints text");
+        assert!(output.status.success(), "{notice}");
+        let regions = cluster.regions();
+        (regions[regions.len() - 1]["start_key"].as_str().expect("hex").to_owned(), notice)
+    };
+    let (border, notice) = split("a");
+    assert!(border == "6100000000000000F8" && notice.contains("key-type raw"), "{border} {notice}");
+
+    shell(&["put usertable:1 x", "put usertable:3 x", "put usertable:5 x"]);
+    let (border, notice) = split("usertable:2");
+    assert_eq!(border, "757365727461626C653A32");
+    assert!(notice.contains("transactional clients cannot read"), "{notice}");
+    let regions = cluster.regions();
+    cluster.ctl(0, &["merge", &id(&regions[1]), "2"]);
+
+    shell(&["begin", "put w 1", "commit"]);
+    let error = cluster.refused(0, &["split", "2", "usertable:4"]);
+    assert!(error.contains("wrong side") && error.contains("--txn"), "{error}");
+    assert_eq!(split("v"), ("7600000000000000F8".to_owned(), String::new()));
+}
+
 fn looks(cluster: &Cluster) {
     for at in 0..3 {
         let stores = cluster.ctl(at, &["stores"]);

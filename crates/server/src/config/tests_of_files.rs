@@ -104,9 +104,10 @@ fn a_key_that_is_not_obeyed_is_named_with_the_reason() {
     let foreign = read(
         "[raftdb]\nmax-background-jobs = 4\n[rocksdb.writecf]\nwrite-buffer-size = 1\n\
          [dashboard]\ntidb-cert-path = 'x'\n[server]\ngrpc-keepalive-timeout = '3s'\n\
-         [pd-server]\nkey-type = 'raw'",
+         [pd-server]\nmetric-storage = 'x'",
     );
-    let keys = "dashboard pd-server.key-type raftdb rocksdb.writecf server.grpc-keepalive-timeout";
+    let keys =
+        "dashboard pd-server.metric-storage raftdb rocksdb.writecf server.grpc-keepalive-timeout";
     let plain: Vec<_> = keys.split(' ').map(|key| format!("{key} is ignored")).collect();
     assert_eq!(ignored(&foreign), plain);
 }

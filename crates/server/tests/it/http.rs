@@ -294,6 +294,7 @@ async fn regions_in_the_shape_of_pd() {
         "written_keys": region["written_keys"],
         "read_keys": 0,
         "approximate_size": region["approximate_size"],
+        "approximate_kv_size": region["approximate_size"],
         "approximate_keys": 0,
     });
     assert_eq!(*region, wanted);
@@ -433,7 +434,8 @@ async fn absent_resources_get_an_empty_answer() {
     let hot = json!({ "as_peer": {}, "as_leader": {} });
     assert_eq!(running.get("/pd/api/v1/hotspot/regions/read").await, hot);
     assert_eq!(running.get("/pd/api/v1/hotspot/regions/write").await, hot);
-    assert_eq!(running.get("/pd/api/v1/hotspot/stores").await["bytes-read-rate"], json!({}));
+    let reads = &running.get("/pd/api/v1/hotspot/stores").await["bytes-read-rate"];
+    assert!(reads.as_object().unwrap().values().all(|rate| *rate == 0), "{reads}");
 
     let checker = "/pd/api/v1/checker/merge";
     assert_eq!(running.get(checker).await, json!({ "paused": false }));

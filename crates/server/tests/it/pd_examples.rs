@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::http::{Running, open, start};
 
 /// Fields that differ from run to run; only their form is compared.
-const VARIES: [&str; 28] = [
+const VARIES: [&str; 29] = [
     "id",
     "cluster_id",
     "start_timestamp",
@@ -36,6 +36,7 @@ const VARIES: [&str; 28] = [
     "written_bytes",
     "written_keys",
     "approximate_size",
+    "approximate_kv_size",
     "leader_size",
     "region_size",
     "region_score",

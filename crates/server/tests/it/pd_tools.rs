@@ -1,5 +1,8 @@
 //! Placement driver calls of operators' tools, beyond the thirty calls of `pd_examples`.
 
+mod borders;
+mod commands;
+
 use std::time::{Duration, Instant};
 
 use pontoon_server::ApiVersionName;

@@ -2,7 +2,7 @@
 //! writing.
 
 use base::TimeStamp;
-use placement::{Change, Placement, PlacementError};
+use placement::{Change, Placement, PlacementError, Scan, Scanned};
 use tonic::{Response, Status};
 
 use super::PdService;
@@ -41,6 +41,17 @@ impl PdService {
     ) -> Result<Response<R>, Status> {
         self.host.wait_until_heard(enough).await;
         self.read(read, refused)
+    }
+
+    /// The same for a scan of regions, whose reply is made without the placement driver's lock.
+    pub(super) async fn scan<R: From<Scanned>>(
+        &self,
+        scan: Scan<'_>,
+        refused: impl FnOnce(Header) -> R,
+    ) -> Result<Response<R>, Status> {
+        self.host.wait_until_heard(|placement| placement.can_scan(&scan)).await;
+        let found = self.host.read(|placement| placement.scan(&scan)).map_err(HostError::from);
+        answer(&self.host, found.and_then(|found| Ok(found?.into())), refused)
     }
 
     /// The same for a call that changes memory.

@@ -146,3 +146,20 @@ async fn no_call_of_etcd_holds_up_the_placement_driver_for_long() {
     assert!(few < Duration::from_millis(50), "{few:?}");
     assert!(many < Duration::from_millis(10), "{many:?}");
 }
+
+#[tokio::test]
+async fn the_placement_driver_answers_while_rules_are_worked_on() {
+    let (host, _next) = leading(5);
+    let (began, has_begun) = tokio::sync::oneshot::channel();
+    let (go_on, may_go_on) = std::sync::mpsc::channel();
+    let long_work = host.read_rules(move |_| {
+        began.send(()).expect("the test waits");
+        may_go_on.recv_timeout(AT_ONCE).is_ok()
+    });
+    let other_call = async {
+        has_begun.await.expect("the work begins");
+        host.read(|_| go_on.send(())).expect("it leads")
+    };
+    let (was_in_time, _) = tokio::join!(long_work, other_call);
+    assert_eq!(was_in_time, Ok(true));
+}

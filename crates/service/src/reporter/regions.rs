@@ -67,6 +67,7 @@ impl Regions {
     }
 
     pub(super) async fn run(mut self) {
+        self.unreported.follow(self.link.host().store());
         let mut leads = self.link.host().leads();
         loop {
             let here = *leads.borrow_and_update();
@@ -166,7 +167,6 @@ impl Regions {
     fn take(&mut self, report: Report) -> Option<RegionReport> {
         match report {
             Report::Leads(report) => {
-                self.unreported.count(&report);
                 let metrics = self.link.host().store().metrics();
                 metrics.region_size(report.approximate_bytes);
                 metrics.lag(report.lag);

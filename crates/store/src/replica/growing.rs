@@ -77,6 +77,7 @@ impl Replica {
 
     /// Entries were applied.
     pub(super) fn grew(&mut self, applied: &Applied) {
+        self.traffic.wrote(applied.written_keys, applied.written_bytes);
         if self.node.is_leader() {
             self.growth.written(applied.written_bytes, applied.written_keys);
             self.load.written(applied.written_keys, applied.written_bytes, &applied.sampled_keys);

@@ -66,12 +66,14 @@ pub(crate) enum HotKey {
 /// The keys of a request: one key, or from the first to the last.
 type Sample = (Bytes, Bytes);
 
-/// The read counters of a region. Readers update the counters from any thread.
+/// The counters of a replica's reads and writes. Readers update the counters from any thread.
 #[derive(Debug, Default)]
 pub struct Traffic {
     requests: AtomicU64,
     keys: AtomicU64,
     bytes: AtomicU64,
+    written_keys: AtomicU64,
+    written_bytes: AtomicU64,
     samples: Mutex<Vec<Sample>>,
 }
 
@@ -101,6 +103,20 @@ impl Traffic {
             let mut samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
             remember(&mut samples, sample, before / SAMPLE_EVERY);
         }
+    }
+
+    /// The replica has applied writes of this size.
+    pub(crate) fn wrote(&self, keys: u64, bytes: u64) {
+        self.written_keys.fetch_add(keys, Ordering::Relaxed);
+        self.written_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Sums since the replica began to exist: requests, keys and bytes that were read, then keys
+    /// and bytes that were written.
+    pub fn totals(&self) -> [u64; 5] {
+        let all =
+            [&self.requests, &self.keys, &self.bytes, &self.written_keys, &self.written_bytes];
+        all.map(|sum| sum.load(Ordering::Relaxed))
     }
 
     pub(crate) fn sums(&self) -> Reads {

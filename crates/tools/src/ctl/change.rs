@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 
 use super::cluster::{Cluster, Repeat, list, name_of, number, refusal, text};
 use super::show::{print, table_of};
-use crate::CommandError;
 use crate::remote::http::HttpFailure;
-use crate::shell::{quote, read_key, to_hex};
+use crate::shell::{parse_hex, quote, read_key, to_hex};
+use crate::{CommandError, complain};
 
 /// A placement driver that has just begun has heard of its region after so many looks.
 const REPORT_LOOKS: u32 = 20;
@@ -56,29 +56,57 @@ pub(super) async fn transfer_region(
     show(cluster, region, &format!("region {} is on these stores alone", name_of(region))).await
 }
 
-/// Where a region is to be cut: in the form in which keys of transactions are stored, which all
-/// clients can read. A key that has it already is taken as it is, unless it is said to be a
-/// transaction's own (`txn`).
-pub(super) fn border(key: &str, hex: bool, txn: bool) -> Result<Vec<u8>, CommandError> {
+/// The key of a split, as a person gave it.
+pub(super) struct Border {
+    key: Vec<u8>,
+    /// The key is a transaction's own, whatever it looks like.
+    txn: bool,
+}
+
+pub(super) fn border(key: &str, hex: bool, txn: bool) -> Result<Border, CommandError> {
     let text = key;
     let key = read_key(text, hex)?;
     if key.is_empty() {
         let why = "nothing can be cut at the empty key";
         return Err(CommandError::new(format!("key {text}: {why}")));
     }
-    Ok(if txn || !base::is_border(&key) { codec::encode_bytes(&key) } else { key })
+    Ok(Border { key, txn })
+}
+
+impl Border {
+    /// The key at which the second region begins, and a notice about it. A key that is encoded
+    /// already stays as it is. For other keys the cluster decides by the keys that it holds: raw
+    /// keys lie unencoded, and transactional clients can read encoded borders only.
+    async fn find(&self, cluster: &mut Cluster) -> Result<(Vec<u8>, Option<String>), CommandError> {
+        let Self { key, txn } = self;
+        if *txn {
+            return Ok((codec::encode_bytes(key), None));
+        }
+        if base::is_border(key) {
+            return Ok((key.clone(), None));
+        }
+        let path = format!("/pd/api/v1/regions/border?key={}", to_hex(key));
+        // A cluster of an earlier release does not know the path.
+        let page = cluster.find_one(&path).await?.unwrap_or_default();
+        let border = page["border"].as_str().and_then(parse_hex);
+        let notice = page["notice"].as_str().map(str::to_owned);
+        Ok((border.unwrap_or_else(|| codec::encode_bytes(key)), notice))
+    }
 }
 
 pub(super) async fn split(
     cluster: &mut Cluster,
     region: u64,
-    key: &[u8],
+    border: &Border,
 ) -> Result<(), CommandError> {
     let before = cluster.region(region).await?;
+    let (key, notice) = border.find(cluster).await?;
+    let key = &key[..];
     let body = json!({
         "name": "split-region", "region_id": region, "policy": "usekey", "keys": [to_hex(key)],
     });
     operate(cluster, region, &body).await?;
+    notice.iter().for_each(|notice| complain(format_args!("pontoon: {notice}")));
     let start = text_of(&before["start_key"]);
     let end = text_of(&before["end_key"]);
     // Either part may report first.
@@ -88,7 +116,8 @@ pub(super) async fn split(
         let parts = list(&parts["regions"]);
         let begins = |part: &&Value| text_of(&part["start_key"]).eq_ignore_ascii_case(&to_hex(key));
         if parts.len() >= 2 && parts.iter().any(|part| begins(&part)) {
-            let user_key = codec::decode_bytes(key).map_or_else(|| key.to_vec(), |(key, _)| key);
+            let decoded = codec::decode_bytes(key).filter(|_| base::is_border(key));
+            let user_key = decoded.map_or_else(|| key.to_vec(), |(key, _)| key);
             print(&format!("region {region} is cut at {}\n", quote(&user_key)))?;
             return print(&table_of(parts.iter()));
         }

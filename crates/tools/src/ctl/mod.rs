@@ -158,7 +158,7 @@ pub enum CtlCommand {
         /// The key is given as hex digits.
         #[arg(long)]
         hex: bool,
-        /// The key is a transaction's own. Needed only for one that looks like a border of regions.
+        /// The key is a transaction's: encode it, whatever it looks like and the cluster holds.
         #[arg(long)]
         txn: bool,
     },
