@@ -256,7 +256,7 @@ pub enum DiskRoom {
     /// Leaders refuse writes that neither [only delete](Writes::only_delete) nor are [allowed on a
     /// full disk](Writes::allow_on_full_disk).
     Short,
-    /// Leaders take only a few more deletions, and followers take no entries of users.
+    /// Leaders and followers take only a few more deletions.
     None,
 }
 

@@ -102,7 +102,7 @@ impl Gauge {
                 "disk full, writes are refused; deletions are taken (docs/full-disk.md)"
             ),
             DiskRoom::None => {
-                tracing::error!(%folder, free_mib, "disk full, nothing is replicated here");
+                tracing::error!(%folder, free_mib, "disk full, no new data are replicated here");
             }
         }
     }

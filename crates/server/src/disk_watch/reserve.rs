@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   free space ─┬─ writes ──── below: writes that add data, imports and snapshots are refused
-//!               ├─ deletions ─ below: deletions and entries of other leaders are refused, and
+//!               ├─ deletions ─ below: most deletions and other leaders' data are refused, and
 //!               │              RocksDB begins no compaction
 //!               ├─ floor ───── below: no file is rewritten, no old version is swept
 //!               0              the rest is for the raft log and the ends of transactions

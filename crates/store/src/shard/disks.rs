@@ -9,15 +9,18 @@
 //! A follower takes entries in order, so deletions cannot pass earlier writes that do not fit. The
 //! leader must therefore stop while its followers still have their reserve: a store that is short
 //! says so in its signs of life. A minority of full disks stops no writes, as a minority of dead
-//! stores stops none.
+//! stores stops none. A follower without room takes only a few entries, which hold no values.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::StoreId;
+use base::{Entry, EntryKind, StoreId};
+use raft::Body;
+use storage::engine::Cf;
 
 use super::Shard;
+use crate::command::{self, Admin, Command, Write};
 use crate::input::{DiskRoom, Proposal};
-use crate::messages::StoreAlive;
+use crate::messages::{RaftMessage, StoreAlive};
 use crate::outbox::Outbox;
 
 /// A store that is short says so once in so many ticks, ...
@@ -25,9 +28,9 @@ const TELL_TICKS: u64 = 10;
 /// ... and its word holds for so many.
 const FORGET_TICKS: u64 = 100;
 
-/// Bytes of deletions that a disk without room takes: enough for ranges and for a few thousand
+/// Bytes of deletions that a disk without room takes: enough for ranges and for some ten thousand
 /// keys, whose room may then make way for more.
-const LAST_DELETIONS_BYTES: usize = 256 << 10;
+const LAST_DELETIONS_BYTES: usize = 1 << 20;
 
 /// The state of the disks, apart from the room of this store's own.
 #[derive(Debug, Default)]
@@ -38,13 +41,51 @@ pub(super) struct Disks {
     is_untold: bool,
     /// Bytes of the deletions taken since the room has run out.
     deletions_bytes: usize,
+    /// The same for locks and records that came from leaders. They may be deletions or hold short
+    /// values, and must not use up the share of certain deletions.
+    records_bytes: usize,
+}
+
+/// The most that an entry may add to the engine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Load {
+    Deletions,
+    Records,
+    Values,
+}
+
+impl Load {
+    fn of(entry: &Entry) -> Self {
+        if entry.kind != EntryKind::Normal || entry.data.is_empty() {
+            return Self::Deletions;
+        }
+        let of_write = |write| match write {
+            Ok(Write::Delete { .. } | Write::DeleteRange { .. }) => Self::Deletions,
+            Ok(Write::Put { cf: Cf::Lock | Cf::Write, .. }) => Self::Records,
+            _ => Self::Values,
+        };
+        match command::decode(&entry.data) {
+            Ok(Command::Writes { writes, .. }) => {
+                writes.map(of_write).fold(Self::Deletions, Ord::max)
+            }
+            Ok(Command::Admin { admin: Admin::Import(_), .. }) | Err(_) => Self::Values,
+            Ok(Command::Admin { .. }) => Self::Deletions,
+        }
+    }
+}
+
+/// Adds `bytes` to `taken`, unless a disk without room would take too much then.
+fn take_last(taken: &mut usize, bytes: usize) -> bool {
+    let fits = *taken + bytes <= LAST_DELETIONS_BYTES;
+    *taken += if fits { bytes } else { 0 };
+    fits
 }
 
 impl Shard {
     pub(super) fn disk_has(&mut self, room: DiskRoom) {
         let was_short = std::mem::replace(&mut self.disk, room) != DiskRoom::Enough;
         self.disks.is_untold |= was_short != (room != DiskRoom::Enough);
-        self.disks.deletions_bytes = 0;
+        (self.disks.deletions_bytes, self.disks.records_bytes) = (0, 0);
         self.publish_disks();
     }
 
@@ -68,15 +109,25 @@ impl Shard {
         if !writes.only_delete() {
             return self.views.full_disk_of(header.region_id);
         }
-        if self.disk != DiskRoom::None {
-            return None;
+        let is_taken = self.disk != DiskRoom::None
+            || take_last(&mut self.disks.deletions_bytes, writes.byte_size());
+        (!is_taken).then_some(self.store_id)
+    }
+
+    /// Whether the disk takes the entries of a message. If not, the message counts as lost, and the
+    /// leader sends the entries again until there is room.
+    pub(super) fn has_room_for(&mut self, message: &RaftMessage) -> bool {
+        if self.disk != DiskRoom::None || message.region_id.is_system() {
+            return true;
         }
-        let taken = self.disks.deletions_bytes + writes.byte_size();
-        if taken > LAST_DELETIONS_BYTES {
-            return Some(self.store_id);
+        let Body::Append { entries, .. } = &message.message.body else { return true };
+        let bytes = entries.iter().map(|entry| entry.data.len()).sum();
+        match entries.iter().map(Load::of).max() {
+            None => true,
+            Some(Load::Deletions) => take_last(&mut self.disks.deletions_bytes, bytes),
+            Some(Load::Records) => take_last(&mut self.disks.records_bytes, bytes),
+            Some(Load::Values) => false,
         }
-        self.disks.deletions_bytes = taken;
-        None
     }
 
     pub(super) fn tick_disks(&mut self, out: &mut Outbox) {

@@ -27,7 +27,6 @@ use storage::log::LogBatch;
 use super::Shard;
 use crate::applied::{Applied, Milestone};
 use crate::apply::ApplyInput;
-use crate::input::DiskRoom;
 use crate::job::Job;
 use crate::log_writer::LogStep;
 use crate::messages::RaftMessage;
@@ -80,7 +79,7 @@ impl Shard {
             }
             return;
         }
-        if self.disk == DiskRoom::None && feeds(&message) {
+        if !self.has_room_for(&message) {
             return;
         }
         match self.replicas.get(&id) {
@@ -520,14 +519,6 @@ pub(super) fn remove_log(id: RegionId, kept: Option<HardState>, out: &mut Outbox
     }
     out.log.tickets.push((id, LogStep::Removed));
     out.log.purge = true;
-}
-
-/// Whether the message brings entries of users. A disk that is full takes none, as if the network
-/// had lost them: the leader sends them again until there is room.
-fn feeds(message: &RaftMessage) -> bool {
-    let brings =
-        matches!(&message.message.body, Body::Append { entries, .. } if !entries.is_empty());
-    brings && !message.region_id.is_system()
 }
 
 /// Whether the message only says that its sender is, or was, a member.

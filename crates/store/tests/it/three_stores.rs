@@ -217,11 +217,27 @@ fn a_disk_without_any_room_takes_only_a_few_deletions() {
     let mut cluster = Cluster::new(3);
     let leader = cluster.leader();
     cluster.nodes[leader].inbox.push(ShardInput::DiskRoom(DiskRoom::None));
-    let key = [b'k'; 100 << 10];
+    let key = [b'k'; 400 << 10];
     let taken = [(); 3].map(|()| delete(&mut cluster, leader, &key).is_ok());
     assert_eq!(taken, [true, true, false]);
     cluster.nodes[leader].inbox.push(ShardInput::DiskRoom(DiskRoom::Short));
     assert!((0..5).all(|_| delete(&mut cluster, leader, &key).is_ok()));
+}
+
+#[test]
+fn a_follower_without_any_room_takes_deletions_up_to_the_first_value() {
+    let mut cluster = Cluster::new(3);
+    let leader = cluster.leader();
+    let full = (leader + 1) % 3;
+    [b"a", b"b"].iter().for_each(|key| cluster.put(REGION, *key, b"v"));
+    cluster.ticks(3);
+    cluster.nodes[full].inbox.push(ShardInput::DiskRoom(DiskRoom::None));
+    assert!(delete(&mut cluster, leader, b"a").is_ok());
+    cluster.put(REGION, b"c", b"v");
+    assert!(delete(&mut cluster, leader, b"b").is_ok());
+    cluster.ticks(10);
+    let held = [b"a", b"b", b"c"].map(|key| cluster.nodes[full].get(key).is_some());
+    assert_eq!(held, [false, true, false]);
 }
 
 #[test]
