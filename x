@@ -31,6 +31,7 @@ usage() {
 ./x bench size [KEYS...]  how costs grow from 100,000 to 10 million keys, in the cache and far beyond it
 ./x bench values|history  the cost of values of 64 KiB to 8 MiB; of keys with ten versions each
 ./x bench gc [SECONDS [KEYS [LIFE]]]  disk and reads while the same keys are updated again and again
+./x bench full-disk [DELETION...]  from a deletion on a full disk of DISK_MIB to accepted writes; needs root
 ./x bench tls|backup|page  the cost of TLS; backup and restore; the page at 10,000 regions
 ./x bench waiters    what a lock's hand-over costs while 100 to 10,000 transactions wait for it
 ./x bench tiny-files what a store spends on the Download of a tiny file of BR
