@@ -15,6 +15,9 @@ impl Node {
     pub async fn open_with(setup: Setup) -> Result<Self, StartError> {
         let config = setup.settled()?;
         let founds = config.join.is_empty() && !DataFolder::holds_data(&config.data_dir);
+        for warning in config.memory_warnings() {
+            tracing::warn!("{warning}");
+        }
         let node = Self::open(config).await?;
         if let Err(error) = node.obey(&setup, founds).await {
             node.stop().await;
@@ -29,7 +32,7 @@ impl Node {
         let advertise = config.advertise.clone().unwrap_or_else(|| config.listen.to_string());
         let (_, of_names) = config.security.open(&advertise)?;
         let ignored = setup.ignored().iter().map(ToString::to_string);
-        Ok(ignored.chain(of_names).collect())
+        Ok(ignored.chain(config.memory_warnings()).chain(of_names).collect())
     }
 
     async fn obey(&self, setup: &Setup, founds: bool) -> Result<(), ConfigError> {

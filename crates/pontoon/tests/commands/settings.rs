@@ -87,13 +87,15 @@ fn the_files_of_pd_and_tikv_make_one_cluster() {
 fn a_file_is_checked_without_a_start() {
     let folder = folder();
     let data = folder.path().join("data");
-    let text =
-        format!("lease = 3\n[storage]\ndata-dir = {data:?}\n[server]\naddr = '0.0.0.0:20160'\n");
+    let text = format!(
+        "memory-limit = '95%'\n[storage]\ndata-dir = {data:?}\n[server]\naddr = '0.0.0.0:20160'\n"
+    );
     let file = write(folder.path(), "tikv.toml", &text);
     let args = ["config", "check", &file, "--advertise", "db-1:20160"];
     let output = pontoon(&args);
     let printed = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && printed.ends_with("tikv.toml: ok\n"), "{printed}");
+    assert!(printed.starts_with("warning: memory-limit = 95% is lowered to "), "{printed}");
     assert!(printed.contains(&format!("\ndata-dir   {}\n", data.display())), "{printed}");
     assert!(printed.contains("\ntls        off") && !data.exists(), "{printed}");
     assert_eq!(pontoon(&[&args[..], &["--strict"]].concat()).status.code(), Some(1));

@@ -1,25 +1,54 @@
 //! How much memory a node may use, and how it is divided.
 
-use crate::config::{ByteSize, MemoryLimit, StorageConfig};
+use super::machine;
+use crate::config::{ByteSize, Config, MemoryLimit, StorageConfig};
 
 const MIB: u64 = 1 << 20;
 
 /// The most that a node uses, in hundredths of what there is. The rest is for the system's own
 /// cache of files, and for others.
-const PERCENT_MAX: u64 = 75;
+const PERCENT_MAX: u8 = 75;
 
 /// A larger write buffer makes fewer and larger files, but a restart after a crash longer.
 const WRITE_BUFFER_MIB_MAX: u32 = 32;
 
 /// Bytes that a node may use where the machine or the container has `available`.
 pub(super) fn limit(given: MemoryLimit, available: u64) -> u64 {
-    let part = |percent: u64| available / 100 * percent;
-    let wanted = match given {
-        MemoryLimit::Size(ByteSize(bytes)) => bytes,
-        MemoryLimit::Percent(percent) => part(percent.into()),
-    };
+    let most = wanted(MemoryLimit::Percent(PERCENT_MAX), available);
     // Whole MiB, as people read it in `/config`.
-    wanted.min(part(PERCENT_MAX)).max(MemoryLimit::BYTES_MIN) / MIB * MIB
+    wanted(given, available).min(most).max(MemoryLimit::BYTES_MIN) / MIB * MIB
+}
+
+fn wanted(given: MemoryLimit, available: u64) -> u64 {
+    match given {
+        MemoryLimit::Size(ByteSize(bytes)) => bytes,
+        MemoryLimit::Percent(percent) => available / 100 * u64::from(percent),
+    }
+}
+
+impl Config {
+    /// The sizes that a node on this machine cannot have, each as a warning.
+    pub(crate) fn memory_warnings(&self) -> Vec<String> {
+        machine::available().map_or_else(Vec::new, |available| adjustments(self, available))
+    }
+}
+
+fn adjustments(config: &Config, available: u64) -> Vec<String> {
+    let (given, limit) = (config.memory_limit, limit(config.memory_limit, available));
+    let (wanted, used) = (wanted(given, available) / MIB * MIB, ByteSize(limit));
+    let mut warnings = Vec::new();
+    if wanted > limit {
+        let why = format!("a node leaves {} % of the memory to the system", 100 - PERCENT_MAX);
+        warnings.push(format!("memory-limit = {given} is lowered to {used}: {why}"));
+    } else if wanted < limit {
+        warnings.push(format!("memory-limit = {given} is raised to {used}: a node needs so much"));
+    }
+    let cache_mib = config.storage.block_cache_mib;
+    if u64::from(cache_mib) * MIB >= limit {
+        let why = format!("the cache shrinks to fit into memory-limit, {used}");
+        warnings.push(format!("storage.block-cache-mib = {cache_mib} is not reached: {why}"));
+    }
+    warnings
 }
 
 /// Gives cache and write buffers their shares where the configuration names no sizes.
@@ -49,6 +78,20 @@ mod tests {
             assert_eq!(limit(too_much, 100 * GIB), 75 * GIB);
         }
         assert_eq!(limit(MemoryLimit::Percent(75), 100 * MIB), MemoryLimit::BYTES_MIN);
+    }
+
+    #[test]
+    fn a_size_that_the_node_cannot_have_is_a_warning() {
+        let told = |limit: &str, block_cache_mib| {
+            let storage = StorageConfig { block_cache_mib, ..Default::default() };
+            let memory_limit = limit.parse().expect("valid");
+            adjustments(&Config { memory_limit, storage, ..Default::default() }, 10 * GIB).concat()
+        };
+        assert_eq!(told("75%", 0) + &told("1.3GiB", 100), "");
+        assert!(told("95%", 0).starts_with("memory-limit = 95% is lowered to 7679MiB"));
+        assert!(told("9GiB", 0).starts_with("memory-limit = 9GiB is lowered to 7679MiB"));
+        assert!(told("1%", 0).starts_with("memory-limit = 1% is raised to 128MiB"));
+        assert!(told("1GiB", 2_048).starts_with("storage.block-cache-mib = 2048 is not reached"));
     }
 
     #[test]
