@@ -131,7 +131,8 @@ async fn show(State(node): Node) -> Result<Json<Vec<Value>>, HttpError> {
     let state = node.placement(|p| p.rescue(now))?;
     let time = text::time(node.host.wall_ms());
     let stage = |(info, details): Stage| json!({ "info": info, "time": time, "details": details });
-    Ok(Json(state.iter().flat_map(stages).map(stage).collect()))
+    let none = || vec![("No on-going recovery.".to_owned(), Vec::new())];
+    Ok(Json(state.as_ref().map_or_else(none, stages).into_iter().map(stage).collect()))
 }
 
 /// A headline, and lines below.

@@ -195,6 +195,7 @@ async fn a_majority_that_is_there_needs_no_rescue() {
     assert!(status == 400 && text.contains("store 1 is not lost"), "{text}");
     assert_eq!(running.no_change("POST", path, &json!({ "stores": [9] })).await.0, 400);
     assert_eq!(running.no_change("POST", path, &json!({})).await.0, 400);
-    assert_eq!(running.get(&format!("/pd/api/v1/{path}/show")).await, json!([]));
+    let shown = running.get(&format!("/pd/api/v1/{path}/show")).await;
+    assert!(shown[0]["info"] == "No on-going recovery." && shown[1].is_null(), "{shown}");
     running.stop().await;
 }

@@ -100,7 +100,7 @@ async fn wait_for(
         if stages.iter().any(|stage| stage["info"] == name) {
             return Ok(stages.to_vec());
         }
-        if stages.is_empty() {
+        if stages.iter().all(|stage| stage["info"] == "No on-going recovery.") {
             // The placement driver has moved, and its successor knows of no recovery.
             begin(cluster, stores, yes).await?;
         }
