@@ -118,7 +118,7 @@ impl Node {
         let clock = Clock::start();
         let reach = Reach::open(&config, socket.as_ref())?;
         let disk = Disk::open(&config, &folder, &clock)?;
-        let (ident, joins) = disk.identity(&config, &clock, &reach).await?;
+        let (ident, joins) = disk.identity(&config, &folder, &clock, &reach).await?;
         let (rocks, cache) = (disk.rocks.clone(), disk.cache());
         let opened = disk.recover(&folder, &ident)?;
         opened.check_reach(socket.is_some())?;

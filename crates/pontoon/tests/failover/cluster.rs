@@ -125,6 +125,15 @@ impl Cluster {
         String::from_utf8(output.stdout).expect("it prints text")
     }
 
+    /// Restarts the node with `--join`, and does not wait for it: there may be no majority.
+    pub(crate) fn begin_again(&mut self, node: usize, join: &str) {
+        let Process { program, child, address, folder } = &mut self.nodes[node];
+        let mut command = Command::new(program);
+        command.args(["start", "--log-level", "error", "--listen", address, "--join", join]);
+        command.arg("--data-dir").arg(folder.path().join("data")).stdout(Stdio::null());
+        *child = command.spawn().expect("it has run before");
+    }
+
     /// Restarts the node at its old address, with its old data.
     pub(crate) fn start_again(&mut self, node: usize) {
         let Process { program, child, address, folder } = &mut self.nodes[node];

@@ -47,6 +47,24 @@ async fn a_node_that_founded_a_second_cluster_stops_and_both_sides_name_the_way_
     until_healthy(&at[0]).says(0, &["3 of 3 stores"]);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_joins_by_the_second_cluster_starts_and_stops_that_cluster() {
+    let mut cluster = Cluster::start(3);
+    cluster.wait_until_whole().await;
+    let at = cluster.addresses();
+    for node in 0..3 {
+        cluster.kill(node);
+    }
+    let empty = tempfile::tempdir().expect("a folder can be made");
+    let (address, folder) = (at[0].clone(), empty.path().to_owned());
+    let young = tokio::spawn(async move { start_until_it_ends(&address, &folder).await });
+    until_healthy(&at[0]);
+    cluster.begin_again(1, &at[0]);
+    let errors = young.await.expect("the node stops by itself");
+    assert!(errors.contains("remove-store 1 --destroyed"), "{errors}");
+    run(&at[1], &["ctl", "--timeout", "20", "health"]).says(1, &["1 of 3 members answer"]);
+}
+
 #[test]
 fn tools_refuse_addresses_of_different_clusters() {
     let clusters = [Cluster::start(1), Cluster::start(1)];

@@ -18,7 +18,7 @@ use crate::data_folder::DataFolder;
 use crate::disk_watch::DiskWatch;
 use crate::gc::Gc;
 use crate::open_files::OpenFiles;
-use crate::placement_link::Joiner;
+use crate::placement_link::{Joiner, KnownMembers};
 use crate::runtime::step_aside;
 
 /// Engine and log, open.
@@ -93,6 +93,7 @@ impl Disk {
     pub(super) async fn identity(
         &self,
         config: &Config,
+        folder: &DataFolder,
         clock: &Clock,
         reach: &Reach,
     ) -> Result<(StoreIdent, bool), StartError> {
@@ -106,7 +107,8 @@ impl Disk {
             api_version,
         };
         if let Some(ident) = founding::identity(&*self.engine, api_version)? {
-            joiner.check_cluster(&ident).await?;
+            let known = KnownMembers::open(folder.members(), &[]).addresses();
+            joiner.check_cluster(&ident, &known).await?;
             return Ok((ident, false));
         }
         let joins = !config.join.is_empty();

@@ -72,8 +72,7 @@ pub enum JoinError {
     /// The data folder belongs to another cluster.
     #[error(
         "the data folder is that of store {store} of cluster {ours}, but {target} is of cluster \
-         {theirs}: a store does not change its cluster (if that node lost its disk and founded a \
-         new cluster, stop it first)"
+         {theirs}: a store does not change its cluster"
     )]
     OtherCluster {
         /// The store in the folder.
@@ -136,8 +135,13 @@ impl Joiner<'_> {
     }
 
     /// For a store with an identity: refuses targets of another cluster. Targets that do not answer
-    /// are skipped.
-    pub(crate) async fn check_cluster(&self, ident: &StoreIdent) -> Result<(), JoinError> {
+    /// are skipped. So is a target among the `known` nodes of the store's own cluster: that node
+    /// has changed its cluster, and stops only when a store calls there.
+    pub(crate) async fn check_cluster(
+        &self,
+        ident: &StoreIdent,
+        known: &[String],
+    ) -> Result<(), JoinError> {
         for target in self.targets {
             if self.is_here(target).await {
                 continue;
@@ -145,7 +149,10 @@ impl Joiner<'_> {
             let Ok(members) = ask_members(self.dialer, target).await else { continue };
             let ours = ident.cluster_id;
             let theirs = cluster_of(&members);
-            if theirs != ours {
+            let mut addresses = addresses_of(&members).into_values().chain([target.clone()]);
+            if theirs != ours && addresses.any(|address| known.contains(&address)) {
+                tracing::error!("a node of another cluster ({theirs}) answers at {target}");
+            } else if theirs != ours {
                 let store = ident.store_id;
                 let target = target.clone();
                 return Err(JoinError::OtherCluster { store, ours, target, theirs });
