@@ -22,23 +22,31 @@ backup() {
             --value-size "$backup_value_bytes" --clients 4 >/dev/null || fail "the load failed"
         await_rest
         stop_server TERM
-        [[ -z ${1:-} ]] || PONTOON=$1 there_and_back other
-        there_and_back this
+        if [[ -n ${1:-} ]]; then
+            PONTOON=$1 there other
+            PONTOON=$1 back other
+        fi
+        there this
+        [[ $kind != raw || $backup_load_seconds == 0 ]] || effect_on_clients
+        # So the run needs room for the data twice, and not three times.
+        rm -rf "$work/source"
+        back this
         for command in ${1:+backup restore}; do
             figure "$command: processor time, of the other program's" at-most \
                 "$([[ $command == backup ]] && echo 0.6 || echo 0.5)" "" \
                 "$(quotient "${backup_cost[this $command]}" "${backup_cost[other $command]}")"
         done
-        [[ $kind != raw || $backup_load_seconds == 0 ]] || effect_on_clients
-        rm -rf "$work/source"
     done
 }
 
-# `there_and_back NAME`: node and command are the program $PONTOON.
-there_and_back() {
+# `there NAME`, `back NAME`: node and command are the program $PONTOON.
+there() {
     serve "$work/source"
     timed_ctl "$1" backup --to "$work/whole"
     stop_server TERM
+}
+
+back() {
     serve "$work/target"
     timed_ctl "$1" restore --from "$work/whole"
     stop_server TERM
