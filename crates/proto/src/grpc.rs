@@ -17,9 +17,12 @@
 
 mod client;
 mod codec;
+mod parcel;
+mod replies;
 mod server;
 
 pub use client::Client;
+pub use parcel::Parcel;
 pub use server::{Answer, Call, Serve, Server};
 
 #[cfg(test)]

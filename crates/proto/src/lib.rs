@@ -46,6 +46,7 @@ pub mod connection;
 mod generated;
 mod grpc;
 mod nouns;
+pub mod weight;
 
 pub use generated::pairs::{EncodedPairs, PairWriter};
 pub use generated::{
@@ -55,6 +56,7 @@ pub use generated::{
     raft_serverpb, recover_data, replication_modepb, resource_manager, routerpb, schedulingpb,
     tikvpb, tracepb, tsopb,
 };
+pub use grpc::Parcel;
 pub use nouns::{
     epoch_from_proto, epoch_to_proto, peer_from_proto, peer_to_proto, region_from_proto,
     region_to_proto,
@@ -62,5 +64,5 @@ pub use nouns::{
 
 /// All packages as an encoded `google.protobuf.FileDescriptorSet`, without comments.
 ///
-/// For tests, and for tools that print messages which they do not know.
+/// For weighing requests, for tests, and for tools that print messages which they do not know.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

@@ -80,7 +80,7 @@ impl<S: ?Sized> Client<S, Channel> {
         let request = request.map(Outgoing::new);
         ready(&mut self.grpc).await?;
         let path = PathAndQuery::from_static(path);
-        self.grpc.server_streaming(request, path, Codec(read::<R>)).await
+        self.grpc.server_streaming(request, path, Codec::new(read::<R>)).await
     }
 
     /// A stream of requests, one reply.
@@ -103,7 +103,7 @@ impl<S: ?Sized> Client<S, Channel> {
         let requests = outgoing(requests);
         ready(&mut self.grpc).await?;
         let path = PathAndQuery::from_static(path);
-        self.grpc.streaming(requests, path, Codec(read::<R>)).await
+        self.grpc.streaming(requests, path, Codec::new(read::<R>)).await
     }
 }
 
@@ -144,7 +144,7 @@ fn unary<'a>(
 ) -> Called<'a> {
     Box::pin(async move {
         ready(grpc).await?;
-        grpc.unary(request, PathAndQuery::from_static(path), Codec(read)).await
+        grpc.unary(request, PathAndQuery::from_static(path), Codec::new(read)).await
     })
 }
 
@@ -156,6 +156,6 @@ fn client_streaming<'a>(
 ) -> Called<'a> {
     Box::pin(async move {
         ready(grpc).await?;
-        grpc.client_streaming(requests, PathAndQuery::from_static(path), Codec(read)).await
+        grpc.client_streaming(requests, PathAndQuery::from_static(path), Codec::new(read)).await
     })
 }

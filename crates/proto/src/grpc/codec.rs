@@ -2,21 +2,42 @@
 
 use std::any::Any;
 
-use prost::Message;
+use bytes::{Buf, Bytes, BytesMut};
+use prost::{DecodeError, Message};
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tonic::Status;
 use tonic::codec::{self, DecodeBuf, Decoder, EncodeBuf, Encoder};
-use tonic_prost::ProstDecoder;
+
+use super::parcel::Parcel;
+
+/// Copying so many bytes into fresh memory takes about five milliseconds.
+const HEAVY_BYTES: usize = 8 << 20;
+
+/// Runs `work` on this thread. If the work `is_heavy`, the thread first hands its other tasks and
+/// the sockets to a new thread, and the rest of the current poll holds up nobody either.
+fn run<T>(is_heavy: bool, work: impl FnOnce() -> T) -> T {
+    let has_threads = |handle: Handle| handle.runtime_flavor() == RuntimeFlavor::MultiThread;
+    match is_heavy && Handle::try_current().is_ok_and(has_threads) {
+        true => run_aside(work),
+        false => work(),
+    }
+}
+
+/// Behind a pointer, so that tokio's part is compiled once and not for each type of message.
+fn run_aside<T>(work: impl FnOnce() -> T) -> T {
+    let (mut work, mut result) = (Some(work), None);
+    let once: &mut dyn FnMut() = &mut || result = work.take().map(|work| work());
+    tokio::task::block_in_place(once);
+    result.expect("the work has run")
+}
 
 /// A message that was read, of the type that its reader expects.
 pub(super) struct Incoming(Box<dyn Any + Send + Sync>);
 
 impl Incoming {
     /// Reads a message of the type `M`.
-    pub(super) fn read<M: Message + Default + 'static>(
-        buffer: &mut DecodeBuf<'_>,
-    ) -> Result<Option<Self>, Status> {
-        let message = read::<M>(buffer)?;
-        Ok(message.map(|message| Self(Box::new(message))))
+    pub(super) fn read<M: Message + Default + 'static>(bytes: Bytes) -> Result<Self, DecodeError> {
+        Ok(Self(Box::new(read::<M>(bytes)?)))
     }
 
     /// The message. It was read as an `M`.
@@ -32,30 +53,62 @@ impl Outgoing {
     pub(super) fn new<M: Message + 'static>(message: M) -> Self {
         Self(Box::new(message))
     }
+
+    /// The length of the encoded message.
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Appends the message, whose [`len`](Self::len) is `bytes`.
+    pub(super) fn write(&self, bytes: usize, buffer: &mut BytesMut) {
+        run(bytes >= HEAVY_BYTES, || self.0.append(buffer));
+    }
 }
 
 trait Write: Send + Sync {
+    fn len(&self) -> usize;
     fn write(&self, buffer: &mut EncodeBuf<'_>);
+    fn append(&self, buffer: &mut BytesMut);
 }
 
 impl<M: Message> Write for M {
+    fn len(&self) -> usize {
+        self.encoded_len()
+    }
+
     fn write(&self, buffer: &mut EncodeBuf<'_>) {
-        // prost reserves nothing: a large message would be copied at each doubling of the buffer.
-        buffer.reserve(self.encoded_len());
+        self.encode_raw(buffer);
+    }
+
+    fn append(&self, buffer: &mut BytesMut) {
         self.encode_raw(buffer);
     }
 }
 
-/// Reads the message that a buffer holds. Its fields of the type `Bytes` share the buffer's memory.
-pub(super) type Read<M> = fn(&mut DecodeBuf<'_>) -> Result<Option<M>, Status>;
+/// Reads a message. Its fields of the type `Bytes` share the memory of the encoded message.
+pub(super) type Read<M> = fn(Bytes) -> Result<M, DecodeError>;
 
 /// See [`Read`].
-pub(super) fn read<M: Message + Default>(buffer: &mut DecodeBuf<'_>) -> Result<Option<M>, Status> {
-    ProstDecoder::default().decode(buffer)
+pub(super) fn read<M: Message + Default>(bytes: Bytes) -> Result<M, DecodeError> {
+    M::decode(bytes)
 }
 
 /// Reads messages as `M`, which may be [`Incoming`], and writes messages of any type.
-pub(super) struct Codec<M>(pub(super) Read<M>);
+pub(super) struct Codec<M> {
+    read: Read<M>,
+    parcel: Option<Parcel>,
+}
+
+impl<M> Codec<M> {
+    pub(super) fn new(read: Read<M>) -> Self {
+        Self { read, parcel: None }
+    }
+
+    /// Takes the messages that the host puts into `parcel`.
+    pub(super) fn with(self, parcel: Option<Parcel>) -> Self {
+        Self { parcel, ..self }
+    }
+}
 
 impl<M: Send + 'static> codec::Codec for Codec<M> {
     type Encode = Outgoing;
@@ -68,7 +121,7 @@ impl<M: Send + 'static> codec::Codec for Codec<M> {
     }
 
     fn decoder(&mut self) -> Self {
-        Self(self.0)
+        Self { read: self.read, parcel: self.parcel.take() }
     }
 }
 
@@ -77,7 +130,12 @@ impl<M> Decoder for Codec<M> {
     type Error = Status;
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<M>, Status> {
-        (self.0)(buffer)
+        let parcel = self.parcel.as_ref().filter(|_| !buffer.has_remaining());
+        let in_buffer = || (buffer.copy_to_bytes(buffer.remaining()), false);
+        let (bytes, is_heavy) = parcel.and_then(Parcel::take).unwrap_or_else(in_buffer);
+        // gRPC prescribes INTERNAL for a message that does not decode.
+        let message = run(is_heavy, || (self.read)(bytes));
+        message.map(Some).map_err(|error| Status::internal(error.to_string()))
     }
 }
 
@@ -89,7 +147,10 @@ impl Encoder for Writer {
     type Error = Status;
 
     fn encode(&mut self, message: Outgoing, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        message.0.write(buffer);
+        // prost reserves nothing: a large message would be copied at each doubling of the buffer.
+        let bytes = message.len();
+        buffer.reserve(bytes);
+        run(bytes >= HEAVY_BYTES, || message.0.write(buffer));
         Ok(())
     }
 }

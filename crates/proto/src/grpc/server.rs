@@ -3,18 +3,23 @@
 use std::convert::Infallible;
 use std::marker::PhantomData;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 
 use prost::Message;
 use tonic::body::Body;
 use tonic::codec::{CompressionEncoding, EnabledCompressionEncodings};
-use tonic::codegen::tokio_stream::StreamExt;
+use tonic::codegen::tokio_stream::{self, StreamExt};
 use tonic::codegen::{BoxFuture, BoxStream, Service, http};
 use tonic::server::{Grpc, NamedService};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::codec::{Codec, Incoming, Outgoing, Read, read};
+use super::parcel::Parcel;
+use super::replies::Replies;
+
+/// The largest request unless a server is told otherwise, as in tonic.
+const REQUEST_BYTES_DEFAULT: usize = 4 << 20;
 
 /// The response to a call, in the making.
 pub type Answer = BoxFuture<http::Response<Body>, Infallible>;
@@ -159,9 +164,9 @@ impl Call {
         R: Message + 'static,
     {
         let method = Method::of(service, method, |requests| requests, Outgoing::new);
-        Box::pin(async move {
-            Ok(self.limits.grpc(read::<Q>).client_streaming(method, self.request).await)
-        })
+        Box::pin(
+            async move { Ok(self.grpc(read::<Q>).client_streaming(method, self.request).await) },
+        )
     }
 
     /// A stream of requests, a stream of replies.
@@ -176,13 +181,14 @@ impl Call {
         R: Message + 'static,
     {
         let method = Method::of(service, method, |requests| requests, outgoing);
-        Box::pin(
-            async move { Ok(self.limits.grpc(read::<Q>).streaming(method, self.request).await) },
-        )
+        let (method, replies) = method.keep_replies();
+        Box::pin(async move {
+            Ok(replies.put_into(self.grpc(read::<Q>).streaming(method, self.request).await))
+        })
     }
 
     fn answer_unary(self, read: Read<Incoming>, method: Method<Incoming, Outgoing>) -> Answer {
-        Box::pin(async move { Ok(self.limits.grpc(read).unary(method, self.request).await) })
+        Box::pin(async move { Ok(self.grpc(read).unary(method, self.request).await) })
     }
 
     fn answer_with_stream(
@@ -190,17 +196,39 @@ impl Call {
         read: Read<Incoming>,
         method: Method<Incoming, BoxStream<Outgoing>>,
     ) -> Answer {
-        Box::pin(
-            async move { Ok(self.limits.grpc(read).server_streaming(method, self.request).await) },
-        )
+        let (method, replies) = method.keep_replies();
+        Box::pin(async move {
+            Ok(replies.put_into(self.grpc(read).server_streaming(method, self.request).await))
+        })
+    }
+
+    fn grpc<Q: Send + 'static>(&self, read: Read<Q>) -> Grpc<Codec<Q>> {
+        let Limits { compressions, bytes_max } = self.limits;
+        let parcel = self.request.extensions().get::<Parcel>().cloned();
+        if let Some(parcel) = &parcel {
+            parcel.expect(bytes_max.unwrap_or(REQUEST_BYTES_DEFAULT));
+        }
+        Grpc::new(Codec::new(read).with(parcel))
+            .apply_compression_config(compressions, EnabledCompressionEncodings::default())
+            .apply_max_message_size_config(bytes_max, None)
     }
 }
 
-impl Limits {
-    fn grpc<Q: Send + 'static>(self, read: Read<Q>) -> Grpc<Codec<Q>> {
-        Grpc::new(Codec(read))
-            .apply_compression_config(self.compressions, EnabledCompressionEncodings::default())
-            .apply_max_message_size_config(self.bytes_max, None)
+/// The replies of a method, on their way past tonic into a body of [`Replies`].
+#[derive(Clone, Default)]
+struct KeptReplies(Arc<Mutex<Option<BoxStream<Outgoing>>>>);
+
+impl KeptReplies {
+    fn replace(&self, replies: Option<BoxStream<Outgoing>>) -> Option<BoxStream<Outgoing>> {
+        std::mem::replace(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner), replies)
+    }
+
+    /// A call that was refused has no replies, and keeps its response.
+    fn put_into(self, response: http::Response<Body>) -> http::Response<Body> {
+        match self.replace(None) {
+            Some(replies) => response.map(|_| Body::new(Replies::new(replies))),
+            None => response,
+        }
     }
 }
 
@@ -227,6 +255,23 @@ impl<Q: 'static, R: 'static> Method<Q, R> {
             let request = request.map(before);
             Box::pin(async move { Ok(method(&service, request).await?.map(after)) })
         }))
+    }
+}
+
+impl<Q: 'static> Method<Q, BoxStream<Outgoing>> {
+    /// The same method, of which tonic sees no replies.
+    fn keep_replies(mut self) -> (Self, KeptReplies) {
+        let replies = KeptReplies::default();
+        let kept = replies.clone();
+        let method = Method(Box::new(move |request| {
+            let (response, kept) = ((self.0)(request), kept.clone());
+            let keep = move |replies| -> BoxStream<Outgoing> {
+                kept.replace(Some(replies));
+                Box::pin(tokio_stream::empty())
+            };
+            Box::pin(async move { Ok(response.await?.map(keep)) })
+        }));
+        (method, replies)
     }
 }
 
