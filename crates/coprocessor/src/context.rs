@@ -5,6 +5,7 @@ use std::cell::RefCell;
 
 use jiff::tz::{Offset, TimeZone};
 
+use crate::allowance::{Allowance, Limits, Unlimited};
 use crate::error::{Error, Result, codes};
 use crate::tipb;
 use crate::values::TimeRules;
@@ -62,7 +63,7 @@ pub struct Surroundings {
 
 /// The rules of one request and its warnings.
 #[derive(Debug)]
-pub struct Context {
+pub struct Context<'a> {
     /// Bits of [`flags`].
     pub flags: u64,
     /// Bits of [`sql_modes`].
@@ -75,6 +76,8 @@ pub struct Context {
     pub now: i64,
     /// Where random numbers begin.
     pub seed: u64,
+    /// The memory and the time that the request has used.
+    pub allowance: Allowance<'a>,
     warnings: RefCell<Warnings>,
 }
 
@@ -88,7 +91,7 @@ pub struct Warnings {
     most: u64,
 }
 
-impl Context {
+impl<'a> Context<'a> {
     /// The rules that a plan brings.
     pub fn new(plan: &tipb::DagRequest, surroundings: &Surroundings) -> Result<Self> {
         let zone = zone(&plan.time_zone_name, plan.time_zone_offset, surroundings)?;
@@ -100,8 +103,15 @@ impl Context {
             division_decimals: plan.div_precision_increment.unwrap_or(DIVISION_DECIMALS),
             now: (surroundings.clock)(),
             seed: surroundings.seed,
+            allowance: Allowance::new(&Unlimited),
             warnings: RefCell::new(Warnings { most, ..Warnings::default() }),
         })
+    }
+
+    /// The same for a request that keeps to `limits`.
+    #[must_use]
+    pub fn within(self, limits: &'a dyn Limits) -> Self {
+        Self { allowance: Allowance::new(limits), ..self }
     }
 
     /// Whether one of these [`flags`] is set.
@@ -124,7 +134,10 @@ impl Context {
         let mut warnings = self.warnings.borrow_mut();
         warnings.count += 1;
         if warnings.count <= warnings.most {
-            warnings.first.push((code, text.into()));
+            let text = text.into();
+            // Without room the next function or batch ends the request.
+            let _ = self.allowance.keep(size_of::<(u32, String)>() + text.len());
+            warnings.first.push((code, text));
         }
     }
 

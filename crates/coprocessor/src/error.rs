@@ -92,6 +92,8 @@ pub mod codes {
     pub const JSON_TOO_DEEP: u32 = 3157;
     /// NULL as a name in an object.
     pub const JSON_NULL_NAME: u32 = 3158;
+    /// A search for a regular expression would take too long.
+    pub const REGEXP_TIME_OUT: u32 = 3699;
     /// Bytes that have no place in the charset.
     pub const CANNOT_CONVERT_TEXT: u32 = 3854;
     /// Text above the largest signed integer became a negative one.

@@ -2,7 +2,8 @@
 //!
 //! A request brings a plan, a few ranges of keys and the rules of its statement. This crate turns
 //! the request into batches of bytes. The crate uses no clock, thread or engine: rows come from a
-//! [`Source`], and the other inputs of a request from its [`Surroundings`].
+//! [`Source`], the other inputs of a request from its [`Surroundings`], and memory and time
+//! from its [`Limits`].
 //!
 //! ```text
 //!   Request ── tipb ──▶ executors ── Batch ──▶ answers ──▶ Answer
@@ -21,6 +22,7 @@
 //!
 //! Where to start: [`serve`], then [`functions`] for the table of functions.
 
+mod allowance;
 mod answers;
 mod checksum;
 mod codec;
@@ -43,6 +45,7 @@ pub mod tipb {
 pub mod types;
 pub mod values;
 
+pub use allowance::{Allowance, Limits, Unlimited};
 pub use context::Surroundings;
 pub use error::{Error, Result, codes};
 pub use select::{Answer, Request};
@@ -58,18 +61,42 @@ pub mod requests {
     pub const CHECKSUM: i64 = 105;
 }
 
-/// Serves a request of a type of [`requests`]. Errors of the data of a SELECT are part of its
-/// answer.
+/// The messages of [`tipb`] as an encoded `google.protobuf.FileDescriptorSet`, by which a host
+/// weighs a plan before the plan is decoded.
+pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+
+/// The full name of the message that a request of a type of [`requests`] carries.
+pub fn message_name(tp: i64) -> &'static str {
+    match tp {
+        requests::SELECT => ".tipb.DAGRequest",
+        requests::ANALYZE => ".tipb.AnalyzeReq",
+        _ => ".tipb.ChecksumRequest",
+    }
+}
+
+/// [`serve_within`] no limits.
 pub fn serve(
     tp: i64,
     request: &Request,
     source: &mut dyn Source,
     surroundings: &Surroundings,
 ) -> Result<Answer> {
+    serve_within(tp, request, source, surroundings, &Unlimited)
+}
+
+/// Serves a request of a type of [`requests`]. Errors of the data of a SELECT are part of its
+/// answer.
+pub fn serve_within(
+    tp: i64,
+    request: &Request,
+    source: &mut dyn Source,
+    surroundings: &Surroundings,
+    limits: &dyn Limits,
+) -> Result<Answer> {
     check_type(tp)?;
     match tp {
-        requests::SELECT => select::select(request, source, surroundings),
-        requests::ANALYZE => statistics::analyze(request, source, surroundings),
+        requests::SELECT => select::select(request, source, surroundings, limits),
+        requests::ANALYZE => statistics::analyze(request, source, surroundings, limits),
         _ => checksum::checksum(request, source),
     }
 }

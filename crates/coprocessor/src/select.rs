@@ -4,6 +4,7 @@ use base::KeyRange;
 use bytes::Bytes;
 use prost::Message;
 
+use crate::allowance::Limits;
 use crate::answers::Encoder;
 use crate::context::{Context, Surroundings, Warnings};
 use crate::error::{Error, Result, known};
@@ -16,6 +17,9 @@ const PAGE_BYTES_MAX: usize = 4 << 20;
 
 /// Executors of a plan. Each executor calls its child on the stack; TiDB sends fewer than ten.
 const STEPS_MAX: usize = 64;
+
+/// The arguments of functions are decoded one by one, to a few times their bytes.
+const PLAN_SWELL: usize = 4;
 
 /// A request.
 #[derive(Clone, Debug, Default)]
@@ -53,10 +57,12 @@ pub fn select(
     request: &Request,
     source: &mut dyn Source,
     surroundings: &Surroundings,
+    limits: &dyn Limits,
 ) -> Result<Answer> {
     let plan = tipb::DagRequest::decode(request.data.clone())
         .map_err(|cause| Error::plan(format!("the plan is damaged: {cause}")))?;
-    let context = Context::new(&plan, surroundings)?;
+    let context = Context::new(&plan, surroundings)?.within(limits);
+    context.allowance.keep(request.data.len() * PLAN_SWELL)?;
     check_steps(&plan.executors)?;
     let steps = index_side(&plan.executors)?;
     let (mut last, reverse) = executors::plan(steps, &plan, &context)?;
@@ -169,13 +175,13 @@ fn collect(
     while let Some(batch) = last.next(run)? {
         if batch.rows > 0 {
             for (encoder, output) in encoders.iter().zip(&mut outputs) {
-                run.scanner.answer_grows(bytes + encoder.estimate(&batch))?;
+                run.context.allowance.answer_grows(bytes + encoder.estimate(&batch))?;
                 let rows_data = Bytes::from(encoder.encode(&batch, run.context));
                 bytes += rows_data.len();
                 output.chunks.push(tipb::Chunk { rows_data });
             }
             rows += batch.rows;
-            run.scanner.answer_grows(bytes)?;
+            run.context.allowance.answer_grows(bytes)?;
         }
         if last.is_done() {
             break;

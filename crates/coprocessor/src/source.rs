@@ -34,10 +34,4 @@ pub trait Source {
         }
         Ok(false)
     }
-
-    /// Hears how many bytes the answer has, or is about to have, and may give up because of them.
-    /// Answers in pages stay small.
-    fn answer_grows(&mut self, _bytes: usize) -> Result<()> {
-        Ok(())
-    }
 }

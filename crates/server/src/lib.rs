@@ -37,6 +37,7 @@ pub use config::{
     ApiVersionName, Config, ConfigError, GcLifeTime, Interval, MemoryLimit, SecurityConfig, Setup,
 };
 pub use data_folder::FolderError;
+pub use memory::let_memory_go_back;
 pub use node::{Node, StartError};
 pub use placement_link::{JoinError, LinkError};
 pub use services::Calls;

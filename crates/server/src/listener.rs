@@ -3,7 +3,11 @@
 mod answer;
 mod authority;
 mod begun;
+mod intake;
+mod memory;
+mod message;
 mod stream_tasks;
+mod thinning;
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -16,7 +20,9 @@ use hyper::header::HeaderValue;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use net::Acceptor;
+use proto::Parcel;
 use service::etcd::Etcd;
+use service::memory::AdmissionSlot;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
@@ -26,6 +32,9 @@ use tower::ServiceExt;
 use self::answer::Answer;
 use self::authority::Mended;
 use self::begun::Begun;
+use self::intake::Intake;
+use self::memory::{Counted, Memory, UNREAD_MAX};
+use self::message::Call;
 use self::stream_tasks::StreamExecutor;
 use crate::config::Config;
 use crate::metrics::calls::Method;
@@ -47,6 +56,9 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(120);
 /// The longest text of a refusal, escaped. It travels in the head of the answer, and clients end
 /// the call, or the whole connection, when a head is longer than 8 to 64 KiB.
 const REFUSAL_BYTES_MAX: usize = 4 << 10;
+
+/// The stream of commands, whose service takes each admission out of the slot.
+const BATCH_COMMANDS: &str = "/tikvpb.Tikv/BatchCommands";
 
 /// The gRPC status of a call that is not served.
 const UNIMPLEMENTED: &str = "12";
@@ -100,6 +112,15 @@ impl Services {
     async fn call(
         self,
         request: hyper::Request<hyper::body::Incoming>,
+        memory: Arc<Memory>,
+    ) -> Result<hyper::Response<Counted>, Infallible> {
+        Ok(self.answer(request, &memory).await?.map(|body| Counted { body, memory }))
+    }
+
+    async fn answer(
+        self,
+        mut request: hyper::Request<hyper::body::Incoming>,
+        memory: &Arc<Memory>,
     ) -> Result<axum::response::Response, Infallible> {
         let content_type = request.headers().get(hyper::header::CONTENT_TYPE);
         let is_grpc = content_type.is_some_and(|t| t.as_bytes().starts_with(b"application/grpc"));
@@ -109,9 +130,17 @@ impl Services {
         let call = request.uri().clone();
         let method = Method::at(call.path());
         let begun = Begun::default();
+        // A single call keeps its admission until it is answered.
+        let (slot, parcel) = (AdmissionSlot::default(), Parcel::default());
+        request.extensions_mut().insert(parcel.clone());
+        if call.path() == BATCH_COMMANDS {
+            request.extensions_mut().insert(slot.clone());
+        }
+        let is_gzip = request.headers().get("grpc-encoding").is_some_and(|name| name == "gzip");
+        let of = Call { memory: memory.clone(), uri: call.clone(), is_gzip, slot: slot.clone() };
         let mut request = request.map(|body| match method {
-            Some(_) => Body::new(begun.watch(body)),
-            None => Body::new(body),
+            Some(_) => Body::new(Intake::new(begun.watch(body), of, parcel)),
+            None => Body::new(Intake::new(body, of, parcel)),
         });
         match self.forwarder.route(&mut request).await {
             Route::Here => {}
@@ -261,11 +290,18 @@ async fn serve_connection(
     let Some(stream) = services.acceptor.accept(stream, peer, first[0]).await else {
         return Ok(());
     };
-    let service = hyper::service::service_fn(move |request| services.clone().call(request));
+    let memory = Memory::new(services.store.memory().clone(), services.store.runtime().clone());
+    let stalled = memory.clone();
+    let service =
+        hyper::service::service_fn(move |request| services.clone().call(request, memory.clone()));
     let connection = builder.serve_connection(TokioIo::new(Mended::new(stream)), service);
     let mut connection = std::pin::pin!(connection);
     tokio::select! {
         result = connection.as_mut() => return result,
+        () = stalled.until_stalled(UNREAD_MAX) => {
+            tracing::warn!(%peer, "a client does not read its answers while memory is short, closed");
+            return Ok(());
+        }
         _ = closed.wait_for(|closed| *closed) => connection.as_mut().graceful_shutdown(),
     }
     connection.await

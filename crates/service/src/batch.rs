@@ -51,7 +51,7 @@ use self::large::LargeMessages;
 use self::misses::{MISSED_TOGETHER, Misses};
 use self::ready::Ready;
 use crate::errors::Refusal;
-use crate::memory::AdmissionSlot;
+use crate::memory::{AdmissionSlot, COUNTED_BYTES, MemoryBudget, Unsent};
 use crate::metrics::calls::Awaited;
 use crate::raw::{RawService, Write, WriteGroup, WriteKind};
 use crate::runtime::Runtime;
@@ -79,7 +79,7 @@ pub(crate) struct Batch {
     told: Option<Instant>,
     /// For answers that come later. The queue holds at most [`WAITING_MAX`] answers and those of
     /// one message.
-    sender: mpsc::UnboundedSender<Done>,
+    queue: Arc<Queue>,
     done: mpsc::UnboundedReceiver<Done>,
     /// Requests that owe their answer to the queue.
     waiting: usize,
@@ -96,12 +96,25 @@ pub(crate) struct Batch {
     misses: Misses,
 }
 
+/// The way into the queue of a stream.
+struct Queue {
+    sender: mpsc::UnboundedSender<Done>,
+    memory: MemoryBudget,
+}
+
 /// An item of the queue.
 enum Done {
     /// One request is answered, or the stream cannot go on.
-    One(u64, Result<Box<Answer>, Status>),
+    One(u64, Result<Box<Finished>, Status>),
     /// A proposal is applied or refused.
     Writes(Vec<(u64, WriteKind)>, WriteResult),
+}
+
+/// An answer in the queue, where a client that does not read may leave it for long.
+struct Finished {
+    answer: Answer,
+    bytes: usize,
+    _charged: Option<Unsent>,
 }
 
 /// The raw commands of one message, sorted.
@@ -121,13 +134,14 @@ impl Batch {
         admitted: AdmissionSlot,
     ) -> Self {
         let (sender, done) = mpsc::unbounded_channel();
+        let queue = Arc::new(Queue { sender, memory: raw.store().memory().clone() });
         Self {
             raw,
             txn,
             service,
             health,
             told: None,
-            sender,
+            queue,
             done,
             waiting: 0,
             ready: Ready::default(),
@@ -245,9 +259,10 @@ impl Batch {
     /// Turns an item of the queue into answers.
     fn take_done(&mut self, done: Done) -> Result<(), Status> {
         match done {
-            Done::One(id, answer) => {
+            Done::One(id, finished) => {
                 self.waiting -= 1;
-                self.ready.push_finished(id, *answer?);
+                let Finished { answer, bytes, .. } = *finished?;
+                self.ready.push_finished(id, answer, bytes);
             }
             Done::Writes(requests, result) => {
                 self.waiting -= requests.len();
@@ -265,7 +280,7 @@ impl Batch {
     fn take(&mut self, message: BatchCommandsRequest) -> Result<(), Status> {
         self.raw.store().metrics().batch_message();
         self.awaited.begin(&message, self.runtime().now());
-        self.large.arrived(&message);
+        let mut left_out = self.large.arrived(&message).into_iter().peekable();
         let BatchCommandsRequest { requests, request_ids, .. } = message;
         if requests.len() != request_ids.len() {
             let requests = requests.len();
@@ -275,10 +290,13 @@ impl Batch {
         }
         self.ready.reserve(requests.len());
         let mut sorted = Sorted::default();
-        for (id, request) in request_ids.into_iter().zip(requests) {
-            match request.cmd {
-                Some(command) => self.sort(id, command, &mut sorted)?,
-                None => self.ready.push(id, None),
+        for (at, (id, request)) in request_ids.into_iter().zip(requests).enumerate() {
+            match (request.cmd, left_out.next_if(|left_out| left_out.command == at)) {
+                (Some(command), None) => self.sort(id, command, &mut sorted)?,
+                (Some(command), Some(left_out)) => {
+                    self.ready.push(id, large::refusal(command, left_out));
+                }
+                (None, _) => self.ready.push(id, None),
             }
         }
         for group in sorted.writes {
@@ -427,11 +445,17 @@ impl Batch {
 
     fn propose(&mut self, group: WriteGroup) {
         self.waiting += group.len();
-        let sender = self.sender.clone();
+        let sender = self.queue.sender.clone();
         group.propose(&self.raw, move |requests, result| {
             // The stream may be gone; then nobody waits.
             let _ = sender.send(Done::Writes(requests, result));
         });
+    }
+
+    /// Counts request `id` as waiting for its answer.
+    fn owe(&mut self, id: u64) -> Owed {
+        self.waiting += 1;
+        Owed { id, queue: Some(self.queue.clone()) }
     }
 
     /// Runs `work` on a task of its own, which answers request `id`.
@@ -440,8 +464,7 @@ impl Batch {
         id: u64,
         work: impl Future<Output = Result<Answer, Status>> + Send + 'static,
     ) {
-        self.waiting += 1;
-        let owed = Owed { id, sender: Some(self.sender.clone()) };
+        let owed = self.owe(id);
         self.runtime().spawn(async move { owed.answer(work.await) });
     }
 
@@ -451,9 +474,7 @@ impl Batch {
         ids: Vec<u64>,
         work: impl Future<Output = Vec<Result<Answer, Status>>> + Send + 'static,
     ) {
-        self.waiting += ids.len();
-        let owed = |id| Owed { id, sender: Some(self.sender.clone()) };
-        let owed: Vec<Owed> = ids.into_iter().map(owed).collect();
+        let owed: Vec<Owed> = ids.into_iter().map(|id| self.owe(id)).collect();
         self.runtime().spawn(async move {
             for (owed, answer) in owed.into_iter().zip(work.await) {
                 owed.answer(answer);
@@ -481,23 +502,27 @@ async fn call(service: &dyn Tikv, request: StoreRequest) -> Result<Answer, Statu
 /// notices at once; a lost id it would notice after its own timeout only.
 struct Owed {
     id: u64,
-    sender: Option<mpsc::UnboundedSender<Done>>,
+    queue: Option<Arc<Queue>>,
 }
 
 impl Owed {
     fn answer(mut self, answer: Result<Answer, Status>) {
-        if let Some(sender) = self.sender.take() {
-            // The stream may be gone; then nobody waits.
-            let _ = sender.send(Done::One(self.id, answer.map(Box::new)));
-        }
+        let Some(queue) = self.queue.take() else { return };
+        let finished = answer.map(|answer| {
+            let bytes = answer.encoded_len();
+            let charged = (bytes >= COUNTED_BYTES).then(|| queue.memory.unsent(bytes));
+            Box::new(Finished { answer, bytes, _charged: charged })
+        });
+        // The stream may be gone; then nobody waits.
+        let _ = queue.sender.send(Done::One(self.id, finished));
     }
 }
 
 impl Drop for Owed {
     fn drop(&mut self) {
-        if let Some(sender) = self.sender.take() {
+        if let Some(queue) = self.queue.take() {
             let lost = Status::internal("a command of the batch was not finished");
-            let _ = sender.send(Done::One(self.id, Err(lost)));
+            let _ = queue.sender.send(Done::One(self.id, Err(lost)));
         }
     }
 }

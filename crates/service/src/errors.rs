@@ -59,7 +59,7 @@ impl From<NoRoom> for Refusal {
     fn from(error: NoRoom) -> Self {
         match error {
             NoRoom::Busy => RegionError::ServerIsBusy { reason: error.to_string() }.into(),
-            NoRoom::TooLarge { .. } => Self::Text(error.to_string()),
+            NoRoom::TooLarge { .. } | NoRoom::PlanTooLarge { .. } => Self::Text(error.to_string()),
         }
     }
 }

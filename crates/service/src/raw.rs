@@ -27,13 +27,15 @@ use storage::engine::{Cached, Cf, EngineErrorKind, Snapshot};
 use store::{ReadFrom, RequestHeader};
 use tonic::Status;
 use txn::raw::{Damaged, Pair, RawError, Scan, View};
-use txn::{ApiVersion, RequestError};
+use txn::{ApiVersion, NoRoom, RequestError};
 
 pub(crate) use write::{GROUP_BYTES_MAX, add, encoded_size};
 pub(crate) use write::{Write, WriteGroup, WriteKind};
 
 use crate::errors::{self, Refusal, raw_refusal, to_response};
-use crate::memory::MemoryBudget;
+use crate::memory::AnswerMeter;
+pub(crate) use crate::read_pool::on_pool;
+use crate::read_pool::{read_in_turn, read_on_pool, to_the_end};
 use crate::runtime::Runtime;
 use crate::store_handle::{ReadGuard, StoreHandle};
 
@@ -46,6 +48,9 @@ pub(crate) const INLINE_ROWS_MAX: usize = 256;
 /// A read that takes longer on the caller's thread, where others wait meanwhile, is begun anew on
 /// the pool: it may be for one row behind a million that are deleted.
 pub(crate) const INLINE_MAX: Duration = Duration::from_millis(1);
+
+/// Gets that come together copy about so many bytes on the caller's thread; the rest go to the pool.
+pub(crate) const INLINE_BYTES_MAX: usize = 4 << 20;
 
 /// The raw commands of one store. Cheap to clone.
 #[derive(Clone)]
@@ -104,7 +109,7 @@ impl Target {
     }
 
     /// The current wait for a thread, if that is longer than the client accepts.
-    fn unwanted_wait(&self, store: &StoreHandle) -> Option<Duration> {
+    pub(crate) fn unwanted_wait(&self, store: &StoreHandle) -> Option<Duration> {
         let threshold = self.busy_threshold?;
         Some(store.read_queue().wait()).filter(|wait| *wait > threshold)
     }
@@ -163,10 +168,11 @@ impl RawService {
             return Ok(replies::value(value));
         }
         let service = self.clone();
-        read_on_pool(&self.store, &target, move || {
+        read_in_turn(&self.store, &target, move |answer| {
             let stored = guard.get(point.cf, &point.key)?;
             guard.check()?;
-            let value = service.live(stored, &guard, point.key)?;
+            answer.reach(stored.as_ref().map_or(0, Bytes::len))?;
+            let value = service.live(stored, &guard, point.key.clone())?;
             Ok(replies::value(value))
         })
         .await
@@ -198,12 +204,15 @@ impl RawService {
         let Some((_, first)) = gets.first() else { return Ok(Vec::new()) };
         let target = self.target(first.context.as_ref())?.for_group();
         let service = self.clone();
-        read_on_pool(&self.store, &target, move || {
+        read_in_turn(&self.store, &target, move |answer| {
+            let mut bytes = 0;
             let read = |(guard, request): &(ReadGuard, kvrpcpb::RawGetRequest)| {
                 let point = service.point(&request.cf, &request.key)?;
                 guard.check_key(&point.key)?;
                 let stored = guard.get(point.cf, &point.key)?;
                 guard.check()?;
+                bytes += stored.as_ref().map_or(0, Bytes::len);
+                answer.reach(bytes)?;
                 service.live(stored, guard, point.key)
             };
             gets.iter().map(read).collect()
@@ -249,14 +258,14 @@ impl RawService {
                 return Ok(replies::batch_get(pairs));
             }
         }
-        let pairs = self.read(&target, move |view| view.batch_get(cf, keys)).await?;
+        let pairs = self.read(&target, move |view| view.batch_get(cf, &keys)).await?;
         let bytes = pairs.iter().map(|pair| pair.key.len() + pair.value.len()).sum();
         let response = replies::batch_get(pairs);
         self.count(&target, response.pairs.len(), bytes, || ends(&response.pairs));
         Ok(response)
     }
 
-    /// The pairs of `keys` if all are in the cache.
+    /// The pairs of `keys` if all are in the cache, and there is room for them at once.
     fn batch_cached(
         &self,
         guard: &ReadGuard,
@@ -264,13 +273,20 @@ impl RawService {
         keys: &[Bytes],
     ) -> Result<Option<Vec<Pair>>, Refusal> {
         let mut pairs = Vec::with_capacity(keys.len());
+        let mut bytes = 0;
         for key in keys {
             self.api().check_raw_key(key)?;
             let point = Point { cf, key: self.api().region_key(key) };
             match self.cached(guard, &point)? {
-                Some(Some(value)) => pairs.push(Pair { key: key.clone(), value }),
+                Some(Some(value)) => {
+                    bytes += value.len();
+                    pairs.push(Pair { key: key.clone(), value });
+                }
                 Some(None) => {}
                 None => return Ok(None),
+            }
+            if bytes > INLINE_BYTES_MAX || !self.store.memory().has_room_for(bytes) {
+                return Ok(None);
             }
         }
         Ok(Some(pairs))
@@ -353,8 +369,8 @@ impl RawService {
             let end = range.end_key;
             Scan { cf, start, end, limit, key_only, reverse }
         };
-        let scans = request.ranges.into_iter().map(scan).collect();
-        let pairs = self.read(&target, move |view| view.batch_scan(scans)).await?;
+        let scans: Vec<_> = request.ranges.into_iter().map(scan).collect();
+        let pairs = self.read(&target, move |view| view.batch_scan(scans.clone())).await?;
         Ok(replies::batch_scan(pairs))
     }
 
@@ -376,7 +392,8 @@ impl RawService {
             return Err(RequestError::ChecksumAlgorithm { number: request.algorithm }.into());
         }
         let ranges = request.ranges.into_iter().map(|range| (range.start_key, range.end_key));
-        let sum = self.read(&target, move |view| view.checksum(Cf::Default, ranges)).await?;
+        let sum =
+            self.read(&target, move |view| view.checksum(Cf::Default, ranges.clone())).await?;
         Ok(replies::checksum(sum))
     }
 
@@ -405,11 +422,15 @@ impl RawService {
         Ok(Point { cf, key: self.api().region_key(key) })
     }
 
-    /// The live value of a key, or that it has none; `None` if only the disk can tell.
+    /// The live value of a key, or that it has none; `None` if only the disk can tell, or the value
+    /// has to wait for memory.
     fn cached(&self, guard: &ReadGuard, point: &Point) -> Result<Option<Option<Bytes>>, Refusal> {
         guard.check_key(&point.key)?;
         match guard.get_if_cached(point.cf, &point.key)? {
             Cached::Unknown => Ok(None),
+            Cached::Known(Some(stored)) if !self.store.memory().has_room_for(stored.len()) => {
+                Ok(None)
+            }
             Cached::Known(stored) => self.live(stored, guard, point.key.clone()).map(Some),
         }
     }
@@ -422,7 +443,6 @@ impl RawService {
     ) -> Result<Option<Bytes>, Refusal> {
         let bytes = key.len() + stored.as_ref().map_or(0, Bytes::len);
         guard.view().traffic.read(&key, bytes);
-        self.store.memory().answer().reach(bytes)?;
         let value = self.api().live_raw_value(stored, self.store.runtime().unix_seconds());
         value.map_err(|Damaged| raw_refusal(RawError::Damaged { key }, guard.region()))
     }
@@ -440,21 +460,28 @@ impl RawService {
         });
     }
 
-    /// Runs `read` on the region that the context names, for a backup.
+    /// Runs `read` on the region that the context names, for a backup, which bounds its own memory.
     pub(crate) async fn read_region<T: Send + 'static>(
         &self,
         context: &Context,
         read: impl FnOnce(&View<'_>) -> Result<T, RawError> + Send + 'static,
     ) -> Result<T, Refusal> {
         let target = self.target(Some(context))?;
-        self.read(&target, read).await
+        let source = self.source(&target).await?;
+        let store = self.store.clone();
+        read_on_pool(&self.store, &target, move || {
+            let late = || target.is_late(store.runtime());
+            let found = source.read(&*source.snapshot, &late, &store.memory().answer(), read);
+            found.map_err(|error| raw_refusal(error, &source.region))
+        })
+        .await
     }
 
     /// Runs `read` on the pool, on a view of the region.
     async fn read<T: Send + 'static>(
         &self,
         target: &Target,
-        read: impl FnOnce(&View<'_>) -> Result<T, RawError> + Send + 'static,
+        read: impl Fn(&View<'_>) -> Result<T, RawError> + Send + 'static,
     ) -> Result<T, Refusal> {
         let source = self.source(target).await?;
         self.read_later(target, source, read).await
@@ -467,8 +494,8 @@ impl RawService {
         read: impl Fn(&View<'_>) -> Result<T, RawError> + Send + 'static,
     ) -> Result<T, Refusal> {
         let source = self.source(target).await?;
-        match source.read_now(self.store.runtime(), &read) {
-            Err(RawError::Interrupted) => {}
+        match source.read_now(&self.store, &read) {
+            Err(RawError::Interrupted | RawError::NoRoom(NoRoom::Busy)) => {}
             Err(RawError::Engine(error)) if error.kind == EngineErrorKind::Uncached => {}
             found => return found.map_err(|error| raw_refusal(error, &source.region)),
         }
@@ -479,13 +506,13 @@ impl RawService {
         &self,
         target: &Target,
         source: Source,
-        read: impl FnOnce(&View<'_>) -> Result<T, RawError> + Send + 'static,
+        read: impl Fn(&View<'_>) -> Result<T, RawError> + Send + 'static,
     ) -> Result<T, Refusal> {
         let runtime = self.store.runtime().clone();
         let of = *target;
-        read_on_pool(&self.store, target, move || {
+        read_in_turn(&self.store, target, move |answer| {
             let late = || of.is_late(&runtime);
-            let found = source.read(&*source.snapshot, &late, read);
+            let found = source.read(&*source.snapshot, &late, answer, &read);
             found.map_err(|error| raw_refusal(error, &source.region))
         })
         .await
@@ -497,8 +524,7 @@ impl RawService {
         guard.check()?;
         let api = self.api();
         let now_s = self.store.runtime().unix_seconds();
-        let memory = self.store.memory().clone();
-        Ok(Source { snapshot, region: guard.region().clone(), api, now_s, memory })
+        Ok(Source { snapshot, region: guard.region().clone(), api, now_s })
     }
 }
 
@@ -509,7 +535,6 @@ struct Source {
     region: Arc<Region>,
     api: ApiVersion,
     now_s: u64,
-    memory: MemoryBudget,
 }
 
 impl Source {
@@ -517,9 +542,9 @@ impl Source {
         &self,
         snapshot: &dyn Snapshot,
         interrupted: &dyn Fn() -> bool,
+        answer: &AnswerMeter,
         read: impl FnOnce(&View<'_>) -> T,
     ) -> T {
-        let answer = self.memory.answer();
         let room = &|bytes| answer.reach(bytes);
         let Self { region, api, now_s, .. } = self;
         read(&View { snapshot, region, api: *api, now_s: *now_s, interrupted, room })
@@ -528,67 +553,18 @@ impl Source {
     /// Reads no files. Interrupted if it takes long.
     fn read_now<T>(
         &self,
-        runtime: &Runtime,
+        store: &StoreHandle,
         read: impl FnOnce(&View<'_>) -> Result<T, RawError>,
     ) -> Result<T, RawError> {
+        let runtime = store.runtime();
         let started = runtime.now();
         let is_long = || runtime.now().since(started) >= INLINE_MAX;
         let in_memory = self.snapshot.in_memory();
-        self.read(in_memory.as_deref().unwrap_or(&*self.snapshot), &is_long, read)
+        let snapshot = in_memory.as_deref().unwrap_or(&*self.snapshot);
+        self.read(snapshot, &is_long, &store.memory().answer(), read)
     }
 }
 
-/// Runs a read where it may wait for the disk, unless reads wait longer for that here than the
-/// client is ready to.
-pub(crate) async fn read_on_pool<T: Send + 'static>(
-    store: &StoreHandle,
-    target: &Target,
-    read: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
-) -> Result<T, Refusal> {
-    if let Some(wait) = target.unwanted_wait(store) {
-        return Err(Refusal::Region(Box::new(errors::reads_wait(wait))));
-    }
-    let permitted = store.runtime().now();
-    let turn = match target.is_low {
-        true => Some(store.read_queue().wait_behind_others().await),
-        false => None,
-    };
-    let mut place = store.read_queue().enter(target.is_low);
-    let thread = store.read_thread().await;
-    let served = store.clone();
-    let region = target.header.region_id;
-    let came = target.began;
-    on_pool(store, move || {
-        let _held = (turn, thread);
-        place.begin();
-        let began = served.runtime().now();
-        let found = read();
-        served.metrics().read(region, [came, permitted, began, served.runtime().now()]);
-        found
-    })
-    .await
-}
-
-/// Runs `work` where it may wait for the disk.
-pub(crate) async fn on_pool<T: Send + 'static>(
-    store: &StoreHandle,
-    work: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
-) -> Result<T, Refusal> {
-    store.runtime().block(work).await.unwrap_or_else(|| Err(not_finished()))
-}
-
-/// Runs `work` to its end even if the caller stops waiting.
-async fn to_the_end<T: Send + 'static>(
-    store: &StoreHandle,
-    work: impl Future<Output = Result<T, Refusal>> + Send + 'static,
-) -> Result<T, Refusal> {
-    store.runtime().finish(work).await.unwrap_or_else(|| Err(not_finished()))
-}
-
-/// A bug, or the node stops: the client shall not wait.
-fn not_finished() -> Refusal {
-    Refusal::Call(Status::internal("the request was not finished"))
-}
 /// The keys of the first and the last pair.
 fn ends(pairs: &[KvPair]) -> [Bytes; 2] {
     [0, pairs.len() - 1].map(|at| pairs[at].key.clone())

@@ -69,6 +69,15 @@ pub enum NoRoom {
         /// The limit of an answer.
         bytes_max: u64,
     },
+    /// The same for a plan of TiDB.
+    #[error(
+        "the plan and its answer would take more than {bytes_max} bytes, an eighth of the store's \
+         memory-limit"
+    )]
+    PlanTooLarge {
+        /// The limit of a plan.
+        bytes_max: u64,
+    },
 }
 
 /// Checks that an answer may have so many bytes in all.

@@ -49,6 +49,12 @@ impl Texts {
         &self.bytes
     }
 
+    /// The length of the longest text.
+    pub fn longest(&self) -> usize {
+        let lengths = self.ends.windows(2).map(|ends| ends[1] - ends[0]);
+        lengths.chain(self.ends.first().copied()).max().unwrap_or(0)
+    }
+
     /// The memory size of the texts and offsets, in bytes.
     pub fn memory(&self) -> usize {
         self.bytes.len() + self.ends.len() * size_of::<usize>()

@@ -24,7 +24,7 @@ const HELD_BYTES_MAX: usize = 4 << 20;
 /// State shared by the executors of a running request.
 pub struct Run<'a> {
     /// The rules of the statement.
-    pub context: &'a Context,
+    pub context: &'a Context<'a>,
     /// Where the scan is.
     pub scanner: Scanner<'a>,
     /// Rows after which the request wants a page; 0: all rows.

@@ -94,11 +94,6 @@ impl<'a> Scanner<'a> {
         Ok(false)
     }
 
-    /// Tells the source how many bytes the answer has.
-    pub fn answer_grows(&mut self, bytes: usize) -> Result<()> {
-        self.source.answer_grows(bytes)
-    }
-
     /// Whether the request may read no more keys.
     pub fn is_exhausted(&self) -> bool {
         self.keys_left == Some(0)
@@ -211,6 +206,8 @@ impl Executor for Scan {
             }),
         }?;
         self.is_done = !more;
-        Ok(Some(Batch { columns, rows }))
+        let batch = Batch { columns, rows };
+        context.allowance.begin_batch(batch.memory() + rows)?;
+        Ok(Some(batch))
     }
 }

@@ -37,9 +37,10 @@ impl Executor for Selection {
             if batch.rows == 0 {
                 break;
             }
-            let values = condition.evaluate(run.context, &batch)?;
+            let values = run.context.allowance.scope(|| condition.evaluate(run.context, &batch))?;
             let passed = passed(&values, condition.field.kind(), batch.rows as u32);
             if passed.len() < batch.rows {
+                run.context.allowance.spend(batch.memory())?;
                 batch = batch.pick(&passed);
             }
         }

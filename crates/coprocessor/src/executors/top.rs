@@ -91,6 +91,7 @@ impl Top {
             key.clear();
             write_key(&items, row, &mut key)?;
             self.kept.offer(&key, batch, row, self.limit);
+            context.allowance.need(self.kept.key_bytes + key.len())?;
         }
         Ok(complete)
     }

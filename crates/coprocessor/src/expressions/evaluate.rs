@@ -3,8 +3,9 @@
 
 use std::borrow::Cow;
 
+use super::slices::run_in_slices;
 use super::{CallNode, Expression, Node};
-use crate::columns::{Batch, Column};
+use crate::columns::{Batch, Column, Slots};
 use crate::context::Context;
 use crate::error::Result;
 use crate::functions::{Branches, Call, Operand, Run, check_size};
@@ -25,6 +26,7 @@ impl Expression {
                 let numbers = inner.evaluate(context, batch)?;
                 let mut names = Column::new(Kind::Text, numbers.column.len());
                 for row in 0..numbers.column.len() {
+                    context.allowance.need(names.memory())?;
                     match numbers.column.get::<i64>(row) {
                         Some(number) => {
                             names.push_bytes(&inner.field.bytes_of(number as u64));
@@ -32,18 +34,30 @@ impl Expression {
                         None => names.push_null(),
                     }
                 }
+                context.allowance.hold(names.memory())?;
                 Ok(Operand { column: Cow::Owned(names), is_constant: numbers.is_constant })
             }
-            Node::Call(node) => node.evaluate(self, context, batch),
+            Node::Call(node) => {
+                let values = context.allowance.scope(|| node.evaluate(self, context, batch))?;
+                context.allowance.hold(values.column.memory())?;
+                context.allowance.spend(values.column.memory())?;
+                Ok(values)
+            }
         }
     }
 
     /// Evaluates the expression over a batch into a column with a value per row.
     pub fn column_of(&self, context: &Context, batch: &Batch) -> Result<Column> {
         let values = self.evaluate(context, batch)?;
-        if values.is_constant {
-            check_size(values.column.memory().saturating_mul(batch.rows))?;
-        }
+        let copies = match values.column {
+            _ if values.is_constant => batch.rows,
+            Cow::Borrowed(_) => 1,
+            Cow::Owned(_) => 0,
+        };
+        let bytes = values.column.memory().saturating_mul(copies);
+        check_size(context, bytes)?;
+        context.allowance.hold(bytes)?;
+        context.allowance.spend(bytes)?;
         Ok(values.into_column(batch.rows).into_owned())
     }
 
@@ -58,7 +72,10 @@ impl Expression {
             if reads.contains(&index) { column.pick(rows) } else { Column::new(Kind::Int, 0) }
         };
         let columns = batch.columns.iter().enumerate().map(pick).collect();
-        self.column_of(context, &Batch { columns, rows: rows.len() })
+        let picked = Batch { columns, rows: rows.len() };
+        context.allowance.hold(picked.memory())?;
+        context.allowance.spend(picked.memory() + batch.columns.len())?;
+        self.column_of(context, &picked)
     }
 }
 
@@ -82,12 +99,19 @@ impl CallNode {
                 let arguments = arguments.collect::<Result<Vec<_>>>()?;
                 let is_constant = !arguments.is_empty() && arguments.iter().all(|a| a.is_constant);
                 let rows = if is_constant { 1 } else { batch.rows };
-                let column = Cow::Owned(run(&call, &arguments, rows)?);
+                let column = Cow::Owned(run_in_slices(run, &call, &arguments, rows)?);
                 Ok(Operand { column, is_constant })
             }
             Run::Branches(run) => {
                 let evaluate = &|argument: usize, rows: &[u32]| {
-                    self.arguments[argument].column_of_rows(context, batch, rows)
+                    let branch = &self.arguments[argument];
+                    let values =
+                        context.allowance.scope(|| branch.column_of_rows(context, batch, rows))?;
+                    // Conditions are dropped at once, and chosen values are kept and copied.
+                    if let Slots::Texts(texts) = &values.slots {
+                        context.allowance.hold(2 * texts.memory())?;
+                    }
+                    Ok(values)
                 };
                 let arguments = self.arguments.len();
                 let branches = Branches { arguments, rows: batch.rows, evaluate };

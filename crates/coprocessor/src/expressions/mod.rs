@@ -3,6 +3,7 @@
 mod constant;
 mod evaluate;
 mod plan;
+mod slices;
 
 pub use crate::functions::{Branches, Operand};
 

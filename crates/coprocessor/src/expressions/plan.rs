@@ -13,6 +13,9 @@ use crate::functions::{self, Function, Run};
 use crate::tipb::{self, ExprType, ScalarFuncSig};
 use crate::types::{FieldType, Kind, flag, tp};
 
+/// The memory of a column, a constant or a call in an expression, with its type.
+const NODE_BYTES: usize = 2 * size_of::<Expression>();
+
 impl Expression {
     /// Reads an expression over rows of these types. Calls whose arguments are still to be read lie
     /// in a list: plans can be deeper than the stack.
@@ -20,6 +23,8 @@ impl Expression {
         let mut next = expr.clone();
         let mut open = Vec::<Open>::new();
         loop {
+            context.allowance.keep(NODE_BYTES)?;
+            context.allowance.spend(NODE_BYTES)?;
             let mut done =
                 if known::<ExprType>("type of expression", next.tp)? != ExprType::ScalarFunc {
                     leaf(&next, schema, context)?

@@ -22,14 +22,15 @@ mod json;
 mod logic;
 mod math;
 mod patterns;
+mod regexp;
 mod shape;
 mod text;
 mod time;
 mod vector;
 
 pub use arguments::{Branches, Operand};
-pub(crate) use shape::check_size;
 pub use shape::{Call, Function, Row, Run, Takes};
+pub(crate) use shape::{Rows, check_result, check_size};
 
 use crate::tipb::ScalarFuncSig;
 

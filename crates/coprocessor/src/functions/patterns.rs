@@ -1,12 +1,16 @@
 //! LIKE and regular expressions.
 
-use regex::bytes::{Captures, Regex, RegexBuilder};
+use std::cell::Cell;
 
+use regex::bytes::Captures;
+
+use super::regexp::{Regexp, bad};
 use super::shape::{Call, Function, Memo, Row, Takes, check_size, each_row, ternary};
 use super::text::{characters, slice};
+use crate::allowance::Allowance;
 use crate::collations::Collation;
 use crate::columns::Text;
-use crate::error::{Error, Result, codes};
+use crate::error::Result;
 use crate::tipb::ScalarFuncSig as Sig;
 use crate::types::Kind;
 
@@ -22,28 +26,28 @@ pub(super) fn find(sig: Sig) -> Option<Function> {
             })
         }
         Sig::RegexpLikeSig => expression(pattern().and_maybe([T]), 2, |_, row, regex| {
-            Ok(Some(regex.is_match(row.get::<Text>(0).unwrap_or_default())))
+            Ok(Some(regex.compiled.is_match(row.get::<Text>(0).unwrap_or_default())))
         }),
         Sig::RegexpSubstrSig => {
-            expression(pattern().and_maybe([Int, Int, T]), 4, |_, row, regex| {
-                let found = find_in(row, regex, 2)?;
+            expression(pattern().and_maybe([Int, Int, T]), 4, |call, row, regex| {
+                let found = find_in(call, row, regex, 2)?;
                 Ok(found.map(|found| found.text[found.start..found.end].to_vec()))
             })
         }
         Sig::RegexpInStrSig => {
-            expression(pattern().and_maybe([Int, Int, Int, T]), 5, |_, row, regex| {
+            expression(pattern().and_maybe([Int, Int, Int, T]), 5, |call, row, regex| {
                 let wants_end = row.len() > 4 && row.get::<i64>(4) == Some(1);
                 if row.len() > 4 && !matches!(row.get::<i64>(4), Some(0 | 1)) {
                     return Err(bad("Incorrect arguments to regexp_instr: return_option"));
                 }
-                let Some(found) = find_in(row, regex, 2)? else { return Ok(Some(0)) };
+                let Some(found) = find_in(call, row, regex, 2)? else { return Ok(Some(0)) };
                 let end = if wants_end { found.end } else { found.start };
                 Ok(Some(characters(&found.text[..end]).count() as i64 + 1))
             })
         }
         Sig::RegexpReplaceSig => {
-            expression(Takes::these([T, T, T]).and_maybe([Int, Int, T]), 5, |_, row, regex| {
-                replace(row, regex).map(Some)
+            expression(Takes::these([T, T, T]).and_maybe([Int, Int, T]), 5, |call, row, regex| {
+                replace(call, row, regex).map(Some)
             })
         }
         _ => return None,
@@ -67,9 +71,11 @@ fn like(
         }
     };
     let escape = u32::try_from(escape).ok().and_then(char::from_u32);
+    let allowance = &call.context.allowance;
+    allowance.need(size_of::<char>() * (text.len() + 2 * pattern.len()))?;
     let make = || Ok(parts(&characters(pattern), escape));
     let same = |a, b| collation.same_character(a, b);
-    memo.with(pattern, make, |pattern| matches(&characters(text), pattern, same))
+    memo.with(pattern, make, |pattern| matches(&characters(text), pattern, same, allowance))?
 }
 
 /// A part of a pattern.
@@ -96,7 +102,12 @@ fn parts(pattern: &[char], escape: Option<char>) -> Vec<Part> {
 }
 
 /// Goes back to the last `%` alone: what an earlier one could take, the last one can take too.
-fn matches(text: &[char], pattern: &[Part], same: impl Fn(char, char) -> bool) -> bool {
+fn matches(
+    text: &[char],
+    pattern: &[Part],
+    same: impl Fn(char, char) -> bool,
+    allowance: &Allowance<'_>,
+) -> Result<bool> {
     let mut at = 0;
     let mut part = 0;
     let mut last_many = None;
@@ -117,15 +128,12 @@ fn matches(text: &[char], pattern: &[Part], same: impl Fn(char, char) -> bool) -
             }
             _ => {}
         }
-        let Some((after, from)) = last_many else { return false };
+        let Some((after, from)) = last_many else { return Ok(false) };
+        allowance.spend(1 + at - from)?;
         (at, part) = (from + 1, after);
         last_many = Some((after, from + 1));
     }
-    pattern[part..].iter().all(|part| *part == Part::Many)
-}
-
-fn bad(why: impl std::fmt::Display) -> Error {
-    Error::data(codes::REGEXP, format!("Got error '{why}' from regexp"))
+    Ok(pattern[part..].iter().all(|part| *part == Part::Many))
 }
 
 /// A function of a text and a regular expression, which are its first arguments. Any NULL gives
@@ -133,9 +141,10 @@ fn bad(why: impl std::fmt::Display) -> Error {
 fn expression<O: crate::columns::Output>(
     takes: Takes,
     kind_at: usize,
-    f: impl Fn(&Call<'_>, Row<'_>, &Regex) -> Result<Option<O>> + 'static,
+    f: impl Fn(&Call<'_>, Row<'_>, &Regexp) -> Result<Option<O>> + 'static,
 ) -> Function {
     let memo = Memo::default();
+    let kept = Cell::new(0);
     each_row(takes, move |call, row| {
         if (0..row.len()).any(|argument| row.is_null(argument)) {
             return Ok(None);
@@ -145,30 +154,19 @@ fn expression<O: crate::columns::Output>(
         let letters = letters.unwrap_or_default();
         let key = [letters, b"/", pattern].concat();
         let ignores_case = call.collation()?.ignores_case();
-        memo.with(&key, || regex(pattern, letters, ignores_case), |regex| f(call, row, regex))?
+        let allowance = &call.context.allowance;
+        let make = || {
+            let regex = Regexp::new(pattern, letters, ignores_case, allowance)?;
+            // The memo keeps one expression at a time.
+            let more = regex.memory.saturating_sub(kept.get());
+            kept.set(kept.get() + more);
+            allowance.keep(more).map(|()| regex)
+        };
+        memo.with(&key, make, |regex| {
+            regex.search(row.get::<Text>(0).unwrap_or_default(), allowance)?;
+            f(call, row, regex)
+        })?
     })
-}
-
-fn regex(pattern: &[u8], letters: &[u8], mut ignores_case: bool) -> Result<Regex> {
-    if pattern.is_empty() {
-        return Err(bad("empty pattern"));
-    }
-    let pattern = std::str::from_utf8(pattern).map_err(bad)?;
-    let mut builder = RegexBuilder::new(pattern);
-    for letter in letters {
-        match letter {
-            b'c' => ignores_case = false,
-            b'i' => ignores_case = true,
-            b'm' => {
-                builder.multi_line(true);
-            }
-            b's' => {
-                builder.dot_matches_new_line(true);
-            }
-            _ => return Err(bad("invalid match type")),
-        }
-    }
-    builder.case_insensitive(ignores_case).build().map_err(bad)
 }
 
 /// A match.
@@ -198,37 +196,53 @@ fn start(row: Row<'_>, argument: usize) -> Result<usize> {
 }
 
 /// The match that arguments ask for: a place to begin at, then which one it is.
-fn find_in<'a>(row: Row<'a>, regex: &Regex, argument: usize) -> Result<Option<Found<'a>>> {
+fn find_in<'a>(
+    call: &Call<'_>,
+    row: Row<'a>,
+    regex: &Regexp,
+    argument: usize,
+) -> Result<Option<Found<'a>>> {
     let text = row.get::<Text>(0).unwrap_or_default();
     let start = start(row, argument)?;
     let skipped = number(row, argument + 1).max(1) as usize - 1;
-    let found = regex.find_iter(&text[start..]).nth(skipped);
+    let mut matches = regex.compiled.find_iter(&text[start..]);
+    for _ in matches.by_ref().take(skipped) {
+        call.context.allowance.spend(regex.steps(text))?;
+    }
+    let found = matches.next();
     Ok(found.map(|found| Found { text, start: start + found.start(), end: start + found.end() }))
 }
 
 /// `\1` stands for a group. Occurrence 0 replaces every match.
-fn replace(row: Row<'_>, regex: &Regex) -> Result<Vec<u8>> {
+fn replace(call: &Call<'_>, row: Row<'_>, regex: &Regexp) -> Result<Vec<u8>> {
     let text = row.get::<Text>(0).unwrap_or_default();
     let by = row.get::<Text>(2).unwrap_or_default();
     let start = start(row, 3)?;
     let occurrence = if row.len() > 4 { row.get::<i64>(4).unwrap_or(0).max(0) } else { 0 } as usize;
     let mut out = text[..start].to_vec();
     let mut end = start;
-    for (i, groups) in regex.captures_iter(&text[start..]).enumerate() {
+    for (i, groups) in regex.compiled.captures_iter(&text[start..]).enumerate() {
+        call.context.allowance.spend(regex.steps(text))?;
         if occurrence > 0 && i + 1 != occurrence {
             continue;
         }
         let whole = groups.get(0).expect("a match has a text");
         out.extend_from_slice(&text[end..start + whole.start()]);
-        write_groups(by, &groups, &mut out)?;
-        check_size(out.len())?;
+        write_groups(call, by, &groups, &mut out)?;
+        check_size(call.context, out.len())?;
+        call.context.allowance.spend(by.len())?;
         end = start + whole.end();
     }
     out.extend_from_slice(&text[end..]);
     Ok(out)
 }
 
-fn write_groups(by: &[u8], groups: &Captures<'_>, out: &mut Vec<u8>) -> Result<()> {
+fn write_groups(
+    call: &Call<'_>,
+    by: &[u8],
+    groups: &Captures<'_>,
+    out: &mut Vec<u8>,
+) -> Result<()> {
     let mut rest = by.iter().copied().peekable();
     while let Some(byte) = rest.next() {
         match (byte, rest.peek().copied()) {
@@ -238,8 +252,9 @@ fn write_groups(by: &[u8], groups: &Captures<'_>, out: &mut Vec<u8>) -> Result<(
                 if index >= groups.len() {
                     return Err(bad(format!("there is no group {index}")));
                 }
-                let group = groups.get(index);
-                out.extend_from_slice(group.map_or(&[], |group| group.as_bytes()));
+                let group = groups.get(index).map_or(&[][..], |group| group.as_bytes());
+                check_size(call.context, out.len() + group.len())?;
+                out.extend_from_slice(group);
             }
             (b'\\', Some(other)) => {
                 rest.next();

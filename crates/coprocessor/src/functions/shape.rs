@@ -14,7 +14,7 @@ use crate::types::{FieldType, Kind};
 #[derive(Clone, Copy, Debug)]
 pub struct Call<'a> {
     /// The rules of the statement, and its warnings.
-    pub context: &'a Context,
+    pub context: &'a Context<'a>,
     /// The name of the signature.
     pub name: &'static str,
     /// The type of the result.
@@ -121,8 +121,14 @@ impl std::fmt::Debug for Function {
 /// Bytes that the results of a function may take in a batch of rows.
 const RESULT_BYTES_MAX: usize = 256 << 20;
 
-/// An error for results that take so many bytes.
-pub fn check_size(bytes: usize) -> Result<()> {
+/// Checks that a result of so many bytes, which the request does not hold yet, may be made.
+pub fn check_size(context: &Context, bytes: usize) -> Result<()> {
+    check_result(bytes)?;
+    context.allowance.need(bytes)
+}
+
+/// An error for results that take so many bytes, whatever the request's limits.
+pub fn check_result(bytes: usize) -> Result<()> {
     if bytes <= RESULT_BYTES_MAX {
         return Ok(());
     }
@@ -132,10 +138,10 @@ pub fn check_size(bytes: usize) -> Result<()> {
 }
 
 /// Appends the result of a row.
-fn put<O: Output>(result: &mut Column, value: O) -> Result<()> {
+fn put<O: Output>(call: &Call<'_>, result: &mut Column, value: O) -> Result<()> {
     value.put(result)?;
     match &result.slots {
-        Slots::Texts(texts) => check_size(texts.bytes().len()),
+        Slots::Texts(texts) => check_size(call.context, texts.bytes().len()),
         _ => Ok(()),
     }
 }
@@ -157,7 +163,7 @@ pub fn unary<A: Value, O: Output>(
             if argument.is_null(row) {
                 result.push_null();
             } else {
-                put(&mut result, f(call, A::get(slots, argument.at(row))))?;
+                put(call, &mut result, f(call, A::get(slots, argument.at(row))))?;
             }
         }
         Ok(result)
@@ -182,7 +188,7 @@ pub fn binary<A: Value, B: Value, O: Output>(
             }
             let a = A::get(a_slots, a.at(row));
             let b = B::get(b_slots, b.at(row));
-            put(&mut result, f(call, a, b))?;
+            put(call, &mut result, f(call, a, b))?;
         }
         Ok(result)
     });
@@ -198,7 +204,7 @@ pub fn ternary<A: Value, B: Value, C: Value, O: Output>(
         let [a, b, c] = arguments else { unreachable!("the plan was checked: three arguments") };
         for row in 0..rows {
             match (a.get::<A>(row), b.get::<B>(row), c.get::<C>(row)) {
-                (Some(a), Some(b), Some(c)) => put(&mut result, f(call, a, b, c))?,
+                (Some(a), Some(b), Some(c)) => put(call, &mut result, f(call, a, b, c))?,
                 _ => result.push_null(),
             }
         }
@@ -249,7 +255,7 @@ pub fn each_row<O: Output>(
     let run: Rows = Box::new(move |call, arguments, rows| {
         let mut result = Column::new(O::KIND, rows);
         for row in 0..rows {
-            put(&mut result, f(call, Row { arguments, row }))?;
+            put(call, &mut result, f(call, Row { arguments, row }))?;
         }
         Ok(result)
     });

@@ -29,10 +29,12 @@ pub(super) fn find(sig: Sig) -> Option<Function> {
         }),
         Sig::HexIntArg => unary::<i64, _>(|_, value| format!("{value:X}")),
         Sig::HexStrArg => unary::<Text, _>(|_, text| hex(text, true)),
-        Sig::Space => unary::<i64, _>(|_, count| {
+        Sig::Space => unary::<i64, _>(|call, count| {
             /// Longer texts are NULL.
             const SPACES_MAX: i64 = 16 << 20;
-            (count <= SPACES_MAX).then(|| vec![b' '; count.max(0) as usize])
+            let length = (count <= SPACES_MAX).then_some(count.max(0) as usize);
+            check_size(call.context, length.unwrap_or(0))?;
+            Ok(length.map(|length| vec![b' '; length]))
         }),
         Sig::Strcmp => binary::<Text, Text, _>(|call, a, b| {
             call.collation().map(|collation| collation.compare(a, b) as i64)
@@ -44,7 +46,7 @@ pub(super) fn find(sig: Sig) -> Option<Function> {
             let all = characters(text).count();
             slice(text, all - all.min(count.max(0) as usize), usize::MAX).to_vec()
         }),
-        Sig::Replace => ternary::<Text, Text, Text, _>(|_, text, from, to| replace(text, from, to)),
+        Sig::Replace => ternary::<Text, Text, Text, _>(replace),
         Sig::Substring2Args => binary::<Text, i64, _>(|_, t, at| part(t, at, i64::MAX, false)),
         Sig::Substring2ArgsUtf8 => binary::<Text, i64, _>(|_, t, at| part(t, at, i64::MAX, true)),
         Sig::Substring3Args => ternary::<Text, i64, i64, _>(|_, t, at, n| part(t, at, n, false)),
@@ -57,13 +59,15 @@ pub(super) fn find(sig: Sig) -> Option<Function> {
 fn of_many(sig: Sig) -> Option<Function> {
     let texts = |first: usize| Takes::these(vec![Kind::Text; first]).and_more([Kind::Text]);
     Some(match sig {
-        Sig::Concat => each_row(texts(1), |_, row| {
+        Sig::Concat => each_row(texts(1), |call, row| {
             let parts: Option<Vec<&[u8]>> = (0..row.len()).map(|i| row.get::<Text>(i)).collect();
-            parts.map(|parts| join(&parts, &[])).transpose()
+            parts.map(|parts| join(call, &parts, &[])).transpose()
         }),
-        Sig::ConcatWs => each_row(texts(2), |_, row| {
+        Sig::ConcatWs => each_row(texts(2), |call, row| {
             let parts = (1..row.len()).filter_map(|i| row.get::<Text>(i));
-            row.get::<Text>(0).map(|between| join(&parts.collect::<Vec<_>>(), between)).transpose()
+            row.get::<Text>(0)
+                .map(|between| join(call, &parts.collect::<Vec<_>>(), between))
+                .transpose()
         }),
         Sig::Elt => {
             each_row(Takes::these([Kind::Int, Kind::Text]).and_more([Kind::Text]), |_, row| {
@@ -93,8 +97,8 @@ fn of_many(sig: Sig) -> Option<Function> {
 }
 
 /// Checks the size before the result is allocated.
-fn join(parts: &[&[u8]], between: &[u8]) -> Result<Vec<u8>> {
-    check_size(parts.iter().map(|part| part.len() + between.len()).sum())?;
+fn join(call: &Call<'_>, parts: &[&[u8]], between: &[u8]) -> Result<Vec<u8>> {
+    check_size(call.context, parts.iter().map(|part| part.len() + between.len()).sum())?;
     Ok(parts.join(between))
 }
 
@@ -197,19 +201,20 @@ fn single(mut changed: impl Iterator<Item = char>, c: char) -> char {
 }
 
 /// By bytes, whatever the collation.
-fn replace(text: &[u8], from: &[u8], to: &[u8]) -> Result<Vec<u8>> {
+fn replace(call: &Call<'_>, text: &[u8], from: &[u8], to: &[u8]) -> Result<Vec<u8>> {
     if from.is_empty() {
         return Ok(text.to_vec());
     }
     let mut out = Vec::with_capacity(text.len());
-    let mut rest = text;
-    while let Some(at) = rest.windows(from.len()).position(|window| window == from) {
-        out.extend_from_slice(&rest[..at]);
+    let mut end = 0;
+    for at in memchr::memmem::find_iter(text, from) {
+        check_size(call.context, out.len() + to.len())?;
+        call.context.allowance.spend(1 + to.len())?;
+        out.extend_from_slice(&text[end..at]);
         out.extend_from_slice(to);
-        check_size(out.len())?;
-        rest = &rest[at + from.len()..];
+        end = at + from.len();
     }
-    out.extend_from_slice(rest);
+    out.extend_from_slice(&text[end..]);
     Ok(out)
 }
 

@@ -30,7 +30,7 @@ pub(super) fn collect(
     let mut handles = has_handle.then(|| Spread::new(plan.bucket_size, false));
     let sampled = &fields[usize::from(has_handle)..];
     let sketches = sampled.len() * Counts::bytes(plan.cmsketch_depth, plan.cmsketch_width)?;
-    run.scanner.answer_grows(sketches)?;
+    run.context.allowance.answer_grows(sketches)?;
     let mut samples = sampled.iter().map(|_| Samples::new(plan)).collect::<Result<Vec<_>>>()?;
     let mut key = index.map(IndexStatistics::new).transpose()?;
     let mut random = Prng::new(run.context.seed);

@@ -7,6 +7,7 @@ mod sketches;
 
 use prost::Message;
 
+use crate::allowance::Limits;
 use crate::columns::Batch;
 use crate::context::{Context, Surroundings};
 use crate::error::{Error, Result, known};
@@ -23,6 +24,7 @@ pub fn analyze(
     request: &Request,
     source: &mut dyn Source,
     surroundings: &Surroundings,
+    limits: &dyn Limits,
 ) -> Result<Answer> {
     let plan = tipb::AnalyzeReq::decode(request.data.clone())
         .map_err(|cause| Error::plan(format!("the request for statistics is damaged: {cause}")))?;
@@ -31,7 +33,7 @@ pub fn analyze(
         time_zone_offset: plan.time_zone_offset,
         ..tipb::DagRequest::default()
     };
-    let context = Context::new(&rules, surroundings)?;
+    let context = Context::new(&rules, surroundings)?.within(limits);
     let mut run = Run {
         context: &context,
         scanner: Scanner::new(source, &request.ranges, false, None),
@@ -69,7 +71,7 @@ fn each_batch(
     while let Some(batch) = scan.next(run)? {
         if batch.rows > 0 {
             let bytes = add(run.context, &batch)?;
-            run.scanner.answer_grows(bytes)?;
+            run.context.allowance.answer_grows(bytes)?;
         }
     }
     Ok(())

@@ -34,7 +34,7 @@ const SELECT: u64 = flags::TRUNCATE_AS_WARNING
 /// Rows of the columns that take the place of constants.
 const ROWS: usize = 3;
 
-fn context(flags: u64) -> Context {
+fn context(flags: u64) -> Context<'static> {
     let plan = DagRequest { flags, sql_mode: NO_ZERO_DATE, ..DagRequest::default() };
     // 2024-01-02 03:04:05.
     let clock = || 1_704_164_645_000_000_000;

@@ -10,16 +10,22 @@ pub(super) struct Keeper {
     wanted: u64,
     cache: u64,
     refuses: bool,
+    /// Bytes that the cache and the claims of calls share, by the latest look.
+    shared: u64,
 }
 
 impl Keeper {
     pub(super) fn new(cache: u64) -> Self {
-        Self { wanted: cache, cache, refuses: false }
+        Self { wanted: cache, cache, refuses: false, shared: u64::MAX }
     }
 
-    /// Bytes that the cache may hold.
-    pub(super) fn cache(&self) -> u64 {
-        self.cache
+    /// Bytes that the cache may hold beside the bytes that calls have `claimed`. Claims that were
+    /// allocated at the latest look count twice: nobody knows how far a call has got.
+    pub(super) fn cache(&self, claimed: u64) -> u64 {
+        match claimed {
+            0 => self.cache,
+            _ => self.shared.saturating_sub(claimed).max(CACHE_MIN).min(self.cache),
+        }
     }
 
     /// Whether calls are refused.
@@ -42,6 +48,7 @@ impl Keeper {
         let calm = limit - limit / 16;
         let most = limit + limit / 16;
         let least = CACHE_MIN.min(self.wanted);
+        self.shared = (calm + cached).saturating_sub(in_use);
         if in_use > limit {
             let excess = in_use - calm;
             self.cache = cached.min(self.cache).saturating_sub(excess).max(least);
@@ -66,26 +73,34 @@ mod tests {
     fn the_cache_gives_way_and_comes_back() {
         let mut keeper = Keeper::new(600 * MIB);
         keeper.look(900 * MIB, 500 * MIB, 1_000 * MIB);
-        assert_eq!(keeper.cache(), 600 * MIB, "there is room");
+        assert_eq!(keeper.cache(0), 600 * MIB, "there is room");
         keeper.look(1_037 * MIB, 500 * MIB, 1_000 * MIB);
-        let shrunk = keeper.cache();
+        let shrunk = keeper.cache(0);
         assert!((395 * MIB..402 * MIB).contains(&shrunk), "100 MiB of what it holds: {shrunk}");
         keeper.look(970 * MIB, shrunk, 1_000 * MIB);
-        assert_eq!(keeper.cache(), shrunk, "near the limit it stays");
+        assert_eq!(keeper.cache(0), shrunk, "near the limit it stays");
         for _ in 0..10 {
             keeper.look(500 * MIB, shrunk, 1_000 * MIB);
         }
-        assert_eq!((keeper.cache(), keeper.refuses()), (600 * MIB, false));
+        assert_eq!((keeper.cache(0), keeper.refuses()), (600 * MIB, false));
+    }
+
+    #[test]
+    fn the_cache_lends_what_claims_need_beyond_the_free_memory() {
+        let mut keeper = Keeper::new(900 * MIB);
+        keeper.look(1_100 * MIB, 900 * MIB, 1_600 * MIB);
+        let cache = [0, 400, 500, 2_000].map(|claimed| keeper.cache(claimed * MIB));
+        assert_eq!(cache, [900 * MIB, 900 * MIB, 800 * MIB, CACHE_MIN]);
     }
 
     #[test]
     fn calls_are_refused_only_when_the_cache_has_nothing_left_to_give() {
         let mut keeper = Keeper::new(600 * MIB);
         keeper.look(1_500 * MIB, 600 * MIB, 1_000 * MIB);
-        assert!(!keeper.refuses() && keeper.cache() < 100 * MIB);
-        keeper.look(1_500 * MIB, keeper.cache(), 1_000 * MIB);
+        assert!(!keeper.refuses() && keeper.cache(0) < 100 * MIB);
+        keeper.look(1_500 * MIB, keeper.cache(0), 1_000 * MIB);
         assert!(keeper.refuses());
-        assert_eq!(keeper.cache(), CACHE_MIN);
+        assert_eq!(keeper.cache(0), CACHE_MIN);
         assert_eq!(keeper.headroom(1_500 * MIB, CACHE_MIN, 1_000 * MIB), 0);
         keeper.look(1_010 * MIB, CACHE_MIN, 1_000 * MIB);
         assert!(keeper.refuses(), "still above the limit");

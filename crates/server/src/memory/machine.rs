@@ -11,15 +11,17 @@ pub(super) fn available() -> Option<u64> {
     Some(total.min(group_limit(Path::new("/sys/fs/cgroup"), &groups).unwrap_or(u64::MAX)))
 }
 
-/// Bytes that only this process has in memory. Pages of files are left out: the system takes them
-/// back when it needs them.
-pub(super) fn in_use() -> Option<u64> {
-    kib_line(&fs::read_to_string("/proc/self/status").ok()?, "RssAnon:")
-}
-
 /// Bytes that this process has in memory, those of files included.
 pub(crate) fn resident() -> Option<u64> {
     kib_line(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")
+}
+
+/// Turns transparent huge pages off for this process, where the system has them.
+pub(super) fn use_small_pages() {
+    #[cfg(target_os = "linux")]
+    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
+        tracing::debug!(%error, "huge pages stay on");
+    }
 }
 
 /// The number in a line such as `MemTotal:  1024 kB`, in bytes.
@@ -58,7 +60,7 @@ mod tests {
     #[test]
     fn this_machine_tells() {
         let available = available().expect("Linux");
-        let in_use = in_use().expect("Linux");
+        let in_use = resident().expect("Linux");
         assert!(0 < in_use && in_use < available, "{in_use} of {available}");
     }
 

@@ -2,11 +2,12 @@
 //!
 //! ```text
 //!   machine, container, `memory-limit` ──► limit ──► shares: cache, write buffers
+//!   claims of calls ──► keeper ──► the cache shrinks before the calls allocate
 //!   memory in use ──► keeper ──► the cache shrinks; then calls are refused as busy
 //! ```
 //!
 //! The cache takes memory only as it fills, so a high limit costs an idle node nothing. Large
-//! requests and answers are counted between two measurements: see [`service::memory`].
+//! requests and answers claim their memory: see [`service::memory`].
 //!
 //! Files: `machine` reads the system's figures, `shares` and `keeper` decide.
 
@@ -14,6 +15,7 @@ mod keeper;
 mod machine;
 mod shares;
 
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use service::memory::MemoryBudget;
@@ -22,11 +24,15 @@ use storage::engine::BlockCache;
 use self::keeper::Keeper;
 use crate::config::{ByteSize, Config, MemoryLimit, StorageConfig};
 
-/// Time between two measurements. Large answers can use the headroom once in this time.
+/// Time between two measurements.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The limit of a container may be changed while it runs, and is read with every tenth measurement.
 const LOOKS_A_LIMIT: u32 = 10;
+
+/// With huge pages each thread rounds each size of blocks up to 2 MiB or more, about 100 MiB in all.
+/// Below this limit that memory is worth more than the speed.
+const HUGE_PAGES_FROM: u64 = 1 << 30;
 
 pub(crate) use self::machine::resident;
 
@@ -56,25 +62,102 @@ pub(crate) fn size_caches_embedded(storage: &mut StorageConfig) {
     }
 }
 
+/// Makes the allocator give freed memory back to the system. Set only by a program whose memory is
+/// its nodes' to manage.
+static GIVE_BACK: OnceLock<fn()> = OnceLock::new();
+
+/// Tells the nodes of this process how to make the allocator give freed memory back to the system.
+/// Without that, a node near its limit exceeds the limit by what the allocator keeps.
+pub fn let_memory_go_back(give_back: fn()) {
+    let _ = GIVE_BACK.set(give_back);
+}
+
+fn give_back() {
+    GIVE_BACK.get().inspect(|give_back| give_back());
+}
+
 /// Keeps a node within its limit.
 pub(crate) struct MemoryWatch {
-    /// None for data in memory.
-    cache: Option<BlockCache>,
-    cache_bytes: u64,
+    cache: Arc<Mutex<Cache>>,
     limit: MemoryLimit,
     budget: MemoryBudget,
 }
 
+/// The engine's cache, which shrinks at a regular look or for a claim.
+struct Cache {
+    /// None for data in memory.
+    blocks: Option<BlockCache>,
+    capacity: u64,
+    keeper: Keeper,
+    limit: u64,
+}
+
+impl Cache {
+    /// Measures the process, and makes room for the `claimed` bytes. Returns the headroom.
+    fn look(&mut self, claimed: u64) -> Option<u64> {
+        let mut in_use = resident()?;
+        let is_tight = in_use.saturating_add(claimed) > self.limit;
+        if is_tight {
+            give_back();
+            in_use = resident()?;
+        }
+        let refused = self.keeper.refuses();
+        let cached = self.blocks.as_ref().map_or(0, BlockCache::used) as u64;
+        self.keeper.look(in_use, cached, self.limit);
+        let before = std::mem::replace(&mut self.capacity, self.keeper.cache(claimed));
+        if let Some(blocks) = self.blocks.as_ref().filter(|_| self.capacity != before) {
+            blocks.set_capacity(usize::try_from(self.capacity).unwrap_or(usize::MAX));
+        }
+        if is_tight {
+            self.free_pages(claimed, cached);
+        }
+        let (in_use_mib, limit_mib) = (in_use >> 20, self.limit >> 20);
+        match (refused, self.keeper.refuses()) {
+            (false, true) => {
+                tracing::warn!(in_use_mib, limit_mib, "memory full, calls are refused")
+            }
+            (true, false) => tracing::info!(in_use_mib, limit_mib, "memory is free again"),
+            _ => {}
+        }
+        Some(self.keeper.headroom(in_use, cached, self.limit))
+    }
+
+    /// Gives back the memory of the blocks that have left a cache of `cached` bytes. The blocks
+    /// that stay may keep all of the allocator's pages; then the cache is emptied once.
+    fn free_pages(&self, claimed: u64, cached: u64) {
+        let Some(blocks) = self.blocks.as_ref().filter(|_| self.capacity < cached) else { return };
+        give_back();
+        if resident().is_some_and(|in_use| in_use + claimed > self.limit + self.limit / 8) {
+            blocks.set_capacity(0);
+            blocks.set_capacity(usize::try_from(self.capacity).unwrap_or(usize::MAX));
+            give_back();
+        }
+    }
+}
+
 impl MemoryWatch {
     /// For a node with settled configuration.
-    pub(crate) fn new(config: &Config, cache: Option<BlockCache>, budget: MemoryBudget) -> Self {
-        let cache_bytes = u64::from(config.storage.block_cache_mib) << 20;
-        Self { cache, cache_bytes, limit: config.memory_limit, budget }
+    pub(crate) fn new(config: &Config, blocks: Option<BlockCache>, budget: MemoryBudget) -> Self {
+        let is_small = |ByteSize(limit)| limit < HUGE_PAGES_FROM;
+        if GIVE_BACK.get().is_some()
+            && matches!(config.memory_limit, MemoryLimit::Size(size) if is_small(size))
+        {
+            machine::use_small_pages();
+        }
+        let capacity = u64::from(config.storage.block_cache_mib) << 20;
+        let cache = Cache { blocks, capacity, keeper: Keeper::new(capacity), limit: u64::MAX / 2 };
+        let cache = Arc::new(Mutex::new(cache));
+        let lender = Arc::downgrade(&cache);
+        budget.lend_from(move |claimed| {
+            if let Some(cache) = lender.upgrade() {
+                cache.lock().unwrap_or_else(PoisonError::into_inner).look(claimed);
+            }
+        });
+        Self { cache, limit: config.memory_limit, budget }
     }
 
     /// Looks and acts until the node ends.
     pub(crate) async fn run(self) {
-        let mut keeper = Keeper::new(self.cache_bytes);
         let mut looks = tokio::time::interval(LOOK_INTERVAL);
         let mut available = None;
         for look in (0..LOOKS_A_LIMIT).cycle() {
@@ -82,26 +165,12 @@ impl MemoryWatch {
             if look == 0 {
                 available = machine::available();
             }
-            let (Some(in_use), Some(available)) = (machine::in_use(), available) else { return };
-            let limit = shares::limit(self.limit, available);
-            let before = keeper.cache();
-            let refused = keeper.refuses();
-            let cached = self.cache.as_ref().map_or(0, BlockCache::used);
-            keeper.look(in_use, cached as u64, limit);
-            if let Some(cache) = self.cache.as_ref().filter(|_| keeper.cache() != before) {
-                cache.set_capacity(usize::try_from(keeper.cache()).unwrap_or(usize::MAX));
-            }
-            if keeper.refuses() != refused {
-                let in_use_mib = in_use >> 20;
-                let limit_mib = limit >> 20;
-                match refused {
-                    false => {
-                        tracing::warn!(in_use_mib, limit_mib, "memory full, calls are refused")
-                    }
-                    true => tracing::info!(in_use_mib, limit_mib, "memory is free again"),
-                }
-            }
-            self.budget.set(limit, keeper.headroom(in_use, cached as u64, limit));
+            let Some(available) = available else { return };
+            // A claim is making room; a thread of the network does not wait for that.
+            let Ok(mut cache) = self.cache.try_lock() else { continue };
+            cache.limit = shares::limit(self.limit, available);
+            let Some(headroom) = cache.look(self.budget.claimed()) else { return };
+            self.budget.set(cache.limit, headroom);
         }
     }
 }

@@ -24,7 +24,6 @@
 mod calls;
 mod debug;
 mod forward;
-mod intake;
 pub(crate) mod raft;
 #[cfg(test)]
 mod tests;
@@ -46,7 +45,6 @@ use tonic::codec::CompressionEncoding;
 use tonic::service::Routes;
 
 use self::forward::Forwarding;
-use self::intake::Intake;
 use self::raft::{RaftLimits, RaftParts, RaftService};
 use crate::placement_link::{PlacementLink, Remote};
 use crate::store_handle::StoreHandle;
@@ -81,12 +79,11 @@ fn store_server(
     calls: Arc<KvService>,
     link: &PlacementLink,
     dialer: &Dialer,
-) -> Forwarding<Intake<TikvServer<KvService>>> {
+) -> Forwarding<TikvServer<KvService>> {
     let service = TikvServer::from_arc(calls)
         .accept_compressed(CompressionEncoding::Gzip)
         .max_decoding_message_size(REQUEST_BYTES_MAX);
-    let here = Intake { service, store: link.host().store().clone() };
-    Forwarding::new(here, link.clone(), dialer.clone())
+    Forwarding::new(service, link.clone(), dialer.clone())
 }
 
 /// Routes calls to the services. Streams end when `closed` turns true. An unknown call or service

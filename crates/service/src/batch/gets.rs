@@ -12,6 +12,7 @@ use tonic::Status;
 
 use super::Batch;
 use crate::errors::{self, Refusal};
+use crate::raw::INLINE_BYTES_MAX;
 use crate::store_handle::ReadGuard;
 
 /// Gets of one region, with their request ids.
@@ -45,9 +46,10 @@ impl Batch {
         let count = gets.0.iter().map(|(_, requests)| requests.len()).sum();
         let tries_cache = self.misses.looks.tries_cache(count);
         let before = self.misses.raw.len();
+        let mut room = if tries_cache { INLINE_BYTES_MAX } else { 0 };
         for ((header, from), requests) in gets.0 {
             match self.raw.store().read(&header, from) {
-                Ok(guard) => self.answer_under(&guard, requests, tries_cache)?,
+                Ok(guard) => self.answer_under(&guard, requests, &mut room)?,
                 Err(ReadRefusal::NeedsReadIndex) => {
                     requests.into_iter().for_each(|(id, request)| self.get_later(id, request));
                 }
@@ -63,17 +65,22 @@ impl Batch {
         Ok(())
     }
 
-    /// Answers gets of one region from the cache, under one guard.
+    /// Answers gets of one region from the cache, under one guard, until their values have used up
+    /// `room`.
     fn answer_under(
         &mut self,
         guard: &ReadGuard,
         requests: Gets,
-        tries_cache: bool,
+        room: &mut usize,
     ) -> Result<(), Status> {
         let before = self.ready.len();
         for (id, request) in requests {
-            match tries_cache.then(|| self.raw.get_cached(guard, &request)).flatten() {
-                Some(answer) => self.ready.push(id, Some(Answer::RawGet(answer?))),
+            match (*room > 0).then(|| self.raw.get_cached(guard, &request)).flatten() {
+                Some(answer) => {
+                    let answer = answer?;
+                    *room = room.saturating_sub(answer.value.len());
+                    self.ready.push(id, Some(Answer::RawGet(answer)));
+                }
                 None if !self.may_join_group(&request) => self.get_later(id, request),
                 None => self.misses.raw.push((id, (guard.clone(), request))),
             }

@@ -28,9 +28,9 @@ impl Ready {
         self.responses.push_back(Response { cmd });
     }
 
-    /// Adds the answer that a task has finished.
-    pub(super) fn push_finished(&mut self, id: u64, answer: Answer) {
-        self.finished_bytes += answer.encoded_len();
+    /// Adds the answer of so many `bytes` that a task has finished.
+    pub(super) fn push_finished(&mut self, id: u64, answer: Answer, bytes: usize) {
+        self.finished_bytes += bytes;
         self.push(id, Some(answer));
     }
 

@@ -5,7 +5,7 @@ use proto::calls::ReplyFields;
 use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
 use tonic::Status;
 
-use super::{Batch, Owed};
+use super::Batch;
 use crate::errors::Refusal;
 use crate::txn::{Prepared, Unanswered};
 
@@ -17,8 +17,7 @@ impl Batch {
         prepared: Result<Prepared<R>, Refusal>,
         answer: fn(R) -> Answer,
     ) {
-        self.waiting += 1;
-        let owed = Owed { id, sender: Some(self.sender.clone()) };
+        let owed = self.owe(id);
         let done = move |response: Result<R, Status>| owed.answer(response.map(answer));
         self.jobs.extend(self.txn.job(prepared, done));
     }

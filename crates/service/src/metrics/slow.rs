@@ -216,6 +216,8 @@ impl Metrics {
         if self.slow.is_slow(request.took) {
             request.log();
         }
+        // A slice would keep the whole message of the request in memory.
+        request.target.key = Bytes::copy_from_slice(&request.target.key);
         self.slowest.add(request);
     }
 }

@@ -163,7 +163,8 @@ impl RawService {
         let _latch = self.store.latch([&latched[..]]).await;
         // The value read is valid in this term only: another leader might write in between.
         let term = self.store.views().route(&target.header)?.term;
-        let swapped = self.read(&target, move |view| view.compare_and_swap(command)).await?;
+        let swapped =
+            self.read(&target, move |view| view.compare_and_swap(command.clone())).await?;
         let succeed = swapped.mutation.is_some();
         if let Some(mutation) = swapped.mutation {
             self.write_in_term(&target, &[mutation], Some(term)).await?;

@@ -2,40 +2,47 @@
 //! evaluates a plan; this module supplies the rows, as of the plan's timestamp.
 //!
 //! A request may have tasks for other regions of this store: each is a request of its own. Plans
-//! that read a few single keys run on the caller's thread, all others on the pool.
+//! that read a few single keys begin on the caller's thread, and move to the pool as soon as they
+//! need much time or memory (`limits`). All others run on the pool.
 
 #[cfg(test)]
 mod figures;
+mod limits;
+mod pairs;
 #[cfg(test)]
 mod tests;
 mod turns;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use base::{Instant, KeyRange, Region, TimeStamp, codec};
 use bytes::Bytes;
-use coprocessor::{Answer, Error, Pair, Source, Surroundings};
+use coprocessor::{Answer, Error, Surroundings};
 use futures_util::future::{join, join_all};
 use jiff::tz::TimeZone;
 use proto::coprocessor as wire;
 use proto::kvrpcpb::{Context, ScanDetailV2};
 use store::{Purpose, last_applied};
 use tonic::Status;
-use txn::TxnError;
-use txn::mvcc::{Isolation, ReadOptions, Reader, Rows};
-use txn::wire::requests::region_range;
+use txn::mvcc::{Isolation, ReadOptions, Reader};
+use txn::{NoRoom, TxnError};
 
-use self::turns::Turn;
+use self::limits::{PlanLimits, Thread, weigh};
+use self::pairs::Pairs;
 pub(super) use self::turns::Turns;
 use super::reads::{INLINE_KEYS_MAX, ReadKeys};
+use super::source::Source;
 use super::{Target, TxnService, context_of, details};
 use crate::errors::Refusal;
-use crate::memory::{AnswerMeter, MemoryBudget};
-use crate::runtime::Runtime;
+use crate::memory::LARGE_BYTES;
 
 /// A plan runs no longer, if its client does not say how long it waits.
 const TIME_MAX: Duration = Duration::from_secs(60);
+
+/// The answers to the tasks of a request have at most this part of the largest answer together.
+const TASKS_PARTS: u64 = 4;
 
 /// Bytes before the table's own key where a store has keyspaces: `x` and the keyspace.
 const KEYSPACE_PREFIX: usize = 4;
@@ -51,9 +58,6 @@ struct Plan {
     kept_version: Option<u64>,
     /// The common prefix of the plan's keys, before the table.
     prefix: Bytes,
-    memory: MemoryBudget,
-    /// Unless it reads little.
-    turns: Option<(Turns, Runtime)>,
     /// Nanoseconds since 1970, and the time zone of the node.
     clock: fn() -> i64,
     zone: TimeZone,
@@ -68,6 +72,7 @@ impl TxnService {
         self.store().metrics().txn_reads(1);
         let context = context_of(&mut request.context);
         let tasks = std::mem::take(&mut request.tasks);
+        let room = &AtomicU64::new(self.store().memory().answer_max() / TASKS_PARTS);
         let others = tasks.into_iter().map(|task| {
             let region_epoch = task.region_epoch;
             let context = Context {
@@ -77,7 +82,7 @@ impl TxnService {
                 ..context.clone()
             };
             let plan = plan(context, &request, &task.ranges);
-            async move { (task.task_id, self.run_plan(plan).await) }
+            async move { (task.task_id, self.run_task(plan, room).await) }
         });
         let kept_version = request.is_cache_enabled.then_some(request.cache_if_match_version);
         let main = plan(context.clone(), &request, &request.ranges);
@@ -100,12 +105,24 @@ impl TxnService {
         Ok(response)
     }
 
+    /// Runs a task whose answer, if it fits into `room`, waits for the other tasks of its request.
+    /// A client sends a task that was refused again, as a request of its own.
+    async fn run_task(
+        &self,
+        plan: Result<Plan, String>,
+        room: &AtomicU64,
+    ) -> Result<wire::Response, Refusal> {
+        let response = self.run_plan(plan).await?;
+        let take = |left: u64| left.checked_sub(response.data.len() as u64);
+        room.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).map_err(|_| NoRoom::Busy)?;
+        Ok(response)
+    }
+
     async fn run_plan(&self, plan: Result<Plan, String>) -> Result<wire::Response, Refusal> {
         let plan = plan.map_err(Refusal::Text)?;
         let is_little = reads_few_keys(&plan.request.ranges);
-        let turns = (!is_little).then(|| (self.shared.turns.clone(), self.runtime().clone()));
         let (clock, zone) = (self.runtime().wall_clock(), self.runtime().time_zone());
-        let plan = Plan { memory: self.store().memory().clone(), turns, clock, zone, ..plan };
+        let plan = Plan { clock, zone, ..plan };
         let ts = TimeStamp(plan.start_ts);
         let mut target = self.read_target(&plan.context, ts)?;
         target.deadline = Some(target.deadline.unwrap_or(target.began + TIME_MAX));
@@ -132,11 +149,15 @@ impl TxnService {
             return Ok(still_right(version.unwrap_or_default(), &target, (started, self.now())));
         }
         let prefix = plan.prefix.clone();
-        let is_little = is_little && !target.is_low;
-        let run = move |reader: &mut Reader<'_>| run(reader, &read, &plan);
-        let outcome = match is_little {
-            true => self.read_little(&target, guard, run).await?,
-            false => self.read_later(&target, guard, BTreeMap::new(), run).await?,
+        let data = Source::new(&target, guard, BTreeMap::new())?;
+        let at_once = |reader: &mut Reader<'_>| run(reader, &read, &plan, &Thread::Network);
+        let outcome = match (is_little && !target.is_low).then(|| data.read_now(at_once)).flatten()
+        {
+            Some(outcome) => outcome?,
+            None => {
+                let pool = Thread::Pool(Some((self.shared.turns.clone(), self.runtime().clone())));
+                data.read_later(move |reader| run(reader, &read, &plan, &pool)).await?
+            }
         };
         let keys = outcome.answer.as_ref().ok();
         let pairs = keys.map(|answer| answer.pairs);
@@ -174,6 +195,10 @@ fn plan(
     let ranges = ranges.iter().map(own).collect::<Option<Vec<_>>>();
     let ranges = ranges.ok_or("a range of a request is not one of a table")?;
     let start_ts = match request.start_ts {
+        // Decoded here, on the caller's thread and outside the budget.
+        0 if weigh(request.tp, &request.data, LARGE_BYTES) > LARGE_BYTES => {
+            return Err("a large plan needs its timestamp in the request".to_owned());
+        }
         0 => coprocessor::start_ts(request.tp, &request.data),
         start_ts => start_ts,
     };
@@ -184,10 +209,8 @@ fn plan(
     let own = coprocessor::Request { data, ranges, page, page_bytes, keys_max };
     let tp = request.tp;
     let kept_version = None;
-    let memory = MemoryBudget::default();
-    let turns = None;
     let (request, clock, zone) = (own, || 0, TimeZone::UTC);
-    Ok(Plan { context, tp, start_ts, request, kept_version, prefix, memory, turns, clock, zone })
+    Ok(Plan { context, tp, start_ts, request, kept_version, prefix, clock, zone })
 }
 
 fn joined(prefix: &Bytes, key: &Bytes) -> Bytes {
@@ -227,9 +250,15 @@ struct Outcome {
 
 /// Runs a plan. Locks are looked for when it is known how far it read: one that is in the way ends
 /// it, and for a value that is still in a lock it is run again.
-fn run(reader: &mut Reader<'_>, read: &ReadOptions, plan: &Plan) -> Result<Outcome, TxnError> {
+fn run(
+    reader: &mut Reader<'_>,
+    read: &ReadOptions,
+    plan: &Plan,
+    thread: &Thread,
+) -> Result<Outcome, TxnError> {
+    let limits = &PlanLimits::new(reader, thread, plan)?;
     let with_locks = read.isolation == Isolation::RcCheckTs;
-    let (mut outcome, passed) = attempt(reader, read, plan, with_locks)?;
+    let (mut outcome, passed) = attempt(reader, read, plan, limits, with_locks)?;
     if read.isolation != Isolation::Snapshot {
         outcome.is_steady = false;
         return Ok(outcome);
@@ -240,7 +269,7 @@ fn run(reader: &mut Reader<'_>, read: &ReadOptions, plan: &Plan) -> Result<Outco
         }
         outcome.is_steady = false;
         if reader.takes_from_locks(range, read)? {
-            let (outcome, _) = attempt(reader, read, plan, true)?;
+            let (outcome, _) = attempt(reader, read, plan, limits, true)?;
             return Ok(Outcome { is_steady: false, ..outcome });
         }
     }
@@ -248,126 +277,24 @@ fn run(reader: &mut Reader<'_>, read: &ReadOptions, plan: &Plan) -> Result<Outco
 }
 
 /// Runs a plan once. Returns the ranges that it read too, in region form.
-fn attempt(
-    reader: &mut Reader<'_>,
+fn attempt<'a>(
+    reader: &mut Reader<'a>,
     read: &ReadOptions,
     plan: &Plan,
+    limits: &PlanLimits<'a>,
     with_locks: bool,
 ) -> Result<(Outcome, Vec<KeyRange>), TxnError> {
     let rows = reader.rows(read, with_locks);
-    let mut pairs = Pairs {
-        rows,
-        prefix: &plan.prefix,
-        begun: Vec::new(),
-        current: None,
-        stopped: None,
-        meter: plan.memory.answer(),
-        turn: plan.turns.as_ref().map(|(turns, runtime)| (turns.begin(runtime.now()), runtime)),
-    };
+    let mut pairs = Pairs::new(rows, &plan.prefix, limits);
     let clock = plan.clock;
     let surroundings = Surroundings { clock, zone: plan.zone.clone(), seed: clock() as u64 };
-    let answer = coprocessor::serve(plan.tp, &plan.request, &mut pairs, &surroundings);
-    match pairs.stopped.take() {
+    let answer =
+        coprocessor::serve_within(plan.tp, &plan.request, &mut pairs, &surroundings, limits);
+    match limits.take_reason() {
         Some(reason) => Err(reason),
         None => {
             let is_steady = !pairs.rows.meets_newer();
             Ok((Outcome { answer, is_steady }, pairs.passed()))
-        }
-    }
-}
-
-/// The rows of a reader, without what their keys have before the table.
-struct Pairs<'r, 'a> {
-    rows: Rows<'r, 'a>,
-    prefix: &'r Bytes,
-    /// Ranges that were begun, and which way; all but the last one are read to their ends.
-    begun: Vec<(KeyRange, bool)>,
-    /// The last row, if it is not read where it lies.
-    current: Option<(Bytes, Bytes)>,
-    /// Why there are no more rows.
-    stopped: Option<TxnError>,
-    /// Charges the answer to the node's memory.
-    meter: AnswerMeter<'r>,
-    turn: Option<(Turn, &'r Runtime)>,
-}
-
-impl Pairs<'_, '_> {
-    fn stop(&mut self, reason: TxnError) -> Error {
-        self.stopped = Some(reason);
-        Error::Stopped
-    }
-
-    /// The ranges read, in region form; the last range is cut at the last row read.
-    fn passed(mut self) -> Vec<KeyRange> {
-        let last = self.rows.near_key().or(self.current.as_ref().map(|(key, _)| &key[..]));
-        if let (Some(key), Some((range, reverse))) = (last, self.begun.last_mut()) {
-            match reverse {
-                true => range.start = Bytes::copy_from_slice(key),
-                false => range.end = [key, &[0]].concat().into(),
-            }
-        }
-        self.begun.iter().map(|(range, _)| region_range(&range.start, &range.end)).collect()
-    }
-}
-
-impl Source for Pairs<'_, '_> {
-    fn answer_grows(&mut self, bytes: usize) -> Result<(), Error> {
-        self.meter.reach(bytes).map_err(|reason| self.stop(reason.into()))
-    }
-
-    fn begin(&mut self, range: &KeyRange, reverse: bool) -> Result<(), Error> {
-        let range = KeyRange {
-            start: joined(self.prefix, &range.start),
-            end: joined(self.prefix, &range.end),
-        };
-        self.current = None;
-        self.rows.begin(&range, reverse).map_err(|reason| self.stop(reason))?;
-        self.begun.push((range, reverse));
-        Ok(())
-    }
-
-    fn each(
-        &mut self,
-        take: &mut dyn FnMut(Pair<'_>) -> Result<bool, Error>,
-    ) -> Result<bool, Error> {
-        if let Some((turn, runtime)) = &mut self.turn {
-            turn.pause(|| runtime.now());
-        }
-        let prefix = self.prefix.len();
-        loop {
-            self.current = None;
-            let mut taken = Ok(false);
-            let near = self.rows.each_near(&mut |pair| {
-                let key = &pair.key[prefix..];
-                let commit_ts = pair.commit_ts.0;
-                taken = take(Pair { key, value: pair.value, commit_ts });
-                !matches!(taken, Ok(false))
-            });
-            if near.map_err(|reason| self.stop(reason))? {
-                return taken;
-            }
-            let Some(pair) = self.next()? else { return Ok(false) };
-            if take(pair)? {
-                return Ok(true);
-            }
-        }
-    }
-
-    /// The next row, which is not read where it lies.
-    fn next(&mut self) -> Result<Option<Pair<'_>>, Error> {
-        self.current = None;
-        let row = match self.rows.next_row() {
-            Ok(Some(row)) => row,
-            Ok(None) => return Ok(None),
-            Err(reason) => return Err(self.stop(reason)),
-        };
-        match row.outcome {
-            Ok(found) => {
-                let (key, value) = self.current.insert((row.key, found.value));
-                let key = &key[self.prefix.len()..];
-                Ok(Some(Pair { key, value, commit_ts: found.commit_ts.0 }))
-            }
-            Err(locked) => Err(self.stop(TxnError::Key(locked))),
         }
     }
 }

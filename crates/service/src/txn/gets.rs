@@ -10,6 +10,7 @@
 //!
 //! The thread that took a request carries connections, raft's too, so it never waits for the disk.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use base::{Instant, TimeStamp};
@@ -24,7 +25,9 @@ use txn::mvcc::{Key, ReadOptions, Reader};
 use super::reads::ReadKeys;
 use super::{Target, TxnService, context_of, details};
 use crate::errors::{self, Refusal, to_response, txn_refusal};
-use crate::raw::read_on_pool;
+use crate::memory::AnswerMeter;
+use crate::raw::INLINE_BYTES_MAX;
+use crate::read_pool::read_in_turn;
 use crate::store_handle::ReadGuard;
 
 /// One key to read.
@@ -59,7 +62,6 @@ impl Point {
         if let Some(found) = found {
             let bytes = self.key.data().len() + found.value.len();
             guard.view().traffic.read(self.key.region_slice(), bytes);
-            guard.store().memory().answer().reach(bytes)?;
             (seen.processed_versions, seen.processed_versions_size) = (1, bytes as u64);
             response.commit_ts = if self.need_commit_ts { found.commit_ts.0 } else { 0 };
             response.value = found.value;
@@ -130,22 +132,32 @@ impl RegionGets {
     }
 }
 
-/// Answers the gets that memory alone can answer, and leaves the misses in `regions`.
+/// Answers the gets that the cache can answer at once, and leaves the others in `regions`.
 fn get_in_memory(snapshot: &dyn Snapshot, regions: &mut [RegionGets], mut answer: impl Answers) {
     let in_memory = snapshot.in_memory();
     let snapshot = in_memory.as_deref().unwrap_or(snapshot);
     let mut reader = None;
+    let mut bytes = 0;
     for RegionGets { guard, points, .. } in regions {
         let guard: &ReadGuard = guard;
         let reader = reader.get_or_insert_with(|| Reader::new(snapshot, guard.region()));
         reader.jump_to(guard.region());
         let mut now = guard.store().runtime().now();
-        points.retain(|(id, point)| match point.get(reader, guard, &mut now) {
-            Err(TxnError::Engine(error)) if error.kind == EngineErrorKind::Uncached => true,
-            found => {
-                answer(*id, point.response(guard, found));
-                false
+        points.retain(|(id, point)| {
+            if bytes > INLINE_BYTES_MAX {
+                return true;
             }
+            let found = point.get(reader, guard, &mut now);
+            let own = found.as_ref().map_or(0, |found| found.value.len());
+            bytes += own;
+            let is_left = match &found {
+                Err(TxnError::Engine(error)) => error.kind == EngineErrorKind::Uncached,
+                _ => !guard.store().memory().has_room_for(own),
+            };
+            if !is_left {
+                answer(*id, point.response(guard, found));
+            }
+            is_left
         });
     }
 }
@@ -168,7 +180,11 @@ impl Missed {
 }
 
 /// Answers gets, if need be from files.
-fn get_from_files(gets: &[Missed]) -> Vec<Result<kvrpcpb::GetResponse, Status>> {
+fn get_from_files(
+    gets: &[Missed],
+    meter: &AnswerMeter,
+) -> Result<Vec<Result<kvrpcpb::GetResponse, Status>>, Refusal> {
+    let mut bytes = 0;
     let mut answers = Vec::with_capacity(gets.len());
     for together in gets.chunk_by(Missed::reads_like) {
         let Missed { guard, snapshot, point: first } = &together[0];
@@ -176,10 +192,13 @@ fn get_from_files(gets: &[Missed]) -> Vec<Result<kvrpcpb::GetResponse, Status>> 
         let mut reader = reader.filling_cache(first.target.fills_cache);
         let mut now = guard.store().runtime().now();
         for Missed { point, .. } in together {
-            answers.push(point.response(guard, point.get(&mut reader, guard, &mut now)));
+            let found = point.get(&mut reader, guard, &mut now);
+            bytes += found.as_ref().map_or(0, |found| found.value.len());
+            meter.reach(bytes)?;
+            answers.push(point.response(guard, found));
         }
     }
-    answers
+    Ok(answers)
 }
 
 /// Gets that came together and are not answered yet.
@@ -243,12 +262,25 @@ impl TxnService {
         &self,
         gets: Vec<Missed>,
     ) -> Vec<Result<kvrpcpb::GetResponse, Status>> {
-        let target = gets.first().expect("there are some").point.target;
-        let count = gets.len();
-        match read_on_pool(self.store(), &target, move || Ok(get_from_files(&gets))).await {
-            Ok(answers) => answers,
-            Err(refusal) => vec![errors::refuse(refusal); count],
+        let gets = Arc::new(gets);
+        let read = |part: Range<usize>| {
+            let gets = gets.clone();
+            async move {
+                let target = gets[part.start].point.target;
+                let read = move |meter: &AnswerMeter| get_from_files(&gets[part.clone()], meter);
+                read_in_turn(self.store(), &target, read).await
+            }
+        };
+        if let Ok(answers) = read(0..gets.len()).await {
+            return answers;
         }
+        // The values may be too large together: each get has its own result.
+        let mut answers = Vec::with_capacity(gets.len());
+        for at in 0..gets.len() {
+            let alone = read(at..at + 1).await;
+            answers.extend(alone.unwrap_or_else(|refusal| vec![errors::refuse(refusal)]));
+        }
+        answers
     }
 
     /// Answers gets that came together, as far as a leader's lease covers them and memory has what

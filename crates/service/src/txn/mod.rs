@@ -37,6 +37,7 @@ mod leadership;
 mod ranges;
 mod reads;
 mod run_command;
+mod source;
 mod steps;
 mod timing;
 

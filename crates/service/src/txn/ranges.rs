@@ -9,6 +9,7 @@ use txn::mvcc::{ReadOptions, Reader};
 
 use super::TxnService;
 use super::reads::ReadKeys;
+use super::source::Source;
 use crate::errors::Refusal;
 
 impl TxnService {
@@ -26,7 +27,7 @@ impl TxnService {
         let guard = self.guard(&target, &mut options, &ReadKeys::Range(range)).await?;
         let kept = options.clone();
         let run = move |reader: &mut Reader<'_>| read(reader, &options);
-        let found = self.read_later(&target, guard, BTreeMap::new(), run).await?;
+        let found = Source::new(&target, guard, BTreeMap::new())?.read_once(run).await?;
         self.check_safe_point(&kept, &ReadKeys::Range(range))?;
         Ok(found)
     }

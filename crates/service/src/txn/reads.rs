@@ -12,14 +12,12 @@
 //! The first part comes before the data is taken: see [`txn::concurrency`].
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
-use base::{KeyRange, Region, TimeStamp};
+use base::{KeyRange, TimeStamp};
 use bytes::Bytes;
 use proto::calls::{StoreReply, StoreRequest};
 use proto::kvrpcpb::{self, Context, ScanDetailV2};
-use storage::engine::{EngineErrorKind, Snapshot};
 use store::{ReadFrom, RegionError, RequestHeader};
 use tonic::Status;
 use txn::TxnError;
@@ -27,11 +25,12 @@ use txn::actions::BufferBatchGet;
 use txn::concurrency::ReadRefused;
 use txn::mvcc::{Isolation, Key, Lock, ReadOptions, Reader};
 
+use super::source::Source;
 use super::{Target, TxnService, context_of};
 use super::{details, replies};
-use crate::errors::{self, Refusal, to_response, txn_refusal};
-use crate::raw::{INLINE_MAX, INLINE_ROWS_MAX, read_on_pool};
-use crate::store_handle::{ReadGuard, StoreHandle};
+use crate::errors::{self, Refusal, to_response};
+use crate::raw::INLINE_ROWS_MAX;
+use crate::store_handle::ReadGuard;
 use txn::wire::requests::region_range;
 
 /// A batch of at most so many keys is read on the caller's thread.
@@ -310,52 +309,24 @@ impl TxnService {
         &self,
         target: &Target,
         guard: ReadGuard,
-        memory: BTreeMap<Key, Lock>,
-        read: impl FnOnce(&mut Reader<'_>) -> Result<T, TxnError> + Send + 'static,
+        locks: BTreeMap<Key, Lock>,
+        read: impl Fn(&mut Reader<'_>) -> Result<T, TxnError> + Send + 'static,
     ) -> Result<T, Refusal> {
-        let snapshot = guard.snapshot();
-        guard.check()?;
-        self.read_from(target, snapshot, guard.region().clone(), memory, read).await
+        Source::new(target, guard, locks)?.read_later(read).await
     }
 
-    /// Reads a little: on the caller's thread if memory alone can tell, else where it may wait.
+    /// Reads a little: on the caller's thread if the cache alone can tell, else where it may wait.
     pub(super) async fn read_little<T: Send + 'static>(
         &self,
         target: &Target,
         guard: ReadGuard,
         read: impl Fn(&mut Reader<'_>) -> Result<T, TxnError> + Send + 'static,
     ) -> Result<T, Refusal> {
-        let snapshot = guard.snapshot();
-        let region = guard.region().clone();
-        guard.check()?;
-        match read_now(&*snapshot, &region, target, self.store(), &read) {
-            Err(TxnError::Interrupted) => {}
-            Err(TxnError::Engine(error)) if error.kind == EngineErrorKind::Uncached => {}
-            found => return found.map_err(|error| txn_refusal(error, &region)),
+        let source = Source::new(target, guard, BTreeMap::new())?;
+        match source.read_now(&read) {
+            Some(found) => found,
+            None => source.read_later(read).await,
         }
-        self.read_from(target, snapshot, region, BTreeMap::new(), read).await
-    }
-
-    async fn read_from<T: Send + 'static>(
-        &self,
-        target: &Target,
-        snapshot: Arc<dyn Snapshot>,
-        region: Arc<Region>,
-        memory: BTreeMap<Key, Lock>,
-        read: impl FnOnce(&mut Reader<'_>) -> Result<T, TxnError> + Send + 'static,
-    ) -> Result<T, Refusal> {
-        let target = *target;
-        let store = self.store().clone();
-        read_on_pool(self.store(), &target, move || {
-            let late = || target.is_late(store.runtime());
-            let answer = store.memory().answer();
-            let room = |bytes| answer.reach(bytes);
-            let reader = Reader::new(&*snapshot, &region).interrupted_by(&late).within(&room);
-            let reader = reader.filling_cache(target.fills_cache);
-            let mut reader = reader.with_memory_locks(&memory);
-            read(&mut reader).map_err(|error| txn_refusal(error, &region))
-        })
-        .await
     }
 
     /// All keys of a range in region form.
@@ -378,21 +349,4 @@ fn seen(pairs: &[kvrpcpb::KvPair], total_versions: u64) -> ScanDetailV2 {
         total_versions,
         ..Default::default()
     }
-}
-
-/// Reads on the caller's thread, and no files. Interrupted if it takes long.
-fn read_now<T>(
-    snapshot: &dyn Snapshot,
-    region: &Region,
-    target: &Target,
-    store: &StoreHandle,
-    read: impl FnOnce(&mut Reader<'_>) -> Result<T, TxnError>,
-) -> Result<T, TxnError> {
-    let started = store.runtime().now();
-    let is_long = || store.runtime().now().since(started) >= INLINE_MAX;
-    let answer = store.memory().answer();
-    let room = |bytes| answer.reach(bytes);
-    let in_memory = snapshot.in_memory();
-    let reader = Reader::new(in_memory.as_deref().unwrap_or(snapshot), region).within(&room);
-    read(&mut reader.filling_cache(target.fills_cache).interrupted_by(&is_long))
 }

@@ -224,7 +224,7 @@ impl TxnService {
     pub(super) async fn find<T: Send + 'static>(
         &self,
         target: &Target,
-        find: impl FnOnce(&mut Reader<'_>) -> Result<T, TxnError> + Send + 'static,
+        find: impl Fn(&mut Reader<'_>) -> Result<T, TxnError> + Send + 'static,
     ) -> Result<T, Refusal> {
         let guard = self.store().guard(&target.header, target.from).await?;
         let under = super::run_command::under(guard.view());

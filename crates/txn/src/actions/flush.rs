@@ -197,6 +197,7 @@ impl BufferBatchGet {
     /// their values; a deleted one has an empty value.
     pub fn run(&self, reader: &mut Reader<'_>) -> Result<Vec<(Bytes, Bytes)>, TxnError> {
         let mut pairs = Vec::new();
+        let mut bytes = 0;
         let mut asked = BTreeSet::new();
         for key in self.keys.iter().filter(|key| asked.insert(*key)) {
             let lock = reader
@@ -208,6 +209,8 @@ impl BufferBatchGet {
                 LockKind::Delete => Bytes::new(),
                 LockKind::Lock | LockKind::Pessimistic => continue,
             };
+            bytes += value.len();
+            (reader.room)(bytes)?;
             pairs.push((key.user().clone(), value));
         }
         Ok(pairs)

@@ -8,6 +8,9 @@ use crate::mvcc::{Key, Reader, damaged, decode_key, decode_write, split_versione
 use crate::records::MvccInfo;
 use crate::{LockInfo, TxnError};
 
+/// The memory of a record in a list, and of its form in an answer.
+const RECORD_BYTES: usize = 256;
+
 /// Locks of transactions that started at `max_version` or before, of any kind, with keys in
 /// `[start, end)` (user form, cut to the region), in key order, at most `limit` (0: all). The
 /// caller raised max_ts to `max_version` and looked at the locks in the concurrency manager.
@@ -32,7 +35,10 @@ pub fn mvcc_by_key(reader: &Reader<'_>, key: &Key) -> Result<MvccInfo, TxnError>
     let range = KeyRange::new(key.region(), super::flashback::behind(key));
     let mut cursor = reader.cursor(Cf::Write, &range)?;
     let mut valid = cursor.seek_to_first()?;
+    let mut bytes = 0;
     while valid {
+        bytes += RECORD_BYTES + cursor.value().len();
+        (reader.room)(bytes)?;
         info.writes.push(decode_write(&*cursor)?);
         valid = cursor.next()?;
     }
@@ -42,6 +48,8 @@ pub fn mvcc_by_key(reader: &Reader<'_>, key: &Key) -> Result<MvccInfo, TxnError>
         let place = cursor.key();
         let (_, start_ts) =
             split_versioned(place).map_err(|cause| damaged(Cf::Default, place, cause))?;
+        bytes += cursor.value().len();
+        (reader.room)(bytes)?;
         info.values.push((start_ts, Bytes::copy_from_slice(cursor.value())));
         valid = cursor.next()?;
     }

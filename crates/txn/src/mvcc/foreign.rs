@@ -77,3 +77,30 @@ impl<'a> Owners<'a> {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use base::{INIT_EPOCH, KeyRange, Region, RegionId};
+    use storage::engine::{Engine, MemoryEngine, WriteBatch};
+
+    use super::*;
+    use crate::TxnError;
+    use crate::mvcc::{Key, Reader};
+
+    #[test]
+    fn an_entry_that_is_no_lock_is_damage_where_no_raw_key_can_lie() {
+        let engine = MemoryEngine::new();
+        let mut batch = WriteBatch::new();
+        batch.put(Cf::Lock, Key::new("k").data(), b"hello");
+        engine.write(&batch).expect("memory takes it");
+        let (range, peers) = (KeyRange::all(), Vec::new());
+        let region = Region { id: RegionId(2), range, epoch: INIT_EPOCH, peers, flashback: None };
+        let snapshot = engine.snapshot();
+        let scan = |has_raw_keys| {
+            let reader = Reader::new(&*snapshot, &region).beside_raw_keys(has_raw_keys);
+            reader.scan_locks(&KeyRange::all(), 0, |_, _| true).map(|scan| scan.locks.len())
+        };
+        assert!(matches!(scan(true), Ok(0)));
+        assert!(matches!(scan(false), Err(TxnError::Damaged { .. })), "{:?}", scan(false));
+    }
+}

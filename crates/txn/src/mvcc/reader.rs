@@ -91,8 +91,9 @@ pub struct Reader<'a> {
     memory: Option<&'a BTreeMap<Key, Lock>>,
     known: Known,
     fill_cache: bool,
+    has_raw_keys: bool,
     interrupted: &'a dyn Fn() -> bool,
-    pub(super) room: AnswerRoom<'a>,
+    pub(crate) room: AnswerRoom<'a>,
     writes: Option<Box<dyn Cursor + 'a>>,
     seen: u64,
 }
@@ -106,6 +107,7 @@ impl<'a> Reader<'a> {
             memory: None,
             known: Known::default(),
             fill_cache: true,
+            has_raw_keys: true,
             interrupted: &|| false,
             room: &|_| Ok(()),
             writes: None,
@@ -117,6 +119,19 @@ impl<'a> Reader<'a> {
     #[must_use]
     pub fn within(mut self, room: AnswerRoom<'a>) -> Self {
         self.room = room;
+        self
+    }
+
+    /// The checks of time and memory that the reader was given, for work on its rows.
+    pub fn limits(&self) -> (&'a dyn Fn() -> bool, AnswerRoom<'a>) {
+        (self.interrupted, self.room)
+    }
+
+    /// Whether raw keys may lie in family `lock`, as in API V1. If not, an entry there that is no
+    /// lock is damage.
+    #[must_use]
+    pub fn beside_raw_keys(mut self, has_raw_keys: bool) -> Self {
+        self.has_raw_keys = has_raw_keys;
         self
     }
 
@@ -339,6 +354,7 @@ impl<'a> Reader<'a> {
         mut wanted: impl FnMut(&Key, &Lock) -> bool,
     ) -> Result<LockScan, TxnError> {
         let mut scan = LockScan::default();
+        let mut bytes = 0;
         let mut in_memory = self.memory_locks(range);
         let mut cursor = self.cursor(Cf::Lock, range)?;
         let mut valid = cursor.seek_to_first()?;
@@ -351,7 +367,11 @@ impl<'a> Reader<'a> {
             let (key, lock) = match (stored, first) {
                 (None, None) => break,
                 (Some(stored), first) if first.is_none_or(|first| stored <= first) => {
-                    let Some(lock) = lock_in(&stored[1..], cursor.value()) else {
+                    let lock = match self.has_raw_keys {
+                        true => lock_in(&stored[1..], cursor.value()),
+                        false => Some(decode_lock(stored, cursor.value())?),
+                    };
+                    let Some(lock) = lock else {
                         valid = cursor.next()?;
                         continue;
                     };
@@ -372,6 +392,8 @@ impl<'a> Reader<'a> {
                 scan.next = Some(key);
                 break;
             }
+            bytes += parts.iter().map(|lock| listed_bytes(&key, lock)).sum::<usize>();
+            (self.room)(bytes)?;
             scan.locks.extend(parts.into_iter().map(|lock| (key.clone(), lock)));
         }
         Ok(scan)
@@ -453,6 +475,12 @@ pub(crate) fn damaged(cf: Cf, key: &[u8], cause: BadRecord) -> TxnError {
 
 pub(crate) fn decode_key(cf: Cf, data: &[u8]) -> Result<Key, TxnError> {
     Key::from_data(data).map_err(|cause| damaged(cf, data, cause))
+}
+
+/// The memory of a lock in a list, and of its form in an answer.
+fn listed_bytes(key: &Key, lock: &Lock) -> usize {
+    let secondaries = lock.secondaries.iter().map(|key| size_of::<Bytes>() + key.len());
+    2 * size_of::<Lock>() + key.data().len() + lock.primary.len() + secondaries.sum::<usize>()
 }
 
 pub(super) fn decode_lock(place: &[u8], record: &[u8]) -> Result<Lock, TxnError> {

@@ -5,8 +5,11 @@ use storage::{engine::Cf, keys};
 
 use super::{Damaged, Pair, RawError, View};
 
-/// Keys of a batch that are read before the size of the answer is checked.
+/// Keys of a batch that are read before the size of the answer is checked: few at first,
+/// and while the values are large.
 const KEYS_TOGETHER: usize = 16;
+const LARGE_TOGETHER: usize = 2;
+const LARGE_BYTES: usize = 256 << 10;
 
 impl View<'_> {
     /// The value of `key`, if it has one.
@@ -16,25 +19,33 @@ impl View<'_> {
     }
 
     /// Those of `keys` that have a value, in the order asked for.
-    pub fn batch_get(&self, cf: Cf, keys: Vec<Bytes>) -> Result<Vec<Pair>, RawError> {
+    pub fn batch_get(&self, cf: Cf, keys: &[Bytes]) -> Result<Vec<Pair>, RawError> {
         let region_keys = keys.iter().map(|key| self.region_key(key));
         let region_keys = region_keys.collect::<Result<Vec<Bytes>, RawError>>()?;
         let data_key = |key: &Bytes| keys::region_data_key(self.region.id, key);
         let data_keys: Vec<Vec<u8>> = region_keys.iter().map(data_key).collect();
         let borrowed: Vec<&[u8]> = data_keys.iter().map(Vec::as_slice).collect();
         let mut pairs = Vec::with_capacity(keys.len());
-        let mut asked = keys.into_iter().zip(region_keys);
+        let mut asked = keys.iter().zip(region_keys);
         let mut bytes = 0;
-        for part in borrowed.chunks(KEYS_TOGETHER) {
+        let mut rest = &borrowed[..];
+        let mut together = LARGE_TOGETHER;
+        while let Some(part) = rest.split_off(..together.min(rest.len())).filter(|p| !p.is_empty())
+        {
+            if (self.interrupted)() {
+                return Err(RawError::Interrupted);
+            }
+            let before = bytes;
             let stored = self.snapshot.multi_get(cf, part)?;
             assert_eq!(stored.len(), part.len(), "one answer for each key");
             for (stored, (key, region_key)) in stored.into_iter().zip(&mut asked) {
                 bytes += stored.as_ref().map_or(0, Bytes::len);
                 let value = self.api.live_raw_value(stored, self.now_s);
                 let value = value.map_err(|Damaged| RawError::Damaged { key: region_key })?;
-                pairs.extend(value.map(|value| Pair { key, value }));
+                pairs.extend(value.map(|value| Pair { key: key.clone(), value }));
             }
             (self.room)(bytes)?;
+            together = if bytes - before < LARGE_BYTES { KEYS_TOGETHER } else { LARGE_TOGETHER };
         }
         Ok(pairs)
     }

@@ -62,9 +62,12 @@ impl Aggregation {
         let by = by.collect::<Result<Vec<_>>>()?;
         let fields = self.group_by.iter().map(|expression| &expression.field);
         let places = self.groups.place(&by, &fields.collect::<Vec<_>>(), batch.rows)?;
+        context.allowance.hold(self.groups.memory())?;
         for item in &mut self.items {
-            let values = item.argument.evaluate(context, batch)?;
+            let values = context.allowance.scope(|| item.argument.evaluate(context, batch))?;
             item.aggregate.add(&values, &places, self.groups.len())?;
+            context.allowance.hold(item.aggregate.memory())?;
+            context.allowance.spend(batch.rows + values.column().memory())?;
         }
         Ok(())
     }

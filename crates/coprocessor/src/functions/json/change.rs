@@ -3,7 +3,7 @@
 use super::path::{Leg, Path};
 use super::{path, value};
 use crate::error::{Error, Result, codes};
-use crate::functions::shape::{Function, Row, Takes, each_row};
+use crate::functions::shape::{Call, Function, Row, Takes, each_row};
 use crate::tipb::ScalarFuncSig as Sig;
 use crate::types::Kind;
 use crate::values::json::DEPTH_MAX;
@@ -16,13 +16,13 @@ pub(super) fn find(sig: Sig) -> Option<Function> {
         Takes::these([Kind::Json, Kind::Text, Kind::Json]).and_more(pair)
     };
     Some(match sig {
-        Sig::JsonSetSig => each_row(pairs(), |_, row| change(row, Change::Set)),
-        Sig::JsonInsertSig => each_row(pairs(), |_, row| change(row, Change::Insert)),
-        Sig::JsonReplaceSig => each_row(pairs(), |_, row| change(row, Change::Replace)),
-        Sig::JsonArrayAppendSig => each_row(pairs(), |_, row| change(row, Change::Append)),
+        Sig::JsonSetSig => each_row(pairs(), |call, row| change(call, row, Change::Set)),
+        Sig::JsonInsertSig => each_row(pairs(), |call, row| change(call, row, Change::Insert)),
+        Sig::JsonReplaceSig => each_row(pairs(), |call, row| change(call, row, Change::Replace)),
+        Sig::JsonArrayAppendSig => each_row(pairs(), |call, row| change(call, row, Change::Append)),
         Sig::JsonRemoveSig => {
-            each_row(Takes::these([Kind::Json, Kind::Text]).and_more([Kind::Text]), |_, row| {
-                remove(row)
+            each_row(Takes::these([Kind::Json, Kind::Text]).and_more([Kind::Text]), |call, row| {
+                remove(call, row)
             })
         }
         Sig::JsonMergeSig => each_row(documents(), |_, row| merge(row)),
@@ -49,11 +49,14 @@ enum Change {
 }
 
 /// Takes paths and values in pairs. A NULL path or document gives NULL.
-fn change(row: Row<'_>, change: Change) -> Result<Option<Json>> {
+fn change(call: &Call<'_>, row: Row<'_>, change: Change) -> Result<Option<Json>> {
     let Some(mut tree) = row.get::<Json>(0).map(JsonRef::tree).transpose()? else {
         return Ok(None);
     };
+    let mut bytes = 0;
     for argument in (1..row.len()).step_by(2) {
+        bytes += row.get::<Json>(argument - 1).map_or(0, |json| json.bytes().len());
+        call.context.allowance.spend(bytes)?;
         let Some(path) = path(row, argument)? else { return Ok(None) };
         path.single()?;
         change_at(&mut tree, &path.0, value(row, argument + 1)?, change);
@@ -107,13 +110,14 @@ fn change_at(tree: &mut Tree, legs: &[Leg], value: Tree, change: Change) {
     }
 }
 
-fn remove(row: Row<'_>) -> Result<Option<Json>> {
+fn remove(call: &Call<'_>, row: Row<'_>) -> Result<Option<Json>> {
     let Some(mut tree) = row.get::<Json>(0).map(JsonRef::tree).transpose()? else {
         return Ok(None);
     };
     for argument in 1..row.len() {
         let Some(path) = path(row, argument)? else { return Ok(None) };
         path.single()?;
+        call.context.allowance.spend(row.get::<Json>(0).map_or(0, |json| json.bytes().len()))?;
         remove_at(&mut tree, &path)?;
     }
     Ok(Some(tree.to_json()))
@@ -178,7 +182,9 @@ fn merged(a: Tree, b: Tree) -> Tree {
                 Tree::Array(items) => items,
                 other => vec![other],
             };
-            Tree::Array([items(a), items(b)].concat())
+            let mut all = items(a);
+            all.extend(items(b));
+            Tree::Array(all)
         }
     }
 }

@@ -5,7 +5,8 @@ mod path;
 
 use path::Path;
 
-use super::shape::{Function, Memo, Row, Takes, binary, each_row, unary};
+use super::shape::{Call, Function, Memo, Row, Takes, binary, each_row, unary};
+use crate::allowance::Allowance;
 use crate::columns::Text;
 use crate::error::{Error, Result, codes};
 use crate::tipb::ScalarFuncSig as Sig;
@@ -21,12 +22,12 @@ pub(super) fn find(sig: Sig) -> Option<Function> {
         Sig::JsonExtractSig => {
             let memo = Memo::default();
             let takes = Takes::these([Kind::Json, Kind::Text]).and_more([Kind::Text]);
-            each_row(takes, move |_, row| extract(row, &memo))
+            each_row(takes, move |call, row| extract(call, row, &memo))
         }
         Sig::JsonUnquoteSig => unary::<Text, _>(|_, text| unquote(text)),
         Sig::JsonLengthSig => {
-            each_row(Takes::these([Kind::Json]).and_maybe([Kind::Text]), |_, row| {
-                Ok(at_path(row, 1)?.map(|tree| match tree {
+            each_row(Takes::these([Kind::Json]).and_maybe([Kind::Text]), |call, row| {
+                Ok(at_path(call, row, 1)?.map(|tree| match tree {
                     Tree::Array(items) => items.len() as i64,
                     Tree::Object(members) => members.len() as i64,
                     _ => 1,
@@ -47,11 +48,11 @@ pub(super) fn find(sig: Sig) -> Option<Function> {
         }
         Sig::JsonContainsSig => {
             let takes = Takes::these([Kind::Json, Kind::Json]).and_maybe([Kind::Text]);
-            each_row(takes, |_, row| {
-                let target = at_path(row, 2)?;
+            each_row(takes, |call, row| {
+                let target = at_path(call, row, 2)?;
                 let candidate = row.get::<Json>(1);
                 let Some((target, candidate)) = target.zip(candidate) else { return Ok(None) };
-                candidate.tree().map(|candidate| Some(contains(&target, &candidate)))
+                contains(&target, &candidate.tree()?, &call.context.allowance).map(Some)
             })
         }
         Sig::JsonMemberOfSig => binary::<Json, Json, _>(|_, value, json| {
@@ -77,37 +78,46 @@ fn path(row: Row<'_>, argument: usize) -> Result<Option<Path>> {
 
 /// The value of the document (argument 0) at the path in `argument`, or the whole document if the
 /// call has no such argument.
-fn at_path(row: Row<'_>, argument: usize) -> Result<Option<Tree>> {
+fn at_path(call: &Call<'_>, row: Row<'_>, argument: usize) -> Result<Option<Tree>> {
     let Some(json) = row.get::<Json>(0) else { return Ok(None) };
     if row.len() <= argument {
         return json.tree().map(Some);
     }
     let Some(path) = path(row, argument)? else { return Ok(None) };
     path.single()?;
-    Ok(path.find(&json.tree()?).first().map(|tree| (*tree).clone()))
+    Ok(path.find(&json.tree()?, &call.context.allowance)?.first().map(|tree| (*tree).clone()))
 }
 
 /// Returns the value for a single path without wildcards or ranges, else an array of all matches.
-fn extract(row: Row<'_>, memo: &Memo<Path>) -> Result<Option<Json>> {
+fn extract(call: &Call<'_>, row: Row<'_>, memo: &Memo<Path>) -> Result<Option<Json>> {
     let Some(json) = row.get::<Json>(0) else { return Ok(None) };
     let tree = json.tree()?;
     let mut found = Vec::new();
+    let allowance = &call.context.allowance;
+    let mut bytes = 0;
     let mut is_single = row.len() == 2;
     for argument in 1..row.len() {
         let Some(text) = row.get::<Text>(argument) else { return Ok(None) };
-        memo.with(
-            text,
-            || Path::parse(text),
-            |path| {
-                is_single &= path.single().is_ok();
-                found.extend(path.find(&tree).into_iter().cloned());
-            },
-        )?;
+        let find = |path: &Path| {
+            is_single &= path.single().is_ok();
+            path.find(&tree, allowance)
+        };
+        found.extend(memo.with(text, || Path::parse(text), find)??);
+        allowance.need(size_of_val(&found[..]))?;
     }
     Ok(match found.len() {
         0 => None,
         _ if is_single => Some(found[0].to_json()),
-        _ => Some(Tree::Array(found).to_json()),
+        _ => {
+            // Paths may name the same part again and again.
+            for part in &found {
+                let own = part.memory();
+                bytes += own;
+                allowance.need(2 * bytes)?;
+                allowance.spend(own)?;
+            }
+            Some(Tree::Array(found.into_iter().cloned().collect()).to_json())
+        }
     })
 }
 
@@ -137,16 +147,30 @@ fn unquote(text: &[u8]) -> Result<Vec<u8>> {
 }
 
 /// An array contains a candidate if any item of the array contains the candidate.
-fn contains(target: &Tree, candidate: &Tree) -> bool {
+fn contains(target: &Tree, candidate: &Tree, allowance: &Allowance<'_>) -> Result<bool> {
+    allowance.spend(1)?;
     match (target, candidate) {
-        (Tree::Object(target), Tree::Object(candidate)) => candidate
-            .iter()
-            .all(|(name, value)| target.get(name).is_some_and(|own| contains(own, value))),
-        (Tree::Array(_), Tree::Array(items)) => items.iter().all(|item| contains(target, item)),
-        (Tree::Array(items), other) => items.iter().any(|item| contains(item, other)),
-        (Tree::Object(_), _) => false,
-        (target, candidate) => target == candidate,
+        (Tree::Object(target), Tree::Object(candidate)) => {
+            let has = |(name, value)| match target.get::<String>(name) {
+                Some(own) => contains(own, value, allowance),
+                None => Ok(false),
+            };
+            decide(candidate.iter().map(has), false)
+        }
+        (Tree::Array(_), Tree::Array(items)) => {
+            decide(items.iter().map(|item| contains(target, item, allowance)), false)
+        }
+        (Tree::Array(items), other) => {
+            decide(items.iter().map(|item| contains(item, other, allowance)), true)
+        }
+        (Tree::Object(_), _) => Ok(false),
+        (target, candidate) => Ok(target == candidate),
     }
+}
+
+/// The first answer that is `decisive` or an error, else the opposite of `decisive`.
+fn decide(mut answers: impl Iterator<Item = Result<bool>>, decisive: bool) -> Result<bool> {
+    answers.find(|answer| *answer != Ok(!decisive)).unwrap_or(Ok(!decisive))
 }
 
 fn type_name(tree: &Tree) -> &'static str {

@@ -1,5 +1,6 @@
 //! Paths: `$.a[1]."b c"[last]**.d`.
 
+use crate::allowance::Allowance;
 use crate::error::{Error, Result, codes};
 use crate::values::Tree;
 use crate::values::json::DEPTH_MAX;
@@ -152,12 +153,15 @@ impl Path {
     }
 
     /// The values that match the path, without duplicates.
-    pub fn find<'a>(&self, tree: &'a Tree) -> Vec<&'a Tree> {
+    pub fn find<'a>(&self, tree: &'a Tree, allowance: &Allowance<'_>) -> Result<Vec<&'a Tree>> {
         let mut found = vec![tree];
         for leg in &self.0 {
             let mut next: Vec<&Tree> = Vec::new();
             for tree in found {
+                let before = next.len();
                 leg.find(tree, &mut next);
+                allowance.need(size_of_val(&next[..]))?;
+                allowance.spend(1 + next.len() - before)?;
             }
             if *leg == Leg::Below {
                 let mut seen = std::collections::BTreeSet::new();
@@ -165,7 +169,7 @@ impl Path {
             }
             found = next;
         }
-        found
+        Ok(found)
     }
 }
 
@@ -210,7 +214,8 @@ mod tests {
 
     fn find(json: &str, path: &str) -> Vec<String> {
         let tree = Tree::parse(json.as_bytes()).unwrap();
-        let found = Path::parse(path.as_bytes()).unwrap().find(&tree);
+        let found = Path::parse(path.as_bytes()).unwrap();
+        let found = found.find(&tree, &Allowance::new(&crate::Unlimited)).unwrap();
         found.iter().map(|tree| tree.to_text()).collect()
     }
 

@@ -93,6 +93,20 @@ impl Json {
 }
 
 impl Tree {
+    /// The bytes that a copy takes, about.
+    pub(crate) fn memory(&self) -> usize {
+        let member =
+            |(name, value): (&String, &Self)| 2 * size_of::<String>() + name.len() + value.memory();
+        let inner = match self {
+            Self::Array(items) => items.iter().map(Self::memory).sum(),
+            Self::Object(members) => members.iter().map(member).sum(),
+            Self::Text(text) => text.len(),
+            Self::Opaque { bytes, .. } => bytes.len(),
+            _ => 0,
+        };
+        size_of::<Self>() + inner
+    }
+
     /// The levels of arrays and objects; 0 for any other value.
     pub(crate) fn depth(&self) -> usize {
         match self {

@@ -19,9 +19,13 @@ use super::ImportService;
 use super::data_key::GivenKeys;
 use super::rewrite::{Entry, Form, Rewrite};
 use crate::errors::{Refusal, check_cluster};
+use crate::memory::{Admission, LARGE_BYTES};
 
 /// Files of log backups are much smaller.
 const FILE_BYTES_MAX: u64 = 1 << 30;
+
+/// A part is in memory packed, plain, and as changes, which take twice the bytes of short rows.
+const PART_COPIES: u64 = 4;
 
 /// Bytes of one proposal, about.
 const PROPOSAL_BYTES: usize = 1 << 20;
@@ -63,6 +67,7 @@ impl ImportService {
         let mut written: Option<wire::Range> = None;
         for (number, meta) in metas.into_iter().enumerate() {
             let rule = rules.get(number).cloned().unwrap_or_default();
+            let _admission = self.admit(&meta).await.map_err(Refusal::Text)?;
             let bytes = self.part_of(&*storage, &meta).await.map_err(Refusal::Text)?;
             let keys = keys.clone();
             let read = self.store().runtime().block(move || read(bytes, &meta, &rule, &keys)).await;
@@ -85,19 +90,47 @@ impl ImportService {
         self.on_pool(move || Ok(GivenKeys::read(data_key, &master_keys, &*disk))).await
     }
 
+    /// The most bytes of a part, packed or plain.
+    fn part_bytes_max(&self) -> u64 {
+        FILE_BYTES_MAX.min(self.store().memory().request_max() / PART_COPIES)
+    }
+
+    /// Waits for the memory of a part.
+    async fn admit(&self, meta: &wire::KvMeta) -> Result<Option<Admission>, String> {
+        let most = self.part_bytes_max();
+        let bytes = match meta.length.max(meta.range_length) {
+            0 => most,
+            bytes => bytes,
+        };
+        if bytes > most {
+            return Err(format!(
+                "{}: a part of {bytes} bytes is too large; this store's memory-limit allows {most}",
+                meta.name
+            ));
+        }
+        let bytes = (bytes * PART_COPIES) as usize;
+        let admit = || self.store().memory().admit(bytes, self.store().runtime());
+        Ok(if bytes < LARGE_BYTES { None } else { Some(admit().await) })
+    }
+
     /// The bytes of a file, or of the part of it that is wanted.
     async fn part_of(&self, storage: &dyn Storage, meta: &wire::KvMeta) -> Result<Bytes, String> {
-        let length = if meta.range_length == 0 { FILE_BYTES_MAX } else { meta.range_length };
-        if length > FILE_BYTES_MAX {
-            return Err(format!("{}: a part of {length} bytes is too large", meta.name));
-        }
+        let most = self.part_bytes_max();
+        let length = if meta.range_length == 0 { most + 1 } else { meta.range_length };
         let part = meta.range_offset..meta.range_offset.saturating_add(length);
         self.spend(meta.length).await;
         if part.is_empty() {
             return Err(format!("{}: no file reaches offset {}", meta.name, part.start));
         }
         let read = storage.get(&meta.name, part).await;
-        read.map(|part| part.bytes).map_err(|why| format!("{}: {why}", meta.name))
+        let bytes = read.map_err(|why| format!("{}: {why}", meta.name))?.bytes;
+        if bytes.len() as u64 > most {
+            let name = &meta.name;
+            return Err(format!(
+                "{name}: too large; this store's memory-limit allows {most} bytes"
+            ));
+        }
+        Ok(bytes)
     }
 
     async fn write_changes(

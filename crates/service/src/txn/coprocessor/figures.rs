@@ -12,7 +12,7 @@ use prost::Message;
 use storage::engine::{Cf, Engine, IterOptions, RocksEngine, RocksOptions, Snapshot, WriteBatch};
 use txn::mvcc::{Key, ReadOptions, Reader, Write, WriteKind};
 
-use super::{Plan, run};
+use super::{Plan, Thread, run};
 
 const ROWS: u64 = 1_000_000;
 const COLUMNS: u8 = 10;
@@ -185,8 +185,6 @@ pub(super) fn request(executors: Vec<tipb::Executor>, outputs: u32, of_index: bo
         request,
         kept_version: None,
         prefix: Bytes::new(),
-        memory: <_>::default(),
-        turns: None,
         clock: || 0,
         zone: jiff::tz::TimeZone::UTC,
     }
@@ -264,7 +262,7 @@ fn measure_what_a_row_costs() {
         let plan = request(executors, outputs, is_index);
         measure(name, ROWS, || {
             let mut reader = Reader::new(&*snapshot, &region);
-            let outcome = run(&mut reader, &read, &plan).expect("it is read");
+            let outcome = run(&mut reader, &read, &plan, &Thread::Pool(None)).expect("it is read");
             let answer = outcome.answer.expect("a plan");
             let response = tipb::SelectResponse::decode(&answer.data[..]).expect("an answer");
             assert!(response.error.is_none() && answer.pairs == ROWS, "{:?}", response.error);

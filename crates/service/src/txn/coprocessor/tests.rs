@@ -9,6 +9,7 @@ use storage::engine::{Engine, RocksEngine, RocksOptions};
 use super::figures::{column, load, region, request, table};
 use super::*;
 use crate::errors::txn_refusal;
+use crate::memory::MemoryBudget;
 
 /// Seven columns of so many rows make an answer of more than a mebibyte.
 const ROWS: u64 = 20_000;
@@ -16,10 +17,18 @@ const COLUMNS: [i64; 7] = [1, 2, 3, 4, 5, 6, 7];
 
 /// The response's error if the node has so much memory, or `None` for an answer.
 fn refusal(engine: &RocksEngine, plan: &Plan, limit: u64, headroom: u64) -> Option<wire::Response> {
-    plan.memory.set(limit, headroom);
+    let memory = MemoryBudget::default();
+    memory.set(limit, headroom);
+    // The oldest read always has room.
+    let (older, meter) = (memory.answer(), memory.answer());
+    if headroom < limit {
+        older.reach(LARGE_BYTES).expect("room");
+    }
+    let room = |bytes| meter.reach(bytes);
     let snapshot = engine.snapshot();
     let region = Arc::new(region());
-    match run(&mut Reader::new(&*snapshot, &region), &ReadOptions::at(TimeStamp(20)), plan) {
+    let mut reader = Reader::new(&*snapshot, &region).within(&room);
+    match run(&mut reader, &ReadOptions::at(TimeStamp(20)), plan, &Thread::Pool(None)) {
         Ok(outcome) => {
             assert!(outcome.answer.expect("the plan is a right one").pairs > 0);
             None
