@@ -49,7 +49,8 @@ pub(crate) const INLINE_ROWS_MAX: usize = 256;
 /// the pool: it may be for one row behind a million that are deleted.
 pub(crate) const INLINE_MAX: Duration = Duration::from_millis(1);
 
-/// Gets that come together copy about so many bytes on the caller's thread; the rest go to the pool.
+/// Gets that come together copy about so many bytes on the caller's thread; the rest go to the
+/// pool.
 pub(crate) const INLINE_BYTES_MAX: usize = 4 << 20;
 
 /// The raw commands of one store. Cheap to clone.

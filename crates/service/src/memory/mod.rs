@@ -97,8 +97,8 @@ impl MemoryBudget {
         self.look_at_unsent();
     }
 
-    /// Calls `lender` with the [claimed](Self::claimed) bytes before calls allocate many more. A budget
-    /// keeps its first lender.
+    /// Calls `lender` with the [claimed](Self::claimed) bytes before calls allocate many more. A
+    /// budget keeps its first lender.
     pub fn lend_from(&self, lender: impl Fn(u64) + Send + Sync + 'static) {
         let _ = self.0.lender.set(Box::new(lender));
     }

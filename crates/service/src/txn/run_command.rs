@@ -295,7 +295,10 @@ impl TxnService {
         // Of several none takes long.
         let alone = Some(started[0].0.target).filter(|_| started.len() == 1);
         let late = || alone.is_some_and(|target| target.is_late(self.runtime()));
-        let reader = Reader::new(snapshot, guard.region());
+        // A command holds latches, so it does not wait for memory: its client tries again.
+        let answer = self.store().memory().answer();
+        let room = |bytes| answer.reach(bytes);
+        let reader = Reader::new(snapshot, guard.region()).within(&room);
         let mut reader = reader.with_memory_locks(memory).interrupted_by(&late);
         let mut ran = Vec::with_capacity(started.len());
         let mut refused = Vec::new();

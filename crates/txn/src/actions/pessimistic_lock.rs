@@ -132,9 +132,14 @@ impl PessimisticLock {
         self.check_request(reader)?;
         let mut changes = Changes::default();
         let mut results = Vec::with_capacity(self.keys.len());
+        let mut bytes = 0;
         for (key, must_be_absent) in &self.keys {
             match self.lock_key(reader, &mut changes, key, *must_be_absent) {
-                Ok(result) => results.push(result),
+                Ok(result) => {
+                    bytes += result.value.as_ref().map_or(0, Bytes::len);
+                    (reader.room)(bytes)?;
+                    results.push(result);
+                }
                 Err(TxnError::Key(error)) => {
                     let mut changes = Changes::default();
                     let refused = match *error {
