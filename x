@@ -34,6 +34,7 @@ usage() {
 ./x bench full-disk [DELETION...]  from a deletion on a full disk of DISK_MIB to accepted writes; needs root
 ./x bench tls|backup|page  the cost of TLS; backup and restore; the page at 10,000 regions
 ./x bench waiters    what a lock's hand-over costs while 100 to 10,000 transactions wait for it
+./x bench limits [MIB...]  a node's peak memory and its timestamps beside requests that ask for too much
 ./x bench tiny-files what a store spends on the Download of a tiny file of BR
 ./x bench versions   what a million versions or deleted keys cost a reader, before and after GC, on RocksDB
 ./x bench coprocessor  rows a second that a plan of TiDB reads on one core, beside the engine's own iteration
@@ -195,6 +196,17 @@ bench_tiny_files() {
         grep '^Download of'
 }
 
+# `./x bench limits`: the same, for each limit of memory.
+bench_limits() {
+    local mib
+    (($#)) || set -- 256 512 2048
+    for mib; do
+        say "memory-limit ${mib}MiB"
+        LIMIT_MIB=$mib run_tests --quiet --workspace --features "$breakable" --test limits -- --nocapture 2>&1 |
+            grep -E '^[^ ].*: memory [0-9.]+ of the limit'
+    done
+}
+
 # `./x bench coprocessor`: the same.
 bench_coprocessor() {
     need_build_tools
@@ -213,6 +225,8 @@ bench() {
         bench_waiters
     elif [[ ${1:-} == coprocessor ]]; then
         bench_coprocessor
+    elif [[ ${1:-} == limits ]]; then
+        bench_limits "${@:2}"
     elif [[ ${1:-} == tiny-files ]]; then
         bench_tiny_files
     else

@@ -42,6 +42,9 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return on_wrong_flags(&error),
     };
+    // By itself mimalloc waits a second (`purge_delay`), in which a node can allocate its limit
+    // again.
+    server::let_memory_go_back(|| mimalloc::collect(true));
     match run(&cli.command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => fail(&error.to_string()),

@@ -24,7 +24,12 @@ pub struct Server {
 impl Server {
     /// Starts on a free port and returns when the server says that it can serve.
     pub fn start(folder: &Path, flags: &[&str]) -> Self {
-        let mut child = Command::new(PONTOON)
+        Self::start_program(PONTOON, folder, flags)
+    }
+
+    /// The same with any build of Pontoon.
+    pub fn start_program(program: &str, folder: &Path, flags: &[&str]) -> Self {
+        let mut child = Command::new(program)
             .args(["start", "--listen", "127.0.0.1:0", "--log-level", "warn", "--data-dir"])
             .arg(folder)
             .args(flags)
@@ -57,6 +62,13 @@ impl Server {
     /// The most resident memory since the start, in MiB.
     pub fn peak_memory_mib(&self) -> u64 {
         self.status_mib("VmHWM:")
+    }
+
+    /// Lets the peak of memory begin anew.
+    #[allow(dead_code)] // Only the tests of limits need this.
+    pub fn forget_peak_memory(&self) {
+        let path = format!("/proc/{}/clear_refs", self.child.id());
+        std::fs::write(path, "5").expect("Linux resets the peak");
     }
 
     fn status_mib(&self, name: &str) -> u64 {

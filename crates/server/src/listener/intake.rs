@@ -88,8 +88,8 @@ impl<B> Intake<B> {
         }
     }
 
-    /// Begins the message of a head, or returns the head if the message is left to tonic. tonic also
-    /// refuses a length or a flag that its server does not take.
+    /// Begins the message of a head, or returns the head if the message is left to tonic. tonic
+    /// also refuses a length or a flag that its server does not take.
     fn begin(&mut self, head: [u8; HEAD_BYTES]) -> Option<Bytes> {
         let (flag, length) = read_head(&head);
         let is_packed = flag == PACKED && self.call.is_gzip;

@@ -22,8 +22,8 @@ const BETWEEN_STORES: [&str; 3] =
 /// A lighter message waits for no memory beside that of its bytes: a full batch of small commands.
 const FREE_WEIGHT: u64 = 1 << 20;
 
-/// Weighing or decoding a heavier message, or unpacking more bytes, takes over a millisecond, and is
-/// kept away from the threads of the network.
+/// Weighing or decoding a heavier message, or unpacking more bytes, takes over a millisecond, and
+/// is kept away from the threads of the network.
 const HEAVY_WEIGHT: u64 = 4 << 20;
 const HEAVY_PACKED_BYTES: usize = 256 << 10;
 

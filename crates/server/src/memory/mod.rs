@@ -30,8 +30,8 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// The limit of a container may be changed while it runs, and is read with every tenth measurement.
 const LOOKS_A_LIMIT: u32 = 10;
 
-/// With huge pages each thread rounds each size of blocks up to 2 MiB or more, about 100 MiB in all.
-/// Below this limit that memory is worth more than the speed.
+/// With huge pages each thread rounds each size of blocks up to 2 MiB or more, about 100 MiB in
+/// all. Below this limit that memory is worth more than the speed.
 const HUGE_PAGES_FROM: u64 = 1 << 30;
 
 pub(crate) use self::machine::resident;

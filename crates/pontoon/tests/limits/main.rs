@@ -1,0 +1,41 @@
+//! A real node with a full cache keeps to its `memory-limit`, and goes on giving timestamps, beside
+//! requests that ask for far more.
+//!
+//! `./x bench limits` prints the figures for several limits. `LIMIT_MIB` sets the limit, and
+//! `PROGRAM` names another build. The loads run one after another, on one node.
+
+#![cfg(target_os = "linux")]
+
+mod messages;
+mod node;
+#[path = "../../../server/tests/it/patience.rs"]
+mod patience;
+mod plans;
+#[allow(dead_code)] // Needed by `server`.
+#[path = "../refusal/mod.rs"]
+mod refusal;
+mod scans;
+#[allow(dead_code)] // Shared with the tests of bad input.
+#[path = "../bad_input/server.rs"]
+mod server;
+
+use self::node::Node;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_load_takes_more_than_the_limit_or_stops_timestamps() {
+    let limit_mib = std::env::var("LIMIT_MIB").map_or(256, |mib| mib.parse().expect("a number"));
+    let node = Node::start(limit_mib).await;
+    scans::load(&node).await;
+    plans::load(&node).await;
+    node.beside("scans, one after another and 16 at once", scans::take_turns(&node)).await;
+    node.beside("a stream of gets that nobody reads", scans::unread_gets(&node)).await;
+    node.beside("CONCAT of six SPACE(16000000)", plans::long_texts(&node)).await;
+    node.beside("REGEXP of 200,000 classes", plans::large_pattern(&node)).await;
+    node.beside("LIKE of a million by two million", plans::slow_like(&node)).await;
+    node.beside("a plan of a million executors", plans::many_executors(&node)).await;
+    node.beside("three gzipped puts of 200 MiB", messages::packed_puts(&node)).await;
+    node.beside("a batch of 8 million keys", messages::many_keys(&node)).await;
+    node.beside("streams that each had a large message", messages::idle_streams(&node)).await;
+    node.beside("128 puts of a mebibyte in one message", messages::large_batch(&node)).await;
+    node.check();
+}
