@@ -1,30 +1,35 @@
 //! A certificate, its key and the authority, from files that may be renewed while the process runs.
 
-use std::fs::{self, File};
-use std::io::{self, Read};
+mod clients;
+mod files;
+mod own;
+mod version1;
+mod words;
+
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+use std::{fs, io};
 
 use tokio_rustls::rustls;
 
-use rustls::client::danger::HandshakeSignatureValid;
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::client::verify_server_name;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::{PemObject, SectionKind};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
-use rustls::{
-    AlertDescription as Alert, CertificateError as Invalid, ClientConfig, DigitallySignedStruct,
-    DistinguishedName, RootCertStore, ServerConfig, SignatureScheme,
-};
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::server::{NoServerSessionStorage, ParsedCertificate};
+use rustls::sign::SingleCertAndKey;
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-use crate::address;
+use self::clients::AllowedClients;
+use self::own::Own;
+pub(crate) use self::words::{explain, explain_refusal};
 use crate::names::AllowedNames;
+use crate::{address, kinds};
 
-/// Certificates of authorities and their chains take a few KiB each.
-const FILE_BYTES_MAX: u64 = 4 << 20;
+/// Files that could not be used are read again after this time: a certificate becomes valid by
+/// waiting, and a folder above a file may become readable.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The protocols that are spoken within TLS, as ALPN names them. Go's gRPC gives up a connection
 /// for which none was agreed on.
@@ -85,11 +90,26 @@ struct Shared {
 struct State {
     /// Of the files when they were last read, successfully or not.
     stamps: Vec<Option<Stamp>>,
+    /// The time of the last reading, if it failed.
+    failed: Option<Instant>,
     loaded: Arc<Loaded>,
 }
 
-/// Changes when a file is written or replaced: time, length, number of the file.
+/// Changes when a file is written or replaced, or gets another owner or mode: time of the last
+/// change of any kind, length, number of the file.
 type Stamp = (i64, i64, u64, u64);
+
+/// The state of the certificates in use, for monitoring.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Standing {
+    /// When the own certificate, or an intermediate certificate, expires: seconds since 1970.
+    pub expires: Option<i64>,
+    /// When the authority of the own certificate expires.
+    pub authority_expires: Option<i64>,
+    /// The files hold other certificates, which cannot be used.
+    pub files_fail: bool,
+}
 
 /// The settings of TLS made from the files.
 #[derive(Debug)]
@@ -101,6 +121,8 @@ pub(crate) struct Loaded {
     /// Of a node.
     pub(crate) server: Option<Arc<ServerConfig>>,
     own: Option<CertificateDer<'static>>,
+    expires: Option<i64>,
+    authority_expires: Option<i64>,
 }
 
 impl Certificates {
@@ -108,29 +130,40 @@ impl Certificates {
     pub fn open(files: CertificateFiles, purpose: Use) -> Result<Self, CertificateError> {
         let stamps = stamps(&files);
         let loaded = Arc::new(Loaded::read(&files, &purpose)?);
-        let state = Mutex::new(State { stamps, loaded });
+        let state = Mutex::new(State { stamps, failed: None, loaded });
         Ok(Self(Arc::new(Shared { files, purpose, state })))
     }
 
-    /// The certificates for a new connection. Reloads the files if a file has changed.
+    /// The certificates for a new connection. Reloads the files if a file has changed, or if they
+    /// could not be used before.
     pub(crate) fn current(&self) -> Arc<Loaded> {
         let Shared { files, purpose, state } = &*self.0;
         let stamps = stamps(files);
         let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
-        if stamps != state.stamps {
-            // Updated on failure too, so that a broken file is reported only once.
+        let has_changed = stamps != state.stamps;
+        if has_changed || state.failed.is_some_and(|at| at.elapsed() >= RETRY_INTERVAL) {
             state.stamps = stamps;
             match Loaded::read(files, purpose) {
                 Ok(loaded) => {
                     tracing::info!("new certificates, for all new connections");
-                    state.loaded = Arc::new(loaded);
+                    (state.loaded, state.failed) = (Arc::new(loaded), None);
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "new certificates are no use, the old ones stay");
+                    state.failed = Some(Instant::now());
+                    if has_changed {
+                        tracing::warn!(%error, "new certificates are no use, the old ones stay");
+                    }
                 }
             }
         }
         state.loaded.clone()
+    }
+
+    /// The state of the certificates that a new connection would use.
+    pub fn standing(&self) -> Standing {
+        let Loaded { expires, authority_expires, .. } = *self.current();
+        let state = self.0.state.lock().unwrap_or_else(PoisonError::into_inner);
+        Standing { expires, authority_expires, files_fail: state.failed.is_some() }
     }
 
     /// Whether clients that connect to this address, `host:port`, find its host in the own
@@ -155,7 +188,7 @@ fn stamps(files: &CertificateFiles) -> Vec<Option<Stamp>> {
     let own = files.own.iter().flat_map(|(certificate, key)| [certificate, key]);
     let stamp = |path: &PathBuf| {
         let file = fs::metadata(path).ok()?;
-        Some((file.mtime(), file.mtime_nsec(), file.len(), file.ino()))
+        Some((file.ctime(), file.ctime_nsec(), file.len(), file.ino()))
     };
     std::iter::once(&files.ca).chain(own).map(stamp).collect()
 }
@@ -163,20 +196,13 @@ fn stamps(files: &CertificateFiles) -> Vec<Option<Stamp>> {
 impl Loaded {
     fn read(files: &CertificateFiles, purpose: &Use) -> Result<Self, CertificateError> {
         let provider = Arc::new(provider());
-        let roots = Arc::new(roots(&files.ca)?);
-        let own = files.own.as_ref().map(|(certificate, key)| {
-            let own = Own { chain: certificates(certificate)?, key: private_key(key)? };
-            own.check(&roots, &provider, purpose).map_err(|why| unusable(certificate, why))?;
-            Ok::<_, CertificateError>(own)
-        });
-        let own = own.transpose()?;
-        let unfit = |error| match (&files.own, error) {
-            (Some((certificate, key)), rustls::Error::InconsistentKeys(_)) => {
-                unusable(key, format!("this is not the key of {}", certificate.display()))
-            }
-            (Some((_, key)), error) => unusable(key, error.to_string()),
-            (None, error) => unusable(&files.ca, error.to_string()),
+        let authorities = files::certificates(&files.ca)?;
+        let roots = Arc::new(roots(&authorities).map_err(|why| unusable(&files.ca, why))?);
+        let read = |(certificate, key): &(PathBuf, PathBuf)| {
+            Own::read(certificate, key, &roots, &provider, purpose)
         };
+        let own = files.own.as_ref().map(read).transpose()?;
+        let unfit = |error: rustls::Error| unusable(&files.ca, error.to_string());
         let mut client = client_config(&provider, &roots, own.as_ref()).map_err(unfit)?;
         let server = match (&own, purpose) {
             (Some(own), Use::Node(allowed)) => {
@@ -187,9 +213,29 @@ impl Loaded {
         };
         let http_client = Arc::new(client.clone());
         client.alpn_protocols = vec![HTTP2.to_vec()];
-        let own = own.map(|own| own.chain.into_iter().next().expect("checked when it was read"));
-        Ok(Self { client: Arc::new(client), http_client, server, own })
+        Ok(Self {
+            client: Arc::new(client),
+            http_client,
+            server,
+            own: own.as_ref().map(|own| own.certified.cert[0].clone()),
+            expires: own.as_ref().and_then(Own::expires),
+            authority_expires: own.and_then(|own| own.authority_expires(&authorities)),
+        })
     }
+}
+
+fn roots(authorities: &[CertificateDer<'static>]) -> Result<RootCertStore, String> {
+    // A list of many authorities may hold some that are of no use here.
+    let kinds = authorities.iter().map(|authority| kinds::unsupported_key(authority));
+    if let Some([kind, ..]) = kinds.collect::<Option<Vec<_>>>().as_deref() {
+        let remedy = format!("make an authority whose key is {}", kinds::KEYS);
+        return Err(format!("the authority's key is {kind}, which is not supported: {remedy}"));
+    }
+    let mut roots = RootCertStore::empty();
+    for authority in authorities {
+        roots.add(authority.clone()).map_err(|error| explain(&error))?;
+    }
+    Ok(roots)
 }
 
 /// The library that encrypts. It has no key exchange that withstands quantum computers, for which
@@ -197,105 +243,6 @@ impl Loaded {
 #[allow(deprecated, reason = "newer releases of rustls say so, and older ones do not")]
 pub(crate) fn provider() -> CryptoProvider {
     rustls::crypto::ring::default_provider()
-}
-
-/// The certificate of this side.
-struct Own {
-    /// Not empty.
-    chain: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
-}
-
-impl Own {
-    /// Looks at the certificate as the other side will. The authority of a client's own certificate
-    /// is known to the server alone.
-    fn check(
-        &self,
-        roots: &Arc<RootCertStore>,
-        provider: &Arc<CryptoProvider>,
-        purpose: &Use,
-    ) -> Result<(), String> {
-        let (own, rest) = self.chain.split_first().expect("checked when it was read");
-        let now = UnixTime::now();
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
-            .build()
-            .map_err(|error| error.to_string())?;
-        let as_client = verifier.verify_client_cert(own, rest, now).map(drop);
-        let algorithms = provider.signature_verification_algorithms.all;
-        let as_server = ParsedCertificate::try_from(own).and_then(|own| {
-            verify_server_cert_signed_by_trust_anchor(&own, roots, rest, now, algorithms)
-        });
-        match (as_client.and(as_server), purpose) {
-            (Ok(()), _) => Ok(()),
-            (Err(error), Use::Client) if !is_out_of_date(&error) => Ok(()),
-            (Err(error), _) => Err(explain(&error)),
-        }
-    }
-}
-
-fn is_out_of_date(error: &rustls::Error) -> bool {
-    let rustls::Error::InvalidCertificate(error) = error else { return false };
-    let has_times =
-        matches!(error, Invalid::ExpiredContext { .. } | Invalid::NotValidYetContext { .. });
-    has_times || matches!(error, Invalid::Expired | Invalid::NotValidYet)
-}
-
-/// Describes why a server ended TLS with `alert`, for the user of the client. The alert's name
-/// stays in the text, because other programs print only that name.
-pub(crate) fn explain_refusal(alert: Alert) -> String {
-    let why = match alert {
-        Alert::CertificateRequired => "requires a client certificate: give --cert and --key",
-        Alert::CertificateExpired => "refuses the client certificate as expired or not yet valid",
-        Alert::AccessDenied => {
-            "refuses the name in the client certificate: see its cert-allowed-cn and \
-             cert-allowed-san"
-        }
-        // A signature fails to verify if another authority has the same name.
-        Alert::UnknownCA | Alert::DecryptError => {
-            "refuses the client certificate as signed by another authority"
-        }
-        Alert::UnsupportedCertificate => "refuses the client certificate as not made for clients",
-        Alert::BadCertificate | Alert::CertificateUnknown | Alert::CertificateRevoked => {
-            "refuses the client certificate; the server's log has the reason"
-        }
-        _ => "refuses TLS",
-    };
-    format!("the server {why} ({alert:?})")
-}
-
-/// Describes a certificate error in human-readable form.
-pub(crate) fn explain(error: &rustls::Error) -> String {
-    let ago = |later: &UnixTime, earlier: &UnixTime| {
-        let seconds = later.as_secs().saturating_sub(earlier.as_secs());
-        match seconds / 86_400 {
-            0 => format!("{seconds} s"),
-            days => format!("{days} days"),
-        }
-    };
-    let rustls::Error::InvalidCertificate(invalid) = error else { return error.to_string() };
-    match invalid {
-        Invalid::ExpiredContext { time, not_after } => {
-            format!("the certificate has expired {} ago", ago(time, not_after))
-        }
-        Invalid::NotValidYetContext { time, not_before } => {
-            format!("the certificate is not valid for another {}", ago(not_before, time))
-        }
-        Invalid::Expired => "the certificate has expired".to_owned(),
-        Invalid::NotValidYet => "the certificate is not valid yet".to_owned(),
-        // rustls has no variant for this error, and passes the verifier's name for it on.
-        Invalid::Other(other) if format!("{other:?}").contains("CaUsedAsEndEntity") => {
-            "the certificate is an authority's (CA:TRUE), and not signed for a node or a client"
-                .to_owned()
-        }
-        // An authority that was made anew mostly has the name of the one before.
-        Invalid::UnknownIssuer | Invalid::BadSignature => {
-            "the certificate is signed by another authority".to_owned()
-        }
-        Invalid::InvalidPurposeContext { required, .. } => {
-            format!("the certificate is not made for {required}, and nodes do both")
-        }
-        other => other.to_string(),
-    }
 }
 
 fn client_config(
@@ -306,10 +253,14 @@ fn client_config(
     let config = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots.clone());
-    match own {
-        Some(own) => config.with_client_auth_cert(own.chain.clone(), own.key.clone_key()),
-        None => Ok(config.with_no_client_auth()),
-    }
+    Ok(match own {
+        Some(own) => config.with_client_cert_resolver(resolver(own)),
+        None => config.with_no_client_auth(),
+    })
+}
+
+fn resolver(own: &Own) -> Arc<SingleCertAndKey> {
+    Arc::new(own.certified.clone().into())
 }
 
 fn server_config(
@@ -318,14 +269,11 @@ fn server_config(
     own: &Own,
     allowed: &AllowedNames,
 ) -> Result<ServerConfig, rustls::Error> {
-    let signed = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
-        .build()
-        .map_err(|error| rustls::Error::General(error.to_string()))?;
-    let clients = Arc::new(AllowedClients { signed, allowed: allowed.clone() });
+    let clients = Arc::new(AllowedClients::new(roots, provider, allowed)?);
     let mut config = ServerConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(clients)
-        .with_single_cert(own.chain.clone(), own.key.clone_key())?;
+        .with_cert_resolver(resolver(own));
     config.alpn_protocols = vec![HTTP2.to_vec(), HTTP1.to_vec()];
     // A client that comes again shows its certificate again: it may have expired meanwhile.
     config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -333,109 +281,6 @@ fn server_config(
     Ok(config)
 }
 
-/// Clients whose certificate is signed, and has a name that is allowed.
-#[derive(Debug)]
-struct AllowedClients {
-    signed: Arc<dyn ClientCertVerifier>,
-    allowed: AllowedNames,
-}
-
-impl ClientCertVerifier for AllowedClients {
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.signed.root_hint_subjects()
-    }
-
-    fn verify_client_cert(
-        &self,
-        own: &CertificateDer<'_>,
-        rest: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<ClientCertVerified, rustls::Error> {
-        let verified = self.signed.verify_client_cert(own, rest, now)?;
-        match self.allowed.refusal(own) {
-            None => Ok(verified),
-            Some(name) => {
-                tracing::warn!(name, "a client was refused: its name is not allowed");
-                // The client hears "access denied".
-                Err(Invalid::ApplicationVerificationFailure.into())
-            }
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.signed.verify_tls12_signature(message, certificate, signed)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.signed.verify_tls13_signature(message, certificate, signed)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.signed.supported_verify_schemes()
-    }
-}
-
 fn unusable(path: &Path, why: impl Into<String>) -> CertificateError {
     CertificateError::Unusable { path: path.to_owned(), why: why.into() }
-}
-
-/// The sections of a PEM file.
-fn sections(path: &Path) -> Result<Vec<(SectionKind, Vec<u8>)>, CertificateError> {
-    let read = || {
-        let mut bytes = Vec::new();
-        File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
-        Ok::<_, io::Error>(bytes)
-    };
-    let bytes = read().map_err(|cause| CertificateError::File { path: path.to_owned(), cause })?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(unusable(path, "too large for a file of certificates"));
-    }
-    let sections = <(SectionKind, Vec<u8>)>::pem_slice_iter(&bytes).collect::<Result<Vec<_>, _>>();
-    sections.map_err(|error| unusable(path, format!("no PEM file: {error}")))
-}
-
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
-    let sections = sections(path)?;
-    let has_key = sections.iter().any(|(kind, _)| is_key(*kind));
-    let certificates = sections.into_iter().filter(|(kind, _)| *kind == SectionKind::Certificate);
-    let certificates: Vec<_> = certificates.map(|(_, bytes)| bytes.into()).collect();
-    match (certificates.is_empty(), has_key) {
-        (false, _) => Ok(certificates),
-        (true, true) => Err(unusable(path, "a certificate is needed here, this is a private key")),
-        (true, false) => Err(unusable(path, "there is no certificate in it")),
-    }
-}
-
-fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, CertificateError> {
-    let sections = sections(path)?;
-    let has_certificate = sections.iter().any(|(kind, _)| *kind == SectionKind::Certificate);
-    let key = sections.into_iter().find(|(kind, _)| is_key(*kind));
-    let key = key.and_then(|(kind, bytes)| PrivateKeyDer::from_pem(kind, bytes));
-    key.ok_or_else(|| match has_certificate {
-        true => unusable(path, "a private key is needed here, this is a certificate"),
-        false => unusable(path, "there is no private key in it that is not encrypted"),
-    })
-}
-
-fn is_key(kind: SectionKind) -> bool {
-    use SectionKind::{EcPrivateKey, PrivateKey, RsaPrivateKey};
-    matches!(kind, EcPrivateKey | PrivateKey | RsaPrivateKey)
-}
-
-fn roots(path: &Path) -> Result<RootCertStore, CertificateError> {
-    let mut roots = RootCertStore::empty();
-    for certificate in certificates(path)? {
-        roots.add(certificate).map_err(|error| unusable(path, explain(&error)))?;
-    }
-    Ok(roots)
 }

@@ -14,7 +14,7 @@
 //!
 //! Invariant: a connection uses the files as they were when it was opened. A change of the files is
 //! seen by the next connection. Files that make no sense are told in the log, and the ones before
-//! them stay in use.
+//! them stay in use until a later try succeeds.
 
 mod accept;
 mod address;
@@ -23,13 +23,14 @@ pub mod bucket;
 mod certificates;
 mod dial;
 pub mod http;
+mod kinds;
 mod names;
 pub mod secret;
 mod stream;
 
 pub use accept::Acceptor;
 pub use address::host_and_port;
-pub use certificates::{CertificateError, CertificateFiles, Certificates, Use};
+pub use certificates::{CertificateError, CertificateFiles, Certificates, Standing, Use};
 pub use dial::{DialError, Dialer};
 pub use names::AllowedNames;
 pub use stream::Stream;

@@ -3,7 +3,11 @@
 //! A certificate is read here only after the TLS library has found it valid, so whatever cannot be
 //! read counts as absent: a name that is absent is not allowed.
 
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
+
+use x509_parser::extensions::GeneralName;
+
+use crate::kinds;
 
 /// The names of which a client must have one. An empty list allows all clients whose certificate is
 /// signed by the authority.
@@ -50,103 +54,32 @@ pub(crate) struct Names {
     pub(crate) alternative: Vec<String>,
 }
 
-/// Tags of DER, the form of certificates (X.690), and two identifiers of RFC 5280.
-const SEQUENCE: u8 = 0x30;
-const OBJECT: u8 = 0x06;
-const OCTETS: u8 = 0x04;
-const VERSION: u8 = 0xa0;
-const EXTENSIONS: u8 = 0xa3;
-const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
-const ALTERNATIVE_NAMES: &[u8] = &[0x55, 0x1d, 0x11];
-
-/// Tags of alternative names that are text: e-mail, host, URI; and of an address.
-const TEXTS: [u8; 3] = [0x81, 0x82, 0x86];
-const ADDRESS: u8 = 0x87;
-
 impl Names {
     pub(crate) fn of(certificate: &[u8]) -> Self {
-        Self::read(certificate).unwrap_or_default()
-    }
-
-    fn read(certificate: &[u8]) -> Option<Self> {
-        let mut fields = Der(Der(Der(certificate).tagged(SEQUENCE)?).tagged(SEQUENCE)?);
-        if fields.0.first() == Some(&VERSION) {
-            fields.next()?;
+        let Some(certificate) = kinds::parse(certificate) else { return Self::default() };
+        // The last common name counts, as in Go's libraries.
+        let common = certificate.subject().iter_common_name().last();
+        let common = common.map(|name| String::from_utf8_lossy(name.as_slice()).into_owned());
+        let alternative = certificate.subject_alternative_name().ok().flatten();
+        let alternative = alternative.iter().flat_map(|names| &names.value.general_names);
+        Self {
+            common: common.unwrap_or_default(),
+            alternative: alternative.filter_map(alternative_name).collect(),
         }
-        // Serial number, algorithm, issuer, validity.
-        for _ in 0..4 {
-            fields.next()?;
+    }
+}
+
+fn alternative_name(name: &GeneralName<'_>) -> Option<String> {
+    match name {
+        GeneralName::RFC822Name(text) | GeneralName::DNSName(text) | GeneralName::URI(text) => {
+            Some((*text).to_owned())
         }
-        let subject = fields.tagged(SEQUENCE)?;
-        let extensions = fields.find(|(tag, _)| *tag == EXTENSIONS);
-        let extensions = extensions.and_then(|(_, list)| Der(list).tagged(SEQUENCE));
-        Some(Self {
-            common: common_name(subject).unwrap_or_default(),
-            alternative: extensions.and_then(alternative_names).unwrap_or_default(),
-        })
-    }
-}
-
-/// The last one, as Go's libraries have it.
-fn common_name(subject: &[u8]) -> Option<String> {
-    let sets = Der(subject).flat_map(|(_, set)| Der(set));
-    let named = sets.filter_map(|(_, pair)| {
-        let mut pair = Der(pair);
-        (pair.tagged(OBJECT)? == COMMON_NAME).then_some(pair.next()?.1)
-    });
-    named.last().map(|text| String::from_utf8_lossy(text).into_owned())
-}
-
-fn alternative_names(extensions: &[u8]) -> Option<Vec<String>> {
-    let names = Der(extensions).find_map(|(_, extension)| {
-        let mut extension = Der(extension);
-        if extension.tagged(OBJECT)? != ALTERNATIVE_NAMES {
-            return None;
+        GeneralName::IPAddress(bytes) => {
+            let four = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
+            let sixteen = || <[u8; 16]>::try_from(*bytes).map(IpAddr::from);
+            four.or_else(|_| sixteen()).ok().map(|address| address.to_string())
         }
-        extension.find(|(tag, _)| *tag == OCTETS).map(|(_, value)| value)
-    });
-    let names = Der(Der(names?).tagged(SEQUENCE)?);
-    Some(names.filter_map(|(tag, value)| alternative_name(tag, value)).collect())
-}
-
-fn alternative_name(tag: u8, value: &[u8]) -> Option<String> {
-    if TEXTS.contains(&tag) {
-        return Some(String::from_utf8_lossy(value).into_owned());
-    }
-    if tag != ADDRESS {
-        return None;
-    }
-    let four = <[u8; 4]>::try_from(value).map(|bytes| Ipv4Addr::from(bytes).to_string());
-    let sixteen = || <[u8; 16]>::try_from(value).map(|bytes| Ipv6Addr::from(bytes).to_string());
-    four.or_else(|_| sixteen()).ok()
-}
-
-/// A sequence of tagged DER values.
-struct Der<'a>(&'a [u8]);
-
-impl<'a> Der<'a> {
-    /// The next value, if it has this tag.
-    fn tagged(&mut self, tag: u8) -> Option<&'a [u8]> {
-        self.next().filter(|(found, _)| *found == tag).map(|(_, value)| value)
-    }
-}
-
-impl<'a> Iterator for Der<'a> {
-    type Item = (u8, &'a [u8]);
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let (&[tag, first], rest) = self.0.split_first_chunk()?;
-        // Up to 127 the length itself, beyond it the number of bytes that hold the length.
-        let count = if first < 0x80 { 0 } else { usize::from(first & 0x7f) };
-        let (length, rest) = rest.split_at_checked(count)?;
-        let length = match count {
-            0 => usize::from(first),
-            1..=4 => length.iter().fold(0, |length, byte| length << 8 | usize::from(*byte)),
-            _ => return None,
-        };
-        let (value, rest) = rest.split_at_checked(length)?;
-        self.0 = rest;
-        Some((tag, value))
+        _ => None,
     }
 }
 

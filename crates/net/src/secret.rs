@@ -24,6 +24,11 @@ pub fn hide(text: &str) -> String {
     words.collect()
 }
 
+/// Whether the text holds a PEM file, plain or in base64.
+pub(crate) fn is_pem(text: &str) -> bool {
+    text.contains(BEGIN) || text.contains(BEGIN_IN_BASE64)
+}
+
 fn ends_word(letter: char) -> bool {
     letter.is_whitespace() || "\"'`".contains(letter)
 }

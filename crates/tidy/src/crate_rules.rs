@@ -20,7 +20,7 @@ const MAY_USE: [(&str, &[&str]); 20] = [
     ("txn", &["base", "proto", "storage"]),
     // Depends only on the protocol, so that the client works unchanged over any link.
     ("client", &["base", "proto"]),
-    ("net", &["proto", "external"]),
+    ("net", &["base", "proto", "external"]),
     ("placement", &["base", "proto"]),
     ("store", &["base", "proto", "raft", "storage"]),
     // As a client it ends the transactions that garbage collection cannot wait for.

@@ -21,6 +21,7 @@ pub(super) fn series(node: &ShownNode, engine: &EngineProperties) -> Vec<Series>
     let mut all = process(node);
     all.extend(store(node, engine));
     all.push(stalls(engine));
+    all.extend(certificates(node));
     all
 }
 
@@ -51,6 +52,26 @@ fn process(node: &ShownNode) -> Vec<Series> {
         Series::gauge("tikv_server_memory_quota_bytes", "Limit of memory", one(memory)),
         Series::gauge("pd_service_maxprocs", "Cores", one(cores)),
         Series::gauge("pd_service_memory_quota_bytes", "Limit of memory", one(memory)),
+    ]
+}
+
+/// Without TLS the series have no values.
+fn certificates(node: &ShownNode) -> [Series; 2] {
+    let standing = node.process.dialer.certificates().map(net::Certificates::standing);
+    let files = standing.map(|it| [("cert-path", it.expires), ("ca-path", it.authority_expires)]);
+    let expiry =
+        |(file, at): (&str, Option<i64>)| Some((vec![("file", file.to_owned())], at? as f64));
+    [
+        Series::gauge(
+            "pontoon_certificate_expiry_timestamp_seconds",
+            "When the certificates in use expire, since 1970",
+            files.into_iter().flatten().filter_map(expiry),
+        ),
+        Series::gauge(
+            "pontoon_certificate_load_failed",
+            "Whether the files hold new certificates that cannot be used",
+            standing.map(|it| (vec![], f64::from(it.files_fail))),
+        ),
     ]
 }
 

@@ -7,6 +7,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
+use net::authority::{Authority, Holder};
+use net::{Certificates, Dialer, Use};
 use serde_json::Value;
 
 use crate::node::{Node, PONTOON};
@@ -157,6 +159,36 @@ fn a_new_data_folder_is_closed_to_other_users() {
             let (_node, log) = start_with_log(folder.path(), &[]);
             assert!(log.contains("all users can read") && mode(&data) == 0o755, "{log}");
         }
+    }
+}
+
+#[tokio::test]
+async fn the_expiry_of_certificates_is_a_metric() {
+    let folder = folder();
+    let authority = Authority::create(folder.path()).expect("the file is written");
+    let hosts = ["127.0.0.1".to_owned()];
+    let holder = Holder { name: "node", hosts: &hosts, expires: Some((2100, 1, 1)) };
+    let files = authority.sign(&holder).expect("the files are written");
+    let text = format!(
+        "[security]\nca-path = {:?}\ncert-path = {:?}\nkey-path = {:?}",
+        files.ca,
+        folder.path().join("node.pem"),
+        folder.path().join("node.key")
+    );
+    let flags = ["--config", &write(folder.path(), "tls.toml", &text)];
+    let node = Node::start(&folder.path().join("data"), &flags);
+    let dialer = Dialer::new(Some(Certificates::open(files, Use::Client).expect("they are good")));
+    for failed in [0, 1] {
+        use tokio::io::{AsyncReadExt, AsyncWriteExt};
+        let mut stream = dialer.stream(node.address()).await.expect("the node serves");
+        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.expect("the node reads");
+        let mut page = String::new();
+        stream.read_to_string(&mut page).await.expect("the node answers");
+        let expiry = "pontoon_certificate_expiry_timestamp_seconds";
+        assert!(page.contains(&format!("{expiry}{{file=\"cert-path\"}} 4102444800")), "{page}");
+        assert!(page.contains(&format!("{expiry}{{file=\"ca-path\"}} ")), "{page}");
+        assert!(page.contains(&format!("\npontoon_certificate_load_failed {failed}")), "{page}");
+        write(folder.path(), "node.key", "damaged");
     }
 }
 
