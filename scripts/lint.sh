@@ -6,7 +6,7 @@ readonly ruff_version=0.17.8
 lint_bash() {
     local scripts
     need_debian_packages shellcheck
-    mapfile -t scripts < <(git grep -lE '^#!.*bash$')
+    mapfile -t scripts < <(git grep -lE '^#!(.*bash|/bin/sh)$')
     shellcheck --external-sources --source-path=SCRIPTDIR "${scripts[@]}"
 }
 
@@ -22,7 +22,7 @@ lint_python() {
     "$venv/bin/ruff" format --check --quiet .
 }
 
-# The alert rules, and the queries of the Grafana dashboard as recording rules.
+# The alert rules and their tests, and the queries of the Grafana dashboard as recording rules.
 lint_prometheus() {
     local promtool queries status=0
     promtool=$(find_promtool) || return
@@ -31,7 +31,8 @@ lint_prometheus() {
     # Grafana replaces its variables before it sends a query.
     jq '{groups: [{name: "dashboard", rules: [.. | .expr? // empty | gsub("\\$__(rate_interval|interval|range)"; "1m")]
         | to_entries | map({record: "query_\(.key)", expr: .value})}]}' ops/grafana/pontoon.json >"$queries" &&
-        "$promtool" check rules --lint-fatal ops/prometheus/alerts.yml "$queries" || status=$?
+        "$promtool" check rules --lint-fatal ops/prometheus/alerts.yml "$queries" &&
+        "$promtool" test rules ops/prometheus/alerts.test.yml || status=$?
     rm "$queries"
     return "$status"
 }

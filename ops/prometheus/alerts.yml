@@ -1,9 +1,34 @@
 # Alerts for Prometheus: what is wrong, and what to do. Load the file with `rule_files`; docs/watching.md has the rest.
+#
+# A job holds one cluster. TiKV, PD, etcd and other programs have series of the same names, so each rule keeps only the
+# targets that also have pontoon_slow_score, as every node of Pontoon does.
 groups:
   - name: pontoon
     rules:
+      - alert: PontoonNodeDown
+        # The series of a dead target vanish, except for `up`.
+        expr: up == 0 and on (job, instance) max_over_time(pontoon_slow_score[15d])
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer Prometheus"
+          description: Start the node again; if the node runs, Prometheus' page of targets says why the scrape fails.
+
+      - alert: PontoonClusterGone
+        # Service discovery removes dead targets, and their `up` with them.
+        expr: >-
+          (group by (job) (max_over_time(pontoon_slow_score[1d])) unless group by (job) (pontoon_slow_score))
+          or absent_over_time(pontoon_slow_score[1d])
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: No node of {{ or $labels.job "any job" }} reports metrics
+          description: Start the nodes, or mend the scrape configuration; the other alerts are blind meanwhile.
+
       - alert: PontoonStoreSilent
-        expr: max by (store) (pd_cluster_status{type=~"store_disconnected_count|store_down_count"}) > 0
+        expr: >-
+          max by (job, store) (pd_cluster_status{type=~"store_disconnected_count|store_down_count"}
+          and on (job, instance) pontoon_slow_score) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -11,18 +36,20 @@ groups:
           description: Start its node again; if its disk is lost, `pontoon ctl remove-store {{ $labels.store }} --destroyed` lets the others make new copies at once.
 
       - alert: PontoonNoPlacementDriver
-        expr: sum(etcd_server_is_leader) == 0
+        expr: >-
+          sum by (job) (etcd_server_is_leader and on (job, instance) pontoon_slow_score) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: No node gives out timestamps
+          summary: No node of {{ $labels.job }} gives out timestamps
           description: Start nodes until more than half of those run that `curl HOST:2379/pd/api/v1/members` names.
 
       - alert: PontoonCopiesMissing
         # With one or two stores there cannot be three copies.
         expr: >-
-          max by (type) (pd_regions_status{type=~"miss-peer-region-count|down-peer-region-count"}) > 0
-          and on () count(max by (store) (pd_cluster_status{type="store_up_count"}) == 1) > 2
+          max by (job, type) (pd_regions_status{type=~"miss-peer-region-count|down-peer-region-count"}
+          and on (job, instance) pontoon_slow_score) > 0
+          and on (job) count by (job) (max by (job, store) (pd_cluster_status{type="store_up_count"}) == 1) > 2
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -30,7 +57,9 @@ groups:
           description: Ask `pontoon ctl why region ID` what stands in the way; most often no store has room or fits a placement rule.
 
       - alert: PontoonLowSpace
-        expr: tikv_store_size_bytes{type="available"} / ignoring(type) tikv_store_size_bytes{type="capacity"} < 0.2
+        expr: >-
+          tikv_store_size_bytes{type="available"} / ignoring(type) tikv_store_size_bytes{type="capacity"} < 0.2
+          and on (job, instance) pontoon_slow_score
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -46,7 +75,9 @@ groups:
           description: Write less until the bytes to compact fall, and look whether the disk is slow or other programs use it.
 
       - alert: PontoonEngineFailed
-        expr: increase(tikv_critical_error_total[10m]) > 0
+        expr: >-
+          increase(tikv_critical_error_total[10m]) > 0
+          and on (job, instance) max_over_time(pontoon_slow_score[10m])
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: the engine could not write its files"
@@ -62,8 +93,9 @@ groups:
 
       - alert: PontoonRequestsSlow
         expr: >-
-          histogram_quantile(0.99, sum by (le, instance)
+          histogram_quantile(0.99, sum by (le, job, instance)
           (rate(tikv_grpc_msg_duration_seconds_bucket{type!~"coprocessor|kv_pessimistic_lock|unsafe_destroy_range"}[5m]))) > 1
+          and on (job, instance) pontoon_slow_score
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -72,8 +104,9 @@ groups:
 
       - alert: PontoonRequestsFail
         expr: >-
-          sum by (instance) (rate(tikv_grpc_msg_fail_total[5m]))
-          / sum by (instance) (rate(tikv_grpc_msg_duration_seconds_count[5m])) > 0.05
+          sum by (job, instance) (rate(tikv_grpc_msg_fail_total[5m]))
+          / sum by (job, instance) (rate(tikv_grpc_msg_duration_seconds_count[5m])) > 0.05
+          and on (job, instance) pontoon_slow_score
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -81,7 +114,9 @@ groups:
           description: Read the errors in the clients' logs, and the node's log of the same minutes.
 
       - alert: PontoonUnreachable
-        expr: rate(tikv_server_report_failure_msg_total[5m]) > 0.1
+        expr: >-
+          rate(tikv_server_report_failure_msg_total[5m]) > 0.1
+          and on (job, instance) pontoon_slow_score
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -89,7 +124,9 @@ groups:
           description: Check the network between the nodes, and that each advertises an address at which the others reach it.
 
       - alert: PontoonMemoryHigh
-        expr: process_resident_memory_bytes > 1.05 * tikv_server_memory_quota_bytes and tikv_server_memory_quota_bytes > 0
+        expr: >-
+          process_resident_memory_bytes > 1.05 * tikv_server_memory_quota_bytes and tikv_server_memory_quota_bytes > 0
+          and on (job, instance) pontoon_slow_score
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -97,7 +134,9 @@ groups:
           description: Raise memory-limit if the machine has room, or add a node.
 
       - alert: PontoonCompactionBehind
-        expr: tikv_engine_pending_compaction_bytes > 64 * 1024 * 1024 * 1024
+        expr: >-
+          tikv_engine_pending_compaction_bytes > 64 * 1024 * 1024 * 1024
+          and on (job, instance) pontoon_slow_score
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -107,8 +146,8 @@ groups:
       - alert: PontoonOldVersionsStay
         expr: >-
           increase(tikv_gcworker_gc_tasks_vec[1d]) == 0
-          and on (instance) increase(pontoon_txn_commands_total[1d]) > 0
-          and on (instance) time() - process_start_time_seconds > 86400
+          and on (job, instance) increase(pontoon_txn_commands_total[1d]) > 0
+          and on (job, instance) time() - process_start_time_seconds > 86400
         for: 1h
         labels: {severity: warning}
         annotations:
@@ -116,8 +155,25 @@ groups:
           description: The page in a browser says what holds the safe point back; end that transaction, backup or service.
 
       - alert: PontoonRestarts
-        expr: changes(process_start_time_seconds[30m]) > 2
+        expr: >-
+          changes(process_start_time_seconds[30m]) > 2
+          and on (job, instance) max_over_time(pontoon_slow_score[30m])
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has started {{ $value }} times in half an hour"
           description: Read the last lines of its log before each start.
+
+      - alert: PontoonCertificateExpires
+        expr: pontoon_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate in {{ $labels.file }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: Replace the files as docs/security.md describes; no restart is needed.
+
+      - alert: PontoonCertificateNotLoaded
+        expr: pontoon_certificate_load_failed > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its new certificates, and keeps the old ones"
+          description: The node's log names the file and the cause, as `pontoon config check` does; a restart would fail.
