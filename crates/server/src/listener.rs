@@ -6,6 +6,7 @@ mod begun;
 mod intake;
 mod memory;
 mod message;
+mod origin;
 mod stream_tasks;
 mod thinning;
 
@@ -124,6 +125,13 @@ impl Services {
     ) -> Result<axum::response::Response, Infallible> {
         let content_type = request.headers().get(hyper::header::CONTENT_TYPE);
         let is_grpc = content_type.is_some_and(|t| t.as_bytes().starts_with(b"application/grpc"));
+        // A browser sends gRPC's content type to a foreign port only over HTTP/1.
+        if (!is_grpc || request.version() != hyper::Version::HTTP_2)
+            && let Some(refusal) =
+                origin::refusal(&mut request, self.forwarder.members().advertise())
+        {
+            return Ok(refusal);
+        }
         if !is_grpc {
             return self.http.oneshot(request).await;
         }

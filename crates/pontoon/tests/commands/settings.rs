@@ -143,6 +143,27 @@ fn no_error_repeats_a_secret() {
 }
 
 #[test]
+fn a_page_of_another_site_changes_nothing() {
+    let folder = folder();
+    let node = Node::start(folder.path(), &[]);
+    let post = |path: &str, host: &str, origin: &str, kind: &str| {
+        let head = format!("POST {path} HTTP/1.1\r\nHost: {host}\r\nOrigin: http://{origin}");
+        ask(&node, &format!("{head}\r\nContent-Type: {kind}"), r#"{"max-replicas":1}"#)
+    };
+    let (own, config) = (node.address(), "/pd/api/v1/config");
+    for answer in [
+        post(config, own, "site.example", "text/plain"),
+        post(config, "site.example", "site.example", "text/plain"),
+        post("/tikvpb.Tikv/RawPut", "site.example", "site.example", "application/grpc"),
+    ] {
+        assert!(answer.starts_with("HTTP/1.1 403") && answer.contains("Origin"), "{answer}");
+    }
+    assert_eq!(get(&node, config)["replication"]["max-replicas"], 3);
+    assert!(post(config, own, own, "text/plain").starts_with("HTTP/1.1 200"));
+    assert_eq!(get(&node, config)["replication"]["max-replicas"], 1);
+}
+
+#[test]
 fn a_new_data_folder_is_closed_to_other_users() {
     let mode = |path: &Path| fs::metadata(path).expect("it is there").permissions().mode() & 0o777;
     for (before, after) in [(None, 0o700), (Some(0o755), 0o700), (Some(0o750), 0o750)] {
