@@ -8,6 +8,10 @@ use proto::{epoch_from_proto, metapb, pdpb, peer_from_proto};
 
 use crate::load::{Flow, Load};
 
+/// The sizes and counts of a heartbeat are cut off here, far above any region's (16 TiB), so that
+/// their sums over a million regions do not overflow.
+const FIGURE_MAX: u64 = 1 << 44;
+
 /// Peers of a region. Schedulers compare the peers pairwise.
 const PEERS_MAX: usize = 256;
 
@@ -92,14 +96,18 @@ impl RegionInfo {
             down_peers: request.down_peers.clone(),
             pending_peers: request.pending_peers.clone(),
             term: request.term,
-            approximate_size: request.approximate_size,
-            approximate_keys: request.approximate_keys,
+            approximate_size: request.approximate_size.min(FIGURE_MAX),
+            approximate_keys: request.approximate_keys.min(FIGURE_MAX),
             flow: Flow {
-                written_bytes: request.bytes_written,
-                written_keys: request.keys_written,
-                read_bytes: request.bytes_read,
-                read_keys: request.keys_read,
-                read_requests: request.query_stats.as_ref().map_or(0, read_requests),
+                written_bytes: request.bytes_written.min(FIGURE_MAX),
+                written_keys: request.keys_written.min(FIGURE_MAX),
+                read_bytes: request.bytes_read.min(FIGURE_MAX),
+                read_keys: request.keys_read.min(FIGURE_MAX),
+                read_requests: request
+                    .query_stats
+                    .as_ref()
+                    .map_or(0, read_requests)
+                    .min(FIGURE_MAX),
             },
             ..Self::bare(meta)?
         })

@@ -13,7 +13,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::{Cut, Peer, PeerId, Region, RegionId};
+use base::{Cut, Peer, PeerId, Region, RegionId, codec};
 use bytes::Bytes;
 use proto::pdpb;
 use store::split_check::{self, SplitWanted};
@@ -90,6 +90,9 @@ pub(crate) async fn split_region(
     peer: Peer,
     borders: Vec<Bytes>,
 ) -> Result<Vec<Arc<Region>>, LinkError> {
+    let mut borders: Vec<Bytes> = borders.iter().map(before_versions).collect();
+    borders.retain(|border| *border > region.range.start);
+    borders.dedup();
     let mut region = region.clone();
     let mut parts = Vec::with_capacity(borders.len() + 1);
     for keys in borders.chunks(STEP_KEYS_MAX) {
@@ -105,6 +108,12 @@ pub(crate) async fn split_region(
     }
     parts.push(region);
     Ok(parts)
+}
+
+/// An encoded key that goes on lies among the versions of that key, which one region must hold
+/// together. The cut is then made in front of these versions, as in TiKV (`split_observer.rs`).
+fn before_versions(border: &Bytes) -> Bytes {
+    codec::first_encoding(border).map_or_else(|| border.clone(), |key| border.slice_ref(key))
 }
 
 /// Waits until the store knows the parts that the applier made, as it does in a moment: a client

@@ -178,7 +178,7 @@ impl RegionView {
 
     fn check_term_and_epoch(&self, header: &RequestHeader) -> Result<(), RegionError> {
         let region = self.region.id;
-        if header.term != 0 && header.term + 1 < self.term {
+        if header.term != 0 && header.term.saturating_add(1) < self.term {
             return Err(RegionError::StaleCommand(region));
         }
         self.check_epoch(header.epoch)

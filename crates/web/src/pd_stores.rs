@@ -241,7 +241,7 @@ fn status(
     // Times that are not known are left out.
     let started_s = u64::try_from(store.meta.start_timestamp).unwrap_or(0);
     if started_s > 0 {
-        status["start_ts"] = json!(text::time(started_s * 1000));
+        status["start_ts"] = json!(text::time(started_s.saturating_mul(1000)));
     }
     if let Some(heard_ms) = heard_ms {
         status["last_heartbeat_ts"] = json!(text::time(heard_ms));

@@ -127,7 +127,7 @@ impl Watches {
             fragment: request.fragment,
             progress_notify: request.progress_notify,
             told_at: now,
-            told: stands_at - 1,
+            told: stands_at.max(0) - 1,
         };
         self.watches.insert(id, watch);
         self.answers.push_back(WatchResponse { created: true, ..about(keys, id) });

@@ -12,6 +12,10 @@ const PAUSE_MAX: Duration = Duration::from_secs(6 * 3_600);
 /// Longer than any job, and short enough to be added to a time.
 const WAIT_MAX: Duration = Duration::from_secs(365 * 86_400);
 
+/// A download is counted in parts of the bytes of a twentieth of a second. So a cancelled download
+/// leaves no debt to speak of, and a new limit holds for the downloads that wait already.
+const PARTS_A_SECOND: u64 = 20;
+
 fn time_for(bytes: u64, bytes_a_second: u64) -> Duration {
     let time = Duration::try_from_secs_f64(bytes as f64 / bytes_a_second as f64);
     time.map_or(WAIT_MAX, |time| time.min(WAIT_MAX))
@@ -28,6 +32,14 @@ struct State {
     /// When the bytes that were counted so far are due.
     due: Instant,
     paused_until: Instant,
+}
+
+impl State {
+    /// The smallest limit that lasts.
+    fn speed(&mut self, now: Instant) -> Option<u64> {
+        self.limits.retain(|_, (_, until)| until.is_none_or(|until| until > now));
+        self.limits.values().map(|(speed, _)| *speed).min()
+    }
 }
 
 impl Guards {
@@ -56,11 +68,15 @@ impl Guards {
         Ok(())
     }
 
+    /// How many of these bytes are to be counted next.
+    pub(super) fn next_part(&self, bytes: u64, now: Instant) -> u64 {
+        self.state().speed(now).map_or(bytes, |speed| bytes.min(speed.div_ceil(PARTS_A_SECOND)))
+    }
+
     /// Counts bytes that come in. Returns until when the caller waits, by the smallest limit.
     pub(super) fn spend(&self, bytes: u64, now: Instant) -> Option<Instant> {
         let mut state = self.state();
-        state.limits.retain(|_, (_, until)| until.is_none_or(|until| until > now));
-        let speed = state.limits.values().map(|(speed, _)| *speed).min()?;
+        let speed = state.speed(now)?;
         state.due = state.due.max(now) + time_for(bytes, speed);
         Some(state.due)
     }

@@ -158,10 +158,13 @@ impl ImportService {
     }
 
     /// Waits until so many bytes may come in.
-    async fn spend(&self, bytes: u64) {
-        let runtime = self.store().runtime();
-        if let Some(due) = self.shared.guards.spend(bytes, runtime.now()) {
+    async fn spend(&self, mut bytes: u64) {
+        let (runtime, guards) = (self.store().runtime(), &self.shared.guards);
+        while bytes > 0 {
+            let part = guards.next_part(bytes, runtime.now());
+            let Some(due) = guards.spend(part, runtime.now()) else { return };
             runtime.sleep_until(Some(due)).await;
+            bytes -= part;
         }
     }
 }
