@@ -47,6 +47,7 @@ usage() {
 ./x kill-loop --txn [--nodes 3] [N]  the same of transfers between accounts, whose sum stays what it is
 ./x soak [ARGS]      five real nodes on small disks, with checked clients and a rough operator: --seed S,
                      --minutes M (2); of the program $PONTOON, if that is set (docs/soak.md)
+./x requests         extreme requests to every gRPC method and HTTP path of real nodes; $SEED, $SEEDS, $ONLY
 ./x sim [ARGS]       whole clusters under seeded faults, every history checked: --seed S (again, with --trace or
                      --minimise), --seeds A..B, --jobs N, --minutes M; docs/simulation.md has more
 ./x sim scenarios    the directed scenarios, in one process
@@ -309,6 +310,11 @@ soak() {
     PONTOON=${PONTOON:-$binary} exec "$CARGO_TARGET_DIR/release/pontoon-soak" "$@"
 }
 
+requests() {
+    run_tests --quiet --workspace --features "$breakable" --test ctl --no-run
+    run_tests --quiet --workspace --features "$breakable" --test requests -- --nocapture
+}
+
 # Needs no server. It builds beside it, because everything is instrumented.
 fuzz() {
     CARGO_TARGET_DIR="$(dirname "$CARGO_TARGET_DIR")/fuzz"
@@ -335,6 +341,7 @@ case $command in
     interop) with_binary interop/run "$@" ;;
     fuzz) fuzz "$@" ;;
     sim) sim "$@" ;;
+    requests) requests ;;
     soak) soak "$@" ;;
     kill-loop) with_binary scripts/kill-loop.sh "$@" ;;
     setup) need_build_tools ;;
