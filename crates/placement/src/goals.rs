@@ -99,6 +99,15 @@ impl Goal {
         if members.in_joint_state {
             return Next::Need(Need::LeaveJoint);
         }
+        if let Self::Merge(target) | Self::Join(target) = self
+            && let Some(hurt) = [Some(region), map.get(*target).map(|target| &**target)]
+                .into_iter()
+                .flatten()
+                .find(|region| !region.down_peers.is_empty())
+        {
+            // A merge waits for all replicas, and its goal keeps the checkers from replacing any.
+            return Next::Failed(format!("a replica of region {} is down", hurt.id()));
+        }
         match self {
             Self::AddPeer(store) => members.add_voter(*store).unwrap_or(Next::Done),
             Self::AddLearner(store) => match members.on(*store) {

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use base::{RegionId, StoreId};
 use pontoon_placement::{Checker, Goal, RecordStatus};
-use proto::pdpb::{GetOperatorRequest, OperatorStatus};
+use proto::pdpb::{GetOperatorRequest, OperatorStatus, PeerStats};
 
-use crate::host::header;
+use crate::host::{header, heartbeat};
 use crate::replicas::{Fake, members};
 
 /// Three stores, 1, 4 and 5, with a voter of each region on each.
@@ -138,6 +138,25 @@ fn a_region_is_in_one_merge_at_a_time() {
         fake.round();
     }
     assert_eq!(fake.host.map(), [middle, right]);
+}
+
+#[test]
+fn a_merge_ends_when_a_replica_is_down() {
+    let mut fake = three();
+    assert_eq!(reach(&mut fake, Goal::Split(vec!["g".into()])).0, RecordStatus::Success);
+    let [left, right] = fake.host.map()[..] else { panic!("{:?}", fake.host.map()) };
+    let now = fake.host.now;
+    fake.host.placement.set_goal(RegionId(left), Goal::Merge(RegionId(right)), now).unwrap();
+    let target = &fake.groups[&right];
+    let peer = target.meta.peers.iter().find(|peer| **peer != target.leader).copied();
+    let mut report = heartbeat(target.meta.clone());
+    report.leader = Some(target.leader);
+    report.down_peers = vec![PeerStats { peer, down_seconds: 60 }];
+    fake.host.placement.region_heartbeat(&report).unwrap();
+    fake.host.pass(Duration::from_secs(1));
+    fake.look();
+    let record = fake.host.placement.goal(RegionId(left)).unwrap();
+    assert!(record.detail.contains(&format!("region {right} is down")), "{record:?}");
 }
 
 #[test]

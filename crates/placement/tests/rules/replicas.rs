@@ -92,7 +92,7 @@ impl Fake {
     }
 
     /// Looks at the regions, and returns the orders to give.
-    fn look(&mut self) -> Vec<Order> {
+    pub(crate) fn look(&mut self) -> Vec<Order> {
         let now = self.host.now;
         // Nothing here is about balance.
         self.host.placement.pause_scheduler("all", DOWN, now).unwrap();
