@@ -190,15 +190,19 @@ fn unserved(call: &Uri) -> HeaderValue {
     HeaderValue::try_from(text).expect("all of it is printable")
 }
 
-/// Cuts the end off a text that is too long, and no escaped byte (`%0A`) in the middle.
+/// Cuts the end off a text that is too long, between two characters: not within an escaped byte
+/// (`%0A`), and not before a byte that continues a character of UTF-8 (`%80` to `%BF`).
 fn shorten(text: &mut HeaderValue) {
     let bytes = text.as_bytes();
     if bytes.len() <= REFUSAL_BYTES_MAX {
         return;
     }
     let kept = &bytes[..REFUSAL_BYTES_MAX - ELLIPSIS.len()];
-    let end = kept.len()
+    let mut end = kept.len()
         - kept.iter().rev().take(2).position(|byte| *byte == b'%').map_or(0, |at| at + 1);
+    while end >= 3 && matches!(bytes[end..], [b'%', b'8' | b'9' | b'A' | b'B', ..]) {
+        end -= 3;
+    }
     let short = [&kept[..end], ELLIPSIS].concat();
     *text = HeaderValue::from_bytes(&short).expect("a part of a value and three dots are one");
 }

@@ -10,6 +10,8 @@ use proto::etcdserverpb::watch_client::WatchClient;
 use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, watch_request};
 use proto::import_sstpb::import_sst_client::ImportSstClient;
 use proto::pdpb::pd_client::PdClient;
+use proto::resource_manager::DeleteResourceGroupRequest;
+use proto::resource_manager::resource_manager_client::ResourceManagerClient;
 use proto::tikvpb::tikv_client::TikvClient;
 use proto::{import_sstpb, kvrpcpb, metapb, pdpb};
 use tokio::time::timeout;
@@ -170,5 +172,17 @@ async fn the_largest_figures_of_stores_and_regions_are_added_up_and_shown() {
     while orders.message().await.expect("an order").is_some() {}
     for path in ["region/id/902", "stores", "stats/region", "hotspot/regions/write"] {
         assert_eq!(setting.get(&format!("/pd/api/v1/{path}")).await, Answer::Taken, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn a_long_refusal_is_cut_between_characters() {
+    let setting = Setting::new().await;
+    for before in 0..6 {
+        let resource_group_name = "a".repeat(before) + &"é".repeat(4000);
+        let request = DeleteResourceGroupRequest { resource_group_name, ..<_>::default() };
+        let mut groups = ResourceManagerClient::new(setting.channel.clone());
+        let refusal = groups.delete_resource_group(request).await.expect_err("no such group");
+        assert!(refusal.message().ends_with("éé..."), "{:.100}", refusal.message());
     }
 }
