@@ -12,6 +12,9 @@ use crate::need::Need;
 use crate::order::Step;
 use crate::{RegionInfo, RegionMap};
 
+/// A new leader reports the replicas that it has not heard yet as down, for 0 seconds.
+const DOWN_S: u64 = 10;
+
 /// The desired state of a region.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Goal {
@@ -103,7 +106,7 @@ impl Goal {
             && let Some(hurt) = [Some(region), map.get(*target).map(|target| &**target)]
                 .into_iter()
                 .flatten()
-                .find(|region| !region.down_peers.is_empty())
+                .find(|region| region.down_peers.iter().any(|down| down.down_seconds >= DOWN_S))
         {
             // A merge waits for all replicas, and its goal keeps the checkers from replacing any.
             return Next::Failed(format!("a replica of region {} is down", hurt.id()));
