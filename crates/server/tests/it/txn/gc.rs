@@ -4,10 +4,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use pontoon_server::{Interval, Node};
-use proto::{kvrpcpb, metapb, pdpb};
+use proto::{kvrpcpb, pdpb};
 use txn::mvcc::Key;
 
-use super::bench::{Client, config, mutation, post, prewrite};
+use super::bench::{Client, ask, config, mutation, post, prewrite};
 use crate::patience::until;
 
 /// A node that asks for the safe point often and writes files early, and a client of it.
@@ -197,12 +197,13 @@ async fn a_destroyed_range_is_not_compared_any_more() {
     client.kv.unsafe_destroy_range(request).await.unwrap();
     node.stop().await;
     let node = Node::open(config).await.unwrap();
-    let compare = async |region: &metapb::Region| {
-        let path = format!("/region/{}/check", region.id);
-        post(&node, &path, "").await.0 == 200
-    };
-    until("the other region is compared", async || compare(&regions[1]).await).await;
-    assert!(!compare(&regions[0]).await);
+    for (region, has_gap) in regions.iter().zip([true, false]) {
+        let path = format!("/region/{}", region.id);
+        let check = format!("{path}/check");
+        until("the region is compared", async || post(&node, &check, "").await.0 == 200).await;
+        let (_, page) = ask(&node, "GET", &path, "").await;
+        assert_eq!(page.contains(r#""left_out":[{"#), has_gap, "{page}");
+    }
     node.stop().await;
 }
 
