@@ -38,7 +38,7 @@ impl Limits for Unlimited {
     }
 }
 
-/// What a request has used.
+/// The memory and the steps that a request has used.
 pub struct Allowance<'a> {
     limits: &'a dyn Limits,
     /// Bytes that stay until the end: the plan, patterns, warnings.

@@ -1,4 +1,4 @@
-//! What a message takes in memory once it is decoded, found without decoding it.
+//! The memory that a decoded message takes, found without decoding the message.
 //!
 //! An empty item of a list has two bytes on the wire, and hundreds as a struct. So the length of a
 //! message says little, and a server that keeps to a budget weighs a message first.
@@ -13,7 +13,7 @@ use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 /// A list that doubles leaves as much behind as it ends with.
 const GROWTH: u64 = 2;
 
-/// What the handler of a call makes of an item: keys in other forms, latches, a row of the answer.
+/// A call's handler makes more of an item: keys in other forms, latches, a row of the answer.
 const HANDLING_BYTES: u64 = 192;
 
 /// Every field weighs something, so that a limit of weight also limits the time of weighing.

@@ -311,7 +311,7 @@ async fn serve_connection(
     tokio::select! {
         result = connection.as_mut() => return result,
         () = stalled.until_stalled(UNREAD_MAX) => {
-            tracing::warn!(%peer, "a client does not read its answers while memory is short, closed");
+            tracing::warn!(%peer, "unread answers hold up other reads, connection closed");
             return Ok(());
         }
         _ = closed.wait_for(|closed| *closed) => connection.as_mut().graceful_shutdown(),

@@ -60,7 +60,6 @@ pub mod placement_host;
 pub mod placement_link;
 pub mod quiet;
 mod raw;
-mod read_pool;
 mod read_queue;
 pub mod reporter;
 pub mod resource_manager;

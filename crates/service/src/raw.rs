@@ -13,6 +13,7 @@
 //! applied. They run on tasks of their own, which a client that goes away does not cut short: a
 //! latch given back while its write is still on the way would protect nothing.
 
+mod pool;
 mod replies;
 mod rows;
 mod write;
@@ -29,13 +30,13 @@ use tonic::Status;
 use txn::raw::{Damaged, Pair, RawError, Scan, View};
 use txn::{ApiVersion, NoRoom, RequestError};
 
+use pool::to_the_end;
+pub(crate) use pool::{on_pool, read_in_turn, read_on_pool};
 pub(crate) use write::{GROUP_BYTES_MAX, add, encoded_size};
 pub(crate) use write::{Write, WriteGroup, WriteKind};
 
 use crate::errors::{self, Refusal, raw_refusal, to_response};
 use crate::memory::AnswerMeter;
-pub(crate) use crate::read_pool::on_pool;
-use crate::read_pool::{read_in_turn, read_on_pool, to_the_end};
 use crate::runtime::Runtime;
 use crate::store_handle::{ReadGuard, StoreHandle};
 
@@ -110,7 +111,7 @@ impl Target {
     }
 
     /// The current wait for a thread, if that is longer than the client accepts.
-    pub(crate) fn unwanted_wait(&self, store: &StoreHandle) -> Option<Duration> {
+    fn unwanted_wait(&self, store: &StoreHandle) -> Option<Duration> {
         let threshold = self.busy_threshold?;
         Some(store.read_queue().wait()).filter(|wait| *wait > threshold)
     }

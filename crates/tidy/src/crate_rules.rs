@@ -78,7 +78,7 @@ const MAY_USE: [(&str, &[&str]); 20] = [
     ("tools", &["base", "proto", "coprocessor", "client", "net", "storage", "service"]),
     // Knows the nodes only as processes, so that it tests any build.
     ("soak", &["base", "checkers", "proto", "coprocessor", "client", "net", "tools"]),
-    ("pontoon", &["base", "proto", "server", "client", "net", "tools"]),
+    ("pontoon", &["base", "proto", "coprocessor", "server", "client", "net", "tools"]),
 ];
 
 /// Limit on the external dependencies of a crate in [`CORE`].

@@ -30,7 +30,7 @@ const HEAVY_PACKED_BYTES: usize = 256 << 10;
 /// Made for the first large message, so an idle node does not pay for it.
 static WEIGHTS: LazyLock<Weights> = LazyLock::new(|| Weights::new(proto::FILE_DESCRIPTOR_SET));
 
-/// What the messages of a call share. Cheap to clone.
+/// The state that the messages of a call share. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Call {
     pub(super) memory: Arc<Memory>,

@@ -16,7 +16,7 @@ const HOLD_MAX: Duration = Duration::from_secs(5);
 /// The memory of a large request, given back when this value is dropped.
 #[derive(Debug)]
 pub struct Admission {
-    /// The bytes that the request needs in all, and who waits for them.
+    /// The bytes that the request needs in all, and the signal that they are given.
     needs: mpsc::UnboundedSender<(u64, oneshot::Sender<()>)>,
     /// The commands of a batch that were dropped as they arrived, in their order.
     pub left_out: Vec<LeftOut>,

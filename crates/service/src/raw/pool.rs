@@ -6,9 +6,9 @@ use std::time::Duration;
 use tonic::Status;
 use txn::NoRoom;
 
+use super::Target;
 use crate::errors::{self, Refusal};
 use crate::memory::AnswerMeter;
-use crate::raw::Target;
 use crate::store_handle::StoreHandle;
 
 /// A read whose client names no deadline waits so long for memory. TiKV's Go client gives a read up

@@ -3,7 +3,7 @@
 //!
 //! A request may have tasks for other regions of this store: each is a request of its own. Plans
 //! that read a few single keys begin on the caller's thread, and move to the pool as soon as they
-//! need much time or memory (`limits`). All others run on the pool.
+//! need much time or memory (`limits`). Other plans run on the pool.
 
 #[cfg(test)]
 mod figures;

@@ -27,7 +27,7 @@ use super::{Target, TxnService, context_of, details};
 use crate::errors::{self, Refusal, to_response, txn_refusal};
 use crate::memory::AnswerMeter;
 use crate::raw::INLINE_BYTES_MAX;
-use crate::read_pool::read_in_turn;
+use crate::raw::read_in_turn;
 use crate::store_handle::ReadGuard;
 
 /// One key to read.

@@ -11,7 +11,7 @@ use super::Target;
 use crate::errors::{Refusal, txn_refusal};
 use crate::memory::AnswerMeter;
 use crate::raw::INLINE_MAX;
-use crate::read_pool::{read_in_turn, read_on_pool};
+use crate::raw::{read_in_turn, read_on_pool};
 use crate::store_handle::ReadGuard;
 
 /// Nothing that happens to the region matters any more: the snapshot was taken in time.
