@@ -127,7 +127,7 @@ impl Cache {
     fn free_pages(&self, claimed: u64, cached: u64) {
         let Some(blocks) = self.blocks.as_ref().filter(|_| self.capacity < cached) else { return };
         give_back();
-        if resident().is_some_and(|in_use| in_use + claimed > self.limit + self.limit / 8) {
+        if resident().is_some_and(|in_use| in_use + claimed > self.limit + self.limit / 16) {
             blocks.set_capacity(0);
             blocks.set_capacity(usize::try_from(self.capacity).unwrap_or(usize::MAX));
             give_back();
