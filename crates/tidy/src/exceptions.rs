@@ -14,7 +14,7 @@ pub const EXCEPTIONS: &[(&str, &str, usize)] = &[
     ("folder-size", "crates/sim/src/cluster", 10),
     // Crates whose subjects still lie side by side.
     ("folder-size", "crates/placement/src", 47),
-    ("folder-size", "crates/service/src", 16),
+    ("folder-size", "crates/service/src", 15),
     ("folder-size", "crates/store/src", 16),
     ("folder-size", "crates/web/src", 13),
 ];
