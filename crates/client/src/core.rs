@@ -35,6 +35,8 @@ pub(crate) struct Passing {
     pub(crate) why: String,
     /// The request may have been served all the same, or may be later.
     pub(crate) lost: bool,
+    /// The request has left this client.
+    pub(crate) sent: bool,
 }
 
 /// The state that the handles of a client share.
@@ -125,7 +127,7 @@ impl<L: Link> Core<L> {
             Err(LinkError::Refused(message)) => Err(ClientError::Refused { call, message }),
             Err(LinkError::Unsent(why)) => {
                 self.cache().forget(region);
-                Ok(Err(Passing { why, lost: false }))
+                Ok(Err(Passing { why, lost: false, sent: false }))
             }
             Err(LinkError::Lost(cause)) if !is_repeatable => {
                 self.cache().forget(region);
@@ -133,7 +135,7 @@ impl<L: Link> Core<L> {
             }
             Err(LinkError::Lost(why)) => {
                 self.cache().forget(region);
-                Ok(Err(Passing { why, lost: true }))
+                Ok(Err(Passing { why, lost: true, sent: true }))
             }
         }
     }
@@ -153,9 +155,9 @@ impl<L: Link> Core<L> {
                 Remedy::Undetermined if !is_repeatable => {
                     Err(ClientError::Undetermined { call, cause: why })
                 }
-                Remedy::Undetermined => Ok(Err(Passing { why, lost: true })),
-                Remedy::Repeat => Ok(Err(Passing { why, lost: !writes_raw })),
-                _ => Ok(Err(Passing { why, lost: false })),
+                Remedy::Undetermined => Ok(Err(Passing { why, lost: true, sent: true })),
+                Remedy::Repeat => Ok(Err(Passing { why, lost: !writes_raw, sent: true })),
+                _ => Ok(Err(Passing { why, lost: false, sent: true })),
             };
         }
         match calls::take_refusal(&mut reply) {

@@ -7,10 +7,11 @@
 //! | otherwise | the primary's commit is applied | a timestamp of after all prewrites |
 //!
 //! Secondaries are committed in the background. Failing is harder than it looks: once a request of
-//! an async or one-phase commit has been sent, others may complete the transaction. So a failure
-//! that leaves that open is settled first, in the way in which anybody would settle it who met the
-//! locks: the outcome is then found, not assumed. If even that fails it is [undetermined]
-//! (ClientError::Undetermined).
+//! an async or one-phase commit has been sent, others may complete the transaction, and a refused
+//! commit of the primary may have a copy under way, such as a proxy's retry. So a failure that
+//! leaves the outcome open is settled first, as any reader would settle it who met the locks: the
+//! outcome is then found, not assumed. If even that fails the outcome is
+//! [undetermined](ClientError::Undetermined).
 
 use std::sync::Arc;
 
@@ -110,6 +111,15 @@ impl<L: Link> Txn<L> {
     }
 }
 
+/// How far the tries to commit the primary have come.
+#[derive(Default)]
+struct Tries {
+    /// A request has left this client.
+    sent: bool,
+    /// An answer has not come back.
+    lost: bool,
+}
+
 /// Brings a plan to its end.
 struct Committer<L> {
     core: Arc<Core<L>>,
@@ -155,6 +165,15 @@ impl<L: Link> Committer<L> {
             self.roll_back_later();
             return Err(failure.error);
         }
+        self.find_outcome("KvPrewrite", failure.error).await
+    }
+
+    /// Settles the transaction after `error`, which is returned only if the commit can never be.
+    async fn find_outcome(
+        &self,
+        call: &'static str,
+        error: ClientError,
+    ) -> Result<TimeStamp, ClientError> {
         match self.settle().await {
             Ok(Fate::Committed(at)) => {
                 self.commit_later(self.plan.locked_keys(), at);
@@ -162,12 +181,9 @@ impl<L: Link> Committer<L> {
             }
             Ok(_) => {
                 self.roll_back_later();
-                Err(failure.error)
+                Err(error)
             }
-            Err(_) => {
-                let cause = failure.error.to_string();
-                Err(ClientError::Undetermined { call: "KvPrewrite", cause })
-            }
+            Err(_) => Err(ClientError::Undetermined { call, cause: error.to_string() }),
         }
     }
 
@@ -177,8 +193,8 @@ impl<L: Link> Committer<L> {
         locked: &[Bytes],
         may_be_committed: bool,
     ) -> Result<TimeStamp, ClientError> {
-        let mut lost = false;
-        match self.try_commit_primary(locked, &mut lost).await {
+        let mut tries = Tries::default();
+        match self.try_commit_primary(locked, &mut tries).await {
             Ok((at, done)) => {
                 let rest = locked.iter().filter(|key| !done.contains(*key)).cloned().collect();
                 self.commit_later(rest, at);
@@ -192,10 +208,10 @@ impl<L: Link> Committer<L> {
                 self.roll_back_later();
                 Err(error)
             }
-            Err(error) if lost => {
+            Err(error) if tries.lost => {
                 Err(ClientError::Undetermined { call: CALL, cause: error.to_string() })
             }
-            Err(error) if may_be_committed => self.fail(Failure { error, is_final: false }).await,
+            Err(error) if tries.sent || may_be_committed => self.find_outcome(CALL, error).await,
             Err(error) => {
                 self.roll_back_later();
                 Err(error)
@@ -206,7 +222,7 @@ impl<L: Link> Committer<L> {
     async fn try_commit_primary(
         &self,
         locked: &[Bytes],
-        lost: &mut bool,
+        tries: &mut Tries,
     ) -> Result<(TimeStamp, Vec<Bytes>), ClientError> {
         let core = &self.core;
         let primary = &self.plan.life.primary;
@@ -217,11 +233,13 @@ impl<L: Link> Committer<L> {
             let group = core.first_group(self.plan.keys, &locked[from..], KEYS_A_REQUEST).await?;
             let these = locked[from..from + group.count].to_vec();
             let request = self.commit_request(these.clone(), at, CommitRole::Primary);
-            let reply = match core.send(&group.region, request).await? {
+            let outcome = core.send(&group.region, request).await;
+            tries.sent |= !matches!(outcome, Ok(Err(Passing { sent: false, .. })));
+            let reply = match outcome? {
                 Ok(StoreReply::KvCommit(reply)) => reply,
                 Ok(_) => return Err(other_kind(CALL)),
-                Err(Passing { why, lost: is_lost }) => {
-                    *lost |= is_lost;
+                Err(Passing { why, lost, .. }) => {
+                    tries.lost |= lost;
                     core.pause(&mut backoff, CALL, why).await?;
                     continue;
                 }

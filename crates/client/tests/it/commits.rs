@@ -139,6 +139,34 @@ fn a_stale_commit_is_sent_again_and_ends_undetermined_if_need_be() {
     assert_eq!(script.spawned(), 0, "its locks must not be rolled back");
 }
 
+/// A copy of the refused request may arrive when the flashback is over.
+#[test]
+fn a_refused_commit_has_failed_only_when_its_primary_is_rolled_back() {
+    let flashback = || {
+        let flashback_in_progress = Some(errorpb::FlashbackInProgress::default());
+        Some(errorpb::Error { flashback_in_progress, ..Default::default() })
+    };
+    let commit_then = |fate: StoreReply| {
+        let (script, db) = Script::with_borders(&[]);
+        script.reply(prewritten(0, 0));
+        let refusal = kvrpcpb::CommitResponse { region_error: flashback(), ..Default::default() };
+        script.reply(StoreReply::KvCommit(refusal));
+        script.reply(fate);
+        let at = run(async {
+            let mut txn = db.begin(TxnOptions::optimistic().two_phases()).await?;
+            txn.put(b"a", "1").await?;
+            txn.commit().await
+        });
+        at.map(|at| at.map(|at| at.0))
+    };
+    assert_eq!(commit_then(status(0, 77, None)), Ok(Some(77)));
+    assert!(matches!(commit_then(status(0, 0, None)), Err(ClientError::Refused { .. })));
+    let unknown =
+        kvrpcpb::CheckTxnStatusResponse { region_error: flashback(), ..Default::default() };
+    let error = commit_then(StoreReply::KvCheckTxnStatus(unknown)).expect_err("still refused");
+    assert!(error.is_undetermined(), "{error}");
+}
+
 #[test]
 fn a_commit_that_reached_no_store_is_rolled_back() {
     let (script, db) = Script::with_borders(&[]);
