@@ -7,7 +7,7 @@
 
 use base::{KeyRange, StoreId, codec};
 
-use super::view::{Fitness, View, stores_of};
+use super::view::{Asked, Fitness, View, stores_of};
 use super::wish::Act;
 use crate::RegionInfo;
 use crate::goals::Goal;
@@ -72,7 +72,19 @@ pub(crate) fn is_small(view: &View<'_>, region: &RegionInfo) -> bool {
 /// Nothing is being done to it, its copies are well, and it was not cut a short time ago.
 fn is_free(view: &View<'_>, region: &RegionInfo) -> bool {
     let stays = view.demand(region).is_none_or(|demand| demand.stays || demand.stays_apart);
-    !stays && view.movable(region.id()).is_some() && !view.young.contains_key(&region.id())
+    let is_well = || view.movable(region.id()).is_some() || fills_small_cluster(view, region);
+    !stays && is_well() && !view.young.contains_key(&region.id())
+}
+
+/// Whether the cluster has too few stores for all replicas, and the region is on each of them. PD
+/// merges no such region, so that a single node would keep its empty regions for ever.
+fn fills_small_cluster(view: &View<'_>, region: &RegionInfo) -> bool {
+    let here = stores_of(region);
+    let mut stores = view.infos.iter().filter(|(_, store)| !store.is_tombstone());
+    here.len() < view.wanted
+        && stores.all(|(id, _)| here.contains(id))
+        && matches!(view.asked(region), Asked::Settings)
+        && view.is_calm(region)
 }
 
 /// Whether a keyspace of API V2 may begin here: at its mode and its three bytes of number.

@@ -179,10 +179,8 @@ impl View<'_> {
     /// The region, if a scheduler may move it for balance's sake: nothing is being done to it, and
     /// all its copies are there and well.
     pub(crate) fn movable(&self, id: RegionId) -> Option<&RegionInfo> {
-        let is_free = !self.busy.contains(&id) && !self.resting.contains_key(&id);
-        let region = self.regions.get(id).filter(|_| is_free)?;
-        let is_well = region.pending_peers.is_empty() && region.down_peers.is_empty();
-        let is_whole = || match self.asked(region) {
+        let region = self.regions.get(id).filter(|region| self.is_calm(region))?;
+        let is_whole = match self.asked(region) {
             // No site is made for what is right, as most are.
             Asked::Settings => {
                 let votes = |peer: &metapb::Peer| peer.role() == metapb::PeerRole::Voter;
@@ -191,7 +189,14 @@ impl View<'_> {
             Asked::Rules(_) => Site::of(self, region).is_whole(),
             Asked::Divided => false,
         };
-        (is_well && is_whole()).then_some(&**region)
+        is_whole.then_some(&**region)
+    }
+
+    /// Whether nothing is being done to the region, and the replicas that it has are well.
+    pub(crate) fn is_calm(&self, region: &RegionInfo) -> bool {
+        let id = region.id();
+        let is_free = !self.busy.contains(&id) && !self.resting.contains_key(&id);
+        is_free && region.pending_peers.is_empty() && region.down_peers.is_empty()
     }
 
     /// The region's replica requirements.

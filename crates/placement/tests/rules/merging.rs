@@ -29,6 +29,15 @@ fn regions_on_other_stores_are_brought_together() {
 }
 
 #[test]
+fn a_single_node_merges_regions_that_lack_replicas() {
+    let mut model = small(1, 1);
+    model.fill((0..20).map(|_| vec![1]), 0);
+    model.wait(START);
+    model.settle(600);
+    assert_eq!(user_regions(&model), 1);
+}
+
+#[test]
 fn keyspaces_stay_apart() {
     let mut model = small(1, 3);
     model.spread(2, 3, 0);
