@@ -102,15 +102,6 @@ impl Goal {
         if members.in_joint_state {
             return Next::Need(Need::LeaveJoint);
         }
-        if let Self::Merge(target) | Self::Join(target) = self
-            && let Some(hurt) = [Some(region), map.get(*target).map(|target| &**target)]
-                .into_iter()
-                .flatten()
-                .find(|region| region.down_peers.iter().any(|down| down.down_seconds >= DOWN_S))
-        {
-            // A merge waits for all replicas, and its goal keeps the checkers from replacing any.
-            return Next::Failed(format!("a replica of region {} is down", hurt.id()));
-        }
         match self {
             Self::AddPeer(store) => members.add_voter(*store).unwrap_or(Next::Done),
             Self::AddLearner(store) => match members.on(*store) {
@@ -136,14 +127,18 @@ impl Goal {
                 next.or_else(|| members.lead(*heir, leader)).unwrap_or(Next::Done)
             }
             Self::Split(keys) => split(region, began, keys),
-            Self::Merge(target) => merge(region, *target, map),
-            Self::Join(target) => {
-                let neighbour = map.get(*target).map(|target| target.peers()).unwrap_or_default();
-                let places = neighbour.iter().map(|p| (p.store_id, p.role != PeerRole::Learner));
-                let places: Vec<_> = places.collect();
-                let moves = members.exactly(&places, leader).filter(|_| !places.is_empty());
-                moves.unwrap_or_else(|| merge(region, *target, map))
-            }
+            Self::Merge(target) => match partner(region, *target, map) {
+                Ok(target) => merge(region, target),
+                Err(why) => Next::Failed(why),
+            },
+            Self::Join(target) => match partner(region, *target, map) {
+                Ok(target) => {
+                    let place = |peer: Peer| (peer.store_id, peer.role != PeerRole::Learner);
+                    let places: Vec<_> = target.peers().into_iter().map(place).collect();
+                    members.exactly(&places, leader).unwrap_or_else(|| merge(region, target))
+                }
+                Err(why) => Next::Failed(why),
+            },
         }
     }
 }
@@ -167,10 +162,22 @@ fn split(region: &RegionInfo, began: Epoch, keys: &[Bytes]) -> Next {
     }
 }
 
-fn merge(region: &RegionInfo, target: RegionId, map: &RegionMap) -> Next {
-    let Some(target) = map.get(target) else {
-        return Next::Failed(format!("region {target} is not known"));
-    };
+/// The target of a merge, unless a replica of either region is down: a merge waits for all
+/// replicas, and its goal keeps the checkers from replacing any.
+fn partner<'a>(
+    region: &RegionInfo,
+    target: RegionId,
+    map: &'a RegionMap,
+) -> Result<&'a RegionInfo, String> {
+    let target = map.get(target).ok_or_else(|| format!("region {target} is not known"))?;
+    let is_hurt = |it: &&RegionInfo| it.down_peers.iter().any(|down| down.down_seconds >= DOWN_S);
+    match [region, target].into_iter().find(is_hurt) {
+        Some(hurt) => Err(format!("a replica of region {} is down", hurt.id())),
+        None => Ok(target),
+    }
+}
+
+fn merge(region: &RegionInfo, target: &RegionInfo) -> Next {
     let [source, target] = [&region.meta, &target.meta].map(proto::region_from_proto);
     if source.range.join(&target.range).is_none() {
         let text = format!("region {} is no neighbour of region {}", target.id, source.id);
