@@ -330,6 +330,9 @@ impl Engine for RocksEngine {
         // A second name in the place of a second file. The first one stays, unlike with
         // `move_files`: after a crash the files may have to be taken in once more.
         options.set_link_files(true);
+        // By default all indexes and filters of the files enter the cache: 12 MiB for each GB of a
+        // restore, in the place of the blocks that clients read.
+        options.set_fill_cache(false);
         let family = self.shared.family(cf);
         let take_in = |options: &IngestExternalFileOptions| {
             self.db().ingest_external_file_cf_opts(family, options, files.to_vec())

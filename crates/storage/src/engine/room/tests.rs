@@ -169,6 +169,19 @@ fn ingested_files_are_surveyed_and_rewritten() {
     assert!(bench.bytes() < 600_000 && bench.rows().len() == 500);
 }
 
+#[test]
+fn ingested_files_take_no_room_in_the_cache() {
+    let bench = Bench::new();
+    let path = bench.dir.path().join("incoming");
+    let mut writer = bench.engine.sst_writer(CF, &path).unwrap();
+    (0..100_000).for_each(|n| writer.put(&key(n), &noise(n, 80)).unwrap());
+    writer.finish().unwrap();
+    bench.engine.ingest(CF, &[path]).unwrap();
+    // The filter alone has 125 kB.
+    assert!(bench.engine.block_cache().used() < 10_000, "{}", bench.engine.block_cache().used());
+    assert_eq!(bench.engine.get(CF, &key(7)).unwrap(), Some(noise(7, 80).into()));
+}
+
 /// Values of 800 bytes have expired, and all others will.
 #[derive(Debug)]
 struct Expiring;
