@@ -260,7 +260,8 @@ impl RawService {
                 return Ok(replies::batch_get(pairs));
             }
         }
-        let pairs = self.read(&target, move |view| view.batch_get(cf, &keys)).await?;
+        let together = self.store.memory().unmeasured_values();
+        let pairs = self.read(&target, move |view| view.batch_get(cf, &keys, together)).await?;
         let bytes = pairs.iter().map(|pair| pair.key.len() + pair.value.len()).sum();
         let response = replies::batch_get(pairs);
         self.count(&target, response.pairs.len(), bytes, || ends(&response.pairs));
@@ -472,9 +473,7 @@ impl RawService {
         let source = self.source(&target).await?;
         let store = self.store.clone();
         read_on_pool(&self.store, &target, move || {
-            let late = || target.is_late(store.runtime());
-            let found = source.read(&*source.snapshot, &late, &store.memory().answer(), read);
-            found.map_err(|error| raw_refusal(error, &source.region))
+            source.read_in_time(&target, store.runtime(), &store.memory().answer(), read)
         })
         .await
     }
@@ -512,12 +511,8 @@ impl RawService {
     ) -> Result<T, Refusal> {
         let runtime = self.store.runtime().clone();
         let of = *target;
-        read_in_turn(&self.store, target, move |answer| {
-            let late = || of.is_late(&runtime);
-            let found = source.read(&*source.snapshot, &late, answer, &read);
-            found.map_err(|error| raw_refusal(error, &source.region))
-        })
-        .await
+        let read = move |answer: &AnswerMeter| source.read_in_time(&of, &runtime, answer, &read);
+        read_in_turn(&self.store, target, read).await
     }
 
     async fn source(&self, target: &Target) -> Result<Source, Refusal> {
@@ -550,6 +545,18 @@ impl Source {
         let room = &|bytes| answer.reach(bytes);
         let Self { region, api, now_s, .. } = self;
         read(&View { snapshot, region, api: *api, now_s: *now_s, interrupted, room })
+    }
+
+    /// Interrupted when the client has stopped waiting.
+    fn read_in_time<T>(
+        &self,
+        target: &Target,
+        runtime: &Runtime,
+        answer: &AnswerMeter,
+        read: impl FnOnce(&View<'_>) -> Result<T, RawError>,
+    ) -> Result<T, Refusal> {
+        let found = self.read(&*self.snapshot, &|| target.is_late(runtime), answer, read);
+        found.map_err(|error| raw_refusal(error, &self.region))
     }
 
     /// Reads no files. Interrupted if it takes long.

@@ -34,6 +34,20 @@ impl EtcdKeys {
         response.header = Some(self.header());
         Ok(response)
     }
+
+    /// How many keys the comparisons and the reads of both branches look at, about.
+    pub fn looked_at_by_txn(&self, request: &TxnRequest) -> usize {
+        let compared = request.compare.iter().take(TXN_OPS_MAX).map(|compare| {
+            self.store.count(&Span::new(&compare.key, &compare.range_end), i64::MAX)
+        });
+        let ops = [&request.success, &request.failure].map(|ops| ops.iter().take(TXN_OPS_MAX));
+        let read = ops.into_iter().flatten().map(|op| match &op.request {
+            Some(Request::RequestRange(range)) => self.looked_at(range),
+            Some(Request::RequestTxn(nested)) => self.looked_at_by_txn(nested),
+            _ => 0,
+        });
+        compared.chain(read).sum()
+    }
 }
 
 /// Whether no operation of either branch can change anything.

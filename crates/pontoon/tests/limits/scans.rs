@@ -11,7 +11,7 @@ use proto::tikvpb::batch_commands_request::Request;
 use proto::tikvpb::batch_commands_request::request::Cmd;
 use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
 
-use crate::node::{Node, READ_TS};
+use crate::node::{Node, READ_TS, refused_for};
 use crate::patience::until;
 
 const VALUE_BYTES: usize = 240_000;
@@ -123,4 +123,19 @@ pub async fn unread_gets(node: &Node) -> Result<String, String> {
     let text = format!("{served} of {count} served");
     // On a busy machine the last gets reach their deadline, and are refused as busy.
     if served > count / 2 { Ok(text) } else { Err(text) }
+}
+
+/// The first values of a batch tell nothing of the size of the next.
+pub async fn huge_values(node: &Node) -> Result<String, String> {
+    let mut client = node.store.client.clone();
+    let context = Some(node.store.context());
+    let value = Bytes::from(vec![7; 7 << 20]);
+    let put = kvrpcpb::RawPutRequest { context, key: "huge".into(), value, ..Default::default() };
+    until("the value is written", async || {
+        client.raw_put(put.clone()).await.expect("an answer").get_ref().region_error.is_none()
+    })
+    .await;
+    let keys = [vec![Bytes::from("none"); 2], vec![put.key; node.limit_bytes >> 20]].concat();
+    let request = kvrpcpb::RawBatchGetRequest { context: put.context, keys, ..Default::default() };
+    refused_for("ask for fewer", format!("{:?}", client.raw_batch_get(request).await))
 }

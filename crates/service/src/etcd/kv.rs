@@ -2,6 +2,7 @@
 
 use base::RegionId;
 use placement::etcd::{EtcdError, EtcdKeys, EtcdReply, EtcdWrite, only_reads};
+use prost::Message;
 use proto::etcdserverpb::kv_server::Kv;
 use proto::etcdserverpb::request_op;
 use proto::etcdserverpb::{
@@ -40,17 +41,31 @@ impl Etcd {
         keys.map_err(|error| of_host(&error))
     }
 
-    /// Reads a range. A thread that serves others is not held up by a long one.
+    /// Reads a range.
     pub(super) async fn read_range(
         &self,
         keys: EtcdKeys,
         request: RangeRequest,
     ) -> Result<RangeResponse, EtcdError> {
-        if keys.looked_at(&request) <= KEYS_AT_ONCE {
-            return keys.range(&request);
-        }
-        let read = self.runtime().block(move || keys.range(&request)).await;
-        read.expect("a read does not panic, and is not cancelled")
+        self.read(keys.looked_at(&request), move || keys.range(&request)).await
+    }
+
+    /// Runs a read that looks at so many keys. A long read holds up no thread of the network, and a
+    /// large answer waits for its turn in the node's memory.
+    async fn read<T: Message + 'static>(
+        &self,
+        looked_at: usize,
+        read: impl FnOnce() -> Result<T, EtcdError> + Send + 'static,
+    ) -> Result<T, EtcdError> {
+        let (answer, _permit) = if looked_at <= KEYS_AT_ONCE {
+            (read()?, None)
+        } else {
+            let permit = self.long_reads.acquire().await.ok();
+            let answer = self.runtime().block(read).await;
+            (answer.expect("a read does not panic, and is not cancelled")?, permit)
+        };
+        self.desk.host().store().memory().await_turn(answer.encoded_len()).await;
+        Ok(answer)
     }
 }
 
@@ -91,7 +106,9 @@ impl Kv for Etcd {
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         let request = request.into_inner();
         let mut response = if only_reads(&request) {
-            self.keys(false).await?.read_txn(&request).map_err(refused)?
+            let keys = self.keys(false).await?;
+            let looked_at = keys.looked_at_by_txn(&request);
+            self.read(looked_at, move || keys.read_txn(&request)).await.map_err(refused)?
         } else {
             let EtcdReply::Txn(response) = self.write(EtcdWrite::Txn(request)).await? else {
                 return Err(another_kind());

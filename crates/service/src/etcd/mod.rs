@@ -40,7 +40,7 @@ use proto::etcdserverpb::maintenance_server::MaintenanceServer;
 use proto::etcdserverpb::watch_server::WatchServer;
 use proto::meta_storagepb::meta_storage_server::MetaStorageServer;
 use storage::engine::EngineError;
-use tokio::sync::watch as channel;
+use tokio::sync::{Semaphore, watch as channel};
 use tonic::codec::CompressionEncoding;
 use tonic::service::Routes;
 
@@ -61,6 +61,9 @@ const COMPATIBLE_ETCD: &str = "3.5.13";
 /// limit gets etcd's error text.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 20;
 
+/// Long reads at a time. Each holds a list of its keys until its answer has memory.
+const LONG_READS_MAX: usize = 2;
+
 /// The rows of etcd's keys and leases: from the first on, up to the second.
 const ROWS: (&[u8], &[u8]) = (b"etcd/", b"etcd0");
 
@@ -70,6 +73,7 @@ pub struct Etcd {
     desk: EtcdQueue,
     members: Arc<dyn Membership>,
     closed: channel::Receiver<bool>,
+    long_reads: Arc<Semaphore>,
 }
 
 impl Etcd {
@@ -79,7 +83,7 @@ impl Etcd {
         members: Arc<dyn Membership>,
         closed: channel::Receiver<bool>,
     ) -> Self {
-        Self { desk, members, closed }
+        Self { desk, members, closed, long_reads: Arc::new(Semaphore::new(LONG_READS_MAX)) }
     }
 
     /// The members.

@@ -25,6 +25,16 @@ impl MemoryBudget {
         AnswerMeter { budget, claim: OnceCell::new(), allowed: Cell::new(0), missed: Cell::new(0) }
     }
 
+    /// Waits until an answer of `bytes`, whose values are in memory anyway, may be encoded. An
+    /// answer above the limit of reads is not refused, but waits until it is alone.
+    pub(crate) async fn await_turn(&self, bytes: usize) {
+        let meter = self.answer();
+        let most = usize::try_from(self.answer_max()).unwrap_or(usize::MAX);
+        if meter.reach(bytes.min(most)).is_err() {
+            meter.wait().await;
+        }
+    }
+
     /// Whether a single value that is read already may go out at once. Otherwise its read takes a
     /// place in the line.
     pub(crate) fn has_room_for(&self, bytes: usize) -> bool {

@@ -123,6 +123,11 @@ impl MemoryBudget {
         self.limit() / READ_THREAD_BYTES
     }
 
+    /// How many values a read may fetch before their size is known.
+    pub(crate) fn unmeasured_values(&self) -> usize {
+        usize::try_from(self.read_threads() / 2).unwrap_or(usize::MAX).max(1)
+    }
+
     fn limit(&self) -> u64 {
         self.0.limit.load(Ordering::Relaxed)
     }

@@ -5,11 +5,9 @@ use storage::{engine::Cf, keys};
 
 use super::{Damaged, Pair, RawError, View};
 
-/// Keys of a batch that are read before the size of the answer is checked: few at first,
-/// and while the values are large.
+/// Keys of a batch that are read before the size of the answer is checked. The engine gains little
+/// from more.
 const KEYS_TOGETHER: usize = 16;
-const LARGE_TOGETHER: usize = 2;
-const LARGE_BYTES: usize = 256 << 10;
 
 impl View<'_> {
     /// The value of `key`, if it has one.
@@ -18,8 +16,14 @@ impl View<'_> {
         self.api.live_raw_value(stored, self.now_s).map_err(|Damaged| RawError::Damaged { key })
     }
 
-    /// Those of `keys` that have a value, in the order asked for.
-    pub fn batch_get(&self, cf: Cf, keys: &[Bytes]) -> Result<Vec<Pair>, RawError> {
+    /// Those of `keys` that have a value, in the order asked for. At most `together` values are
+    /// read before the room for them is asked for.
+    pub fn batch_get(
+        &self,
+        cf: Cf,
+        keys: &[Bytes],
+        together: usize,
+    ) -> Result<Vec<Pair>, RawError> {
         let region_keys = keys.iter().map(|key| self.region_key(key));
         let region_keys = region_keys.collect::<Result<Vec<Bytes>, RawError>>()?;
         let data_key = |key: &Bytes| keys::region_data_key(self.region.id, key);
@@ -28,14 +32,10 @@ impl View<'_> {
         let mut pairs = Vec::with_capacity(keys.len());
         let mut asked = keys.iter().zip(region_keys);
         let mut bytes = 0;
-        let mut rest = &borrowed[..];
-        let mut together = LARGE_TOGETHER;
-        while let Some(part) = rest.split_off(..together.min(rest.len())).filter(|p| !p.is_empty())
-        {
+        for part in borrowed.chunks(together.min(KEYS_TOGETHER)) {
             if (self.interrupted)() {
                 return Err(RawError::Interrupted);
             }
-            let before = bytes;
             let stored = self.snapshot.multi_get(cf, part)?;
             assert_eq!(stored.len(), part.len(), "one answer for each key");
             for (stored, (key, region_key)) in stored.into_iter().zip(&mut asked) {
@@ -45,7 +45,6 @@ impl View<'_> {
                 pairs.extend(value.map(|value| Pair { key: key.clone(), value }));
             }
             (self.room)(bytes)?;
-            together = if bytes - before < LARGE_BYTES { KEYS_TOGETHER } else { LARGE_TOGETHER };
         }
         Ok(pairs)
     }

@@ -59,9 +59,9 @@ fn batch_get_keeps_the_order_and_leaves_missing_keys_out() {
         let store = Store::new(api);
         store.fill(&["a", "b", "c"]);
         let keys = ["c", "x", "a", "c"].map(|key| store.key(key)).to_vec();
-        let pairs = store.read(|view| view.batch_get(Cf::Default, &keys)).expect("legal");
+        let pairs = store.read(|view| view.batch_get(Cf::Default, &keys, 2)).expect("legal");
         assert_eq!(store.names(pairs), ["c", "a", "c"]);
-        let none = store.read(|view| view.batch_get(Cf::Default, &[])).expect("legal");
+        let none = store.read(|view| view.batch_get(Cf::Default, &[], 2)).expect("legal");
         assert_eq!(none, []);
     }
 }
@@ -75,7 +75,7 @@ fn reads_outside_the_region_name_the_key_in_region_form() {
         assert_eq!(refused_key(get("d")), api.region_key(&store.key("d")));
         assert!(get("b").is_ok() && get("c\u{7f}").is_ok());
         let keys = vec![store.key("b"), store.key("e")];
-        let batch = store.read(|view| view.batch_get(Cf::Default, &keys));
+        let batch = store.read(|view| view.batch_get(Cf::Default, &keys, 2));
         assert_eq!(refused_key(batch), api.region_key(&store.key("e")));
         let ttl = store.read(|view| view.key_ttl(Cf::Default, &store.key("a")));
         assert_eq!(refused_key(ttl), api.region_key(&store.key("a")));
@@ -98,7 +98,7 @@ fn an_expired_value_is_absent_everywhere() {
         assert_eq!(store.ttl("short"), None);
         assert_eq!(store.get("short"), None);
         let keys = ["forever", "short"].map(|key| store.key(key)).to_vec();
-        let pairs = store.read(|view| view.batch_get(Cf::Default, &keys)).expect("legal");
+        let pairs = store.read(|view| view.batch_get(Cf::Default, &keys, 2)).expect("legal");
         assert_eq!(store.names(pairs), ["forever"]);
         assert_eq!(store.scan("", "z", 10, false).expect("legal"), ["forever"]);
         // A put without expiry brings it back for good.
@@ -136,7 +136,7 @@ fn damage_is_reported_with_its_key() {
     assert!(is_damaged(store.read(|view| view.get(Cf::Default, &key)).expect_err("damaged")));
     assert!(is_damaged(store.read(|view| view.key_ttl(Cf::Default, &key)).expect_err("damaged")));
     assert!(is_damaged(store.scan("", "", 1, false).expect_err("damaged")));
-    let batch = store.read(|view| view.batch_get(Cf::Default, std::slice::from_ref(&key)));
+    let batch = store.read(|view| view.batch_get(Cf::Default, std::slice::from_ref(&key), 2));
     assert!(is_damaged(batch.expect_err("damaged")));
 }
 
