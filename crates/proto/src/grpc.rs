@@ -25,5 +25,8 @@ pub use client::Client;
 pub use parcel::Parcel;
 pub use server::{Answer, Call, Serve, Server};
 
+/// The head of a gRPC message: a flag for compression, and the length in four bytes.
+pub const HEAD_BYTES: usize = 5;
+
 #[cfg(test)]
 mod tests;

@@ -19,7 +19,7 @@ use storage::engine::{RocksEngine, RocksOptions};
 use self::gauge::Gauge;
 use self::reclaimer::Reclaimer;
 use self::reserve::Reserve;
-use crate::config::Config;
+use crate::config::{Config, StorageConfig};
 use crate::data_folder::DataFolder;
 use crate::runtime::Running;
 use crate::store_handle::StoreHandle;
@@ -65,7 +65,13 @@ impl DiskWatch {
         }
         let reserve = u64::from(config.storage.reserve_mib) << 20;
         let write_buffer = u64::from(config.storage.write_buffer_mib) << 20;
-        Self::new(folder.path().to_owned(), reserve, write_buffer)
+        let watch = Self::new(folder.path().to_owned(), reserve, write_buffer);
+        let (given, kept) = (config.storage.reserve_mib, watch.reserve.writes >> 20);
+        if kept != u64::from(given) && given != StorageConfig::default().reserve_mib {
+            let why = "at most a tenth of the disk, and at least four write buffers";
+            tracing::warn!("storage.reserve-mib = {given} is changed to {kept}: {why}");
+        }
+        watch
     }
 
     /// Keeps about `reserve_bytes` free; see [`Reserve::of`].

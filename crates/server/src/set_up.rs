@@ -15,9 +15,6 @@ impl Node {
     pub async fn open_with(setup: Setup) -> Result<Self, StartError> {
         let config = setup.settled()?;
         let founds = config.join.is_empty() && !DataFolder::holds_data(&config.data_dir);
-        for warning in config.memory_warnings() {
-            tracing::warn!("{warning}");
-        }
         let node = Self::open(config).await?;
         if let Err(error) = node.obey(&setup, founds).await {
             node.stop().await;

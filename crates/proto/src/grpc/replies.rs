@@ -12,6 +12,7 @@ use tonic::Status;
 use tonic::codegen::BoxStream;
 use tonic::codegen::http::HeaderMap;
 
+use super::HEAD_BYTES;
 use super::codec::Outgoing;
 
 /// Replies that are ready together share a frame up to this size, as in tonic.
@@ -20,9 +21,6 @@ const FRAME_BYTES: usize = 32 << 10;
 /// The buffer grows by at least so much, and is kept up to [`KEPT_BYTES_MAX`].
 const GROWTH_BYTES: usize = 8 << 10;
 const KEPT_BYTES_MAX: usize = 256 << 10;
-
-/// The head of a message: a flag for compression, and the length in four bytes.
-const HEAD_BYTES: usize = 5;
 
 pub(super) struct Replies {
     /// `None` after the last reply.

@@ -17,14 +17,13 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use hyper::body::{Body, Frame};
-use proto::Parcel;
+use proto::{HEAD_BYTES, Parcel};
 use service::memory::COUNTED_BYTES;
 use tonic::Status;
 
 use super::message::{Call, Message};
 
-/// The head of a message: a flag for compression, and the length in four bytes.
-const HEAD_BYTES: usize = 5;
+/// The flags in the head of a message.
 const PLAIN: u8 = 0;
 const PACKED: u8 = 1;
 

@@ -46,7 +46,6 @@ impl Keeper {
     /// a sixteenth below it nothing changes, so that the cache does not swing.
     pub(super) fn look(&mut self, in_use: u64, cached: u64, limit: u64) {
         let calm = limit - limit / 16;
-        let most = limit + limit / 16;
         let least = CACHE_MIN.min(self.wanted);
         self.shared = (calm + cached).saturating_sub(in_use);
         if in_use > limit {
@@ -58,9 +57,14 @@ impl Keeper {
         let has_given_all = self.cache == least;
         self.refuses = match self.refuses {
             true => in_use > limit,
-            false => in_use > most && has_given_all,
+            false => is_far_above(in_use, limit) && has_given_all,
         };
     }
+}
+
+/// Whether a smaller cache is remedy enough no more: the cache is emptied, or calls are refused.
+pub(super) fn is_far_above(in_use: u64, limit: u64) -> bool {
+    in_use > limit + limit / 16
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ use std::time::Duration;
 use service::memory::MemoryBudget;
 use storage::engine::BlockCache;
 
-use self::keeper::Keeper;
+use self::keeper::{Keeper, is_far_above};
 use crate::config::{ByteSize, Config, MemoryLimit, StorageConfig};
 
 /// Time between two measurements.
@@ -43,11 +43,8 @@ pub(crate) fn size_caches(config: &mut Config) {
         return size_caches_embedded(&mut config.storage);
     };
     let limit = shares::limit(config.memory_limit, available);
-    if matches!(config.memory_limit, MemoryLimit::Size(ByteSize(given)) if given > limit) {
-        let given = config.memory_limit;
-        let available_mib = available >> 20;
-        let limit_mib = limit >> 20;
-        tracing::warn!(%given, available_mib, limit_mib, "memory-limit is more than can be used");
+    for warning in config.memory_warnings() {
+        tracing::warn!("{warning}");
     }
     config.memory_limit = MemoryLimit::Size(ByteSize(limit));
     shares::fill_in(&mut config.storage, limit);
@@ -127,7 +124,7 @@ impl Cache {
     fn free_pages(&self, claimed: u64, cached: u64) {
         let Some(blocks) = self.blocks.as_ref().filter(|_| self.capacity < cached) else { return };
         give_back();
-        if resident().is_some_and(|in_use| in_use + claimed > self.limit + self.limit / 16) {
+        if resident().is_some_and(|in_use| is_far_above(in_use + claimed, self.limit)) {
             blocks.set_capacity(0);
             blocks.set_capacity(usize::try_from(self.capacity).unwrap_or(usize::MAX));
             give_back();
