@@ -11,7 +11,6 @@ use bytes::Bytes;
 use proto::{metapb, pdpb};
 use semver::Version;
 
-use crate::PlacementError;
 use crate::rows::{self, RowKey};
 use crate::slowness::Slowness;
 
@@ -125,30 +124,22 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn apply_version(
-        &mut self,
-        row: &RowKey,
-        value: &Bytes,
-    ) -> Result<(), PlacementError> {
-        let text = rows::read_text(row, value)?;
-        let version = Version::parse(&text).map_err(|error| row.bad(error.to_string()))?;
+    pub(crate) fn apply_version(&mut self, value: &Bytes) -> Result<(), String> {
+        let text = rows::read_text(value)?;
+        let version = Version::parse(&text).map_err(|error| error.to_string())?;
         if self.version.as_ref().is_some_and(|known| known > &version) {
-            return Err(row.bad("goes back"));
+            return Err("goes back".to_owned());
         }
         self.version = Some(version);
         assert!(self.version_text() == text, "the version reads back as it was written");
         Ok(())
     }
 
-    pub(crate) fn apply_store(
-        &mut self,
-        row: &RowKey,
-        value: &Bytes,
-    ) -> Result<(), PlacementError> {
-        let meta: metapb::Store = rows::read_message(row, value)?;
+    pub(crate) fn apply_store(&mut self, row: &RowKey, value: &Bytes) -> Result<(), String> {
+        let meta: metapb::Store = rows::read_message(value)?;
         let id = StoreId(meta.id);
         if *row != RowKey::Store(id) {
-            return Err(row.bad(format!("holds store {id}")));
+            return Err(format!("holds store {id}"));
         }
         match self.stores.get_mut(&id) {
             Some(store) => {

@@ -1,6 +1,8 @@
 //! Why a call fails, and who must act on it.
 
 use base::ClusterId;
+use etcd::EtcdError;
+use etcd::backup::PageError;
 use proto::pdpb;
 use proto::pdpb::ErrorType;
 
@@ -60,6 +62,11 @@ impl PlacementError {
         Self::Invalid { message: message.into() }
     }
 
+    /// A row that cannot be read.
+    pub(crate) fn bad_row(key: &[u8], reason: impl Into<String>) -> Self {
+        Self::BadRow { key: key.escape_ascii().to_string(), reason: reason.into() }
+    }
+
     /// The value of `header.error`; `None` if the error travels as a gRPC status.
     pub fn in_header(&self) -> Option<pdpb::Error> {
         let kind = match self {
@@ -70,5 +77,21 @@ impl PlacementError {
             }
         };
         Some(pdpb::Error { r#type: kind.into(), message: self.to_string() })
+    }
+}
+
+/// An own write of etcd's keys was refused.
+impl From<EtcdError> for PlacementError {
+    fn from(error: EtcdError) -> Self {
+        Self::invalid(error.to_string())
+    }
+}
+
+impl From<PageError> for PlacementError {
+    fn from(error: PageError) -> Self {
+        match error {
+            PageError::BadRow { key, reason } => Self::bad_row(&key, reason),
+            PageError::Refused(text) => Self::refused(text),
+        }
     }
 }

@@ -11,7 +11,7 @@
 //! in PD. Clients that collect garbage by themselves write it as well, and a call does not set it
 //! back.
 
-use crate::etcd::collector::SAVED_SAFE_POINT;
+use crate::gc::signs::SAVED_SAFE_POINT;
 use crate::gc_state::{Blocker, NULL_KEYSPACE};
 use crate::{Placement, PlacementError, RowChanges};
 
@@ -53,7 +53,7 @@ impl Placement {
     /// Plans the write of the transaction safe point to the key that older clients read.
     pub(crate) fn plan_saved_safe_point(&self, keyspace: u32, txn: u64, rows: &mut RowChanges) {
         if txn > self.saved_safe_point(keyspace).unwrap_or(0) {
-            self.etcd.plan_put(&saved_key(keyspace), txn.to_string(), rows);
+            rows.extend(self.etcd.plan_put(saved_key(keyspace), txn.to_string()));
         }
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use base::TimeStamp;
 
 use crate::Placement;
-use crate::etcd::collector::Collector;
+use crate::gc::signs::Collector;
 use crate::gc_state::NULL_KEYSPACE;
 
 /// How garbage collection stands.

@@ -111,15 +111,15 @@ pub(crate) struct GcStates {
 }
 
 impl GcStates {
-    pub(crate) fn apply_put(&mut self, row: &RowKey, value: &Bytes) -> Result<(), PlacementError> {
-        let (first, second) = rows::read_pair(row, value)?;
+    pub(crate) fn apply_put(&mut self, row: &RowKey, value: &Bytes) -> Result<(), String> {
+        let (first, second) = rows::read_pair(value)?;
         let barrier = Barrier { ts: first, ends_at_ms: second };
         match row {
             RowKey::GcState(keyspace) => {
                 let old = self.safe_points(*keyspace);
                 let new = SafePoints { txn: first, gc: second };
                 if new.txn < old.txn || new.gc < old.gc || new.gc > new.txn {
-                    return Err(row.bad(format!("safe points go from {old:?} to {new:?}")));
+                    return Err(format!("safe points go from {old:?} to {new:?}"));
                 }
                 self.safe_points.insert(*keyspace, new);
             }

@@ -5,13 +5,13 @@
 //! keys as soon as the placement driver runs.
 
 use bytes::Bytes;
+use etcd::EtcdKeys;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use proto::mvccpb::event::EventType as KeyEvent;
 use proto::pdpb::{ErrorType, EventType};
 use proto::{mvccpb, pdpb};
 
-use crate::etcd::{BATCH_BYTES_MAX, Draft, EtcdKeys};
 use crate::rows::RowKey;
 use crate::{Change, Placement, PlacementError};
 
@@ -139,21 +139,11 @@ impl Placement {
 
     /// Makes keys of what an older version wrote, or of a part if there is much.
     pub fn plan_config_move(&self) -> Change<()> {
-        let mut draft = Draft::new(&self.etcd);
-        // A watcher that goes on after the last revision it heard of misses nothing.
-        draft.skip_to(self.old_config.revision);
         let mut moved = Vec::new();
-        for (name, value) in &self.old_config.values {
-            if draft.bytes() > BATCH_BYTES_MAX {
-                break;
-            }
-            if let Some(value) = value {
-                draft.put(&name.clone().into(), value, 0);
-            }
-            moved.push(name.clone());
-        }
-        draft.end_write();
-        let mut rows = draft.into_rows();
+        let values = self.old_config.values.iter().inspect(|(name, _)| moved.push((*name).clone()));
+        let pairs = values.filter_map(|(name, value)| Some((name.clone().into(), value.clone()?)));
+        // A watcher that goes on after the last revision it heard of misses nothing.
+        let mut rows = self.etcd.plan_import(self.old_config.revision, pairs);
         moved.into_iter().for_each(|name| rows.delete(&RowKey::Config(name)));
         Change { rows, reply: () }
     }

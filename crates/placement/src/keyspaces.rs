@@ -6,8 +6,8 @@ use bytes::Bytes;
 use prost::Message;
 use proto::keyspacepb::{KeyspaceMeta, KeyspaceState, keyspace_meta};
 
+use crate::RowChanges;
 use crate::rows::{self, RowKey};
-use crate::{PlacementError, RowChanges};
 
 /// The keyspace of clients that name none.
 pub const DEFAULT_KEYSPACE_ID: u32 = 0;
@@ -54,20 +54,20 @@ impl Keyspaces {
         keyspaces
     }
 
-    pub(crate) fn apply(&mut self, row: &RowKey, value: &Bytes) -> Result<(), PlacementError> {
+    pub(crate) fn apply(&mut self, row: &RowKey, value: &Bytes) -> Result<(), String> {
         match row {
             RowKey::Keyspace(id) => {
-                let meta: KeyspaceMeta = rows::read_message(row, value)?;
+                let meta: KeyspaceMeta = rows::read_message(value)?;
                 if meta.keyspace != Some(keyspace_meta::Keyspace::Id(*id)) {
-                    return Err(row.bad("holds another keyspace"));
+                    return Err("holds another keyspace".to_owned());
                 }
                 if !meta.config.is_empty() {
-                    return Err(row.bad("holds config, which has rows of its own"));
+                    return Err("holds config, which has rows of its own".to_owned());
                 }
-                self.put(*id, meta).map_err(|reason| row.bad(reason))?;
+                self.put(*id, meta)?;
             }
             RowKey::KeyspaceConfig(id, name) => {
-                self.config.insert((*id, name.clone()), rows::read_text(row, value)?);
+                self.config.insert((*id, name.clone()), rows::read_text(value)?);
                 self.touch(*id);
             }
             _ => unreachable!("{row:?} is no row of this module"),

@@ -45,7 +45,7 @@
 //! | `gc` | other collectors, the life time of versions |
 //! | `backup` | the cluster's state in a backup, and back |
 //! | `ids`, `time`, `tso`, `numbers`, `external_timestamp` | numbers |
-//! | `keyspace`, `keyspaces`, `etcd`, `etcd_keys` | data that clients keep here |
+//! | `keyspace`, `keyspaces`, `etcd_keys` | data that clients keep here |
 //! | `global_config`, `old_config` | settings that clients share |
 //! | `tools` | the lock of maintenance, settings of resource control |
 //! | `resource_groups`, `tokens`, `buckets` | limits on what clients spend |
@@ -66,7 +66,6 @@ mod cluster;
 mod controls;
 mod diagnosis;
 mod error;
-pub mod etcd;
 mod etcd_keys;
 mod external_timestamp;
 mod gc;
@@ -138,6 +137,7 @@ pub use cluster::{Liveness, Probe, StoreInfo};
 pub use controls::{SchedulerState, default_settings, has_effect};
 pub use diagnosis::Diagnosis;
 pub use error::PlacementError;
+pub use etcd::{self, Change, RowChanges};
 pub use gc::life_time::{GC_LIFE_TIME_LABEL, GC_PAUSED_LABEL, LifeTime};
 pub use gc_report::GcReport;
 pub use gc_round::GcRound;
@@ -157,7 +157,7 @@ pub use region_info::{RegionInfo, read_requests};
 pub use region_map::RegionMap;
 pub use repeats::Repeats;
 pub use rescue::{RescueState, decides_without};
-pub use rows::{Change, RowChanges, STORE_ROWS, known_stores};
+pub use rows::{STORE_ROWS, is_row_of_rules, known_stores};
 pub use rulebook::labels::{LabelRange, LabelRule, RegionLabel};
 pub use rulebook::rule::{ConstraintOp, LabelConstraint, PlacementRule, RuleGroup, RuleRole};
 pub use rules::calls::RuleChange;

@@ -5,9 +5,6 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use proto::pdpb::EventType;
 
-use crate::PlacementError;
-use crate::rows::RowKey;
-
 /// A row of the older version begins with the revision (8 bytes) and the kind of event (1).
 const HEAD_LEN: usize = 9;
 
@@ -20,18 +17,13 @@ pub(crate) struct OldConfig {
 }
 
 impl OldConfig {
-    pub(crate) fn apply(
-        &mut self,
-        row: &RowKey,
-        name: &str,
-        value: &Bytes,
-    ) -> Result<(), PlacementError> {
+    pub(crate) fn apply(&mut self, name: &str, value: &Bytes) -> Result<(), String> {
         if value.len() < HEAD_LEN {
-            return Err(row.bad("too short"));
+            return Err("too short".to_owned());
         }
         let revision = i64::from_be_bytes(value[..8].try_into().expect("eight bytes"));
         let kind = EventType::try_from(i32::from(value[8]));
-        let kind = kind.map_err(|_| row.bad("of an unknown kind"))?;
+        let kind = kind.map_err(|_| "of an unknown kind".to_owned())?;
         let value = (kind == EventType::Put).then(|| value.slice(HEAD_LEN..));
         self.values.insert(name.to_owned(), value);
         self.revision = self.revision.max(revision);

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use base::{ClusterId, Instant, TimeStamp};
 use bytes::Bytes;
+use etcd::EtcdKeys;
 use proto::{metapb, pdpb};
 
 use crate::buckets::Tokens;
 use crate::cluster::{Cluster, PEERS_PER_REGION};
-use crate::etcd::EtcdStore;
+use crate::gc::signs;
 use crate::gc_state::GcStates;
 use crate::ids::Ids;
 use crate::keyspaces::Keyspaces;
@@ -47,7 +48,7 @@ pub struct Placement {
     pub(crate) old_config: OldConfig,
     pub(crate) external_timestamp: TimeStamp,
     /// Shared with the copies that requests are read from.
-    pub(crate) etcd: Arc<EtcdStore>,
+    pub(crate) etcd: EtcdKeys,
     /// The token budgets of resource groups.
     pub(crate) tokens: Tokens,
     /// Heard from heartbeats.
@@ -82,12 +83,14 @@ impl Placement {
             keyspaces: Keyspaces::new(wall_ms),
             old_config: OldConfig::default(),
             external_timestamp: TimeStamp(0),
-            etcd: Arc::default(),
+            etcd: EtcdKeys::new(cluster_id, signs::note),
             tokens: Tokens::default(),
             traffic: Traffic::default(),
         };
         for (key, value) in rows {
-            placement.apply(&key, Some(&value))?;
+            placement
+                .apply(&key, Some(&value))
+                .map_err(|reason| PlacementError::bad_row(&key, reason))?;
         }
         placement.operators.chosen.settle();
         placement.refresh_rules();
@@ -110,42 +113,44 @@ impl Placement {
     }
 
     /// The one place where a row becomes memory.
-    fn apply(&mut self, key: &Bytes, value: Option<&Bytes>) -> Result<(), PlacementError> {
-        let unknown = || rows::bad_row(key, "unknown; a newer version may have written it");
-        let row = RowKey::parse(key).ok_or_else(unknown)?;
+    fn apply(&mut self, key: &Bytes, value: Option<&Bytes>) -> Result<(), String> {
+        if key.starts_with(etcd::rows::PREFIX) {
+            return self.etcd.apply(key, value);
+        }
+        let row = RowKey::parse(key).ok_or(rows::UNKNOWN)?;
         let Some(value) = value else {
             return self.apply_delete(&row);
         };
         match &row {
-            RowKey::Cluster => self.apply_cluster(&row, value),
+            RowKey::Cluster => self.apply_cluster(value),
             RowKey::BootstrappedAt => {
-                self.cluster.bootstrapped_at_ms = rows::read_u64(&row, value)?;
+                self.cluster.bootstrapped_at_ms = rows::read_u64(value)?;
                 Ok(())
             }
-            RowKey::ClusterVersion => self.cluster.apply_version(&row, value),
+            RowKey::ClusterVersion => self.cluster.apply_version(value),
             RowKey::LastId => {
-                let last = rows::read_u64(&row, value)?;
-                self.ids.restore(last).map_err(|reason| row.bad(reason))
+                let last = rows::read_u64(value)?;
+                self.ids.restore(last).map_err(String::from)
             }
             RowKey::TsoBound => {
-                let bound_ms = rows::read_u64(&row, value)?;
-                self.tso.save(bound_ms).map_err(|reason| row.bad(reason))
+                let bound_ms = rows::read_u64(value)?;
+                self.tso.save(bound_ms).map_err(String::from)
             }
             RowKey::ExternalTimestamp => {
-                self.external_timestamp = TimeStamp(rows::read_u64(&row, value)?);
+                self.external_timestamp = TimeStamp(rows::read_u64(value)?);
                 Ok(())
             }
             RowKey::Store(_) => {
                 self.rules.has_stale_places = true;
                 self.cluster.apply_store(&row, value)
             }
-            RowKey::Region(_) => self.apply_region(&row, value),
+            RowKey::Region(_) => self.apply_region(value),
             RowKey::GcState(_)
             | RowKey::GcBarrier(..)
             | RowKey::GlobalGcBarrier(_)
             | RowKey::GcRounds => self.gc.apply_put(&row, value),
             RowKey::Setting(name) => {
-                let value = rows::read_text(&row, value)?;
+                let value = rows::read_text(value)?;
                 self.operators.chosen.apply(name, Some(value));
                 self.operators.hurry_turn();
                 Ok(())
@@ -155,23 +160,16 @@ impl Placement {
                 self.rules.book_mut().apply(&row, value)
             }
             RowKey::Keyspace(_) | RowKey::KeyspaceConfig(..) => self.keyspaces.apply(&row, value),
-            RowKey::Config(path) => self.old_config.apply(&row, path, value),
-            RowKey::EtcdEvent(_) | RowKey::EtcdCompacted | RowKey::EtcdLease(_) => {
-                Arc::make_mut(&mut self.etcd).apply_put(&row, value)
-            }
+            RowKey::Config(path) => self.old_config.apply(path, value),
         }
     }
 
     /// Barriers, settings, rules, leases, config of keyspaces, what history of keys was given up
     /// and the global config of an older version are the only rows that ever go away.
-    fn apply_delete(&mut self, row: &RowKey) -> Result<(), PlacementError> {
+    fn apply_delete(&mut self, row: &RowKey) -> Result<(), String> {
         match row {
             RowKey::GcBarrier(..) | RowKey::GlobalGcBarrier(_) => {
                 self.gc.apply_delete(row);
-                Ok(())
-            }
-            RowKey::EtcdEvent(_) | RowKey::EtcdLease(_) => {
-                Arc::make_mut(&mut self.etcd).apply_delete(row);
                 Ok(())
             }
             RowKey::KeyspaceConfig(..) => {
@@ -192,14 +190,14 @@ impl Placement {
                 self.old_config.apply_delete(name);
                 Ok(())
             }
-            _ => Err(row.bad("cannot be deleted")),
+            _ => Err("cannot be deleted".to_owned()),
         }
     }
 
-    fn apply_cluster(&mut self, row: &RowKey, value: &Bytes) -> Result<(), PlacementError> {
-        let mut meta: metapb::Cluster = rows::read_message(row, value)?;
+    fn apply_cluster(&mut self, value: &Bytes) -> Result<(), String> {
+        let mut meta: metapb::Cluster = rows::read_message(value)?;
         if meta.id != self.cluster_id.0 {
-            return Err(row.bad(format!("of cluster {}, not {}", meta.id, self.cluster_id)));
+            return Err(format!("of cluster {}, not {}", meta.id, self.cluster_id));
         }
         if meta.max_peer_count == 0 {
             // Earlier versions kept a message that names no number.
@@ -209,9 +207,9 @@ impl Placement {
         Ok(())
     }
 
-    fn apply_region(&mut self, row: &RowKey, value: &Bytes) -> Result<(), PlacementError> {
-        let meta: metapb::Region = rows::read_message(row, value)?;
-        let region = RegionInfo::new(meta).map_err(|reason| row.bad(reason))?;
+    fn apply_region(&mut self, value: &Bytes) -> Result<(), String> {
+        let meta: metapb::Region = rows::read_message(value)?;
+        let region = RegionInfo::new(meta)?;
         self.regions.put(region);
         Ok(())
     }

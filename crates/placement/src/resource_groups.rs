@@ -154,7 +154,7 @@ impl Placement {
         }
         let keyspace = keyspace_of(keyspace);
         self.find_group(keyspace, name).ok_or_else(|| no_group(name))?;
-        let rows = self.etcd.plan_changes([(format!("{}{name}", prefix(keyspace)), None)])?;
+        let rows = self.etcd.plan_change(format!("{}{name}", prefix(keyspace)), None)?;
         Ok(Change { rows, reply: () })
     }
 
@@ -174,7 +174,7 @@ impl Placement {
         group.keyspace_id = keyspace_value(keyspace);
         let key = format!("{}{}", prefix(keyspace), group.name);
         let value = Bytes::from(group.encode_to_vec());
-        let rows = self.etcd.plan_changes([(key, Some(value))])?;
+        let rows = self.etcd.plan_change(key, Some(value))?;
         assert!(!rows.is_empty(), "a put is always written");
         Ok(Change { rows, reply: () })
     }

@@ -21,112 +21,15 @@
 //!    keyspace/<id>                keyspacepb.KeyspaceMeta without its `config`
 //!    keyspace_config/<id>/<name>  text
 //!    config/<path>                of an older version: revision, 0 = put or 1 = deleted, payload
-//!    etcd/event/<revision><sub>   mvccpb.Event: what the sub-th change of a revision did to a key
-//!    etcd/compacted               revision up to which history was given up
-//!    etcd/lease/<id>              time to live as granted, then what a new leader gives (seconds)
+//!    etcd/...                     of crate `etcd`
 //! ```
 //!
-//! Store, region and lease ids and revisions take 8 bytes, keyspace ids and what stands behind a
-//! revision 4, so that rows sort by id. A row that is not in
-//! this table was written by a newer version, and loading refuses it.
+//! Store and region ids take 8 bytes and keyspace ids 4, so that rows sort by id. A row that is not
+//! in this table was written by a newer version, and loading refuses it.
 
 use base::{RegionId, StoreId};
-use bytes::{Buf, Bytes};
-
-use crate::PlacementError;
-
-/// The keys of all rows of etcd's keys begin so.
-const ETCD_ROWS: &[u8] = b"etcd/";
-
-/// Puts and deletes of rows. They are applied to the system region in one proposal, all or none,
-/// and then [committed](crate::Placement::commit) to memory.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RowChanges {
-    changes: Vec<(Bytes, Option<Bytes>)>,
-}
-
-impl RowChanges {
-    pub(crate) fn put(&mut self, key: &RowKey, value: impl Into<Bytes>) {
-        self.changes.push((checked(key), Some(value.into())));
-    }
-
-    pub(crate) fn put_u64(&mut self, key: &RowKey, value: u64) {
-        self.put(key, Bytes::copy_from_slice(&value.to_be_bytes()));
-    }
-
-    pub(crate) fn delete(&mut self, key: &RowKey) {
-        self.changes.push((checked(key), None));
-    }
-
-    /// Appends the changes of `others`.
-    pub(crate) fn extend(&mut self, others: RowChanges) {
-        self.changes.extend(others.changes);
-    }
-
-    /// Whether the rows change etcd's keys, which clients may be watching.
-    pub fn change_keys(&self) -> bool {
-        self.changes.iter().any(|(key, _)| key.starts_with(b"etcd/event/"))
-    }
-
-    /// Whether there is nothing to propose: the reply may leave at once.
-    pub fn is_empty(&self) -> bool {
-        self.changes.is_empty()
-    }
-
-    /// How many rows there are.
-    pub fn len(&self) -> usize {
-        self.changes.len()
-    }
-
-    /// The rows of etcd's keys.
-    pub(crate) fn etcd_rows(&self) -> impl Iterator<Item = (RowKey, Option<&Bytes>)> {
-        let rows = self.iter().filter(|(key, _)| key.starts_with(ETCD_ROWS));
-        rows.map(|(key, value)| (RowKey::parse(key).expect("it was checked"), value))
-    }
-
-    /// The rows other than those of etcd's keys.
-    pub(crate) fn without_etcd(&self) -> Self {
-        let others = self.changes.iter().filter(|(key, _)| !key.starts_with(ETCD_ROWS));
-        Self { changes: others.cloned().collect() }
-    }
-
-    /// Whether the rows change placement rules or region labels.
-    pub fn change_rules(&self) -> bool {
-        self.changes.iter().any(|(key, _)| is_of_rules(key))
-    }
-
-    /// The rows of placement rules and region labels.
-    pub(crate) fn rule_rows(&self) -> impl Iterator<Item = (RowKey, Option<&Bytes>)> {
-        let rows = self.iter().filter(|(key, _)| is_of_rules(key));
-        rows.map(|(key, value)| (RowKey::parse(key).expect("it was checked"), value))
-    }
-
-    /// The rows other than those of placement rules and region labels.
-    pub fn without_rules(&self) -> Self {
-        Self {
-            changes: self.changes.iter().filter(|(key, _)| !is_of_rules(key)).cloned().collect(),
-        }
-    }
-
-    /// The changes in order: key and new value, or `None` for a row that goes away.
-    pub fn iter(&self) -> impl Iterator<Item = (&Bytes, Option<&Bytes>)> {
-        self.changes.iter().map(|(key, value)| (key, value.as_ref()))
-    }
-}
-
-fn is_of_rules(key: &[u8]) -> bool {
-    ["rule/", "rule_group/", "region_label/"].iter().any(|start| key.starts_with(start.as_bytes()))
-}
-
-/// The planned effect of a call. The reply is valid only after the rows are applied and committed.
-#[must_use]
-#[derive(Clone, Debug, PartialEq)]
-pub struct Change<R> {
-    /// Rows to propose to the system region.
-    pub rows: RowChanges,
-    /// The answer, to be given after [`commit`](crate::Placement::commit).
-    pub reply: R,
-}
+use bytes::Bytes;
+pub(crate) use etcd::rows::{UNKNOWN, pair, read_message, read_pair, read_u64};
 
 /// Which row. The text form is in the module's table.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -150,13 +53,22 @@ pub(crate) enum RowKey {
     Keyspace(u32),
     KeyspaceConfig(u32, String),
     Config(String),
-    EtcdEvent(Revision),
-    EtcdCompacted,
-    EtcdLease(i64),
+}
+
+impl From<&RowKey> for Bytes {
+    fn from(key: &RowKey) -> Self {
+        let bytes = key.encode();
+        assert_eq!(
+            RowKey::parse(&bytes).as_ref(),
+            Some(key),
+            "the next leader cannot read the key"
+        );
+        bytes
+    }
 }
 
 impl RowKey {
-    pub(crate) fn encode(&self) -> Bytes {
+    fn encode(&self) -> Bytes {
         match self {
             Self::Cluster => Bytes::from_static(b"cluster"),
             Self::BootstrappedAt => Bytes::from_static(b"cluster/bootstrapped_at"),
@@ -184,9 +96,6 @@ impl RowKey {
                 joined(b"keyspace_config/", &id.to_be_bytes(), Some(name))
             }
             Self::Config(path) => joined(b"config/", path.as_bytes(), None),
-            Self::EtcdEvent(revision) => joined(b"etcd/event/", &revision.encode(), None),
-            Self::EtcdCompacted => Bytes::from_static(b"etcd/compacted"),
-            Self::EtcdLease(id) => joined(b"etcd/lease/", &id.to_be_bytes(), None),
         }
     }
 
@@ -200,7 +109,6 @@ impl RowKey {
             b"tso" => return Some(Self::TsoBound),
             b"external_timestamp" => return Some(Self::ExternalTimestamp),
             b"gc/rounds" => return Some(Self::GcRounds),
-            b"etcd/compacted" => return Some(Self::EtcdCompacted),
             _ => {}
         }
         let after = |prefix: &[u8]| key.strip_prefix(prefix);
@@ -241,18 +149,7 @@ impl RowKey {
             let (id, name) = split_id(rest)?;
             return Some(Self::KeyspaceConfig(id, name));
         }
-        if let Some(revision) = after(b"etcd/event/") {
-            return Revision::decode(revision).map(Self::EtcdEvent);
-        }
-        if let Some(id) = after(b"etcd/lease/") {
-            return Some(Self::EtcdLease(i64::from_be_bytes(id.try_into().ok()?)));
-        }
         after(b"config/").and_then(text).map(Self::Config)
-    }
-
-    /// The error for a row whose value cannot be read.
-    pub(crate) fn bad(&self, reason: impl Into<String>) -> PlacementError {
-        bad_row(&self.encode(), reason)
     }
 }
 
@@ -269,48 +166,14 @@ pub fn known_stores<'a>(
     stores.filter_map(|(_, value)| prost::Message::decode(value.clone()).ok()).collect()
 }
 
-/// The error for a row that cannot be read.
-pub(crate) fn bad_row(key: &[u8], reason: impl Into<String>) -> PlacementError {
-    PlacementError::BadRow { key: key.escape_ascii().to_string(), reason: reason.into() }
-}
-
-/// Reads a value of one number.
-pub(crate) fn read_u64(key: &RowKey, value: &[u8]) -> Result<u64, PlacementError> {
-    let bytes = value.try_into().map_err(|_| key.bad("not a number of 8 bytes"))?;
-    Ok(u64::from_be_bytes(bytes))
-}
-
-/// Reads a value of two numbers.
-pub(crate) fn read_pair(key: &RowKey, mut value: &[u8]) -> Result<(u64, u64), PlacementError> {
-    if value.len() != 16 {
-        return Err(key.bad("not two numbers of 8 bytes"));
-    }
-    Ok((value.get_u64(), value.get_u64()))
-}
-
-/// A value of two numbers.
-pub(crate) fn pair(first: u64, second: u64) -> Bytes {
-    [first.to_be_bytes(), second.to_be_bytes()].concat().into()
-}
-
-/// Reads a protobuf value.
-pub(crate) fn read_message<M: prost::Message + Default>(
-    key: &RowKey,
-    value: &Bytes,
-) -> Result<M, PlacementError> {
-    M::decode(value.clone()).map_err(|error| key.bad(error.to_string()))
-}
-
 /// Reads a value of text.
-pub(crate) fn read_text(key: &RowKey, value: &[u8]) -> Result<String, PlacementError> {
-    text(value).ok_or_else(|| key.bad("not UTF-8"))
+pub(crate) fn read_text(value: &[u8]) -> Result<String, String> {
+    text(value).ok_or_else(|| "not UTF-8".to_owned())
 }
 
-/// A key that the next leader will be able to read.
-fn checked(key: &RowKey) -> Bytes {
-    let bytes = key.encode();
-    assert_eq!(RowKey::parse(&bytes).as_ref(), Some(key), "{}", bytes.escape_ascii());
-    bytes
+/// Whether the row is a placement rule, a group of rules or a region label.
+pub fn is_row_of_rules(key: &[u8]) -> bool {
+    ["rule/", "rule_group/", "region_label/"].iter().any(|start| key.starts_with(start.as_bytes()))
 }
 
 fn joined(prefix: &[u8], id: &[u8], name: Option<&str>) -> Bytes {
@@ -334,34 +197,6 @@ fn text(bytes: &[u8]) -> Option<String> {
     String::from_utf8(bytes.to_vec()).ok()
 }
 
-/// Which change: the write's revision, and the number within the write.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Revision {
-    pub(crate) main: i64,
-    pub(crate) sub: u32,
-}
-
-impl Revision {
-    /// The first change of a write.
-    pub(crate) fn first(main: i64) -> Self {
-        Self { main, sub: 0 }
-    }
-
-    pub(crate) fn encode(self) -> [u8; 12] {
-        let mut bytes = [0; 12];
-        bytes[..8].copy_from_slice(&self.main.to_be_bytes());
-        bytes[8..].copy_from_slice(&self.sub.to_be_bytes());
-        bytes
-    }
-
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        let (main, sub) = bytes.split_at_checked(8)?;
-        let main = i64::from_be_bytes(main.try_into().ok()?);
-        let sub = u32::from_be_bytes(sub.try_into().ok()?);
-        (main > 0).then_some(Self { main, sub })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -369,7 +204,7 @@ mod tests {
     #[test]
     fn every_key_comes_back_and_golden_bytes_hold() {
         let name = || "a/b".to_owned();
-        let golden: [(RowKey, &[u8]); 22] = [
+        let golden: [(RowKey, &[u8]); 19] = [
             (RowKey::Cluster, b"cluster"),
             (RowKey::BootstrappedAt, b"cluster/bootstrapped_at"),
             (RowKey::ClusterVersion, b"cluster/version"),
@@ -389,12 +224,6 @@ mod tests {
             (RowKey::Keyspace(1), b"keyspace/\0\0\0\x01"),
             (RowKey::KeyspaceConfig(1, name()), b"keyspace_config/\0\0\0\x01/a/b"),
             (RowKey::Config("/global/config/x".into()), b"config//global/config/x"),
-            (
-                RowKey::EtcdEvent(Revision { main: 2, sub: 1 }),
-                b"etcd/event/\0\0\0\0\0\0\0\x02\0\0\0\x01",
-            ),
-            (RowKey::EtcdCompacted, b"etcd/compacted"),
-            (RowKey::EtcdLease(0x2f), b"etcd/lease/\0\0\0\0\0\0\0/"),
         ];
         for (key, bytes) in golden {
             assert_eq!(key.encode(), bytes);
@@ -404,15 +233,7 @@ mod tests {
 
     #[test]
     fn foreign_keys_are_not_ours() {
-        for key in [
-            &b""[..],
-            b"ids",
-            b"store/1",
-            b"gc/state/",
-            b"gc/barrier/\0\0\0\0a",
-            b"x/y",
-            b"etcd/event/\0",
-        ] {
+        for key in [&b""[..], b"ids", b"store/1", b"gc/state/", b"gc/barrier/\0\0\0\0a", b"x/y"] {
             assert_eq!(RowKey::parse(key), None, "{}", key.escape_ascii());
         }
         assert_eq!(RowKey::parse(b"config/\xff"), None);

@@ -381,7 +381,7 @@ impl PlacementHost {
         }
         result?;
         let mut rules = self.prepare_rules(rows).await?;
-        let others = rules.as_ref().map(|_| rows.without_rules());
+        let others = rules.as_ref().map(|_| rows.without(placement::is_row_of_rules));
         let rows = others.as_ref().unwrap_or(rows);
         let prepared = self.prepare(rows);
         {

@@ -15,10 +15,10 @@ pub const FILE_LINES_MAX: usize = 600;
 pub const FUNCTION_LINES_MAX: usize = 60;
 
 /// Crates that decide, and so must run the same on a simulated clock, disk and network.
-pub(crate) const CORE: [&str; 6] = ["base", "raft", "storage", "store", "placement", "txn"];
+pub(crate) const CORE: [&str; 7] = ["base", "raft", "storage", "store", "etcd", "placement", "txn"];
 
 /// Core crates whose state must not depend on how a hash map was seeded.
-const ORDERED: [&str; 4] = ["raft", "store", "placement", "txn"];
+const ORDERED: [&str; 5] = ["raft", "store", "etcd", "placement", "txn"];
 
 /// Crates whose functions check what they rely on, and the lines of code for which there is at
 /// least one assertion. The goal is [`CODE_LINES_PER_ASSERTION`]; a number above it may only fall.

@@ -9,7 +9,7 @@ use crate::manifest::{self, Dependency};
 use crate::tree::File;
 
 /// The workspace crates that a crate may use. Down only: see docs/ARCHITECTURE.md.
-const MAY_USE: [(&str, &[&str]); 20] = [
+const MAY_USE: [(&str, &[&str]); 21] = [
     ("base", &[]),
     ("proto", &["base"]),
     ("external", &["base"]),
@@ -21,7 +21,8 @@ const MAY_USE: [(&str, &[&str]); 20] = [
     // Depends only on the protocol, so that the client works unchanged over any link.
     ("client", &["base", "proto"]),
     ("net", &["base", "proto", "external"]),
-    ("placement", &["base", "proto"]),
+    ("etcd", &["base", "proto"]),
+    ("placement", &["base", "proto", "etcd"]),
     ("store", &["base", "proto", "raft", "storage"]),
     // As a client it ends the transactions that garbage collection cannot wait for.
     (

@@ -8,10 +8,10 @@ use proto::metapb;
 use proto::pontoonpb::{Adopt, ControlResponse};
 
 use super::export::{keyspaces_of_rows, row_subject};
-use super::{REPLICAS, Subject};
+use super::{REPLICAS, Subject, is_local};
 use crate::cluster::PEERS_PER_REGION;
-use crate::etcd::collector;
 use crate::gc::life_time;
+use crate::gc::signs;
 use crate::keyspaces::new_keyspace;
 use crate::rows::{self, RowKey};
 use crate::{Change, KEYSPACE_ID_MAX, Placement, PlacementError, RowChanges};
@@ -22,7 +22,7 @@ impl Placement {
     /// Plans a page of a backup's state. The rules and their groups must come in one page.
     pub fn adopt(&self, page: &Adopt, wall_ms: u64) -> Result<Plan, PlacementError> {
         if let Some(row) = page.rows.iter().find(|row| row_subject(&row.key).is_none()) {
-            return Err(rows::bad_row(&row.key, "unknown; a newer version may have written it"));
+            return Err(PlacementError::bad_row(&row.key, rows::UNKNOWN));
         }
         let of = |subject| -> Vec<KvPair> {
             page.rows.iter().filter(|row| row_subject(&row.key) == Some(subject)).cloned().collect()
@@ -41,7 +41,7 @@ impl Placement {
         {
             self.adopt_row(&row, &own, &mut plan)?;
         }
-        self.etcd.adopt(&of(Subject::Etcd), &mut plan)?;
+        self.etcd.adopt(is_local, &of(Subject::Etcd), &mut plan)?;
         if page.is_trial {
             plan.rows = RowChanges::default();
         }
@@ -124,7 +124,7 @@ impl Placement {
         };
         let planned = plan.rows.len();
         match (&key, known) {
-            (RowKey::Setting(name), _) if name == collector::ROW => {
+            (RowKey::Setting(name), _) if name == signs::ROW => {
                 self.plan_restored_collector(&text, &mut plan.rows);
                 plan.reply
                     .notices
@@ -149,7 +149,8 @@ impl Placement {
 
     fn adopt_replicas(&self, text: &str, plan: &mut Plan) -> Result<(), PlacementError> {
         let count = text.parse().ok().filter(|count| *count > 0);
-        let count: u32 = count.ok_or_else(|| rows::bad_row(REPLICAS, "not a number above 0"))?;
+        let count: u32 =
+            count.ok_or_else(|| PlacementError::bad_row(REPLICAS, "not a number above 0"))?;
         let meta = self.cluster.meta.ok_or(PlacementError::NotBootstrapped)?;
         if meta.max_peer_count == PEERS_PER_REGION && count != PEERS_PER_REGION {
             let meta = metapb::Cluster { max_peer_count: count, ..meta };

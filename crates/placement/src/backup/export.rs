@@ -1,16 +1,16 @@
 //! The cluster's state as the rows of a backup.
 
 use bytes::Bytes;
+use etcd::backup::pair;
 use prost::Message;
 use proto::keyspacepb::KeyspaceMeta;
 use proto::kvrpcpb::KvPair;
 use proto::pontoonpb::{ControlResponse, Export};
 
-use super::{MARKS, REPLICAS, Subject};
+use super::{MARKS, REPLICAS, Subject, is_local};
 use crate::chosen::{MAINTENANCE, RECOVERY};
-use crate::etcd::backup::{self as etcd, pair};
-use crate::etcd::collector;
 use crate::gc::life_time;
+use crate::gc::signs;
 use crate::rows::RowKey;
 use crate::{Placement, PlacementError, RowChanges};
 
@@ -22,7 +22,7 @@ pub fn row_subject(key: &[u8]) -> Option<Subject> {
         Some(RowKey::RegionLabel(_)) => Some(Subject::Labels),
         Some(RowKey::Setting(name)) => is_portable(&name).then_some(Subject::Settings),
         _ if key == REPLICAS => Some(Subject::Settings),
-        _ => key.starts_with(etcd::ROWS).then_some(Subject::Etcd),
+        _ => key.starts_with(etcd::backup::ROWS).then_some(Subject::Etcd),
     }
 }
 
@@ -57,7 +57,7 @@ impl Placement {
         if request.revision == 0 {
             page.rows = self.own_rows();
         }
-        self.etcd.export(&request.start, &mut page)?;
+        self.etcd.export(is_local, &request.start, &mut page)?;
         assert!(page.rows.is_sorted_by(|a, b| a.key < b.key), "the rows of a file ascend");
         assert!(page.revision > 0, "later pages are told from the first");
         Ok(page)
@@ -84,7 +84,7 @@ impl Placement {
         let life_time = self.chosen_life_time().map(|time| time.to_string());
         let chosen = self.operators.chosen.rows();
         let chosen = chosen.filter(|(name, _)| is_portable(name) && !name.starts_with("gc/"));
-        let gc = [(collector::ROW, self.collector_name()), (life_time::ROW, life_time.as_deref())];
+        let gc = [(signs::ROW, self.collector_name()), (life_time::ROW, life_time.as_deref())];
         for (name, value) in chosen.chain(gc.into_iter().filter_map(|(n, v)| Some((n, v?)))) {
             rows.put(&RowKey::Setting(name.to_owned()), value.to_owned());
         }

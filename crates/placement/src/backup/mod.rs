@@ -23,6 +23,7 @@ use proto::pdpb;
 use proto::pontoonpb::{self, ControlResponse};
 
 pub use self::export::{keyspace_of_row, keyspaces_of_rows, row_subject};
+use crate::gc::signs::{REGISTRATIONS, SAVED_SAFE_POINT};
 use crate::rows::RowKey;
 use crate::{Change, Placement, PlacementError, RowChanges};
 
@@ -47,6 +48,16 @@ pub enum Subject {
     Settings,
     /// Keys and leases, with resource groups and global config.
     Etcd,
+}
+
+/// The records of restores that earlier releases kept among etcd's keys.
+const OLD_MARKS: &str = "/pontoon/restore/";
+
+/// Whether an etcd key steers garbage collection or a restore, in timestamps and ids of one
+/// cluster. The keys of a TiDB in a keyspace have a prefix.
+fn is_local(key: &[u8]) -> bool {
+    let mut names = REGISTRATIONS.into_iter().chain([SAVED_SAFE_POINT, OLD_MARKS]);
+    std::str::from_utf8(key).is_ok_and(|key| names.any(|name| key.contains(name)))
 }
 
 impl Placement {

@@ -1,7 +1,7 @@
 //! Collectors other than the placement driver's own rounds.
 
 use super::life_time::{self, LifeTime};
-use crate::etcd::collector::{Collector, REGISTRATIONS, ROW};
+use crate::gc::signs::{Collector, REGISTRATIONS, ROW};
 use crate::gc_state::{NULL_KEYSPACE, RoundsRow};
 use crate::rows::RowKey;
 use crate::{Change, Placement, PlacementError, RowChanges};

@@ -16,3 +16,4 @@
 pub(crate) mod collector;
 pub(crate) mod life_time;
 mod of_keyspaces;
+pub(crate) mod signs;

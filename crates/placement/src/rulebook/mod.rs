@@ -9,7 +9,6 @@ use bytes::Bytes;
 use self::labels::LabelRule;
 use self::ranges::Ranges;
 use self::rule::{PlacementRule, RuleGroup};
-use crate::PlacementError;
 use crate::place::Place;
 use crate::rows::{self, RowKey};
 
@@ -60,17 +59,17 @@ impl Rules {
 }
 
 impl Book {
-    pub(crate) fn apply(&mut self, row: &RowKey, value: &Bytes) -> Result<(), PlacementError> {
+    pub(crate) fn apply(&mut self, row: &RowKey, value: &Bytes) -> Result<(), String> {
         match row {
             RowKey::Rule(group, id) => {
-                let rule = rows::read_message(row, value)?;
+                let rule = rows::read_message(value)?;
                 self.rules.insert((group.clone(), id.clone()), rule);
             }
             RowKey::RuleGroup(id) => {
-                self.groups.insert(id.clone(), rows::read_message(row, value)?);
+                self.groups.insert(id.clone(), rows::read_message(value)?);
             }
             RowKey::RegionLabel(id) => {
-                self.labels.insert(id.clone(), rows::read_message(row, value)?);
+                self.labels.insert(id.clone(), rows::read_message(value)?);
             }
             _ => unreachable!("callers hand over rows of rules"),
         }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use base::KeyRange;
 use proto::metapb::StoreLabel;
 
+use crate::rows::{RowKey, is_row_of_rules};
 use crate::rulebook::Book;
 use crate::rulebook::ranges::{Ranges, applied};
 use crate::{LabelRule, Placement, PlacementRule, RegionLabel, RowChanges, RuleGroup};
@@ -54,7 +55,7 @@ impl Placement {
     }
 
     /// Commits the rows of rules that were prepared in this turn of writing. The change's
-    /// [other rows](RowChanges::without_rules) are committed next.
+    /// [other rows](crate::is_row_of_rules) are committed next.
     pub fn commit_rules(&mut self, prepared: &mut PreparedRules) {
         let rules = &mut self.rules;
         assert!(Arc::ptr_eq(&rules.book, &prepared.before), "rules changed out of turn");
@@ -75,7 +76,8 @@ impl Rulebook {
     /// Applies the rows of rules among `rows`, and compiles the result.
     pub fn prepare(self, rows: &RowChanges) -> PreparedRules {
         let mut book = Book::clone(&self.book);
-        for (row, value) in rows.rule_rows() {
+        for (key, value) in rows.iter().filter(|(key, _)| is_row_of_rules(key)) {
+            let row = RowKey::parse(key).expect("the row was planned here");
             match value {
                 Some(value) => book.apply(&row, value).expect("the row was planned here"),
                 None => book.apply_delete(&row),

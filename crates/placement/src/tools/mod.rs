@@ -74,7 +74,7 @@ impl Placement {
 
     /// Replaces the settings of resource control.
     pub fn set_controller_settings(&self, json: String) -> Result<Change<()>, PlacementError> {
-        let rows = self.etcd.plan_changes([(CONTROLLER.to_owned(), Some(json.into()))])?;
+        let rows = self.etcd.plan_change(CONTROLLER.to_owned(), Some(json.into()))?;
         assert!(rows.change_keys(), "clients learn of the change by their watch");
         Ok(Change { rows, reply: () })
     }

@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use base::{ClusterId, Instant, TimeStamp};
 use bytes::Bytes;
+use pontoon_placement::etcd::{EtcdError, EtcdReply, EtcdWrite};
 use pontoon_placement::{Change, Placement, PlacementError, RowChanges, TsoWait};
+use proto::etcdserverpb::{DeleteRangeRequest, PutRequest};
+use proto::mvccpb::KeyValue;
 use proto::pdpb::ErrorType;
 use proto::{metapb, pdpb};
 
@@ -90,6 +93,32 @@ impl Host {
     pub(crate) fn alloc(&mut self, count: u32) -> u64 {
         let request = pdpb::AllocIdRequest { header: header(), count };
         self.write(|placement| placement.alloc_id(&request)).unwrap().id
+    }
+
+    /// Writes to etcd's keys as a client does.
+    pub(crate) fn etcd(&mut self, write: EtcdWrite) -> Result<EtcdReply, EtcdError> {
+        let change = self.placement.etcd().plan(&[write], self.now, self.wall_ms);
+        let mut batch = self.write(|_| Ok(change)).unwrap();
+        self.placement.etcd_settle(&batch, self.now);
+        batch.replies.remove(0)
+    }
+
+    /// Puts a key of etcd, and returns the revision.
+    pub(crate) fn put(&mut self, key: &str, value: &str) -> i64 {
+        let (key, value) = (key.to_owned().into(), value.to_owned().into());
+        self.etcd(EtcdWrite::Put(PutRequest { key, value, ..Default::default() })).unwrap();
+        self.placement.etcd().revision()
+    }
+
+    /// Deletes a key of etcd, or a range.
+    pub(crate) fn delete(&mut self, key: &str, range_end: &str) {
+        let (key, range_end) = (key.to_owned().into(), range_end.to_owned().into());
+        let request = DeleteRangeRequest { key, range_end, prev_kv: false };
+        self.etcd(EtcdWrite::DeleteRange(request)).unwrap();
+    }
+
+    pub(crate) fn get(&self, key: &str) -> Option<KeyValue> {
+        self.placement.etcd().get(key.as_bytes()).cloned()
     }
 
     /// Timestamps as the server takes them: waits and saves as told.

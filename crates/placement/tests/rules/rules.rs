@@ -211,7 +211,7 @@ fn rules_that_were_compiled_aside_follow_settings_that_changed_meanwhile() {
     let mut prepared = host.placement.rulebook().prepare(&rows);
     host.write(|placement| placement.change_settings(&[("max-replicas", "5")])).unwrap();
     host.placement.commit_rules(&mut prepared);
-    assert!(rows.without_rules().is_empty());
+    assert!(rows.without(pontoon_placement::is_row_of_rules).is_empty());
     assert_eq!(names(&host), ["pd/default 5", "test/1 1"]);
     assert_eq!(copies_wanted(&mut host, of_table(1).keys()), 6);
 }

@@ -35,7 +35,7 @@ impl PlacementHost {
         &self,
         rows: &RowChanges,
     ) -> Result<Option<PreparedRules>, NotPlacementLeader> {
-        if !rows.change_rules() {
+        if !rows.iter().any(|(key, _)| placement::is_row_of_rules(key)) {
             return Ok(None);
         }
         let rows = rows.clone();

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use pontoon_placement::etcd::{EtcdError, EtcdReply, LEASE_TTL_MAX, LEASE_TTL_MIN};
+use pontoon_etcd::{EtcdError, EtcdReply, LEASE_TTL_MAX, LEASE_TTL_MIN};
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
 };
 
-use super::{EtcdWrite, put, put_request, text};
-use crate::host::Host;
+use crate::Host;
+use crate::{EtcdWrite, put, put_request, text};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -34,12 +34,12 @@ impl Host {
     /// A lease's remaining time in seconds, and its keys.
     fn left(&self, id: i64) -> (i64, Vec<String>) {
         let request = LeaseTimeToLiveRequest { id, keys: true };
-        let answer = self.placement.etcd().time_to_live(&request, self.now);
+        let answer = self.keys.time_to_live(&request, self.now);
         (answer.ttl, answer.keys.iter().map(|key| text(key)).collect())
     }
 
     fn leases(&self) -> Vec<i64> {
-        self.placement.etcd().leases().leases.iter().map(|lease| lease.id).collect()
+        self.keys.leases().leases.iter().map(|lease| lease.id).collect()
     }
 }
 
@@ -52,7 +52,7 @@ fn a_lease_takes_its_keys_with_it_in_one_revision() {
     host.put("c", "");
     assert_eq!(host.put_with("d", 8), Err(EtcdError::LeaseNotFound));
     assert_eq!(host.left(7), (10, vec!["a".into(), "b".into()]));
-    let revision = host.placement.etcd().revision();
+    let revision = host.keys.revision();
     host.pass(SECOND * 9);
     host.chores();
     assert_eq!(host.all(), ["a", "b", "c"]);
@@ -61,7 +61,7 @@ fn a_lease_takes_its_keys_with_it_in_one_revision() {
     assert_eq!(host.all(), ["a", "b", "c"], "but it is there until the leader has written so");
     host.chores();
     assert_eq!(host.all(), ["c"]);
-    assert_eq!(host.placement.etcd().revision(), revision + 1);
+    assert_eq!(host.keys.revision(), revision + 1);
     assert!(host.leases().is_empty());
     host.restart();
     assert_eq!((host.all(), host.leases()), (vec!["c".to_owned()], vec![]));
@@ -127,7 +127,7 @@ fn a_lease_that_is_revoked_is_gone() {
     assert_eq!(host.revoke(7), Err(EtcdError::LeaseNotFound));
     host.grant(7, 10).unwrap();
     host.put_with("a", 7).unwrap();
-    let revision = host.placement.etcd().revision();
+    let revision = host.keys.revision();
     // Keys that were attached earlier in the same batch go with it.
     let mut late = put_request("b", "");
     late.lease = 7;
@@ -138,11 +138,11 @@ fn a_lease_that_is_revoked_is_gone() {
         host.batch(&[EtcdWrite::Put(late), revoke.clone(), keep_alive, put("c", ""), grant]);
     assert!(matches!(&replies[2], Ok(EtcdReply::KeepAlive(answer)) if answer.ttl == 0));
     assert_eq!(host.all(), ["c"]);
-    assert_eq!(host.placement.etcd().revision(), revision + 3);
+    assert_eq!(host.keys.revision(), revision + 3);
     assert_eq!(host.left(7), (10, vec![]), "it was granted anew, without keys");
-    let revision = host.placement.etcd().revision();
+    let revision = host.keys.revision();
     host.etcd(revoke).unwrap();
-    assert_eq!(host.placement.etcd().revision(), revision, "no key, no revision");
+    assert_eq!(host.keys.revision(), revision, "no key, no revision");
 }
 
 #[test]
@@ -186,7 +186,7 @@ fn but_not_much_more_than_was_left_of_a_long_one() {
 fn a_lease_with_very_many_keys_ends_step_by_step() {
     let mut host = Host::new();
     host.grant(7, 10).unwrap();
-    let keys = pontoon_placement::etcd::WRITE_BYTES_MAX / 64;
+    let keys = pontoon_etcd::WRITE_BYTES_MAX / 64;
     for first in (0..keys).step_by(1_000) {
         let put = |i: usize| {
             let mut request = put_request(&format!("{i:06}"), "");

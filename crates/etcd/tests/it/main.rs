@@ -1,39 +1,79 @@
 //! etcd's keys, leases and watches. The expected results are the behaviour of etcd itself.
 
+#![expect(clippy::unwrap_used, reason = "a test says what it expects by unwrapping it")]
+
 mod compaction;
 mod keys;
 mod leases;
 mod model;
-mod safe_points;
 mod transactions;
 mod watches;
 
-use pontoon_placement::etcd::{EtcdError, EtcdReply, EtcdWrite};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use base::{ClusterId, Instant};
+use bytes::Bytes;
+use pontoon_etcd::{Change, EtcdError, EtcdKeys, EtcdReply, EtcdWrite};
 use proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest,
     RangeResponse,
 };
 use proto::mvccpb::KeyValue;
 
-use crate::host::Host;
+const CLUSTER: ClusterId = ClusterId(7_001);
+
+/// Runs writes one at a time over a map of rows.
+struct Host {
+    rows: BTreeMap<Bytes, Bytes>,
+    keys: EtcdKeys,
+    now: Instant,
+    wall_ms: u64,
+}
 
 impl Host {
+    fn new() -> Self {
+        let keys = EtcdKeys::new(CLUSTER, |_, _| None);
+        Self { rows: BTreeMap::new(), keys, now: Instant::ZERO, wall_ms: 1_700_000_000_000 }
+    }
+
+    /// Applies and commits.
+    fn write<R>(&mut self, Change { rows, reply }: Change<R>) -> R {
+        let prepared = self.keys.prepare(&rows);
+        assert!(self.keys.commit(&prepared).unwrap().is_empty());
+        for (key, value) in rows.iter() {
+            match value {
+                Some(value) => self.rows.insert(key.clone(), value.clone()),
+                None => self.rows.remove(key),
+            };
+        }
+        reply
+    }
+
+    /// Another leader takes over: all but the rows is gone. The order of rows must not matter.
+    fn restart(&mut self) {
+        self.keys = Self::new().keys;
+        self.rows.iter().rev().for_each(|(key, value)| self.keys.apply(key, Some(value)).unwrap());
+    }
+
+    fn pass(&mut self, time: Duration) {
+        self.now = self.now + time;
+        self.wall_ms += u64::try_from(time.as_millis()).unwrap();
+    }
+
     /// Writes several requests as one batch.
     fn batch(&mut self, writes: &[EtcdWrite]) -> Vec<Result<EtcdReply, EtcdError>> {
-        let now = self.now;
-        let wall_ms = self.wall_ms;
-        let batch =
-            self.write(|placement| Ok(placement.etcd().plan(writes, now, wall_ms))).unwrap();
-        self.placement.etcd_settle(&batch, now);
+        let batch = self.write(self.keys.plan(writes, self.now, self.wall_ms));
+        self.keys.settle(&batch, self.now);
         batch.replies
     }
 
-    pub(crate) fn etcd(&mut self, write: EtcdWrite) -> Result<EtcdReply, EtcdError> {
+    fn etcd(&mut self, write: EtcdWrite) -> Result<EtcdReply, EtcdError> {
         self.batch(&[write]).remove(0)
     }
 
     /// Puts a key, and returns the revision.
-    pub(crate) fn put(&mut self, key: &str, value: &str) -> i64 {
+    fn put(&mut self, key: &str, value: &str) -> i64 {
         match self.etcd(put(key, value)).unwrap() {
             EtcdReply::Put(response) => response.header.unwrap().revision,
             other => panic!("{other:?}"),
@@ -41,7 +81,7 @@ impl Host {
     }
 
     /// Deletes a key or a range, and returns how many there were.
-    pub(crate) fn delete(&mut self, key: &str, range_end: &str) -> i64 {
+    fn delete(&mut self, key: &str, range_end: &str) -> i64 {
         match self.etcd(delete(key, range_end)).unwrap() {
             EtcdReply::DeleteRange(response) => response.deleted,
             other => panic!("{other:?}"),
@@ -49,7 +89,7 @@ impl Host {
     }
 
     fn range(&self, request: &RangeRequest) -> Result<RangeResponse, EtcdError> {
-        self.placement.etcd().range(request)
+        self.keys.range(request)
     }
 
     /// A key as it was.
@@ -58,7 +98,7 @@ impl Host {
         Ok(self.range(&request)?.kvs.pop())
     }
 
-    pub(crate) fn get(&self, key: &str) -> Option<KeyValue> {
+    fn get(&self, key: &str) -> Option<KeyValue> {
         self.get_at(key, 0).unwrap()
     }
 
@@ -82,9 +122,8 @@ impl Host {
 
     /// One round of chores.
     fn chores(&mut self) {
-        let now = self.now;
-        let chores = self.write(|placement| Ok(placement.etcd().plan_chores(now))).unwrap();
-        self.placement.etcd_chores_done(&chores, now);
+        let chores = self.write(self.keys.plan_chores(self.now));
+        self.keys.chores_done(&chores, self.now);
     }
 }
 
@@ -108,8 +147,8 @@ fn range(key: &str, range_end: &str) -> RangeRequest {
     RangeRequest { key: bytes(key), range_end: bytes(range_end), ..Default::default() }
 }
 
-fn bytes(text: &str) -> bytes::Bytes {
-    bytes::Bytes::copy_from_slice(text.as_bytes())
+fn bytes(text: &str) -> Bytes {
+    Bytes::copy_from_slice(text.as_bytes())
 }
 
 fn text(bytes: &[u8]) -> String {

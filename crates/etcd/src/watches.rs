@@ -22,10 +22,10 @@ use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use proto::mvccpb;
 
-use super::EtcdKeys;
-use super::span::Span;
-use super::store::EtcdStore;
+use crate::EtcdKeys;
 use crate::rows::Revision;
+use crate::span::Span;
+use crate::store::EtcdStore;
 
 /// A watch that wants to hear of progress does so when it heard nothing for so long, ...
 pub const PROGRESS_INTERVAL: Duration = Duration::from_secs(600);

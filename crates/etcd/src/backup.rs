@@ -11,71 +11,85 @@ use proto::kvrpcpb::KvPair;
 use proto::mvccpb::KeyValue;
 use proto::pontoonpb::ControlResponse;
 
-use super::collector::{REGISTRATIONS, SAVED_SAFE_POINT};
-use super::draft::Draft;
-use super::lease::Terms;
-use super::span::Span;
-use super::store::{EtcdStore, Event};
-use super::{EVENT_BYTES, LEASE_TTL_MAX};
-use crate::rows::{Revision, RowKey, bad_row};
-use crate::{Change, PlacementError};
+use crate::draft::Draft;
+use crate::lease::Terms;
+use crate::rows::{Change, Revision, RowKey};
+use crate::span::Span;
+use crate::store::Event;
+use crate::{EVENT_BYTES, EtcdKeys, LEASE_TTL_MAX};
 
 /// The rows sort behind all others of a backup.
-pub(crate) const ROWS: &[u8] = b"~etcd/";
+pub const ROWS: &[u8] = b"~etcd/";
 const CURRENT: &[u8] = b"~etcd/current";
 const LEASE: &[u8] = b"~etcd/lease/";
 const VALUE: &[u8] = b"~etcd/value/";
 
-/// Bytes of keys in a page, about. The placement driver waits while a page is made.
+/// Bytes of keys in a page, about. The owner waits while a page is made.
 const PAGE_BYTES: usize = 2 << 20;
 
 /// Restored events count from here within their revision, far above the events of any write.
 const RESTORED_SUB: u32 = 1 << 31;
 
-/// The records of restores that earlier releases kept.
-const OLD_MARKS: &str = "/pontoon/restore/";
+/// Whether a key has a meaning only in its own cluster. Such a key is left out of backups.
+pub type IsLocal = fn(&[u8]) -> bool;
 
-pub(crate) fn pair(key: impl Into<Bytes>, value: impl Into<Bytes>) -> KvPair {
+/// Why a page cannot be made or taken.
+#[derive(Debug, thiserror::Error)]
+pub enum PageError {
+    /// A row of the backup is damaged.
+    #[error("row {}: {reason}", key.escape_ascii())]
+    BadRow {
+        /// The row's key.
+        key: Bytes,
+        /// The defect.
+        reason: &'static str,
+    },
+    /// The present keys do not allow it.
+    #[error("{0}")]
+    Refused(String),
+}
+
+fn bad_row(key: &Bytes, reason: &'static str) -> PageError {
+    PageError::BadRow { key: key.clone(), reason }
+}
+
+/// A row of a backup.
+pub fn pair(key: impl Into<Bytes>, value: impl Into<Bytes>) -> KvPair {
     KvPair { key: key.into(), value: value.into(), ..KvPair::default() }
 }
 
-/// Whether a key steers garbage collection or a restore, in timestamps and ids of one cluster. The
-/// keys of a TiDB in a keyspace have a prefix.
-fn is_local(key: &[u8]) -> bool {
-    let mut names = REGISTRATIONS.into_iter().chain([SAVED_SAFE_POINT, OLD_MARKS]);
-    std::str::from_utf8(key).is_ok_and(|key| names.any(|name| key.contains(name)))
-}
-
-fn number(row: &KvPair, bytes: &[u8]) -> Result<i64, PlacementError> {
+fn number(row: &KvPair, bytes: &[u8]) -> Result<i64, PageError> {
     let bytes = bytes.try_into().map_err(|_| bad_row(&row.key, "not a number of 8 bytes"))?;
     Ok(i64::from_be_bytes(bytes))
 }
 
-impl EtcdStore {
+impl EtcdKeys {
     /// Adds keys from `start` on to the page, as of the page's revision. A page without a revision
     /// gets the present one, and the leases.
-    pub(crate) fn export(
+    pub fn export(
         &self,
+        is_local: IsLocal,
         start: &Bytes,
         page: &mut ControlResponse,
-    ) -> Result<(), PlacementError> {
+    ) -> Result<(), PageError> {
+        let store = &*self.store;
         if page.revision == 0 {
-            page.revision = self.revision;
-            page.rows.push(pair(CURRENT, self.revision.to_be_bytes().to_vec()));
-            let mut leases: Vec<_> = self.leases.from(&i64::MIN).collect();
+            page.revision = store.revision;
+            page.rows.push(pair(CURRENT, store.revision.to_be_bytes().to_vec()));
+            let mut leases: Vec<_> = store.leases.from(&i64::MIN).collect();
             leases.sort_by_key(|(id, _)| id.to_be_bytes());
             for (id, lease) in leases {
                 let key = [LEASE, &id.to_be_bytes()].concat();
                 page.rows.push(pair(key, lease.terms.ttl.to_be_bytes().to_vec()));
             }
         }
-        if page.revision < self.compacted || page.revision > self.revision {
+        if page.revision < store.compacted || page.revision > store.revision {
             let text = format!("revision {} of etcd's keys was compacted meanwhile", page.revision);
-            return Err(PlacementError::refused(text));
+            return Err(PageError::Refused(text));
         }
         let span = Span::From(start.clone());
         let mut bytes = 0;
-        for kv in self.in_span(&span, page.revision).filter(|kv| !is_local(&kv.key)) {
+        for kv in store.in_span(&span, page.revision).filter(|kv| !is_local(&kv.key)) {
             if bytes >= PAGE_BYTES {
                 page.next = kv.key.clone();
                 break;
@@ -87,20 +101,22 @@ impl EtcdStore {
     }
 
     /// Whether every key of clients was put by a restore.
-    fn has_only_restored_keys(&self) -> bool {
-        let mut live = self.keys.from(&[][..]).filter(|(_, history)| history.live().is_some());
+    fn has_only_restored_keys(&self, is_local: IsLocal) -> bool {
+        let mut live =
+            self.store.keys.from(&[][..]).filter(|(_, history)| history.live().is_some());
         live.all(|(key, history)| history.newest.sub >= RESTORED_SUB || is_local(key))
     }
 
     /// Plans rows of a backup, which come in key order.
-    pub(crate) fn adopt(
+    pub fn adopt(
         &self,
+        is_local: IsLocal,
         rows: &[KvPair],
         plan: &mut Change<ControlResponse>,
-    ) -> Result<(), PlacementError> {
-        let is_fresh = !rows.is_empty() && self.has_only_restored_keys();
+    ) -> Result<(), PageError> {
+        let is_fresh = !rows.is_empty() && self.has_only_restored_keys(is_local);
         let mut adoption =
-            Adoption { draft: Draft::new(self), is_fresh, subs: BTreeMap::new(), plan };
+            Adoption { draft: Draft::new(&self.store), is_fresh, subs: BTreeMap::new(), plan };
         for row in rows {
             if row.key == CURRENT {
                 adoption.revision(row)?;
@@ -113,7 +129,7 @@ impl EtcdStore {
         let Adoption { mut draft, plan, .. } = adoption;
         draft.end_write();
         let room = draft.check_room(plan.rows.len() * EVENT_BYTES);
-        room.map_err(|error| PlacementError::refused(error.to_string()))?;
+        room.map_err(|error| PageError::Refused(error.to_string()))?;
         plan.rows.extend(draft.into_rows());
         Ok(())
     }
@@ -128,7 +144,7 @@ struct Adoption<'a> {
 }
 
 impl Adoption<'_> {
-    fn revision(&mut self, row: &KvPair) -> Result<(), PlacementError> {
+    fn revision(&mut self, row: &KvPair) -> Result<(), PageError> {
         let revision = number(row, &row.value)?;
         if !(1..i64::MAX / 2).contains(&revision) || self.draft.bytes() > 0 {
             return Err(bad_row(&row.key, "not a revision before the keys"));
@@ -147,7 +163,7 @@ impl Adoption<'_> {
     }
 
     /// The lease begins its time anew, as under a new leader.
-    fn lease(&mut self, row: &KvPair, id: i64) -> Result<(), PlacementError> {
+    fn lease(&mut self, row: &KvPair, id: i64) -> Result<(), PageError> {
         let ttl = number(row, &row.value)?;
         if id == 0 || !(1..=LEASE_TTL_MAX).contains(&ttl) {
             return Err(bad_row(&row.key, "not a lease"));
@@ -161,7 +177,7 @@ impl Adoption<'_> {
         Ok(())
     }
 
-    fn key(&mut self, row: &KvPair) -> Result<(), PlacementError> {
+    fn key(&mut self, row: &KvPair) -> Result<(), PageError> {
         let is_sound = |kv: &KeyValue| {
             let has_revisions = (1..=kv.mod_revision).contains(&kv.create_revision);
             row.key.strip_prefix(VALUE) == Some(&kv.key) && has_revisions && kv.version > 0
@@ -184,7 +200,7 @@ impl Adoption<'_> {
         {
             let revision = self.next_event(kv.mod_revision);
             let event = Event { deleted: false, kv }.to_wire();
-            self.plan.rows.put(&RowKey::EtcdEvent(revision), event.encode_to_vec());
+            self.plan.rows.put(RowKey::Event(revision), event.encode_to_vec());
         } else {
             self.draft.put(&kv.key, &kv.value, kv.lease);
         }

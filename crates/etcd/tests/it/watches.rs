@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pontoon_placement::etcd::{EtcdWrite, HISTORY_TIME, PROGRESS_INTERVAL, Watches};
+use pontoon_etcd::{EtcdWrite, HISTORY_TIME, PROGRESS_INTERVAL, Watches};
 use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
@@ -11,9 +11,9 @@ use proto::etcdserverpb::{
 };
 use proto::mvccpb::event::EventType;
 
-use super::transactions::op;
-use super::{bytes, delete_request, put, put_request, text};
-use crate::host::Host;
+use crate::Host;
+use crate::transactions::op;
+use crate::{bytes, delete_request, put, put_request, text};
 
 /// A stream and its host.
 struct Stream {
@@ -28,7 +28,7 @@ impl Stream {
 
     fn send(&mut self, request: RequestUnion) {
         let request = WatchRequest { request_union: Some(request) };
-        self.watches.take(&self.host.placement.etcd(), request, self.host.now);
+        self.watches.take(&self.host.keys, request, self.host.now);
     }
 
     /// Creates a watch and returns its id.
@@ -40,7 +40,7 @@ impl Stream {
     }
 
     fn next(&mut self) -> Option<WatchResponse> {
-        self.watches.next(&self.host.placement.etcd(), self.host.now)
+        self.watches.next(&self.host.keys, self.host.now)
     }
 
     /// Drains the stream's events as `revision:key`, with a minus for deletions.
@@ -289,7 +289,7 @@ fn an_idle_watch_that_hears_of_progress_can_come_back_at_any_time() {
         while let Some(answer) = stream.next() {
             next = answer.header.unwrap().revision + 1;
         }
-        let given_up = stream.host.placement.etcd().compacted();
+        let given_up = stream.host.keys.compacted();
         assert!(next >= given_up, "{next} is needed and {given_up} is left");
     };
     let writes: Vec<_> = (0..500).map(|_| put("other", &"x".repeat(200))).collect();
@@ -300,15 +300,15 @@ fn an_idle_watch_that_hears_of_progress_can_come_back_at_any_time() {
         stream.host.sweep();
     }
     listen(&mut stream);
-    assert!(stream.host.placement.etcd().compacted() > 25_000, "what was old is given up");
+    assert!(stream.host.keys.compacted() > 25_000, "what was old is given up");
     let value = "x".repeat(1 << 20);
-    let before = stream.host.placement.etcd().compacted();
+    let before = stream.host.keys.compacted();
     for _ in 0..170 {
         stream.host.put("other", &value);
         stream.host.sweep();
         listen(&mut stream);
     }
-    assert!(stream.host.placement.etcd().compacted() > before + 25_000, "half of all is given up");
+    assert!(stream.host.keys.compacted() > before + 25_000, "half of all is given up");
 }
 
 #[test]
@@ -336,7 +336,7 @@ fn long_histories_come_in_whole_revisions() {
         }
         let told = answer.header.unwrap().revision;
         assert!(told >= next - 1);
-        assert!(told == stream.host.placement.etcd().revision() || told < 50_006);
+        assert!(told == stream.host.keys.revision() || told < 50_006);
     }
     assert_eq!(count, 100 * 72 + 4);
 }

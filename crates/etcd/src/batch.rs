@@ -1,6 +1,8 @@
 //! Requests that write, many at once: each is planned on top of those before it, and the rows of
 //! all of them are one proposal.
 
+use std::sync::Arc;
+
 use base::{ClusterId, Instant};
 use proto::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse,
@@ -9,13 +11,13 @@ use proto::etcdserverpb::{
     TxnResponse,
 };
 
-use super::draft::Draft;
-use super::lease::Terms;
-use super::{
+use crate::Change;
+use crate::draft::Draft;
+use crate::lease::Terms;
+use crate::{
     BATCH_BYTES_MAX, DELETION_BYTES, EVENT_BYTES, EtcdError, EtcdKeys, LEASE_TTL_MAX,
     LEASE_TTL_MIN, WRITE_BYTES_MAX, txn,
 };
-use crate::Change;
 
 /// A request that may write.
 #[derive(Clone, Debug, PartialEq)]
@@ -62,10 +64,10 @@ pub struct EtcdBatch {
     /// and have to be planned again. There is at least one.
     pub replies: Vec<Result<EtcdReply, EtcdError>>,
     /// Leases that begin their time anew once the batch is committed: see
-    /// [`Placement::etcd_settle`](crate::Placement::etcd_settle).
+    /// [`EtcdKeys::settle`].
     pub renewed: Vec<i64>,
     /// The last lease id that was made up.
-    pub(crate) last_lease: i64,
+    last_lease: i64,
 }
 
 impl EtcdKeys {
@@ -89,7 +91,19 @@ impl EtcdKeys {
         let renewed = planner.renewed;
         let last_lease = planner.draft.last_lease;
         let reply = EtcdBatch { replies, renewed, last_lease };
-        Change { rows: planner.draft.into_client_rows(), reply }
+        Change { rows: planner.draft.into_client_rows(self.note), reply }
+    }
+
+    /// To be called once a batch is committed, or found to need no commit: leases that were
+    /// renewed, granted or read from rows begin their time.
+    pub fn settle(&mut self, batch: &EtcdBatch, now: Instant) {
+        let store = Arc::make_mut(&mut self.store);
+        store.last_lease = store.last_lease.max(batch.last_lease);
+        for id in &batch.renewed {
+            store.leases.update(id, |lease| lease.renew(now));
+        }
+        store.start_leases(now);
+        store.mark(now);
     }
 
     /// The revision of the last write.
@@ -98,7 +112,7 @@ impl EtcdKeys {
     }
 
     /// The header of a response. The host adds the member id and the term.
-    pub(super) fn header(&self) -> ResponseHeader {
+    pub(crate) fn header(&self) -> ResponseHeader {
         header(self.cluster_id, self.store.revision)
     }
 }

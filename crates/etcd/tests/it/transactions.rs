@@ -1,13 +1,13 @@
 //! Txn: comparisons, branches, one revision for all, all or nothing.
 
-use pontoon_placement::etcd::{EtcdError, EtcdReply, EtcdWrite, TXN_OPS_MAX, only_reads};
+use pontoon_etcd::{EtcdError, EtcdReply, EtcdWrite, TXN_OPS_MAX, only_reads};
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::{Compare, RequestOp, TxnRequest, TxnResponse};
 
-use super::{bytes, delete_request, put_request, range};
-use crate::host::Host;
+use crate::Host;
+use crate::{bytes, delete_request, put_request, range};
 
 pub(super) fn op(request: Request) -> RequestOp {
     RequestOp { request: Some(request) }
@@ -60,7 +60,7 @@ fn txn(host: &mut Host, request: TxnRequest) -> Result<TxnResponse, EtcdError> {
 fn succeeds(host: &mut Host, compare: Compare) -> bool {
     let request = TxnRequest { compare: vec![compare], ..Default::default() };
     assert!(only_reads(&request));
-    let read = host.placement.etcd().read_txn(&request).unwrap().succeeded;
+    let read = host.keys.read_txn(&request).unwrap().succeeded;
     assert_eq!(txn(host, request).unwrap().succeeded, read);
     read
 }
@@ -183,7 +183,7 @@ fn no_key_is_written_twice() {
         let request = TxnRequest { failure: ops, ..Default::default() };
         assert_eq!(txn(&mut host, request), Err(EtcdError::DuplicateKey));
     }
-    assert_eq!(host.placement.etcd().revision(), 1);
+    assert_eq!(host.keys.revision(), 1);
     let right = [
         vec![either(vec![put("a", "1")], vec![put("a", "2")])],
         vec![put("a", "1"), put("b", "1"), delete("c", ""), delete("c", "d")],
@@ -208,7 +208,7 @@ fn a_deletion_of_all_keys_from_one_on_may_stand_beside_puts() {
     txn(&mut host, then(vec![put("e", "1"), delete("b", "\0")])).unwrap();
     for _ in 0..2 {
         assert!(host.all().is_empty(), "the deletion comes after the put");
-        host.compact(host.placement.etcd().revision()).unwrap();
+        host.compact(host.keys.revision()).unwrap();
         host.put("f", "1");
         host.sweep();
         assert_eq!(host.all(), ["f"]);
@@ -258,7 +258,7 @@ fn a_refused_transaction_leaves_no_trace() {
     for (wrong, error) in wrong {
         let request = then(vec![put("b", "1"), delete("a", ""), nested(then(vec![wrong]))]);
         assert_eq!(txn(&mut host, request), Err(error));
-        assert_eq!((host.all(), host.placement.etcd().revision()), (vec!["a".to_owned()], 2));
+        assert_eq!((host.all(), host.keys.revision()), (vec!["a".to_owned()], 2));
     }
 }
 

@@ -6,9 +6,9 @@ use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::{RangeRequest, RangeResponse};
 use proto::mvccpb::KeyValue;
 
-use super::draft::Draft;
-use super::span::Span;
-use super::{EtcdError, EtcdKeys};
+use crate::draft::Draft;
+use crate::span::Span;
+use crate::{EtcdError, EtcdKeys};
 
 impl EtcdKeys {
     /// Range.
@@ -34,7 +34,7 @@ impl EtcdKeys {
 }
 
 /// Validates the parts of a request that do not depend on the stored keys.
-pub(super) fn check(request: &RangeRequest) -> Result<(), EtcdError> {
+pub(crate) fn check(request: &RangeRequest) -> Result<(), EtcdError> {
     if request.key.is_empty() {
         return Err(EtcdError::EmptyKey);
     }
@@ -44,7 +44,7 @@ pub(super) fn check(request: &RangeRequest) -> Result<(), EtcdError> {
 }
 
 /// The answer without a header. The request and its revision have been checked.
-pub(super) fn range(draft: &Draft<'_>, request: &RangeRequest) -> RangeResponse {
+pub(crate) fn range(draft: &Draft<'_>, request: &RangeRequest) -> RangeResponse {
     let revision = draft.checked_revision(request.revision).expect("checked");
     let span = Span::new(&request.key, &request.range_end);
     let count = i64::try_from(draft.count(&span, revision)).expect("they are in memory");

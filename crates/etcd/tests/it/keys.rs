@@ -1,12 +1,12 @@
 //! Put, Range, DeleteRange: revisions, versions, options, refusals.
 
 use bytes::Bytes;
-use pontoon_placement::etcd::{EtcdCode, EtcdError, EtcdReply, SPACE_BYTES_MAX, WRITE_BYTES_MAX};
+use pontoon_etcd::{EtcdCode, EtcdError, EtcdReply, SPACE_BYTES_MAX, WRITE_BYTES_MAX};
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::{LeaseRevokeRequest, PutRequest, RangeRequest};
 
-use super::{EtcdWrite, bytes, delete, delete_request, put, put_request, range, text};
-use crate::host::Host;
+use crate::Host;
+use crate::{EtcdWrite, bytes, delete, delete_request, put, put_request, range, text};
 
 #[test]
 fn each_write_that_changes_something_has_the_next_revision() {
@@ -21,13 +21,13 @@ fn each_write_that_changes_something_has_the_next_revision() {
     let a = host.get("a").unwrap();
     assert_eq!((a.create_revision, a.mod_revision, a.version), (2, 4, 2));
     assert_eq!(host.delete("x", ""), 0);
-    assert_eq!(host.placement.etcd().revision(), 4, "nothing changed");
+    assert_eq!(host.keys.revision(), 4, "nothing changed");
     assert_eq!(host.delete("a", "c"), 2);
     assert_eq!(host.put("a", "3"), 6);
     host.restart();
     let a = host.get("a").unwrap();
     assert_eq!((a.create_revision, a.mod_revision, a.version), (6, 6, 1), "it began anew");
-    assert_eq!(host.placement.etcd().revision(), 6);
+    assert_eq!(host.keys.revision(), 6);
 }
 
 #[test]
@@ -209,10 +209,10 @@ fn a_full_store_takes_deletions_and_then_has_room() {
         }
     };
     assert_eq!(refusal, EtcdError::NoSpace);
-    let taken = host.placement.etcd().size().bytes;
+    let taken = host.keys.size().bytes;
     assert!(taken <= SPACE_BYTES_MAX && taken > SPACE_BYTES_MAX - big.len() - 1_000, "{taken}");
     host.restart();
-    assert_eq!(host.placement.etcd().size().bytes, taken);
+    assert_eq!(host.keys.size().bytes, taken);
     assert_eq!(host.etcd(put("y", &big)), Err(EtcdError::NoSpace));
     assert_eq!(host.delete("0000", "0010"), 10);
     // Their history would fill the space that they had: it is given up, be it ever so young.
@@ -232,7 +232,7 @@ fn no_proposal_becomes_too_large() {
     assert_eq!(host.delete("k000000", "k010000"), 10_000);
     // The largest deletion, behind the largest writes that let it into their batch.
     let writes = [put("x", &value), put("y", &value[1_000..]), delete("k", "l")];
-    let change = host.placement.etcd().plan(&writes, host.now, host.wall_ms);
+    let change = host.keys.plan(&writes, host.now, host.wall_ms);
     assert!(change.reply.replies.len() == 3 && change.reply.replies[2].is_ok());
     // Framing takes up to 16 bytes per row.
     let bytes = |(key, value): (&Bytes, Option<&Bytes>)| key.len() + value.unwrap().len() + 16;

@@ -19,9 +19,9 @@ use proto::etcdserverpb::{
 };
 use proto::mvccpb::KeyValue;
 
-use super::draft::Draft;
-use super::span::Span;
-use super::{
+use crate::draft::Draft;
+use crate::span::Span;
+use crate::{
     DELETION_BYTES, EVENT_BYTES, EtcdError, EtcdKeys, TXN_OPS_MAX, WRITE_BYTES_MAX, range,
 };
 
@@ -61,7 +61,7 @@ pub fn only_reads(request: &TxnRequest) -> bool {
 
 /// Plans a transaction on the draft, or refuses it and leaves the draft as it is. The answer lacks
 /// its header.
-pub(super) fn txn(draft: &mut Draft<'_>, request: &TxnRequest) -> Result<TxnResponse, EtcdError> {
+pub(crate) fn txn(draft: &mut Draft<'_>, request: &TxnRequest) -> Result<TxnResponse, EtcdError> {
     check(request, TXN_OPS_MAX)?;
     Written::of_branch(&request.success)?;
     Written::of_branch(&request.failure)?;
@@ -74,7 +74,7 @@ pub(super) fn txn(draft: &mut Draft<'_>, request: &TxnRequest) -> Result<TxnResp
 }
 
 /// Put, as a write of its own.
-pub(super) fn put(draft: &mut Draft<'_>, request: &PutRequest) -> Result<PutResponse, EtcdError> {
+pub(crate) fn put(draft: &mut Draft<'_>, request: &PutRequest) -> Result<PutResponse, EtcdError> {
     check_put(request)?;
     admit_put(draft, request)?;
     Weight::of_put(request).admit(draft)?;
@@ -82,7 +82,7 @@ pub(super) fn put(draft: &mut Draft<'_>, request: &PutRequest) -> Result<PutResp
 }
 
 /// DeleteRange, as a write of its own.
-pub(super) fn delete(
+pub(crate) fn delete(
     draft: &mut Draft<'_>,
     request: &DeleteRangeRequest,
 ) -> Result<DeleteRangeResponse, EtcdError> {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use base::Prng;
 use bytes::Bytes;
-use pontoon_placement::etcd::{EtcdError, EtcdReply, EtcdWrite, Watches};
+use pontoon_etcd::{EtcdError, EtcdReply, EtcdWrite, Watches};
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::watch_request::RequestUnion;
@@ -19,9 +19,9 @@ use proto::etcdserverpb::{
 use proto::mvccpb::KeyValue;
 use proto::mvccpb::event::EventType;
 
-use super::transactions::op;
-use super::{bytes, delete_request, put_request, range};
-use crate::host::Host;
+use crate::Host;
+use crate::transactions::op;
+use crate::{bytes, delete_request, put_request, range};
 
 type State = BTreeMap<Bytes, KeyValue>;
 
@@ -260,11 +260,11 @@ impl Watcher {
         };
         self.watches = Watches::default();
         let request_union = Some(RequestUnion::CreateRequest(request));
-        self.watches.take(&host.placement.etcd(), WatchRequest { request_union }, host.now);
+        self.watches.take(&host.keys, WatchRequest { request_union }, host.now);
     }
 
     fn listen(&mut self, host: &Host, model: &Model) {
-        while let Some(answer) = self.watches.next(&host.placement.etcd(), host.now) {
+        while let Some(answer) = self.watches.next(&host.keys, host.now) {
             if answer.canceled {
                 assert_eq!(answer.compact_revision, model.compacted);
                 assert!(self.next < model.compacted, "nothing it needs was given up");
@@ -305,9 +305,9 @@ fn check_states(host: &Host, model: &Model, prng: &mut Prng) {
         let request = RangeRequest { revision: oldest - 1, ..range("k", "") };
         assert_eq!(host.range(&request), Err(EtcdError::Compacted));
     }
-    let leases: Vec<_> = host.placement.etcd().leases().leases.iter().map(|l| l.id).collect();
+    let leases: Vec<_> = host.keys.leases().leases.iter().map(|l| l.id).collect();
     assert_eq!(leases, model.leases.iter().copied().collect::<Vec<_>>());
-    assert_eq!(host.placement.etcd().size().keys, model.states.last().unwrap().len());
+    assert_eq!(host.keys.size().keys, model.states.last().unwrap().len());
 }
 
 fn run(seed: u64, rounds: u32) {

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use pontoon_placement::PlacementError;
 use proto::pdpb::{self, keyspace_scope};
 
-use super::text;
 use crate::host::{Host, header};
 
 const NULL: u32 = u32::MAX;
@@ -24,7 +23,7 @@ fn advance(host: &mut Host, keyspace: u32, target: u64) -> Result<(u64, String),
 }
 
 fn saved(host: &Host, key: &str) -> Option<String> {
-    host.get(key).map(|kv| text(&kv.value))
+    host.get(key).map(|kv| String::from_utf8(kv.value.to_vec()).unwrap())
 }
 
 /// A keyspace with safe points of its own; its id.
@@ -59,7 +58,7 @@ fn safe_points_stop_at_the_oldest_transaction_that_tidb_tells() {
         safe_point: 100,
     };
     let told = host.write(|p| p.update_service_gc_safe_point(&request, time_ms)).unwrap();
-    assert_eq!(text(&told.service_id), "tidb_min_start_ts_first");
+    assert_eq!(String::from_utf8(told.service_id.to_vec()).unwrap(), "tidb_min_start_ts_first");
     assert_eq!((told.ttl, told.min_safe_point), (i64::MAX, 70));
 
     // One that began below the safe point cannot be saved any more, and moves nothing back.

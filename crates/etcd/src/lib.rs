@@ -2,10 +2,11 @@
 //!
 //! Clients of the placement driver find an etcd at its address and use it for what a key-value
 //! store with revisions is good for: a safe point to be polled, owners to be elected, services to
-//! be found.
+//! be found. Like the placement driver, which owns an [`EtcdKeys`], this crate plans rows and reads
+//! them back, and touches no clock, disk or socket.
 //!
 //! ```text
-//!   Placement::etcd ──> EtcdKeys, a copy of the moment: the placement driver is free again
+//!   rows ── apply ──> EtcdKeys ── clone ──> a copy of the moment: its owner is free again
 //!   put, delete, txn, compact, grant, revoke, keep alive
 //!        many at once ──> Draft over EtcdKeys ──> Change { rows, replies }   one proposal
 //!   range, time to live ──> EtcdKeys
@@ -34,10 +35,9 @@
 //! Where to start: [`EtcdKeys`], then [`EtcdWrite`] and `batch`, then `draft`; `store` for what is
 //! in memory, `tree` for how it is copied.
 
-pub(crate) mod backup;
+pub mod backup;
 mod batch;
 mod chores;
-pub(crate) mod collector;
 mod draft;
 mod error;
 mod hash;
@@ -45,6 +45,7 @@ mod keys;
 mod lease;
 mod own;
 mod range;
+pub mod rows;
 mod span;
 mod store;
 mod tree;
@@ -54,7 +55,8 @@ mod watches;
 pub use batch::{EtcdBatch, EtcdReply, EtcdWrite};
 pub use chores::EtcdChores;
 pub use error::{EtcdCode, EtcdError};
-pub use keys::{EtcdKeys, Prepared};
+pub use keys::{EtcdKeys, Note, Prepared};
+pub use rows::{Change, RowChanges};
 pub use store::{EtcdSize, REVISION_ROWS, known_revision};
 pub use txn::only_reads;
 pub use watches::{PROGRESS_INTERVAL, Watches};
@@ -62,14 +64,12 @@ pub use watches::{PROGRESS_INTERVAL, Watches};
 use std::time::Duration;
 
 use base::limits::RAFT_ENTRY_SIZE_MAX;
-pub(crate) use draft::Draft;
-pub(crate) use store::EtcdStore;
 
 /// A request may have so many comparisons, and so many operations in each branch.
 pub const TXN_OPS_MAX: usize = 128;
 
 /// A batch takes no further request when it writes so much.
-pub(crate) const BATCH_BYTES_MAX: usize = 2 << 20;
+const BATCH_BYTES_MAX: usize = 2 << 20;
 
 /// One request may write so much, deletions of keys included. The last one of a batch has to fit
 /// into a proposal together with those before it. An etcd of PD takes 150 MiB, which is more than a

@@ -9,12 +9,11 @@ use bytes::Bytes;
 use proto::mvccpb::event::EventType;
 use proto::mvccpb::{self, KeyValue};
 
-use super::lease::Lease;
-use super::span::Span;
-use super::tree::{Tree, Weigh};
-use super::{DELETION_BYTES, EVENT_BYTES, HISTORY_TIME};
-use crate::PlacementError;
+use crate::lease::Lease;
 use crate::rows::{self, Revision, RowKey};
+use crate::span::Span;
+use crate::tree::{Tree, Weigh};
+use crate::{DELETION_BYTES, EVENT_BYTES, HISTORY_TIME};
 
 /// The writes of so much time have one mark.
 const MARK_INTERVAL: Duration = Duration::from_secs(300);
@@ -30,42 +29,42 @@ struct Mark {
 
 /// A put or a deletion of a key.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Event {
-    pub(super) deleted: bool,
+pub(crate) struct Event {
+    pub(crate) deleted: bool,
     /// The key's state after the event. For a deletion, only the key and the revision are set.
-    pub(super) kv: KeyValue,
+    pub(crate) kv: KeyValue,
 }
 
 impl Event {
     /// The key's state after the event; `None` for a deletion.
-    pub(super) fn live(&self) -> Option<&KeyValue> {
+    pub(crate) fn live(&self) -> Option<&KeyValue> {
         (!self.deleted).then_some(&self.kv)
     }
 
     /// The event's size in bytes, including overhead.
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.kv.key.len() + self.kv.value.len() + EVENT_BYTES
     }
 
     /// The lease and size of a key whose newest event is this event.
-    fn place(&self) -> Place {
-        Place { lease: self.kv.lease, bytes: self.bytes() }
+    fn newest(&self) -> Newest {
+        Newest { lease: self.kv.lease, bytes: self.bytes() }
     }
 
     /// An upper bound on the event's size in a proposal.
-    pub(super) fn row_bytes(&self) -> usize {
+    pub(crate) fn row_bytes(&self) -> usize {
         if self.deleted { self.kv.key.len() + DELETION_BYTES } else { self.bytes() }
     }
 
-    pub(super) fn to_wire(&self) -> mvccpb::Event {
+    pub(crate) fn to_wire(&self) -> mvccpb::Event {
         let kind = if self.deleted { EventType::Delete } else { EventType::Put };
         mvccpb::Event { r#type: kind.into(), kv: Some(self.kv.clone()), prev_kv: None }
     }
 
-    fn read(row: &RowKey, value: &Bytes) -> Result<Self, PlacementError> {
-        let event: mvccpb::Event = rows::read_message(row, value)?;
+    fn read(value: &Bytes) -> Result<Self, String> {
+        let event: mvccpb::Event = rows::read_message(value)?;
         let deleted = event.r#type() == EventType::Delete;
-        let kv = event.kv.ok_or_else(|| row.bad("an event of no key"))?;
+        let kv = event.kv.ok_or("an event of no key")?;
         Ok(Self { deleted, kv })
     }
 }
@@ -104,24 +103,24 @@ pub const REVISION_ROWS: [(&[u8], &[u8]); 2] =
 /// that cannot be read are left out.
 pub fn known_revision<'a>(rows: impl IntoIterator<Item = (&'a Bytes, &'a Bytes)>) -> i64 {
     let revisions = rows.into_iter().filter_map(|(key, value)| match RowKey::parse(key)? {
-        RowKey::EtcdEvent(revision) => Some(revision.main),
-        row @ RowKey::EtcdCompacted => i64::try_from(rows::read_u64(&row, value).ok()?).ok(),
-        _ => None,
+        RowKey::Event(revision) => Some(revision.main),
+        RowKey::Compacted => i64::try_from(rows::read_u64(value).ok()?).ok(),
+        RowKey::Lease(_) => None,
     });
     revisions.max().unwrap_or(EtcdStore::default().revision)
 }
 
 /// The size of a key's newest put, and the lease that the key is attached to.
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct Newest {
     lease: i64,
     bytes: usize,
 }
 
 /// The events of a key, by revision.
 #[derive(Clone, Debug)]
-pub(super) struct History {
-    pub(super) newest: Revision,
+pub(crate) struct History {
+    pub(crate) newest: Revision,
     event: Arc<Event>,
     /// Whether the newest event is a put.
     is_live: bool,
@@ -158,12 +157,12 @@ impl History {
     }
 
     /// The newest event if it is a put.
-    pub(super) fn live(&self) -> Option<&Event> {
+    pub(crate) fn live(&self) -> Option<&Event> {
         self.is_live.then_some(&*self.event)
     }
 
     /// The last event up to the end of a revision.
-    pub(super) fn at(&self, revision: i64) -> Option<&Event> {
+    pub(crate) fn at(&self, revision: i64) -> Option<&Event> {
         if self.newest.main <= revision {
             return Some(&self.event);
         }
@@ -172,7 +171,7 @@ impl History {
     }
 
     /// The event before one.
-    pub(super) fn before(&self, revision: Revision) -> Option<&Event> {
+    pub(crate) fn before(&self, revision: Revision) -> Option<&Event> {
         // Events of a revision are counted from zero.
         let before = match revision.sub.checked_sub(1) {
             Some(sub) => Revision { sub, ..revision },
@@ -183,7 +182,7 @@ impl History {
     }
 
     /// Whether a later event than this one happened up to a revision.
-    pub(super) fn is_superseded(&self, revision: Revision, by: i64) -> bool {
+    pub(crate) fn is_superseded(&self, revision: Revision, by: i64) -> bool {
         let after = Revision { main: revision.main, sub: revision.sub + 1 };
         let next = self.older.from(&after).next().map(|(next, _)| *next);
         revision < self.newest && next.unwrap_or(self.newest).main <= by
@@ -204,17 +203,17 @@ impl Weigh for () {}
 /// See the module's text. A copy costs next to nothing.
 #[derive(Clone, Debug)]
 pub(crate) struct EtcdStore {
-    pub(super) events: Tree<Revision, Arc<Event>>,
-    pub(super) keys: Tree<Bytes, History>,
+    pub(crate) events: Tree<Revision, Arc<Event>>,
+    pub(crate) keys: Tree<Bytes, History>,
     /// The keys of each lease. The lease itself may not be read yet.
     attached: Tree<(i64, Bytes), ()>,
     pub(crate) leases: Tree<i64, Lease>,
     /// Leases that were granted or read, and whose time has not begun.
     unstarted: Vec<i64>,
     /// Of the newest write.
-    pub(super) revision: i64,
+    pub(crate) revision: i64,
     /// Revisions below this one are given up. 0: none.
-    pub(super) compacted: i64,
+    pub(crate) compacted: i64,
     /// Where the sweep of what was given up goes on; `None` when there is nothing to sweep.
     pub(crate) sweep: Option<Revision>,
     /// How old history is. Not in rows, so a new leader keeps history for longer.
@@ -244,39 +243,38 @@ impl Default for EtcdStore {
 }
 
 impl EtcdStore {
-    pub(crate) fn apply_put(&mut self, row: &RowKey, value: &Bytes) -> Result<(), PlacementError> {
+    pub(crate) fn apply_put(&mut self, row: RowKey, value: &Bytes) -> Result<(), String> {
         match row {
-            RowKey::EtcdEvent(revision) => {
-                let event = Event::read(row, value)?;
-                self.put_event(*revision, event);
+            RowKey::Event(revision) => {
+                let event = Event::read(value)?;
+                self.put_event(revision, event);
             }
-            RowKey::EtcdCompacted => {
-                let compacted = rows::read_u64(row, value)?;
-                let compacted = i64::try_from(compacted).map_err(|_| row.bad("not a revision"))?;
+            RowKey::Compacted => {
+                let compacted = rows::read_u64(value)?;
+                let compacted = i64::try_from(compacted).map_err(|_| "not a revision")?;
                 self.compacted = self.compacted.max(compacted);
                 self.revision = self.revision.max(compacted);
                 self.sweep = Some(Revision::default());
             }
-            RowKey::EtcdLease(id) => {
-                let mut lease = Lease::read(row, value)?;
-                if let Some(old) = self.leases.get(id) {
+            RowKey::Lease(id) => {
+                let mut lease = Lease::read(value)?;
+                if let Some(old) = self.leases.get(&id) {
                     lease.follow(old);
                 }
                 if !lease.has_begun() {
-                    self.unstarted.push(*id);
+                    self.unstarted.push(id);
                 }
-                self.leases.insert(*id, lease);
+                self.leases.insert(id, lease);
             }
-            _ => unreachable!("the caller has looked at the kind of row"),
         }
         Ok(())
     }
 
-    pub(crate) fn apply_delete(&mut self, row: &RowKey) {
+    pub(crate) fn apply_delete(&mut self, row: RowKey) {
         match row {
-            RowKey::EtcdEvent(revision) => self.remove_event(*revision),
-            RowKey::EtcdLease(id) => drop(self.leases.remove(id)),
-            _ => unreachable!("the caller has looked at the kind of row"),
+            RowKey::Event(revision) => self.remove_event(revision),
+            RowKey::Lease(id) => drop(self.leases.remove(&id)),
+            RowKey::Compacted => unreachable!("no plan deletes that row"),
         }
     }
 
@@ -288,15 +286,15 @@ impl EtcdStore {
         self.size.bytes += event.bytes();
         self.events.insert(revision, event.clone());
         if let Some(history) = self.keys.get(&key) {
-            let before = history.live().map(Event::place);
+            let before = history.live().map(Event::newest);
             let mut now = None;
             self.keys.update(&key, |history| {
                 history.add(revision, event);
-                now = history.live().map(Event::place);
+                now = history.live().map(Event::newest);
             });
             self.move_newest(&key, before, now);
         } else {
-            self.move_newest(&key, None, event.live().map(|_| event.place()));
+            self.move_newest(&key, None, event.live().map(|_| event.newest()));
             self.keys.insert(key, History::new(revision, event));
         }
         self.revision = self.revision.max(revision.main);
@@ -311,9 +309,9 @@ impl EtcdStore {
         let mut before = None;
         let mut now = None;
         self.keys.update(key, |history| {
-            before = history.live().map(Event::place);
+            before = history.live().map(Event::newest);
             is_left = history.remove(revision);
-            now = history.live().filter(|_| is_left).map(Event::place);
+            now = history.live().filter(|_| is_left).map(Event::newest);
         });
         if !is_left {
             self.keys.remove(key);
@@ -324,7 +322,7 @@ impl EtcdStore {
 
     /// The newest put of a key is another one, or there is none: for what is counted by these, and
     /// for the key's lease.
-    fn move_newest(&mut self, key: &Bytes, before: Option<Place>, now: Option<Place>) {
+    fn move_newest(&mut self, key: &Bytes, before: Option<Newest>, now: Option<Newest>) {
         if let Some(place) = before {
             self.size.keys -= 1;
             self.size.live_bytes -= place.bytes;
@@ -333,7 +331,7 @@ impl EtcdStore {
             self.size.keys += 1;
             self.size.live_bytes += place.bytes;
         }
-        let lease = |place: Option<Place>| place.map_or(0, |place| place.lease);
+        let lease = |place: Option<Newest>| place.map_or(0, |place| place.lease);
         let before = lease(before);
         let now = lease(now);
         if before != now {
@@ -347,24 +345,24 @@ impl EtcdStore {
     }
 
     /// The key as of the end of a revision.
-    pub(super) fn at(&self, key: &[u8], revision: i64) -> Option<&KeyValue> {
+    pub(crate) fn at(&self, key: &[u8], revision: i64) -> Option<&KeyValue> {
         self.keys.get(key)?.at(revision)?.live()
     }
 
     /// The keys of a span as of the end of a revision, in their order.
-    pub(super) fn in_span(&self, span: &Span, revision: i64) -> impl Iterator<Item = &KeyValue> {
+    pub(crate) fn in_span(&self, span: &Span, revision: i64) -> impl Iterator<Item = &KeyValue> {
         let keys = self.keys.from(span.start()).take_while(|(key, _)| span.contains(key));
         keys.filter_map(move |(_, history)| history.at(revision)?.live())
     }
 
     /// The keys from one on, in their order.
-    pub(super) fn from(&self, start: &[u8]) -> impl Iterator<Item = &KeyValue> {
+    pub(crate) fn from(&self, start: &[u8]) -> impl Iterator<Item = &KeyValue> {
         self.keys.from(start).filter_map(|(_, history)| history.live()?.live())
     }
 
     /// How many keys a span had at the end of a revision: those of now, without the ones that came
     /// since, and with those that went.
-    pub(super) fn count(&self, span: &Span, revision: i64) -> usize {
+    pub(crate) fn count(&self, span: &Span, revision: i64) -> usize {
         let below_end = match span.end() {
             Some(end) => self.keys.weight_below(&end[..]),
             None => self.keys.weight(),
@@ -382,12 +380,12 @@ impl EtcdStore {
     }
 
     /// The keys of a lease.
-    pub(super) fn keys_of(&self, lease: i64) -> impl Iterator<Item = &Bytes> {
+    pub(crate) fn keys_of(&self, lease: i64) -> impl Iterator<Item = &Bytes> {
         let attached = self.attached.from(&(lease, Bytes::new()));
         attached.take_while(move |((of, _), ())| *of == lease).map(|((_, key), ())| key)
     }
 
-    pub(super) fn size(&self) -> EtcdSize {
+    pub(crate) fn size(&self) -> EtcdSize {
         self.size
     }
 
@@ -407,7 +405,7 @@ impl EtcdStore {
     }
 
     /// The newest revision that is known to be old; 0 if none is.
-    pub(super) fn old_revision(&self, now: Instant) -> i64 {
+    pub(crate) fn old_revision(&self, now: Instant) -> i64 {
         let old = self.marks.front().filter(|mark| now.since(mark.last) >= HISTORY_TIME);
         old.map_or(0, |mark| mark.revision)
     }

@@ -1,16 +1,16 @@
 //! Compaction: what is given up, what stays, and that history does not grow without end.
 
-use pontoon_placement::etcd::{EtcdError, HISTORY_BYTES_KEPT, HISTORY_BYTES_MAX, HISTORY_TIME};
+use pontoon_etcd::{EtcdError, HISTORY_BYTES_KEPT, HISTORY_BYTES_MAX, HISTORY_TIME};
 use proto::etcdserverpb::RangeRequest;
 
-use super::{put, range};
-use crate::host::Host;
+use crate::Host;
+use crate::{put, range};
 
 impl Host {
     /// Chores until none is left.
     pub(super) fn sweep(&mut self) {
         let mut rounds = 0;
-        while self.placement.etcd().chores_wait(self.now).is_some() {
+        while self.keys.chores_wait(self.now).is_some() {
             self.chores();
             rounds += 1;
             assert!(rounds < 10_000, "the sweep does not end");
@@ -63,7 +63,7 @@ fn the_revision_does_not_go_back_when_the_last_event_is_swept() {
     host.sweep();
     host.restart();
     host.sweep();
-    assert_eq!(host.placement.etcd().revision(), 5);
+    assert_eq!(host.keys.revision(), 5);
     assert_eq!(host.put("a", "1"), 6);
 }
 
@@ -81,7 +81,7 @@ fn a_sweep_that_was_cut_short_goes_on() {
     host.restart();
     host.sweep();
     assert_eq!(host.event_rows(), 1);
-    assert_eq!(host.placement.etcd().size().history_events(), 0);
+    assert_eq!(host.keys.size().history_events(), 0);
     assert_eq!(host.get("a").unwrap().version, 10_000);
 }
 
@@ -94,11 +94,11 @@ fn a_history_of_one_revision_is_no_work() {
         host.batch(&puts);
     }
     host.delete("k", "l");
-    assert!(host.placement.etcd().size().history_bytes() > HISTORY_BYTES_KEPT);
+    assert!(host.keys.size().history_bytes() > HISTORY_BYTES_KEPT);
     for _ in 0..3 {
         host.pass(HISTORY_TIME);
         host.sweep();
-        let wait = host.placement.etcd().chores_wait(host.now);
+        let wait = host.keys.chores_wait(host.now);
         assert_eq!(wait, None, "it would be done again and again");
     }
 }
@@ -112,14 +112,14 @@ fn history_is_kept_for_an_hour_and_for_longer_while_it_is_small() {
             host.put("a", &value);
         }
         host.sweep();
-        host.placement.etcd().revision()
+        host.keys.revision()
     };
     let old = write(&mut host);
     host.pass(HISTORY_TIME * 2);
     host.sweep();
-    assert_eq!(host.placement.etcd().compacted(), 0, "it is small");
+    assert_eq!(host.keys.compacted(), 0, "it is small");
     let young = write(&mut host);
-    assert_eq!(host.placement.etcd().compacted(), old, "what is old goes");
+    assert_eq!(host.keys.compacted(), old, "what is old goes");
     write(&mut host);
     host.pass(HISTORY_TIME / 2);
     host.sweep();
@@ -130,7 +130,7 @@ fn history_is_kept_for_an_hour_and_for_longer_while_it_is_small() {
     host.pass(HISTORY_TIME * 2);
     host.put("b", "1");
     host.sweep();
-    assert_eq!(host.placement.etcd().compacted(), old);
+    assert_eq!(host.keys.compacted(), old);
 }
 
 #[test]
@@ -146,14 +146,14 @@ fn history_that_is_too_long_is_cut_by_itself() {
         let writes: Vec<_> = batch(round).map(|key| put(&key, &value)).collect();
         assert_eq!(host.batch(&writes).len(), 80);
         host.sweep();
-        let size = host.placement.etcd().size();
+        let size = host.keys.size();
         assert!(size.history_bytes() <= HISTORY_BYTES_MAX, "{size:?}");
         assert_eq!(size.events, host.event_rows());
     }
-    let size = host.placement.etcd().size();
+    let size = host.keys.size();
     assert_eq!(size.keys, 2_200);
     assert!(size.history_bytes() > HISTORY_BYTES_MAX / 3, "half of it stays: {size:?}");
-    let compacted = host.placement.etcd().compacted();
+    let compacted = host.keys.compacted();
     assert!(compacted > 4_000, "{compacted}");
     let old = RangeRequest { revision: compacted - 1, ..range("k", "l") };
     assert_eq!(host.range(&old), Err(EtcdError::Compacted));

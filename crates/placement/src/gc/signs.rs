@@ -1,8 +1,8 @@
-//! The keys that give away a collector of old versions. `gc::collector` draws the conclusions.
+//! The keys that give away a collector of old versions. `collector` draws the conclusions.
 
 use base::rule::{Rule, keep};
+use bytes::Bytes;
 
-use crate::RowChanges;
 use crate::rows::RowKey;
 
 /// The name of the setting that remembers the collector.
@@ -23,25 +23,23 @@ pub(crate) enum Collector {
 }
 
 impl Collector {
-    /// The collector that a client's change of this etcd key gives away.
-    pub(crate) fn of_key(key: &[u8]) -> Option<Self> {
-        if REGISTRATIONS.iter().any(|prefix| key.starts_with(prefix.as_bytes())) {
-            return Some(Self::Tidb);
-        }
-        (key == SAVED_SAFE_POINT.as_bytes()).then_some(Self::Client)
-    }
-
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Tidb => "tidb",
             Self::Client => "client",
         }
     }
+}
 
-    /// Plans to remember the collector.
-    pub(crate) fn plan(self, rows: &mut RowChanges) {
-        if keep(Rule::RememberCollector) {
-            rows.put(&RowKey::Setting(ROW.to_owned()), self.name());
-        }
-    }
+/// The row that remembers the collector which a client's change of an etcd key gives away. A TiDB
+/// server renews its keys all the time, so only their coming and going counts.
+pub(crate) fn note(key: &[u8], comes_or_goes: bool) -> Option<(Bytes, Bytes)> {
+    let is_of_tidb = REGISTRATIONS.iter().any(|prefix| key.starts_with(prefix.as_bytes()));
+    let collector = match key == SAVED_SAFE_POINT.as_bytes() {
+        true => Collector::Client,
+        false if is_of_tidb && comes_or_goes => Collector::Tidb,
+        false => return None,
+    };
+    let row = || (Bytes::from(&RowKey::Setting(ROW.to_owned())), collector.name().into());
+    keep(Rule::RememberCollector).then(row)
 }

@@ -10,18 +10,19 @@
 //! that is still served can ask for it. A deletion is swept when the key was gone before that. The
 //! sweep goes from old to new, so a put never outlives the deletion that came after it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::Instant;
 
-use super::draft::Draft;
-use super::store::{EtcdStore, Event};
-use super::{
+use crate::Change;
+use crate::draft::Draft;
+use crate::rows::{Revision, RowKey};
+use crate::store::{EtcdStore, Event};
+use crate::{
     DELETION_BYTES, EtcdKeys, HISTORY_BYTES_KEPT, HISTORY_BYTES_MAX, SPACE_BYTES_MAX,
     WRITE_BYTES_MAX,
 };
-use crate::Change;
-use crate::rows::{Revision, RowKey};
 
 /// Leases are looked at this often.
 const LEASE_LOOK_INTERVAL: Duration = Duration::from_millis(500);
@@ -38,7 +39,7 @@ const HISTORY_BYTES_LEAST: usize = 1 << 20;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct EtcdChores {
     /// Where the sweep goes on, if it did a step.
-    pub(crate) swept: Option<Option<Revision>>,
+    swept: Option<Option<Revision>>,
 }
 
 impl EtcdKeys {
@@ -51,7 +52,7 @@ impl EtcdKeys {
     }
 
     /// Plans a round of chores. No requests may be planned before it is committed and
-    /// [settled](crate::Placement::etcd_chores_done).
+    /// [settled](Self::chores_done).
     pub fn plan_chores(&self, now: Instant) -> Change<EtcdChores> {
         let store = &*self.store;
         let mut draft = Draft::new(store);
@@ -63,14 +64,24 @@ impl EtcdKeys {
         }
         if let Some(from) = store.sweep {
             let (garbage, next) = store.sweep_step(from);
-            let mut rows = draft.into_client_rows();
-            garbage.into_iter().for_each(|revision| rows.delete(&RowKey::EtcdEvent(revision)));
+            let mut rows = draft.into_client_rows(self.note);
+            garbage.into_iter().for_each(|revision| rows.delete(RowKey::Event(revision)));
             return Change { rows, reply: EtcdChores { swept: Some(next) } };
         }
         if let Some(revision) = store.revision_to_compact(now) {
             draft.compact(revision);
         }
-        Change { rows: draft.into_client_rows(), reply: EtcdChores::default() }
+        Change { rows: draft.into_client_rows(self.note), reply: EtcdChores::default() }
+    }
+
+    /// To be called once a round of chores is committed.
+    pub fn chores_done(&mut self, chores: &EtcdChores, now: Instant) {
+        let store = Arc::make_mut(&mut self.store);
+        if let Some(next) = chores.swept {
+            store.sweep = next;
+        }
+        store.start_leases(now);
+        store.mark(now);
     }
 }
 

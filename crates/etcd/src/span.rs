@@ -7,7 +7,7 @@ use bytes::Bytes;
 /// `key` and `range_end` of a request: no end is the one key, an end of one zero byte is everything
 /// from the key on, and an end that is not above the key is nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Span {
+pub(crate) enum Span {
     Nothing,
     One(Bytes),
     From(Bytes),
@@ -15,7 +15,7 @@ pub(super) enum Span {
 }
 
 impl Span {
-    pub(super) fn new(key: &Bytes, range_end: &Bytes) -> Self {
+    pub(crate) fn new(key: &Bytes, range_end: &Bytes) -> Self {
         match &range_end[..] {
             [] => Self::One(key.clone()),
             [0] => Self::From(key.clone()),
@@ -25,7 +25,7 @@ impl Span {
     }
 
     /// For a lookup in an ordered map. Nothing is a span that maps can take, too.
-    pub(super) fn bounds(&self) -> (Bound<&[u8]>, Bound<&[u8]>) {
+    pub(crate) fn bounds(&self) -> (Bound<&[u8]>, Bound<&[u8]>) {
         match self {
             Self::Nothing => (Bound::Included(&[]), Bound::Excluded(&[])),
             Self::One(key) => (Bound::Included(key), Bound::Included(key)),
@@ -35,7 +35,7 @@ impl Span {
     }
 
     /// The inclusive lower bound of the span.
-    pub(super) fn start(&self) -> &[u8] {
+    pub(crate) fn start(&self) -> &[u8] {
         match self {
             Self::Nothing => &[],
             Self::One(key) | Self::From(key) | Self::Between(key, _) => key,
@@ -43,7 +43,7 @@ impl Span {
     }
 
     /// The exclusive upper bound of the span; `None` if unbounded.
-    pub(super) fn end(&self) -> Option<Bytes> {
+    pub(crate) fn end(&self) -> Option<Bytes> {
         match self {
             Self::Nothing => Some(Bytes::new()),
             Self::One(key) => Some([key, &[0][..]].concat().into()),
@@ -52,7 +52,7 @@ impl Span {
         }
     }
 
-    pub(super) fn contains(&self, key: &[u8]) -> bool {
+    pub(crate) fn contains(&self, key: &[u8]) -> bool {
         match self {
             Self::Nothing => false,
             Self::One(one) => one == key,

@@ -65,17 +65,17 @@ impl<K: Clone, V> Clone for Child<K, V> {
 }
 
 impl<K: Ord + Clone, V: Clone + Weigh> Tree<K, V> {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.root.is_none()
     }
 
     /// The total weight of the tree.
-    pub(super) fn weight(&self) -> usize {
+    pub(crate) fn weight(&self) -> usize {
         self.root.as_ref().map_or(0, |root| root.weight())
     }
 
     /// The total weight of the entries below `key`.
-    pub(super) fn weight_below<Q: Ord + ?Sized>(&self, key: &Q) -> usize
+    pub(crate) fn weight_below<Q: Ord + ?Sized>(&self, key: &Q) -> usize
     where
         K: Borrow<Q>,
     {
@@ -99,7 +99,7 @@ impl<K: Ord + Clone, V: Clone + Weigh> Tree<K, V> {
         below
     }
 
-    pub(super) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
+    pub(crate) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
     {
@@ -108,7 +108,7 @@ impl<K: Ord + Clone, V: Clone + Weigh> Tree<K, V> {
     }
 
     /// The last entry that is not above a key.
-    pub(super) fn last_to<Q: Ord + ?Sized>(&self, key: &Q) -> Option<(&K, &V)>
+    pub(crate) fn last_to<Q: Ord + ?Sized>(&self, key: &Q) -> Option<(&K, &V)>
     where
         K: Borrow<Q>,
     {
@@ -126,7 +126,7 @@ impl<K: Ord + Clone, V: Clone + Weigh> Tree<K, V> {
     }
 
     /// All entries from a key on, in their order.
-    pub(super) fn from<Q: Ord + ?Sized>(&self, key: &Q) -> Entries<'_, K, V>
+    pub(crate) fn from<Q: Ord + ?Sized>(&self, key: &Q) -> Entries<'_, K, V>
     where
         K: Borrow<Q>,
     {
@@ -150,7 +150,7 @@ impl<K: Ord + Clone, V: Clone + Weigh> Tree<K, V> {
     }
 
     /// Puts a value in the place of the one that the key has, if any.
-    pub(super) fn insert(&mut self, key: K, value: V) {
+    pub(crate) fn insert(&mut self, key: K, value: V) {
         let Some(root) = &mut self.root else {
             self.root = Some(Arc::new(Node::Leaf(vec![(key, value)])));
             return;
@@ -190,7 +190,7 @@ impl<K: Ord + Clone, V: Clone + Weigh> Tree<K, V> {
     }
 
     /// Takes a key away, and returns its value.
-    pub(super) fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
+    pub(crate) fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
     {
@@ -324,7 +324,7 @@ fn join<K: Ord + Clone, V: Clone + Weigh>(children: &mut Vec<Child<K, V>>, place
 }
 
 /// Entries in their order.
-pub(super) struct Entries<'a, K, V> {
+pub(crate) struct Entries<'a, K, V> {
     /// The unvisited children on each level above the leaf.
     above: Vec<std::slice::Iter<'a, Child<K, V>>>,
     leaf: std::slice::Iter<'a, (K, V)>,

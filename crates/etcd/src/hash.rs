@@ -1,8 +1,8 @@
 //! Fingerprints and sizes: what shows that two members hold the same.
 
-use super::draft::Draft;
-use super::store::Event;
-use super::{EtcdError, EtcdKeys, EtcdSize};
+use crate::draft::Draft;
+use crate::store::Event;
+use crate::{EtcdError, EtcdKeys, EtcdSize};
 
 /// FNV-1a, 64 bits.
 const FNV_START: u64 = 0xcbf2_9ce4_8422_2325;

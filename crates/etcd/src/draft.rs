@@ -9,16 +9,15 @@ use bytes::Bytes;
 use prost::Message;
 use proto::mvccpb::KeyValue;
 
-use super::collector::Collector;
-use super::lease::Terms;
-use super::span::Span;
-use super::store::{EtcdStore, Event};
-use super::{EVENT_BYTES, EtcdError, SPACE_BYTES_MAX};
-use crate::RowChanges;
+use crate::lease::Terms;
 use crate::rows::{Revision, RowKey};
+use crate::span::Span;
+use crate::store::{EtcdStore, Event};
+use crate::{EVENT_BYTES, EtcdError, SPACE_BYTES_MAX};
+use crate::{Note, RowChanges};
 
 pub(crate) struct Draft<'a> {
-    pub(super) store: &'a EtcdStore,
+    pub(crate) store: &'a EtcdStore,
     /// Of the last write that is complete.
     revision: i64,
     compacted: i64,
@@ -28,7 +27,7 @@ pub(crate) struct Draft<'a> {
     events: BTreeMap<Bytes, Vec<(Revision, Event)>>,
     /// Leases that were granted (or written anew), and those that were taken away.
     leases: BTreeMap<i64, Option<Terms>>,
-    pub(super) last_lease: i64,
+    pub(crate) last_lease: i64,
     rows: RowChanges,
     /// Size of the rows in bytes.
     bytes: usize,
@@ -56,7 +55,7 @@ impl<'a> Draft<'a> {
     }
 
     /// The revision that a read sees: with the changes of the write under way.
-    pub(super) fn revision(&self) -> i64 {
+    pub(crate) fn revision(&self) -> i64 {
         if self.sub > 0 { self.revision + 1 } else { self.revision }
     }
 
@@ -70,23 +69,17 @@ impl<'a> Draft<'a> {
         self.rows
     }
 
-    /// The rows of changes that clients or their leases caused, with a record of the collector
-    /// that the changes give away.
-    pub(super) fn into_client_rows(mut self) -> RowChanges {
-        let sign = |(key, events): (&Bytes, &Vec<(Revision, Event)>)| {
-            let collector = Collector::of_key(key)?;
-            // A TiDB server renews its keys all the time: only their coming and going counts.
-            let comes_or_goes = events.iter().any(|(_, event)| event.kv.version <= 1);
-            (comes_or_goes || collector == Collector::Client).then_some(collector)
-        };
-        if let Some(collector) = self.events.iter().find_map(sign) {
-            collector.plan(&mut self.rows);
-        }
+    /// The rows of changes that clients or their leases caused, with the owner's `note` of them.
+    pub(crate) fn into_client_rows(mut self, note: Note) -> RowChanges {
+        let noted = self.events.iter().find_map(|(key, events)| {
+            note(key, events.iter().any(|(_, event)| event.kv.version <= 1))
+        });
+        noted.into_iter().for_each(|(key, value)| self.rows.put(key, value));
         self.into_rows()
     }
 
     /// A revision that a request names: 0 or less is now.
-    pub(super) fn checked_revision(&self, revision: i64) -> Result<i64, EtcdError> {
+    pub(crate) fn checked_revision(&self, revision: i64) -> Result<i64, EtcdError> {
         match revision {
             i64::MIN..=0 => Ok(self.revision()),
             revision if revision > self.revision() => Err(EtcdError::FutureRevision),
@@ -96,7 +89,7 @@ impl<'a> Draft<'a> {
     }
 
     /// The key as of the end of a revision.
-    pub(super) fn at(&self, key: &[u8], revision: i64) -> Option<&KeyValue> {
+    pub(crate) fn at(&self, key: &[u8], revision: i64) -> Option<&KeyValue> {
         match self.events.get(key).and_then(|events| newest(events, revision)) {
             Some(event) => event.live(),
             None => self.store.at(key, revision),
@@ -104,13 +97,13 @@ impl<'a> Draft<'a> {
     }
 
     /// The key as it is now.
-    pub(super) fn now(&self, key: &[u8]) -> Option<&KeyValue> {
+    pub(crate) fn now(&self, key: &[u8]) -> Option<&KeyValue> {
         self.at(key, self.revision())
     }
 
     /// The keys of a span as of the end of a revision, in their order. Only those that are taken
     /// are looked at.
-    pub(super) fn in_span<'s>(
+    pub(crate) fn in_span<'s>(
         &'s self,
         span: &'s Span,
         revision: i64,
@@ -132,7 +125,7 @@ impl<'a> Draft<'a> {
     }
 
     /// How many keys a span had at the end of a revision.
-    pub(super) fn count(&self, span: &Span, revision: i64) -> usize {
+    pub(crate) fn count(&self, span: &Span, revision: i64) -> usize {
         let changed = self.events.range::<[u8], _>(span.bounds()).flat_map(|(_, events)| events);
         let mut came = 0;
         let mut went = 0;
@@ -163,7 +156,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Deletes a key that is there.
-    pub(super) fn delete(&mut self, key: &Bytes) {
+    pub(crate) fn delete(&mut self, key: &Bytes) {
         assert!(self.now(key).is_some(), "a deletion of nothing");
         let mod_revision = self.revision + 1;
         let kv = KeyValue { key: key.clone(), mod_revision, ..Default::default() };
@@ -174,7 +167,7 @@ impl<'a> Draft<'a> {
         let revision = Revision { main: self.revision + 1, sub: self.sub };
         self.sub += 1;
         self.bytes += event.row_bytes();
-        self.rows.put(&RowKey::EtcdEvent(revision), event.to_wire().encode_to_vec());
+        self.rows.put(RowKey::Event(revision), event.to_wire().encode_to_vec());
         self.events.entry(event.kv.key.clone()).or_default().push((revision, event));
     }
 
@@ -186,24 +179,24 @@ impl<'a> Draft<'a> {
     }
 
     /// Whether a write that takes so much more has room.
-    pub(super) fn check_room(&self, more: usize) -> Result<(), EtcdError> {
+    pub(crate) fn check_room(&self, more: usize) -> Result<(), EtcdError> {
         let leases = self.store.leases.weight() * EVENT_BYTES;
         let all = self.store.size().bytes + leases + self.bytes + more;
         if all <= SPACE_BYTES_MAX { Ok(()) } else { Err(EtcdError::NoSpace) }
     }
 
     /// Gives up history before a revision; the caller has checked it.
-    pub(super) fn compact(&mut self, revision: i64) {
+    pub(crate) fn compact(&mut self, revision: i64) {
         assert!(self.compacted < revision && revision <= self.revision, "to {revision}");
         self.compacted = revision;
-        self.rows.put_u64(&RowKey::EtcdCompacted, revision.unsigned_abs());
+        self.rows.put_u64(RowKey::Compacted, revision.unsigned_abs());
     }
 
-    pub(super) fn compacted(&self) -> i64 {
+    pub(crate) fn compacted(&self) -> i64 {
         self.compacted
     }
 
-    pub(super) fn lease(&self, id: i64) -> Option<Terms> {
+    pub(crate) fn lease(&self, id: i64) -> Option<Terms> {
         match self.leases.get(&id) {
             Some(lease) => *lease,
             None => self.store.leases.get(&id).map(|lease| lease.terms),
@@ -211,22 +204,22 @@ impl<'a> Draft<'a> {
     }
 
     /// Writes the terms of a lease, new or not.
-    pub(super) fn put_lease(&mut self, id: i64, terms: Terms) {
+    pub(crate) fn put_lease(&mut self, id: i64, terms: Terms) {
         assert!(id != 0, "the lease of keys that have none");
         self.bytes += EVENT_BYTES;
-        self.rows.put(&RowKey::EtcdLease(id), terms.row());
+        self.rows.put(RowKey::Lease(id), terms.row());
         self.leases.insert(id, Some(terms));
     }
 
     /// Takes a lease away that has no keys any more.
-    pub(super) fn delete_lease(&mut self, id: i64) {
+    pub(crate) fn delete_lease(&mut self, id: i64) {
         self.bytes += EVENT_BYTES;
-        self.rows.delete(&RowKey::EtcdLease(id));
+        self.rows.delete(RowKey::Lease(id));
         self.leases.insert(id, None);
     }
 
     /// The keys attached to a lease, in their order.
-    pub(super) fn keys_of(&self, lease: i64) -> BTreeSet<Bytes> {
+    pub(crate) fn keys_of(&self, lease: i64) -> BTreeSet<Bytes> {
         let mut keys: BTreeSet<Bytes> = self.store.keys_of(lease).cloned().collect();
         for (key, events) in &self.events {
             match newest(events, i64::MAX).and_then(Event::live) {

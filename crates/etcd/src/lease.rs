@@ -13,28 +13,27 @@ use proto::etcdserverpb::{
     LeaseLeasesResponse, LeaseStatus, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 
-use super::{EtcdKeys, LEASE_TTL_MAX, LEASE_TTL_MIN};
-use crate::PlacementError;
-use crate::rows::{self, RowKey};
+use crate::rows;
+use crate::{EtcdKeys, LEASE_TTL_MAX, LEASE_TTL_MIN};
 
 /// A lease's remaining time is saved once it is this much less than the time in the row.
-pub(super) const CHECKPOINT: Duration = Duration::from_secs(300);
+pub(crate) const CHECKPOINT: Duration = Duration::from_secs(300);
 
 /// A lease, as far as rows tell it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Terms {
+pub(crate) struct Terms {
     /// As granted, in seconds.
-    pub(super) ttl: i64,
+    pub(crate) ttl: i64,
     /// The time that a new leader grants, in seconds.
-    pub(super) left: i64,
+    pub(crate) left: i64,
 }
 
 impl Terms {
-    pub(super) fn new(ttl: i64) -> Self {
+    pub(crate) fn new(ttl: i64) -> Self {
         Self { ttl, left: ttl }
     }
 
-    pub(super) fn row(self) -> Bytes {
+    pub(crate) fn row(self) -> Bytes {
         assert!(0 < self.left && self.left <= self.ttl && self.ttl <= LEASE_TTL_MAX, "{self:?}");
         rows::pair(self.ttl.unsigned_abs(), self.left.unsigned_abs())
     }
@@ -43,38 +42,38 @@ impl Terms {
 /// A lease in memory.
 #[derive(Clone, Debug)]
 pub(crate) struct Lease {
-    pub(super) terms: Terms,
+    pub(crate) terms: Terms,
     /// When it ends; `None` until the leader has seen it.
     ends: Option<Instant>,
 }
 
 impl Lease {
-    pub(super) fn read(row: &RowKey, value: &Bytes) -> Result<Self, PlacementError> {
-        let (ttl, left) = rows::read_pair(row, value)?;
+    pub(crate) fn read(value: &Bytes) -> Result<Self, String> {
+        let (ttl, left) = rows::read_pair(value)?;
         let seconds = |number: u64| i64::try_from(number).ok().filter(|s| *s <= LEASE_TTL_MAX);
         let (Some(ttl), Some(left)) = (seconds(ttl), seconds(left)) else {
-            return Err(row.bad("a time to live that was never granted"));
+            return Err("a time to live that was never granted".to_owned());
         };
         if !(LEASE_TTL_MIN..=LEASE_TTL_MAX).contains(&ttl) || !(1..=ttl).contains(&left) {
-            return Err(row.bad("a time to live that was never granted"));
+            return Err("a time to live that was never granted".to_owned());
         }
         Ok(Self { terms: Terms { ttl, left }, ends: None })
     }
 
     /// This is what was written of a lease that runs already. To write down what is left of it
     /// changes nothing here.
-    pub(super) fn follow(&mut self, old: &Lease) {
+    pub(crate) fn follow(&mut self, old: &Lease) {
         if self.terms.left < self.terms.ttl {
             self.ends = old.ends;
         }
     }
 
-    pub(super) fn has_begun(&self) -> bool {
+    pub(crate) fn has_begun(&self) -> bool {
         self.ends.is_some()
     }
 
     /// Starts the lease's timer, unless it is running already.
-    pub(super) fn start(&mut self, now: Instant) {
+    pub(crate) fn start(&mut self, now: Instant) {
         self.ends.get_or_insert(now + seconds(self.terms.left));
     }
 
@@ -85,16 +84,16 @@ impl Lease {
     }
 
     /// The remaining time; for a lease that has not started, the full time in its row.
-    pub(super) fn left(&self, now: Instant) -> Duration {
+    pub(crate) fn left(&self, now: Instant) -> Duration {
         self.ends.map_or(seconds(self.terms.left), |ends| ends.since(now))
     }
 
-    pub(super) fn has_ended(&self, now: Instant) -> bool {
+    pub(crate) fn has_ended(&self, now: Instant) -> bool {
         self.ends.is_some_and(|ends| ends <= now)
     }
 
     /// New terms for the row, if the remaining time is much less than the row says.
-    pub(super) fn checkpoint(&self, now: Instant) -> Option<Terms> {
+    pub(crate) fn checkpoint(&self, now: Instant) -> Option<Terms> {
         let left = self.left(now);
         if left + CHECKPOINT > seconds(self.terms.left) || self.has_ended(now) {
             return None;
