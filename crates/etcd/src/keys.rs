@@ -52,8 +52,8 @@ impl EtcdKeys {
         Prepared { before: self.store.clone(), after: after.store, others: rows.without(is_ours) }
     }
 
-    /// Commits prepared rows, and returns the owner's rows among them. `None`: the keys have changed
-    /// since, and nothing is committed.
+    /// Commits prepared rows, and returns the owner's rows among them. `None`: the keys have
+    /// changed since, and nothing is committed.
     pub fn commit<'p>(&mut self, prepared: &'p Prepared) -> Option<&'p RowChanges> {
         Arc::ptr_eq(&self.store, &prepared.before).then(|| {
             self.store = prepared.after.clone();

@@ -6,8 +6,8 @@
 //!    etcd/lease/<id>              time to live as granted, then what a new leader gives (seconds)
 //! ```
 //!
-//! Numbers are big endian, so that rows sort by them: 8 bytes, and 4 for `sub`. The placement driver
-//! keeps its rows beside these, and may change both kinds in one proposal.
+//! Numbers are big endian, so that rows sort by them: 8 bytes, and 4 for `sub`. The placement
+//! driver keeps its rows beside these, and may change both kinds in one proposal.
 
 use bytes::{Buf, Bytes};
 

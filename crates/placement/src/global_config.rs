@@ -4,6 +4,8 @@
 //! is what their calls mean there. An older version kept them in rows of their own; those become
 //! keys as soon as the placement driver runs.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use etcd::EtcdKeys;
 use proto::etcdserverpb::request_op::Request;
@@ -13,7 +15,7 @@ use proto::pdpb::{ErrorType, EventType};
 use proto::{mvccpb, pdpb};
 
 use crate::rows::RowKey;
-use crate::{Change, Placement, PlacementError};
+use crate::{PlacementError, RowChanges};
 
 /// Where values live whose request names no path.
 const DEFAULT_PATH: &str = "/global/config/";
@@ -131,20 +133,47 @@ fn text(key: &[u8]) -> String {
     String::from_utf8_lossy(key).into_owned()
 }
 
-impl Placement {
-    /// Whether there are rows that [`plan_config_move`](Self::plan_config_move) makes keys of.
-    pub fn has_old_config(&self) -> bool {
-        !self.old_config.values.is_empty()
+/// A row of the older version begins with the revision (8 bytes) and the kind of event (1).
+const HEAD_LEN: usize = 9;
+
+/// The rows that the older version left: by full name the value, or `None` for a deletion.
+#[derive(Debug, Default)]
+pub(crate) struct OldConfig {
+    values: BTreeMap<String, Option<Bytes>>,
+    /// Of the last change. Watchers may go on from there.
+    revision: i64,
+}
+
+impl OldConfig {
+    pub(crate) fn apply(&mut self, name: &str, value: &Bytes) -> Result<(), String> {
+        if value.len() < HEAD_LEN {
+            return Err("too short".to_owned());
+        }
+        let revision = i64::from_be_bytes(value[..8].try_into().expect("eight bytes"));
+        let kind = EventType::try_from(i32::from(value[8]));
+        let kind = kind.map_err(|_| "of an unknown kind".to_owned())?;
+        let value = (kind == EventType::Put).then(|| value.slice(HEAD_LEN..));
+        self.values.insert(name.to_owned(), value);
+        self.revision = self.revision.max(revision);
+        Ok(())
     }
 
-    /// Makes keys of what an older version wrote, or of a part if there is much.
-    pub fn plan_config_move(&self) -> Change<()> {
+    pub(crate) fn apply_delete(&mut self, name: &str) {
+        self.values.remove(name);
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.values.is_empty()
+    }
+
+    /// Plans to make keys of the rows, or of a part if there are many.
+    pub(crate) fn plan_move(&self, keys: &EtcdKeys) -> RowChanges {
         let mut moved = Vec::new();
-        let values = self.old_config.values.iter().inspect(|(name, _)| moved.push((*name).clone()));
+        let values = self.values.iter().inspect(|(name, _)| moved.push((*name).clone()));
         let pairs = values.filter_map(|(name, value)| Some((name.clone().into(), value.clone()?)));
         // A watcher that goes on after the last revision it heard of misses nothing.
-        let mut rows = self.etcd.plan_import(self.old_config.revision, pairs);
+        let mut rows = keys.plan_import(self.revision, pairs);
         moved.into_iter().for_each(|name| rows.delete(&RowKey::Config(name)));
-        Change { rows, reply: () }
+        rows
     }
 }

@@ -13,7 +13,7 @@ const ID_END: u64 = 1 << 62;
 /// The largest id that was given out. It is saved with each batch, so a restart wastes none.
 #[derive(Debug)]
 pub(crate) struct Ids {
-    pub(crate) last: u64,
+    last: u64,
 }
 
 const _: () = assert!(StoreId::FOUNDER.0 < ID_END && ID_END < u64::MAX);
@@ -22,6 +22,11 @@ impl Ids {
     /// No id given out but the founder's, which is older than the placement driver.
     pub(crate) fn new() -> Self {
         Self { last: StoreId::FOUNDER.0 }
+    }
+
+    /// The largest id that was given out.
+    pub(crate) fn last(&self) -> u64 {
+        self.last
     }
 
     /// Restores the last allocated id from the saved row.

@@ -3,7 +3,7 @@
 
 use base::{Instant, KeyRange, StoreId};
 use bytes::Bytes;
-use placement::{GoalCounts, Liveness, Placement, StoreInfo, StoreLoad, StoreSettings};
+use placement::{Liveness, OperatorCounts, Placement, StoreInfo, StoreLoad, StoreSettings};
 
 use super::ShownNode;
 use super::boards::one;
@@ -25,7 +25,8 @@ struct Store {
 
 /// The placement driver's metrics. A node that does not lead reports only its role.
 pub(super) fn series(node: &ShownNode) -> Vec<Series> {
-    let known = node.placement(|placement| (stores(placement), placement.goal_counts().clone()));
+    let known =
+        node.placement(|placement| (stores(placement), placement.operator_counts().clone()));
     let role = f64::from(u8::from(known.is_ok()));
     let mut all = vec![
         Series::gauge("etcd_server_is_leader", "Whether this node leads", one(role)),
@@ -146,7 +147,7 @@ fn busy(store: &Store) -> [(Labels, f64); 4] {
     values.map(|(kind, count)| (of_store(store, kind), count as f64))
 }
 
-fn operators(goals: &GoalCounts) -> Vec<(Labels, f64)> {
+fn operators(goals: &OperatorCounts) -> Vec<(Labels, f64)> {
     let count = |((name, event), count): (&(&str, &str), &u64)| {
         (vec![("type", (*name).to_owned()), ("event", (*event).to_owned())], *count as f64)
     };

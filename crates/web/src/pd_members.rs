@@ -10,7 +10,7 @@ use axum::routing::{delete, get, post};
 use axum::{Json, Router};
 use base::{RegionId, StoreId};
 use bytes::Bytes;
-use placement::{Goal, Liveness, Member, Members, Placement};
+use placement::{Liveness, Member, Members, Operator, Placement};
 use proto::pdpb;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -174,8 +174,8 @@ async fn transfer(
 
 fn hand_over(node: &ShownNode, heir: StoreId) -> Result<(), HttpError> {
     let now = node.host.now();
-    let goal = Goal::TransferLeader(heir);
-    node.host.update(|p| p.set_goal(RegionId::SYSTEM, goal, now))??;
+    let goal = Operator::TransferLeader(heir);
+    node.host.update(|p| p.add_operator(RegionId::SYSTEM, goal, now))??;
     node.host.look_soon();
     Ok(())
 }

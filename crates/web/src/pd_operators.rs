@@ -21,7 +21,7 @@ use axum::routing::get;
 use axum::{Json, Router};
 use base::{Epoch, Instant, RegionId, StoreId};
 use bytes::Bytes;
-use placement::{Goal, Order, Placement, Record, RecordStatus, RegionInfo};
+use placement::{Operator, Order, Placement, Record, RecordStatus, RegionInfo};
 use proto::metapb::PeerRole;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -78,7 +78,7 @@ async fn all(
     }
     let is_asked = |operator: &Operator| kinds.is_empty() || kinds.iter().any(|k| operator.is(k));
     let (goals, orders): (Vec<_>, Vec<Order>) = node.placement(|p| {
-        let goals = p.goals().map(|goal| (region(p, goal.region_id), goal));
+        let goals = p.operators().map(|goal| (region(p, goal.region_id), goal));
         (goals.collect(), p.orders().cloned().collect())
     })?;
     let with_goal: BTreeSet<RegionId> = goals.iter().map(|(_, goal)| goal.region_id).collect();
@@ -98,7 +98,7 @@ async fn records(
     let is_asked =
         |it: &&Record| it.ended_at.is_some_and(|at| unix_ms(&node, at) / 1_000 >= from_s);
     let records: Vec<_> = node.placement(|p| {
-        let records = p.goal_records().filter(is_asked).cloned();
+        let records = p.operator_records().filter(is_asked).cloned();
         records.map(|record| (region(p, record.region_id), record)).collect()
     })?;
     let all = records.iter().map(|(region, it)| Operator::of_goal(&node, it, region.as_deref()));
@@ -112,7 +112,7 @@ async fn by_region(
 ) -> Result<Json<Value>, HttpError> {
     let id = RegionId(number("region id", &id)?);
     let (goal, region, order) = node.placement(|p| {
-        (p.goal(id), region(p, id), p.orders().find(|order| order.region_id == id).cloned())
+        (p.operator(id), region(p, id), p.orders().find(|order| order.region_id == id).cloned())
     })?;
     let operator = goal.as_ref().map(|goal| Operator::of_goal(&node, goal, region.as_deref()));
     let operator = operator.or_else(|| order.as_ref().map(Operator::of_order));
@@ -143,34 +143,34 @@ async fn create(
         node.host.look_soon();
         return Ok(Json("The operator is created.".into()));
     }
-    let (id, goal) = request.goal()?;
-    if let Goal::Split(keys) = &goal {
+    let (id, goal) = request.operator()?;
+    if let Operator::Split(keys) = &goal {
         borders::check_split(&node, keys).await?;
     }
     // `pontoon ctl` asks for a state, and succeeds if the region is in that state.
     if let Some(region) = node.placement(|p| region(p, id))?.filter(|_| !is_older_ctl(&headers)) {
         check_peers(&goal, &region)?;
     }
-    node.host.update(|p| p.set_goal(id, goal, node.host.now()))??;
+    node.host.update(|p| p.add_operator(id, goal, node.host.now()))??;
     node.host.look_soon();
     Ok(Json("The operator is created.".into()))
 }
 
 /// Refuses a change of peers that has nothing to change, in PD's words and with PD's status.
-fn check_peers(goal: &Goal, region: &RegionInfo) -> Result<(), HttpError> {
+fn check_peers(goal: &Operator, region: &RegionInfo) -> Result<(), HttpError> {
     let on = |store: &StoreId| region.meta.peers.iter().find(|peer| peer.store_id == store.0);
     let text = match goal {
         // A learner is promoted.
-        Goal::AddPeer(to) if on(to).is_some_and(|peer| peer.role() != PeerRole::Learner) => {
+        Operator::AddPeer(to) if on(to).is_some_and(|peer| peer.role() != PeerRole::Learner) => {
             format!("region already has peer in store {to}")
         }
-        Goal::AddLearner(to) if on(to).is_some() => {
+        Operator::AddLearner(to) if on(to).is_some() => {
             format!("region already has peer in store {to}")
         }
-        Goal::RemovePeer(from) | Goal::TransferPeer(from, _) if on(from).is_none() => {
+        Operator::RemovePeer(from) | Operator::TransferPeer(from, _) if on(from).is_none() => {
             format!("region has no peer in store {from}")
         }
-        Goal::TransferPeer(from, to) if from == to => {
+        Operator::TransferPeer(from, to) if from == to => {
             format!("region already has peer in store {to}")
         }
         _ => return Ok(()),
@@ -183,7 +183,7 @@ async fn cancel(
     Path(id): Path<String>,
 ) -> Result<Json<&'static str>, HttpError> {
     let id = RegionId(number("region id", &id)?);
-    if node.host.update(|p| p.cancel_goal(id))? {
+    if node.host.update(|p| p.cancel_operator(id))? {
         return Ok(Json("The pending operator is canceled."));
     }
     Err(no_operator(id))
@@ -195,9 +195,9 @@ fn no_operator(id: RegionId) -> HttpError {
 
 async fn cancel_all(State(node): Node) -> Result<Json<&'static str>, HttpError> {
     node.host.update(|p| {
-        let regions: Vec<RegionId> = p.goals().map(|goal| goal.region_id).collect();
+        let regions: Vec<RegionId> = p.operators().map(|goal| goal.region_id).collect();
         for id in regions {
-            p.cancel_goal(id);
+            p.cancel_operator(id);
         }
     })?;
     Ok(Json("All pending operators are canceled."))
@@ -336,27 +336,27 @@ struct Request {
 }
 
 impl Request {
-    fn goal(&self) -> Result<(RegionId, Goal), HttpError> {
+    fn goal(&self) -> Result<(RegionId, Operator), HttpError> {
         let store = |name, id: Option<u64>| self.id(name, id).map(StoreId);
         let region = |name, id: Option<u64>| self.id(name, id).map(RegionId);
         let goal = match &self.name[..] {
-            "add-peer" => Goal::AddPeer(store("store_id", self.store_id)?),
-            "add-learner" => Goal::AddLearner(store("store_id", self.store_id)?),
-            "remove-peer" => Goal::RemovePeer(store("store_id", self.store_id)?),
-            "transfer-leader" => Goal::TransferLeader(store("to_store_id", self.to_store_id)?),
+            "add-peer" => Operator::AddPeer(store("store_id", self.store_id)?),
+            "add-learner" => Operator::AddLearner(store("store_id", self.store_id)?),
+            "remove-peer" => Operator::RemovePeer(store("store_id", self.store_id)?),
+            "transfer-leader" => Operator::TransferLeader(store("to_store_id", self.to_store_id)?),
             "transfer-peer" => {
                 let from = store("from_store_id", self.from_store_id)?;
-                Goal::TransferPeer(from, store("to_store_id", self.to_store_id)?)
+                Operator::TransferPeer(from, store("to_store_id", self.to_store_id)?)
             }
             "transfer-region" if self.to_store_ids.is_empty() => {
                 return Err(HttpError::bad_request("transfer-region needs to_store_ids"));
             }
             "transfer-region" => self.transfer_region()?,
-            "split-region" => Goal::Split(self.split_keys()?),
+            "split-region" => Operator::Split(self.split_keys()?),
             "merge-region" => {
                 let source = region("source_region_id", self.source_region_id)?;
                 let target = region("target_region_id", self.target_region_id)?;
-                return Ok((source, Goal::Merge(target)));
+                return Ok((source, Operator::Merge(target)));
             }
             "" => return Err(HttpError::bad_request("missing operator name")),
             other => {
@@ -368,7 +368,7 @@ impl Request {
     }
 
     /// With roles, one of them may be that of the leader.
-    fn transfer_region(&self) -> Result<Goal, HttpError> {
+    fn transfer_region(&self) -> Result<Operator, HttpError> {
         let stores: Vec<StoreId> = self.to_store_ids.iter().copied().map(StoreId).collect();
         let roles = &self.peer_roles;
         let known = |role: &String| ["voter", "leader", "follower"].contains(&&role[..]);
@@ -378,8 +378,8 @@ impl Request {
         }
         let leader = roles.iter().position(|role| role == "leader").map(|at| stores[at]);
         Ok(match leader {
-            Some(leader) => Goal::Scatter(stores, leader),
-            None => Goal::TransferRegion(stores),
+            Some(leader) => Operator::Scatter(stores, leader),
+            None => Operator::TransferRegion(stores),
         })
     }
 

@@ -144,8 +144,8 @@ pub(super) fn is_of_kind(placement: &Placement, region: &RegionInfo, kind: &str)
     let peers = &region.meta.peers;
     let size = region.approximate_size;
     match kind {
-        "miss-peer" => peers.len() < placement.copies_wanted(region),
-        "extra-peer" => peers.len() > placement.copies_wanted(region),
+        "miss-peer" => peers.len() < placement.replicas_wanted(region),
+        "extra-peer" => peers.len() > placement.replicas_wanted(region),
         "pending-peer" => !region.pending_peers.is_empty(),
         "down-peer" => !region.down_peers.is_empty(),
         "learner-peer" => peers.iter().any(|peer| peer.role() == PeerRole::Learner),

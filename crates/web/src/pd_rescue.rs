@@ -18,7 +18,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use base::{Peer, PeerRole, RegionId, StoreId};
 use bytes::Bytes;
-use placement::{Change, Placement, RescueState, RowChanges, Stranded, decides_without};
+use placement::{Change, Placement, RowChanges, Stranded, UnsafeRecoveryState, decides_without};
 use proto::{pdpb, region_to_proto};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -75,11 +75,11 @@ async fn begin(State(node): Node, body: Bytes) -> Result<Json<String>, HttpError
         }
     }
     let patience = Duration::from_secs(request.timeout.unwrap_or(TIMEOUT_S));
-    node.host.update(|p| p.begin_rescue(&lost, is_confirmed, patience, now))??;
+    node.host.update(|p| p.begin_unsafe_recovery(&lost, is_confirmed, patience, now))??;
     if is_confirmed {
         let ids = pdpb::AllocIdRequest { header: node.header(), count: IDS_SKIPPED + IDS_OF_HOLES };
         let end = node.host.write(|p| p.alloc_id(&ids)).await?.id + 1;
-        node.host.update(|p| p.give_rescue_ids(end - u64::from(IDS_OF_HOLES)..end))?;
+        node.host.update(|p| p.give_recovery_ids(end - u64::from(IDS_OF_HOLES)..end))?;
         for id in lost {
             // An earlier request's removal may end at any moment, so the write itself looks.
             let remove = |p: &Placement| match p.store(id).is_some_and(|s| !s.is_tombstone()) {
@@ -119,7 +119,7 @@ async fn rescue_driver(
 }
 
 async fn abort(State(node): Node) -> Result<Json<&'static str>, HttpError> {
-    match node.host.update(|p| p.abort_rescue())? {
+    match node.host.update(|p| p.abort_unsafe_recovery())? {
         true => Ok(Json("Request has been accepted.")),
         false => Err(HttpError::not_found("nothing is being done about lost stores")),
     }
@@ -128,7 +128,7 @@ async fn abort(State(node): Node) -> Result<Json<&'static str>, HttpError> {
 /// The stages, each with what there is to say of it.
 async fn show(State(node): Node) -> Result<Json<Vec<Value>>, HttpError> {
     let now = node.host.now();
-    let state = node.placement(|p| p.rescue(now))?;
+    let state = node.placement(|p| p.unsafe_recovery(now))?;
     let time = text::time(node.host.wall_ms());
     let stage = |(info, details): Stage| json!({ "info": info, "time": time, "details": details });
     let none = || vec![("No on-going recovery.".to_owned(), Vec::new())];
@@ -138,7 +138,7 @@ async fn show(State(node): Node) -> Result<Json<Vec<Value>>, HttpError> {
 /// A headline, and lines below.
 type Stage = (String, Vec<String>);
 
-fn stages(state: &RescueState) -> Vec<Stage> {
+fn stages(state: &UnsafeRecoveryState) -> Vec<Stage> {
     if !state.is_planned() {
         let info = match state.is_late {
             true => "Unsafe recovery Failed: not all stores have reported",

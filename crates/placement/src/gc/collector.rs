@@ -1,10 +1,12 @@
 //! Collectors other than the placement driver's own rounds.
 
+use super::Gc;
 use super::life_time::{self, LifeTime};
-use crate::gc::signs::{Collector, REGISTRATIONS, ROW};
-use crate::gc_state::{NULL_KEYSPACE, RoundsRow};
+use super::signs::{Collector, REGISTRATIONS, ROW};
+use super::states::RoundsRow;
+use crate::keyspaces::NULL_KEYSPACE;
 use crate::rows::RowKey;
-use crate::{Change, Placement, PlacementError, RowChanges};
+use crate::{PlacementError, RowChanges};
 
 /// The name under which an operator says which program collects.
 pub(crate) const SETTING: &str = "gc-collector";
@@ -15,19 +17,19 @@ const ROUNDS: &str = "self";
 /// A key that stays when TiDB stops: the only trace in a cluster of an earlier release.
 const SCHEMA_VERSION: &[u8] = b"/tidb/ddl/global_schema_version";
 
-impl Placement {
+impl Gc<'_> {
     /// The collector to which the rounds leave the safe point.
     pub(crate) fn collector(&self) -> Option<Collector> {
-        let row = self.operators.chosen.text(ROW);
+        let row = self.config.text(ROW);
         if self.is_tidb_registered() || row == Some(Collector::Tidb.name()) {
             return Some(Collector::Tidb);
         }
         if row.is_none() && self.etcd.get(SCHEMA_VERSION).is_some() {
             return Some(Collector::Tidb);
         }
-        let txn = self.gc.safe_points(NULL_KEYSPACE).txn;
+        let txn = self.states.safe_points(NULL_KEYSPACE).txn;
         // Before the first round only clients have moved the safe point.
-        let has_moved = self.gc.rounds().map_or(txn > 0, |rounds| rounds.client_at_ms > 0);
+        let has_moved = self.states.rounds().map_or(txn > 0, |rounds| rounds.client_at_ms > 0);
         let is_known = match row {
             None => self.saved_safe_point(NULL_KEYSPACE).is_some_and(|saved| saved > txn),
             Some(name) => name != ROUNDS,
@@ -37,23 +39,6 @@ impl Placement {
 
     fn is_tidb_registered(&self) -> bool {
         REGISTRATIONS.iter().any(|prefix| !self.etcd.with_prefix(prefix).is_empty())
-    }
-
-    /// Remembers that a client tries to move the cluster's safe point to `target`. A host writes
-    /// this before the call itself: a refused call has no rows, and shows a collector too.
-    pub fn note_collector(
-        &self,
-        header: Option<&proto::pdpb::RequestHeader>,
-        scope: Option<&proto::pdpb::KeyspaceScope>,
-        target: u64,
-        time_ms: u64,
-    ) -> Result<Change<()>, PlacementError> {
-        self.check_bootstrapped(header)?;
-        let mut rows = RowChanges::default();
-        if self.own_keyspace(scope)? == NULL_KEYSPACE {
-            self.plan_client_move(target, time_ms, &mut rows);
-        }
-        Ok(Change { rows, reply: () })
     }
 
     /// Plans `gc-collector`: `tidb` or `client` stop the rounds, and `self` lets them go on.
@@ -71,7 +56,7 @@ impl Placement {
                 let text = format!("{SETTING}: a TiDB server is registered, and collects itself");
                 return Err(PlacementError::refused(text));
             }
-            RoundsRow { client_at_ms: 0, ..self.gc.rounds().unwrap_or_default() }.plan(rows);
+            RoundsRow { client_at_ms: 0, ..self.states.rounds().unwrap_or_default() }.plan(rows);
         }
         rows.put(&RowKey::Setting(ROW.to_owned()), name.to_owned());
         Ok(())
@@ -90,8 +75,8 @@ impl Placement {
     }
 
     /// The names and values of the settings that say how long versions stay, as they are in effect.
-    pub fn gc_settings(&self) -> [(&'static str, String); 2] {
-        let life_time = self.gc_life_time().unwrap_or(LifeTime::Forever);
+    pub(crate) fn settings(&self) -> [(&'static str, String); 2] {
+        let life_time = self.life_time().unwrap_or(LifeTime::Forever);
         let collector = self.collector_name().unwrap_or(ROUNDS);
         [(SETTING, collector.to_owned()), (life_time::SETTING, life_time.as_setting())]
     }

@@ -13,14 +13,10 @@ use base::StoreId;
 use prost::Message;
 use proto::metapb;
 
+use super::Gc;
+use crate::labels::{GC_LIFE_TIME_LABEL, GC_PAUSED_LABEL, is_life_time, value_of};
 use crate::rows::RowKey;
-use crate::{Placement, PlacementError, RowChanges};
-
-/// The label under which a store tells the life time that its node was given.
-pub const GC_LIFE_TIME_LABEL: &str = "gc-life-time";
-
-/// The label of a store on which a tool has switched collection off.
-pub const GC_PAUSED_LABEL: &str = "gc-paused";
+use crate::{PlacementError, RowChanges};
 
 /// The name under which an operator sets the cluster's life time.
 pub(crate) const SETTING: &str = GC_LIFE_TIME_LABEL;
@@ -70,39 +66,39 @@ impl fmt::Display for LifeTime {
     }
 }
 
-impl Placement {
+impl Gc<'_> {
     /// The cluster's life time; `None` if the cluster was founded by an earlier release and no life
     /// time was chosen since: then nothing goes by itself.
-    pub fn gc_life_time(&self) -> Option<LifeTime> {
-        let founded = self.gc.rounds().filter(|row| row.default_ms > 0);
+    pub(crate) fn life_time(&self) -> Option<LifeTime> {
+        let founded = self.states.rounds().filter(|row| row.default_ms > 0);
         let default = founded.map(|row| LifeTime::After(Duration::from_millis(row.default_ms)));
         self.chosen_life_time().or(default)
     }
 
     pub(crate) fn chosen_life_time(&self) -> Option<LifeTime> {
-        let told = self.stores().filter_map(|store| life_time_of(&store.meta));
-        told.chain(self.operators.chosen.text(ROW).map(LifeTime::from_label)).max()
+        let told = self.cluster.stores().filter_map(|store| life_time_of(&store.meta));
+        told.chain(self.config.text(ROW).map(LifeTime::from_label)).max()
     }
 
     /// A store on which collection is switched off.
     pub(crate) fn paused_store(&self) -> Option<StoreId> {
-        let mut live = self.stores().filter(|store| !store.is_tombstone());
-        let paused = live.find(|store| label(&store.meta, GC_PAUSED_LABEL).is_some());
+        let mut live = self.cluster.stores().filter(|store| !store.is_tombstone());
+        let paused = live.find(|store| value_of(&store.meta.labels, GC_PAUSED_LABEL).is_some());
         paused.map(|store| StoreId(store.meta.id))
     }
 
     /// Plans the effect of a known store's new labels. A node whose setting is shorter than at its
     /// last start shows an operator's will: life times that no live store stands for are dropped.
     pub(crate) fn plan_told_life_time(&self, store: &metapb::Store, rows: &mut RowChanges) {
-        let Some(known) = self.store(StoreId(store.id)) else { return };
+        let Some(known) = self.cluster.store(StoreId(store.id)) else { return };
         let Some(told) = life_time_of(store) else { return };
         if life_time_of(&known.meta).is_some_and(|before| before <= told) {
             return;
         }
-        for removed in self.stores().filter(|store| store.is_tombstone()) {
+        for removed in self.cluster.stores().filter(|store| store.is_tombstone()) {
             plan_shorter(&removed.meta, told, rows);
         }
-        if self.operators.chosen.has_row(ROW) {
+        if self.config.has_row(ROW) {
             rows.delete(&RowKey::Setting(ROW.to_owned()));
         }
     }
@@ -121,14 +117,14 @@ impl Placement {
                 return Err(PlacementError::refused(text));
             }
         };
-        self.stores().for_each(|store| plan_shorter(&store.meta, chosen, rows));
+        self.cluster.stores().for_each(|store| plan_shorter(&store.meta, chosen, rows));
         rows.put(&RowKey::Setting(ROW.to_owned()), chosen.to_string());
         Ok(())
     }
 
     /// Plans the life time of a cluster whose backup is restored here, if that is the longer one.
     pub(crate) fn plan_restored_life_time(&self, text: &str, rows: &mut RowChanges) {
-        if self.gc_life_time().is_some_and(|own| own < LifeTime::from_label(text)) {
+        if self.life_time().is_some_and(|own| own < LifeTime::from_label(text)) {
             rows.put(&RowKey::Setting(ROW.to_owned()), text.to_owned());
         }
     }
@@ -147,17 +143,7 @@ fn plan_shorter(store: &metapb::Store, longest: LifeTime, rows: &mut RowChanges)
     rows.put(&RowKey::Store(StoreId(store.id)), store.encode_to_vec());
 }
 
-/// Whether this is the key of the label of the life time.
-pub(crate) fn is_life_time(key: &str) -> bool {
-    key.eq_ignore_ascii_case(GC_LIFE_TIME_LABEL)
-}
-
 /// The life time in a store's label; `None` if the node never had a life time configured.
 fn life_time_of(store: &metapb::Store) -> Option<LifeTime> {
-    label(store, GC_LIFE_TIME_LABEL).map(LifeTime::from_label)
-}
-
-fn label<'a>(store: &'a metapb::Store, key: &str) -> Option<&'a str> {
-    let label = store.labels.iter().find(|label| label.key.eq_ignore_ascii_case(key))?;
-    Some(&label.value)
+    value_of(&store.labels, GC_LIFE_TIME_LABEL).map(LifeTime::from_label)
 }

@@ -54,7 +54,7 @@ impl Level {
 
 /// The levels of the stores that take part.
 #[derive(Clone, Debug)]
-pub(crate) struct Levels {
+pub(super) struct Levels {
     stores: BTreeMap<StoreId, Level>,
     /// The part of the tolerance that applies.
     tolerated: f64,
@@ -62,7 +62,7 @@ pub(crate) struct Levels {
 
 impl Levels {
     /// Of each store its amount, in pieces of average size, and its weight.
-    pub(crate) fn new(stores: impl Iterator<Item = (StoreId, f64, f64)>) -> Self {
+    pub(super) fn new(stores: impl Iterator<Item = (StoreId, f64, f64)>) -> Self {
         let level = |(id, amount, weight)| (id, Level { amount, weight });
         let mut levels: BTreeMap<StoreId, Level> = stores.map(level).collect();
         let sum: f64 = levels.values().map(|level| level.weight).sum();
@@ -75,7 +75,7 @@ impl Levels {
     }
 
     /// The same levels with the smaller tolerance of a balancing that has begun.
-    pub(crate) fn ongoing(self) -> Self {
+    pub(super) fn ongoing(self) -> Self {
         Self { tolerated: ONGOING, ..self }
     }
 
@@ -88,20 +88,20 @@ impl Levels {
     }
 
     /// The stores, the highest first.
-    pub(crate) fn high_first(&self) -> Vec<StoreId> {
+    pub(super) fn high_first(&self) -> Vec<StoreId> {
         let mut stores: Vec<_> = self.stores.iter().collect();
         stores.sort_by(|(a, high), (b, low)| low.height().total_cmp(&high.height()).then(a.cmp(b)));
         stores.into_iter().map(|(id, _)| *id).collect()
     }
 
     /// The store's level beside that of another; one that takes no part is the highest.
-    pub(crate) fn compare(&self, a: StoreId, b: StoreId) -> Ordering {
+    pub(super) fn compare(&self, a: StoreId, b: StoreId) -> Ordering {
         let height = |id| self.stores.get(&id).map_or(f64::INFINITY, Level::height);
         height(a).total_cmp(&height(b)).then(a.cmp(&b))
     }
 
     /// The first rule.
-    pub(crate) fn are_uneven(&self, high: StoreId, low: StoreId) -> bool {
+    pub(super) fn are_uneven(&self, high: StoreId, low: StoreId) -> bool {
         let (Some(high), Some(low)) = (self.stores.get(&high), self.stores.get(&low)) else {
             return false;
         };
@@ -109,7 +109,7 @@ impl Levels {
     }
 
     /// Both rules, for a move of so much.
-    pub(crate) fn allow(&self, from: StoreId, to: StoreId, amount: f64) -> bool {
+    pub(super) fn allow(&self, from: StoreId, to: StoreId, amount: f64) -> bool {
         let (Some(high), Some(low)) = (self.stores.get(&from), self.stores.get(&to)) else {
             return false;
         };
@@ -120,7 +120,7 @@ impl Levels {
     }
 
     /// Both rules, for the move of an oversized piece.
-    pub(crate) fn allow_oversized(&self, from: StoreId, to: StoreId, amount: f64) -> bool {
+    pub(super) fn allow_oversized(&self, from: StoreId, to: StoreId, amount: f64) -> bool {
         let (Some(high), Some(low)) = (self.stores.get(&from), self.stores.get(&to)) else {
             return false;
         };
@@ -130,7 +130,7 @@ impl Levels {
     }
 
     /// Takes down a move.
-    pub(crate) fn shift(&mut self, from: StoreId, to: StoreId, amount: f64) {
+    pub(super) fn shift(&mut self, from: StoreId, to: StoreId, amount: f64) {
         if let Some(from) = self.stores.get_mut(&from) {
             from.amount = (from.amount - amount).max(0.0);
         }
@@ -140,7 +140,7 @@ impl Levels {
     }
 
     /// The store's current amount and its fair share, in pieces of average size.
-    pub(crate) fn share(&self, store: StoreId) -> Option<(f64, f64)> {
+    pub(super) fn share(&self, store: StoreId) -> Option<(f64, f64)> {
         let (amounts, weights) =
             self.stores.values().fold((0.0, 0.0), |(amounts, weights), level| {
                 (amounts + level.amount, weights + level.weight)
@@ -150,13 +150,13 @@ impl Levels {
     }
 }
 
-/// How full a store is of regions, in millionths of the room that they have; then how many copies
-/// it has. For choosing where a copy goes.
-pub(crate) fn fullness(view: &View<'_>, store: StoreId) -> (u64, u64) {
+/// How full a store is of regions, in millionths of the room that they have; then how many replicas
+/// it has. For choosing where a replica goes.
+pub(super) fn fullness(view: &View<'_>, store: StoreId) -> (u64, u64) {
     let Some(store) = view.stores.get(&store) else { return (u64::MAX, u64::MAX) };
     let room = store.room as f64 * store.settings.region_weight;
     let parts = (store.bytes as f64 * 1e6 / room.max(1.0)) as u64;
-    (parts, store.copies)
+    (parts, store.replicas)
 }
 
 #[cfg(test)]

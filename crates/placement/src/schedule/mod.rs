@@ -1,141 +1,143 @@
-//! Scheduling decisions for regions, computed from a single view. Pure code.
+//! Scheduling: keeps each region on enough stores, and the stores even.
 //!
 //! ```text
-//!   Placement ──> View: stores, regions, settings, ──> SCHEDULERS, one after the other ──> wishes
-//!                 and what running orders will change          each a function
+//!   Facts ──> View ──> checkers: one region ──> a Step ───────────────┐
+//!                 └──> schedulers: the stores ──> Operator ── Next ──> Planned ──> Order, to a leader
+//!                                     by hand ──────^
 //! ```
 //!
-//! A scheduler looks either at a single region (for a missing replica or a better place) or at the
-//! stores (for too many leaders or too much data). Only the first wish for a region counts. Each
-//! wish is then added to the view, so schedulers never work against each other.
-//!
-//! | file | what |
+//! | files | subject |
 //! | --- | --- |
-//! | `view` | the value |
-//! | `level` | when stores are even |
-//! | `replicas`, `ruled` | copies that are missing, lost or too many; where rules ask for them |
-//! | `site` | what a region's copies are worth |
-//! | `place`, `places` | copies that are in one zone without need |
-//! | `merges` | small neighbours |
-//! | `leaders`, `space`, `heat` | balance |
-//! | `obstacles` | what keeps balance from it, for people |
-//!
-//! A new scheduler is a function and a row of [`SCHEDULERS`].
+//! | `round`, `patrol` | the three parts of a round; which regions a round examines |
+//! | `view`, `stores`, `site`, `level` | the value from which everything is decided |
+//! | `checkers`, `schedulers` | the decisions |
+//! | `operator`, `order`, `controller` | carrying a decision out, step by step |
+//! | `recent`, `store_limit` | brakes |
+//! | `manual`, `scatter` | operators on request |
+//! | `explain`, `removals` | health, and why something is not as it should be |
 
-pub(crate) mod heat;
-pub(crate) mod leaders;
-pub(crate) mod level;
-pub(crate) mod merges;
-pub(crate) mod obstacles;
-pub(crate) mod places;
-pub(crate) mod replicas;
-pub(crate) mod ruled;
-pub(crate) mod site;
-pub(crate) mod space;
-pub(crate) mod view;
-pub(crate) mod wish;
+mod checkers;
+mod controller;
+mod explain;
+mod level;
+mod manual;
+mod operator;
+mod order;
+mod patrol;
+mod recent;
+mod removals;
+mod round;
+mod scatter;
+mod schedulers;
+mod site;
+mod store_limit;
+mod stores;
+mod view;
 
-use self::view::View;
-use self::wish::{
-    Act, BALANCE_HOT, BALANCE_LEADER, BALANCE_REGION, CUT, DRIVER, EVICT_LEADER, GRANT_LEADER,
-    LOCATION, MERGE, REPLICA, Wish,
-};
-use crate::RegionInfo;
-use crate::checkers::Checker;
+use base::{Instant, RegionId};
 
-/// A row of the table.
-pub(crate) struct Scheduler {
-    /// As PD spells it.
-    pub(crate) name: &'static str,
-    pub(crate) work: Work,
-    /// The scheduler is idle while any of these checkers is paused.
-    pub(crate) rests_with: &'static [Checker],
-}
+use self::controller::OperatorController;
+pub use self::controller::{OperatorCounts, Origin, Record, RecordStatus};
+pub use self::explain::{Diagnosis, Health, HealthStatus, Reasons, RegionCounts, Replication};
+pub(crate) use self::manual::driver_heir;
+pub use self::operator::Operator;
+pub use self::order::{Order, Planned, Step};
+pub use self::removals::Progress;
+pub(crate) use self::view::View;
+use crate::cluster::Cluster;
+use crate::config::Config;
+use crate::config::schedulers::LOCATION;
+use crate::regions::{RegionInfo, RegionMap};
+use crate::rules::Rules;
 
-/// A scheduler's function, which examines either a region or the stores.
+/// The subjects that scheduling reads.
 #[derive(Clone, Copy)]
-pub(crate) enum Work {
-    Region(fn(&View<'_>, &RegionInfo) -> Option<Act>),
-    Stores(fn(&View<'_>) -> Vec<Wish>),
+pub(crate) struct Facts<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) config: &'a Config,
+    pub(crate) regions: &'a RegionMap,
+    pub(crate) rules: &'a Rules,
 }
 
-/// Pausing the replica checker means that replicas must stay where they are.
-const MOVES_COPIES: &[Checker] = &[Checker::Replica, Checker::Rule];
-
-/// The schedulers, in order of precedence.
-pub(crate) const SCHEDULERS: &[Scheduler] = &[
-    Scheduler { name: CUT, work: Work::Region(ruled::cut), rests_with: &[Checker::Split] },
-    // Which checker stands for which of its steps is decided step by step.
-    Scheduler { name: REPLICA, work: Work::Region(replicas::mend), rests_with: &[] },
-    Scheduler {
-        name: LOCATION,
-        work: Work::Region(places::better_place),
-        rests_with: MOVES_COPIES,
-    },
-    Scheduler { name: MERGE, work: Work::Region(merges::merge), rests_with: &[Checker::Merge] },
-    Scheduler { name: EVICT_LEADER, work: Work::Stores(leaders::evict), rests_with: &[] },
-    Scheduler { name: GRANT_LEADER, work: Work::Stores(leaders::grant), rests_with: &[] },
-    Scheduler { name: DRIVER, work: Work::Stores(leaders::prefer), rests_with: &[] },
-    Scheduler { name: BALANCE_HOT, work: Work::Stores(heat::balance), rests_with: MOVES_COPIES },
-    Scheduler { name: BALANCE_LEADER, work: Work::Stores(leaders::balance), rests_with: &[] },
-    Scheduler {
-        name: BALANCE_REGION,
-        work: Work::Stores(space::balance),
-        rests_with: MOVES_COPIES,
-    },
-];
-
-/// The actions that per-region schedulers may want for a region, until the region or the
-/// cluster-wide state changes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outlook {
-    /// No action, as for most regions.
-    Settled,
-    /// A merge, when merges may begin.
-    Small,
-    /// Any action.
-    Lacks,
+/// The memory of scheduling. A placement driver that takes over plans anew from the heartbeats.
+#[derive(Debug, Default)]
+pub(crate) struct Scheduling {
+    controller: OperatorController,
+    patrol: patrol::Patrol,
+    timer: round::Timer,
+    recent: recent::Recent,
+    limits: store_limit::StoreLimits,
+    removals: removals::Removals,
+    scattered: scatter::Scattered,
+    /// The latest time that is known, for calls that bring none.
+    now: Instant,
+    /// Every region's leader has reported since this placement driver began, or had the time.
+    knows_all: bool,
+    /// Data have begun to move for balance, and the stores are not even yet.
+    is_balancing: bool,
 }
 
-pub(crate) fn outlook(view: &View<'_>, region: &RegionInfo) -> Outlook {
-    if !replicas::is_whole(view, region) || !places::is_apart(view, region) {
-        Outlook::Lacks
-    } else if view.settings.merge_limit > 0 && merges::is_small(view, region) {
-        Outlook::Small
-    } else {
-        Outlook::Settled
+impl Scheduling {
+    pub(crate) fn controller(&self) -> &OperatorController {
+        &self.controller
     }
-}
 
-/// The first action that a scheduler wants for a region, with the scheduler's name.
-pub(crate) fn look_at(
-    view: &View<'_>,
-    region: &RegionInfo,
-    works: impl Fn(&Scheduler, &Act) -> bool,
-) -> Option<(Act, &'static str)> {
-    if view.busy.contains(&region.id()) {
-        return None;
+    pub(crate) fn now(&self) -> Instant {
+        self.now
     }
-    SCHEDULERS.iter().find_map(|scheduler| {
-        let Work::Region(look) = scheduler.work else { return None };
-        let act = look(view, region)?;
-        works(scheduler, &act).then_some((act, scheduler.name))
-    })
-}
 
-/// The wishes of the store-level schedulers, given the changes already recorded in the view.
-pub(crate) fn look_at_stores(
-    view: &mut View<'_>,
-    works: impl Fn(&Scheduler) -> bool,
-) -> Vec<(Wish, &'static str)> {
-    let mut wishes = Vec::new();
-    for scheduler in SCHEDULERS.iter().filter(|scheduler| works(scheduler)) {
-        let Work::Stores(look) = scheduler.work else { continue };
-        for wish in look(view) {
-            assert!(!view.busy.contains(&wish.region), "two wishes for region {}", wish.region);
-            view.take(&wish, scheduler.name);
-            wishes.push((wish, scheduler.name));
+    pub(crate) fn tick(&mut self, now: Instant) {
+        self.now = self.now.max(now);
+    }
+
+    pub(crate) fn knows_all(&self) -> bool {
+        self.knows_all
+    }
+
+    /// The stores that are being removed, and how far that is.
+    pub(crate) fn removals(&self, regions: &RegionMap) -> Vec<Progress> {
+        self.removals.progress(regions)
+    }
+
+    /// A leader has reported: the region's order is over if the region has changed.
+    pub(crate) fn heard(&mut self, region: &RegionInfo, is_news: bool, was_split: bool) {
+        let id = region.id();
+        if self.controller.order(id).is_some_and(|order| !order.fits(region)) {
+            self.controller.withdraw(id);
         }
+        // The split time of regions that predate this placement driver is unknown.
+        if was_split && self.knows_all {
+            self.recent.was_split(id);
+        }
+        self.patrol.note(is_news.then_some(id));
     }
-    wishes
+
+    /// The next round examines these regions.
+    pub(crate) fn hurry(&mut self, regions: impl Iterator<Item = RegionId>) {
+        self.patrol.note(regions);
+    }
+
+    /// Withdraws the region's order, so that the next round examines the region.
+    fn withdraw(&mut self, id: RegionId) {
+        self.controller.withdraw(id);
+        self.patrol.note([id]);
+    }
+
+    /// Begins a scheduler's operator.
+    fn begin(
+        &mut self,
+        config: &Config,
+        region: &RegionInfo,
+        operator: Operator,
+        by: &'static str,
+        now: Instant,
+    ) {
+        if let Operator::TransferPeer(from, to) | Operator::TransferLearner(from, to) = operator {
+            self.limits.spend(config, (from, to), region.approximate_size, now);
+            if by == LOCATION {
+                self.recent.leaves(region.id(), from, now);
+            }
+        }
+        self.controller.begin(region, operator, by, now);
+    }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use base::{RegionId, StoreId};
-use pontoon_placement::{Goal, RuleRole};
+use pontoon_placement::{Operator, RuleRole};
 
 use crate::model::{GIB, MIB, Model, assert_even};
 use crate::scenarios::rule;
@@ -69,8 +69,8 @@ fn leaders_moved_by_hand_stay_for_a_while() {
     let moved = led_by_two(&model);
     for id in &moved {
         let now = model.host.now;
-        let goal = Goal::TransferLeader(StoreId(1));
-        model.host.placement.set_goal(RegionId(*id), goal, now).unwrap();
+        let goal = Operator::TransferLeader(StoreId(1));
+        model.host.placement.add_operator(RegionId(*id), goal, now).unwrap();
     }
     model.pass(300);
     let led = |id: &u64| model.groups[id].leader.store_id;

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use base::{Instant, RegionId, StoreId};
-use pontoon_placement::Goal;
+use pontoon_placement::Operator;
 use proto::metapb;
 
 use crate::fit::Fit;
@@ -132,17 +132,17 @@ impl Model {
     }
 
     /// Checks a replica that has just been added to a region.
-    pub(crate) fn check_arrival(&mut self, id: u64, store: u64, goal: Option<&Goal>, by: &str) {
+    pub(crate) fn check_arrival(&mut self, id: u64, store: u64, goal: Option<&Operator>, by: &str) {
         assert!(self.is_sound(store), "a replica for silent or leaving store {store}, by {by}");
         if id == SYSTEM {
             return;
         }
         let Fit { wanted, held, .. } = self.fit(id);
-        let moves_all = matches!(goal, Some(Goal::Join(_) | Goal::Scatter(..)));
+        let moves_all = matches!(goal, Some(Operator::Join(_) | Operator::Scatter(..)));
         let moving = if moves_all { wanted } else { 1 };
         assert!(held <= wanted + moving, "region {id} has {held} of {wanted} replicas, by {by}");
         // The neighbour's stores are the only choice for a merge.
-        if !matches!(goal, Some(Goal::Join(_))) && !self.has_room(store) {
+        if !matches!(goal, Some(Operator::Join(_))) && !self.has_room(store) {
             let other = self.other_taker(id, store);
             assert_eq!(other, None, "region {id} goes to store {store}, which is full, by {by}");
         }
@@ -151,7 +151,7 @@ impl Model {
         }
         let is_back = self.checks.left.contains(&(id, store));
         assert!(!is_back, "region {id} goes back to store {store} for {by}");
-        if let Some(Goal::TransferPeer(from, to) | Goal::TransferLearner(from, to)) = goal
+        if let Some(Operator::TransferPeer(from, to) | Operator::TransferLearner(from, to)) = goal
             && self.sizes[&id] > SMALL
         {
             self.checks.spend(*from, "remove-peer", self.host.now);

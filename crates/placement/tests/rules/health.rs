@@ -1,7 +1,7 @@
 //! The verdict on a cluster, and the explanations where a region has no majority.
 
 use base::{ClusterId, RegionId, StoreId};
-use pontoon_placement::{Goal, Health, HealthStatus, Probe};
+use pontoon_placement::{Health, HealthStatus, Operator, Probe};
 
 use crate::model::{MIB, Model};
 
@@ -50,9 +50,9 @@ fn a_region_without_a_majority_is_named_although_its_last_report_is_good() {
     let why = model.host.placement.why_region(FIRST, now).unwrap();
     assert_has(&why.reasons, "no majority without stores 5, 6");
     assert!(why.reasons.iter().all(|line| !line.contains("soon will")), "{why:?}");
-    model.host.placement.set_goal(FIRST, Goal::AddPeer(StoreId(1)), now).unwrap();
+    model.host.placement.add_operator(FIRST, Operator::AddPeer(StoreId(1)), now).unwrap();
     model.host.placement.regions_to_check(now);
-    let details: Vec<String> = model.host.placement.goals().map(|goal| goal.detail).collect();
+    let details: Vec<String> = model.host.placement.operators().map(|goal| goal.detail).collect();
     assert_has(&details, "no majority without stores 5, 6");
 }
 

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use base::{Instant, PeerChange, Prng, StoreId};
-use pontoon_placement::{Flow, Goal, Order, RecordStatus, Step};
+use pontoon_placement::{Flow, Operator, Order, RecordStatus, Step};
 use proto::{metapb, pdpb};
 
 use crate::checks::Checks;
@@ -509,7 +509,7 @@ impl Model {
             return;
         }
         self.changed.insert(id);
-        let goal = self.host.placement.goal(order.region_id);
+        let goal = self.host.placement.operator(order.region_id);
         let goal = goal.filter(|goal| goal.status == RecordStatus::Running);
         let by = goal.as_ref().map_or("", |goal| goal.by);
         let goal = goal.map(|record| record.goal);
@@ -555,7 +555,7 @@ impl Model {
         id: u64,
         change: &PeerChange,
         before: &[metapb::Peer],
-        goal: Option<&Goal>,
+        goal: Option<&Operator>,
         by: &str,
     ) {
         let size = self.sizes[&id];

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base::StoreId;
 use bytes::Bytes;
-use pontoon_placement::{RescueState, Stranded};
+use pontoon_placement::{Stranded, UnsafeRecoveryState};
 use proto::{metapb, pdpb, raft_serverpb};
 
 use crate::host::{Host, header, peer, region, store};
@@ -56,8 +56,8 @@ fn answer(
     host.placement.store_heartbeat(&request, host.now, host.wall_ms).unwrap().recovery_plan
 }
 
-fn state(host: &Host) -> RescueState {
-    host.placement.rescue(host.now).unwrap()
+fn state(host: &Host) -> UnsafeRecoveryState {
+    host.placement.unsafe_recovery(host.now).unwrap()
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn only_regions_without_a_majority_are_rescued_and_once_confirmed() {
             .unwrap();
         [3, 4].into_iter().for_each(|id| assert!(beat(&mut host, id, 0, &[]).is_empty()));
         let now = host.now;
-        host.placement.begin_rescue(&LOST, is_confirmed, PATIENCE, now).unwrap();
+        host.placement.begin_unsafe_recovery(&LOST, is_confirmed, PATIENCE, now).unwrap();
         assert_eq!(state(&host).awaited, [StoreId(3), StoreId(4)]);
         // An old copy of a region that has moved on does not count.
         let old = on(6, ("m", "t"), 1, &[1, 2, 4]);
@@ -96,21 +96,22 @@ fn a_store_that_lives_is_not_lost() {
     let mut host = bereft();
     beat(&mut host, 2, 0, &[]);
     let now = host.now;
-    let refused = host.placement.begin_rescue(&LOST, true, PATIENCE, now).unwrap_err();
+    let refused = host.placement.begin_unsafe_recovery(&LOST, true, PATIENCE, now).unwrap_err();
     assert_eq!(refused.to_string(), "store 2 is not lost: it was heard 0 s ago");
-    let refused = host.placement.begin_rescue(&[StoreId(9)], true, PATIENCE, now).unwrap_err();
+    let refused =
+        host.placement.begin_unsafe_recovery(&[StoreId(9)], true, PATIENCE, now).unwrap_err();
     assert_eq!(refused.to_string(), "invalid store ID 9, not found");
-    assert!(host.placement.begin_rescue(&[], true, PATIENCE, now).is_err());
-    assert_eq!(host.placement.rescue(now), None);
+    assert!(host.placement.begin_unsafe_recovery(&[], true, PATIENCE, now).is_err());
+    assert_eq!(host.placement.unsafe_recovery(now), None);
 }
 
 /// Begins a confirmed rescue, with ids for empty regions.
 fn begin(host: &mut Host) {
     [3, 4].into_iter().for_each(|id| drop(beat(host, id, 0, &[])));
     let now = host.now;
-    host.placement.begin_rescue(&LOST, true, PATIENCE, now).unwrap();
+    host.placement.begin_unsafe_recovery(&LOST, true, PATIENCE, now).unwrap();
     let last = host.alloc(100);
-    host.placement.give_rescue_ids(last - 9..last + 1);
+    host.placement.give_recovery_ids(last - 9..last + 1);
 }
 
 /// A round in which stores 3 and 4 report these replicas. Returns the orders for both stores.
@@ -145,7 +146,7 @@ fn a_hole_becomes_one_empty_region_and_then_the_rescue_is_done() {
     assert_eq!(round(&mut host, [&empty, &alive]).creates, []);
     assert!(state(&host).is_done());
     assert_eq!(state(&host).gone, [(Bytes::from_static(b"m"), Bytes::new())]);
-    assert_eq!(host.placement.copies_on(StoreId(1)), 0, "the store can be buried");
+    assert_eq!(host.placement.replicas_on(StoreId(1)), 0, "the store can be buried");
 }
 
 #[test]

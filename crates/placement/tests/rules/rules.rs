@@ -175,7 +175,7 @@ fn of_table(number: usize) -> PlacementRule {
 fn copies_wanted(host: &mut Host, keys: KeyRange) -> usize {
     let meta = metapb::Region { start_key: keys.start, end_key: keys.end, ..region(9, "", "", 5) };
     host.heartbeat(meta).unwrap();
-    host.placement.copies_wanted(host.placement.regions().get(base::RegionId(9)).unwrap())
+    host.placement.replicas_wanted(host.placement.regions().get(base::RegionId(9)).unwrap())
 }
 
 #[test]

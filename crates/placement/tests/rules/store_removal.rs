@@ -27,12 +27,12 @@ fn states(fake: &Fake, id: u64) -> (metapb::StoreState, metapb::NodeState) {
 fn a_store_is_emptied_and_then_buried() {
     let mut fake = four();
     let victim = 4;
-    assert!(fake.host.placement.copies_on(StoreId(victim)) > 0, "or this shows nothing");
+    assert!(fake.host.placement.replicas_on(StoreId(victim)) > 0, "or this shows nothing");
     fake.host.write(|p| p.remove_store(StoreId(victim), false)).unwrap();
     assert_eq!(states(&fake, victim), (metapb::StoreState::Offline, metapb::NodeState::Removing));
     assert_eq!(bury(&mut fake), [], "it holds copies");
     fake.settle();
-    assert_eq!(fake.host.placement.copies_on(StoreId(victim)), 0);
+    assert_eq!(fake.host.placement.replicas_on(StoreId(victim)), 0);
     // A placement driver that has just begun knows of no copies, which proves nothing.
     fake.host.restart();
     assert_eq!(bury(&mut fake), []);
@@ -85,7 +85,7 @@ fn a_wiped_machine_comes_back_as_another_store() {
     fake.host.put_store(wiped).unwrap();
     fake.join(77);
     fake.settle();
-    assert_eq!(fake.host.placement.copies_on(StoreId(4)), 0, "its copies are elsewhere");
+    assert_eq!(fake.host.placement.replicas_on(StoreId(4)), 0, "its copies are elsewhere");
     assert_eq!(bury(&mut fake), [StoreId(4)]);
 }
 

@@ -81,13 +81,13 @@ fn taken(placement: &Placement, now: Instant, time_ms: u64, with_heat: bool) -> 
     let troubled = stores.iter().filter(|store| pd_stores::state_name(store, now) != "Up");
     let ids = troubled.take(TROUBLED_MAX).map(|store| StoreId(store.meta.id));
     let reasons = ids.filter_map(|id| Some((id, placement.why_store(id, now).ok()?.reasons)));
-    let done: Vec<&Record> = placement.goal_records().collect();
+    let done: Vec<&Record> = placement.operator_records().collect();
     Taken {
         reasons: reasons.collect(),
         stores,
         loads: placement.regions().store_loads(),
         regions: placement.regions().len(),
-        goals: placement.goals().take(ORDERS_MAX).collect(),
+        goals: placement.operators().take(ORDERS_MAX).collect(),
         orders: placement.orders().take(ORDERS_MAX).cloned().collect(),
         done: done.iter().rev().take(DONE_MAX).map(|record| (*record).clone()).collect(),
         gc: placement.gc_report(time_ms),

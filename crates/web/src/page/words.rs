@@ -1,23 +1,23 @@
 //! Human-readable descriptions of the placement driver's actions.
 
-use ::placement::{Goal, Order, Step};
+use ::placement::{Operator, Order, Step};
 use base::{PeerChange, StoreId};
 
 /// Describes the goal for a region.
-pub(super) fn goal(goal: &Goal) -> String {
+pub(super) fn goal(goal: &Operator) -> String {
     match goal {
-        Goal::AddPeer(to) | Goal::AddLearner(to) => format!("copy to store {to}"),
-        Goal::RemovePeer(from) => format!("drop the copy on store {from}"),
-        Goal::TransferLeader(to) => format!("lead on store {to}"),
-        Goal::TransferPeer(from, to) | Goal::TransferLearner(from, to) => {
+        Operator::AddPeer(to) | Operator::AddLearner(to) => format!("copy to store {to}"),
+        Operator::RemovePeer(from) => format!("drop the copy on store {from}"),
+        Operator::TransferLeader(to) => format!("lead on store {to}"),
+        Operator::TransferPeer(from, to) | Operator::TransferLearner(from, to) => {
             format!("move a copy from store {from} to store {to}")
         }
-        Goal::TransferRegion(to) => format!("have copies on stores {}", list(to)),
-        Goal::Scatter(to, leader) => {
+        Operator::TransferRegion(to) => format!("have copies on stores {}", list(to)),
+        Operator::Scatter(to, leader) => {
             format!("spread over stores {}, led on store {leader}", list(to))
         }
-        Goal::Split(_) => "cut in two".to_owned(),
-        Goal::Merge(target) | Goal::Join(target) => format!("join region {target}"),
+        Operator::Split(_) => "cut in two".to_owned(),
+        Operator::Merge(target) | Operator::Join(target) => format!("join region {target}"),
     }
 }
 

@@ -1,7 +1,7 @@
 //! An operator in PD's words: what it is for, and its steps.
 
 use base::StoreId;
-use placement::{Goal, Record, RegionInfo};
+use placement::{Operator, Record, RegionInfo};
 use proto::metapb::PeerRole;
 
 use crate::text;
@@ -33,10 +33,12 @@ fn moves(Record { goal, origin, .. }: &Record) -> (Vec<StoreId>, Vec<StoreId>) {
         all.iter().filter(|store| !some.contains(store)).copied().collect()
     };
     match goal {
-        Goal::AddPeer(to) | Goal::AddLearner(to) => (vec![*to], Vec::new()),
-        Goal::RemovePeer(from) => (Vec::new(), vec![*from]),
-        Goal::TransferPeer(from, to) | Goal::TransferLearner(from, to) => (vec![*to], vec![*from]),
-        Goal::TransferRegion(stores) | Goal::Scatter(stores, _) => {
+        Operator::AddPeer(to) | Operator::AddLearner(to) => (vec![*to], Vec::new()),
+        Operator::RemovePeer(from) => (Vec::new(), vec![*from]),
+        Operator::TransferPeer(from, to) | Operator::TransferLearner(from, to) => {
+            (vec![*to], vec![*from])
+        }
+        Operator::TransferRegion(stores) | Operator::Scatter(stores, _) => {
             (without(stores, &origin.stores), without(&origin.stores, stores))
         }
         _ => (Vec::new(), Vec::new()),
@@ -47,7 +49,7 @@ fn moves(Record { goal, origin, .. }: &Record) -> (Vec<StoreId>, Vec<StoreId>) {
 pub(super) fn of(record: &Record, region: Option<&RegionInfo>) -> Story {
     let (added, removed) = moves(record);
     let from = record.origin.leader.unwrap_or_default();
-    let votes = !matches!(record.goal, Goal::AddLearner(_) | Goal::TransferLearner(..));
+    let votes = !matches!(record.goal, Operator::AddLearner(_) | Operator::TransferLearner(..));
     let mut stages = Vec::new();
     for to in &added {
         stages.extend((!record.origin.stores.contains(to)).then_some(Stage::AddLearner(*to)));
@@ -55,23 +57,25 @@ pub(super) fn of(record: &Record, region: Option<&RegionInfo>) -> Story {
     }
     stages.extend(removed.iter().copied().map(Stage::Remove));
     let brief = match &record.goal {
-        Goal::AddPeer(_) | Goal::AddLearner(_) => format!("add peer: store {}", list(&added)),
-        Goal::RemovePeer(_) => format!("rm peer: store {}", list(&removed)),
-        Goal::TransferLeader(to) => format!("transfer leader: store {from} to {to}"),
-        Goal::Split(keys) if keys.is_empty() => format!("split: region {}", record.region_id),
-        Goal::Split(keys) => {
+        Operator::AddPeer(_) | Operator::AddLearner(_) => {
+            format!("add peer: store {}", list(&added))
+        }
+        Operator::RemovePeer(_) => format!("rm peer: store {}", list(&removed)),
+        Operator::TransferLeader(to) => format!("transfer leader: store {from} to {to}"),
+        Operator::Split(keys) if keys.is_empty() => format!("split: region {}", record.region_id),
+        Operator::Split(keys) => {
             let keys = Vec::from_iter(keys.iter().map(|key| text::hex(key))).join(" ");
             format!("split: region {} at keys [{keys}]", record.region_id)
         }
-        Goal::Merge(into) | Goal::Join(into) => {
+        Operator::Merge(into) | Operator::Join(into) => {
             format!("merge: region {} to {into}", record.region_id)
         }
         _ => format!("mv peer: store {} to {}", list(&removed), list(&added)),
     };
     stages.extend(match &record.goal {
-        Goal::TransferLeader(to) | Goal::Scatter(_, to) => Some(Stage::Lead(*to)),
-        Goal::Split(_) => Some(Stage::Last("split region".to_owned())),
-        Goal::Merge(into) | Goal::Join(into) => {
+        Operator::TransferLeader(to) | Operator::Scatter(_, to) => Some(Stage::Lead(*to)),
+        Operator::Split(_) => Some(Stage::Last("split region".to_owned())),
+        Operator::Merge(into) | Operator::Join(into) => {
             Some(Stage::Last(format!("merge region {} into region {into}", record.region_id)))
         }
         _ => None,

@@ -73,8 +73,9 @@ fn recovery(script: &mut Script) {
         let ids = pdpb::AllocIdRequest { header: header(), count: 100 };
         let end = host.write(|p| p.alloc_id(&ids)).await.expect("it has a majority").id + 1;
         let begun = host.update(|placement| {
-            let begun = placement.begin_rescue(&lost, true, Duration::from_secs(300), host.now());
-            placement.give_rescue_ids(end - 100..end);
+            let begun =
+                placement.begin_unsafe_recovery(&lost, true, Duration::from_secs(300), host.now());
+            placement.give_recovery_ids(end - 100..end);
             begun
         });
         begun.expect("it still leads").expect("the stores are silent");

@@ -1,0 +1,114 @@
+//! Calls about etcd's keys, and about what is kept among them: global config and resource groups.
+
+use base::Instant;
+use bytes::Bytes;
+use etcd::{EtcdBatch, EtcdChores, EtcdKeys, Prepared};
+use proto::resource_manager::{
+    KeyspaceIdValue, ResourceGroup, TokenBucketsRequest, TokenBucketsResponse,
+};
+
+use super::{Answer, Plan, of_rows};
+use crate::resource_groups::Groups;
+use crate::{Change, Placement, RowChanges};
+
+/// The key of etcd that clients with resource control read and watch.
+const CONTROLLER: &str = "resource_group/controller";
+
+impl Placement {
+    /// etcd's keys as they are now.
+    pub fn etcd(&self) -> EtcdKeys {
+        self.etcd.clone()
+    }
+
+    /// See [`EtcdKeys::settle`].
+    pub fn etcd_settle(&mut self, batch: &EtcdBatch, now: Instant) {
+        self.etcd.settle(batch, now);
+    }
+
+    /// See [`EtcdKeys::chores_done`].
+    pub fn etcd_chores_done(&mut self, chores: &EtcdChores, now: Instant) {
+        self.etcd.chores_done(chores, now);
+    }
+
+    /// [`commit`](Self::commit), for rows that were [made ready](EtcdKeys::prepare). Should the
+    /// keys have changed since, the rows are committed one by one.
+    pub fn commit_prepared(&mut self, rows: &RowChanges, prepared: &Prepared) {
+        let rest = self.etcd.commit(prepared).unwrap_or(rows);
+        self.commit(rest);
+    }
+
+    /// Whether there are rows that [`plan_config_move`](Self::plan_config_move) makes keys of.
+    pub fn has_old_config(&self) -> bool {
+        !self.old_config.is_empty()
+    }
+
+    /// Makes keys of what an older version wrote, or of a part if there is much.
+    pub fn plan_config_move(&self) -> Change<()> {
+        of_rows(self.old_config.plan_move(&self.etcd))
+    }
+
+    fn groups(&self) -> Groups<'_> {
+        Groups { etcd: &self.etcd, tokens: &self.tokens }
+    }
+
+    /// All groups of a keyspace, by name. With what each has spent since the placement driver runs
+    /// here, if that is wanted.
+    pub fn resource_groups(
+        &self,
+        keyspace: Option<&KeyspaceIdValue>,
+        with_stats: bool,
+    ) -> Vec<ResourceGroup> {
+        self.groups().all(keyspace, with_stats)
+    }
+
+    /// The group with this name in a keyspace.
+    pub fn resource_group(
+        &self,
+        keyspace: Option<&KeyspaceIdValue>,
+        name: &str,
+        with_stats: bool,
+    ) -> Answer<ResourceGroup> {
+        self.groups().get(keyspace, name, with_stats)
+    }
+
+    /// Makes a group. One of this name gets new settings: clients ask again when an answer was
+    /// lost.
+    pub fn add_resource_group(&self, group: ResourceGroup) -> Plan<()> {
+        self.groups().plan_addition(group)
+    }
+
+    /// Gives a group new settings.
+    pub fn modify_resource_group(&self, group: ResourceGroup) -> Plan<()> {
+        self.groups().plan_change(group)
+    }
+
+    /// Takes a group away. Clients count its members to the default group then.
+    pub fn delete_resource_group(
+        &self,
+        keyspace: Option<&KeyspaceIdValue>,
+        name: &str,
+    ) -> Plan<()> {
+        self.groups().plan_deletion(keyspace, name)
+    }
+
+    /// Takes down what was spent, and grants tokens. Groups that are not there get no answer.
+    pub fn acquire_tokens(
+        &mut self,
+        request: &TokenBucketsRequest,
+        now: Instant,
+    ) -> TokenBucketsResponse {
+        self.tokens.acquire(&self.etcd, request, now)
+    }
+
+    /// The settings of resource control as JSON, once somebody has changed them.
+    pub fn controller_settings(&self) -> Option<Bytes> {
+        self.etcd.get(CONTROLLER.as_bytes()).map(|kv| kv.value.clone())
+    }
+
+    /// Replaces the settings of resource control.
+    pub fn set_controller_settings(&self, json: String) -> Plan<()> {
+        let rows = self.etcd.plan_change(CONTROLLER.to_owned(), Some(json.into()))?;
+        assert!(rows.change_keys(), "clients learn of the change by their watch");
+        Ok(Change { rows, reply: () })
+    }
+}
