@@ -180,6 +180,20 @@ impl Scope {
         Self(self.0.iter().map(cut).filter(|span| !span.range().is_empty()).collect())
     }
 
+    /// The keys between two bounds that a user gave. A bound in the form of a region's border, as
+    /// tools print it, stands for the keys on its side of that border.
+    pub(crate) fn between(api: ApiVersion, bounds: &KeyRange) -> Self {
+        let cut = |span: &Span| {
+            let key = |bound: &Bytes| match base::is_border(bound) {
+                true => span.kind.key_from(api, bound),
+                false => bound.clone(),
+            };
+            let range = KeyRange::new(key(&bounds.start), key(&bounds.end));
+            Span::new(span.kind, span.range().intersect(&range))
+        };
+        Self(Self::all(api).0.iter().map(cut).filter(|span| !span.range().is_empty()).collect())
+    }
+
     /// The keys that lie in both scopes.
     pub(crate) fn intersect(&self, other: &Self) -> Self {
         let of = |span: &Span| {
@@ -224,5 +238,16 @@ mod tests {
         }
         let one = Scope::of_keyspace(1, &KeyRange::all());
         assert_eq!([0, 1, 2].map(|id| one.touches_keyspace(id)), [false, true, false]);
+    }
+
+    #[test]
+    fn the_borders_of_a_region_stand_for_its_keys_of_every_kind() {
+        let border = |key: &[u8]| Bytes::from(codec::encode_bytes(key));
+        let region = KeyRange::new(border(b"k"), border(b"t"));
+        let scope = Scope::between(ApiVersion::V1, &region);
+        assert_eq!(scope.0[0], Span::new(Kind::Raw, region));
+        assert_eq!(scope.0[1], Span::new(Kind::Txn, KeyRange::new(&b"k"[..], &b"t"[..])));
+        let plain = KeyRange::new(&b"k"[..], &b"t"[..]);
+        assert!(Scope::between(ApiVersion::V1, &plain).0.iter().all(|span| span.range() == plain));
     }
 }

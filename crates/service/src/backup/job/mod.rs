@@ -206,7 +206,7 @@ impl<C: Cluster> Job<C> {
 
 /// The keys of a cluster of version `api` in a range, and in a keyspace if there is one.
 fn scope_of(api: ApiVersion, range: &KeyRange, keyspace: Option<u32>) -> Scope {
-    keyspace.map_or_else(|| Scope::all(api).within(range), |id| Scope::of_keyspace(id, range))
+    keyspace.map_or_else(|| Scope::between(api, range), |id| Scope::of_keyspace(id, range))
 }
 
 /// Runs `work` for each task, so many at a time. The first failure stops the others. The outcomes

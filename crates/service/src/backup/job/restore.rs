@@ -9,6 +9,7 @@
 
 use std::collections::BTreeSet;
 
+use base::KeyRange;
 use bytes::Bytes;
 use placement::backup::{keyspace_of_row, keyspaces_of_rows};
 use proto::kvrpcpb::KvPair;
@@ -87,6 +88,11 @@ impl<C: Cluster> Job<C> {
         let horizon_s = self.runtime.unix_seconds() + FIRST_HORIZON_S;
         let sums = run.check_files(&steps, horizon_s).await?;
         let steps: Vec<(Step, Tally)> = steps.into_iter().zip(sums).collect();
+        if steps.iter().all(|(_, sums)| sums.whole().rows == 0)
+            && order.keys.range != KeyRange::all()
+        {
+            self.notice("the backup has no rows between these keys");
+        }
         let used: BTreeSet<u32> = steps.iter().flat_map(|(_, it)| &it.keyspaces).copied().collect();
 
         let is_resumed = run.mark(None).await?;
