@@ -37,7 +37,7 @@ use self::intake::Intake;
 use self::memory::{Counted, Memory, UNREAD_MAX};
 use self::message::Call;
 use self::stream_tasks::StreamExecutor;
-use crate::config::Config;
+use crate::config::{ByteSize, Config, MemoryLimit};
 use crate::metrics::calls::Method;
 use crate::open_files::OpenFiles;
 use crate::placement_link::PlacementLink;
@@ -207,14 +207,21 @@ fn shorten(text: &mut HeaderValue) {
     *text = HeaderValue::from_bytes(&short).expect("a part of a value and three dots are one");
 }
 
-/// Connections that may be open at once.
+/// The memory of an idle connection, about.
+const CONNECTION_BYTES: u64 = 16 << 10;
+
+/// Connections that may be open at once. They take at most a quarter of the memory limit.
 fn connections_max(config: &Config) -> usize {
     let wanted = config.server.connections_max;
     let possible = OpenFiles::now().connections;
     if possible < wanted {
         tracing::warn!(possible, wanted, "fewer connections: too few files may be open");
     }
-    wanted.min(possible)
+    let affordable = match config.memory_limit {
+        MemoryLimit::Size(ByteSize(limit)) => (limit / 4 / CONNECTION_BYTES) as usize,
+        MemoryLimit::Percent(_) => usize::MAX,
+    };
+    wanted.min(possible).min(affordable)
 }
 
 /// Takes the address, and refuses connections until [`listen`]. A client of a node that still

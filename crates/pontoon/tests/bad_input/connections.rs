@@ -35,7 +35,8 @@ async fn ten_thousand_connections_opened_and_left() {
         return;
     }
     let folder = tempfile::tempdir().expect("a folder can be made");
-    let server = Server::start(folder.path(), &[]);
+    // Below 1 GiB a node takes no huge pages, which add up to 100 MiB by chance.
+    let server = Server::start(folder.path(), &["--memory-limit", "1000MiB"]);
     let mut store = server.connect().await;
     let address = server.address().to_owned();
     // Elsewhere, so that the client can answer the server's pings meanwhile.

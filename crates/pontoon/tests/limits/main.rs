@@ -38,6 +38,7 @@ async fn no_load_takes_more_than_the_limit_or_stops_timestamps() {
     node.beside("a batch of 8 million keys", messages::many_keys(&node)).await;
     node.beside("streams that each had a large message", messages::idle_streams(&node)).await;
     node.beside("128 puts of a mebibyte in one message", messages::large_batch(&node)).await;
+    node.beside("600 puts of 200 kB on 200 connections", messages::many_puts(&node)).await;
     node.beside("a raw batch get of small and then huge values", scans::huge_values(&node)).await;
     node.beside("32 lists of etcd's keys at once", etcd::lists(&node)).await;
     node.check();

@@ -103,3 +103,18 @@ pub async fn large_batch(node: &Node) -> Result<String, String> {
     let text = format!("{taken} puts taken, {busy} refused as busy");
     if taken > 0 && taken + busy == 128 { Ok(text) } else { Err(text) }
 }
+
+/// No put is large by itself.
+pub async fn many_puts(node: &Node) -> Result<String, String> {
+    let (context, value) = (Some(node.store.context()), bytes::Bytes::from(vec![7; 200_000]));
+    let put = kvrpcpb::RawPutRequest { context, key: "many".into(), value, ..Default::default() };
+    let three = async |_| {
+        let client = node.server.connect().await.client;
+        let puts = [(); 3].map(|()| async { client.clone().raw_put(put.clone()).await });
+        let answers = futures_util::future::join_all(puts).await;
+        answers.iter().flatten().filter(|answer| answer.get_ref().region_error.is_none()).count()
+    };
+    let served: usize = futures_util::future::join_all((0..200).map(three)).await.iter().sum();
+    let text = format!("{served} of 600 served");
+    if served > 300 { Ok(text) } else { Err(text) }
+}

@@ -7,7 +7,7 @@ use bytes::{Buf, Bytes};
 use flate2::bufread::GzDecoder;
 use hyper::Uri;
 use proto::weight::Weights;
-use service::memory::{Admission, AdmissionSlot, LARGE_BYTES};
+use service::memory::{ADMITTED_BYTES, Admission, AdmissionSlot};
 use tonic::Status;
 
 use super::BATCH_COMMANDS;
@@ -142,7 +142,7 @@ impl Message {
         if bytes > budget.request_max() {
             return Err(too_large(budget.request_max()));
         }
-        if bytes < LARGE_BYTES as u64 || BETWEEN_STORES.contains(&self.call.uri.path()) {
+        if bytes < ADMITTED_BYTES as u64 || BETWEEN_STORES.contains(&self.call.uri.path()) {
             return Ok(());
         }
         match &self.admission {

@@ -12,6 +12,9 @@ const PERCENT_MAX: u8 = 75;
 /// A larger write buffer makes fewer and larger files, but a restart after a crash longer.
 const WRITE_BUFFER_MIB_MAX: u32 = 32;
 
+/// So many write buffers are in memory while files are written.
+const BUFFERS_HELD: u64 = 5;
+
 /// Bytes that a node may use where the machine or the container has `available`.
 pub(super) fn limit(given: MemoryLimit, available: u64) -> u64 {
     let most = wanted(MemoryLimit::Percent(PERCENT_MAX), available);
@@ -48,6 +51,11 @@ fn adjustments(config: &Config, available: u64) -> Vec<String> {
         let why = format!("the cache shrinks to fit into memory-limit, {used}");
         warnings.push(format!("storage.block-cache-mib = {cache_mib} is not reached: {why}"));
     }
+    let buffer_mib = config.storage.write_buffer_mib;
+    if u64::from(buffer_mib) * MIB * BUFFERS_HELD > limit {
+        let why = format!("{BUFFERS_HELD} times as much may be in use, and memory-limit is {used}");
+        warnings.push(format!("storage.write-buffer-mib = {buffer_mib} is too large: {why}"));
+    }
     warnings
 }
 
@@ -58,7 +66,6 @@ pub(super) fn fill_in(storage: &mut StorageConfig, limit: u64) {
         storage.block_cache_mib = mib(limit / 5 * 3).min(1 << 20);
     }
     if storage.write_buffer_mib == 0 {
-        // Up to five times as much is in memory while files are written.
         storage.write_buffer_mib = mib(limit / 64).min(WRITE_BUFFER_MIB_MAX);
     }
 }

@@ -27,7 +27,11 @@ pub use self::requests::{Admission, AdmissionSlot, LeftOut};
 /// The reason given to calls that are refused for lack of memory.
 pub(crate) const NO_MEMORY: &str = "the store's memory is full";
 
-/// Smaller requests and answers take no place in a line.
+/// Smaller requests take no place in the line: they fit into the window of their stream, so a wait
+/// would save no memory.
+pub const ADMITTED_BYTES: usize = 64 << 10;
+
+/// Smaller answers take no place in the line.
 pub const LARGE_BYTES: usize = 256 << 10;
 
 /// Smaller requests are not weighed, and smaller answers are not counted at all.

@@ -38,6 +38,7 @@ impl MemoryBudget {
     pub async fn admit(&self, bytes: usize, runtime: &Runtime) -> Admission {
         let (needs, mut needed) = mpsc::unbounded_channel::<(u64, oneshot::Sender<()>)>();
         let (claim, budget, timer) = (self.0.requests.join(), self.clone(), runtime.clone());
+        let is_given = claim.try_reach(bytes as u64);
         // A task holds the claim: the caller may not be polled while its client does not read.
         runtime.spawn(async move {
             loop {
@@ -58,7 +59,10 @@ impl MemoryBudget {
             }
         });
         let admission = Admission { needs, left_out: Vec::new() };
-        admission.reach(bytes as u64).await;
+        match is_given {
+            true => self.make_room(bytes as u64),
+            false => admission.reach(bytes as u64).await,
+        }
         admission
     }
 }
