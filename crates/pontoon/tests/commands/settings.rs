@@ -106,6 +106,9 @@ fn a_file_is_checked_without_a_start() {
     let tls = "ca-path = '/no/ca.pem'\ncert-path = '/no/a.pem'\nkey-path = '/no/a.key'\n";
     for (text, named) in [
         (text, "--advertise"),
+        (format!("data-dir = {file:?}"), "a file is in the way"),
+        ("data-dir = '~/data'".to_owned(), "write the whole path"),
+        ("security.cluster-ssl-ca = 'ca.pem'".to_owned(), "security.ca-path"),
         (format!("{packaged}{tls}"), "did you mean ca-path in [security]?"),
         (format!("{packaged}[security]\n{tls}"), "/no/ca.pem: No such file"),
     ] {

@@ -51,12 +51,17 @@ pub(super) fn check(given: &toml::Table) -> Result<(), String> {
     let section = given.get(SECTION);
     let asked = section.and_then(|section| first_in_use(SECTION, section));
     if let Some(name) = asked {
-        let missing = match &name[..] {
-            name if name.starts_with("security.encryption") => "encryption of files",
-            _ => "protection",
+        let rest = match name.starts_with("security.encryption") {
+            true => {
+                "encryption of files, which this version does not have: remove the setting to \
+                 start without"
+            }
+            false => {
+                "protection by a name that is unknown here: TLS has security.ca-path, cert-path, \
+                 key-path, cert-allowed-cn and cert-allowed-san"
+            }
         };
-        let rest = "which this version does not have: remove the setting to start without";
-        return Err(format!("{name} asks for {missing}, {rest}"));
+        return Err(format!("{name} asks for {rest}"));
     }
     let has_tls = section.is_some_and(has_authority);
     match ADDRESSES.into_iter().find(|key| !has_tls && is_https(given, key)) {

@@ -98,6 +98,16 @@ impl Setup {
         if DataFolder::holds_data(&config.data_dir) {
             return Ok(config);
         }
+        let no_folder = |rule| {
+            let value = config.data_dir.display().to_string();
+            Err(ConfigError::Range { key: "data-dir", value, rule })
+        };
+        if config.data_dir.ancestors().any(Path::is_file) {
+            return no_folder("a file is in the way of this folder");
+        }
+        if config.data_dir.starts_with("~") {
+            return no_folder("only a shell knows what ~ stands for: write the whole path");
+        }
         if let (Some((key, value)), []) = (&self.cluster.founded_elsewhere, &config.join[..]) {
             let rule = "another node founds this cluster: name its client address in join";
             return Err(ConfigError::Range { key, value: value.clone(), rule });
