@@ -67,8 +67,10 @@ impl DiskWatch {
         let write_buffer = u64::from(config.storage.write_buffer_mib) << 20;
         let watch = Self::new(folder.path().to_owned(), reserve, write_buffer);
         let (given, kept) = (config.storage.reserve_mib, watch.reserve.writes >> 20);
-        if kept != u64::from(given) && given != StorageConfig::default().reserve_mib {
-            let why = "at most a tenth of the disk, and at least four write buffers";
+        let is_chosen = given != StorageConfig::default().reserve_mib;
+        if kept > u64::from(given) || is_chosen && kept < u64::from(given) {
+            let why =
+                "at most a tenth of the disk, and at least four times storage.write-buffer-mib";
             tracing::warn!("storage.reserve-mib = {given} is changed to {kept}: {why}");
         }
         watch

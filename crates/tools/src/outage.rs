@@ -12,6 +12,7 @@ use proto::metapb;
 use serde_json::Value;
 
 use crate::remote::get_all;
+use crate::remote::http::refusal;
 use crate::{CommandError, complain};
 
 const PATH: &str = "/cluster/health";
@@ -105,14 +106,20 @@ impl Watch {
             // A node that stands still must not hold up the report of a survivor.
             let patience = if best.is_ok() { Duration::from_millis(500) } else { PAUSE_MAX };
             let next = tokio::time::timeout(patience, asked.join_next()).await;
-            let Ok(Some(Ok((_, answer)))) = next else { return best };
-            match (answer.map(|answer| Report(answer.body)), &best) {
+            let Ok(Some(Ok((address, answer)))) = next else { return best };
+            // An earlier release lacks the page; any other refusal has a cause of its own.
+            let answer =
+                answer.map_err(|error| error.to_string()).and_then(|answer| match answer.status {
+                    200 | 404 => Ok(Report(answer.body)),
+                    _ => Err(refusal(&address, &answer)),
+                });
+            match (answer, &best) {
                 (Ok(report), _) if self.is_foreign(&report) => {}
                 (Ok(report), _) if report.has_driver() => return Ok(report),
                 (_, Ok(_)) | (Err(_), Err(NoReport::Older)) => {}
                 (Ok(report), _) if report.0["status"].is_string() => best = Ok(report),
                 (Ok(_), _) => best = Err(NoReport::Older),
-                (Err(error), _) => best = Err(NoReport::Silent(error.to_string())),
+                (Err(error), _) => best = Err(NoReport::Silent(error)),
             }
         }
     }

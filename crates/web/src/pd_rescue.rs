@@ -18,13 +18,16 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use base::{Peer, PeerRole, RegionId, StoreId};
 use bytes::Bytes;
-use placement::{Change, Placement, RowChanges, Stranded, UnsafeRecoveryState, decides_without};
+use placement::{
+    Change, Placement, RowChanges, StoreHealth, Stranded, UnsafeRecoveryState, decides_without,
+};
 use proto::{pdpb, region_to_proto};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use store::{RescueRequest, ShardInput};
 
 use super::error::HttpError;
+use super::health::recorded_stores;
 use super::query::json as read_json;
 use super::{Node, ShownNode, text};
 
@@ -105,6 +108,25 @@ async fn rescue_driver(
         let text = "there is no placement driver, and no copy of its data here: ask another node";
         return Err(HttpError::unavailable(text));
     };
+    let stores = recorded_stores(node).await;
+    let known = (node.process.known_stores)();
+    if let Some(id) = lost.iter().find(|id| known.iter().all(|store| store.id != id.0)) {
+        return Err(HttpError::bad_request(format!("the cluster has no store {id}")));
+    }
+    let (silent, there): (Vec<_>, Vec<_>) = stores.iter().partition(|it| it.absence.is_some());
+    if let Some(StoreHealth { id, address, .. }) = there.iter().find(|it| lost.contains(&it.id)) {
+        return Err(HttpError::bad_request(format!(
+            "store {id} is not lost: it answers at {address}"
+        )));
+    }
+    let is_member = |id: &StoreId| region.peers.iter().any(|peer| peer.store_id == id.0);
+    let silent: Vec<StoreId> = silent.iter().map(|store| store.id).collect();
+    if let Some(id) = silent.iter().find(|id| is_member(id) && !lost.contains(id))
+        && !decides_without(&region, &[&lost[..], &silent].concat())
+    {
+        let text = format!("store {id} does not answer either: start it, or name it as lost too");
+        return Err(HttpError::bad_request(text));
+    }
     if decides_without(&region, &lost) {
         let text = "there is no placement driver just now: it needs none of these stores";
         return Err(HttpError::unavailable(text));
@@ -157,7 +179,9 @@ fn stages(state: &UnsafeRecoveryState) -> Vec<Stage> {
         )
     }));
     plan.extend(state.gone.iter().map(|(start, end)| {
-        format!("{}: no copy is left; they become an empty region", keys(start, end))
+        let flags = key_flag("from", start) + &key_flag("to", end);
+        let remedy = format!("ctl restore --data-only --from PLACE{flags} fills it from a backup");
+        format!("{}: no replica is left; they become an empty region; {remedy}", keys(start, end))
     }));
     let obstacles = state.obstacles.iter();
     let obstacles = obstacles.map(|(start, end, why)| format!("{} wait: {why}", keys(start, end)));
@@ -176,6 +200,16 @@ fn stages(state: &UnsafeRecoveryState) -> Vec<Stage> {
         stages.push((info.to_owned(), [vec![left], obstacles].concat()));
     }
     stages
+}
+
+/// A flag of `ctl restore`, quoted for a shell; nothing for an open end.
+fn key_flag(side: &str, border: &[u8]) -> String {
+    let escaped = border.iter().map(|byte| match byte.is_ascii_alphanumeric() {
+        true => char::from(*byte).to_string(),
+        false => format!("\\x{byte:02x}"),
+    });
+    let key: String = escaped.collect();
+    if key.is_empty() { key } else { format!(" --{side}-key '{key}'") }
 }
 
 fn line(stranded: &Stranded, lost: &[StoreId]) -> String {
@@ -198,12 +232,12 @@ fn copies(region: &proto::metapb::Region, lost: &[StoreId]) -> String {
     let voting = stores(false);
     let learning = stores(true);
     let of = peers().filter(|peer| peer.role != PeerRole::Learner).count();
-    let mut text = format!("{} of {of} voting copies left", voting.len());
+    let mut text = format!("{} of {of} voting replicas left", voting.len());
     if !voting.is_empty() {
         text += &format!(", on store {}", voting.join(", "));
     }
     if !learning.is_empty() {
-        text += &format!("; copies without a vote on store {}", learning.join(", "));
+        text += &format!("; replicas without a vote on store {}", learning.join(", "));
     }
     text
 }

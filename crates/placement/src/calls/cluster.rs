@@ -194,6 +194,12 @@ impl Placement {
         self.cluster.probed(id, probe, sent_at);
     }
 
+    /// Records the `fact` that another cluster, which has a node at `caller`, expects a store here.
+    pub fn claimed(&mut self, fact: &str, caller: &str, now: Instant) {
+        let problem = format!("{fact}: pontoon ctl --addr {caller} health names the remedy");
+        self.cluster.claimed(problem, now);
+    }
+
     /// ReportMinResolvedTS: below this timestamp a store has no unresolved locks.
     pub fn report_min_resolved_ts(
         &mut self,

@@ -4,12 +4,17 @@
 //! Heartbeats tell of a dead store only after 20 seconds; the host probes the stores to know
 //! sooner. Probes change explanations only: schedulers go by heartbeats.
 
+use std::time::Duration;
+
 use base::{Instant, PeerRole, StoreId};
 use proto::{metapb, peer_from_proto};
 
 use super::{Cluster, Liveness, Probe, StoreInfo};
 use crate::config::settings::span_text;
 use crate::regions::RegionInfo;
+
+/// Another cluster that misses a store calls its address every five seconds.
+const CLAIM_LASTS: Duration = Duration::from_secs(30);
 
 /// A store that was not removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,6 +77,16 @@ impl StoreInfo {
 }
 
 impl Cluster {
+    pub(crate) fn claimed(&mut self, problem: String, now: Instant) {
+        self.claim = Some((now, problem));
+    }
+
+    /// The problem of another cluster that expects a store at an address of this cluster.
+    pub(crate) fn claim(&self, now: Instant) -> Option<String> {
+        let claim = self.claim.as_ref().filter(|(at, _)| now.since(*at) < CLAIM_LASTS);
+        claim.map(|(_, problem)| problem.clone())
+    }
+
     /// Records the result of a probe that was sent to the store's address at `sent_at`.
     pub(crate) fn probed(&mut self, id: StoreId, probe: Probe, sent_at: Instant) {
         let Some(store) = self.stores.get_mut(&id) else { return };
@@ -142,6 +157,12 @@ pub(crate) fn remedies(stores: &[StoreHealth], needed: &[StoreId]) -> Vec<String
     for store in stores.iter().filter(|store| store.absence.is_some()) {
         let id = store.id;
         advice.push(match store {
+            // Without a majority no store can be removed: the recovery comes first.
+            StoreHealth { is_foreign: true, .. } if needed.contains(&id) => format!(
+                "if store {id} lost its disk: stop the node at {}, and after the recovery empty its \
+                 folder and start it with --join",
+                store.address
+            ),
             StoreHealth { is_foreign: true, .. } => rejoin(id),
             _ if needed.contains(&id) => continue,
             StoreHealth { is_leaving: true, .. } => {

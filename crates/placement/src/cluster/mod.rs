@@ -140,6 +140,8 @@ pub(crate) struct Cluster {
     stores: BTreeMap<StoreId, StoreInfo>,
     /// When this placement driver began.
     loaded_at: Instant,
+    /// When another cluster last called at the address of a store, and the words for that.
+    claim: Option<(Instant, String)>,
 }
 
 impl Cluster {
@@ -151,6 +153,7 @@ impl Cluster {
             version: None,
             stores: BTreeMap::new(),
             loaded_at: now,
+            claim: None,
         }
     }
 
@@ -331,6 +334,7 @@ impl Cluster {
 
 /// The refusal for a store that was removed.
 fn tombstone(id: u64) -> PlacementError {
-    let text = format!("[PD:core:ErrStoreRemoved]store {id} is a tombstone");
+    let remedy = "its machine can join anew with an empty data folder";
+    let text = format!("[PD:core:ErrStoreRemoved]store {id} is a tombstone: {remedy}");
     PlacementError::refused_as(ErrorType::StoreTombstone, text)
 }

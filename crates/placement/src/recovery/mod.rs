@@ -118,7 +118,9 @@ impl UnsafeRecovery {
             let was_heard = store.stats.is_some() || now.since(store.heard_at) < GREETING;
             if was_heard && store.liveness(now) == Liveness::Up && !store.is_tombstone() {
                 let silent = now.since(store.heard_at).as_secs();
-                let text = format!("store {id} is not lost: it was heard {silent} s ago");
+                let text = format!(
+                    "store {id} is not lost: it was heard {silent} s ago, and 20 s of silence are needed"
+                );
                 return Err(PlacementError::refused(text));
             }
         }

@@ -90,3 +90,13 @@ fn a_small_cluster_is_healthy_unless_a_disk_is_full() {
         assert_has(&health(&model).problems, "its disk is full");
     }
 }
+
+#[test]
+fn the_call_of_another_cluster_is_a_problem_while_it_lasts() {
+    let mut model = six();
+    model.host.placement.claimed("cluster 9 has a store here", "other:2379", model.host.now);
+    assert_eq!(health(&model).status, HealthStatus::Degraded);
+    assert_has(&health(&model).problems, "pontoon ctl --addr other:2379 health");
+    model.wait(31);
+    assert_eq!(health(&model).status, HealthStatus::Healthy);
+}

@@ -47,7 +47,7 @@ fn one_command_runs_a_cluster_with_tls_and_says_how_to_connect() {
     // The first two flags are the address.
     let plain = &flags[..2];
     let without = &flags[..4];
-    for command in [&["shell", "-e", "get a"][..], &["ctl", "stores"]] {
+    for command in [&["shell", "-e", "get a"][..], &["ctl", "stores"], &["ctl", "health"]] {
         let (done, _, error) = run(command, plain);
         assert!(!done && error.contains("this port speaks TLS"), "{error}");
         assert_eq!(error.lines().count(), 1, "{error}");
@@ -90,7 +90,7 @@ fn a_refused_client_certificate_is_one_line_with_the_reason() {
         // This certificate ends before it begins.
         (sign(&authority, "never", Some((1971, 1, 1))), "never.pem: the certificate has expired"),
     ] {
-        for command in [&["shell", "-e", "get a"][..], &["ctl", "stores"]] {
+        for command in [&["shell", "-e", "get a"][..], &["ctl", "stores"], &["ctl", "health"]] {
             let args = [command, &["--addr", node.address()], &flags(&files)].concat();
             let error = refusal(&args, pontoon(&args));
             assert!(error.contains(why) && !error.contains("not done within"), "{args:?}: {error}");

@@ -35,8 +35,16 @@ async fn the_data_of_the_last_of_three_nodes_serve_again() {
     }
 
     let lost = [placed.stores[0].to_string(), placed.stores[1].to_string()];
+    let survivor = placed.stores[2].to_string();
+    let refused = |stores: &[&str], cause| {
+        let command = [&["ctl", "recover"], stores].concat();
+        until(&addresses[2], &command, |ran| ran.err.contains(cause)).says(1, &[]);
+    };
+    refused(&[&lost[0]], "does not answer either");
+    refused(&[&lost[0], "4444"], "has no store 4444");
+    refused(&[&lost[0], &survivor], "is not lost: it answers");
     let plan = cluster.ctl(2, &["recover", &lost[0], &lost[1]]);
-    assert!(plan.contains("1 of 3 voting copies left"), "{plan}");
+    assert!(plan.contains("1 of 3 voting replicas left"), "{plan}");
     assert!(plan.contains("nothing was changed"), "{plan}");
     let done = cluster.ctl(2, &["recover", &lost[0], &lost[1], "--yes"]);
     assert!(done.contains("serve again"), "{done}");
@@ -64,6 +72,7 @@ fn keys_without_a_replica_become_an_empty_region_and_all_tools_work_again() {
     let region = json("regions")["regions"][1]["id"].to_string();
     cluster.ctl(0, &["transfer-region", &region, &store]);
     run(&at, &["shell", "-e", "put a kept", "-e", "put x saved"]).says(0, &[]);
+    run(&at, &["shell", "-e", "begin", "-e", "put m border", "-e", "commit"]).says(0, &[]);
     let folder = tempfile::tempdir().expect("a folder can be made");
     let place = |name| folder.path().join(name).to_str().expect("text").to_owned();
     cluster.ctl(0, &["backup", "--to", &place("before")]);
@@ -78,7 +87,10 @@ fn keys_without_a_replica_become_an_empty_region_and_all_tools_work_again() {
 
     cluster.ctl(0, &["backup", "--to", &place("after")]);
     until(&at, &["ctl", "stores"], |ran| ran.err.is_empty() && !ran.out.contains("Offline"));
-    cluster.ctl(0, &["restore", "--from", &place("before"), "--from-key", "n"]);
+    let border = plan.out.split("--from-key '").nth(1).and_then(|rest| rest.split('\'').next());
+    let border = border.expect("the plan names the flags");
+    cluster.ctl(0, &["restore", "--data-only", "--from", &place("before"), "--from-key", border]);
+    run(&at, &["shell", "-e", "begin", "-e", "get m", "-e", "commit"]).says(0, &["border"]);
     cluster.kill(0);
     cluster.start_again(0);
     run(&at, &["shell", "-e", "put y new", "-e", "scan a z"]).says(0, &["kept", "saved", "new"]);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -63,6 +64,8 @@ struct Shared {
     members: Mutex<Option<(Instant, pdpb::GetMembersResponse)>>,
     asking: tokio::sync::Mutex<()>,
     callers: Callers,
+    /// The other cluster that was logged last: members are asked many times a second.
+    foreign: AtomicU64,
 }
 
 /// The way to it. Cheap to clone.
@@ -82,6 +85,7 @@ impl Remote {
             advertise: advertise.to_owned(),
             dialer: dialer.clone(),
             known,
+            foreign: AtomicU64::new(0),
             greeted: Mutex::default(),
             leader: Mutex::default(),
             members: Mutex::default(),
@@ -225,7 +229,9 @@ impl Remote {
         let theirs = cluster_of(&members);
         if theirs != self.0.cluster_id {
             let ours = self.0.cluster_id;
-            tracing::warn!(address, %theirs, %ours, "a member of another cluster");
+            if self.0.foreign.swap(theirs.0, Ordering::Relaxed) != theirs.0 {
+                tracing::warn!(address, %theirs, %ours, "a member of another cluster");
+            }
             return Err(format!("{address} is of cluster {theirs}, this store of {ours}"));
         }
         match Instant::now().checked_sub(age) {

@@ -3,7 +3,7 @@
 //! ```text
 //!   a refused stream, a greeting ──> ask the caller for its cluster ── this cluster: nothing
 //!        another cluster ──┬─ this node founded its cluster lately, and is alone: the node stops
-//!                          └─ else: an error in the log
+//!                          └─ else: an error in the log, and a problem in `ctl health`
 //! ```
 //!
 //! The first case is a node that lost its disk and was started with its usual command line. Clients
@@ -91,6 +91,9 @@ impl Strangers<'_> {
                     let store = self.store_at_us(&caller).await.or(store);
                     return self.stop(note, &fact, &caller, store);
                 }
+                let now = self.host.now();
+                // Another node has the placement driver, and hears of that cluster by itself.
+                let _ = self.host.update(|placement| placement.claimed(&fact, &caller, now));
                 if logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
                     logged = Some(Instant::now());
                     let ours = self.host.cluster_id();

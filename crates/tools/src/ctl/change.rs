@@ -4,7 +4,7 @@
 use base::codec;
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, Repeat, list, name_of, number, refusal, text};
+use super::cluster::{Cluster, Repeat, list, name_of, number, text};
 use super::show::{print, table_of};
 use crate::remote::http::HttpFailure;
 use crate::shell::{parse_hex, quote, read_key, to_hex};

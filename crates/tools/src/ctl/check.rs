@@ -10,9 +10,10 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::change::ask_leader;
-use super::cluster::{Cluster, list, name_of, number, refusal, text};
+use super::cluster::{Cluster, list, name_of, number, text};
 use super::show::{print, print_json};
 use crate::CommandError;
+use crate::remote::http::refusal;
 use crate::table::Table;
 
 /// A copy that says nothing so long may have nothing to say: it was just started, or collects

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use crate::CommandError;
 use crate::outage::{NoReport, Report, Watch};
+use crate::remote::http::refusal;
 use crate::remote::http::{Answer, HttpFailure, request_over};
 use crate::remote::{clusters_at, one_cluster, store_at};
 
@@ -321,12 +322,6 @@ fn accept(path: &str, answer: Answer) -> Result<Value, CommandError> {
             None => format!("refused: {path} answers with status {status}"),
         })),
     }
-}
-
-/// Why a node does not answer now.
-pub(super) fn refusal(address: &str, answer: &Answer) -> String {
-    let why = answer.body.as_str().unwrap_or("it does not say why");
-    format!("{address}: {why}")
 }
 
 /// The elements; none if it is no list.

@@ -5,9 +5,10 @@
 
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, list, refusal, text};
+use super::cluster::{Cluster, list, text};
 use super::show::print;
 use crate::CommandError;
+use crate::remote::http::refusal;
 
 const PATH: &str = "/pd/api/v1/admin/unsafe/remove-failed-stores";
 

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use base::StoreId;
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, list, name_of, number, refusal, text};
+use super::cluster::{Cluster, list, name_of, number, text};
 use crate::CommandError;
 use crate::outage::decides_without;
+use crate::remote::http::refusal;
 use crate::shell::{parse_hex, quote};
 use crate::table::Table;
 

@@ -19,6 +19,12 @@ pub struct Answer {
     pub body: Value,
 }
 
+/// Why a node does not answer now.
+pub(crate) fn refusal(address: &str, answer: &Answer) -> String {
+    let why = answer.body.as_str().unwrap_or("it does not say why");
+    format!("{address}: {why}")
+}
+
 /// Sends one request to `host:port` and waits for the answer for at most `timeout`.
 pub async fn request(
     address: &str,

@@ -23,6 +23,7 @@ use placement::{Health, Placement, StoreHealth};
 use proto::metapb;
 use serde_json::{Value, json};
 
+pub(crate) use self::survivor::recorded_stores;
 use crate::error::HttpError;
 use crate::query::Query;
 use crate::{Node, ShownNode};

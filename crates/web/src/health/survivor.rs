@@ -61,7 +61,8 @@ async fn of_member(node: &ShownNode) -> Option<Value> {
     None
 }
 
-async fn recorded_stores(node: &ShownNode) -> Vec<StoreHealth> {
+/// The stores in the local replica of the system region, each probed just now.
+pub(crate) async fn recorded_stores(node: &ShownNode) -> Vec<StoreHealth> {
     let mut stores = (node.process.known_stores)();
     stores.retain(|store| store.state() != metapb::StoreState::Tombstone);
     let probes = probe::all(node, &stores).await;

@@ -170,6 +170,7 @@ impl View<'_> {
         let is_unavailable = !problems.is_empty();
         problems.extend(stores.iter().filter_map(StoreHealth::line));
         problems.extend(self.cluster.stores().filter_map(|store| self.burden(store, &missing)));
+        problems.extend(self.cluster.claim(self.now));
         problems.extend(short.line("too few voters that are up to date"));
         let status = match (is_unavailable, problems.is_empty()) {
             (true, _) => HealthStatus::Unavailable,
@@ -177,6 +178,9 @@ impl View<'_> {
             (false, true) => HealthStatus::Healthy,
         };
         let mut advice = remedies(&stores, &needed);
+        if self.cluster.stores().any(|store| store.is_serving() && store.is_full()) {
+            advice.push("delete data, or make the disk larger (docs/full-disk.md)".to_owned());
+        }
         if missing.is_empty() && short.count > 0 {
             advice.push("pontoon ctl why REGION says how far the repair is".to_owned());
         }

@@ -108,7 +108,14 @@ impl View<'_> {
         let is_there =
             |id| self.cluster.store(id).is_some_and(|store| store.absence(self.now).is_empty());
         for peer in region.pending_peers.iter().filter(|peer| is_there(StoreId(peer.store_id))) {
-            reasons.push(format!("the replica on store {} is catching up", peer.store_id));
+            let (region, id) = (region.id(), StoreId(peer.store_id));
+            reasons.push(match self.cluster.store(id).is_some_and(StoreInfo::is_full) {
+                true => format!(
+                    "the replica on store {id} cannot catch up, as the disk is full: make room, or \
+                     run pontoon ctl remove-peer {region} {id}"
+                ),
+                false => format!("the replica on store {id} is catching up"),
+            });
         }
         reasons
     }
