@@ -22,6 +22,7 @@ mod replies;
 mod server;
 
 pub use client::Client;
+pub use codec::HeavyReply;
 pub use parcel::Parcel;
 pub use server::{Answer, Call, Serve, Server};
 

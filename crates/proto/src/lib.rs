@@ -56,7 +56,7 @@ pub use generated::{
     raft_serverpb, recover_data, replication_modepb, resource_manager, routerpb, schedulingpb,
     tikvpb, tracepb, tsopb,
 };
-pub use grpc::{HEAD_BYTES, Parcel};
+pub use grpc::{HEAD_BYTES, HeavyReply, Parcel};
 pub use nouns::{
     epoch_from_proto, epoch_to_proto, peer_from_proto, peer_to_proto, region_from_proto,
     region_to_proto,

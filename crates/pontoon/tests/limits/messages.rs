@@ -84,8 +84,19 @@ pub async fn idle_streams(node: &Node) -> Result<String, String> {
     Ok(format!("{} streams are open", open.len()))
 }
 
-/// As TiKV's Go client sends them: one message, whatever the size of its commands.
+/// As TiKV's Go client sends them: one message, whatever the size of its commands; and again if the
+/// node was busy for all of them.
 pub async fn large_batch(node: &Node) -> Result<String, String> {
+    let mut outcome = send_large_batch(node).await;
+    for _ in 0..3 {
+        if outcome.as_ref().is_err_and(|text| text.starts_with("0 puts")) {
+            outcome = send_large_batch(node).await;
+        }
+    }
+    outcome
+}
+
+async fn send_large_batch(node: &Node) -> Result<String, String> {
     let value = Bytes::from(vec![0; 1 << 20]);
     let context = Some(node.store.context());
     let put = kvrpcpb::RawPutRequest { context, key: "z".into(), value, ..Default::default() };

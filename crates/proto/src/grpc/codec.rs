@@ -5,8 +5,8 @@ use std::any::Any;
 use bytes::{Buf, Bytes, BytesMut};
 use prost::{DecodeError, Message};
 use tokio::runtime::{Handle, RuntimeFlavor};
-use tonic::Status;
 use tonic::codec::{self, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::{Response, Status};
 
 use super::parcel::Parcel;
 
@@ -46,17 +46,31 @@ impl Incoming {
     }
 }
 
-/// A message of any type, to be written.
-pub(super) struct Outgoing(Box<dyn Write>);
+/// The length of a reply that is encoded while other calls go on, as an extension of its response.
+#[derive(Clone, Copy, Debug)]
+pub struct HeavyReply(pub usize);
+
+/// A message of any type, to be written, and its length.
+pub(super) struct Outgoing(Box<dyn Write>, usize);
 
 impl Outgoing {
     pub(super) fn new<M: Message + 'static>(message: M) -> Self {
-        Self(Box::new(message))
+        let bytes = message.encoded_len();
+        Self(Box::new(message), bytes)
+    }
+
+    /// A single reply, which announces itself if it is heavy.
+    pub(super) fn reply<M: Message + 'static>(response: Response<M>) -> Response<Self> {
+        let mut response = response.map(Self::new);
+        if let bytes @ HEAVY_BYTES.. = response.get_ref().len() {
+            response.extensions_mut().insert(HeavyReply(bytes));
+        }
+        response
     }
 
     /// The length of the encoded message.
     pub(super) fn len(&self) -> usize {
-        self.0.len()
+        self.1
     }
 
     /// Appends the message, whose [`len`](Self::len) is `bytes`.
@@ -66,16 +80,11 @@ impl Outgoing {
 }
 
 trait Write: Send + Sync {
-    fn len(&self) -> usize;
     fn write(&self, buffer: &mut EncodeBuf<'_>);
     fn append(&self, buffer: &mut BytesMut);
 }
 
 impl<M: Message> Write for M {
-    fn len(&self) -> usize {
-        self.encoded_len()
-    }
-
     fn write(&self, buffer: &mut EncodeBuf<'_>) {
         self.encode_raw(buffer);
     }

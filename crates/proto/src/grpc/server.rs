@@ -131,7 +131,7 @@ impl Call {
     {
         self.answer_unary(
             Incoming::read::<Q>,
-            Method::of(service, method, Incoming::typed, Outgoing::new),
+            Method::of(service, method, Incoming::typed, Outgoing::reply),
         )
     }
 
@@ -163,7 +163,7 @@ impl Call {
         Q: Message + Default + 'static,
         R: Message + 'static,
     {
-        let method = Method::of(service, method, |requests| requests, Outgoing::new);
+        let method = Method::of(service, method, |requests| requests, Outgoing::reply);
         Box::pin(
             async move { Ok(self.grpc(read::<Q>).client_streaming(method, self.request).await) },
         )
@@ -243,7 +243,7 @@ impl<Q: 'static, R: 'static> Method<Q, R> {
         service: Arc<S>,
         method: fn(&S, Request<Q1>) -> Running<'_, R1>,
         before: fn(Q) -> Q1,
-        after: fn(R1) -> R,
+        after: fn(Response<R1>) -> Response<R>,
     ) -> Self
     where
         S: Send + Sync + ?Sized + 'static,
@@ -253,7 +253,7 @@ impl<Q: 'static, R: 'static> Method<Q, R> {
         Method(Box::new(move |request| {
             let service = Arc::clone(&service);
             let request = request.map(before);
-            Box::pin(async move { Ok(method(&service, request).await?.map(after)) })
+            Box::pin(async move { method(&service, request).await.map(after) })
         }))
     }
 }
@@ -289,6 +289,10 @@ impl<Q, R> Service<Request<Q>> for Method<Q, R> {
     }
 }
 
-fn outgoing<R: Message + 'static>(replies: BoxStream<R>) -> BoxStream<Outgoing> {
-    Box::pin(replies.map(|reply| reply.map(Outgoing::new)))
+fn outgoing<R: Message + 'static>(
+    response: Response<BoxStream<R>>,
+) -> Response<BoxStream<Outgoing>> {
+    response
+        .map(|replies| replies.map(|reply| reply.map(Outgoing::new)))
+        .map(|it| Box::pin(it) as _)
 }

@@ -3,7 +3,7 @@
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -59,6 +59,8 @@ impl Memory {
 pub(super) struct Counted {
     pub(super) body: Body,
     pub(super) memory: Arc<Memory>,
+    /// Counts a heavy reply until its frame does: further reads would begin while it is encoded.
+    pub(super) encoding: Option<Unsent>,
 }
 
 /// h2 drops a frame when its last byte is written, or when the client has gone.
@@ -82,8 +84,9 @@ impl HttpBody for Counted {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let polled = Pin::new(&mut self.body).poll_frame(context);
-        polled.map_ok(|frame| frame.map_data(|data| self.memory.count(data)))
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        let _encoded = self.encoding.take();
+        Poll::Ready(frame).map_ok(|frame| frame.map_data(|data| self.memory.count(data)))
     }
 
     fn is_end_stream(&self) -> bool {
