@@ -33,7 +33,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Store {{ $labels.store }} is silent
-          description: Start its node again; if its disk is lost, `pontoon ctl remove-store {{ $labels.store }} --destroyed` lets the others make new copies at once.
+          description: Start its node again; if its disk is lost, `pontoon ctl remove-store {{ $labels.store }} --destroyed` lets the others make new replicas at once.
 
       - alert: PontoonNoPlacementDriver
         expr: >-
@@ -45,7 +45,7 @@ groups:
           description: Start nodes until more than half of those run that `curl HOST:2379/pd/api/v1/members` names.
 
       - alert: PontoonCopiesMissing
-        # With one or two stores there cannot be three copies.
+        # With one or two stores there cannot be three replicas.
         expr: >-
           max by (job, type) (pd_regions_status{type=~"miss-peer-region-count|down-peer-region-count"}
           and on (job, instance) pontoon_slow_score) > 0
@@ -53,7 +53,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} regions lack a copy ({{ $labels.type }})"
+          summary: "{{ $value }} regions lack a replica ({{ $labels.type }})"
           description: Ask `pontoon ctl why region ID` what stands in the way; most often no store has room or fits a placement rule.
 
       - alert: PontoonLowSpace
@@ -64,7 +64,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk left"
-          description: Add a store or a larger disk; below 20 % the store gets no new copies, and a full one refuses writes.
+          description: Add a store or a larger disk; below 20 % the store gets no new replicas, and a full one refuses writes.
 
       - alert: PontoonWritesStopped
         expr: pontoon_engine_write_stopped > 0

@@ -21,7 +21,7 @@ use hyper::header::HeaderValue;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use net::Acceptor;
-use proto::Parcel;
+use proto::{HeavyReply, Parcel};
 use service::etcd::Etcd;
 use service::memory::AdmissionSlot;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -115,7 +115,10 @@ impl Services {
         request: hyper::Request<hyper::body::Incoming>,
         memory: Arc<Memory>,
     ) -> Result<hyper::Response<Counted>, Infallible> {
-        Ok(self.answer(request, &memory).await?.map(|body| Counted { body, memory }))
+        let response = self.answer(request, &memory).await?;
+        let heavy = response.extensions().get::<HeavyReply>();
+        let encoding = heavy.map(|HeavyReply(bytes)| memory.budget.unsent(*bytes));
+        Ok(response.map(|body| Counted { body, memory, encoding }))
     }
 
     async fn answer(

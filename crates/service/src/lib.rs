@@ -18,65 +18,51 @@
 //!
 //! Locks and channels of `tokio::sync` need no runtime, so they are used as they are.
 //!
-//! | files | what |
+//! | folder | subject |
 //! | --- | --- |
-//! | `kv`, `batch`, `raw`, `txn`, `deadlock`, `errors` | calls on the store |
+//! | `kv` | calls on the store: raw, transactional, TiDB's plans |
 //! | `backup` | backups, restores and imports: the stores' side and the commands' side |
-//! | `external` | outside storage as embedding programs name it |
-//! | `pd`, `etcd`, `keyspace`, `resource_manager`, `members` | calls on the placement driver |
-//! | `host_status` | their errors |
-//! | `store_handle`, `mailbox`, `latch_table`, `read_queue`, `memory` | the way to the store |
-//! | `placement_host`, `placement_link`, `network` | the placement driver and other nodes |
-//! | `reporter`, `splitter`, `safe_ts`, `gc`, `gc_handle`, `quiet` | background work |
-//! | `start_up`, `founding`, `keyspace_borders`, `hand_over` | how a node starts and stops |
-//! | `runtime`, `clock`, `backoff`, `metrics`, `slow_score`, `stall` | time and counters |
+//! | `pd`, `etcd` | calls on the placement driver |
+//! | `local`, `driver` | the ways to this node's store and to the placement driver |
+//! | `memory`, `admission` | how much the node takes on: its memory, the pace of its disk |
+//! | `background`, `node` | unasked work; the steps of a start and a stop |
+//! | `errors`, `metrics` | refusals in the words of the protocol; counters |
+//! | `runtime`, `network`, `external` | the seams |
 //!
-//! Where to start: `store_handle` for the way of a read and a write, then `raw`.
+//! Where to start: [`store_handle`] for the way of a read and a write, then `kv/raw`.
 
-mod backoff;
+mod admission;
+mod background;
 pub mod backup;
-mod batch;
-pub mod clock;
-pub mod deadlock;
+mod driver;
 mod errors;
 pub mod etcd;
 pub mod external;
-pub mod founding;
-pub mod gc;
-mod gc_handle;
-pub mod hand_over;
-mod host_status;
-pub mod keyspace;
-pub mod keyspace_borders;
 pub mod kv;
-mod latch_table;
-pub mod mailbox;
-pub mod members;
+mod local;
 pub mod memory;
 pub mod metrics;
 pub mod network;
+mod node;
 pub mod pd;
-pub mod placement_host;
-pub mod placement_link;
-pub mod quiet;
-mod raw;
-mod read_queue;
-pub mod reporter;
-pub mod resource_manager;
 pub mod runtime;
-pub mod safe_ts;
-mod slow_score;
-mod splitter;
-mod stall;
-pub mod start_up;
-pub mod store_handle;
 pub mod testing;
-pub mod txn;
 
+pub use background::{gc, quiet, reporter};
 pub use backup::import;
-pub use kv::KvService;
+pub use driver::{link as placement_link, members};
+pub use kv::{KvService, deadlock, safe_ts, txn};
+pub use local::{handle as store_handle, mailbox};
 pub use network::Network;
-pub use runtime::Runtime;
+pub use node::{founding, hand_over, keyspace_borders, start_up};
+pub use pd::{keyspace, resource_manager};
+pub use runtime::{Runtime, clock};
+
+/// The placement driver's host, and the queue for etcd's keys beside it.
+pub mod placement_host {
+    pub use crate::driver::host::*;
+    pub use crate::etcd::{EtcdQueue, QueueError as DeskError};
+}
 
 /// The line of TiKV that this node is compatible with: what clients that look at a store's version
 /// go by.

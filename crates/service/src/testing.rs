@@ -17,13 +17,13 @@ use store::{Proposal, RegionReport, RegionViews, ShardInput};
 use tonic::Status;
 use txn::ApiVersion;
 
-use crate::clock::Clock;
-use crate::gc::Gc;
-use crate::mailbox::Mailbox;
-use crate::members::Membership;
-use crate::placement_host::PlacementHost;
+use crate::background::gc::Gc;
+use crate::driver::host::PlacementHost;
+use crate::driver::members::Membership;
+use crate::local::handle::{StoreHandle, StoreParts};
+use crate::local::mailbox::Mailbox;
 use crate::runtime::Runtime;
-use crate::store_handle::{StoreHandle, StoreParts};
+use crate::runtime::clock::Clock;
 
 /// The cluster.
 pub const CLUSTER: ClusterId = ClusterId(77);

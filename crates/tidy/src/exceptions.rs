@@ -13,10 +13,7 @@ pub const EXCEPTIONS: &[(&str, &str, usize)] = &[
     // The parts of the simulated world all extend one type.
     ("folder-size", "crates/sim/src/cluster", 10),
     // Crates whose subjects still lie side by side.
-    ("folder-size", "crates/placement/src", 47),
-    ("folder-size", "crates/service/src", 15),
     ("folder-size", "crates/store/src", 16),
-    ("folder-size", "crates/web/src", 13),
 ];
 
 /// The findings that remain after subtracting the exceptions. An exception that allows too many

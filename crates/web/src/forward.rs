@@ -23,7 +23,7 @@ use net::Stream;
 use tokio::time::{Instant, timeout};
 
 use super::error::HttpError;
-use super::{ShownNode, pd_members};
+use super::{ShownNode, pd};
 
 /// A request waits so long for a leader, as at PD.
 const LEADER_WAIT: Duration = Duration::from_secs(3);
@@ -60,7 +60,7 @@ pub(super) async fn to_leader(
     let path = request.uri().path();
     let is_pds =
         path.starts_with("/pd/") || path.starts_with("/resource-manager/") || path == PAGE_DATA;
-    if !is_pds || pd_members::answers_anywhere(path) {
+    if !is_pds || pd::members::answers_anywhere(path) {
         return next.run(request).await;
     }
     let was_passed_on = request.headers().contains_key(PASSED_ON);

@@ -6,8 +6,8 @@
 //!   / /page/...                            the cluster      page, for people with a browser
 //!   /cluster/health                        the cluster      health, even without a majority
 //!   /region/{id}                           a replica here   region
-//!   /pd/api/v1, /pd/api/v2                 the cluster      pd_*, one file a subject; where the
-//!                                                           placement driver is not: forward
+//!   /pd/api/v1, /pd/api/v2                 the cluster      pd; where the placement driver is not:
+//!                                                           forward
 //! ```
 //!
 //! Most of it is a read of what other parts hold. Keyspaces can be made and switched here, stores
@@ -23,9 +23,9 @@
 //!
 //! Where to start: [`router`], then the table of `index`.
 
-mod boards;
 mod borders;
 mod config;
+mod dashboards;
 mod error;
 mod forward;
 mod health;
@@ -33,29 +33,9 @@ mod index;
 mod log_level;
 mod metrics;
 mod page;
-mod pd_admin;
-mod pd_boards;
-mod pd_cluster;
-mod pd_config;
-mod pd_gc;
-mod pd_hot;
-mod pd_keyspaces;
-mod pd_labels;
-mod pd_members;
-mod pd_operators;
-mod pd_region_lists;
-mod pd_regions;
-mod pd_rescue;
-mod pd_rules;
-mod pd_scheduler_config;
-mod pd_scheduling;
-mod pd_store_labels;
-mod pd_store_settings;
-mod pd_stores;
-mod pd_tools;
+mod pd;
 mod query;
 mod region;
-mod resource_groups;
 mod status;
 mod text;
 
@@ -117,26 +97,7 @@ pub fn router(host: &PlacementHost, members: Arc<dyn Membership>, process: Proce
         .merge(config::routes())
         .merge(metrics::routes())
         .merge(page::routes())
-        .merge(pd_admin::routes())
-        .merge(pd_cluster::routes())
-        .merge(pd_config::routes())
-        .merge(pd_gc::routes())
-        .merge(pd_hot::routes())
-        .merge(pd_keyspaces::routes())
-        .merge(pd_labels::routes())
-        .merge(pd_members::routes())
-        .merge(pd_operators::routes())
-        .merge(pd_region_lists::routes())
-        .merge(pd_regions::routes())
-        .merge(pd_rescue::routes())
-        .merge(pd_rules::routes())
-        .merge(pd_scheduler_config::routes())
-        .merge(pd_scheduling::routes())
-        .merge(pd_store_labels::routes())
-        .merge(pd_store_settings::routes())
-        .merge(pd_stores::routes())
-        .merge(pd_tools::routes())
-        .merge(resource_groups::routes())
+        .merge(pd::routes())
         .fallback(no_such_path)
         .method_not_allowed_fallback(no_such_method)
         .layer(middleware::from_fn_with_state(node.clone(), forward::to_leader))

@@ -9,7 +9,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
 
-use super::{Node, ShownNode, boards, pd_boards};
+use super::{Node, ShownNode, dashboards};
 use service::metrics::series;
 
 /// The form of the text, as its version 1 names itself.
@@ -23,8 +23,8 @@ async fn metrics(State(node): Node) -> impl IntoResponse {
     let store = &node.store;
     let engine = node.store.engine().properties();
     let mut text = store.metrics().text(&engine, store.runtime().now());
-    let mut known = boards::series(&node, &engine);
-    known.extend(pd_boards::series(&node));
+    let mut known = dashboards::tikv::series(&node, &engine);
+    known.extend(dashboards::pd::series(&node));
     series::write(&mut text, known);
     series::end(&mut text);
     ([(CONTENT_TYPE, OPENMETRICS)], text)

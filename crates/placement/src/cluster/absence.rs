@@ -159,8 +159,8 @@ pub(crate) fn remedies(stores: &[StoreHealth], needed: &[StoreId]) -> Vec<String
         advice.push(match store {
             // Without a majority no store can be removed: the recovery comes first.
             StoreHealth { is_foreign: true, .. } if needed.contains(&id) => format!(
-                "if store {id} lost its disk: stop the node at {}, and after the recovery empty its \
-                 folder and start it with --join",
+                "if store {id} lost its disk: stop the node at {}, and after the recovery empty \
+                 its folder and start it with --join",
                 store.address
             ),
             StoreHealth { is_foreign: true, .. } => rejoin(id),

@@ -1,7 +1,7 @@
 //! Removing a store: it is emptied, then buried.
 //!
 //! ```text
-//!   Up, Serving ── remove_store ──> Offline, Removing ── no replica left there ──> Tombstone, Removed
+//!   Up, Serving ── remove_store ──> Offline, Removing ── no replica left ──> Tombstone, Removed
 //!        ^─────────── restore_store ─────────┘
 //! ```
 //!

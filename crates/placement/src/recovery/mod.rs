@@ -118,9 +118,8 @@ impl UnsafeRecovery {
             let was_heard = store.stats.is_some() || now.since(store.heard_at) < GREETING;
             if was_heard && store.liveness(now) == Liveness::Up && !store.is_tombstone() {
                 let silent = now.since(store.heard_at).as_secs();
-                let text = format!(
-                    "store {id} is not lost: it was heard {silent} s ago, and 20 s of silence are needed"
-                );
+                let text =
+                    format!("store {id} is not lost: it was heard {silent} s ago, less than 20 s");
                 return Err(PlacementError::refused(text));
             }
         }

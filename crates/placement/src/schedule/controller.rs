@@ -242,8 +242,8 @@ impl OperatorController {
         now: Instant,
     ) -> Option<&'static str> {
         let record = self.running.remove(&id)?.record;
-        let (operator, by) = (&record.goal, record.by);
-        tracing::info!(region = %id, ?operator, by, status = status.name(), detail, "operator ended");
+        let (operator, by, how) = (&record.goal, record.by, status.name());
+        tracing::info!(region = %id, ?operator, by, status = how, detail, "operator ended");
         *self.counts.entry((operator.name(), status.event())).or_default() += 1;
         if self.records.len() == RECORDS_MAX {
             self.records.pop_front();

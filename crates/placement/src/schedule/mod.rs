@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   Facts ──> View ──> checkers: one region ──> a Step ───────────────┐
-//!                 └──> schedulers: the stores ──> Operator ── Next ──> Planned ──> Order, to a leader
+//!                 └──> schedulers: the stores ──> Operator ── Next ──> Planned ──> Order
 //!                                     by hand ──────^
 //! ```
 //!

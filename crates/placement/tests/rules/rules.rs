@@ -67,7 +67,7 @@ fn rules_that_make_no_sense_are_refused_as_a_whole() {
     let good = || rule("good", RuleRole::Learner, 1, "", &[]);
     let cases = [
         (PlacementRule { id: String::new(), ..good() }, "needs a group and an id"),
-        (PlacementRule { count: 0, ..good() }, "it asks for 0 copies"),
+        (PlacementRule { count: 0, ..good() }, "it asks for 0 replicas"),
         (PlacementRule { start: "b".into(), end: "a".into(), ..good() }, "no key can be in"),
         (PlacementRule { isolation_level: "zone".into(), ..good() }, "isolation_level"),
         (rule("x", RuleRole::Learner, 1, "engine", &["tiflash"]), "can not match any store"),

@@ -38,7 +38,7 @@ fn a_store_without_its_share_has_a_reason() {
     let mut model = grown();
     of_store(&model, 4, "less data than others: region-schedule-limit is 0");
     of_store(&model, 4, "fewer leaders than others: beside store");
-    of_store(&model, 4, "have no copy there that could lead");
+    of_store(&model, 4, "have no replica there that could lead");
     let labels = vec![RegionLabel {
         key: "schedule".to_owned(),
         value: "deny".to_owned(),
@@ -84,12 +84,12 @@ fn a_region_that_breaks_a_rule_has_a_reason() {
     let day = Duration::from_secs(24 * 3_600);
     model.host.placement.pause_checker(Checker::Replica, day, now);
     model.set(&[("max-replicas", "2")]);
-    of_region(&model, "it has 3 copies and needs 2");
+    of_region(&model, "it has 3 replicas and needs 2");
     model.set(&[("max-replicas", "3")]);
     // Two leaders at once there cannot be, so the others follow.
     let labels = [("host", "x")];
     model.join(4, 1 << 40, &labels);
     let leader = rule("leader", RuleRole::Leader, 1, "host", &["x"]);
     model.rules(&[leader, rule("others", RuleRole::Follower, 2, "", &[])]);
-    of_region(&model, "it lacks a copy: ");
+    of_region(&model, "it lacks a replica: ");
 }

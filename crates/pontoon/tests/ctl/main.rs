@@ -233,7 +233,7 @@ fn leaders_move(cluster: &Cluster, region: &str) {
 fn peers_move(cluster: &Cluster, region: &str) {
     cluster.ctl(0, &["pause", "replica", "600"]);
     let printed = cluster.ctl(1, &["remove-peer", region, "1"]);
-    assert!(printed.contains("has no copy on store 1"), "{printed}");
+    assert!(printed.contains("has no replica on store 1"), "{printed}");
     let region_page = cluster.ctl(0, &["region", region]);
     assert_eq!(region_page.matches("Voter").count(), 2, "{region_page}");
     let printed = cluster.ctl(1, &["add-peer", region, "1"]);

@@ -15,9 +15,9 @@ use txn::{ApiVersion, TxnError};
 
 use super::import::OUTGOING;
 use crate::errors::Refusal;
-use crate::raw::RawService;
-use crate::store_handle::StoreHandle;
-use crate::txn::TxnService;
+use crate::kv::raw::RawService;
+use crate::kv::txn::TxnService;
+use crate::local::handle::StoreHandle;
 
 /// The way to the data of regions. Cheap to clone.
 #[derive(Clone)]

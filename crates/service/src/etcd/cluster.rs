@@ -12,7 +12,7 @@ use super::status::no_leader;
 impl Etcd {
     /// Whether a member has no vote yet. A node without a replica does not know, and says no.
     pub(super) fn learns(&self, store: StoreId) -> bool {
-        let view = self.desk.host().store().views().get(RegionId::SYSTEM);
+        let view = self.queue.host().store().views().get(RegionId::SYSTEM);
         let peer = view.as_ref().and_then(|view| view.region.peer_on(store));
         peer.is_some_and(|peer| peer.role == PeerRole::Learner)
     }

@@ -12,7 +12,7 @@ use proto::etcdserverpb::{
 use tonic::{Request, Response, Status};
 
 use super::Etcd;
-use super::status::{of_desk, of_host, refused};
+use super::status::{of_host, of_queue, refused};
 
 /// A range of more keys is read on a thread of its own.
 const KEYS_AT_ONCE: usize = 1_000;
@@ -24,19 +24,19 @@ const TIDB_PREFIX: &[u8] = b"/tidb/";
 impl Etcd {
     /// Writes. The answer is of the kind of the request.
     pub(super) async fn write(&self, write: EtcdWrite) -> Result<EtcdReply, Status> {
-        let views = self.desk.host().store().views();
+        let views = self.queue.host().store().views();
         if views.full_disk_of(RegionId::SYSTEM).is_some() && needs_room(&write) {
             return Err(refused(EtcdError::NoSpace));
         }
-        self.desk.write(write).await.map_err(of_desk)
+        self.queue.write(write).await.map_err(of_queue)
     }
 
     /// The keys that a read is answered from.
     async fn keys(&self, serializable: bool) -> Result<EtcdKeys, Status> {
         let keys = match serializable {
             // Where nobody is known to lead, what this node has will do.
-            true => self.desk.keys_soon().or_else(|_| self.replica()),
-            false => self.desk.keys().await,
+            true => self.queue.keys_soon().or_else(|_| self.replica()),
+            false => self.queue.keys().await,
         };
         keys.map_err(|error| of_host(&error))
     }
@@ -64,7 +64,7 @@ impl Etcd {
             let answer = self.runtime().block(read).await;
             (answer.expect("a read does not panic, and is not cancelled")?, permit)
         };
-        self.desk.host().store().memory().await_turn(answer.encoded_len()).await;
+        self.queue.host().store().memory().await_turn(answer.encoded_len()).await;
         Ok(answer)
     }
 }

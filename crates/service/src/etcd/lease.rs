@@ -36,7 +36,7 @@ impl Etcd {
         request: LeaseKeepAliveRequest,
     ) -> Result<LeaseKeepAliveResponse, Status> {
         loop {
-            let is_here = *self.desk.host().leads().borrow();
+            let is_here = *self.queue.host().leads().borrow();
             let answer = match is_here {
                 true => self.keep_alive_here(request).await,
                 false => self.members.keep_alive(request).await,
@@ -141,9 +141,9 @@ impl Lease for Etcd {
         &self,
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
-        let keys = self.desk.keys().await.map_err(|error| of_host(&error))?;
+        let keys = self.queue.keys().await.map_err(|error| of_host(&error))?;
         // Later than the keys: a lease has no more than all its time.
-        let now = self.desk.host().now();
+        let now = self.queue.host().now();
         let mut response = keys.time_to_live(&request.into_inner(), now);
         self.complete(&mut response.header);
         Ok(Response::new(response))
@@ -153,7 +153,7 @@ impl Lease for Etcd {
         &self,
         _: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
-        let mut response = self.desk.keys().await.map_err(|error| of_host(&error))?.leases();
+        let mut response = self.queue.keys().await.map_err(|error| of_host(&error))?.leases();
         self.complete(&mut response.header);
         Ok(Response::new(response))
     }

@@ -19,11 +19,11 @@ use tonic::{Request, Response, Status};
 
 use super::status::{no_leader, of_host, refused};
 use super::{COMPATIBLE_ETCD, Etcd, ROWS};
-use crate::placement_host::last_row;
+use crate::driver::host::last_row;
 
 impl Etcd {
     async fn hash(&self, revision: i64) -> Result<HashKvResponse, Status> {
-        let keys = self.desk.keys().await.map_err(|error| of_host(&error))?;
+        let keys = self.queue.keys().await.map_err(|error| of_host(&error))?;
         let compact_revision = keys.compacted();
         let newest = keys.revision();
         // All keys are read, by a thread that serves nobody else meanwhile.
@@ -37,10 +37,10 @@ impl Etcd {
     /// The newest revision that this node knows of, and about how many bytes all keys take. However
     /// many there are, that costs the same: monitoring asks for it all the time.
     fn extent(&self) -> Result<(i64, u64), EngineError> {
-        if let Ok(keys) = self.desk.keys_soon() {
+        if let Ok(keys) = self.queue.keys_soon() {
             return Ok((keys.revision(), keys.size().bytes as u64));
         }
-        let engine = self.desk.host().store().engine();
+        let engine = self.queue.host().store().engine();
         let mut newest = Vec::new();
         for (start, end) in REVISION_ROWS {
             newest.extend(last_row(&**engine, &KeyRange::new(start, end))?);
@@ -56,7 +56,7 @@ impl Maintenance for Etcd {
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         let members = self.members.now().await;
         let leader = members.and_then(|members| members.leader).map_or(0, |leader| leader.0);
-        let view = self.desk.host().store().views().get(RegionId::SYSTEM);
+        let view = self.queue.host().store().views().get(RegionId::SYSTEM);
         let applied = view.as_ref().map_or(0, |view| view.applied);
         // A node without a replica knows of no revision.
         let extent = view.and_then(|_| self.extent().ok());
@@ -75,7 +75,7 @@ impl Maintenance for Etcd {
             raft_applied_index: applied,
             raft_term: self.term(),
             errors,
-            is_learner: self.learns(self.desk.host().store().store_id()),
+            is_learner: self.learns(self.queue.host().store().store_id()),
         }))
     }
 

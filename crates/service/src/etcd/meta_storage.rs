@@ -20,10 +20,10 @@ use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
 use super::Etcd;
+use super::QueueError;
 use super::kv::another_kind;
 use super::status::{for_clients_of_pd, status_of};
-use crate::host_status;
-use crate::placement_host::DeskError;
+use crate::driver;
 
 impl Etcd {
     fn meta_header(
@@ -31,7 +31,7 @@ impl Etcd {
         revision: i64,
         error: Option<wire::Error>,
     ) -> Option<wire::ResponseHeader> {
-        let cluster_id = self.desk.host().cluster_id().0;
+        let cluster_id = self.queue.host().cluster_id().0;
         Some(wire::ResponseHeader { cluster_id, error, revision })
     }
 
@@ -43,9 +43,9 @@ impl Etcd {
 
     /// Performs a write. The inner error is a refusal by etcd.
     async fn meta_write(&self, write: EtcdWrite) -> Result<Result<EtcdReply, EtcdError>, Status> {
-        match self.desk.write(write).await {
+        match self.queue.write(write).await {
             Ok(reply) => Ok(Ok(reply)),
-            Err(DeskError::Refused(error)) => Ok(Err(error)),
+            Err(QueueError::Refused(error)) => Ok(Err(error)),
             Err(error) => Err(status_of(error)),
         }
     }
@@ -84,7 +84,7 @@ impl MetaStorage for Etcd {
     ) -> Result<Response<wire::GetResponse>, Status> {
         let wire::GetRequest { key, range_end, limit, revision, .. } = request.into_inner();
         let request = RangeRequest { key, range_end, limit, revision, ..Default::default() };
-        let keys = self.desk.keys().await.map_err(|error| host_status::status(&error))?;
+        let keys = self.queue.keys().await.map_err(|error| driver::status::status(&error))?;
         Ok(Response::new(match self.read_range(keys, request).await {
             Ok(found) => wire::GetResponse {
                 header: self.meta_header(found.header.map_or(0, |header| header.revision), None),
@@ -137,8 +137,8 @@ impl MetaStorage for Etcd {
         &self,
         request: Request<wire::WatchRequest>,
     ) -> Result<Response<BoxStream<wire::WatchResponse>>, Status> {
-        let host = self.desk.host();
-        host.read(|_| ()).map_err(|error| host_status::status(&error.into()))?;
+        let host = self.queue.host();
+        host.read(|_| ()).map_err(|error| driver::status::status(&error.into()))?;
         let wire::WatchRequest { key, range_end, start_revision, prev_kv, .. } =
             request.into_inner();
         let create =

@@ -6,7 +6,7 @@
 //!   Cluster, Maintenance, Auth            each node for itself
 //!   meta_storagepb.MetaStorage            the same keys, where the placement driver runs
 //!
-//!   call ──> the host ──┬─ it runs here ──> desk ──> rows of the system region, or memory
+//!   call ──> the host ──┬─ it runs here ──> queue ──> rows of the system region, or memory
 //!                       └─ it does not ──> the node where it does, byte for byte, and back
 //! ```
 //!
@@ -22,6 +22,7 @@ mod kv;
 mod lease;
 mod maintenance;
 mod meta_storage;
+mod queue;
 mod status;
 mod watch;
 
@@ -45,11 +46,12 @@ use tonic::codec::CompressionEncoding;
 use tonic::service::Routes;
 
 pub use lease::{LEADER_TIMEOUT, LOOK_INTERVAL};
+pub use queue::{EtcdQueue, QueueError};
 pub(crate) use status::{for_clients_of_pd, status_of};
 pub use status::{leader_changed, unled};
 
-use crate::members::Membership;
-use crate::placement_host::{EtcdQueue, HostError, NotPlacementLeader, rows};
+use crate::driver::host::{HostError, NotPlacementLeader, rows};
+use crate::driver::members::Membership;
 use crate::runtime::Runtime;
 
 /// The release of etcd whose API this is, as `endpoint status` shows it. Kubernetes reads from its
@@ -70,7 +72,7 @@ const ROWS: (&[u8], &[u8]) = (b"etcd/", b"etcd0");
 /// State shared by the etcd services.
 #[derive(Clone)]
 pub struct Etcd {
-    desk: EtcdQueue,
+    queue: EtcdQueue,
     members: Arc<dyn Membership>,
     closed: channel::Receiver<bool>,
     long_reads: Arc<Semaphore>,
@@ -79,11 +81,11 @@ pub struct Etcd {
 impl Etcd {
     /// The services at a node. Their streams end when `closed` turns true.
     pub fn new(
-        desk: EtcdQueue,
+        queue: EtcdQueue,
         members: Arc<dyn Membership>,
         closed: channel::Receiver<bool>,
     ) -> Self {
-        Self { desk, members, closed, long_reads: Arc::new(Semaphore::new(LONG_READS_MAX)) }
+        Self { queue, members, closed, long_reads: Arc::new(Semaphore::new(LONG_READS_MAX)) }
     }
 
     /// The members.
@@ -92,17 +94,17 @@ impl Etcd {
     }
 
     fn runtime(&self) -> &Runtime {
-        self.desk.host().store().runtime()
+        self.queue.host().store().runtime()
     }
 
     /// Where keys are read and written.
-    pub(crate) fn desk(&self) -> &EtcdQueue {
-        &self.desk
+    pub(crate) fn queue(&self) -> &EtcdQueue {
+        &self.queue
     }
 
     /// Adds who answers to a header.
     fn complete(&self, header: &mut Option<ResponseHeader>) {
-        let store = self.desk.host().store();
+        let store = self.queue.host().store();
         let header = header.get_or_insert_default();
         header.cluster_id = store.cluster_id().0;
         header.member_id = store.store_id().0;
@@ -118,12 +120,12 @@ impl Etcd {
 
     /// The rows of this node's replica, as far as it has applied them.
     fn rows(&self) -> Result<Vec<(Bytes, Bytes)>, EngineError> {
-        rows(&**self.desk.host().store().engine(), &KeyRange::new(ROWS.0, ROWS.1))
+        rows(&**self.queue.host().store().engine(), &KeyRange::new(ROWS.0, ROWS.1))
     }
 
     /// The etcd keys in the local replica's rows, for a node that does not lead.
     fn replica(&self) -> Result<EtcdKeys, HostError> {
-        let host = self.desk.host();
+        let host = self.queue.host();
         let view = || host.store().views().get(RegionId::SYSTEM).ok_or(NotPlacementLeader);
         let before = view()?;
         let rows = self.rows()?;
@@ -136,7 +138,7 @@ impl Etcd {
 
     /// The term of the system region as its replica here knows it; 0 if there is none.
     fn term(&self) -> u64 {
-        let views = self.desk.host().store().views();
+        let views = self.queue.host().store().views();
         views.get(RegionId::SYSTEM).map_or(0, |view| view.term)
     }
 }

@@ -4,8 +4,9 @@ use placement::etcd::{EtcdCode, EtcdError};
 use tonic::codegen::http::HeaderMap;
 use tonic::{Code, Status};
 
-use crate::host_status;
-use crate::placement_host::{DeskError, HostError, NotPlacementLeader};
+use crate::driver;
+use crate::driver::host::{HostError, NotPlacementLeader};
+use crate::etcd::QueueError;
 
 /// A client that rather gives up than waits for a leader says `true` here.
 const REQUIRES_LEADER: &str = "hasleader";
@@ -57,25 +58,25 @@ pub(super) fn of_host(error: &HostError) -> Status {
 }
 
 /// The same for clients of PD, which look for the words `not leader` and then ask the members anew.
-pub(crate) fn status_of(error: DeskError) -> Status {
+pub(crate) fn status_of(error: QueueError) -> Status {
     match error {
-        DeskError::Host(error) => host_status::status(&error),
-        error => of_desk(error),
+        QueueError::Host(error) => driver::status::status(&error),
+        error => of_queue(error),
     }
 }
 
 /// The end of a watch, for clients of PD: the placement driver has left this node.
 pub(crate) fn for_clients_of_pd(end: Status) -> Status {
     match end.code() {
-        Code::Unavailable => host_status::status(&NotPlacementLeader.into()),
+        Code::Unavailable => driver::status::status(&NotPlacementLeader.into()),
         _ => end,
     }
 }
 
-pub(super) fn of_desk(error: DeskError) -> Status {
+pub(super) fn of_queue(error: QueueError) -> Status {
     match error {
-        DeskError::Refused(error) => refused(error),
-        DeskError::Host(error) => of_host(&error),
-        DeskError::Lost => timed_out(),
+        QueueError::Refused(error) => refused(error),
+        QueueError::Host(error) => of_host(&error),
+        QueueError::Lost => timed_out(),
     }
 }

@@ -49,8 +49,8 @@ impl Etcd {
             requests,
             requests_ended: false,
             watches: Watches::default(),
-            changed: self.desk.changed(),
-            leads: self.desk.host().leads(),
+            changed: self.queue.changed(),
+            leads: self.queue.host().leads(),
             closed: self.closed.clone(),
         }
     }
@@ -84,7 +84,7 @@ impl Watching {
         loop {
             self.changed.mark_unchanged();
             self.leads.mark_unchanged();
-            let host = self.etcd.desk.host();
+            let host = self.etcd.queue.host();
             let watches = &mut self.watches;
             match host.read(Placement::etcd).map(|keys| watches.next(&keys, host.now())) {
                 Ok(Some(mut answer)) => {
@@ -110,7 +110,7 @@ impl Watching {
                             continue;
                         }
                     };
-                    let host = self.etcd.desk.host();
+                    let host = self.etcd.queue.host();
                     let watches = &mut self.watches;
                     match host.read(Placement::etcd) {
                         Ok(keys) => watches.take(&keys, request, host.now()),

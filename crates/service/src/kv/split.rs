@@ -12,10 +12,10 @@ use proto::{errorpb, kvrpcpb, region_to_proto};
 use store::{RegionError, RegionView};
 use tonic::Status;
 
+use crate::driver::link::{LinkError, PlacementLink};
 use crate::errors::{Refusal, to_response};
-use crate::placement_link::{LinkError, PlacementLink};
-use crate::raw::RawService;
-use crate::splitter::split_region;
+use crate::kv::raw::RawService;
+use crate::kv::splitter::split_region;
 
 /// Cuts, and answers with all parts from left to right.
 pub(super) async fn split(

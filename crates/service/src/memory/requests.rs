@@ -92,7 +92,7 @@ impl AdmissionSlot {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::Clock;
+    use crate::runtime::clock::Clock;
 
     const MIB: usize = 1 << 20;
 

@@ -214,7 +214,7 @@ impl Rounds {
         let steps = steps.into_iter().map(|(name, count)| (of_type(name), count as f64));
         [
             Series::counter("tikv_raftstore_admin_cmd", "Changes of regions led here", changes),
-            Series::counter("tikv_raftstore_check_split", "Cuts of regions", checks),
+            Series::counter("tikv_raftstore_check_split", "Splits of regions", checks),
             Series::counter("tikv_scheduler_stage", "Commands of transactions, by stage", stages),
             Series::count("tikv_coprocessor_executor_count", "Steps of plans", steps),
         ]

@@ -4,8 +4,8 @@ use placement::header;
 use proto::pdpb;
 use tonic::{Response, Status};
 
-use crate::host_status::status;
-use crate::placement_host::{HostError, PlacementHost};
+use crate::driver::host::{HostError, PlacementHost};
+use crate::driver::status::status;
 
 /// The header of an answer, in the form in which messages have it.
 pub(crate) type Header = Option<pdpb::ResponseHeader>;

@@ -8,7 +8,7 @@ use tonic::{Response, Status};
 use super::PdService;
 use super::answer::{Header, answer};
 use super::status;
-use crate::placement_host::HostError;
+use crate::driver::host::HostError;
 
 impl PdService {
     /// Answers from memory; `refused` makes the answer that holds nothing but a header.

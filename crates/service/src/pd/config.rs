@@ -22,7 +22,7 @@ impl PdService {
     ) -> Result<Response<pdpb::StoreGlobalConfigResponse>, Status> {
         let txn = config_changes(request).map_err(invalid)?;
         self.host.move_old_config().await.map_err(|error| status(&error))?;
-        self.etcd.desk().write(EtcdWrite::Txn(txn)).await.map_err(status_of)?;
+        self.etcd.queue().write(EtcdWrite::Txn(txn)).await.map_err(status_of)?;
         Ok(Response::new(pdpb::StoreGlobalConfigResponse::default()))
     }
 
@@ -31,7 +31,7 @@ impl PdService {
         request: &pdpb::LoadGlobalConfigRequest,
     ) -> Result<Response<pdpb::LoadGlobalConfigResponse>, Status> {
         self.host.move_old_config().await.map_err(|error| status(&error))?;
-        let keys: EtcdKeys = self.etcd.desk().keys().await.map_err(|error| status(&error))?;
+        let keys: EtcdKeys = self.etcd.queue().keys().await.map_err(|error| status(&error))?;
         config_values(&keys, request).map(Response::new).map_err(invalid)
     }
 

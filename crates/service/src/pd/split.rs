@@ -9,7 +9,7 @@ use bytes::Bytes;
 use placement::{Borders, Step};
 use proto::pdpb;
 
-use crate::placement_host::{HostError, PlacementHost};
+use crate::driver::host::{HostError, PlacementHost};
 
 /// How long a call waits for the leaders.
 const BUDGET: Duration = Duration::from_secs(10);

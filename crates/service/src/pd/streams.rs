@@ -15,8 +15,8 @@ use tokio::sync::{mpsc, watch};
 use tonic::{Request, Status, Streaming};
 
 use super::status;
+use crate::driver::host::{HostError, NotPlacementLeader, PlacementHost};
 use crate::network;
-use crate::placement_host::{HostError, NotPlacementLeader, PlacementHost};
 
 /// Interval at which a watch checks whether the placement driver still runs here.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);

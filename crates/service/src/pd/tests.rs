@@ -9,7 +9,7 @@ use proto::{metapb, peer_from_proto};
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::placement_host::EtcdQueue;
+use crate::etcd::EtcdQueue;
 use crate::testing::{self, CLUSTER, NoMembers, STORE, leading, proposed};
 
 const LEADER: metapb::Peer = metapb::Peer { id: 3, store_id: STORE.0, role: 0, is_witness: false };
@@ -72,8 +72,8 @@ impl Reports {
 async fn where_a_region_is_led_is_told_once_its_leader_has_reported() {
     let host = founded().await;
     let (_closing, closed) = watch::channel(false);
-    let (desk, _clerk) = EtcdQueue::open(host.clone());
-    let etcd = Etcd::new(desk, Arc::new(NoMembers), closed.clone());
+    let (queue, _clerk) = EtcdQueue::open(host.clone());
+    let etcd = Etcd::new(queue, Arc::new(NoMembers), closed.clone());
     let service = service(host.clone(), etcd, closed);
     let request = pdpb::GetRegionRequest { header: report().header, ..Default::default() };
     let mut found = pin!(service.get_region(Request::new(request)));

@@ -19,7 +19,7 @@ use tonic::Status;
 
 use super::status;
 use super::streams::Inbound;
-use crate::placement_host::PlacementHost;
+use crate::driver::host::PlacementHost;
 
 /// The answers to `requests`.
 pub(super) fn serve(

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::cluster::{Cluster, Repeat, list, name_of, number, text};
 use super::show::{print, table_of};
-use crate::remote::http::HttpFailure;
+use crate::remote::http::{HttpFailure, refusal};
 use crate::shell::{parse_hex, quote, read_key, to_hex};
 use crate::{CommandError, complain};
 
@@ -32,7 +32,7 @@ pub(super) async fn remove_peer(
 ) -> Result<(), CommandError> {
     let body = json!({ "name": "remove-peer", "region_id": region, "store_id": store });
     operate(cluster, region, &body).await?;
-    let done = format!("region {} has no copy on store {store}", name_of(region));
+    let done = format!("region {} has no replica on store {store}", name_of(region));
     show(cluster, region, &done).await
 }
 
@@ -67,7 +67,7 @@ pub(super) fn border(key: &str, hex: bool, txn: bool) -> Result<Border, CommandE
     let text = key;
     let key = read_key(text, hex)?;
     if key.is_empty() {
-        let why = "nothing can be cut at the empty key";
+        let why = "nothing can be split at the empty key";
         return Err(CommandError::new(format!("key {text}: {why}")));
     }
     Ok(Border { key, txn })

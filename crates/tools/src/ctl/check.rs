@@ -1,8 +1,8 @@
-//! Compares the copies of regions: the leader's hash goes through the log, every copy compares its
-//! own, and this waits until each has said that it agrees.
+//! Compares the replicas of regions: the leader's hash goes through the log, every replica compares
+//! its own, and this waits until each has said that it agrees.
 //!
-//! A copy that differs stops its node. So silence is the bad news here; the node's own log has the
-//! region, the entry and both hashes.
+//! A replica that differs stops its node. So silence is the bad news here; the node's own log has
+//! the region, the entry and both hashes.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ use crate::CommandError;
 use crate::remote::http::refusal;
 use crate::table::Table;
 
-/// A copy that says nothing so long may have nothing to say: it was just started, or collects
+/// A replica that says nothing so long may have nothing to say: it was just started, or collects
 /// garbage just now. Then there is another comparison.
 const SILENCE: Duration = Duration::from_secs(3);
 
@@ -89,7 +89,7 @@ struct Checked {
     hash: Value,
     /// Stores whose copies agree.
     agreed: Vec<u64>,
-    /// Notes on the remaining copies.
+    /// Notes on the remaining replicas.
     otherwise: Vec<String>,
 }
 
@@ -150,7 +150,7 @@ async fn look(cluster: &Cluster, region: u64, address: &str, index: u64) -> Verd
         Ok(answer) if answer.status == 200 => answer.body,
         Ok(answer) => return Verdict::NotYet(refusal(address, &answer)),
         Err(error) => {
-            return Verdict::Never(format!("{error}: if its copy differs, its log says so"));
+            return Verdict::Never(format!("{error}: if its replica differs, its log says so"));
         }
     };
     let check = &page["check"];
@@ -160,7 +160,7 @@ async fn look(cluster: &Cluster, region: u64, address: &str, index: u64) -> Verd
         // A later comparison than ours includes it.
         at if at >= index && check["agreed"].as_bool() == Some(true) => Verdict::Agrees,
         at if at >= index && check["differs"].as_bool() == Some(true) => Verdict::Never(
-            "its copy differs, perhaps because UnsafeDestroyRange has missed a store".to_owned(),
+            "its replica differs, perhaps because UnsafeDestroyRange has missed a store".to_owned(),
         ),
         0 if applied > index && number(&page["truncated"]["index"]) >= index => {
             Verdict::Never("a snapshot carried it beyond the entry: check it again".to_owned())

@@ -3,7 +3,7 @@
 //! ```text
 //!   any node's address ──▶ Cluster: the members, the placement driver's leader, the stores
 //!        │                     ├─ /pd/api/v1/...  of the leader: stores, regions, operators
-//!        │                     └─ /region/ID      of each store with a copy
+//!        │                     └─ /region/ID      of each store with a replica
 //!   show: what there is     change: an operator, then wait what comes of it     check: compare
 //!   health: verdicts        survivor: the same looks without a majority
 //! ```
@@ -67,11 +67,11 @@ pub enum CtlCommand {
     Stores,
     /// Show the cluster's regions.
     Regions {
-        /// Only those with a copy on this store.
+        /// Only those with a replica on this store.
         #[arg(long, value_name = "ID")]
         store: Option<u64>,
     },
-    /// Show a region's state on each store that has a copy.
+    /// Show a region's state on each store that has a replica.
     Region {
         /// The region; `system` is that of the placement driver.
         #[arg(value_name = "REGION", value_parser = region_id)]
@@ -111,7 +111,7 @@ pub enum CtlCommand {
         #[arg(value_name = "REGION", value_parser = region_id)]
         region: u64,
     },
-    /// Add a voting copy on a store.
+    /// Add a voting replica on a store.
     AddPeer {
         /// The region.
         #[arg(value_name = "REGION", value_parser = region_id)]
@@ -120,7 +120,7 @@ pub enum CtlCommand {
         #[arg(value_name = "STORE")]
         store: u64,
     },
-    /// Remove the copy on a store.
+    /// Remove the replica on a store.
     RemovePeer {
         /// The region.
         #[arg(value_name = "REGION", value_parser = region_id)]
@@ -129,7 +129,7 @@ pub enum CtlCommand {
         #[arg(value_name = "STORE")]
         store: u64,
     },
-    /// Let the copy on a store lead.
+    /// Let the replica on a store lead.
     TransferLeader {
         /// The region.
         #[arg(value_name = "REGION", value_parser = region_id)]
@@ -138,7 +138,7 @@ pub enum CtlCommand {
         #[arg(value_name = "STORE")]
         store: u64,
     },
-    /// Put the copies on these stores and no others.
+    /// Put the replicas on these stores and no others.
     TransferRegion {
         /// The region.
         #[arg(value_name = "REGION", value_parser = region_id)]
@@ -147,7 +147,7 @@ pub enum CtlCommand {
         #[arg(value_name = "STORE", required = true)]
         stores: Vec<u64>,
     },
-    /// Cut a region in two.
+    /// Split a region in two.
     Split {
         /// The region.
         #[arg(value_name = "REGION", value_parser = region_id)]
@@ -171,13 +171,13 @@ pub enum CtlCommand {
         #[arg(value_name = "INTO", value_parser = region_id)]
         into: u64,
     },
-    /// Let the log of a region forget what all living copies have.
+    /// Let the log of a region forget what all living replicas have.
     Compact {
         /// The region.
         #[arg(value_name = "REGION", value_parser = region_id)]
         region: u64,
     },
-    /// Compare the copies of a region, or of all: a copy that differs stops its node.
+    /// Compare the replicas of a region, or of all: a replica that differs stops its node.
     Check {
         /// The region; all if none is given.
         #[arg(value_name = "REGION", value_parser = region_id)]

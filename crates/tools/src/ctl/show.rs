@@ -149,8 +149,8 @@ fn keys(region: &Value) -> String {
     format!("[{}, {end})", key(&region["start_key"]))
 }
 
-/// A copy of a region, and what its node says of it.
-struct Copy {
+/// A replica of a region, and what its node says of it.
+struct Replica {
     store: u64,
     peer: u64,
     role: String,
@@ -178,17 +178,17 @@ pub(super) async fn replicas(
     json: bool,
 ) -> Result<(), CommandError> {
     let id = number(&region["id"]);
-    let copies = copies(cluster, region, addresses, missing).await;
+    let replicas = ask_replicas(cluster, region, addresses, missing).await;
     if json {
-        let page = |copy: &Copy| match &copy.page {
+        let page = |replica: &Replica| match &replica.page {
             Ok(page) => page.clone(),
             Err(why) => json!({ "error": why }),
         };
-        let copies: Vec<_> = copies
+        let replicas: Vec<_> = replicas
             .iter()
-            .map(|copy| json!({ "store_id": copy.store, "copy": page(copy) }))
+            .map(|replica| json!({ "store_id": replica.store, "copy": page(replica) }))
             .collect();
-        return print_json(&json!({ "region": region, "copies": copies }));
+        return print_json(&json!({ "region": region, "copies": replicas }));
     }
     print(&format!(
         "region {}  keys {}  epoch {}\nleader: peer {} on store {}  about {} MiB, {} keys  {}\n\n",
@@ -201,20 +201,20 @@ pub(super) async fn replicas(
         text(&region["approximate_keys"]),
         remarks(region, missing),
     ))?;
-    let leader = copies.iter().filter_map(|copy| copy.page.as_ref().ok()).find(|page| {
+    let leader = replicas.iter().filter_map(|replica| replica.page.as_ref().ok()).find(|page| {
         page["leader"]["id"] == page["peer"]["id"] && !list(&page["members"]).is_empty()
     });
-    print(&copies_table(&copies, leader))
+    print(&replicas_table(&replicas, leader))
 }
 
-async fn copies(
+async fn ask_replicas(
     cluster: &Cluster,
     region: &Value,
     addresses: &BTreeMap<u64, String>,
     missing: &[StoreId],
-) -> Vec<Copy> {
+) -> Vec<Replica> {
     let path = format!("/region/{}", region["id"]);
-    let mut copies = Vec::new();
+    let mut replicas = Vec::new();
     for peer in list(&region["peers"]) {
         let store = number(&peer["store_id"]);
         let address = addresses.get(&store).cloned().unwrap_or_else(|| "-".to_owned());
@@ -228,12 +228,12 @@ async fn copies(
             },
         };
         let role = text(&peer["role_name"]);
-        copies.push(Copy { store, peer: number(&peer["id"]), role, address, page });
+        replicas.push(Replica { store, peer: number(&peer["id"]), role, address, page });
     }
-    copies
+    replicas
 }
 
-fn copies_table(copies: &[Copy], leader: Option<&Value>) -> String {
+fn replicas_table(replicas: &[Replica], leader: Option<&Value>) -> String {
     let mut table = Table::new(&[
         "store",
         "address",
@@ -251,20 +251,21 @@ fn copies_table(copies: &[Copy], leader: Option<&Value>) -> String {
         "flow",
     ]);
     let mut silent = String::new();
-    for copy in copies {
+    for replica in replicas {
         let members = leader.map_or(&[][..], |leader| list(&leader["members"]));
-        let member = members.iter().find(|member| number(&member["peer_id"]) == copy.peer);
+        let member = members.iter().find(|member| number(&member["peer_id"]) == replica.peer);
         let progress = |name: &str| member.map_or("-".to_owned(), |member| text(&member[name]));
-        let of = |name: &str| copy.page.as_ref().map_or("-".to_owned(), |page| text(&page[name]));
+        let of =
+            |name: &str| replica.page.as_ref().map_or("-".to_owned(), |page| text(&page[name]));
         let truncated =
-            copy.page.as_ref().map_or("-".to_owned(), |p| text(&p["truncated"]["index"]));
-        let is_endless = copy.page.as_ref().is_ok_and(|page| page["lease_is_endless"] == true);
+            replica.page.as_ref().map_or("-".to_owned(), |p| text(&p["truncated"]["index"]));
+        let is_endless = replica.page.as_ref().is_ok_and(|page| page["lease_is_endless"] == true);
         table.row(vec![
-            copy.store.to_string(),
-            copy.address.clone(),
-            copy.peer.to_string(),
-            copy.role.clone(),
-            state(copy),
+            replica.store.to_string(),
+            replica.address.clone(),
+            replica.peer.to_string(),
+            replica.role.clone(),
+            state(replica),
             of("term"),
             of("last"),
             of("committed"),
@@ -275,15 +276,15 @@ fn copies_table(copies: &[Copy], leader: Option<&Value>) -> String {
             progress("matched"),
             progress("flow"),
         ]);
-        if let Err(why) = &copy.page {
-            silent += &format!("store {}: {why}\n", copy.store);
+        if let Err(why) = &replica.page {
+            silent += &format!("store {}: {why}\n", replica.store);
         }
     }
     table.text() + &silent
 }
 
-fn state(copy: &Copy) -> String {
-    let Ok(page) = &copy.page else { return "no answer".to_owned() };
+fn state(replica: &Replica) -> String {
+    let Ok(page) = &replica.page else { return "no answer".to_owned() };
     let leads = !page["leader"].is_null() && page["leader"]["id"] == page["peer"]["id"];
     let role = match (leads, page["leader"].is_null()) {
         (true, _) => "leader",

@@ -17,9 +17,12 @@ use base::{Instant, RegionId, StoreId};
 use serde_json::{Value, json};
 
 use super::{slow, words};
+use crate::Node;
+use crate::ShownNode;
 use crate::error::HttpError;
+use crate::pd::stores;
 use crate::query::Query;
-use crate::{Node, ShownNode, pd_stores, text};
+use crate::text;
 
 /// Regions that are shown: the busiest ...
 const BUSY_MAX: usize = 12;
@@ -78,7 +81,7 @@ pub(super) async fn cluster(State(node): Node, query: Query) -> Result<Json<Valu
 fn taken(placement: &Placement, now: Instant, time_ms: u64, with_heat: bool) -> Taken {
     let live = placement.stores().filter(|store| !store.is_tombstone());
     let stores: Vec<StoreInfo> = live.cloned().collect();
-    let troubled = stores.iter().filter(|store| pd_stores::state_name(store, now) != "Up");
+    let troubled = stores.iter().filter(|store| stores::state_name(store, now) != "Up");
     let ids = troubled.take(TROUBLED_MAX).map(|store| StoreId(store.meta.id));
     let reasons = ids.filter_map(|id| Some((id, placement.why_store(id, now).ok()?.reasons)));
     let done: Vec<&Record> = placement.operator_records().collect();
@@ -134,7 +137,7 @@ fn store_page(taken: &Taken, store: &StoreInfo, now: Instant) -> Value {
         "address": store.meta.address,
         "version": store.meta.version,
         "labels": labels.map(|label| [&label.key, &label.value]).collect::<Vec<_>>(),
-        "state": pd_stores::state_name(store, now),
+        "state": stores::state_name(store, now),
         "reasons": taken.reasons.get(&id),
         "silent_s": store.stats.as_ref().map(|_| now.since(store.heard_at).as_secs()),
         "started_s": store.meta.start_timestamp,
@@ -178,7 +181,7 @@ fn record(record: &Record) -> Value {
     let waits = Some(&record.detail).filter(|text| !text.starts_with("ordered"));
     json!({
         "region": record.region_id.0,
-        "what": words::goal(&record.goal),
+        "what": words::operator(&record.goal),
         "why": words::reason(record.by),
         "status": record.status.name(),
         "detail": waits,

@@ -12,8 +12,7 @@
 //! 1. A joint state that was left standing is left.
 //! 2. Learners that are of no use go: on a lost store, or more than are wanted.
 //! 3. A region has `wanted` replicas, or as many as there are stores fit to hold one. A replica
-//! begins
-//!    as a learner.
+//!    begins as a learner.
 //! 4. Learners become voters once they have caught up and only when enough of them have: a region
 //!    does not stay with a number of voters that tolerates no more failures than one less would.
 //!    With **two stores** a region therefore has one voter and one learner. Two voters would stop

@@ -350,8 +350,8 @@ fn lacks(view: &View<'_>, region: &RegionInfo) -> Vec<String> {
             missing.map(|what| format!("it lacks a replica: {what}")).collect()
         }
         Asked::Divided => {
-            let text = "it lies across the border of a placement rule or a region label: it is split \
-                        there first";
+            let text = "it lies across the border of a placement rule or a region label: it is \
+                        split there first";
             vec![text.to_owned()]
         }
         Asked::Settings => {

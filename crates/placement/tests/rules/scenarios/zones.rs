@@ -237,7 +237,7 @@ pub(super) fn tiflash(run: &Run) -> Model {
     model.settle(600);
     assert_eq!((model.leaders()[3], model.steps.peers), (0, 100));
     let why = model.host.placement.why_region(RegionId(1_000), model.host.now).unwrap();
-    assert!(why.reasons.iter().any(|why| why == "it lacks a copy: voter"), "{why:?}");
+    assert!(why.reasons.iter().any(|why| why == "it lacks a replica: voter"), "{why:?}");
     assert!(why.reasons.iter().any(|why| why == "there is no other store"), "{why:?}");
     model.join(5, 1_024 * GIB, &[]);
     model.settle(4_000);

@@ -37,7 +37,7 @@ use self::pieces::{Form, Piece};
 use self::tables::Tables;
 use super::pace::Pace;
 use super::regions::{Backups, address};
-use crate::placement_link::PlacementLink;
+use crate::driver::link::PlacementLink;
 
 /// Pieces at a time.
 const AT_ONCE: usize = 2;

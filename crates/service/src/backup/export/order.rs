@@ -13,7 +13,7 @@ use txn::ApiVersion;
 use super::pieces::Form;
 use crate::backup::import::patient;
 use crate::backup::table::{Codec, CtrKey};
-use crate::placement_link::PlacementLink;
+use crate::driver::link::PlacementLink;
 
 /// The files of an answer are finished at this size together. They are made in memory.
 const FILE_BYTES: u64 = 32 << 20;

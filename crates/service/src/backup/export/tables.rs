@@ -19,7 +19,7 @@ use super::pieces::{Form, Piece};
 use crate::backup::format::{Kind, Span, keyspace_prefix, to_hex};
 use crate::backup::import::Content;
 use crate::backup::table::{IV_BYTES, TableWriter};
-use crate::store_handle::StoreHandle;
+use crate::local::handle::StoreHandle;
 
 /// In API V2 others keep a version behind raw keys. Pontoon keeps no versions, so files get the
 /// oldest timestamp.

@@ -43,9 +43,9 @@ pub(super) use self::form::Content;
 use self::guards::Guards;
 pub(super) use self::staging::{NO_ROOM, RecordEncoder, Staging};
 use super::storage::{self, OnWait, Patient};
-use crate::placement_link::PlacementLink;
-use crate::store_handle::StoreHandle;
-use crate::txn::TxnService;
+use crate::driver::link::PlacementLink;
+use crate::kv::txn::TxnService;
+use crate::local::handle::StoreHandle;
 
 /// Downloads at a time; others wait. BR reads the number as `import.num-threads`, and sends eight
 /// times as many.

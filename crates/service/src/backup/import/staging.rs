@@ -10,7 +10,7 @@ use store::import::{ImportFolder, ImportedFile};
 use store::snapshot::SnapshotError;
 use txn::mvcc::{SHORT_VALUE_MAX, Write, WriteKind};
 
-use crate::store_handle::StoreHandle;
+use crate::local::handle::StoreHandle;
 
 /// Clients look for this word, and end the whole job.
 pub(crate) const NO_ROOM: &str = "DiskSpaceNotEnough";

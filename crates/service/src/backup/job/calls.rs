@@ -14,8 +14,8 @@ use proto::{errorpb, metapb, pdpb};
 use txn::ApiVersion;
 
 use super::{BackupError, Cluster, Job, fail, locked};
-use crate::backoff::Backoff;
 use crate::backup::format::{Layers, Page, Span, Unread};
+use crate::runtime::backoff::Backoff;
 
 const FIRST_WAIT: Duration = Duration::from_millis(20);
 const LONGEST_WAIT: Duration = Duration::from_millis(500);
@@ -173,7 +173,7 @@ impl<C: Cluster> Job<C> {
     }
 
     pub(super) fn header(&self) -> Option<pdpb::RequestHeader> {
-        crate::placement_link::header(base::ClusterId(self.cluster.cluster_id()))
+        crate::driver::link::header(base::ClusterId(self.cluster.cluster_id()))
     }
 
     /// The region in which a span begins. After failures every second try goes to another replica:

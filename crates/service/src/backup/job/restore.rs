@@ -317,7 +317,7 @@ impl<C: Cluster> Run<'_, C> {
             if let Err(error) =
                 self.job.control(Task::Split(Split { borders: borders.to_vec() })).await
             {
-                return self.job.notice(format!("regions were not cut beforehand: {error}"));
+                return self.job.notice(format!("regions were not split beforehand: {error}"));
             }
         }
     }

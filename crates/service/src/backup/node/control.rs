@@ -6,9 +6,9 @@ use proto::pontoonpb::control_request::Task;
 use proto::pontoonpb::{ControlRequest, ControlResponse};
 use tonic::Status;
 
+use crate::driver::host::{HostError, PlacementHost};
+use crate::driver::link::header;
 use crate::pd::split_regions;
-use crate::placement_host::{HostError, PlacementHost};
-use crate::placement_link::header;
 
 /// Answers a request. A node that does not lead the placement driver fails the call.
 pub(super) async fn answer(

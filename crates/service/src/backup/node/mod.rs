@@ -25,10 +25,10 @@ use super::format::{Archive, Cipher, Kind, Layer, Layers, Listed, Scope, Span, U
 use super::import::ImportService;
 use super::regions::{Backups, key_error_text};
 use super::storage;
+use crate::driver::link::PlacementLink;
 use crate::errors::{Refusal, check_cluster};
-use crate::placement_link::PlacementLink;
-use crate::store_handle::StoreHandle;
-use crate::txn::TxnService;
+use crate::kv::txn::TxnService;
+use crate::local::handle::StoreHandle;
 
 /// Pages in memory at a time; other tasks wait. A task that merges files counts twice.
 pub(super) const PAGES_MAX: usize = 4;

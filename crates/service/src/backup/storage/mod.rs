@@ -13,7 +13,7 @@ use proto::backup::storage_backend::Backend;
 pub use self::folder::Folder;
 pub(super) use self::folder::UNFINISHED;
 pub use self::patient::{OnWait, Patient};
-use crate::placement_link::PlacementLink;
+use crate::driver::link::PlacementLink;
 
 /// The storage that a request to this store names; `None` for `noop://`. An error is a text for the
 /// client, which looks in the text for "io" with "notfound": no word of ours is written so.

@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use external::{Answer, Entry, Part, Storage, StorageError};
 
-use crate::backoff::Backoff;
 use crate::runtime::Runtime;
+use crate::runtime::backoff::Backoff;
 
 const FIRST_WAIT: Duration = Duration::from_millis(100);
 const LONGEST_WAIT: Duration = Duration::from_secs(4);

@@ -7,8 +7,8 @@ use external::{MemoryStorage, Storage};
 use storage::engine::{Cf, Engine, RocksEngine, RocksOptions};
 
 use super::*;
-use crate::clock::Clock;
 use crate::runtime::Runtime;
+use crate::runtime::clock::Clock;
 
 /// Files that RocksDB wrote, with blocks of 256 bytes. Version 2 has CRC-32C; the others have XXH3
 /// and an index in parts. Versions 2 and 5 are packed by ZSTD, 6 by Snappy.

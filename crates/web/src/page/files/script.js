@@ -7,7 +7,7 @@ const ANSWER_MS = 15000;
 const MEASURES = ['keys read', 'keys written', 'bytes read', 'bytes written'];
 const PARTS = [
   ['queue', 'queue'], ['latch', 'latch'], ['lock', 'lock'], ['engine', 'reading'], ['disk', 'log to disk'],
-  ['raft', 'copies'], ['apply', 'applying'], ['rest', 'elsewhere'],
+  ['raft', 'replicas'], ['apply', 'applying'], ['rest', 'elsewhere'],
 ];
 
 const byId = (id) => document.getElementById(id);
@@ -244,7 +244,7 @@ function drawRegions() {
   fillTable('region-rows', state.regions.map((region) => [
     make('b', {}, String(region.id)),
     make('span', { title: `${keyText(region.start)} … ${keyText(region.end)}` }, rangeText(region.start, region.end)),
-    region.leader === null ? 'nobody yet' : make('span', {}, `store ${region.leader}`, small(`copies on ${region.stores.join(', ')}`)),
+    region.leader === null ? 'nobody yet' : make('span', {}, `store ${region.leader}`, small(`replicas on ${region.stores.join(', ')}`)),
     region.size ? bytes(region.size) : '–',
     [make('span', {}, `${short(region.rate[0])}/s`), small(`${bytes(region.rate[2])}/s`)],
     [make('span', {}, `${short(region.rate[1])}/s`), small(`${bytes(region.rate[3])}/s`)],
@@ -278,7 +278,7 @@ function drawOrders() {
   const item = (order) => make('li', {}, `Region ${order.region}: ${order.what}`,
     small([order.why, order.detail, order.status === 'RUNNING' ? '' : (order.status || '').toLowerCase()].filter(Boolean).join(' · ')));
   const isSettled = isWell() && state.stores.every((store) => store.state === 'Up');
-  byId('no-orders').textContent = `Nothing is being moved${isSettled ? ': copies and leaders are where they should be.' : '.'}`;
+  byId('no-orders').textContent = `Nothing is being moved${isSettled ? ': replicas and leaders are where they should be.' : '.'}`;
   byId('no-orders').hidden = state.orders.length > 0;
   byId('order-rows').replaceChildren(...state.orders.map(item));
   byId('done-title').hidden = state.done.length === 0;

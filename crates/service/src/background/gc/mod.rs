@@ -1,0 +1,55 @@
+//! GC on a node: when it learns of safe points, and what then collects.
+//!
+//! ```text
+//!   placement ── safe points, every gc.poll-interval ──> GcState ──> RocksDB's compactions ask it
+//!                                          │
+//!                                          └─ moved? ──> "gc" thread: sweeps region after region
+//!   jobs (data of a region removed), DeleteRange, UnsafeDestroyRange ──> "gc" thread: compacts
+//!
+//!   where the placement driver runs, and no client moves safe points: `rounds` does
+//! ```
+//!
+//! `txn::gc` defines garbage and explains why each replica may drop it independently. The threads
+//! of a node follow one rule: a sweep step reads the engine and then deletes the garbage found, and
+//! a region's data must not be replaced in between. Code that replaces or removes the data of
+//! ranges holds [`Gc::replacing`], and so does a step.
+
+mod destroy;
+mod link;
+mod pause;
+mod poll;
+mod reclaims;
+mod rounds;
+mod sweeper;
+
+use std::time::Duration;
+
+use crate::driver::link::PlacementLink;
+use crate::kv::txn::TxnService;
+use crate::runtime::{OnFatal, Task};
+
+pub use crate::local::gc_handle::{Gc, GcTask};
+pub use pause::{paused_label, set_ratio_threshold};
+use poll::Poll;
+use rounds::Rounds;
+pub use sweeper::Sweeper;
+pub use txn::gc::RATIO_THRESHOLD;
+
+/// The task that asks placement for safe points, once in `interval`, and tells it of pauses.
+pub fn poll(link: PlacementLink, interval: Duration, on_fatal: OnFatal) -> Task {
+    let gc = link.host().store().gc().clone();
+    let pauses = pause::tell_changes(link.clone());
+    Box::pin(async move {
+        tokio::select! {
+            biased;
+            () = Poll { link, gc, interval, on_fatal }.run() => {}
+            () = pauses => {}
+        }
+    })
+}
+
+/// The task that moves safe points where no client does. To be started once placement knows the
+/// life time that this store tells.
+pub fn rounds(link: PlacementLink, txn: TxnService) -> Task {
+    Box::pin(Rounds::new(link, txn).run())
+}

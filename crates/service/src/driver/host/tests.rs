@@ -1,0 +1,166 @@
+//! The home of the placement driver over a store whose mailbox the test empties: what is proposed
+//! is answered when the test says so, or never.
+
+use std::pin::pin;
+
+use futures_util::FutureExt;
+use placement::WINDOW_MS;
+use placement::etcd::EtcdWrite;
+use proto::etcdserverpb::{
+    DeleteRangeRequest, LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest,
+};
+use proto::pdpb;
+
+use super::*;
+use crate::etcd::EtcdQueue;
+use crate::testing::{CLUSTER, leading, proposed, report};
+
+/// Timeout for results that should be immediate, long enough for any machine.
+const AT_ONCE: Duration = Duration::from_secs(10);
+
+async fn allocate(host: &PlacementHost) -> Result<u64, HostError> {
+    let header = Some(pdpb::RequestHeader { cluster_id: CLUSTER.0, ..Default::default() });
+    let request = pdpb::AllocIdRequest { header, count: 1 };
+    Ok(host.write(|placement| placement.alloc_id(&request)).await?.id)
+}
+
+#[tokio::test]
+async fn no_call_waits_for_a_leader_that_lost_its_group() {
+    let (host, next) = leading(5);
+    let mut timestamp = pin!(host.timestamps(1));
+    assert!(timestamp.as_mut().now_or_never().is_none(), "a bound is to be saved");
+    let mut behind = pin!(allocate(&host));
+    assert!(behind.as_mut().now_or_never().is_none(), "it waits for its turn");
+    let _unanswered = proposed(next).await;
+    host.step_down();
+    let timestamp = tokio::time::timeout(AT_ONCE, timestamp).await;
+    let is_unknown = matches!(timestamp, Ok(Err(HostError::Region(RegionError::Undetermined))));
+    assert!(is_unknown, "{timestamp:?}");
+    let behind = tokio::time::timeout(AT_ONCE, behind).await;
+    assert!(matches!(behind, Ok(Err(HostError::NotLeader(_)))), "{behind:?}");
+}
+
+#[tokio::test]
+async fn timestamps_go_on_while_their_next_bound_is_being_saved() {
+    let (host, mut next) = leading(5);
+    let began_ms = host.wall_ms();
+    let mut founded = pin!(host.write(|rows| Ok(rows.plan_tso_window(began_ms, 1))));
+    assert!(founded.as_mut().now_or_never().is_none(), "it is to be written");
+    proposed(&mut next).await.reply.answer(Ok(()));
+    founded.await.expect("it is written");
+
+    let now = host.now();
+    let take = |wall_ms| host.take_timestamps(now, wall_ms, 1).expect("it leads").1;
+    let bound_ms = began_ms + WINDOW_MS;
+    take(bound_ms - 1).expect("it lies below the bound");
+    let on_its_way = tokio::time::timeout(AT_ONCE, proposed(&mut next)).await;
+    take(bound_ms - 1).expect("nobody waits for the disk");
+    on_its_way.expect("the next bound is saved").reply.answer(Ok(()));
+    let passed = async {
+        while take(bound_ms).is_err() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(AT_ONCE, passed).await.expect("the old bound is none any more");
+}
+
+#[tokio::test]
+async fn a_change_planned_in_one_term_is_not_written_in_another() {
+    let (host, mut next) = leading(5);
+    let mut planned = pin!(allocate(&host));
+    assert!(planned.as_mut().now_or_never().is_none(), "what proposes it has not run yet");
+    host.step_down();
+    host.lead(&report(7)).expect("there are no rows");
+    let outcome = tokio::time::timeout(AT_ONCE, planned).await;
+    assert!(matches!(outcome, Ok(Err(HostError::NotLeader(_)))), "{outcome:?}");
+    assert!(next().is_none(), "nothing was proposed");
+}
+
+#[tokio::test]
+async fn a_lease_has_its_whole_time_once_it_is_written() {
+    let (host, next) = leading(5);
+    let (desk, clerk) = EtcdQueue::open(host.clone());
+    host.runtime().spawn(clerk);
+    let grant = EtcdWrite::Grant(LeaseGrantRequest { ttl: 60, id: 1 });
+    let mut granted = pin!(desk.write(grant));
+    assert!(granted.as_mut().now_or_never().is_none(), "it is to be written");
+    let proposal = proposed(next).await;
+    let planned = host.now();
+    while host.now() == planned {}
+    let written = host.now();
+    proposal.reply.answer(Ok(()));
+    granted.await.expect("it is written");
+    let request = LeaseTimeToLiveRequest { id: 1, keys: false };
+    let keys = desk.keys_soon().expect("it leads");
+    assert_eq!(keys.time_to_live(&request, written).ttl, 60);
+}
+
+/// How long the placement driver is held up.
+fn held(host: &PlacementHost, hold: impl FnOnce(&mut Placement)) -> Duration {
+    let held = host.update(|placement| {
+        let begun = std::time::Instant::now();
+        hold(placement);
+        begun.elapsed()
+    });
+    held.expect("it leads")
+}
+
+/// The shortest of some tries: a machine that does other things meanwhile only adds to it.
+fn shortest(held: impl FnMut(u32) -> Duration) -> Duration {
+    (0..5).map(held).min().expect("there are tries")
+}
+
+#[tokio::test]
+async fn no_call_of_etcd_holds_up_the_placement_driver_for_long() {
+    const KEYS: usize = 60_000;
+    let (host, _next) = leading(5);
+    let put = |i: usize| {
+        let key = format!("key/{i:06}").into();
+        EtcdWrite::Put(PutRequest { key, value: "value".into(), ..Default::default() })
+    };
+    let plan = |writes: &[EtcdWrite]| {
+        let keys = host.read(Placement::etcd).expect("it leads");
+        keys.plan(writes, host.now(), host.wall_ms()).rows
+    };
+    for first in (0..KEYS).step_by(ROWS_UNPREPARED) {
+        let writes: Vec<_> = (first..KEYS.min(first + ROWS_UNPREPARED)).map(put).collect();
+        let rows = plan(&writes);
+        host.update(|placement| placement.commit(&rows)).expect("it leads");
+    }
+    let copy = shortest(|_| held(&host, |placement| drop(placement.etcd())));
+    let few = shortest(|_| {
+        let rows = plan(&(0..ROWS_UNPREPARED).map(put).collect::<Vec<_>>());
+        // A reader has a copy, so nothing can be changed in place.
+        let _reader = host.read(Placement::etcd).expect("it leads");
+        held(&host, |placement| placement.commit(&rows))
+    });
+
+    let all = DeleteRangeRequest { key: "key/".into(), range_end: "key0".into(), prev_kv: false };
+    let many = plan(&[EtcdWrite::DeleteRange(all)]);
+    assert_eq!(many.len(), KEYS);
+    let prepared = host.read(Placement::etcd).expect("it leads").prepare(&many);
+    let many = held(&host, |placement| placement.commit_prepared(&many, &prepared));
+    assert_eq!(host.read(|placement| placement.etcd().size().keys), Ok(0));
+    println!("a copy {copy:?}, {ROWS_UNPREPARED} rows {few:?}, {KEYS} rows {many:?}");
+    // Without optimization, and on a busy machine.
+    assert!(copy < Duration::from_millis(1), "{copy:?}");
+    assert!(few < Duration::from_millis(50), "{few:?}");
+    assert!(many < Duration::from_millis(10), "{many:?}");
+}
+
+#[tokio::test]
+async fn the_placement_driver_answers_while_rules_are_worked_on() {
+    let (host, _next) = leading(5);
+    let (began, has_begun) = tokio::sync::oneshot::channel();
+    let (go_on, may_go_on) = std::sync::mpsc::channel();
+    let long_work = host.read_rules(move |_| {
+        began.send(()).expect("the test waits");
+        may_go_on.recv_timeout(AT_ONCE).is_ok()
+    });
+    let other_call = async {
+        has_begun.await.expect("the work begins");
+        host.read(|_| go_on.send(())).expect("it leads")
+    };
+    let (was_in_time, _) = tokio::join!(long_work, other_call);
+    assert_eq!(was_in_time, Ok(true));
+}

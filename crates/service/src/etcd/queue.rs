@@ -1,0 +1,221 @@
+//! The write queue of etcd's keys: one writer takes all requests that wait, and writes them
+//! together.
+//!
+//! ```text
+//!   Put, Txn, KeepAlive ... ──> queue ──> writer: plan all ── one proposal ── commit ──> answers
+//!                                           │                                    └──> watches
+//!                                           └── chores when they are due: leases, history
+//! ```
+//!
+//! While a proposal is on its way the next requests gather, so the rate does not hang on how long
+//! one takes. Renewals of leases and the look for leases that have run out take turns as well: a
+//! lease that was renewed is not taken away by a plan that was made before.
+
+use std::time::Duration;
+
+use base::Instant;
+use placement::etcd::{EtcdBatch, EtcdChores, EtcdError, EtcdKeys, EtcdReply, EtcdWrite};
+use placement::{Change, Placement};
+use tokio::sync::{mpsc, oneshot, watch};
+
+use crate::driver::host::{HostError, NotPlacementLeader, PlacementHost};
+use crate::runtime::Task;
+
+/// Capacity of the queue of writes; senders wait when it is full.
+const WAITING_MAX: usize = 4_096;
+
+/// So many are planned together.
+const BATCH_MAX: usize = 512;
+
+/// After chores that could not be done.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Why a request was not answered.
+#[derive(Debug)]
+pub enum QueueError {
+    /// The rules say no; nothing was written.
+    Refused(EtcdError),
+    /// The placement driver does not run here, or does so no longer: whether something was written
+    /// is not known in the latter case.
+    Host(HostError),
+    /// The batch failed, and the first of its requests was told why. The rows may be written all
+    /// the same.
+    Lost,
+}
+
+struct Waiting {
+    write: EtcdWrite,
+    answer: oneshot::Sender<Result<EtcdReply, QueueError>>,
+}
+
+/// The queue. Cheap to clone.
+#[derive(Clone)]
+pub struct EtcdQueue {
+    host: PlacementHost,
+    waiting: mpsc::Sender<Waiting>,
+    changed: watch::Receiver<()>,
+}
+
+/// The only writer of etcd's keys.
+struct EtcdWriter {
+    host: PlacementHost,
+    waiting: mpsc::Receiver<Waiting>,
+    changed: watch::Sender<()>,
+    /// When chores are due.
+    chores_at: Option<Instant>,
+}
+
+impl EtcdQueue {
+    /// Opens the queue, with the task of its writer.
+    pub fn open(host: PlacementHost) -> (Self, Task) {
+        let (sender, waiting) = mpsc::channel(WAITING_MAX);
+        let changed = host.keys_changed();
+        let queue = Self { host: host.clone(), waiting: sender, changed: changed.subscribe() };
+        (queue, Box::pin(EtcdWriter { host, waiting, changed, chores_at: None }.run()))
+    }
+
+    /// The placement driver, should it run here.
+    pub fn host(&self) -> &PlacementHost {
+        &self.host
+    }
+
+    /// Told whenever keys may have changed.
+    pub fn changed(&self) -> watch::Receiver<()> {
+        self.changed.clone()
+    }
+
+    /// Answers once what was asked is applied.
+    pub async fn write(&self, write: EtcdWrite) -> Result<EtcdReply, QueueError> {
+        let (answer, receive) = oneshot::channel();
+        // Both fail when the node stops.
+        self.waiting.send(Waiting { write, answer }).await.map_err(|_| QueueError::Lost)?;
+        receive.await.unwrap_or(Err(QueueError::Lost))
+    }
+
+    /// The keys, after confirming that no other leader has written newer data.
+    pub async fn keys(&self) -> Result<EtcdKeys, HostError> {
+        let (term, keys) = self.host.read_in_term(Placement::etcd)?;
+        self.host.confirm_term(term).await?;
+        Ok(keys)
+    }
+
+    /// The keys as this node has them.
+    pub fn keys_soon(&self) -> Result<EtcdKeys, NotPlacementLeader> {
+        self.host.read(Placement::etcd)
+    }
+}
+
+impl EtcdWriter {
+    /// Works until the last [`EtcdQueue`] is gone.
+    async fn run(mut self) {
+        let mut leads = self.host.leads();
+        // It may run here already.
+        leads.mark_changed();
+        loop {
+            tokio::select! {
+                // Requests come last: there may always be another one.
+                biased;
+                changed = leads.changed() => {
+                    changed.expect("the sender lives as long as the host");
+                    let leads = *leads.borrow_and_update();
+                    self.chores_at = leads.then(|| self.host.now());
+                }
+                () = self.host.runtime().sleep_until(self.chores_at) => {
+                    let done = self.do_chores().await;
+                    let wait = if done { self.chores_wait() } else { Some(RETRY_INTERVAL) };
+                    self.chores_at = wait.map(|wait| self.host.now() + wait);
+                }
+                waiting = self.waiting.recv() => {
+                    let Some(first) = waiting else { return };
+                    self.serve(first).await;
+                    let next = self.chores_wait().map(|wait| self.host.now() + wait);
+                    self.chores_at = self.chores_at.into_iter().chain(next).min();
+                }
+            }
+        }
+    }
+
+    fn chores_wait(&self) -> Option<Duration> {
+        self.host.read(Placement::etcd).ok()?.chores_wait(self.host.now())
+    }
+
+    /// Writes `first` and the requests that wait behind it.
+    async fn serve(&mut self, first: Waiting) {
+        let mut waiting = vec![first];
+        while waiting.len() < BATCH_MAX
+            && let Ok(next) = self.waiting.try_recv()
+        {
+            waiting.push(next);
+        }
+        // Skip abandoned writes: a caller that gave up must not find its write applied later.
+        waiting.retain(|waiting| !waiting.answer.is_closed());
+        let mut writes = Vec::new();
+        let mut answers = Vec::new();
+        for Waiting { write, answer } in waiting {
+            writes.push(write);
+            answers.push(answer);
+        }
+        while !writes.is_empty() {
+            match self.write(&writes).await {
+                Ok(batch) => {
+                    writes.drain(..batch.replies.len());
+                    let told = answers.drain(..batch.replies.len());
+                    for (answer, reply) in told.zip(batch.replies) {
+                        // The caller may have gone away.
+                        let _ = answer.send(reply.map_err(QueueError::Refused));
+                    }
+                }
+                Err(error) => {
+                    tracing::debug!(%error, "a batch of writes to etcd's keys");
+                    let mut error = Some(QueueError::Host(error));
+                    for answer in answers.drain(..) {
+                        let _ = answer.send(Err(error.take().unwrap_or(QueueError::Lost)));
+                    }
+                    return;
+                }
+            }
+        }
+    }
+
+    async fn write(&self, writes: &[EtcdWrite]) -> Result<EtcdBatch, HostError> {
+        let now = self.host.now();
+        let wall_ms = self.host.wall_ms();
+        let (term, ()) = self.host.read_in_term(|_| ())?;
+        let plan = |keys: &EtcdKeys| {
+            let Change { rows, reply } = keys.plan(writes, now, wall_ms);
+            let wrote = !rows.is_empty();
+            Change { rows, reply: (reply, wrote) }
+        };
+        let (batch, wrote) = self.host.write_keys(plan).await?;
+        if wrote {
+            self.changed.send_replace(());
+        } else {
+            self.host.confirm_term(term).await?;
+        }
+        // The time that the write took is not the leases'.
+        let now = self.host.now();
+        self.host.update(|placement| placement.etcd_settle(&batch, now))?;
+        Ok(batch)
+    }
+
+    /// A round of chores. Whether it was done.
+    async fn do_chores(&self) -> bool {
+        let now = self.host.now();
+        if let Err(error) = self.host.move_old_config().await {
+            tracing::debug!(%error, "the global config of an older version");
+        }
+        match self.host.write_keys(|keys| keys.plan_chores(now)).await {
+            Ok(chores) => self.finish_chores(&chores),
+            Err(error) => {
+                tracing::debug!(%error, "chores of etcd's keys");
+                false
+            }
+        }
+    }
+
+    fn finish_chores(&self, chores: &EtcdChores) -> bool {
+        self.changed.send_replace(());
+        let now = self.host.now();
+        self.host.update(|placement| placement.etcd_chores_done(chores, now)).is_ok()
+    }
+}

@@ -1,0 +1,159 @@
+//! Moves the timestamps on up to which followers answer reads of the past.
+//!
+//! ```text
+//!   placement ── timestamp ──> claims of all regions led here ── CheckLeader ──> their stores
+//!                                   │                                               │
+//!   what a quorum agrees to is safe <──────────── "I agree to these" ───────────────┘
+//!                                     and is told with the next round's claims
+//! ```
+//!
+//! Why that is enough is on the page of `store::SafeTimes`. A store that does not answer costs its
+//! regions a round, not their safety.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use base::{Epoch, PeerId, Region, RegionId, StoreId, TimeStamp};
+use futures_util::future::join_all;
+use proto::kvrpcpb;
+use storage::engine::EngineError;
+use store::{LeaderClaim, OpenClaim, RegionViews, SafePoint};
+use txn::mvcc::oldest_locks;
+
+use crate::driver::link::PlacementLink;
+use crate::kv::txn::TxnService;
+use crate::local::handle::StoreHandle;
+use crate::runtime::Task;
+
+/// One try to get a timestamp.
+const TIMESTAMP_BUDGET: Duration = Duration::from_secs(1);
+
+/// A store must answer within this time.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Moves the safe timestamps on.
+struct SafeTs {
+    link: PlacementLink,
+    txn: TxnService,
+    interval: Duration,
+}
+
+/// The task that moves them on, once in `interval`.
+pub fn task(link: PlacementLink, txn: TxnService, interval: Duration) -> Task {
+    Box::pin(SafeTs { link, txn, interval }.run())
+}
+
+/// The claims that each store is asked about, and the regions for which it agrees.
+type Asked = BTreeMap<StoreId, Vec<kvrpcpb::LeaderInfo>>;
+type Agreed = BTreeMap<StoreId, BTreeSet<u64>>;
+
+impl SafeTs {
+    /// Runs until it is aborted.
+    async fn run(self) {
+        let store = self.link.host().store();
+        loop {
+            store.runtime().sleep(self.interval).await;
+            match self.link.min_ts(TIMESTAMP_BUDGET).await {
+                Ok(ts) => {
+                    store.gc().state().tell_clock(store.runtime().unix_seconds());
+                    store.gc().state().tell_time(store.api_version(), ts);
+                    self.advance(ts).await;
+                }
+                Err(error) => tracing::debug!(%error, "no timestamp for reads of the past"),
+            }
+        }
+    }
+
+    async fn advance(&self, ts: TimeStamp) {
+        let store = self.link.host().store().clone();
+        let txn = self.txn.clone();
+        let runtime = store.runtime().clone();
+        let claims = match runtime.block(move || claim(&store, &txn, ts)).await {
+            Some(Ok(claims)) => claims,
+            Some(Err(error)) => {
+                return tracing::warn!(%error, "nothing is safe for reads of the past");
+            }
+            None => return,
+        };
+        let mut asked = Asked::new();
+        for (OpenClaim { claim, stores, .. }, _) in &claims {
+            for store in stores {
+                asked.entry(*store).or_default().push(claim_to_proto(claim));
+            }
+        }
+        let agreed = self.ask(asked, ts).await;
+        let views = self.link.host().store().views();
+        for (claim, ts) in &claims {
+            let agrees = |store: &&StoreId| {
+                agreed.get(*store).is_some_and(|ids| ids.contains(&claim.claim.region_id.0))
+            };
+            let by = claim.stores.iter().filter(agrees).copied().collect();
+            views.confirm_claim(claim, *ts, &by);
+        }
+    }
+
+    /// Asks all stores at once.
+    async fn ask(&self, asked: Asked, ts: TimeStamp) -> Agreed {
+        let asking = asked.into_iter().map(|(store, regions)| async move {
+            let claims = kvrpcpb::CheckLeaderRequest { regions, ts: ts.0 };
+            let asked = self.link.network().check_leaders(store, claims, ANSWER_TIMEOUT);
+            Some((store, asked.await?.regions.into_iter().collect()))
+        });
+        join_all(asking.collect::<Vec<_>>()).await.into_iter().flatten().collect()
+    }
+}
+
+/// The claims of the regions led here, each with `ts` lowered below the region's oldest lock. A
+/// region without a safe timestamp makes no claim.
+fn claim(
+    store: &StoreHandle,
+    txn: &TxnService,
+    ts: TimeStamp,
+) -> Result<Vec<(OpenClaim, TimeStamp)>, EngineError> {
+    // The order matters: a lock that is no longer in memory is in the snapshot. Both steps come
+    // after the timestamp was taken, which makes the timestamp safe.
+    let ts = txn.close_up_to(ts);
+    let snapshot = store.engine().snapshot();
+    let claims = store.views().claims(&*snapshot)?;
+    let regions: Vec<&Region> = claims.iter().map(|open| &**open.region()).collect();
+    let locks = oldest_locks(&*snapshot, &regions)?;
+    let below = |oldest: TimeStamp| TimeStamp(oldest.0.saturating_sub(1));
+    let lowered = locks.into_iter().map(|oldest| below(oldest).min(ts)).collect::<Vec<_>>();
+    let claims = claims.into_iter().zip(lowered);
+    Ok(claims.filter(|(_, ts)| ts.0 > 0).collect())
+}
+
+/// The answer to another store's claims.
+pub fn check_leaders(
+    views: &RegionViews,
+    request: &kvrpcpb::CheckLeaderRequest,
+) -> kvrpcpb::CheckLeaderResponse {
+    let claims = request.regions.iter().map(claim_from_proto);
+    let agreed = claims.filter(|claim| views.check_claim(claim));
+    let regions = agreed.map(|claim| claim.region_id.0).collect();
+    kvrpcpb::CheckLeaderResponse { regions, ts: request.ts }
+}
+
+fn claim_to_proto(claim: &LeaderClaim) -> kvrpcpb::LeaderInfo {
+    let SafePoint { ts, applied } = claim.safe;
+    kvrpcpb::LeaderInfo {
+        region_id: claim.region_id.0,
+        peer_id: claim.peer.0,
+        term: claim.term,
+        region_epoch: Some(proto::epoch_to_proto(claim.epoch)),
+        read_state: Some(kvrpcpb::ReadState { applied_index: applied, safe_ts: ts.0 }),
+    }
+}
+
+/// A claim without an epoch matches no region.
+fn claim_from_proto(info: &kvrpcpb::LeaderInfo) -> LeaderClaim {
+    let epoch = info.region_epoch.as_ref().map_or_else(Epoch::default, proto::epoch_from_proto);
+    let read = info.read_state.unwrap_or_default();
+    LeaderClaim {
+        region_id: RegionId(info.region_id),
+        peer: PeerId(info.peer_id),
+        term: info.term,
+        epoch,
+        safe: SafePoint { ts: TimeStamp(read.safe_ts), applied: read.applied_index },
+    }
+}

@@ -1,0 +1,166 @@
+//! Splits regions that are led here, with ids from the placement driver.
+//!
+//! ```text
+//!   Report::WantsSplit ── run ──┐
+//!   Tikv.SplitRegion ───────────┤                     ids              ShardInput::Split
+//!   order of placement ─────────┼─> split_region ──> AskBatchSplit ──> the store ──> parts
+//!   keyspace borders ───────────┘
+//! ```
+//!
+//! The region keeps the right-most part under its id; the others are new. Many keys are cut at in
+//! several steps, from left to right.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::{Cut, Peer, PeerId, Region, RegionId, codec};
+use bytes::Bytes;
+use proto::pdpb;
+use store::split_check::{self, SplitWanted};
+use store::{RegionError, RequestHeader, ShardInput, SplitRequest};
+use tokio::sync::{Semaphore, mpsc};
+
+use crate::driver::link::{LinkError, PlacementLink};
+use crate::runtime::{Task, Tasks};
+
+/// How long the placement driver may take to answer.
+const CALL_BUDGET: Duration = Duration::from_secs(10);
+
+/// Keys of one step. Each makes a region with its states in one batch of the engine.
+const STEP_KEYS_MAX: usize = 1_024;
+
+/// Splits by size or load that are under way at once.
+const SPLITS_MAX: usize = 16;
+
+/// Capacity of the split queue. Further splits are dropped; the region is checked again later.
+const WAITING_MAX: usize = 1_024;
+
+/// How long, and how often, the splitter looks whether the store knows the new regions.
+const KNOWN_TIMEOUT: Duration = Duration::from_secs(1);
+const KNOWN_LOOK_INTERVAL: Duration = Duration::from_millis(1);
+
+/// Where the store's wishes go.
+#[derive(Clone)]
+pub(crate) struct Splitter(mpsc::Sender<SplitWanted>);
+
+impl Splitter {
+    /// Also returns the task that performs the splits.
+    pub(crate) fn new(link: PlacementLink) -> (Self, Task) {
+        let (sender, wanted) = mpsc::channel(WAITING_MAX);
+        (Self(sender), Box::pin(run(link, wanted)))
+    }
+
+    /// A region should be cut.
+    pub(crate) fn want(&self, wanted: SplitWanted) {
+        if let Err(error) = self.0.try_send(wanted) {
+            tracing::debug!(%error, "a split is put off");
+        }
+    }
+}
+
+async fn run(link: PlacementLink, mut wanted: mpsc::Receiver<SplitWanted>) {
+    let places = Arc::new(Semaphore::new(SPLITS_MAX));
+    let splits = Tasks::new(link.host().store().runtime().clone());
+    while let Some(wanted) = wanted.recv().await {
+        let place = places.clone().acquire_owned().await.expect("it is never closed");
+        let link = link.clone();
+        splits.spawn(async move {
+            split(&link, wanted).await;
+            drop(place);
+        });
+    }
+}
+
+async fn split(link: &PlacementLink, wanted: SplitWanted) {
+    let SplitWanted { region, peer, keys, reason } = wanted;
+    let id = region.id;
+    let parts = keys.len() + 1;
+    match split_region(link, &region, peer, keys).await {
+        Ok(_) => tracing::info!(region = %id, parts, ?reason, "split"),
+        Err(error) => tracing::debug!(region = %id, %error, "not split"),
+    }
+}
+
+/// Cuts a region whose replica `peer` leads here at `borders`, which lie inside and ascend. Returns
+/// all parts from left to right, the last of which is the region itself. After an error the region
+/// may have been cut at some of them.
+pub(crate) async fn split_region(
+    link: &PlacementLink,
+    region: &Arc<Region>,
+    peer: Peer,
+    borders: Vec<Bytes>,
+) -> Result<Vec<Arc<Region>>, LinkError> {
+    let mut borders: Vec<Bytes> = borders.iter().map(before_versions).collect();
+    borders.retain(|border| *border > region.range.start);
+    borders.dedup();
+    let mut region = region.clone();
+    let mut parts = Vec::with_capacity(borders.len() + 1);
+    for keys in borders.chunks(STEP_KEYS_MAX) {
+        let cuts = ids(link, &region, keys).await?;
+        let stale = || RegionError::EpochNotMatch { current: vec![region.clone()] };
+        let (rest, children) = region.split(&cuts).ok_or_else(stale)?;
+        let header = RequestHeader::new(region.id, peer, region.epoch);
+        let request = |reply| ShardInput::Split(SplitRequest { header, cuts, reply });
+        link.host().store().ask(request).await?;
+        known_here(link, rest.epoch.version, &children).await;
+        parts.extend(children.into_iter().map(Arc::new));
+        region = Arc::new(rest);
+    }
+    parts.push(region);
+    Ok(parts)
+}
+
+/// An encoded key that goes on lies among the versions of that key, which one region must hold
+/// together. The cut is then made in front of these versions, as in TiKV (`split_observer.rs`).
+fn before_versions(border: &Bytes) -> Bytes {
+    codec::first_encoding(border).map_or_else(|| border.clone(), |key| border.slice_ref(key))
+}
+
+/// Waits until the store knows the parts that the applier made, as it does in a moment: a client
+/// that is told of them may ask for them at once.
+async fn known_here(link: &PlacementLink, version: u64, children: &[Region]) {
+    let views = link.host().store().views();
+    let runtime = link.host().store().runtime();
+    let is_known =
+        |child: &Region| views.is_awaiting_leader(child.id) || views.get(child.id).is_some();
+    let all_known = async {
+        while !children.iter().all(is_known) {
+            runtime.sleep(KNOWN_LOOK_INTERVAL).await;
+        }
+    };
+    if runtime.timeout(KNOWN_TIMEOUT, all_known).await.is_none() {
+        tracing::debug!(version, "parts of a split have left already");
+    }
+}
+
+/// Splits a region led here into two of about the same size. Returns the two halves, or the
+/// original region if no split is possible.
+pub(crate) async fn halve_region(
+    link: &PlacementLink,
+    region: &Arc<Region>,
+    peer: Peer,
+) -> Result<Vec<Arc<Region>>, LinkError> {
+    let store = link.host().store();
+    let of = region.clone();
+    let engine = store.engine().clone();
+    let found = store.runtime().block(move || split_check::half(&*engine, &of)).await;
+    let key = found.ok_or(RegionError::Undetermined)??;
+    split_region(link, region, peer, key.into_iter().collect()).await
+}
+
+/// Asks placement for the ids of the new regions and their peers.
+async fn ids(link: &PlacementLink, region: &Region, keys: &[Bytes]) -> Result<Vec<Cut>, LinkError> {
+    let request = pdpb::AskBatchSplitRequest {
+        header: link.header(),
+        region: Some(proto::region_to_proto(region)),
+        split_count: u32::try_from(keys.len()).expect("keys of one step are few"),
+        ..Default::default()
+    };
+    let ids = link.ask_batch_split(request, CALL_BUDGET).await?;
+    assert_eq!(ids.len(), keys.len(), "placement gives one id for each new region");
+    let cut = |(key, id): (&Bytes, pdpb::SplitId)| {
+        let peer_ids = id.new_peer_ids.into_iter().map(PeerId).collect();
+        Cut { key: key.clone(), region_id: RegionId(id.new_region_id), peer_ids }
+    };
+    Ok(keys.iter().zip(ids).map(cut).collect())
+}

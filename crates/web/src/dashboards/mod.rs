@@ -1,0 +1,4 @@
+//! Metrics under the names that the usual dashboards of TiKV and PD ask for.
+
+pub(crate) mod pd;
+pub(crate) mod tikv;
