@@ -1,4 +1,4 @@
-//! Why a region refused a request. `error_to_proto` turns each into the `errorpb.Error` that
+//! Why a region refused a request. `codec/error.rs` turns each into the `errorpb.Error` that
 //! clients act on.
 
 use std::sync::Arc;

@@ -29,9 +29,9 @@ use storage::engine::{Cf, Engine, EngineError, IterOptions};
 use storage::keys;
 
 use crate::RegionError;
+use crate::codec::states::{self, LocalState, RegionRecord};
 use crate::snapshot::{KeptImport, SnapshotError, SnapshotFolder};
 use crate::split_check::rows::record_ts;
-use crate::states::{self, LocalState, RegionRecord};
 
 /// How names of these files begin.
 const PREFIX: &str = "import-";

@@ -1,137 +1,21 @@
 //! Input of a shard. With `outbox`, the only way into or out of the deciding code.
 
-use base::{Cut, KeyRange, PeerChange, PeerId, Region, RegionId, StoreId, Term, TimeStamp};
+use base::{KeyRange, PeerId, Region, RegionId, StoreId, Term};
 use storage::engine::Removed;
 use storage::log::LogBatch;
 
 use crate::RegionError;
 use crate::applied::Applied;
-use crate::command::Writes;
 use crate::consistency::RegionHash;
-use crate::import::ImportedFile;
-use crate::inspection::Inspection;
 use crate::log_writer::{Done, LogStep};
 use crate::messages::{RaftMessage, SnapshotCredit, StoreAlive};
-use crate::replica_start::ReplicaStart;
-use crate::reply::ReplyTo;
+use crate::request::{
+    ChangePeersRequest, FlashbackRequest, ImportRequest, Inspection, MergeRequest, Proposal,
+    ReadRequest, RegionRequest, RescueRequest, SplitRequest, TransferRequest,
+};
 use crate::snapshot::{SnapshotError, SnapshotFiles};
 use crate::split_check::SplitChecked;
-use crate::view::RequestHeader;
-
-/// Writes to one region, to be applied together or not at all.
-#[derive(Debug)]
-pub struct Proposal {
-    /// The region, and what the caller believes of it.
-    pub header: RequestHeader,
-    /// The writes. Their keys were checked against the region of the header's epoch.
-    pub writes: Writes,
-    /// If set, refuse ([`RegionError::StaleCommand`](crate::RegionError::StaleCommand)) unless this
-    /// is the term: what the writes were computed from is valid in that term only.
-    pub only_in_term: Option<Term>,
-    /// Receives the answer once the proposal is applied or refused.
-    pub reply: ReplyTo,
-}
-
-/// A request to read the currently committed state.
-#[derive(Debug)]
-pub struct ReadRequest {
-    /// The region, and what the caller believes of it.
-    pub header: RequestHeader,
-    /// Whether a replica that does not lead may take the request too.
-    pub any_replica: bool,
-    /// Answered with `Ok` once the engine here holds everything that was committed when the request
-    /// came; if the replica leads, its lease is renewed by then.
-    pub reply: ReplyTo,
-}
-
-/// Somebody wants a region cut.
-#[derive(Debug)]
-pub struct SplitRequest {
-    /// The region, and what the caller believes of it.
-    pub header: RequestHeader,
-    /// Where; the ids are placement's.
-    pub cuts: Vec<Cut>,
-    /// Answered once the split is applied or refused.
-    pub reply: ReplyTo,
-}
-
-/// Somebody wants the members of a region changed.
-#[derive(Debug)]
-pub struct ChangePeersRequest {
-    /// The region, and what the caller believes of it: both counters of the epoch must be right.
-    pub header: RequestHeader,
-    /// One change takes effect at once, several go through a joint change, as
-    /// [`Region::change_peers`] says. None: leave the joint change that is in progress.
-    pub changes: Vec<PeerChange>,
-    /// Answered once the change is applied or refused: `ServerIsBusy` where it may work later,
-    /// `EpochNotMatch` where it does not fit the region.
-    pub reply: ReplyTo,
-}
-
-/// A region is to be closed for all but its flashback, or opened again. Both may be repeated.
-///
-/// ```text
-///   Flashback { began: Some(start_ts) }   answered: the region is closed, on all replicas
-///   Propose, ReadIndex, permit            with Purpose::Flashback: what the flashback does
-///   Flashback { began: None }             answered: the region is open again
-/// ```
-#[derive(Debug)]
-pub struct FlashbackRequest {
-    /// The region, and what the caller believes of it.
-    pub header: RequestHeader,
-    /// The timestamp at which the flashback begins; none: it is over.
-    pub began: Option<TimeStamp>,
-    /// Answered once that is applied or refused.
-    pub reply: ReplyTo,
-}
-
-/// Table files are to become a part of a region, all or none.
-#[derive(Debug)]
-pub struct ImportRequest {
-    /// The region, and what the caller believes of it: both counters of the epoch must be right.
-    pub header: RequestHeader,
-    /// They lie on every store with a replica, see [`import`](crate::import).
-    pub files: Vec<ImportedFile>,
-    /// Refuse unless this is the term: the files were seen here after all that earlier terms did.
-    pub only_in_term: Term,
-    /// Answered once they are in, or refused.
-    pub reply: ReplyTo,
-}
-
-/// Somebody wants something of a region that needs no further words.
-#[derive(Debug)]
-pub struct RegionRequest {
-    /// The region, and what the caller believes of it.
-    pub header: RequestHeader,
-    /// Answered once it is done or refused.
-    pub reply: ReplyTo,
-}
-
-/// Somebody wants another voter to lead a region.
-#[derive(Debug)]
-pub struct TransferRequest {
-    /// The region, and what the caller believes of it.
-    pub header: RequestHeader,
-    /// The next leader.
-    pub to: PeerId,
-    /// Answered once the transfer is begun or refused. Whether it worked is seen from the leader.
-    pub reply: ReplyTo,
-}
-
-/// Somebody wants a region to become a part of its neighbour.
-#[derive(Debug)]
-pub struct MergeRequest {
-    /// The region that shall vanish, and what the caller believes of it: both counters of the epoch
-    /// must be right.
-    pub header: RequestHeader,
-    /// The neighbour that takes the region over. Its description must be the same when the merge
-    /// ends.
-    pub target: Region,
-    /// Answered once the region waits for its end or the merge is refused: `ServerIsBusy` where it
-    /// may work later, `EpochNotMatch` where it does not fit the regions. Whether it came to an end
-    /// is seen from the target.
-    pub reply: ReplyTo,
-}
+use crate::start::ReplicaStart;
 
 /// An event or request for a shard.
 pub enum ShardInput {
@@ -146,7 +30,7 @@ pub enum ShardInput {
     Propose(Proposal),
     /// A client reads, and there is no lease to answer by.
     ReadIndex(ReadRequest),
-    /// A region is to be cut.
+    /// A region is to be split.
     Split(SplitRequest),
     /// A region is to be closed for a flashback, or opened.
     Flashback(FlashbackRequest),
@@ -161,9 +45,9 @@ pub enum ShardInput {
     Check(RegionRequest),
     /// Compacts a region's log up to the entries that all living members have applied.
     CompactLog(RegionRequest),
-    /// Stores are lost for ever: a region without a majority goes on with what is left.
+    /// Unsafe recovery: a region without a majority goes on with the surviving replicas.
     Rescue(RescueRequest),
-    /// Somebody wants to look at a replica.
+    /// A caller asks for the status of a replica.
     Inspect(Inspection),
     /// The store is about to stop: whatever is led here is to be led elsewhere, if it can be.
     HandOver,
@@ -253,8 +137,8 @@ pub enum DiskRoom {
     /// Enough.
     #[default]
     Enough,
-    /// Leaders refuse writes that neither [only delete](Writes::only_delete) nor are [allowed on a
-    /// full disk](Writes::allow_on_full_disk).
+    /// Leaders refuse writes that neither [only delete](crate::Writes::only_delete) nor are
+    /// [allowed on a full disk](crate::Writes::allow_on_full_disk).
     Short,
     /// Leaders and followers take only a few more deletions.
     None,
@@ -312,7 +196,7 @@ impl ShardInput {
         }
     }
 
-    /// Answers whoever waits for it, if somebody does: the input was not taken.
+    /// Answers the caller of a request that was not taken.
     pub fn refuse(self, error: RegionError) {
         let reply = match self {
             Self::Propose(Proposal { reply, .. })
@@ -328,40 +212,8 @@ impl ShardInput {
             | Self::Rescue(RescueRequest { reply, .. }) => reply,
             // The reply of an inspection has no error: dropping the reply tells the caller.
             Self::Inspect(_) => return,
-            Self::Message(_)
-            | Self::Alive(_)
-            | Self::Credit(_)
-            | Self::HandOver
-            | Self::HandedOver { .. }
-            | Self::Create(_)
-            | Self::Log(..)
-            | Self::Persisted(_)
-            | Self::Applied(_)
-            | Self::EngineSynced
-            | Self::Unreachable(_)
-            | Self::StandsStill(_)
-            | Self::SnapshotBuilt { .. }
-            | Self::SnapshotSent { .. }
-            | Self::SnapshotInstalled { .. }
-            | Self::SplitChecked(_)
-            | Self::Reclaimed(_)
-            | Self::DataDestroyed(_)
-            | Self::HashComputed { .. }
-            | Self::OrphanKnown(_)
-            | Self::OrphanUnknown(..)
-            | Self::DiskRoom(_) => return,
+            other => return assert!(!other.is_request(), "a request has a reply to refuse"),
         };
         reply.answer(Err(error));
     }
-}
-
-/// A request to go on without stores that are lost for ever.
-#[derive(Debug)]
-pub struct RescueRequest {
-    /// The region.
-    pub region_id: RegionId,
-    /// The stores. They must never run again.
-    pub lost: Vec<StoreId>,
-    /// The waiting caller. The answer says whether the rescue was begun.
-    pub reply: ReplyTo,
 }

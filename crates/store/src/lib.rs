@@ -55,76 +55,60 @@
 
 mod applied;
 mod apply;
-pub mod bootstrap;
-mod claims;
+mod codec;
 mod command;
 mod config;
 mod consistency;
 mod error;
-mod error_to_proto;
 mod fatal;
 pub mod import;
 mod input;
-mod inspection;
 mod job;
 pub mod leading;
-mod lease;
 mod liveness;
 mod log_writer;
-mod members;
 mod merge;
 mod messages;
 mod outbox;
-mod peer_storage;
-mod ranges;
 mod read;
-mod recover;
 mod replica;
-mod replica_start;
-mod reply;
-mod report_to_proto;
-mod safe_time;
+mod report;
+mod request;
 mod shard;
 pub mod snapshot;
 pub mod split_check;
-mod states;
-mod view;
-mod views;
-mod wire;
+mod start;
 
 pub use applied::{Applied, Milestone};
 pub use apply::{Applier, ApplyInput, ApplyOutbox, ApplyTask, Installation, Waiting};
-pub use claims::{LeaderClaim, OpenClaim};
+pub use codec::error::region_error_to_proto;
+pub use codec::report::query_stats;
+pub use codec::states::{ApplyState, LocalState, StateError, StoreIdent};
+pub use codec::wire::{
+    WireError, alive_from_proto, alive_to_proto, credit_from_proto, credit_to_proto,
+    raft_message_from_proto, raft_message_to_proto, receiver_of,
+};
 pub use command::{CommandError, Write, Writes};
 pub use config::ShardConfig;
 pub use consistency::{ComputeHash, RegionHash};
 pub use error::RegionError;
-pub use error_to_proto::region_error_to_proto;
 pub use fatal::Fatal;
-pub use input::{
-    ChangePeersRequest, DiskRoom, FlashbackRequest, ImportRequest, MergeRequest, Proposal,
-    ReadRequest, RegionRequest, RescueRequest, ShardInput, SplitRequest, TransferRequest,
-};
-pub use inspection::{
-    Activity, CheckStatus, InspectReply, Inspection, MemberProgress, ReplicaStatus,
-};
+pub use input::{DiskRoom, ShardInput};
 pub use job::{Job, RECLAIM_BYTES_MIN};
 pub use leading::LeaderEvent;
 pub use log_writer::{Done, LogOutbox, LogStep, LogWrite, LogWriter};
 pub use merge::{Absorbed, MergeState};
 pub use messages::{RaftMessage, SnapshotCredit, StoreAlive};
-pub use outbox::{Outbox, RegionReport, Report};
-pub use read::{ReadFrom, ReadPermit, ReadRefusal};
-pub use recover::{RecoverError, Recovered, last_applied, recover};
-pub use replica_start::ReplicaStart;
-pub use reply::{ReplyTo, WriteResult};
-pub use report_to_proto::query_stats;
-pub use safe_time::{SafePoint, SafeTimes};
-pub use shard::Shard;
-pub use states::{ApplyState, LocalState, StateError, StoreIdent};
-pub use view::{Purpose, RegionView, RequestHeader};
-pub use views::RegionViews;
-pub use wire::{
-    WireError, alive_from_proto, alive_to_proto, credit_from_proto, credit_to_proto,
-    raft_message_from_proto, raft_message_to_proto, receiver_of,
+pub use outbox::Outbox;
+pub use read::{
+    LeaderClaim, OpenClaim, Purpose, ReadFrom, ReadPermit, ReadRefusal, RegionView, RegionViews,
+    RequestHeader, SafePoint, SafeTimes,
 };
+pub use report::{RegionReport, Report};
+pub use request::{
+    Activity, ChangePeersRequest, CheckStatus, FlashbackRequest, ImportRequest, InspectReply,
+    Inspection, MemberProgress, MergeRequest, Proposal, ReadRequest, RegionRequest, ReplicaStatus,
+    ReplyTo, RescueRequest, SplitRequest, TransferRequest, WriteResult,
+};
+pub use shard::Shard;
+pub use start::{RecoverError, Recovered, ReplicaStart, bootstrap, last_applied, recover};

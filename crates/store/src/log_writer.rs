@@ -9,7 +9,7 @@ use storage::log::{LogBatch, LogError, LogStats, Preparer, RaftLog};
 
 use crate::Fatal;
 use crate::messages::RaftMessage;
-use crate::replica_start::ReplicaStart;
+use crate::start::ReplicaStart;
 
 /// Called once what it came with is durable.
 pub type Done = Box<dyn FnOnce() + Send>;

@@ -12,8 +12,6 @@ pub const EXCEPTIONS: &[(&str, &str, usize)] = &[
     ("dependency-count", "crates/storage/Cargo.toml", 1),
     // The parts of the simulated world all extend one type.
     ("folder-size", "crates/sim/src/cluster", 10),
-    // Crates whose subjects still lie side by side.
-    ("folder-size", "crates/store/src", 16),
 ];
 
 /// The findings that remain after subtracting the exceptions. An exception that allows too many

@@ -12,12 +12,14 @@ use storage::keys;
 
 use super::stage::put_tombstone;
 use super::{Applied, Applier, ApplyOutbox, ApplyRegion, MergeNews, Milestone};
+use crate::Fatal;
+use crate::codec::states::{self, ApplyState, LocalState};
+use crate::command::members;
 use crate::consistency::ComputeHash;
 use crate::job::Job;
 use crate::merge::{Absorbed, MergeState};
 use crate::snapshot::{BUILDS_MAX, BuildSnapshot, CancelToken};
-use crate::states::{self, ApplyState, LocalState};
-use crate::{Fatal, bootstrap, members};
+use crate::start::bootstrap;
 
 /// A snapshot that replaces what a replica holds.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -13,9 +13,9 @@ use storage::keys;
 
 use super::stage::put_tombstone;
 use super::{Applied, Applier, ApplyOutbox, ApplyRegion, ApplyTask, Milestone};
+use crate::codec::states::{self, LocalState, RegionRecord};
 use crate::command::Merge;
 use crate::merge::MergeState;
-use crate::states::{self, LocalState, RegionRecord};
 use crate::{Fatal, RegionError};
 
 /// Entries that wait until a source can be taken over.

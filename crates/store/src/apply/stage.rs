@@ -11,13 +11,14 @@ use storage::engine::{Cf, Engine, WriteBatch};
 use storage::keys;
 
 use super::ApplyRegion;
-use crate::command::{self, Admin, Command, CommandError, Write, WriteIter};
+use crate::RegionError;
+use crate::codec::states::{self, LocalState};
+use crate::command::{self, Admin, Command, CommandError, Write, WriteIter, members};
 use crate::merge::{Absorbed, MergeState};
+use crate::read::{Purpose, check_flashback};
 use crate::split_check::load::SAMPLE_EVERY;
 use crate::split_check::rows::record_ts;
-use crate::states::{self, LocalState};
-use crate::view::{Purpose, check_flashback};
-use crate::{RegionError, bootstrap, members};
+use crate::start::bootstrap;
 
 impl ApplyRegion {
     /// Stages what `entry` says. `Ok(Err(_))`: the entry takes effect as nothing, on every replica

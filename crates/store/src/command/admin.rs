@@ -6,9 +6,9 @@ use prost::Message;
 use proto::raft_cmdpb;
 
 use super::{Command, CommandError, header};
+use crate::codec::wire;
 use crate::consistency::RegionHash;
 use crate::import::ImportedFile;
-use crate::wire;
 
 /// A decoded admin command.
 #[derive(Clone, Debug, PartialEq, Eq)]

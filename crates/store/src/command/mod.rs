@@ -11,10 +11,12 @@
 //! are plain protobuf (a test decodes them with the generated type).
 //!
 //! `writes` is the hot path; `admin` has the commands that change a region itself, one variant
-//! each; `imports` names files whose content bypasses the log.
+//! each; `imports` names files whose content bypasses the log; `members` has the entries that
+//! change a region's members.
 
 mod admin;
 mod imports;
+pub(crate) mod members;
 mod writes;
 
 use base::Epoch;

@@ -21,9 +21,8 @@ use super::Replica;
 use super::leading::lacks_snapshot;
 use crate::command;
 use crate::config::ShardConfig;
-use crate::input::RegionRequest;
 use crate::outbox::Outbox;
-use crate::reply::ReplyTo;
+use crate::request::{RegionRequest, ReplyTo};
 
 /// The members for which a compaction leaves entries that they lack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

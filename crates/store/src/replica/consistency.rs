@@ -9,10 +9,8 @@ use storage::keys;
 use super::Replica;
 use crate::apply::Waiting;
 use crate::consistency::RegionHash;
-use crate::input::RegionRequest;
-use crate::inspection::CheckStatus;
 use crate::outbox::Outbox;
-use crate::reply::ReplyTo;
+use crate::request::{CheckStatus, RegionRequest, ReplyTo};
 use crate::{Fatal, RegionError, command};
 
 /// The state of the last consistency check.

@@ -4,9 +4,9 @@ use base::Term;
 
 use super::Replica;
 use crate::import::{self, ImportedFile};
-use crate::input::ImportRequest;
 use crate::outbox::Outbox;
-use crate::view::RequestHeader;
+use crate::read::RequestHeader;
+use crate::request::ImportRequest;
 use crate::{RegionError, command};
 
 impl Replica {

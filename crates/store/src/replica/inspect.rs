@@ -9,9 +9,8 @@ use raft::HardState;
 use super::Replica;
 use crate::RegionError;
 use crate::applied::Applied;
-use crate::inspection::{Activity, MemberProgress, ReplicaStatus};
-use crate::view::RegionView;
-use crate::views::RegionViews;
+use crate::read::{RegionView, RegionViews};
+use crate::request::{Activity, MemberProgress, ReplicaStatus};
 
 /// The state by which the shard sorts its replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -20,13 +20,15 @@ use raft::{HardState, Persist, Snapshot, SnapshotRequestError};
 use storage::log::LogReader;
 
 use super::{Replica, discard, raw_node};
+use crate::Fatal;
 use crate::apply::{ApplyInput, Installation};
+use crate::codec::states;
+use crate::command::members;
 use crate::config::ShardConfig;
 use crate::job::Job;
 use crate::log_writer::LogStep;
 use crate::outbox::Outbox;
 use crate::snapshot::{InstallSnapshot, SnapshotData, SnapshotKey, SnapshotName};
-use crate::{Fatal, members, states};
 
 /// A snapshot on its way into the replica.
 pub(super) struct Install {

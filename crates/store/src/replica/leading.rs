@@ -4,12 +4,14 @@ use base::{Index, Instant, Peer, PeerChange, PeerId, PeerRole, Region, Term};
 use raft::{FlowStatus, MemberStatus};
 
 use super::Replica;
+use crate::RegionError;
 use crate::apply::Waiting;
+use crate::command::members;
 use crate::config::ShardConfig;
-use crate::input::{ChangePeersRequest, TransferRequest};
-use crate::outbox::{Outbox, RegionReport, Report};
-use crate::view::RequestHeader;
-use crate::{RegionError, members};
+use crate::outbox::Outbox;
+use crate::read::RequestHeader;
+use crate::report::{RegionReport, Report};
+use crate::request::{ChangePeersRequest, TransferRequest};
 
 /// A member that lacks more entries than this is not promoted, and is reported as pending.
 const LAG_ENTRIES_MAX: u64 = 1_024;

@@ -15,10 +15,10 @@ use crate::RegionError;
 use crate::applied::MergeNews;
 use crate::apply::Waiting;
 use crate::command::{self, Admin, Command, Merge};
-use crate::input::MergeRequest;
 use crate::merge::{Absorbed, MergeState};
 use crate::outbox::Outbox;
-use crate::replica_start::ReplicaStart;
+use crate::request::MergeRequest;
+use crate::start::ReplicaStart;
 
 /// The end of a source's log that some member may lack is no longer than this.
 const GAP_ENTRIES_MAX: u64 = 1_024;

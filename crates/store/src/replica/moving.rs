@@ -8,11 +8,10 @@ use base::{PeerId, Region, RegionId, Term};
 
 use super::Replica;
 use crate::RegionError;
-use crate::input::{MergeRequest, SplitRequest, TransferRequest};
 use crate::leading::LeaderEvent;
 use crate::outbox::Outbox;
-use crate::reply::ReplyTo;
-use crate::view::RequestHeader;
+use crate::read::RequestHeader;
+use crate::request::{MergeRequest, ReplyTo, SplitRequest, TransferRequest};
 
 /// A step that waits until the in-memory state is handed over.
 #[derive(Debug)]

@@ -16,9 +16,8 @@ use base::{Index, PeerId, Term};
 use super::Replica;
 use crate::RegionError;
 use crate::config::ShardConfig;
-use crate::input::ReadRequest;
 use crate::outbox::Outbox;
-use crate::reply::ReplyTo;
+use crate::request::{ReadRequest, ReplyTo};
 
 /// A question that was not answered for so many election timeouts is given up.
 const TIMEOUTS: u32 = 3;

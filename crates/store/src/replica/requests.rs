@@ -7,10 +7,9 @@ use raft::ProposeError;
 
 use super::{GATHER_ENTRIES, Replica};
 use crate::apply::Waiting;
-use crate::input::{FlashbackRequest, Proposal, SplitRequest};
 use crate::outbox::Outbox;
-use crate::reply::ReplyTo;
-use crate::view::{RequestHeader, check_flashback};
+use crate::read::{RequestHeader, check_flashback};
+use crate::request::{FlashbackRequest, Proposal, ReplyTo, SplitRequest};
 use crate::{RegionError, command};
 
 /// Proposals are joined into one entry up to this size; a single larger one is an entry of its own.

@@ -12,9 +12,10 @@
 use base::{EntryKind, Peer, PeerChange, PeerRole, StoreId};
 
 use super::Replica;
-use crate::input::RescueRequest;
+use crate::RegionError;
+use crate::command::members;
 use crate::outbox::Outbox;
-use crate::{RegionError, members};
+use crate::request::RescueRequest;
 
 impl Replica {
     /// Goes on without the lost stores, or says why not.

@@ -7,8 +7,8 @@
 use base::{PeerId, StoreId};
 
 use super::Replica;
+use crate::command::members;
 use crate::config::ShardConfig;
-use crate::members;
 
 /// Counters that change with any activity in a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

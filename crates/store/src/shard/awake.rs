@@ -20,8 +20,9 @@ use base::{Instant, RegionId, StoreId};
 use super::{LogCut, Shard, ShardConfig};
 use crate::liveness::Liveness;
 use crate::messages::StoreAlive;
-use crate::outbox::{Outbox, Report};
+use crate::outbox::Outbox;
 use crate::replica::{Place, Replica};
+use crate::report::Report;
 
 /// Sleeping leaders repeat their reports with each tenth tick.
 const REPORT_TICKS: u64 = 10;

@@ -19,9 +19,10 @@ use storage::engine::Cf;
 
 use super::Shard;
 use crate::command::{self, Admin, Command, Write};
-use crate::input::{DiskRoom, Proposal};
+use crate::input::DiskRoom;
 use crate::messages::{RaftMessage, StoreAlive};
 use crate::outbox::Outbox;
+use crate::request::Proposal;
 
 /// A store that is short says so once in so many ticks, ...
 const TELL_TICKS: u64 = 10;

@@ -19,23 +19,23 @@ mod empty;
 
 use std::sync::Arc;
 
-use base::limits::{RAFT_INIT_LOG_INDEX, RAFT_INIT_LOG_TERM};
 use base::{Epoch, Peer, PeerId, Region, RegionId};
 use raft::{Body, HardState};
-use storage::log::LogBatch;
 
 use super::Shard;
+use crate::Fatal;
 use crate::applied::{Applied, Milestone};
 use crate::apply::ApplyInput;
+use crate::codec::states::{self, ApplyState, LocalState};
 use crate::job::Job;
 use crate::log_writer::LogStep;
 use crate::messages::RaftMessage;
-use crate::outbox::{Outbox, RegionReport, Report};
+use crate::outbox::Outbox;
 use crate::replica::{Replica, Step};
-use crate::replica_start::ReplicaStart;
+use crate::report::{RegionReport, Report};
 use crate::snapshot::DestroyData;
-use crate::states::{self, ApplyState, LocalState};
-use crate::{Fatal, bootstrap};
+use crate::start::ReplicaStart;
+use crate::start::bootstrap::begin_log;
 
 /// Why a replica is there when a snapshot goes on.
 const LIVES: &str = "a replica does not leave while a snapshot is on its way into it";
@@ -550,19 +550,4 @@ fn tombstone(replica: &Replica, message: &RaftMessage) -> RaftMessage {
         tombstone: true,
         merged_into: None,
     }
-}
-
-/// The log of a region that is cut off another one, for a replica that may have voted already.
-/// Returns its hard state.
-pub(crate) fn begin_log(batch: &mut LogBatch, id: RegionId, known: Option<HardState>) -> HardState {
-    let initial = bootstrap::initial_hard_state();
-    let hard_state = match known {
-        Some(known) if known.term >= initial.term => {
-            HardState { commit: RAFT_INIT_LOG_INDEX, ..known }
-        }
-        _ => initial,
-    };
-    batch.truncate(id, RAFT_INIT_LOG_INDEX, RAFT_INIT_LOG_TERM);
-    batch.put_state(id, states::encode_raft_state(&hard_state, RAFT_INIT_LOG_INDEX));
-    hard_state
 }

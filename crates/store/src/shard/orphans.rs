@@ -24,7 +24,8 @@ use super::Shard;
 use super::life::remove_log;
 use crate::apply::ApplyInput;
 use crate::messages::RaftMessage;
-use crate::outbox::{Outbox, Report};
+use crate::outbox::Outbox;
+use crate::report::Report;
 
 /// Peers in whose names stores speak of a region of which they know no peer.
 const ANYBODY: PeerId = PeerId(u64::MAX);

@@ -6,8 +6,9 @@ use storage::keys;
 
 use super::Shard;
 use crate::job::Job;
-use crate::outbox::{Outbox, Report};
+use crate::outbox::Outbox;
 use crate::replica::Replica;
+use crate::report::Report;
 use crate::split_check::{SplitChecked, load};
 
 impl Shard {

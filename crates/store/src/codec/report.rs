@@ -2,7 +2,7 @@
 
 use proto::pdpb;
 
-use crate::outbox::RegionReport;
+use crate::report::RegionReport;
 
 /// Counts of requests in PD's form. Stores do not tell kinds of reads apart, and a written key is a
 /// request.

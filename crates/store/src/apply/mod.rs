@@ -38,14 +38,14 @@ use self::import::Import;
 use self::life::QueuedSnapshot;
 use self::merge::Paused;
 use crate::applied::{Applied, MergeNews, Milestone};
+use crate::codec::states::ApplyState;
 use crate::command::{Merge, is_writes};
 use crate::consistency::RegionHash;
 use crate::import::{ImportFolder, ImportedFile};
 use crate::job::Job;
 use crate::merge::{Absorbed, MergeState};
-use crate::reply::{ReplyTo, WriteResult};
+use crate::request::{ReplyTo, WriteResult};
 use crate::snapshot::CancelToken;
-use crate::states::ApplyState;
 use crate::{Fatal, RegionError};
 
 pub use life::Installation;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use base::{INIT_EPOCH, Region};
 use raft::HardState;
 
-use crate::bootstrap;
+use crate::codec::states::{ApplyState, LocalState};
 use crate::merge::{Absorbed, MergeState};
-use crate::states::{ApplyState, LocalState};
+use crate::start::bootstrap;
 
 /// A region whose replica begins to exist on this store, at start-up or after the bootstrap; or
 /// which a restart remembers as gone.

@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use base::{Index, RegionId, TimeStamp};
 
-use crate::view::RegionView;
+use super::view::RegionView;
 
 /// Positions that wait until the replica here has applied that much; more are not kept.
 const PENDING_MAX: usize = 4;

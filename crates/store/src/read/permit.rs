@@ -16,9 +16,9 @@ use base::rule::{Rule, keep};
 use base::{Instant, TimeStamp};
 use proto::kvrpcpb;
 
+use super::view::{RegionView, RequestHeader};
+use super::views::RegionViews;
 use crate::RegionError;
-use crate::view::{RegionView, RequestHeader};
-use crate::views::RegionViews;
 
 /// Which replica may answer a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

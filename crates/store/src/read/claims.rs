@@ -32,11 +32,11 @@ use base::{Epoch, Index, KeyRange, PeerId, Region, RegionId, StoreId, Term, Time
 use storage::engine::{Cf, EngineError, Snapshot};
 use storage::keys;
 
-use crate::members;
-use crate::safe_time::SafePoint;
-use crate::states::ApplyState;
-use crate::view::RegionView;
-use crate::views::RegionViews;
+use super::safe_time::SafePoint;
+use super::view::RegionView;
+use super::views::RegionViews;
+use crate::codec::states::ApplyState;
+use crate::command::members;
 
 /// A leader's claim to leadership, sent to the stores of its followers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

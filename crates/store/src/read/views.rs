@@ -6,10 +6,10 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use base::{HeldRecords, KeyRange, PeerRole, Region, RegionId, StoreId, TimeStamp};
 
+use super::ranges::Ranges;
+use super::safe_time::SafeTimes;
+use super::view::{RegionView, RequestHeader};
 use crate::RegionError;
-use crate::ranges::Ranges;
-use crate::safe_time::SafeTimes;
-use crate::view::{RegionView, RequestHeader};
 
 /// Regions that an error names at most.
 const SIBLINGS_MAX: usize = 16;

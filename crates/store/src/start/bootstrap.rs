@@ -25,8 +25,8 @@ use storage::engine::{Cf, Engine, EngineError, IterOptions, WriteBatch};
 use storage::keys;
 use storage::log::LogBatch;
 
+use crate::codec::states::{self, ApplyState, LocalState, StateError, StoreIdent};
 use crate::merge::Absorbed;
-use crate::states::{self, ApplyState, LocalState, StateError, StoreIdent};
 
 pub use first_region::{Action, Event, FirstRegion, Outcome, TRIES_MAX, TRY_INTERVAL};
 
@@ -142,6 +142,21 @@ pub fn initial_log(batch: &mut LogBatch, region: RegionId) {
     batch.truncate(region, RAFT_INIT_LOG_INDEX, RAFT_INIT_LOG_TERM);
     let state = states::encode_raft_state(&initial_hard_state(), RAFT_INIT_LOG_INDEX);
     batch.put_state(region, state);
+}
+
+/// Begins the log of a split's new region, whose replica may have voted already. Returns the hard
+/// state.
+pub(crate) fn begin_log(batch: &mut LogBatch, id: RegionId, known: Option<HardState>) -> HardState {
+    let initial = initial_hard_state();
+    let hard_state = match known {
+        Some(known) if known.term >= initial.term => {
+            HardState { commit: RAFT_INIT_LOG_INDEX, ..known }
+        }
+        _ => initial,
+    };
+    batch.truncate(id, RAFT_INIT_LOG_INDEX, RAFT_INIT_LOG_TERM);
+    batch.put_state(id, states::encode_raft_state(&hard_state, RAFT_INIT_LOG_INDEX));
+    hard_state
 }
 
 /// The hard state of a region that is bootstrapped.

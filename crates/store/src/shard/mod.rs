@@ -33,19 +33,16 @@ use self::early::Early;
 use self::life::RemovedReplica;
 use crate::RegionError;
 use crate::config::ShardConfig;
-use crate::input::{DiskRoom, ImportRequest, RegionRequest, ShardInput};
-use crate::inspection::{InspectReply, Inspection};
+use crate::input::{DiskRoom, ShardInput};
 use crate::job::Job;
 use crate::log_writer::LogStep;
 use crate::messages::SnapshotCredit;
 use crate::outbox::Outbox;
+use crate::read::RegionViews;
 use crate::replica::{Replica, Step};
-use crate::reply::ReplyTo;
+use crate::request::{ImportRequest, InspectReply, Inspection, RegionRequest, ReplyTo};
 use crate::snapshot::{Credits, Doomed};
 use crate::split_check::Checks;
-use crate::views::RegionViews;
-
-pub(crate) use self::life::begin_log;
 
 /// A pending log truncation: the entries of this life of the region, up to `to`.
 struct LogCut {

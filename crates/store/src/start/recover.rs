@@ -17,10 +17,9 @@ use storage::engine::{Cf, Engine, EngineError, IterOptions, WriteBatch};
 use storage::keys;
 use storage::log::{LogBatch, LogError, LogReader};
 
-use crate::bootstrap::{self, BootstrapError};
-use crate::replica_start::ReplicaStart;
-use crate::shard::begin_log;
-use crate::states::{self, ApplyState, LocalState, RegionRecord, StateError};
+use crate::codec::states::{self, ApplyState, LocalState, RegionRecord, StateError};
+use crate::start::ReplicaStart;
+use crate::start::bootstrap::{self, BootstrapError, begin_log};
 
 /// Why a store refuses to start. No region's state was modified.
 #[derive(Debug, thiserror::Error)]

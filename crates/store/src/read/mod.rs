@@ -1,0 +1,25 @@
+//! Reading a region on the reader's own thread, without a message to the shard.
+//!
+//! The shard publishes an immutable `view` of each replica in the store's table of `views`, which
+//! finds regions by id or, through `ranges`, by key. A reader takes a `permit` from that table,
+//! reads the engine, and has the permit checked again. A permit rests on the leader's `lease`, on a
+//! read index (`replica/reads.rs`), or, for a stale read, on a `safe_time` that leaders establish
+//! by `claims`.
+//!
+//! The tables of views and of safe times are shared between threads, and each has a lock.
+
+mod claims;
+mod lease;
+mod permit;
+mod ranges;
+mod safe_time;
+mod view;
+mod views;
+
+pub use claims::{LeaderClaim, OpenClaim};
+pub(crate) use lease::Lease;
+pub use permit::{ReadFrom, ReadPermit, ReadRefusal};
+pub use safe_time::{SafePoint, SafeTimes};
+pub(crate) use view::check_flashback;
+pub use view::{Purpose, RegionView, RequestHeader};
+pub use views::RegionViews;
