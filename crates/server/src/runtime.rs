@@ -1,4 +1,5 @@
-//! The threads that drive a store's actors, and the mailboxes between them.
+//! The threads that drive a store's actors, and the mailboxes between them. The store thread and
+//! the apply thread are hosts of [`store::Router`], which delivers the actors' outboxes.
 //!
 //! ```text
 //!   callers ──mailbox──> [store thread: Shard + LogWriter] ──> [apply thread: Applier] ──> callers
@@ -24,17 +25,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 
 use base::{ClusterId, StoreId};
-use crossbeam_channel::Receiver;
-use service::mailbox::channel::{Sender, Taker, channel};
+use service::mailbox::channel::{Sender, channel};
 pub(crate) use service::mailbox::{Mailbox, StoreInput};
 pub(crate) use service::runtime::OnFatal;
 use storage::engine::Engine;
-use storage::log::Preparer;
 use store::import::ImportFolder;
-use store::snapshot::{BUILDS_MAX, SnapshotFolder};
-use store::{
-    Applier, ApplyInput, Job, LeaderEvent, LogWriter, RaftMessage, Report, Shard, ShardInput,
-};
+use store::snapshot::SnapshotFolder;
+use store::{Applier, ApplyInput, LeaderEvent, LogWriter, RaftMessage, Report, Shard, ShardInput};
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -43,11 +40,10 @@ use crate::gc::Gc;
 use crate::metrics::Metrics;
 use crate::transport::{Inbox, QueueLimits, Resolver, SnapshotLimits, Transport, TransportParts};
 use apply_thread::ApplyThread;
-use disk_thread::{DiskJob, DiskThread};
-use job_threads::{JobQueues, JobThread};
+use job_threads::JobQueues;
+use store_thread::{Pending, StoreThread};
 
 mod apply_thread;
-mod disk_thread;
 mod gc_thread;
 mod job_threads;
 mod store_thread;
@@ -139,14 +135,6 @@ pub(crate) struct Peers {
     pub(crate) resolver: Resolver,
 }
 
-/// The receiving ends of what [`JobQueues`] has the sending ends of.
-struct JobInboxes {
-    disk: Receiver<DiskJob>,
-    build: Receiver<Job>,
-    check: Receiver<Job>,
-    range: Receiver<Job>,
-}
-
 impl Threads {
     /// Starts them, and the transport: to be called from within a tokio runtime, on which its tasks
     /// will run.
@@ -156,23 +144,23 @@ impl Threads {
     /// which the services take it for what arrives.
     pub(crate) fn start(parts: Parts) -> std::io::Result<Self> {
         let (mailbox, store_inbox) = Mailbox::new();
-        let inputs = mailbox.inputs().clone();
         let (apply, apply_inbox) = channel();
-        let (jobs, job_inboxes) = job_queues(parts.gc.clone());
         let stopping = Arc::new(AtomicBool::new(false));
         // From here on: those that run already end, too, if another one cannot be started.
-        let stop = StopOnDrop { inputs: inputs.clone(), stopping: stopping.clone() };
-        let segment_asked = Arc::default();
-        let preparer = parts.log_writer.preparer();
-
-        let others = Others { parts: &parts, mailbox: &mailbox, stopping: &stopping };
-        let disk_thread = others.disk(job_inboxes.disk, preparer.clone(), &segment_asked);
-        let apply_thread = others.apply(apply_inbox, inputs, jobs.clone());
-        let mut running =
-            others.start_job_threads(job_inboxes.build, job_inboxes.check, job_inboxes.range)?;
-        let transport = others.transport();
-        let store_thread = store_thread::StoreThread {
-            preparer,
+        let stop = StopOnDrop { inputs: mailbox.inputs().clone(), stopping: stopping.clone() };
+        let (jobs, mut running) = JobQueues::start(&parts, &mailbox, &stopping)?;
+        let apply_thread = ApplyThread {
+            applier: Applier::new(parts.engine.clone())
+                .with_imports(ImportFolder::new(&parts.snapshots)),
+            inbox: apply_inbox,
+            store: mailbox.inputs().clone(),
+            jobs: jobs.clone(),
+            clock: parts.clock,
+            metrics: parts.metrics.clone(),
+            on_fatal: parts.on_fatal.clone(),
+        };
+        let store_thread = StoreThread {
+            transport: start_transport(&parts, &mailbox),
             shard: parts.shard,
             log_writer: parts.log_writer,
             clock: parts.clock,
@@ -180,17 +168,14 @@ impl Threads {
             inbox: store_inbox,
             requests: mailbox.requests().clone(),
             apply: apply.clone(),
-            left: 0,
             jobs: jobs.clone(),
-            transport,
-            segment_asked,
             on_report: parts.on_report,
             on_leading: parts.on_leading,
             on_fatal: parts.on_fatal,
+            pending: Pending::default(),
         };
-        running.push(spawn("apply", move || apply_thread.run())?);
-        running.push(spawn("disk", move || disk_thread.run())?);
-        running.push(spawn("store", move || store_thread.run())?);
+        running.push(spawn("apply", move || _ = apply_thread.run())?);
+        running.push(spawn("store", move || _ = store_thread.run())?);
         let running = Running(running);
         Ok(Self { _stop: stop, _apply: apply, _jobs: jobs, _running: running, mailbox })
     }
@@ -201,100 +186,20 @@ impl Threads {
     }
 }
 
-/// Makes the threads beside the store thread, and the transport.
-struct Others<'a> {
-    parts: &'a Parts,
-    mailbox: &'a Mailbox,
-    stopping: &'a Arc<AtomicBool>,
-}
-
-impl Others<'_> {
-    fn apply(
-        &self,
-        inbox: Taker<ApplyInput>,
-        store: Sender<StoreInput>,
-        jobs: JobQueues,
-    ) -> ApplyThread {
-        ApplyThread {
-            applier: Applier::new(self.parts.engine.clone())
-                .with_imports(ImportFolder::new(&self.parts.snapshots)),
-            inbox,
-            store,
-            jobs,
-            clock: self.parts.clock,
-            metrics: self.parts.metrics.clone(),
-            on_fatal: self.parts.on_fatal.clone(),
-        }
-    }
-
-    fn disk(
-        &self,
-        inbox: Receiver<DiskJob>,
-        preparer: Preparer,
-        segment_asked: &Arc<AtomicBool>,
-    ) -> DiskThread {
-        DiskThread {
-            engine: self.parts.engine.clone(),
-            preparer,
-            segment_asked: segment_asked.clone(),
-            inbox,
-            store: self.mailbox.clone(),
-            on_fatal: self.parts.on_fatal.clone(),
-        }
-    }
-
-    fn start_job_threads(
-        &self,
-        build: Receiver<Job>,
-        check: Receiver<Job>,
-        range: Receiver<Job>,
-    ) -> std::io::Result<Vec<JoinHandle<()>>> {
-        let thread = |inbox| JobThread {
-            engine: self.parts.engine.clone(),
-            snapshots: self.parts.snapshots.clone(),
-            gc: self.parts.gc.clone(),
-            inbox,
-            store: self.mailbox.clone(),
-            stopping: self.stopping.clone(),
-            on_fatal: self.parts.on_fatal.clone(),
-        };
-        let build = thread(build);
-        let check = thread(check);
-        let range = thread(range);
-        let mut running = vec![spawn_aside("range", move || range.run())?];
-        running.push(spawn_aside("check", move || check.run())?);
-        for number in 0..BUILDS_MAX {
-            let thread = build.clone();
-            running.push(spawn_aside(&format!("build-{number}"), move || thread.run())?);
-        }
-        Ok(running)
-    }
-
-    fn transport(&self) -> Transport {
-        let Peers { cluster_id, store_id, advertise, resolver } = &self.parts.peers;
-        let parts = TransportParts {
-            cluster_id: *cluster_id,
-            store_id: *store_id,
-            advertise: advertise.clone(),
-            resolver: resolver.clone(),
-            inbox: Arc::new(self.mailbox.clone()),
-            snapshots: self.parts.snapshots.clone(),
-            metrics: self.parts.metrics.clone(),
-            queue_limits: QueueLimits::default(),
-            snapshot_limits: SnapshotLimits::default(),
-        };
-        Transport::start(parts, Handle::current())
-    }
-}
-
-fn job_queues(gc: Gc) -> (JobQueues, JobInboxes) {
-    let (disk, disk_inbox) = crossbeam_channel::unbounded();
-    let (build, build_inbox) = crossbeam_channel::unbounded();
-    let (check, check_inbox) = crossbeam_channel::unbounded();
-    let (range, range_inbox) = crossbeam_channel::unbounded();
-    let inboxes =
-        JobInboxes { disk: disk_inbox, build: build_inbox, check: check_inbox, range: range_inbox };
-    (JobQueues { disk, build, check, range, gc }, inboxes)
+fn start_transport(parts: &Parts, mailbox: &Mailbox) -> Transport {
+    let Peers { cluster_id, store_id, advertise, resolver } = &parts.peers;
+    let parts = TransportParts {
+        cluster_id: *cluster_id,
+        store_id: *store_id,
+        advertise: advertise.clone(),
+        resolver: resolver.clone(),
+        inbox: Arc::new(mailbox.clone()),
+        snapshots: parts.snapshots.clone(),
+        metrics: parts.metrics.clone(),
+        queue_limits: QueueLimits::default(),
+        snapshot_limits: SnapshotLimits::default(),
+    };
+    Transport::start(parts, Handle::current())
 }
 
 fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> std::io::Result<JoinHandle<()>> {

@@ -55,6 +55,32 @@ pub struct Applied {
     pub milestone: Option<Milestone>,
 }
 
+impl Applied {
+    /// A notice of no entries.
+    pub(crate) fn empty(region_id: RegionId) -> Self {
+        Self {
+            region_id,
+            index: 0,
+            term: 0,
+            truncated: (0, 0),
+            written_bytes: 0,
+            written_keys: 0,
+            sampled_keys: Vec::new(),
+            newest_record: TimeStamp(0),
+            region: None,
+            children: Vec::new(),
+            conf_changes: Vec::new(),
+            verify: None,
+            merge: MergeNews::default(),
+            milestone: None,
+        }
+    }
+
+    pub(crate) fn milestone(region_id: RegionId, milestone: Milestone) -> Self {
+        Self { milestone: Some(milestone), ..Self::empty(region_id) }
+    }
+}
+
 /// The effects of applied entries on a merge of their region.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MergeNews {

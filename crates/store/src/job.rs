@@ -37,7 +37,33 @@ pub enum Job {
     Reclaim(Cf, KeyRange),
 }
 
+/// A queue of jobs with its own threads, so that a long job delays only jobs of its kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lane {
+    /// Syncs of the engine, for which the truncation of logs waits.
+    Disk,
+    /// Jobs that read a whole region. Several may run at once.
+    Build,
+    /// Split checks.
+    Check,
+    /// Jobs that write to ranges of the engine or remove files. They run in order: a region's data
+    /// may be removed, and the next region's snapshot installed in its place.
+    Range,
+}
+
 impl Job {
+    pub(crate) fn lane(&self) -> Lane {
+        match self {
+            Self::SyncEngine => Lane::Disk,
+            Self::BuildSnapshot(_) | Self::ComputeHash(_) => Lane::Build,
+            Self::CheckSplit(_) => Lane::Check,
+            Self::InstallSnapshot(_)
+            | Self::DiscardSnapshot(_)
+            | Self::DestroyData(_)
+            | Self::Reclaim(..) => Lane::Range,
+        }
+    }
+
     /// Does it, and says what the shard must be told. After a failure that leaves the engine
     /// behind what the store believes of it the node must stop.
     pub fn run(
@@ -83,8 +109,7 @@ impl Job {
                 let found = check.run(engine).inspect_err(|error| {
                     tracing::warn!(region = %region_id, %error, "size unknown");
                 });
-                let found = found.ok();
-                let checked = SplitChecked { region_id, version, found };
+                let checked = SplitChecked { region_id, version, found: found.ok() };
                 Ok(Some(ShardInput::SplitChecked(checked)))
             }
             Self::Reclaim(cf, range) => {

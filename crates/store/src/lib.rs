@@ -10,9 +10,11 @@
 //!                                      └── RegionView ──> readers on their own threads
 //! ```
 //!
-//! Shard, log writer and applier are each a struct with an inbox and one method, `turn`: no clock,
-//! no thread, no lock. The driver (crate `server` in production) delivers the outboxes in the order
-//! of their fields, and runs each [`Job`] on a thread that may wait for the disk.
+//! Shard, log writer and applier are each a struct with an inbox and one method, `turn`, and use no
+//! clock and no thread. The [`Router`] delivers their outboxes to a [`Host`] (crate `server` in
+//! production), which provides the queues and runs each [`Job`] on a thread that may wait for the
+//! disk. Readers on other threads share two tables with the shard, [`RegionViews`] and
+//! [`SafeTimes`], each behind a lock.
 //!
 //! Ownership: the [`Shard`] owns raft nodes, leases and waiting callers; the [`LogWriter`] owns the
 //! raft log; the [`Applier`] owns each region's descriptor and [`ApplyState`], but applies no
@@ -29,29 +31,30 @@
 //! propose its state before a split, a merge or a transfer invalidates it. The page of [`leading`]
 //! describes the events and the required answers.
 //!
-//! A failure that leaves memory ahead of the disk is [`Fatal`]: the driver stops the node.
+//! A failure that leaves memory ahead of the disk is [`Fatal`]: the host stops the node.
 //!
 //! The main flows and their files:
 //!
 //! | | decided in | applied in |
 //! | --- | --- | --- |
-//! | writes, splits | `replica/requests.rs` | `apply/stage.rs` |
-//! | reads | `read.rs`, on the reader's thread; `replica/reads.rs` | |
-//! | reads of the past | `claims.rs`, `safe_time.rs` | |
-//! | groups sleep and wake | `replica/sleep.rs`, `shard/awake.rs`, `liveness.rs` | |
+//! | writes, splits | `replica/proposals.rs` | `apply/stage.rs` |
+//! | reads | `read/permit.rs`, on the reader's thread; `replica/reads.rs` | |
+//! | reads of the past | `read/claims.rs`, `read/safe_time.rs` | |
+//! | groups sleep and wake | `replica/sleep.rs`, `shard/awake.rs`, `store_wide/liveness.rs` | |
 //! | members change, leaders hand over | `replica/leading.rs` | `apply/stage.rs` |
 //! | in-memory state of led regions is handed over | `replica/moving.rs` | |
-//! | a region is closed for a flashback | `replica/requests.rs` | `apply/stage.rs` |
-//! | files with many keys come in | `replica/importing.rs` | `apply/import.rs`, [`import`] |
-//! | logs shrink | `replica/compaction.rs`, `shard/log_budget.rs` | `apply/stage.rs` |
+//! | a region is closed for a flashback | `replica/proposals.rs` | `apply/stage.rs` |
+//! | files with many keys come in | `replica/proposals.rs` | `apply/import.rs`, [`import`] |
+//! | logs shrink | `replica/compaction.rs`, `shard/logs.rs` | `apply/stage.rs` |
 //! | a replica comes and goes | `shard/life.rs` | `apply/life.rs` |
-//! | replicas are compared | `replica/consistency.rs` | `apply.rs`, then [`ComputeHash`] |
+//! | replicas are compared | `replica/consistency.rs` | `apply/mod.rs`, then [`ComputeHash`] |
 //! | a region is split automatically | [`split_check`], `shard/splits.rs` | `apply/stage.rs` |
 //! | regions merge | `replica/merging.rs`, `shard/merge.rs` | `apply/merge.rs` |
 //! | a snapshot comes | `replica/install.rs` | `apply/life.rs`, then [`snapshot`] |
 //!
-//! Where to start: [`Shard::turn`], then `replica.rs`, then `apply.rs`. The first start of a store
-//! is in [`bootstrap`], every other start in [`recover`].
+//! Where to start: [`Shard::turn`], then `replica/`, then `apply/`. The first start of a store is
+//! in [`bootstrap`], every other start in [`recover`]. `store_wide/` has the state that belongs to
+//! no region, and `codec/` the protobuf forms.
 
 mod applied;
 mod apply;
@@ -65,7 +68,6 @@ pub mod import;
 mod input;
 mod job;
 pub mod leading;
-mod liveness;
 mod log_writer;
 mod merge;
 mod messages;
@@ -74,10 +76,12 @@ mod read;
 mod replica;
 mod report;
 mod request;
+mod router;
 mod shard;
 pub mod snapshot;
 pub mod split_check;
 mod start;
+mod store_wide;
 
 pub use applied::{Applied, Milestone};
 pub use apply::{Applier, ApplyInput, ApplyOutbox, ApplyTask, Installation, Waiting};
@@ -94,7 +98,7 @@ pub use consistency::{ComputeHash, RegionHash};
 pub use error::RegionError;
 pub use fatal::Fatal;
 pub use input::{DiskRoom, ShardInput};
-pub use job::{Job, RECLAIM_BYTES_MIN};
+pub use job::{Job, Lane, RECLAIM_BYTES_MIN};
 pub use leading::LeaderEvent;
 pub use log_writer::{Done, LogOutbox, LogStep, LogWrite, LogWriter};
 pub use merge::{Absorbed, MergeState};
@@ -110,5 +114,6 @@ pub use request::{
     Inspection, MemberProgress, MergeRequest, Proposal, ReadRequest, RegionRequest, ReplicaStatus,
     ReplyTo, RescueRequest, SplitRequest, TransferRequest, WriteResult,
 };
+pub use router::{Effect, Host, Router, Stopped};
 pub use shard::Shard;
 pub use start::{RecoverError, Recovered, ReplicaStart, bootstrap, last_applied, recover};

@@ -55,7 +55,7 @@ impl LogWrite {
     }
 }
 
-/// Output of a turn of the log writer, in the order in which the driver handles it.
+/// Output of a turn of the log writer, in the order in which the router delivers it.
 #[derive(Default)]
 pub struct LogOutbox {
     /// The node must stop: a failed write or sync is never tried again.

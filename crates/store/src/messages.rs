@@ -1,6 +1,7 @@
 //! Messages between stores.
 
 use base::{Epoch, KeyRange, Peer, Region, RegionId, StoreId, Term};
+use raft::Body;
 
 /// A raft message between two stores.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +25,30 @@ pub struct RaftMessage {
     /// With `tombstone`: the whole region is no more, it became a part of this one, which was then
     /// as it says here.
     pub merged_into: Option<Box<Region>>,
+}
+
+impl RaftMessage {
+    /// A message that the shard sends past raft, without an epoch or a range.
+    pub(crate) fn notice(
+        region_id: RegionId,
+        from: Peer,
+        to: Peer,
+        term: Term,
+        body: Body,
+    ) -> Self {
+        let message = raft::Message { from: from.id, to: to.id, term, body };
+        let epoch = Epoch::default();
+        Self {
+            region_id,
+            from,
+            to,
+            epoch,
+            message,
+            range: None,
+            tombstone: false,
+            merged_into: None,
+        }
+    }
 }
 
 /// A sign of life between two stores that have sleeping groups in common.

@@ -9,7 +9,7 @@ use crate::messages::{RaftMessage, SnapshotCredit, StoreAlive};
 use crate::report::Report;
 use crate::request::{InspectReply, ReplicaStatus, ReplyTo, WriteResult};
 
-/// Output of a turn of a shard, in the order in which the driver handles it.
+/// Output of a turn of a shard, in the order in which the router delivers it.
 #[derive(Default)]
 pub struct Outbox {
     /// The node must stop.

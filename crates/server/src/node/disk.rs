@@ -7,8 +7,8 @@ use base::{ClusterId, Prng};
 use service::founding;
 use storage::disk::{Disk as Medium, MemoryDisk, RealDisk};
 use storage::engine::{BlockCache, Engine, MemoryEngine, RocksEngine, RocksOptions};
-use storage::log::{LogBatch, LogOptions, RaftLog};
-use store::snapshot::{SnapshotFolder, SnapshotKey};
+use storage::log::{LogOptions, RaftLog};
+use store::snapshot::SnapshotFolder;
 use store::{LocalState, Recovered, ReplicaStart, StoreIdent, bootstrap};
 
 use super::{Reach, StartError};
@@ -129,21 +129,10 @@ impl Disk {
         let Self { engine, gc, disk, mut log, .. } = self;
         founding::system_region(&*engine, &mut log, ident)?;
         let recovered = store::recover(&*engine, &log.reader(), ident.store_id)?;
-        repair_log(&mut log, &recovered.log_repairs)?;
-        let snapshots = SnapshotFolder::open(disk, &folder.snapshots(), &installing(&recovered))?;
+        recovered.repair(&mut log)?;
+        let snapshots = SnapshotFolder::open(disk, &folder.snapshots(), &recovered.installing())?;
         Ok(Opened { engine, gc, log, recovered, snapshots })
     }
-}
-
-/// The received snapshots that are still to be installed: where they stand is where the region's
-/// log begins.
-fn installing(recovered: &Recovered) -> Vec<SnapshotKey> {
-    let applying = recovered.starts.iter().filter(|start| start.local == LocalState::Applying);
-    let key = |start: &ReplicaStart| {
-        let (index, term) = start.apply.truncated;
-        SnapshotKey { region: start.region.id, term, index }
-    };
-    applying.map(key).collect()
 }
 
 /// A cluster is known by a number that no other has: drawn once, from everything at hand that
@@ -170,13 +159,4 @@ fn rocks(config: &Config, gc: &Gc) -> RocksOptions {
         before_compaction: step_aside,
         ..RocksOptions::default()
     }
-}
-
-fn repair_log(log: &mut RaftLog, log_repairs: &LogBatch) -> Result<(), StartError> {
-    if log_repairs.is_empty() {
-        return Ok(());
-    }
-    log.write(log_repairs)?;
-    log.sync()?;
-    Ok(())
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use store::{Applier, ApplyInput, ApplyOutbox, ShardInput};
+use store::{Applier, ApplyInput, ApplyOutbox, Effect, Host, Router, Stopped};
 
 use super::job_threads::JobQueues;
 use super::{OnFatal, StoreInput};
@@ -25,7 +25,7 @@ pub(super) struct ApplyThread {
 
 impl ApplyThread {
     /// Runs until every sender is gone and everything they sent is applied.
-    pub(super) fn run(mut self) {
+    pub(super) fn run(mut self) -> Result<(), Stopped> {
         let mut inputs = Vec::new();
         let mut out = ApplyOutbox::default();
         while self.inbox.wait(Sleep::Deeply, None) != Woken::Ended {
@@ -33,21 +33,21 @@ impl ApplyThread {
             self.metrics.apply_turn_begins(self.clock.now());
             self.applier.turn(&mut inputs, &mut out);
             self.metrics.apply_turn_ends(self.clock.now());
-            if let Some(fatal) = out.fatal.take() {
-                return (self.on_fatal)(fatal.to_string());
-            }
-            for (reply, result) in out.replies.drain(..) {
-                reply.answer(result);
-            }
-            for job in out.jobs.drain(..) {
-                self.jobs.send(job);
-            }
             self.metrics.keys_written(self.applier.keys_written());
-            if !out.applied.is_empty() {
-                // The store thread may have stopped; then nobody needs to know.
-                let applied = ShardInput::Applied(std::mem::take(&mut out.applied));
-                let _ = self.store.push_without_wake(StoreInput::Shard(applied));
-            }
+            Router::new(&mut self).after_applier(&mut out)?;
+        }
+        Ok(())
+    }
+}
+
+impl Host for ApplyThread {
+    fn deliver(&mut self, effect: Effect<'_>) {
+        match effect {
+            Effect::Fatal(fatal) => (self.on_fatal)(fatal.to_string()),
+            // The store thread may have stopped; then the notice is not needed.
+            Effect::Shard(input) => drop(self.store.push_without_wake(StoreInput::Shard(input))),
+            Effect::Job(lane, job) => self.jobs.send(lane, job),
+            _ => unreachable!("the applier has no other effects"),
         }
     }
 }

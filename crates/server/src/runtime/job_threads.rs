@@ -1,74 +1,136 @@
-//! The threads for what takes long: snapshots are made, installed and thrown away, data is removed.
+//! The threads for what takes long: syncs of the engine, snapshots, checks, removal of data.
 //!
 //! ```text
-//!   store thread ─┐             ┌─ SyncEngine ──> disk thread (beside the log's segments)
-//!                 ├── JobQueues ┼─ Reclaim ──> "gc" thread (crate::gc)
-//!                 │             ├─ BuildSnapshot, ComputeHash ──> "build" threads, several at once
-//!                 │             ├─ CheckSplit ──> "check" thread
-//!   apply thread ─┘             └─ all others ──> "range" thread, one after the other
+//!   store thread ─┐             ┌─ Lane::Disk ──> "disk" thread, which also prepares log segments
+//!                 │             ├─ Lane::Build ─> "build" threads, several at once
+//!                 ├── JobQueues ┼─ Lane::Check ─> "check" thread
+//!   apply thread ─┘             └─ Lane::Range ─> "range" thread; Reclaim: "gc" thread (crate::gc)
 //! ```
-//!
-//! Jobs that write to ranges of the engine or remove files run in request order: a region's data
-//! may be removed, and the next region's snapshot installed in its place.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
 
 use base::KeyRange;
-use crossbeam_channel::{Receiver, Sender};
+use crossbeam_channel::{Receiver, Sender, unbounded};
 use storage::engine::{Cf, Engine};
 use storage::keys;
-use store::snapshot::{DestroyData, SnapshotFolder};
-use store::{Fatal, Job, ShardInput};
+use storage::log::Preparer;
+use store::snapshot::{BUILDS_MAX, DestroyData, SnapshotFolder};
+use store::{Fatal, Job, Lane, ShardInput};
 
-use super::disk_thread::DiskJob;
-use super::{Mailbox, OnFatal};
+use super::{Mailbox, OnFatal, Parts, spawn, spawn_aside};
 use crate::gc::{Gc, GcTask};
 
-/// Where jobs go.
+/// Work for the thread of a lane.
+enum Chore {
+    Job(Job),
+    /// Prepare the log's next segment, so that the log's writer need not, then clear the flag.
+    PrepareSegment(Preparer, Arc<AtomicBool>),
+}
+
+/// The queues of the lanes, whose threads end once all clones are dropped.
 #[derive(Clone)]
 pub(super) struct JobQueues {
-    pub(super) disk: Sender<DiskJob>,
-    pub(super) build: Sender<Job>,
-    pub(super) check: Sender<Job>,
-    pub(super) range: Sender<Job>,
-    pub(super) gc: Gc,
+    disk: Sender<Chore>,
+    build: Sender<Chore>,
+    check: Sender<Chore>,
+    range: Sender<Chore>,
+    gc: Gc,
+    preparer: Preparer,
+    /// Set while the disk thread is asked for a segment.
+    segment_asked: Arc<AtomicBool>,
 }
 
 impl JobQueues {
-    /// Hands a job to the thread for its kind. That one outlives the caller unless it failed, and
-    /// then it has told why.
-    pub(super) fn send(&self, job: Job) {
-        match job {
-            Job::SyncEngine => drop(self.disk.send(DiskJob::SyncEngine)),
-            Job::BuildSnapshot(_) | Job::ComputeHash(_) => drop(self.build.send(job)),
-            Job::Reclaim(cf, range) => self.gc.ask(GcTask::Compact(cf, range)),
-            Job::CheckSplit(_) => drop(self.check.send(job)),
-            Job::InstallSnapshot(_) | Job::DiscardSnapshot(_) | Job::DestroyData(_) => {
-                drop(self.range.send(job));
+    /// Starts the threads of all lanes.
+    pub(super) fn start(
+        parts: &Parts,
+        store: &Mailbox,
+        stopping: &Arc<AtomicBool>,
+    ) -> std::io::Result<(Self, Vec<JoinHandle<()>>)> {
+        let mut running = Vec::new();
+        let mut start = |lane, names: Vec<String>| {
+            let (queue, inbox) = unbounded();
+            for name in names {
+                let thread = JobThread {
+                    engine: parts.engine.clone(),
+                    snapshots: parts.snapshots.clone(),
+                    gc: parts.gc.clone(),
+                    inbox: inbox.clone(),
+                    store: store.clone(),
+                    stopping: stopping.clone(),
+                    on_fatal: parts.on_fatal.clone(),
+                };
+                let spawn = if lane == Lane::Disk { spawn } else { spawn_aside };
+                running.push(spawn(&name, move || thread.run())?);
             }
+            std::io::Result::Ok(queue)
+        };
+        let queues = Self {
+            disk: start(Lane::Disk, vec!["disk".to_owned()])?,
+            build: start(Lane::Build, (0..BUILDS_MAX).map(|at| format!("build-{at}")).collect())?,
+            check: start(Lane::Check, vec!["check".to_owned()])?,
+            range: start(Lane::Range, vec!["range".to_owned()])?,
+            gc: parts.gc.clone(),
+            preparer: parts.log_writer.preparer(),
+            segment_asked: Arc::default(),
+        };
+        Ok((queues, running))
+    }
+
+    /// Queues a job. The thread of a lane outlives the caller, unless the thread has failed and
+    /// told why.
+    pub(super) fn send(&self, lane: Lane, job: Job) {
+        if let Job::Reclaim(cf, range) = job {
+            return self.gc.ask(GcTask::Compact(cf, range));
+        }
+        let queue = match lane {
+            Lane::Disk => &self.disk,
+            Lane::Build => &self.build,
+            Lane::Check => &self.check,
+            Lane::Range => &self.range,
+        };
+        let _ = queue.send(Chore::Job(job));
+    }
+
+    /// Has the log's next segment prepared, if the log needs one.
+    pub(super) fn prepare_segment(&self) {
+        if self.preparer.is_needed() && !self.segment_asked.swap(true, Ordering::AcqRel) {
+            let chore = Chore::PrepareSegment(self.preparer.clone(), self.segment_asked.clone());
+            let _ = self.disk.send(chore);
         }
     }
 }
 
 /// One of the threads.
-#[derive(Clone)]
-pub(super) struct JobThread {
-    pub(super) engine: Arc<dyn Engine>,
-    pub(super) snapshots: SnapshotFolder,
-    pub(super) gc: Gc,
-    pub(super) inbox: Receiver<Job>,
-    pub(super) store: Mailbox,
-    /// The node stops: what has not begun need not.
-    pub(super) stopping: Arc<AtomicBool>,
-    pub(super) on_fatal: OnFatal,
+struct JobThread {
+    engine: Arc<dyn Engine>,
+    snapshots: SnapshotFolder,
+    gc: Gc,
+    inbox: Receiver<Chore>,
+    store: Mailbox,
+    /// The node stops: jobs that have not begun are skipped, except for syncs of the engine.
+    stopping: Arc<AtomicBool>,
+    on_fatal: OnFatal,
 }
 
 impl JobThread {
     /// Runs until the threads that ask are gone.
-    pub(super) fn run(self) {
-        for job in &self.inbox {
-            if self.stopping.load(Ordering::Relaxed) {
+    fn run(self) {
+        for chore in &self.inbox {
+            let job = match chore {
+                Chore::Job(job) => job,
+                Chore::PrepareSegment(preparer, asked) => {
+                    if let Err(error) = preparer.prepare() {
+                        // The writer will try itself, and fail for good if it cannot either.
+                        tracing::warn!(%error, "the log's next segment is not prepared");
+                    }
+                    asked.store(false, Ordering::Release);
+                    continue;
+                }
+            };
+            if self.stopping.load(Ordering::Relaxed) && !matches!(job, Job::SyncEngine) {
                 continue;
             }
             let removed = match &job {

@@ -1,14 +1,15 @@
 //! The store thread: drives the shard, and the log writer behind it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use base::Instant;
-use storage::log::Preparer;
-use store::{ApplyInput, LogOutbox, LogWrite, LogWriter, Outbox, Shard, ShardInput};
+use store::{
+    ApplyInput, Effect, Host, LogOutbox, LogWrite, LogWriter, Outbox, Router, Shard, ShardInput,
+    Stopped,
+};
 
-use super::disk_thread::DiskJob;
 use super::job_threads::JobQueues;
 use super::{OnFatal, OnLeading, OnReport, StoreInput};
 use crate::clock::Clock;
@@ -34,164 +35,143 @@ pub(super) struct StoreThread {
     pub(super) inbox: Taker<StoreInput>,
     pub(super) requests: Arc<AtomicUsize>,
     pub(super) apply: Sender<ApplyInput>,
-    /// Number of inputs queued for the apply thread since the thread was last woken.
-    pub(super) left: usize,
     pub(super) jobs: JobQueues,
     /// The transport's tasks end with the store thread.
     pub(super) transport: Transport,
-    pub(super) preparer: Preparer,
-    /// Set while the disk thread is asked for a segment.
-    pub(super) segment_asked: Arc<AtomicBool>,
     pub(super) on_report: OnReport,
     pub(super) on_leading: OnLeading,
     pub(super) on_fatal: OnFatal,
+    pub(super) pending: Pending,
 }
 
-/// Buffers of a turn, reused from turn to turn.
+/// The work that waits for the next turns. The buffers are reused.
 #[derive(Default)]
-struct Turn {
-    /// Inputs taken from the mailbox; leftovers are handled in the next turn.
+pub(super) struct Pending {
+    /// Inputs taken from the mailbox that did not fit into the last turn.
     taken: Vec<StoreInput>,
     inputs: Vec<ShardInput>,
-    out: Outbox,
     log_writes: Vec<LogWrite>,
-    log_out: LogOutbox,
+    /// Number of inputs queued for the apply thread since the thread was last woken.
+    left: usize,
     stop: bool,
 }
 
+impl Pending {
+    fn has_inputs(&self) -> bool {
+        !self.inputs.is_empty() || !self.taken.is_empty()
+    }
+}
+
 impl StoreThread {
-    pub(super) fn run(mut self) {
-        let mut turn = Turn::default();
+    pub(super) fn run(mut self) -> Result<(), Stopped> {
+        let mut out = Outbox::default();
+        let mut log_out = LogOutbox::default();
         let mut wake = Instant::ZERO;
         loop {
-            if turn.inputs.is_empty() && turn.taken.is_empty() {
-                self.wait(wake, &mut turn);
+            if !self.pending.has_inputs() {
+                self.wait(wake, &mut log_out)?;
             }
-            self.collect(&mut turn);
+            self.collect();
             let began = self.clock.now();
             self.metrics.store_takes(began);
-            let next = self.shard.turn(began, &mut turn.inputs, &mut turn.out);
+            let next = self.shard.turn(began, &mut self.pending.inputs, &mut out);
             let ticked = std::mem::replace(&mut wake, next) != next;
-            if let Err(fatal) = self.drain(&mut turn) {
-                return (self.on_fatal)(fatal.to_string());
+            if !out.apply.is_empty() {
+                self.metrics.applier_awaited(self.clock.now());
+            }
+            Router::new(&mut self).after_shard(&mut out)?;
+            if !self.pending.log_writes.is_empty() {
+                self.write_log(&mut log_out)?;
             }
             self.metrics.store_turn(self.clock.now().since(began));
-            if ticked || self.left > LEFT_MAX || self.shard.awaits_applied() {
+            if ticked || self.pending.left > LEFT_MAX || self.shard.awaits_applied() {
                 self.wake_applier();
             }
-            if turn.stop && turn.inputs.is_empty() && turn.taken.is_empty() {
-                return self.log_writer.idle(&mut turn.log_out);
+            if self.pending.stop && !self.pending.has_inputs() {
+                self.log_writer.idle(&mut log_out);
+                return Ok(());
             }
         }
     }
 
     /// Sleeps until there is work. An apply result wakes the thread only if the shard waits for it.
-    fn wait(&mut self, wake: Instant, turn: &mut Turn) {
+    fn wait(&mut self, wake: Instant, log_out: &mut LogOutbox) -> Result<(), Stopped> {
         let timeout = wake.since(self.clock.now());
         if timeout == Duration::ZERO {
-            return;
+            return Ok(());
         }
-        let awaits_applied = self.shard.awaits_applied();
-        let sleep = if awaits_applied { Sleep::Lightly } else { Sleep::Deeply };
+        let sleep = if self.shard.awaits_applied() { Sleep::Lightly } else { Sleep::Deeply };
         match self.inbox.wait(sleep, Some(timeout)) {
             Woken::Filled => {}
-            Woken::Timeout => self.log_writer.idle(&mut turn.log_out),
-            Woken::Ended => turn.stop = true,
-        }
-    }
-
-    fn collect(&mut self, turn: &mut Turn) {
-        let mut taken = std::mem::take(&mut turn.taken);
-        if taken.is_empty() {
-            self.inbox.take(TURN_INPUTS_MAX, &mut taken);
-        }
-        let count = fitting(&taken);
-        taken.drain(..count).for_each(|input| self.take(input, turn));
-        turn.taken = taken;
-    }
-
-    fn take(&mut self, input: StoreInput, turn: &mut Turn) {
-        match input {
-            StoreInput::Shard(input) => {
-                if input.is_request() {
-                    self.requests.fetch_sub(1, Ordering::Relaxed);
-                }
-                turn.inputs.push(input);
+            Woken::Timeout => {
+                self.log_writer.idle(log_out);
+                Router::new(self).after_log_writer(log_out)?;
             }
-            StoreInput::Messages(messages, _credit) => {
-                turn.inputs.extend(messages.into_iter().map(ShardInput::Message));
-            }
-            StoreInput::Stop => turn.stop = true,
-        }
-    }
-
-    /// Carries out what the shard wants. The applier gets its work before this thread goes to sleep
-    /// in the log's sync.
-    fn drain(&mut self, turn: &mut Turn) -> Result<(), store::Fatal> {
-        let out = &mut turn.out;
-        if let Some(fatal) = out.fatal.take().or(turn.log_out.fatal.take()) {
-            return Err(fatal);
-        }
-        self.transport.send(&mut out.send);
-        self.transport.send_alive(&mut out.alive);
-        self.transport.send_credits(&mut out.credits);
-        if !out.apply.is_empty() {
-            self.metrics.applier_awaited(self.clock.now());
-        }
-        for input in out.apply.drain(..) {
-            // The applier outlives this thread unless it failed, and then it has told why.
-            let _ = match input.can_wait() {
-                true => self.apply.push_without_wake(input).map(|()| self.left += 1),
-                false => self.apply.send(input).map(|()| self.left = 0),
-            };
-        }
-        for (reply, result) in out.replies.drain(..) {
-            reply.answer(result);
-        }
-        for (reply, status) in out.inspected.drain(..) {
-            reply.answer(status);
-        }
-        for report in out.reports.drain(..) {
-            (self.on_report)(report);
-        }
-        out.leading.drain(..).for_each(|event| (self.on_leading)(event));
-        for job in out.jobs.drain(..) {
-            self.jobs.send(job);
-        }
-        if !out.log.is_empty() {
-            self.write_log(turn)?;
+            Woken::Ended => self.pending.stop = true,
         }
         Ok(())
+    }
+
+    fn collect(&mut self) {
+        let Pending { taken, inputs, stop, .. } = &mut self.pending;
+        if taken.is_empty() {
+            self.inbox.take(TURN_INPUTS_MAX, taken);
+        }
+        for input in taken.drain(..fitting(taken)) {
+            match input {
+                StoreInput::Shard(input) => {
+                    if input.is_request() {
+                        self.requests.fetch_sub(1, Ordering::Relaxed);
+                    }
+                    inputs.push(input);
+                }
+                StoreInput::Messages(messages, _credit) => {
+                    inputs.extend(messages.into_iter().map(ShardInput::Message));
+                }
+                StoreInput::Stop => *stop = true,
+            }
+        }
     }
 
     /// Followers apply their share of the writes some milliseconds later, many at once: with a
     /// wake-up and a batch for each message it costs them a tenth more.
     fn wake_applier(&mut self) {
-        if std::mem::take(&mut self.left) > 0 {
+        if std::mem::take(&mut self.pending.left) > 0 {
             self.apply.wake();
         }
     }
 
-    fn write_log(&mut self, turn: &mut Turn) -> Result<(), store::Fatal> {
-        turn.log_writes.push(std::mem::take(&mut turn.out.log));
+    fn write_log(&mut self, out: &mut LogOutbox) -> Result<(), Stopped> {
         self.metrics.log_write_begins(self.clock.now());
-        self.log_writer.turn(&mut turn.log_writes, &mut turn.log_out);
+        self.log_writer.turn(&mut self.pending.log_writes, out);
         self.metrics.log_write_ends(self.clock.now());
-        let out = &mut turn.log_out;
-        if let Some(fatal) = out.fatal.take() {
-            return Err(fatal);
-        }
+        Router::new(self).after_log_writer(out)?;
         self.metrics.log(&self.log_writer.stats());
-        if self.preparer.is_needed() && !self.segment_asked.swap(true, Ordering::AcqRel) {
-            let _ = self.jobs.disk.send(DiskJob::PrepareSegment);
-        }
-        self.transport.send(&mut out.send);
-        out.done.drain(..).for_each(|done| done());
-        turn.inputs.extend(out.starts.drain(..).map(ShardInput::Create));
-        if !out.persisted.is_empty() {
-            turn.inputs.push(ShardInput::Persisted(std::mem::take(&mut out.persisted)));
-        }
+        self.jobs.prepare_segment();
         Ok(())
+    }
+}
+
+impl Host for StoreThread {
+    fn deliver(&mut self, effect: Effect<'_>) {
+        match effect {
+            Effect::Fatal(fatal) => (self.on_fatal)(fatal.to_string()),
+            Effect::Shard(input) => self.pending.inputs.push(input),
+            Effect::Job(lane, job) => self.jobs.send(lane, job),
+            Effect::Applier(input) => {
+                // The applier outlives this thread, unless the applier has failed and told why.
+                let _ = match input.can_wait() {
+                    true => self.apply.push_without_wake(input).map(|()| self.pending.left += 1),
+                    false => self.apply.send(input).map(|()| self.pending.left = 0),
+                };
+            }
+            Effect::LogWriter(write) => self.pending.log_writes.push(write),
+            Effect::Send(messages) => self.transport.send(messages),
+            Effect::Alive(alive) => self.transport.send_alive(alive),
+            Effect::Credit(credit) => self.transport.send_credit(credit),
+            Effect::Report(report) => (self.on_report)(report),
+            Effect::Leading(event) => (self.on_leading)(event),
+        }
     }
 }
 

@@ -135,20 +135,16 @@ impl Transport {
         }
     }
 
-    /// Sends signs of life; `alive` is empty afterwards. Does not wait.
-    pub(crate) fn send_alive(&self, alive: &mut Vec<StoreAlive>) {
-        for alive in alive.drain(..) {
-            self.queue(alive.to).push_alive(alive);
-        }
+    /// Sends a sign of life. Does not wait.
+    pub(crate) fn send_alive(&self, alive: StoreAlive) {
+        self.queue(alive.to).push_alive(alive);
     }
 
-    /// Sends words about room for snapshots; `credits` is empty afterwards. Does not wait.
-    pub(crate) fn send_credits(&self, credits: &mut Vec<SnapshotCredit>) {
-        for credit in credits.drain(..) {
-            // Only an earlier peer of the region can have its leader on the local store too.
-            if credit.to.store_id != self.parts.store_id {
-                self.queue(credit.to.store_id).push_credit(credit);
-            }
+    /// Sends a request for a snapshot credit, or a grant. Does not wait.
+    pub(crate) fn send_credit(&self, credit: SnapshotCredit) {
+        // Only an earlier peer of the region can have its leader on the local store too.
+        if credit.to.store_id != self.parts.store_id {
+            self.queue(credit.to.store_id).push_credit(credit);
         }
     }
 

@@ -66,16 +66,14 @@ impl World {
         }
         node.life += 1;
         node.clock.restart(now);
-        let ask = slot + 1;
         let callers = BTreeSet::new();
-        let boot = Boot::Looking;
-        let driver = None;
-        node.process = Some(Process { boot, ask, driver, callers, core: None });
+        node.process =
+            Some(Process { boot: Boot::Looking, ask: slot + 1, driver: None, callers, core: None });
         self.trace.line(now, Some(slot), None, "start", String::new);
         let ident = bootstrap::store_ident(&self.nodes[slot].machine.engine);
         match ident.expect("what the engine holds is sound") {
             Some(ident) => self.open(slot, ident.store_id),
-            None if slot == 0 && !self.founded => self.found(slot),
+            None if slot == 0 && !self.founded => self.identify(slot, StoreId::FOUNDER),
             None => self.boot_again(slot, 0),
         }
     }
@@ -83,10 +81,6 @@ impl World {
     fn boot_again(&mut self, slot: Slot, delay_ms: u64) {
         let life = self.nodes[slot].life;
         self.queue.after(ms(delay_ms), Event::Timer(slot, life, Timer::Boot));
-    }
-
-    fn found(&mut self, slot: Slot) {
-        self.identify(slot, StoreId::FOUNDER);
     }
 
     /// The store gets its name, durably, and goes on.
@@ -138,11 +132,8 @@ impl World {
             }
             Err(error) => panic!("a store recovers: node {slot}: {error}"),
         };
-        if !recovered.log_repairs.is_empty() {
-            let repaired = log.write(&recovered.log_repairs).and_then(|()| log.sync());
-            if repaired.is_err() {
-                return self.crash(slot, true);
-            }
+        if recovered.repair(&mut log).is_err() {
+            return self.crash(slot, true);
         }
         if !self.effect(slot) {
             return;

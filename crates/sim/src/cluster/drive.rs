@@ -1,4 +1,5 @@
-//! The turns of a node's actors, and what becomes of what leaves them.
+//! The turns of a node's actors, and the simulator as the host to which `store::Router` delivers
+//! their outboxes.
 
 use std::path::Path;
 use std::time::Duration;
@@ -6,11 +7,14 @@ use std::time::Duration;
 use base::{Peer, PeerId, PeerRole, Region, RegionId, StoreId};
 use storage::disk::Disk;
 use store::snapshot::{SnapshotData, SnapshotReader};
-use store::{ApplyInput, ApplyOutbox, DiskRoom, Job, LogOutbox, Outbox, RaftMessage, ShardInput};
+use store::{
+    ApplyInput, ApplyOutbox, DiskRoom, Effect, Host, Job, LogOutbox, RaftMessage, Router,
+    ShardInput, Stopped,
+};
 
 use super::event::{Actor, Event, Slot, Timer};
 use super::network::Damage;
-use super::process::{Core, DiskJob};
+use super::process::{Chore, Core};
 use super::world::{World, ms};
 
 /// Inputs that may wait for an actor.
@@ -93,8 +97,7 @@ impl World {
             Actor::Shard => self.turn_shard(slot),
             Actor::Log => self.turn_log(slot),
             Actor::Applier => self.turn_applier(slot),
-            Actor::Disk => self.turn_disk(slot),
-            Actor::Build | Actor::Check | Actor::Range => self.turn_job(slot, actor),
+            Actor::Disk | Actor::Build | Actor::Check | Actor::Range => self.turn_lane(slot, actor),
         }
         self.take_requests(slot);
         if self.nodes[slot].core().is_some_and(|core| core.has_work(actor)) {
@@ -108,96 +111,29 @@ impl World {
         let Some(core) = self.nodes[slot].core() else { return };
         assert!(core.inbox.len() < INBOX_MAX, "bounded queues: node {slot}'s shard");
         let mut out = self.outbox.take().unwrap_or_default();
-        let Core { shard, inbox, .. } = core;
-        let wake = shard.turn(local, inbox, &mut out);
-        if let Some(fatal) = out.fatal.take() {
-            return self.stop_on(slot, &fatal.to_string());
+        let wake = core.shard.turn(local, &mut core.inbox, &mut out);
+        if out.fatal.is_none() {
+            let at = self.nodes[slot].clock.true_time(wake);
+            self.wake_after(slot, Actor::Shard, at.since(now).max(Duration::from_nanos(1)));
+            self.trace.shard(now, slot, &out);
+            self.checks.after_shard(now, slot, &self.nodes, &out);
         }
-        let at = self.nodes[slot].clock.true_time(wake);
-        self.wake_after(slot, Actor::Shard, at.since(now).max(Duration::from_nanos(1)));
-        self.trace.shard(now, slot, &out);
-        let Self { nodes, checks, .. } = self;
-        checks.after_shard(now, slot, nodes, &out);
-        if !out.is_empty() {
-            self.drain_shard(slot, &mut out);
+        if out.is_empty() || Router::new(&mut self.host(slot)).after_shard(&mut out).is_ok() {
+            self.outbox = Some(out);
         }
-        self.outbox = Some(out).filter(|out| out.is_empty());
     }
 
-    /// Items left in `out` on return belong to a process that has just ended.
-    fn drain_shard(&mut self, slot: Slot, out: &mut Outbox) {
-        let life = self.nodes[slot].life;
-        for message in out.send.drain(..) {
-            if !self.effect(slot) {
-                return;
-            }
-            self.send(slot, message);
-        }
-        if out.is_empty() {
-            // As after most turns.
-            return;
-        }
-        for alive in out.alive.drain(..) {
-            if !self.effect(slot) {
-                return;
-            }
-            self.send_alive(slot, alive);
-        }
-        for credit in out.credits.drain(..) {
-            if !self.effect(slot) {
-                return;
-            }
-            self.send_credit(slot, credit);
-        }
-        if !out.log.is_empty() {
-            if !self.effect(slot) {
-                return;
-            }
-            let log = std::mem::take(&mut out.log);
-            self.core_of(slot).log_inbox.push(log);
-            self.wake(slot, Actor::Log);
-        }
-        for input in out.apply.drain(..) {
-            if !self.effect(slot) {
-                return;
-            }
-            if matches!(input, ApplyInput::BeginInstall(_)) {
-                self.tempted(slot, HALVES);
-            }
-            self.core_of(slot).apply_inbox.push(input);
-            self.wake(slot, Actor::Applier);
-        }
-        for (reply, result) in out.replies.drain(..) {
-            reply.answer(result);
-        }
-        for report in out.reports.drain(..) {
-            if !self.effect(slot) {
-                return;
-            }
-            self.report(slot, report);
-            if self.nodes[slot].life != life {
-                return;
-            }
-        }
-        for event in out.leading.drain(..) {
-            self.leading(slot, event);
-        }
-        self.drain_jobs(slot, out.jobs.drain(..));
-        assert!(out.inspected.is_empty(), "nobody inspects replicas");
+    fn host(&mut self, slot: Slot) -> NodeHost<'_> {
+        NodeHost { life: self.nodes[slot].life, world: self, slot }
     }
 
     fn core_of(&mut self, slot: Slot) -> &mut Core {
         self.nodes[slot].core().expect("it takes its turn")
     }
 
-    fn drain_jobs(&mut self, slot: Slot, jobs: impl IntoIterator<Item = Job>) {
-        for job in jobs {
-            if !self.effect(slot) {
-                return;
-            }
-            let actor = self.core_of(slot).job(job);
-            self.wake(slot, actor);
-        }
+    fn queue_chore(&mut self, slot: Slot, actor: Actor, chore: Chore) {
+        self.core_of(slot).chores[actor as usize].push_back(chore);
+        self.wake(slot, actor);
     }
 
     fn turn_log(&mut self, slot: Slot) {
@@ -208,32 +144,14 @@ impl World {
             return;
         }
         let mut out = LogOutbox::default();
-        let Core { writer, log_inbox, .. } = core;
-        writer.turn(log_inbox, &mut out);
-        if let Some(fatal) = out.fatal {
-            return self.stop_on(slot, &fatal.to_string());
-        }
-        if core.preparer.is_needed() && !core.preparing {
-            core.preparing = true;
-            core.disk_jobs.push_back(DiskJob::PrepareSegment);
-            self.wake(slot, Actor::Disk);
-        }
+        core.writer.turn(&mut core.log_inbox, &mut out);
         self.trace.synced(now, slot, &out.persisted);
-        for message in out.send {
-            if !self.effect(slot) {
-                return;
-            }
-            self.send(slot, message);
+        let _ = Router::new(&mut self.host(slot)).after_log_writer(&mut out);
+        let Some(core) = self.nodes[slot].core() else { return };
+        if core.preparer.is_needed() && !std::mem::replace(&mut core.preparing, true) {
+            self.queue_chore(slot, Actor::Disk, Chore::PrepareSegment);
         }
-        if !self.effect(slot) {
-            return;
-        }
-        out.done.into_iter().for_each(|done| done());
-        let core = self.core_of(slot);
-        core.inbox.extend(out.starts.into_iter().map(ShardInput::Create));
-        if !out.persisted.is_empty() {
-            core.inbox.push(ShardInput::Persisted(out.persisted));
-        }
+        // The shard may have waited for room in the log's inbox.
         self.wake(slot, Actor::Shard);
     }
 
@@ -242,60 +160,28 @@ impl World {
         let Some(core) = self.nodes[slot].core() else { return };
         assert!(core.apply_inbox.len() < INBOX_MAX, "bounded queues: node {slot}'s applier");
         let mut out = ApplyOutbox::default();
-        let Core { applier, apply_inbox, .. } = core;
-        applier.turn(apply_inbox, &mut out);
-        if let Some(fatal) = out.fatal {
-            return self.stop_on(slot, &fatal.to_string());
+        core.applier.turn(&mut core.apply_inbox, &mut out);
+        if out.fatal.is_none() {
+            self.trace.applied(now, slot, &out);
+            self.checks.after_applier(slot, &self.nodes[slot], &out);
         }
-        self.trace.applied(now, slot, &out);
-        let Self { nodes, checks, .. } = self;
-        checks.after_applier(slot, &nodes[slot], &out);
-        for (reply, result) in out.replies {
-            if !self.effect(slot) {
-                return;
-            }
-            reply.answer(result);
-        }
-        if out.applied.iter().any(|applied| !applied.children.is_empty()) {
-            self.tempted(slot, HALVES);
-        }
-        if !out.applied.is_empty() {
-            if !self.effect(slot) {
-                return;
-            }
-            self.tell(slot, ShardInput::Applied(out.applied));
-        }
-        self.drain_jobs(slot, out.jobs);
+        let _ = Router::new(&mut self.host(slot)).after_applier(&mut out);
     }
 
-    fn turn_disk(&mut self, slot: Slot) {
-        let machine = self.nodes[slot].machine.clone();
+    fn turn_lane(&mut self, slot: Slot, actor: Actor) {
         let Some(core) = self.nodes[slot].core() else { return };
-        match core.disk_jobs.pop_front() {
-            Some(DiskJob::PrepareSegment) => {
+        match core.chores[actor as usize].pop_front() {
+            Some(Chore::PrepareSegment) => {
                 // The writer tries itself if this fails.
                 let _ = core.preparer.prepare();
                 core.preparing = false;
             }
-            Some(DiskJob::Job(job)) => self.run_job(slot, &machine, job),
+            Some(Chore::Job(job)) => self.run_job(slot, job),
             None => {}
         }
     }
 
-    fn turn_job(&mut self, slot: Slot, actor: Actor) {
-        let machine = self.nodes[slot].machine.clone();
-        let Some(core) = self.nodes[slot].core() else { return };
-        let job = match actor {
-            Actor::Build => core.builds.pop_front(),
-            Actor::Check => core.checks.pop_front(),
-            _ => core.range_jobs.pop_front(),
-        };
-        if let Some(job) = job {
-            self.run_job(slot, &machine, job);
-        }
-    }
-
-    fn run_job(&mut self, slot: Slot, machine: &super::process::Machine, job: Job) {
+    fn run_job(&mut self, slot: Slot, job: Job) {
         if !self.effect(slot) {
             return;
         }
@@ -304,7 +190,7 @@ impl World {
         let core = self.core_of(slot);
         core.clears(&job);
         let folder = core.folder.clone();
-        match job.run(&machine.engine, &folder) {
+        match job.run(&self.nodes[slot].machine.engine, &folder) {
             Ok(Some(result)) => {
                 if self.effect(slot) {
                     self.totals.job(&result);
@@ -422,6 +308,58 @@ impl World {
             self.tell(slot, ShardInput::DiskRoom(room));
         }
         self.queue.after(ms(1_000), Event::Timer(slot, life, Timer::DiskWatch));
+    }
+}
+
+/// One life of a node's process, which may end before any effect.
+struct NodeHost<'a> {
+    world: &'a mut World,
+    slot: Slot,
+    life: u64,
+}
+
+impl Host for NodeHost<'_> {
+    fn proceed(&mut self) -> Result<(), Stopped> {
+        let lives = self.world.nodes[self.slot].life == self.life && self.world.effect(self.slot);
+        lives.then_some(()).ok_or(Stopped)
+    }
+
+    fn deliver(&mut self, effect: Effect<'_>) {
+        let Self { world, slot, .. } = self;
+        let slot = *slot;
+        let is_halfway = match &effect {
+            Effect::Applier(input) => matches!(input, ApplyInput::BeginInstall(_)),
+            Effect::Shard(ShardInput::Applied(all)) => all.iter().any(|a| !a.children.is_empty()),
+            _ => false,
+        };
+        if is_halfway {
+            world.tempted(slot, HALVES);
+        }
+        match effect {
+            Effect::Fatal(fatal) => world.stop_on(slot, &fatal.to_string()),
+            Effect::Shard(input) => world.tell(slot, input),
+            Effect::Job(lane, job) => world.queue_chore(slot, Actor::of(lane), Chore::Job(job)),
+            Effect::Applier(input) => {
+                world.core_of(slot).apply_inbox.push(input);
+                world.wake(slot, Actor::Applier);
+            }
+            Effect::LogWriter(write) => {
+                world.core_of(slot).log_inbox.push(write);
+                world.wake(slot, Actor::Log);
+            }
+            Effect::Send(messages) => {
+                for (at, message) in messages.drain(..).enumerate() {
+                    // The router has asked for the first message.
+                    if at == 0 || self.proceed().is_ok() {
+                        self.world.send(slot, message);
+                    }
+                }
+            }
+            Effect::Alive(alive) => world.send_alive(slot, alive),
+            Effect::Credit(credit) => world.send_credit(slot, credit),
+            Effect::Report(report) => world.report(slot, report),
+            Effect::Leading(event) => world.leading(slot, event),
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use proto::deadlock::{DeadlockRequest, DeadlockResponse};
 use proto::{kvrpcpb, pdpb};
 use service::network::{Failure, PlacementAnswer, PlacementCall};
 use store::snapshot::SnapshotReader;
-use store::{RaftMessage, SnapshotCredit, StoreAlive};
+use store::{Lane, RaftMessage, SnapshotCredit, StoreAlive};
 use tokio::sync::mpsc;
 
 use super::backups::Errand;
@@ -38,6 +38,15 @@ pub(crate) enum Actor {
 impl Actor {
     pub(crate) const ALL: [Self; 7] =
         [Self::Shard, Self::Log, Self::Applier, Self::Disk, Self::Build, Self::Check, Self::Range];
+
+    pub(crate) fn of(lane: Lane) -> Self {
+        match lane {
+            Lane::Disk => Self::Disk,
+            Lane::Build => Self::Build,
+            Lane::Check => Self::Check,
+            Lane::Range => Self::Range,
+        }
+    }
 }
 
 /// The timers of a node.

@@ -10,10 +10,10 @@ use storage::disk::MemoryDisk;
 use storage::engine::{GarbageRule, MemoryEngine};
 use storage::log::{LogError, LogOptions, LogReader, Preparer, RaftLog};
 use store::import::ImportFolder;
-use store::snapshot::{SnapshotFolder, SnapshotKey};
+use store::snapshot::SnapshotFolder;
 use store::{
-    Applier, ApplyInput, DiskRoom, Job, LocalState, LogWrite, LogWriter, Recovered, RegionViews,
-    Shard, ShardConfig, ShardInput, WriteResult,
+    Applier, ApplyInput, DiskRoom, Job, LogWrite, LogWriter, Recovered, RegionViews, Shard,
+    ShardConfig, ShardInput, WriteResult,
 };
 
 use super::boot::Boot;
@@ -69,14 +69,11 @@ impl Machine {
         &self,
         recovered: &Recovered,
     ) -> Result<SnapshotFolder, store::snapshot::SnapshotError> {
-        let applying = recovered.starts.iter().filter(|b| b.local == LocalState::Applying);
-        let keep: Vec<_> = applying
-            .map(|start| {
-                let (index, term) = start.apply.truncated;
-                SnapshotKey { region: start.region.id, term, index }
-            })
-            .collect();
-        SnapshotFolder::open(Arc::new(self.disk.clone()), Path::new("snap"), &keep)
+        SnapshotFolder::open(
+            Arc::new(self.disk.clone()),
+            Path::new("snap"),
+            &recovered.installing(),
+        )
     }
 
     /// The process ends; the power may go too.
@@ -159,8 +156,8 @@ pub(crate) struct Process {
     pub(crate) core: Option<Core>,
 }
 
-/// A job for the disk thread.
-pub(crate) enum DiskJob {
+/// Work for the thread of a lane.
+pub(crate) enum Chore {
     Job(Job),
     PrepareSegment,
 }
@@ -181,10 +178,8 @@ pub(crate) struct Core {
     pub(crate) inbox: Vec<ShardInput>,
     pub(crate) log_inbox: Vec<LogWrite>,
     pub(crate) apply_inbox: Vec<ApplyInput>,
-    pub(crate) disk_jobs: VecDeque<DiskJob>,
-    pub(crate) builds: VecDeque<Job>,
-    pub(crate) checks: VecDeque<Job>,
-    pub(crate) range_jobs: VecDeque<Job>,
+    /// The queue of each actor that stands for a lane.
+    pub(crate) chores: [VecDeque<Chore>; Actor::ALL.len()],
     /// When each actor will run.
     pub(crate) wakes: [Option<Instant>; Actor::ALL.len()],
     /// The latest time for which an event wakes each actor, or has.
@@ -223,10 +218,7 @@ impl Core {
             inbox: Vec::new(),
             log_inbox: Vec::new(),
             apply_inbox: Vec::new(),
-            disk_jobs: VecDeque::new(),
-            builds: VecDeque::new(),
-            checks: VecDeque::new(),
-            range_jobs: VecDeque::new(),
+            chores: Default::default(),
             wakes: [None; Actor::ALL.len()],
             last_wakes: [None; Actor::ALL.len()],
             placement_term: None,
@@ -242,31 +234,8 @@ impl Core {
             Actor::Shard => !self.inbox.is_empty(),
             Actor::Log => !self.log_inbox.is_empty(),
             Actor::Applier => !self.apply_inbox.is_empty(),
-            Actor::Disk => !self.disk_jobs.is_empty(),
-            Actor::Build => !self.builds.is_empty(),
-            Actor::Check => !self.checks.is_empty(),
-            Actor::Range => !self.range_jobs.is_empty(),
-        }
-    }
-
-    /// Hands a job to the thread for its kind.
-    pub(crate) fn job(&mut self, job: Job) -> Actor {
-        match job {
-            Job::SyncEngine => {
-                self.disk_jobs.push_back(DiskJob::Job(job));
-                Actor::Disk
-            }
-            Job::CheckSplit(_) => {
-                self.checks.push_back(job);
-                Actor::Check
-            }
-            Job::BuildSnapshot(_) | Job::ComputeHash(_) => {
-                self.builds.push_back(job);
-                Actor::Build
-            }
-            other => {
-                self.range_jobs.push_back(other);
-                Actor::Range
+            Actor::Disk | Actor::Build | Actor::Check | Actor::Range => {
+                !self.chores[actor as usize].is_empty()
             }
         }
     }

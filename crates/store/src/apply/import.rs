@@ -51,9 +51,9 @@ impl Applier {
                     .map_err(|cause| Fatal::engine(&cause))?,
             };
             let region = self.regions.get_mut(&id).expect("no entry has removed it");
-            region.newest_record = region.newest_record.max(newest);
-            region.written_bytes += files.iter().map(|file| file.bytes).sum::<u64>();
-            region.written_keys += files.iter().map(|file| file.keys).sum::<u64>();
+            region.notice.newest_record = region.notice.newest_record.max(newest);
+            region.notice.written_bytes += files.iter().map(|file| file.bytes).sum::<u64>();
+            region.notice.written_keys += files.iter().map(|file| file.keys).sum::<u64>();
         }
         self.spent.extend(files);
         Ok(())

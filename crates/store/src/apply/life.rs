@@ -4,14 +4,14 @@
 use std::sync::Arc;
 
 use base::rule::{Rule, keep};
-use base::{Epoch, Index, PeerId, Region, RegionId, TimeStamp};
+use base::{Epoch, Index, PeerId, Region, RegionId};
 use bytes::Bytes;
 use raft::LogPos;
 use storage::engine::{Cf, Engine};
 use storage::keys;
 
 use super::stage::put_tombstone;
-use super::{Applied, Applier, ApplyOutbox, ApplyRegion, MergeNews, Milestone};
+use super::{Applied, Applier, ApplyOutbox, ApplyRegion, Milestone};
 use crate::Fatal;
 use crate::codec::states::{self, ApplyState, LocalState};
 use crate::command::members;
@@ -60,27 +60,6 @@ impl Installation {
             term: self.pos.term,
             truncated: (self.pos.index, self.pos.term),
             ..Applied::milestone(self.region.id, milestone)
-        }
-    }
-}
-
-impl Applied {
-    pub(super) fn milestone(region_id: RegionId, milestone: Milestone) -> Self {
-        Self {
-            region_id,
-            index: 0,
-            term: 0,
-            truncated: (0, 0),
-            written_bytes: 0,
-            written_keys: 0,
-            sampled_keys: Vec::new(),
-            newest_record: TimeStamp(0),
-            region: None,
-            children: Vec::new(),
-            conf_changes: Vec::new(),
-            verify: None,
-            merge: MergeNews::default(),
-            milestone: Some(milestone),
         }
     }
 }
@@ -209,8 +188,7 @@ impl Applier {
                 put_tombstone(&mut self.batch, &region, peer, merge, &old.absorbed);
             }
         }
-        let milestone = Milestone::Destroyed(peer);
-        self.unsynced.push(Applied::milestone(region.id, milestone));
+        self.unsynced.push(Applied::milestone(region.id, Milestone::Destroyed(peer)));
         self.write(out)
     }
 
@@ -252,8 +230,7 @@ impl ApplyRegion {
         let horizon = self.hash_asked.take().filter(|_| !self.removed)?;
         let region = self.region.clone();
         let index = self.state.applied;
-        let snapshot = engine.snapshot();
-        Some(Job::ComputeHash(ComputeHash { region, index, horizon, snapshot }))
+        Some(Job::ComputeHash(ComputeHash { region, index, horizon, snapshot: engine.snapshot() }))
     }
 
     /// At most so many of the snapshots that wait for no entry any more.
@@ -266,13 +243,12 @@ impl ApplyRegion {
         {
             return Vec::new();
         }
-        let region = self.region.clone();
         let pos = self.pos();
         let conf = members::conf_of(&self.region);
         let snapshot = engine.snapshot();
         let due = self.wanted.extract_if(.., |wanted| wanted.at_least <= applied);
         let build = due.take(at_most).map(|QueuedSnapshot { to, cancel, .. }| BuildSnapshot {
-            region: region.clone(),
+            region: self.region.clone(),
             absorbed: self.absorbed.clone(),
             to,
             pos,

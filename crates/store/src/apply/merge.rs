@@ -44,7 +44,7 @@ impl ApplyRegion {
         assert!(self.merge.is_none(), "region {}: one merge at a time", next.id);
         let state = Arc::new(MergeState { min_index, commit: entry.index, target });
         self.merge = Some(state.clone());
-        self.news.state = Some(Some(state));
+        self.notice.merge.state = Some(Some(state));
         self.set_region(next);
         self.put_state(batch);
         Ok(())
@@ -63,7 +63,7 @@ impl ApplyRegion {
             return Err(self.epoch_not_match());
         }
         self.merge = None;
-        self.news.state = Some(None);
+        self.notice.merge.state = Some(None);
         self.set_region(self.region.rollback_merge());
         self.put_state(batch);
         Ok(())
@@ -117,9 +117,9 @@ impl Applier {
         let target = self.regions.get_mut(&id).expect("it is another one");
         let version = next.epoch.version;
         target.absorbed = Arc::new(target.absorbed.with(source_id, &source.absorbed, version));
-        target.news.absorbed = Some(target.absorbed.clone());
-        target.news.taken.push(source_id);
-        target.news.waits = None;
+        target.notice.merge.absorbed = Some(target.absorbed.clone());
+        target.notice.merge.taken.push(source_id);
+        target.notice.merge.waits = None;
         target.set_region(next);
         target.put_state(&mut self.batch);
         Ok(Some(Ok(())))
@@ -129,7 +129,7 @@ impl Applier {
     pub(super) fn pause(&mut self, rest: ApplyTask, merge: Merge) {
         let id = rest.region_id;
         let region = self.regions.get_mut(&id).expect("these are its entries");
-        region.news.waits = Some(Arc::new(merge.clone()));
+        region.notice.merge.waits = Some(Arc::new(merge.clone()));
         region.paused = Some(Box::new(Paused { merge, tasks: VecDeque::from([rest]) }));
         self.paused.insert(id);
         self.staged.push(id);

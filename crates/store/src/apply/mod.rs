@@ -29,18 +29,17 @@ mod stage;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use base::{Entry, EntryKind, Epoch, Index, KeyRange, PeerId, Region, RegionId, Term, TimeStamp};
-use raft::{ConfChange, LogPos};
+use base::{Entry, EntryKind, Epoch, Index, KeyRange, PeerId, Region, RegionId, Term};
+use raft::LogPos;
 use storage::engine::{Cf, Engine, WriteBatch};
 use storage::keys;
 
 use self::import::Import;
 use self::life::QueuedSnapshot;
 use self::merge::Paused;
-use crate::applied::{Applied, MergeNews, Milestone};
+use crate::applied::{Applied, Milestone};
 use crate::codec::states::ApplyState;
 use crate::command::{Merge, is_writes};
-use crate::consistency::RegionHash;
 use crate::import::{ImportFolder, ImportedFile};
 use crate::job::Job;
 use crate::merge::{Absorbed, MergeState};
@@ -137,7 +136,7 @@ impl ApplyInput {
     }
 }
 
-/// Output of a turn of the applier, in the order in which the driver handles it.
+/// Output of a turn of the applier, in the order in which the router delivers it.
 #[derive(Debug, Default)]
 pub struct ApplyOutbox {
     /// The node must stop: the engine failed or an entry cannot be read.
@@ -156,17 +155,10 @@ struct ApplyRegion {
     peer: PeerId,
     state: ApplyState,
     term: Term,
-    written_bytes: u64,
-    written_keys: u64,
-    /// Keys written since one was taken as a sample, and the samples.
+    /// The effects of the staged entries, for the shard. The position is filled in last.
+    notice: Applied,
+    /// Keys written since one was taken as a sample.
     unsampled_keys: u64,
-    sampled_keys: Vec<bytes::Bytes>,
-    newest_record: TimeStamp,
-    /// The descriptor changed and the shard does not know yet.
-    changed: bool,
-    children: Vec<Arc<Region>>,
-    conf_changes: Vec<(Index, ConfChange)>,
-    verify: Option<RegionHash>,
     /// The entry just staged asks for the hash of what it leaves behind, but for what stores may
     /// have collected up to this horizon.
     hash_asked: Option<bytes::Bytes>,
@@ -175,7 +167,6 @@ struct ApplyRegion {
     /// It waits to become a part of a neighbour.
     merge: Option<Arc<MergeState>>,
     absorbed: Arc<Absorbed>,
-    news: MergeNews,
     /// The entry just staged takes another region over.
     takes_over: Option<Box<(Epoch, Merge)>>,
     /// The entry just staged names files.
@@ -191,30 +182,28 @@ struct ApplyRegion {
 impl ApplyRegion {
     fn new(region: Arc<Region>, state: ApplyState, term: Term, peer: PeerId) -> Self {
         Self {
+            notice: Applied::empty(region.id),
             region,
             peer,
             state,
             term,
-            written_bytes: 0,
-            written_keys: 0,
             unsampled_keys: 0,
-            sampled_keys: Vec::new(),
-            newest_record: TimeStamp(0),
-            changed: false,
-            children: Vec::new(),
-            conf_changes: Vec::new(),
-            verify: None,
             hash_asked: None,
             deleted: Vec::new(),
             merge: None,
             absorbed: Arc::default(),
-            news: MergeNews::default(),
             takes_over: None,
             imports: None,
             paused: None,
             wanted: Vec::new(),
             removed: false,
         }
+    }
+
+    fn take_notice(&mut self) -> Applied {
+        let notice = std::mem::replace(&mut self.notice, Applied::empty(self.region.id));
+        let ApplyState { applied: index, truncated, .. } = self.state;
+        Applied { index, term: self.term, truncated, ..notice }
     }
 
     fn pos(&self) -> LogPos {
@@ -404,8 +393,8 @@ impl Applier {
         out.replies.append(&mut self.replies);
         for id in std::mem::take(&mut self.staged) {
             let region = self.regions.get_mut(&id).expect("it was staged");
-            self.keys_written += region.written_keys;
-            let applied = region.applied();
+            let applied = region.take_notice();
+            self.keys_written += applied.written_keys;
             self.members_changed |= !applied.conf_changes.is_empty();
             out.jobs.extend(region.hash(&*self.engine));
             let deleted = std::mem::take(&mut region.deleted).into_iter();
@@ -434,25 +423,4 @@ fn answers(
     let ours = waiting.index == entry.index && waiting.term == entry.term;
     let result = if ours { result.clone() } else { Err(RegionError::StaleCommand(id)) };
     waiting.replies.into_iter().map(move |reply| (reply, result.clone()))
-}
-
-impl ApplyRegion {
-    fn applied(&mut self) -> Applied {
-        Applied {
-            region_id: self.region.id,
-            region: std::mem::take(&mut self.changed).then(|| self.region.clone()),
-            children: std::mem::take(&mut self.children),
-            conf_changes: std::mem::take(&mut self.conf_changes),
-            verify: self.verify.take(),
-            merge: std::mem::take(&mut self.news),
-            milestone: None,
-            index: self.state.applied,
-            term: self.term,
-            truncated: self.state.truncated,
-            written_bytes: std::mem::take(&mut self.written_bytes),
-            written_keys: std::mem::take(&mut self.written_keys),
-            sampled_keys: std::mem::take(&mut self.sampled_keys),
-            newest_record: std::mem::take(&mut self.newest_record),
-        }
-    }
 }

@@ -80,7 +80,7 @@ impl ApplyRegion {
             Admin::CommitMerge(merge) => self.takes_over = Some(Box::new((epoch, merge))),
             Admin::CompactLog { index, term } => self.compact_log(entry, index, term),
             Admin::ComputeHash { horizon } => self.hash_asked = Some(horizon),
-            Admin::VerifyHash(hash) => self.verify = Some(hash),
+            Admin::VerifyHash(hash) => self.notice.verify = Some(hash),
             Admin::Split(cuts) => return self.split(epoch, &cuts, engine, batch),
         }
         Ok(())
@@ -111,9 +111,9 @@ impl ApplyRegion {
                     self.deleted.push((cf, KeyRange::new(start, end)));
                 }
             }
-            self.written_keys += 1;
+            self.notice.written_keys += 1;
         }
-        self.written_bytes += (batch.byte_size() - before) as u64;
+        self.notice.written_bytes += (batch.byte_size() - before) as u64;
         Ok(())
     }
 
@@ -137,7 +137,7 @@ impl ApplyRegion {
         }
         self.unsampled_keys = 0;
         if let Write::Put { key, .. } | Write::Delete { key, .. } = write {
-            self.sampled_keys.push(Bytes::copy_from_slice(key));
+            self.notice.sampled_keys.push(Bytes::copy_from_slice(key));
         }
     }
 
@@ -146,7 +146,7 @@ impl ApplyRegion {
         if let Write::Put { cf: Cf::Write, key, .. } = write
             && let Some(ts) = record_ts(key)
         {
-            self.newest_record = self.newest_record.max(ts);
+            self.notice.newest_record = self.notice.newest_record.max(ts);
         }
     }
 
@@ -181,7 +181,7 @@ impl ApplyRegion {
                 Cf::DATA.iter().for_each(|cf| batch.delete_range(*cf, &start, &end));
             } else {
                 bootstrap::put_initial_states(batch, &child);
-                self.children.push(Arc::new(child));
+                self.notice.children.push(Arc::new(child));
             }
         }
         self.set_region(region);
@@ -224,7 +224,7 @@ impl ApplyRegion {
         let Some(next) = next else { return Ok(Err(self.epoch_not_match())) };
         assert!(next.epoch.conf_ver > self.region.epoch.conf_ver, "a change of members counts");
         self.removed = next.peer(self.peer).is_none();
-        self.conf_changes.push((entry.index, members::conf_change(&self.region, &changes)));
+        self.notice.conf_changes.push((entry.index, members::conf_change(&self.region, &changes)));
         self.set_region(next);
         match self.removed {
             true => put_tombstone(batch, &self.region, self.peer, None, &self.absorbed),
@@ -244,7 +244,7 @@ impl ApplyRegion {
     pub(super) fn set_region(&mut self, region: Region) {
         assert!(!region.epoch.is_behind(&self.region.epoch), "the epoch of a region only grows");
         self.region = Arc::new(region);
-        self.changed = true;
+        self.notice.region = Some(self.region.clone());
     }
 
     pub(super) fn epoch_not_match(&self) -> RegionError {

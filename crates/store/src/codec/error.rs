@@ -2,8 +2,7 @@
 //!
 //! Every `errorpb.Error` has a message, because old clients print that, and at most one detail.
 
-use base::{PeerId, Region, RegionId, StoreId, TimeStamp};
-use bytes::Bytes;
+use base::KeyRange;
 use proto::errorpb;
 
 use crate::RegionError;
@@ -15,6 +14,11 @@ const BUSY_BACKOFF_MS: u64 = 50;
 /// A region error as clients understand it.
 pub fn region_error_to_proto(error: &RegionError) -> errorpb::Error {
     let mut out = errorpb::Error { message: error.to_string(), ..Default::default() };
+    set_detail(&mut out, error);
+    out
+}
+
+fn set_detail(out: &mut errorpb::Error, error: &RegionError) {
     match error {
         RegionError::StoreNotMatch { requested, actual } => {
             out.store_not_match = Some(errorpb::StoreNotMatch {
@@ -41,71 +45,54 @@ pub fn region_error_to_proto(error: &RegionError) -> errorpb::Error {
             out.epoch_not_match = Some(errorpb::EpochNotMatch { current_regions });
         }
         RegionError::KeyNotInRegion { key, region } => {
-            out.key_not_in_region = Some(key_not_in_region(key.clone(), region));
+            let KeyRange { start: start_key, end: end_key } = region.range.clone();
+            let (key, region_id) = (key.clone(), region.id.0);
+            out.key_not_in_region =
+                Some(errorpb::KeyNotInRegion { key, region_id, start_key, end_key });
         }
         RegionError::RaftEntryTooLarge { region, size } => {
             out.raft_entry_too_large =
                 Some(errorpb::RaftEntryTooLarge { region_id: region.0, entry_size: *size });
         }
-        RegionError::ServerIsBusy { reason } => out.server_is_busy = Some(server_is_busy(reason)),
+        RegionError::ServerIsBusy { reason } => {
+            let busy = out.server_is_busy.insert(Default::default());
+            busy.reason.clone_from(reason);
+            busy.backoff_ms = BUSY_BACKOFF_MS;
+        }
         RegionError::DataIsNotReady { region, peer, safe_ts } => {
-            out.data_is_not_ready = Some(data_is_not_ready(*region, *peer, *safe_ts));
+            out.data_is_not_ready = Some(errorpb::DataIsNotReady {
+                region_id: region.0,
+                peer_id: peer.0,
+                safe_ts: safe_ts.0,
+            });
         }
         RegionError::ReadIndexNotReady { region, reason } => {
-            out.read_index_not_ready = Some(read_index_not_ready(*region, reason));
+            out.read_index_not_ready = Some(errorpb::ReadIndexNotReady {
+                reason: reason.to_string(),
+                region_id: region.0,
+            });
         }
         RegionError::FlashbackInProgress { region, began } => {
-            out.flashback_in_progress = Some(flashback_in_progress(*region, *began));
+            out.flashback_in_progress = Some(errorpb::FlashbackInProgress {
+                region_id: region.0,
+                flashback_start_ts: began.0,
+            });
         }
         RegionError::FlashbackNotPrepared(region) => {
-            out.flashback_not_prepared = Some(flashback_not_prepared(*region));
+            out.flashback_not_prepared =
+                Some(errorpb::FlashbackNotPrepared { region_id: region.0 });
         }
         RegionError::ProposalInMergingMode(region) => {
             out.proposal_in_merging_mode =
                 Some(errorpb::ProposalInMergingMode { region_id: region.0 });
         }
-        RegionError::DiskFull(store) => out.disk_full = Some(disk_full(*store, &out.message)),
+        RegionError::DiskFull(store) => {
+            let reason = out.message.clone();
+            out.disk_full = Some(errorpb::DiskFull { store_id: vec![store.0], reason });
+        }
         RegionError::Undetermined => {
             let message = out.message.clone();
             out.undetermined_result = Some(errorpb::UndeterminedResult { message });
         }
-    }
-    out
-}
-
-fn key_not_in_region(key: Bytes, region: &Region) -> errorpb::KeyNotInRegion {
-    let base::KeyRange { start, end } = region.range.clone();
-    errorpb::KeyNotInRegion { key, region_id: region.id.0, start_key: start, end_key: end }
-}
-
-fn data_is_not_ready(
-    region: RegionId,
-    peer: PeerId,
-    safe_ts: TimeStamp,
-) -> errorpb::DataIsNotReady {
-    errorpb::DataIsNotReady { region_id: region.0, peer_id: peer.0, safe_ts: safe_ts.0 }
-}
-
-fn read_index_not_ready(region: RegionId, reason: &str) -> errorpb::ReadIndexNotReady {
-    errorpb::ReadIndexNotReady { reason: reason.to_owned(), region_id: region.0 }
-}
-
-fn flashback_in_progress(region: RegionId, began: TimeStamp) -> errorpb::FlashbackInProgress {
-    errorpb::FlashbackInProgress { region_id: region.0, flashback_start_ts: began.0 }
-}
-
-fn flashback_not_prepared(region: RegionId) -> errorpb::FlashbackNotPrepared {
-    errorpb::FlashbackNotPrepared { region_id: region.0 }
-}
-
-fn disk_full(store: StoreId, reason: &str) -> errorpb::DiskFull {
-    errorpb::DiskFull { store_id: vec![store.0], reason: reason.to_owned() }
-}
-
-fn server_is_busy(reason: &str) -> errorpb::ServerIsBusy {
-    errorpb::ServerIsBusy {
-        reason: reason.to_owned(),
-        backoff_ms: BUSY_BACKOFF_MS,
-        ..Default::default()
     }
 }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use prost::Message;
 use proto::{eraftpb, raft_serverpb, region_from_proto, region_to_proto};
 use raft::HardState;
+use storage::log::{LogBatch, LogReader};
 
 use crate::merge::{Absorbed, MergeState};
 
@@ -182,6 +183,19 @@ pub(crate) fn encode_raft_state(hard_state: &HardState, last_index: Index) -> By
     raft_serverpb::RaftLocalState { hard_state: Some(hard_state), last_index }
         .encode_to_vec()
         .into()
+}
+
+/// The hard state in the region's log, if there is one.
+pub(crate) fn raft_state(log: &LogReader, id: RegionId) -> Result<Option<HardState>, StateError> {
+    log.state(id).map(|state| decode_raft_state(id, &state)).transpose()
+}
+
+/// Removes a log. The term and vote of `kept` stay for a later replica of the region.
+pub(crate) fn remove_log(batch: &mut LogBatch, id: RegionId, kept: Option<HardState>) {
+    batch.remove(id);
+    if let Some(kept) = kept {
+        batch.put_state(id, encode_raft_state(&HardState { commit: 0, ..kept }, 0));
+    }
 }
 
 pub(crate) fn decode_raft_state(region: RegionId, data: &[u8]) -> Result<HardState, StateError> {

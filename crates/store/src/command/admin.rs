@@ -3,7 +3,7 @@
 use base::{Cut, Entry, Epoch, Index, PeerId, Region, RegionId, Term, TimeStamp};
 use bytes::Bytes;
 use prost::Message;
-use proto::raft_cmdpb;
+use proto::raft_cmdpb::{self, AdminCmdType as Type, AdminRequest};
 
 use super::{Command, CommandError, header};
 use crate::codec::wire;
@@ -83,15 +83,10 @@ pub(crate) fn encode_compact_log(epoch: Epoch, index: Index, term: Term) -> Byte
         compact_term: term,
         ..Default::default()
     };
-    let admin = raft_cmdpb::AdminRequest {
-        cmd_type: raft_cmdpb::AdminCmdType::CompactLog as i32,
-        compact_log: Some(compact_log),
-        ..Default::default()
-    };
-    encode_admin(epoch, admin)
+    encode_admin(epoch, Type::CompactLog, |admin| admin.compact_log = Some(compact_log))
 }
 
-/// The entry that cuts the region. The region itself keeps the right-most part.
+/// The entry that splits the region. The region itself keeps the right-most part.
 pub(crate) fn encode_split(epoch: Epoch, cuts: &[Cut]) -> Bytes {
     let requests = cuts.iter().map(|cut| raft_cmdpb::SplitRequest {
         split_key: cut.key.clone(),
@@ -104,23 +99,15 @@ pub(crate) fn encode_split(epoch: Epoch, cuts: &[Cut]) -> Bytes {
         right_derive: true,
         ..Default::default()
     };
-    let admin = raft_cmdpb::AdminRequest {
-        cmd_type: raft_cmdpb::AdminCmdType::BatchSplit as i32,
-        splits: Some(splits),
-        ..Default::default()
-    };
-    encode_admin(epoch, admin)
+    encode_admin(epoch, Type::BatchSplit, |admin| admin.splits = Some(splits))
 }
 
 /// The entry that makes the region wait to become a part of `target`.
 pub(crate) fn encode_prepare_merge(epoch: Epoch, min_index: Index, target: &Region) -> Bytes {
     let target = Some(proto::region_to_proto(target));
-    let admin = raft_cmdpb::AdminRequest {
-        cmd_type: raft_cmdpb::AdminCmdType::PrepareMerge as i32,
-        prepare_merge: Some(raft_cmdpb::PrepareMergeRequest { min_index, target }),
-        ..Default::default()
-    };
-    encode_admin(epoch, admin)
+    encode_admin(epoch, Type::PrepareMerge, |admin| {
+        admin.prepare_merge = Some(raft_cmdpb::PrepareMergeRequest { min_index, target })
+    })
 }
 
 /// The entry with which the region takes over its neighbour.
@@ -131,32 +118,21 @@ pub(crate) fn encode_commit_merge(epoch: Epoch, merge: &Merge) -> Bytes {
         entries: merge.entries.iter().cloned().map(wire::entry_to_proto).collect(),
         ..Default::default()
     };
-    let admin = raft_cmdpb::AdminRequest {
-        cmd_type: raft_cmdpb::AdminCmdType::CommitMerge as i32,
-        commit_merge: Some(commit_merge),
-        ..Default::default()
-    };
-    encode_admin(epoch, admin)
+    encode_admin(epoch, Type::CommitMerge, |admin| admin.commit_merge = Some(commit_merge))
 }
 
 /// The entry with which the region goes back to what it was before entry `commit`.
 pub(crate) fn encode_rollback_merge(epoch: Epoch, commit: Index) -> Bytes {
-    let admin = raft_cmdpb::AdminRequest {
-        cmd_type: raft_cmdpb::AdminCmdType::RollbackMerge as i32,
-        rollback_merge: Some(raft_cmdpb::RollbackMergeRequest { commit }),
-        ..Default::default()
-    };
-    encode_admin(epoch, admin)
+    encode_admin(epoch, Type::RollbackMerge, |admin| {
+        admin.rollback_merge = Some(raft_cmdpb::RollbackMergeRequest { commit })
+    })
 }
 
 /// The entry at which every replica makes its hash.
 pub(crate) fn encode_compute_hash(epoch: Epoch, horizon: Bytes) -> Bytes {
-    let admin = raft_cmdpb::AdminRequest {
-        cmd_type: raft_cmdpb::AdminCmdType::ComputeHash as i32,
-        compute_hash: Some(raft_cmdpb::ComputeHashRequest { context: horizon }),
-        ..Default::default()
-    };
-    encode_admin(epoch, admin)
+    encode_admin(epoch, Type::ComputeHash, |admin| {
+        admin.compute_hash = Some(raft_cmdpb::ComputeHashRequest { context: horizon })
+    })
 }
 
 /// The entry that tells the leader's hash.
@@ -166,32 +142,29 @@ pub(crate) fn encode_verify_hash(epoch: Epoch, hash: &RegionHash) -> Bytes {
         hash: Bytes::copy_from_slice(&hash.digest),
         ..Default::default()
     };
-    let admin = raft_cmdpb::AdminRequest {
-        cmd_type: raft_cmdpb::AdminCmdType::VerifyHash as i32,
-        verify_hash: Some(verify_hash),
-        ..Default::default()
-    };
-    encode_admin(epoch, admin)
+    encode_admin(epoch, Type::VerifyHash, |admin| admin.verify_hash = Some(verify_hash))
 }
 
 /// The entry with which a flashback begins at `began`, or ends.
 pub(crate) fn encode_flashback(epoch: Epoch, began: Option<TimeStamp>) -> Bytes {
-    let admin = match began {
-        Some(TimeStamp(start_ts)) => raft_cmdpb::AdminRequest {
-            cmd_type: raft_cmdpb::AdminCmdType::PrepareFlashback as i32,
-            prepare_flashback: Some(raft_cmdpb::PrepareFlashbackRequest { start_ts }),
-            ..Default::default()
-        },
-        None => raft_cmdpb::AdminRequest {
-            cmd_type: raft_cmdpb::AdminCmdType::FinishFlashback as i32,
-            finish_flashback: Some(raft_cmdpb::FinishFlashbackRequest {}),
-            ..Default::default()
-        },
-    };
-    encode_admin(epoch, admin)
+    match began {
+        Some(TimeStamp(start_ts)) => encode_admin(epoch, Type::PrepareFlashback, |admin| {
+            admin.prepare_flashback = Some(raft_cmdpb::PrepareFlashbackRequest { start_ts });
+        }),
+        None => encode_admin(epoch, Type::FinishFlashback, |admin| {
+            admin.finish_flashback = Some(raft_cmdpb::FinishFlashbackRequest {});
+        }),
+    }
 }
 
-pub(crate) fn encode_admin(epoch: Epoch, admin: raft_cmdpb::AdminRequest) -> Bytes {
+/// An admin command of type `kind`, whose arguments `fill` sets.
+pub(super) fn encode_admin(
+    epoch: Epoch,
+    kind: Type,
+    fill: impl FnOnce(&mut AdminRequest),
+) -> Bytes {
+    let mut admin = AdminRequest { cmd_type: kind as i32, ..Default::default() };
+    fill(&mut admin);
     let command = raft_cmdpb::RaftCmdRequest {
         header: Some(header(epoch, false)),
         admin_request: Some(admin),
@@ -202,7 +175,6 @@ pub(crate) fn encode_admin(epoch: Epoch, admin: raft_cmdpb::AdminRequest) -> Byt
 
 /// Opens an entry that is an admin command; what is said of it begins at byte `offset`.
 pub(super) fn decode(data: &[u8], offset: usize) -> Result<Admin, CommandError> {
-    use raft_cmdpb::AdminCmdType as Type;
     let broken = |what| CommandError { what, offset };
     let request = raft_cmdpb::RaftCmdRequest::decode(Bytes::copy_from_slice(data));
     let admin = request.map_err(|_| broken("an admin request"))?.admin_request.unwrap_or_default();

@@ -17,7 +17,8 @@ use prost::Message;
 use proto::{eraftpb, raft_cmdpb};
 use raft::{ConfChange, ConfState, Joint, Leave, MemberChange};
 
-use crate::command::{self, CommandError};
+use super::CommandError;
+use super::admin::encode_admin;
 
 /// Whether `id` alone decides in the region.
 pub(crate) fn is_sole_voter(region: &Region, id: PeerId) -> bool {
@@ -76,16 +77,13 @@ pub(crate) fn encode(region: &Region, changes: &[PeerChange]) -> Bytes {
         ConfChange::Enter { changes, .. } => (eraftpb::ConfChangeTransition::Implicit, changes),
     };
     let requests = changes.iter().map(request).collect();
-    let change_peer_v2 = raft_cmdpb::ChangePeerV2Request { changes: requests };
-    let admin = raft_cmdpb::AdminRequest {
-        cmd_type: raft_cmdpb::AdminCmdType::ChangePeerV2 as i32,
-        change_peer_v2: Some(change_peer_v2),
-        ..Default::default()
-    };
+    let context = encode_admin(region.epoch, raft_cmdpb::AdminCmdType::ChangePeerV2, |admin| {
+        admin.change_peer_v2 = Some(raft_cmdpb::ChangePeerV2Request { changes: requests });
+    });
     eraftpb::ConfChangeV2 {
         transition: transition as i32,
         changes: members.iter().map(single).collect(),
-        context: command::encode_admin(region.epoch, admin),
+        context,
     }
     .encode_to_vec()
     .into()

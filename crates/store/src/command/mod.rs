@@ -24,9 +24,8 @@ use prost::Message;
 use proto::raft_cmdpb;
 
 pub(crate) use self::admin::{
-    Admin, Merge, encode_admin, encode_commit_merge, encode_compact_log, encode_compute_hash,
-    encode_flashback, encode_prepare_merge, encode_rollback_merge, encode_split,
-    encode_verify_hash,
+    Admin, Merge, encode_commit_merge, encode_compact_log, encode_compute_hash, encode_flashback,
+    encode_prepare_merge, encode_rollback_merge, encode_split, encode_verify_hash,
 };
 pub(crate) use self::imports::encode_import;
 pub use self::writes::{Write, Writes};

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use base::{Epoch, Index, Instant, Peer, PeerId, Region, RegionId, StoreId, Term, TimeStamp};
 use proto::kvrpcpb;
+use raft::Body;
 
 use crate::RegionError;
 use crate::messages::RaftMessage;
@@ -111,17 +112,11 @@ impl RegionView {
     /// A tombstone message for the replica. An unsafe recovery sends the message in
     /// the place of lost members.
     pub fn removal(&self) -> RaftMessage {
-        let (id, term) = (self.peer.id, self.term.max(1));
-        RaftMessage {
-            region_id: self.region.id,
-            from: self.peer,
-            to: self.peer,
-            epoch: Epoch { conf_ver: self.region.epoch.conf_ver + 1, ..self.region.epoch },
-            message: raft::Message { from: id, to: id, term, body: raft::Body::TermOver },
-            range: None,
-            tombstone: true,
-            merged_into: None,
-        }
+        let Region { id, epoch, .. } = *self.region;
+        let epoch = Epoch { conf_ver: epoch.conf_ver + 1, ..epoch };
+        let notice =
+            RaftMessage::notice(id, self.peer, self.peer, self.term.max(1), Body::TermOver);
+        RaftMessage { epoch, tombstone: true, ..notice }
     }
 
     /// Whether a read may be answered from the engine at `now` without asking the group.
@@ -172,8 +167,7 @@ impl RegionView {
             return Ok(());
         }
         let requested = header.peer.id;
-        let actual = self.peer.id;
-        Err(RegionError::MismatchPeerId { region: self.region.id, requested, actual })
+        Err(RegionError::MismatchPeerId { region: self.region.id, requested, actual: self.peer.id })
     }
 
     fn check_term_and_epoch(&self, header: &RequestHeader) -> Result<(), RegionError> {

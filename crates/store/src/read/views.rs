@@ -203,8 +203,7 @@ impl RegionViews {
     pub(crate) fn find(&self, header: &RequestHeader) -> Result<Arc<RegionView>, RegionError> {
         if header.peer.store_id != self.store_id {
             let requested = header.peer.store_id;
-            let actual = self.store_id;
-            return Err(RegionError::StoreNotMatch { requested, actual });
+            return Err(RegionError::StoreNotMatch { requested, actual: self.store_id });
         }
         let not_found = RegionError::RegionNotFound(header.region_id);
         if header.region_id.is_system() {

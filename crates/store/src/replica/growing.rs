@@ -7,8 +7,7 @@ use base::Instant;
 use super::Replica;
 use crate::applied::Applied;
 use crate::split_check::{
-    CheckSplit, Found, HotKey, LoadLimits, Measure, SplitChecked, SplitConfig, SplitReason,
-    SplitWanted,
+    CheckSplit, Found, HotKey, LoadLimits, SplitChecked, SplitConfig, SplitReason, SplitWanted,
 };
 
 impl Replica {
@@ -46,13 +45,13 @@ impl Replica {
         let too_large = found.as_ref().is_some_and(|found| !found.keys.is_empty());
         self.growth.end(found.as_ref().map(|found| found.measure), too_large);
         if self.growth.is_news(config) {
-            self.report_anew();
+            self.reporting.outdate();
         }
         let Found { keys, reason, .. } = found?;
         too_large.then(|| self.wants_split(keys, reason))
     }
 
-    /// A second has passed. A region with a single member has nowhere else to be led: cutting it
+    /// A second has passed. A region with a single member has nowhere else to be led: splitting it
     /// would win nothing.
     pub(crate) fn look_at_load(
         &mut self,
@@ -82,10 +81,5 @@ impl Replica {
             self.growth.written(applied.written_bytes, applied.written_keys);
             self.load.written(applied.written_keys, applied.written_bytes, &applied.sampled_keys);
         }
-    }
-
-    /// How much the region holds, about, for the world.
-    pub(super) fn tell_size(&mut self) -> Measure {
-        self.growth.tell()
     }
 }

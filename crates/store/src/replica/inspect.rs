@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::{Index, Instant, KeyRange, Peer, PeerId, Region, Term};
+use base::{Index, Instant, Peer, PeerId, Region, Term};
 use raft::HardState;
 
 use super::Replica;
@@ -14,7 +14,7 @@ use crate::request::{Activity, MemberProgress, ReplicaStatus};
 
 /// The state by which the shard sorts its replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct Flags {
     pub(crate) awaits_applied: bool,
     pub(crate) wants_cut: bool,
     pub(crate) installs: bool,
@@ -22,23 +22,6 @@ pub(crate) struct Place {
 }
 
 impl Replica {
-    /// Up to where the log may be cut once the engine is synced, if that is further than it was cut
-    /// already.
-    pub(crate) fn wants_cut(&self) -> Option<(Index, Term)> {
-        let idle = self.install.is_none() && !self.leaving;
-        (idle && self.truncated.0 > self.cut).then_some(self.truncated)
-    }
-
-    /// Whether the log may be cut up to `index`, and if so, it is.
-    pub(crate) fn cut(&mut self, index: Index) -> bool {
-        if self.leaving || self.install.is_some() || index <= self.cut {
-            return false;
-        }
-        assert!(index <= self.applied.0, "region {}: cut beyond applied", self.region.id);
-        self.cut = index;
-        true
-    }
-
     pub(crate) fn region(&self) -> &Arc<Region> {
         &self.region
     }
@@ -47,19 +30,9 @@ impl Replica {
         self.peer
     }
 
-    /// Whether it knows its region, or is a name without one.
+    /// Whether the replica knows its region's descriptor.
     pub(crate) fn is_initialised(&self) -> bool {
         !self.region.peers.is_empty()
-    }
-
-    /// The keys that it has, or will have when a snapshot is installed.
-    pub(crate) fn coming_range(&self) -> Option<&KeyRange> {
-        self.install.as_ref().map(|install| &install.what.region.range)
-    }
-
-    /// Whether a snapshot is being installed, or arrived in this turn: raft counts on it already.
-    pub(crate) fn takes_snapshot(&self) -> bool {
-        self.install.is_some() || self.arrived.is_some()
     }
 
     pub(crate) fn life(&self) -> u64 {
@@ -74,30 +47,7 @@ impl Replica {
         self.applied.1
     }
 
-    /// Whether the world thinks that this replica leads.
-    pub(crate) fn was_reported(&self) -> bool {
-        self.reported.is_some()
-    }
-
-    /// A snapshot for `to` is there. `Err`: raft does not want it any more.
-    pub(crate) fn snapshot_made(
-        &mut self,
-        to: PeerId,
-        snapshot: raft::Snapshot,
-    ) -> Result<(), raft::SnapshotError> {
-        self.node.snapshot_made(to, snapshot)
-    }
-
-    /// A snapshot for `to` arrived there, or is lost.
-    pub(crate) fn snapshot_sent(&mut self, to: PeerId, arrived: bool) {
-        self.snapshot_is_over(to);
-        match arrived {
-            true => self.node.snapshot_sent(to),
-            false => self.node.snapshot_failed(to),
-        }
-    }
-
-    /// Everything that people may want to know.
+    /// The replica's status, for people.
     pub(crate) fn status(&self, now: Instant, log_bytes: u64) -> ReplicaStatus {
         let status = self.node.status();
         let progress = |member: &raft::MemberStatus| MemberProgress {
@@ -116,7 +66,7 @@ impl Replica {
             last: status.last,
             committed: status.committed,
             applied: self.applied.0,
-            truncated: self.truncated,
+            truncated: self.compaction.truncated(),
             log_bytes,
             lease_left: view.map_or(Duration::ZERO, |view| view.lease_until.since(now)),
             quiet: status.quiet,
@@ -140,9 +90,9 @@ impl Replica {
     fn activity(&self) -> Activity {
         if self.leaving {
             Activity::Leaving
-        } else if self.install.is_some() {
+        } else if self.installer.is_busy() {
             Activity::Installing
-        } else if self.lost {
+        } else if self.is_lost() {
             Activity::Lost
         } else if !self.is_initialised() {
             Activity::Uninitialised
@@ -165,11 +115,11 @@ impl Replica {
         self.node.is_leader()
     }
 
-    pub(crate) fn place(&self) -> Place {
-        Place {
+    pub(crate) fn flags(&self) -> Flags {
+        Flags {
             awaits_applied: self.awaits_applied(),
             wants_cut: self.wants_cut().is_some(),
-            installs: self.install.is_some(),
+            installs: self.installer.is_busy(),
             sleeps: self.is_quiet(),
         }
     }
@@ -178,18 +128,18 @@ impl Replica {
         self.reads.awaits_applied()
             || (self.node.is_leader() && !self.serves_reads())
             || self.is_fenced()
-            || self.install.is_some()
+            || self.installer.is_busy()
             || self.leaving
     }
 
-    /// Whether it takes no part: it goes, or a restart found it without its data.
+    /// Whether the replica is leaving, or a restart found the replica without its data.
     pub(crate) fn takes_no_part(&self) -> bool {
-        self.leaving || self.install.as_ref().is_some_and(|install| install.is_resumed())
+        self.leaving || self.installer.is_resumed()
     }
 
-    /// Whether a split is on its way, or a merge that is not off.
-    pub(super) fn is_fenced(&self) -> bool {
-        self.fence.0 == self.node.term() && self.fence.1 > self.applied.0 || self.is_merging()
+    /// Whether the entry that was proposed at this term and index may still be applied in the term.
+    pub(super) fn is_pending(&self, (term, index): (Term, Index)) -> bool {
+        term == self.node.term() && index > self.applied.0
     }
 
     pub(super) fn serves_reads(&self) -> bool {
@@ -204,9 +154,9 @@ impl Replica {
         RegionError::NotLeader { region: self.region.id, leader: self.leader() }
     }
 
-    /// Whether what is in the engine is what the applied index says.
+    /// Whether the data in the engine match the applied index.
     pub(super) fn has_data(&self) -> bool {
-        self.install.is_none() && !self.lost
+        !self.installer.is_busy() && !self.is_lost()
     }
 
     /// A sole voter needs neither confirmation of its leadership nor ticks.
@@ -225,8 +175,7 @@ impl Replica {
         }
     }
 
-    /// The same after entries that cut the region, or had it take others over. False if there is
-    /// nothing to be known.
+    /// Publishes the view after a split or a merge. False if the replica has no view.
     pub(crate) fn publish_change(&mut self, applied: &Applied, views: &RegionViews) -> bool {
         let replace = |view| views.replace(view, &applied.children, &applied.merge.taken);
         self.shown = self.view().map(replace);
@@ -238,13 +187,13 @@ impl Replica {
         let RegionView { region, peer, leader, term, applied, serves_reads, .. } = view;
         let RegionView { lease_until, generation, has_data, traffic, written, .. } = view;
         Arc::ptr_eq(region, &self.region)
-            && (*applied, *written) == (self.applied.0, self.written_keys)
+            && (*applied, *written) == (self.applied.0, self.reporting.written_keys())
             && *term == self.node.term()
             && *lease_until == self.lease_until()
             && *serves_reads == (self.serves_reads() && !self.is_fenced())
             && *leader == self.leader()
             && *peer == self.peer
-            && *generation == (self.life, self.installs)
+            && *generation == (self.life, self.installer.count())
             && *has_data == self.has_data()
             && Arc::ptr_eq(traffic, &self.traffic)
     }
@@ -257,10 +206,10 @@ impl Replica {
             leader: self.leader(),
             term: self.node.term(),
             applied: self.applied.0,
-            written: self.written_keys,
+            written: self.reporting.written_keys(),
             serves_reads: self.serves_reads() && !self.is_fenced(),
             lease_until: self.lease_until(),
-            generation: (self.life, self.installs),
+            generation: (self.life, self.installer.count()),
             has_data: self.has_data(),
             traffic: self.traffic.clone(),
         })

@@ -15,26 +15,24 @@
 
 use std::sync::Arc;
 
-use base::{KeyRange, Prng, Region};
+use base::{KeyRange, Region};
 use raft::{HardState, Persist, Snapshot, SnapshotRequestError};
-use storage::log::LogReader;
 
-use super::{Replica, discard, raw_node};
+use super::{Factory, Replica, discard};
 use crate::Fatal;
 use crate::apply::{ApplyInput, Installation};
 use crate::codec::states;
 use crate::command::members;
-use crate::config::ShardConfig;
 use crate::job::Job;
 use crate::log_writer::LogStep;
 use crate::outbox::Outbox;
 use crate::snapshot::{InstallSnapshot, SnapshotData, SnapshotKey, SnapshotName};
 
 /// A snapshot on its way into the replica.
-pub(super) struct Install {
-    pub(super) what: Installation,
+struct Install {
+    what: Installation,
     step: Step,
-    /// It was begun by an earlier process.
+    /// An earlier process began the installation.
     resumed: bool,
 }
 
@@ -46,23 +44,78 @@ enum Step {
     Finish,
 }
 
-/// A raft write that is held back until the snapshot is installed.
-pub(super) type Held = Persist;
+/// The snapshots that a replica receives.
+#[derive(Default)]
+pub(super) struct Installer {
+    /// The snapshot of the last message: its files go unless raft accepts the snapshot.
+    arrived: Option<SnapshotKey>,
+    install: Option<Install>,
+    /// Raft's writes that are held back until the snapshot is installed.
+    held: Vec<Persist>,
+    /// Installations begun so far.
+    installs: u32,
+    /// The data do not match the log: no entry is applied before a snapshot replaces both.
+    lost: bool,
+}
 
-impl Install {
-    /// Nothing else goes on in the replica.
+impl Installer {
+    pub(super) fn is_busy(&self) -> bool {
+        self.install.is_some()
+    }
+
+    /// Whether the running installation dates from before a restart. The replica does nothing else.
     pub(super) fn is_resumed(&self) -> bool {
-        self.resumed
+        self.install.as_ref().is_some_and(|install| install.resumed)
+    }
+
+    pub(super) fn holds_writes(&self) -> bool {
+        !self.held.is_empty()
+    }
+
+    pub(super) fn count(&self) -> u32 {
+        self.installs
+    }
+
+    pub(super) fn arrived(&mut self, key: SnapshotKey) {
+        self.arrived = Some(key);
+    }
+
+    /// The snapshot that arrived in this turn, if raft has not accepted it.
+    pub(super) fn take_unused(&mut self) -> Option<SnapshotKey> {
+        self.arrived.take()
+    }
+
+    /// Holds back a raft write until the snapshot is installed.
+    pub(super) fn hold(&mut self, persist: &mut Persist) {
+        let entries = std::mem::take(&mut persist.entries);
+        let then = std::mem::take(&mut persist.then);
+        let Persist { ticket, hard_state, .. } = *persist;
+        self.held.push(Persist { ticket, snapshot: None, hard_state, entries, then });
     }
 }
 
 impl Replica {
+    /// The range of the snapshot that is being installed.
+    pub(crate) fn coming_range(&self) -> Option<&KeyRange> {
+        self.installer.install.as_ref().map(|install| &install.what.region.range)
+    }
+
+    /// Whether a snapshot is being installed, or arrived in this turn: raft counts on it already.
+    pub(crate) fn takes_snapshot(&self) -> bool {
+        self.installer.is_busy() || self.installer.arrived.is_some()
+    }
+
+    /// Whether the replica's data are of no use, so that a snapshot must come.
+    pub(crate) fn is_lost(&self) -> bool {
+        self.installer.lost
+    }
+
     /// The region as `snapshot`, which just arrived, describes it, or why it cannot be taken.
     pub(crate) fn admit(&self, snapshot: &Snapshot) -> Result<Region, &'static str> {
-        if self.install.is_some() {
+        if self.installer.install.is_some() {
             return Err("another one is being installed");
         }
-        if !self.applying.is_empty() && self.waits_for().is_none() {
+        if self.proposals.is_applying() && self.waits_for().is_none() {
             // These entries may split off keys that the snapshot contains again.
             return Err("entries are being applied");
         }
@@ -79,7 +132,7 @@ impl Replica {
 
     /// Whether this is the snapshot that is being installed.
     pub(crate) fn is_installing(&self, key: SnapshotKey) -> bool {
-        self.install.as_ref().is_some_and(|install| install.key() == key)
+        self.installer.install.as_ref().is_some_and(|install| install.key() == key)
     }
 
     pub(super) fn begin_install(
@@ -96,23 +149,14 @@ impl Replica {
         let hard_state = HardState { commit: pos.index, ..*hard_state };
         let raft_state = states::encode_raft_state(&hard_state, pos.index);
         let region = Arc::new(data.region);
-        let peer = self.peer.id;
         let absorbed = Arc::new(data.absorbed);
-        let what = Installation { region, peer, pos, absorbed, raft_state };
+        let what = Installation { region, peer: self.peer.id, pos, absorbed, raft_state };
         out.apply.push(ApplyInput::BeginInstall(what.clone()));
         // The awaited entries may be part of the snapshot, or lost.
         self.answer_undetermined(pos.index, out);
-        self.installs += 1;
-        self.install = Some(Install { what, step: Step::Engine, resumed: false });
-        self.arrived = None;
-    }
-
-    /// Holds back a raft write until the snapshot is installed.
-    pub(super) fn hold(&mut self, persist: &mut Persist) {
-        let entries = std::mem::take(&mut persist.entries);
-        let then = std::mem::take(&mut persist.then);
-        let Persist { ticket, hard_state, .. } = *persist;
-        self.held.push(Held { ticket, snapshot: None, hard_state, entries, then });
+        self.installer.installs += 1;
+        self.installer.install = Some(Install { what, step: Step::Engine, resumed: false });
+        self.installer.arrived = None;
     }
 
     /// An earlier process left the region Applying; its log is in order.
@@ -120,12 +164,11 @@ impl Replica {
         let pos = raft::LogPos { index: self.applied.0, term: self.applied.1 };
         let raft_state = states::encode_raft_state(&self.node.hard_state(), pos.index);
         let region = self.region.clone();
-        let peer = self.peer.id;
         let absorbed = self.merging.absorbed().clone();
-        let what = Installation { region, peer, pos, absorbed, raft_state };
+        let what = Installation { region, peer: self.peer.id, pos, absorbed, raft_state };
         let install = Install { what, step: Step::Files, resumed: true };
         out.jobs.push(install.job(None));
-        self.install = Some(install);
+        self.installer.install = Some(install);
     }
 
     /// The region is durably Applying: its log goes, and begins anew.
@@ -140,9 +183,9 @@ impl Replica {
     /// The log begins behind the snapshot: the data may be replaced.
     pub(crate) fn log_is_ready(&mut self, out: &mut Outbox) {
         self.expect_step(Step::Log, Step::Files);
-        // All that was applied before is known by now, so also what was cut off the region.
+        // All that was applied before is known by now, including the splits of the region.
         let old_range = self.is_initialised().then(|| self.region.range.clone());
-        let install = self.install.as_ref().expect("it is at a step");
+        let install = self.installer.install.as_ref().expect("it is at a step");
         out.jobs.push(install.job(old_range));
     }
 
@@ -157,21 +200,17 @@ impl Replica {
     /// after a crash, and asks for another snapshot.
     pub(crate) fn files_are_damaged(
         &mut self,
-        log: &LogReader,
-        config: &ShardConfig,
-        life: u64,
-        prng: &mut Prng,
+        factory: &mut Factory,
         out: &mut Outbox,
     ) -> Result<(), Fatal> {
         let what = self.expect_step(Step::Files, Step::Finish);
         let id = self.region.id;
-        self.held.clear();
+        self.installer.held.clear();
         self.installed(out);
         let hard_state = states::decode_raft_state(id, &what.raft_state);
         let hard_state = hard_state.map_err(|cause| Fatal::raft(id, &cause))?;
-        self.node =
-            raw_node(&self.region, self.peer, log, hard_state, what.pos.index, config, prng)?;
-        self.life = life;
+        (self.node, self.life) =
+            factory.raw_node(&self.region, self.peer, hard_state, what.pos.index)?;
         let last = self.node.last_index();
         assert!(last >= what.pos.index, "region {id}: its log ends at {last}, before {}", what.pos);
         self.lose().map_err(|cause| Fatal::raft(id, &cause))
@@ -180,18 +219,18 @@ impl Replica {
     /// The region is durably Normal: the replica is what the snapshot says.
     pub(crate) fn installed(&mut self, out: &mut Outbox) {
         let what = self.expect_step(Step::Finish, Step::Finish);
-        let install = self.install.take().expect("it is at a step");
+        let install = self.installer.install.take().expect("it is at a step");
         discard(SnapshotName::Received(install.key()), out);
-        let index = what.pos.index;
-        let term = what.pos.term;
+        let raft::LogPos { index, term } = what.pos;
         assert!(index >= self.applied.0, "region {}: applied index went back", self.region.id);
-        (self.applied, self.truncated, self.cut) = ((index, term), (index, term), index);
-        // Those that waited for another region to end are never done: they are in the snapshot.
-        self.forget_applying();
-        self.lost = false;
+        self.applied = (index, term);
+        self.compaction.restarted(self.applied);
+        // Entries that waited for a merge's source are never applied: the snapshot has them.
+        self.proposals.applied(index);
+        self.installer.lost = false;
         self.merging.replaced(what.absorbed);
         self.set_region(what.region);
-        for mut held in std::mem::take(&mut self.held) {
+        for mut held in std::mem::take(&mut self.installer.held) {
             self.write(&mut held, out);
         }
         self.answer_reads(out);
@@ -199,13 +238,13 @@ impl Replica {
 
     /// The state machine is lost: raft asks for a snapshot until one comes.
     pub(super) fn lose(&mut self) -> Result<(), SnapshotRequestError> {
-        self.lost = true;
+        self.installer.lost = true;
         self.node.request_snapshot()
     }
 
     fn expect_step(&mut self, step: Step, next: Step) -> Installation {
         let id = self.region.id;
-        let install = self.install.as_mut().expect("a step of an install belongs to one");
+        let install = self.installer.install.as_mut().expect("a step of an install belongs to one");
         assert_eq!(install.step, step, "region {id}: the install is at another step");
         install.step = next;
         install.what.clone()
@@ -219,7 +258,6 @@ impl Install {
 
     fn job(&self, old_range: Option<KeyRange>) -> Job {
         let region = self.what.region.clone();
-        let key = self.key();
-        Job::InstallSnapshot(InstallSnapshot { region, key, old_range })
+        Job::InstallSnapshot(InstallSnapshot { region, key: self.key(), old_range })
     }
 }

@@ -1,16 +1,14 @@
-//! A leader's duties beside proposals: changes of members, leadership transfers and reports.
+//! A leader's duties beside proposals: changes of members and leadership transfers.
 
-use base::{Index, Instant, Peer, PeerChange, PeerId, PeerRole, Region, Term};
+use base::{Index, Peer, PeerChange, PeerId, PeerRole, Region};
 use raft::{FlowStatus, MemberStatus};
 
 use super::Replica;
 use crate::RegionError;
 use crate::apply::Waiting;
 use crate::command::members;
-use crate::config::ShardConfig;
 use crate::outbox::Outbox;
 use crate::read::RequestHeader;
-use crate::report::{RegionReport, Report};
 use crate::request::{ChangePeersRequest, TransferRequest};
 
 /// A member that lacks more entries than this is not promoted, and is reported as pending.
@@ -22,8 +20,7 @@ impl Replica {
         let ChangePeersRequest { header, changes, reply } = request;
         self.wake();
         if let Err(error) = self.check_change(&header, &changes) {
-            out.replies.push((reply, Err(error)));
-            return;
+            return out.replies.push((reply, Err(error)));
         }
         let change = members::conf_change(&self.region, &changes);
         let data = members::encode(&self.region, &changes);
@@ -93,7 +90,7 @@ impl Replica {
         !self.is_alive(id) || member.is_none_or(|member| self.is_behind(member, status.last))
     }
 
-    /// The store is about to stop: whoever can lead best shall.
+    /// The store is about to stop: transfers the leadership to the voter with the longest log.
     pub(crate) fn hand_over(&mut self) {
         self.wake();
         let status = self.node.status();
@@ -114,9 +111,9 @@ impl Replica {
         }
     }
 
-    fn is_behind(&self, member: &MemberStatus, last: Index) -> bool {
+    pub(super) fn is_behind(&self, member: &MemberStatus, last: Index) -> bool {
         lacks_snapshot(member)
-            || member.matched < self.truncated.0
+            || member.matched < self.compaction.truncated().0
             || member.matched + LAG_ENTRIES_MAX < last
     }
 
@@ -141,110 +138,9 @@ impl Replica {
             self.node.report_unreachable(peer.id);
         }
     }
-
-    /// The term in which it serves as leader.
-    fn serves(&self) -> Option<Term> {
-        self.serves_reads().then(|| self.node.term())
-    }
-
-    /// At the end of the turn the world is told of the region again; or that it is not led here any
-    /// more, should that end within the same turn.
-    pub(super) fn report_anew(&mut self) {
-        self.reported = self.reported.map(|_| Term::default());
-    }
-
-    /// Tells the world when this replica begins to serve as leader or ceases to.
-    pub(super) fn report_leadership(&mut self, now: Instant, out: &mut Outbox) {
-        let serves = self.serves();
-        if !self.node.is_leader() {
-            self.lease.expire();
-            self.refuse_leaders_readers(out);
-            self.drop_comparison(out);
-            self.want_nothing();
-        }
-        if serves == self.reported {
-            return;
-        }
-        self.reported = serves;
-        match serves {
-            Some(_) => self.report(now, out),
-            None => out.reports.push(Report::Lost(self.region.id)),
-        }
-    }
-
-    fn report(&mut self, now: Instant, out: &mut Outbox) {
-        assert!(self.node.is_leader(), "region {}: only its leader reports it", self.region.id);
-        self.report_at = now;
-        self.growth.age(now);
-        let (pending, down) = self.weak();
-        self.reported_weak = weak_ids(&pending, &down);
-        let size = self.tell_size();
-        let before = std::mem::replace(&mut self.told_reads, self.traffic.sums());
-        let told_keys = std::mem::replace(&mut self.told_keys, self.written_keys);
-        out.reports.push(Report::Leads(RegionReport {
-            region: self.region.clone(),
-            leader: self.peer,
-            term: self.node.term(),
-            applied: self.applied.0,
-            written_bytes: std::mem::take(&mut self.written_bytes),
-            written_keys: self.written_keys - told_keys,
-            read_bytes: self.told_reads.bytes - before.bytes,
-            read_keys: self.told_reads.keys - before.keys,
-            read_requests: self.told_reads.requests - before.requests,
-            approximate_bytes: size.bytes,
-            approximate_keys: size.keys,
-            lag: self.lag(),
-            pending,
-            down,
-        }));
-    }
-
-    /// Repeats the leader's report if the last one is older than its interval, or if it told
-    /// otherwise of members that lag or are down.
-    pub(crate) fn report_again(&mut self, now: Instant, config: &ShardConfig, out: &mut Outbox) {
-        // Changes of this turn are reported at the end of the turn.
-        if self.reported.is_none() || self.reported != self.serves() || self.leaving {
-            return;
-        }
-        let look = self.region.peers.len() > 1
-            && self.ticks.is_multiple_of(u64::from(config.election_ticks));
-        let due = now.since(self.report_at) >= config.report_interval
-            || look && {
-                let (pending, down) = self.weak();
-                weak_ids(&pending, &down) != self.reported_weak
-            };
-        if due {
-            self.report(now, out);
-        }
-    }
-
-    /// Entries that the last of the members does not have yet.
-    fn lag(&self) -> u64 {
-        let status = self.node.status();
-        let behind = status.members.iter().map(|member| status.last.saturating_sub(member.matched));
-        behind.max().unwrap_or(0)
-    }
-
-    /// Members that lag, and members that are not heard with the seconds since.
-    fn weak(&self) -> (Vec<PeerId>, Vec<(PeerId, u64)>) {
-        let status = self.node.status();
-        let behind = status.members.iter().filter(|member| self.is_behind(member, status.last));
-        let silent = status.members.iter().filter(|member| !self.is_alive(member.id));
-        let seconds = |member: &MemberStatus| {
-            let ticks = self.contacts.silence(member.id, self.ticks).unwrap_or(self.ticks);
-            (member.id, (self.tick * u32::try_from(ticks).unwrap_or(u32::MAX)).as_secs())
-        };
-        (behind.map(|member| member.id).collect(), silent.map(seconds).collect())
-    }
 }
 
 /// Whether the member needs a snapshot, and did not say yet that it is installed.
 pub(super) fn lacks_snapshot(member: &MemberStatus) -> bool {
     matches!(member.flow, FlowStatus::Snapshot(_) | FlowStatus::Installing)
-}
-
-fn weak_ids(pending: &[PeerId], down: &[(PeerId, u64)]) -> Vec<PeerId> {
-    let down = down.iter().map(|(id, _)| *id);
-    // The unused peer id 0 separates the two lists.
-    pending.iter().copied().chain([PeerId::NONE]).chain(down).collect()
 }

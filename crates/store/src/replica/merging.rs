@@ -47,9 +47,7 @@ pub(super) struct Merging {
 
 impl Merging {
     pub(super) fn new(start: &ReplicaStart) -> Self {
-        let state = start.merge.clone();
-        let absorbed = start.absorbed.clone();
-        Self { state, absorbed, ..Self::default() }
+        Self { state: start.merge.clone(), absorbed: start.absorbed.clone(), ..Self::default() }
     }
 
     pub(super) fn absorbed(&self) -> &Arc<Absorbed> {
@@ -113,7 +111,7 @@ impl Replica {
     /// Up to where every member has the log durably, learners and this one too, if what follows is
     /// short and changes nothing but data.
     fn check_log(&self) -> Result<Index, RegionError> {
-        assert!(self.queue.is_empty(), "it was flushed");
+        assert!(!self.proposals.has_queued(), "it was flushed");
         if !self.serves_reads() {
             return Err(self.busy("it has just begun to be led"));
         }
@@ -123,7 +121,9 @@ impl Replica {
         let min_index = members.map(|member| member.matched).fold(status.stable, Index::min);
         assert!(min_index <= status.last, "region {}: {min_index} is durable", self.region.id);
         let lacking = status.last - min_index;
-        if min_index < self.truncated.0.max(self.cut) || lacking > GAP_ENTRIES_MAX {
+        if min_index < self.compaction.truncated().0.max(self.compaction.cut())
+            || lacking > GAP_ENTRIES_MAX
+        {
             return Err(self.busy("a member lags behind"));
         }
         if lacking == 0 {
@@ -140,9 +140,7 @@ impl Replica {
 
     /// Whether it waits for its end, or may in a moment.
     pub(crate) fn is_merging(&self) -> bool {
-        let (term, index) = self.merging.fence;
-        let proposed = term == self.node.term() && index > self.applied.0;
-        self.merging.state.is_some() || proposed
+        self.merging.state.is_some() || self.is_pending(self.merging.fence)
     }
 
     /// The merge that the replica waits for.
@@ -167,7 +165,7 @@ impl Replica {
     pub(crate) fn to_be_taken(&self) -> Option<Merge> {
         let state = self.merging.state.as_ref()?;
         // After a snapshot the local log may begin later than `min_index`.
-        let first = state.min_index.max(self.cut) + 1;
+        let first = state.min_index.max(self.compaction.cut()) + 1;
         let entries = self.node.entries(first, state.commit, usize::MAX)?;
         Some(Merge { source: (*self.region).clone(), entries })
     }
@@ -186,9 +184,7 @@ impl Replica {
             }
             return;
         }
-        let (term, index) = self.merging.fence;
-        let proposed = term == self.node.term() && index > self.applied.0;
-        if proposed || !self.serves_reads() {
+        if self.is_pending(self.merging.fence) || !self.serves_reads() {
             return;
         }
         let entry = command::encode_rollback_merge(self.region.epoch, commit);
@@ -208,10 +204,10 @@ impl Replica {
         if self.leaving || !ours {
             return Learnt::Unusable;
         }
-        if self.install.is_some() {
+        if self.installer.is_busy() {
             return Learnt::All;
         }
-        if self.lost || !self.is_initialised() {
+        if self.is_lost() || !self.is_initialised() {
             return Learnt::Unusable;
         }
         match self.node.learn(merge.entries.clone()) {
@@ -235,14 +231,12 @@ impl Replica {
 impl Replica {
     /// Whether this replica may take over a source that recorded `target` as its target.
     pub(crate) fn may_take_over(&self, target: &Region) -> bool {
-        let (term, index) = self.merging.takes;
-        let proposed = term == self.node.term() && index > self.applied.0;
         self.region.epoch == target.epoch
             && self.region.flashback.is_none()
             && self.serves_reads()
             && !self.is_merging()
             && !self.leaving
-            && !proposed
+            && !self.is_pending(self.merging.takes)
     }
 
     /// Asks for the leadership because the current leader does not take over the source that
@@ -250,7 +244,7 @@ impl Replica {
     /// and gets no snapshot while merging.
     pub(crate) fn ask_for_lead(&mut self, target: &Region) {
         let votes = self.peer.role == PeerRole::Voter && !self.node.is_leader();
-        let sound = self.is_initialised() && !self.leaving && !self.lost;
+        let sound = self.is_initialised() && !self.leaving && !self.is_lost();
         if votes && sound && self.region.epoch == target.epoch && !self.is_merging() {
             tracing::info!(region = %self.region.id, "asks for the lead, to take a region over");
             let _ = self.node.transfer_leader(self.peer.id);
@@ -274,7 +268,7 @@ impl Replica {
             self.merging.state = state.clone();
             self.merging.waited = 0;
             self.merging.asked_at = self.ticks;
-            self.report_anew();
+            self.reporting.outdate();
         }
         if let Some(absorbed) = &news.absorbed {
             self.merging.absorbed = absorbed.clone();
@@ -301,7 +295,7 @@ impl Replica {
     /// The region that it should take over is not here, and cannot be: whoever has taken it over
     /// has what is needed.
     pub(crate) fn do_without(&mut self) {
-        if self.lost || self.install.is_some() || self.leaving {
+        if self.is_lost() || self.installer.is_busy() || self.leaving {
             return;
         }
         if self.node.is_leader() {
@@ -313,11 +307,6 @@ impl Replica {
         } else if let Err(error) = self.lose() {
             tracing::error!(region = %self.region.id, %error, "it lacks a region to take over");
         }
-    }
-
-    /// Whether its data are of no use, so that a snapshot must come.
-    pub(crate) fn is_lost(&self) -> bool {
-        self.lost
     }
 
     /// Whether somebody leads of whom a snapshot can be had, or to whom it can leave the lead.

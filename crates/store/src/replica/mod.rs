@@ -6,58 +6,64 @@
 //!        └──────────── waiting ────────────────────────────────────┴──> ApplyTask, with replies
 //! ```
 //!
-//! A caller's [`ReplyTo`] has one holder at any time: the queue, then `waiting`, then the
-//! [`ApplyTask`]. Losing the leadership answers no caller: the entry may still be committed by the
+//! A caller's `ReplyTo` has one holder at any time: the queue, then `waiting`, then the
+//! `ApplyTask`. Losing the leadership answers no caller: the entry may still be committed by the
 //! next leader. A waiting write is stale once an entry of a later term is committed, at its index
 //! or before.
 //!
 //! A replica is *uninitialised* until it has a snapshot (or a split that makes it): it knows the
-//! region's id and its own, votes and answers, and has no keys. One whose state machine is *lost*
-//! (files of a snapshot were damaged) does the same, and asks for another snapshot.
+//! region's id and its own, votes and answers, and has no keys. A *lost* replica (the files of a
+//! snapshot were damaged) does the same, and asks for another snapshot.
 //!
-//! Submodules: `requests` and `reads` serve callers; `sleep` idles; `leading` has a leader's other
-//! duties; `moving` waits for hand-overs; `merging` takes part in merges; `growing` tracks size and
-//! load; `wanting` requests snapshots for members; `install` installs a snapshot; `contacts` tracks
-//! the peers heard from; `inspect` publishes state; `compaction` shrinks the log; `consistency`
-//! compares the replicas.
+//! Each part of the state is private to its module:
+//!
+//! | module | subject |
+//! | --- | --- |
+//! | `factory` | the creation of replicas |
+//! | `proposals`, `reads` | requests of callers |
+//! | `leading`, `moving`, `unsafe_recovery` | members; leader transfers and their hand-overs |
+//! | `reporting`, `inspect` | reports to the placement driver; status and view |
+//! | `growing`, `merging` | size and load, for splits; merges |
+//! | `wanting`, `install` | snapshots for other members; a snapshot for this replica |
+//! | `compaction`, `peer_storage` | shortening the log; reading the log |
+//! | `sleep`, `contacts`, `consistency` | hibernation; the peers heard from; consistency checks |
 
 mod compaction;
 mod consistency;
 mod contacts;
+mod factory;
 mod growing;
-mod importing;
 mod inspect;
 mod install;
 mod leading;
 mod merging;
 mod moving;
 mod peer_storage;
+mod proposals;
 mod reads;
-mod requests;
-mod rescue;
+mod reporting;
 mod sleep;
+mod unsafe_recovery;
 mod wanting;
 
-use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
 
-use base::{Entry, Index, Instant, Peer, PeerId, Prng, Region, StoreId, Term};
-use raft::{Body, ConfChangeError, HardState, Persist, RawNode, Ready};
-use storage::log::LogReader;
+use base::{Index, Instant, Peer, PeerId, Region, Term};
+use raft::{Body, ConfChangeError, Persist, RawNode, Ready};
 
+use self::compaction::Compaction;
 use self::consistency::Comparison;
 use self::contacts::Contacts;
-use self::install::{Held, Install};
+use self::install::Installer;
 use self::merging::Merging;
 use self::moving::Moving;
-use self::peer_storage::PeerStorage;
+use self::proposals::Proposals;
 use self::reads::ReadQueue;
-use self::sleep::LastSeen;
+use self::reporting::Reporting;
+use self::sleep::Idle;
 use self::wanting::SnapshotRequest;
 use crate::Fatal;
 use crate::applied::Applied;
-use crate::apply::{ApplyInput, ApplyTask, Waiting};
 use crate::codec::states;
 use crate::command::members;
 use crate::config::ShardConfig;
@@ -66,14 +72,13 @@ use crate::log_writer::LogStep;
 use crate::messages::RaftMessage;
 use crate::outbox::Outbox;
 use crate::read::{Lease, RegionView};
-use crate::request::Proposal;
 use crate::snapshot::{DiscardSnapshot, SnapshotKey, SnapshotName};
-use crate::split_check::load::{Load, Reads};
+use crate::split_check::load::Load;
 use crate::split_check::{Growth, Traffic};
-use crate::start::ReplicaStart;
 
 pub(crate) use self::compaction::Leave;
-pub(crate) use self::inspect::Place;
+pub(crate) use self::factory::Factory;
+pub(crate) use self::inspect::Flags;
 pub(crate) use self::merging::Learnt;
 pub(crate) use self::moving::Step;
 
@@ -95,184 +100,35 @@ pub(crate) struct Replica {
     node: RawNode,
     /// As the applier last told.
     applied: (Index, Term),
-    /// Up to where the engine says the log may go, and up to where it has gone.
-    truncated: (Index, Term),
-    cut: Index,
-    /// Proposals of this turn, and earlier proposals that wait to be batched into the same entry.
-    queue: Vec<Proposal>,
-    /// Handed to the applier, not yet applied: last index and bytes of each task, and the sum of
-    /// the bytes.
-    applying: VecDeque<(Index, usize)>,
-    applying_bytes: usize,
-    /// Proposed, not yet handed to the applier; in the order of their indexes.
-    waiting: VecDeque<Waiting>,
+    /// Ticks of this replica's life, and the tick of the last message of a leader.
+    ticks: u64,
+    led_at: u64,
+    proposals: Proposals,
     reads: ReadQueue,
-    next_context: u64,
-    /// Ticks after which a question to the leader is asked again.
-    read_retry: u64,
     lease: Lease,
-    /// No local reads before this entry is applied, a split that was proposed as leader of this
-    /// term. In a later term it is applied before reads are served, or never.
-    fence: (Term, Index),
-    /// The term in which the world was last told that this replica leads.
-    reported: Option<Term>,
-    report_at: Instant,
-    /// The lagging and down members in the last report.
-    reported_weak: Vec<PeerId>,
-    written_bytes: u64,
-    /// Ever, and by the last report.
-    written_keys: u64,
-    told_keys: u64,
-    /// Bytes appended to the log since it was last asked to shrink, and up to where that was.
-    log_bytes: u64,
-    compact_asked: (Term, Index),
     contacts: Contacts,
+    reporting: Reporting,
+    compaction: Compaction,
     growth: Growth,
     load: Load,
     /// Read counters, updated by the readers.
     traffic: Arc<Traffic>,
-    /// The read counters at the last report to placement.
-    told_reads: Reads,
     comparison: Comparison,
-    tick: Duration,
-    /// Ticks of this replica's life, and the one of the last word of a leader.
-    ticks: u64,
-    led_at: u64,
-    /// The last observed activity, and the tick since which the replica has been idle.
-    last_seen: LastSeen,
-    idle_since: u64,
-    /// Snapshots that began to replace what is here.
-    installs: u32,
-    /// A snapshot that is being installed, and what raft wants written behind it.
-    install: Option<Install>,
-    held: Vec<Held>,
-    /// A snapshot came with the last message: its files go unless raft takes it over.
-    arrived: Option<SnapshotKey>,
+    idle: Idle,
+    installer: Installer,
     /// Members that wait for a snapshot.
     wants: Vec<SnapshotRequest>,
     merging: Merging,
     moving: Moving,
-    /// The state machine here is not what the log is applied to: nothing is applied before a
-    /// snapshot replaces both.
-    lost: bool,
     /// The replica is about to be destroyed and does no more work.
     leaving: bool,
     /// The view that was published last.
     shown: Option<Arc<RegionView>>,
     /// The state by which the shard last sorted this replica; `None`: it must be sorted again.
-    pub(crate) sorted: Option<Place>,
+    pub(crate) sorted: Option<Flags>,
 }
 
 impl Replica {
-    /// A replica of a region whose states are durable.
-    pub(crate) fn new(
-        start: &ReplicaStart,
-        store_id: StoreId,
-        log: &LogReader,
-        config: &ShardConfig,
-        life: u64,
-        prng: &mut Prng,
-    ) -> Result<Self, Fatal> {
-        let ReplicaStart { region, apply, hard_state, .. } = start;
-        let peer = *region.peer_on(store_id).expect("a replica is born on a member's store");
-        let term = log.term(region.id, apply.applied).unwrap_or(0);
-        let applied = (apply.applied, term);
-        let node = raw_node(region, peer, log, *hard_state, apply.applied, config, prng)?;
-        let mut replica = Self::make(region.clone(), peer, node, log, applied, config, prng);
-        replica.merging = Merging::new(start);
-        replica.life = life;
-        replica.truncated = (apply.truncated.0.max(replica.cut), apply.truncated.1);
-        Ok(replica)
-    }
-
-    /// Creates a replica that knows only its ids. `hard_state` preserves the vote cast in this
-    /// region by an earlier process or an earlier replica.
-    pub(crate) fn uninitialised(
-        message: &RaftMessage,
-        log: &LogReader,
-        hard_state: HardState,
-        config: &ShardConfig,
-        life: u64,
-        prng: &mut Prng,
-    ) -> Result<Self, Fatal> {
-        let range = message.range.clone().unwrap_or_default();
-        let id = message.region_id;
-        let epoch = message.epoch;
-        let peers = Vec::new();
-        let flashback = None;
-        let region = Arc::new(Region { id, range, epoch, peers, flashback });
-        let start = log.truncated(id);
-        let peer = message.to;
-        let node = raw_node(&region, peer, log, hard_state, start.0, config, prng)?;
-        let mut replica = Self::make(region, peer, node, log, start, config, prng);
-        replica.life = life;
-        if log.last_index(id) > 0 {
-            // The log of a split that the engine has forgotten: without its data.
-            replica.lose().map_err(|cause| Fatal::raft(id, &cause))?;
-        }
-        Ok(replica)
-    }
-
-    fn make(
-        region: Arc<Region>,
-        peer: Peer,
-        node: RawNode,
-        log: &LogReader,
-        applied: (Index, Term),
-        config: &ShardConfig,
-        prng: &mut Prng,
-    ) -> Self {
-        let truncated = log.truncated(region.id);
-        Self {
-            region,
-            peer,
-            life: 0,
-            node,
-            applied,
-            truncated,
-            cut: truncated.0,
-            queue: Vec::new(),
-            applying: VecDeque::new(),
-            applying_bytes: 0,
-            waiting: VecDeque::new(),
-            reads: ReadQueue::default(),
-            next_context: prng.next_u64(),
-            read_retry: u64::from(config.election_ticks / 2).max(1),
-            lease: Lease::new(config.lease()),
-            fence: (0, 0),
-            reported: None,
-            report_at: Instant::ZERO,
-            reported_weak: Vec::new(),
-            written_bytes: 0,
-            written_keys: 0,
-            told_keys: 0,
-            log_bytes: 0,
-            compact_asked: (0, 0),
-            growth: Growth::default(),
-            load: Load::default(),
-            traffic: Arc::default(),
-            told_reads: Reads::default(),
-            contacts: Contacts::new(u64::from(config.election_ticks) * 2),
-            comparison: Comparison::default(),
-            tick: config.tick,
-            ticks: 0,
-            led_at: 0,
-            last_seen: LastSeen::default(),
-            idle_since: 0,
-            installs: 0,
-            install: None,
-            held: Vec::new(),
-            arrived: None,
-            wants: Vec::new(),
-            merging: Merging::default(),
-            moving: Moving::default(),
-            lost: false,
-            leaving: false,
-            shown: None,
-            sorted: None,
-        }
-    }
-
     /// A sole voter need not wait for a timeout: nobody else can lead.
     pub(crate) fn campaign_if_alone(&mut self) {
         if members::conf_of(&self.region).is_sole_voter(self.peer.id) && !self.takes_no_part() {
@@ -307,7 +163,7 @@ impl Replica {
         }
     }
 
-    /// Does so with the next tick, unless it leads.
+    /// Has the replica [ask around](Self::ask_around) with the next tick, unless the replica leads.
     pub(crate) fn ask_around_soon(&mut self) {
         self.wake();
         self.led_at = 0;
@@ -340,7 +196,7 @@ impl Replica {
             self.led_at = self.ticks;
         }
         if let Body::Snapshot { snapshot, .. } = &message.message.body {
-            self.arrived = Some(SnapshotKey::new(self.region.id, snapshot.pos));
+            self.installer.arrived(SnapshotKey::new(self.region.id, snapshot.pos));
         }
         if matches!(message.message.body, Body::ReadIndex { .. }) && self.is_merging() {
             // This region's keys may already be written through the merge target.
@@ -355,7 +211,7 @@ impl Replica {
         }
     }
 
-    /// There is, or was, such a member.
+    /// Notes a peer that is, or was, a member.
     pub(crate) fn contact(&mut self, peer: Peer) {
         if self.contacts.peer(peer.id).is_none() {
             self.contacts.heard(peer, 0);
@@ -373,10 +229,9 @@ impl Replica {
         assert!(applied.index >= self.applied.0, "region {id}: applied index went back");
         assert!(applied.milestone.is_none(), "region {id}: a step of its life is no entry");
         self.applied = (applied.index, applied.term);
-        self.forget_applying();
-        self.truncated = applied.truncated;
-        self.written_bytes += applied.written_bytes;
-        self.written_keys += applied.written_keys;
+        self.proposals.applied(applied.index);
+        self.compaction.applied(applied.truncated);
+        self.reporting.written(applied);
         self.grew(applied);
         if let Some(region) = &applied.region {
             self.set_region(region.clone());
@@ -386,14 +241,6 @@ impl Replica {
         self.node.applied(applied.index);
         self.verify(applied.verify, out);
         self.answer_reads(out);
-    }
-
-    /// Entries up to the applied index are not being applied any more.
-    fn forget_applying(&mut self) {
-        let applied = self.applied.0;
-        while let Some((_, bytes)) = self.applying.pop_front_if(|(last, _)| *last <= applied) {
-            self.applying_bytes -= bytes;
-        }
     }
 
     /// Passes the applied changes of members to raft, except changes superseded by a snapshot.
@@ -415,7 +262,7 @@ impl Replica {
 
     fn set_region(&mut self, region: Arc<Region>) {
         let id = region.id;
-        // One that knew nothing may have heard of a later epoch than its snapshot is of.
+        // An uninitialised replica may have heard of a later epoch than that of its snapshot.
         let newer = !self.is_initialised() || !region.epoch.is_behind(&self.region.epoch);
         assert!(newer, "region {id}: epoch went back");
         self.peer = *region.peer(self.peer.id).expect("the applier knows who is a member");
@@ -423,16 +270,16 @@ impl Replica {
             self.growth.changed();
         }
         self.region = region;
-        self.report_anew();
+        self.reporting.outdate();
     }
 
     /// Turns what piled up in this turn into raft's work and hands out what raft wants done.
-    /// `ready` is anybody's, to be filled anew.
+    /// `ready` is a buffer that all replicas share.
     pub(crate) fn ready(&mut self, now: Instant, ready: &mut Ready, out: &mut Outbox) {
         if self.takes_no_part() {
             return;
         }
-        if !self.queue.is_empty() && !self.holds_proposals() {
+        if !self.holds_proposals() {
             self.flush_proposals(out);
         }
         self.flush_reads(out);
@@ -447,8 +294,14 @@ impl Replica {
             // again.
             self.renew_lease(self.node.confirmed_round(), now);
         }
-        if let Some(key) = self.arrived.take() {
+        if let Some(key) = self.installer.take_unused() {
             discard(SnapshotName::Received(key), out);
+        }
+        if !self.node.is_leader() {
+            self.lease.expire();
+            self.refuse_leaders_readers(out);
+            self.drop_comparison(out);
+            self.want_nothing();
         }
         self.report_leadership(now, out);
         self.tell_leading(out);
@@ -476,7 +329,7 @@ impl Replica {
         }
     }
 
-    /// A message that need not wait leaves. If it cannot, and has files, they go.
+    /// Sends a message that need not wait. If the receiver is unknown, a snapshot's files go.
     fn send(&mut self, message: raft::Message, out: &mut Outbox) {
         let to = message.to;
         let key = match &message.body {
@@ -494,13 +347,13 @@ impl Replica {
     }
 
     fn hand_out_write(&mut self, persist: &mut Persist, out: &mut Outbox) {
-        self.log_bytes += persist.entries.iter().map(|e| e.data.len() as u64).sum::<u64>();
+        self.compaction.appended(&persist.entries);
         if let Some(snapshot) = persist.snapshot.take() {
             let hard_state = persist.hard_state.expect("raft's state changes with a snapshot");
             self.begin_install(&snapshot, &hard_state, out);
         }
-        if self.install.is_some() {
-            return self.hold(persist);
+        if self.installer.is_busy() {
+            return self.installer.hold(persist);
         }
         self.write(persist, out);
     }
@@ -515,30 +368,6 @@ impl Replica {
         let step = LogStep::Written { life: self.life, ticket: persist.ticket };
         out.log.tickets.push((id, step));
         out.log.then.extend(persist.then.drain(..).filter_map(|message| self.envelope(message)));
-    }
-
-    /// Committed entries leave for the applier, with those who wait for them.
-    fn hand_out_page(&mut self, entries: Vec<Entry>, out: &mut Outbox) {
-        if self.lost {
-            // A snapshot will bring what they do.
-            return;
-        }
-        let Some((index, term)) = entries.last().map(|last| (last.index, last.term)) else {
-            return;
-        };
-        assert!(self.is_initialised(), "region {}: nothing to apply to", self.region.id);
-        let mut waiting = Vec::new();
-        while let Some(due) = self.waiting.pop_front_if(|w| w.index <= index) {
-            waiting.push(due);
-        }
-        while let Some(stale) = self.waiting.pop_front_if(|w| w.term < term) {
-            self.answer_stale(stale, out);
-        }
-        let bytes = entries.iter().map(|entry| entry.data.len()).sum();
-        self.applying.push_back((index, bytes));
-        self.applying_bytes += bytes;
-        let task = ApplyTask { region_id: self.region.id, entries, waiting };
-        out.apply.push(ApplyInput::Apply(task));
     }
 
     fn renew_lease(&mut self, confirmed: u64, now: Instant) {
@@ -573,29 +402,4 @@ impl Replica {
 
 fn discard(name: SnapshotName, out: &mut Outbox) {
     out.jobs.push(Job::DiscardSnapshot(DiscardSnapshot::new(name)));
-}
-
-/// The raft node of a replica whose log is in `log`.
-fn raw_node(
-    region: &Region,
-    peer: Peer,
-    log: &LogReader,
-    hard_state: HardState,
-    applied: Index,
-    config: &ShardConfig,
-    prng: &mut Prng,
-) -> Result<RawNode, Fatal> {
-    let id = region.id;
-    let storage = PeerStorage::new(id, log.clone(), hard_state, members::conf_of(region));
-    let raft_config = raft::Config {
-        election_ticks: config.election_ticks,
-        heartbeat_ticks: config.heartbeat_ticks,
-        gather_entries: GATHER_ENTRIES,
-        seed: prng.next_u64(),
-        applied,
-        #[cfg(feature = "mutations")]
-        breaks: config.breaks,
-        ..raft::Config::new(peer.id)
-    };
-    RawNode::new(raft_config, Box::new(storage)).map_err(|cause| Fatal::raft(id, &cause))
 }

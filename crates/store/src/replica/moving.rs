@@ -97,9 +97,7 @@ impl Replica {
         self.wake();
         self.moving.tickets += 1;
         let ticket = self.moving.tickets;
-        let since = self.ticks;
-        let steps = vec![step];
-        self.moving.asked = Some(Box::new(Asked { ticket, since, steps }));
+        self.moving.asked = Some(Box::new(Asked { ticket, since: self.ticks, steps: vec![step] }));
         out.leading.push(LeaderEvent::HandOver { region_id: self.region.id, term, ticket });
     }
 
@@ -128,9 +126,7 @@ impl Replica {
 
     /// Gives up on a hand-over after `patience` ticks; the in-memory state is lost.
     pub(super) fn hurry(&mut self, patience: u32, out: &mut Outbox) {
-        let now = self.ticks;
-        let patience = u64::from(patience);
-        let late = |asked: &mut Box<Asked>| now - asked.since >= patience;
+        let late = |asked: &mut Box<Asked>| self.ticks - asked.since >= u64::from(patience);
         if let Some(asked) = self.moving.asked.take_if(late) {
             tracing::warn!(region = %self.region.id, "not handed over in time");
             self.close(*asked, out);
@@ -147,7 +143,7 @@ impl Replica {
         if self.region.id.is_system() {
             return;
         }
-        let leads = self.serves_reads().then(|| self.node.term());
+        let leads = self.serves();
         if self.moving.told.as_ref().is_some_and(|(term, _)| Some(*term) != leads) {
             self.tell_lost(out);
         }

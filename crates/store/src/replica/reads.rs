@@ -42,6 +42,10 @@ pub(super) struct ReadQueue {
     asked: VecDeque<Asked>,
     /// Reads that wait for their index to be applied.
     found: Vec<(Index, Together)>,
+    /// The context of the latest request.
+    context: u64,
+    /// Ticks after which a request to the leader is repeated.
+    retry: u64,
 }
 
 #[derive(Debug)]
@@ -56,6 +60,15 @@ struct Asked {
 }
 
 impl ReadQueue {
+    pub(super) fn new(context: u64, config: &ShardConfig) -> Self {
+        Self { context, retry: u64::from(config.election_ticks / 2).max(1), ..Self::default() }
+    }
+
+    /// A number that changes with each request for an index.
+    pub(super) fn context(&self) -> u64 {
+        self.context
+    }
+
     pub(super) fn is_idle(&self) -> bool {
         self.new.is_empty() && self.asked.is_empty() && self.found.is_empty()
     }
@@ -67,10 +80,9 @@ impl ReadQueue {
 
     /// Removes all waiting reads, when no answer can come any more.
     pub(super) fn drain(&mut self) -> impl Iterator<Item = ReplyTo> {
-        let Self { new, asked, found } = std::mem::take(self);
-        let asked = asked.into_iter().flat_map(|asked| asked.readers);
-        let found = found.into_iter().flat_map(|(_, readers)| readers);
-        new.into_iter().chain(asked).chain(found).map(|reader| reader.reply)
+        let asked = self.asked.drain(..).flat_map(|asked| asked.readers);
+        let found = self.found.drain(..).flat_map(|(_, readers)| readers);
+        self.new.drain(..).chain(asked).chain(found).map(|reader| reader.reply)
     }
 }
 
@@ -85,9 +97,8 @@ impl Replica {
         });
         let checked = checked.and_then(|()| match self.is_merging() {
             true => {
-                let region = self.region.id;
                 let reason = "it merges into its neighbour";
-                Err(RegionError::ReadIndexNotReady { region, reason })
+                Err(RegionError::ReadIndexNotReady { region: self.region.id, reason })
             }
             false => Ok(()),
         });
@@ -101,30 +112,27 @@ impl Replica {
     pub(super) fn flush_reads(&mut self, out: &mut Outbox) {
         if !self.reads.new.is_empty() {
             let readers = std::mem::take(&mut self.reads.new);
-            let since = self.ticks;
-            let at = self.ticks;
-            let asked = Asked { context: 0, since, at, of: (0, PeerId::NONE), readers };
-            self.ask(asked, out);
+            self.ask(readers, self.ticks, out);
         }
         self.ask_again(out);
     }
 
-    fn ask(&mut self, mut asked: Asked, out: &mut Outbox) {
-        self.next_context = self.next_context.wrapping_add(1);
-        match self.node.read_index(self.next_context) {
+    /// Asks raft for an index for `readers`, which wait since tick `since`.
+    fn ask(&mut self, readers: Together, since: u64, out: &mut Outbox) {
+        let context = self.reads.context.wrapping_add(1);
+        self.reads.context = context;
+        match self.node.read_index(context) {
             Ok(()) => {
-                asked.context = self.next_context;
-                asked.at = self.ticks;
-                asked.of = self.term_and_leader();
-                self.reads.asked.push_back(asked);
+                let of = self.term_and_leader();
+                self.reads.asked.push_back(Asked { context, since, at: self.ticks, of, readers });
             }
             Err(raft::ReadIndexError::NoLeader) => {
                 let error = RegionError::NotLeader { region: self.region.id, leader: None };
-                refuse(asked.readers, &error, out);
+                refuse(readers, &error, out);
             }
             Err(error) => {
                 let error = RegionError::ServerIsBusy { reason: error.to_string() };
-                refuse(asked.readers, &error, out);
+                refuse(readers, &error, out);
             }
         }
     }
@@ -138,10 +146,8 @@ impl Replica {
     fn ask_again(&mut self, out: &mut Outbox) {
         let Some(first) = self.reads.asked.front() else { return };
         let now = self.term_and_leader();
-        let is_lost = |asked: &Asked, ticks: u64, retry: u64| {
-            asked.of != now || (now.1 != self.peer.id && ticks - asked.at >= retry)
-        };
-        if !is_lost(first, self.ticks, self.read_retry) {
+        let is_lost = now.1 != self.peer.id && self.ticks - first.at >= self.reads.retry;
+        if first.of == now && !is_lost {
             return;
         }
         if now.1 == PeerId::NONE {
@@ -151,16 +157,14 @@ impl Replica {
         let since = first.since;
         let all = std::mem::take(&mut self.reads.asked).into_iter();
         let readers = all.flat_map(|asked| asked.readers).collect();
-        let at = self.ticks;
-        self.ask(Asked { context: 0, since, at, of: now, readers }, out);
+        self.ask(readers, since, out);
     }
 
     /// Fails the reads that have waited too long for the leader's answer.
     pub(super) fn give_up_reads(&mut self, config: &ShardConfig, out: &mut Outbox) {
         let patience = u64::from(config.election_ticks * TIMEOUTS);
-        let region = self.region.id;
         let reason = "the leader does not answer";
-        let error = RegionError::ReadIndexNotReady { region, reason };
+        let error = RegionError::ReadIndexNotReady { region: self.region.id, reason };
         while let Some(late) =
             self.reads.asked.pop_front_if(|asked| self.ticks - asked.since >= patience)
         {

@@ -2,9 +2,9 @@
 //!
 //! The leader puts it to sleep once everybody has everything and nobody wanted anything for a
 //! while; from then on nobody ticks. Any request and any message wakes it, and so does the store
-//! when another store that matters to it is silent (`liveness`).
+//! when another store that matters to it is silent (`store_wide/liveness.rs`).
 
-use base::{PeerId, StoreId};
+use base::StoreId;
 
 use super::Replica;
 use crate::command::members;
@@ -12,12 +12,19 @@ use crate::config::ShardConfig;
 
 /// Counters that change with any activity in a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct LastSeen {
+struct LastSeen {
     last: base::Index,
     applied: base::Index,
     term: base::Term,
     asked: u64,
     read: u64,
+}
+
+/// The last observed activity, and the tick since which the replica has been idle.
+#[derive(Default)]
+pub(super) struct Idle {
+    last_seen: LastSeen,
+    since: u64,
 }
 
 impl Replica {
@@ -50,13 +57,13 @@ impl Replica {
 
     /// Ticks count again.
     pub(crate) fn wake(&mut self) {
-        self.idle_since = self.ticks;
+        self.idle.since = self.ticks;
         self.node.wake();
     }
 
     /// The same, since another store may not live. The leader is told, if another one leads.
     pub(crate) fn rouse(&mut self) {
-        self.idle_since = self.ticks;
+        self.idle.since = self.ticks;
         self.node.wake_with_leader();
     }
 
@@ -66,16 +73,16 @@ impl Replica {
             last: self.node.last_index(),
             applied: self.applied.0,
             term: self.node.term(),
-            asked: self.next_context,
+            asked: self.reads.context(),
             // Lease reads bypass raft, so they are counted separately.
             read: self.traffic.sums().requests,
         };
-        if seen != self.last_seen || self.is_busy() {
-            self.last_seen = seen;
-            self.idle_since = self.ticks;
+        if seen != self.idle.last_seen || self.is_busy() {
+            self.idle.last_seen = seen;
+            self.idle.since = self.ticks;
         }
         let patience = u64::from(config.sleep_ticks);
-        if patience > 0 && self.ticks - self.idle_since >= patience && self.all_are_here(config) {
+        if patience > 0 && self.ticks - self.idle.since >= patience && self.all_are_here(config) {
             self.node.quiesce();
         }
     }
@@ -83,16 +90,15 @@ impl Replica {
     /// Whether something is under way, or waits for an answer. Placement waits to hear of members
     /// that were told to lag, and those who sleep report seldom.
     fn is_busy(&self) -> bool {
-        let asks = !self.queue.is_empty() || !self.reads.is_idle() || !self.waiting.is_empty();
-        asks || !self.applying.is_empty()
-            || !self.held.is_empty()
+        !self.proposals.is_idle()
+            || !self.reads.is_idle()
+            || self.installer.holds_writes()
             || self.takes_no_part()
-            || self.lost
+            || self.is_lost()
             || !self.serves_reads()
             || self.is_fenced()
             || self.moving.is_busy()
-            || self.reported != Some(self.node.term())
-            || self.reported_weak.iter().any(|id| *id != PeerId::NONE)
+            || !self.reporting.is_settled(self.node.term())
     }
 
     /// Whether all members were heard within an election timeout: members that sleep do not notice

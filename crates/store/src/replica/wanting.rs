@@ -2,16 +2,17 @@
 //!
 //! A snapshot is built once the member's store has granted a credit for it. The leader repeats the
 //! credit request: before the grant, to tolerate lost messages, and after the grant, to show that
-//! the credit is still in use. A credit lapses when the requests stop (`snapshot/credits.rs`).
+//! the credit is still in use. A credit lapses when the requests stop (`store_wide/credits.rs`).
 
 use base::{Index, Peer, PeerId, Term};
-use raft::{FlowStatus, SnapshotWanted};
+use raft::{FlowStatus, Snapshot, SnapshotError, SnapshotWanted};
 
 use super::Replica;
 use crate::apply::ApplyInput;
 use crate::messages::SnapshotCredit;
 use crate::outbox::Outbox;
-use crate::snapshot::{CREDIT_ASK_TICKS, CancelOnDrop};
+use crate::snapshot::CancelOnDrop;
+use crate::store_wide::CREDIT_ASK_TICKS;
 
 /// A member that waits.
 pub(super) struct SnapshotRequest {
@@ -35,8 +36,13 @@ impl Replica {
         let before = self.wants.extract_if(.., |want| want.to.id == to.id).last();
         let cancel = before.map(|want| want.cancel).unwrap_or_default();
         let at_least = wanted.at_least;
-        let asked = self.ticks;
-        self.wants.push(SnapshotRequest { to, at_least, asked, granted: false, cancel });
+        self.wants.push(SnapshotRequest {
+            to,
+            at_least,
+            asked: self.ticks,
+            granted: false,
+            cancel,
+        });
         self.ask_for_credit(to, out);
     }
 
@@ -87,17 +93,29 @@ impl Replica {
         self.wants.clear();
     }
 
-    /// The snapshot for `to` is over, one way or the other.
-    pub(super) fn snapshot_is_over(&mut self, to: PeerId) {
+    /// The snapshot for `to` is built. `Err`: raft no longer wants the snapshot.
+    pub(crate) fn snapshot_made(
+        &mut self,
+        to: PeerId,
+        made: Snapshot,
+    ) -> Result<(), SnapshotError> {
+        self.node.snapshot_made(to, made)
+    }
+
+    /// The snapshot for `to` has arrived there, or is lost.
+    pub(crate) fn snapshot_sent(&mut self, to: PeerId, arrived: bool) {
         self.wants.retain(|want| want.to.id != to);
+        match arrived {
+            true => self.node.snapshot_sent(to),
+            false => self.node.snapshot_failed(to),
+        }
     }
 
     fn ask_for_credit(&self, to: Peer, out: &mut Outbox) {
         if !self.makes_no_snapshots() {
             let region_id = self.region.id;
-            let from = self.peer;
             let term = self.node.term();
-            out.credits.push(SnapshotCredit { region_id, from, to, term, asks: true });
+            out.credits.push(SnapshotCredit { region_id, from: self.peer, to, term, asks: true });
         }
     }
 

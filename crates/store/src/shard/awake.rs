@@ -15,19 +15,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use base::{Instant, RegionId, StoreId};
+use base::{Instant, RegionId};
 
-use super::{LogCut, Shard, ShardConfig};
-use crate::liveness::Liveness;
-use crate::messages::StoreAlive;
+use super::Shard;
 use crate::outbox::Outbox;
-use crate::replica::{Place, Replica};
+use crate::replica::{Flags, Replica};
 use crate::report::Report;
+use crate::store_wide::{Liveness, StoreWide};
 
 /// Sleeping leaders repeat their reports with each tenth tick.
 const REPORT_TICKS: u64 = 10;
 
 /// Indexes of the replicas by state, so that the shard need not ask each replica.
+#[derive(Default)]
 pub(super) struct Awake {
     /// Ticks of this shard.
     ticks: u64,
@@ -37,55 +37,11 @@ pub(super) struct Awake {
     awaiting: BTreeSet<RegionId>,
     cuts: BTreeSet<RegionId>,
     installing: BTreeSet<RegionId>,
-    liveness: Liveness,
-    /// Signs of life that came in this turn.
-    heard: Vec<StoreAlive>,
     /// The last sleeping region that was looked at for its report.
     cursor: RegionId,
 }
 
 impl Awake {
-    pub(super) fn new(store_id: StoreId, incarnation: u64, config: &ShardConfig) -> Self {
-        Self {
-            ticks: 0,
-            awake: BTreeSet::new(),
-            asleep: BTreeMap::new(),
-            awaiting: BTreeSet::new(),
-            cuts: BTreeSet::new(),
-            installing: BTreeSet::new(),
-            liveness: Liveness::new(store_id, incarnation, config.election_ticks),
-            heard: Vec::new(),
-            cursor: RegionId::default(),
-        }
-    }
-
-    /// A message of another store has arrived.
-    pub(super) fn heard(&mut self, from: StoreId) {
-        self.liveness.heard(from, self.ticks);
-    }
-
-    /// Records a sign of life from another store. The rest of the message is handled at the end of
-    /// the turn, when the set of sleeping groups is known.
-    pub(super) fn hear(&mut self, alive: StoreAlive) {
-        self.heard(alive.from);
-        self.heard.push(alive);
-    }
-
-    /// A sign of life beyond the regular ones. Unlike an answer, a question wakes no group.
-    pub(super) fn ask(&self, to: StoreId) -> StoreAlive {
-        self.liveness.say(to, true)
-    }
-
-    /// The process of a store that was [silent](Report::Silent) lives.
-    pub(super) fn stands_still(&mut self, store: StoreId) {
-        self.liveness.stands_still(store);
-    }
-
-    /// Messages to a store are lost.
-    pub(super) fn unreachable(&mut self, store: StoreId) {
-        self.liveness.unreachable(store);
-    }
-
     /// The replicas that tick.
     pub(super) fn ids(&self) -> &BTreeSet<RegionId> {
         &self.awake
@@ -109,6 +65,10 @@ impl Awake {
         !self.cuts.is_empty()
     }
 
+    pub(super) fn take_cuts(&mut self) -> BTreeSet<RegionId> {
+        std::mem::take(&mut self.cuts)
+    }
+
     /// Ticks that a sleeping replica has missed and was not told of yet.
     pub(super) fn slept(&mut self, id: RegionId) -> Option<u64> {
         let counted = self.asleep.get_mut(&id)?;
@@ -117,22 +77,22 @@ impl Awake {
     }
 
     /// Sorts a replica that was touched.
-    pub(super) fn settle(&mut self, id: RegionId, replica: &mut Replica) {
-        let place = replica.place();
-        if replica.sorted == Some(place) {
+    pub(super) fn settle(&mut self, id: RegionId, replica: &mut Replica, liveness: &mut Liveness) {
+        let flags = replica.flags();
+        if replica.sorted == Some(flags) {
             // As after most turns.
             return;
         }
-        set(&mut self.awaiting, id, place.awaits_applied);
-        set(&mut self.cuts, id, place.wants_cut);
-        set(&mut self.installing, id, place.installs);
-        let mut sleeps = place.sleeps;
+        set(&mut self.awaiting, id, flags.awaits_applied);
+        set(&mut self.cuts, id, flags.wants_cut);
+        set(&mut self.installing, id, flags.installs);
+        let mut sleeps = flags.sleeps;
         match self.asleep.contains_key(&id) {
             false if sleeps => match replica.sleeps_with() {
                 Some(stores) => {
                     self.asleep.insert(id, self.ticks);
                     let leads = replica.is_leader();
-                    self.liveness.sleeps(id, leads, stores.into_iter(), self.ticks);
+                    liveness.sleeps(id, leads, stores.into_iter(), self.ticks);
                 }
                 None => {
                     replica.wake();
@@ -141,23 +101,23 @@ impl Awake {
             },
             true if !sleeps => {
                 self.asleep.remove(&id);
-                self.liveness.wakes(id);
+                liveness.wakes(id);
             }
             _ => {}
         }
         assert_eq!(self.asleep.contains_key(&id), sleeps, "region {id} either sleeps or ticks");
         set(&mut self.awake, id, !sleeps);
-        replica.sorted = Some(Place { sleeps, ..place });
+        replica.sorted = Some(Flags { sleeps, ..flags });
     }
 
     /// The region has no replica here any more.
-    pub(super) fn forget(&mut self, id: RegionId) {
+    pub(super) fn forget(&mut self, id: RegionId, liveness: &mut Liveness) {
         self.awake.remove(&id);
         self.awaiting.remove(&id);
         self.cuts.remove(&id);
         self.installing.remove(&id);
         if self.asleep.remove(&id).is_some() {
-            self.liveness.wakes(id);
+            liveness.wakes(id);
         }
     }
 }
@@ -175,7 +135,7 @@ impl Shard {
         self.awake.awake.len()
     }
 
-    /// A tick passed for those who are awake.
+    /// Ticks the replicas that are awake, and wakes those whose stores are in doubt.
     pub(super) fn tick_replicas(&mut self, now: Instant, out: &mut Outbox) {
         self.awake.ticks += 1;
         for id in &self.awake.awake {
@@ -186,11 +146,11 @@ impl Shard {
             replica.report_again(now, &self.config, out);
             self.touched.push(*id);
         }
-        let silent = self.awake.liveness.take_silent(self.awake.ticks).into_iter();
+        let silent = self.wide.liveness.take_silent(self.awake.ticks).into_iter();
         out.reports.extend(silent.map(Report::Silent));
         // Wake groups only after the awake replicas have ticked: a woken replica counts this tick
         // among its missed ticks.
-        for id in self.awake.liveness.tick(self.awake.ticks, &mut out.alive) {
+        for id in self.wide.liveness.tick(self.awake.ticks, &mut out.alive) {
             self.rouse(id);
         }
         self.report_sleepers(now, out);
@@ -205,10 +165,21 @@ impl Shard {
         }
     }
 
-    /// Takes in the signs of life of this turn, now that it is known which groups sleep.
-    pub(super) fn answer_signs_of_life(&mut self, out: &mut Outbox) {
-        let signs = self.awake.heard.drain(..);
-        out.alive.extend(signs.filter_map(|alive| self.awake.liveness.hear(alive)));
+    /// Answers the signs of life of this turn, now that the sleeping groups are known, and tells
+    /// of the disk if that is due. The turn's signs begin at `out.alive[first]`.
+    pub(super) fn give_signs_of_life(&mut self, first: usize, out: &mut Outbox) {
+        let StoreWide { liveness, disks, .. } = &mut self.wide;
+        out.alive.extend(self.signs.drain(..).filter_map(|alive| liveness.hear(alive)));
+        if disks.take_untold() {
+            let peers = self.replicas.values().flat_map(|replica| &replica.region().peers);
+            let stores: BTreeSet<_> = peers.map(|peer| peer.store_id).collect();
+            let others = stores.into_iter().filter(|store| *store != self.store_id);
+            out.alive.extend(others.map(|store| liveness.say(store, true)));
+        }
+        for alive in &mut out.alive[first..] {
+            assert_eq!(alive.from, self.store_id, "a store speaks of its own disk");
+            alive.is_disk_short = disks.is_short();
+        }
     }
 
     fn report_sleepers(&mut self, now: Instant, out: &mut Outbox) {
@@ -216,10 +187,8 @@ impl Shard {
         if !self.awake.ticks.is_multiple_of(REPORT_TICKS) {
             return;
         }
-        let interval = self.config.report_interval;
-        let tick = self.config.tick;
-        let between = tick.as_nanos() * u128::from(REPORT_TICKS);
-        let parts = (interval.as_nanos() / between.max(1)).max(1);
+        let between = self.config.tick.as_nanos() * u128::from(REPORT_TICKS);
+        let parts = (self.config.report_interval.as_nanos() / between.max(1)).max(1);
         let parts = usize::try_from(parts).unwrap_or(usize::MAX);
         let turn = self.awake.asleep.len().div_ceil(parts);
         let behind = (Bound::Excluded(self.awake.cursor), Bound::Unbounded);
@@ -234,16 +203,5 @@ impl Shard {
             }
         }
         self.awake.cursor = last.unwrap_or_default();
-    }
-
-    /// The log truncations to perform once the engine is synced.
-    pub(super) fn cuts(&mut self) -> Vec<LogCut> {
-        let ids = std::mem::take(&mut self.awake.cuts).into_iter();
-        let cut = |region: RegionId| {
-            let replica = self.replicas.get_mut(&region)?;
-            replica.sorted = None;
-            Some(LogCut { region, life: replica.life(), to: replica.wants_cut()? })
-        };
-        ids.filter_map(cut).collect()
     }
 }

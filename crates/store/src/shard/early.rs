@@ -1,5 +1,5 @@
-//! Messages that come too early: a region was cut elsewhere, its new part asks for votes, and here
-//! the whole is not cut yet. Were they lost, the part would have no leader before an election
+//! Messages that come too early: a region has split elsewhere but not yet here, and the new region
+//! asks for votes. Without these messages the new region would have no leader before an election
 //! timeout has passed.
 
 use std::collections::BTreeMap;

@@ -15,8 +15,6 @@
 //! A replica's term and vote outlive the replica: they stay in the log for later replicas of the
 //! region, which may be stricter than necessary but never laxer.
 
-mod empty;
-
 use std::sync::Arc;
 
 use base::{Epoch, Peer, PeerId, Region, RegionId};
@@ -69,7 +67,7 @@ impl Shard {
             tracing::warn!(region = %id, to = %message.to.store_id, "not for this store");
             return;
         }
-        self.awake.heard(message.from.store_id);
+        self.wide.liveness.heard(message.from.store_id, self.awake.ticks());
         if let Some(target) = message.merged_into.clone().filter(|_| message.tombstone) {
             return self.hear_merged(id, target, out);
         }
@@ -79,7 +77,7 @@ impl Shard {
             }
             return;
         }
-        if !self.has_room_for(&message) {
+        if !self.wide.disks.has_room_for(&message) {
             return;
         }
         match self.replicas.get(&id) {
@@ -172,26 +170,8 @@ impl Shard {
             }
             return false;
         }
-        let hard_state = match hard_state {
-            Some(hard_state) => hard_state,
-            None => match self.stored_hard_state(id) {
-                Ok(hard_state) => hard_state.unwrap_or_default(),
-                Err(fatal) => {
-                    out.fatal = Some(fatal);
-                    return false;
-                }
-            },
-        };
-        let life = self.next_life();
-        let made = Replica::uninitialised(
-            message,
-            &self.log,
-            hard_state,
-            &self.config,
-            life,
-            &mut self.prng,
-        );
-        match made {
+        let known = hard_state.map_or_else(|| self.stored_hard_state(id), |known| Ok(Some(known)));
+        match known.and_then(|known| self.factory.empty(message, known.unwrap_or_default())) {
             Ok(replica) => {
                 self.replicas.insert(id, replica);
                 self.touched.push(id);
@@ -205,14 +185,7 @@ impl Shard {
     }
 
     pub(super) fn stored_hard_state(&self, id: RegionId) -> Result<Option<HardState>, Fatal> {
-        let Some(state) = self.log.state(id) else { return Ok(None) };
-        let state = states::decode_raft_state(id, &state);
-        state.map(Some).map_err(|cause| Fatal::raft(id, &cause))
-    }
-
-    pub(super) fn next_life(&mut self) -> u64 {
-        self.lives += 1;
-        self.lives
+        states::raft_state(&self.log, id).map_err(|cause| Fatal::raft(id, &cause))
     }
 
     /// Creates the replica of a region split off a local region. An uninitialised replica with the
@@ -274,24 +247,17 @@ impl Shard {
             self.views.undated_records_came();
         }
         let leads = cut_off.unwrap_or(false);
-        let life = self.next_life();
-        let made =
-            Replica::new(start, self.store_id, &self.log, &self.config, life, &mut self.prng);
-        let mut replica = match made {
+        let mut replica = match self.factory.start(start, self.store_id) {
             Ok(replica) => replica,
             Err(fatal) => return out.fatal = Some(fatal),
         };
         match start.local {
             LocalState::Applying => replica.resume_install(out),
             _ => {
-                let region = start.region.clone();
+                let ReplicaStart { region, apply: state, merge, absorbed, .. } = start.clone();
                 let peer = replica.peer().id;
-                let state = start.apply;
                 let term = replica.applied_term();
-                let merge = start.merge.clone();
-                let absorbed = start.absorbed.clone();
-                let create = ApplyInput::Create { region, state, term, peer, merge, absorbed };
-                out.apply.push(create);
+                out.apply.push(ApplyInput::Create { region, state, term, peer, merge, absorbed });
             }
         }
         replica.campaign_if_alone();
@@ -305,6 +271,30 @@ impl Shard {
         for early in self.early.take(id) {
             self.message(early, out);
         }
+    }
+
+    /// An unsafe recovery makes an empty region for keys whose replicas are all lost. The keys are
+    /// reserved, and the applier writes and syncs the states. From there on the region begins like
+    /// the new region of a split, also after a restart. The placement driver repeats its order
+    /// until the region shows.
+    fn found(&mut self, region: &Arc<Region>, out: &mut Outbox) {
+        let id = region.id;
+        let is_known = self.replicas.contains_key(&id)
+            || self.unborn.contains_key(&id)
+            || self.removed.contains_key(&id);
+        let is_ours = matches!(&region.peers[..], [peer] if peer.store_id == self.store_id);
+        if is_known || !is_ours || id.is_system() || region.range.is_empty() {
+            return;
+        }
+        if self.is_taken(&region.range, id) {
+            tracing::info!(region = %id, "no empty region yet: another replica has its keys");
+            return;
+        }
+        tracing::warn!(region = %id, "an empty region takes the place of lost regions");
+        self.views.add(std::slice::from_ref(region));
+        let other = self.unborn.insert(id, false);
+        assert!(other.is_none(), "region {id} is founded twice");
+        out.apply.push(ApplyInput::Found(region.clone()));
     }
 
     /// The replica's range is taken from this moment on, not only from the end of the turn.
@@ -354,22 +344,7 @@ impl Shard {
         }
         let to = message.from;
         for from in record.others.iter().filter(|other| other.id != to.id) {
-            let epoch = Epoch::default();
-            let body = Body::TermOver;
-            let message = raft::Message { from: from.id, to: to.id, term: 1, body };
-            let from = *from;
-            let range = None;
-            let hint = RaftMessage {
-                region_id: id,
-                from,
-                to,
-                epoch,
-                message,
-                range,
-                tombstone: false,
-                merged_into: None,
-            };
-            out.send.push(hint);
+            out.send.push(RaftMessage::notice(id, *from, to, 1, Body::TermOver));
         }
     }
 
@@ -510,13 +485,9 @@ impl Shard {
     }
 }
 
-/// Removes the log. The term and vote of `kept` stay for a later replica of the region.
+/// Has the log removed, except for the term and vote of `kept`.
 pub(super) fn remove_log(id: RegionId, kept: Option<HardState>, out: &mut Outbox) {
-    out.log.batch.remove(id);
-    if let Some(hard_state) = kept {
-        let hard_state = HardState { commit: 0, ..hard_state };
-        out.log.batch.put_state(id, states::encode_raft_state(&hard_state, 0));
-    }
+    states::remove_log(&mut out.log.batch, id, kept);
     out.log.tickets.push((id, LogStep::Removed));
     out.log.purge = true;
 }
@@ -537,17 +508,8 @@ fn is_from_gone(replica: &Replica, message: &RaftMessage) -> bool {
 
 /// Tells the sender that it was removed.
 fn tombstone(replica: &Replica, message: &RaftMessage) -> RaftMessage {
-    let from = replica.peer();
-    let to = message.from;
     let term = replica.term().max(1);
-    RaftMessage {
-        region_id: message.region_id,
-        from,
-        to,
-        epoch: replica.region().epoch,
-        message: raft::Message { from: from.id, to: to.id, term, body: Body::TermOver },
-        range: None,
-        tombstone: true,
-        merged_into: None,
-    }
+    let notice =
+        RaftMessage::notice(message.region_id, replica.peer(), message.from, term, Body::TermOver);
+    RaftMessage { epoch: replica.region().epoch, tombstone: true, ..notice }
 }

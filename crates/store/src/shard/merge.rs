@@ -1,9 +1,10 @@
-//! The shard's part in merges: it sees both regions. See the page of `crate::merge`.
+//! The shard's part in merges, for the shard sees both source and target. The protocol is described
+//! in `crate::merge`. The shard checks three cases at a tick:
 //!
-//! With every tick: the region that a source waits for takes it over, if it is led here, or has
-//! moved past the point at which it could, or asks for the lead if nothing comes of it; a source
-//! whose end its target carries learns it; and a source that is told that it is gone goes, once its
-//! target here cannot need its log any more.
+//! - A target that is led here proposes to take over its waiting source. If the target's epoch has
+//!   moved on, the source rolls back. If nothing happens, the target asks for the leadership.
+//! - A source that lags learns the end of its log from the target's merge entry.
+//! - A source that has merged on other stores is removed, once the target here cannot need its log.
 
 use base::{Epoch, KeyRange, PeerId, Region, RegionId};
 use raft::{Body, Snapshot};
@@ -19,7 +20,7 @@ use crate::snapshot::SnapshotData;
 const PATIENCE_TIMEOUTS: u64 = 20;
 
 impl Shard {
-    /// The replica may have something to do with a merge from now on.
+    /// Has the replica examined with each tick, if the replica takes part in a merge.
     pub(super) fn watch_merges(&mut self, id: RegionId) {
         if self.replicas.get(&id).is_some_and(Replica::has_merge_to_do) {
             self.merging.insert(id);
@@ -38,7 +39,7 @@ impl Shard {
         }
     }
 
-    /// A source that waits: its target takes it over, or never will.
+    /// Commits or rolls back the merge of a waiting source, as the state of the target allows.
     fn look_at_target(&mut self, id: RegionId, out: &mut Outbox) {
         let Some(source) = self.replicas.get(&id).filter(|source| !source.is_leaving()) else {
             return;
@@ -48,9 +49,7 @@ impl Shard {
         let takes = target.is_some_and(|target| target.may_take_over(&state.target));
         let off = match target.filter(|target| target.is_initialised()) {
             Some(target) => {
-                let expected = state.target.epoch;
-                let epoch = target.region().epoch;
-                target.absorbed().rules_out(id, expected, epoch)
+                target.absorbed().rules_out(id, state.target.epoch, target.region().epoch)
             }
             // The target was itself absorbed by a third region.
             None => self
@@ -72,7 +71,7 @@ impl Shard {
         }
     }
 
-    /// A target whose applier waits for the end of a source's log.
+    /// Helps a target whose applier waits for the end of a source's log.
     pub(super) fn catch_up(&mut self, id: RegionId) {
         let Some((merge, waited)) = self.replicas.get(&id).and_then(Replica::waits_for) else {
             return;
@@ -87,7 +86,7 @@ impl Shard {
         if learnt == Learnt::All {
             return;
         }
-        // The engine may have forgotten the split that made it, and will do it again.
+        // The engine may have forgotten the split that made the source, and will repeat it.
         let may_come = self.log.last_index(source) > 0
             && !self.removed.contains_key(&source)
             && !self.leaving.contains_key(&source);
@@ -102,7 +101,7 @@ impl Shard {
         }
     }
 
-    /// Regions were taken over by entries of another one: their replicas go, their data stay.
+    /// Removes the replicas of the sources that a target has absorbed. The data stay.
     pub(super) fn taken(&mut self, applied: &Applied, out: &mut Outbox) {
         let Some(target) = &applied.region else { return };
         for &id in &applied.merge.taken {
@@ -120,8 +119,7 @@ impl Shard {
         }
     }
 
-    /// Somebody says that a region of which a replica is here, or a log, became a part of another
-    /// one.
+    /// Another store says that a region with a replica or a log here has merged into `target`.
     pub(super) fn hear_merged(&mut self, id: RegionId, target: Box<Region>, out: &mut Outbox) {
         let Some(replica) = self.replica(id) else { return self.orphan_merged(id, target, out) };
         replica.tell_merged(target);
@@ -129,7 +127,7 @@ impl Shard {
         self.settle_told(id, out);
     }
 
-    /// A source that is gone elsewhere goes, unless its target here may still need its log.
+    /// Removes a source that has merged elsewhere, unless the target here may still need its log.
     fn settle_told(&mut self, id: RegionId, out: &mut Outbox) {
         let Some(source) = self.replicas.get(&id).filter(|source| !source.is_leaving()) else {
             return;
@@ -146,22 +144,20 @@ impl Shard {
             }
         };
         if !needs {
-            let epoch = Epoch { conf_ver: 0, version: 0 };
             let told = Box::new(told.clone());
-            self.destroy(id, epoch, Some(told), out);
+            self.destroy(id, Epoch { conf_ver: 0, version: 0 }, Some(told), out);
         }
     }
 
-    /// A snapshot comes whose keys another region has here. If that one is known to be a part of
-    /// the snapshot's region it goes, and the next snapshot is taken; else it asks what became of
-    /// it.
+    /// A snapshot overlaps replicas here. A replica that the snapshot's region has absorbed is
+    /// removed, so that the next snapshot fits. The remaining replicas ask their peers for news.
     pub(super) fn make_room(&mut self, id: RegionId, snapshot: &Snapshot, out: &mut Outbox) {
         let Ok(data) = SnapshotData::decode(id, &snapshot.data) else { return };
         let others: Vec<RegionId> = self.overlapped(&data.region.range, id);
         for other in others {
             if data.absorbed.holds(other) {
                 if let Some(target) = self.replica(id).filter(|target| target.is_initialised()) {
-                    // By its log it does not get on.
+                    // The target cannot catch up by its log.
                     target.do_without();
                 }
                 self.hear_merged(other, Box::new(data.region.clone()), out);
@@ -192,19 +188,9 @@ impl Shard {
         if message.tombstone || message.from.id == PeerId::NONE {
             return true;
         }
-        let from = message.to;
-        let to = message.from;
-        let body = Body::TermOver;
-        out.send.push(RaftMessage {
-            region_id: id,
-            from,
-            to,
-            epoch: message.epoch,
-            message: raft::Message { from: from.id, to: to.id, term: 1, body },
-            range: None,
-            tombstone: true,
-            merged_into: Some(target),
-        });
+        let notice = RaftMessage::notice(id, message.to, message.from, 1, Body::TermOver);
+        let (epoch, merged_into) = (message.epoch, Some(target));
+        out.send.push(RaftMessage { epoch, tombstone: true, merged_into, ..notice });
         true
     }
 

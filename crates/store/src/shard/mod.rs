@@ -4,17 +4,18 @@
 //! publishes what changed. So load makes batches bigger and idleness makes them smaller; there is
 //! no batching timer.
 //!
-//! `life` how replicas come and go; `early` calls for votes that come before a split; `orphans`
-//! logs without a replica; `awake` which of them tick; `merge` takeovers; `splits` which regions
-//! are looked at; `log_budget` what the log may hold; `snapshots` the shard's part in making and
-//! installing them, `credits` which may be made; `disks` which writes a full disk takes.
+//! | module | subject |
+//! | --- | --- |
+//! | `life`, `early`, `orphans` | life cycle; votes before a split; logs without a replica |
+//! | `awake` | which replicas tick; signs of life |
+//! | `splits`, `merge` | split checks; merges |
+//! | `snapshots` | snapshots that arrive or were built, and their credits |
+//! | `logs` | compactions for the store's sake, and truncations |
 
 mod awake;
-mod credits;
-mod disks;
 mod early;
 mod life;
-mod log_budget;
+mod logs;
 mod merge;
 mod orphans;
 mod snapshots;
@@ -23,43 +24,36 @@ mod splits;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use base::{Index, Instant, KeyRange, Prng, RegionId, StoreId, Term};
+use base::{Instant, KeyRange, Prng, RegionId, StoreId};
 use raft::Ready;
 use storage::log::LogReader;
 
 use self::awake::Awake;
-use self::disks::Disks;
 use self::early::Early;
 use self::life::RemovedReplica;
 use crate::RegionError;
 use crate::config::ShardConfig;
-use crate::input::{DiskRoom, ShardInput};
-use crate::job::Job;
+use crate::input::ShardInput;
 use crate::log_writer::LogStep;
-use crate::messages::SnapshotCredit;
+use crate::messages::{SnapshotCredit, StoreAlive};
 use crate::outbox::Outbox;
 use crate::read::RegionViews;
-use crate::replica::{Replica, Step};
+use crate::replica::{Factory, Replica, Step};
 use crate::request::{ImportRequest, InspectReply, Inspection, RegionRequest, ReplyTo};
-use crate::snapshot::{Credits, Doomed};
+use crate::snapshot::Doomed;
 use crate::split_check::Checks;
-
-/// A pending log truncation: the entries of this life of the region, up to `to`.
-struct LogCut {
-    region: RegionId,
-    life: u64,
-    to: (Index, Term),
-}
+use crate::store_wide::StoreWide;
 
 /// The owner of a store's replicas.
 pub struct Shard {
     config: ShardConfig,
     store_id: StoreId,
+    wide: StoreWide,
     replicas: BTreeMap<RegionId, Replica>,
     /// Replicas to be looked at at the end of the turn, some of them more than once.
     touched: Vec<RegionId>,
     awake: Awake,
-    /// Cut off another region; their logs are being written. Whether their parent is led here.
+    /// New regions of splits whose logs are being written, and whether the parent is led here.
     unborn: BTreeMap<RegionId, bool>,
     /// Regions whose replica here left, and their keys as long as there may be data.
     removed: BTreeMap<RegionId, RemovedReplica>,
@@ -68,32 +62,24 @@ pub struct Shard {
     admitted: Vec<(RegionId, KeyRange)>,
     /// Snapshots that came and were not wanted.
     doomed: Vec<Doomed>,
-    credits: Credits,
-    /// Credit requests received in this turn.
+    /// Credit requests and signs of life received in this turn, answered at its end.
     asks: Vec<SnapshotCredit>,
+    signs: Vec<StoreAlive>,
     /// Replicas that wait for something of a merge.
     merging: BTreeSet<RegionId>,
-    /// Replicas that there were, to tell them apart.
-    lives: u64,
+    factory: Factory,
     log: LogReader,
     views: Arc<RegionViews>,
     checks: Checks,
     early: Early,
     /// Buffer for raft's output, reused for each replica.
     ready: Ready,
-    prng: Prng,
     next_tick: Instant,
     next_orphans: Instant,
-    disk: DiskRoom,
-    disks: Disks,
     /// The store is about to stop.
     handing_over: bool,
-    /// Looked at when the turn is done.
+    /// Answered at the end of the turn.
     inspections: Vec<(RegionId, InspectReply)>,
-    sync: Option<Vec<LogCut>>,
-    last_sync: Instant,
-    /// Something was applied since the last sync was asked for.
-    unsynced: bool,
 }
 
 impl Shard {
@@ -101,13 +87,14 @@ impl Shard {
     /// [`Outbox::log`]; `views` is where the replicas are made known.
     pub fn new(config: ShardConfig, log: LogReader, views: Arc<RegionViews>) -> Self {
         let mut prng = Prng::new(config.seed);
-        let awake = Awake::new(views.store_id(), prng.next_u64(), &config);
         Self {
             store_id: views.store_id(),
-            awake,
+            wide: StoreWide::new(&config, prng.next_u64(), log.clone(), views.clone()),
+            factory: Factory::new(config.clone(), log.clone(), prng),
+            awake: Awake::default(),
             checks: Checks::new(config.split.clone()),
             early: Early::default(),
-            credits: Credits::new(config.snapshots_in_max),
+            signs: Vec::new(),
             asks: Vec::new(),
             config,
             replicas: BTreeMap::new(),
@@ -118,20 +105,13 @@ impl Shard {
             admitted: Vec::new(),
             doomed: Vec::new(),
             merging: BTreeSet::new(),
-            lives: 0,
             log,
             views,
             ready: Ready::default(),
-            prng,
             next_tick: Instant::ZERO,
             next_orphans: Instant::ZERO,
-            disk: DiskRoom::Enough,
-            disks: Disks::default(),
             handing_over: false,
             inspections: Vec::new(),
-            sync: None,
-            last_sync: Instant::ZERO,
-            unsynced: false,
         }
     }
 
@@ -152,7 +132,7 @@ impl Shard {
         for id in touched.drain(..) {
             let Some(replica) = self.replicas.get_mut(&id) else {
                 // The replica was removed after being touched.
-                self.awake.forget(id);
+                self.awake.forget(id, &mut self.wide.liveness);
                 continue;
             };
             replica.ready(now, &mut self.ready, out);
@@ -160,14 +140,13 @@ impl Shard {
             if !id.is_system() && replica.wants_look(now, &self.checks.config) {
                 self.checks.waiting.insert(id);
             }
-            self.awake.settle(id, replica);
+            self.awake.settle(id, replica, &mut self.wide.liveness);
         }
-        assert!(self.touched.is_empty(), "who is looked at touches nobody");
+        assert!(self.touched.is_empty(), "the end of a turn touches no replica");
         self.touched = touched;
         self.admitted.clear();
         self.remember_doomed(&out.jobs[jobs..]);
-        self.answer_signs_of_life(out);
-        self.tell_of_disk(signs, out);
+        self.give_signs_of_life(signs, out);
         self.answer_asks(out);
         self.check_splits(now, out);
         self.inspect(now, out);
@@ -175,7 +154,7 @@ impl Shard {
         self.next_tick
     }
 
-    /// Whether somebody waits for the applier: a read for its index, a new leader for the first
+    /// Whether anything waits for the applier: a read for its index, a new leader for the first
     /// entry of its term, a replica for a step of its life. Otherwise the next
     /// [`ShardInput::Applied`] may come late.
     pub fn awaits_applied(&self) -> bool {
@@ -187,7 +166,7 @@ impl Shard {
             ShardInput::Message(message) => self.message(message, out),
             ShardInput::Propose(proposal) => {
                 let id = proposal.header.region_id;
-                if let Some(store) = self.full_disk(&proposal) {
+                if let Some(store) = self.wide.disks.full_disk(&proposal) {
                     out.replies.push((proposal.reply, Err(RegionError::DiskFull(store))));
                 } else if let Some(replica) = self.replica(id) {
                     replica.propose(proposal, out);
@@ -213,7 +192,7 @@ impl Shard {
             ShardInput::Merge(request) => self.begin(Step::Merge(request), out),
             ShardInput::Check(request) => self.check(request, out),
             ShardInput::Rescue(request) => match self.replica(request.region_id) {
-                Some(replica) => replica.rescue(request, out),
+                Some(replica) => replica.recover_unsafely(request, out),
                 None => not_found(request.region_id, request.reply, out),
             },
             ShardInput::CompactLog(request) => match self.replica(request.header.region_id) {
@@ -229,20 +208,21 @@ impl Shard {
                 steps.into_iter().for_each(|(id, step)| self.persisted(id, step, out));
             }
             ShardInput::Applied(applied) => {
-                self.unsynced = true;
+                self.wide.engine_sync.applied();
                 let newest = applied.iter().map(|applied| applied.newest_record).max();
                 self.views.applied_records(newest.unwrap_or_default());
                 applied.iter().for_each(|applied| self.applied(applied, out));
             }
             ShardInput::EngineSynced => self.engine_synced(out),
             ShardInput::Alive(alive) => {
-                self.hear_of_disk(&alive);
-                self.awake.hear(alive);
+                self.wide.disks.hear(&alive, self.awake.ticks());
+                self.wide.liveness.heard(alive.from, self.awake.ticks());
+                self.signs.push(alive);
             }
             ShardInput::Credit(credit) => self.credit(credit, out),
-            ShardInput::StandsStill(store) => self.awake.stands_still(store),
+            ShardInput::StandsStill(store) => self.wide.liveness.stands_still(store),
             ShardInput::Unreachable(store) => {
-                self.awake.unreachable(store);
+                self.wide.liveness.unreachable(store);
                 self.replicas.values_mut().for_each(|replica| replica.unreachable(store));
             }
             ShardInput::SnapshotBuilt { region_id, to, result } => {
@@ -269,17 +249,17 @@ impl Shard {
             ShardInput::Inspect(Inspection { region_id, reply }) => {
                 self.inspections.push((region_id, reply));
             }
-            ShardInput::HandOver => self.begin_hand_over(out),
+            ShardInput::HandOver => self.hand_over(out),
             ShardInput::HandedOver { region_id, term, ticket } => {
                 if let Some(replica) = self.replica(region_id) {
                     replica.handed_over(term, ticket, out);
                 }
             }
-            ShardInput::DiskRoom(room) => self.disk_has(room),
+            ShardInput::DiskRoom(room) => self.wide.disks.set_room(room),
         }
     }
 
-    /// Something that ends a leadership, or a region as it is.
+    /// Begins a split, a merge or a leader transfer.
     fn begin(&mut self, step: Step, out: &mut Outbox) {
         let id = step.region();
         let patience = self.config.hand_over_ticks;
@@ -336,26 +316,24 @@ impl Shard {
     }
 
     fn tick(&mut self, now: Instant, out: &mut Outbox) {
-        // A driver that slept too long catches up on one tick, not on all: a burst of ticks would
+        // A host that slept too long catches up on one tick, not on all: a burst of ticks would
         // be an election.
         self.next_tick = now + self.config.tick;
         self.tick_merges(out);
         self.tick_replicas(now, out);
         self.keep_log_budget(out);
-        self.tick_disks(out);
+        if let Some(short) = self.wide.disks.tick(self.awake.ticks()) {
+            self.shorten_logs(&short, out);
+        }
         self.look_for_orphans(now, out);
         if self.handing_over {
             self.hand_over(out);
         }
     }
 
-    fn begin_hand_over(&mut self, out: &mut Outbox) {
-        self.handing_over = true;
-        self.hand_over(out);
-    }
-
     /// Regions that could not be handed over, or came back, are tried again with every tick.
     fn hand_over(&mut self, out: &mut Outbox) {
+        self.handing_over = true;
         for (id, replica) in self.replicas.iter_mut().filter(|(_, r)| r.is_leader()) {
             replica.begin(Step::Stop, self.config.hand_over_ticks, out);
             self.touched.push(*id);
@@ -363,41 +341,10 @@ impl Shard {
     }
 
     fn inspect(&mut self, now: Instant, out: &mut Outbox) {
-        if self.inspections.is_empty() {
-            return;
-        }
         for (id, reply) in self.inspections.drain(..) {
             let replica = self.replicas.get(&id);
             let status = replica.map(|replica| replica.status(now, self.log.live_bytes_of(id)));
             out.inspected.push((reply, status));
-        }
-    }
-
-    /// Asks for a sync of the engine when something may then leave the log, or when the last one is
-    /// long ago.
-    fn sync_engine(&mut self, now: Instant, out: &mut Outbox) {
-        if self.sync.is_some() || !self.unsynced {
-            return;
-        }
-        if !self.awake.wants_cuts() && now.since(self.last_sync) < self.config.sync_interval {
-            return;
-        }
-        let cuts = self.cuts();
-        self.last_sync = now;
-        self.unsynced = false;
-        self.sync = Some(cuts);
-        out.jobs.push(Job::SyncEngine);
-    }
-
-    /// Only what was applied when the sync was asked for may leave the log.
-    fn engine_synced(&mut self, out: &mut Outbox) {
-        let cuts = self.sync.take().expect("a sync ends once and was asked for");
-        for LogCut { region, life, to: (index, term) } in cuts {
-            let replica = self.replicas.get_mut(&region).filter(|replica| replica.life() == life);
-            if replica.is_some_and(|replica| replica.cut(index)) {
-                out.log.batch.truncate(region, index, term);
-                out.log.purge = true;
-            }
         }
     }
 }

@@ -17,7 +17,7 @@
 
 use std::sync::Arc;
 
-use base::{Epoch, Instant, Peer, PeerId, Region, RegionId, StoreId};
+use base::{Instant, Peer, PeerId, Region, RegionId, StoreId};
 use raft::Body;
 
 use super::Shard;
@@ -83,16 +83,9 @@ impl Shard {
         // An unsolicited response, which raft ignores.
         let body = Body::PreVoteResponse { granted: false };
         let others = stores.iter().filter(|store| **store != self.store_id);
-        out.send.extend(others.map(|store| RaftMessage {
-            region_id: id,
-            from: Peer::voter(ANYBODY, self.store_id),
-            to: Peer::voter(ANYBODY, *store),
-            epoch: Epoch::default(),
-            message: raft::Message { from: ANYBODY, to: ANYBODY, term: 1, body: body.clone() },
-            range: None,
-            tombstone: false,
-            merged_into: None,
-        }));
+        let from = Peer::voter(ANYBODY, self.store_id);
+        let others = others.map(|store| Peer::voter(ANYBODY, *store));
+        out.send.extend(others.map(|to| RaftMessage::notice(id, from, to, 1, body.clone())));
     }
 
     /// Somebody saw the region become a part of `target`.

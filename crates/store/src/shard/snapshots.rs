@@ -1,5 +1,5 @@
-//! The shard's part in snapshots: accepting or refusing received snapshots, and sending or
-//! discarding built snapshots.
+//! The shard's part in snapshots: granting credits, accepting or refusing received snapshots, and
+//! sending or discarding built snapshots.
 
 use base::{KeyRange, PeerId, RegionId};
 use raft::{Body, Snapshot};
@@ -7,7 +7,7 @@ use raft::{Body, Snapshot};
 use super::Shard;
 use crate::apply::ApplyInput;
 use crate::job::Job;
-use crate::messages::RaftMessage;
+use crate::messages::{RaftMessage, SnapshotCredit};
 use crate::outbox::Outbox;
 use crate::replica::Replica;
 use crate::snapshot::{
@@ -33,7 +33,7 @@ impl Shard {
         let key = SnapshotKey::new(id, snapshot.pos);
         let cause = match self.check_snapshot(self.replicas.get(&id), id, snapshot) {
             Ok(range) => {
-                self.credits.close(id);
+                self.wide.credits.close(id);
                 self.keep_files(key, out);
                 self.admitted.push((id, range));
                 return true;
@@ -52,7 +52,7 @@ impl Shard {
     pub(super) fn refuse_files(&mut self, message: &RaftMessage, out: &mut Outbox) {
         let Body::Snapshot { snapshot, .. } = &message.message.body else { return };
         let id = message.region_id;
-        self.credits.close(id);
+        self.wide.credits.close(id);
         let key = SnapshotKey::new(id, snapshot.pos);
         if !self.replicas.get(&id).is_some_and(|replica| replica.is_installing(key)) {
             let name = SnapshotName::Received(key);
@@ -119,11 +119,8 @@ impl Shard {
             return self.publish(id);
         };
         tracing::error!(region = %id, %error, "a snapshot is not installed");
-        let life = self.next_life();
         let replica = self.replicas.get_mut(&id).expect("it is here");
-        if let Err(fatal) =
-            replica.files_are_damaged(&self.log, &self.config, life, &mut self.prng, out)
-        {
+        if let Err(fatal) = replica.files_are_damaged(&mut self.factory, out) {
             out.fatal = Some(fatal);
         }
         // As in a crash, the replica forgets the messages since the snapshot, including a later
@@ -162,5 +159,40 @@ impl Shard {
         };
         let discard = |name| Job::DiscardSnapshot(DiscardSnapshot::new(name));
         out.jobs.extend(unwanted.map(discard));
+    }
+
+    /// Another store asks for a credit, or grants one. Requests are answered at the end of the
+    /// turn, when the running installations are known.
+    pub(super) fn credit(&mut self, credit: SnapshotCredit, out: &mut Outbox) {
+        let SnapshotCredit { region_id: id, from, to, term, asks } = credit;
+        if asks {
+            self.asks.push(credit);
+        } else if let Some(replica) = self.replica(id).filter(|replica| replica.peer().id == to.id)
+        {
+            replica.credit_granted(from.id, term, out);
+        }
+    }
+
+    pub(super) fn answer_asks(&mut self, out: &mut Outbox) {
+        for ask in std::mem::take(&mut self.asks) {
+            let has_disk = !self.wide.disks.is_short() || ask.region_id.is_system();
+            if self.has_use_for(&ask)
+                && has_disk
+                && self.wide.credits.ask(ask.region_id, self.awake.ticks(), self.awake.installing())
+            {
+                out.credits.push(SnapshotCredit { from: ask.to, to: ask.from, asks: false, ..ask });
+            }
+        }
+    }
+
+    /// Whether the snapshot would be taken if it came now.
+    fn has_use_for(&self, ask: &SnapshotCredit) -> bool {
+        let replica = self.replicas.get(&ask.region_id);
+        replica.is_some_and(|replica| {
+            replica.peer().id == ask.to.id
+                && !replica.is_leaving()
+                && replica.coming_range().is_none()
+                && replica.term() <= ask.term
+        })
     }
 }

@@ -34,11 +34,10 @@
 //! Checksums are CRC-32. Only one reception of a key runs at a time ([`SnapshotError::Taken`]).
 //!
 //! Where to start: `jobs.rs` for what runs on the pool, `stream.rs` for the transport's two ends,
-//! `folder.rs` for names and for what a start sweeps away, `credits.rs` for when one may be made,
-//! `cancel.rs` for its cancellation.
+//! `folder.rs` for names and for what a start sweeps away, `cancel.rs` for cancellation.
+//! `store_wide/credits.rs` decides when a snapshot may be made.
 
 mod cancel;
-mod credits;
 mod data;
 mod error;
 mod folder;
@@ -54,7 +53,6 @@ use base::{Index, RegionId, Term};
 use raft::LogPos;
 
 pub use cancel::{CancelOnDrop, CancelToken};
-pub(crate) use credits::{CREDIT_ASK_TICKS, Credits};
 pub use data::{SnapshotData, SnapshotFile};
 pub use error::SnapshotError;
 pub(crate) use folder::KeptImport;

@@ -139,9 +139,7 @@ pub fn remove_prepared(engine: &dyn Engine, region: RegionId) -> Result<(), Boot
 /// The log of a region that is bootstrapped: term 5, commit 5, and a start at index 5, so that a
 /// replica with an empty log always begins with a snapshot.
 pub fn initial_log(batch: &mut LogBatch, region: RegionId) {
-    batch.truncate(region, RAFT_INIT_LOG_INDEX, RAFT_INIT_LOG_TERM);
-    let state = states::encode_raft_state(&initial_hard_state(), RAFT_INIT_LOG_INDEX);
-    batch.put_state(region, state);
+    begin_log(batch, region, None);
 }
 
 /// Begins the log of a split's new region, whose replica may have voted already. Returns the hard
@@ -166,16 +164,9 @@ pub(crate) fn initial_hard_state() -> HardState {
 
 /// The states of a region that begins to exist on this store.
 pub(crate) fn put_initial_states(batch: &mut WriteBatch, region: &Region) {
-    put_region_state(batch, region);
-    batch.put(Cf::Raft, &keys::apply_state_key(region.id), &ApplyState::initial().encode());
-}
-
-/// The descriptor of a region that never merged.
-fn put_region_state(batch: &mut WriteBatch, region: &Region) {
-    let local = LocalState::Normal;
-    let none = Absorbed::default();
-    let state = states::encode_region_state(region, local, None, &none);
+    let state = states::encode_region_state(region, LocalState::Normal, None, &Absorbed::default());
     batch.put(Cf::Raft, &keys::region_state_key(region.id), &state);
+    batch.put(Cf::Raft, &keys::apply_state_key(region.id), &ApplyState::initial().encode());
 }
 
 fn write_synced(engine: &dyn Engine, batch: &WriteBatch) -> Result<(), BootstrapError> {

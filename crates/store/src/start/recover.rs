@@ -15,9 +15,10 @@ use base::{Index, KeyRange, Region, RegionId, StoreId, Term};
 use raft::HardState;
 use storage::engine::{Cf, Engine, EngineError, IterOptions, WriteBatch};
 use storage::keys;
-use storage::log::{LogBatch, LogError, LogReader};
+use storage::log::{LogBatch, LogError, LogReader, RaftLog};
 
-use crate::codec::states::{self, ApplyState, LocalState, RegionRecord, StateError};
+use crate::codec::states::{self, ApplyState, LocalState, RegionRecord, StateError, raft_state};
+use crate::snapshot::SnapshotKey;
 use crate::start::ReplicaStart;
 use crate::start::bootstrap::{self, BootstrapError, begin_log};
 
@@ -150,6 +151,25 @@ fn holds_any(engine: &dyn Engine, cf: Cf, range: KeyRange) -> Result<bool, Recov
 }
 
 impl Recovered {
+    /// Writes the `log_repairs`, durably.
+    pub fn repair(&self, log: &mut RaftLog) -> Result<(), LogError> {
+        match self.log_repairs.is_empty() {
+            true => Ok(()),
+            false => log.write(&self.log_repairs).and_then(|()| log.sync()),
+        }
+    }
+
+    /// The received snapshots that are still to be installed. Each stands where its region's log
+    /// begins.
+    pub fn installing(&self) -> Vec<SnapshotKey> {
+        let applying = self.starts.iter().filter(|start| start.local == LocalState::Applying);
+        let key = |start: &ReplicaStart| {
+            let (index, term) = start.apply.truncated;
+            SnapshotKey { region: start.region.id, term, index }
+        };
+        applying.map(key).collect()
+    }
+
     fn take(
         &mut self,
         engine: &dyn Engine,
@@ -190,11 +210,6 @@ pub fn last_applied(engine: &dyn Engine, id: RegionId) -> Option<Index> {
     apply_state(engine, id).ok().flatten().map(|state| state.applied)
 }
 
-fn raft_state(log: &LogReader, id: RegionId) -> Result<Option<HardState>, RecoverError> {
-    let Some(state) = log.state(id) else { return Ok(None) };
-    Ok(Some(states::decode_raft_state(id, &state)?))
-}
-
 /// A replica that left. As long as there is an apply state its log and its data may be there.
 /// Without one the log's entries are those of a part whose split was lost before (later replicas
 /// have none before they have a record of their own); term and vote may be a later replica's. Of a
@@ -211,13 +226,7 @@ fn left(
     if merge.is_some() && (log.last_index(id) > 0 || log.state(id).is_some()) {
         repairs.remove(id);
     } else if apply.is_some() || log.last_index(id) > 0 {
-        // Term and vote stay, for later replicas.
-        let hard_state = raft_state(log, id)?;
-        repairs.remove(id);
-        if let Some(hard_state) = hard_state {
-            let hard_state = HardState { commit: 0, ..hard_state };
-            repairs.put_state(id, states::encode_raft_state(&hard_state, 0));
-        }
+        states::remove_log(repairs, id, raft_state(log, id)?);
     }
     let apply = apply.unwrap_or_default();
     let local = LocalState::Tombstone;

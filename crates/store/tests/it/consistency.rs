@@ -38,8 +38,6 @@ fn status(cluster: &mut Cluster, store: u64, region: RegionId) -> Option<Replica
     let node = cluster.node(store);
     node.inbox.push(ShardInput::Inspect(Inspection { region_id: region, reply }));
     node.turn_shard(now);
-    let inspected = std::mem::take(&mut node.out.inspected);
-    inspected.into_iter().for_each(|(reply, status)| reply.answer(status));
     receive.recv().expect("it was answered")
 }
 

@@ -19,6 +19,7 @@ mod one_store;
 mod reads;
 mod recovery;
 mod rescue;
+mod router;
 mod snapshots;
 mod split_check;
 mod splits;

@@ -24,13 +24,13 @@ use storage::engine::{Cf, Engine, IterOptions, MemoryEngine};
 use storage::keys;
 use storage::log::{LogBatch, LogOptions, LogReader, RaftLog};
 use store::bootstrap;
-use store::snapshot::{SnapshotFolder, SnapshotKey};
+use store::snapshot::SnapshotFolder;
 use store::split_check::SplitWanted;
 use store::{
-    Applier, ApplyInput, ApplyOutbox, Job, LocalState, LogOutbox, LogWriter, Outbox, Proposal,
-    RaftMessage, ReadRequest, RegionError, RegionReport, RegionView, RegionViews, ReplyTo, Report,
-    RequestHeader, Shard, ShardConfig, ShardInput, SnapshotCredit, StoreAlive, StoreIdent,
-    WriteResult, Writes,
+    Applier, ApplyInput, ApplyOutbox, Effect, Host, Job, LogOutbox, LogWrite, LogWriter, Outbox,
+    Proposal, RaftMessage, ReadRequest, RegionError, RegionReport, RegionView, RegionViews,
+    ReplyTo, Report, RequestHeader, Router, Shard, ShardConfig, ShardInput, SnapshotCredit,
+    StoreAlive, StoreIdent, WriteResult, Writes,
 };
 
 pub(crate) const REGION: RegionId = RegionId(2);
@@ -113,6 +113,7 @@ pub(crate) struct Node {
     pub writer: LogWriter,
     pub applier: Applier,
     pub inbox: Vec<ShardInput>,
+    pub log_inbox: Vec<LogWrite>,
     pub apply_inbox: Vec<ApplyInput>,
     pub jobs: VecDeque<Job>,
     pub folder: SnapshotFolder,
@@ -121,7 +122,6 @@ pub(crate) struct Node {
     pub alive: VecDeque<StoreAlive>,
     /// Words about room for snapshots that leave.
     pub credits: VecDeque<SnapshotCredit>,
-    pub out: Outbox,
     /// The last reports to placement of the regions led here, and the splits not yet done.
     pub led: BTreeMap<RegionId, RegionReport>,
     pub wants: Vec<SplitWanted>,
@@ -140,17 +140,9 @@ impl Node {
         let mut log = machine.open_log();
         let recovered =
             store::recover(&machine.engine, &log.reader(), machine.store_id).expect("recovers");
-        if !recovered.log_repairs.is_empty() {
-            log.write(&recovered.log_repairs).expect("the log works");
-            log.sync().expect("the log works");
-        }
-        let applying = recovered.starts.iter().filter(|b| b.local == LocalState::Applying);
-        let installing = applying.map(|start| {
-            let (index, term) = start.apply.truncated;
-            SnapshotKey { region: start.region.id, term, index }
-        });
+        recovered.repair(&mut log).expect("the log works");
         let disk = Arc::new(machine.disk.clone());
-        let keep = installing.collect::<Vec<_>>();
+        let keep = recovered.installing();
         let folder = SnapshotFolder::open(disk, Path::new("snap"), &keep).expect("it opens");
         let views = Arc::new(RegionViews::new(machine.store_id));
         let shard = Shard::new(config, log.reader(), views.clone());
@@ -164,13 +156,13 @@ impl Node {
             writer: LogWriter::new(log),
             applier,
             inbox,
+            log_inbox: Vec::new(),
             apply_inbox: Vec::new(),
             jobs: VecDeque::new(),
             folder,
             sent: VecDeque::new(),
             alive: VecDeque::new(),
             credits: VecDeque::new(),
-            out: Outbox::default(),
             led: BTreeMap::new(),
             wants: Vec::new(),
             orphans: BTreeSet::new(),
@@ -183,66 +175,35 @@ impl Node {
     /// The process ends: callers learn that nothing is known of their requests.
     pub(crate) fn stop(&mut self) {
         self.inbox.clear();
+        self.log_inbox.clear();
         self.apply_inbox.clear();
         self.jobs.clear();
         self.sent.clear();
         self.alive.clear();
         self.credits.clear();
-        self.out = Outbox::default();
     }
 
-    /// The shard takes what waits for it; what it wants written stays in `out.log`.
+    /// The shard takes its inbox. A failure, here and in the other turns, is kept in `fatal`.
     pub(crate) fn turn_shard(&mut self, now: Instant) {
-        self.shard.turn(now, &mut self.inbox, &mut self.out);
-        let out = &mut self.out;
-        self.sent.extend(out.send.drain(..));
-        self.alive.extend(out.alive.drain(..));
-        self.credits.extend(out.credits.drain(..));
-        self.apply_inbox.append(&mut out.apply);
-        self.jobs.extend(out.jobs.drain(..));
-        out.replies.drain(..).for_each(|(reply, result)| reply.answer(result));
-        for report in out.reports.drain(..) {
-            match report {
-                Report::Leads(report) => drop(self.led.insert(report.region.id, report)),
-                Report::Lost(region) => drop(self.led.remove(&region)),
-                Report::WantsSplit(wanted) => self.wants.push(wanted),
-                Report::Orphan(region) => drop(self.orphans.insert(region)),
-                Report::Silent(store) => drop(self.silent.insert(store)),
-                Report::LeftPlacement(_) => {}
-            }
-        }
-        for event in out.leading.drain(..) {
-            self.inbox.extend(self.keeper.hear(event));
-        }
-        self.fatal = self.fatal.take().or(out.fatal.take().map(|fatal| fatal.to_string()));
+        let mut out = Outbox::default();
+        self.shard.turn(now, &mut self.inbox, &mut out);
+        let _ = Router::new(self).after_shard(&mut out);
     }
 
-    /// The log writer makes durable what the shard wanted written.
+    /// The log writer makes the shard's writes durable.
     pub(crate) fn turn_log(&mut self) {
-        if self.out.log.is_empty() {
-            return;
-        }
-        let mut out = LogOutbox::default();
-        self.writer.turn(&mut vec![std::mem::take(&mut self.out.log)], &mut out);
-        self.fatal = self.fatal.take().or(out.fatal.map(|fatal| fatal.to_string()));
-        self.sent.extend(out.send);
-        out.done.into_iter().for_each(|done| done());
-        self.inbox.extend(out.starts.into_iter().map(ShardInput::Create));
-        if !out.persisted.is_empty() {
-            self.inbox.push(ShardInput::Persisted(out.persisted));
+        if !self.log_inbox.is_empty() {
+            let mut out = LogOutbox::default();
+            self.writer.turn(&mut self.log_inbox, &mut out);
+            let _ = Router::new(self).after_log_writer(&mut out);
         }
     }
 
-    /// The applier takes what waits for it.
+    /// The applier takes its inbox.
     pub(crate) fn turn_applier(&mut self) {
         let mut out = ApplyOutbox::default();
         self.applier.turn(&mut self.apply_inbox, &mut out);
-        self.fatal = self.fatal.take().or(out.fatal.map(|fatal| fatal.to_string()));
-        out.replies.into_iter().for_each(|(reply, result)| reply.answer(result));
-        self.jobs.extend(out.jobs);
-        if !out.applied.is_empty() {
-            self.inbox.push(ShardInput::Applied(out.applied));
-        }
+        let _ = Router::new(self).after_applier(&mut out);
     }
 
     /// Does the job that waits longest.
@@ -250,7 +211,7 @@ impl Node {
         let Some(job) = self.jobs.pop_front() else { return };
         match job.run(&self.machine.engine, &self.folder) {
             Ok(answer) => self.inbox.extend(answer),
-            Err(fatal) => self.fatal = self.fatal.take().or(Some(fatal.to_string())),
+            Err(fatal) => self.deliver(Effect::Fatal(fatal)),
         }
     }
 
@@ -267,10 +228,10 @@ impl Node {
             self.turn_log();
             self.turn_applier();
             self.run_jobs();
-            if self.inbox.is_empty() && self.out.log.is_empty() && self.apply_inbox.is_empty() {
+            assert_eq!(self.fatal, None);
+            if self.inbox.is_empty() && self.log_inbox.is_empty() && self.apply_inbox.is_empty() {
                 return;
             }
-            assert_eq!(self.fatal, None);
         }
     }
 
@@ -336,6 +297,28 @@ impl Node {
 
     pub(crate) fn get(&self, key: &[u8]) -> Option<Bytes> {
         self.machine.engine.get(Cf::Default, &keys::data_key(key)).expect("readable")
+    }
+}
+
+impl Host for Node {
+    fn deliver(&mut self, effect: Effect<'_>) {
+        match effect {
+            Effect::Fatal(fatal) => _ = self.fatal.get_or_insert(fatal.to_string()),
+            Effect::Shard(input) => self.inbox.push(input),
+            Effect::Job(_, job) => self.jobs.push_back(job),
+            Effect::Applier(input) => self.apply_inbox.push(input),
+            Effect::LogWriter(write) => self.log_inbox.push(write),
+            Effect::Send(messages) => self.sent.extend(messages.drain(..)),
+            Effect::Alive(alive) => self.alive.push_back(alive),
+            Effect::Credit(credit) => self.credits.push_back(credit),
+            Effect::Report(Report::Leads(report)) => _ = self.led.insert(report.region.id, report),
+            Effect::Report(Report::Lost(region)) => _ = self.led.remove(&region),
+            Effect::Report(Report::WantsSplit(wanted)) => self.wants.push(wanted),
+            Effect::Report(Report::Orphan(region)) => _ = self.orphans.insert(region),
+            Effect::Report(Report::Silent(store)) => _ = self.silent.insert(store),
+            Effect::Report(Report::LeftPlacement(_)) => {}
+            Effect::Leading(event) => self.inbox.extend(self.keeper.hear(event)),
+        }
     }
 }
 

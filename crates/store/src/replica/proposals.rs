@@ -1,16 +1,19 @@
-//! Requests that become entries of a replica's log: writes, a split, a flashback.
+//! Requests that become entries of a replica's log (writes, splits, flashbacks, imports), from the
+//! check to the hand-over to the applier.
+
+use std::collections::VecDeque;
 
 use base::limits::RAFT_ENTRY_SIZE_MAX;
-use base::{Index, Term};
+use base::{Entry, Index, Term};
 use bytes::Bytes;
 use raft::ProposeError;
 
 use super::{GATHER_ENTRIES, Replica};
-use crate::apply::Waiting;
+use crate::apply::{ApplyInput, ApplyTask, Waiting};
 use crate::outbox::Outbox;
 use crate::read::{RequestHeader, check_flashback};
-use crate::request::{FlashbackRequest, Proposal, ReplyTo, SplitRequest};
-use crate::{RegionError, command};
+use crate::request::{FlashbackRequest, ImportRequest, Proposal, ReplyTo, SplitRequest};
+use crate::{RegionError, command, import};
 
 /// Proposals are joined into one entry up to this size; a single larger one is an entry of its own.
 const ENTRY_BYTES_MAX: usize = 1 << 20;
@@ -21,11 +24,48 @@ const HELD_BYTES_MAX: usize = 64 << 10;
 /// Writes are refused while more than this waits to be applied: the engine cannot keep up.
 const APPLYING_BYTES_MAX: usize = 64 << 20;
 
+/// The proposals of a replica, by stage.
+#[derive(Default)]
+pub(super) struct Proposals {
+    /// Proposals of this turn, and earlier proposals that wait to be batched into the same entry.
+    queue: Vec<Proposal>,
+    /// Proposed, not yet handed to the applier; in the order of their indexes.
+    waiting: VecDeque<Waiting>,
+    /// Handed to the applier, not yet applied: last index and bytes of each task, and the sum of
+    /// the bytes.
+    applying: VecDeque<(Index, usize)>,
+    applying_bytes: usize,
+    /// No local reads before this entry is applied, a split that was proposed as leader of this
+    /// term. In a later term the entry is applied before reads are served, or never.
+    fence: (Term, Index),
+}
+
+impl Proposals {
+    pub(super) fn has_queued(&self) -> bool {
+        !self.queue.is_empty()
+    }
+
+    pub(super) fn is_applying(&self) -> bool {
+        !self.applying.is_empty()
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.queue.is_empty() && self.waiting.is_empty() && self.applying.is_empty()
+    }
+
+    /// The entries up to `index` are applied, or replaced by a snapshot.
+    pub(super) fn applied(&mut self, index: Index) {
+        while let Some((_, bytes)) = self.applying.pop_front_if(|(last, _)| *last <= index) {
+            self.applying_bytes -= bytes;
+        }
+    }
+}
+
 impl Replica {
     /// Takes a proposal or gives back the refusal.
     pub(crate) fn propose(&mut self, proposal: Proposal, out: &mut Outbox) {
         match self.check(&proposal) {
-            Ok(()) => self.queue.push(proposal),
+            Ok(()) => self.proposals.queue.push(proposal),
             Err(error) => out.replies.push((proposal.reply, Err(error))),
         }
     }
@@ -40,7 +80,9 @@ impl Replica {
             let region = self.region.id;
             return Err(RegionError::RaftEntryTooLarge { region, size: size as u64 });
         }
-        if self.applying_bytes > APPLYING_BYTES_MAX && !proposal.writes.allowed_on_full_disk() {
+        if self.proposals.applying_bytes > APPLYING_BYTES_MAX
+            && !proposal.writes.allowed_on_full_disk()
+        {
             // Clients hand "server is busy" to their users. After a restart it is over in a moment.
             return Err(match self.serves_reads() {
                 true => self.busy("too much waits to be applied"),
@@ -71,8 +113,8 @@ impl Replica {
         }
     }
 
-    /// Proposes the cut or gives back the refusal. Until it is applied nobody reads here without
-    /// asking: its parts may be led, and written, elsewhere before this store knows.
+    /// Proposes the split or gives back the refusal. Lease reads stop until the split is applied:
+    /// the new regions may be led, and written, elsewhere before this store knows.
     pub(crate) fn split(&mut self, request: SplitRequest, out: &mut Outbox) {
         let SplitRequest { header, cuts, reply } = request;
         let fits = || self.region.split(&cuts).is_some();
@@ -81,17 +123,16 @@ impl Replica {
             false => Err(RegionError::EpochNotMatch { current: vec![self.region.clone()] }),
         });
         if let Err(error) = checked {
-            out.replies.push((reply, Err(error)));
-            return;
+            return out.replies.push((reply, Err(error)));
         }
         let entry = command::encode_split(self.region.epoch, &cuts);
         if let Some(place) = self.propose_entry(entry, vec![reply], out) {
-            self.fence = place;
+            self.proposals.fence = place;
         }
     }
 
-    /// Proposes that the region be closed for a flashback, or opened again. As for a split nobody
-    /// reads here without asking until it is known whom the region lets in.
+    /// Proposes that the region be closed for a flashback, or opened again. As for a split, lease
+    /// reads stop until the entry is applied.
     pub(crate) fn flashback(&mut self, request: FlashbackRequest, out: &mut Outbox) {
         let FlashbackRequest { header, began, reply } = request;
         self.wake();
@@ -102,21 +143,39 @@ impl Replica {
         }
         let entry = command::encode_flashback(self.region.epoch, began);
         if let Some(place) = self.propose_entry(entry, vec![reply], out) {
-            self.fence = place;
+            self.proposals.fence = place;
         }
+    }
+
+    /// Proposes an entry with the names of imported files, or gives back the refusal.
+    pub(crate) fn import(&mut self, request: ImportRequest, out: &mut Outbox) {
+        let ImportRequest { header, files, only_in_term, reply } = request;
+        self.wake();
+        // Propose the queued writes first, to preserve the order.
+        self.flush_proposals(out);
+        let checked =
+            self.check_header(&header).and_then(|()| match only_in_term == self.node.term() {
+                true => import::check(&self.region, &files),
+                false => Err(RegionError::StaleCommand(self.region.id)),
+            });
+        if let Err(error) = checked {
+            return out.replies.push((reply, Err(error)));
+        }
+        self.propose_entry(command::encode_import(self.region.epoch, &files), vec![reply], out);
     }
 
     /// Whether a few small proposals stay for another turn: they would not leave this store before
     /// an answer comes, and cost a write and a sync of its own log less when they are one entry
     /// with those that come until then.
     pub(super) fn holds_proposals(&self) -> bool {
-        let few = !self.queue.is_empty() && self.queue.len() as u64 <= GATHER_ENTRIES;
-        let bytes = || self.queue.iter().map(|proposal| proposal.writes.byte_size()).sum::<usize>();
+        let queue = &self.proposals.queue;
+        let few = !queue.is_empty() && queue.len() as u64 <= GATHER_ENTRIES;
+        let bytes = || queue.iter().map(|proposal| proposal.writes.byte_size()).sum::<usize>();
         few && bytes() <= HELD_BYTES_MAX && !self.moving.is_busy() && self.node.gathers()
     }
 
-    /// Those that must not be proposed any more are refused: since they were checked the region may
-    /// have been cut, or closed, or led by somebody else for a while.
+    /// Checks the queued proposals again: since the first check the region may have been split,
+    /// closed, or led by another replica for a while.
     fn refuse_late(&self, queue: &mut Vec<Proposal>, out: &mut Outbox) {
         let version = self.region.epoch.version;
         let late = |p: &mut Proposal| p.header.epoch.is_none_or(|epoch| epoch.version != version);
@@ -135,10 +194,10 @@ impl Replica {
     }
 
     pub(super) fn flush_proposals(&mut self, out: &mut Outbox) {
-        if self.queue.is_empty() {
+        if self.proposals.queue.is_empty() {
             return;
         }
-        let mut queue = std::mem::take(&mut self.queue);
+        let mut queue = std::mem::take(&mut self.proposals.queue);
         self.refuse_late(&mut queue, out);
         // All of them are parts of a flashback, or none is.
         let flashback = self.region.flashback.is_some();
@@ -158,8 +217,8 @@ impl Replica {
         }
     }
 
-    /// Proposes an entry for those who wait until it is applied, or refuses them. Returns where it
-    /// stands.
+    /// Proposes an entry whose callers wait until it is applied, or refuses the callers. Returns
+    /// the entry's position.
     pub(super) fn propose_entry(
         &mut self,
         entry: Bytes,
@@ -181,7 +240,7 @@ impl Replica {
     pub(super) fn refuse(&self, replies: Vec<ReplyTo>, error: &ProposeError, out: &mut Outbox) {
         let error = match error {
             ProposeError::NotLeader { .. } => self.not_leader(),
-            // Soon; whom it names might not know yet, and would send the client back at once.
+            // The next leader may not know yet, and would send the client back at once.
             ProposeError::Transferring => {
                 RegionError::NotLeader { region: self.region.id, leader: None }
             }
@@ -198,36 +257,65 @@ impl Replica {
     /// was overwritten.
     pub(super) fn wait(&mut self, waiting: Waiting, out: &mut Outbox) {
         assert!(waiting.index > self.applied.0, "a new entry stands behind what is applied");
-        while let Some(stale) = self.waiting.pop_back_if(|w| w.index >= waiting.index) {
+        while let Some(stale) = self.proposals.waiting.pop_back_if(|w| w.index >= waiting.index) {
             self.answer_stale(stale, out);
         }
-        self.waiting.push_back(waiting);
+        self.proposals.waiting.push_back(waiting);
     }
 
-    pub(super) fn answer_stale(&self, stale: Waiting, out: &mut Outbox) {
+    fn answer_stale(&self, stale: Waiting, out: &mut Outbox) {
         let error = RegionError::StaleCommand(self.region.id);
         out.replies.extend(stale.replies.into_iter().map(|reply| (reply, Err(error.clone()))));
     }
 
-    /// The replica is to do nothing any more. Of a write that was proposed nobody can tell what
-    /// becomes of it; the others did not happen.
+    /// Ends the replica's work. The outcome of proposed writes is unknown; queued writes did not
+    /// happen.
     pub(crate) fn leave(&mut self, out: &mut Outbox) {
         self.leaving = true;
         self.tell_lost(out);
         self.drop_comparison(out);
         self.want_nothing();
         let error = || Err(RegionError::RegionNotFound(self.region.id));
-        let queue = std::mem::take(&mut self.queue).into_iter().map(|proposal| proposal.reply);
-        let reads: Vec<_> = self.reads.drain().collect();
-        out.replies.extend(queue.chain(reads).map(|reply| (reply, error())));
+        let queue =
+            std::mem::take(&mut self.proposals.queue).into_iter().map(|proposal| proposal.reply);
+        out.replies.extend(queue.chain(self.reads.drain()).map(|reply| (reply, error())));
         self.answer_undetermined(Index::MAX, out);
     }
 
     /// Answers `Undetermined` for the entries up to `last`: their outcome is unknown here.
     pub(super) fn answer_undetermined(&mut self, last: Index, out: &mut Outbox) {
-        while let Some(waiting) = self.waiting.pop_front_if(|w| w.index <= last) {
+        while let Some(waiting) = self.proposals.waiting.pop_front_if(|w| w.index <= last) {
             let replies = waiting.replies.into_iter();
             out.replies.extend(replies.map(|reply| (reply, Err(RegionError::Undetermined))));
         }
+    }
+
+    /// Hands committed entries to the applier, with their callers.
+    pub(super) fn hand_out_page(&mut self, entries: Vec<Entry>, out: &mut Outbox) {
+        if self.is_lost() {
+            // A snapshot will bring the effects of these entries.
+            return;
+        }
+        let Some((index, term)) = entries.last().map(|last| (last.index, last.term)) else {
+            return;
+        };
+        assert!(self.is_initialised(), "region {}: nothing to apply to", self.region.id);
+        let mut waiting = Vec::new();
+        while let Some(due) = self.proposals.waiting.pop_front_if(|w| w.index <= index) {
+            waiting.push(due);
+        }
+        while let Some(stale) = self.proposals.waiting.pop_front_if(|w| w.term < term) {
+            self.answer_stale(stale, out);
+        }
+        let bytes = entries.iter().map(|entry| entry.data.len()).sum();
+        self.proposals.applying.push_back((index, bytes));
+        self.proposals.applying_bytes += bytes;
+        let task = ApplyTask { region_id: self.region.id, entries, waiting };
+        out.apply.push(ApplyInput::Apply(task));
+    }
+
+    /// Whether a split or a flashback is on its way, or a merge that is not rolled back.
+    pub(super) fn is_fenced(&self) -> bool {
+        self.is_pending(self.proposals.fence) || self.is_merging()
     }
 }

@@ -8,9 +8,9 @@
 //!   files ─────────────────────────────────────> here: it is free again, and an install takes room
 //! ```
 //!
-//! The member's store owns the credits, and answers nothing if it has none: whoever asks asks
-//! again. So nobody gives one back, and none is lost with a sender or with a message. A credit too
-//! many after a loss costs a refusal of the transport, which has a limit of its own.
+//! The member's store owns the credits, and answers nothing if it has none: the leader asks
+//! again. So no credit is given back, and none is lost with a sender or with a message. A credit
+//! too many after a loss costs a refusal of the transport, which has a limit of its own.
 
 use std::collections::BTreeMap;
 

@@ -12,16 +12,16 @@
 //! stores stops none. A follower without room takes only a few entries, which hold no values.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use base::{Entry, EntryKind, StoreId};
 use raft::Body;
 use storage::engine::Cf;
 
-use super::Shard;
 use crate::command::{self, Admin, Command, Write};
 use crate::input::DiskRoom;
 use crate::messages::{RaftMessage, StoreAlive};
-use crate::outbox::Outbox;
+use crate::read::RegionViews;
 use crate::request::Proposal;
 
 /// A store that is short says so once in so many ticks, ...
@@ -33,9 +33,10 @@ const FORGET_TICKS: u64 = 100;
 /// keys, whose room may then make way for more.
 const LAST_DELETIONS_BYTES: usize = 1 << 20;
 
-/// The state of the disks, apart from the room of this store's own.
-#[derive(Debug, Default)]
-pub(super) struct Disks {
+pub(crate) struct Disks {
+    /// Where the short disks are published, and the members of regions are found.
+    views: Arc<RegionViews>,
+    own: DiskRoom,
     /// The tick of the last word from each remote store whose disk is short.
     others: BTreeMap<StoreId, u64>,
     /// The other stores have not heard of the last change.
@@ -82,92 +83,89 @@ fn take_last(taken: &mut usize, bytes: usize) -> bool {
     fits
 }
 
-impl Shard {
-    pub(super) fn disk_has(&mut self, room: DiskRoom) {
-        let was_short = std::mem::replace(&mut self.disk, room) != DiskRoom::Enough;
-        self.disks.is_untold |= was_short != (room != DiskRoom::Enough);
-        (self.disks.deletions_bytes, self.disks.records_bytes) = (0, 0);
-        self.publish_disks();
+impl Disks {
+    pub(crate) fn new(views: Arc<RegionViews>) -> Self {
+        let (own, others) = (DiskRoom::Enough, BTreeMap::new());
+        Self { views, own, others, is_untold: false, deletions_bytes: 0, records_bytes: 0 }
     }
 
-    /// Takes in what a sign of life says of the sender's disk.
-    pub(super) fn hear_of_disk(&mut self, alive: &StoreAlive) {
+    /// Whether this store's disk is below its reserve.
+    pub(crate) fn is_short(&self) -> bool {
+        self.own != DiskRoom::Enough
+    }
+
+    pub(crate) fn set_room(&mut self, room: DiskRoom) {
+        let was_short = self.is_short();
+        self.own = room;
+        self.is_untold |= was_short != self.is_short();
+        (self.deletions_bytes, self.records_bytes) = (0, 0);
+        self.views.disks_are_short(self.short_stores());
+    }
+
+    /// Notes the state of the sender's disk, at tick `now`.
+    pub(crate) fn hear(&mut self, alive: &StoreAlive, now: u64) {
         let was_short = match alive.is_disk_short {
-            true => self.disks.others.insert(alive.from, self.awake.ticks()),
-            false => self.disks.others.remove(&alive.from),
+            true => self.others.insert(alive.from, now),
+            false => self.others.remove(&alive.from),
         };
         if was_short.is_some() != alive.is_disk_short {
-            self.publish_disks();
+            self.views.disks_are_short(self.short_stores());
         }
     }
 
     /// The store whose full disk refuses the proposal, if there is such a store.
-    pub(super) fn full_disk(&mut self, proposal: &Proposal) -> Option<StoreId> {
+    pub(crate) fn full_disk(&mut self, proposal: &Proposal) -> Option<StoreId> {
         let Proposal { header, writes, .. } = proposal;
-        if self.disks_have_room() || header.region_id.is_system() || writes.allowed_on_full_disk() {
+        if self.all_have_room() || header.region_id.is_system() || writes.allowed_on_full_disk() {
             return None;
         }
         if !writes.only_delete() {
             return self.views.full_disk_of(header.region_id);
         }
-        let is_taken = self.disk != DiskRoom::None
-            || take_last(&mut self.disks.deletions_bytes, writes.byte_size());
-        (!is_taken).then_some(self.store_id)
+        let is_taken =
+            self.own != DiskRoom::None || take_last(&mut self.deletions_bytes, writes.byte_size());
+        (!is_taken).then_some(self.views.store_id())
     }
 
     /// Whether the disk takes the entries of a message. If not, the message counts as lost, and the
     /// leader sends the entries again until there is room.
-    pub(super) fn has_room_for(&mut self, message: &RaftMessage) -> bool {
-        if self.disk != DiskRoom::None || message.region_id.is_system() {
+    pub(crate) fn has_room_for(&mut self, message: &RaftMessage) -> bool {
+        if self.own != DiskRoom::None || message.region_id.is_system() {
             return true;
         }
         let Body::Append { entries, .. } = &message.message.body else { return true };
         let bytes = entries.iter().map(|entry| entry.data.len()).sum();
         match entries.iter().map(Load::of).max() {
             None => true,
-            Some(Load::Deletions) => take_last(&mut self.disks.deletions_bytes, bytes),
-            Some(Load::Records) => take_last(&mut self.disks.records_bytes, bytes),
+            Some(Load::Deletions) => take_last(&mut self.deletions_bytes, bytes),
+            Some(Load::Records) => take_last(&mut self.records_bytes, bytes),
             Some(Load::Values) => false,
         }
     }
 
-    pub(super) fn tick_disks(&mut self, out: &mut Outbox) {
-        let now = self.awake.ticks();
-        if self.disks_have_room() || !now.is_multiple_of(TELL_TICKS) {
-            return;
+    /// Advances to tick `now`. Now and then returns the stores with short disks, whose logs should
+    /// be compacted.
+    pub(crate) fn tick(&mut self, now: u64) -> Option<BTreeSet<StoreId>> {
+        if self.all_have_room() || !now.is_multiple_of(TELL_TICKS) {
+            return None;
         }
-        self.disks.is_untold |= self.disk != DiskRoom::Enough;
-        self.disks.others.retain(|_, told| now - *told < FORGET_TICKS);
-        self.publish_disks();
-        self.shorten_logs(&self.short_stores(), out);
+        self.is_untold |= self.is_short();
+        self.others.retain(|_, told| now - *told < FORGET_TICKS);
+        self.views.disks_are_short(self.short_stores());
+        Some(self.short_stores())
     }
 
-    /// Tells the other members' stores of the disk if that is due, and writes the disk's state into
-    /// the signs of life from `first` on.
-    pub(super) fn tell_of_disk(&mut self, first: usize, out: &mut Outbox) {
-        if std::mem::take(&mut self.disks.is_untold) {
-            let peers = self.replicas.values().flat_map(|replica| &replica.region().peers);
-            let stores: BTreeSet<_> = peers.map(|peer| peer.store_id).collect();
-            let others = stores.into_iter().filter(|store| *store != self.store_id);
-            out.alive.extend(others.map(|store| self.awake.ask(store)));
-        }
-        for alive in &mut out.alive[first..] {
-            assert_eq!(alive.from, self.store_id, "a store speaks of its own disk");
-            alive.is_disk_short = self.disk != DiskRoom::Enough;
-        }
+    /// Whether the other stores must be told of this disk now.
+    pub(crate) fn take_untold(&mut self) -> bool {
+        std::mem::take(&mut self.is_untold)
     }
 
-    /// Whether no disk is known to be short, as usual.
-    fn disks_have_room(&self) -> bool {
-        self.disk == DiskRoom::Enough && self.disks.others.is_empty()
+    fn all_have_room(&self) -> bool {
+        !self.is_short() && self.others.is_empty()
     }
 
     fn short_stores(&self) -> BTreeSet<StoreId> {
-        let own = (self.disk != DiskRoom::Enough).then_some(self.store_id);
-        self.disks.others.keys().copied().chain(own).collect()
-    }
-
-    fn publish_disks(&self) {
-        self.views.disks_are_short(self.short_stores());
+        let own = self.is_short().then_some(self.views.store_id());
+        self.others.keys().copied().chain(own).collect()
     }
 }

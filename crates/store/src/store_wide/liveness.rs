@@ -243,8 +243,7 @@ impl Liveness {
     /// A tick passed. Returns which groups shall wake.
     pub(crate) fn tick(&mut self, now: u64, out: &mut Vec<StoreAlive>) -> BTreeSet<RegionId> {
         let mut wake = BTreeSet::new();
-        let from = self.store_id;
-        let incarnation = self.incarnation;
+        let sign = self.say(self.store_id, true);
         for (to, pair) in &mut self.pairs {
             let silence = self.known.get(to).map_or(0, |known| known.silence);
             let most = PATIENCE_MOST * self.patience;
@@ -252,18 +251,13 @@ impl Liveness {
             wake.extend(pair.wake(now, (LATE_PATIENCE * silence).clamp(least, most)));
             if now >= pair.tell_at {
                 pair.tell_at = now + self.interval;
-                out.push(StoreAlive {
-                    from,
-                    to: *to,
-                    incarnation,
-                    asks: true,
-                    is_disk_short: false,
-                });
+                out.push(StoreAlive { to: *to, ..sign });
             }
         }
         wake
     }
 
+    /// A sign of life for store `to`. A question (`asks`) wakes no group there, but an answer does.
     pub(crate) fn say(&self, to: StoreId, asks: bool) -> StoreAlive {
         StoreAlive {
             from: self.store_id,

@@ -1,4 +1,4 @@
-//! Recovery from the permanent loss of a region's majority: the surviving replicas go on.
+//! Unsafe recovery: after the permanent loss of a region's majority the surviving replicas go on.
 //!
 //! ```text
 //!   Rescue {lost stores} ──> raft decides without them ──> a replica leads ──> an entry takes the
@@ -19,7 +19,7 @@ use crate::request::RescueRequest;
 
 impl Replica {
     /// Goes on without the lost stores, or says why not.
-    pub(crate) fn rescue(&mut self, request: RescueRequest, out: &mut Outbox) {
+    pub(crate) fn recover_unsafely(&mut self, request: RescueRequest, out: &mut Outbox) {
         let result = self.go_on_without(&request.lost);
         if result.is_ok() {
             tracing::warn!(region = %self.region.id, lost = ?request.lost, "goes on without them");
