@@ -1,5 +1,6 @@
 //! CHECKSUM: a single number over the pairs of a table, independent of their order.
 
+use crc_fast::{CrcAlgorithm, Digest};
 use prost::Message;
 
 use crate::error::{Error, Result};
@@ -8,26 +9,11 @@ use crate::select::{Answer, Request};
 use crate::source::{Pair, Source};
 use crate::tipb::{self, ChecksumAlgorithm};
 
-/// CRC-64 of ECMA-182 with reflected bits, as in xz: the remainder of each byte.
-const TABLE: [u64; 256] = {
-    let mut table = [0; 256];
-    let mut byte = 0;
-    while byte < 256 {
-        let mut rest = byte as u64;
-        let mut bit = 0;
-        while bit < 8 {
-            rest = if rest & 1 == 1 { rest >> 1 ^ 0xc96c_5795_d787_0f42 } else { rest >> 1 };
-            bit += 1;
-        }
-        table[byte] = rest;
-        byte += 1;
-    }
-    table
-};
-
+/// CRC-64 in the variant of xz files, which TiKV uses.
 fn crc64<'a>(data: impl IntoIterator<Item = &'a [u8]>) -> u64 {
-    let step = |crc: u64, byte: &u8| TABLE[(crc as u8 ^ byte) as usize] ^ crc >> 8;
-    !data.into_iter().flatten().fold(u64::MAX, step)
+    let mut digest = Digest::new(CrcAlgorithm::Crc64Xz);
+    data.into_iter().for_each(|piece| digest.update(piece));
+    digest.finalize()
 }
 
 /// Serves a request for a checksum.

@@ -1,7 +1,11 @@
-//! How PD spells sizes, times and keys.
+//! How PD spells sizes, times, keys and peers.
 
 use std::fmt::Write;
 use std::time::Duration;
+
+use jiff::Timestamp;
+use proto::metapb;
+use serde::Serialize;
 
 /// A size as people read it: at most four digits and a binary unit, `1.5GiB`.
 pub(super) fn size(bytes: u64) -> String {
@@ -60,34 +64,31 @@ pub(super) fn duration(duration: Duration) -> String {
     }
 }
 
-/// Milliseconds since 1970 as a date and time of the world's clock: `2026-11-22T18:50:00.123Z`.
+/// Milliseconds since 1970 as a date and time in UTC: `2026-11-22T18:50:00.123Z`. The calendar ends
+/// with the year 9999.
 pub(super) fn time(unix_ms: u64) -> String {
-    let days = unix_ms / 86_400_000;
-    let ms = unix_ms % 86_400_000;
-    let (year, month, day) = date(days);
-    let hour = ms / 3_600_000;
-    let minute = ms / 60_000 % 60;
-    let second = ms / 1000 % 60;
-    let ms = ms % 1000;
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
+    let time = i64::try_from(unix_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
+    format!("{:.3}", time.unwrap_or(Timestamp::MAX))
 }
 
-/// Year, month and day, so many days after 1970 began.
-fn date(days: u64) -> (u64, u64, u64) {
-    const DAYS_OF_400_YEARS: u64 = 146_097;
-    /// From 1 March of the year 0, after which leap days fall at the ends of years, to 1970.
-    const DAYS_TO_1970: u64 = 719_468;
-    let days = days + DAYS_TO_1970;
-    let era = days / DAYS_OF_400_YEARS;
-    let day = days % DAYS_OF_400_YEARS;
-    // Leaves out the leap days so far: one in four years, none in a hundred, one in four hundred.
-    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    // Months since March have 31, 30, 31, 30, 31 days, and again.
-    let month = (5 * day + 2) / 153;
-    let day = day - (153 * month + 2) / 5 + 1;
-    let (month, next) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
-    (400 * era + year + next, month, day)
+#[derive(Serialize)]
+pub(crate) struct PeerPage {
+    id: u64,
+    store_id: u64,
+    role: i32,
+    role_name: &'static str,
+    is_learner: bool,
+}
+
+/// A peer as PD shows it.
+pub(crate) fn peer_page(peer: &metapb::Peer) -> PeerPage {
+    PeerPage {
+        id: peer.id,
+        store_id: peer.store_id,
+        role: peer.role,
+        role_name: peer.role().as_str_name(),
+        is_learner: peer.role() == metapb::PeerRole::Learner,
+    }
 }
 
 #[cfg(test)]
@@ -129,16 +130,7 @@ mod tests {
         for (unix_ms, text) in texts {
             assert_eq!(time(unix_ms), text, "{unix_ms}");
         }
-        // Every day for a thousand years comes right after the one before.
-        let mut last = date(0);
-        for days in 1..365_250 {
-            let (year, month, day) = date(days);
-            let follows = (year, month, day) == (last.0, last.1, last.2 + 1)
-                || (day == 1 && (year, month) == (last.0, last.1 + 1))
-                || ((month, day) == (1, 1) && (year, 12, 31) == (last.0 + 1, last.1, last.2));
-            assert!(follows, "{:?} comes after {last:?}", (year, month, day));
-            last = (year, month, day);
-        }
+        assert!(time(u64::MAX).starts_with("9999-12-"));
     }
 
     #[test]

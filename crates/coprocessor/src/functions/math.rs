@@ -29,7 +29,7 @@ pub(super) fn find(sig: Sig) -> Option<Function> {
         Sig::RoundReal => unary::<f64, _>(|_, x| x.round_ties_even()),
         Sig::Sign => unary::<f64, _>(|_, x| i64::from(x > 0.0) - i64::from(x < 0.0)),
         Sig::Pi => nullary(|_| std::f64::consts::PI),
-        Sig::Crc32 => unary::<Text, _>(|_, text| i64::from(crc32(text))),
+        Sig::Crc32 => unary::<Text, _>(|_, text| i64::from(crc32fast::hash(text))),
         Sig::Conv => ternary::<Text, i64, i64, _>(|_, text, from, to| conv(text, from, to)),
         Sig::RandWithSeedFirstGen => each_row(Takes::these([Kind::Int]), |_, row| {
             first_random(row.get::<i64>(0).unwrap_or(0))
@@ -88,26 +88,6 @@ fn whole(call: &Call<'_>, x: &Decimal, rounding: Rounding) -> Result<i64> {
         false => rounded.to_int(),
     };
     whole.ok_or_else(|| Error::out_of_range("BIGINT", x))
-}
-
-/// CRC-32 of IEEE 802.3.
-fn crc32(text: &[u8]) -> u32 {
-    const TABLE: [u32; 256] = {
-        let mut table = [0; 256];
-        let mut byte = 0;
-        while byte < 256 {
-            let mut rest = byte as u32;
-            let mut bit = 0;
-            while bit < 8 {
-                rest = if rest & 1 == 1 { rest >> 1 ^ 0xedb8_8320 } else { rest >> 1 };
-                bit += 1;
-            }
-            table[byte] = rest;
-            byte += 1;
-        }
-        table
-    };
-    !text.iter().fold(u32::MAX, |crc, byte| TABLE[(crc as u8 ^ byte) as usize] ^ crc >> 8)
 }
 
 /// A number in another base. A negative base means numbers with a sign.
@@ -173,7 +153,6 @@ mod tests {
         assert_eq!(conv(b"-1", 10, 16).as_deref(), Some("FFFFFFFFFFFFFFFF"));
         assert_eq!(conv(b"-1", 10, -16).as_deref(), Some("-1"));
         assert_eq!(conv(b"1", 1, 10), None);
-        assert_eq!(crc32(b"123456789"), 0xcbf4_3926);
         assert!((first_random(-1) - 0.905_037_321_993_184_5).abs() < 1e-15);
     }
 }

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use store::RegionView;
 
 use super::{HERE, PAGE_TIMEOUT, is_ours, probe};
-use crate::pd::regions::peer_page;
+use crate::text::peer_page;
 use crate::{ShownNode, text};
 
 /// The page of health, with the `replicas` of the node that judged.

@@ -27,8 +27,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::error::HttpError;
-use crate::pd::regions::{no_such_region, peer_page};
+use crate::pd::regions::no_such_region;
 use crate::query::{Query, json as read_json, number};
+use crate::text::peer_page;
 use crate::{Node, ShownNode, borders, text};
 
 pub(crate) fn routes() -> Router<Arc<ShownNode>> {

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 
 use crate::error::HttpError;
 use crate::query::{Query, number, unescape};
+use crate::text::{PeerPage, peer_page};
 use crate::{Node, ShownNode, text};
 
 /// Regions in an answer to a range, if the query does not say how many.
@@ -67,15 +68,6 @@ struct RegionPage {
 struct EpochPage {
     conf_ver: u64,
     version: u64,
-}
-
-#[derive(Serialize)]
-pub(crate) struct PeerPage {
-    id: u64,
-    store_id: u64,
-    role: i32,
-    role_name: &'static str,
-    is_learner: bool,
 }
 
 #[derive(Serialize)]
@@ -297,15 +289,5 @@ fn page(region: &RegionInfo) -> RegionPage {
         approximate_size: text::mib(region.approximate_size),
         approximate_kv_size: text::mib(region.approximate_size),
         approximate_keys: region.approximate_keys,
-    }
-}
-
-pub(crate) fn peer_page(peer: &metapb::Peer) -> PeerPage {
-    PeerPage {
-        id: peer.id,
-        store_id: peer.store_id,
-        role: peer.role,
-        role_name: peer.role().as_str_name(),
-        is_learner: peer.role() == metapb::PeerRole::Learner,
     }
 }
