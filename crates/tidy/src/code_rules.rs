@@ -31,8 +31,8 @@ pub const CODE_LINES_PER_ASSERTION: usize = 25;
 /// The two places of the core that do touch files.
 const FILE_PLACES: [&str; 2] = ["crates/storage/src/disk", "crates/storage/src/engine"];
 
-/// The files of `service` through which the rest of that crate reaches clocks and threads.
-const RUNTIME_PLACES: [&str; 2] = ["crates/service/src/clock.rs", "crates/service/src/runtime.rs"];
+/// The folder of `service` through which the rest of that crate reaches clocks and threads.
+const RUNTIME_PLACE: &str = "crates/service/src/runtime/";
 
 /// The names that the rest of `service` must not use, so that the simulator can run the crate.
 const BANNED_IN_SERVICE: [(&str, &str); 9] = [
@@ -176,7 +176,7 @@ fn is_within(path: &str, module: &str) -> bool {
 
 /// The names that are banned in this file, with the reasons.
 fn banned_in(file: &File) -> Vec<(&'static str, &'static str)> {
-    if file.is_source_of(&["service"]) && !RUNTIME_PLACES.contains(&&file.path[..]) {
+    if file.is_source_of(&["service"]) && !file.path.starts_with(RUNTIME_PLACE) {
         return BANNED_IN_SERVICE.to_vec();
     }
     if !file.is_source_of(&CORE) {

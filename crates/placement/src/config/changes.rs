@@ -36,7 +36,8 @@ impl Config {
         }
     }
 
-    /// Plans new values, all or none. `max-replicas` lies in the description of the `cluster`.
+    /// Plans new values; one invalid value refuses the whole change. `max-replicas` lies in the
+    /// description of the `cluster`.
     pub(crate) fn plan(
         &self,
         cluster: Option<metapb::Cluster>,

@@ -10,7 +10,7 @@
 //! other members, keys or another leader, whether the order caused that or not. An order without
 //! effect is repeated after two seconds, and given up after thirty.
 //!
-//! All of this is memory. A new placement driver starts without operators: a client then finds no
+//! Operators are not stored. A new placement driver starts without any: a client then finds no
 //! [`Record`], and schedulers plan again.
 
 use std::collections::{BTreeMap, VecDeque};

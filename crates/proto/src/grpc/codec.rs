@@ -59,7 +59,7 @@ impl Outgoing {
         Self(Box::new(message), bytes)
     }
 
-    /// A single reply, which announces itself if it is heavy.
+    /// A single reply. A heavy reply carries its size as a [`HeavyReply`].
     pub(super) fn reply<M: Message + 'static>(response: Response<M>) -> Response<Self> {
         let mut response = response.map(Self::new);
         if let bytes @ HEAVY_BYTES.. = response.get_ref().len() {

@@ -1,4 +1,4 @@
-//! Checkers: each examines one region. The first checker that wants something of a region decides.
+//! A checker examines a single region. The first checker that proposes an operator decides.
 //!
 //! A new checker is a function and a line of [`check`].
 
