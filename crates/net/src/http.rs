@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
+use httparse::Status::Complete;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::Dialer;
@@ -12,6 +13,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The largest answer: ten thousand regions take a few MiB.
 const ANSWER_BYTES_MAX: u64 = 256 << 20;
+
+/// The headers of an answer; hyper has the same limit.
+const HEADERS_MAX: usize = 100;
 
 /// Why there is no answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -82,45 +86,34 @@ pub async fn exchange(
     read(&bytes).ok_or_else(|| lost("what came is no HTTP".to_owned()))
 }
 
-/// Takes an answer apart.
+/// Takes an answer apart. `None` if the answer is no HTTP, or is cut off.
 fn read(bytes: &[u8]) -> Option<RawAnswer> {
-    let end = bytes.windows(4).position(|four| four == b"\r\n\r\n")?;
-    let head = std::str::from_utf8(&bytes[..end]).ok()?;
-    let rest = &bytes[end + 4..];
-    let mut lines = head.split("\r\n");
-    let status = lines.next()?.split(' ').nth(1)?.parse().ok()?;
-    let mut location = None;
-    let mut length = None;
-    let mut chunked = false;
-    for (name, value) in lines.filter_map(|line| line.split_once(':')) {
-        let value = value.trim();
-        match &name.to_ascii_lowercase()[..] {
-            "location" => location = Some(value.to_owned()),
-            "content-length" => length = Some(value.parse::<usize>().ok()?),
-            "transfer-encoding" => chunked = value.eq_ignore_ascii_case("chunked"),
-            _ => {}
-        }
-    }
-    let body = match (chunked, length) {
-        (true, _) => unchunk(rest)?,
-        (false, Some(length)) => rest.get(..length)?.to_vec(),
-        (false, None) => rest.to_vec(),
+    let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
+    let mut head = httparse::Response::new(&mut headers);
+    let Complete(end) = head.parse(bytes).ok()? else { return None };
+    let header = |name: &str| {
+        let found = head.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name));
+        std::str::from_utf8(found?.value).ok()
     };
-    Some(RawAnswer { status, location, body })
+    let rest = &bytes[end..];
+    let body = match (header("transfer-encoding"), header("content-length")) {
+        (Some(coding), _) if coding.eq_ignore_ascii_case("chunked") => unchunk(rest)?,
+        (_, Some(length)) => rest.get(..length.parse().ok()?)?.to_vec(),
+        (_, None) => rest.to_vec(),
+    };
+    Some(RawAnswer { status: head.code?, location: header("location").map(str::to_owned), body })
 }
 
 fn unchunk(mut rest: &[u8]) -> Option<Vec<u8>> {
     let mut body = Vec::new();
     loop {
-        let end = rest.windows(2).position(|two| two == b"\r\n")?;
-        let size = std::str::from_utf8(&rest[..end]).ok()?.split(';').next()?.trim();
-        let size = usize::from_str_radix(size, 16).ok()?;
-        rest = &rest[end + 2..];
+        let Complete((start, size)) = httparse::parse_chunk_size(rest).ok()? else { return None };
         if size == 0 {
             return Some(body);
         }
-        body.extend_from_slice(rest.get(..size)?);
-        rest = rest.get(size..)?.strip_prefix(b"\r\n")?;
+        let (chunk, after) = rest[start..].split_at_checked(size.try_into().ok()?)?;
+        body.extend_from_slice(chunk);
+        rest = after.strip_prefix(b"\r\n")?;
     }
 }
 
