@@ -97,7 +97,7 @@ fn a_store_that_lives_is_not_lost() {
     beat(&mut host, 2, 0, &[]);
     let now = host.now;
     let refused = host.placement.begin_unsafe_recovery(&LOST, true, PATIENCE, now).unwrap_err();
-    assert_eq!(refused.to_string(), "store 2 is not lost: it was heard 0 s ago");
+    assert_eq!(refused.to_string(), "store 2 is not lost: it was heard 0 s ago, less than 20 s");
     let refused =
         host.placement.begin_unsafe_recovery(&[StoreId(9)], true, PATIENCE, now).unwrap_err();
     assert_eq!(refused.to_string(), "invalid store ID 9, not found");

@@ -1,11 +1,13 @@
 //! Nodes are lost for ever: the surviving replicas serve again, and so do keys without a replica.
 
+use std::time::Instant;
+
 use client::ApiVersion;
-use pontoon::remote;
+use pontoon::remote::{self, http};
 use serde_json::Value;
 
 use crate::away::replica_has;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, PATIENCE};
 use crate::disasters::{run, until};
 use crate::probe;
 
@@ -57,8 +59,8 @@ async fn the_data_of_the_last_of_three_nodes_serve_again() {
 }
 
 /// One replica a region is the smallest cluster in which a store has all replicas of some keys.
-#[test]
-fn keys_without_a_replica_become_an_empty_region_and_all_tools_work_again() {
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_without_a_replica_become_an_empty_region_and_all_tools_work_again() {
     let mut cluster = Cluster::start(1);
     cluster.ctl(0, &["set", "max-replicas", "1"]);
     cluster.ctl(0, &["set", "region-schedule-limit", "0"]);
@@ -71,6 +73,11 @@ fn keys_without_a_replica_become_an_empty_region_and_all_tools_work_again() {
     let store = json("stores")["stores"][1]["store"]["id"].to_string();
     let region = json("regions")["regions"][1]["id"].to_string();
     cluster.ctl(0, &["transfer-region", &region, &store]);
+    // The replica that was removed may hear of that later, and a recovery would find it.
+    let (path, began) = (format!("/region/{region}"), Instant::now());
+    while http::request(&at, "GET", &path, None, PATIENCE).await.expect("it runs").status != 404 {
+        assert!(began.elapsed() < PATIENCE, "the removed replica stays");
+    }
     run(&at, &["shell", "-e", "put a kept", "-e", "put x saved"]).says(0, &[]);
     run(&at, &["shell", "-e", "begin", "-e", "put m border", "-e", "commit"]).says(0, &[]);
     let folder = tempfile::tempdir().expect("a folder can be made");
