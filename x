@@ -25,7 +25,9 @@ usage() {
 ./x check            what must be clean before a commit: linters, rustfmt, clippy, house limits, documentation
 ./x bench [ARGS]     this machine's figures beside etcd's, on the same disk, in one run (scripts/bench.sh)
 ./x bench txn        transactions beside etcd's, and beside raw calls
-./x bench against PROGRAM  this build beside another build of Pontoon, in turns
+./x bench against PROGRAM [quick|1|3...]  this build beside another build of Pontoon, in turns: quick loads,
+                     and ten kinds of work on one node and on three
+./x bench tikv PD-ADDRESS PIDS  these kinds beside an empty TiKV that runs on this machine, and is written to
 ./x bench start|regions|cluster   starts, stops, load and memory; 10,000 regions on one node; three nodes
 ./x bench splits     three nodes whose regions are cut under the writes: how long these take, what a cut costs
 ./x bench size [KEYS...]  how costs grow from 100,000 to 10 million keys, in the cache and far beyond it

@@ -1,15 +1,28 @@
-# This build beside another program of Pontoon. Sourced by scripts/bench.sh, after bench/compare.sh.
+# This build beside another program of Pontoon. Sourced by scripts/bench.sh, after bench/kinds.sh.
 #
 # Both servers get the loads of `./x bench --quick` and `./x bench txn --quick` in turns, so that other load on the
-# machine falls on both alike.
+# machine falls on both alike. The kinds of work of bench/kinds.sh follow.
 
 readonly against_rounds=${ROUNDS:-5}
 
-# `against PROGRAM`
+# `against PROGRAM [PART...]`: the parts are `quick`, and the kinds of work on `1` node and on `3`.
 against() {
-    local -A program_of=([other]=${1:-} [this]=$PONTOON) pid_of address_of
+    local program=${1:-} part
+    [[ -x $program ]] || fail "./x bench against needs the path of another program of Pontoon"
+    shift
+    (($#)) || set -- quick 1 3
+    for part; do
+        case $part in
+            quick) quick_loads "$program" ;;
+            1 | 3) all_kinds "$part" other "$program" ;;
+            *) fail "./x bench against has the parts quick, 1 and 3, and no '$part'" ;;
+        esac
+    done
+}
+
+quick_loads() {
+    local -A program_of=([other]=$1 [this]=$PONTOON) pid_of address_of
     local kind name clients
-    [[ -x ${1:-} ]] || fail "./x bench against needs the path of another program of Pontoon"
     printf '%-22s %30s %30s\n' "" "calls a server CPU second" "calls a second"
     printf '%-7s %-6s %7s %11s %11s %6s %11s %11s %6s\n' kind call clients other this ratio other this ratio
     for kind in raw txn; do

@@ -4,7 +4,10 @@
 #     ./x bench              put, get and mix at 1, 16, 64 and 256 clients: etcd and Pontoon in turn
 #     ./x bench --quick      the same, fewer operations, up to 64 clients
 #     ./x bench txn [--quick]   transactions beside etcd's and beside raw calls
-#     ./x bench against PROGRAM  the quick loads of both, in turns with another build of Pontoon
+#     ./x bench against PROGRAM [quick|1|3...]  in turns with another build of Pontoon: the quick loads of both,
+#                            and ten kinds of work on one node and on three
+#     ./x bench tikv PD-ADDRESS PIDS  these kinds in turns with an empty TiKV of API version 1 on this machine; PIDS
+#                            are all its processes, with commas. The keys that are written stay
 #     ./x bench start        how long starts and stops take, bulk load, memory, idle processor time, disk
 #     ./x bench regions      what 10,000 regions on one node cost
 #     ./x bench cluster      three nodes beside one, and what it takes to move a large region
@@ -75,10 +78,12 @@ case "${1:-}" in
         source bench/txn.sh
         transactions "${2:-}"
         ;;
-    against)
+    against | tikv)
         source bench/compare.sh
+        source bench/nodes.sh
+        source bench/kinds.sh
         source bench/against.sh
-        against "${2:-}"
+        "$@"
         ;;
     start)
         source bench/figures.sh

@@ -9,7 +9,10 @@ import (
 	"time"
 )
 
-func key(i int) []byte { return []byte(fmt.Sprintf("kvbench:%012d", i)) }
+// keyPrefix begins every key.
+var keyPrefix string
+
+func key(i int) []byte { return []byte(fmt.Sprintf("%s%012d", keyPrefix, i)) }
 
 // template is a value of letters that does not compress to nothing.
 func template(size int) []byte {

@@ -46,6 +46,7 @@ func parse() options {
 	flag.IntVar(&o.ops, "ops", 100000, "operations in all")
 	flag.IntVar(&o.valueSize, "size", 100, "bytes of a value")
 	flag.IntVar(&o.keys, "keys", 100000, "how many keys there are")
+	flag.StringVar(&keyPrefix, "prefix", "kvbench:", "what every key begins with")
 	flag.UintVar(&o.conns, "conns", 4, "connections")
 	flag.IntVar(&o.batch, "batch", 1000, "records in a batch of load")
 	flag.StringVar(&o.pids, "pids", "", "processes of the server, comma separated")
