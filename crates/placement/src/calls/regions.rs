@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base::{KeyRange, RegionId, StoreId};
+use base::{KeyRange, RegionId, StoreId, limits};
 use bytes::Bytes;
 use proto::pdpb::ErrorType;
 use proto::{metapb, pdpb};
@@ -214,6 +214,7 @@ impl Placement {
     /// regions are split and ascend, and what is to be told to whom so that they are.
     pub fn borders(&self, header: Option<&pdpb::RequestHeader>, keys: &[Bytes]) -> Answer<Borders> {
         self.check_bootstrapped(header)?;
+        limits::check_borders(keys).map_err(PlacementError::refused)?;
         assert!(keys.is_sorted(), "keys ascend");
         let mut borders = Borders::default();
         let mut inside: BTreeMap<RegionId, Vec<Bytes>> = BTreeMap::new();

@@ -4,6 +4,7 @@
 //! Only changes that add something are checked, so a cluster with more from an earlier release
 //! loads them, and can delete them.
 
+use base::limits::check_borders;
 use prost::Message;
 
 use super::book::Book;
@@ -34,6 +35,9 @@ pub(crate) fn check_size(book: &Book) -> Result<(), String> {
     at_most(book.labels.len(), RULES_MAX, "rules of region labels")?;
     let ranges = book.labels.values().map(|rule| rule.ranges.len()).sum();
     at_most(ranges, LABEL_RANGES_MAX, "key ranges with region labels")?;
+    check_borders(book.rules.values().flat_map(|rule| [&rule.start, &rule.end]))?;
+    let labelled = book.labels.values().flat_map(|rule| &rule.ranges);
+    check_borders(labelled.flat_map(|range| [&range.start, &range.end]))?;
     let bytes = book.rules.values().map(Message::encoded_len);
     let bytes = bytes.chain(book.groups.values().map(Message::encoded_len));
     let bytes = bytes.chain(book.labels.values().map(Message::encoded_len));

@@ -54,6 +54,9 @@ impl Scheduling {
         {
             return Err(PlacementError::refused("the system region is neither split nor merged"));
         }
+        if let Operator::Split(keys) = &operator {
+            base::limits::check_borders(keys).map_err(PlacementError::refused)?;
+        }
         if let Next::Failed(why) = operator.next(region, region.epoch(), facts.regions) {
             return Err(PlacementError::refused(format!("region {id}: {why}")));
         }

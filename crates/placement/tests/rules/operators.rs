@@ -107,6 +107,8 @@ fn regions_are_cut_and_joined_again() {
     let mut fake = three();
     assert_eq!(reach(&mut fake, Operator::Split(vec!["m".into()])), done(""));
     assert_eq!(fake.host.map(), [1_002, 2]);
+    let text = refusal(&mut fake, Operator::Split(vec!["x".repeat(16_385).into()]));
+    assert_eq!(text, "a border of 16385 bytes: the limit is 16384");
     let text = refusal(&mut fake, Operator::Split(vec!["a".into()]));
     assert!(text.contains("is not inside of the region"), "{text}");
     let text = refusal(&mut fake, Operator::Merge(RegionId(77)));

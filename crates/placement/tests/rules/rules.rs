@@ -217,6 +217,16 @@ fn rules_that_were_compiled_aside_follow_settings_that_changed_meanwhile() {
 }
 
 #[test]
+fn borders_of_regions_have_a_limit() {
+    let mut host = Host::bootstrapped();
+    let long = bytes::Bytes::from(base::codec::encode_bytes(&[b'z'; 16_384]));
+    let refused = change(&mut host, &put(PlacementRule { end: long.clone(), ..of_table(1) }));
+    assert!(refused.unwrap_err().contains("the limit is 16384"));
+    let refused = host.placement.borders(crate::host::header().as_ref(), &[long]);
+    assert!(refused.unwrap_err().to_string().contains("the limit is 16384"));
+}
+
+#[test]
 fn requests_with_endless_lists_are_refused() {
     let host = Host::bootstrapped();
     let many = |count: usize| (0..count).map(|n| (format!("k{n}"), "v".to_owned())).collect();

@@ -211,6 +211,8 @@ async fn keys_that_do_not_fit_are_refused_as_in_tikv() {
     };
     assert_eq!(text_of(running.split(b"e", &["f", ""], true).await), "a split key is empty");
     assert_eq!(text_of(running.split(b"e", &[], true).await), "a split key is empty");
+    let long = text_of(running.split(b"e", &[&"f".repeat(16_385)], true).await);
+    assert_eq!(long, "a border of 16385 bytes: the limit is 16384");
     let nothing = "no valid key found for split";
     assert_eq!(text_of(running.split(b"e", &["d", "d"], true).await), nothing);
     for outside in ["a", "m", "zz"] {

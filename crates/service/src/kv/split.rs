@@ -81,6 +81,7 @@ fn wanted_keys(
         false => codec::encode_bytes(key).into(),
     };
     let mut keys: Vec<Bytes> = given.iter().map(encode).collect();
+    base::limits::check_borders(&keys).map_err(Refusal::Text)?;
     keys.iter().try_for_each(|key| view.check_key(key))?;
     keys.sort_unstable();
     keys.dedup();

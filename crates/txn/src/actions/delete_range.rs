@@ -1,6 +1,6 @@
 //! Deleting whole ranges, with no regard to transactions: of dropped tables and the like.
 
-use base::{KeyRange, RegionId};
+use base::{KeyRange, RegionId, limits};
 use bytes::Bytes;
 use storage::engine::Cf;
 use storage::keys;
@@ -60,7 +60,11 @@ fn check_bounds(start: &Bytes, end: &Bytes) -> Result<(), RequestError> {
     if end.is_empty() {
         return Err(RequestError::DeleteRangeWithout("end"));
     }
-    check_deleted_range(start, end)
+    // The engine keeps the bounds in memory, many times over, until the range is compacted.
+    match start.len().max(end.len()) {
+        size if size > limits::KEY_SIZE_MAX => Err(RequestError::KeyTooLarge { size }),
+        _ => check_deleted_range(start, end),
+    }
 }
 
 /// The ranges of a store's engine that belong to a [`destroyed_range`], whatever the regions:
@@ -82,4 +86,17 @@ fn region_range(start: &Bytes, end: &Bytes) -> KeyRange {
         if user.is_empty() { Bytes::new() } else { Key::new(user.clone()).region() }
     };
     KeyRange::new(bound(start), bound(end))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bound_is_no_longer_than_a_key() {
+        let destroy = |size| destroyed_range(&"a".into(), &vec![b'z'; size].into()).map(drop);
+        let size = limits::KEY_SIZE_MAX + 1;
+        assert_eq!(destroy(size - 1), Ok(()));
+        assert_eq!(destroy(size), Err(RequestError::KeyTooLarge { size }));
+    }
 }
