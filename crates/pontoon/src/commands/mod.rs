@@ -3,6 +3,7 @@
 
 pub mod config;
 pub mod dev;
+mod log_filter;
 pub mod start;
 mod version;
 

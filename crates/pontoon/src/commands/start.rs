@@ -15,7 +15,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::reload::Handle;
 
-use super::{CommandError, TlsArgs, say};
+use super::{CommandError, TlsArgs, log_filter, say};
 
 /// Flags of `pontoon start`. A setting without a flag comes from the configuration file, or else
 /// from the defaults.
@@ -85,7 +85,7 @@ impl std::str::FromStr for EnvFilterArg {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        EnvFilter::try_new(text).map_err(|error| error.to_string())?;
+        log_filter::parse(text)?;
         Ok(Self(text.to_owned()))
     }
 }
@@ -225,7 +225,7 @@ fn label(text: &str) -> Result<(String, String), String> {
 
 fn init_log(args: &StartArgs, setup: &Setup) {
     let level = args.log_level.as_ref().map(|level| &level.0[..]).or(setup.log_level());
-    let filter = EnvFilter::new(level.unwrap_or("info"));
+    let filter = EnvFilter::new(log_filter::renamed(level.unwrap_or("info")));
     let of_file = if setup.logs_json() { LogFormat::Json } else { LogFormat::Text };
     // A line that cannot be written is lost. To say so on standard error, too, would be a panic.
     let log = tracing_subscriber::fmt()
@@ -248,10 +248,7 @@ fn init_log(args: &StartArgs, setup: &Setup) {
 
 /// Returns the callback that changes the log filter while the node runs.
 fn setter<S: 'static>(filter: Handle<EnvFilter, S>) -> SetLogLevel {
-    Box::new(move |text| {
-        let new = EnvFilter::try_new(text).map_err(|error| error.to_string())?;
-        filter.reload(new).map_err(|error| error.to_string())
-    })
+    Box::new(move |text| filter.reload(log_filter::parse(text)?).map_err(|error| error.to_string()))
 }
 
 /// A panic is a broken invariant: the process ends before anything more is written.
