@@ -56,7 +56,7 @@ the_heat_map_is_drawn_in_light_and_dark() {
             "${SCREENSHOTS:-$folder}/$scheme.png")
         # Idle cells have the first colour of the scheme's ramp, and the busiest cell has the last colour.
         holds '.map_is_shown and ([.ramp[0], .ramp[-1]] - .map_colours == [])' "$seen"
-        holds '.text | test("The busiest field: .* keys written")' "$seen"
+        holds '.text | test("The busiest cell: .* keys written")' "$seen"
         if [[ $scheme == dark ]]; then
             holds '.ground_brightness < 0.2 and .ink_brightness > 0.8' "$seen"
         else

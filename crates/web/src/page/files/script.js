@@ -190,7 +190,8 @@ function drawSurvivor() {
 }
 
 function drawFigures() {
-  const regions = health && `${count(health.regions.unavailable)} unavailable, ${count(health.regions.under_replicated)} under-replicated`;
+  const troubled = health ? [[health.regions.unavailable, 'unavailable'], [health.regions.under_replicated, 'under-replicated']] : [];
+  const regions = troubled.filter(([number]) => number).map(([number, state]) => `${count(number)} ${state}`).join(', ') || null;
   const sum = (of) => state.stores.reduce((all, store) => all + of(store), 0);
   const [capacity, available] = [sum((store) => store.capacity), sum((store) => store.available)];
   const rate = (at) => sum((store) => store.rate[at]);
@@ -360,7 +361,7 @@ function tellCell(rounds, most) {
   const cell = byId('cell');
   if (!cursor) {
     cell.textContent = most
-      ? `The busiest field: ${amount(most / heat.round_s)} a second. Point at a field to read it.`
+      ? `The busiest cell: ${amount(most / heat.round_s)} a second. Point at a cell to read it.`
       : 'Nothing of this kind in the last hour.';
     return;
   }
