@@ -82,7 +82,7 @@ fn a_region_becomes_a_part_of_its_neighbour() {
         cluster.merge(source, target);
         let region = cluster.check_equal(target);
         assert_eq!(region.range, base::KeyRange::all());
-        assert_eq!(region.epoch, Epoch { conf_ver, version: version + 2 }, "row A-21");
+        assert_eq!(region.epoch, Epoch { conf_ver, version: version + 2 });
         for store in 1..=3 {
             assert_eq!(value(&mut cluster, store, b"a"), Some(b"left".to_vec()));
             assert_eq!(value(&mut cluster, store, b"x"), Some(b"right".to_vec()));
@@ -414,7 +414,7 @@ fn a_merge_is_off_when_the_target_changed() {
     cluster.ticks(20);
     let region = cluster.check_equal(LEFT);
     let epoch = Epoch { conf_ver: 2, version: 4 };
-    assert_eq!(region.epoch, epoch, "split, prepared, off: row A-21");
+    assert_eq!(region.epoch, epoch, "split, prepared, off");
     for store in 1..=3 {
         let state = record(&mut cluster, store, LEFT);
         assert_eq!(state.state(), proto::raft_serverpb::PeerState::Normal);

@@ -202,7 +202,7 @@ fn a_restart_goes_on_where_the_store_stopped() {
 
 /// Runs random puts with random stops in between, and compares what every restart finds with the
 /// model: acknowledged writes are there, and the data is exactly that of some prefix of the
-/// proposals (rows ).
+/// proposals.
 #[test]
 fn power_losses_lose_nothing_that_was_acknowledged() {
     for seed in 0..60 {
