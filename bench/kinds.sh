@@ -86,7 +86,7 @@ kind_row() {
             row=$(server_pid=${processes_of[$name]} server_address=${driver_of[$name]} \
                 kvbench_row "$@" -keys "$key_count" -prefix "$prefix")
             IFS=$'\t' read -r -a fields <<<"$row"
-            cost[$name]=$(calculate "${fields[8]} * 1e6 / ${fields[4]}" 1)
+            cost[$name]=$(calculate "1e6 / ${fields[9]}" 1)
             series[cost $name]+=" ${cost[$name]}" series[p99 $name]+=" ${fields[7]}"
         done
         series[share]+=" $(quotient "${cost[this]}" "${cost[other]}")"

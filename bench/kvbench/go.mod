@@ -7,6 +7,7 @@ require (
 	github.com/tikv/client-go/v2 v2.0.7
 	go.etcd.io/etcd/client/v3 v3.5.2
 	go.uber.org/zap v1.24.0
+	golang.org/x/sys v0.6.0
 )
 
 require (
@@ -43,7 +44,6 @@ require (
 	go.uber.org/multierr v1.9.0 // indirect
 	golang.org/x/net v0.8.0 // indirect
 	golang.org/x/sync v0.1.0 // indirect
-	golang.org/x/sys v0.6.0 // indirect
 	golang.org/x/text v0.8.0 // indirect
 	google.golang.org/genproto v0.0.0-20230331144136-dcfb400f0633 // indirect
 	google.golang.org/grpc v1.54.0 // indirect

@@ -2,7 +2,7 @@
 // cost: in time to the caller, and in processor time to the server.
 //
 // It speaks to a TiKV-compatible server through client-go, raw or transactional, and to etcd
-// through etcd's client. The server's processor time is read from /proc, so that a client that
+// through etcd's client. The server's processor time is read from its own clock, so that a client that
 // shares the machine with it does not blur the figure.
 package main
 

@@ -2,12 +2,13 @@ package main
 
 import (
 	"fmt"
-	"os"
 	"sort"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // times are those of one run: on the clock, and of the processors for either side, in seconds.
@@ -88,19 +89,16 @@ func serverCPU(pids string) float64 {
 	return total
 }
 
-// clockTicks a second is what Linux shows to programs, whatever it uses itself.
-const clockTicks = 100
-
+// processCPU reads the process's own clock, as clock_getcpuclockid(3) names it. The times in /proc
+// come in steps of 10 ms, which is 3 % of a short run.
 func processCPU(pid string) float64 {
-	text, err := os.ReadFile("/proc/" + pid + "/stat")
-	if err != nil {
+	number, err := strconv.Atoi(pid)
+	const scheduled = 2
+	var used unix.Timespec
+	if err != nil || unix.ClockGettime(int32(^number<<3|scheduled), &used) != nil {
 		return 0
 	}
-	// The name is in brackets and may hold blanks; user and system time are the 12th and 13th after it.
-	fields := strings.Fields(string(text)[strings.LastIndexByte(string(text), ')')+1:])
-	user, _ := strconv.ParseFloat(fields[11], 64)
-	system, _ := strconv.ParseFloat(fields[12], 64)
-	return (user + system) / clockTicks
+	return float64(used.Nano()) / 1e9
 }
 
 func clientCPU() float64 {
