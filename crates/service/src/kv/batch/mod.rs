@@ -260,6 +260,7 @@ impl Batch {
     fn take_done(&mut self, done: Done) -> Result<(), Status> {
         match done {
             Done::One(id, finished) => {
+                self.ready.expect(self.waiting);
                 self.waiting -= 1;
                 let Finished { answer, bytes, .. } = *finished?;
                 self.ready.push_finished(id, answer, bytes);

@@ -28,6 +28,14 @@ impl Ready {
         self.responses.push_back(Response { cmd });
     }
 
+    /// Makes room for the answers of `waiting` commands, which mostly finish together. An answer is
+    /// a large value, and a queue that grows moves all of them.
+    pub(super) fn expect(&mut self, waiting: usize) {
+        if self.ids.is_empty() {
+            self.reserve(waiting.min(ANSWERS_MAX));
+        }
+    }
+
     /// Adds the answer of so many `bytes` that a task has finished.
     pub(super) fn push_finished(&mut self, id: u64, answer: Answer, bytes: usize) {
         self.finished_bytes += bytes;
