@@ -14,6 +14,10 @@ use crate::runtime::Runtime;
 /// The end of a file's name while the file is written.
 pub(crate) const UNFINISHED: &str = ".part";
 
+/// A file goes to the disk in such pieces. The folder may share its disk with a raft log, whose
+/// syncs wait behind all that the disk was given.
+const SYNC_BYTES: usize = 1 << 20;
+
 /// Files below a folder, which is made by the first write.
 pub struct Folder {
     disk: Arc<dyn Disk>,
@@ -104,10 +108,14 @@ fn create(disk: &dyn Disk, path: &Path, chunks: &[Bytes]) -> io::Result<()> {
 }
 
 fn fill(file: &dyn DiskFile, chunks: &[Bytes]) -> io::Result<()> {
-    let mut offset = 0;
-    for chunk in chunks {
-        file.write_at(chunk, offset)?;
-        offset += chunk.len() as u64;
+    let (mut offset, mut synced) = (0, 0);
+    for piece in chunks.iter().flat_map(|chunk| chunk.chunks(SYNC_BYTES)) {
+        file.write_at(piece, offset)?;
+        offset += piece.len() as u64;
+        if offset - synced >= SYNC_BYTES as u64 {
+            file.sync_data()?;
+            synced = offset;
+        }
     }
     file.sync_data()?;
     file.leave_cache();
