@@ -290,7 +290,7 @@ impl Metrics {
             ),
             Series::counter(
                 "tikv_server_report_failure_msg",
-                "Ways to stores that broke",
+                "Connections to stores that broke",
                 [(vec![("type", "unreachable".to_owned())], unreachable as f64)],
             ),
             Series::counter("tikv_raftstore_raft_sent_message", "Raft messages", messages),

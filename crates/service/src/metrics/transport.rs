@@ -56,7 +56,7 @@ impl TransportCounters {
                 self.sent_bytes.get(),
             ),
             ("raft_messages_dropped", "Raft messages not sent", self.dropped.get()),
-            ("raft_unreachable", "Ways to stores that broke", self.unreachable.get()),
+            ("raft_unreachable", "Connections to stores that broke", self.unreachable.get()),
             ("raft_messages_received", "Raft messages received", self.received.get()),
             (
                 "raft_message_received_bytes",

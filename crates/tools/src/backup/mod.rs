@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::KeyRange;
+use base::{KeyRange, codec};
 use service::Runtime;
 use service::backup::{
     BackupError, Chain, Job, JobOptions, Keys, MasterKey, Places, Progress, RestoreOrder, TakeOrder,
@@ -67,7 +67,7 @@ impl<'a> Session<'a> {
     }
 
     fn keys(&self, from: Option<&str>, to: Option<&str>) -> Result<Keys, CommandError> {
-        let key = |key: Option<&str>| key.map_or(Ok(Vec::new()), |it| read_key(it, false));
+        let key = |key: Option<&str>| key.map_or(Ok(Vec::new()), read_bound);
         let range = KeyRange::new(key(from)?, key(to)?);
         if range.is_empty() {
             return Err(CommandError::new("--from-key must lie below --to-key"));
@@ -155,6 +155,22 @@ fn interruption() -> Result<impl Future<Output = ()>, CommandError> {
     })
 }
 
+/// A key of `--from-key` or `--to-key`. PD's pages and the plan of a recovery show borders in hex;
+/// taken as text, such a border would select other keys without a word.
+fn read_bound(text: &str) -> Result<Vec<u8>, CommandError> {
+    let is_encoded =
+        |bytes: &Vec<u8>| codec::decode_bytes(bytes).is_some_and(|(_, taken)| taken == bytes.len());
+    match read_key(text, true).ok().filter(is_encoded) {
+        Some(border) => Err(CommandError::new(format!(
+            "{text} is a region's border in hex: write the border as '{}'; for a key of these very \
+             characters, write the first as \\x{:02x}",
+            quote(&border),
+            text.as_bytes()[0]
+        ))),
+        None => read_key(text, false),
+    }
+}
+
 fn read_keys(files: &[PathBuf]) -> Result<Vec<MasterKey>, CommandError> {
     let read = |path: &Path| {
         let mut bytes = Vec::new();
@@ -166,4 +182,18 @@ fn read_keys(files: &[PathBuf]) -> Result<Vec<MasterKey>, CommandError> {
         read(path).map_err(|why| CommandError::new(format!("--key-file {}: {why}", path.display())))
     };
     files.iter().map(named).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_border_in_hex_is_not_taken_for_text() {
+        let refusal = read_bound("6D00000000000000F8").expect_err("a border").to_string();
+        let spelling = refusal.split('\'').nth(2).expect("the spelling to use");
+        assert_eq!(read_bound(spelling).expect("a key"), b"m\0\0\0\0\0\0\0\xf8");
+        assert_eq!(read_bound("\\x36D00000000000000F8").expect("a key"), b"6D00000000000000F8");
+        assert_eq!(read_bound("cafe").expect("a key"), b"cafe");
+    }
 }

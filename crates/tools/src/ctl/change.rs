@@ -264,16 +264,20 @@ pub(super) async fn remove_store(
         if state == "Tombstone" {
             return print(&format!("store {store} is removed\n"));
         }
-        let left = cluster.get(&format!("/pd/api/v1/regions/store/{store}")).await?;
-        let left = number(&left["count"]);
+        let regions = cluster.get(&format!("/pd/api/v1/regions/store/{store}")).await?;
+        let left = number(&regions["count"]);
         if destroyed {
             return print(&format!(
                 "store {store} is being removed, {left} regions count on it still; \
                  its address is free\n"
             ));
         }
+        let regions = list(&regions["regions"]);
+        let hint =
+            regions.first().map(|first| format!("; see ctl why {}", name_of(number(&first["id"]))));
         cluster.check_time(|| {
-            format!("store {store} is {state} and holds {left} regions; its removal goes on")
+            let hint = hint.unwrap_or_default();
+            format!("store {store} is {state} and holds {left} regions; its removal goes on{hint}")
         })?;
         cluster.pause().await;
     }

@@ -103,9 +103,9 @@ pub enum CtlCommand {
         #[arg(long)]
         end: bool,
     },
-    /// Show what is being done to regions.
+    /// Show the running operators.
     Operators,
-    /// Take back what was asked for a region.
+    /// Cancel the operator of a region.
     Cancel {
         /// The region.
         #[arg(value_name = "REGION", value_parser = region_id)]
@@ -164,14 +164,14 @@ pub enum CtlCommand {
     },
     /// Make a region a part of its neighbour.
     Merge {
-        /// The region that vanishes.
+        /// The source region, which the neighbour absorbs.
         #[arg(value_name = "REGION", value_parser = region_id)]
         region: u64,
         /// The neighbour that stays.
         #[arg(value_name = "INTO", value_parser = region_id)]
         into: u64,
     },
-    /// Let the log of a region forget what all living replicas have.
+    /// Compact the raft log of a region, up to what all living replicas have.
     Compact {
         /// The region.
         #[arg(value_name = "REGION", value_parser = region_id)]
@@ -183,7 +183,7 @@ pub enum CtlCommand {
         #[arg(value_name = "REGION", value_parser = region_id)]
         region: Option<u64>,
     },
-    /// Empty a store and strike it off.
+    /// Move all replicas off a store, and make the store a tombstone.
     RemoveStore {
         /// The store.
         #[arg(value_name = "STORE")]
@@ -198,8 +198,8 @@ pub enum CtlCommand {
         #[arg(value_name = "STORE")]
         store: u64,
     },
-    /// Let regions whose majority is lost for ever go on without these stores. Shows the plan;
-    /// --yes carries it out.
+    /// Unsafe recovery: regions whose majority is lost for ever go on without these stores. Shows
+    /// the plan; --yes carries it out.
     Recover {
         /// The stores that are lost.
         #[arg(value_name = "STORE", required = true)]
@@ -212,7 +212,7 @@ pub enum CtlCommand {
     Backup(BackupArgs),
     /// Put a backup into a cluster that has no data there.
     Restore(RestoreArgs),
-    /// Pause a checker (replica, learner, joint-state, merge) so that nothing moves by itself.
+    /// Pause a checker: replica, rule, learner, joint-state, merge or split.
     Pause {
         /// The checker.
         #[arg(value_name = "CHECKER")]

@@ -15,6 +15,9 @@ const PATH: &str = "/pd/api/v1/admin/unsafe/remove-failed-stores";
 /// The placement driver's response when the recovery has begun.
 const ACCEPTED: &str = "Request has been accepted.";
 
+/// The end of a survivor's response once the system region is recovered.
+const ASK_AGAIN: &str = " Ask again for the regions.";
+
 const NOTHING: &str = "every region has a majority without these stores: nothing to do\n";
 
 const WARNING: &str = "\
@@ -72,7 +75,8 @@ async fn begin(cluster: &mut Cluster, stores: &[u64], yes: bool) -> Result<bool,
                 Ok(answer) => {
                     let said = said.insert(text(&answer.body));
                     if !std::mem::replace(&mut told, true) {
-                        print(&format!("{said}\n"))?;
+                        // This command does the asking.
+                        print(&format!("{}\n", said.trim_end_matches(ASK_AGAIN)))?;
                     }
                 }
                 Err(error) => failed = error.to_string(),

@@ -47,6 +47,7 @@ pub(super) async fn settings(cluster: &mut Cluster, json: bool) -> Result<(), Co
     }
     let config = cluster.get("/pd/api/v1/config").await?;
     all.extend(config["gc"].as_object().cloned().unwrap_or_default());
+    all.insert("key-type".to_owned(), config["pd-server"]["key-type"].clone());
     if json {
         return print_json(&Value::Object(all));
     }

@@ -192,6 +192,8 @@ async fn pause_checker(
 }
 
 fn by_name(name: &str) -> Result<Checker, HttpError> {
-    let missing = || HttpError::not_found(format!("there is no checker {name}"));
+    let all = || Checker::ALL.map(Checker::name).join(", ");
+    let missing =
+        || HttpError::not_found(format!("there is no checker {name}; there are {}", all()));
     Checker::from_name(name).ok_or_else(missing)
 }
