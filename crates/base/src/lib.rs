@@ -12,7 +12,7 @@
 //!    timestamp ── physical ms << 18 | logical          codec ── memcomparable bytes
 //!    prng ── seeded, portable                           time ── Instant
 //!    held_records ── how new the records of a store are
-//!    border ── the keys at which regions may be cut
+//!    border ── the keys at which regions may be cut     lock ── how long a lock is held
 //!    rule ── what a test may break                      text ── files in any common encoding
 //!    raw_rows ── raw keys with all that is stored of them, as backups have them
 //! ```
@@ -26,6 +26,7 @@ mod held_records;
 mod ids;
 mod key_range;
 pub mod limits;
+pub mod lock;
 mod prng;
 mod raw_rows;
 mod region;

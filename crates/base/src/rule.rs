@@ -97,6 +97,14 @@ pub enum Rule {
     SyncBeforeMembersAreTold,
     /// A store that is silent wakes the groups that sleep with it.
     SilenceWakes,
+    /// The coordinator hears which replicas own turns have touched.
+    OwnTurnsAreTold,
+    /// Entries that change a region are applied in a joint turn.
+    ChangesAreJoint,
+    /// The notice of a change waits behind the earlier inputs of all shards.
+    ChangesFollowAllNotices,
+    /// No shard takes an own turn while the notice of a change waits.
+    ChangesHoldShards,
     /// A rollback leaves a record.
     RecordRollbacks,
     /// Rollbacks that decide a transaction's fate are protected.
@@ -162,6 +170,10 @@ impl Rule {
         Self::SecondLook,
         Self::StampsAboveBound,
         Self::IdsAboveSaved,
+        Self::OwnTurnsAreTold,
+        Self::ChangesAreJoint,
+        Self::ChangesFollowAllNotices,
+        Self::ChangesHoldShards,
         Self::RecordRollbacks,
         Self::PushMinCommitTs,
         Self::PrewriteOnce,
@@ -221,6 +233,10 @@ impl Rule {
         Self::ClosedTakesNothing,
         Self::SyncBeforeMembersAreTold,
         Self::SilenceWakes,
+        Self::OwnTurnsAreTold,
+        Self::ChangesAreJoint,
+        Self::ChangesFollowAllNotices,
+        Self::ChangesHoldShards,
     ];
 
     /// The rules of backups and of the history that a cluster keeps.
