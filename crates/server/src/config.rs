@@ -36,6 +36,7 @@ pub use addresses::listen_address;
 pub use life_time::GcLifeTime;
 pub use memory::MemoryLimit;
 pub use security::SecurityConfig;
+pub use service::runtime::Cores;
 pub use setup::{Ignored, Setup};
 pub use split::{ByteSize, CoprocessorConfig, Interval, LoadConfig, RaftstoreConfig};
 
@@ -248,14 +249,17 @@ impl Default for Config {
     }
 }
 
+fn background_jobs(cores: Cores) -> u32 {
+    u32::try_from(cores.count().clamp(2, 64)).expect("at most 64")
+}
+
 impl Default for StorageConfig {
     fn default() -> Self {
-        let cores = std::thread::available_parallelism().map_or(2, |cores| cores.get());
         Self {
             api_version: ApiVersionName::V1,
             block_cache_mib: 0,
             write_buffer_mib: 0,
-            background_jobs: u32::try_from(cores.clamp(2, 64)).expect("at most 64"),
+            background_jobs: background_jobs(Cores::of_machine()),
             reserve_mib: 256,
         }
     }

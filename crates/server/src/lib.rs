@@ -37,9 +37,10 @@ pub use config::{
     ApiVersionName, Config, ConfigError, GcLifeTime, Interval, MemoryLimit, SecurityConfig, Setup,
 };
 pub use data_folder::FolderError;
-pub use memory::let_memory_go_back;
+pub use memory::{let_memory_go_back, spare_idle_memory};
 pub use node::{Node, StartError};
 pub use placement_link::{JoinError, LinkError};
+pub use runtime::time_locks;
 pub use services::Calls;
 pub use web::{SetLogLevel, let_log_level_change};
 

@@ -31,7 +31,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::clock::Clock;
-use crate::config::Config;
+use crate::config::{Config, Cores};
 use crate::data_folder::DataFolder;
 use crate::disk_watch::{DiskThreads, DiskWatch};
 use crate::listener::{self, Services};
@@ -82,13 +82,17 @@ impl Node {
     /// Opens the folder and serves. Returns when the cluster knows the store, every region that
     /// lies here alone can be written to, and every other one has a leader (or is not likely to
     /// get one soon).
-    pub async fn open(mut config: Config) -> Result<Self, StartError> {
+    pub async fn open(config: Config) -> Result<Self, StartError> {
+        Self::open_on(config, Cores::of_machine()).await
+    }
+
+    pub(crate) async fn open_on(mut config: Config, cores: Cores) -> Result<Self, StartError> {
         config.check()?;
         memory::size_caches(&mut config);
         let socket = listener::bind(config.listen);
         let socket = socket.map_err(|cause| listen_error(config.listen, cause))?;
         let folder = DataFolder::open(&config.data_dir)?;
-        Self::start(config, Some(socket), folder).await
+        Self::start(config, cores, Some(socket), folder).await
     }
 
     /// Opens a node without a port, which only this process can call, through its [`Calls`]. The
@@ -101,30 +105,36 @@ impl Node {
             true => DataFolder::in_memory(),
             false => DataFolder::open(&config.data_dir)?,
         };
-        Self::start(config, None, folder).await
+        Self::start(config, Cores::of_machine(), None, folder).await
     }
 
     /// A box, so that the threads' work is compiled in this crate, not in each program that starts
     /// a node.
-    fn start(config: Config, socket: Option<TcpSocket>, folder: DataFolder) -> Starting {
-        Box::pin(Self::assemble(config, socket, folder))
+    fn start(
+        config: Config,
+        cores: Cores,
+        socket: Option<TcpSocket>,
+        folder: DataFolder,
+    ) -> Starting {
+        tracing::info!(%cores, shards = cores.places(), "the node is sized");
+        Box::pin(Self::assemble(config, cores, socket, folder))
     }
 
     async fn assemble(
         config: Config,
+        cores: Cores,
         socket: Option<TcpSocket>,
         folder: DataFolder,
     ) -> Result<Self, StartError> {
         let clock = Clock::start();
         let reach = Reach::open(&config, socket.as_ref())?;
-        let disk = Disk::open(&config, &folder, &clock)?;
+        let disk = Disk::open(&config, cores, &folder, &clock)?;
         let (ident, joins) = disk.identity(&config, &folder, &clock, &reach).await?;
         let (rocks, cache) = (disk.rocks.clone(), disk.cache());
-        let opened = disk.recover(&folder, &ident)?;
-        opened.check_reach(socket.is_some())?;
+        let opened = disk.recover(&folder, &ident)?.reachable(socket.is_some())?;
         let listener = socket.map(|socket| listen(socket, &config)).transpose()?;
         let known = KnownMembers::open(folder.members(), &config.join);
-        let core = Core::start(&config, clock, &ident, opened, known, &reach)?;
+        let core = Core::start((&config, cores), clock, &ident, opened, known, &reach)?;
         let Core { store, threads, sweeper, link, members, .. } = core;
         let record = store_record(&store, &reach.advertise, &folder, clock.unix_seconds(), &config);
         let disk = DiskWatch::of(&config, &folder);

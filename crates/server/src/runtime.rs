@@ -1,9 +1,10 @@
-//! The threads that drive a store's actors, and the mailboxes between them. The store thread and
-//! the apply thread are hosts of [`store::Router`], which delivers the actors' outboxes.
+//! The threads that drive a store's actors, and the mailboxes between them. Each thread is a host
+//! of [`store::Router`], which delivers the actors' outboxes.
 //!
 //! ```text
-//!   callers ──mailbox──> [store thread: Shard + LogWriter] ──> [apply thread: Applier] ──> callers
-//!                           ^  │  write + fdatasync inline             │
+//!   callers ──mailbox──> [store threads: Shard] ──────────> [apply threads: Applier] ──> callers
+//!                           ^  │  │                                    │
+//!                           ├──┼──┴─> [log thread]: write + fdatasync  │
 //!                           ├──┼─────── applied notices ───────────────┤
 //!                           │  ├─ jobs <──────────────────────── jobs ─┘
 //!                           │  ▼
@@ -12,12 +13,13 @@
 //!   other stores <── Transport ── messages, snapshots ──> other stores
 //! ```
 //!
-//! While the store thread sleeps in `fdatasync`, proposals pile up in its mailbox; its next turn
-//! makes them one entry and one sync. That is the group commit, and there is no timer in it. The
-//! applier has a thread of its own, so that an engine that stalls does not stop ticks and
-//! heartbeats.
+//! While the log is in `fdatasync`, the writes of all shards pile up; the next sync serves them
+//! all. That is the group commit; a write on a quiet node waits for no timer. Appliers have threads
+//! of their own, so that an engine that stalls does not stop ticks and heartbeats.
 //!
-//! Applied notices do not wake the store thread unless somebody waits for them: with one client a
+//! Locks are taken in one order: appliers, then shards, each in the order of their places.
+//!
+//! Applied notices do not wake a store thread unless somebody waits for them: with one client a
 //! wake-up more would be a good part of a put's price.
 
 use std::sync::Arc;
@@ -25,13 +27,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 
 use base::{ClusterId, StoreId};
-use service::mailbox::channel::{Sender, channel};
-pub(crate) use service::mailbox::{Mailbox, StoreInput};
+pub(crate) use service::mailbox::Mailbox;
+use service::mailbox::channel::channel;
 pub(crate) use service::runtime::OnFatal;
 use storage::engine::Engine;
 use store::import::ImportFolder;
 use store::snapshot::SnapshotFolder;
-use store::{Applier, ApplyInput, LeaderEvent, LogWriter, RaftMessage, Report, Shard, ShardInput};
+use store::{Applier, Effect, LeaderEvent, LogWriter, RaftMessage, Report, Shard, ShardInput};
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -40,27 +42,40 @@ use crate::gc::Gc;
 use crate::metrics::Metrics;
 use crate::transport::{Inbox, QueueLimits, Resolver, SnapshotLimits, Transport, TransportParts};
 use apply_thread::ApplyThread;
+use crew::Crew;
 use job_threads::JobQueues;
-use store_thread::{Pending, StoreThread};
+use log_thread::{Log, LogThread};
+use store_thread::{LogWay, Shards, StoreThread};
 
 mod apply_thread;
+mod crew;
 mod gc_thread;
 mod job_threads;
+mod log_thread;
 mod store_thread;
 
 pub(crate) use gc_thread::{SweeperThread, processor_time};
 
+/// From now on new locks count how long they are held, and `/metrics` shows the times.
+pub fn time_locks() {
+    base::lock::time_locks(processor_time);
+}
+
+/// The most connections to a store. A connection is the work of one task, and a cluster has
+/// so many for each pair of stores.
+const LANES_MAX: usize = 8;
+
 /// Callback for a store's reports to the placement driver.
-pub(crate) type OnReport = Box<dyn Fn(Report) + Send>;
+pub(crate) type OnReport = Box<dyn Fn(Report) + Send + Sync>;
 
 /// Callback for leadership events, for components that keep in-memory state of regions led here.
-/// Called on the store thread, so the callback must be quick and must not block.
-pub(crate) type OnLeading = Box<dyn Fn(LeaderEvent) + Send>;
+/// Called on a store thread, so the callback must be quick and must not block.
+pub(crate) type OnLeading = Box<dyn Fn(LeaderEvent) + Send + Sync>;
 
 impl Inbox for Mailbox {
     // A store that has stopped needs to know nothing more.
     fn messages(&self, messages: Vec<RaftMessage>, credit: OwnedSemaphorePermit) {
-        let _ = self.inputs().send(StoreInput::Messages(messages, credit));
+        Mailbox::messages(self, messages, credit);
     }
 
     fn tell(&self, input: ShardInput) {
@@ -71,10 +86,8 @@ impl Inbox for Mailbox {
 /// The running threads of a store. They end in order when this is dropped, which waits for that:
 /// what was proposed before is written, what was committed is applied.
 pub(crate) struct Threads {
-    // Dropped in this order: all that the threads wait for is gone before they are waited for.
+    // Dropped in this order: the threads are told to end before they are waited for.
     _stop: StopOnDrop,
-    _apply: Sender<ApplyInput>,
-    _jobs: JobQueues,
     _running: Running,
     mailbox: Mailbox,
 }
@@ -95,21 +108,21 @@ impl Drop for Running {
 
 /// Tells the threads to end.
 struct StopOnDrop {
-    inputs: Sender<StoreInput>,
+    mailbox: Mailbox,
     stopping: Arc<AtomicBool>,
 }
 
 impl Drop for StopOnDrop {
     fn drop(&mut self) {
         self.stopping.store(true, Ordering::Relaxed);
-        // The store thread may have ended by itself.
-        let _ = self.inputs.send(StoreInput::Stop);
+        self.mailbox.stop();
     }
 }
 
 /// The components that the threads run.
 pub(crate) struct Parts {
-    pub(crate) shard: Shard,
+    /// Each gets a thread, and there are as many appliers.
+    pub(crate) shards: Vec<Shard>,
     pub(crate) log_writer: LogWriter,
     pub(crate) engine: Arc<dyn Engine>,
     /// Opened after recovery: it must know which received snapshots are still to be installed.
@@ -135,6 +148,37 @@ pub(crate) struct Peers {
     pub(crate) resolver: Resolver,
 }
 
+/// The shared destinations of effects. The transport's tasks and the job threads end when the
+/// last actor's thread has ended.
+struct Wiring {
+    mailbox: Mailbox,
+    transport: Transport,
+    jobs: JobQueues,
+    clock: Clock,
+    metrics: Arc<Metrics>,
+    on_report: OnReport,
+    on_leading: OnLeading,
+    on_fatal: OnFatal,
+}
+
+impl Wiring {
+    fn deliver(&self, effect: Effect<'_>) {
+        match effect {
+            Effect::Fatal(fatal) => (self.on_fatal)(fatal.to_string()),
+            Effect::Shard(notices) => self.mailbox.notify(notices),
+            Effect::Job(lane, job) => self.jobs.send(lane, job),
+            Effect::Send(messages) => self.transport.send(messages),
+            Effect::Alive(alive) => self.transport.send_alive(alive),
+            Effect::Credit(credit) => self.transport.send_credit(credit),
+            Effect::Report(report) => (self.on_report)(report),
+            Effect::Leading(event) => (self.on_leading)(event),
+            Effect::AllShards(_) | Effect::Applier(_) | Effect::LogWriter(_) => {
+                unreachable!("the thread that causes the effect knows the way")
+            }
+        }
+    }
+}
+
 impl Threads {
     /// Starts them, and the transport: to be called from within a tokio runtime, on which its tasks
     /// will run.
@@ -143,41 +187,50 @@ impl Threads {
     /// and the keys of the regions found Applying: [`Parts::snapshots`], and the `StoreHandle` from
     /// which the services take it for what arrives.
     pub(crate) fn start(parts: Parts) -> std::io::Result<Self> {
-        let (mailbox, store_inbox) = Mailbox::new();
-        let (apply, apply_inbox) = channel();
+        let count = parts.shards.len();
+        let (mailbox, ends) = Mailbox::of_shards(count);
         let stopping = Arc::new(AtomicBool::new(false));
         // From here on: those that run already end, too, if another one cannot be started.
-        let stop = StopOnDrop { inputs: mailbox.inputs().clone(), stopping: stopping.clone() };
+        let stop = StopOnDrop { mailbox: mailbox.clone(), stopping: stopping.clone() };
         let (jobs, mut running) = JobQueues::start(&parts, &mailbox, &stopping)?;
-        let apply_thread = ApplyThread {
-            applier: Applier::new(parts.engine.clone())
-                .with_imports(ImportFolder::new(&parts.snapshots)),
-            inbox: apply_inbox,
-            store: mailbox.inputs().clone(),
-            jobs: jobs.clone(),
-            clock: parts.clock,
-            metrics: parts.metrics.clone(),
-            on_fatal: parts.on_fatal.clone(),
+        let applier = |_| {
+            Applier::new(parts.engine.clone()).with_imports(ImportFolder::new(&parts.snapshots))
         };
-        let store_thread = StoreThread {
+        let appliers = Arc::new(Crew::new("all appliers", (0..count).map(applier).collect()));
+        let wiring = Arc::new(Wiring {
             transport: start_transport(&parts, &mailbox),
-            shard: parts.shard,
-            log_writer: parts.log_writer,
+            mailbox: mailbox.clone(),
+            jobs,
             clock: parts.clock,
             metrics: parts.metrics,
-            inbox: store_inbox,
-            requests: mailbox.requests().clone(),
-            apply: apply.clone(),
-            jobs: jobs.clone(),
             on_report: parts.on_report,
             on_leading: parts.on_leading,
             on_fatal: parts.on_fatal,
-            pending: Pending::default(),
-        };
-        running.push(spawn("apply", move || _ = apply_thread.run())?);
-        running.push(spawn("store", move || _ = store_thread.run())?);
-        let running = Running(running);
-        Ok(Self { _stop: stop, _apply: apply, _jobs: jobs, _running: running, mailbox })
+        });
+        let shards = Arc::new(Shards { crew: Crew::new("all shards", parts.shards), ends });
+        let name =
+            |kind: &str, at| if count == 1 { kind.to_owned() } else { format!("{kind}-{at}") };
+        let (to_appliers, inboxes): (Vec<_>, Vec<_>) = (0..count).map(|_| channel()).unzip();
+        for (at, inbox) in inboxes.into_iter().enumerate() {
+            let (appliers, shards) = (appliers.clone(), Arc::downgrade(&shards));
+            let thread = ApplyThread { at, appliers, inbox, shards, wiring: wiring.clone() };
+            running.push(spawn(&name("apply", at), move || _ = thread.run())?);
+        }
+        let log = Log::new(parts.log_writer, wiring.clone());
+        let mut logs = Vec::new();
+        if count == 1 {
+            logs.push(LogWay::Own(Box::new(log)));
+        } else {
+            let (thread, queue) = LogThread::new(log);
+            running.push(spawn("log", move || thread.run())?);
+            logs.resize_with(count, || LogWay::Shared(queue.clone()));
+        }
+        for (at, log) in logs.into_iter().enumerate() {
+            let thread =
+                StoreThread::new(at, shards.clone(), wiring.clone(), log, to_appliers.clone());
+            running.push(spawn(&name("store", at), move || thread.run())?);
+        }
+        Ok(Self { _stop: stop, _running: Running(running), mailbox })
     }
 
     /// The way in.
@@ -188,6 +241,7 @@ impl Threads {
 
 fn start_transport(parts: &Parts, mailbox: &Mailbox) -> Transport {
     let Peers { cluster_id, store_id, advertise, resolver } = &parts.peers;
+    let lanes = parts.shards.len().min(LANES_MAX);
     let parts = TransportParts {
         cluster_id: *cluster_id,
         store_id: *store_id,
@@ -196,7 +250,8 @@ fn start_transport(parts: &Parts, mailbox: &Mailbox) -> Transport {
         inbox: Arc::new(mailbox.clone()),
         snapshots: parts.snapshots.clone(),
         metrics: parts.metrics.clone(),
-        queue_limits: QueueLimits::default(),
+        lanes,
+        queue_limits: QueueLimits::of_lane(lanes),
         snapshot_limits: SnapshotLimits::default(),
     };
     Transport::start(parts, Handle::current())

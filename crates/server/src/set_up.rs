@@ -15,7 +15,10 @@ impl Node {
     pub async fn open_with(setup: Setup) -> Result<Self, StartError> {
         let config = setup.settled()?;
         let founds = config.join.is_empty() && !DataFolder::holds_data(&config.data_dir);
-        let node = Self::open(config).await?;
+        if let Some(warning) = setup.cores_warning() {
+            tracing::warn!("{warning}");
+        }
+        let node = Self::open_on(config, setup.cores()).await?;
         if let Err(error) = node.obey(&setup, founds).await {
             node.stop().await;
             return Err(error.into());
@@ -29,7 +32,8 @@ impl Node {
         let advertise = config.advertise.clone().unwrap_or_else(|| config.listen.to_string());
         let (_, of_names) = config.security.open(&advertise)?;
         let ignored = setup.ignored().iter().map(ToString::to_string);
-        Ok(ignored.chain(config.memory_warnings()).chain(of_names).collect())
+        let sizes = config.memory_warnings().into_iter().chain(setup.cores_warning());
+        Ok(ignored.chain(sizes).chain(of_names).collect())
     }
 
     async fn obey(&self, setup: &Setup, founds: bool) -> Result<(), ConfigError> {

@@ -76,6 +76,18 @@ impl Applied {
         }
     }
 
+    /// Whether the entries changed neither the region nor the replica's life.
+    pub(crate) fn is_ordinary(&self) -> bool {
+        let Self { region, children, conf_changes, merge, milestone, .. } = self;
+        (region.is_none() && children.is_empty() && conf_changes.is_empty())
+            && (milestone.is_none() && *merge == MergeNews::default())
+    }
+
+    /// The newest record that any of the notices tells of.
+    pub(crate) fn newest_record(notices: &[Self]) -> TimeStamp {
+        notices.iter().map(|notice| notice.newest_record).max().unwrap_or_default()
+    }
+
     pub(crate) fn milestone(region_id: RegionId, milestone: Milestone) -> Self {
         Self { milestone: Some(milestone), ..Self::empty(region_id) }
     }

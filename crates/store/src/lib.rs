@@ -14,7 +14,10 @@
 //! clock and no thread. The [`Router`] delivers their outboxes to a [`Host`] (crate `server` in
 //! production), which provides the queues and runs each [`Job`] on a thread that may wait for the
 //! disk. Readers on other threads share two tables with the shard, [`RegionViews`] and
-//! [`SafeTimes`], each behind a lock.
+//! [`SafeTimes`].
+//!
+//! A store may have several shards and appliers, among which [`place_of`] divides the regions. They
+//! take turns side by side for writes and reads, and a joint turn for all else (`shard.rs`).
 //!
 //! Ownership: the [`Shard`] owns raft nodes, leases and waiting callers; the [`LogWriter`] owns the
 //! raft log; the [`Applier`] owns each region's descriptor and [`ApplyState`], but applies no
@@ -40,19 +43,19 @@
 //! | writes, splits | `replica/proposals.rs` | `apply/stage.rs` |
 //! | reads | `read/permit.rs`, on the reader's thread; `replica/reads.rs` | |
 //! | reads of the past | `read/claims.rs`, `read/safe_time.rs` | |
-//! | groups sleep and wake | `replica/sleep.rs`, `shard/awake.rs`, `store_wide/liveness.rs` | |
+//! | groups sleep and wake | `coordinator/awake.rs`, `store_wide/liveness.rs` | |
 //! | members change, leaders hand over | `replica/leading.rs` | `apply/stage.rs` |
 //! | in-memory state of led regions is handed over | `replica/moving.rs` | |
 //! | a region is closed for a flashback | `replica/proposals.rs` | `apply/stage.rs` |
 //! | files with many keys come in | `replica/proposals.rs` | `apply/import.rs`, [`import`] |
-//! | logs shrink | `replica/compaction.rs`, `shard/logs.rs` | `apply/stage.rs` |
-//! | a replica comes and goes | `shard/life.rs` | `apply/life.rs` |
+//! | logs shrink | `replica/compaction.rs`, `coordinator/logs.rs` | `apply/stage.rs` |
+//! | a replica comes and goes | `coordinator/life.rs` | `apply/life.rs` |
 //! | replicas are compared | `replica/consistency.rs` | `apply/mod.rs`, then [`ComputeHash`] |
-//! | a region is split automatically | [`split_check`], `shard/splits.rs` | `apply/stage.rs` |
-//! | regions merge | `replica/merging.rs`, `shard/merge.rs` | `apply/merge.rs` |
+//! | a region splits by itself | [`split_check`], `coordinator/splits.rs` | `apply/stage.rs` |
+//! | regions merge | `replica/merging.rs`, `coordinator/merge.rs` | `apply/merge.rs` |
 //! | a snapshot comes | `replica/install.rs` | `apply/life.rs`, then [`snapshot`] |
 //!
-//! Where to start: [`Shard::turn`], then `replica/`, then `apply/`. The first start of a store is
+//! Where to start: `own_turn.rs`, then `replica/`, then `apply/`. The first start of a store is
 //! in [`bootstrap`], every other start in [`recover`]. `store_wide/` has the state that belongs to
 //! no region, and `codec/` the protobuf forms.
 
@@ -62,16 +65,19 @@ mod codec;
 mod command;
 mod config;
 mod consistency;
+mod coordinator;
 mod error;
 mod fatal;
 pub mod import;
 mod input;
 mod job;
+mod layout;
 pub mod leading;
 mod log_writer;
 mod merge;
 mod messages;
 mod outbox;
+mod own_turn;
 mod read;
 mod replica;
 mod report;
@@ -99,6 +105,7 @@ pub use error::RegionError;
 pub use fatal::Fatal;
 pub use input::{DiskRoom, ShardInput};
 pub use job::{Job, Lane, RECLAIM_BYTES_MIN};
+pub use layout::{parts, place_of};
 pub use leading::LeaderEvent;
 pub use log_writer::{Done, LogOutbox, LogStep, LogWrite, LogWriter};
 pub use merge::{Absorbed, MergeState};
@@ -115,5 +122,5 @@ pub use request::{
     ReplyTo, RescueRequest, SplitRequest, TransferRequest, WriteResult,
 };
 pub use router::{Effect, Host, Router, Stopped};
-pub use shard::Shard;
+pub use shard::{Due, Shard};
 pub use start::{RecoverError, Recovered, ReplicaStart, bootstrap, last_applied, recover};

@@ -11,6 +11,9 @@ use crate::Fatal;
 use crate::messages::RaftMessage;
 use crate::start::ReplicaStart;
 
+/// Batches of several turns become one record, up to this size.
+const SHARED_RECORD_BYTES: u64 = 1 << 20;
+
 /// Called once what it came with is durable.
 pub type Done = Box<dyn FnOnce() + Send>;
 
@@ -118,7 +121,17 @@ impl LogWriter {
         }
     }
 
-    fn write(&mut self, inbox: &[LogWrite]) -> Result<(), LogError> {
+    fn write(&mut self, inbox: &mut [LogWrite]) -> Result<(), LogError> {
+        // A write of the file costs as much as some KiB in it, so small batches share a record.
+        let mut batches = inbox.iter_mut().map(|write| &mut write.batch);
+        if let Some(mut record) = batches.next() {
+            for batch in batches {
+                match record.byte_size() + batch.byte_size() <= SHARED_RECORD_BYTES {
+                    true => record.merge(batch),
+                    false => record = batch,
+                }
+            }
+        }
         let mut wrote = false;
         for write in inbox.iter().filter(|write| !write.batch.is_empty()) {
             self.log.write(&write.batch)?;

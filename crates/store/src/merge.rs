@@ -16,7 +16,7 @@
 //! | --- | --- |
 //! | what the entries do | `apply/merge.rs` |
 //! | the source waits, and whoever leads the target takes it over | `replica/merging.rs` |
-//! | a store's source lags behind, or is not there; who was left behind goes | `shard/merge.rs` |
+//! | a store's source lags behind, is missing, or was left behind | `coordinator/merge.rs` |
 
 use base::{Epoch, Index, Region, RegionId};
 use proto::{raft_serverpb, region_from_proto, region_to_proto};

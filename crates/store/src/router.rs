@@ -16,9 +16,11 @@
 use std::mem::take;
 
 use crate::Fatal;
+use crate::applied::Applied;
 use crate::apply::{ApplyInput, ApplyOutbox};
 use crate::input::ShardInput;
 use crate::job::{Job, Lane};
+use crate::layout::{parts, place_of};
 use crate::leading::LeaderEvent;
 use crate::log_writer::{LogOutbox, LogWrite};
 use crate::messages::{RaftMessage, SnapshotCredit, StoreAlive};
@@ -31,15 +33,19 @@ pub struct Stopped;
 
 type Flow = Result<(), Stopped>;
 
-/// An item of an outbox, with its destination. The applier causes only the first three.
+/// An item of an outbox, with its destination. The applier causes only the first four.
 pub enum Effect<'a> {
     /// The node must stop.
     Fatal(Fatal),
-    /// An input for the shard.
+    /// An input for the shards that [`ShardInput::deal`] names.
     Shard(ShardInput),
+    /// Notices of a split, a merge or another change, for [`tell_all`](crate::Shard::tell_all).
+    /// The host first moves all that waits for the shards into their inboxes: a change of one
+    /// region may rest on earlier notices of another.
+    AllShards(ShardInput),
     /// A job for the threads of a lane.
     Job(Lane, Job),
-    /// An input for the applier.
+    /// An input for the applier that [`ApplyInput::applier`] names.
     Applier(ApplyInput),
     /// A write for the log writer.
     LogWriter(LogWrite),
@@ -57,7 +63,7 @@ pub enum Effect<'a> {
 
 /// The queues around a store's actors.
 pub trait Host {
-    /// Queues an effect at its destination. Must not block.
+    /// Queues an effect at its destination. Waits for no more than the end of the shards' turns.
     fn deliver(&mut self, effect: Effect<'_>);
 
     /// Asked before each effect and each answer to a caller, so that a simulator can end the
@@ -111,7 +117,10 @@ impl<'a, H: Host> Router<'a, H> {
         self.check(fatal)?;
         self.answer(replies, |(reply, result)| reply.answer(result))?;
         self.each(jobs, |job| Effect::Job(job.lane(), job))?;
-        self.unless(applied.is_empty(), || Effect::Shard(ShardInput::Applied(take(applied))))
+        self.unless(applied.is_empty(), || match applied.iter().all(Applied::is_ordinary) {
+            true => Effect::Shard(ShardInput::Applied(take(applied))),
+            false => Effect::AllShards(ShardInput::Applied(take(applied))),
+        })
     }
 
     fn check(&mut self, fatal: &mut Option<Fatal>) -> Flow {
@@ -133,5 +142,80 @@ impl<'a, H: Host> Router<'a, H> {
 
     fn answer<T>(&mut self, callers: &mut Vec<T>, answer: impl Fn(T)) -> Flow {
         callers.drain(..).try_for_each(|caller| self.host.proceed().map(|()| answer(caller)))
+    }
+}
+
+impl ShardInput {
+    /// Gives the input to its shard among `count`. Notices of several regions go in parts.
+    pub fn deal(self, count: usize, mut give: impl FnMut(usize, Self)) {
+        match self {
+            input if count == 1 => give(0, input),
+            Self::Persisted(steps) => {
+                let parts = parts(steps, count, |(region, _)| *region);
+                parts.for_each(|(at, steps)| give(at, Self::Persisted(steps)));
+            }
+            Self::Applied(notices) => {
+                let parts = parts(notices, count, |notice| notice.region_id);
+                parts.for_each(|(at, notices)| give(at, Self::Applied(notices)));
+            }
+            input => give(input.shard(count), input),
+        }
+    }
+
+    /// The shard among `count` that gets this input whole. The first shard gets the inputs of the
+    /// store, and new replicas: a joint turn takes that shard's inputs before all others.
+    pub fn shard(&self, count: usize) -> usize {
+        let region = match self {
+            Self::Message(message) => message.region_id,
+            Self::Credit(credit) => credit.region_id,
+            Self::Propose(request) => request.header.region_id,
+            Self::ReadIndex(request) => request.header.region_id,
+            Self::Split(request) => request.header.region_id,
+            Self::Flashback(request) => request.header.region_id,
+            Self::Import(request) => request.header.region_id,
+            Self::ChangePeers(request) => request.header.region_id,
+            Self::TransferLeader(request) => request.header.region_id,
+            Self::Merge(request) => request.header.region_id,
+            Self::Check(request) | Self::CompactLog(request) => request.header.region_id,
+            Self::Rescue(request) => request.region_id,
+            Self::Inspect(inspection) => inspection.region_id,
+            Self::SplitChecked(checked) => checked.region_id,
+            Self::OrphanKnown(region) => region.id,
+            Self::HandedOver { region_id, .. }
+            | Self::SnapshotBuilt { region_id, .. }
+            | Self::SnapshotSent { region_id, .. }
+            | Self::SnapshotInstalled { region_id, .. }
+            | Self::HashComputed { region_id, .. }
+            | Self::DataDestroyed(region_id)
+            | Self::OrphanUnknown(region_id, _) => *region_id,
+            Self::Alive(_)
+            | Self::HandOver
+            | Self::Create(_)
+            | Self::Log(..)
+            | Self::Persisted(_)
+            | Self::Applied(_)
+            | Self::EngineSynced
+            | Self::Unreachable(_)
+            | Self::StandsStill(_)
+            | Self::Reclaimed(_)
+            | Self::DiskRoom(_) => return 0,
+        };
+        place_of(region, count)
+    }
+}
+
+impl ApplyInput {
+    /// The applier among `count` that gets this input.
+    pub fn applier(&self, count: usize) -> usize {
+        let region = match self {
+            Self::Apply(task) => task.region_id,
+            Self::Create { region, .. } | Self::Destroy(region, ..) | Self::Found(region) => {
+                region.id
+            }
+            Self::BeginInstall(step) | Self::FinishInstall(step) => step.region.id,
+            Self::Snapshot { region_id, .. } | Self::Forget(region_id) => *region_id,
+            Self::SnapshotBuilt => return 0,
+        };
+        place_of(region, count)
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use net::host_and_port;
-use server::config::{Setup, listen_address};
+use server::config::{Cores, Setup, listen_address};
 use server::{ApiVersionName, MemoryLimit, Node, SetLogLevel, let_log_level_change};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
@@ -38,6 +38,9 @@ pub struct StartArgs {
     /// Several nodes share the file, so its addresses for TiKV or PD do not count
     #[arg(long, hide = true)]
     shares_config: bool,
+    /// Count how long the busiest locks are held, for `./x bench cores`
+    #[arg(long, hide = true)]
+    time_locks: bool,
 }
 
 /// The flags that override keys of the file.
@@ -66,6 +69,9 @@ pub(super) struct NodeFlags {
     /// 75%]
     #[arg(long, value_name = "SIZE|PERCENT")]
     memory_limit: Option<MemoryLimit>,
+    /// Cores that the node sizes its threads for [default: those of the machine or container]
+    #[arg(long, value_name = "N")]
+    cores: Option<Cores>,
     /// Certificates of the node: all three, or none for plain text
     #[command(flatten)]
     tls: TlsArgs,
@@ -105,15 +111,20 @@ pub fn run(args: &StartArgs) -> Result<(), CommandError> {
     }
     init_log(args, &setup);
     abort_on_panic();
+    if args.time_locks {
+        server::time_locks();
+    }
     raise_file_limit();
     for ignored in setup.ignored() {
         let file = args.config.as_deref().map(|path| tracing::field::display(path.display()));
         let hint = Some(&ignored.hint).filter(|hint| !hint.is_empty());
         tracing::warn!(file, key = ignored.key, hint, "unknown key, ignored");
     }
+    server::spare_idle_memory(setup.cores());
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .thread_name("edge")
+        .worker_threads(setup.cores().count())
         .max_blocking_threads(BLOCKING_THREADS)
         .build()
         .map_err(|error| CommandError::new(format!("threads: {error}")))?;
@@ -181,6 +192,7 @@ impl NodeFlags {
     pub(super) fn setup(&self, file: Option<&Path>) -> Result<Setup, CommandError> {
         let from_file = file.map(Setup::from_file).transpose().map_err(CommandError::new)?;
         let mut setup = from_file.unwrap_or_default();
+        self.cores.into_iter().for_each(|cores| setup.set_cores(cores));
         let (config, flags) = (&mut setup.config, self.clone());
         config.data_dir = flags.data_dir.unwrap_or(config.data_dir.clone());
         config.listen = flags.listen.unwrap_or(config.listen);

@@ -59,6 +59,8 @@ impl Setup {
             join: if is_foreign("join") { config.join.clone() } else { Vec::new() },
         };
         let mut setup = Self::take(config, &mut given)?;
+        let jobs = "storage.background-jobs";
+        setup.names_background_jobs = is_foreign(jobs) || keys::get(&given, jobs).is_some();
         setup.foreign = foreign;
         let ignored = applied.ignored.into_iter().chain(strays);
         setup.ignored = ignored.map(|(key, hint)| Ignored { key, hint }).collect();

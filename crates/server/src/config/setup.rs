@@ -3,14 +3,16 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use service::runtime::Cores;
 use toml::Table;
 
 use super::cluster::ClusterSettings;
-use super::{Config, ConfigError, keys};
+use super::{Config, ConfigError, background_jobs, keys};
 use crate::data_folder::DataFolder;
 
 const LOG_LEVEL: [&str; 2] = ["log.level", "log-level"];
 const LOG_FORMAT: [&str; 2] = ["log.format", "log-format"];
+const CORES: &str = "cores";
 const GC_RATIO: &str = "gc.ratio-threshold";
 
 /// A [`Config`], and the settings that have no field there. Programs build a `Config` from its
@@ -20,6 +22,10 @@ pub struct Setup {
     /// The settings of the node.
     pub config: Config,
     pub(crate) cluster: ClusterSettings,
+    /// `None`: those of the machine.
+    cores: Option<Cores>,
+    /// The file gives `storage.background-jobs`, which otherwise follows the cores.
+    pub(super) names_background_jobs: bool,
     pub(crate) gc_ratio: Option<f64>,
     log_level: Option<&'static str>,
     logs_json: bool,
@@ -67,6 +73,24 @@ impl Setup {
         &self.ignored
     }
 
+    /// The cores that the node is sized for.
+    pub fn cores(&self) -> Cores {
+        self.cores.unwrap_or_default()
+    }
+
+    /// Sizes the node for so many cores.
+    pub fn set_cores(&mut self, cores: Cores) {
+        self.cores = Some(cores);
+    }
+
+    /// A warning if the node is sized for more cores than it can get.
+    pub(crate) fn cores_warning(&self) -> Option<String> {
+        let (cores, most) = (self.cores(), Cores::of_machine());
+        (cores > most).then(|| {
+            format!("cores = {cores}, but the machine or container gives {most}: calls cost more")
+        })
+    }
+
     /// The level of the log, if the file names a level.
     pub fn log_level(&self) -> Option<&str> {
         self.log_level
@@ -93,7 +117,10 @@ impl Setup {
     /// The configuration to start with, once all flags are in `config`. Looks at the data folder,
     /// and changes nothing there.
     pub fn settled(&self) -> Result<Config, ConfigError> {
-        let config = self.without_own_endpoints();
+        let mut config = self.without_own_endpoints();
+        if let Some(cores) = self.cores.filter(|_| !self.names_background_jobs) {
+            config.storage.background_jobs = background_jobs(cores);
+        }
         config.check()?;
         if DataFolder::holds_data(&config.data_dir) {
             return Ok(config);
@@ -141,7 +168,8 @@ impl Setup {
 
     /// The keys of the settings that have no field in [`Config`].
     pub(super) fn keys() -> Vec<String> {
-        let own = LOG_LEVEL.into_iter().chain(LOG_FORMAT).chain([GC_RATIO]).map(str::to_owned);
+        let own =
+            LOG_LEVEL.into_iter().chain(LOG_FORMAT).chain([CORES, GC_RATIO]).map(str::to_owned);
         own.chain(ClusterSettings::keys()).collect()
     }
 
@@ -157,6 +185,8 @@ impl Setup {
             let ratio = text.parse().ok().filter(|ratio: &f64| ratio.is_finite());
             ratio.ok_or_else(|| format!("{key}: a number is needed"))
         });
+        let cores = take(&[CORES])
+            .map(|(key, text)| text.parse().map_err(|why| format!("{key} = {text}: {why}")));
         let log_level = take(&LOG_LEVEL).map(|(key, text)| match &text[..] {
             "warning" => Ok("warn"),
             "critical" | "fatal" | "panic" => Ok("error"),
@@ -172,6 +202,7 @@ impl Setup {
         });
         Ok(Self {
             cluster,
+            cores: cores.transpose()?,
             gc_ratio: gc_ratio.transpose()?,
             log_level: log_level.transpose()?,
             logs_json: logs_json.transpose()?.unwrap_or(false),

@@ -16,12 +16,18 @@ pub(crate) fn resident() -> Option<u64> {
     kib_line(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")
 }
 
-/// Turns transparent huge pages off for this process, where the system has them.
-pub(super) fn use_small_pages() {
-    #[cfg(target_os = "linux")]
-    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
-        tracing::debug!(%error, "huge pages stay on");
-    }
+/// Forbids huge pages to this process, or allows them again. Returns whether that is a change.
+#[cfg(target_os = "linux")]
+pub(super) fn use_small_pages(only: bool) -> bool {
+    let before = rustix::thread::transparent_huge_pages_are_disabled();
+    let set = rustix::thread::disable_transparent_huge_pages(only);
+    let set = set.inspect_err(|error| tracing::debug!(%error, "the size of pages stays"));
+    set.is_ok() && before == Ok(!only)
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(super) fn use_small_pages(_only: bool) -> bool {
+    false
 }
 
 /// The number in a line such as `MemTotal:  1024 kB`, in bytes.

@@ -15,6 +15,7 @@ mod keeper;
 mod machine;
 mod shares;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ use service::memory::MemoryBudget;
 use storage::engine::BlockCache;
 
 use self::keeper::{Keeper, is_far_above};
-use crate::config::{ByteSize, Config, MemoryLimit, StorageConfig};
+use crate::config::{ByteSize, Config, Cores, MemoryLimit, StorageConfig};
 
 /// Time between two measurements.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
@@ -33,6 +34,20 @@ const LOOKS_A_LIMIT: u32 = 10;
 /// With huge pages each thread rounds each size of blocks up to 2 MiB or more, about 100 MiB in
 /// all. Below this limit that memory is worth more than the speed.
 const HUGE_PAGES_FROM: u64 = 1 << 30;
+
+/// A node that began with small pages takes huge pages once it uses so much memory.
+const IN_USE_FROM: u64 = 128 << 20;
+
+/// Huge pages are forbidden only until the node is in use.
+static BEGAN_SMALL: AtomicBool = AtomicBool::new(false);
+
+/// To be called before a program starts the threads for so many cores. With huge pages each thread
+/// would cost an idle node 200 KiB.
+pub fn spare_idle_memory(cores: Cores) {
+    if cores.places() > 1 {
+        BEGAN_SMALL.store(machine::use_small_pages(true), Ordering::Relaxed);
+    }
+}
 
 pub(crate) use self::machine::resident;
 
@@ -93,6 +108,9 @@ impl Cache {
     /// Measures the process, and makes room for the `claimed` bytes. Returns the headroom.
     fn look(&mut self, claimed: u64) -> Option<u64> {
         let mut in_use = resident()?;
+        if in_use > IN_USE_FROM && BEGAN_SMALL.swap(false, Ordering::Relaxed) {
+            machine::use_small_pages(false);
+        }
         let is_tight = in_use.saturating_add(claimed) > self.limit;
         if is_tight {
             give_back();
@@ -139,7 +157,8 @@ impl MemoryWatch {
         if GIVE_BACK.get().is_some()
             && matches!(config.memory_limit, MemoryLimit::Size(size) if is_small(size))
         {
-            machine::use_small_pages();
+            machine::use_small_pages(true);
+            BEGAN_SMALL.store(false, Ordering::Relaxed);
         }
         let capacity = u64::from(config.storage.block_cache_mib) << 20;
         let cache = Cache { blocks, capacity, keeper: Keeper::new(capacity), limit: u64::MAX / 2 };
@@ -163,6 +182,9 @@ impl MemoryWatch {
                 available = machine::available();
             }
             let Some(available) = available else { return };
+            if self.budget.take_freed_much() {
+                give_back();
+            }
             // A claim is making room; a thread of the network does not wait for that.
             let Ok(mut cache) = self.cache.try_lock() else { continue };
             cache.limit = shares::limit(self.limit, available);

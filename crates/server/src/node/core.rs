@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, watch};
 use super::disk::Opened;
 use super::{Reach, StartError};
 use crate::clock::Clock;
-use crate::config::Config;
+use crate::config::{Config, Cores};
 use crate::gc::{Gc, Sweeper};
 use crate::metrics::Metrics;
 use crate::network::GrpcNetwork;
@@ -49,7 +49,7 @@ pub(super) struct Core {
 
 impl Core {
     pub(super) fn start(
-        config: &Config,
+        (config, cores): (&Config, Cores),
         clock: Clock,
         ident: &StoreIdent,
         opened: Opened,
@@ -61,13 +61,13 @@ impl Core {
         let remote = remote(ident, &engine, &views, &known, reach);
         let (on_fatal, fatal) = fatal_channel();
         let brake = Brake::open(config, reach.listen.port() != 0, &on_fatal)?;
-        let (report_sender, reports) = mpsc::unbounded_channel();
-        let leaving = Leaving::begin(&engine, &known, ident, &recovered);
+        let (on_report, reports) = Leaving::begin(&engine, &known, ident, &recovered).reports();
         let (leading_sender, leading) = mpsc::unbounded_channel();
         let peers = peers(ident, &engine, &views, &remote, &reach.advertise);
         let resolver = peers.resolver.clone();
+        let of_shards = shard_config(config, &clock, &gc);
         let threads = Threads::start(Parts {
-            shard: Shard::new(shard_config(config, &clock, &gc), log.reader(), views.clone()),
+            shards: Shard::several(cores.places(), of_shards, log.reader(), views.clone()),
             log_writer: LogWriter::new(log),
             engine: engine.clone(),
             snapshots: snapshots.clone(),
@@ -75,7 +75,7 @@ impl Core {
             peers,
             clock,
             metrics: metrics.clone(),
-            on_report: leaving.before(report_sender),
+            on_report,
             on_leading: Box::new(move |event| drop(leading_sender.send(event))),
             on_fatal: on_fatal.clone(),
         })
@@ -90,7 +90,7 @@ impl Core {
             views,
             mailbox: threads.mailbox().clone(),
             snapshots,
-            runtime: Runtime::tokio(clock),
+            runtime: Runtime::tokio_on(clock, cores),
             metrics,
         });
         let network = Arc::new(GrpcNetwork::new(&resolver, &remote, &members, &known));
@@ -141,14 +141,16 @@ impl Leaving {
         leaving
     }
 
-    /// Looks at each report before it is passed on.
-    fn before(self, reports: mpsc::UnboundedSender<Report>) -> OnReport {
-        Box::new(move |report| {
+    /// A channel for reports, in which each report is looked at first.
+    fn reports(self) -> (OnReport, mpsc::UnboundedReceiver<Report>) {
+        let (reports, receiver) = mpsc::unbounded_channel();
+        let on_report = move |report| {
             if let Report::LeftPlacement(members) = &report {
                 self.remember(members);
             }
             drop(reports.send(report));
-        })
+        };
+        (Box::new(on_report), receiver)
     }
 
     fn remember(&self, members: &[StoreId]) {

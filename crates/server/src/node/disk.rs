@@ -13,7 +13,7 @@ use store::{LocalState, Recovered, ReplicaStart, StoreIdent, bootstrap};
 
 use super::{Reach, StartError};
 use crate::clock::Clock;
-use crate::config::Config;
+use crate::config::{Config, Cores};
 use crate::data_folder::DataFolder;
 use crate::disk_watch::DiskWatch;
 use crate::gc::Gc;
@@ -47,12 +47,12 @@ impl Opened {
     /// A node without a port refuses data that other nodes share: it never hears of them, and no
     /// replica would lead. A store that has joined others has no system region before it has a
     /// share.
-    pub(super) fn check_reach(&self, has_port: bool) -> Result<(), StartError> {
+    pub(super) fn reachable(self, has_port: bool) -> Result<Self, StartError> {
         let is_live = |start: &&ReplicaStart| start.local != LocalState::Tombstone;
         let mut live = self.recovered.starts.iter().filter(is_live);
         let has_system = live.clone().any(|start| start.region.id.is_system());
         match has_port || has_system && live.all(|start| start.region.peers.len() == 1) {
-            true => Ok(()),
+            true => Ok(self),
             false => Err(StartError::Shared),
         }
     }
@@ -61,11 +61,12 @@ impl Opened {
 impl Disk {
     pub(super) fn open(
         config: &Config,
+        cores: Cores,
         folder: &DataFolder,
         clock: &Clock,
     ) -> Result<Self, StartError> {
         let gc = Gc::new();
-        let (disk, engine, rocks) = Self::media(config, folder, &gc)?;
+        let (disk, engine, rocks) = Self::media(config, cores, folder, &gc)?;
         gc.state().recall(&*engine)?;
         let log_options = LogOptions { salt: random(clock), ..LogOptions::default() };
         let log = RaftLog::open(disk.clone(), &folder.log(), log_options)?;
@@ -78,13 +79,18 @@ impl Disk {
     }
 
     /// Opens the storage media: on disk, or in memory.
-    fn media(config: &Config, folder: &DataFolder, gc: &Gc) -> Result<Media, StartError> {
+    fn media(
+        config: &Config,
+        cores: Cores,
+        folder: &DataFolder,
+        gc: &Gc,
+    ) -> Result<Media, StartError> {
         if folder.is_in_memory() {
             let disk = Arc::new(MemoryDisk::new());
             return Ok((disk.clone(), Arc::new(MemoryEngine::with_disk(disk)), None));
         }
         let options = DiskWatch::of(config, folder).fit(rocks(config, gc));
-        let engine = RocksEngine::open(&folder.engine(), &options)?;
+        let engine = RocksEngine::open_for(cores.places(), &folder.engine(), &options)?;
         Ok((Arc::new(RealDisk::new()), Arc::new(engine.clone()), Some(engine)))
     }
 

@@ -1,53 +1,72 @@
-//! The apply thread: drives the applier.
+//! The apply threads: each drives an applier, and takes the joint turns that its inputs need.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
+use service::mailbox::channel::{Sleep, Taker, Woken};
 use store::{Applier, ApplyInput, ApplyOutbox, Effect, Host, Router, Stopped};
 
-use super::job_threads::JobQueues;
-use super::{OnFatal, StoreInput};
-use crate::clock::Clock;
-use crate::metrics::Metrics;
-use service::mailbox::channel::{Sender, Sleep, Taker, Woken};
+use super::Wiring;
+use super::crew::Crew;
+use super::store_thread::Shards;
 
 /// Tasks that one turn takes; more stay for the next.
 const TURN_INPUTS_MAX: usize = 1_024;
 
 pub(super) struct ApplyThread {
-    pub(super) applier: Applier,
+    pub(super) at: usize,
+    pub(super) appliers: Arc<Crew<Applier>>,
     pub(super) inbox: Taker<ApplyInput>,
-    pub(super) store: Sender<StoreInput>,
-    pub(super) jobs: JobQueues,
-    pub(super) clock: Clock,
-    pub(super) metrics: Arc<Metrics>,
-    pub(super) on_fatal: OnFatal,
+    /// The shards end first, and then need no notices.
+    pub(super) shards: Weak<Shards>,
+    pub(super) wiring: Arc<Wiring>,
 }
 
 impl ApplyThread {
     /// Runs until every sender is gone and everything they sent is applied.
     pub(super) fn run(mut self) -> Result<(), Stopped> {
+        let (appliers, wiring) = (self.appliers.clone(), self.wiring.clone());
         let mut inputs = Vec::new();
         let mut out = ApplyOutbox::default();
         while self.inbox.wait(Sleep::Deeply, None) != Woken::Ended {
             self.inbox.take(TURN_INPUTS_MAX, &mut inputs);
-            self.metrics.apply_turn_begins(self.clock.now());
-            self.applier.turn(&mut inputs, &mut out);
-            self.metrics.apply_turn_ends(self.clock.now());
-            self.metrics.keys_written(self.applier.keys_written());
-            Router::new(&mut self).after_applier(&mut out)?;
+            wiring.metrics.applier_begins(self.at, wiring.clock.now());
+            if appliers.len() > 1 {
+                let mut applier = appliers.one(self.at)?;
+                let before = applier.keys_written();
+                applier.own_turn(&mut inputs, &mut out);
+                self.deliver(applier.keys_written() - before, &mut out)?;
+            }
+            if !inputs.is_empty() {
+                let mut all = appliers.all()?;
+                let before = all[0].keys_written();
+                Applier::joint_turn(&mut all, &mut inputs, &mut out);
+                self.deliver(all[0].keys_written() - before, &mut out)?;
+            }
+            wiring.metrics.applier_ends(self.at, wiring.clock.now());
         }
         Ok(())
+    }
+
+    /// Delivers the outbox while the appliers are in hand, so that each region's notices stay in
+    /// order.
+    fn deliver(&mut self, keys: u64, out: &mut ApplyOutbox) -> Result<(), Stopped> {
+        self.wiring.metrics.more_keys_written(keys);
+        let delivered = Router::new(self).after_applier(out);
+        delivered.inspect_err(|_| self.appliers.fail())
     }
 }
 
 impl Host for ApplyThread {
     fn deliver(&mut self, effect: Effect<'_>) {
         match effect {
-            Effect::Fatal(fatal) => (self.on_fatal)(fatal.to_string()),
-            // The store thread may have stopped; then the notice is not needed.
-            Effect::Shard(input) => drop(self.store.push_without_wake(StoreInput::Shard(input))),
-            Effect::Job(lane, job) => self.jobs.send(lane, job),
-            _ => unreachable!("the applier has no other effects"),
+            // A single queue is in order by itself, and its shard may be asleep in the log's sync.
+            Effect::AllShards(notices) if self.wiring.mailbox.shards().len() == 1 => {
+                self.wiring.mailbox.notify(notices);
+            }
+            Effect::AllShards(notices) => {
+                self.shards.upgrade().inspect(|shards| shards.tell_all(notices, &self.wiring));
+            }
+            effect => self.wiring.deliver(effect),
         }
     }
 }

@@ -29,8 +29,7 @@ enum Chore {
     PrepareSegment(Preparer, Arc<AtomicBool>),
 }
 
-/// The queues of the lanes, whose threads end once all clones are dropped.
-#[derive(Clone)]
+/// The queues of the lanes, whose threads end once the queues are dropped.
 pub(super) struct JobQueues {
     disk: Sender<Chore>,
     build: Sender<Chore>,

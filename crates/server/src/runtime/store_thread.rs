@@ -1,189 +1,233 @@
-//! The store thread: drives the shard, and the log writer behind it.
+//! The store threads: each drives a shard, and takes the joint turns that its shard needs. The
+//! first also takes those of the ticks.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use base::Instant;
-use store::{
-    ApplyInput, Effect, Host, LogOutbox, LogWrite, LogWriter, Outbox, Router, Shard, ShardInput,
-    Stopped,
-};
+use service::mailbox::channel::{Sender, Sleep, Woken};
+use service::mailbox::{ShardEnd, StoreInput};
+use store::{ApplyInput, Due, Effect, Host, Outbox, Router, Shard, ShardInput, Stopped};
 
-use super::job_threads::JobQueues;
-use super::{OnFatal, OnLeading, OnReport, StoreInput};
-use crate::clock::Clock;
-use crate::metrics::Metrics;
-use crate::transport::Transport;
-use service::mailbox::channel::{Sender, Sleep, Taker, Woken};
+use super::Wiring;
+use super::crew::{Crew, Joint};
+use super::log_thread::{Log, LogQueue};
 
-/// So much is left to the apply thread for when it is awake, before it is woken.
+/// So much is left to an apply thread for when it is awake, before it is woken.
 const LEFT_MAX: usize = 16;
 
-/// Inputs that one turn takes; more stay for the next.
-const TURN_INPUTS_MAX: usize = 4_096;
-
-/// Bytes of proposals in one turn, which the last of them may pass: a turn is one record of the
-/// log.
-const TURN_BYTES_MAX: usize = 64 << 20;
-
-pub(super) struct StoreThread {
-    pub(super) shard: Shard,
-    pub(super) log_writer: LogWriter,
-    pub(super) clock: Clock,
-    pub(super) metrics: Arc<Metrics>,
-    pub(super) inbox: Taker<StoreInput>,
-    pub(super) requests: Arc<AtomicUsize>,
-    pub(super) apply: Sender<ApplyInput>,
-    pub(super) jobs: JobQueues,
-    /// The transport's tasks end with the store thread.
-    pub(super) transport: Transport,
-    pub(super) on_report: OnReport,
-    pub(super) on_leading: OnLeading,
-    pub(super) on_fatal: OnFatal,
-    pub(super) pending: Pending,
+/// The shards of the store and their ends of the mailbox, which closes when this is dropped.
+pub(super) struct Shards {
+    pub(super) crew: Crew<Shard>,
+    pub(super) ends: Vec<ShardEnd>,
 }
 
-/// The work that waits for the next turns. The buffers are reused.
-#[derive(Default)]
-pub(super) struct Pending {
-    /// Inputs taken from the mailbox that did not fit into the last turn.
-    taken: Vec<StoreInput>,
-    inputs: Vec<ShardInput>,
-    log_writes: Vec<LogWrite>,
-    /// Number of inputs queued for the apply thread since the thread was last woken.
-    left: usize,
-    stop: bool,
-}
+impl Shards {
+    /// Moves all that waits in the mailbox into the inboxes. The first queue is emptied last: a
+    /// replica that was created before a message came is then created before the message is taken.
+    fn fill(&self, all: &mut Joint<'_, Shard>, taken: &mut Vec<StoreInput>) -> bool {
+        let shards = self.ends.iter().zip(all.iter_mut()).rev();
+        shards.fold(false, |ends, (end, shard)| end.take(taken, shard.inbox()) | ends)
+    }
 
-impl Pending {
-    fn has_inputs(&self) -> bool {
-        !self.inputs.is_empty() || !self.taken.is_empty()
+    /// See [`Effect::AllShards`].
+    pub(super) fn tell_all(&self, input: ShardInput, wiring: &Wiring) {
+        let Ok(mut all) = self.crew.all() else { return };
+        if self.fill(&mut all, &mut Vec::new()) {
+            wiring.mailbox.stop();
+        }
+        Shard::tell_all(&mut all, input);
+        drop(all);
+        rouse(wiring.mailbox.inputs());
     }
 }
 
+/// Has a store thread look at its shard again.
+fn rouse(thread: &Sender<StoreInput>) {
+    let _ = thread.send(StoreInput::Shard(ShardInput::Persisted(Vec::new())));
+}
+
+/// Where a store thread's log writes go.
+pub(super) enum LogWay {
+    Own(Box<Log>),
+    Shared(LogQueue),
+}
+
+pub(super) struct StoreThread {
+    at: usize,
+    shards: Arc<Shards>,
+    host: ShardHost,
+    out: Outbox,
+    taken: Vec<StoreInput>,
+    /// Of the shard, as of the end of the last turn.
+    due: Due,
+    awaits_applied: bool,
+    /// The first thread's next tick.
+    next_tick: Option<Instant>,
+    is_stopping: bool,
+}
+
+struct ShardHost {
+    wiring: Arc<Wiring>,
+    log: LogWay,
+    appliers: Vec<Sender<ApplyInput>>,
+    /// The inputs queued for each apply thread since this thread last woke it.
+    left: Vec<usize>,
+}
+
 impl StoreThread {
-    pub(super) fn run(mut self) -> Result<(), Stopped> {
-        let mut out = Outbox::default();
-        let mut log_out = LogOutbox::default();
-        let mut wake = Instant::ZERO;
-        loop {
-            if !self.pending.has_inputs() {
-                self.wait(wake, &mut log_out)?;
+    pub(super) fn new(
+        at: usize,
+        shards: Arc<Shards>,
+        wiring: Arc<Wiring>,
+        log: LogWay,
+        appliers: Vec<Sender<ApplyInput>>,
+    ) -> Self {
+        Self {
+            at,
+            shards,
+            host: ShardHost { wiring, log, left: vec![0; appliers.len()], appliers },
+            out: Outbox::default(),
+            taken: Vec::new(),
+            due: Due::Nothing,
+            awaits_applied: false,
+            next_tick: (at == 0).then_some(Instant::ZERO),
+            is_stopping: false,
+        }
+    }
+
+    pub(super) fn run(mut self) {
+        let _ = self.take_turns();
+        // The others have failed with this thread, or it has taken their word to stop.
+        self.host.wiring.mailbox.stop();
+    }
+
+    fn take_turns(&mut self) -> Result<(), Stopped> {
+        while !self.is_stopping || self.due != Due::Nothing {
+            if self.due == Due::Nothing {
+                self.wait()?;
             }
-            self.collect();
-            let began = self.clock.now();
-            self.metrics.store_takes(began);
-            let next = self.shard.turn(began, &mut self.pending.inputs, &mut out);
-            let ticked = std::mem::replace(&mut wake, next) != next;
-            if !out.apply.is_empty() {
-                self.metrics.applier_awaited(self.clock.now());
-            }
-            Router::new(&mut self).after_shard(&mut out)?;
-            if !self.pending.log_writes.is_empty() {
-                self.write_log(&mut log_out)?;
-            }
-            self.metrics.store_turn(self.clock.now().since(began));
-            if ticked || self.pending.left > LEFT_MAX || self.shard.awaits_applied() {
-                self.wake_applier();
-            }
-            if self.pending.stop && !self.pending.has_inputs() {
-                self.log_writer.idle(&mut log_out);
-                return Ok(());
+            self.turn()?;
+        }
+        match &mut self.host.log {
+            LogWay::Own(log) => log.idle(),
+            LogWay::Shared(log) => {
+                log.wait_written();
+                self.turn()
             }
         }
     }
 
     /// Sleeps until there is work. An apply result wakes the thread only if the shard waits for it.
-    fn wait(&mut self, wake: Instant, log_out: &mut LogOutbox) -> Result<(), Stopped> {
-        let timeout = wake.since(self.clock.now());
-        if timeout == Duration::ZERO {
+    fn wait(&mut self) -> Result<(), Stopped> {
+        let timeout = self.next_tick.map(|tick| tick.since(self.host.wiring.clock.now()));
+        if timeout == Some(Duration::ZERO) {
             return Ok(());
         }
-        let sleep = if self.shard.awaits_applied() { Sleep::Lightly } else { Sleep::Deeply };
-        match self.inbox.wait(sleep, Some(timeout)) {
-            Woken::Filled => {}
-            Woken::Timeout => {
-                self.log_writer.idle(log_out);
-                Router::new(self).after_log_writer(log_out)?;
-            }
-            Woken::Ended => self.pending.stop = true,
+        let sleep = if self.awaits_applied { Sleep::Lightly } else { Sleep::Deeply };
+        match (self.shards.ends[self.at].wait(sleep, timeout), &mut self.host.log) {
+            (Woken::Timeout, LogWay::Own(log)) => log.idle()?,
+            (Woken::Ended, _) => self.is_stopping = true,
+            _ => {}
         }
         Ok(())
     }
 
-    fn collect(&mut self) {
-        let Pending { taken, inputs, stop, .. } = &mut self.pending;
-        if taken.is_empty() {
-            self.inbox.take(TURN_INPUTS_MAX, taken);
+    fn turn(&mut self) -> Result<(), Stopped> {
+        let (shards, wiring) = (self.shards.clone(), self.host.wiring.clone());
+        let mut began = wiring.clock.now();
+        wiring.metrics.store_takes(began);
+        if let LogWay::Shared(log) = &self.host.log {
+            log.keep_pace(began);
         }
-        for input in taken.drain(..fitting(taken)) {
-            match input {
-                StoreInput::Shard(input) => {
-                    if input.is_request() {
-                        self.requests.fetch_sub(1, Ordering::Relaxed);
-                    }
-                    inputs.push(input);
-                }
-                StoreInput::Messages(messages, _credit) => {
-                    inputs.extend(messages.into_iter().map(ShardInput::Message));
-                }
-                StoreInput::Stop => *stop = true,
+        let ticks = self.next_tick.is_some_and(|tick| tick <= began);
+        let is_joint = ticks || self.due == Due::Joint || shards.crew.len() == 1;
+        match is_joint {
+            true => self.joint_turn(&shards, &mut began)?,
+            false => self.own_turn(&shards, &mut began)?,
+        }
+        wiring.metrics.store_turn(wiring.clock.now().since(began));
+        // Followers apply their share of the writes some milliseconds later, many at once: with a
+        // wake-up and a batch for each message it costs them a tenth more.
+        for (applier, left) in self.host.appliers.iter().zip(&mut self.host.left) {
+            if ticks || *left > LEFT_MAX || *left > 0 && self.awaits_applied {
+                *left = 0;
+                applier.wake();
             }
         }
-    }
-
-    /// Followers apply their share of the writes some milliseconds later, many at once: with a
-    /// wake-up and a batch for each message it costs them a tenth more.
-    fn wake_applier(&mut self) {
-        if std::mem::take(&mut self.pending.left) > 0 {
-            self.apply.wake();
-        }
-    }
-
-    fn write_log(&mut self, out: &mut LogOutbox) -> Result<(), Stopped> {
-        self.metrics.log_write_begins(self.clock.now());
-        self.log_writer.turn(&mut self.pending.log_writes, out);
-        self.metrics.log_write_ends(self.clock.now());
-        Router::new(self).after_log_writer(out)?;
-        self.metrics.log(&self.log_writer.stats());
-        self.jobs.prepare_segment();
         Ok(())
+    }
+
+    fn own_turn(&mut self, shards: &Shards, began: &mut Instant) -> Result<(), Stopped> {
+        let mut shard = shards.crew.one(self.at)?;
+        if shard.due() == Due::Nothing {
+            self.is_stopping |= shards.ends[self.at].take(&mut self.taken, shard.inbox());
+        }
+        // The time is read with the shard in hand, so that a shard's time never goes back.
+        *began = self.host.wiring.clock.now();
+        shard.own_turn(*began, &mut self.out);
+        self.deliver(shards)?;
+        self.note(&shard);
+        Ok(())
+    }
+
+    fn joint_turn(&mut self, shards: &Shards, began: &mut Instant) -> Result<(), Stopped> {
+        let mut all = shards.crew.all()?;
+        if !all[0].is_held() {
+            self.is_stopping |= shards.fill(&mut all, &mut self.taken);
+        }
+        *began = self.host.wiring.clock.now();
+        let next_tick = Shard::joint_turn(&mut all, *began, &mut self.out);
+        self.next_tick = self.next_tick.map(|_| next_tick);
+        self.deliver(shards)?;
+        if let LogWay::Own(log) = &mut self.host.log {
+            let notices = log.write().inspect_err(|_| shards.crew.fail())?;
+            all[0].inbox().extend(notices);
+        }
+        self.note(&all[self.at]);
+        // The other threads chose how to sleep before this turn.
+        for (at, thread) in self.host.wiring.mailbox.shards().enumerate() {
+            if at != self.at && all[at].awaits_applied() {
+                rouse(thread);
+            }
+        }
+        Ok(())
+    }
+
+    /// Delivers the outbox while the shards are in hand, so that each region's outputs stay in
+    /// order.
+    fn deliver(&mut self, shards: &Shards) -> Result<(), Stopped> {
+        if !self.out.apply.is_empty() {
+            self.host.wiring.metrics.applier_awaited(self.host.wiring.clock.now());
+        }
+        Router::new(&mut self.host).after_shard(&mut self.out).inspect_err(|_| shards.crew.fail())
+    }
+
+    fn note(&mut self, shard: &Shard) {
+        let awaited = std::mem::replace(&mut self.awaits_applied, shard.awaits_applied());
+        self.due = shard.due();
+        if self.awaits_applied && !awaited {
+            // Another thread's joint turn may have left inputs of this shard with an applier.
+            self.host.left.iter_mut().for_each(|left| *left += 1);
+        }
     }
 }
 
-impl Host for StoreThread {
+impl Host for ShardHost {
     fn deliver(&mut self, effect: Effect<'_>) {
-        match effect {
-            Effect::Fatal(fatal) => (self.on_fatal)(fatal.to_string()),
-            Effect::Shard(input) => self.pending.inputs.push(input),
-            Effect::Job(lane, job) => self.jobs.send(lane, job),
-            Effect::Applier(input) => {
+        match (effect, &mut self.log) {
+            (Effect::Applier(input), _) => {
+                let at = input.applier(self.appliers.len());
+                let (applier, left) = (&self.appliers[at], &mut self.left[at]);
                 // The applier outlives this thread, unless the applier has failed and told why.
                 let _ = match input.can_wait() {
-                    true => self.apply.push_without_wake(input).map(|()| self.pending.left += 1),
-                    false => self.apply.send(input).map(|()| self.pending.left = 0),
+                    true => applier.push_without_wake(input).map(|()| *left += 1),
+                    false => applier.send(input).map(|()| *left = 0),
                 };
             }
-            Effect::LogWriter(write) => self.pending.log_writes.push(write),
-            Effect::Send(messages) => self.transport.send(messages),
-            Effect::Alive(alive) => self.transport.send_alive(alive),
-            Effect::Credit(credit) => self.transport.send_credit(credit),
-            Effect::Report(report) => (self.on_report)(report),
-            Effect::Leading(event) => (self.on_leading)(event),
+            (Effect::LogWriter(write), LogWay::Own(log)) => log.writes.push(write),
+            (Effect::LogWriter(write), LogWay::Shared(log)) => log.send(write),
+            (effect, _) => self.wiring.deliver(effect),
         }
     }
-}
-
-/// How many of these one turn takes.
-fn fitting(taken: &[StoreInput]) -> usize {
-    let mut bytes = 0;
-    let fits = |input: &&StoreInput| {
-        let fits = bytes < TURN_BYTES_MAX;
-        if let StoreInput::Shard(ShardInput::Propose(proposal)) = input {
-            bytes += proposal.writes.byte_size();
-        }
-        fits
-    };
-    taken.iter().take_while(fits).count()
 }

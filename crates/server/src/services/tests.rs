@@ -86,7 +86,7 @@ impl Node {
         let snapshots = SnapshotFolder::open(disk, Path::new("snap"), &[]).expect("empty");
         let resolver: Resolver = Arc::new(|_| Box::pin(async { None }));
         let parts = Parts {
-            shard: Shard::new(config, log.reader(), views.clone()),
+            shards: Shard::several(3, config, log.reader(), views.clone()),
             log_writer: LogWriter::new(log),
             engine: engine.clone(),
             snapshots: snapshots.clone(),

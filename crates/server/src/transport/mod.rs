@@ -1,16 +1,16 @@
 //! From store to store: raft messages and snapshots over gRPC.
 //!
 //! ```text
-//!   store thread ── send ──┬─ a queue a store ── Link ── BatchRaft stream ─────> its services/raft
+//!   shards ─────── send ───┬─ a queue a lane ─── Link ── BatchRaft stream ─────> its services/raft
 //!                          └─ snapshots ── SnapshotSender ── Snapshot stream ───>      │
-//!   store thread <── Unreachable, SnapshotSent ─── (Inbox)                              ▼
-//!   store thread <── messages ──────────────────── (Inbox) <── services/raft <── other stores
+//!   shards <──────── Unreachable, SnapshotSent ─── (Inbox)                              ▼
+//!   shards <──────── messages ──────────────────── (Inbox) <── services/raft <── other stores
 //! ```
 //!
 //! Raft needs no delivery guarantee, so the transport gives none: a message arrives once or never,
-//! in order as long as a connection lasts. A message that cannot be sent is dropped, and the shard
-//! is told ([`ShardInput::Unreachable`]) once for each time that the link breaks. Each snapshot
-//! message is answered by exactly one [`ShardInput::SnapshotSent`].
+//! in its region's order as long as a connection lasts. A message that cannot be sent is dropped,
+//! and the shard is told ([`ShardInput::Unreachable`]) once for each time that the link breaks.
+//! Each snapshot message is answered by exactly one [`ShardInput::SnapshotSent`].
 //!
 //! Batches need no timer: while one is written the next piles up in the queue.
 //!
@@ -32,7 +32,7 @@ use futures_util::future::BoxFuture;
 use net::Dialer;
 use raft::Body;
 use store::snapshot::SnapshotFolder;
-use store::{RaftMessage, ShardInput, SnapshotCredit, StoreAlive};
+use store::{RaftMessage, ShardInput, SnapshotCredit, StoreAlive, place_of};
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinSet;
@@ -87,6 +87,9 @@ pub(crate) struct TransportParts {
     /// Where the files lie that snapshot messages speak of.
     pub(crate) snapshots: SnapshotFolder,
     pub(crate) metrics: Arc<Metrics>,
+    /// Connections to each store, among which the regions are divided.
+    pub(crate) lanes: usize,
+    /// Limits of a lane's queue.
     pub(crate) queue_limits: QueueLimits,
     pub(crate) snapshot_limits: SnapshotLimits,
 }
@@ -96,7 +99,8 @@ pub(crate) struct Transport {
     parts: Arc<TransportParts>,
     snapshots: Arc<snapshot_sender::SnapshotSender>,
     runtime: Handle,
-    out: Mutex<Out>,
+    /// A lane has a connection to every store.
+    lanes: Vec<Mutex<Out>>,
 }
 
 #[derive(Default)]
@@ -110,7 +114,8 @@ impl Transport {
     pub(crate) fn start(parts: TransportParts, runtime: Handle) -> Self {
         let parts = Arc::new(parts);
         let snapshots = Arc::new(snapshot_sender::SnapshotSender::new(parts.clone()));
-        Self { parts, snapshots, runtime, out: Mutex::default() }
+        let lanes = (0..parts.lanes).map(|_| Mutex::default()).collect();
+        Self { parts, snapshots, runtime, lanes }
     }
 
     /// Sends what can be sent and drops the rest; `messages` is empty afterwards. Does not wait.
@@ -118,7 +123,7 @@ impl Transport {
         if messages.is_empty() {
             return;
         }
-        let mut groups = BTreeMap::<StoreId, Vec<RaftMessage>>::new();
+        let mut groups = BTreeMap::<(usize, StoreId), Vec<RaftMessage>>::new();
         for message in messages.drain(..) {
             match message.message.body {
                 Body::Snapshot { .. } => self.send_snapshot(message),
@@ -126,39 +131,42 @@ impl Transport {
                 _ if message.to.store_id == self.parts.store_id => {
                     self.parts.metrics.transport().dropped.add(1);
                 }
-                _ => groups.entry(message.to.store_id).or_default().push(message),
+                _ => {
+                    let lane = place_of(message.region_id, self.lanes.len());
+                    groups.entry((lane, message.to.store_id)).or_default().push(message);
+                }
             }
         }
-        for (store, group) in groups {
-            let lost = self.queue(store).push(group);
+        for ((lane, store), group) in groups {
+            let lost = self.queue(lane, store).push(group);
             self.parts.note(store, lost);
         }
     }
 
     /// Sends a sign of life. Does not wait.
     pub(crate) fn send_alive(&self, alive: StoreAlive) {
-        self.queue(alive.to).push_alive(alive);
+        self.queue(0, alive.to).push_alive(alive);
     }
 
     /// Sends a request for a snapshot credit, or a grant. Does not wait.
     pub(crate) fn send_credit(&self, credit: SnapshotCredit) {
         // Only an earlier peer of the region can have its leader on the local store too.
         if credit.to.store_id != self.parts.store_id {
-            self.queue(credit.to.store_id).push_credit(credit);
+            self.queue(0, credit.to.store_id).push_credit(credit);
         }
     }
 
     fn send_snapshot(&self, message: RaftMessage) {
         let transfer = self.snapshots.clone().transfer(message);
-        let mut out = self.out();
+        let mut out = self.out(0);
         // The set keeps what has ended until somebody asks.
         while out.tasks.try_join_next().is_some() {}
         out.tasks.spawn_on(transfer, &self.runtime);
     }
 
     /// The queue of a store, with a task behind it.
-    fn queue(&self, store: StoreId) -> Arc<queue::Queue> {
-        let mut guard = self.out();
+    fn queue(&self, lane: usize, store: StoreId) -> Arc<queue::Queue> {
+        let mut guard = self.out(lane);
         let out = &mut *guard;
         let queue = out.queues.entry(store).or_insert_with(|| {
             let queue = Arc::new(queue::Queue::new(self.parts.queue_limits));
@@ -169,20 +177,20 @@ impl Transport {
         queue.clone()
     }
 
-    fn out(&self) -> std::sync::MutexGuard<'_, Out> {
-        self.out.lock().unwrap_or_else(PoisonError::into_inner)
+    fn out(&self, lane: usize) -> std::sync::MutexGuard<'_, Out> {
+        self.lanes[lane].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether nothing is known to be wrong on the way to `store`.
     #[cfg(test)]
     pub(crate) fn is_clear(&self, store: StoreId) -> bool {
-        self.out().queues.get(&store).is_some_and(|queue| queue.is_clear())
+        self.out(0).queues.get(&store).is_some_and(|queue| queue.is_clear())
     }
 
     /// Messages and bytes that wait for `store`.
     #[cfg(test)]
     pub(crate) fn depth(&self, store: StoreId) -> (usize, usize) {
-        self.out().queues.get(&store).map_or((0, 0), |queue| queue.depth())
+        self.out(0).queues.get(&store).map_or((0, 0), |queue| queue.depth())
     }
 }
 

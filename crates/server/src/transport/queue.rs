@@ -1,7 +1,7 @@
 //! The send queue for a store, bounded by count and by bytes.
 //!
 //! ```text
-//!   store thread ── push ──> [ messages ] ── next_batch ──> stream of one connection
+//!   shards ──────── push ──> [ messages ] ── next_batch ──> stream of one connection
 //!                    │ full: dropped           │ broken: fail() drops all that waits
 //!                    └──── told once, until the way was clear again ────┘
 //! ```
@@ -10,8 +10,8 @@
 //! entry after entry. One word is enough, for as long as the same trouble lasts.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use base::lock::{Lock, Locked};
 use raft::Body;
 use store::{RaftMessage, SnapshotCredit, StoreAlive};
 use tokio::sync::Notify;
@@ -49,6 +49,15 @@ impl Default for QueueLimits {
     }
 }
 
+impl QueueLimits {
+    /// The limits of one of so many lanes. A lane keeps a quarter of the bytes: all load may lie on
+    /// one region.
+    pub(crate) fn of_lane(lanes: usize) -> Self {
+        let whole = Self::default();
+        Self { bytes_max: whole.bytes_max / lanes.min(4), ..whole }
+    }
+}
+
 /// The weight of a message: about its size in memory, and a bit more than its size on the wire.
 pub(crate) fn weight(message: &RaftMessage) -> usize {
     let carried = match &message.message.body {
@@ -75,7 +84,7 @@ pub(crate) struct Lost {
 /// The queue of one destination. Many push, one takes.
 pub(crate) struct Queue {
     limits: QueueLimits,
-    waiting: Mutex<Waiting>,
+    waiting: Lock<Waiting>,
     /// There is something again.
     filled: Notify,
 }
@@ -115,7 +124,7 @@ impl Waiting {
 impl Queue {
     pub(crate) fn new(limits: QueueLimits) -> Self {
         assert!(limits.messages_max > 0 && limits.batch_messages_max > 0, "nothing would pass");
-        Self { limits, waiting: Mutex::default(), filled: Notify::new() }
+        Self { limits, waiting: Lock::new("transport", Waiting::default()), filled: Notify::new() }
     }
 
     /// Puts messages behind those that wait, as far as there is room; the rest is dropped.
@@ -229,8 +238,8 @@ impl Queue {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> Locked<'_, Waiting> {
+        self.waiting.lock()
     }
 
     /// Whether the next trouble would be news.

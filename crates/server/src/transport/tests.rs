@@ -266,6 +266,7 @@ impl Site {
             inbox: inbox.clone(),
             snapshots: snapshots.clone(),
             metrics: metrics.clone(),
+            lanes: 1,
             queue_limits: limits.queue,
             snapshot_limits: limits.snapshot,
         };

@@ -5,6 +5,7 @@
 mod slow_score;
 mod stall;
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use base::Instant;
 
 use self::slow_score::SlowScore;
 use self::stall::Stall;
+use crate::runtime::Cores;
 
 /// The writers of the disk, as the log calls them.
 const RAFT_LOG: &str = "raft log";
@@ -23,7 +25,21 @@ pub(crate) struct WriteWatch {
     /// Of the raft log's writes.
     slow_score: Mutex<SlowScore>,
     log: Stall,
-    engine: Stall,
+    engine: Appliers,
+}
+
+/// A write for each applier.
+#[derive(Debug)]
+struct Appliers {
+    writes: [Stall; Cores::PLACES_MAX],
+    /// Those behind have never written.
+    count: AtomicUsize,
+}
+
+impl Default for Appliers {
+    fn default() -> Self {
+        Self { writes: std::array::from_fn(|_| Stall::default()), count: AtomicUsize::new(1) }
+    }
 }
 
 impl WriteWatch {
@@ -38,18 +54,23 @@ impl WriteWatch {
         self.log.end(RAFT_LOG, now)
     }
 
-    pub(crate) fn engine_begins(&self, now: Instant) {
-        self.engine.begin(now);
+    pub(crate) fn engine_begins(&self, applier: usize, now: Instant) {
+        if applier >= self.engine.count.load(Ordering::Relaxed) {
+            self.engine.count.fetch_max(applier + 1, Ordering::Relaxed);
+        }
+        self.engine.writes[applier].begin(now);
     }
 
     /// Returns how long the write took.
-    pub(crate) fn engine_ends(&self, now: Instant) -> Duration {
-        self.engine.end(ENGINE, now)
+    pub(crate) fn engine_ends(&self, applier: usize, now: Instant) -> Duration {
+        self.engine.writes[applier].end(ENGINE, now)
     }
 
     /// The reason to refuse writes, while the raft log or the engine does not finish a write.
     pub(crate) fn refusal(&self, now: Instant) -> Option<&'static str> {
-        let is_stalled = self.log.lasts(RAFT_LOG, now) || self.engine.lasts(ENGINE, now);
+        let writes = &self.engine.writes[..self.engine.count.load(Ordering::Relaxed)];
+        let is_stalled =
+            self.log.lasts(RAFT_LOG, now) || writes.iter().any(|write| write.lasts(ENGINE, now));
         is_stalled.then_some("the store's disk does not keep up")
     }
 

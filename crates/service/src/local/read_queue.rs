@@ -56,7 +56,7 @@ impl ReadQueue {
     pub(crate) fn new(runtime: Runtime) -> Self {
         let moved = Notify::new();
         let low_turn = Arc::new(Semaphore::new(1));
-        let cores = runtime.cores();
+        let cores = runtime.cores().count();
         let threads = Arc::new(Semaphore::new(THREADS));
         Self(Arc::new(Shared { runtime, reads: Mutex::default(), moved, low_turn, threads, cores }))
     }

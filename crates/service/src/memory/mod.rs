@@ -73,6 +73,7 @@ struct Shared {
     lender: OnceLock<Lender>,
     /// Bytes that were given to calls since the last measurement.
     given: AtomicU64,
+    has_freed_much: AtomicBool,
 }
 
 impl Default for MemoryBudget {
@@ -105,6 +106,17 @@ impl MemoryBudget {
     /// budget keeps its first lender.
     pub fn lend_from(&self, lender: impl Fn(u64) + Send + Sync + 'static) {
         let _ = self.0.lender.set(Box::new(lender));
+    }
+
+    /// Notes that blocks of many MiB were freed. The allocator keeps such a block for a second, and
+    /// the next block, on another thread, seldom takes its place.
+    pub(crate) fn freed_much(&self) {
+        self.0.has_freed_much.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether that has happened since the last call.
+    pub fn take_freed_much(&self) -> bool {
+        self.0.has_freed_much.swap(false, Ordering::Relaxed)
     }
 
     /// The bytes that requests, reads and unsent answers have, or are about to allocate.

@@ -115,20 +115,35 @@ impl Metrics {
         set(&self.keys_written, total);
     }
 
-    /// The applier begins a turn.
+    /// So many more keys were written by an applier.
+    pub fn more_keys_written(&self, keys: u64) {
+        add(&self.keys_written, keys);
+    }
+
+    /// The only applier begins a turn.
     pub fn apply_turn_begins(&self, now: Instant) {
-        self.rounds.applier_begins(now);
-        set(&self.apply_turn, now.0);
-        self.writes.engine_begins(now);
+        self.applier_begins(0, now);
     }
 
     /// The turn is over.
     pub fn apply_turn_ends(&self, now: Instant) {
-        self.apply_times.add(self.writes.engine_ends(now));
+        self.applier_ends(0, now);
     }
 
-    /// When the applier's last turn began. A write that the applier answers was applied in that
-    /// turn.
+    /// One of several appliers begins a turn.
+    pub fn applier_begins(&self, applier: usize, now: Instant) {
+        self.rounds.applier_begins(now);
+        set(&self.apply_turn, now.0);
+        self.writes.engine_begins(applier, now);
+    }
+
+    /// The applier's turn is over.
+    pub fn applier_ends(&self, applier: usize, now: Instant) {
+        self.apply_times.add(self.writes.engine_ends(applier, now));
+    }
+
+    /// When the last turn of any applier began. A write that is answered now was applied in that
+    /// turn, or in a turn beside it.
     pub fn apply_turn(&self) -> Instant {
         Instant(get(&self.apply_turn))
     }
@@ -277,6 +292,7 @@ impl Metrics {
         let mut all = self.calls.series();
         all.extend(self.work.series(reads));
         all.extend(self.rounds.series());
+        all.extend(held_locks());
         all.extend([
             Series::histogram(
                 "tikv_raftstore_append_log_duration_seconds",
@@ -303,6 +319,15 @@ impl Metrics {
         ]);
         all
     }
+}
+
+/// Only a node that was started to time its locks has this series.
+fn held_locks() -> Option<Series> {
+    let locks = base::lock::held_times().into_iter().enumerate().map(|(number, (name, held))| {
+        (vec![("lock", name.to_owned()), ("number", number.to_string())], held.as_secs_f64())
+    });
+    let help = "Processor time for which a lock was held";
+    (locks.len() > 0).then(|| Series::counter("pontoon_lock_held_seconds", help, locks))
 }
 
 /// Counts an open connection until it is dropped.

@@ -5,10 +5,10 @@
 
 pub(crate) mod backoff;
 pub mod clock;
+mod cores;
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::thread::available_parallelism;
 use std::time::Duration;
 
 use base::Instant;
@@ -17,6 +17,7 @@ use jiff::tz::TimeZone;
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 
+pub use self::cores::Cores;
 use crate::runtime::clock::{Clock, nanos_since_1970};
 
 /// Work for the host to run: it does nothing before, and ends when it is dropped.
@@ -25,9 +26,6 @@ pub type Task = BoxFuture<'static, ()>;
 /// Callback by which a component reports a fatal error to the node.
 pub type OnFatal = Arc<dyn Fn(String) + Send + Sync>;
 
-/// The processors that a simulated machine has.
-const SIMULATED_CORES: usize = 2;
-
 /// The machine that a node runs on. Cheap to clone.
 #[derive(Clone)]
 pub struct Runtime(Kind);
@@ -35,7 +33,7 @@ pub struct Runtime(Kind);
 /// An enum rather than a trait, so that calls on a server pay for no indirection.
 #[derive(Clone)]
 enum Kind {
-    Tokio(Handle, Clock),
+    Tokio(Handle, Clock, Cores),
     Simulated(Arc<dyn SimulatedMachine>),
 }
 
@@ -58,12 +56,22 @@ pub trait SimulatedMachine: Send + Sync {
 
     /// Runs `work` on a thread that may wait for the disk.
     fn block(&self, work: Box<dyn FnOnce() + Send>);
+
+    /// The cores that the node uses.
+    fn cores(&self) -> Cores {
+        Cores::new(2).expect("within the bounds")
+    }
 }
 
 impl Runtime {
     /// The tokio runtime from within which this is called.
     pub fn tokio(clock: Clock) -> Self {
-        Self(Kind::Tokio(Handle::current(), clock))
+        Self::tokio_on(clock, Cores::of_machine())
+    }
+
+    /// The same, for a node that uses so many cores.
+    pub fn tokio_on(clock: Clock, cores: Cores) -> Self {
+        Self(Kind::Tokio(Handle::current(), clock, cores))
     }
 
     /// A simulated machine.
@@ -75,7 +83,7 @@ impl Runtime {
     #[inline]
     pub fn now(&self) -> Instant {
         match &self.0 {
-            Kind::Tokio(_, clock) => clock.now(),
+            Kind::Tokio(_, clock, _) => clock.now(),
             Kind::Simulated(machine) => machine.now(),
         }
     }
@@ -83,7 +91,7 @@ impl Runtime {
     /// Milliseconds since 1970. May jump, also backwards.
     pub fn wall_ms(&self) -> u64 {
         match &self.0 {
-            Kind::Tokio(_, clock) => clock.wall_ms(),
+            Kind::Tokio(_, clock, _) => clock.wall_ms(),
             Kind::Simulated(machine) => machine.wall_ms(),
         }
     }
@@ -123,11 +131,11 @@ impl Runtime {
         std::thread::yield_now();
     }
 
-    /// The processors of the machine.
-    pub(crate) fn cores(&self) -> usize {
+    /// The cores that the node uses.
+    pub(crate) fn cores(&self) -> Cores {
         match &self.0 {
-            Kind::Tokio(..) => available_parallelism().map_or(1, usize::from),
-            Kind::Simulated(_) => SIMULATED_CORES,
+            Kind::Tokio(.., cores) => *cores,
+            Kind::Simulated(machine) => machine.cores(),
         }
     }
 
@@ -162,7 +170,7 @@ impl Runtime {
     /// Spawns a concurrent task. May be called on any thread.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         match &self.0 {
-            Kind::Tokio(handle, _) => drop(handle.spawn(task)),
+            Kind::Tokio(handle, ..) => drop(handle.spawn(task)),
             Kind::Simulated(machine) => machine.spawn(Box::pin(task)),
         }
     }
@@ -174,7 +182,7 @@ impl Runtime {
         work: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {
         match &self.0 {
-            Kind::Tokio(handle, _) => finished(handle.spawn(work).await),
+            Kind::Tokio(handle, ..) => finished(handle.spawn(work).await),
             Kind::Simulated(machine) => {
                 let (send, receive) = oneshot::channel();
                 machine.spawn(Box::pin(async move { drop(send.send(work.await)) }));
@@ -189,7 +197,7 @@ impl Runtime {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
         match &self.0 {
-            Kind::Tokio(handle, _) => finished(handle.spawn_blocking(work).await),
+            Kind::Tokio(handle, ..) => finished(handle.spawn_blocking(work).await),
             Kind::Simulated(machine) => {
                 let (send, receive) = oneshot::channel();
                 machine.block(Box::new(move || drop(send.send(work()))));

@@ -152,9 +152,12 @@ impl World {
         self.nodes[slot].machine = machine.clone();
         self.nodes[slot].store_id = Some(store_id);
         let calls = self.start_calls(slot, &machine, &folder, gc);
-        let mut core = Core::new(&machine, log, folder, config, calls);
+        let mut core = Core::new(&machine, log, folder, config, &self.plan, calls);
         self.checks.recovered(slot, store_id, &machine, &recovered);
-        core.inbox.extend(recovered.starts.iter().cloned().map(ShardInput::Create));
+        recovered
+            .starts
+            .iter()
+            .for_each(|start| core.shards.tell(ShardInput::Create(start.clone())));
         self.nodes[slot].process.as_mut().expect("it starts").core = Some(core);
         self.stores.insert(store_id, slot);
         self.wake(slot, Actor::Shard);

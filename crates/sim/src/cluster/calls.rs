@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use base::{Instant, StoreId, TimeStamp};
+use base::{StoreId, TimeStamp};
 use client::{StoreReply, StoreRequest};
 use futures_util::future::ready;
 use futures_util::{StreamExt, stream};
@@ -24,7 +24,7 @@ use service::pd::{self, PdService};
 use service::placement_host::{EtcdQueue, PlacementHost};
 use service::placement_link::PlacementLink;
 use service::reporter::Reporter;
-use service::runtime::{OnFatal, SimulatedMachine, Task};
+use service::runtime::{Cores, OnFatal, Task};
 use service::start_up::StartUp;
 use service::store_handle::{StoreHandle, StoreParts};
 use service::testing::NoMembers;
@@ -40,12 +40,12 @@ use txn::scheduler::Limits;
 
 use super::backups::{BackupPlan, Services};
 use super::boot::CLUSTER;
-use super::clock::Clock;
 use super::cold::ColdEngine;
 use super::event::{CallId, Caller, Event, Purpose, Reply, Request, Slot};
+use super::node_machine::NodeMachine;
 use super::node_network::NodeNetwork;
 use super::process::Machine;
-use super::txn::{Ask, LeafId, News, Owner, Port, TxnPlan, ask_for_commit_ts};
+use super::txn::{Ask, LeafId, News, Owner, TxnPlan, ask_for_commit_ts};
 use super::world::World;
 
 /// Work for a thread that may wait for the disk.
@@ -104,46 +104,11 @@ impl Served {
     }
 }
 
-/// The clocks and threads of a node.
-struct NodeMachine {
-    clock: Clock,
-    port: Port,
-    /// Timestamps follow the clock in steps of so many milliseconds.
-    stamp_step_ms: u64,
-}
-
 /// The settings of a node's service that the seed decides.
 struct ServicePlan {
     txn: Option<TxnPlan>,
     backups: Option<BackupPlan>,
     settings: Settings,
-}
-
-impl SimulatedMachine for NodeMachine {
-    fn now(&self) -> Instant {
-        self.clock.local(self.port.now())
-    }
-
-    fn wall_ms(&self) -> u64 {
-        self.clock.wall_ms(self.port.now())
-    }
-
-    fn stamp_ms(&self, time_ms: u64) -> u64 {
-        time_ms - time_ms % self.stamp_step_ms
-    }
-
-    fn sleep(&self, time: Duration) -> Task {
-        let port = self.port.clone();
-        Box::pin(async move { port.sleep(time).await })
-    }
-
-    fn spawn(&self, task: Task) {
-        self.port.spawn(task);
-    }
-
-    fn block(&self, work: Work) {
-        self.port.block(work);
-    }
 }
 
 impl Calls {
@@ -271,7 +236,10 @@ impl World {
         let txn = self.plan.txn;
         let max_store_down = self.plan.max_store_down;
         let stamp_step_ms = txn.map_or(1, |plan| plan.stamp_step_ms);
-        let node = NodeMachine { clock: self.nodes[slot].clock.clone(), port, stamp_step_ms };
+        // As many schedulers of transactions as shards.
+        let cores = Cores::new(2 * self.plan.shards).expect("a plan has few shards");
+        let node =
+            NodeMachine { clock: self.nodes[slot].clock.clone(), port, stamp_step_ms, cores };
         let settings = Settings { max_store_down, ..Settings::default() };
         let plan = ServicePlan { txn, backups: self.plan.backups.clone(), settings };
         let record = self.store_record(slot);

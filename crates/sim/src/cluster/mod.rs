@@ -48,6 +48,7 @@ mod model;
 #[cfg(feature = "mutations")]
 mod mutations;
 mod network;
+mod node_machine;
 mod node_network;
 mod placement;
 mod plan;

@@ -123,6 +123,9 @@ pub(crate) struct Plan {
     pub(crate) region_max_keys: u64,
     /// One read in so many is sent to any replica; never if zero.
     pub(crate) replica_reads: u64,
+    /// A node has so many shards and appliers.
+    pub(crate) shards: usize,
+    pub(crate) appliers: usize,
     /// Within which a shard, and an applier, takes its turn: what comes meanwhile is one turn.
     pub(crate) shard_delay: Duration,
     pub(crate) apply_delay: Duration,
@@ -198,6 +201,8 @@ impl Plan {
             members_stay: false,
             balances: true,
             txn: draws_transactions(options, prng).then(|| TxnPlan::draw(prng)),
+            shards: pick(prng, &[1, 2, 3, 8]) as usize,
+            appliers: pick(prng, &[1, 2, 3, 8]) as usize,
             backups: None,
             options: options.clone(),
         };
@@ -211,7 +216,17 @@ impl Plan {
             drift_ppm: if calm { 0 } else { drawn.drift_ppm },
             shard_delay: if calm { AT_ONCE } else { drawn.shard_delay },
             apply_delay: if calm { AT_ONCE } else { drawn.apply_delay },
+            shards: if calm { 1 } else { drawn.shards },
+            appliers: if calm { 1 } else { drawn.appliers },
             ..drawn
+        }
+    }
+
+    /// A story has few seeds, so they take one shard and several in turn.
+    pub(crate) fn for_seed(self, seed: u64) -> Self {
+        match self.options.story {
+            Some(_) if seed % 2 == 1 => Self { shards: 8, appliers: 3, ..self },
+            _ => self,
         }
     }
 

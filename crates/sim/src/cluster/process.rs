@@ -12,14 +12,16 @@ use storage::log::{LogError, LogOptions, LogReader, Preparer, RaftLog};
 use store::import::ImportFolder;
 use store::snapshot::SnapshotFolder;
 use store::{
-    Applier, ApplyInput, DiskRoom, Job, LogWrite, LogWriter, Recovered, RegionViews, Shard,
-    ShardConfig, ShardInput, WriteResult,
+    Applier, DiskRoom, Job, LogWrite, LogWriter, Recovered, RegionViews, Shard, ShardConfig,
+    WriteResult,
 };
 
 use super::boot::Boot;
 use super::calls::Calls;
 use super::clock::Clock;
+use super::drive::crew::{Appliers, Shards};
 use super::event::{Actor, Slot};
+use super::plan::Plan;
 use super::txn::Collecting;
 
 /// Length of a segment of the raft log: short, so that segments come and go.
@@ -165,9 +167,9 @@ pub(crate) enum Chore {
 /// A running store.
 pub(crate) struct Core {
     pub(crate) views: Arc<RegionViews>,
-    pub(crate) shard: Shard,
+    pub(crate) shards: Shards,
     pub(crate) writer: LogWriter,
-    pub(crate) applier: Applier,
+    pub(crate) appliers: Appliers,
     pub(crate) preparer: Preparer,
     /// Reads the durable part of the log.
     pub(crate) log: LogReader,
@@ -175,9 +177,7 @@ pub(crate) struct Core {
     pub(crate) cleared: Vec<KeyRange>,
     pub(crate) preparing: bool,
     pub(crate) folder: SnapshotFolder,
-    pub(crate) inbox: Vec<ShardInput>,
     pub(crate) log_inbox: Vec<LogWrite>,
-    pub(crate) apply_inbox: Vec<ApplyInput>,
     /// The queue of each actor that stands for a lane.
     pub(crate) chores: [VecDeque<Chore>; Actor::ALL.len()],
     /// When each actor will run.
@@ -198,26 +198,27 @@ impl Core {
         log: RaftLog,
         folder: SnapshotFolder,
         config: ShardConfig,
+        plan: &Plan,
         calls: Calls,
     ) -> Self {
         let views = calls.views().clone();
-        let shard = Shard::new(config, log.reader(), views.clone());
+        let shards = Shards::new(Shard::several(plan.shards, config, log.reader(), views.clone()));
+        let applier = |_| {
+            Applier::new(Arc::new(machine.engine.clone())).with_imports(ImportFolder::new(&folder))
+        };
         let reader = log.reader();
         let writer = LogWriter::new(log);
         Self {
             views,
-            shard,
+            shards,
             preparer: writer.preparer(),
             log: reader,
             cleared: Vec::new(),
             preparing: false,
             writer,
-            applier: Applier::new(Arc::new(machine.engine.clone()))
-                .with_imports(ImportFolder::new(&folder)),
+            appliers: Appliers::new((0..plan.appliers).map(applier).collect()),
             folder,
-            inbox: Vec::new(),
             log_inbox: Vec::new(),
-            apply_inbox: Vec::new(),
             chores: Default::default(),
             wakes: [None; Actor::ALL.len()],
             last_wakes: [None; Actor::ALL.len()],
@@ -228,14 +229,14 @@ impl Core {
         }
     }
 
-    /// Whether the actor has anything to do.
-    pub(crate) fn has_work(&self, actor: Actor) -> bool {
+    /// From when on the actor can do its work, if it has any.
+    pub(crate) fn ready_at(&self, actor: Actor) -> Option<Instant> {
         match actor {
-            Actor::Shard => !self.inbox.is_empty(),
-            Actor::Log => !self.log_inbox.is_empty(),
-            Actor::Applier => !self.apply_inbox.is_empty(),
+            Actor::Shard => self.shards.ready_at(),
+            Actor::Log => self.log_inbox.first().map(|_| Instant::ZERO),
+            Actor::Applier => self.appliers.ready_at(),
             Actor::Disk | Actor::Build | Actor::Check | Actor::Range => {
-                !self.chores[actor as usize].is_empty()
+                self.chores[actor as usize].front().map(|_| Instant::ZERO)
             }
         }
     }

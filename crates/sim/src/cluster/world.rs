@@ -88,7 +88,7 @@ pub(crate) struct World {
 impl World {
     pub(crate) fn new(seed: u64, options: &Options) -> Self {
         let mut prng = Prng::new(seed);
-        let plan = Plan::new(options, &mut prng.fork());
+        let plan = Plan::new(options, &mut prng.fork()).for_seed(seed);
         let mut clocks = prng.fork();
         let mut drift = || match plan.drift_ppm {
             0 => 0,
@@ -278,10 +278,10 @@ impl World {
         ReplyTo::new(move |result| results.push(number, result))
     }
 
-    /// The shard of a node is told.
+    /// The shards of a node are told.
     pub(crate) fn tell(&mut self, slot: Slot, input: ShardInput) {
         if let Some(core) = self.nodes[slot].core() {
-            core.inbox.push(input);
+            core.shards.tell(input);
             self.wake(slot, Actor::Shard);
         }
     }

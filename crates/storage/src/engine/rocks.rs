@@ -93,20 +93,30 @@ impl RocksEngine {
     /// earlier engine, has the folder, and with [`Foreign`](EngineErrorKind::Foreign) if the folder
     /// holds a database with other families.
     pub fn open(dir: &Path, options: &RocksOptions) -> Result<Self, EngineError> {
+        Self::open_for(1, dir, options)
+    }
+
+    /// The same, set up for so many threads that write at once. Nothing on the disk depends on the
+    /// number.
+    pub fn open_for(
+        writers: usize,
+        dir: &Path,
+        options: &RocksOptions,
+    ) -> Result<Self, EngineError> {
         let operation = "open the engine in";
         let logs = sync_logs(&RealDisk::new(), dir)
             .map_err(|error| EngineError::from_io("sync the logs of", dir, &error))?;
         if logs == 0 && dir.join("CURRENT").exists() {
             // The process ended while it created the database, before there was a log. RocksDB
             // refuses that if it is to check the logs, and begins one if not.
-            drop(open_database(operation, dir, options, &options.cache(), options.database())?);
+            drop(open_database(operation, dir, options, &options.cache(1), options.database(1))?);
         }
-        let mut database = options.database();
+        let mut database = options.database(writers);
         database.set_track_and_verify_wals(true);
         let doubt = dir.join(IN_DOUBT);
         let in_doubt = doubt.exists();
         database.set_avoid_flush_during_recovery(!in_doubt);
-        let cache = options.cache();
+        let cache = options.cache(writers);
         let (db, background) = open_database(operation, dir, options, &cache, database)?;
         if in_doubt {
             // If it stays, the next start writes files once more.

@@ -2,8 +2,8 @@
 //!
 //! The goals of the settings, in order of priority:
 //!
-//! - one writer. The applier writes batch after batch, so everything that lets several writers help
-//!   each other (concurrent memtable writes, pipelining, yielding) is off;
+//! - cheap writes: several appliers fill the memtables side by side, and a single applier pays for
+//!   no coordination;
 //! - little memory and disk at rest: small arena blocks, no file is allocated ahead of its
 //!   contents, no info log, few threads, and caches that have one bound for all families together;
 //! - a write-ahead log that costs nothing on the write path: it is buffered and reaches the disk
@@ -143,15 +143,16 @@ impl fmt::Debug for RocksOptions {
 
 impl RocksOptions {
     /// The options of the whole database.
-    pub(super) fn database(&self) -> Options {
+    pub(super) fn database(&self, writers: usize) -> Options {
         let mut options = Options::default();
         options.create_if_missing(true);
         options.create_missing_column_families(true);
 
-        // One writer.
-        options.set_allow_concurrent_memtable_write(false);
+        // Of several writers one appends to the log for all, and then each fills the memtables with
+        // its own batch, while the next group appends. A writer that waits sleeps at once.
+        options.set_allow_concurrent_memtable_write(writers > 1);
+        options.set_enable_pipelined_write(writers > 1);
         options.set_enable_write_thread_adaptive_yield(false);
-        options.set_enable_pipelined_write(false);
 
         // The log: buffered, cut at the first damage, replayed into memtables.
         options.set_manual_wal_flush(true);
@@ -191,10 +192,11 @@ impl RocksOptions {
     }
 
     /// The block cache that all families share. Pinned blocks may exceed the bound for a moment.
-    pub(super) fn cache(&self) -> BlockCache {
+    pub(super) fn cache(&self, writers: usize) -> BlockCache {
         let mut options = LruCacheOptions::default();
         options.set_capacity(self.block_cache_bytes);
-        options.set_num_shard_bits(4);
+        // Each part has a lock, and a share of the capacity. RocksDB's own choice ends at 6 bits.
+        options.set_num_shard_bits(if writers > 4 { 6 } else { 4 });
         BlockCache(Cache::new_lru_cache_opts(&options))
     }
 

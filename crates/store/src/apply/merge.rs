@@ -137,6 +137,9 @@ impl Applier {
 
     /// Goes on with regions whose source is there by now.
     pub(super) fn resume(&mut self, out: &mut ApplyOutbox) -> Result<(), Fatal> {
+        if !self.has_all {
+            return Ok(());
+        }
         let mut ready = self.paused.iter().copied().filter(|id| {
             let merge = &self.regions[id].paused.as_ref().expect("it is paused").merge;
             self.regions.get(&merge.source.id).is_some_and(|source| source.has_ended(merge))

@@ -18,6 +18,9 @@
 //!    members: the receiver of the report may remove a store that the group needed before, and the
 //!    group would need that store again if a power loss undid the change on the other stores.
 //!
+//! A store may have several appliers, each with the regions of one [place](crate::place_of). They
+//! take turns as [shards](crate::Shard) do (`turns.rs`).
+//!
 //! `stage` applies ordinary entries, `merge` the entries of a merge, `import` entries with files,
 //! and `life` the steps that are not in the log.
 
@@ -25,8 +28,9 @@ mod import;
 mod life;
 mod merge;
 mod stage;
+mod turns;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use base::{Entry, EntryKind, Epoch, Index, KeyRange, PeerId, Region, RegionId, Term};
@@ -42,6 +46,7 @@ use crate::codec::states::ApplyState;
 use crate::command::{Merge, is_writes};
 use crate::import::{ImportFolder, ImportedFile};
 use crate::job::Job;
+use crate::layout::{Divided, Part};
 use crate::merge::{Absorbed, MergeState};
 use crate::request::{ReplyTo, WriteResult};
 use crate::snapshot::CancelToken;
@@ -211,11 +216,17 @@ impl ApplyRegion {
     }
 }
 
-/// The applier of one store. Driven by messages; the one piece of the store that writes data to the
+/// The applier of a part of a store's regions. Driven by messages; appliers alone write data to the
 /// engine.
 pub struct Applier {
     engine: Arc<dyn Engine>,
-    regions: BTreeMap<RegionId, ApplyRegion>,
+    /// This applier's regions, between turns.
+    own: Part<ApplyRegion>,
+    /// The regions in hand during a turn.
+    regions: Divided<ApplyRegion>,
+    /// Whether those are all regions of the store. Only then are `building`, `wanted` and `paused`
+    /// looked at, which the first applier keeps for all.
+    has_all: bool,
     batch: WriteBatch,
     /// Regions with something staged.
     staged: Vec<RegionId>,
@@ -244,7 +255,9 @@ impl Applier {
     pub fn new(engine: Arc<dyn Engine>) -> Self {
         Self {
             engine,
-            regions: BTreeMap::new(),
+            own: Part::new(),
+            regions: Divided::default(),
+            has_all: false,
             batch: WriteBatch::new(),
             staged: Vec::new(),
             building: 0,
@@ -265,10 +278,9 @@ impl Applier {
         self.keys_written
     }
 
-    /// Takes everything in `inbox`, writes it, and only then hands out answers and notices. After a
-    /// turn that set `fatal` the applier must not be used again.
-    pub fn turn(&mut self, inbox: &mut Vec<ApplyInput>, out: &mut ApplyOutbox) {
-        for input in inbox.drain(..) {
+    /// Takes the inputs, writes them, and only then hands out answers and notices.
+    fn take_all(&mut self, inputs: impl Iterator<Item = ApplyInput>, out: &mut ApplyOutbox) {
+        for input in inputs {
             let result = self.take(input, out).and_then(|()| self.resume(out));
             let result = result.and_then(|()| match self.batch.byte_size() > BATCH_BYTES_MAX {
                 true => self.write(out),
@@ -408,7 +420,9 @@ impl Applier {
             }
         }
         self.unsynced.append(&mut self.taken);
-        self.begin_snapshots(out);
+        if self.has_all {
+            self.begin_snapshots(out);
+        }
         Ok(())
     }
 }

@@ -298,17 +298,25 @@ impl<'a> Fields<'a> {
         Ok(())
     }
 
+    #[inline]
     fn varint(&mut self) -> Result<u64, CommandError> {
         match self.rest.split_first() {
             Some((&byte, rest)) if byte < 0x80 => {
                 self.rest = rest;
                 Ok(u64::from(byte))
             }
-            _ => prost::encoding::decode_varint(&mut self.rest)
-                .map_err(|_| self.error("a variable-length number")),
+            _ => self.long_varint(),
         }
     }
 
+    /// Out of line, so that the usual case is small enough to be inlined.
+    #[inline(never)]
+    fn long_varint(&mut self) -> Result<u64, CommandError> {
+        prost::encoding::decode_varint(&mut self.rest)
+            .map_err(|_| self.error("a variable-length number"))
+    }
+
+    #[inline]
     fn next_bytes(&mut self) -> Result<(u8, &'a [u8]), CommandError> {
         let (&tag, rest) = self.rest.split_first().ok_or_else(|| self.error("a field"))?;
         self.rest = rest;

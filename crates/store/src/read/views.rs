@@ -4,20 +4,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use base::lock::Account;
 use base::{HeldRecords, KeyRange, PeerRole, Region, RegionId, StoreId, TimeStamp};
 
 use super::ranges::Ranges;
 use super::safe_time::SafeTimes;
 use super::view::{RegionView, RequestHeader};
 use crate::RegionError;
+use crate::layout::place_of;
 
 /// Regions that an error names at most.
 const SIBLINGS_MAX: usize = 16;
+
+/// Views are divided among so many locks, so that requests for different regions seldom meet.
+const SLOTS: usize = 32;
 
 /// The views of all regions of this store, and which of them holds a key. Written by shards only.
 #[derive(Debug)]
 pub struct RegionViews {
     store_id: StoreId,
+    /// The views, which change with every write. Locked after `inner` where both are needed.
+    slots: [Slot; SLOTS],
     inner: RwLock<Published>,
     /// How many regions await their first leader: usually none.
     awaiting_count: AtomicUsize,
@@ -32,10 +39,23 @@ pub struct RegionViews {
     safe_times: SafeTimes,
 }
 
-/// State under a single lock, so that a region with a view always has its range in `ranges`.
+/// Aligned so that two slots share no line of a processor's cache.
+#[derive(Debug)]
+#[repr(align(128))]
+struct Slot {
+    views: RwLock<BTreeMap<RegionId, Arc<RegionView>>>,
+    /// Of the writers: readers do not wait for each other.
+    account: Account,
+    /// How often a view was written.
+    changes: AtomicU64,
+}
+
+/// The state that changes with a region's descriptor, under a single lock, so that a region with a
+/// view always has its range in `ranges`.
 #[derive(Debug, Default)]
 struct Published {
-    views: BTreeMap<RegionId, Arc<RegionView>>,
+    /// The regions that have a view.
+    shown: BTreeSet<RegionId>,
     /// Also of regions that were just cut off another one and have no view yet.
     ranges: Ranges,
     /// Cut off a region that is led here, and without a leader as yet.
@@ -49,6 +69,7 @@ impl RegionViews {
     pub fn new(store_id: StoreId) -> Self {
         Self {
             store_id,
+            slots: std::array::from_fn(|_| Slot::new()),
             inner: RwLock::default(),
             awaiting_count: AtomicUsize::new(0),
             disk_full: AtomicBool::new(false),
@@ -70,10 +91,15 @@ impl RegionViews {
         self.disk_full.load(Ordering::Relaxed)
     }
 
+    /// Whether the disk of any store that shares a region with this store is below its reserve.
+    pub(crate) fn is_any_disk_full(&self) -> bool {
+        self.any_disk_full.load(Ordering::Relaxed)
+    }
+
     /// The store for whose full disk writes that add data to the region are refused, so that
     /// callers need not begin them: this store, or another if the voters with room are no majority.
     pub fn full_disk_of(&self, region: RegionId) -> Option<StoreId> {
-        if !self.any_disk_full.load(Ordering::Relaxed) {
+        if !self.is_any_disk_full() {
             return None;
         }
         if self.is_disk_full() {
@@ -118,7 +144,7 @@ impl RegionViews {
 
     /// The region's view, if it has a replica here.
     pub fn get(&self, region: RegionId) -> Option<Arc<RegionView>> {
-        self.read().views.get(&region).cloned()
+        self.slot(region).views.read().unwrap_or_else(PoisonError::into_inner).get(&region).cloned()
     }
 
     /// Whether the region was split off a region led here and has no leader yet. A leader is about
@@ -133,7 +159,8 @@ impl RegionViews {
     pub(crate) fn with_siblings(&self, error: RegionError) -> RegionError {
         let RegionError::EpochNotMatch { mut current } = error else { return error };
         let published = self.read();
-        while let Some(sibling) = current.last().and_then(|region| published.sibling(region)) {
+        while let Some(sibling) = current.last().and_then(|region| self.sibling(&published, region))
+        {
             current.push(sibling);
             if current.len() >= SIBLINGS_MAX {
                 break;
@@ -142,26 +169,36 @@ impl RegionViews {
         RegionError::EpochNotMatch { current }
     }
 
+    /// The region to the left that was cut off by the same split, if it is led here.
+    fn sibling(&self, published: &Published, region: &Region) -> Option<Arc<Region>> {
+        let id = published.ranges.ending_at(&region.range.start)?;
+        let led = self.get(id).filter(|view| view.is_leader()).map(|view| view.region.clone());
+        let sibling = led.or_else(|| published.awaiting_leader.get(&id).cloned())?;
+        (sibling.epoch.version == region.epoch.version).then_some(sibling)
+    }
+
     /// All views, in the order of region ids.
     pub fn all(&self) -> Vec<Arc<RegionView>> {
-        self.read().views.values().cloned().collect()
+        self.read().shown.iter().filter_map(|id| self.get(*id)).collect()
     }
 
     /// A counter that grows with each change. While the counter is unchanged, so are all views.
     pub fn changes(&self) -> u64 {
-        self.read().changes
+        let of_views = self.slots.iter().map(|slot| slot.changes.load(Ordering::Acquire));
+        self.read().changes + of_views.sum::<u64>()
     }
 
-    /// Shows all views, in the order of region ids. Nothing is published meanwhile.
-    pub fn for_each(&self, look: impl FnMut(&Arc<RegionView>)) {
-        self.read().views.values().for_each(look);
+    /// Shows all views, in the order of region ids. No descriptor changes meanwhile.
+    pub fn for_each(&self, mut look: impl FnMut(&Arc<RegionView>)) {
+        self.read().shown.iter().filter_map(|id| self.get(*id)).for_each(|view| look(&view));
     }
 
     /// Like [`for_each`](Self::for_each), with the range under which the region's keys are found;
     /// the system region has none.
     pub fn for_each_with_range(&self, mut look: impl FnMut(&Arc<RegionView>, Option<&KeyRange>)) {
         let published = self.read();
-        published.views.iter().for_each(|(id, view)| look(view, published.ranges.of(*id)));
+        let views = published.shown.iter().filter_map(|id| self.get(*id));
+        views.for_each(|view| look(&view, published.ranges.of(view.region.id)));
     }
 
     /// The region with a replica here that holds `key`, given in the form in which regions are
@@ -179,6 +216,10 @@ impl RegionViews {
     /// A region other than `but` with a replica here that holds a key of `range`.
     pub(crate) fn overlapping(&self, range: &KeyRange, but: RegionId) -> Option<RegionId> {
         self.read().ranges.overlapping(range, but)
+    }
+
+    fn slot(&self, region: RegionId) -> &Slot {
+        &self.slots[place_of(region, SLOTS)]
     }
 
     fn read(&self) -> RwLockReadGuard<'_, Published> {
@@ -215,10 +256,33 @@ impl RegionViews {
     /// Replaces a region's view, and its range. Epoch, term and applied index never go back.
     /// Returns what is known now.
     pub(crate) fn publish(&self, view: RegionView) -> Arc<RegionView> {
-        let mut published = self.write();
-        let view = published.publish(view);
-        self.count_awaiting(&published);
+        let (id, view) = (view.region.id, Arc::new(view));
+        let is_same = |old: Arc<RegionView>| Arc::ptr_eq(&old.region, &view.region);
+        if self.get(id).is_some_and(is_same) && !self.is_awaiting_leader(id) {
+            self.slot(id).put(&view);
+        } else {
+            let mut published = self.write();
+            self.show(&mut published, &view);
+            self.count_awaiting(&published);
+        }
         view
+    }
+
+    fn show(&self, published: &mut Published, view: &Arc<RegionView>) {
+        let id = view.region.id;
+        if view.serves_reads || view.leader.is_some_and(|leader| leader.id != view.peer.id) {
+            published.awaiting_leader.remove(&id);
+        }
+        published.ranges.set(id, &view.region.range);
+        published.shown.insert(id);
+        self.slot(id).put(view);
+    }
+
+    fn hide(&self, published: &mut Published, region: RegionId) {
+        self.slot(region).write().remove(&region);
+        published.shown.remove(&region);
+        published.ranges.remove(region);
+        published.awaiting_leader.remove(&region);
     }
 
     fn count_awaiting(&self, published: &Published) {
@@ -237,19 +301,18 @@ impl RegionViews {
         taken: &[RegionId],
     ) -> Arc<RegionView> {
         let mut published = self.write();
-        for taken in taken {
-            published.views.remove(taken);
-            published.ranges.remove(*taken);
-            published.awaiting_leader.remove(taken);
-        }
-        let leads = view.is_leader();
-        let view = published.publish(view);
+        taken.iter().for_each(|taken| self.hide(&mut published, *taken));
+        let (leads, view) = (view.is_leader(), Arc::new(view));
+        published.ranges.set(view.region.id, &view.region.range);
         for child in children {
             published.ranges.set(child.id, &child.range);
             if leads {
                 published.awaiting_leader.insert(child.id, child.clone());
             }
         }
+        // A reader that sees the new view must find the parts awaiting their leaders.
+        self.count_awaiting(&published);
+        self.show(&mut published, &view);
         self.count_awaiting(&published);
         view
     }
@@ -265,40 +328,32 @@ impl RegionViews {
     /// The region has no replica here any more.
     pub(crate) fn remove(&self, region: RegionId) {
         let mut published = self.write();
-        published.views.remove(&region);
-        published.ranges.remove(region);
-        published.awaiting_leader.remove(&region);
+        self.hide(&mut published, region);
         self.count_awaiting(&published);
         drop(published);
         self.safe_times.forget(region);
     }
 }
 
-impl Published {
-    fn publish(&mut self, view: RegionView) -> Arc<RegionView> {
+impl Slot {
+    fn new() -> Self {
+        let account = Account::new("views");
+        Self { views: RwLock::default(), account, changes: AtomicU64::new(0) }
+    }
+
+    fn write(&self) -> RwLockWriteGuard<'_, BTreeMap<RegionId, Arc<RegionView>>> {
+        self.views.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn put(&self, view: &Arc<RegionView>) {
         let id = view.region.id;
-        if let Some(old) = self.views.get(&id).filter(|old| old.peer.id == view.peer.id) {
-            assert!(
-                !view.region.epoch.is_behind(&old.region.epoch),
-                "region {id}: epoch went back"
-            );
+        let old = self.account.hold(self.write()).insert(id, view.clone());
+        self.changes.fetch_add(1, Ordering::Release);
+        if let Some(old) = old.filter(|old| old.peer.id == view.peer.id) {
+            let is_behind = view.region.epoch.is_behind(&old.region.epoch);
+            assert!(!is_behind, "region {id}: epoch went back");
             assert!(view.term >= old.term, "region {id}: term went back");
             assert!(view.applied >= old.applied, "region {id}: applied index went back");
         }
-        if view.serves_reads || view.leader.is_some_and(|leader| leader.id != view.peer.id) {
-            self.awaiting_leader.remove(&id);
-        }
-        self.ranges.set(id, &view.region.range);
-        let view = Arc::new(view);
-        self.views.insert(id, view.clone());
-        view
-    }
-
-    /// The region to the left that was cut off by the same split, if it is led here.
-    fn sibling(&self, region: &Region) -> Option<Arc<Region>> {
-        let id = self.ranges.ending_at(&region.range.start)?;
-        let led = self.views.get(&id).filter(|view| view.is_leader()).map(|view| &view.region);
-        let sibling = led.or(self.awaiting_leader.get(&id))?;
-        (sibling.epoch.version == region.epoch.version).then(|| sibling.clone())
     }
 }

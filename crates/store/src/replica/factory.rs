@@ -92,6 +92,7 @@ impl Factory {
             leaving: false,
             shown: None,
             sorted: None,
+            asleep_at: None,
         })
     }
 

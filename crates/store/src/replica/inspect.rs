@@ -12,10 +12,9 @@ use crate::applied::Applied;
 use crate::read::{RegionView, RegionViews};
 use crate::request::{Activity, MemberProgress, ReplicaStatus};
 
-/// The state by which the shard sorts its replicas.
+/// The state by which the coordinator sorts replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Flags {
-    pub(crate) awaits_applied: bool,
     pub(crate) wants_cut: bool,
     pub(crate) installs: bool,
     pub(crate) sleeps: bool,
@@ -117,14 +116,19 @@ impl Replica {
 
     pub(crate) fn flags(&self) -> Flags {
         Flags {
-            awaits_applied: self.awaits_applied(),
             wants_cut: self.wants_cut().is_some(),
             installs: self.installer.is_busy(),
             sleeps: self.is_quiet(),
         }
     }
 
-    fn awaits_applied(&self) -> bool {
+    /// Whether the replica has its data, and takes part in no snapshot, merge or removal: its
+    /// writes, reads and messages then concern no other replica.
+    pub(crate) fn is_ordinary(&self) -> bool {
+        self.is_initialised() && self.has_data() && !self.takes_no_part() && !self.has_merge_to_do()
+    }
+
+    pub(crate) fn awaits_applied(&self) -> bool {
         self.reads.awaits_applied()
             || (self.node.is_leader() && !self.serves_reads())
             || self.is_fenced()

@@ -124,8 +124,11 @@ pub(crate) struct Replica {
     leaving: bool,
     /// The view that was published last.
     shown: Option<Arc<RegionView>>,
-    /// The state by which the shard last sorted this replica; `None`: it must be sorted again.
+    /// The state by which the coordinator last sorted the replica; `None`: to be sorted again.
     pub(crate) sorted: Option<Flags>,
+    /// While the coordinator knows the replica as asleep: the last tick of the store that was
+    /// counted.
+    pub(crate) asleep_at: Option<u64>,
 }
 
 impl Replica {

@@ -49,10 +49,21 @@ impl Replica {
         known.copied().filter(|peer| peer.store_id != self.peer.store_id)
     }
 
-    /// So many ticks of the store passed while it slept: what it promised to its leader runs out by
-    /// them as if it had ticked.
-    pub(crate) fn slept(&mut self, ticks: u64) {
-        self.node.slept(u32::try_from(ticks).unwrap_or(u32::MAX));
+    /// Counts the ticks of the store that have passed during the sleep, up to `now`: promises to
+    /// the leader run out as if the replica had ticked.
+    pub(crate) fn count_ticks(&mut self, now: u64) {
+        if let Some(counted) = self.asleep_at.as_mut().filter(|counted| **counted < now) {
+            let missed = now - std::mem::replace(counted, now);
+            self.node.slept(u32::try_from(missed).unwrap_or(u32::MAX));
+        }
+    }
+
+    /// Ends an own turn. A replica that has woken is sorted anew even if it sleeps again by the
+    /// next joint turn, perhaps under another leader.
+    pub(crate) fn note_waking(&mut self) {
+        if !self.is_quiet() && self.asleep_at.take().is_some() {
+            self.sorted = None;
+        }
     }
 
     /// Ticks count again.

@@ -22,7 +22,7 @@ pub(crate) const CREDIT_ASK_TICKS: u64 = 10;
 /// A credit is freed after so many ticks without a request.
 const CREDIT_LAPSE_TICKS: u64 = 6 * CREDIT_ASK_TICKS;
 
-/// The credits that a store gives: one a region. Time is in ticks of the shard.
+/// The credits that a store gives: one a region. Time is in ticks of the store.
 #[derive(Debug)]
 pub(crate) struct Credits {
     max: usize,

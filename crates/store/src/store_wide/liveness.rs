@@ -126,7 +126,7 @@ struct Known {
     forget_at: u64,
 }
 
-/// Signs of life of other stores. Time is in ticks of the shard.
+/// Signs of life of other stores. Time is in ticks of the store.
 #[derive(Debug)]
 pub(crate) struct Liveness {
     store_id: StoreId,

@@ -1,7 +1,7 @@
 //! The state that a store has once, however its regions are divided among shards.
 //!
-//! Each part decides from ids, sizes and ticks, and knows no replica: the shard supplies the facts
-//! and acts on the answers.
+//! Each part decides from ids, sizes and ticks, and knows no replica: the coordinator supplies the
+//! facts and acts on the answers.
 
 mod credits;
 mod disks;

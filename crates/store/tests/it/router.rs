@@ -1,7 +1,7 @@
 //! The order in which outboxes are delivered, and a process that ends in between.
 
 use base::RegionId;
-use pontoon_store::{Effect, Host, Job, Outbox, Report, Router, Stopped};
+use pontoon_store::{Due, Effect, Host, Job, Outbox, Report, Router, Shard, ShardInput, Stopped};
 
 use crate::common::{Cluster, Slot};
 
@@ -49,4 +49,22 @@ fn the_log_write_comes_last_and_a_stop_drops_the_rest() {
         assert_eq!(host.seen, ["network", "report", "job", "log"][..delivered]);
         assert_eq!((slot.is_ok(), result.is_ok()), (left >= 2, left == 5), "{left} effects");
     }
+}
+
+#[test]
+fn an_own_turn_ends_before_the_first_input_that_needs_a_joint_turn() {
+    let mut cluster = Cluster::new(3);
+    let at = cluster.leader();
+    let node = &mut cluster.nodes[at];
+    node.put(b"first", b"v");
+    node.inbox.push(ShardInput::StandsStill(base::StoreId(9)));
+    node.put(b"second", b"v");
+    node.shard.inbox().append(&mut node.inbox);
+
+    let mut out = Outbox::default();
+    node.shard.own_turn(cluster.now, &mut out);
+    assert_eq!(out.log.batch.entry_count(), 1);
+    assert_eq!((node.shard.inbox().len(), node.shard.due()), (2, Due::Joint));
+    Shard::joint_turn(&mut [&mut node.shard], cluster.now, &mut out);
+    assert_eq!(node.shard.due(), Due::Nothing);
 }

@@ -30,8 +30,12 @@ use crate::errors::{Refusal, check_cluster};
 use crate::kv::txn::TxnService;
 use crate::local::handle::StoreHandle;
 
-/// Pages in memory at a time; other tasks wait. A task that merges files counts twice.
+/// Pages in memory at a time; other tasks wait.
 pub(super) const PAGES_MAX: usize = 4;
+
+/// The weight of a page. A task that builds tables beside its page weighs a third more, and a task
+/// that merges files twice as much.
+const PAGE_WEIGHT: u32 = 3;
 
 /// A request holds the rows of a file, or the ranges of very many tables.
 const REQUEST_BYTES_MAX: usize = 256 << 20;
@@ -89,7 +93,7 @@ impl BackupService {
             link: link.clone(),
             regions: Backups::new(txn),
             import: ImportService::new(txn, link),
-            pages: Arc::new(Semaphore::new(PAGES_MAX)),
+            pages: Arc::new(Semaphore::new(PAGES_MAX * PAGE_WEIGHT as usize)),
         }
     }
 
@@ -119,10 +123,16 @@ impl BackupService {
         let work = self.understand(request)?;
         let weight = match &task {
             Task::Ingest(_) | Task::Discard(_) => 0,
-            Task::Read(read) if read.compares => 2,
-            _ => work.layers.layers.len().clamp(1, 2) as u32,
+            Task::Read(read) if read.compares => 2 * PAGE_WEIGHT,
+            _ if work.layers.layers.len() > 1 => 2 * PAGE_WEIGHT,
+            Task::Load(_) => PAGE_WEIGHT + 1,
+            _ => PAGE_WEIGHT,
         };
         let _room = self.pages.acquire_many(weight).await;
+        if matches!(task, Task::Load(_)) {
+            // The page of the task before.
+            self.store().memory().freed_much();
+        }
         match task {
             Task::Read(read) => self.read(work, read).await,
             Task::Check(check) => {

@@ -110,12 +110,12 @@ fn create(disk: &dyn Disk, path: &Path, chunks: &[Bytes]) -> io::Result<()> {
 fn fill(file: &dyn DiskFile, chunks: &[Bytes]) -> io::Result<()> {
     let (mut offset, mut synced) = (0, 0);
     for piece in chunks.iter().flat_map(|chunk| chunk.chunks(SYNC_BYTES)) {
-        file.write_at(piece, offset)?;
-        offset += piece.len() as u64;
         if offset - synced >= SYNC_BYTES as u64 {
             file.sync_data()?;
             synced = offset;
         }
+        file.write_at(piece, offset)?;
+        offset += piece.len() as u64;
     }
     file.sync_data()?;
     file.leave_cache();

@@ -191,7 +191,7 @@ impl TxnService {
     pub fn with_limits(store: StoreHandle, link: PlacementLink, limits: Limits) -> Self {
         let scheduler = Scheduler::new(limits);
         let (reports, reported) = mpsc::unbounded_channel();
-        let turns = Turns::new(store.runtime().cores() - 1);
+        let turns = Turns::new(store.runtime().cores().count() - 1);
         let shared = Shared {
             store,
             link,

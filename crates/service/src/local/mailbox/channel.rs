@@ -14,16 +14,23 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use base::lock::Account;
+
 /// A new channel, empty and without a bound: its senders have bounds of their own.
 pub fn channel<T>() -> (Sender<T>, Taker<T>) {
     let waiting = Waiting { items: VecDeque::new(), sleeps: None, senders: 1, is_gone: false };
-    let shared = Arc::new(Shared { waiting: Mutex::new(waiting), filled: Condvar::new() });
+    let shared = Arc::new(Shared {
+        waiting: Mutex::new(waiting),
+        filled: Condvar::new(),
+        account: Account::new("queue"),
+    });
     (Sender { shared: shared.clone() }, Taker { shared })
 }
 
 struct Shared<T> {
     waiting: Mutex<Waiting<T>>,
     filled: Condvar,
+    account: Account,
 }
 
 struct Waiting<T> {
@@ -61,7 +68,7 @@ impl<T> Shared<T> {
     }
 
     fn push(&self, item: T, wakes: impl Fn(Sleep) -> bool) -> Result<(), T> {
-        let mut waiting = self.lock();
+        let mut waiting = self.account.hold(self.lock());
         if waiting.is_gone {
             return Err(item);
         }
@@ -135,7 +142,7 @@ pub struct Taker<T> {
 impl<T> Taker<T> {
     /// Adds what waits to `items`, in order, at most `max` of it.
     pub fn take(&self, max: usize, items: &mut impl Extend<T>) {
-        let mut waiting = self.shared.lock();
+        let mut waiting = self.shared.account.hold(self.shared.lock());
         let count = waiting.items.len().min(max);
         items.extend(waiting.items.drain(..count));
     }

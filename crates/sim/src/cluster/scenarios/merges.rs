@@ -3,6 +3,7 @@
 
 use base::{Instant, PeerChange};
 use storage::engine::Engine;
+use store::{ReadFrom, RequestHeader};
 
 use super::script::{Script, region_on};
 use super::{Scenario, Told};
@@ -10,7 +11,7 @@ use crate::cluster::event::{Actor, Slot};
 use crate::cluster::network::Kind;
 use crate::cluster::world::ms;
 
-const STORIES: [Told; 11] = [
+const STORIES: [Told; 13] = [
     ("bug_07_a_source_that_knows_last_of_its_merge_8034", 3, known_last_at_home),
     ("bug_14_a_merge_that_was_off_and_one_for_good_6460", 3, off_and_for_good),
     ("bug_15_stops_on_its_way_back_into_a_merge_7027", 3, stops_on_its_way_back),
@@ -22,6 +23,8 @@ const STORIES: [Told; 11] = [
     ("a_merging_region_is_led_where_its_log_is_short", 4, led_with_a_short_log),
     ("a_sleeping_group_without_clients_replaces_its_leader", 3, leader_lost_while_asleep),
     ("bug_16429_step_by_step_while_asleep", 3, step_by_step_while_asleep),
+    ("a_group_that_a_write_has_woken_repeats_lost_appends", 3, woken_by_a_write),
+    ("a_reader_that_stood_still_learns_that_its_replica_is_gone", 3, reader_stands_still),
 ];
 
 pub(super) fn all() -> Vec<Scenario> {
@@ -221,6 +224,39 @@ fn leader_lost_while_asleep(script: &mut Script) {
     script.join();
     script.well();
     assert_eq!(script.get("a").as_deref(), Some("v"));
+}
+
+/// The leader ticks again, also if only own turns of its shard have seen the write.
+fn woken_by_a_write(script: &mut Script) {
+    script.put("a", "v");
+    script.sleep_after(3);
+    script.run(4_000);
+    let (slow, _) = script.follower("a");
+    script.world.network.filter = Some((slow, Kind::Append));
+    script.put("a", "later");
+    script.run(100);
+    script.world.network.filter = None;
+    script.run(1_000);
+    let led = script.leader("a").1;
+    let view = script.world.nodes[slow].views().and_then(|views| views.get(led.region.id));
+    assert_eq!(view.map(|view| view.applied), Some(led.applied), "the follower catches up");
+}
+
+fn reader_stands_still(script: &mut Script) {
+    script.rule_members(true);
+    script.put("a", "v");
+    let (home, view) = script.leader("a");
+    let header = RequestHeader::new(view.region.id, view.peer, view.region.epoch);
+    let now = script.world.local(home);
+    let core = script.world.nodes[home].core().expect("the leader runs");
+    let permit = core.views.permit(&header, ReadFrom::Leader, now);
+    let first = core.first_look(permit.expect("the write has renewed the lease"));
+    let (_, successor) = script.follower("a");
+    script.transfer("a", successor);
+    script.remove("a", script.store(home));
+    let core = script.world.nodes[home].core().expect("the node runs on");
+    assert!(core.look_again(&first, now).is_err(), "the reader's data are gone");
+    script.rule_members(false);
 }
 
 /// So many writes that nothing of before is in the logs.

@@ -304,7 +304,7 @@ impl Host for Node {
     fn deliver(&mut self, effect: Effect<'_>) {
         match effect {
             Effect::Fatal(fatal) => _ = self.fatal.get_or_insert(fatal.to_string()),
-            Effect::Shard(input) => self.inbox.push(input),
+            Effect::Shard(input) | Effect::AllShards(input) => self.inbox.push(input),
             Effect::Job(_, job) => self.jobs.push_back(job),
             Effect::Applier(input) => self.apply_inbox.push(input),
             Effect::LogWriter(write) => self.log_inbox.push(write),

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use base::{Epoch, Peer, PeerId, Region, RegionId};
 use raft::{Body, HardState};
 
-use super::Shard;
+use super::Coordinator;
 use crate::Fatal;
 use crate::applied::{Applied, Milestone};
 use crate::apply::ApplyInput;
@@ -58,7 +58,7 @@ impl RemovedReplica {
     }
 }
 
-impl Shard {
+impl Coordinator {
     /// A message of a region: for the replica here, for one that does not exist yet, or for one
     /// that exists no more.
     pub(super) fn message(&mut self, message: RaftMessage, out: &mut Outbox) {

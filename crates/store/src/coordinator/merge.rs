@@ -1,5 +1,5 @@
-//! The shard's part in merges, for the shard sees both source and target. The protocol is described
-//! in `crate::merge`. The shard checks three cases at a tick:
+//! The coordinator's part in merges, for it sees both source and target. The protocol is described
+//! in `crate::merge`. Three cases are checked at a tick:
 //!
 //! - A target that is led here proposes to take over its waiting source. If the target's epoch has
 //!   moved on, the source rolls back. If nothing happens, the target asks for the leadership.
@@ -9,7 +9,7 @@
 use base::{Epoch, KeyRange, PeerId, Region, RegionId};
 use raft::{Body, Snapshot};
 
-use super::Shard;
+use super::Coordinator;
 use crate::applied::Applied;
 use crate::messages::RaftMessage;
 use crate::outbox::Outbox;
@@ -19,7 +19,7 @@ use crate::snapshot::SnapshotData;
 /// After so many election timeouts a source that is only in the log counts as gone.
 const PATIENCE_TIMEOUTS: u64 = 20;
 
-impl Shard {
+impl Coordinator {
     /// Has the replica examined with each tick, if the replica takes part in a merge.
     pub(super) fn watch_merges(&mut self, id: RegionId) {
         if self.replicas.get(&id).is_some_and(Replica::has_merge_to_do) {

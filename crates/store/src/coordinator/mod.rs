@@ -1,8 +1,6 @@
-//! The shard: owner of a store's replicas, driven by messages and by being told the time.
-//!
-//! A turn takes everything that waits, lets each touched replica turn it into raft's work once, and
-//! publishes what changed. So load makes batches bigger and idleness makes them smaller; there is
-//! no batching timer.
+//! The coordinator: takes the joint turns of a store's shards, with all replicas in hand. It owns
+//! what concerns several replicas, or a replica that is not here, and the state that a store has
+//! once.
 //!
 //! | module | subject |
 //! | --- | --- |
@@ -24,6 +22,7 @@ mod splits;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use base::rule::{Rule, keep};
 use base::{Instant, KeyRange, Prng, RegionId, StoreId};
 use raft::Ready;
 use storage::log::LogReader;
@@ -32,11 +31,14 @@ use self::awake::Awake;
 use self::early::Early;
 use self::life::RemovedReplica;
 use crate::RegionError;
+use crate::applied::Applied;
 use crate::config::ShardConfig;
 use crate::input::ShardInput;
+use crate::layout::Divided;
 use crate::log_writer::LogStep;
 use crate::messages::{SnapshotCredit, StoreAlive};
 use crate::outbox::Outbox;
+use crate::own_turn::Replicas;
 use crate::read::RegionViews;
 use crate::replica::{Factory, Replica, Step};
 use crate::request::{ImportRequest, InspectReply, Inspection, RegionRequest, ReplyTo};
@@ -44,12 +46,13 @@ use crate::snapshot::Doomed;
 use crate::split_check::Checks;
 use crate::store_wide::StoreWide;
 
-/// The owner of a store's replicas.
-pub struct Shard {
+pub(crate) struct Coordinator {
     config: ShardConfig,
     store_id: StoreId,
     wide: StoreWide,
-    replicas: BTreeMap<RegionId, Replica>,
+    /// Lent by the shards, as is the set of replicas that wait for the applier.
+    replicas: Divided<Replica>,
+    awaiting: Divided<()>,
     /// Replicas to be looked at at the end of the turn, some of them more than once.
     touched: Vec<RegionId>,
     awake: Awake,
@@ -82,10 +85,8 @@ pub struct Shard {
     inspections: Vec<(RegionId, InspectReply)>,
 }
 
-impl Shard {
-    /// A shard without replicas. `log` reads the log whose writer takes this shard's
-    /// [`Outbox::log`]; `views` is where the replicas are made known.
-    pub fn new(config: ShardConfig, log: LogReader, views: Arc<RegionViews>) -> Self {
+impl Coordinator {
+    pub(crate) fn new(config: ShardConfig, log: LogReader, views: Arc<RegionViews>) -> Self {
         let mut prng = Prng::new(config.seed);
         Self {
             store_id: views.store_id(),
@@ -97,7 +98,8 @@ impl Shard {
             signs: Vec::new(),
             asks: Vec::new(),
             config,
-            replicas: BTreeMap::new(),
+            replicas: Divided::default(),
+            awaiting: Divided::default(),
             touched: Vec::new(),
             unborn: BTreeMap::new(),
             removed: BTreeMap::new(),
@@ -115,35 +117,44 @@ impl Shard {
         }
     }
 
-    /// Takes everything in `inbox` at `now`, adds what must be done to `out`, and says when to come
-    /// back at the latest, if nothing arrives before. After a turn that set `fatal` the shard must
-    /// not be used again.
-    pub fn turn(&mut self, now: Instant, inbox: &mut Vec<ShardInput>, out: &mut Outbox) -> Instant {
-        let (jobs, signs) = (out.jobs.len(), out.alive.len());
-        for input in inbox.drain(..) {
-            self.take(input, out);
+    /// Takes the replicas of the next shard, with the news of its own turns.
+    pub(crate) fn borrow(&mut self, shard: &mut Replicas) {
+        let news = std::mem::take(&mut shard.news);
+        if news.has_applied {
+            self.wide.engine_sync.applied();
         }
+        for store in news.heard {
+            self.wide.liveness.heard(store, self.awake.ticks());
+        }
+        if keep(Rule::OwnTurnsAreTold) {
+            self.touched.extend(news.touched);
+        }
+        self.replicas.borrow(&mut shard.all);
+        self.awaiting.borrow(&mut shard.awaiting);
+    }
+
+    /// Gives the replicas of the last shard back.
+    pub(crate) fn give_back(&mut self, shard: &mut Replicas) {
+        self.replicas.give_back(&mut shard.all);
+        self.awaiting.give_back(&mut shard.awaiting);
+        shard.ticks = self.awake.ticks();
+    }
+
+    /// Returns the time of the next tick.
+    pub(crate) fn turn(
+        &mut self,
+        now: Instant,
+        inputs: impl Iterator<Item = ShardInput>,
+        out: &mut Outbox,
+    ) -> Instant {
+        let (jobs, signs) = (out.jobs.len(), out.alive.len());
+        // The replicas of own turns are sorted before any tick passes.
+        self.look_at_touched(now, out);
+        inputs.for_each(|input| self.take(input, out));
         if now >= self.next_tick {
             self.tick(now, out);
         }
-        let mut touched = std::mem::take(&mut self.touched);
-        touched.sort_unstable();
-        touched.dedup();
-        for id in touched.drain(..) {
-            let Some(replica) = self.replicas.get_mut(&id) else {
-                // The replica was removed after being touched.
-                self.awake.forget(id, &mut self.wide.liveness);
-                continue;
-            };
-            replica.ready(now, &mut self.ready, out);
-            replica.publish(&self.views);
-            if !id.is_system() && replica.wants_look(now, &self.checks.config) {
-                self.checks.waiting.insert(id);
-            }
-            self.awake.settle(id, replica, &mut self.wide.liveness);
-        }
-        assert!(self.touched.is_empty(), "the end of a turn touches no replica");
-        self.touched = touched;
+        self.look_at_touched(now, out);
         self.admitted.clear();
         self.remember_doomed(&out.jobs[jobs..]);
         self.give_signs_of_life(signs, out);
@@ -154,11 +165,28 @@ impl Shard {
         self.next_tick
     }
 
-    /// Whether anything waits for the applier: a read for its index, a new leader for the first
-    /// entry of its term, a replica for a step of its life. Otherwise the next
-    /// [`ShardInput::Applied`] may come late.
-    pub fn awaits_applied(&self) -> bool {
-        self.awake.awaits_applied()
+    /// Has each touched replica do raft's work, and sorts the replica anew.
+    fn look_at_touched(&mut self, now: Instant, out: &mut Outbox) {
+        self.touched.sort_unstable();
+        self.touched.dedup();
+        for id in self.touched.drain(..) {
+            let Some(replica) = self.replicas.get_mut(&id) else {
+                // The replica was removed after being touched.
+                self.awake.forget(id, &mut self.wide.liveness);
+                self.awaiting.remove(&id);
+                continue;
+            };
+            replica.ready(now, &mut self.ready, out);
+            replica.publish(&self.views);
+            if !id.is_system() && replica.wants_look(now, &self.checks.config) {
+                self.checks.waiting.insert(id);
+            }
+            match replica.awaits_applied() {
+                true => self.awaiting.insert(id, ()),
+                false => self.awaiting.remove(&id),
+            };
+            self.awake.settle(id, replica, &mut self.wide.liveness);
+        }
     }
 
     fn take(&mut self, input: ShardInput, out: &mut Outbox) {
@@ -209,8 +237,7 @@ impl Shard {
             }
             ShardInput::Applied(applied) => {
                 self.wide.engine_sync.applied();
-                let newest = applied.iter().map(|applied| applied.newest_record).max();
-                self.views.applied_records(newest.unwrap_or_default());
+                self.views.applied_records(Applied::newest_record(&applied));
                 applied.iter().for_each(|applied| self.applied(applied, out));
             }
             ShardInput::EngineSynced => self.engine_synced(out),
@@ -293,9 +320,7 @@ impl Shard {
     fn replica(&mut self, id: RegionId) -> Option<&mut Replica> {
         let replica = self.replicas.get_mut(&id).filter(|replica| !replica.is_leaving())?;
         self.touched.push(id);
-        if let Some(ticks) = self.awake.slept(id) {
-            replica.slept(ticks);
-        }
+        replica.count_ticks(self.awake.ticks());
         Some(replica)
     }
 

@@ -1,17 +1,17 @@
-//! The shard's part in keeping logs short: compactions for the store's budget and for full disks,
-//! and the truncations that follow a sync of the engine.
+//! The coordinator's part in keeping logs short: compactions for the store's budget and for full
+//! disks, and the truncations that follow a sync of the engine.
 
 use std::collections::BTreeSet;
 
 use base::{Instant, RegionId, StoreId};
 
-use super::Shard;
+use super::Coordinator;
 use crate::job::Job;
 use crate::outbox::Outbox;
 use crate::replica::{Leave, Replica};
 use crate::store_wide::{LogBudget, LogCut};
 
-impl Shard {
+impl Coordinator {
     /// Compacts the logs of the regions that have a member on one of the `short` stores.
     pub(super) fn shorten_logs(&mut self, short: &BTreeSet<StoreId>, out: &mut Outbox) {
         let logs = self.led_logs(|replica| {

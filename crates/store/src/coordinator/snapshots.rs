@@ -1,10 +1,10 @@
-//! The shard's part in snapshots: granting credits, accepting or refusing received snapshots, and
-//! sending or discarding built snapshots.
+//! The coordinator's part in snapshots: granting credits, accepting or refusing received snapshots,
+//! and sending or discarding built snapshots.
 
 use base::{KeyRange, PeerId, RegionId};
 use raft::{Body, Snapshot};
 
-use super::Shard;
+use super::Coordinator;
 use crate::apply::ApplyInput;
 use crate::job::Job;
 use crate::messages::{RaftMessage, SnapshotCredit};
@@ -24,7 +24,7 @@ fn doomed(jobs: &[Job]) -> impl Iterator<Item = Doomed> {
     })
 }
 
-impl Shard {
+impl Coordinator {
     /// Whether a message may go to raft: a snapshot only if it can be installed. Else its files go,
     /// and the leader hears nothing and makes another in time.
     pub(super) fn admits(&mut self, message: &RaftMessage, out: &mut Outbox) -> bool {

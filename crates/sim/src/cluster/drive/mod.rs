@@ -1,6 +1,8 @@
 //! The turns of a node's actors, and the simulator as the host to which `store::Router` delivers
 //! their outboxes.
 
+pub(super) mod crew;
+
 use std::path::Path;
 use std::time::Duration;
 
@@ -24,8 +26,8 @@ const INBOX_MAX: usize = 20_000;
 /// does in production.
 const MESSAGES_MAX: usize = 10_000;
 
-/// Writes that may wait for the log before a shard waits with them. In production one thread is
-/// both, and a shard takes no turn while the log is written.
+/// Writes that may wait for the log before a shard waits with them. In production no shard
+/// takes a turn while the log stalls.
 const LOG_WRITES_MAX: usize = 2_000;
 
 /// Of so many snapshots that begin to be installed, and splits, one is followed by an end of the
@@ -100,8 +102,10 @@ impl World {
             Actor::Disk | Actor::Build | Actor::Check | Actor::Range => self.turn_lane(slot, actor),
         }
         self.take_requests(slot);
-        if self.nodes[slot].core().is_some_and(|core| core.has_work(actor)) {
-            self.wake(slot, actor);
+        match self.nodes[slot].core().and_then(|core| core.ready_at(actor)) {
+            Some(at) if at > now => self.wake_after(slot, actor, at.since(now)),
+            Some(_) => self.wake(slot, actor),
+            None => {}
         }
     }
 
@@ -109,9 +113,9 @@ impl World {
         let now = self.now();
         let local = self.local(slot);
         let Some(core) = self.nodes[slot].core() else { return };
-        assert!(core.inbox.len() < INBOX_MAX, "bounded queues: node {slot}'s shard");
+        assert!(core.shards.waiting() < INBOX_MAX, "bounded queues: node {slot}'s shard");
         let mut out = self.outbox.take().unwrap_or_default();
-        let wake = core.shard.turn(local, &mut core.inbox, &mut out);
+        let wake = core.shards.turn((now, local), &mut self.prng, &mut out);
         if out.fatal.is_none() {
             let at = self.nodes[slot].clock.true_time(wake);
             self.wake_after(slot, Actor::Shard, at.since(now).max(Duration::from_nanos(1)));
@@ -158,9 +162,9 @@ impl World {
     fn turn_applier(&mut self, slot: Slot) {
         let now = self.now();
         let Some(core) = self.nodes[slot].core() else { return };
-        assert!(core.apply_inbox.len() < INBOX_MAX, "bounded queues: node {slot}'s applier");
+        assert!(core.appliers.waiting() < INBOX_MAX, "bounded queues: node {slot}'s applier");
         let mut out = ApplyOutbox::default();
-        core.applier.turn(&mut core.apply_inbox, &mut out);
+        core.appliers.turn(now, &mut self.prng, &mut out);
         if out.fatal.is_none() {
             self.trace.applied(now, slot, &out);
             self.checks.after_applier(slot, &self.nodes[slot], &out);
@@ -239,7 +243,7 @@ impl World {
 
     /// Whether a shard has so much to look at that the transport lets nothing more in.
     pub(crate) fn is_flooded(&mut self, slot: Slot) -> bool {
-        self.nodes[slot].core().is_some_and(|core| core.inbox.len() >= MESSAGES_MAX)
+        self.nodes[slot].core().is_some_and(|core| core.shards.waiting() >= MESSAGES_MAX)
     }
 
     fn unreachable(&mut self, at: Slot, from: StoreId, to: StoreId) {
@@ -329,7 +333,9 @@ impl Host for NodeHost<'_> {
         let slot = *slot;
         let is_halfway = match &effect {
             Effect::Applier(input) => matches!(input, ApplyInput::BeginInstall(_)),
-            Effect::Shard(ShardInput::Applied(all)) => all.iter().any(|a| !a.children.is_empty()),
+            Effect::AllShards(ShardInput::Applied(all)) => {
+                all.iter().any(|a| !a.children.is_empty())
+            }
             _ => false,
         };
         if is_halfway {
@@ -338,9 +344,13 @@ impl Host for NodeHost<'_> {
         match effect {
             Effect::Fatal(fatal) => world.stop_on(slot, &fatal.to_string()),
             Effect::Shard(input) => world.tell(slot, input),
+            Effect::AllShards(input) => {
+                world.core_of(slot).shards.tell_all(input);
+                world.wake(slot, Actor::Shard);
+            }
             Effect::Job(lane, job) => world.queue_chore(slot, Actor::of(lane), Chore::Job(job)),
             Effect::Applier(input) => {
-                world.core_of(slot).apply_inbox.push(input);
+                world.core_of(slot).appliers.tell(input);
                 world.wake(slot, Actor::Applier);
             }
             Effect::LogWriter(write) => {

@@ -4,7 +4,6 @@
 //! | set | members | left |
 //! | --- | --- | --- |
 //! | awake | ticking replicas | when the group sleeps (`replica/sleep.rs`) |
-//! | awaiting | replicas that wait for the applier | when the wait ends |
 //! | cuts | replicas whose log may be cut once the engine is synced | when that was asked for |
 //! | installing | replicas with a snapshot on its way in | when it is in |
 //!
@@ -12,12 +11,12 @@
 //! it otherwise. Leaders that sleep still repeat their reports to placement: once in a while a
 //! few of them, so that each has its turn within an interval.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use base::{Instant, RegionId};
 
-use super::Shard;
+use super::Coordinator;
 use crate::outbox::Outbox;
 use crate::replica::{Flags, Replica};
 use crate::report::Report;
@@ -26,15 +25,13 @@ use crate::store_wide::{Liveness, StoreWide};
 /// Sleeping leaders repeat their reports with each tenth tick.
 const REPORT_TICKS: u64 = 10;
 
-/// Indexes of the replicas by state, so that the shard need not ask each replica.
+/// Indexes of the replicas by state, so that the coordinator need not ask each replica.
 #[derive(Default)]
 pub(super) struct Awake {
-    /// Ticks of this shard.
+    /// Ticks of the store.
     ticks: u64,
     awake: BTreeSet<RegionId>,
-    /// Sleeping replicas, each with the tick up to which its missed ticks have been accounted for.
-    asleep: BTreeMap<RegionId, u64>,
-    awaiting: BTreeSet<RegionId>,
+    asleep: BTreeSet<RegionId>,
     cuts: BTreeSet<RegionId>,
     installing: BTreeSet<RegionId>,
     /// The last sleeping region that was looked at for its report.
@@ -47,11 +44,7 @@ impl Awake {
         &self.awake
     }
 
-    pub(super) fn awaits_applied(&self) -> bool {
-        !self.awaiting.is_empty()
-    }
-
-    /// Ticks of the shard.
+    /// Ticks of the store.
     pub(super) fn ticks(&self) -> u64 {
         self.ticks
     }
@@ -69,13 +62,6 @@ impl Awake {
         std::mem::take(&mut self.cuts)
     }
 
-    /// Ticks that a sleeping replica has missed and was not told of yet.
-    pub(super) fn slept(&mut self, id: RegionId) -> Option<u64> {
-        let counted = self.asleep.get_mut(&id)?;
-        let missed = self.ticks - std::mem::replace(counted, self.ticks);
-        (missed > 0).then_some(missed)
-    }
-
     /// Sorts a replica that was touched.
     pub(super) fn settle(&mut self, id: RegionId, replica: &mut Replica, liveness: &mut Liveness) {
         let flags = replica.flags();
@@ -83,14 +69,18 @@ impl Awake {
             // As after most turns.
             return;
         }
-        set(&mut self.awaiting, id, flags.awaits_applied);
+        // The replica has woken in an own turn, or has taken the place of a replica that slept.
+        if replica.asleep_at.is_none() && self.asleep.remove(&id) {
+            liveness.wakes(id);
+        }
         set(&mut self.cuts, id, flags.wants_cut);
         set(&mut self.installing, id, flags.installs);
         let mut sleeps = flags.sleeps;
-        match self.asleep.contains_key(&id) {
+        match self.asleep.contains(&id) {
             false if sleeps => match replica.sleeps_with() {
                 Some(stores) => {
-                    self.asleep.insert(id, self.ticks);
+                    self.asleep.insert(id);
+                    replica.asleep_at = Some(self.ticks);
                     let leads = replica.is_leader();
                     liveness.sleeps(id, leads, stores.into_iter(), self.ticks);
                 }
@@ -101,11 +91,12 @@ impl Awake {
             },
             true if !sleeps => {
                 self.asleep.remove(&id);
+                replica.asleep_at = None;
                 liveness.wakes(id);
             }
             _ => {}
         }
-        assert_eq!(self.asleep.contains_key(&id), sleeps, "region {id} either sleeps or ticks");
+        assert_eq!(self.asleep.contains(&id), sleeps, "region {id} either sleeps or ticks");
         set(&mut self.awake, id, !sleeps);
         replica.sorted = Some(Flags { sleeps, ..flags });
     }
@@ -113,10 +104,9 @@ impl Awake {
     /// The region has no replica here any more.
     pub(super) fn forget(&mut self, id: RegionId, liveness: &mut Liveness) {
         self.awake.remove(&id);
-        self.awaiting.remove(&id);
         self.cuts.remove(&id);
         self.installing.remove(&id);
-        if self.asleep.remove(&id).is_some() {
+        if self.asleep.remove(&id) {
             liveness.wakes(id);
         }
     }
@@ -129,9 +119,9 @@ fn set(set: &mut BTreeSet<RegionId>, id: RegionId, belongs: bool) {
     }
 }
 
-impl Shard {
+impl Coordinator {
     /// How many replicas tick.
-    pub fn awake(&self) -> usize {
+    pub(crate) fn awake(&self) -> usize {
         self.awake.awake.len()
     }
 
@@ -193,7 +183,7 @@ impl Shard {
         let turn = self.awake.asleep.len().div_ceil(parts);
         let behind = (Bound::Excluded(self.awake.cursor), Bound::Unbounded);
         let mut last = None;
-        for id in self.awake.asleep.range(behind).map(|(id, _)| *id).take(turn) {
+        for id in self.awake.asleep.range(behind).copied().take(turn) {
             last = Some(id);
             // It may have left in this turn.
             let Some(replica) = self.replicas.get_mut(&id) else { continue };

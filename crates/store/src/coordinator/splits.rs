@@ -1,17 +1,17 @@
-//! The shard's part in splits that nobody asked for: which regions are looked at when, and what
-//! becomes of it. See [`split_check`](crate::split_check).
+//! The coordinator's part in splits that nobody asked for: which regions are looked at when, and
+//! what becomes of it. See [`split_check`](crate::split_check).
 
 use base::{Instant, KeyRange};
 use storage::keys;
 
-use super::Shard;
+use super::Coordinator;
 use crate::job::Job;
 use crate::outbox::Outbox;
 use crate::replica::Replica;
 use crate::report::Report;
 use crate::split_check::{SplitChecked, load};
 
-impl Shard {
+impl Coordinator {
     /// Has those looked at that wait for it, and once a second sees what is asked of regions.
     pub(super) fn check_splits(&mut self, now: Instant, out: &mut Outbox) {
         if self.checks.begin_pass(now) {

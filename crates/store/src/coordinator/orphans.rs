@@ -20,7 +20,7 @@ use std::sync::Arc;
 use base::{Instant, Peer, PeerId, Region, RegionId, StoreId};
 use raft::Body;
 
-use super::Shard;
+use super::Coordinator;
 use super::life::remove_log;
 use crate::apply::ApplyInput;
 use crate::messages::RaftMessage;
@@ -30,7 +30,7 @@ use crate::report::Report;
 /// Peers in whose names stores speak of a region of which they know no peer.
 const ANYBODY: PeerId = PeerId(u64::MAX);
 
-impl Shard {
+impl Coordinator {
     /// Once in a while asks for the owners of logs that nobody here owns.
     pub(super) fn look_for_orphans(&mut self, now: Instant, out: &mut Outbox) {
         if now < self.next_orphans {
