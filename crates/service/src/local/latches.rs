@@ -1,14 +1,24 @@
 //! The store's [`Latches`], and the callers that wait for them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use base::lock::Lock;
 use tokio::sync::oneshot;
-use txn::latches::{Acquired, CommandId, Latches};
+use txn::latches::{Acquired, CommandId, Latches, key_hash};
+
+/// Keys are divided by their hashes among so many tables, each with a lock.
+const PARTS: usize = 16;
 
 /// The latches of one store and the callers that wait for theirs.
-#[derive(Debug, Default)]
-pub struct LatchTable(Mutex<Table>);
+#[derive(Debug)]
+pub struct LatchTable([Lock<Table>; PARTS]);
+
+impl Default for LatchTable {
+    fn default() -> Self {
+        Self(std::array::from_fn(|_| Lock::new("raw latches", Table::default())))
+    }
+}
 
 #[derive(Debug, Default)]
 struct Table {
@@ -24,27 +34,49 @@ impl LatchTable {
         table: &Arc<Self>,
         keys: impl IntoIterator<Item = &'a [u8]>,
     ) -> LatchGuard {
-        let (guard, granted) = table.enter(keys);
-        if let Some(granted) = granted {
-            granted.await.expect("the table keeps the sender until it grants");
+        let mut keys: Vec<_> = keys.into_iter().map(|key| (part_of(key), key)).collect();
+        // All callers go through the parts in one order, so none waits for another in a cycle.
+        keys.sort_unstable_by_key(|(part, _)| *part);
+        let mut guard = LatchGuard { table: table.clone(), commands: Vec::new() };
+        for keys in keys.chunk_by(|a, b| a.0 == b.0) {
+            let part = keys[0].0;
+            let (command, granted) = table.0[part].lock().enter(keys.iter().map(|(_, key)| *key));
+            guard.commands.push((part, command));
+            if let Some(granted) = granted {
+                granted.await.expect("the table keeps the sender until it grants");
+            }
         }
         guard
     }
+}
 
+fn part_of(key: &[u8]) -> usize {
+    (key_hash(key) >> 32) as usize % PARTS
+}
+
+impl Table {
     fn enter<'a>(
-        self: &Arc<Self>,
-        keys: impl IntoIterator<Item = &'a [u8]>,
-    ) -> (LatchGuard, Option<oneshot::Receiver<()>>) {
-        let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        table.next += 1;
-        let command = table.next;
-        let guard = LatchGuard { table: self.clone(), command };
-        match table.latches.acquire(command, keys) {
-            Acquired::Granted => (guard, None),
+        &mut self,
+        keys: impl Iterator<Item = &'a [u8]>,
+    ) -> (CommandId, Option<oneshot::Receiver<()>>) {
+        self.next += 1;
+        let command = self.next;
+        match self.latches.acquire(command, keys) {
+            Acquired::Granted => (command, None),
             Acquired::Waiting => {
                 let (send, receive) = oneshot::channel();
-                table.waiting.insert(command, send);
-                (guard, Some(receive))
+                self.waiting.insert(command, send);
+                (command, Some(receive))
+            }
+        }
+    }
+
+    fn leave(&mut self, command: CommandId) {
+        self.waiting.remove(&command);
+        for next in self.latches.release(command) {
+            if let Some(waiting) = self.waiting.remove(&next) {
+                // A caller that just went away gives the latch back itself.
+                let _ = waiting.send(());
             }
         }
     }
@@ -54,18 +86,12 @@ impl LatchTable {
 #[derive(Debug)]
 pub struct LatchGuard {
     table: Arc<LatchTable>,
-    command: CommandId,
+    /// The caller's id in each part.
+    commands: Vec<(usize, CommandId)>,
 }
 
 impl Drop for LatchGuard {
     fn drop(&mut self) {
-        let mut table = self.table.0.lock().unwrap_or_else(PoisonError::into_inner);
-        table.waiting.remove(&self.command);
-        for next in table.latches.release(self.command) {
-            if let Some(waiting) = table.waiting.remove(&next) {
-                // A caller that just went away gives the latch back itself.
-                let _ = waiting.send(());
-            }
-        }
+        self.commands.iter().for_each(|(part, command)| self.table.0[*part].lock().leave(*command));
     }
 }

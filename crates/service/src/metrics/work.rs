@@ -155,6 +155,13 @@ impl Metrics {
         set(&self.work.commands, count as u64);
     }
 
+    /// The unanswered commands of one of several schedulers have changed from `before` to `now`.
+    pub(crate) fn commands_change(&self, before: usize, now: usize) {
+        if before != now {
+            add(&self.work.commands, (now as u64).wrapping_sub(before as u64));
+        }
+    }
+
     /// A leader has told the size of its region.
     pub fn region_size(&self, bytes: u64) {
         self.work.region_sizes.add(bytes);

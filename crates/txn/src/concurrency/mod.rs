@@ -17,7 +17,7 @@
 //! not see it. If it comes after, the read's step 2 meets the lock, or the lock is gone because
 //! the write is applied, and then the snapshot of step 3 has it.
 //!
-//! Sharing. This is a plain structure. A store has a single instance for all its regions, behind a
+//! Sharing. This is a plain structure. All reads and writes of a region use one instance, behind a
 //! mutex (or owned by an actor). Steps 1 and 2 of a read are a single call, and so is step 2 of a
 //! writer; each call holds the mutex only for a map look-up. A read must never take its snapshot
 //! before its call here.

@@ -210,8 +210,8 @@ impl Scheduler {
         self.take_out(id)
     }
 
-    /// Ends the waiting commands of a region that is now led elsewhere.
-    pub(super) fn drop_lines(&mut self, region: RegionId) {
+    /// Ends the waiting commands of a region whose keys may be led elsewhere now.
+    pub fn drop_lines(&mut self, region: RegionId) {
         let of_region =
             |(id, parked): (&CommandId, &Parked)| (parked.region == region).then_some(*id);
         let ids: Vec<CommandId> = self.parked.iter().filter_map(of_region).collect();

@@ -10,12 +10,12 @@
 //!   whatever concerns other commands than the one at hand:  take_effects ──► Effect
 //! ```
 //!
-//! It is a plain structure, one for each store: no clock, no thread, no lock. Its driver (crate
-//! `server` behind a mutex, the simulator directly) takes snapshots, runs actions and proposes
-//! writes *outside* of it, and tells it what came of that; each call here takes a few map
-//! look-ups. The driver keeps the [`Command`] and its caller under the command's id while it waits;
-//! what must not be lost is a value: [`Ticket`] while latches are held or waited for, [`Flight`]
-//! while writes are under way.
+//! It is a plain structure, for all regions of a store or for some: no clock, no thread, no lock.
+//! Its driver (crate `server` behind a mutex, the simulator directly) takes snapshots, runs actions
+//! and proposes writes *outside* of it, and tells it what came of that; each call here takes a few
+//! map look-ups. The driver keeps the [`Command`] and its caller under the command's id while it
+//! waits; what must not be lost is a value: [`Ticket`] while latches are held or waited for,
+//! [`Flight`] while writes are under way.
 //!
 //! Reads go past all that: [`Scheduler::begin_read`], a snapshot, done.
 //!

@@ -97,6 +97,16 @@ impl Scheduler {
         Some(self.concurrency.begin_sync(under.region))
     }
 
+    /// Up to which start timestamp pessimistic locks were lost, in whatever region.
+    pub fn lost_up_to(&self) -> TimeStamp {
+        self.lost_up_to
+    }
+
+    /// Takes over what another scheduler of the store says by [`Self::lost_up_to`].
+    pub fn may_have_lost_up_to(&mut self, ts: TimeStamp) {
+        self.lost_up_to = self.lost_up_to.max(ts);
+    }
+
     /// Whether it is known how new the records are that came up to `undated`.
     pub fn are_dated(&self, undated: u64) -> bool {
         undated <= self.dated.0

@@ -14,9 +14,10 @@
 //! the system region, or when the group was asked after they were taken: no other leader has given
 //! out larger ones before.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use base::lock::{Lock, Locked};
 use base::{ClusterId, Instant, KeyRange, RegionId, StoreId, Term, TimeStamp};
 use bytes::Bytes;
 use placement::etcd::{EtcdKeys, Prepared};
@@ -77,7 +78,7 @@ struct Led {
 
 struct Shared {
     store: StoreHandle,
-    led: Mutex<Option<Led>>,
+    led: Lock<Option<Led>>,
     writes: Arc<tokio::sync::Mutex<()>>,
     leads: watch::Sender<bool>,
     reported: watch::Sender<()>,
@@ -98,7 +99,7 @@ impl PlacementHost {
     pub fn new(store: StoreHandle, settings: Settings) -> Self {
         Self(Arc::new(Shared {
             store,
-            led: Mutex::new(None),
+            led: Lock::new("placement driver", None),
             writes: Arc::default(),
             leads: watch::Sender::new(false),
             reported: watch::Sender::new(()),
@@ -457,8 +458,8 @@ impl PlacementHost {
         drop(left);
     }
 
-    fn led(&self) -> MutexGuard<'_, Option<Led>> {
-        self.0.led.lock().unwrap_or_else(PoisonError::into_inner)
+    fn led(&self) -> Locked<'_, Option<Led>> {
+        self.0.led.lock()
     }
 }
 

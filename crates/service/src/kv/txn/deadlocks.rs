@@ -84,7 +84,7 @@ impl TxnService {
         let mut graph = self.graph();
         if graph.term != term {
             *graph = Graph { term, detector: Detector::new(self.store().api_version()) };
-            for wait in self.state().scheduler.edges() {
+            for wait in self.state_edges() {
                 // One that closes a cycle is found again when one of the others is reported anew.
                 let _ = graph.detector.detect(self.now(), &wait);
             }
@@ -166,9 +166,10 @@ impl TxnService {
     }
 
     fn deadlock(&self, txn: TimeStamp, key: &Bytes, found: &DeadlockFound) {
-        let mut state = self.state();
-        state.scheduler.deadlock(txn, key, found);
-        self.finish(state);
+        for mut state in self.states() {
+            state.scheduler.deadlock(txn, key, found);
+            self.finish(state);
+        }
     }
 
     /// Opens a stream to the detector's store, and sends the local store's current waits.
@@ -186,7 +187,7 @@ impl TxnService {
     }
 
     fn state_edges(&self) -> Vec<WaitFor> {
-        self.state().scheduler.edges()
+        self.states().flat_map(|state| state.scheduler.edges()).collect()
     }
 
     async fn detector_store(&self) -> Option<StoreId> {

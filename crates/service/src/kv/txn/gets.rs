@@ -352,8 +352,8 @@ impl TxnService {
     /// Tells the scheduler of the reads, which must come before their snapshot. Gets from the
     /// future go alone: they ask the placement driver for the time.
     fn begin_reads(&self, regions: &mut [RegionGets], rest: &mut Unanswered) {
-        let mut state = self.state();
         for gets in regions {
+            let mut state = self.state(gets.guard.region().id);
             let begun = Vec::with_capacity(gets.points.len());
             for (id, point) in std::mem::replace(&mut gets.points, begun) {
                 match state.scheduler.begin_read([&point.key], &point.read) {

@@ -8,6 +8,6 @@ impl TxnService {
     /// Records up to `ts` may have come into the region by no command. To be called before anybody
     /// is told that they are there.
     pub fn imported(&self, region: RegionId, ts: TimeStamp) {
-        self.state().scheduler.imported(region, ts);
+        self.state(region).scheduler.imported(region, ts);
     }
 }

@@ -29,7 +29,8 @@ impl TxnService {
         let start = request.start_key;
         let end = request.end_key;
         let max_version = TimeStamp(request.max_version);
-        self.begin_range_read(&ReadOptions::at(max_version), &start, &end).await?;
+        self.begin_range_read(target.header.region_id, &ReadOptions::at(max_version), &start, &end)
+            .await?;
         let limit = request.limit as usize;
         let scan =
             move |reader: &mut Reader<'_>| scan_lock(reader, &start, &end, max_version, limit);
@@ -96,8 +97,8 @@ impl TxnService {
     /// `GetLockWaitInfo`.
     pub(crate) fn lock_wait_info(&self) -> kvrpcpb::GetLockWaitInfoResponse {
         let now = self.now();
-        let waits = self.state().scheduler.waits(now);
-        let entries = waits.iter().map(wire::wait_for_entry).collect();
+        let waits = self.states().flat_map(|state| state.scheduler.waits(now));
+        let entries = waits.map(|wait| wire::wait_for_entry(&wait)).collect();
         kvrpcpb::GetLockWaitInfoResponse { entries, ..Default::default() }
     }
 }

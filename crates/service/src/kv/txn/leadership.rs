@@ -41,7 +41,16 @@ impl TxnService {
 
     fn leads(&self, under: Leadership, inherits: bool) {
         let held = self.store().views().held_records();
-        let ticket = self.state().scheduler.leads(under, inherits, held);
+        // The region's keys may come from a region of another scheduler.
+        let lost = self.states().map(|state| state.scheduler.lost_up_to()).max();
+        let mut state = self.state(under.region);
+        state.scheduler.may_have_lost_up_to(lost.unwrap_or_default());
+        let ticket = state.scheduler.leads(under, inherits, held);
+        if ticket.is_some() && self.shared.states.len() > 1 {
+            // Keys may have gone to another scheduler, whose releases wake no waiter here.
+            state.scheduler.drop_lines(under.region);
+        }
+        self.finish(state);
         if let Some(ticket) = ticket {
             let service = self.clone();
             self.runtime().spawn(async move { service.sync(under, ticket).await });
@@ -56,7 +65,7 @@ impl TxnService {
             };
             // Many regions may get a leader at the same moment.
             if let Some(ts) = self.shared.min_ts.ask(min_ts).await {
-                self.state().scheduler.synced(leads.region, ticket, ts);
+                self.state(leads.region).scheduler.synced(leads.region, ticket, ts);
                 return self.shared.synced.notify_waiters();
             }
             self.runtime().sleep(SYNC_PAUSE).await;
@@ -73,13 +82,13 @@ impl TxnService {
             let error = errors::max_ts_not_synced(under.region);
             return self.refuse(job, ticket, Refusal::Region(Box::new(error)));
         }
-        self.abandon(ticket);
+        self.abandon(under.region, ticket);
         let service = self.clone();
         self.runtime().spawn(async move {
             let synced = async {
                 loop {
                     let notified = service.shared.synced.notified();
-                    if service.state().scheduler.is_synced(under) {
+                    if service.state(under.region).scheduler.is_synced(under) {
                         return;
                     }
                     notified.await;
@@ -92,7 +101,7 @@ impl TxnService {
     }
 
     fn lost(&self, region: RegionId) {
-        let mut state = self.state();
+        let mut state = self.state(region);
         state.scheduler.lost(region);
         self.finish(state);
     }
@@ -101,7 +110,7 @@ impl TxnService {
     /// now on, so while the scheduler is locked.
     fn hand_over(&self, region_id: RegionId, term: Term, ticket: u64) {
         let view = self.store().views().get(region_id);
-        let mut state = self.state();
+        let mut state = self.state(region_id);
         let locks = state.scheduler.hand_over(region_id, term, ticket);
         let (Some(locks), Some(view)) = (locks, view) else {
             drop(state);
@@ -124,7 +133,7 @@ impl TxnService {
     }
 
     fn handed_over(&self, region_id: RegionId, term: Term, ticket: u64, applied: bool) {
-        self.state().scheduler.handed_over(region_id, term, ticket, applied);
+        self.state(region_id).scheduler.handed_over(region_id, term, ticket, applied);
         // A store that has stopped needs to know nothing more.
         let _ = self.store().tell(ShardInput::HandedOver { region_id, term, ticket });
     }

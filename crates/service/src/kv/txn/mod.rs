@@ -9,9 +9,10 @@
 //!   reads:  max_ts raised, locks in memory looked at ── lease ── data ── lease again ── response
 //! ```
 //!
-//! The scheduler makes all decisions that need no read or write; here the scheduler is behind a
-//! mutex that is never held during a read, a command's run or a proposal. Crate `txn` defines the
-//! meaning of the commands.
+//! A scheduler makes all decisions that need no read or write, behind a mutex that is never held
+//! during a read, a command's run or a proposal. A node with many cores divides its regions among
+//! several schedulers. That is as safe as leaders on different stores: every write holds only under
+//! its region's term and version. Crate `txn` defines the meaning of the commands.
 //!
 //! - [`txn::wire`]: the wire.
 //! - `run_command`: the way of a command.
@@ -42,12 +43,13 @@ mod steps;
 mod timing;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
-use base::{Instant, TimeStamp};
+use base::lock::{Lock, Locked};
+use base::{Instant, RegionId, TimeStamp};
 use proto::calls::ReplyFields;
 use proto::kvrpcpb::{self, Context};
-use store::{LeaderEvent, Purpose, ReadFrom, RegionError, RequestHeader};
+use store::{LeaderEvent, Purpose, ReadFrom, RegionError, RequestHeader, place_of};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tonic::Status;
 use txn::latches::CommandId;
@@ -78,7 +80,8 @@ pub struct TxnService {
 struct Shared {
     store: StoreHandle,
     link: PlacementLink,
-    state: Mutex<State>,
+    /// One for each [place](store::place_of) of regions.
+    states: Vec<Lock<State>>,
     /// The wait-for graph of the cluster, if the detector is here.
     graph: Mutex<Graph>,
     reports: mpsc::UnboundedSender<Report>,
@@ -98,6 +101,8 @@ struct State {
     scheduler: Scheduler,
     /// Commands that wait for latches or for a lock.
     jobs: BTreeMap<CommandId, (Job, Ticket)>,
+    /// How many of `jobs` the metrics count.
+    counted: usize,
     /// The node stops: `jobs` is empty from then on.
     has_ended: bool,
     /// The last timestamp that placement was heard to give out, and when.
@@ -128,6 +133,10 @@ enum WaitsFor {
 }
 
 impl Job {
+    fn region(&self) -> RegionId {
+        self.target.header.region_id
+    }
+
     fn new(target: Target, command: Command, done: Done) -> Self {
         let waits = None;
         let spent = Spent::default();
@@ -189,18 +198,26 @@ impl TxnService {
 
     /// The same with other bounds than a server's.
     pub fn with_limits(store: StoreHandle, link: PlacementLink, limits: Limits) -> Self {
-        let scheduler = Scheduler::new(limits);
+        let cores = store.runtime().cores();
+        let state = |_| {
+            let scheduler = Scheduler::new(limits);
+            Lock::new(
+                "scheduler",
+                State {
+                    scheduler,
+                    jobs: BTreeMap::new(),
+                    counted: 0,
+                    has_ended: false,
+                    heard: None,
+                },
+            )
+        };
         let (reports, reported) = mpsc::unbounded_channel();
-        let turns = Turns::new(store.runtime().cores().count() - 1);
+        let turns = Turns::new(cores.count() - 1);
         let shared = Shared {
             store,
             link,
-            state: Mutex::new(State {
-                scheduler,
-                jobs: BTreeMap::new(),
-                has_ended: false,
-                heard: None,
-            }),
+            states: (0..cores.places()).map(state).collect(),
             graph: Mutex::default(),
             reports,
             reported: Mutex::new(Some(reported)),
@@ -228,11 +245,12 @@ impl TxnService {
     /// Drops the waiting commands, which answers them. This breaks the reference cycle between the
     /// commands and the service.
     fn end_waits(&self) {
-        let mut state = self.state();
-        state.has_ended = true;
-        let waiting = std::mem::take(&mut state.jobs);
-        drop(state);
-        drop(waiting);
+        for mut state in self.states() {
+            state.has_ended = true;
+            let waiting = std::mem::take(&mut state.jobs);
+            drop(state);
+            drop(waiting);
+        }
     }
 
     pub(crate) fn store(&self) -> &StoreHandle {
@@ -247,8 +265,15 @@ impl TxnService {
         self.runtime().now()
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
+    /// The scheduler of a region.
+    fn state(&self, region: RegionId) -> Locked<'_, State> {
+        let states = &self.shared.states;
+        states[place_of(region, states.len())].lock()
+    }
+
+    /// Locks the schedulers in turn.
+    fn states(&self) -> impl Iterator<Item = Locked<'_, State>> {
+        self.shared.states.iter().map(Lock::lock)
     }
 
     fn requests(&self) -> Requests {

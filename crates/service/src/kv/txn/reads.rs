@@ -14,7 +14,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use base::{KeyRange, TimeStamp};
+use base::{KeyRange, RegionId, TimeStamp};
 use bytes::Bytes;
 use proto::calls::{StoreReply, StoreRequest};
 use proto::kvrpcpb::{self, Context, ScanDetailV2};
@@ -191,7 +191,9 @@ impl TxnService {
             ReadFrom::Replica => self.ask_leader(target, read, wanted).await?,
             // Of the past too: who leads by the time of the read has to have heard of it. To others
             // it is nothing, as the locks in memory here are of regions that are led here.
-            ReadFrom::Leader | ReadFrom::Past(_) => self.begin_believed(read, wanted).await?,
+            ReadFrom::Leader | ReadFrom::Past(_) => {
+                self.begin_believed(header.region_id, read, wanted).await?
+            }
         }
         Ok(self.store().guard(header, from).await?)
     }
@@ -212,8 +214,13 @@ impl TxnService {
         }
     }
 
-    fn begin_read(&self, read: &ReadOptions, wanted: &ReadKeys<'_>) -> Result<(), ReadRefused> {
-        let mut state = self.state();
+    fn begin_read(
+        &self,
+        region: RegionId,
+        read: &ReadOptions,
+        wanted: &ReadKeys<'_>,
+    ) -> Result<(), ReadRefused> {
+        let mut state = self.state(region);
         match wanted {
             ReadKeys::Keys(keys) => state.scheduler.begin_read(*keys, read),
             ReadKeys::Range(range) => state.scheduler.begin_read_range(range, read),
@@ -226,13 +233,14 @@ impl TxnService {
     /// The same; before a timestamp is not believed, placement is asked how late it is.
     async fn begin_believed(
         &self,
+        region: RegionId,
         read: &ReadOptions,
         wanted: &ReadKeys<'_>,
     ) -> Result<(), ReadRefused> {
-        match self.begin_read(read, wanted) {
+        match self.begin_read(region, read, wanted) {
             Err(ReadRefused::Ts(_)) => {
                 self.ask_for_timestamps().await;
-                self.begin_read(read, wanted)
+                self.begin_read(region, read, wanted)
             }
             other => other,
         }
@@ -291,7 +299,9 @@ impl TxnService {
             read.is_replica_read = true;
             for range in request.ranges {
                 let range = KeyRange::new(range.start_key, range.end_key);
-                if let Err(refused) = self.begin_believed(&read, &ReadKeys::Range(&range)).await {
+                if let Err(refused) =
+                    self.begin_believed(header.region_id, &read, &ReadKeys::Range(&range)).await
+                {
                     return errors::refuse(refused.into());
                 }
             }
@@ -332,11 +342,12 @@ impl TxnService {
     /// All keys of a range in region form.
     pub(super) async fn begin_range_read(
         &self,
+        region: RegionId,
         read: &ReadOptions,
         start: &Bytes,
         end: &Bytes,
     ) -> Result<(), Refusal> {
-        Ok(self.begin_believed(read, &ReadKeys::Range(&region_range(start, end))).await?)
+        Ok(self.begin_believed(region, read, &ReadKeys::Range(&region_range(start, end))).await?)
     }
 }
 

@@ -15,8 +15,8 @@
 //! commands.
 
 use std::collections::BTreeMap;
-use std::sync::MutexGuard;
 
+use base::lock::Locked;
 use base::{Instant, RegionId};
 use storage::engine::{EngineErrorKind, Snapshot};
 use store::{
@@ -153,7 +153,7 @@ impl TxnService {
         let mut granted = Vec::with_capacity(jobs.len());
         let mut refused = Vec::new();
         let mut late = Vec::new();
-        let mut state = self.state();
+        let mut state = self.state(header.region_id);
         for job in jobs {
             if let Some(refusal) = self.cannot_begin(&job) {
                 late.push((job, refusal));
@@ -211,7 +211,7 @@ impl TxnService {
     /// The command holds its latches now, after a while.
     fn go_on(&self, job: Job, ticket: Ticket) {
         match self.store().read(&job.target.header, ReadFrom::Leader) {
-            Ok(guard) => self.run_latched(self.state(), vec![(job, ticket)], &guard),
+            Ok(guard) => self.run_latched(self.state(job.region()), vec![(job, ticket)], &guard),
             Err(ReadRefusal::NeedsReadIndex) => self.ask_group(vec![(job, ticket)]),
             Err(ReadRefusal::Region(error)) => self.refuse(job, ticket, error.into()),
         }
@@ -224,7 +224,7 @@ impl TxnService {
         let service = self.clone();
         self.runtime().spawn(async move {
             match service.store().read_after_index(&header, ReadFrom::Leader).await {
-                Ok(guard) => service.run_latched(service.state(), jobs, &guard),
+                Ok(guard) => service.run_latched(service.state(header.region_id), jobs, &guard),
                 Err(error) => service.refuse_all(jobs, &error),
             }
         });
@@ -233,7 +233,7 @@ impl TxnService {
     /// Runs commands whose latches are granted.
     fn run_latched(
         &self,
-        mut state: MutexGuard<'_, State>,
+        mut state: Locked<'_, State>,
         jobs: Vec<(Job, Ticket)>,
         guard: &ReadGuard,
     ) {
@@ -341,7 +341,7 @@ impl TxnService {
         let mut waits = false;
         let mut writes = Vec::with_capacity(ran.len());
         let mut proposed = Vec::new();
-        let mut state = self.state();
+        let mut state = self.state(under.region);
         for (job, ticket, outcome) in ran {
             match state.scheduler.ran(now, ticket, under, &job.command, outcome) {
                 Next::Answer(reply) => answers.push((job, reply)),
@@ -427,7 +427,7 @@ impl TxnService {
         let stage = if result.is_ok() { Stage::Written } else { Stage::NotWritten };
         self.store().metrics().stage(stage, together.len());
         let mut answers = Vec::with_capacity(together.len());
-        let mut state = self.state();
+        let mut state = self.state(region);
         for Proposed { is_repeatable, done, mut spent, reply, flight } in together {
             match result {
                 Ok(()) => state.scheduler.applied(now, flight),
@@ -452,7 +452,7 @@ impl TxnService {
 
     pub(super) fn refuse(&self, job: Job, ticket: Ticket, refusal: Refusal) {
         self.store().metrics().stage(Stage::Refused, 1);
-        self.abandon(ticket);
+        self.abandon(job.region(), ticket);
         job.end(Err(refusal), self.now());
     }
 
@@ -462,25 +462,30 @@ impl TxnService {
         }
     }
 
-    pub(super) fn abandon(&self, ticket: Ticket) {
-        let mut state = self.state();
+    pub(super) fn abandon(&self, region: RegionId, ticket: Ticket) {
+        let mut state = self.state(region);
         state.scheduler.abandon(ticket);
         self.finish(state);
     }
 
     /// Time has passed. Returns when there is something to do again.
     pub(super) fn expire(&self) -> Option<Instant> {
-        let mut state = self.state();
-        state.scheduler.expire(self.now());
-        let next = state.scheduler.next_timer();
-        self.finish(state);
-        next
+        let expire = |mut state: Locked<'_, State>| {
+            state.scheduler.expire(self.now());
+            let next = state.scheduler.next_timer();
+            self.finish(state);
+            next
+        };
+        self.states().filter_map(expire).min()
     }
 
     /// Releases the scheduler, then carries out the effects of its last calls.
-    pub(super) fn finish(&self, mut state: MutexGuard<'_, State>) {
+    pub(super) fn finish(&self, mut state: Locked<'_, State>) {
         let work = state.work(self.runtime());
-        self.store().metrics().commands(state.jobs.len());
+        let waiting = state.jobs.len();
+        self.store()
+            .metrics()
+            .commands_change(std::mem::replace(&mut state.counted, waiting), waiting);
         drop(state);
         for work in work {
             match work {

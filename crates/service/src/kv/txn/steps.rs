@@ -228,7 +228,7 @@ impl TxnService {
     ) -> Result<T, Refusal> {
         let guard = self.store().guard(&target.header, target.from).await?;
         let under = super::run_command::under(guard.view());
-        let memory = self.state().scheduler.all_memory_locks(under);
+        let memory = self.state(under.region).scheduler.all_memory_locks(under);
         self.read_later(target, guard, memory, find).await
     }
 
@@ -248,7 +248,7 @@ impl TxnService {
 
     async fn destroy(&self, start: Bytes, end: Bytes) -> Result<(), Refusal> {
         let range = destroyed_range(&start, &end)?;
-        self.state().scheduler.destroy_in_memory(&range);
+        self.states().for_each(|mut state| state.scheduler.destroy_in_memory(&range));
         let store = self.store().clone();
         on_pool(self.store(), move || Ok(store.gc().destroy_range(&**store.engine(), &range)?))
             .await

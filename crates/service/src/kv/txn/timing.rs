@@ -52,25 +52,25 @@ impl TxnService {
     /// before the snapshot in which those are looked for.
     pub(crate) fn close_up_to(&self, ts: TimeStamp) -> TimeStamp {
         let now = self.now();
-        let mut state = self.state();
-        state.heard(ts, now);
-        state.scheduler.close_up_to(ts).expect("what was heard is believed")
+        self.states().fold(ts, |closed, mut state| {
+            state.heard(ts, now);
+            closed.min(state.scheduler.close_up_to(ts).expect("what was heard is believed"))
+        })
     }
 
     /// Knows about which timestamps there are. Runs until it is aborted.
     pub(super) async fn watch_timestamps(self) {
         loop {
             let undated = self.store().views().held_records().undated;
-            let is_due = {
-                let state = self.state();
+            let is_due = self.states().any(|state| {
                 let now = self.now();
                 let is_old = |(_, when): (_, Instant)| now.since(when) >= ASK_INTERVAL;
                 state.heard.is_none_or(is_old) || !state.scheduler.are_dated(undated)
-            };
+            });
             if is_due {
                 self.ask_for_timestamps().await;
             }
-            self.state().believe(self.now());
+            self.states().for_each(|mut state| state.believe(self.now()));
             self.runtime().sleep(BELIEVE_INTERVAL).await;
         }
     }
@@ -83,9 +83,10 @@ impl TxnService {
         match self.shared.link.min_ts(ASK_BUDGET).await {
             Ok(ts) => {
                 let now = self.now();
-                let mut state = self.state();
-                state.heard(ts, now);
-                state.scheduler.date_records(undated, ts);
+                for mut state in self.states() {
+                    state.heard(ts, now);
+                    state.scheduler.date_records(undated, ts);
+                }
             }
             Err(error) => tracing::debug!(%error, "no timestamp to compare others with"),
         }
