@@ -1,48 +1,82 @@
 //! The filter of the log, in which the modules of earlier releases keep their names.
 
+use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 
-/// Modules that log and have moved: the crate, the earlier path, and today's path.
-const MOVED: [(&str, &str, &str); 21] = [
-    ("placement", "chosen", "config"),
-    ("placement", "controls", "config"),
-    ("placement", "label_syntax", "labels"),
-    ("placement", "look", "schedule"),
-    ("placement", "operators", "schedule"),
-    ("placement", "scatter", "calls::schedule"),
-    ("placement", "standing", "schedule"),
-    ("placement", "store_removal", "cluster::removal"),
-    ("service", "gc", "background::gc"),
-    ("service", "gc_handle", "local::gc_handle"),
-    ("service", "hand_over", "node::hand_over"),
-    ("service", "import", "backup::import"),
-    ("service", "placement_host", "driver::host"),
-    ("service", "placement_link", "driver::link"),
-    ("service", "quiet", "background::quiet"),
-    ("service", "reporter", "background::reporter"),
-    ("service", "safe_ts", "kv::safe_ts"),
-    ("service", "splitter", "kv::splitter"),
-    ("service", "stall", "admission::stall"),
-    ("service", "start_up", "node::start_up"),
-    ("service", "txn", "kv::txn"),
+/// Modules that log and have moved: the earlier path and today's, both without `pontoon_`.
+const MOVED: [(&str, &str); 29] = [
+    ("placement::chosen", "placement::config"),
+    ("placement::controls", "placement::config"),
+    ("placement::label_syntax", "placement::labels"),
+    ("placement::look", "placement::schedule"),
+    ("placement::operators", "placement::schedule"),
+    ("placement::rules::calls", "placement::rules"),
+    ("placement::scatter", "placement::calls::schedule"),
+    ("placement::standing", "placement::schedule"),
+    ("placement::store_removal", "placement::cluster::removal"),
+    ("server::runtime::disk_thread", "server::runtime::job_threads"),
+    ("server::services::backup", "service::backup::export"),
+    ("service::gc", "service::background::gc"),
+    ("service::gc_handle", "service::local::gc_handle"),
+    ("service::hand_over", "service::node::hand_over"),
+    ("service::import", "service::backup::import"),
+    ("service::placement_host", "service::driver::host"),
+    ("service::placement_host::etcd", "service::etcd::queue"),
+    ("service::placement_link", "service::driver::link"),
+    ("service::quiet", "service::background::quiet"),
+    ("service::reporter", "service::background::reporter"),
+    ("service::reporter::rescue", "service::background::reporter::recovery"),
+    ("service::safe_ts", "service::kv::safe_ts"),
+    ("service::splitter", "service::kv::splitter"),
+    ("service::stall", "service::admission::stall"),
+    ("service::start_up", "service::node::start_up"),
+    ("service::txn", "service::kv::txn"),
+    ("store::claims", "store::read::claims"),
+    ("store::replica::rescue", "store::replica::unsafe_recovery"),
+    ("store::shard", "store::coordinator"),
 ];
+
+/// Crates that log, and whose names could be taken for a misspelt level.
+const ONE_WORD: [&str; 8] = ["pontoon", "axum", "h2", "hyper", "rustls", "tokio", "tonic", "tower"];
 
 /// Reads a filter such as `info,pontoon_store=debug`.
 pub(super) fn parse(text: &str) -> Result<EnvFilter, String> {
-    EnvFilter::try_new(renamed(text)).map_err(|error| error.to_string())
+    let text = &renamed(text)[..];
+    // To `EnvFilter` any word is a target, and a filter of one unknown target silences the log.
+    let is_word = !text.is_empty() && text.chars().all(char::is_alphanumeric);
+    if is_word && text.parse::<LevelFilter>().is_err() && !ONE_WORD.contains(&text) {
+        return Err("a level is trace, debug, info, warn, error or off".to_owned());
+    }
+    EnvFilter::try_new(text).map_err(|error| error.to_string())
 }
 
-/// The filter with today's paths.
+/// The filter with today's paths, and with our names for the levels of TiKV and PD.
 pub(super) fn renamed(text: &str) -> String {
-    let rename = |directive: &str| {
-        let moved = MOVED.iter().find_map(|(name, old, new)| {
-            let rest = directive.strip_prefix(&format!("pontoon_{name}::{old}"))?;
-            let is_whole = rest.is_empty() || rest.starts_with(['=', ':', '[']);
-            is_whole.then(|| format!("pontoon_{name}::{new}{rest}"))
-        });
-        moved.unwrap_or_else(|| directive.to_owned())
+    match text {
+        "warning" => "warn".to_owned(),
+        "critical" | "fatal" | "panic" => "error".to_owned(),
+        _ => text.split(',').flat_map(todays).collect::<Vec<_>>().join(","),
+    }
+}
+
+/// The directive with today's path, and more directives for modules that have left that path.
+fn todays(directive: &str) -> Vec<String> {
+    let Some(ours) = directive.strip_prefix("pontoon_") else { return vec![directive.to_owned()] };
+    let (target, rest) = ours.split_at(ours.find(['=', '[']).unwrap_or(ours.len()));
+    let moved = MOVED.iter().filter_map(|(old, new)| Some((below(target, old)?, new)));
+    let today = match moved.min_by_key(|(tail, _)| tail.len()) {
+        Some((tail, new)) => format!("{new}{tail}"),
+        None => target.to_owned(),
     };
-    text.split(',').map(rename).collect::<Vec<_>>().join(",")
+    let has_left =
+        |(old, new): &&(&str, &str)| below(old, target).is_some() && below(new, &today).is_none();
+    let paths = MOVED.iter().filter(has_left).map(|(_, new)| *new);
+    [&today[..]].into_iter().chain(paths).map(|path| format!("pontoon_{path}{rest}")).collect()
+}
+
+/// The rest of `path`, if the path is `module` or lies in that module.
+fn below<'a>(path: &'a str, module: &str) -> Option<&'a str> {
+    path.strip_prefix(module).filter(|tail| tail.is_empty() || tail.starts_with("::"))
 }
 
 #[cfg(test)]
@@ -58,10 +92,24 @@ mod tests {
             "info,pontoon_service::background::gc::poll=debug,\
              pontoon_service::local::gc_handle,gc=warn"
         );
-        for (name, _, new) in MOVED {
+        assert_eq!(
+            renamed("pontoon_service::placement_host=debug,pontoon_store::replica::rescue=off"),
+            "pontoon_service::driver::host=debug,pontoon_service::etcd::queue=debug,\
+             pontoon_store::replica::unsafe_recovery=off"
+        );
+        for (_, new) in MOVED {
+            let (name, path) = new.split_once("::").expect("a module of a crate");
             let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../{name}/src"));
-            let module = sources.join(new.replace("::", "/"));
+            let module = sources.join(path.replace("::", "/"));
             assert!(module.is_dir() || module.with_extension("rs").is_file(), "{module:?}");
+        }
+    }
+
+    #[test]
+    fn a_misspelt_level_is_refused() {
+        assert!(parse("debgu").is_err_and(|why| why.contains("trace, debug, info")));
+        for filter in ["debug", "WARN", "fatal", "pontoon_store", "h2", "info,raft=debug", "3"] {
+            assert!(parse(filter).is_ok(), "{filter}");
         }
     }
 }
