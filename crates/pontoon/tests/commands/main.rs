@@ -3,6 +3,7 @@
 mod backup;
 mod closed_output;
 mod connection;
+mod cores;
 mod founding;
 mod node;
 #[path = "../refusal/mod.rs"]
@@ -47,6 +48,7 @@ fn wrong_flags_are_one_line() {
         (&["ctl", "--addr", "https://127.0.0.1:1", "stores"], "TLS"),
         (&["start", "--join", "nonsense"], "HOST:PORT"),
         (&["start", "--advertise", "nonsense"], "HOST:PORT"),
+        (&["start", "--cores", "0"], "1 to 1024"),
         (&["dev", "--nodes", "0"], "--nodes"),
         (&["dev", "--listen", "0.0.0.0:0"], "--listen 0.0.0.0:0"),
         (&[], "a command is missing"),

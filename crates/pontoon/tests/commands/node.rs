@@ -1,7 +1,7 @@
 //! A node in a process of its own, in a folder that goes away with it.
 
 use std::io::{BufRead, BufReader};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 /// The binary under test.
@@ -49,9 +49,14 @@ impl Node {
         &self.address
     }
 
+    /// The node's folder in `/proc`.
+    pub(crate) fn process(&self) -> PathBuf {
+        format!("/proc/{}", self.child.id()).into()
+    }
+
     /// The processor time that the node has used, in steps of 10 ms.
     pub(crate) fn processor_ms(&self) -> u32 {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id()));
+        let stat = std::fs::read_to_string(self.process().join("stat"));
         let stat = stat.expect("the node runs");
         // The 14th and 15th field, user and system. The second is a name, which may have spaces.
         let (_, fields) = stat.rsplit_once(") ").expect("the name is in brackets");

@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use base::RegionId;
@@ -18,6 +19,8 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
 /// The program under test.
 pub(crate) const PONTOON: &str = env!("CARGO_BIN_EXE_pontoon");
+
+static STARTS: AtomicUsize = AtomicUsize::new(0);
 
 struct Process {
     program: PathBuf,
@@ -40,6 +43,10 @@ impl Process {
         let level = std::env::var("NODE_LOG").unwrap_or("error".to_owned());
         command.args(["start", "--log-level", &level, "--listen", listen, "--data-dir"]);
         command.arg(folder.join("data")).stdin(Stdio::null()).stdout(Stdio::piped());
+        if program == Path::new(PONTOON) {
+            // One, two and four shards in turn.
+            command.args(["--cores", ["2", "4", "8"][STARTS.fetch_add(1, Ordering::Relaxed) % 3]]);
+        }
         if let Some(join) = join {
             command.args(["--join", join]);
         }

@@ -22,6 +22,7 @@ pub struct Node {
     /// A process is reported for its memory once.
     is_over_limit: bool,
     log: PathBuf,
+    starts: usize,
 }
 
 impl Node {
@@ -34,6 +35,7 @@ impl Node {
             may_end: false,
             process: None,
             is_over_limit: false,
+            starts: 0,
             log: machines.folder.join(format!("node-{machine}.log")),
         })
     }
@@ -53,6 +55,9 @@ impl Node {
         command.args(["--listen", &self.address, "--data-dir"]).arg(self.data());
         command.arg("--config").arg(machines.folder.join("config.toml"));
         command.args(["--memory-limit", &format!("{}MiB", machines.memory_mib)]);
+        // One, two and four shards in turn, on the same folder.
+        self.starts += 1;
+        command.args(["--cores", ["2", "4", "8"][(self.machine + self.starts) % 3]]);
         if !join.is_empty() {
             command.args(["--join", &join.join(",")]);
         }

@@ -1,0 +1,83 @@
+//! Nodes that are sized for many cores.
+
+use std::fs::{read_dir, read_to_string};
+
+use crate::node::Node;
+use crate::{pontoon, shell};
+
+const REGIONS: usize = 12;
+
+fn ctl(node: &Node, args: &[&str]) -> String {
+    let output = pontoon(&[&["ctl", "--addr", node.address()], args].concat());
+    assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).expect("ctl prints text")
+}
+
+/// The ids of the regions in the order of their keys, once there are so many.
+fn regions(node: &Node, count: usize) -> Vec<String> {
+    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
+    loop {
+        let page: serde_json::Value =
+            serde_json::from_str(&ctl(node, &["--json", "regions"])).expect("JSON");
+        let mut regions = page["regions"].as_array().cloned().unwrap_or_default();
+        regions.sort_by_key(|region| region["start_key"].to_string());
+        if regions.len() == count {
+            return regions.iter().map(|region| region["id"].to_string()).collect();
+        }
+        assert!(std::time::Instant::now() < deadline, "{} regions, not {count}", regions.len());
+    }
+}
+
+fn threads_named(node: &Node, name: &str) -> usize {
+    let tasks = read_dir(node.process().join("task")).expect("the node runs").flatten();
+    let names = tasks.filter_map(|task| read_to_string(task.path().join("comm")).ok());
+    names.filter(|it| it.starts_with(name)).count()
+}
+
+/// Puts a value under a key of each region, and checks the value before.
+fn rewrite(node: &Node, before: Option<&str>, value: &str) {
+    for at in 0..REGIONS {
+        let printed =
+            shell(node, &[], &[&format!("get k{at:02}"), &format!("put k{at:02} {value}")]);
+        assert!(before.is_none_or(|before| printed.contains(before)), "key {at}: {printed}");
+    }
+}
+
+#[test]
+fn regions_split_and_merge_across_shards_and_a_folder_starts_with_any_cores() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let start = |cores| Node::start(folder.path(), &["--cores", cores, "--log-level", "error"]);
+    let node = start("16");
+    rewrite(&node, None, "first");
+    assert_eq!((threads_named(&node, "store"), threads_named(&node, "apply")), (8, 8));
+    for at in 1..REGIONS {
+        let last = regions(&node, at).pop().expect("there is a region");
+        ctl(&node, &["split", &last, &format!("k{at:02}")]);
+    }
+    rewrite(&node, Some("first"), "second");
+    drop(node);
+
+    let node = start("1");
+    assert_eq!(threads_named(&node, "store"), 1);
+    rewrite(&node, Some("second"), "third");
+    drop(node);
+
+    let node = start("6");
+    for pair in regions(&node, REGIONS).windows(2) {
+        ctl(&node, &["merge", &pair[0], &pair[1]]);
+    }
+    regions(&node, 1);
+    rewrite(&node, Some("third"), "fourth");
+}
+
+#[test]
+fn the_threads_of_many_cores_cost_an_idle_node_little_memory() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let node = Node::start(folder.path(), &["--cores", "64", "--log-level", "error"]);
+    rewrite(&node, None, "value");
+    let status = read_to_string(node.process().join("status")).expect("the node runs");
+    // The program's own pages are left out: a build for tests has more of them.
+    let own = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.strip_suffix("kB"));
+    let kib: u64 = own.expect("Linux tells it").trim().parse().expect("a number");
+    assert!(kib < 32 << 10, "{kib} KiB");
+}
