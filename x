@@ -28,6 +28,7 @@ usage() {
 ./x bench against PROGRAM [quick|1|3...]  this build beside another build of Pontoon, in turns: quick loads,
                      and ten kinds of work on one node and on three
 ./x bench tikv PD-ADDRESS PIDS  these kinds beside an empty TiKV that runs on this machine, and is written to
+./x bench cores [1|3]  the busiest thread and lock of a node with --cores 16, and the bound that follows
 ./x bench start|regions|cluster   starts, stops, load and memory; 10,000 regions on one node; three nodes
 ./x bench splits     three nodes whose regions are cut under the writes: how long these take, what a cut costs
 ./x bench size [KEYS...]  how costs grow from 100,000 to 10 million keys, in the cache and far beyond it

@@ -1,11 +1,11 @@
 # Clusters of several nodes under measurement. Sourced, after bench/servers.sh. Nodes read the file
 # `$work/config`.
 
-# `start_node NAME [JOIN]`: returns when it serves; its process id and address go into `pids` and `addresses`.
+# `start_node NAME [JOIN [FLAGS...]]`: returns when it serves; its process id and address go into `pids` and `addresses`.
 declare -A pids addresses
 start_node() {
     local name=$1
-    launch_pontoon "$work/$name" "$(free_port)" ${2:+--join "$2"} --config "$work/config"
+    launch_pontoon "$work/$name" "$(free_port)" ${2:+--join "$2"} --config "$work/config" "${@:3}"
     pids[$name]=$server_pid
     addresses[$name]=$server_address
     all_pids+=("$server_pid")

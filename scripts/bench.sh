@@ -8,6 +8,7 @@
 #                            and ten kinds of work on one node and on three
 #     ./x bench tikv PD-ADDRESS PIDS  these kinds in turns with an empty TiKV of API version 1 on this machine; PIDS
 #                            are all its processes, with commas. The keys that are written stay
+#     ./x bench cores [1|3]  the busiest thread and lock of a node that is sized for CORES (16); LIST=1 lists all
 #     ./x bench start        how long starts and stops take, bulk load, memory, idle processor time, disk
 #     ./x bench regions      what 10,000 regions on one node cost
 #     ./x bench cluster      three nodes beside one, and what it takes to move a large region
@@ -83,6 +84,13 @@ case "${1:-}" in
         source bench/nodes.sh
         source bench/kinds.sh
         source bench/against.sh
+        "$@"
+        ;;
+    cores)
+        hash curl 2>/dev/null || need_debian_packages curl
+        source bench/compare.sh
+        source bench/nodes.sh
+        source bench/cores.sh
         "$@"
         ;;
     start)
