@@ -116,7 +116,6 @@ impl Node {
         socket: Option<TcpSocket>,
         folder: DataFolder,
     ) -> Starting {
-        tracing::info!(%cores, shards = cores.places(), "the node is sized");
         Box::pin(Self::assemble(config, cores, socket, folder))
     }
 
@@ -178,6 +177,8 @@ impl Node {
             return Err(error);
         }
         node.tasks.spawn(rounds);
+        // Not earlier: a refused start prints nothing but its cause.
+        tracing::info!(%cores, shards = cores.places(), "the node is sized");
         Ok(node)
     }
 
