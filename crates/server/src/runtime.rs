@@ -226,9 +226,9 @@ impl Threads {
             logs.resize_with(count, || LogWay::Shared(queue.clone()));
         }
         for (at, log) in logs.into_iter().enumerate() {
-            let thread =
-                StoreThread::new(at, shards.clone(), wiring.clone(), log, to_appliers.clone());
-            running.push(spawn(&name("store", at), move || thread.run())?);
+            let shards = shards.clone();
+            let thread = StoreThread::new(at, wiring.clone(), log, to_appliers.clone());
+            running.push(spawn(&name("store", at), move || thread.run(&shards))?);
         }
         Ok(Self { _stop: stop, _running: Running(running), mailbox })
     }

@@ -10,7 +10,7 @@ use base::Instant;
 use service::mailbox::channel::{Sender, Sleep, Taker, Woken, channel};
 use store::{Effect, Host, LogOutbox, LogWrite, LogWriter, Router, ShardInput, Stopped};
 
-use super::Wiring;
+use super::{Mailbox, Wiring};
 
 /// The log is idle after so long without a write.
 const IDLE_AFTER: Duration = Duration::from_millis(50);
@@ -145,19 +145,18 @@ impl LogThread {
             }
             self.inbox.take(usize::MAX, &mut self.log.writes);
             let (began, turns) = (wiring.clock.now(), self.log.writes.len());
-            self.write(began)?;
+            self.write(began, &wiring.mailbox)?;
             if turns >= BUSY_TURNS {
                 thread::sleep(wiring.clock.now().since(began).min(PAUSE_MAX));
             }
         }
     }
 
-    fn write(&mut self, now: Instant) -> Result<(), Stopped> {
-        let wiring = self.log.host.wiring.clone();
+    fn write(&mut self, now: Instant, mailbox: &Mailbox) -> Result<(), Stopped> {
         let _writing = self.writing.lock.lock().unwrap_or_else(PoisonError::into_inner);
         self.writing.since.store(now.0, Ordering::Relaxed);
         let notices = self.log.write();
         self.writing.since.store(0, Ordering::Relaxed);
-        notices.map(|notices| notices.for_each(|notices| wiring.mailbox.notify(notices)))
+        notices.map(|notices| notices.for_each(|notices| mailbox.notify(notices)))
     }
 }

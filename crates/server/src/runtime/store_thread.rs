@@ -55,7 +55,6 @@ pub(super) enum LogWay {
 
 pub(super) struct StoreThread {
     at: usize,
-    shards: Arc<Shards>,
     host: ShardHost,
     out: Outbox,
     taken: Vec<StoreInput>,
@@ -78,14 +77,12 @@ struct ShardHost {
 impl StoreThread {
     pub(super) fn new(
         at: usize,
-        shards: Arc<Shards>,
         wiring: Arc<Wiring>,
         log: LogWay,
         appliers: Vec<Sender<ApplyInput>>,
     ) -> Self {
         Self {
             at,
-            shards,
             host: ShardHost { wiring, log, left: vec![0; appliers.len()], appliers },
             out: Outbox::default(),
             taken: Vec::new(),
@@ -96,36 +93,36 @@ impl StoreThread {
         }
     }
 
-    pub(super) fn run(mut self) {
-        let _ = self.take_turns();
+    pub(super) fn run(mut self, shards: &Shards) {
+        let _ = self.take_turns(shards);
         // The others have failed with this thread, or it has taken their word to stop.
         self.host.wiring.mailbox.stop();
     }
 
-    fn take_turns(&mut self) -> Result<(), Stopped> {
+    fn take_turns(&mut self, shards: &Shards) -> Result<(), Stopped> {
         while !self.is_stopping || self.due != Due::Nothing {
             if self.due == Due::Nothing {
-                self.wait()?;
+                self.wait(shards)?;
             }
-            self.turn()?;
+            self.turn(shards)?;
         }
         match &mut self.host.log {
             LogWay::Own(log) => log.idle(),
             LogWay::Shared(log) => {
                 log.wait_written();
-                self.turn()
+                self.turn(shards)
             }
         }
     }
 
     /// Sleeps until there is work. An apply result wakes the thread only if the shard waits for it.
-    fn wait(&mut self) -> Result<(), Stopped> {
-        let timeout = self.next_tick.map(|tick| tick.since(self.host.wiring.clock.now()));
+    fn wait(&mut self, shards: &Shards) -> Result<(), Stopped> {
+        let timeout = self.next_tick.map(|tick| tick.since(self.now()));
         if timeout == Some(Duration::ZERO) {
             return Ok(());
         }
         let sleep = if self.awaits_applied { Sleep::Lightly } else { Sleep::Deeply };
-        match (self.shards.ends[self.at].wait(sleep, timeout), &mut self.host.log) {
+        match (shards.ends[self.at].wait(sleep, timeout), &mut self.host.log) {
             (Woken::Timeout, LogWay::Own(log)) => log.idle()?,
             (Woken::Ended, _) => self.is_stopping = true,
             _ => {}
@@ -133,20 +130,16 @@ impl StoreThread {
         Ok(())
     }
 
-    fn turn(&mut self) -> Result<(), Stopped> {
-        let (shards, wiring) = (self.shards.clone(), self.host.wiring.clone());
-        let mut began = wiring.clock.now();
-        wiring.metrics.store_takes(began);
+    fn turn(&mut self, shards: &Shards) -> Result<(), Stopped> {
+        let came = self.now();
+        self.host.wiring.metrics.store_takes(came);
         if let LogWay::Shared(log) = &self.host.log {
-            log.keep_pace(began);
+            log.keep_pace(came);
         }
-        let ticks = self.next_tick.is_some_and(|tick| tick <= began);
+        let ticks = self.next_tick.is_some_and(|tick| tick <= came);
         let is_joint = ticks || self.due == Due::Joint || shards.crew.len() == 1;
-        match is_joint {
-            true => self.joint_turn(&shards, &mut began)?,
-            false => self.own_turn(&shards, &mut began)?,
-        }
-        wiring.metrics.store_turn(wiring.clock.now().since(began));
+        let began = if is_joint { self.joint_turn(shards)? } else { self.own_turn(shards)? };
+        self.host.wiring.metrics.store_turn(self.now().since(began));
         // Followers apply their share of the writes some milliseconds later, many at once: with a
         // wake-up and a batch for each message it costs them a tenth more.
         for (applier, left) in self.host.appliers.iter().zip(&mut self.host.left) {
@@ -158,26 +151,27 @@ impl StoreThread {
         Ok(())
     }
 
-    fn own_turn(&mut self, shards: &Shards, began: &mut Instant) -> Result<(), Stopped> {
+    /// Returns when the turn began, as does `joint_turn`.
+    fn own_turn(&mut self, shards: &Shards) -> Result<Instant, Stopped> {
         let mut shard = shards.crew.one(self.at)?;
         if shard.due() == Due::Nothing {
             self.is_stopping |= shards.ends[self.at].take(&mut self.taken, shard.inbox());
         }
         // The time is read with the shard in hand, so that a shard's time never goes back.
-        *began = self.host.wiring.clock.now();
-        shard.own_turn(*began, &mut self.out);
+        let began = self.now();
+        shard.own_turn(began, &mut self.out);
         self.deliver(shards)?;
         self.note(&shard);
-        Ok(())
+        Ok(began)
     }
 
-    fn joint_turn(&mut self, shards: &Shards, began: &mut Instant) -> Result<(), Stopped> {
+    fn joint_turn(&mut self, shards: &Shards) -> Result<Instant, Stopped> {
         let mut all = shards.crew.all()?;
         if !all[0].is_held() {
             self.is_stopping |= shards.fill(&mut all, &mut self.taken);
         }
-        *began = self.host.wiring.clock.now();
-        let next_tick = Shard::joint_turn(&mut all, *began, &mut self.out);
+        let began = self.now();
+        let next_tick = Shard::joint_turn(&mut all, began, &mut self.out);
         self.next_tick = self.next_tick.map(|_| next_tick);
         self.deliver(shards)?;
         if let LogWay::Own(log) = &mut self.host.log {
@@ -191,16 +185,20 @@ impl StoreThread {
                 rouse(thread);
             }
         }
-        Ok(())
+        Ok(began)
     }
 
     /// Delivers the outbox while the shards are in hand, so that each region's outputs stay in
     /// order.
     fn deliver(&mut self, shards: &Shards) -> Result<(), Stopped> {
         if !self.out.apply.is_empty() {
-            self.host.wiring.metrics.applier_awaited(self.host.wiring.clock.now());
+            self.host.wiring.metrics.applier_awaited(self.now());
         }
         Router::new(&mut self.host).after_shard(&mut self.out).inspect_err(|_| shards.crew.fail())
+    }
+
+    fn now(&self) -> Instant {
+        self.host.wiring.clock.now()
     }
 
     fn note(&mut self, shard: &Shard) {
