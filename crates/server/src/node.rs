@@ -116,7 +116,12 @@ impl Node {
         socket: Option<TcpSocket>,
         folder: DataFolder,
     ) -> Starting {
-        Box::pin(Self::assemble(config, cores, socket, folder))
+        Box::pin(async move {
+            let node = Self::assemble(config, cores, socket, folder).await?;
+            // Not earlier: a refused start prints nothing but its cause.
+            tracing::info!(%cores, shards = cores.places(), "the node is sized");
+            Ok(node)
+        })
     }
 
     async fn assemble(
@@ -177,8 +182,6 @@ impl Node {
             return Err(error);
         }
         node.tasks.spawn(rounds);
-        // Not earlier: a refused start prints nothing but its cause.
-        tracing::info!(%cores, shards = cores.places(), "the node is sized");
         Ok(node)
     }
 

@@ -15,13 +15,13 @@ impl Node {
     pub async fn open_with(setup: Setup) -> Result<Self, StartError> {
         let config = setup.settled()?;
         let founds = config.join.is_empty() && !DataFolder::holds_data(&config.data_dir);
-        if let Some(warning) = setup.cores_warning() {
-            tracing::warn!("{warning}");
-        }
         let node = Self::open_on(config, setup.cores()).await?;
         if let Err(error) = node.obey(&setup, founds).await {
             node.stop().await;
             return Err(error.into());
+        }
+        if let Some(warning) = setup.cores_warning() {
+            tracing::warn!("{warning}");
         }
         Ok(node)
     }
