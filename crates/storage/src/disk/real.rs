@@ -11,8 +11,9 @@ use rustix::io::Errno;
 
 use super::{Disk, DiskFile};
 
-/// Zeros are written in pieces of this many bytes.
-const ZEROS: usize = 1 << 20;
+/// Zeros are written in pieces of this many bytes. Linux caches a piece as one folio, and ext4
+/// walks all blocks of a folio for each later write into it, and again for the sync.
+const ZEROS: usize = 32 << 10;
 
 /// The machine's own file system. Has no state: any number of them are the same disk.
 #[derive(Clone, Copy, Debug, Default)]
