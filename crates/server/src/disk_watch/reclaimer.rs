@@ -162,6 +162,9 @@ impl Reclaimer {
             self.compresses = true;
             self.gauge.engine.compress_all_levels()?;
         }
+        if free >= FLUSH_ROOM_MIN {
+            self.gauge.engine.fit_indexes()?;
+        }
         self.note_shortage();
         let pause = match self.is_urgent() {
             true if self.is_unfinished || self.changes() != self.changes => URGENT_PAUSE,

@@ -27,6 +27,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use base::KeyRange;
 use bytes::Bytes;
@@ -37,7 +38,8 @@ use rocksdb::{
 };
 use self_cell::self_cell;
 
-use super::room::Background;
+use super::rocks_options::Indexes;
+use super::room::{Background, table_bytes};
 use super::{
     BlockCache, Cached, Cf, Cursor, Engine, EngineError, EngineErrorKind, EngineProperties,
     GarbageRule, IterOptions, RocksOptions, Snapshot, SstWriter, WriteBatch, rocks_properties,
@@ -55,6 +57,8 @@ self_cell! {
         dependent: Families,
     }
 }
+
+const OPEN: &str = "open the engine in";
 
 /// Above every key of ours: keys begin with 01, 's' or 'z'.
 const BEHIND_ALL_KEYS: [u8; 8] = [0xff; 8];
@@ -83,6 +87,7 @@ struct Shared {
     writes: WriteOptions,
     cache: BlockCache,
     background: Background,
+    has_whole_indexes: AtomicBool,
 }
 
 impl RocksEngine {
@@ -103,13 +108,14 @@ impl RocksEngine {
         dir: &Path,
         options: &RocksOptions,
     ) -> Result<Self, EngineError> {
-        let operation = "open the engine in";
+        let indexes = options.indexes(table_bytes(dir));
+        let open = |cache: &_, database| open_database(dir, options, (cache, indexes), database);
         let logs = sync_logs(&RealDisk::new(), dir)
             .map_err(|error| EngineError::from_io("sync the logs of", dir, &error))?;
         if logs == 0 && dir.join("CURRENT").exists() {
             // The process ended while it created the database, before there was a log. RocksDB
             // refuses that if it is to check the logs, and begins one if not.
-            drop(open_database(operation, dir, options, &options.cache(1), options.database(1))?);
+            drop(open(&options.cache(1), options.database(1))?);
         }
         let mut database = options.database(writers);
         database.set_track_and_verify_wals(true);
@@ -117,12 +123,12 @@ impl RocksEngine {
         let in_doubt = doubt.exists();
         database.set_avoid_flush_during_recovery(!in_doubt);
         let cache = options.cache(writers);
-        let (db, background) = open_database(operation, dir, options, &cache, database)?;
+        let (db, background) = open(&cache, database)?;
         if in_doubt {
             // If it stays, the next start writes files once more.
             let _ = std::fs::remove_file(doubt);
         }
-        let opened = Opened::try_new(db, |db| family_handles(db, operation, dir))?;
+        let opened = Opened::try_new(db, |db| family_handles(db, dir))?;
         let mut cached_reads = ReadOptions::default();
         cached_reads.set_read_tier(ReadTier::BlockCache);
         let shared = Arc::new(Shared {
@@ -133,6 +139,7 @@ impl RocksEngine {
             writes: WriteOptions::default(),
             cache,
             background,
+            has_whole_indexes: AtomicBool::new(indexes == Indexes::Whole),
         });
         Ok(Self { shared, options: options.clone() })
     }
@@ -140,6 +147,22 @@ impl RocksEngine {
     /// Its memory for blocks.
     pub fn block_cache(&self) -> BlockCache {
         self.shared.cache.clone()
+    }
+
+    /// Once the files have outgrown the cache, new files get their indexes in parts. To be called
+    /// now and then, with room on the disk: RocksDB writes its options into a file.
+    pub fn fit_indexes(&self) -> Result<(), EngineError> {
+        self.fit_indexes_to(self.background().file_bytes())
+    }
+
+    pub(super) fn fit_indexes_to(&self, file_bytes: u64) -> Result<(), EngineError> {
+        let are_whole = &self.shared.has_whole_indexes;
+        if are_whole.load(Ordering::Relaxed) && self.options.indexes(file_bytes) != Indexes::Whole {
+            let set = |cf| self.db().set_options_cf(self.family(cf), &[Indexes::IN_PARTS]);
+            Cf::ALL.into_iter().try_for_each(set).map_err(|e| self.fail("set options of", e))?;
+            are_whole.store(false, Ordering::Relaxed);
+        }
+        Ok(())
     }
 
     pub(super) fn db(&self) -> &DB {
@@ -188,32 +211,27 @@ pub(super) fn sync_logs(disk: &dyn Disk, dir: &Path) -> io::Result<usize> {
 }
 
 fn open_database(
-    operation: &'static str,
     dir: &Path,
     options: &RocksOptions,
-    cache: &BlockCache,
+    (cache, indexes): (&BlockCache, Indexes),
     mut database: Options,
 ) -> Result<(DB, Background), EngineError> {
     let background = Background::of(&mut database, dir, options);
-    let families =
-        Cf::ALL.map(|cf| ColumnFamilyDescriptor::new(cf.name(), options.family(cf, &cache.0)));
+    let family = |cf: Cf| options.family(cf, &cache.0, indexes);
+    let families = Cf::ALL.map(|cf| ColumnFamilyDescriptor::new(cf.name(), family(cf)));
     DB::open_cf_descriptors(&database, dir, families)
         .map(|db| (db, background))
-        .map_err(|error| EngineError::from_rocksdb(operation, dir, error))
+        .map_err(|error| EngineError::from_rocksdb(OPEN, dir, error))
 }
 
 /// The handles of the families, by their ids. Batches name families by id, so the ids must be ours.
-fn family_handles<'db>(
-    db: &'db DB,
-    operation: &'static str,
-    dir: &Path,
-) -> Result<Families<'db>, EngineError> {
+fn family_handles<'db>(db: &'db DB, dir: &Path) -> Result<Families<'db>, EngineError> {
     let handles = Cf::ALL.map(|cf| db.cf_handle(cf.name()).expect("all families were opened"));
     for (cf, handle) in Cf::ALL.into_iter().zip(handles) {
         if handle.id() != cf.id() {
             let cause =
                 format!("family {} has number {} instead of {}", cf.name(), handle.id(), cf.id());
-            return Err(EngineError::new(EngineErrorKind::Foreign, operation, dir, cause));
+            return Err(EngineError::new(EngineErrorKind::Foreign, OPEN, dir, cause));
         }
     }
     Ok(handles)

@@ -11,8 +11,7 @@
 //! - fast starts: what has to be replayed is bounded, and no file is opened or measured before it
 //!   is needed;
 //! - cheap point reads: bloom filters, so that a file without the key costs no block read, and
-//!   filters and indexes in parts, so that a read costs the same however large the files are and
-//!   however little of them is in memory.
+//!   filters and indexes in the form that suits the size of the store ([`Indexes`]).
 
 use std::fmt;
 use std::sync::Arc;
@@ -41,6 +40,9 @@ const MEMTABLE_BYTES_MIN: usize = 8 * MIB;
 /// each; with smaller parts a read that finds all in memory takes up to half as long again.
 const METADATA_PART: usize = 32 * KIB;
 
+/// A smaller cache gets no [whole](Indexes::Whole) indexes: requests may borrow all of its memory.
+const WHOLE_INDEXES_CACHE_MIN: usize = 1 << 30;
+
 /// The speed of writes when RocksDB begins to slow them down. Its default, 16 MiB a second, is a
 /// sudden drop to a tenth for a client that loads data.
 const DELAYED_BYTES_PER_SECOND: u64 = 128 << 20;
@@ -58,6 +60,22 @@ const OUTGOING_FORMAT: i32 = 5;
 /// Files of family `write` record this name. RocksDB ignores the filters of files with another name
 /// or none (`BlockBasedTable::PrefixExtractorChanged`), so a new rule needs a new name.
 const VERSIONS_FILTER: &str = "pontoon.WithoutVersion";
+
+/// The form of a new file's filter and index. A store reads files of both forms.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Indexes {
+    /// A get in memory costs a tenth less, but a get that finds neither in memory reads a fiftieth
+    /// of the file.
+    Whole,
+    /// A read costs the same however large the files are, and however little of them is in memory.
+    InParts,
+}
+
+impl Indexes {
+    /// [`InParts`](Self::InParts), as a change of an open family's options.
+    pub(super) const IN_PARTS: (&str, &str) =
+        ("block_based_table_factory", "{index_type=kTwoLevelIndexSearch;partition_filters=true}");
+}
 
 /// Takes the lines that RocksDB would write into its own log: warnings and worse.
 pub type LogSink = Arc<dyn Fn(Severity, &str) + Send + Sync>;
@@ -200,15 +218,24 @@ impl RocksOptions {
         BlockCache(Cache::new_lru_cache_opts(&options))
     }
 
+    /// Indexes are whole while the cache could hold all files.
+    pub(super) fn indexes(&self, file_bytes: u64) -> Indexes {
+        let cache = self.block_cache_bytes;
+        match cache >= WHOLE_INDEXES_CACHE_MIN && file_bytes <= cache as u64 {
+            true => Indexes::Whole,
+            false => Indexes::InParts,
+        }
+    }
+
     /// The options of one family.
-    pub(super) fn family(&self, cf: Cf, cache: &Cache) -> Options {
-        let mut options = self.with_whole_keys(cf, cache);
+    pub(super) fn family(&self, cf: Cf, cache: &Cache, indexes: Indexes) -> Options {
+        let mut options = self.with_whole_keys(cf, &table(cache, indexes));
         if cf == Cf::Write {
             // A read knows the key and not the version, so filters hold keys without versions.
             let rule = SliceTransform::create(VERSIONS_FILTER, without_version, Some(has_version));
             options.set_prefix_extractor(rule);
             options.set_memtable_whole_key_filtering(false);
-            let mut table = self.table(cache);
+            let mut table = table(cache, indexes);
             table.set_whole_key_filtering(false);
             options.set_block_based_table_factory(&table);
             // The last level has most keys, and no filters: they would make each get of a key that
@@ -219,7 +246,7 @@ impl RocksOptions {
     }
 
     /// The options of a family whose filters hold whole keys.
-    fn with_whole_keys(&self, cf: Cf, cache: &Cache) -> Options {
+    fn with_whole_keys(&self, cf: Cf, table: &BlockBasedOptions) -> Options {
         let mut options = Options::default();
         let write_buffer = match cf {
             Cf::Default | Cf::Write => self.write_buffer_bytes,
@@ -252,7 +279,7 @@ impl RocksOptions {
         options.set_compression_per_level(&[none, none, lz4, lz4, lz4, lz4, lz4]);
 
         options.set_uncache_aggressiveness(UNCACHE_AGGRESSIVENESS);
-        options.set_block_based_table_factory(&self.table(cache));
+        options.set_block_based_table_factory(table);
         if cf != Cf::Raft {
             let rule = self.garbage.clone();
             options.set_compaction_filter_factory(Filters {
@@ -268,33 +295,32 @@ impl RocksOptions {
     /// [`VERSIONS_FILTER`].
     pub(super) fn outgoing(&self, cf: Cf) -> Options {
         // Readers of the file have a cache; the writer needs no memory for blocks.
-        let cache = Cache::new_lru_cache(0);
-        let mut options = self.with_whole_keys(cf, &cache);
-        let mut table = self.table(&cache);
+        let mut table = table(&Cache::new_lru_cache(0), Indexes::InParts);
         table.set_format_version(OUTGOING_FORMAT);
-        options.set_block_based_table_factory(&table);
-        options
+        self.with_whole_keys(cf, &table)
     }
+}
 
-    /// How table files are built and read.
-    fn table(&self, cache: &Cache) -> BlockBasedOptions {
-        let mut table = BlockBasedOptions::default();
-        table.set_block_cache(cache);
-        table.set_bloom_filter(10.0, false);
-        table.set_whole_key_filtering(true);
+/// How table files are built and read.
+fn table(cache: &Cache, indexes: Indexes) -> BlockBasedOptions {
+    let mut table = BlockBasedOptions::default();
+    table.set_block_cache(cache);
+    table.set_bloom_filter(10.0, false);
+    table.set_whole_key_filtering(true);
+    if indexes == Indexes::InParts {
         table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
         table.set_partition_filters(true);
-        table.set_metadata_block_size(METADATA_PART);
-        // Filters and indexes count towards the bound of the cache. The tables of their parts, and
-        // what belongs to new files, stay in it.
-        table.set_cache_index_and_filter_blocks(true);
-        table.set_cache_index_and_filter_blocks_with_high_priority(true);
-        table.set_top_level_index_pinning_tier(BlockBasedPinningTier::All);
-        table.set_partition_pinning_tier(BlockBasedPinningTier::FlushAndSimilar);
-        table.set_unpartitioned_pinning_tier(BlockBasedPinningTier::FlushAndSimilar);
-        table.set_optimize_filters_for_memory(true);
-        table
     }
+    table.set_metadata_block_size(METADATA_PART);
+    // Filters and indexes count towards the bound of the cache. The tables of their parts, and
+    // what belongs to new files, stay in it.
+    table.set_cache_index_and_filter_blocks(true);
+    table.set_cache_index_and_filter_blocks_with_high_priority(true);
+    table.set_top_level_index_pinning_tier(BlockBasedPinningTier::All);
+    table.set_partition_pinning_tier(BlockBasedPinningTier::FlushAndSimilar);
+    table.set_unpartitioned_pinning_tier(BlockBasedPinningTier::FlushAndSimilar);
+    table.set_optimize_filters_for_memory(true);
+    table
 }
 
 /// RocksDB counts in `int`.

@@ -86,6 +86,11 @@ impl Background {
         background
     }
 
+    /// Bytes of all table files.
+    pub(in crate::engine) fn file_bytes(&self) -> u64 {
+        self.files.get_total_size()
+    }
+
     /// Flushes and compactions that have failed. RocksDB's own count includes those put off.
     pub(in crate::engine) fn failures(&self) -> u64 {
         self.state.failed.load(Ordering::Relaxed)
@@ -181,7 +186,7 @@ impl RocksEngine {
 }
 
 /// Bytes of the table files in `dir`; zero if there is no such folder yet.
-fn table_bytes(dir: &Path) -> u64 {
+pub(in crate::engine) fn table_bytes(dir: &Path) -> u64 {
     let paths = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let tables = paths.filter(|path| path.extension() == Some("sst".as_ref()));
     tables.filter_map(|path| path.metadata().ok()).map(|file| file.len()).sum()

@@ -24,7 +24,7 @@ mod tables;
 #[cfg(test)]
 mod tests;
 
-pub(super) use background::Background;
+pub(super) use background::{Background, table_bytes};
 pub use plan::{Merge, next_merge};
 pub use rewrite::{Compacted, Witness};
 pub(super) use rewrite::{Visible, own_compaction};

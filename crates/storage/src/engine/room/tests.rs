@@ -314,3 +314,31 @@ fn a_running_compaction_counts_with_the_bytes_of_its_inputs() {
     }
     assert_eq!(bench.engine.uncompacted_bytes(), 0);
 }
+
+#[test]
+fn new_files_get_indexes_in_parts_once_the_files_outgrow_the_cache() {
+    const CACHE: usize = 1 << 30;
+    let has_parts = |bench: &Bench| {
+        let family = bench.engine.family(CF);
+        let all =
+            bench.engine.db().property_value_cf(family, "rocksdb.aggregated-table-properties");
+        all.unwrap().unwrap().contains("index partitions")
+    };
+    let small = Bench::with(RocksOptions { block_cache_bytes: CACHE - 1, ..Default::default() });
+    small.put(0..100, |_| 100);
+    assert!(has_parts(&small));
+
+    let bench = Bench::with(RocksOptions { block_cache_bytes: CACHE, ..Default::default() });
+    bench.put(0..100, |_| 100);
+    bench.engine.fit_indexes().unwrap();
+    bench.put(100..200, |_| 100);
+    assert!(!has_parts(&bench));
+    bench.engine.fit_indexes_to(CACHE as u64 + 1).unwrap();
+    bench.put(200..300, |_| 100);
+    assert!(has_parts(&bench));
+    for number in [0, 250] {
+        let cached = bench.engine.block_cache().used();
+        assert_eq!(bench.engine.get(CF, &key(number)).unwrap().unwrap(), noise(number, 100));
+        assert!(bench.engine.block_cache().used() > cached, "the family keeps its cache");
+    }
+}
