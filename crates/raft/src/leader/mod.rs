@@ -36,6 +36,8 @@ pub(crate) struct Leader {
     uncommitted_bytes: usize,
     /// A change of members may lie in the log up to here.
     conf_change: Index,
+    /// A commit up to here is worth a message of its own to every member.
+    urgent: Index,
     reads: Reads,
     /// A read waits for a round that has not begun.
     round_wanted: bool,
@@ -67,6 +69,7 @@ impl Leader {
             // Its predecessors may have changed the members without its knowledge, but not once an
             // entry of its own term is committed.
             conf_change: last + 1,
+            urgent: 0,
             reads: Reads::default(),
             round_wanted: false,
             stirred: true,
@@ -204,11 +207,21 @@ impl Leader {
         Ok(self.append(common, kind, data))
     }
 
+    pub(crate) fn propose_quietly(
+        &mut self,
+        common: &mut Common,
+        data: Bytes,
+    ) -> Result<Index, ProposeError> {
+        let urgent = self.urgent;
+        self.propose(common, EntryKind::Normal, data).inspect(|_| self.urgent = urgent)
+    }
+
     fn append(&mut self, common: &mut Common, kind: EntryKind, data: Bytes) -> Index {
         let index = common.log.last().index + 1;
         let entry = Entry { index, term: common.term(), kind, data };
         self.uncommitted_bytes += entry_size(&entry);
         common.log.push(entry);
+        self.urgent = index;
         self.stirred = true;
         index
     }
@@ -238,6 +251,10 @@ impl Leader {
         let next =
             if common.keeps(Rule::ReadByLaterRound) { common.round + 1 } else { common.round };
         self.reads.ask(from, context, next, index);
+        if from != common.id() {
+            // The member will wait until it has applied that much.
+            self.urgent = self.urgent.max(common.log.committed());
+        }
         self.round_wanted = true;
         Ok(())
     }
@@ -365,7 +382,7 @@ impl Leader {
         self.leave_joint(common);
         self.stirred = false;
         for member in &mut self.progress {
-            replicate(common, member)?;
+            replicate(common, member, self.urgent)?;
         }
         self.ask_successor(common);
         let confirmed = self.confirmed_round(common);

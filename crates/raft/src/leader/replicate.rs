@@ -126,13 +126,19 @@ impl Leader {
     }
 }
 
-/// Sends a member what it lacks, as far as the flow allows.
-pub(super) fn replicate(common: &mut Common, member: &mut Progress) -> Result<(), Failure> {
+/// Sends a member what it lacks, as far as the flow allows. A commit beyond `urgent` waits for the
+/// next entry or heartbeat.
+pub(super) fn replicate(
+    common: &mut Common,
+    member: &mut Progress,
+    urgent: Index,
+) -> Result<(), Failure> {
     let count_max = common.config.inflight_max;
     let bytes_max = common.config.inflight_bytes_max;
     while member.may_send(count_max, bytes_max) {
         let last = common.log.last().index;
-        let lacks_commit = member.commit_sent < common.log.committed().min(member.next - 1);
+        let wanted = common.log.committed().min(member.next - 1).min(urgent);
+        let lacks_commit = member.commit_sent < wanted;
         let has_all = member.next > last && !lacks_commit && !member.is_unproven();
         if has_all || member.gathers(last, common.config.gather_entries) {
             break;

@@ -127,11 +127,25 @@ impl RawNode {
     /// is ever applied at that index, or the term is over and the index committed without it, the
     /// command was not done.
     pub fn propose(&mut self, data: Bytes) -> Result<(Term, Index), ProposeError> {
+        self.propose_with(|role, common| role.propose(common, EntryKind::Normal, data))
+    }
+
+    /// The same for a command that only the leader must apply at once. The other members learn of
+    /// its commit with the next append or heartbeat, or when one of them reads. That halves the
+    /// messages of a group that is not busy.
+    pub fn propose_quietly(&mut self, data: Bytes) -> Result<(Term, Index), ProposeError> {
+        self.propose_with(|role, common| role.propose_quietly(common, data))
+    }
+
+    fn propose_with(
+        &mut self,
+        propose: impl FnOnce(&mut Leader, &mut Common) -> Result<Index, ProposeError>,
+    ) -> Result<(Term, Index), ProposeError> {
         let leader = self.known_leader();
         self.wake_if_leading();
         match &mut self.state {
             State::Leader(role) if !self.stopped => {
-                let index = role.propose(&mut self.common, EntryKind::Normal, data)?;
+                let index = propose(role, &mut self.common)?;
                 Ok((self.common.term(), index))
             }
             _ => Err(ProposeError::NotLeader { leader }),
@@ -160,15 +174,7 @@ impl RawNode {
         data: Bytes,
         change: &ConfChange,
     ) -> Result<(Term, Index), ProposeError> {
-        let leader = self.known_leader();
-        self.wake_if_leading();
-        match &mut self.state {
-            State::Leader(role) if !self.stopped => {
-                let index = role.propose_conf_change(&mut self.common, kind, data, change)?;
-                Ok((self.common.term(), index))
-            }
-            _ => Err(ProposeError::NotLeader { leader }),
-        }
+        self.propose_with(|role, common| role.propose_conf_change(common, kind, data, change))
     }
 
     /// The entry at `index`, which changes members, is being applied; the answer is what must be

@@ -3,10 +3,12 @@
 use base::Entry;
 use bytes::Bytes;
 use goldenscript::ArgumentConsumer;
-use pontoon_raft::LogPos;
+use pontoon_raft::{LogPos, ProposeError, RawNode};
 
 use crate::cluster::{Cluster, Result, id, ids};
 use crate::{hand, members};
+
+type Propose = fn(&mut RawNode, Bytes) -> std::result::Result<(u64, u64), ProposeError>;
 
 impl Cluster {
     pub(crate) fn tick(&mut self, args: &mut ArgumentConsumer<'_>) -> Result<()> {
@@ -31,10 +33,10 @@ impl Cluster {
         Ok(())
     }
 
-    pub(crate) fn propose(&mut self, args: &mut ArgumentConsumer<'_>) -> Result<()> {
+    pub(crate) fn propose(&mut self, args: &mut ArgumentConsumer<'_>, how: Propose) -> Result<()> {
         let id = id(args)?;
         while let Some(data) = args.next_pos() {
-            match self.node(id)?.propose(Bytes::from(data.to_owned())) {
+            match how(self.node(id)?, Bytes::from(data.to_owned())) {
                 Ok((term, index)) => self.say(format!("n{id} takes {data} as {index}@{term}")),
                 Err(error) => self.say(format!("n{id} refuses {data}: {error}")),
             }

@@ -16,6 +16,7 @@
 //!                                after I@T, where a snapshot was installed), start it anew
 //! tick N [ID...]                 time passes at all or some; campaigns only by timeouts
 //! campaign ID...   propose ID DATA...   read-index ID CONTEXT...
+//! propose-quietly ID DATA...     the commit is worth no message of its own
 //! forward ID DATA...             propose by way of the leader
 //! change ID v4|l4|r4             propose that 4 becomes a voter, a learner, or leaves
 //! change ID joint v4/r2 or joint v4/r2/explicit; change ID leave

@@ -128,7 +128,11 @@ impl Cluster {
         let host = &mut self.hosts[at];
         let leads = host.leads();
         let node = host.node.as_mut().expect("it runs");
-        if let Ok((term, index)) = node.propose(data.clone()) {
+        let proposed = match data.len() % 2 {
+            0 => node.propose(data.clone()),
+            _ => node.propose_quietly(data.clone()),
+        };
+        if let Ok((term, index)) = proposed {
             assert!(leads, "proposals: n{} takes one and does not lead", at + 1);
             self.on_proposed(at, Entry { index, term, kind: EntryKind::Normal, data });
         }

@@ -213,7 +213,8 @@ impl Replica {
             let parts = together.into_iter().map(|proposal| (proposal.writes, proposal.reply));
             let (writes, replies) = parts.unzip();
             let entry = command::encode_writes(self.region.epoch, flashback, writes);
-            self.propose_entry(entry, replies, out);
+            let proposed = self.node.propose_quietly(entry);
+            self.await_entry(proposed, replies, out);
         }
     }
 
@@ -225,7 +226,17 @@ impl Replica {
         replies: Vec<ReplyTo>,
         out: &mut Outbox,
     ) -> Option<(Term, Index)> {
-        match self.node.propose(entry) {
+        let proposed = self.node.propose(entry);
+        self.await_entry(proposed, replies, out)
+    }
+
+    fn await_entry(
+        &mut self,
+        proposed: Result<(Term, Index), ProposeError>,
+        replies: Vec<ReplyTo>,
+        out: &mut Outbox,
+    ) -> Option<(Term, Index)> {
+        match proposed {
             Ok((term, index)) => {
                 self.wait(Waiting { index, term, replies }, out);
                 Some((term, index))

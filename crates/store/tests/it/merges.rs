@@ -203,7 +203,7 @@ fn a_leader_that_loses_its_power_learns_the_end_from_the_target() {
     let request = MergeRequest { header, target: (*target).clone(), reply: merge.reply() };
     let mut request = Some(ShardInput::Merge(request));
     // Its log writer stands still. The others take what it sends, and that is enough to commit.
-    for _ in 0..6 {
+    for round in 0..6 {
         cluster.node(1).turn_shard(now);
         for message in std::mem::take(&mut cluster.node(1).sent) {
             cluster.carry(message, false);
@@ -214,11 +214,11 @@ fn a_leader_that_loses_its_power_learns_the_end_from_the_target() {
                 cluster.carry(message, false);
             }
         }
-        if let Some(request) = request.take_if(|_| cluster.node(2).get(b"b").is_some()) {
-            cluster.node(1).inbox.push(request);
-        }
+        // The write is committed after one round trip.
+        cluster.node(1).inbox.extend(request.take_if(|_| round == 1));
     }
-    assert!(request.is_none() && merge.answer().is_none(), "{:?}", merge.answer());
+    assert!(cluster.node(2).get(b"b").is_some());
+    assert!(merge.answer().is_none(), "{:?}", merge.answer());
     let waits = record(&mut cluster, 2, LEFT);
     assert_eq!(waits.state(), proto::raft_serverpb::PeerState::Merging, "the others know");
     cluster.stop(1, Some(&mut base::Prng::new(1)));
