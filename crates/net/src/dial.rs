@@ -81,7 +81,7 @@ impl Dialer {
     /// A connection for HTTP/1 to `host:port`.
     pub async fn stream(&self, address: &str) -> Result<Stream, DialError> {
         let connected = match &self.certificates {
-            None => TcpStream::connect(address).await.map(Stream::Plain),
+            None => open(address).await.map(Stream::Plain),
             Some(certificates) => {
                 connect(address, certificates.current().http_client.clone()).await
             }
@@ -90,11 +90,15 @@ impl Dialer {
     }
 }
 
-async fn connect(address: &str, config: std::sync::Arc<ClientConfig>) -> io::Result<Stream> {
-    let name = ServerName::try_from(host(address).to_owned()).map_err(io::Error::other)?;
+async fn open(address: &str) -> io::Result<TcpStream> {
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
-    let connected = TlsConnector::from(config).connect(name, stream).await;
+    Ok(stream)
+}
+
+async fn connect(address: &str, config: std::sync::Arc<ClientConfig>) -> io::Result<Stream> {
+    let name = ServerName::try_from(host(address).to_owned()).map_err(io::Error::other)?;
+    let connected = TlsConnector::from(config).connect(name, open(address).await?).await;
     let stream = connected.map_err(|error| io::Error::new(error.kind(), why(&error)))?;
     Ok(Stream::Tls(Box::new(TlsStream::Client(stream))))
 }

@@ -32,6 +32,7 @@ mod runtime;
 mod services;
 mod set_up;
 mod transport;
+mod weights;
 
 pub use config::{
     ApiVersionName, Config, ConfigError, GcLifeTime, Interval, MemoryLimit, SecurityConfig, Setup,

@@ -12,12 +12,14 @@ mod thinning;
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::body::Body;
+use futures_util::FutureExt;
 use hyper::Uri;
 use hyper::header::HeaderValue;
+use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use net::Acceptor;
@@ -42,8 +44,10 @@ use crate::metrics::calls::Method;
 use crate::open_files::OpenFiles;
 use crate::placement_link::PlacementLink;
 use crate::services;
+use crate::services::raft::RaftService;
 use crate::services::{Calls, Forwarder, Route};
 use crate::store_handle::StoreHandle;
+use crate::transport::Offer;
 use crate::{http2, pages};
 
 /// A connection must send its first byte within this time.
@@ -74,6 +78,7 @@ const CALL_NAME_MAX: usize = 256;
 #[derive(Clone)]
 pub(crate) struct Services {
     grpc: axum::Router,
+    raft: RaftService,
     forwarder: Forwarder,
     http: axum::Router,
     store: StoreHandle,
@@ -101,6 +106,7 @@ impl Services {
                 Arc::new(forwarder.clone()),
                 pages::process(&members, config),
             ),
+            raft: calls.raft.clone(),
             forwarder,
             store,
             connections: Arc::new(Semaphore::new(connections_max(config))),
@@ -112,10 +118,17 @@ impl Services {
 
     async fn call(
         self,
-        request: hyper::Request<hyper::body::Incoming>,
+        mut request: hyper::Request<hyper::body::Incoming>,
         memory: Arc<Memory>,
+        offered: Arc<Mutex<Option<Offer>>>,
     ) -> Result<hyper::Response<Counted>, Infallible> {
-        let response = self.answer(request, &memory).await?;
+        let response = match Offer::accept(&mut request) {
+            Some((offer, acceptance)) => {
+                *offered.lock().unwrap_or_else(PoisonError::into_inner) = Some(offer);
+                acceptance
+            }
+            None => self.answer(request, &memory).await?,
+        };
         let heavy = response.extensions().get::<HeavyReply>();
         let encoding = heavy.map(|HeavyReply(bytes)| memory.budget.unsent(*bytes));
         Ok(response.map(|body| Counted { body, memory, encoding }))
@@ -314,19 +327,29 @@ async fn serve_connection(
     };
     let memory = Memory::new(services.store.memory().clone(), services.store.runtime().clone());
     let stalled = memory.clone();
-    let service =
-        hyper::service::service_fn(move |request| services.clone().call(request, memory.clone()));
-    let connection = builder.serve_connection(TokioIo::new(Mended::new(stream)), service);
+    let (raft, offered) = (services.raft.clone(), Arc::new(Mutex::new(None)));
+    let offers = offered.clone();
+    let call = move |request| services.clone().call(request, memory.clone(), offers.clone());
+    let stream = TokioIo::new(Mended::new(stream));
+    let connection = builder.serve_connection_with_upgrades(stream, service_fn(call));
     let mut connection = std::pin::pin!(connection);
     tokio::select! {
-        result = connection.as_mut() => return result,
+        result = connection.as_mut() => result?,
         () = stalled.until_stalled(UNREAD_MAX) => {
             tracing::warn!(%peer, "unread answers hold up other reads, connection closed");
             return Ok(());
         }
-        _ = closed.wait_for(|closed| *closed) => connection.as_mut().graceful_shutdown(),
+        () = closed.wait_for(|closed| *closed).map(drop) => {
+            connection.as_mut().graceful_shutdown();
+            return connection.await;
+        }
     }
-    connection.await
+    let offer = offered.lock().unwrap_or_else(PoisonError::into_inner).take();
+    if let Some(offer) = offer {
+        // A box, so that the connections of clients do not have the size of a wire.
+        Box::pin(raft.serve_wire(offer)).await;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

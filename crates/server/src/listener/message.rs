@@ -1,18 +1,18 @@
 //! A large or packed message of a request, from its head until it may be decoded.
 
 use std::io::Read;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use flate2::bufread::GzDecoder;
 use hyper::Uri;
-use proto::weight::Weights;
 use service::memory::{ADMITTED_BYTES, Admission, AdmissionSlot};
 use tonic::Status;
 
 use super::BATCH_COMMANDS;
 use super::memory::Memory;
 use super::thinning::{SPARE_BYTES, Thinning};
+use crate::weights::WEIGHTS;
 
 /// The calls between stores. Writes hold their memory until these messages have arrived, so these
 /// messages wait for none; the transport bounds them.
@@ -26,9 +26,6 @@ const FREE_WEIGHT: u64 = 1 << 20;
 /// is kept away from the threads of the network.
 const HEAVY_WEIGHT: u64 = 4 << 20;
 const HEAVY_PACKED_BYTES: usize = 256 << 10;
-
-/// Made for the first large message, so an idle node does not pay for it.
-static WEIGHTS: LazyLock<Weights> = LazyLock::new(|| Weights::new(proto::FILE_DESCRIPTOR_SET));
 
 /// The state that the messages of a call share. Cheap to clone.
 #[derive(Clone)]

@@ -10,6 +10,7 @@ use service::pd::{self, PdService};
 use service::txn::TxnService;
 use tokio::sync::watch;
 
+use super::raft::RaftService;
 use crate::placement_host::PlacementHost;
 use crate::placement_link::{PlacementLink, Remote};
 use crate::store_handle::StoreHandle;
@@ -21,6 +22,7 @@ pub struct Calls {
     pub(super) kv: Arc<KvService>,
     pub(super) pd: Arc<PdService>,
     pub(super) txn: TxnService,
+    pub(crate) raft: RaftService,
     host: PlacementHost,
     store_id: StoreId,
 }
@@ -36,11 +38,14 @@ impl Calls {
         closed: &watch::Receiver<bool>,
     ) -> Self {
         let txn = txn.clone();
-        let kv = super::store_calls(store.clone(), link, remote, txn.clone(), closed.clone());
+        let raft = super::replication(store, remote, closed.clone());
+        let replication = Arc::new(raft.clone());
+        let kv =
+            KvService::new(store.clone(), link.clone(), txn.clone(), replication, closed.clone());
         let pd = pd::service(link.host().clone(), etcd.clone(), closed.clone());
         let host = link.host().clone();
         let store_id = store.store_id();
-        Self { kv: Arc::new(kv), pd: Arc::new(pd), txn, host, store_id }
+        Self { kv: Arc::new(kv), pd: Arc::new(pd), txn, raft, host, store_id }
     }
 
     /// The cluster.

@@ -38,7 +38,6 @@ use axum::Router;
 use net::Dialer;
 use proto::tikvpb::tikv_server::TikvServer;
 use service::backup::BackupService;
-use service::txn::TxnService;
 use service::{KvService, deadlock, etcd, keyspace, pd, resource_manager};
 use tokio::sync::watch;
 use tonic::codec::CompressionEncoding;
@@ -52,29 +51,23 @@ use crate::store_handle::StoreHandle;
 /// The largest request that a store reads, unpacked. Far more than is taken.
 const REQUEST_BYTES_MAX: usize = 256 << 20;
 
-/// The calls of a store. Streams end when `closed` turns true.
-fn store_calls(
-    store: StoreHandle,
-    link: &PlacementLink,
-    remote: &Remote,
-    txn: TxnService,
-    closed: watch::Receiver<bool>,
-) -> KvService {
-    let replication = RaftService::new(RaftParts {
+/// Takes the messages of other stores. Streams end when `closed` turns true.
+fn replication(store: &StoreHandle, remote: &Remote, closed: watch::Receiver<bool>) -> RaftService {
+    RaftService::new(RaftParts {
         cluster_id: store.cluster_id(),
         store_id: store.store_id(),
         inbox: Arc::new(store.mailbox().clone()),
         snapshots: store.snapshots().clone(),
         metrics: store.shared_metrics().clone(),
+        memory: store.memory().clone(),
         callers: remote.callers().clone(),
-        closed: closed.clone(),
+        closed,
         limits: RaftLimits::default(),
-    });
-    KvService::new(store, link.clone(), txn, Arc::new(replication), closed)
+    })
 }
 
-/// The same on a port. Requests that are too large are read, up to a point, so that they get the
-/// answer that clients understand.
+/// The calls of a store on a port. Requests that are too large are read, up to a point, so that
+/// they get the answer that clients understand.
 fn store_server(
     calls: Arc<KvService>,
     link: &PlacementLink,

@@ -1,4 +1,5 @@
-//! The calls between stores: `Raft`, `BatchRaft` and `Snapshot` of `tikvpb.Tikv`.
+//! The calls between stores: `Raft`, `BatchRaft` and `Snapshot` of `tikvpb.Tikv`, and the wire,
+//! which carries the batches of `BatchRaft`.
 //!
 //! ```text
 //!   BatchRaft ── cluster? ── each message: store? sense? ── credit ──> mailbox of the store thread
@@ -28,10 +29,13 @@ use std::time::Duration;
 
 use base::{ClusterId, StoreId};
 use bytes::Bytes;
+use futures_util::{Stream, StreamExt, TryStreamExt};
+use prost::Message;
 use proto::raft_serverpb::{self, Done, SnapshotChunk};
 use proto::tikvpb::BatchRaftMessage;
 use proto::tikvpb::tikv_server::Tikv;
 use raft::Body;
+use service::memory::{COUNTED_BYTES, MemoryBudget};
 use service::network::{caller_in, check_cluster};
 use store::snapshot::{SnapshotError, SnapshotFolder};
 use store::{
@@ -43,13 +47,24 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use crate::metrics::Metrics;
-use crate::transport::{Callers, Inbox, weight};
+use crate::transport::{Callers, Inbox, Offer, weight};
+use crate::weights::WEIGHTS;
+
+/// The call whose messages a wire carries.
+const BATCH_RAFT: &str = "/tikvpb.Tikv/BatchRaft";
 
 /// Chunks of one snapshot between the network and the disk.
 const CHUNKS_WAITING_MAX: usize = 2;
 
 /// The sender of a snapshot must send the next chunk within this time.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
+
+type Messages = Vec<raft_serverpb::RaftMessage>;
+
+/// The messages of a caller.
+trait Batches: Stream<Item = Result<Messages, Status>> + Unpin {}
+
+impl<S: Stream<Item = Result<Messages, Status>> + Unpin> Batches for S {}
 
 /// How much may be on its way in.
 #[derive(Clone, Copy, Debug)]
@@ -79,6 +94,7 @@ pub(crate) struct RaftParts {
     /// Where the files of snapshots go.
     pub(crate) snapshots: SnapshotFolder,
     pub(crate) metrics: Arc<Metrics>,
+    pub(crate) memory: MemoryBudget,
     /// Records the addresses of calling stores.
     pub(crate) callers: Callers,
     /// Streams end when it turns true.
@@ -102,38 +118,48 @@ impl RaftService {
         Self { parts: Arc::new(parts), credit, receiving }
     }
 
-    async fn serve<T>(
-        &self,
-        request: Request<Streaming<T>>,
-        messages_of: impl Fn(T) -> Vec<raft_serverpb::RaftMessage>,
-    ) -> Result<Response<Done>, Status> {
-        self.check_cluster(request.metadata())?;
-        let _caller = self.parts.callers.enter(request.metadata());
-        let mut stream = request.into_inner();
-        let mut closed = self.parts.closed.clone();
-        let mut is_first_refusal = true;
-        loop {
-            let next = tokio::select! {
-                next = stream.message() => next?,
-                _ = closed.wait_for(|closed| *closed) => return Err(stopping()),
-            };
-            let Some(next) = next else { return Ok(Response::new(Done {})) };
-            let (messages, bytes) = self.sort(messages_of(next), &mut is_first_refusal)?;
-            if messages.is_empty() {
-                continue;
-            }
-            let credit = tokio::select! {
-                credit = self.credit(bytes) => credit,
-                _ = closed.wait_for(|closed| *closed) => return Err(stopping()),
-            };
-            self.parts.inbox.messages(messages, credit);
+    /// Takes the messages of a caller that has asked for a wire.
+    pub(crate) async fn serve_wire(&self, offer: Offer) {
+        let decode = |frame: Result<Bytes, Status>| self.decode(frame?);
+        offer.serve(async |metadata, frames| self.serve(&metadata, frames.map(decode)).await).await;
+    }
+
+    fn decode(&self, frame: Bytes) -> Result<Messages, Status> {
+        let most = self.parts.memory.request_max();
+        if frame.len() >= COUNTED_BYTES && WEIGHTS.weigh(BATCH_RAFT, &frame, most) > most {
+            let text = format!("a batch of messages would take more than {most} bytes");
+            return Err(Status::resource_exhausted(text));
         }
+        let batch = BatchRaftMessage::decode(frame);
+        batch.map(|batch| batch.msgs).map_err(|error| Status::internal(error.to_string()))
+    }
+
+    async fn serve(&self, metadata: &MetadataMap, batches: impl Batches) -> Result<(), Status> {
+        self.check_cluster(metadata)?;
+        let _caller = self.parts.callers.enter(metadata);
+        let mut closed = self.parts.closed.clone();
+        tokio::select! {
+            biased;
+            _ = closed.wait_for(|closed| *closed) => Err(stopping()),
+            taken = self.take_all(batches) => taken,
+        }
+    }
+
+    async fn take_all(&self, mut batches: impl Batches) -> Result<(), Status> {
+        let mut is_first_refusal = true;
+        while let Some(batch) = batches.try_next().await? {
+            let (messages, bytes) = self.sort(batch, &mut is_first_refusal)?;
+            if !messages.is_empty() {
+                self.parts.inbox.messages(messages, self.credit(bytes).await);
+            }
+        }
+        Ok(())
     }
 
     /// The messages that make sense, and their size.
     fn sort(
         &self,
-        messages: Vec<raft_serverpb::RaftMessage>,
+        messages: Messages,
         is_first_refusal: &mut bool,
     ) -> Result<(Vec<RaftMessage>, usize), Status> {
         let counters = self.parts.metrics.transport();
@@ -259,14 +285,18 @@ impl Tikv for RaftService {
         &self,
         request: Request<Streaming<raft_serverpb::RaftMessage>>,
     ) -> Result<Response<Done>, Status> {
-        self.serve(request, |message| vec![message]).await
+        let (metadata, _, messages) = request.into_parts();
+        self.serve(&metadata, messages.map_ok(|message| vec![message])).await?;
+        Ok(Response::new(Done {}))
     }
 
     async fn batch_raft(
         &self,
         request: Request<Streaming<BatchRaftMessage>>,
     ) -> Result<Response<Done>, Status> {
-        self.serve(request, |batch| batch.msgs).await
+        let (metadata, _, batches) = request.into_parts();
+        self.serve(&metadata, batches.map_ok(|batch| batch.msgs)).await?;
+        Ok(Response::new(Done {}))
     }
 
     async fn snapshot(

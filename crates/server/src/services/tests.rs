@@ -170,7 +170,8 @@ impl Node {
         let link = PlacementLink::new(host, Arc::new(network));
         let txn = TxnService::new(store.clone(), link.clone());
         let closed = self.closing.subscribe();
-        let calls = super::store_calls(store.clone(), &link, &remote, txn, closed);
+        let raft = Arc::new(super::replication(store, &remote, closed.clone()));
+        let calls = service::KvService::new(store.clone(), link.clone(), txn, raft, closed);
         let service = super::store_server(Arc::new(calls), &link, &Dialer::default());
         let router = Routes::new(service).into_axum_router();
         let server = Server::builder().add_routes(Routes::from(router));

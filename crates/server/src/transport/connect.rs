@@ -5,10 +5,12 @@ use std::time::Duration;
 use base::{ClusterId, StoreId};
 use proto::tikvpb::tikv_client::TikvClient;
 use service::network::sign_caller;
+use tokio::time::timeout;
 use tonic::metadata::MetadataValue;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
+use super::wire::{self, CALLEE_SILENCE_MAX, FrameReader, FrameWriter};
 use super::{CLUSTER_ID, Place, Resolver, TransportParts};
 
 /// The resolver must return an address within this time.
@@ -32,6 +34,8 @@ pub(crate) enum LinkError {
     Refused(Box<Status>),
     #[error("the other end closed the stream")]
     Closed,
+    #[error("{0}")]
+    Wire(String),
     #[error("the snapshot's files: {0}")]
     Files(String),
     #[error("it takes too long")]
@@ -41,6 +45,30 @@ pub(crate) enum LinkError {
 impl From<Status> for LinkError {
     fn from(status: Status) -> Self {
         Self::Refused(Box::new(status))
+    }
+}
+
+/// A connection for raft's messages.
+pub(super) enum Way {
+    Wire(FrameReader, FrameWriter),
+    Grpc(TikvClient<Channel>),
+}
+
+/// A wire to `store`, or gRPC if the store does not agree to a wire.
+pub(super) async fn connect_for_messages(
+    parts: &TransportParts,
+    store: StoreId,
+) -> Result<Way, LinkError> {
+    let place = resolve(&parts.resolver, store).await?;
+    let address = net::host_and_port(&place.address);
+    let failed = |cause| LinkError::Connect { address: place.address.clone(), cause };
+    let silent = |_| failed("no answer in time".to_owned());
+    let stream = timeout(CONNECT_TIMEOUT, place.dialer.stream(address)).await.map_err(silent)?;
+    let stream = stream.map_err(|error| failed(error.to_string()))?;
+    let offer = wire::offer(stream, address, signed(parts, ()).into_parts().0);
+    match timeout(CALLEE_SILENCE_MAX, offer).await.map_err(silent)? {
+        Some((reader, writer)) => Ok(Way::Wire(reader, writer)),
+        None => channel_at(&place).await.map(|channel| Way::Grpc(TikvClient::new(channel))),
     }
 }
 
@@ -54,8 +82,12 @@ pub(super) async fn connect(
 
 /// The same for any service, at the address that `resolver` says.
 pub(crate) async fn channel_to(resolver: &Resolver, store: StoreId) -> Result<Channel, LinkError> {
-    let resolved = tokio::time::timeout(RESOLVE_TIMEOUT, resolver(store)).await;
-    channel_at(&resolved.ok().flatten().ok_or(LinkError::NoAddress(store))?).await
+    channel_at(&resolve(resolver, store).await?).await
+}
+
+async fn resolve(resolver: &Resolver, store: StoreId) -> Result<Place, LinkError> {
+    let resolved = timeout(RESOLVE_TIMEOUT, resolver(store)).await;
+    resolved.ok().flatten().ok_or(LinkError::NoAddress(store))
 }
 
 /// A new connection to the store at this place.

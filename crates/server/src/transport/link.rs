@@ -1,18 +1,19 @@
-//! The way to one store: connect, stream, and again after a pause.
+//! The way to one store: connect, send, and again after a pause.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::StoreId;
-use futures_util::{Stream, stream};
-use proto::tikvpb::BatchRaftMessage;
-use store::{alive_to_proto, credit_to_proto, raft_message_to_proto};
+use futures_util::stream;
+use proto::tikvpb::tikv_client::TikvClient;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
+use tonic::transport::Channel;
 
 use super::TransportParts;
-use super::connect::{LinkError, connect, signed};
-use super::queue::{Batch, Queue};
+use super::connect::{LinkError, Way, connect_for_messages, signed};
+use super::outlet::Outlet;
+use super::wire::{FrameReader, await_end};
 
 /// The shortest pause before a store is connected to again.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -24,29 +25,29 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// next store stops moments after a store is back, and their groups then need the store.
 const PAUSE_PARTS: u32 = 20;
 
-/// A stream that lasts so long has proved itself: neither cluster nor store are the wrong ones.
+/// A connection that lasts so long has proved itself: neither cluster nor store are the wrong ones.
 const SETTLED_AFTER: Duration = Duration::from_millis(500);
 
 /// The task that empties the queue of one store.
 pub(super) struct Link {
     store: StoreId,
-    queue: Arc<Queue>,
+    outlet: Arc<Outlet>,
     parts: Arc<TransportParts>,
-    /// When the first of the failures since the last settled stream came.
+    /// When the first of the failures since the last settled connection came.
     away_since: Option<Instant>,
 }
 
 impl Link {
-    pub(super) fn new(store: StoreId, queue: Arc<Queue>, parts: Arc<TransportParts>) -> Self {
-        Self { store, queue, parts, away_since: None }
+    pub(super) fn new(store: StoreId, outlet: Arc<Outlet>, parts: Arc<TransportParts>) -> Self {
+        Self { store, outlet, parts, away_since: None }
     }
 
     /// Runs until it is aborted.
     pub(super) async fn run(mut self) {
         loop {
-            self.queue.wait_filled().await;
-            let error = self.stream().await;
-            let lost = self.queue.fail();
+            self.outlet.queue.wait_filled().await;
+            let error = self.connection().await;
+            let lost = self.outlet.queue.fail();
             let store = self.store;
             if lost.tell {
                 tracing::warn!(%store, %error, dropped = lost.messages, "store is unreachable");
@@ -60,59 +61,69 @@ impl Link {
     }
 
     /// Runs a connection until it ends.
-    async fn stream(&mut self) -> LinkError {
-        let mut client = match connect(&self.parts, self.store).await {
-            Ok(client) => client,
-            Err(error) => return error,
-        };
-        // Once this function returns, the connection takes no more messages from the queue, even if
-        // the connection's own task lives on.
-        let (_alive, ended) = oneshot::channel();
-        let outgoing = batches(self.queue.clone(), self.parts.clone(), ended);
-        let call = client.batch_raft(signed(&self.parts, outgoing));
-        let mut call = std::pin::pin!(call);
-        let outcome = tokio::select! {
-            outcome = call.as_mut() => outcome,
-            () = tokio::time::sleep(SETTLED_AFTER) => {
-                self.away_since = None;
-                self.queue.settle();
-                tracing::debug!(store = %self.store, "connected");
-                call.await
+    async fn connection(&mut self) -> LinkError {
+        let outlet = self.outlet.clone();
+        match connect_for_messages(&self.parts, self.store).await {
+            Ok(Way::Wire(reader, writer)) => {
+                outlet.set_wire(Some(writer)).await;
+                let error = self.settling(over_wire(&outlet, reader)).await;
+                outlet.set_wire(None).await;
+                error
             }
-        };
-        match outcome {
-            Ok(_) => LinkError::Closed,
-            Err(status) => status.into(),
+            Ok(Way::Grpc(client)) => {
+                let parts = self.parts.clone();
+                self.settling(over_grpc(outlet, &parts, client)).await
+            }
+            Err(error) => error,
         }
+    }
+
+    /// Waits for the end of a connection, and notes when the connection has proved itself.
+    async fn settling(&mut self, connection: impl Future<Output = LinkError>) -> LinkError {
+        let mut connection = std::pin::pin!(connection);
+        if let Ok(error) = tokio::time::timeout(SETTLED_AFTER, connection.as_mut()).await {
+            return error;
+        }
+        self.away_since = None;
+        self.outlet.queue.settle();
+        tracing::debug!(store = %self.store, "connected");
+        connection.await
+    }
+}
+
+async fn over_wire(outlet: &Outlet, reader: FrameReader) -> LinkError {
+    LinkError::Wire(tokio::select! {
+        biased;
+        why = await_end(reader) => why,
+        Err(error) = outlet.write_rest() => error.to_string(),
+    })
+}
+
+async fn over_grpc(
+    outlet: Arc<Outlet>,
+    parts: &TransportParts,
+    mut client: TikvClient<Channel>,
+) -> LinkError {
+    // Once this function returns, the connection takes no more messages from the queue, even if
+    // the connection's own task lives on.
+    let (_alive, ended) = oneshot::channel::<()>();
+    let batches = stream::unfold((outlet, ended), |(outlet, mut ended)| async move {
+        let batch = tokio::select! {
+            biased;
+            _ = &mut ended => return None,
+            batch = outlet.queue.next_batch() => batch,
+        };
+        Some((outlet.encode(batch), (outlet, ended)))
+    });
+    match client.batch_raft(signed(parts, batches)).await {
+        Ok(_) => LinkError::Closed,
+        Err(status) => status.into(),
     }
 }
 
 /// The pause before the next try to reach a store that has been `away` for so long.
 fn pause_after(away: Duration) -> Duration {
     (away / PAUSE_PARTS).clamp(PAUSE_MIN, PAUSE_MAX)
-}
-
-/// Batches from the queue, until the sender of `ended` is dropped.
-fn batches(
-    queue: Arc<Queue>,
-    parts: Arc<TransportParts>,
-    ended: oneshot::Receiver<()>,
-) -> impl Stream<Item = BatchRaftMessage> + Send {
-    stream::unfold((queue, parts, ended), |(queue, parts, mut ended)| async move {
-        let Batch { messages, bytes, alive, credits } = tokio::select! {
-            biased;
-            _ = &mut ended => return None,
-            batch = queue.next_batch() => batch,
-        };
-        let counters = parts.metrics.transport();
-        counters.sent.add(messages.len());
-        counters.sent_bytes.add(bytes);
-        let messages = messages.into_iter().map(raft_message_to_proto);
-        let behind = alive.map(alive_to_proto).into_iter();
-        let behind = behind.chain(credits.into_iter().map(credit_to_proto));
-        let msgs = messages.chain(behind).collect();
-        Some((BatchRaftMessage { msgs, ..Default::default() }, (queue, parts, ended)))
-    })
 }
 
 #[cfg(test)]

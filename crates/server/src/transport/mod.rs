@@ -1,7 +1,7 @@
-//! From store to store: raft messages and snapshots over gRPC.
+//! From store to store: raft messages and snapshots.
 //!
 //! ```text
-//!   shards ─────── send ───┬─ a queue a lane ─── Link ── BatchRaft stream ─────> its services/raft
+//!   shards ─────── send ───┬─ a queue a lane ─── wire, or BatchRaft stream ────> its services/raft
 //!                          └─ snapshots ── SnapshotSender ── Snapshot stream ───>      │
 //!   shards <──────── Unreachable, SnapshotSent ─── (Inbox)                              ▼
 //!   shards <──────── messages ──────────────────── (Inbox) <── services/raft <── other stores
@@ -22,7 +22,7 @@
 //! Bounds: [`QueueLimits`] a destination, [`SnapshotLimits`] for snapshots on their way out, and
 //! the credits of `services/raft` on the way in.
 //!
-//! Where to start: [`Transport::send`], then `link` for the life of a connection.
+//! Where to start: [`Transport::send`], then `outlet`, and `link` for the life of a connection.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -42,15 +42,18 @@ use crate::metrics::Metrics;
 mod callers;
 mod connect;
 mod link;
+mod outlet;
 mod queue;
 mod snapshot_sender;
 #[cfg(test)]
 pub(crate) mod tests;
+mod wire;
 
 pub(crate) use callers::Callers;
 pub(crate) use connect::{channel_at, channel_to, sign};
 pub(crate) use queue::{QueueLimits, weight};
 pub(crate) use snapshot_sender::SnapshotLimits;
+pub(crate) use wire::Offer;
 
 pub(crate) use service::network::CLUSTER_ID;
 
@@ -105,7 +108,7 @@ pub(crate) struct Transport {
 
 #[derive(Default)]
 struct Out {
-    queues: HashMap<StoreId, Arc<queue::Queue>>,
+    outlets: HashMap<StoreId, Arc<outlet::Outlet>>,
     tasks: JoinSet<()>,
 }
 
@@ -138,21 +141,21 @@ impl Transport {
             }
         }
         for ((lane, store), group) in groups {
-            let lost = self.queue(lane, store).push(group);
+            let lost = self.outlet(lane, store).send(group);
             self.parts.note(store, lost);
         }
     }
 
     /// Sends a sign of life. Does not wait.
     pub(crate) fn send_alive(&self, alive: StoreAlive) {
-        self.queue(0, alive.to).push_alive(alive);
+        self.outlet(0, alive.to).queue.push_alive(alive);
     }
 
     /// Sends a request for a snapshot credit, or a grant. Does not wait.
     pub(crate) fn send_credit(&self, credit: SnapshotCredit) {
         // Only an earlier peer of the region can have its leader on the local store too.
         if credit.to.store_id != self.parts.store_id {
-            self.queue(0, credit.to.store_id).push_credit(credit);
+            self.outlet(0, credit.to.store_id).queue.push_credit(credit);
         }
     }
 
@@ -164,17 +167,18 @@ impl Transport {
         out.tasks.spawn_on(transfer, &self.runtime);
     }
 
-    /// The queue of a store, with a task behind it.
-    fn queue(&self, lane: usize, store: StoreId) -> Arc<queue::Queue> {
+    /// The outlet to a store, with a task behind it.
+    fn outlet(&self, lane: usize, store: StoreId) -> Arc<outlet::Outlet> {
         let mut guard = self.out(lane);
         let out = &mut *guard;
-        let queue = out.queues.entry(store).or_insert_with(|| {
-            let queue = Arc::new(queue::Queue::new(self.parts.queue_limits));
-            let link = link::Link::new(store, queue.clone(), self.parts.clone());
+        let outlet = out.outlets.entry(store).or_insert_with(|| {
+            let metrics = self.parts.metrics.clone();
+            let outlet = Arc::new(outlet::Outlet::new(self.parts.queue_limits, metrics));
+            let link = link::Link::new(store, outlet.clone(), self.parts.clone());
             out.tasks.spawn_on(link.run(), &self.runtime);
-            queue
+            outlet
         });
-        queue.clone()
+        outlet.clone()
     }
 
     fn out(&self, lane: usize) -> std::sync::MutexGuard<'_, Out> {
@@ -184,13 +188,13 @@ impl Transport {
     /// Whether nothing is known to be wrong on the way to `store`.
     #[cfg(test)]
     pub(crate) fn is_clear(&self, store: StoreId) -> bool {
-        self.out(0).queues.get(&store).is_some_and(|queue| queue.is_clear())
+        self.out(0).outlets.get(&store).is_some_and(|outlet| outlet.queue.is_clear())
     }
 
     /// Messages and bytes that wait for `store`.
     #[cfg(test)]
     pub(crate) fn depth(&self, store: StoreId) -> (usize, usize) {
-        self.out(0).queues.get(&store).map_or((0, 0), |queue| queue.depth())
+        self.out(0).outlets.get(&store).map_or((0, 0), |outlet| outlet.queue.depth())
     }
 }
 

@@ -81,7 +81,7 @@ pub(crate) struct Lost {
     pub(crate) tell: bool,
 }
 
-/// The queue of one destination. Many push, one takes.
+/// The queue of one destination. Many push; the holder of the connection takes.
 pub(crate) struct Queue {
     limits: QueueLimits,
     waiting: Lock<Waiting>,
@@ -127,10 +127,10 @@ impl Queue {
         Self { limits, waiting: Lock::new("transport", Waiting::default()), filled: Notify::new() }
     }
 
-    /// Puts messages behind those that wait, as far as there is room; the rest is dropped.
+    /// Puts messages behind those that wait, as far as there is room; the rest is dropped. The
+    /// caller takes the messages itself, or calls [`wake`](Self::wake).
     pub(crate) fn push(&self, messages: impl IntoIterator<Item = RaftMessage>) -> Lost {
         let mut waiting = self.lock();
-        let was_empty = waiting.messages.is_empty();
         let mut lost = Lost::default();
         for message in messages {
             if self.is_full(&waiting) {
@@ -143,18 +143,23 @@ impl Queue {
         if lost.messages > 0 {
             lost.tell = !std::mem::replace(&mut waiting.told, true);
         }
-        let filled = was_empty && !waiting.messages.is_empty();
-        drop(waiting);
-        if filled {
-            self.filled.notify_one();
-        }
         lost
+    }
+
+    /// Tells the link's task of something to send.
+    pub(crate) fn wake(&self) {
+        self.filled.notify_one();
+    }
+
+    /// Returns after a [`wake`](Self::wake), which may have come before.
+    pub(crate) async fn woken(&self) {
+        self.filled.notified().await;
     }
 
     /// A sign of life leaves with what waits.
     pub(crate) fn push_alive(&self, alive: StoreAlive) {
         self.lock().alive = Some(alive);
-        self.filled.notify_one();
+        self.wake();
     }
 
     /// A word about room for a snapshot leaves with what waits.
@@ -164,7 +169,7 @@ impl Queue {
             waiting.credits.push(credit);
         }
         drop(waiting);
-        self.filled.notify_one();
+        self.wake();
     }
 
     /// The next messages, in order; waits until there are some.
@@ -173,14 +178,14 @@ impl Queue {
             if let Some(batch) = self.take_batch() {
                 return batch;
             }
-            self.filled.notified().await;
+            self.woken().await;
         }
     }
 
     /// Waits until there is something to send.
     pub(crate) async fn wait_filled(&self) {
         while self.lock().is_empty() {
-            self.filled.notified().await;
+            self.woken().await;
         }
     }
 
@@ -205,8 +210,21 @@ impl Queue {
         Lost { messages, tell: !std::mem::replace(&mut waiting.told, true) }
     }
 
-    fn take_batch(&self) -> Option<Batch> {
+    /// The next messages, in order, if there are any.
+    pub(crate) fn take_batch(&self) -> Option<Batch> {
+        self.take(&mut self.lock())
+    }
+
+    /// All that waits, if that is a single batch of at most `bytes`.
+    pub(crate) fn take_all_within(&self, bytes: usize) -> Option<Batch> {
         let mut waiting = self.lock();
+        let QueueLimits { batch_messages_max, batch_bytes_max, .. } = self.limits;
+        let fits = waiting.bytes <= bytes.min(batch_bytes_max)
+            && waiting.messages.len() <= batch_messages_max;
+        fits.then(|| self.take(&mut waiting))?
+    }
+
+    fn take(&self, waiting: &mut Waiting) -> Option<Batch> {
         let mut count = 0;
         let mut bytes = 0;
         for message in waiting.messages.iter().take(self.limits.batch_messages_max) {
@@ -219,7 +237,7 @@ impl Queue {
         let messages: Vec<_> = waiting.messages.drain(..count).collect();
         assert!(bytes <= waiting.bytes, "a batch of {bytes} bytes from {}", waiting.bytes);
         waiting.bytes -= bytes;
-        self.clear_if_possible(&mut waiting);
+        self.clear_if_possible(waiting);
         let alive = waiting.alive.take();
         let credits = std::mem::take(&mut waiting.credits);
         let is_empty = messages.is_empty() && alive.is_none() && credits.is_empty();

@@ -2,6 +2,7 @@
 
 mod messages;
 mod snapshots;
+mod wires;
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -10,6 +11,7 @@ use std::time::Duration;
 
 use axum::Router;
 use base::{ClusterId, Epoch, Peer, PeerId, RegionId, StoreId};
+use futures_util::future::{self, Either};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use proto::raft_serverpb::{self, Done, SnapshotChunk};
@@ -17,6 +19,7 @@ use proto::tikvpb::BatchRaftMessage;
 use proto::tikvpb::tikv_client::TikvClient;
 use proto::tikvpb::tikv_server::{Tikv, TikvServer};
 use raft::{Body, Message};
+use service::memory::MemoryBudget;
 use service::metrics::transport::TransportCounters;
 use storage::disk::RealDisk;
 use store::snapshot::SnapshotFolder;
@@ -216,15 +219,28 @@ impl Drop for Server {
     }
 }
 
-async fn accept(listener: TcpListener, router: Router) {
+/// Without `wires` it is a store of 8e9631b.
+async fn accept(listener: TcpListener, router: Router, wires: Option<RaftService>) {
     let mut connections = JoinSet::new();
     loop {
         let (stream, _) = listener.accept().await.expect("loopback");
-        let router = router.clone();
-        let service = hyper::service::service_fn(move |request| router.clone().oneshot(request));
+        let (router, wires, knows_wires) = (router.clone(), wires.clone(), wires.is_some());
+        let (offers, mut offered) = tokio::sync::mpsc::unbounded_channel();
+        let service = hyper::service::service_fn(move |mut request| {
+            match knows_wires.then(|| Offer::accept(&mut request)).flatten() {
+                Some((offer, acceptance)) => {
+                    assert!(offers.send(offer).is_ok());
+                    Either::Left(future::ok(acceptance))
+                }
+                None => Either::Right(router.clone().oneshot(request)),
+            }
+        });
         connections.spawn(async move {
             let builder = auto::Builder::new(TokioExecutor::new());
-            let _ = builder.serve_connection(TokioIo::new(stream), service).await;
+            let _ = builder.serve_connection_with_upgrades(TokioIo::new(stream), service).await;
+            if let (Some(raft), Ok(offer)) = (wires, offered.try_recv()) {
+                raft.serve_wire(offer).await;
+            }
         });
     }
 }
@@ -238,6 +254,8 @@ struct Site {
     metrics: Arc<Metrics>,
     callers: Callers,
     snapshots: SnapshotFolder,
+    memory: MemoryBudget,
+    knows_wires: bool,
     dir: TempDir,
 }
 
@@ -272,7 +290,19 @@ impl Site {
         };
         let transport = Transport::start(parts, Handle::current());
         let callers = Callers::default();
-        Self { id, cluster, transport, inbox, metrics, callers, snapshots, dir }
+        let (memory, knows_wires) = (MemoryBudget::default(), true);
+        Self {
+            id,
+            cluster,
+            transport,
+            inbox,
+            metrics,
+            callers,
+            snapshots,
+            memory,
+            knows_wires,
+            dir,
+        }
     }
 
     async fn serve(&self) -> Server {
@@ -287,15 +317,17 @@ impl Site {
             inbox: self.inbox.clone(),
             snapshots: self.snapshots.clone(),
             metrics: self.metrics.clone(),
+            memory: self.memory.clone(),
             callers: self.callers.clone(),
             closed: closing,
             limits,
         });
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
+        let wires = self.knows_wires.then(|| service.clone());
         let server = TikvServer::new(Receiver(service)).max_decoding_message_size(usize::MAX);
         let router = Routes::new(server).into_axum_router();
-        Server { address, accepting: tokio::spawn(accept(listener, router)), closed }
+        Server { address, accepting: tokio::spawn(accept(listener, router, wires)), closed }
     }
 
     fn send(&self, messages: impl IntoIterator<Item = RaftMessage>) {
