@@ -15,7 +15,7 @@ use service::network::{PlacementAnswer, PlacementCall};
 use service::placement_link::LinkError;
 use service::start_up::StartUpError;
 use storage::log::{LogBatch, LogError};
-use store::{Recovered, ShardInput, StoreIdent, bootstrap};
+use store::{LocalState, Recovered, ShardInput, StoreIdent, bootstrap};
 
 use super::backups::LIFE_TIME;
 use super::event::{Actor, Event, Reply, Slot, Timer};
@@ -154,6 +154,7 @@ impl World {
         let calls = self.start_calls(slot, &machine, &folder, gc);
         let mut core = Core::new(&machine, log, folder, config, &self.plan, calls);
         self.checks.recovered(slot, store_id, &machine, &recovered);
+        self.recall_members(slot, &recovered);
         recovered
             .starts
             .iter()
@@ -162,6 +163,15 @@ impl World {
         self.stores.insert(store_id, slot);
         self.wake(slot, Actor::Shard);
         self.go_on(slot, recovered);
+    }
+
+    /// The last process may have ended between leaving the system region and writing down where the
+    /// other members are.
+    fn recall_members(&mut self, slot: Slot, recovered: &Recovered) {
+        let system = recovered.starts.iter().find(|start| start.region.id.is_system());
+        if system.is_some_and(|start| start.local == LocalState::Tombstone) {
+            self.has_left_placement(slot, &[]);
+        }
     }
 
     /// The founder makes the region of the placement driver. The log comes first.

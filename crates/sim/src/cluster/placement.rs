@@ -49,7 +49,7 @@ impl World {
     }
 
     /// The rows of the placement driver go from here: where the others are is written down before.
-    fn has_left_placement(&mut self, slot: Slot, members: &[StoreId]) {
+    pub(super) fn has_left_placement(&mut self, slot: Slot, members: &[StoreId]) {
         let node = &mut self.nodes[slot];
         let rows = rows(&node.machine.engine, &KeyRange::all()).expect("readable");
         let stores = known_stores(rows.iter().map(|(key, value)| (key, value)));
