@@ -9,7 +9,7 @@ start_node() {
     pids[$name]=$server_pid
     addresses[$name]=$server_address
     all_pids+=("$server_pid")
-    until grep -q ready "$work/$name.ready"; do
+    until grep -qs ready "$work/$name.ready"; do
         kill -0 "$server_pid" || fail "the node did not start: see $work/$name.log"
         sleep 0.1
     done
