@@ -39,7 +39,7 @@ use self::intake::Intake;
 use self::memory::{Counted, Memory, UNREAD_MAX};
 use self::message::Call;
 use self::stream_tasks::StreamExecutor;
-use crate::config::{ByteSize, Config, MemoryLimit};
+use crate::config::{ByteSize, Config, Cores, MemoryLimit};
 use crate::metrics::calls::Method;
 use crate::open_files::OpenFiles;
 use crate::placement_link::PlacementLink;
@@ -94,7 +94,7 @@ impl Services {
         link: &PlacementLink,
         forwarder: Forwarder,
         etcd: &Etcd,
-        config: &Config,
+        (config, cores): (&Config, Cores),
         closed: watch::Receiver<bool>,
     ) -> Self {
         let store = link.host().store().clone();
@@ -104,7 +104,7 @@ impl Services {
             http: web::router(
                 link.host(),
                 Arc::new(forwarder.clone()),
-                pages::process(&members, config),
+                pages::process(&members, config, cores),
             ),
             raft: calls.raft.clone(),
             forwarder,
@@ -231,7 +231,8 @@ fn connections_max(config: &Config) -> usize {
     let wanted = config.server.connections_max;
     let possible = OpenFiles::now().connections;
     if possible < wanted {
-        tracing::warn!(possible, wanted, "fewer connections: too few files may be open");
+        let hint = "raise `ulimit -n`";
+        tracing::warn!(possible, wanted, hint, "fewer connections: too few files may be open");
     }
     let affordable = match config.memory_limit {
         MemoryLimit::Size(ByteSize(limit)) => (limit / 4 / CONNECTION_BYTES) as usize,

@@ -160,7 +160,7 @@ impl Node {
         let forwarder = Forwarder::new(link.host().clone(), members.clone());
         let etcd = Etcd::new(desk, Arc::new(forwarder.clone()), closed.clone());
         let calls = Calls::new(&store, &link, &txn, members.remote(), &etcd, &closed);
-        let services = Services::new(&calls, &link, forwarder, &etcd, &config, closed);
+        let services = Services::new(&calls, &link, forwarder, &etcd, (&config, cores), closed);
         let serving = listener.map(|listener| listener::serve(listener, services));
         let mut node = Self {
             address: reach.listen,

@@ -6,18 +6,18 @@ use serde_json::{Value, json};
 use txn::ApiVersion;
 use web::Process;
 
-use crate::config::{ByteSize, Config, MemoryLimit};
+use crate::config::{ByteSize, Config, Cores, MemoryLimit};
 use crate::disk_watch::DiskWatch;
 use crate::memory::resident;
 use crate::placement_link::LocalMembers;
 
-pub(crate) fn process(members: &LocalMembers, config: &Config) -> Process {
+pub(crate) fn process(members: &LocalMembers, config: &Config, cores: Cores) -> Process {
     let disk = DiskWatch::new(config.data_dir.clone(), 0, 0);
     let (for_stores, remote) = (members.clone(), members.remote().clone());
     Process {
         dialer: members.dialer().clone(),
         advertise: members.advertise().to_owned(),
-        config: effective(config, members.advertise()),
+        config: effective(config, cores, members.advertise()),
         memory_limit: match config.memory_limit {
             MemoryLimit::Size(ByteSize(bytes)) => bytes,
             // The system does not say of what.
@@ -36,7 +36,7 @@ pub(crate) fn process(members: &LocalMembers, config: &Config) -> Process {
 /// they talk to: `storage.api-version` is the number 1 or 2, `storage.enable-ttl` says whether
 /// version 1 keeps expiry times. BR reads the sizes of regions, `import.num-threads` and
 /// `log-backup.enable`: it waits a minute for a size that is missing, and ends without threads.
-fn effective(config: &Config, advertise: &str) -> Value {
+fn effective(config: &Config, cores: Cores, advertise: &str) -> Value {
     let version = config.storage.api_version.version();
     // A path may be any bytes, JSON is text.
     let text = |path: &Path| PathBuf::from(path.to_string_lossy().into_owned());
@@ -58,6 +58,7 @@ fn effective(config: &Config, advertise: &str) -> Value {
     let mut shown = serde_json::to_value(config).expect("text and numbers only");
     shown["storage"]["api-version"] = json!(if version == ApiVersion::V2 { 2 } else { 1 });
     shown["storage"]["enable-ttl"] = json!(version.has_ttl());
+    shown["cores"] = json!(cores.count());
     shown["import"] = json!({ "num-threads": service::import::DOWNLOADS_MAX });
     shown["log-backup"] = json!({ "enable": false });
     shown

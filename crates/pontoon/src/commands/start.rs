@@ -70,7 +70,7 @@ pub(super) struct NodeFlags {
     #[arg(long, value_name = "SIZE|PERCENT")]
     memory_limit: Option<MemoryLimit>,
     /// Cores that the node sizes its threads for [default: those of the machine or container]
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", allow_negative_numbers = true)]
     cores: Option<Cores>,
     /// Certificates of the node: all three, or none for plain text
     #[command(flatten)]

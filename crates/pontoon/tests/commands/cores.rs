@@ -1,6 +1,8 @@
 //! Nodes that are sized for many cores.
 
-use std::fs::{read_dir, read_to_string};
+use std::fs::{File, read_dir, read_to_string};
+use std::process::Command;
+use std::time::{Duration, Instant};
 
 use crate::node::Node;
 use crate::{pontoon, shell};
@@ -15,7 +17,7 @@ fn ctl(node: &Node, args: &[&str]) -> String {
 
 /// The ids of the regions in the order of their keys, once there are so many.
 fn regions(node: &Node, count: usize) -> Vec<String> {
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_secs(60);
     loop {
         let page: serde_json::Value =
             serde_json::from_str(&ctl(node, &["--json", "regions"])).expect("JSON");
@@ -24,7 +26,7 @@ fn regions(node: &Node, count: usize) -> Vec<String> {
         if regions.len() == count {
             return regions.iter().map(|region| region["id"].to_string()).collect();
         }
-        assert!(std::time::Instant::now() < deadline, "{} regions, not {count}", regions.len());
+        assert!(Instant::now() < deadline, "{} regions, not {count}", regions.len());
     }
 }
 
@@ -80,4 +82,45 @@ fn the_threads_of_many_cores_cost_an_idle_node_little_memory() {
     let own = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.strip_suffix("kB"));
     let kib: u64 = own.expect("Linux tells it").trim().parse().expect("a number");
     assert!(kib < 32 << 10, "{kib} KiB");
+}
+
+fn until(what: &str, is_reached: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while !is_reached() {
+        assert!(Instant::now() < deadline, "never: {what}");
+        std::thread::park_timeout(Duration::from_millis(50));
+    }
+}
+
+fn signal(node: &Node, name: &str) {
+    let process = node.process();
+    let id = process.file_name().expect("the folder is named by the id");
+    let sent = Command::new("sh").args(["-c", "kill -s $0 $1", name]).arg(id).status();
+    assert!(sent.expect("there is a shell").success());
+}
+
+#[test]
+fn the_logs_tell_once_of_a_frozen_node_whatever_the_number_of_lanes() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let start = |name: &str, join: &[&str]| {
+        let log = File::create(folder.path().join(format!("{name}.log"))).expect("it can be made");
+        let flags = [&["--cores", "8"], join].concat();
+        Node::start_with_log(&folder.path().join(name), &flags, log.into())
+    };
+    let lines = |name: &str, words: &str| {
+        let log = read_to_string(folder.path().join(format!("{name}.log"))).expect("it is text");
+        log.matches(words).count()
+    };
+    let first = start("first", &[]);
+    let [_second, frozen] = ["second", "frozen"].map(|it| start(it, &["--join", first.address()]));
+    let is_healthy = || pontoon(&["ctl", "--addr", first.address(), "health"]).status.success();
+    until("all replicas are there", is_healthy);
+
+    signal(&frozen, "STOP");
+    until("the silence is noticed", || lines("first", "store is unreachable") > 0);
+    signal(&frozen, "CONT");
+    until("the return is noticed", || lines("first", "store is reachable again") > 0);
+    until("the pause is noticed", || lines("frozen", "this node stood still") > 0);
+    assert_eq!(lines("first", "store is unreachable"), 1);
+    assert_eq!(lines("frozen", "store is unreachable"), 0);
 }

@@ -87,7 +87,8 @@ impl Setup {
     pub(crate) fn cores_warning(&self) -> Option<String> {
         let (cores, most) = (self.cores(), Cores::of_machine());
         (cores > most).then(|| {
-            format!("cores = {cores}, but the machine or container gives {most}: calls cost more")
+            let remedy = "fewer threads would take less processor time for a call";
+            format!("cores = {cores}, but the machine or container gives {most}: {remedy}")
         })
     }
 

@@ -13,6 +13,9 @@ use super::Wiring;
 use super::crew::{Crew, Joint};
 use super::log_thread::{Log, LogQueue};
 
+/// A tick that is so late is worth a warning: other stores have given this store up meanwhile.
+const STOOD_STILL: Duration = Duration::from_secs(3);
+
 /// So much is left to an apply thread for when it is awake, before it is woken.
 const LEFT_MAX: usize = 16;
 
@@ -81,6 +84,7 @@ impl StoreThread {
         log: LogWay,
         appliers: Vec<Sender<ApplyInput>>,
     ) -> Self {
+        let next_tick = (at == 0).then(|| wiring.clock.now());
         Self {
             at,
             host: ShardHost { wiring, log, left: vec![0; appliers.len()], appliers },
@@ -88,7 +92,7 @@ impl StoreThread {
             taken: Vec::new(),
             due: Due::Nothing,
             awaits_applied: false,
-            next_tick: (at == 0).then_some(Instant::ZERO),
+            next_tick,
             is_stopping: false,
         }
     }
@@ -137,6 +141,10 @@ impl StoreThread {
             log.keep_pace(came);
         }
         let ticks = self.next_tick.is_some_and(|tick| tick <= came);
+        if let Some(tick) = self.next_tick.filter(|tick| came.since(*tick) >= STOOD_STILL) {
+            let seconds = came.since(tick).as_secs();
+            tracing::warn!(seconds, "this node stood still: a pause of its process or its disk");
+        }
         let is_joint = ticks || self.due == Due::Joint || shards.crew.len() == 1;
         let began = if is_joint { self.joint_turn(shards)? } else { self.own_turn(shards)? };
         self.host.wiring.metrics.store_turn(self.now().since(began));

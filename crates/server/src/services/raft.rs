@@ -378,5 +378,5 @@ fn code_of(error: &SnapshotError) -> Code {
 }
 
 fn stopping() -> Status {
-    Status::unavailable("this node stops")
+    Status::unavailable("the called node stops")
 }

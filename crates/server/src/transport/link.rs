@@ -1,6 +1,7 @@
 //! The way to one store: connect, send, and again after a pause.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use base::StoreId;
@@ -28,18 +29,28 @@ const PAUSE_PARTS: u32 = 20;
 /// A connection that lasts so long has proved itself: neither cluster nor store are the wrong ones.
 const SETTLED_AFTER: Duration = Duration::from_millis(500);
 
+/// The stores that the log has called unreachable. All lanes share the set, so that an outage is
+/// one line.
+pub(super) type Absent = Arc<Mutex<BTreeSet<StoreId>>>;
+
 /// The task that empties the queue of one store.
 pub(super) struct Link {
     store: StoreId,
     outlet: Arc<Outlet>,
     parts: Arc<TransportParts>,
+    absent: Absent,
     /// When the first of the failures since the last settled connection came.
     away_since: Option<Instant>,
 }
 
 impl Link {
-    pub(super) fn new(store: StoreId, outlet: Arc<Outlet>, parts: Arc<TransportParts>) -> Self {
-        Self { store, outlet, parts, away_since: None }
+    pub(super) fn new(
+        store: StoreId,
+        outlet: Arc<Outlet>,
+        parts: Arc<TransportParts>,
+        absent: Absent,
+    ) -> Self {
+        Self { store, outlet, parts, absent, away_since: None }
     }
 
     /// Runs until it is aborted.
@@ -49,7 +60,7 @@ impl Link {
             let error = self.connection().await;
             let lost = self.outlet.queue.fail();
             let store = self.store;
-            if lost.tell {
+            if self.absent().insert(store) {
                 tracing::warn!(%store, %error, dropped = lost.messages, "store is unreachable");
             } else {
                 tracing::debug!(%store, %error, dropped = lost.messages, "still unreachable");
@@ -58,6 +69,10 @@ impl Link {
             let away = self.away_since.get_or_insert_with(Instant::now).elapsed();
             tokio::time::sleep(pause_after(away)).await;
         }
+    }
+
+    fn absent(&self) -> MutexGuard<'_, BTreeSet<StoreId>> {
+        self.absent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Runs a connection until it ends.
@@ -86,7 +101,10 @@ impl Link {
         }
         self.away_since = None;
         self.outlet.queue.settle();
-        tracing::debug!(store = %self.store, "connected");
+        match self.absent().remove(&self.store) {
+            true => tracing::info!(store = %self.store, "store is reachable again"),
+            false => tracing::debug!(store = %self.store, "connected"),
+        }
         connection.await
     }
 }

@@ -104,6 +104,7 @@ pub(crate) struct Transport {
     runtime: Handle,
     /// A lane has a connection to every store.
     lanes: Vec<Mutex<Out>>,
+    absent: link::Absent,
 }
 
 #[derive(Default)]
@@ -118,7 +119,7 @@ impl Transport {
         let parts = Arc::new(parts);
         let snapshots = Arc::new(snapshot_sender::SnapshotSender::new(parts.clone()));
         let lanes = (0..parts.lanes).map(|_| Mutex::default()).collect();
-        Self { parts, snapshots, runtime, lanes }
+        Self { parts, snapshots, runtime, lanes, absent: Arc::default() }
     }
 
     /// Sends what can be sent and drops the rest; `messages` is empty afterwards. Does not wait.
@@ -174,7 +175,8 @@ impl Transport {
         let outlet = out.outlets.entry(store).or_insert_with(|| {
             let metrics = self.parts.metrics.clone();
             let outlet = Arc::new(outlet::Outlet::new(self.parts.queue_limits, metrics));
-            let link = link::Link::new(store, outlet.clone(), self.parts.clone());
+            let link =
+                link::Link::new(store, outlet.clone(), self.parts.clone(), self.absent.clone());
             out.tasks.spawn_on(link.run(), &self.runtime);
             outlet
         });

@@ -39,8 +39,10 @@ const PROTOCOL: HeaderValue = HeaderValue::from_static("pontoon-raft/1");
 /// The time between two signs of life.
 pub(super) const BEAT: Duration = Duration::from_secs(2);
 
-/// A caller gives up a callee that was silent for so long.
-pub(super) const CALLEE_SILENCE_MAX: Duration = Duration::from_secs(6);
+/// A caller gives up a callee after so many beats without a frame. Beats are counted rather than
+/// seconds, so that a pause of the caller's own process is not blamed on the callee.
+const CALLEE_SILENT_BEATS_MAX: u32 = 3;
+pub(super) const CALLEE_SILENCE_MAX: Duration = BEAT.saturating_mul(CALLEE_SILENT_BEATS_MAX);
 
 /// A callee gives up a caller after so many beats without a frame. A caller's sign of life may
 /// stand behind a large frame on a slow link.
@@ -126,15 +128,17 @@ pub(super) async fn offer(
 
 /// Reads the callee's frames, and returns why the wire is at its end.
 pub(super) async fn await_end(mut reader: FrameReader) -> String {
-    loop {
-        match timeout(CALLEE_SILENCE_MAX, reader.next()).await {
-            Ok(Some(Ok(frame))) if frame.is_empty() => {}
+    let mut silent = 0;
+    while silent < CALLEE_SILENT_BEATS_MAX {
+        match timeout(BEAT, reader.next()).await {
+            Ok(Some(Ok(frame))) if frame.is_empty() => silent = 0,
             Ok(Some(Ok(frame))) => return String::from_utf8_lossy(&frame).into_owned(),
             Ok(Some(Err(error))) => return error.to_string(),
             Ok(None) => return "the other end closed the connection".to_owned(),
-            Err(_) => return format!("no sign of life for {CALLEE_SILENCE_MAX:?}"),
+            Err(_) => silent += 1,
         }
     }
+    format!("no sign of life for {CALLEE_SILENCE_MAX:?}")
 }
 
 /// A caller's request for a wire.

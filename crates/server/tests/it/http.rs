@@ -171,6 +171,7 @@ async fn the_config_says_the_api_version_as_tikv_does() {
         assert_eq!(config["advertise"], running.node.address().to_string());
         assert_eq!(config["data-dir"], running.folder.to_str().unwrap());
         assert_eq!(config["raft"]["election-ticks"], 10);
+        assert_eq!(config["cores"], std::thread::available_parallelism().unwrap().get());
         running.stop().await;
     }
 }
