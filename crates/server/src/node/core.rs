@@ -133,12 +133,12 @@ impl Leaving {
         ident: &StoreIdent,
         recovered: &Recovered,
     ) -> Self {
-        let leaving = Self { engine: engine.clone(), known: known.clone(), us: ident.store_id };
         if recovered.starts.iter().any(has_left_placement) {
-            // The last process may have ended before it wrote them down.
-            leaving.remember(&[]);
+            // The last process may have ended before it wrote them down, or when only a part of
+            // the rows was deleted.
+            known.add(addresses_to_keep(&stores(&**engine), &[], ident.store_id));
         }
-        leaving
+        Self { engine: engine.clone(), known: known.clone(), us: ident.store_id }
     }
 
     /// A channel for reports, in which each report is looked at first.

@@ -64,6 +64,13 @@ impl KnownMembers {
         }
     }
 
+    /// Like [`remember`](Self::remember), but the addresses that are known stay.
+    pub(crate) fn add(&self, mut addresses: Vec<String>) {
+        let known = self.lock().clone();
+        addresses.retain(|address| !known.contains(address));
+        self.remember([addresses, known].concat());
+    }
+
     fn write(&self, text: &str) -> io::Result<()> {
         let Some(path) = &self.0.file else { return Ok(()) };
         let new = path.with_extension("new");
@@ -77,5 +84,19 @@ impl KnownMembers {
 
     fn lock(&self) -> MutexGuard<'_, Vec<String>> {
         self.0.addresses.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn added_addresses_replace_no_known_address() {
+        let folder = tempfile::tempdir().unwrap();
+        let open = || KnownMembers::open(Some(folder.path().join("members")), &[]);
+        open().remember(vec!["a:1".to_owned(), "b:1".to_owned()]);
+        open().add(vec!["b:1".to_owned(), "c:1".to_owned()]);
+        assert_eq!(open().addresses(), ["c:1", "a:1", "b:1"]);
     }
 }

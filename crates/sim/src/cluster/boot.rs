@@ -170,7 +170,10 @@ impl World {
     fn recall_members(&mut self, slot: Slot, recovered: &Recovered) {
         let system = recovered.starts.iter().find(|start| start.region.id.is_system());
         if system.is_some_and(|start| start.local == LocalState::Tombstone) {
+            // The rows may be deleted in part, so they only add to what is known.
+            let known = std::mem::take(&mut self.nodes[slot].known);
             self.has_left_placement(slot, &[]);
+            self.nodes[slot].known.extend(known);
         }
     }
 
