@@ -155,10 +155,9 @@ impl World {
         let mut core = Core::new(&machine, log, folder, config, &self.plan, calls);
         self.checks.recovered(slot, store_id, &machine, &recovered);
         self.recall_members(slot, &recovered);
-        recovered
-            .starts
-            .iter()
-            .for_each(|start| core.shards.tell(ShardInput::Create(start.clone())));
+        for start in &recovered.starts {
+            core.shards.tell(ShardInput::Create(start.clone()));
+        }
         self.nodes[slot].process.as_mut().expect("it starts").core = Some(core);
         self.stores.insert(store_id, slot);
         self.wake(slot, Actor::Shard);
