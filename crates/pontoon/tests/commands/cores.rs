@@ -65,9 +65,15 @@ fn regions_split_and_merge_across_shards_and_a_folder_starts_with_any_cores() {
     drop(node);
 
     let node = start("6");
-    for pair in regions(&node, REGIONS).windows(2) {
-        ctl(&node, &["merge", &pair[0], &pair[1]]);
-    }
+    let ids = regions(&node, REGIONS);
+    std::thread::scope(|scope| {
+        // From the last region to the first, so that a check finds listed regions gone.
+        let merge = |pair: &[String]| drop(ctl(&node, &["merge", &pair[1], &pair[0]]));
+        let merges = scope.spawn(move || ids.windows(2).rev().for_each(merge));
+        for _ in (0..5).take_while(|_| !merges.is_finished()) {
+            ctl(&node, &["check"]);
+        }
+    });
     regions(&node, 1);
     rewrite(&node, Some("third"), "fourth");
 }

@@ -4,7 +4,7 @@
 //! A replica that differs stops its node. So silence is the bad news here; the node's own log has
 //! the region, the entry and both hashes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
@@ -26,16 +26,15 @@ pub(super) async fn run(
     json: bool,
 ) -> Result<(), CommandError> {
     let regions = match region {
-        Some(region) => vec![region],
-        None => all(cluster).await?,
+        Some(region) => vec![(region, check(cluster, region).await?)],
+        None => check_all(cluster).await?,
     };
     let mut table =
         Table::new(&["region", "at entry", "keys", "bytes", "copies agree on", "otherwise"]);
     let mut pages = Vec::new();
     let mut notes = String::new();
     let mut bad = 0;
-    for region in &regions {
-        let checked = check(cluster, *region).await?;
+    for (region, checked) in &regions {
         bad += usize::from(!checked.otherwise.is_empty());
         for range in list(&checked.hash["left_out"]) {
             let (start, end) = (text(&range["start_key"]), text(&range["end_key"]));
@@ -78,10 +77,34 @@ fn words(stores: &[u64]) -> String {
     stores.iter().map(u64::to_string).collect::<Vec<_>>().join(",")
 }
 
-async fn all(cluster: &mut Cluster) -> Result<Vec<u64>, CommandError> {
+/// The id of each region, and the version of its range.
+async fn all(cluster: &mut Cluster) -> Result<VecDeque<(u64, u64)>, CommandError> {
     let regions = cluster.get("/pd/api/v1/regions").await?;
-    let ids = list(&regions["regions"]).iter().map(|region| number(&region["id"]));
-    Ok(ids.chain([base::RegionId::SYSTEM.0]).collect())
+    let listed = |region: &Value| (number(&region["id"]), number(&region["epoch"]["version"]));
+    let regions = list(&regions["regions"]).iter().map(listed);
+    Ok(regions.chain([(base::RegionId::SYSTEM.0, 0)]).collect())
+}
+
+/// A region that merges meanwhile is checked as a part of its target, which may be checked twice.
+async fn check_all(cluster: &mut Cluster) -> Result<Vec<(u64, Checked)>, CommandError> {
+    let (mut results, mut done) = (Vec::<(u64, Checked)>::new(), BTreeSet::new());
+    let mut rest = all(cluster).await?;
+    while let Some((region, version)) = rest.pop_front() {
+        match check(cluster, region).await {
+            Ok(checked) => {
+                results.push((region, checked));
+                done.insert((region, version));
+            }
+            Err(error) => {
+                let is_gone = |now: &VecDeque<(u64, u64)>| now.iter().all(|(id, _)| *id != region);
+                rest = all(cluster).await.ok().filter(is_gone).ok_or(error)?;
+                rest.retain(|listed| !done.contains(listed));
+                let again: BTreeSet<u64> = rest.iter().map(|(id, _)| *id).collect();
+                results.retain(|(id, it)| !again.contains(id) || !it.otherwise.is_empty());
+            }
+        }
+    }
+    Ok(results)
 }
 
 /// The result of checking a region.
