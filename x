@@ -21,10 +21,12 @@ usage() {
 ./x run [ARGS]       build Pontoon and start it: `pontoon start ARGS`
 ./x test [ARGS]      all tests: our crates', the real clients', the kill loop. ARGS go to `cargo test`
                      and then only that runs: `./x test -p pontoon-raft election`
-./x package [FOLDER] what people install: .tar.gz, .deb, and a folder for a container image
+./x package [FOLDER] what people install: .tar.gz, .deb, a Python wheel, and a folder for a container image
+./x package --arm64|--program FILE [FOLDER]  the same, cross-compiled; or of a program that is built already
 ./x check            what must be clean before a commit: linters, rustfmt, clippy, house limits, documentation
 ./x bench [ARGS]     this machine's figures beside etcd's, on the same disk, in one run (scripts/bench.sh)
 ./x bench txn        transactions beside etcd's, and beside raw calls
+./x bench etcd [1|3|idle|large...]  etcd's API beside etcd: puts, gets, watches, and 2 GiB of values
 ./x bench against PROGRAM [quick|1|3...]  this build beside another build of Pontoon, in turns: quick loads,
                      and ten kinds of work on one node and on three
 ./x bench tikv PD-ADDRESS PIDS  these kinds beside an empty TiKV that runs on this machine, and is written to
@@ -36,16 +38,22 @@ usage() {
 ./x bench gc [SECONDS [KEYS [LIFE]]]  disk and reads while the same keys are updated again and again
 ./x bench full-disk [DELETION...]  from a deletion on a full disk of DISK_MIB to accepted writes; needs root
 ./x bench tls|backup|page  the cost of TLS; backup and restore; the page at 10,000 regions
+./x bench encryption  the cost of encryption at rest, for small and for large values
+./x bench permissions  the cost of logins for puts and gets, among 1,000 roles
+./x bench changes [PART...]  delay, lag and cost of watches and of the continuous backup, on three nodes
+./x bench import [ROWS]  rows a processor second and memory of import and export
 ./x bench waiters    what a lock's hand-over costs while 100 to 10,000 transactions wait for it
 ./x bench limits [MIB...]  a node's peak memory and its timestamps beside requests that ask for too much
 ./x bench tiny-files what a store spends on the Download of a tiny file of BR
 ./x bench versions   what a million versions or deleted keys cost a reader, before and after GC, on RocksDB
-./x bench coprocessor  rows a second that a plan of TiDB reads on one core, beside the engine's own iteration
+./x bench coprocessor [PROGRAM]  what TiDB's plans, lists and functions cost: beside the engine's own iteration,
+                     gets, and another build of Pontoon
 ./x bench raft       our consensus core beside TiKV's: processor time, allocations, idle memory (bench/raft)
 ./x example          load Debian's package index through a real client, killing the server half-way
 ./x interop [--nodes 3] [NAME]  the suites of unmodified clients: rust, go, go-newest, python, etcdctl, these over
                      TLS (rust-tls, ...), and tour, the programs of docs/clients.md; by name also rust-txn, go-txn,
-                     go-newest-txn, java, juicefs, juicefs-tls, page (in a browser), s3
+                     go-newest-txn, java, juicefs, juicefs-tls, page (in a browser), s3, deploy (Helm, compose),
+                     kubernetes (with its state in Pontoon), beside-etcd (equal answers), patroni, logins
 ./x kill-loop [N]    N rounds (20) of kill -9 under load; every acknowledged write must be there
 ./x kill-loop --txn [--nodes 3] [N]  the same of transfers between accounts, whose sum stays what it is
 ./x soak [ARGS]      five real nodes on small disks, with checked clients and a rough operator: --seed S,
@@ -152,6 +160,7 @@ check() {
     begin_rocksdb
     step "shellcheck" lint_bash
     step "ruff" lint_python
+    step "mypy" lint_python_types
     step "promtool" lint_prometheus
     step "rustfmt" cargo fmt --all --check
     step "rustfmt of the clients" cargo fmt --all --check --manifest-path interop/rust/Cargo.toml
@@ -215,8 +224,12 @@ bench_limits() {
 bench_coprocessor() {
     need_build_tools
     need_rocksdb
-    cargo_release test --workspace --lib --test it --test bounded -- --include-ignored --nocapture --test-threads 1 \
-        measure_what_a_row_costs measure_point_reads_and_long_scans a_request_takes
+    (($# == 0)) || export PONTOON_OLD=$1
+    # Tests allocate with glibc, which would ask the system for the pages of each large column anew.
+    export MALLOC_MMAP_THRESHOLD_=33554432 MALLOC_TRIM_THRESHOLD_=1073741824
+    cargo_release test --workspace --lib --test it --test bounded --test expressions --test limits -- \
+        --include-ignored --nocapture --test-threads 1 measure_what_a_row_costs measure_point_reads_and_long_scans \
+        a_request_takes measure_functions_over_short_and_long_values measure_what_whole_plans_cost
 }
 
 bench() {
@@ -228,7 +241,7 @@ bench() {
     elif [[ ${1:-} == waiters ]]; then
         bench_waiters
     elif [[ ${1:-} == coprocessor ]]; then
-        bench_coprocessor
+        bench_coprocessor "${@:2}"
     elif [[ ${1:-} == limits ]]; then
         bench_limits "${@:2}"
     elif [[ ${1:-} == tiny-files ]]; then

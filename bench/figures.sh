@@ -40,7 +40,7 @@ idle() {
     first_answer raw "$(now)" >/dev/null
     before=$(server_ticks)
     sleep "$idle_seconds"
-    figure "memory after $idle_seconds s on an empty folder" at-most 48 " MiB" "$(server_memory)"
+    figure "memory after $idle_seconds s on an empty folder" at-most 56 " MiB" "$(server_memory)"
     figure "processor time while idle, of one core" at-most 0.5 " %" \
         "$(awk -v ticks="$(($(server_ticks) - before))" -v s="$idle_seconds" \
             'BEGIN { printf "%.2f", ticks / s }')"

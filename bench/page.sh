@@ -4,8 +4,12 @@ readonly page_regions=${REGIONS:-10000}
 readonly page_requests=200
 
 page() {
-    local plain heat times=() i
+    local plain heat grid curves seen times=() i
     need_debian_packages chromium curl jq python3
+    # A node reads its curves at the start.
+    serve "$work/page"
+    stop_server TERM
+    python3 interop/page/day.py "$work/page"
     serve "$work/page"
     "$PONTOON" bench regions "$page_regions" --addr "$server_address" >/dev/null || fail "no regions"
     "$PONTOON" bench raw mixed --addr "$server_address" --duration 2s >/dev/null || fail "the load failed"
@@ -13,17 +17,29 @@ page() {
     printf '%-58s %12s %12s\n' "$(page_data | jq .region_count) regions on one node" target here
     plain=$(request_cpu_ms /page/cluster)
     heat=$(request_cpu_ms '/page/cluster?heat')
+    grid=$(request_cpu_ms /page/regions)
+    curves=$(request_cpu_ms '/history/curves?span=hour')
     measured "server CPU time of a refresh" "$plain ms"
     measured "server CPU time of a refresh with the heat map" "$heat ms"
-    # An open page refreshes four times in 20 s, once with the map.
-    figure "an open page, of one core" at-most 1 " %" "$(calculate "100 * (3 * $plain + $heat) / 20000" 3)"
+    measured "server CPU time of the list of all regions" "$grid ms"
+    measured "server CPU time of an hour of curves" "$curves ms"
+    # In 20 s an open page refreshes four times, once with the map and the regions, and twice with the curves.
+    figure "an open page, of one core" at-most 1 " %" \
+        "$(calculate "100 * (3 * $plain + $heat + $grid + 2 * $curves) / 20000" 3)"
     measured "server CPU time of a scrape" "$(request_cpu_ms /metrics) ms"
     measured "size of a scrape" "$(($(curl --silent --fail "http://$server_address/metrics" | wc -c) / 1000)) KB"
     for i in {1..5}; do
-        times+=("$(python3 interop/page/browser.py "http://$server_address/" | jq .drawn_ms)")
+        seen=$(python3 interop/page/browser.py "http://$server_address/#span=day") || fail "the page was not drawn"
+        has_drawn_all <<<"$seen" || fail "regions or curves are missing: $(jq --compact-output '[.grid, .charts]' <<<"$seen")"
+        times+=("$(jq .drawn_ms <<<"$seen")")
     done
-    figure "from navigation to the drawn page in Chromium, median of $i" at-most 1000 " ms" "$(median "${times[@]}")"
+    figure "Chromium draws the regions and a day of curves, median of $i" at-most 1000 " ms" "$(median "${times[@]}")"
     stop_server TERM
+}
+
+has_drawn_all() {
+    jq --exit-status --argjson regions "$page_regions" 'def number: gsub(","; "") | capture("(?<n>[0-9]+) (points|regions)").n | tonumber;
+        (.grid | number > $regions) and (.charts | all(number >= 1400))' >/dev/null
 }
 
 page_data() { curl --silent --fail "http://$server_address/page/cluster?heat"; }

@@ -17,11 +17,11 @@ end_all() {
 trap end_all EXIT
 trap 'exit 130' INT TERM
 
-# A port nobody listens on just now.
+# A port nobody listens on just now, of the PORTS from FIRST_PORT on.
 free_port() {
     local port
     while :; do
-        port=$((20000 + RANDOM % 10000))
+        port=$((${FIRST_PORT:-20000} + RANDOM % ${PORTS:-10000}))
         (exec 3<>"/dev/tcp/127.0.0.1/$port") 2>/dev/null || break
     done
     printf '%s\n' "$port"

@@ -7,12 +7,7 @@ tls() {
     local keys="$work/authority/tls" workload round mode flags
     local -A pid_of address_of runs
     need_debian_packages jq
-    # `pontoon dev --tls` creates the certificates.
-    "$PONTOON" dev --tls --nodes 1 --listen "127.0.0.1:$(free_port)" --data-dir "$work/authority" \
-        >"$work/authority.ready" 2>"$work/authority.log" &
-    server_pid=$!
-    await_ready "$work/authority"
-    stop_server TERM
+    make_certificates
     for mode in plain tls; do
         tls_flags "$mode" "$keys" node
         serve "$work/$mode" "${flags[@]}"
@@ -40,6 +35,15 @@ tls() {
         stop_server TERM
     done
     all_pids=()
+}
+
+# Has `pontoon dev --tls` create certificates in $work/authority/tls.
+make_certificates() {
+    "$PONTOON" dev --tls --nodes 1 --listen "127.0.0.1:$(free_port)" --data-dir "$work/authority" \
+        >"$work/authority.ready" 2>"$work/authority.log" &
+    server_pid=$!
+    await_ready "$work/authority"
+    stop_server TERM
 }
 
 # `tls_flags plain|tls FOLDER HOLDER`: sets the array `flags`.

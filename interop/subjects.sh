@@ -10,6 +10,8 @@ security=()
 if [[ -n ${PONTOON_TLS:-} ]]; then
     security=(--ca "$PONTOON_TLS/ca.pem" --cert "$PONTOON_TLS/node.pem" --key "$PONTOON_TLS/node.key")
 fi
+# Further flags of the server.
+flags=()
 # Where it listens; of a cluster all nodes, with commas between.
 address=
 
@@ -25,14 +27,19 @@ stop() {
 }
 trap stop EXIT
 
-# Returns when the server has said that it serves.
+# Returns when the server has said that it serves. Within logins/cluster.sh, that cluster is the server.
 start() {
+    if [[ -n ${PONTOON_LOGINS:-} ]]; then
+        address=$PONTOON_LOGINS
+        touch "$folder/log"
+        return
+    fi
     local arguments=(start --listen 127.0.0.1:0 "${security[@]}") line=
     if [[ -n ${PONTOON_NODES:-} ]]; then
         arguments=(dev --listen 127.0.0.1:0 --nodes "$PONTOON_NODES")
     fi
     mkfifo "$folder/ready"
-    "$PONTOON" "${arguments[@]}" --data-dir "$folder/data" >"$folder/ready" 2>"$folder/log" &
+    "$PONTOON" "${arguments[@]}" "${flags[@]}" --data-dir "$folder/data" >"$folder/ready" 2>"$folder/log" &
     server=$!
     read -r -t "$patience" line <"$folder/ready" || true
     if [[ $line != ready\ * ]]; then
@@ -58,6 +65,17 @@ expect() {
         printf '%s: got\n%s\nwanted\n%s\n' "$1" "$2" "$3" >&2
         return 1
     fi
+}
+
+# `refused TEXT COMMAND...`: the command fails and says so.
+refused() {
+    local text=$1 said
+    shift
+    if said=$("$@" 2>&1); then
+        printf 'not refused: %s\n' "$*" >&2
+        return 1
+    fi
+    [[ $said == *"$text"* ]] || { printf '%s: said %s\n' "$*" "$said" >&2; return 1; }
 }
 
 # `refused_with WORDS COMMAND...`: one line with these words.

@@ -4,6 +4,8 @@
 #     ./x bench              put, get and mix at 1, 16, 64 and 256 clients: etcd and Pontoon in turn
 #     ./x bench --quick      the same, fewer operations, up to 64 clients
 #     ./x bench txn [--quick]   transactions beside etcd's and beside raw calls
+#     ./x bench etcd [1|3|idle|large...]  etcd's API beside etcd: calls on one node and on three, idle watches,
+#                            and LARGE_MIB (2048) of values on three nodes. OPS (40000) scales the loads
 #     ./x bench against PROGRAM [quick|1|3...]  in turns with another build of Pontoon: the quick loads of both,
 #                            and ten kinds of work on one node and on three
 #     ./x bench tikv PD-ADDRESS PIDS  these kinds in turns with an empty TiKV of API version 1 on this machine; PIDS
@@ -19,7 +21,10 @@
 #     ./x bench gc [SECONDS [KEYS [LIFE-TIME-SECONDS]]]  disk and reads while the same keys are updated again and again
 #     ./x bench full-disk [range|oldest|scattered|txn...]  from a deletion on a full disk of DISK_MIB to new writes
 #     ./x bench tls          puts and gets per processor second, over TLS and in plain text
+#     ./x bench permissions  the processor time that logins add to puts and gets, among ROLES (1000) roles
 #     ./x bench backup [PROGRAM]  backup and restore of 2 GiB, beside another build; p99 of clients meanwhile
+#     ./x bench import [ROWS]  import and export of 10 million rows: raw and transactional, sorted and not
+#     ./x bench changes [delay|puts|catch-up|idle...]  the change feed and the continuous backup on three nodes
 #     ./x bench page         the web page and a scrape with 10,000 regions
 #
 # Nothing else should run meanwhile. Servers run on fresh folders of the same disk, and each is ended by
@@ -46,6 +51,10 @@ elif [[ ${1:-} == gc ]]; then
     source bench/size.sh
     source bench/gc.sh
     updates "${@:2}"
+    exit
+elif [[ ${1:-} == import ]]; then
+    source bench/import.sh
+    "$@"
     exit
 elif [[ ${1:-} == splits ]]; then
     source bench/figures.sh
@@ -78,6 +87,33 @@ case "${1:-}" in
         source bench/nodes.sh
         source bench/txn.sh
         transactions "${2:-}"
+        ;;
+    etcd)
+        hash etcd 2>/dev/null || need_debian_packages etcd-server
+        source bench/figures.sh
+        source bench/nodes.sh
+        source bench/etcd.sh
+        etcd_api "${@:2}"
+        ;;
+    changes)
+        hash curl 2>/dev/null || need_debian_packages curl
+        source bench/figures.sh
+        source bench/nodes.sh
+        source bench/etcd.sh
+        source bench/changes.sh
+        "$@"
+        ;;
+    encryption)
+        source bench/figures.sh
+        source bench/encryption.sh
+        encryption
+        ;;
+    permissions)
+        source bench/figures.sh
+        source bench/operations.sh
+        source bench/tls.sh
+        source bench/permissions.sh
+        permissions
         ;;
     against | tikv)
         source bench/compare.sh

@@ -1,6 +1,7 @@
 # Linters of what is not Rust. Sourced by `x`.
 
 readonly ruff_version=0.17.8
+readonly mypy_version=2.5.0
 
 # Every program in bash; what it sources is read with it, at the place where it is used.
 lint_bash() {
@@ -12,14 +13,18 @@ lint_bash() {
 
 lint_python() {
     local venv="$cache_folder/ruff-$ruff_version"
-    if [[ ! -x $venv/bin/ruff ]]; then
-        python3 -c 'import ensurepip, venv' 2>/dev/null || need_debian_packages python3 python3-venv
-        rm -rf "$venv"
-        python3 -m venv "$venv"
-        "$venv/bin/pip" install --quiet "ruff==$ruff_version"
-    fi
-    "$venv/bin/ruff" check --quiet .
+    need_python_tools "$venv" "ruff==$ruff_version" || return
+    "$venv/bin/ruff" check --quiet . || return
     "$venv/bin/ruff" format --check --quiet .
+}
+
+lint_python_types() {
+    local venv="$cache_folder/mypy-$mypy_version"
+    need_python_tools "$venv" "mypy==$mypy_version" pytest==8.3.4 tikv-python==0.1.1 || return
+    "$venv/bin/mypy" --strict --no-error-summary --cache-dir "$venv/cache" python interop/deploy interop/page \
+        interop/kubernetes || return
+    # By itself, because two folders have a conftest.py.
+    "$venv/bin/mypy" --strict --no-error-summary --cache-dir "$venv/cache" interop/patroni
 }
 
 # The alert rules and their tests, and the queries of the Grafana dashboard as recording rules.

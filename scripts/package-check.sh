@@ -3,10 +3,13 @@
 #
 #     scripts/package-check.sh FOLDER [RELEASE...]
 #
-# The program's size and glibc version are checked on any machine. Then the .deb is installed with apt in a new root
-# of each Debian RELEASE (by default the oldest supported release), and the time to the first put is measured. That
-# part needs root. It runs in namespaces of its own, and so uses no port of this machine. The root has no systemd:
-# the script runs the unit's command as the unit's user, and a recorder stands for systemctl.
+# The program's size and glibc version are checked on any machine, and the .tar.gz and the wheel are used outside the
+# checkout. Then the .deb is installed with apt in a new root of each Debian RELEASE (by default the oldest supported
+# release), and the time to the first put is measured. That part needs root. It runs in namespaces of its own, and so
+# uses no port of this machine. The root has no systemd: the script runs the unit's command as the unit's user, and a
+# recorder stands for systemctl.
+#
+# Of packages for another machine only the .tar.gz is used, under qemu-user.
 set -euo pipefail
 folder=$(realpath "${1:?usage: scripts/package-check.sh FOLDER [RELEASE...]}")
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -39,11 +42,66 @@ check_program() {
     check "the container's folder has the program of the .deb" cmp --silent "$program" "$folder/container/pontoon"
     bytes=$(stat --format=%s "$program")
     check "the program has $bytes bytes, at most $bytes_max" test "$bytes" -le "$bytes_max"
+    take_tools_for "$program"
+    # A cross compiler links with the libraries of this machine's release.
+    ((${#emulator[@]} == 0)) || return 0
     glibc=$(newest_glibc "$program")
     check "the program needs glibc $glibc, at most $glibc_max" dpkg --compare-versions "$glibc" le "$glibc_max"
     libraries=$(objdump -p "$program" |
         awk '$1 == "NEEDED" && $2 !~ /^(ld-linux|lib(c|m|dl|rt|pthread|gcc_s)\.)/ { print $2 }')
     check "libraries besides glibc and libgcc: ${libraries:-none}" test -z "$libraries"
+}
+
+# Starts the program of the .tar.gz on a free port, and writes and reads a key.
+# shellcheck disable=SC2317 # run by `check`
+serves_from_tar() (
+    local pontoon=("${emulator[@]}" "$work/tar/pontoon") listen
+    cd "$work" || exit
+    # The node ends with this shell, which holds its standard input.
+    coproc node { exec "${pontoon[@]}" start --until-stdin-closes --listen 127.0.0.1:0 --log-level error; }
+    read -r -t 120 _ listen _ <&"${node[0]}" || exit
+    [[ $("${pontoon[@]}" shell --addr "127.0.0.1:${listen##*:}" -e 'put a 1' -e 'get a') == $'ok\n"1"' ]] &&
+        kill "$!" && wait "$!"
+)
+
+# The program is stripped, so the names come from the file beside it.
+# shellcheck disable=SC2317 # run by `check`
+profile_has_names() (
+    local program="$work/tar/pontoon" listen addr process stacks
+    mkdir "$work/profile" && cd "$work/profile" || exit
+    coproc node { exec "$program" start --until-stdin-closes --listen 127.0.0.1:0 --log-level error; }
+    process=$!
+    read -r -t 120 _ listen _ <&"${node[0]}" || exit
+    addr="127.0.0.1:${listen##*:}"
+    "$program" bench raw put --addr "$addr" --duration 3s >/dev/null &
+    stacks=$(curl --silent --show-error --fail "$addr/debug/pprof/profile?seconds=2&format=folded")
+    wait "$!" && kill "$process" && wait "$process" && [[ $stacks == *pontoon_store::* ]]
+)
+
+# shellcheck disable=SC2317 # run by `check`
+completes_in_bash() {
+    local script="$work/deb/usr/share/bash-completion/completions/pontoon"
+    # shellcheck disable=SC2016 # the inner shell expands its variables
+    [[ $(bash -c 'source "$0"; COMP_WORDS=(pontoon start --boot) COMP_CWORD=2; _pontoon pontoon --boot start
+        echo "${COMPREPLY[*]}"' "$script") == --bootstrap-expect ]]
+}
+
+check_share() {
+    local share="$work/deb/usr/share" page
+    check "the .tar.gz has the docs, man pages and completions of the .deb" \
+        diff --recursive --brief --exclude=copyright "$share" "$work/tar/share"
+    check "the docs and the chart are there" \
+        test -f "$share/doc/pontoon/docs/deploy.md" -a -f "$share/doc/pontoon/ops/helm/pontoon/Chart.yaml"
+    check "bash completes a flag" completes_in_bash
+    page=$(LC_ALL=C MANWIDTH=200 man --manpath="$share/man" pontoon-ctl-health || true)
+    check "man shows pontoon-ctl-health" grep --quiet -e --addr <<<"$page"
+}
+
+# shellcheck disable=SC2317 # run by `check`
+uses_wheel() {
+    need_python_tools "$work/python" "$folder"/pontoon-*.whl --requirement interop/python/requirements.txt &&
+        cp python/test_wheel.py "$work/" &&
+        env -C "$work" python/bin/python -m pytest --quiet test_wheel.py
 }
 
 # Runs inside a root. Prints the milliseconds from the start of apt to the first acknowledged put.
@@ -128,8 +186,13 @@ debs=("$folder"/pontoon_*.deb)
 deb=${debs[0]}
 archives=("$folder"/pontoon-*.tar.gz)
 [[ -f $deb && -f ${archives[0]} ]] || fail "$folder has no packages: run ./x package"
-need_debian_packages binutils
+need_debian_packages binutils curl man-db
 check_program
+check "the program of the .tar.gz serves${emulator[*]:+ under ${emulator[0]}}" serves_from_tar
+check_share
+((${#emulator[@]} == 0)) || exit "$failed"
+check "a profile names the functions" profile_has_names
+check "the wheel is installed, and a client uses its node" uses_wheel
 ((EUID == 0)) || fail "installing the .deb in a new root needs root"
 need_debian_packages debootstrap iproute2
 shift

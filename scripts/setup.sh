@@ -40,6 +40,17 @@ need_debian_packages() {
     apt_get_install "${missing[@]}" || fail "apt-get could not install: ${missing[*]}"
 }
 
+# `need_python_tools FOLDER PACKAGE...`: a virtual environment with these packages, made once.
+need_python_tools() {
+    local venv=$1
+    shift
+    [[ $(cat "$venv/installed.txt" 2>/dev/null) != "$*" ]] || return 0
+    python3 -c 'import ensurepip, venv' 2>/dev/null || need_debian_packages python3 python3-venv
+    rm -rf "$venv"
+    python3 -m venv "$venv" && "$venv/bin/pip" install --quiet --disable-pip-version-check "$@" || return
+    echo "$*" >"$venv/installed.txt"
+}
+
 debian_has() {
     [[ $(dpkg-query --show --showformat='${db:Status-Status}' "$1" 2>/dev/null) == installed ]]
 }

@@ -52,7 +52,7 @@ func measure(ctx context.Context, s server, o options) result {
 	workers := make([]worker, o.clients)
 	share := o.ops / o.clients
 	var all sync.WaitGroup
-	serverBefore, clientBefore, begin := serverCPU(o.pids), clientCPU(), time.Now()
+	stop := startTimes(o.pids)
 	for i := range workers {
 		workers[i] = worker{
 			server:    s,
@@ -63,25 +63,25 @@ func measure(ctx context.Context, s server, o options) result {
 		go func(i int) {
 			defer all.Done()
 			if o.op == "load" {
-				workers[i].load(ctx, i*share, (i+1)*share, o.batch)
+				workers[i].load(ctx, i*share, (i+1)*share, o.batch, o.random)
 			} else {
 				workers[i].call(ctx, o.op, share, o.keys, int64(i))
 			}
 		}(i)
 	}
 	all.Wait()
-	return collect(workers, times{
-		wall:   time.Since(begin),
-		server: serverCPU(o.pids) - serverBefore,
-		client: clientCPU() - clientBefore,
-	}, share*o.clients)
+	return collect(workers, stop(), share*o.clients)
 }
 
 // load writes the keys from first to end in order, in batches.
-func (w *worker) load(ctx context.Context, first, end, batch int) {
+func (w *worker) load(ctx context.Context, first, end, batch int, random bool) {
+	noise := rand.New(rand.NewSource(int64(first)))
 	for from := first; from < end; from += batch {
 		var keys, values [][]byte
 		for i := from; i < from+batch && i < end; i++ {
+			if random {
+				noise.Read(w.value)
+			}
 			keys = append(keys, key(i))
 			values = append(values, append([]byte(nil), w.numbered(i)...))
 		}

@@ -35,13 +35,16 @@ type options struct {
 	storeAddr string
 	probeKey  string
 	deletion  string
+	streams   int
+	random    bool
+	tls       string
 }
 
 func parse() options {
 	var o options
 	flag.StringVar(&o.kind, "kind", "raw", "raw, txn (async commit and 1PC), txnasync, txn2pc or etcd")
 	flag.StringVar(&o.addr, "addr", "127.0.0.1:2379", "placement driver or etcd, comma separated")
-	flag.StringVar(&o.op, "op", "put", "put, get, mix (half and half), put2, swap (read two, write two), getat, commit, load (in order), probe or full-disk")
+	flag.StringVar(&o.op, "op", "put", "put, get, mix (half and half), put2, swap (read two, write two), getat, commit, load (in order), watch, listen, probe, failover or full-disk")
 	flag.IntVar(&o.clients, "clients", 16, "callers at once")
 	flag.IntVar(&o.ops, "ops", 100000, "operations in all")
 	flag.IntVar(&o.valueSize, "size", 100, "bytes of a value")
@@ -56,6 +59,9 @@ func parse() options {
 	flag.StringVar(&o.storeAddr, "tikv", "127.0.0.1:20160", "probe: the store's address")
 	flag.StringVar(&o.probeKey, "probekey", "", "probe: read this key; empty: put one")
 	flag.StringVar(&o.deletion, "deletion", "range", "full-disk: range, oldest, scattered or txn")
+	flag.IntVar(&o.streams, "streams", 0, "etcd's watch streams: with watch they hear of each put, else they are idle")
+	flag.BoolVar(&o.random, "random", false, "load: random bytes in each value, so that nothing compresses")
+	flag.StringVar(&o.tls, "tls", "", "raw and etcd: a folder with ca.pem, client.pem and client.key, for TLS")
 	flag.Parse()
 	return o
 }
@@ -78,6 +84,14 @@ func run(o options) error {
 		return probe(o)
 	case "full-disk":
 		return fullDisk(o)
+	case "listen":
+		return listen(o)
+	case "failover":
+		return failover(o)
+	case "watch":
+		if o.streams < 1 {
+			return fmt.Errorf("watch needs -streams")
+		}
 	case "load", "put", "get", "mix", "put2", "swap", "getat", "commit":
 	default:
 		return fmt.Errorf("unknown operation %q", o.op)
@@ -88,7 +102,18 @@ func run(o options) error {
 	}
 	defer server.close()
 	warm(context.Background(), server, o)
-	result := measure(context.Background(), server, o)
+	var result result
+	switch {
+	case o.op == "watch":
+		result, err = deliver(server, o)
+	case o.streams > 0:
+		result, err = besideIdle(server, o)
+	default:
+		result = measure(context.Background(), server, o)
+	}
+	if err != nil {
+		return err
+	}
 	if o.header {
 		fmt.Println(result.header(o.tsv))
 	}

@@ -18,6 +18,14 @@ type times struct {
 	client float64
 }
 
+// startTimes returns a function that gives the times from now to its call.
+func startTimes(pids string) func() times {
+	server, client, begin := serverCPU(pids), clientCPU(), time.Now()
+	return func() times {
+		return times{time.Since(begin), serverCPU(pids) - server, clientCPU() - client}
+	}
+}
+
 type result struct {
 	times
 	ops       int

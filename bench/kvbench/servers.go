@@ -6,6 +6,7 @@ import (
 	"math/rand"
 	"time"
 
+	"github.com/tikv/client-go/v2/config"
 	tikverr "github.com/tikv/client-go/v2/error"
 	"github.com/tikv/client-go/v2/rawkv"
 	"github.com/tikv/client-go/v2/txnkv"
@@ -35,7 +36,7 @@ type transactional interface {
 func open(o options) (server, error) {
 	switch o.kind {
 	case "raw":
-		client, err := rawkv.NewClientWithOpts(context.Background(), addresses(o.addr))
+		client, err := rawkv.NewClientWithOpts(context.Background(), addresses(o.addr), rawkv.WithSecurity(security(o)))
 		return raw{client}, err
 	case "txn", "txnasync", "txn2pc":
 		return openTxn(o)
@@ -43,6 +44,13 @@ func open(o options) (server, error) {
 		return openEtcd(o)
 	}
 	return nil, fmt.Errorf("unknown kind %q", o.kind)
+}
+
+func security(o options) config.Security {
+	if o.tls == "" {
+		return config.Security{}
+	}
+	return config.NewSecurity(o.tls+"/ca.pem", o.tls+"/client.pem", o.tls+"/client.key", nil)
 }
 
 type raw struct{ client *rawkv.Client }
@@ -182,11 +190,17 @@ const etcdTxnOpsMax = 100
 
 func openEtcd(o options) (server, error) {
 	var e etcd
+	files := security(o)
+	tls, err := files.ToTLSConfig()
+	if err != nil {
+		return nil, err
+	}
 	for i := uint(0); i < o.conns; i++ {
 		client, err := clientv3.New(clientv3.Config{
 			Endpoints:   addresses(o.addr),
 			DialTimeout: 2 * time.Second,
 			Logger:      zap.NewNop(),
+			TLS:         tls,
 		})
 		if err != nil {
 			return nil, err

@@ -5,17 +5,6 @@ set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/../subjects.sh"
 export ETCDCTL_API=3
 
-# `refused TEXT COMMAND...`: the command fails and says so.
-refused() {
-    local text=$1 said
-    shift
-    if said=$("$@" 2>&1); then
-        printf 'not refused: %s\n' "$*" >&2
-        return 1
-    fi
-    [[ $said == *"$text"* ]] || { printf '%s: said %s\n' "$*" "$said" >&2; return 1; }
-}
-
 # `until_lines FILE COUNT`: waits until a file has so many lines.
 until_lines() {
     until_holds has_lines "$@"
@@ -231,12 +220,27 @@ endpoints() {
     [[ $each == $scheme://* ]]
     [[ $(etcdctl endpoint health 2>&1) == *'is healthy'* ]]
     [[ $(etcdctl endpoint status -w json) == *'"leader":'* ]]
-    [[ $(ETCDCTL_ENDPOINTS=$each etcdctl endpoint status) == *3.5.13* ]]
+    [[ $(ETCDCTL_ENDPOINTS=$each etcdctl endpoint status) == *3.5.24* ]]
     expect 'as many as members' "$(ETCDCTL_ENDPOINTS=$each etcdctl endpoint status | wc -l)" "${PONTOON_NODES:-1}"
     expect 'all members' "$(etcdctl endpoint status --cluster | wc -l)" "${PONTOON_NODES:-1}"
     expect 'one hash' "$(ETCDCTL_ENDPOINTS=$each etcdctl endpoint hashkv | awk '{ print $2 }' | sort -u | wc -l)" 1
     expect 'no alarms' "$(etcdctl alarm list)" ''
     [[ $(etcdctl defrag) == *Finished* ]]
+}
+
+# To the last member; a single node stays the leader.
+move_leader() {
+    local each heir
+    each=$(etcdctl member list | awk -F', ' '{ print $5 }' | paste -sd, -)
+    heir=$(etcdctl member list | awk -F', ' 'END { print $1 }')
+    export ETCDCTL_ENDPOINTS=$each
+    refused 'bad leader transferee' etcdctl move-leader abcdef
+    [[ $(etcdctl move-leader "$heir") == 'Leadership transferred'* ]]
+    until_holds leads "$heir"
+}
+
+leads() {
+    [[ $(etcdctl endpoint status | awk -F', ' '$5 == "true" { print $2 }') == "$1" ]]
 }
 
 authentication() {
@@ -252,6 +256,36 @@ safe_point() {
     expect 'nobody has written it' "$(etcdctl get "$key")" ''
     etcdctl put "$key" 440000000000000000 >/dev/null
     expect 'it is a key like others' "$(etcdctl get "$key" --print-value-only)" 440000000000000000
+}
+
+# Out by a snapshot, through etcd's own restore, and in again.
+snapshots() {
+    local tool=etcdctl lease before at
+    # Since 3.6 only etcdutl reads snapshots.
+    ! command -v etcdutl >/dev/null || tool=etcdutl
+    etcdctl del /tidb/store/gcworker/saved_safe_point >/dev/null
+    etcdctl del --prefix lk/ >/dev/null
+    etcdctl del --prefix el/ >/dev/null
+    lease=$(etcdctl lease grant 600 | awk '{ print $2 }')
+    etcdctl put --lease "$lease" snap/a 1 >/dev/null
+    before=$(all_keys)
+    at=$(revision)
+    ETCDCTL_ENDPOINTS=${ETCDCTL_ENDPOINTS%%,*} etcdctl snapshot save "$folder/saved.db" >/dev/null
+    expect 'the revision' "$("$tool" snapshot status "$folder/saved.db" -w json | field revision)" "$at"
+    "$tool" snapshot restore "$folder/saved.db" --data-dir "$folder/etcd"
+    local restore=("$PONTOON" ctl --addr "$address" "${security[@]}" etcd-restore "$folder/etcd/member/snap/db")
+    refused_with 'has etcd keys already' "${restore[@]}"
+    etcdctl lease revoke "$lease" >/dev/null
+    etcdctl del --prefix '' >/dev/null
+    "${restore[@]}" --bump-revision 1000 >/dev/null
+    expect 'the keys' "$(all_keys)" "$before"
+    expect 'the later revision' "$(revision)" $((at + 1000))
+    [[ $(etcdctl lease timetolive --keys "$lease") == *'TTL(600s)'*'[snap/a]'* ]]
+}
+
+# A checksum of all keys, with their values, revisions and leases.
+all_keys() {
+    etcdctl get --prefix '' -w json | grep -oE '"kvs":.*' | cksum
 }
 
 # Leases, keys and revisions outlive the server.
@@ -281,7 +315,7 @@ if [[ -n ${PONTOON_TLS:-} ]]; then
     export ETCDCTL_CACERT=$PONTOON_TLS/ca.pem ETCDCTL_CERT=$PONTOON_TLS/client.pem ETCDCTL_KEY=$PONTOON_TLS/client.key
 fi
 run put_and_get ranges revisions deletions transactions leases watches compaction locks elections members \
-    endpoints authentication safe_point before_restart
+    endpoints move_leader authentication safe_point snapshots before_restart
 if [[ -z ${PONTOON_NODES:-} ]]; then
     restart
     run after_restart

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pingcap/kvproto/pkg/pdpb"
+	"github.com/tikv/client-go/v2/oracle"
 	pdhttp "github.com/tikv/pd/client/http"
 )
 
@@ -266,17 +266,21 @@ func TestPagesOfResolvedTimestamps(t *testing.T) {
 	s := start(t, "1")
 	ctx, c := openPages(t, s.addr)
 	store := uint64(got(c.GetStores(ctx))(t).Stores[0].Store.ID)
-	_, _, err := c.GetMinResolvedTSByStoresIDs(ctx, nil)
-	refused(t, err, "min resolved ts is not enabled")
 	placement := openPlacement(t, s.addr)
-	connection := placement.GetServiceDiscovery().GetServingEndpointClientConn()
-	got(pdpb.NewPDClient(connection).ReportMinResolvedTS(ctx, &pdpb.ReportMinResolvedTsRequest{
-		Header: &pdpb.RequestHeader{ClusterId: placement.GetClusterID(ctx)}, StoreId: store, MinResolvedTs: 900,
-	}))(t)
+	now := func() uint64 {
+		physical, logical, err := placement.GetTS(ctx)
+		must(t, err)
+		return oracle.ComposeTS(physical, logical)
+	}
+	before := now()
+	ofCluster, _, err := c.GetMinResolvedTSByStoresIDs(ctx, nil)
+	must(t, err)
 	lowest, byStore, err := c.GetMinResolvedTSByStoresIDs(ctx, []uint64{store})
 	must(t, err)
-	equal(t, lowest, 900)
-	equal(t, byStore[store], 900)
+	equal(t, byStore[store], lowest)
+	if times := []uint64{before, ofCluster, lowest, now()}; !slices.IsSorted(times) {
+		t.Fatalf("without locks, the resolved timestamps are those of their calls: %v", times)
+	}
 	_, _, err = c.GetMinResolvedTSByStoresIDs(ctx, []uint64{7_777_777})
 	refused(t, err, "store 7777777 not found")
 }

@@ -91,6 +91,11 @@ checked() {
     grep --quiet '"Name": "files"' "$folder/status"
 }
 
+# The user's role ends with the paths that begin with "files".
+foreign_volume() {
+    refused '"shop"' timeout "$patience" juicefs status "${volume/\/files/\/foreign}"
+}
+
 start
 volume=tikv://$address/files
 copy=$volume-again
@@ -109,3 +114,4 @@ if [[ -z ${PONTOON_NODES:-} ]]; then
     wait "$writer"
 fi
 run checked
+[[ -z ${PONTOON_LOGINS:-} ]] || run foreign_volume

@@ -69,3 +69,30 @@ tests:
         exp_samples:
           - {labels: '{alertname="PontoonCertificateExpires", job="a"}', value: 1}
           - {labels: '{alertname="PontoonCertificateNotLoaded", job="a"}', value: 1}
+
+  - name: etcd's keys fill their space
+    interval: 1m
+    input_series:
+      - {series: 'pontoon_slow_score{job="a", instance="n1"}', values: 1x10}
+      - {series: 'pontoon_etcd_space_ratio{job="a", instance="n1"}', values: 0.85x10}
+      - {series: 'pontoon_etcd_space_ratio{job="a", instance="n2"}', values: 0.85x10}
+      - {series: 'pontoon_etcd_space_ratio{job="b", instance="n3"}', values: 0.75x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="PontoonEtcdSpaceIsShort", job="a"}', value: 1}
+
+  - name: the bucket of the continuous backup is away
+    interval: 1m
+    input_series:
+      - {series: 'pontoon_slow_score{job="a", instance="n1"}', values: 1x10}
+      - {series: 'pontoon_backup_lag_seconds{job="a", instance="n1", task="schedule"}', values: 120+60x10}
+      - {series: 'pontoon_backup_lag_seconds{job="b", instance="n2", task="schedule"}', values: 5x10}
+      - {series: 'pontoon_backup_failing{job="a", instance="n1"}', values: 1x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="PontoonBackupFails", job="a"}', value: 1}
+          - {labels: '{alertname="PontoonBackupLags", job="a"}', value: 1}

@@ -163,6 +163,14 @@ groups:
           summary: "{{ $labels.instance }} has started {{ $value }} times in half an hour"
           description: Read the last lines of its log before each start.
 
+      - alert: PontoonEtcdSpaceIsShort
+        expr: max by (job) (pontoon_etcd_space_ratio) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "etcd's keys use {{ $value | humanizePercentage }} of their space; at 100% puts are refused"
+          description: The nodes' log names the bound. Delete keys, compact, or raise etcd.quota or memory-limit (docs/etcd.md).
+
       - alert: PontoonCertificateExpires
         expr: pontoon_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}
@@ -177,3 +185,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot use its new certificates, and keeps the old ones"
           description: The node's log names the file and the cause, as `pontoon config check` does; a restart would fail.
+
+      - alert: PontoonBackupLags
+        expr: max by (job) (pontoon_backup_lag_seconds) > 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The log of changes ends {{ $value | humanizeDuration }} ago; after a day it gets a gap"
+          description: "`pontoon ctl backup schedule` names the cause."
+
+      - alert: PontoonBackupFails
+        expr: max by (job) (pontoon_backup_failing) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The scheduled full backup fails
+          description: "`pontoon ctl backup schedule` names the cause."

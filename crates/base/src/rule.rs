@@ -1,5 +1,5 @@
-//! The rules of `storage`, `store`, `placement`, `txn` and backups by name, so that a test can
-//! break a rule and see that the checks find it.
+//! The rules of `storage`, `store`, `placement`, `txn`, `etcd` and backups by name, so that a test
+//! can break a rule and see that the checks find it.
 //!
 //! Code that enforces a rule calls [`keep`]. The call is always true, and free, except in builds
 //! with the feature `mutations`: there a thread can be told to break one rule (`break_rule`). Never
@@ -157,6 +157,30 @@ pub enum Rule {
     CheckChanges,
     /// A backup claims its place, and never replaces a manifest.
     ClaimPlace,
+    /// A read or a command that meets the fence of an import takes it down, or is sent again.
+    MeetFences,
+    /// A linearizable read of etcd's keys waits until the index has what the replica has applied.
+    EtcdReadsWaitForIndex,
+    /// When a snapshot has replaced etcd's keys, every watch looks for what it has missed.
+    WatchesHearOfSnapshots,
+    /// A watch whose next events were compacted is cancelled.
+    WatchesMeetCompactions,
+    /// A leader asks its group for a read of etcd's keys while a follower may be ahead.
+    EtcdReadsFollowWrites,
+    /// A request to etcd that writes nothing is answered only by a node that still leads.
+    EtcdAnswersOfLeader,
+    /// A renewal gives a lease of etcd its whole time again.
+    RenewalsRestartLeases,
+    /// A resolved timestamp stays below the locks of open transactions.
+    ResolveBelowLocks,
+    /// A store computes no commit timestamp at or below a resolved timestamp.
+    CloseBeforeResolving,
+    /// A timestamp is resolved only for regions whose leader a quorum has confirmed since.
+    ResolveAsLeader,
+    /// A listener reads a region anew when tables were ingested there.
+    RescanAfterIngest,
+    /// A listener hears of the deleted ranges since its checkpoint.
+    ReportRewrites,
 }
 
 #[cfg(feature = "mutations")]
@@ -181,6 +205,18 @@ impl Rule {
         Self::RememberCollector,
         Self::CheckChanges,
         Self::ClaimPlace,
+        Self::MeetFences,
+        Self::EtcdReadsWaitForIndex,
+        Self::WatchesHearOfSnapshots,
+        Self::WatchesMeetCompactions,
+        Self::EtcdReadsFollowWrites,
+        Self::EtcdAnswersOfLeader,
+        Self::RenewalsRestartLeases,
+        Self::ResolveBelowLocks,
+        Self::CloseBeforeResolving,
+        Self::ResolveAsLeader,
+        Self::RescanAfterIngest,
+        Self::ReportRewrites,
     ];
 
     /// Whether this build has the switch of the rule.
@@ -240,7 +276,27 @@ impl Rule {
     ];
 
     /// The rules of backups and of the history that a cluster keeps.
-    pub const OF_BACKUP: &[Self] = &[Self::RememberCollector, Self::CheckChanges, Self::ClaimPlace];
+    pub const OF_BACKUP: &[Self] =
+        &[Self::RememberCollector, Self::CheckChanges, Self::ClaimPlace, Self::MeetFences];
+
+    /// The rules of etcd's API.
+    pub const OF_ETCD: &[Self] = &[
+        Self::EtcdReadsWaitForIndex,
+        Self::WatchesHearOfSnapshots,
+        Self::WatchesMeetCompactions,
+        Self::EtcdReadsFollowWrites,
+        Self::EtcdAnswersOfLeader,
+        Self::RenewalsRestartLeases,
+    ];
+
+    /// The rules of the change feed.
+    pub const OF_FEED: &[Self] = &[
+        Self::ResolveBelowLocks,
+        Self::CloseBeforeResolving,
+        Self::ResolveAsLeader,
+        Self::RescanAfterIngest,
+        Self::ReportRewrites,
+    ];
 
     /// The rules of crate `txn`.
     pub const OF_TXN: &[Self] = &[

@@ -27,6 +27,8 @@ pub(crate) enum Side {
     Below,
     /// The one that ends where another begins, whose first placement key this is, not a data key.
     BelowBorder,
+    /// The region that holds this placement key.
+    HoldingBorder,
 }
 
 /// The cause of a failed try that is worth another try.
@@ -64,6 +66,11 @@ impl<L: Link> Core<L> {
         Backoff::until(self.link.now() + self.patience)
     }
 
+    /// A number that other clients are unlikely to draw.
+    pub(crate) fn random(&self) -> u64 {
+        self.prng.lock().expect("no holder of this lock panics").next_u64()
+    }
+
     /// Waits before another try, or says that there shall be none.
     pub(crate) async fn pause(
         &self,
@@ -93,17 +100,17 @@ impl<L: Link> Core<L> {
     ) -> Result<Arc<CachedRegion>, ClientError> {
         let key = match side {
             Side::Holding | Side::Below => keys.placement_key(data_key),
-            Side::BelowBorder => Bytes::copy_from_slice(data_key),
+            Side::BelowBorder | Side::HoldingBorder => Bytes::copy_from_slice(data_key),
         };
         let cached = match side {
-            Side::Holding => self.cache().holding(&key),
+            Side::Holding | Side::HoldingBorder => self.cache().holding(&key),
             Side::Below | Side::BelowBorder => self.cache().below(&key),
         };
         if let Some(region) = cached {
             return Ok(region);
         }
         let (region, leader) = match side {
-            Side::Holding => Box::pin(self.region_holding(key)).await?,
+            Side::Holding | Side::HoldingBorder => Box::pin(self.region_holding(key)).await?,
             Side::Below | Side::BelowBorder => Box::pin(self.region_below(key)).await?,
         };
         let region = CachedRegion::from_wire(region, leader)
@@ -208,7 +215,7 @@ impl<L: Link> Core<L> {
     }
 
     /// Takes in what a region error tells, and says what to do next.
-    fn learn(&self, region: &Arc<CachedRegion>, error: &errorpb::Error) -> Remedy {
+    pub(crate) fn learn(&self, region: &Arc<CachedRegion>, error: &errorpb::Error) -> Remedy {
         let remedy = region_error::remedy(error);
         match &remedy {
             Remedy::FollowLeader(leader) => self.cache().set_leader(region, *leader),
@@ -226,6 +233,11 @@ impl<L: Link> Core<L> {
             Remedy::Wait | Remedy::Repeat | Remedy::GiveUp | Remedy::Undetermined => {}
         }
         remedy
+    }
+
+    /// The region's store gave no answer: the placement driver is asked next time.
+    pub(crate) fn doubt(&self, region: &Arc<CachedRegion>) {
+        self.cache().forget(region);
     }
 
     fn cache(&self) -> MutexGuard<'_, RegionCache> {

@@ -9,7 +9,6 @@ use crate::core::{Side, other_kind};
 use crate::db::Db;
 use crate::error::ClientError;
 use crate::key_error;
-use crate::keys::Keys;
 use crate::link::Link;
 use crate::pages::Pages;
 use crate::region_cache::CachedRegion;
@@ -27,7 +26,7 @@ impl<L: Link> Db<L> {
         max_ts: TimeStamp,
         limit: usize,
     ) -> Result<Vec<LockInfo>, ClientError> {
-        let keys = Keys::of_transactions(self.core().version);
+        let keys = self.txn_keys();
         let mut pages = Pages::new(keys, keys.data_range(start, end), false);
         let mut locks: Vec<LockInfo> = Vec::new();
         while locks.len() < limit && !pages.is_done() {
@@ -58,7 +57,7 @@ impl<L: Link> Db<L> {
 
     /// Returns the stored state of a key: its lock and all versions, newest first.
     pub async fn versions(&self, key: &[u8]) -> Result<MvccInfo, ClientError> {
-        let keys = Keys::of_transactions(self.core().version);
+        let keys = self.txn_keys();
         let key: Bytes = keys.data_key(key);
         let request = kvrpcpb::MvccGetByKeyRequest { key: key.clone(), ..Default::default() };
         let build = |_: &CachedRegion| StoreRequest::MvccGetByKey(request.clone());

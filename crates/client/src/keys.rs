@@ -41,8 +41,8 @@ impl ApiVersion {
     }
 }
 
-/// The key forms of one API version, in the keyspace `DEFAULT` (id 0), of raw keys or of those of
-/// transactions.
+/// The key forms of one API version, of raw keys or of those of transactions. The keyspace is
+/// `DEFAULT` (id 0) unless another is named.
 #[derive(Clone, Copy, Debug)]
 pub struct Keys {
     prefix: Option<[u8; V2_PREFIX_LEN]>,
@@ -60,6 +60,14 @@ impl Keys {
     pub fn of_transactions(version: ApiVersion) -> Keys {
         let is_v2 = version == ApiVersion::V2;
         Keys { prefix: is_v2.then_some([TXN_MODE, 0, 0, 0]), is_encoded: true }
+    }
+
+    /// The same forms in the keyspace with this id, of which 24 bits count. Before V2 there are no
+    /// keyspaces, and nothing changes.
+    #[must_use]
+    pub fn in_keyspace(self, id: u32) -> Keys {
+        let [_, a, b, c] = id.to_be_bytes();
+        Keys { prefix: self.prefix.map(|[mode, ..]| [mode, a, b, c]), ..self }
     }
 
     /// The forms for callers that name data keys, of any keyspace.
@@ -97,7 +105,10 @@ impl Keys {
     /// The data keys of `[start, end)`, an empty end being the end of the keyspace.
     pub fn data_range(&self, start: &[u8], end: &[u8]) -> KeyRange {
         let end = match self.prefix {
-            Some([mode, ..]) if end.is_empty() => Bytes::copy_from_slice(&[mode, 0, 0, 1]),
+            Some([mode, 0xff, 0xff, 0xff]) if end.is_empty() => vec![mode + 1].into(),
+            Some(prefix) if end.is_empty() => {
+                Bytes::copy_from_slice(&(u32::from_be_bytes(prefix) + 1).to_be_bytes())
+            }
             _ if end.is_empty() => Bytes::new(),
             _ => self.data_key(end),
         };

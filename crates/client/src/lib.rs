@@ -3,6 +3,7 @@
 //! ```text
 //!   Db ─┬─ raw ──────────────── Raw                          one call a key
 //!       ├─ snapshot ─────────── Snapshot ──┐                 reads as of a timestamp
+//!       ├─ watch ────────────── Watch      │                 committed changes, in order
 //!       └─ begin ── Txn ── commit          │ a lock in the way
 //!                    │       │             ▼
 //!                    │       └───────► resolver              what became of its transaction
@@ -46,12 +47,14 @@ mod region_error;
 mod resolver;
 mod snapshot;
 mod txn;
+mod watch;
 
 pub use calls::{PlacementReply, PlacementRequest, StoreReply, StoreRequest};
 pub use db::{Db, DbOptions};
 pub use error::ClientError;
 pub use keys::{ApiVersion, Keys};
-pub use link::{Link, LinkError, Task};
+pub use link::{Link, LinkError, Task, is_denied};
 pub use raw::{CasOutcome, Expected, NewValue, Pair, Raw};
 pub use snapshot::Snapshot;
 pub use txn::{Txn, TxnOptions};
+pub use watch::{Change, Commit, Watch, WatchEvent};

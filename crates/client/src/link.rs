@@ -113,9 +113,16 @@ impl From<&Status> for LinkError {
             Code::InvalidArgument | Code::Unimplemented | Code::FailedPrecondition => {
                 Self::Refused(text)
             }
+            _ if is_denied(status) => Self::Refused(status.message().to_owned()),
             _ => Self::Lost(text),
         }
     }
+}
+
+/// Whether a node refused the caller. With a source, the same code stands for HTTP/2's
+/// INADEQUATE_SECURITY: a lost connection.
+pub fn is_denied(status: &Status) -> bool {
+    status.code() == Code::PermissionDenied && status.source().is_none()
 }
 
 /// The innermost cause of a failed connection: "tcp connect error" alone helps nobody.

@@ -70,6 +70,15 @@ impl<L: Link> Db<L> {
         Ok(ended)
     }
 
+    /// Asks the primaries of these locks, and removes the locks of transactions that have ended or
+    /// expired. No other lock is touched.
+    pub async fn resolve_locks(&self, locks: Vec<LockInfo>) -> Result<(), ClientError> {
+        let keys = Keys::of_transactions(self.core().version);
+        // A transaction that calls itself large would be cleared out of whole regions.
+        let locks = locks.into_iter().map(|lock| LockInfo { txn_size: 1, ..lock }).collect();
+        Box::pin(self.core().meet(keys, locks, Reader::None)).await.map(drop)
+    }
+
     /// Ends the transactions of the next page of locks, and says how many locks there were.
     async fn end_page(
         &self,

@@ -74,8 +74,7 @@ impl<L> Clone for Raw<L> {
 }
 
 impl<L: Link> Raw<L> {
-    pub(crate) fn new(core: Arc<Core<L>>) -> Self {
-        let keys = Keys::raw(core.version);
+    pub(crate) fn new(core: Arc<Core<L>>, keys: Keys) -> Self {
         Self { core, keys }
     }
 

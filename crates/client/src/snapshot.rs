@@ -46,8 +46,7 @@ impl<L> Clone for Snapshot<L> {
 }
 
 impl<L: Link> Snapshot<L> {
-    pub(crate) fn new(core: Arc<Core<L>>, ts: TimeStamp) -> Self {
-        let keys = Keys::of_transactions(core.version);
+    pub(crate) fn new(core: Arc<Core<L>>, keys: Keys, ts: TimeStamp) -> Self {
         Self { core, keys, ts, passed_by: Arc::default(), is_aside: false }
     }
 

@@ -63,12 +63,12 @@ pub struct Txn<L: Link> {
 impl<L: Link> Txn<L> {
     pub(crate) fn new(
         core: Arc<Core<L>>,
+        keys: Keys,
         options: TxnOptions,
         start_ts: TimeStamp,
         begun: Instant,
     ) -> Self {
-        let keys = Keys::of_transactions(core.version);
-        let snapshot = Snapshot::new(core.clone(), start_ts);
+        let snapshot = Snapshot::new(core.clone(), keys, start_ts);
         let primary = Bytes::new();
         let ttl = options.lock_ttl;
         let life = Life { keys, primary, start_ts, begun, ttl };

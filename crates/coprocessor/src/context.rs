@@ -6,7 +6,7 @@ use std::cell::RefCell;
 use jiff::tz::{Offset, TimeZone};
 
 use crate::allowance::{Allowance, Limits, Unlimited};
-use crate::error::{Error, Result, codes};
+use crate::error::{Error, Result, codes, quote};
 use crate::tipb;
 use crate::values::TimeRules;
 
@@ -151,8 +151,7 @@ impl<'a> Context<'a> {
 
     /// [`Context::cut`] for `Truncated incorrect DOUBLE value: 'x'`.
     pub fn cut_value(&self, kind: &str, value: &[u8]) -> Result<()> {
-        let value = String::from_utf8_lossy(value);
-        let text = format!("Truncated incorrect {kind} value: '{value}'");
+        let text = format!("Truncated incorrect {kind} value: '{}'", quote(value));
         self.cut(codes::TRUNCATED_WRONG_VALUE, text)
     }
 
@@ -161,7 +160,7 @@ impl<'a> Context<'a> {
         if self.has(flags::IGNORE_TRUNCATE | flags::TRUNCATE_AS_WARNING) {
             return self.cut_value(kind, value);
         }
-        Err(Error::out_of_range("BIGINT", String::from_utf8_lossy(value)))
+        Err(Error::out_of_range("BIGINT", quote(value)))
     }
 
     /// A cast gave the nearest value of its type (1690).
@@ -178,7 +177,7 @@ impl<'a> Context<'a> {
 
     /// A time that is none (1292) gives NULL; it is an error in strict statements that write.
     pub fn bad_time(&self, kind: &str, value: &[u8]) -> Result<()> {
-        let text = format!("Incorrect {kind} value: '{}'", String::from_utf8_lossy(value));
+        let text = format!("Incorrect {kind} value: '{}'", quote(value));
         let lenient = flags::IGNORE_TRUNCATE | flags::TRUNCATE_AS_WARNING;
         let warns = !self.writes() || self.has(lenient);
         self.warn_or_fail(warns, codes::TRUNCATED_WRONG_VALUE, text)
@@ -198,6 +197,11 @@ impl<'a> Context<'a> {
         }
         self.warn(code, text);
         Ok(())
+    }
+
+    /// How many warnings there were so far.
+    pub fn warning_count(&self) -> u64 {
+        self.warnings.borrow().count
     }
 
     /// The warnings so far.

@@ -52,6 +52,14 @@ impl Error {
     }
 }
 
+/// A message quotes so much of a value, as MySQL's messages do.
+pub(crate) const QUOTED_BYTES: usize = 128;
+
+/// The beginning of a value, for a message.
+pub(crate) fn quote(value: &[u8]) -> std::borrow::Cow<'_, str> {
+    String::from_utf8_lossy(&value[..value.len().min(QUOTED_BYTES)])
+}
+
 /// Reads the number of a protobuf enum. The generated accessors return the first variant for an
 /// unknown number, so each number passes this check before its accessor is used.
 pub(crate) fn known<E: TryFrom<i32>>(what: &str, number: i32) -> Result<E> {

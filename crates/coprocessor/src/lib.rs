@@ -48,8 +48,8 @@ pub mod values;
 pub use allowance::{Allowance, Limits, Unlimited};
 pub use context::Surroundings;
 pub use error::{Error, Result, codes};
-pub use select::{Answer, Request};
-pub use source::{Pair, Source};
+pub use select::{Answer, Plans, Request};
+pub use source::{Pair, Source, TakeFound, is_prefix_range};
 
 /// The request types, as the protocol numbers them.
 pub mod requests {
@@ -95,7 +95,7 @@ pub fn serve_within(
 ) -> Result<Answer> {
     check_type(tp)?;
     match tp {
-        requests::SELECT => select::select(request, source, surroundings, limits),
+        requests::SELECT => Plans::default().select(request, source, surroundings, limits),
         requests::ANALYZE => statistics::analyze(request, source, surroundings, limits),
         _ => checksum::checksum(request, source),
     }

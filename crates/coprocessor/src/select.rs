@@ -6,9 +6,10 @@ use prost::Message;
 
 use crate::allowance::Limits;
 use crate::answers::Encoder;
+use crate::columns::Batch;
 use crate::context::{Context, Surroundings, Warnings};
 use crate::error::{Error, Result, known};
-use crate::executors::{self, Executor, Run, Scanner, Summary};
+use crate::executors::{self, Planned, Run, Scanner, Summary};
 use crate::source::Source;
 use crate::tipb::{self, ExecType};
 
@@ -52,57 +53,178 @@ pub struct Answer {
     pub steps: Vec<&'static str>,
 }
 
-/// Serves a plan. Errors of the data are part of the answer.
-pub fn select(
-    request: &Request,
-    source: &mut dyn Source,
-    surroundings: &Surroundings,
-    limits: &dyn Limits,
-) -> Result<Answer> {
-    let plan = tipb::DagRequest::decode(request.data.clone())
-        .map_err(|cause| Error::plan(format!("the plan is damaged: {cause}")))?;
-    let context = Context::new(&plan, surroundings)?.within(limits);
-    context.allowance.keep(request.data.len() * PLAN_SWELL)?;
-    check_steps(&plan.executors)?;
-    let steps = index_side(&plan.executors)?;
-    let (mut last, reverse) = executors::plan(steps, &plan, &context)?;
-    let outputs = outputs(&plan, steps.len())?;
-    let encoders = outputs.iter().map(|offsets| Encoder::new(&plan, offsets, last.schema()));
-    let encoders = encoders.collect::<Result<Vec<_>>>()?;
-    let mut run = Run {
-        context: &context,
-        scanner: Scanner::new(source, &request.ranges, reverse, request.keys_max),
-        page: usize::try_from(request.page).unwrap_or(usize::MAX),
-        page_bytes: if steps.iter().all(gives_as_it_reads) { request.page_bytes } else { 0 },
-        clock: surroundings.clock,
-        summaries: vec![Summary::default(); plan.executors.len()],
-    };
-    let (mut outputs, covered) = match collect(last.as_mut(), &encoders, &mut run) {
-        Ok(collected) => collected,
-        Err(Error::Data { code, text }) => return Ok(failed(code, text, &run)),
-        Err(other) => return Err(other),
-    };
-    let Warnings { first, count, .. } = context.take_warnings();
-    let is_whole = steps.len() == plan.executors.len();
-    let tipb::IntermediateOutput { encode_type, chunks } =
-        if is_whole { outputs.remove(0) } else { tipb::IntermediateOutput::default() };
-    let response = tipb::SelectResponse {
-        chunks,
-        warnings: first.into_iter().map(|(code, text)| error(code, text)).collect(),
-        warning_count: count as i64,
-        encode_type,
-        intermediate_outputs: outputs,
-        execution_summaries: summaries(&plan, &run.summaries),
-        output_counts: match plan.collect_range_counts {
-            true => run.scanner.counts().to_vec(),
-            false => Vec::new(),
-        },
-        ..tipb::SelectResponse::default()
-    };
-    let data = response.encode_to_vec();
-    let pairs = pairs(&run);
-    let steps = steps.iter().map(step_name).collect();
-    Ok(Answer { data, covered, pairs, can_be_kept: is_whole, steps })
+/// Serves plans in turn. A plan that comes again at once is decoded and built once, if
+/// its executors can begin anew: the point selects of a message mostly differ in their ranges
+/// alone.
+#[derive(Default)]
+pub struct Plans {
+    last: Option<Select>,
+}
+
+impl Plans {
+    /// Serves a request for rows. Errors of the data are part of the answer.
+    pub fn select(
+        &mut self,
+        request: &Request,
+        source: &mut dyn Source,
+        surroundings: &Surroundings,
+        limits: &dyn Limits,
+    ) -> Result<Answer> {
+        let (plan, built) = match self.last.take().filter(|last| last.data == request.data) {
+            Some(last) => (last.plan, Some(last.built)),
+            None => (decode(&request.data)?, None),
+        };
+        let context = Context::new(&plan, surroundings)?.within(limits);
+        context.allowance.keep(request.data.len() * PLAN_SWELL)?;
+        let mut built = built.map_or_else(|| Built::new(&plan, &context), Ok)?;
+        let Planned { reverse, points, .. } = built.executors;
+        // A look-up may stop between the rows of a batch of entries, so it has no pages.
+        let has_pages = built.entries.is_empty();
+        let keys_max = request.keys_max.filter(|_| has_pages);
+        let scanner = Scanner::new(source, &request.ranges, reverse, keys_max);
+        let is_streamed = plan.executors.iter().all(gives_as_it_reads);
+        let mut run = Run {
+            context: &context,
+            scanner: scanner.with_points(points),
+            page: if has_pages { usize::try_from(request.page).unwrap_or(usize::MAX) } else { 0 },
+            page_bytes: if is_streamed { request.page_bytes } else { 0 },
+            clock: surroundings.clock,
+            summaries: vec![Summary::default(); plan.executors.len()],
+            left_to_client: Vec::new(),
+        };
+        let (answer, has_warnings) = match built.answer(&plan, &mut run) {
+            Err(Error::Data { code, text }) => return Ok(failed(code, text, &run)),
+            other => other?,
+        };
+        // A warning may come from work that is done once, and would be missing the next time.
+        if !has_warnings && built.executors.last.rewind() {
+            self.last = Some(Select { data: request.data.clone(), plan, built });
+        }
+        Ok(answer)
+    }
+}
+
+/// A plan in its three forms.
+struct Select {
+    data: Bytes,
+    plan: Box<tipb::DagRequest>,
+    built: Built,
+}
+
+fn decode(data: &Bytes) -> Result<Box<tipb::DagRequest>> {
+    let plan = tipb::DagRequest::decode(data.clone());
+    plan.map(Box::new).map_err(|cause| Error::plan(format!("the plan is damaged: {cause}")))
+}
+
+/// The executors of a plan, and the forms in which their rows go out.
+struct Built {
+    executors: Planned,
+    rows: Encoder,
+    /// One for each channel of entries that a look-up leaves to the client.
+    entries: Vec<Encoder>,
+}
+
+impl Built {
+    fn new(plan: &tipb::DagRequest, context: &Context) -> Result<Self> {
+        check_steps(&plan.executors)?;
+        let executors = executors::plan(plan, context)?;
+        let rows = Encoder::new(plan, &plan.output_offsets, executors.last.schema())?;
+        let channels = &plan.intermediate_output_channels;
+        let entries = match &executors.entries {
+            Some(_) if channels.is_empty() => {
+                return Err(Error::plan("an index look-up without a channel for its handles"));
+            }
+            Some(schema) => {
+                let encoder = |channel: &tipb::IntermediateOutputChannel| {
+                    Encoder::new(plan, &channel.output_offsets, schema)
+                };
+                channels.iter().map(encoder).collect::<Result<_>>()?
+            }
+            None => Vec::new(),
+        };
+        Ok(Self { executors, rows, entries })
+    }
+
+    /// Runs the plan. Returns the answer, and whether it has warnings.
+    fn answer(&mut self, plan: &tipb::DagRequest, run: &mut Run<'_>) -> Result<(Answer, bool)> {
+        let channel = |encoder: &Encoder| tipb::IntermediateOutput {
+            encode_type: encoder.encode_type.into(),
+            chunks: Vec::new(),
+        };
+        let mut response = tipb::SelectResponse {
+            encode_type: self.rows.encode_type.into(),
+            intermediate_outputs: self.entries.iter().map(channel).collect(),
+            ..tipb::SelectResponse::default()
+        };
+        let covered = self.collect(&mut response, run)?;
+        let Warnings { first, count, .. } = run.context.take_warnings();
+        response.warnings = first.into_iter().map(|(code, text)| error(code, text)).collect();
+        response.warning_count = count as i64;
+        response.execution_summaries = summaries(plan, &run.summaries);
+        if plan.collect_range_counts {
+            response.output_counts = run.scanner.counts().to_vec();
+        }
+        let answer = Answer {
+            data: response.encode_to_vec(),
+            covered,
+            pairs: pairs(run),
+            // The rows of a look-up may lie in other regions, whose writes the version misses.
+            can_be_kept: self.entries.is_empty(),
+            steps: plan.executors.iter().map(step_name).collect(),
+        };
+        Ok((answer, count > 0))
+    }
+
+    /// Adds rows until there are enough for a page. Returns the range of a page that is not the
+    /// last.
+    fn collect(
+        &mut self,
+        response: &mut tipb::SelectResponse,
+        run: &mut Run<'_>,
+    ) -> Result<Option<KeyRange>> {
+        let context = run.context;
+        let last = &mut self.executors.last;
+        let mut rows = 0;
+        let mut bytes = 0;
+        while let Some(batch) = last.next(run)? {
+            add_chunk(&self.rows, &batch, context, &mut bytes, &mut response.chunks)?;
+            rows += batch.rows;
+            for left in std::mem::take(&mut run.left_to_client) {
+                for (encoder, channel) in
+                    self.entries.iter().zip(&mut response.intermediate_outputs)
+                {
+                    add_chunk(encoder, &left, context, &mut bytes, &mut channel.chunks)?;
+                }
+            }
+            if last.is_done() {
+                break;
+            }
+            let is_page = run.page > 0 && (rows >= run.page || bytes >= PAGE_BYTES_MAX);
+            let is_much = run.page_bytes > 0 && run.scanner.bytes() >= run.page_bytes;
+            if run.scanner.is_exhausted() || is_page || is_much {
+                return Ok(run.scanner.covered());
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Adds the rows of a batch to an answer of so many `bytes`.
+fn add_chunk(
+    encoder: &Encoder,
+    batch: &Batch,
+    context: &Context,
+    bytes: &mut usize,
+    chunks: &mut Vec<tipb::Chunk>,
+) -> Result<()> {
+    if batch.rows == 0 {
+        return Ok(());
+    }
+    context.allowance.answer_grows(*bytes + encoder.estimate(batch))?;
+    let rows_data = Bytes::from(encoder.encode(batch, context));
+    *bytes += rows_data.len();
+    chunks.push(tipb::Chunk { rows_data });
+    context.allowance.answer_grows(*bytes)
 }
 
 fn check_steps(steps: &[tipb::Executor]) -> Result<()> {
@@ -111,17 +233,6 @@ fn check_steps(steps: &[tipb::Executor]) -> Result<()> {
         return Err(Error::plan(format!("a plan of {count} executors, more than {STEPS_MAX}")));
     }
     steps.iter().try_for_each(|step| known::<ExecType>("executor", step.tp).map(drop))
-}
-
-/// The steps that are run. An index look-up takes handles from an index and reads their rows, but
-/// may leave any of them to the client: here all, since rows can lie in other regions.
-fn index_side(steps: &[tipb::Executor]) -> Result<&[tipb::Executor]> {
-    let Some(look_up) = steps.iter().position(|step| step.tp() == ExecType::TypeIndexLookUp) else {
-        return Ok(steps);
-    };
-    let last = steps.iter().position(|step| step.parent_idx as usize == look_up);
-    let last = last.ok_or_else(|| Error::plan("an index look-up without an index"))?;
-    Ok(&steps[..=last])
 }
 
 fn step_name(step: &tipb::Executor) -> &'static str {
@@ -137,62 +248,15 @@ fn step_name(step: &tipb::Executor) -> &'static str {
         (ExecType::TypeAggregation, _) => "batch_slow_hash_aggr",
         (ExecType::TypeTopN, _) => "batch_top_n",
         (ExecType::TypeLimit, _) => "batch_limit",
+        (ExecType::TypeIndexLookUp, _) => "batch_index_lookup",
         _ => "other",
     }
-}
-
-/// Which columns go out: those of the answer, or of each channel for handles.
-fn outputs(plan: &tipb::DagRequest, steps: usize) -> Result<Vec<&[u32]>> {
-    if steps == plan.executors.len() {
-        return Ok(vec![&plan.output_offsets]);
-    }
-    let channels = &plan.intermediate_output_channels;
-    if channels.is_empty() {
-        return Err(Error::plan("an index look-up without a channel for its handles"));
-    }
-    Ok(channels.iter().map(|channel| &channel.output_offsets[..]).collect())
 }
 
 /// Whether rows go out as they are read.
 fn gives_as_it_reads(step: &tipb::Executor) -> bool {
     use ExecType::{TypeIndexScan, TypeProjection, TypeSelection, TypeTableScan};
     matches!(step.tp(), TypeTableScan | TypeIndexScan | TypeSelection | TypeProjection)
-}
-
-/// Rows until there are enough for a page, in the form of each encoder.
-fn collect(
-    last: &mut dyn Executor,
-    encoders: &[Encoder],
-    run: &mut Run<'_>,
-) -> Result<(Vec<tipb::IntermediateOutput>, Option<KeyRange>)> {
-    let output = |encoder: &Encoder| {
-        let encode_type = encoder.encode_type.into();
-        tipb::IntermediateOutput { encode_type, ..tipb::IntermediateOutput::default() }
-    };
-    let mut outputs: Vec<_> = encoders.iter().map(output).collect();
-    let mut rows = 0;
-    let mut bytes = 0;
-    while let Some(batch) = last.next(run)? {
-        if batch.rows > 0 {
-            for (encoder, output) in encoders.iter().zip(&mut outputs) {
-                run.context.allowance.answer_grows(bytes + encoder.estimate(&batch))?;
-                let rows_data = Bytes::from(encoder.encode(&batch, run.context));
-                bytes += rows_data.len();
-                output.chunks.push(tipb::Chunk { rows_data });
-            }
-            rows += batch.rows;
-            run.context.allowance.answer_grows(bytes)?;
-        }
-        if last.is_done() {
-            break;
-        }
-        let is_page = run.page > 0 && (rows >= run.page || bytes >= PAGE_BYTES_MAX);
-        let is_much = run.page_bytes > 0 && run.scanner.bytes() >= run.page_bytes;
-        if run.scanner.is_exhausted() || is_page || is_much {
-            return Ok((outputs, run.scanner.covered()));
-        }
-    }
-    Ok((outputs, None))
 }
 
 fn pairs(run: &Run<'_>) -> u64 {

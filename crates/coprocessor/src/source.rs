@@ -1,6 +1,7 @@
 //! Where rows come from.
 
 use base::KeyRange;
+use bytes::Bytes;
 
 use crate::error::Result;
 
@@ -34,4 +35,35 @@ pub trait Source {
         }
         Ok(false)
     }
+
+    /// The same for the pair of one key in a range of the request, if there is a pair.
+    fn get(&mut self, key: &Bytes, take: &mut dyn FnMut(Pair<'_>) -> Result<bool>) -> Result<bool> {
+        self.begin(&KeyRange::new(key.clone(), [key, &[0][..]].concat()), false)?;
+        self.next()?.map_or(Ok(false), take)
+    }
+
+    /// Gives `take` the pair of each key in turn, until that says that it has enough. The keys may
+    /// lie outside of the request's ranges: `None` stands for a pair that is missing, or that this
+    /// source cannot read.
+    fn look_up(&mut self, keys: &[Bytes], take: &mut TakeFound<'_>) -> Result<()> {
+        for _ in keys {
+            if take(None)? {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Takes the outcomes of [`Source::look_up`].
+pub type TakeFound<'a> = dyn FnMut(Option<Pair<'_>>) -> Result<bool> + 'a;
+
+/// Whether a range holds exactly the keys that begin with its start. TiDB ends such a range with
+/// the start plus one, as a number of as many bytes.
+pub fn is_prefix_range(start: &[u8], end: &[u8]) -> bool {
+    let Some(at) = start.iter().rposition(|byte| *byte != 0xff) else { return false };
+    end.len() == start.len()
+        && end[..at] == start[..at]
+        && end[at] == start[at] + 1
+        && end[at + 1..].iter().all(|byte| *byte == 0)
 }

@@ -15,8 +15,9 @@ use crate::draft::Draft;
 use crate::lease::Terms;
 use crate::rows::{Change, Revision, RowKey};
 use crate::span::Span;
-use crate::store::Event;
-use crate::{EVENT_BYTES, EtcdKeys, LEASE_TTL_MAX};
+use crate::store::EtcdStore;
+use crate::store::event::{Event, Values};
+use crate::{EtcdError, EtcdKeys, LEASE_TTL_MAX, LEASE_TTL_MIN};
 
 /// The rows sort behind all others of a backup.
 pub const ROWS: &[u8] = b"~etcd/";
@@ -28,7 +29,7 @@ const VALUE: &[u8] = b"~etcd/value/";
 const PAGE_BYTES: usize = 2 << 20;
 
 /// Restored events count from here within their revision, far above the events of any write.
-const RESTORED_SUB: u32 = 1 << 31;
+pub(crate) const RESTORED_SUB: u32 = 1 << 31;
 
 /// Whether a key has a meaning only in its own cluster. Such a key is left out of backups.
 pub type IsLocal = fn(&[u8]) -> bool;
@@ -80,7 +81,7 @@ impl EtcdKeys {
             leases.sort_by_key(|(id, _)| id.to_be_bytes());
             for (id, lease) in leases {
                 let key = [LEASE, &id.to_be_bytes()].concat();
-                page.rows.push(pair(key, lease.terms.ttl.to_be_bytes().to_vec()));
+                page.rows.push(pair(key, lease.ttl.to_be_bytes().to_vec()));
             }
         }
         if page.revision < store.compacted || page.revision > store.revision {
@@ -89,22 +90,27 @@ impl EtcdKeys {
         }
         let span = Span::From(start.clone());
         let mut bytes = 0;
-        for kv in store.in_span(&span, page.revision).filter(|kv| !is_local(&kv.key)) {
+        let values = Values::of(self);
+        for put in store.in_span(&span, page.revision).filter(|put| !is_local(&put.kv.key)) {
             if bytes >= PAGE_BYTES {
-                page.next = kv.key.clone();
+                page.next = put.kv.key.clone();
                 break;
             }
+            let kv = values.whole(put);
             bytes += kv.encoded_len();
             page.rows.push(pair([VALUE, &kv.key].concat(), kv.encode_to_vec()));
         }
-        Ok(())
+        values.check().map_err(|error| PageError::Refused(error.to_string()))
     }
 
     /// Whether every key of clients was put by a restore.
     fn has_only_restored_keys(&self, is_local: IsLocal) -> bool {
-        let mut live =
-            self.store.keys.from(&[][..]).filter(|(_, history)| history.live().is_some());
-        live.all(|(key, history)| history.newest.sub >= RESTORED_SUB || is_local(key))
+        let unrestored =
+            self.store.keys.from(&[][..]).filter(|(_, history)| {
+                history.live().is_some() && history.newest.sub < RESTORED_SUB
+            });
+        // With the count, a page does not walk through the keys of all earlier pages.
+        unrestored.take(self.store.unrestored).all(|(key, _)| is_local(key))
     }
 
     /// Plans rows of a backup, which come in key order.
@@ -114,9 +120,14 @@ impl EtcdKeys {
         rows: &[KvPair],
         plan: &mut Change<ControlResponse>,
     ) -> Result<(), PageError> {
+        // A key with an old revision would become a part of the removal.
+        if !rows.is_empty() && !self.store.removals.is_empty() {
+            let text = "a large deletion of etcd's keys is still being written; try again";
+            return Err(PageError::Refused(text.to_owned()));
+        }
         let is_fresh = !rows.is_empty() && self.has_only_restored_keys(is_local);
-        let mut adoption =
-            Adoption { draft: Draft::new(&self.store), is_fresh, subs: BTreeMap::new(), plan };
+        let (draft, places) = (Draft::new(self), Places::default());
+        let mut adoption = Adoption { draft, is_fresh, places, plan };
         for row in rows {
             if row.key == CURRENT {
                 adoption.revision(row)?;
@@ -128,8 +139,9 @@ impl EtcdKeys {
         }
         let Adoption { mut draft, plan, .. } = adoption;
         draft.end_write();
-        let room = draft.check_room(plan.rows.len() * EVENT_BYTES);
-        room.map_err(|error| PageError::Refused(error.to_string()))?;
+        if !rows.is_empty() && self.space().is_full() {
+            return Err(PageError::Refused(format!("{}: {}", EtcdError::NoSpace, self.space())));
+        }
         plan.rows.extend(draft.into_rows());
         Ok(())
     }
@@ -138,8 +150,7 @@ impl EtcdKeys {
 struct Adoption<'a> {
     draft: Draft<'a>,
     is_fresh: bool,
-    /// The number of the last restored event of each revision.
-    subs: BTreeMap<i64, u32>,
+    places: Places,
     plan: &'a mut Change<ControlResponse>,
 }
 
@@ -165,7 +176,7 @@ impl Adoption<'_> {
     /// The lease begins its time anew, as under a new leader.
     fn lease(&mut self, row: &KvPair, id: i64) -> Result<(), PageError> {
         let ttl = number(row, &row.value)?;
-        if id == 0 || !(1..=LEASE_TTL_MAX).contains(&ttl) {
+        if id == 0 || !(LEASE_TTL_MIN..=LEASE_TTL_MAX).contains(&ttl) {
             return Err(bad_row(&row.key, "not a lease"));
         }
         if self.draft.lease(id).is_none() {
@@ -184,9 +195,9 @@ impl Adoption<'_> {
         };
         let kv = KeyValue::decode(row.value.clone()).ok().filter(is_sound);
         let kv = kv.ok_or_else(|| bad_row(&row.key, "not a key of etcd"))?;
-        let store = self.draft.store;
+        let store = &self.draft.keys.store;
         if let Some(own) = self.draft.now(&kv.key) {
-            if own.value != kv.value {
+            if own.value_len() != kv.value.len() || self.draft.values.value(own) != kv.value {
                 let key = kv.key.escape_ascii();
                 let text =
                     format!("not restored, as the cluster has its own: etcd's key \"{key}\"");
@@ -198,19 +209,24 @@ impl Adoption<'_> {
             && kv.mod_revision <= self.draft.compacted()
             && store.keys.get(&kv.key[..]).is_none()
         {
-            let revision = self.next_event(kv.mod_revision);
-            let event = Event { deleted: false, kv }.to_wire();
-            self.plan.rows.put(RowKey::Event(revision), event.encode_to_vec());
+            let revision = self.places.next(store, kv.mod_revision);
+            self.plan.rows.put(RowKey::Event(revision), Event::put(kv, revision.sub).row());
         } else {
             self.draft.put(&kv.key, &kv.value, kv.lease);
         }
         Ok(())
     }
+}
 
-    fn next_event(&mut self, main: i64) -> Revision {
-        let last = self.draft.store.events.last_to(&Revision { main, sub: u32::MAX });
+/// Places for restored events in past revisions: the number of the last such event of each.
+#[derive(Default)]
+pub(crate) struct Places(BTreeMap<i64, u32>);
+
+impl Places {
+    pub(crate) fn next(&mut self, store: &EtcdStore, main: i64) -> Revision {
+        let last = store.events.last_to(&Revision { main, sub: u32::MAX });
         let last = last.filter(|(last, _)| last.main == main).map_or(0, |(last, _)| last.sub);
-        let sub = self.subs.entry(main).or_insert(last.max(RESTORED_SUB));
+        let sub = self.0.entry(main).or_insert(last.max(RESTORED_SUB));
         *sub += 1;
         assert!(*sub > RESTORED_SUB, "a restored event takes no place of another event");
         Revision { main, sub: *sub }

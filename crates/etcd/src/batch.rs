@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use base::rule::{Rule, keep};
 use base::{ClusterId, Instant};
 use proto::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse,
@@ -11,12 +12,12 @@ use proto::etcdserverpb::{
     TxnResponse,
 };
 
-use crate::Change;
 use crate::draft::Draft;
 use crate::lease::Terms;
+use crate::store::removal::Removal;
 use crate::{
-    BATCH_BYTES_MAX, DELETION_BYTES, EVENT_BYTES, EtcdError, EtcdKeys, LEASE_TTL_MAX,
-    LEASE_TTL_MIN, WRITE_BYTES_MAX, txn,
+    BATCH_BYTES_MAX, Change, EtcdError, EtcdKeys, LEASE_TTL_MAX, LEASE_TTL_MIN, RowChanges,
+    WRITE_BYTES_MAX, txn,
 };
 
 /// A request that may write.
@@ -63,47 +64,44 @@ pub struct EtcdBatch {
     /// In the order of the requests. There may be fewer than requests: the last ones did not fit,
     /// and have to be planned again. There is at least one.
     pub replies: Vec<Result<EtcdReply, EtcdError>>,
-    /// Leases that begin their time anew once the batch is committed: see
-    /// [`EtcdKeys::settle`].
-    pub renewed: Vec<i64>,
+    /// Leases that were granted, renewed or revoked: see [`EtcdKeys::settle`].
+    leases: Vec<i64>,
     /// The last lease id that was made up.
     last_lease: i64,
 }
 
 impl EtcdKeys {
     /// Plans requests that write, in their order. `wall_ms` gives ids to leases that ask for one.
+    /// A request that is deferred, or whose values cannot be read, makes a batch of its own.
     pub fn plan(&self, writes: &[EtcdWrite], now: Instant, wall_ms: u64) -> Change<EtcdBatch> {
-        let mut planner = Planner {
-            draft: Draft::new(&self.store),
-            cluster_id: self.cluster_id,
-            now,
-            wall_ms,
-            renewed: Vec::new(),
-        };
+        let mut planner = Planner { draft: Draft::new(self), now, wall_ms, leases: Vec::new() };
         let mut replies = Vec::with_capacity(writes.len());
-        for write in writes {
+        for (at, write) in writes.iter().enumerate() {
             if planner.draft.bytes() >= BATCH_BYTES_MAX {
                 break;
             }
-            replies.push(planner.plan(write));
+            let reply = planner.plan(write);
+            match planner.draft.values.check().and(reply) {
+                Err(error) if error.voids_draft() && at == 0 => {
+                    let reply = EtcdBatch { replies: vec![Err(error)], ..EtcdBatch::default() };
+                    return Change { rows: RowChanges::default(), reply };
+                }
+                Err(error) if error.voids_draft() => return self.plan(&writes[..at], now, wall_ms),
+                reply => replies.push(reply),
+            }
         }
         assert!(replies.len() == writes.len() || !replies.is_empty(), "no progress");
-        let renewed = planner.renewed;
-        let last_lease = planner.draft.last_lease;
-        let reply = EtcdBatch { replies, renewed, last_lease };
-        Change { rows: planner.draft.into_client_rows(self.note), reply }
+        let Planner { draft, leases, .. } = planner;
+        let reply = EtcdBatch { replies, leases, last_lease: draft.last_lease };
+        Change { rows: draft.into_client_rows(), reply }
     }
 
     /// To be called once a batch is committed, or found to need no commit: leases that were
-    /// renewed, granted or read from rows begin their time.
+    /// granted or renewed begin their time.
     pub fn settle(&mut self, batch: &EtcdBatch, now: Instant) {
-        let store = Arc::make_mut(&mut self.store);
-        store.last_lease = store.last_lease.max(batch.last_lease);
-        for id in &batch.renewed {
-            store.leases.update(id, |lease| lease.renew(now));
-        }
-        store.start_leases(now);
-        store.mark(now);
+        let leader = Arc::make_mut(&mut self.leader);
+        leader.last_lease = leader.last_lease.max(batch.last_lease);
+        leader.settle(&self.store, &batch.leases, now);
     }
 
     /// The revision of the last write.
@@ -124,10 +122,9 @@ fn header(cluster_id: ClusterId, revision: i64) -> ResponseHeader {
 
 struct Planner<'a> {
     draft: Draft<'a>,
-    cluster_id: ClusterId,
     now: Instant,
     wall_ms: u64,
-    renewed: Vec<i64>,
+    leases: Vec<i64>,
 }
 
 impl Planner<'_> {
@@ -143,7 +140,7 @@ impl Planner<'_> {
             EtcdWrite::Revoke(request) => EtcdReply::Revoke(self.revoke(request)?),
             EtcdWrite::KeepAlive(request) => EtcdReply::KeepAlive(self.keep_alive(request)),
         };
-        let header = Some(header(self.cluster_id, self.draft.end_write()));
+        let header = Some(header(self.draft.keys.cluster_id, self.draft.end_write()));
         match &mut reply {
             EtcdReply::Put(response) => response.header = header,
             EtcdReply::DeleteRange(response) => response.header = header,
@@ -176,9 +173,10 @@ impl Planner<'_> {
             id if self.draft.lease(id).is_some() => return Err(EtcdError::LeaseExists),
             id => id,
         };
-        self.draft.check_room(EVENT_BYTES)?;
+        self.draft.check_room_for_lease()?;
         let ttl = request.ttl.max(LEASE_TTL_MIN);
         self.draft.put_lease(id, Terms::new(ttl));
+        self.leases.push(id);
         Ok(LeaseGrantResponse { id, ttl, ..Default::default() })
     }
 
@@ -197,11 +195,14 @@ impl Planner<'_> {
     fn revoke(&mut self, request: &LeaseRevokeRequest) -> Result<LeaseRevokeResponse, EtcdError> {
         self.draft.lease(request.id).ok_or(EtcdError::LeaseNotFound)?;
         let keys = self.draft.keys_of(request.id);
-        let bytes: usize = keys.iter().map(|key| key.len() + DELETION_BYTES).sum();
-        if bytes > WRITE_BYTES_MAX {
+        if self.draft.admit_deletions(self.draft.deletion_bytes(keys.iter()))? > WRITE_BYTES_MAX {
             return Err(EtcdError::TooLarge);
         }
-        keys.iter().for_each(|key| self.draft.delete(key));
+        match self.draft.removes {
+            true => self.draft.remove(&Removal::Lease(request.id)),
+            false => keys.iter().for_each(|key| self.draft.delete(key)),
+        }
+        self.leases.push(request.id);
         self.draft.delete_lease(request.id);
         Ok(LeaseRevokeResponse::default())
     }
@@ -210,14 +211,16 @@ impl Planner<'_> {
     /// told that the lease ended.
     fn keep_alive(&mut self, request: &LeaseKeepAliveRequest) -> LeaseKeepAliveResponse {
         let id = request.id;
-        let ended = self.draft.store.leases.get(&id).is_some_and(|l| l.has_ended(self.now));
+        let ended = self.draft.keys.has_ended(id, self.now);
         let Some(terms) = self.draft.lease(id).filter(|_| !ended) else {
             return LeaseKeepAliveResponse { id, ..Default::default() };
         };
         if terms.left < terms.ttl {
             self.draft.put_lease(id, Terms::new(terms.ttl));
         }
-        self.renewed.push(id);
+        if keep(Rule::RenewalsRestartLeases) {
+            self.leases.push(id);
+        }
         LeaseKeepAliveResponse { id, ttl: terms.ttl, ..Default::default() }
     }
 }

@@ -1,5 +1,5 @@
-//! The leader's background work: ending expired leases, compacting history that is too long, and
-//! sweeping the compacted rows.
+//! The leader's background work: ending expired leases, writing out removals, compacting history
+//! that is too long, and sweeping the compacted rows.
 //!
 //! ```text
 //!   history too long ──> compacted := R ──> sweep: some rows at a time, from the oldest on
@@ -15,146 +15,171 @@ use std::time::Duration;
 
 use base::Instant;
 
-use crate::Change;
 use crate::draft::Draft;
+use crate::leader::Progress;
 use crate::rows::{Revision, RowKey};
-use crate::store::{EtcdStore, Event};
+use crate::space::OWN_BYTES_MAX;
 use crate::{
-    DELETION_BYTES, EtcdKeys, HISTORY_BYTES_KEPT, HISTORY_BYTES_MAX, SPACE_BYTES_MAX,
-    WRITE_BYTES_MAX,
+    Change, DELETION_BYTES, EtcdKeys, HISTORY_BYTES_KEPT, HISTORY_BYTES_MAX, HISTORY_TIME,
+    HISTORY_TIME_MIN, RowChanges, WRITE_BYTES_MAX,
 };
 
 /// Leases are looked at this often.
 const LEASE_LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// One step of the sweep looks at so many events ...
-const SWEEP_EVENTS: usize = 16_384;
-/// ... and deletes so many rows.
-const SWEEP_ROWS: usize = 4_096;
+/// History that is too long, but too young to go, is looked at this often.
+const HISTORY_LOOK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// History may take so much even if the keys leave little room.
-const HISTORY_BYTES_LEAST: usize = 1 << 20;
+/// A step of the sweep or of a removal looks at so many events ...
+const SWEEP_EVENTS: usize = 4_096;
+
+/// ... and a round writes so many bytes of deletions, for leases and for a removal each.
+const DELETIONS_BYTES: usize = 2 << 20;
 
 /// The effects of a round of chores other than its rows.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct EtcdChores {
-    /// Where the sweep goes on, if it did a step.
-    swept: Option<Option<Revision>>,
+    progress: Progress,
+    /// Leases that have ended, or that an earlier leader or a restore has granted.
+    leases: Vec<i64>,
 }
 
 impl EtcdKeys {
     /// When to do chores next; `None` if there are none before the next write.
     pub fn chores_wait(&self, now: Instant) -> Option<Duration> {
-        if self.store.sweep.is_some() || self.store.is_history_long(now) {
-            return Some(Duration::ZERO);
+        let has_work = !self.store.removals.is_empty() || self.is_sweeping();
+        if has_work || self.revision_to_compact(now).is_some() {
+            Some(Duration::ZERO)
+        } else if !self.store.leases.is_empty() {
+            Some(LEASE_LOOK_INTERVAL)
+        } else {
+            let may_age = self.is_history_long() && self.store.revision > self.store.compacted;
+            may_age.then_some(HISTORY_LOOK_INTERVAL)
         }
-        (!self.store.leases.is_empty()).then_some(LEASE_LOOK_INTERVAL)
     }
 
     /// Plans a round of chores. No requests may be planned before it is committed and
     /// [settled](Self::chores_done).
     pub fn plan_chores(&self, now: Instant) -> Change<EtcdChores> {
-        let store = &*self.store;
-        let mut draft = Draft::new(store);
-        end_leases(&mut draft, now);
-        for (id, lease) in store.leases.from(&i64::MIN) {
-            if let Some(terms) = lease.checkpoint(now) {
-                draft.put_lease(*id, terms);
-            }
-        }
-        if let Some(from) = store.sweep {
-            let (garbage, next) = store.sweep_step(from);
-            let mut rows = draft.into_client_rows(self.note);
-            garbage.into_iter().for_each(|revision| rows.delete(RowKey::Event(revision)));
-            return Change { rows, reply: EtcdChores { swept: Some(next) } };
-        }
-        if let Some(revision) = store.revision_to_compact(now) {
+        let mut draft = Draft::new(self);
+        let leases = self.look_at_leases(&mut draft, now);
+        if let Some(revision) = self.revision_to_compact(now) {
             draft.compact(revision);
         }
-        Change { rows: draft.into_client_rows(self.note), reply: EtcdChores::default() }
+        let is_full = draft.bytes() > DELETIONS_BYTES;
+        let (mut rows, mut progress) = (draft.into_client_rows(), self.leader.progress);
+        let removal = self.store.removals.from(&Revision::default()).next();
+        if is_full {
+            // The rest has its turn in the next round.
+        } else if let Some((first, end)) = removal {
+            progress.written = self.write_out(*first, *end, &mut rows);
+        } else if self.is_sweeping() {
+            progress = self.sweep_step(&mut rows);
+        }
+        Change { rows, reply: EtcdChores { progress, leases } }
     }
 
     /// To be called once a round of chores is committed.
     pub fn chores_done(&mut self, chores: &EtcdChores, now: Instant) {
-        let store = Arc::make_mut(&mut self.store);
-        if let Some(next) = chores.swept {
-            store.sweep = next;
-        }
-        store.start_leases(now);
-        store.mark(now);
+        let leader = Arc::make_mut(&mut self.leader);
+        leader.progress = chores.progress;
+        leader.settle(&self.store, &chores.leases, now);
     }
-}
 
-/// Removes expired leases with their keys, each lease in a separate write. Work that exceeds the
-/// write limit waits for the next round, including the remaining keys of a very large lease.
-fn end_leases(draft: &mut Draft<'_>, now: Instant) {
-    let leases = draft.store.leases.from(&i64::MIN).filter(|(_, lease)| lease.has_ended(now));
-    for (id, _) in leases {
-        let keys = draft.keys_of(*id);
-        for key in &keys {
-            if draft.bytes() + key.len() + DELETION_BYTES > WRITE_BYTES_MAX {
-                draft.end_write();
-                return;
+    /// Ends expired leases and saves the time of long leases. Returns the leases whose timers
+    /// begin or end.
+    fn look_at_leases(&self, draft: &mut Draft<'_>, now: Instant) -> Vec<i64> {
+        let mut changed = Vec::new();
+        for (id, terms) in self.store.leases.from(&i64::MIN) {
+            match self.left(*id, now) {
+                None => changed.push(*id),
+                Some(_) if draft.bytes() > DELETIONS_BYTES => {}
+                Some(Duration::ZERO) => changed.extend(end_lease(draft, *id)),
+                Some(left) => {
+                    terms.checkpoint(left).into_iter().for_each(|left| draft.put_lease(*id, left));
+                }
             }
-            draft.delete(key);
         }
-        draft.delete_lease(*id);
-        draft.end_write();
+        changed
+    }
+
+    /// Writes the rows of a removal's next events, and returns where to go on. The removal's own
+    /// row goes with the last of them.
+    fn write_out(&self, first: Revision, end: Revision, rows: &mut RowChanges) -> Revision {
+        let events = self.store.events.from(&first.max(self.leader.progress.written));
+        let mut bytes = 0;
+        for (looked_at, (at, event)) in events.take_while(|(at, _)| **at < end).enumerate() {
+            bytes += event.row_bytes();
+            if looked_at == SWEEP_EVENTS || looked_at > 0 && bytes > DELETIONS_BYTES {
+                return *at;
+            }
+            rows.put(RowKey::Event(*at), event.row());
+        }
+        rows.delete(RowKey::Removal(first));
+        end
+    }
+
+    /// Whether history takes so much that only the youngest is kept.
+    fn is_history_long(&self) -> bool {
+        let size = self.store.size();
+        size.history_bytes() > HISTORY_BYTES_MAX.min(self.limits.quota / 2)
+            || size.memory - size.live_memory > self.limits.memory / 20
+            || size.own_bytes > OWN_BYTES_MAX / 2 && size.history_bytes() > OWN_BYTES_MAX / 16
+    }
+
+    /// The revision to compact to, if history has to go.
+    fn revision_to_compact(&self, now: Instant) -> Option<i64> {
+        let is_large = self.store.size().history_bytes() > HISTORY_BYTES_KEPT;
+        let age = match self.is_history_long() {
+            // The size is not known before the sweep has ended.
+            _ if self.is_sweeping() => return None,
+            true => HISTORY_TIME_MIN,
+            false => is_large.then_some(HISTORY_TIME)?,
+        };
+        Some(self.leader.revision_of_age(age, now)).filter(|old| *old > self.store.compacted)
+    }
+
+    pub(crate) fn is_sweeping(&self) -> bool {
+        self.leader.progress.swept < self.store.compacted
+    }
+
+    /// Deletes the rows that the next events have superseded. Events in the compacted revision
+    /// stay, so the next sweep begins with them.
+    fn sweep_step(&self, rows: &mut RowChanges) -> Progress {
+        let (store, mut progress) = (&*self.store, self.leader.progress);
+        // A sweep keeps its end, even if a later compaction comes meanwhile.
+        if progress.sweeps_to == progress.swept {
+            progress.sweeps_to = store.compacted;
+        }
+        let end = progress.sweeps_to;
+        let events = store.events.from(&progress.sweep).take_while(|(at, _)| at.main <= end);
+        for (looked_at, (at, event)) in events.enumerate() {
+            if looked_at == SWEEP_EVENTS {
+                return Progress { sweep: *at, ..progress };
+            }
+            let history =
+                store.keys.get(&event.kv.key).expect("each event is in its key's history");
+            let garbage =
+                history.before(*at).into_iter().chain(event.is_deletion().then_some(&**event));
+            for garbage in garbage.filter(|event| event.kv.mod_revision < end) {
+                rows.delete(RowKey::Event(garbage.revision()));
+            }
+        }
+        Progress { sweep: Revision::first(end), swept: end, ..progress }
     }
 }
 
-impl EtcdStore {
-    /// The size limit of history. History never fills space that keys could use.
-    fn history_max(&self) -> usize {
-        let room = SPACE_BYTES_MAX.saturating_sub(self.size().live_bytes);
-        HISTORY_BYTES_MAX.min((room / 2).max(HISTORY_BYTES_LEAST))
-    }
-
-    /// Whether too much history can be compacted. The keys deleted by the last write stay until
-    /// there is a later revision.
-    fn is_history_long(&self, now: Instant) -> bool {
-        let history = self.size().history_bytes();
-        history > self.history_max() && self.revision > self.compacted
-            || history > HISTORY_BYTES_KEPT && self.old_revision(now) > self.compacted
-    }
-
-    /// If history is too long, the revision to compact to: the end of the old history, or half of
-    /// the history if that frees too little.
-    fn revision_to_compact(&self, now: Instant) -> Option<i64> {
-        if !self.is_history_long(now) {
+/// Removes a lease with its keys, as a write of its own. `None`: the lease has more keys than a
+/// round deletes, and the next round goes on.
+fn end_lease(draft: &mut Draft<'_>, id: i64) -> Option<i64> {
+    for key in &draft.keys_of(id) {
+        if draft.bytes() + key.len() + DELETION_BYTES > WRITE_BYTES_MAX {
+            draft.end_write();
             return None;
         }
-        let size = self.size();
-        if size.history_bytes() <= self.history_max() {
-            return Some(self.old_revision(now));
-        }
-        let mut bytes = 0;
-        for (revision, event) in self.events.from(&Revision::first(self.compacted + 1)) {
-            let history = self.keys.get(&event.kv.key).expect("each event is in its key's history");
-            let freed = history.before(*revision).into_iter();
-            let freed = freed.chain(event.deleted.then_some(&**event));
-            bytes += freed.map(Event::bytes).sum::<usize>();
-            if bytes >= size.history_bytes() / 2 {
-                return Some(revision.main.max(self.old_revision(now)));
-            }
-        }
-        Some(self.revision)
+        draft.delete(key);
     }
-
-    /// Rows to be deleted, and where to go on.
-    fn sweep_step(&self, from: Revision) -> (Vec<Revision>, Option<Revision>) {
-        let end = Revision::first(self.compacted);
-        let given_up = self.events.from(&from).take_while(|(revision, _)| **revision < end);
-        let mut garbage = Vec::new();
-        for (looked_at, (revision, event)) in given_up.enumerate() {
-            if looked_at == SWEEP_EVENTS || garbage.len() == SWEEP_ROWS {
-                return (garbage, Some(*revision));
-            }
-            let history = self.keys.get(&event.kv.key).expect("each event is in its key's history");
-            if event.deleted || history.is_superseded(*revision, self.compacted) {
-                garbage.push(*revision);
-            }
-        }
-        (garbage, None)
-    }
+    draft.delete_lease(id);
+    draft.end_write();
+    Some(id)
 }

@@ -3,28 +3,37 @@
 //! A view of the store with changes laid over it. Reads see all writes of the draft before them,
 //! those of their own transaction too. An empty draft reads the store as it is.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use prost::Message;
 use proto::mvccpb::KeyValue;
 
 use crate::lease::Terms;
 use crate::rows::{Revision, RowKey};
+use crate::space::{LEASES_ALWAYS, OWN_BYTES_MAX};
 use crate::span::Span;
-use crate::store::{EtcdStore, Event};
-use crate::{EVENT_BYTES, EtcdError, SPACE_BYTES_MAX};
-use crate::{Note, RowChanges};
+use crate::store::EtcdStore;
+use crate::store::event::{Event, Values};
+use crate::store::removal::Removal;
+use crate::{DELETION_BYTES, EVENT_BYTES, EtcdError, EtcdKeys, RowChanges, WRITE_BYTES_MAX};
 
 pub(crate) struct Draft<'a> {
-    pub(crate) store: &'a EtcdStore,
+    pub(crate) keys: &'a EtcdKeys,
+    /// The index of `keys`, or a copy that has taken a removal and all events before it.
+    store: Cow<'a, EtcdStore>,
+    pub(crate) values: Values<'a>,
     /// Of the last write that is complete.
     revision: i64,
     compacted: i64,
     /// How many changes the write under way has made.
     sub: u32,
-    /// The events of each key, the oldest first.
-    events: BTreeMap<Bytes, Vec<(Revision, Event)>>,
+    /// Whether the write under way makes its deletions as removals.
+    pub(crate) removes: bool,
+    /// The events of each key that `store` lacks, the oldest first.
+    events: BTreeMap<Bytes, Vec<Event>>,
+    /// The owner's row for the first change that has one.
+    noted: Option<(Bytes, Bytes)>,
     /// Leases that were granted (or written anew), and those that were taken away.
     leases: BTreeMap<i64, Option<Terms>>,
     pub(crate) last_lease: i64,
@@ -34,15 +43,19 @@ pub(crate) struct Draft<'a> {
 }
 
 impl<'a> Draft<'a> {
-    pub(crate) fn new(store: &'a EtcdStore) -> Self {
+    pub(crate) fn new(keys: &'a EtcdKeys) -> Self {
         Self {
-            store,
-            revision: store.revision,
-            compacted: store.compacted,
+            keys,
+            store: Cow::Borrowed(&keys.store),
+            values: Values::of(keys),
+            revision: keys.store.revision,
+            compacted: keys.store.compacted,
             sub: 0,
+            removes: false,
+            noted: None,
             events: BTreeMap::new(),
             leases: BTreeMap::new(),
-            last_lease: store.last_lease,
+            last_lease: keys.leader.last_lease,
             rows: RowChanges::default(),
             bytes: 0,
         }
@@ -69,12 +82,9 @@ impl<'a> Draft<'a> {
         self.rows
     }
 
-    /// The rows of changes that clients or their leases caused, with the owner's `note` of them.
-    pub(crate) fn into_client_rows(mut self, note: Note) -> RowChanges {
-        let noted = self.events.iter().find_map(|(key, events)| {
-            note(key, events.iter().any(|(_, event)| event.kv.version <= 1))
-        });
-        noted.into_iter().for_each(|(key, value)| self.rows.put(key, value));
+    /// The rows of changes that clients or their leases caused, with the owner's note of them.
+    pub(crate) fn into_client_rows(mut self) -> RowChanges {
+        self.noted.take().into_iter().for_each(|(key, value)| self.rows.put(key, value));
         self.into_rows()
     }
 
@@ -89,7 +99,7 @@ impl<'a> Draft<'a> {
     }
 
     /// The key as of the end of a revision.
-    pub(crate) fn at(&self, key: &[u8], revision: i64) -> Option<&KeyValue> {
+    pub(crate) fn at(&self, key: &[u8], revision: i64) -> Option<&Event> {
         match self.events.get(key).and_then(|events| newest(events, revision)) {
             Some(event) => event.live(),
             None => self.store.at(key, revision),
@@ -97,7 +107,7 @@ impl<'a> Draft<'a> {
     }
 
     /// The key as it is now.
-    pub(crate) fn now(&self, key: &[u8]) -> Option<&KeyValue> {
+    pub(crate) fn now(&self, key: &[u8]) -> Option<&Event> {
         self.at(key, self.revision())
     }
 
@@ -107,18 +117,19 @@ impl<'a> Draft<'a> {
         &'s self,
         span: &'s Span,
         revision: i64,
-    ) -> impl Iterator<Item = &'s KeyValue> {
+    ) -> impl Iterator<Item = &'s Event> {
         let mut changed = self.events.range::<[u8], _>(span.bounds()).peekable();
         let mut stored = self.store.in_span(span, revision).peekable();
         std::iter::from_fn(move || {
             loop {
-                let is_next = |(key, _): &(&Bytes, _)| stored.peek().is_none_or(|s| **key <= s.key);
+                let is_next =
+                    |(key, _): &(&Bytes, _)| stored.peek().is_none_or(|s| **key <= s.kv.key);
                 let Some((key, events)) = changed.next_if(is_next) else { return stored.next() };
                 let Some(event) = newest(events, revision) else { continue };
                 // The draft's event supersedes the stored value of the same key.
-                stored.next_if(|stored| stored.key == *key);
-                if let Some(kv) = event.live() {
-                    return Some(kv);
+                stored.next_if(|stored| stored.kv.key == *key);
+                if let Some(put) = event.live() {
+                    return Some(put);
                 }
             }
         })
@@ -129,9 +140,9 @@ impl<'a> Draft<'a> {
         let changed = self.events.range::<[u8], _>(span.bounds()).flat_map(|(_, events)| events);
         let mut came = 0;
         let mut went = 0;
-        for (_, event) in changed.filter(|(at, _)| at.main <= revision) {
-            came += usize::from(!event.deleted && event.kv.version == 1);
-            went += usize::from(event.deleted);
+        for event in changed.filter(|event| event.kv.mod_revision <= revision) {
+            came += usize::from(event.kv.version == 1);
+            went += usize::from(event.is_deletion());
         }
         self.store.count(span, revision) + came - went
     }
@@ -139,36 +150,54 @@ impl<'a> Draft<'a> {
     /// Puts a key. The lease must be there.
     pub(crate) fn put(&mut self, key: &Bytes, value: &Bytes, lease: i64) {
         assert!(lease == 0 || self.lease(lease).is_some(), "a key is attached to no lease");
-        let before = self.now(key).map(|kv| (kv.create_revision, kv.version));
-        let revision = self.revision + 1;
-        let (create_revision, version) = before.unwrap_or((revision, 0));
-        self.push(Event {
-            deleted: false,
-            kv: KeyValue {
-                key: key.clone(),
-                value: value.clone(),
-                create_revision,
-                mod_revision: revision,
-                version: version + 1,
-                lease,
-            },
-        });
+        let before = self.now(key).map(|put| (put.kv.create_revision, put.kv.version));
+        let revision = self.next();
+        let (create_revision, version) = before.unwrap_or((revision.main, 0));
+        let kv = KeyValue {
+            key: key.clone(),
+            value: value.clone(),
+            create_revision,
+            mod_revision: revision.main,
+            version: version + 1,
+            lease,
+        };
+        self.push(Event::put(kv, revision.sub));
     }
 
     /// Deletes a key that is there.
     pub(crate) fn delete(&mut self, key: &Bytes) {
         assert!(self.now(key).is_some(), "a deletion of nothing");
-        let mod_revision = self.revision + 1;
-        let kv = KeyValue { key: key.clone(), mod_revision, ..Default::default() };
-        self.push(Event { deleted: true, kv });
+        self.push(Event::deletion(key.clone(), self.next()));
+    }
+
+    /// Deletes keys by one row, of which at least one is there.
+    pub(crate) fn remove(&mut self, removal: &Removal) {
+        let first = self.next();
+        let store = self.store.to_mut();
+        std::mem::take(&mut self.events).into_values().flatten().for_each(|e| store.put_event(e));
+        let count = store.remove(removal, first);
+        assert!(count > 0, "a removal of nothing");
+        let mut gone = store.events.from(&first);
+        let note = self.keys.note;
+        self.noted = self.noted.take().or_else(|| gone.find_map(|(_, e)| note(&e.kv.key, true)));
+        let row = removal.row();
+        self.sub += count;
+        self.bytes += row.len() + EVENT_BYTES;
+        self.rows.put(RowKey::Removal(first), row);
+    }
+
+    /// The place of the next event.
+    fn next(&self) -> Revision {
+        Revision { main: self.revision + 1, sub: self.sub }
     }
 
     fn push(&mut self, event: Event) {
-        let revision = Revision { main: self.revision + 1, sub: self.sub };
         self.sub += 1;
         self.bytes += event.row_bytes();
-        self.rows.put(RowKey::Event(revision), event.to_wire().encode_to_vec());
-        self.events.entry(event.kv.key.clone()).or_default().push((revision, event));
+        self.rows.put(RowKey::Event(event.revision()), event.row());
+        let note = || (self.keys.note)(&event.kv.key, event.kv.version <= 1);
+        self.noted = self.noted.take().or_else(note);
+        self.events.entry(event.kv.key.clone()).or_default().push(event);
     }
 
     /// The write under way is complete. Returns the revision as of now.
@@ -178,11 +207,51 @@ impl<'a> Draft<'a> {
         self.revision
     }
 
-    /// Whether a write that takes so much more has room.
-    pub(crate) fn check_room(&self, more: usize) -> Result<(), EtcdError> {
-        let leases = self.store.leases.weight() * EVENT_BYTES;
-        let all = self.store.size().bytes + leases + self.bytes + more;
-        if all <= SPACE_BYTES_MAX { Ok(()) } else { Err(EtcdError::NoSpace) }
+    /// Whether a put of the key has room.
+    pub(crate) fn check_room(&self, key: &[u8]) -> Result<(), EtcdError> {
+        let has_reserve = || self.store.size().own_bytes + self.bytes < OWN_BYTES_MAX;
+        self.room_unless(|| (self.store.is_own)(key) && has_reserve())
+    }
+
+    /// Whether a further lease has room.
+    pub(crate) fn check_room_for_lease(&self) -> Result<(), EtcdError> {
+        self.room_unless(|| self.store.leases.weight() + self.leases.len() < LEASES_ALWAYS)
+    }
+
+    fn room_unless(&self, is_exempt: impl FnOnce() -> bool) -> Result<(), EtcdError> {
+        // The index of the replica: a refusal must agree with the alarm.
+        let is_full = self.keys.limits.are_reached(&self.keys.store);
+        if is_full && !is_exempt() { Err(EtcdError::NoSpace) } else { Ok(()) }
+    }
+
+    /// Decides how a write makes deletions whose rows have `bytes`. Returns what they add to the
+    /// proposal.
+    pub(crate) fn admit_deletions(&mut self, bytes: usize) -> Result<usize, EtcdError> {
+        self.removes = false;
+        if bytes <= self.keys.limits.deletion_bytes {
+            return Ok(bytes);
+        }
+        if !self.keys.may_wait {
+            return Err(EtcdError::Deferred { bytes: 0 });
+        }
+        self.removes = self.keys.may_remove;
+        Ok(if self.removes { 0 } else { bytes })
+    }
+
+    /// The bytes of the rows that delete `keys`. Stops counting when the answer to the request is
+    /// clear.
+    pub(crate) fn deletion_bytes<'k>(&self, keys: impl Iterator<Item = &'k Bytes>) -> usize {
+        let is_judged_whole = self.keys.may_wait && !self.keys.may_remove;
+        let enough =
+            if is_judged_whole { WRITE_BYTES_MAX } else { self.keys.limits.deletion_bytes };
+        let mut bytes = 0;
+        for key in keys {
+            bytes += key.len() + DELETION_BYTES;
+            if bytes > enough {
+                break;
+            }
+        }
+        bytes
     }
 
     /// Gives up history before a revision; the caller has checked it.
@@ -199,7 +268,7 @@ impl<'a> Draft<'a> {
     pub(crate) fn lease(&self, id: i64) -> Option<Terms> {
         match self.leases.get(&id) {
             Some(lease) => *lease,
-            None => self.store.leases.get(&id).map(|lease| lease.terms),
+            None => self.store.leases.get(&id).copied(),
         }
     }
 
@@ -223,7 +292,7 @@ impl<'a> Draft<'a> {
         let mut keys: BTreeSet<Bytes> = self.store.keys_of(lease).cloned().collect();
         for (key, events) in &self.events {
             match newest(events, i64::MAX).and_then(Event::live) {
-                Some(kv) if kv.lease == lease => drop(keys.insert(key.clone())),
+                Some(put) if put.kv.lease == lease => drop(keys.insert(key.clone())),
                 _ => drop(keys.remove(key)),
             }
         }
@@ -231,7 +300,6 @@ impl<'a> Draft<'a> {
     }
 }
 
-fn newest(events: &[(Revision, Event)], revision: i64) -> Option<&Event> {
-    let (_, event) = events.iter().rev().find(|(at, _)| at.main <= revision)?;
-    Some(event)
+fn newest(events: &[Event], revision: i64) -> Option<&Event> {
+    events.iter().rev().find(|event| event.kv.mod_revision <= revision)
 }

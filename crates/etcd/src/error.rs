@@ -13,6 +13,8 @@ pub enum EtcdCode {
     FailedPrecondition,
     /// There is no room.
     ResourceExhausted,
+    /// Another try, or another member, may answer.
+    Unavailable,
 }
 
 /// The reason for refusing a call. A refused call changes no state.
@@ -45,7 +47,7 @@ pub enum EtcdError {
     /// No write has this revision yet.
     #[error("etcdserver: mvcc: required revision is a future revision")]
     FutureRevision,
-    /// See [`SPACE_BYTES_MAX`](super::SPACE_BYTES_MAX).
+    /// See [`Space`](super::Space).
     #[error("etcdserver: mvcc: database space exceeded")]
     NoSpace,
     /// See [`WRITE_BYTES_MAX`](super::WRITE_BYTES_MAX).
@@ -60,16 +62,38 @@ pub enum EtcdError {
     /// See [`LEASE_TTL_MAX`](super::LEASE_TTL_MAX).
     #[error("etcdserver: too large lease TTL")]
     LeaseTtlTooLarge,
+    /// The call needs the disk, or much time. The host makes it again with
+    /// [patient](super::EtcdKeys::patient) keys, so no client reads this.
+    #[error("the call needs a thread that may wait")]
+    Deferred {
+        /// The bytes of values that the call will read.
+        bytes: usize,
+    },
+    /// The values of an answer do not fit into the node's memory. etcd has no such limit.
+    #[error(
+        "etcdserver: the answer is larger than a quarter of memory-limit: ask for fewer keys at a \
+         time, or without their values"
+    )]
+    AnswerTooLarge,
+    /// The row of a value was swept during the call, or is damaged.
+    #[error("etcdserver: a value cannot be read from this member's disk")]
+    Unreadable,
 }
 
 impl EtcdError {
+    /// Whether the draft may rest on values that were not read.
+    pub(crate) fn voids_draft(self) -> bool {
+        matches!(self, Self::Deferred { .. } | Self::AnswerTooLarge | Self::Unreadable)
+    }
+
     /// The gRPC status code of the error.
     pub fn code(self) -> EtcdCode {
         match self {
             Self::Compacted | Self::FutureRevision | Self::LeaseTtlTooLarge => EtcdCode::OutOfRange,
             Self::LeaseNotFound => EtcdCode::NotFound,
             Self::LeaseExists => EtcdCode::FailedPrecondition,
-            Self::NoSpace => EtcdCode::ResourceExhausted,
+            Self::NoSpace | Self::AnswerTooLarge => EtcdCode::ResourceExhausted,
+            Self::Deferred { .. } | Self::Unreadable => EtcdCode::Unavailable,
             Self::EmptyKey
             | Self::KeyNotFound
             | Self::ValueProvided

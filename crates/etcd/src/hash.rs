@@ -1,7 +1,7 @@
 //! Fingerprints and sizes: what shows that two members hold the same.
 
 use crate::draft::Draft;
-use crate::store::Event;
+use crate::store::event::{Event, Values};
 use crate::{EtcdError, EtcdKeys, EtcdSize};
 
 /// FNV-1a, 64 bits.
@@ -19,9 +19,10 @@ impl EtcdKeys {
         self.store.compacted
     }
 
-    /// A fingerprint of all keys as of a revision (0 or less: now), the same on every node.
+    /// A fingerprint of all keys as of a revision (0 or less: now), the same on every node and in
+    /// every release.
     pub fn hash(&self, revision: i64) -> Result<u32, EtcdError> {
-        let revision = Draft::new(&self.store).checked_revision(revision)?;
+        let revision = Draft::new(self).checked_revision(revision)?;
         let mut hash = FNV_START;
         let mut add = |bytes: &[u8]| {
             for byte in
@@ -31,7 +32,8 @@ impl EtcdKeys {
             }
         };
         for (key, history) in self.store.keys.from(&[][..]) {
-            let Some(kv) = history.at(revision).and_then(Event::live) else { continue };
+            let Some(put) = history.at(revision).and_then(Event::live) else { continue };
+            let kv = Values::one(self, put)?;
             add(key);
             add(&kv.value);
             for number in [kv.create_revision, kv.mod_revision, kv.version, kv.lease] {

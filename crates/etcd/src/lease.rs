@@ -37,70 +37,26 @@ impl Terms {
         assert!(0 < self.left && self.left <= self.ttl && self.ttl <= LEASE_TTL_MAX, "{self:?}");
         rows::pair(self.ttl.unsigned_abs(), self.left.unsigned_abs())
     }
-}
 
-/// A lease in memory.
-#[derive(Clone, Debug)]
-pub(crate) struct Lease {
-    pub(crate) terms: Terms,
-    /// When it ends; `None` until the leader has seen it.
-    ends: Option<Instant>,
-}
-
-impl Lease {
     pub(crate) fn read(value: &Bytes) -> Result<Self, String> {
         let (ttl, left) = rows::read_pair(value)?;
-        let seconds = |number: u64| i64::try_from(number).ok().filter(|s| *s <= LEASE_TTL_MAX);
-        let (Some(ttl), Some(left)) = (seconds(ttl), seconds(left)) else {
-            return Err("a time to live that was never granted".to_owned());
-        };
+        let (ttl, left) = (ttl.cast_signed(), left.cast_signed());
         if !(LEASE_TTL_MIN..=LEASE_TTL_MAX).contains(&ttl) || !(1..=ttl).contains(&left) {
             return Err("a time to live that was never granted".to_owned());
         }
-        Ok(Self { terms: Terms { ttl, left }, ends: None })
+        Ok(Self { ttl, left })
     }
 
-    /// This is what was written of a lease that runs already. To write down what is left of it
-    /// changes nothing here.
-    pub(crate) fn follow(&mut self, old: &Lease) {
-        if self.terms.left < self.terms.ttl {
-            self.ends = old.ends;
-        }
+    /// The end of a lease whose time begins `now`.
+    pub(crate) fn end(self, now: Instant) -> Instant {
+        now + seconds(self.left)
     }
 
-    pub(crate) fn has_begun(&self) -> bool {
-        self.ends.is_some()
-    }
-
-    /// Starts the lease's timer, unless it is running already.
-    pub(crate) fn start(&mut self, now: Instant) {
-        self.ends.get_or_insert(now + seconds(self.terms.left));
-    }
-
-    /// Resets the lease to its full time to live.
-    pub(crate) fn renew(&mut self, now: Instant) {
-        assert!(self.terms.left == self.terms.ttl, "a new leader would give less");
-        self.ends = Some(now + seconds(self.terms.ttl));
-    }
-
-    /// The remaining time; for a lease that has not started, the full time in its row.
-    pub(crate) fn left(&self, now: Instant) -> Duration {
-        self.ends.map_or(seconds(self.terms.left), |ends| ends.since(now))
-    }
-
-    pub(crate) fn has_ended(&self, now: Instant) -> bool {
-        self.ends.is_some_and(|ends| ends <= now)
-    }
-
-    /// New terms for the row, if the remaining time is much less than the row says.
-    pub(crate) fn checkpoint(&self, now: Instant) -> Option<Terms> {
-        let left = self.left(now);
-        if left + CHECKPOINT > seconds(self.terms.left) || self.has_ended(now) {
-            return None;
-        }
+    /// New terms for the row, if the time that is `left` is much less than the row says.
+    pub(crate) fn checkpoint(self, left: Duration) -> Option<Self> {
         // Rounded up: a lease may end late, not early.
-        let left = i64::try_from(left.as_secs()).expect("below the time to live") + 1;
-        Some(Terms { left: left.min(self.terms.left), ..self.terms })
+        let saved = i64::try_from(left.as_secs()).expect("below the time to live") + 1;
+        (left + CHECKPOINT <= seconds(self.left)).then_some(Self { left: saved, ..self })
     }
 }
 
@@ -109,6 +65,15 @@ fn seconds(seconds: i64) -> Duration {
 }
 
 impl EtcdKeys {
+    /// The remaining time of a lease; `None` if the lease has not begun to run.
+    pub(crate) fn left(&self, lease: i64, now: Instant) -> Option<Duration> {
+        self.leader.ends.get(&lease).map(|ends| ends.since(now))
+    }
+
+    pub(crate) fn has_ended(&self, lease: i64, now: Instant) -> bool {
+        self.left(lease, now).is_some_and(|left| left.is_zero())
+    }
+
     /// LeaseTimeToLive: what is left of a lease, and its keys if they are asked for. A lease that
     /// is not there has a time to live of -1.
     pub fn time_to_live(
@@ -117,21 +82,28 @@ impl EtcdKeys {
         now: Instant,
     ) -> LeaseTimeToLiveResponse {
         let header = Some(self.header());
-        let lease = self.store.leases.get(&request.id).filter(|lease| !lease.has_ended(now));
-        let Some(lease) = lease else {
+        let lease = self.store.leases.get(&request.id).filter(|_| !self.has_ended(request.id, now));
+        let Some(terms) = lease else {
             let id = request.id;
             let ttl = -1;
             return LeaseTimeToLiveResponse { header, id, ttl, ..Default::default() };
         };
-        let ttl = i64::try_from(lease.left(now).as_secs()).expect("below the time to live");
-        assert!(ttl <= lease.terms.ttl, "{ttl} seconds are left of {}", lease.terms.ttl);
+        // The timer may be that of an earlier lease with this id, until the grant is answered.
+        let left =
+            self.left(request.id, now).unwrap_or(seconds(terms.left)).min(seconds(terms.ttl));
+        let ttl = i64::try_from(left.as_secs()).expect("below the time to live");
         let keys = if request.keys {
             self.store.keys_of(request.id).cloned().collect()
         } else {
             Vec::new()
         };
-        let granted_ttl = lease.terms.ttl;
+        let granted_ttl = terms.ttl;
         LeaseTimeToLiveResponse { header, id: request.id, ttl, granted_ttl, keys }
+    }
+
+    /// The keys that are attached to a lease.
+    pub fn keys_of_lease(&self, lease: i64) -> impl Iterator<Item = &Bytes> {
+        self.store.keys_of(lease)
     }
 
     /// LeaseLeases: the ids of all leases.

@@ -2,15 +2,18 @@
 //!
 //! Clients of the placement driver find an etcd at its address and use it for what a key-value
 //! store with revisions is good for: a safe point to be polled, owners to be elected, services to
-//! be found. Like the placement driver, which owns an [`EtcdKeys`], this crate plans rows and reads
-//! them back, and touches no clock, disk or socket.
+//! be found. Every replica of the system region keeps an [`EtcdKeys`], and the placement driver
+//! plans on a copy. This crate plans rows and reads them back, and touches no clock, disk or
+//! socket.
 //!
 //! ```text
 //!   rows ── apply ──> EtcdKeys ── clone ──> a copy of the moment: its owner is free again
+//!    ^                   │ an index of all events; a large value stays in its row
+//!    └────── Rows ───────┘
 //!   put, delete, txn, compact, grant, revoke, keep alive
 //!        many at once ──> Draft over EtcdKeys ──> Change { rows, replies }   one proposal
 //!   range, time to live ──> EtcdKeys
-//!   watch ──> Watches: where each watch stands; next() reads what came since
+//!   watch ──> Watchers: which watches a write concerns ──> Watches: next() reads what came since
 //!   time passes ──> chores: leases that ran out, history that is too long, rows to be swept
 //! ```
 //!
@@ -32,34 +35,40 @@
 //!
 //! Texts and codes of refusals are etcd's, since clients compare them.
 //!
-//! Where to start: [`EtcdKeys`], then [`EtcdWrite`] and `batch`, then `draft`; `store` for what is
-//! in memory, `tree` for how it is copied.
+//! Where to start: [`EtcdKeys`], then [`EtcdWrite`] and `batch`, then `draft`; `store` for the
+//! index and the values on the disk, `space` for the quota.
 
 pub mod backup;
 mod batch;
 mod chores;
 mod draft;
+mod dump;
 mod error;
+mod fill;
 mod hash;
 mod keys;
+mod leader;
 mod lease;
 mod own;
 mod range;
 pub mod rows;
+mod space;
 mod span;
 mod store;
-mod tree;
 mod txn;
 mod watches;
 
 pub use batch::{EtcdBatch, EtcdReply, EtcdWrite};
 pub use chores::EtcdChores;
+pub use dump::EventHandle;
 pub use error::{EtcdCode, EtcdError};
-pub use keys::{EtcdKeys, Note, Prepared};
+pub use keys::{EtcdKeys, IsOwn, Note};
 pub use rows::{Change, RowChanges};
-pub use store::{EtcdSize, REVISION_ROWS, known_revision};
+pub use space::{Limits, QUOTA_DEFAULT, QUOTA_MAX, Space};
+pub use store::EtcdSize;
+pub use store::event::{RESIDENT_BYTES_MAX, Rows};
 pub use txn::only_reads;
-pub use watches::{PROGRESS_INTERVAL, Watches};
+pub use watches::{PROGRESS_INTERVAL, Watchers, Watches, Woken};
 
 use std::time::Duration;
 
@@ -71,14 +80,10 @@ pub const TXN_OPS_MAX: usize = 128;
 /// A batch takes no further request when it writes so much.
 const BATCH_BYTES_MAX: usize = 2 << 20;
 
-/// One request may write so much, deletions of keys included. The last one of a batch has to fit
+/// One request may write so much, apart from large deletions. The last one of a batch has to fit
 /// into a proposal together with those before it. An etcd of PD takes 150 MiB, which is more than a
 /// proposal can be.
 pub const WRITE_BYTES_MAX: usize = RAFT_ENTRY_SIZE_MAX - BATCH_BYTES_MAX;
-
-/// Keys, values and history together: beyond that nothing but deletions is taken. All of it is in
-/// memory, so it is less than the 8 GiB that an etcd of PD may have on its disk.
-pub const SPACE_BYTES_MAX: usize = 512 << 20;
 
 /// History (events that are no longer the newest of their key) is kept for so long, as in an etcd
 /// of PD, ...
@@ -87,8 +92,12 @@ pub const HISTORY_TIME: Duration = Duration::from_secs(3_600);
 /// ... and for longer while it takes no more than this.
 pub const HISTORY_BYTES_KEPT: usize = 32 << 20;
 
-/// History that takes more than this loses its older half, however young that is.
+/// History that takes more than this, or much of the space, ...
 pub const HISTORY_BYTES_MAX: usize = 160 << 20;
+
+/// ... is kept for so long only. Kubernetes counts on that much, so the space fills before younger
+/// history goes.
+pub const HISTORY_TIME_MIN: Duration = Duration::from_secs(300);
 
 /// The longest time to live of a lease, in seconds; and the shortest: less is raised to this.
 pub const LEASE_TTL_MAX: i64 = 9_000_000_000;

@@ -5,18 +5,23 @@ use bytes::Bytes;
 use proto::mvccpb::KeyValue;
 
 use crate::draft::Draft;
-use crate::{BATCH_BYTES_MAX, EVENT_BYTES, EtcdError, EtcdKeys, RowChanges, WRITE_BYTES_MAX};
+use crate::{BATCH_BYTES_MAX, EtcdError, EtcdKeys, RowChanges, WRITE_BYTES_MAX};
 
 impl EtcdKeys {
-    /// The keys that begin with `prefix`, in their order.
+    /// The owner's keys that begin with `prefix`, in their order.
     pub fn with_prefix(&self, prefix: &str) -> Vec<&KeyValue> {
         let prefix = prefix.as_bytes();
-        self.store.from(prefix).take_while(|kv| kv.key.starts_with(prefix)).collect()
+        assert!((self.store.is_own)(prefix), "the values may lie on the disk");
+        self.store
+            .from(prefix)
+            .map(|put| &put.kv)
+            .take_while(|kv| kv.key.starts_with(prefix))
+            .collect()
     }
 
     /// Plans a put that a full store takes too, as a write of its own.
     pub fn plan_put(&self, key: String, value: String) -> RowChanges {
-        let mut draft = Draft::new(&self.store);
+        let mut draft = Draft::new(self);
         draft.put(&key.into(), &value.into(), 0);
         draft.end_write();
         draft.into_rows()
@@ -24,10 +29,10 @@ impl EtcdKeys {
 
     /// Plans a put or a deletion (`None`) as a write of its own. A missing key is not deleted.
     pub fn plan_change(&self, key: String, value: Option<Bytes>) -> Result<RowChanges, EtcdError> {
-        let (mut draft, key) = (Draft::new(&self.store), Bytes::from(key));
+        let (mut draft, key) = (Draft::new(self), Bytes::from(key));
         match value {
             Some(value) => {
-                draft.check_room(EVENT_BYTES + key.len() + value.len())?;
+                draft.check_room(&key)?;
                 draft.put(&key, &value, 0);
             }
             None if draft.now(&key).is_some() => draft.delete(&key),
@@ -47,7 +52,7 @@ impl EtcdKeys {
         revision: i64,
         mut pairs: impl Iterator<Item = (Bytes, Bytes)>,
     ) -> RowChanges {
-        let mut draft = Draft::new(&self.store);
+        let mut draft = Draft::new(self);
         draft.skip_to(revision);
         while draft.bytes() <= BATCH_BYTES_MAX
             && let Some((key, value)) = pairs.next()

@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 
+use bytes::Bytes;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::{RangeRequest, RangeResponse};
 use proto::mvccpb::KeyValue;
@@ -14,9 +15,10 @@ impl EtcdKeys {
     /// Range.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResponse, EtcdError> {
         check(request)?;
-        let draft = Draft::new(&self.store);
+        let draft = Draft::new(self);
         draft.checked_revision(request.revision)?;
         let mut response = range(&draft, request);
+        draft.values.check()?;
         response.header = Some(self.header());
         Ok(response)
     }
@@ -53,23 +55,26 @@ pub(crate) fn range(draft: &Draft<'_>, request: &RangeRequest) -> RangeResponse 
     }
     let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0);
     let limit = limit.unwrap_or(usize::MAX);
-    let wanted = draft.in_span(&span, revision).filter(|kv| is_wanted(request, kv));
+    let wanted = draft.in_span(&span, revision).filter(|put| is_wanted(request, &put.kv));
+    // One more tells whether there are more.
     let mut found: Vec<_> = match order(request) {
-        // One more tells whether there are more.
         None => wanted.take(limit.saturating_add(1)).collect(),
+        Some(order) if request.sort_target() == SortTarget::Value => {
+            let mut found: Vec<_> = wanted.map(|put| (draft.values.whole(put), put)).collect();
+            found.sort_by(|(a, _), (b, _)| order(a, b));
+            found.into_iter().map(|(_, put)| put).collect()
+        }
         Some(order) => {
             let mut found: Vec<_> = wanted.collect();
-            found.sort_by(|a, b| order(a, b));
+            found.sort_by(|a, b| order(&a.kv, &b.kv));
             found
         }
     };
     let more = found.len() > limit;
     found.truncate(limit);
-    let kvs = found.into_iter().cloned().map(|mut kv| {
-        if request.keys_only {
-            kv.value.clear();
-        }
-        kv
+    let kvs = found.into_iter().map(|put| match request.keys_only {
+        true => KeyValue { value: Bytes::new(), ..put.kv.clone() },
+        false => draft.values.whole(put),
     });
     RangeResponse { header: None, kvs: kvs.collect(), more, count }
 }

@@ -4,6 +4,8 @@
 //!    etcd/event/<revision><sub>   mvccpb.Event: what the sub-th change of a revision did to a key
 //!    etcd/compacted               revision up to which history was given up
 //!    etcd/lease/<id>              time to live as granted, then what a new leader gives (seconds)
+//!    etcd/removal/<revision><sub> many keys that are deleted from that event on, for a short time:
+//!                                 `r` and a DeleteRangeRequest, or `l` and a lease
 //! ```
 //!
 //! Numbers are big endian, so that rows sort by them: 8 bytes, and 4 for `sub`. The placement
@@ -14,9 +16,18 @@ use bytes::{Buf, Bytes};
 /// The keys of this crate's rows begin so.
 pub const PREFIX: &[u8] = b"etcd/";
 
+/// The end of these keys.
+pub const END: &[u8] = b"etcd0";
+
 const EVENT: &[u8] = b"etcd/event/";
 const COMPACTED: &[u8] = b"etcd/compacted";
 const LEASE: &[u8] = b"etcd/lease/";
+const REMOVAL: &[u8] = b"etcd/removal/";
+
+/// Whether the row may stand for very many events, so that it takes long to apply.
+pub fn is_removal(key: &[u8]) -> bool {
+    key.starts_with(REMOVAL)
+}
 
 /// Puts and deletes of rows. They are applied to the system region in one proposal, all or none,
 /// and then committed to memory.
@@ -53,7 +64,7 @@ impl RowChanges {
 
     /// Whether the rows change etcd's keys, which clients may be watching.
     pub fn change_keys(&self) -> bool {
-        self.changes.iter().any(|(key, _)| key.starts_with(EVENT))
+        self.changes.iter().any(|(key, _)| key.starts_with(EVENT) || is_removal(key))
     }
 
     /// Whether there is nothing to propose: the reply may leave at once.
@@ -88,14 +99,14 @@ pub(crate) enum RowKey {
     Event(Revision),
     Compacted,
     Lease(i64),
+    Removal(Revision),
 }
 
 impl From<RowKey> for Bytes {
     fn from(key: RowKey) -> Self {
         let bytes = match key {
-            RowKey::Event(Revision { main, sub }) => {
-                [EVENT, &main.to_be_bytes(), &sub.to_be_bytes()].concat()
-            }
+            RowKey::Event(revision) => revision.behind(EVENT),
+            RowKey::Removal(revision) => revision.behind(REMOVAL),
             RowKey::Compacted => COMPACTED.to_vec(),
             RowKey::Lease(id) => [LEASE, &id.to_be_bytes()].concat(),
         };
@@ -108,9 +119,10 @@ impl RowKey {
     /// The row with this key; `None` if the table has no such row.
     pub(crate) fn parse(key: &[u8]) -> Option<Self> {
         if let Some(revision) = key.strip_prefix(EVENT) {
-            let (main, sub) = revision.split_first_chunk()?;
-            let (main, sub) = (i64::from_be_bytes(*main), u32::from_be_bytes(sub.try_into().ok()?));
-            return (main > 0).then_some(Self::Event(Revision { main, sub }));
+            return Revision::parse(revision).map(Self::Event);
+        }
+        if let Some(revision) = key.strip_prefix(REMOVAL) {
+            return Revision::parse(revision).map(Self::Removal);
         }
         if let Some(id) = key.strip_prefix(LEASE) {
             return Some(Self::Lease(i64::from_be_bytes(id.try_into().ok()?)));
@@ -130,6 +142,16 @@ impl Revision {
     /// The first change of a write.
     pub(crate) fn first(main: i64) -> Self {
         Self { main, sub: 0 }
+    }
+
+    fn behind(self, prefix: &[u8]) -> Vec<u8> {
+        [prefix, &self.main.to_be_bytes(), &self.sub.to_be_bytes()].concat()
+    }
+
+    fn parse(bytes: &[u8]) -> Option<Self> {
+        let (main, sub) = bytes.split_first_chunk()?;
+        let (main, sub) = (i64::from_be_bytes(*main), u32::from_be_bytes(sub.try_into().ok()?));
+        (main > 0).then_some(Self { main, sub })
     }
 }
 
@@ -166,7 +188,8 @@ mod tests {
     #[test]
     fn every_key_comes_back_and_golden_bytes_hold() {
         let event = RowKey::Event(Revision { main: 2, sub: 1 });
-        let golden: [(RowKey, &[u8]); 3] = [
+        let golden: [(RowKey, &[u8]); 4] = [
+            (RowKey::Removal(Revision::first(2)), b"etcd/removal/\0\0\0\0\0\0\0\x02\0\0\0\0"),
             (event, b"etcd/event/\0\0\0\0\0\0\0\x02\0\0\0\x01"),
             (RowKey::Compacted, b"etcd/compacted"),
             (RowKey::Lease(0x2f), b"etcd/lease/\0\0\0\0\0\0\0/"),

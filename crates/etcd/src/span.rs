@@ -24,6 +24,16 @@ impl Span {
         }
     }
 
+    /// `key` and `range_end` of a request for this span.
+    pub(crate) fn as_requested(&self) -> (Bytes, Bytes) {
+        match self {
+            Self::Nothing => (Bytes::from_static(&[1]), Bytes::from_static(&[1])),
+            Self::One(key) => (key.clone(), Bytes::new()),
+            Self::From(key) => (key.clone(), Bytes::from_static(&[0])),
+            Self::Between(key, end) => (key.clone(), end.clone()),
+        }
+    }
+
     /// For a lookup in an ordered map. Nothing is a span that maps can take, too.
     pub(crate) fn bounds(&self) -> (Bound<&[u8]>, Bound<&[u8]>) {
         match self {

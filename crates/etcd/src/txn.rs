@@ -21,16 +21,18 @@ use proto::mvccpb::KeyValue;
 
 use crate::draft::Draft;
 use crate::span::Span;
-use crate::{
-    DELETION_BYTES, EVENT_BYTES, EtcdError, EtcdKeys, TXN_OPS_MAX, WRITE_BYTES_MAX, range,
-};
+use crate::store::event::Event;
+use crate::store::removal::Removal;
+use crate::{EVENT_BYTES, EtcdError, EtcdKeys, TXN_OPS_MAX, WRITE_BYTES_MAX, range};
 
 impl EtcdKeys {
     /// Txn, of operations that only read.
     pub fn read_txn(&self, request: &TxnRequest) -> Result<TxnResponse, EtcdError> {
         assert!(only_reads(request), "a write needs a plan");
-        let mut draft = Draft::new(&self.store);
-        let mut response = txn(&mut draft, request)?;
+        let mut draft = Draft::new(self);
+        let response = txn(&mut draft, request);
+        draft.values.check()?;
+        let mut response = response?;
         response.header = Some(self.header());
         Ok(response)
     }
@@ -77,7 +79,7 @@ pub(crate) fn txn(draft: &mut Draft<'_>, request: &TxnRequest) -> Result<TxnResp
 pub(crate) fn put(draft: &mut Draft<'_>, request: &PutRequest) -> Result<PutResponse, EtcdError> {
     check_put(request)?;
     admit_put(draft, request)?;
-    Weight::of_put(request).admit(draft)?;
+    Weight::of_put(draft, request).admit(draft)?;
     Ok(carry_out_put(draft, request))
 }
 
@@ -207,7 +209,7 @@ impl<'r> Chosen<'r> {
                 Step::Range(_) => {}
                 Step::Put(put) => {
                     admit_put(draft, put)?;
-                    weight.add(&Weight::of_put(put));
+                    weight.add(&Weight::of_put(draft, put));
                 }
                 Step::Delete(delete) => weight.add(&Weight::of_delete(draft, delete)),
                 Step::Txn(nested) => nested.admit_writes(draft, weight)?,
@@ -260,27 +262,42 @@ fn admit_put(draft: &Draft<'_>, request: &PutRequest) -> Result<(), EtcdError> {
     if keeps && draft.now(&request.key).is_none() {
         return Err(EtcdError::KeyNotFound);
     }
-    if request.lease != 0 && draft.lease(request.lease).is_none() {
+    // During a restore a key may name a lease that is not yet granted.
+    let kept = request.ignore_lease.then(|| draft.now(&request.key)).flatten();
+    let lease = kept.map_or(request.lease, |put| put.kv.lease);
+    if lease != 0 && draft.lease(lease).is_none() {
         return Err(EtcdError::LeaseNotFound);
     }
     Ok(())
 }
 
 fn carry_out_put(draft: &mut Draft<'_>, request: &PutRequest) -> PutResponse {
-    let before = draft.now(&request.key).cloned();
-    let kept = || before.as_ref().expect("admitted");
-    let value = if request.ignore_value { kept().value.clone() } else { request.value.clone() };
-    let lease = if request.ignore_lease { kept().lease } else { request.lease };
+    let needs_before = request.ignore_value || request.ignore_lease || request.prev_kv;
+    let before = needs_before.then(|| draft.now(&request.key)).flatten();
+    let kept = || before.expect("admitted");
+    let value = match request.ignore_value {
+        true => draft.values.value(kept()),
+        false => request.value.clone(),
+    };
+    let lease = if request.ignore_lease { kept().kv.lease } else { request.lease };
+    let prev_kv = before.filter(|_| request.prev_kv).map(|put| draft.values.whole(put));
     draft.put(&request.key, &value, lease);
-    PutResponse { header: None, prev_kv: before.filter(|_| request.prev_kv) }
+    PutResponse { header: None, prev_kv }
 }
 
 fn carry_out_delete(draft: &mut Draft<'_>, request: &DeleteRangeRequest) -> DeleteRangeResponse {
-    let span = Span::new(&request.key, &request.range_end);
-    let there: Vec<KeyValue> = draft.in_span(&span, draft.revision()).cloned().collect();
-    there.iter().for_each(|kv| draft.delete(&kv.key));
-    let deleted = i64::try_from(there.len()).expect("they are in memory");
-    let prev_kvs = if request.prev_kv { there } else { Vec::new() };
+    let DeleteRangeRequest { key, range_end, prev_kv } = request.clone();
+    let span = Span::new(&key, &range_end);
+    let there = || draft.in_span(&span, draft.revision());
+    let count = draft.count(&span, draft.revision());
+    let prev_kvs = there().take_while(|_| prev_kv).map(|put| draft.values.whole(put)).collect();
+    if draft.removes && count > 1 {
+        draft.remove(&Removal::Range { key, range_end });
+    } else {
+        let keys: Vec<Bytes> = there().map(|put| put.kv.key.clone()).collect();
+        keys.iter().for_each(|key| draft.delete(key));
+    }
+    let deleted = i64::try_from(count).expect("they are in memory");
     DeleteRangeResponse { header: None, deleted, prev_kvs }
 }
 
@@ -289,31 +306,44 @@ fn carry_out_delete(draft: &mut Draft<'_>, request: &DeleteRangeRequest) -> Dele
 struct Weight {
     puts: usize,
     deletes: usize,
+    /// Bytes of deleted values that the answer holds.
+    answered: usize,
+    lacks_room: bool,
 }
 
 impl Weight {
-    fn of_put(request: &PutRequest) -> Self {
-        Self { puts: request.key.len() + request.value.len() + EVENT_BYTES, deletes: 0 }
+    fn of_put(draft: &Draft<'_>, request: &PutRequest) -> Self {
+        let kept = request.ignore_value.then(|| draft.now(&request.key)).flatten();
+        let value = kept.map_or(request.value.len(), Event::value_len);
+        let lacks_room = draft.check_room(&request.key).is_err();
+        Self { puts: request.key.len() + value + EVENT_BYTES, lacks_room, ..Self::default() }
     }
 
+    /// Deletions make room, so they are taken when there is none.
     fn of_delete(draft: &Draft<'_>, request: &DeleteRangeRequest) -> Self {
         let span = Span::new(&request.key, &request.range_end);
-        let there = draft.in_span(&span, draft.revision());
-        let deletes = there.map(|kv| kv.key.len() + DELETION_BYTES).sum();
-        Self { puts: 0, deletes }
+        let there = || draft.in_span(&span, draft.revision());
+        let deletes = draft.deletion_bytes(there().map(|put| &put.kv.key));
+        let answered = there().take_while(|_| request.prev_kv).map(Event::value_len).sum();
+        Self { deletes, answered, ..Self::default() }
     }
 
     fn add(&mut self, other: &Self) {
         self.puts += other.puts;
         self.deletes += other.deletes;
+        self.answered += other.answered;
+        self.lacks_room |= other.lacks_room;
     }
 
-    /// Deletions make room, so they are taken when there is none.
-    fn admit(&self, draft: &Draft<'_>) -> Result<(), EtcdError> {
-        if self.puts + self.deletes > WRITE_BYTES_MAX {
+    fn admit(&self, draft: &mut Draft<'_>) -> Result<(), EtcdError> {
+        let deferred = |_| EtcdError::Deferred { bytes: self.answered };
+        if self.answered > draft.keys.limits.memory / 4 {
+            return Err(EtcdError::AnswerTooLarge);
+        }
+        if self.puts + draft.admit_deletions(self.deletes).map_err(deferred)? > WRITE_BYTES_MAX {
             return Err(EtcdError::TooLarge);
         }
-        if self.puts == 0 { Ok(()) } else { draft.check_room(self.puts + self.deletes) }
+        if self.lacks_room { Err(EtcdError::NoSpace) } else { Ok(()) }
     }
 }
 
@@ -326,7 +356,10 @@ fn holds(draft: &Draft<'_>, compare: &Compare) -> bool {
         return compare.target() != CompareTarget::Value
             && holds_for(compare, &KeyValue::default());
     }
-    there.all(|kv| holds_for(compare, kv))
+    there.all(|put| match compare.target() {
+        CompareTarget::Value => holds_for(compare, &draft.values.whole(put)),
+        _ => holds_for(compare, &put.kv),
+    })
 }
 
 /// A target without its number, or with that of another target, is compared with zero.

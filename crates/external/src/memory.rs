@@ -1,6 +1,6 @@
 //! A storage in memory, for tests and the simulator.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -12,9 +12,13 @@ use crate::{Answer, Entry, Part, Storage, StorageError};
 
 type Objects = BTreeMap<String, Bytes>;
 
-/// Objects in memory, without folders. Clones share the objects.
+/// Objects in memory. Clones share the objects.
 #[derive(Clone, Default)]
-pub struct MemoryStorage(Arc<Mutex<State>>);
+pub struct MemoryStorage {
+    state: Arc<Mutex<State>>,
+    /// Stands before each name.
+    folder: String,
+}
 
 #[derive(Default)]
 struct State {
@@ -29,8 +33,18 @@ impl MemoryStorage {
         self.state().faults = (one_in > 0).then(|| (one_in, Prng::new(seed)));
     }
 
+    /// The objects in a folder of this storage.
+    #[must_use]
+    pub fn within(&self, folder: &str) -> Self {
+        Self { state: self.state.clone(), folder: self.path(&format!("{folder}/")) }
+    }
+
+    fn path(&self, name: &str) -> String {
+        format!("{}{name}", self.folder)
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn call<T: Send + 'static>(
@@ -57,7 +71,7 @@ impl MemoryStorage {
 impl Storage for MemoryStorage {
     fn get<'a>(&'a self, name: &'a str, range: Range<u64>) -> Answer<'a, Part> {
         self.call(|objects| {
-            let object = objects.get(name).ok_or(StorageError::Missing)?;
+            let object = objects.get(&self.path(name)).ok_or(StorageError::Missing)?;
             let size = object.len() as u64;
             let bytes = object.slice(range.start.min(size) as usize..range.end.min(size) as usize);
             Ok(Part { bytes, size })
@@ -66,32 +80,37 @@ impl Storage for MemoryStorage {
 
     fn put<'a>(&'a self, name: &'a str, chunks: Vec<Bytes>) -> Answer<'a, ()> {
         self.call(|objects| {
-            objects.insert(name.to_owned(), chunks.concat().into());
+            objects.insert(self.path(name), chunks.concat().into());
             Ok(())
         })
     }
 
     fn put_new<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()> {
         self.call(|objects| {
-            if objects.contains_key(name) {
+            if objects.contains_key(&self.path(name)) {
                 return Err(StorageError::Exists);
             }
-            objects.insert(name.to_owned(), bytes);
+            objects.insert(self.path(name), bytes);
             Ok(())
         })
     }
 
     fn list(&self) -> Answer<'_, Vec<Entry>> {
-        let entry = |(name, bytes): (&String, &Bytes)| Entry {
-            name: name.clone(),
-            size: Some(bytes.len() as u64),
+        let entry = |(path, bytes): (&String, &Bytes)| {
+            let name = path.strip_prefix(&self.folder)?;
+            Some(match name.split_once('/') {
+                Some((folder, _)) => Entry { name: folder.to_owned(), size: None },
+                None => Entry { name: name.to_owned(), size: Some(bytes.len() as u64) },
+            })
         };
-        self.call(|objects| Ok(objects.iter().map(entry).collect()))
+        self.call(|objects| {
+            Ok(Vec::from_iter(objects.iter().filter_map(entry).collect::<BTreeSet<_>>()))
+        })
     }
 
     fn delete<'a>(&'a self, name: &'a str) -> Answer<'a, ()> {
         self.call(|objects| {
-            objects.remove(name);
+            objects.remove(&self.path(name));
             Ok(())
         })
     }

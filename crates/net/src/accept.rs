@@ -47,13 +47,20 @@ const TLS_ONLY: &str = "\"this port speaks TLS: https:// and a client certificat
 #[derive(Debug, Default)]
 pub struct Acceptor {
     certificates: Option<Certificates>,
+    is_lenient: bool,
     told: Mutex<Option<Instant>>,
 }
 
 impl Acceptor {
     /// One that asks for certificates if it has some, and speaks plain text without.
     pub fn new(certificates: Option<Certificates>) -> Self {
-        Self { certificates, told: Mutex::default() }
+        Self { certificates, is_lenient: false, told: Mutex::default() }
+    }
+
+    /// If `is_lenient`, a client may show no certificate. A certificate that is shown must be good.
+    #[must_use]
+    pub fn lenient(self, is_lenient: bool) -> Self {
+        Self { is_lenient, ..self }
     }
 
     /// Negotiates TLS or plain text with the peer. `first` is the peer's first byte, which is still
@@ -73,7 +80,9 @@ impl Acceptor {
             let _ = tokio::time::timeout(FAREWELL_TIMEOUT, refuse(stream)).await;
             return None;
         }
-        let server = certificates.current().server.clone().expect("a node has a certificate");
+        let loaded = certificates.current();
+        let server = if self.is_lenient { &loaded.lenient_server } else { &loaded.server };
+        let server = server.clone().expect("a node has a certificate");
         let accepted = TlsAcceptor::from(server).accept(stream).into_fallible();
         match tokio::time::timeout(HANDSHAKE_TIMEOUT, accepted).await {
             Ok(Ok(stream)) => return Some(Stream::Tls(Box::new(TlsStream::Server(stream)))),

@@ -1,7 +1,7 @@
 //! A bucket of S3, GCS or Azure as a [`Storage`], by way of the crate `object_store`.
 
-mod backends;
-mod errors;
+pub(crate) mod backends;
+pub(crate) mod errors;
 
 use std::fmt;
 use std::ops::Range;

@@ -120,6 +120,8 @@ pub(crate) struct Loaded {
     pub(crate) http_client: Arc<ClientConfig>,
     /// Of a node.
     pub(crate) server: Option<Arc<ServerConfig>>,
+    /// The same for a node that also takes clients without a certificate.
+    pub(crate) lenient_server: Option<Arc<ServerConfig>>,
     own: Option<CertificateDer<'static>>,
     expires: Option<i64>,
     authority_expires: Option<i64>,
@@ -204,19 +206,21 @@ impl Loaded {
         let own = files.own.as_ref().map(read).transpose()?;
         let unfit = |error: rustls::Error| unusable(&files.ca, error.to_string());
         let mut client = client_config(&provider, &roots, own.as_ref()).map_err(unfit)?;
-        let server = match (&own, purpose) {
+        let server = |is_mandatory| match (&own, purpose) {
             (Some(own), Use::Node(allowed)) => {
-                let server = server_config(&provider, &roots, own, allowed);
-                Some(Arc::new(server.map_err(unfit)?))
+                let clients = AllowedClients::new(&roots, &provider, allowed, is_mandatory);
+                let server = clients.and_then(|clients| server_config(&provider, own, clients));
+                server.map(|server| Some(Arc::new(server))).map_err(unfit)
             }
-            (None, _) | (_, Use::Client) => None,
+            (None, _) | (_, Use::Client) => Ok(None),
         };
         let http_client = Arc::new(client.clone());
         client.alpn_protocols = vec![HTTP2.to_vec()];
         Ok(Self {
             client: Arc::new(client),
             http_client,
-            server,
+            server: server(true)?,
+            lenient_server: server(false)?,
             own: own.as_ref().map(|own| own.certified.cert[0].clone()),
             expires: own.as_ref().and_then(Own::expires),
             authority_expires: own.and_then(|own| own.authority_expires(&authorities)),
@@ -265,14 +269,12 @@ fn resolver(own: &Own) -> Arc<SingleCertAndKey> {
 
 fn server_config(
     provider: &Arc<CryptoProvider>,
-    roots: &Arc<RootCertStore>,
     own: &Own,
-    allowed: &AllowedNames,
+    clients: AllowedClients,
 ) -> Result<ServerConfig, rustls::Error> {
-    let clients = Arc::new(AllowedClients::new(roots, provider, allowed)?);
     let mut config = ServerConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()?
-        .with_client_cert_verifier(clients)
+        .with_client_cert_verifier(Arc::new(clients))
         .with_cert_resolver(resolver(own));
     config.alpn_protocols = vec![HTTP2.to_vec(), HTTP1.to_vec()];
     // A client that comes again shows its certificate again: it may have expired meanwhile.

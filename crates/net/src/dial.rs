@@ -3,8 +3,11 @@
 use std::error::Error;
 use std::io;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use hyper_util::rt::TokioIo;
 use proto::connection::outbound;
+use proto::{Credential, SignedChannel};
 use tokio::net::TcpStream;
 use tokio_rustls::rustls::client::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
@@ -21,6 +24,7 @@ use crate::stream::Stream;
 #[derive(Clone, Debug, Default)]
 pub struct Dialer {
     certificates: Option<Certificates>,
+    credential: Credential,
 }
 
 /// Why there is no connection.
@@ -37,7 +41,29 @@ pub enum DialError {
 impl Dialer {
     /// Creates a dialer that uses TLS with `certificates`, or plain text with `None`.
     pub fn new(certificates: Option<Certificates>) -> Self {
-        Self { certificates }
+        Self { certificates, credential: Credential::default() }
+    }
+
+    /// Has this dialer, and its clones, show a user's password from now on (RFC 7617). The name
+    /// must have no colon.
+    pub fn log_in(&self, user: &str, password: &str) {
+        let login = format!("Basic {}", STANDARD.encode(format!("{user}:{password}")));
+        self.credential.set(login.try_into().expect("base64 is printable"));
+    }
+
+    /// The credential for calls and pages.
+    pub fn credential(&self) -> &Credential {
+        &self.credential
+    }
+
+    /// A [`channel`](Self::channel) whose clients show the credential.
+    pub async fn signed_channel(
+        &self,
+        address: &str,
+        settle: impl FnOnce(Endpoint) -> Endpoint,
+    ) -> Result<SignedChannel, DialError> {
+        let channel = self.channel(address, settle).await?;
+        Ok(SignedChannel { channel, credential: self.credential.clone() })
     }
 
     /// The certificates of this side.

@@ -50,7 +50,7 @@ pub struct RawAnswer {
 }
 
 /// Sends a request that is written already, head and body. The head must ask for the connection to
-/// be closed.
+/// be closed, and gets the dialer's credential.
 pub async fn exchange(
     dialer: &Dialer,
     address: &str,
@@ -65,8 +65,8 @@ pub async fn exchange(
     let mut stream = stream.map_err(|error| unreachable(error.to_string()))?;
 
     let exchange = async {
-        stream.write_all(head.as_bytes()).await?;
-        stream.write_all(body).await?;
+        // Together: a server that refuses by the head, and closes, resets a body that comes later.
+        stream.write_all(&[&signed(dialer, head), body].concat()).await?;
         stream.flush().await?;
         let mut bytes = Vec::new();
         match stream.take(ANSWER_BYTES_MAX).read_to_end(&mut bytes).await {
@@ -77,13 +77,23 @@ pub async fn exchange(
     };
     let lost = |cause: String| HttpFailure::Lost { address: address.to_owned(), cause };
     let answered = tokio::time::timeout(timeout, exchange).await;
-    let bytes = answered.map_err(|_| lost(format!("{} s have passed", timeout.as_secs())))?;
+    let bytes = answered.map_err(|_| lost("the time is over".to_owned()))?;
     let bytes = bytes.map_err(|error| match error.kind() {
         // TLS ended before anything was taken, as where the certificate is refused.
         ErrorKind::InvalidData => unreachable(error.to_string()),
         _ => lost(error.to_string()),
     })?;
     read(&bytes).ok_or_else(|| lost("what came is no HTTP".to_owned()))
+}
+
+fn signed(dialer: &Dialer, head: &str) -> Vec<u8> {
+    match (dialer.credential().get(), head.split_once("\r\n")) {
+        (Some(value), Some((line, rest))) => {
+            [line.as_bytes(), b"\r\nauthorization: ", value.as_bytes(), b"\r\n", rest.as_bytes()]
+                .concat()
+        }
+        _ => head.into(),
+    }
 }
 
 /// Takes an answer apart. `None` if the answer is no HTTP, or is cut off.

@@ -10,7 +10,8 @@
 //! without this crate. With them, both sides show a certificate that the same authority has signed,
 //! and the server looks whether the client's name is among those that it allows.
 //!
-//! [`http`] asks a node's pages over such a connection. [`bucket`] is the way to object stores.
+//! [`http`] asks a node's pages over such a connection. [`bucket`] is the way to object stores,
+//! and [`kms`] to a master key.
 //!
 //! Invariant: a connection uses the files as they were when it was opened. A change of the files is
 //! seen by the next connection. Files that make no sense are told in the log, and the ones before
@@ -24,6 +25,7 @@ mod certificates;
 mod dial;
 pub mod http;
 mod kinds;
+pub mod kms;
 mod names;
 pub mod secret;
 mod stream;

@@ -9,6 +9,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsStream, rustls};
 
 use crate::certificates::explain_refusal;
+use crate::names::Names;
 
 /// Bytes to and from the other side.
 #[derive(Debug)]
@@ -17,6 +18,15 @@ pub enum Stream {
     Plain(TcpStream),
     /// Encrypted on the wire.
     Tls(Box<TlsStream<TcpStream>>),
+}
+
+impl Stream {
+    /// The common name in the other side's certificate, which the handshake has verified. Empty if
+    /// the certificate has no such name; `None` without a certificate.
+    pub fn peer_name(&self) -> Option<String> {
+        let Self::Tls(stream) = self else { return None };
+        Some(Names::of(stream.get_ref().1.peer_certificates()?.first()?).common)
+    }
 }
 
 impl AsyncRead for Stream {

@@ -38,6 +38,7 @@
 //! | `schedule` | `Scheduling` | checkers, schedulers, operators; health and explanations |
 //! | `recovery` | `UnsafeRecovery` | regions that have lost their majority for good |
 //! | `gc` | `GcStates` | safe points, barriers, the life time of versions |
+//! | crate `access` | [`Table`](access::Table) | users, roles and permissions |
 //! | `keyspaces` | `Keyspaces` | the named parts of the key space of API V2 |
 //! | [`etcd`] | [`EtcdKeys`](etcd::EtcdKeys) | etcd's keys, among them the `global_config` |
 //! | `resource_groups` | `Tokens` | limits on what clients spend |
@@ -59,13 +60,14 @@ mod labels;
 mod placement;
 mod recovery;
 mod regions;
+mod release;
 mod resource_groups;
 mod rows;
 mod rules;
 mod schedule;
 mod tso;
 
-pub use calls::Borders;
+pub use calls::{Borders, REWRITES_MAX, no_etcd_keys};
 pub use cluster::absence::{StoreHealth, decides_without};
 pub use cluster::{Liveness, Member, Members, Probe, StoreInfo, cluster_info};
 pub use config::schedulers::SchedulerState;
@@ -84,6 +86,7 @@ pub use regions::{
     Flow, HeatMap, HeatRound, Load, RegionInfo, RegionMap, Repeats, Scan, Scanned, StoreLoad,
     read_requests,
 };
+pub use release::{release, without_level};
 pub use rows::{STORE_ROWS, is_row_of_rules, known_stores};
 pub use rules::fit::RuleFit;
 pub use rules::{
@@ -92,7 +95,7 @@ pub use rules::{
 };
 pub use schedule::{
     Diagnosis, Health, HealthStatus, Operator, OperatorCounts, Order, Origin, Planned, Progress,
-    Reasons, Record, RecordStatus, RegionCounts, Replication, Step,
+    Reasons, Record, RecordStatus, RegionCounts, Replication, Step, TroubledRegions,
 };
 pub use tso::{BATCH_MAX, TsoWait, WINDOW_MS};
 

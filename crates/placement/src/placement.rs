@@ -1,7 +1,9 @@
 //! [`Placement`] itself: how rows become memory, and what all calls check first.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use access::Table;
 use base::{ClusterId, Instant, RegionId, StoreId, TimeStamp};
 use bytes::Bytes;
 use etcd::EtcdKeys;
@@ -9,7 +11,7 @@ use proto::pdpb;
 
 use crate::cluster::Cluster;
 use crate::config::Config;
-use crate::gc::{GcStates, signs};
+use crate::gc::GcStates;
 use crate::global_config::OldConfig;
 use crate::ids::Ids;
 use crate::keyspaces::Keyspaces;
@@ -20,12 +22,13 @@ use crate::rows::{self, RowKey};
 use crate::rules::Rules;
 use crate::schedule::{Operator, OperatorCounts, Record, Scheduling};
 use crate::tso::{Time, Tso, WINDOW_MS};
-use crate::{PlacementError, RowChanges, header};
+use crate::{PlacementError, RowChanges, header, no_etcd_keys};
 
 /// The placement driver's memory while its node leads the system region: one value for each
 /// subject. The crate's page says how a host drives it.
 #[derive(Debug)]
 pub struct Placement {
+    pub(crate) access: Arc<Table>,
     pub(crate) cluster: Cluster,
     pub(crate) config: Config,
     pub(crate) ids: Ids,
@@ -50,6 +53,9 @@ impl Placement {
     /// become leader and applied its first entry of the term; from then on timestamps are above
     /// all that an earlier leader gave out.
     ///
+    /// A host that keeps an index of etcd's rows leaves those rows out, here and in each commit,
+    /// and hands the index to [`etcd_follow`](Self::etcd_follow).
+    ///
     /// Fails with `BadRow` if a row is damaged, of a newer version, or of another cluster.
     pub fn load(
         cluster_id: ClusterId,
@@ -59,6 +65,7 @@ impl Placement {
     ) -> Result<Placement, PlacementError> {
         assert!(cluster_id.0 != 0, "no cluster has the id zero");
         let mut placement = Placement {
+            access: Arc::default(),
             config: Config::default(),
             ids: Ids::new(),
             time: Time::new(0, now),
@@ -72,7 +79,7 @@ impl Placement {
             keyspaces: Keyspaces::new(wall_ms),
             old_config: OldConfig::default(),
             external_timestamp: TimeStamp(0),
-            etcd: EtcdKeys::new(cluster_id, signs::note),
+            etcd: no_etcd_keys(cluster_id),
             tokens: Tokens::default(),
             traffic: Traffic::default(),
         };
@@ -134,6 +141,9 @@ impl Placement {
             | RowKey::Store(_) => {
                 self.rules.store_changed();
                 self.cluster.apply(row, value)?;
+            }
+            RowKey::Access => {
+                self.access = Arc::new(Table::from_message(rows::read_message(value)?)?);
             }
             RowKey::LastId => self.ids.restore(rows::read_u64(value)?)?,
             RowKey::TsoBound => self.tso.save(rows::read_u64(value)?)?,

@@ -1,6 +1,7 @@
 //! The rows: what placement keeps in the system region, under which key, in which form.
 //!
 //! ```text
+//!    access                       pontoonpb.AccessTable: users and roles
 //!    cluster                      metapb.Cluster; present once the cluster is bootstrapped
 //!    cluster/bootstrapped_at      ms since 1970, 8 bytes big endian, like all numbers below
 //!    cluster/version              text: the lowest version of all live stores, never lowered
@@ -34,6 +35,7 @@ pub(crate) use etcd::rows::{UNKNOWN, pair, read_message, read_pair, read_u64};
 /// Which row. The text form is in the module's table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum RowKey {
+    Access,
     Cluster,
     BootstrappedAt,
     ClusterVersion,
@@ -70,6 +72,7 @@ impl From<&RowKey> for Bytes {
 impl RowKey {
     fn encode(&self) -> Bytes {
         match self {
+            Self::Access => Bytes::from_static(b"access"),
             Self::Cluster => Bytes::from_static(b"cluster"),
             Self::BootstrappedAt => Bytes::from_static(b"cluster/bootstrapped_at"),
             Self::ClusterVersion => Bytes::from_static(b"cluster/version"),
@@ -102,6 +105,7 @@ impl RowKey {
     /// The row with this key; `None` if the table has no such row.
     pub(crate) fn parse(key: &[u8]) -> Option<Self> {
         match key {
+            b"access" => return Some(Self::Access),
             b"cluster" => return Some(Self::Cluster),
             b"cluster/bootstrapped_at" => return Some(Self::BootstrappedAt),
             b"cluster/version" => return Some(Self::ClusterVersion),
@@ -204,7 +208,8 @@ mod tests {
     #[test]
     fn every_key_comes_back_and_golden_bytes_hold() {
         let name = || "a/b".to_owned();
-        let golden: [(RowKey, &[u8]); 19] = [
+        let golden: [(RowKey, &[u8]); 20] = [
+            (RowKey::Access, b"access"),
             (RowKey::Cluster, b"cluster"),
             (RowKey::BootstrappedAt, b"cluster/bootstrapped_at"),
             (RowKey::ClusterVersion, b"cluster/version"),

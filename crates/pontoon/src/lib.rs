@@ -16,9 +16,10 @@
 pub mod commands;
 mod embedded;
 
+pub use base::TimeStamp;
 pub use client::{
-    ApiVersion, CasOutcome, ClientError, Db, Expected, NewValue, Pair, Raw, Snapshot, Txn,
-    TxnOptions,
+    ApiVersion, CasOutcome, Change, ClientError, Commit, Db, Expected, NewValue, Pair, Raw,
+    Snapshot, Txn, TxnOptions, Watch, WatchEvent,
 };
 pub use embedded::{Embedded, LocalLink, OpenOptions, StartError, blocking, memory, open};
 pub use server::Config;

@@ -89,6 +89,7 @@ pub fn module(service: &Service, messages: &Messages) -> String {
         .replace("{CONTEXTS}", &each("Self::VARIANT(request) => &mut request.context,"))
         .replace("{EMPTY}", &each("Self::VARIANT(_) => StoreReply::VARIANT(Default::default()),"))
         .replace("{CALLS}", &each(CALL))
+        .replace("{BY_VALUE}", &each(BY_VALUE))
         .replace("{FIELDS}", &each("Self::VARIANT(reply) => reply,"))
         .replace(
             "{TO_COMMAND}",
@@ -129,17 +130,26 @@ const CALL: &str = "Self::VARIANT(request) => {
     StoreReply::VARIANT(store.METHOD(Request::new(request)).await?.into_inner())
 }";
 
+const BY_VALUE: &str = "
+async fn METHOD(&self, request: Request<REQUEST>) -> Result<Response<REPLY>, Status> {
+    let (_, extensions, request) = request.into_parts();
+    match self.0.answer(extensions, StoreRequest::VARIANT(request)).await? {
+        StoreReply::VARIANT(reply) => Ok(Response::new(reply)),
+        _ => unreachable!(\"a reply is of the kind of its request\"),
+    }
+}";
+
 const TEXT: &str = r#"
 /// The calls that go to a region, as values. See [`crate::calls`].
 pub mod calls {
     use tonic::transport::Channel;
-    use tonic::Request;
+    use tonic::{Request, Response, Status};
 
     use super::batch_commands_request::request::Cmd as Command;
     use super::batch_commands_response::response::Cmd as Answer;
     use super::tikv_client::TikvClient;
     use super::tikv_server::Tikv;
-    use crate::calls::{Called, ErrorField, ReplyFields};
+    use crate::calls::{ByValue, Called, ErrorField, ReplyFields};
     use crate::errorpb;
     use crate::kvrpcpb::{Context, ExecDetailsV2};
 
@@ -257,6 +267,11 @@ pub mod calls {
             };
             Ok(reply.unpacked())
         }
+    }
+
+    #[tonic::async_trait]
+    impl Tikv for ByValue {
+        {BY_VALUE}
     }
 
     {IMPLS}

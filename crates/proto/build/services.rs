@@ -6,10 +6,12 @@ use crate::calls::{self, Messages};
 
 /// The services that Pontoon has. The others have a trait and a client, but no server: that would
 /// cost everybody the time to compile it.
-const SERVED: [&str; 16] = [
+const SERVED: [&str; 23] = [
     "backup.Backup",
+    "cdcpb.ChangeData",
     "deadlock.Deadlock",
     "debugpb.Debug",
+    "diagnosticspb.Diagnostics",
     "etcdserverpb.Auth",
     "etcdserverpb.Cluster",
     "etcdserverpb.KV",
@@ -18,11 +20,16 @@ const SERVED: [&str; 16] = [
     "etcdserverpb.Watch",
     "import_sstpb.ImportSST",
     "keyspacepb.Keyspace",
+    "logbackup.LogBackup",
     "meta_storagepb.MetaStorage",
     "pdpb.PD",
+    "pontoonpb.Access",
     "pontoonpb.Backups",
     "resource_manager.ResourceManager",
+    "resource_usage_agent.ResourceMeteringPubSub",
     "tikvpb.Tikv",
+    "v3electionpb.Election",
+    "v3lockpb.Lock",
 ];
 
 /// Writes the services of a package below its messages.

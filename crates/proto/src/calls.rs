@@ -7,7 +7,7 @@
 
 use std::pin::Pin;
 
-use tonic::Status;
+use tonic::{Extensions, Status};
 
 use crate::errorpb;
 use crate::kvrpcpb::{ExecDetailsV2, KeyError, KvPair, LockInfo};
@@ -16,6 +16,15 @@ use crate::tikvpb::tikv_server::Tikv;
 
 /// A call that is on its way.
 pub type Called<'a> = Pin<Box<dyn Future<Output = Result<StoreReply, Status>> + Send + 'a>>;
+
+/// A service that takes every [`StoreRequest`] in one method.
+pub trait AnswersValues: Send + Sync {
+    /// Answers with a reply of the request's kind. `extensions` are those of the call.
+    fn answer(&self, extensions: Extensions, request: StoreRequest) -> Called<'_>;
+}
+
+/// Serves such a service as `tikvpb.Tikv`. A stream gets the status UNIMPLEMENTED.
+pub struct ByValue(pub Box<dyn AnswersValues>);
 
 impl StoreRequest {
     /// Calls a store in this process.

@@ -156,6 +156,11 @@ pub mod resource_manager {
     tonic::include_proto!("resource_manager");
 }
 
+/// The cost of each SQL statement's requests in a store.
+pub mod resource_usage_agent {
+    tonic::include_proto!("resource_usage_agent");
+}
+
 /// Look-ups of regions in a process of its own.
 pub mod routerpb {
     tonic::include_proto!("routerpb");
@@ -179,4 +184,14 @@ pub mod tracepb {
 /// Timestamps from processes of their own.
 pub mod tsopb {
     tonic::include_proto!("tsopb");
+}
+
+/// Elections of etcd.
+pub mod v3electionpb {
+    tonic::include_proto!("v3electionpb");
+}
+
+/// Locks of etcd.
+pub mod v3lockpb {
+    tonic::include_proto!("v3lockpb");
 }

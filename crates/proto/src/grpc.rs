@@ -17,12 +17,14 @@
 
 mod client;
 mod codec;
+mod credential;
 mod parcel;
 mod replies;
 mod server;
 
 pub use client::Client;
 pub use codec::HeavyReply;
+pub use credential::{Credential, SignedChannel};
 pub use parcel::Parcel;
 pub use server::{Answer, Call, Serve, Server};
 

@@ -53,10 +53,10 @@ pub use generated::{
     apipb, authpb, backup, cdcpb, coprocessor, deadlock, debugpb, diagnosticspb, disaggregated,
     disk_usage, encryptionpb, eraftpb, errorpb, etcdserverpb, gcpb, import_sstpb, keyspacepb,
     kvrpcpb, logbackup, meta_storagepb, metapb, mpp, mvccpb, pdpb, pontoonpb, raft_cmdpb,
-    raft_serverpb, recover_data, replication_modepb, resource_manager, routerpb, schedulingpb,
-    tikvpb, tracepb, tsopb,
+    raft_serverpb, recover_data, replication_modepb, resource_manager, resource_usage_agent,
+    routerpb, schedulingpb, tikvpb, tracepb, tsopb, v3electionpb, v3lockpb,
 };
-pub use grpc::{HEAD_BYTES, HeavyReply, Parcel};
+pub use grpc::{Credential, HEAD_BYTES, HeavyReply, Parcel, SignedChannel};
 pub use nouns::{
     epoch_from_proto, epoch_to_proto, peer_from_proto, peer_to_proto, region_from_proto,
     region_to_proto,

@@ -20,9 +20,12 @@ use txn::ApiVersion;
 mod addresses;
 mod aliases;
 mod cluster;
+mod encryption;
+mod etcd;
 mod file;
 mod keys;
 mod life_time;
+mod live;
 mod memory;
 mod protection;
 mod security;
@@ -31,14 +34,20 @@ mod split;
 mod strays;
 #[cfg(test)]
 mod tests_of_files;
+mod variables;
 
+pub(crate) use self::encryption::{EncryptionConfig, MasterKeyConfig, Source};
 pub use addresses::listen_address;
+pub(crate) use addresses::named_nodes;
+pub(crate) use etcd::EtcdQuota;
 pub use life_time::GcLifeTime;
+pub(crate) use live::Setting;
 pub use memory::MemoryLimit;
 pub use security::SecurityConfig;
 pub use service::runtime::Cores;
 pub use setup::{Ignored, Setup};
 pub use split::{ByteSize, CoprocessorConfig, Interval, LoadConfig, RaftstoreConfig};
+pub use variables::Variables;
 
 /// Everything a node can be told. Absent keys of the file have the defaults given here.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,7 +91,7 @@ pub struct Config {
     pub gc: GcConfig,
     /// Limits of the server.
     pub server: ServerConfig,
-    /// Certificates.
+    /// Certificates, and encryption at rest.
     pub security: SecurityConfig,
 }
 
@@ -333,6 +342,22 @@ pub enum ConfigError {
 }
 
 impl Config {
+    /// The paths among the settings.
+    pub(crate) fn paths(&mut self) -> [&mut PathBuf; 7] {
+        let SecurityConfig { ca_path, cert_path, key_path, join_login_path, encryption, .. } =
+            &mut self.security;
+        let EncryptionConfig { master_key, previous_master_key: previous, .. } = encryption;
+        [
+            &mut self.data_dir,
+            ca_path,
+            cert_path,
+            key_path,
+            join_login_path,
+            &mut master_key.path,
+            &mut previous.path,
+        ]
+    }
+
     fn check_addresses(&self) -> Result<(), ConfigError> {
         let rule = "HOST:PORT is needed";
         if let Some(target) = self.join.iter().find(|target| !is_host_and_port(target)) {
@@ -369,6 +394,7 @@ impl Config {
     pub fn check(&self) -> Result<(), ConfigError> {
         self.check_numbers()?;
         self.check_addresses()?;
+        self.security.encryption.check()?;
         self.check_security()
     }
 

@@ -3,10 +3,13 @@
 //! ```text
 //!   pontoon-data/
 //!     PONTOON      "pontoon data format 1": what the folder is; locked while a node runs on it
+//!     KEYS         the data keys, under the master key; only where files are encrypted
 //!     engine/      RocksDB
 //!     log/         the raft log
 //!     snap/        snapshots of regions, coming and going; files of imports, for a while
 //!     members      addresses of the cluster's members as last heard, one a line
+//!     history/     curves and events for the web page; may be deleted
+//!     audit/       administrative acts and refusals
 //!     other-cluster   why the node stopped for another cluster at its address; rare
 //! ```
 //!
@@ -14,22 +17,28 @@
 //! begins and ends with its process.
 
 use std::fs::{self, File, OpenOptions, Permissions};
-use std::io::{self, ErrorKind, Read, Seek, Write};
-use std::os::unix::fs::PermissionsExt;
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
 use storage::disk::{Disk, RealDisk};
+use storage::encrypted::Census;
+
+use crate::config::Config;
+use crate::encrypted::{Encryption, Unlocked};
+use crate::layout::{ENGINE, LOG, SNAPSHOTS};
 
 /// The format this program writes.
 const FORMAT: u32 = 1;
 const MARKER: &str = "PONTOON";
-const ENGINE: &str = "engine";
 /// The name of what is not on a disk of the machine.
 const MEMORY: &str = "memory";
 /// Some file systems make this folder at their root, which may be the data folder.
 const RESCUED: &str = "lost+found";
 const MARKER_TEXT: &str = "pontoon data format ";
+/// A second line of the marker. Releases without encryption refuse such a marker, and quote it.
+const ENCRYPTED: &str = "encrypted";
 
 /// The reason for which a folder cannot be used. Its files are unchanged.
 #[derive(Debug, thiserror::Error)]
@@ -117,11 +126,43 @@ pub(crate) struct DataFolder {
     path: PathBuf,
     /// A folder in memory has no lock.
     lock: Option<File>,
+    pub(crate) encryption: Encryption,
+}
+
+/// The error for keys that cannot be had, or users that cannot be read.
+pub(crate) fn unusable(path: &Path, why: String) -> FolderError {
+    FolderError::Io { path: path.to_owned(), cause: io::Error::other(why) }
 }
 
 impl DataFolder {
-    /// Opens the folder, and creates it if it is not there.
-    pub(crate) fn open(path: &Path) -> Result<Self, FolderError> {
+    /// Opens the folder with its keys, and creates it if it is not there.
+    pub(crate) async fn open(config: &Config) -> Result<Self, FolderError> {
+        let path = &config.data_dir;
+        let unlocked = Box::pin(Unlocked::get(&config.security.encryption, path)).await;
+        let unlocked = unlocked.map_err(|why| unusable(path, why))?;
+        let (lock, is_marked) = Self::lock(path)?;
+        let census = Census::new([SNAPSHOTS, ENGINE, LOG].map(|name| path.join(name)));
+        let encryption = Encryption::open(unlocked, path, is_marked, census);
+        let encryption = encryption.map_err(|why| unusable(path, why))?;
+        // Before any file is encrypted.
+        if is_marked != encryption.keyring().is_some() {
+            let marked = Self::mark(&lock, !is_marked);
+            marked.map_err(|cause| FolderError::Io { path: path.join(MARKER), cause })?;
+        }
+        Ok(Self { path: path.to_owned(), lock: Some(lock), encryption })
+    }
+
+    /// Adds or cuts off the marker's second line, so that a crash leaves the first line whole.
+    fn mark(marker: &File, is_encrypted: bool) -> io::Result<()> {
+        let first = format!("{MARKER_TEXT}{FORMAT}\n");
+        let text = if is_encrypted { format!("{first}{ENCRYPTED}\n") } else { first };
+        marker.write_all_at(text.as_bytes(), 0)?;
+        marker.set_len(text.len() as u64)?;
+        marker.sync_all()
+    }
+
+    /// Returns the locked marker, and whether it says that the folder is encrypted.
+    fn lock(path: &Path) -> Result<(File, bool), FolderError> {
         let at = |path: &Path| {
             let path = path.to_owned();
             move |cause| FolderError::Io { path, cause }
@@ -148,19 +189,18 @@ impl DataFolder {
                 cause => FolderError::Io { path: marker.clone(), cause },
             }
         })?;
-        Self::check_format(path, &mut lock)?;
+        let is_marked = Self::check_format(path, &mut lock)?;
         File::open(path).and_then(|folder| folder.sync_all()).map_err(at(path))?;
-        Ok(Self { path: path.to_owned(), lock: Some(lock) })
-    }
-
-    /// Whether a node has been started on this folder.
-    pub(crate) fn holds_data(path: &Path) -> bool {
-        path.join(ENGINE).exists()
+        Ok((lock, is_marked))
     }
 
     /// A folder in memory, which no other process can see.
     pub(crate) fn in_memory() -> Self {
-        Self { path: PathBuf::from(MEMORY), lock: None }
+        Self {
+            path: PathBuf::from(MEMORY),
+            lock: None,
+            encryption: Encryption::off(Census::new([])),
+        }
     }
 
     /// Whether the folder is in memory.
@@ -169,18 +209,20 @@ impl DataFolder {
     }
 
     /// Under the lock: an empty marker is that of a folder whose first start ended right there.
-    fn check_format(path: &Path, marker: &mut File) -> Result<(), FolderError> {
+    /// Returns whether the marker has its second line.
+    fn check_format(path: &Path, marker: &mut File) -> Result<bool, FolderError> {
         let io = |cause| FolderError::Io { path: path.join(MARKER), cause };
         let mut text = String::new();
         marker.read_to_string(&mut text).map_err(io)?;
         if text.is_empty() {
-            marker.rewind().map_err(io)?;
-            marker.write_all(format!("{MARKER_TEXT}{FORMAT}\n").as_bytes()).map_err(io)?;
-            return marker.sync_all().map_err(io);
+            return Self::mark(marker, false).map(|()| false).map_err(io);
         }
-        let found = text.trim_end().strip_prefix(MARKER_TEXT).and_then(|n| n.parse::<u32>().ok());
+        // A power loss may leave zeros in the place of the second line.
+        let lines = text.trim_end_matches('\0').trim_end();
+        let first = lines.strip_suffix(ENCRYPTED).map_or(lines, str::trim_end);
+        let found = first.strip_prefix(MARKER_TEXT).and_then(|n| n.parse::<u32>().ok());
         match found {
-            Some(FORMAT) => Ok(()),
+            Some(FORMAT) => Ok(first != lines),
             Some(found) if found > FORMAT => {
                 Err(FolderError::Newer { path: path.to_owned(), found })
             }
@@ -195,12 +237,12 @@ impl DataFolder {
 
     /// Where the raft log keeps its files.
     pub(crate) fn log(&self) -> PathBuf {
-        self.path.join("log")
+        self.path.join(LOG)
     }
 
     /// Where the files of snapshots come and go.
     pub(crate) fn snapshots(&self) -> PathBuf {
-        self.path.join("snap")
+        self.path.join(SNAPSHOTS)
     }
 
     /// Where the members' addresses are kept for the next start, if there will be one.

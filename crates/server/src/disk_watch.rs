@@ -119,13 +119,14 @@ impl DiskWatch {
         &self,
         engine: Option<RocksEngine>,
         store: &StoreHandle,
+        folder: &DataFolder,
     ) -> std::io::Result<Option<DiskThreads>> {
         let Some(engine) = engine else { return Ok(None) };
         let (stop, stopped) = crossbeam_channel::bounded(0);
         let stopped = Stop(stopped);
         let gauge =
             Gauge { disk: self.clone(), engine, store: store.clone(), signals: Arc::default() };
-        let reclaimer = Reclaimer::new(gauge.clone(), stopped.clone());
+        let reclaimer = Reclaimer::new(gauge.clone(), stopped.clone(), folder.encryption.clone());
         // Neither thread steps aside: on a full disk the clients wait for their work.
         let thread = |name: &str| std::thread::Builder::new().name(name.to_owned());
         let threads = vec![

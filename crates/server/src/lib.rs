@@ -9,10 +9,14 @@
 //!
 //! | files | what |
 //! | --- | --- |
-//! | `node`, `set_up`, `data_folder`, `config` | start and stop |
+//! | `node`, `set_up`, `data_folder`, `layout`, `config`, `gathering` | start and stop |
+//! | `settings`, `log` | settings that change meanwhile; the latest lines of the log |
 //! | `runtime` | the store's threads |
 //! | `disk_watch`, `memory`, `open_files` | what it may use of the machine |
 //! | `listener`, `http2`, `services`, `pages` | calls |
+//! | `gate` | who calls, and whether the caller may; the audit log |
+//! | `gateway` | etcd's API as JSON, and its probes |
+//! | `status_port`, `side_port` | probes and metrics without a certificate |
 //! | `placement_link`, `transport`, `network` | other nodes |
 //!
 //! Where to start: [`Node::open`], which is the page of start-up; then `runtime` for the threads.
@@ -20,8 +24,14 @@
 pub mod config;
 mod data_folder;
 mod disk_watch;
+mod encrypted;
+mod gate;
+mod gateway;
+mod gathering;
 pub mod http2;
+mod layout;
 mod listener;
+mod log;
 mod memory;
 mod network;
 mod node;
@@ -31,6 +41,9 @@ mod placement_link;
 mod runtime;
 mod services;
 mod set_up;
+mod settings;
+mod side_port;
+mod status_port;
 mod transport;
 mod weights;
 
@@ -38,6 +51,7 @@ pub use config::{
     ApiVersionName, Config, ConfigError, GcLifeTime, Interval, MemoryLimit, SecurityConfig, Setup,
 };
 pub use data_folder::FolderError;
+pub use log::{keep_log_line, log_begins};
 pub use memory::{let_memory_go_back, spare_idle_memory};
 pub use node::{Node, StartError};
 pub use placement_link::{JoinError, LinkError};

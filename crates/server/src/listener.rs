@@ -3,6 +3,7 @@
 mod answer;
 mod authority;
 mod begun;
+mod cork;
 mod intake;
 mod memory;
 mod message;
@@ -12,20 +13,26 @@ mod thinning;
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use axum::body::Body;
-use futures_util::FutureExt;
+use axum::BoxError;
+use axum::body::{Body, HttpBody};
+use axum::response::Response;
+use bytes::Bytes;
+use futures_util::{FutureExt, future};
 use hyper::Uri;
-use hyper::header::HeaderValue;
+use hyper::header::{HeaderMap, HeaderValue};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use net::Acceptor;
 use proto::{HeavyReply, Parcel};
+use service::callers::Caller;
 use service::etcd::Etcd;
-use service::memory::AdmissionSlot;
+use service::memory::{AdmissionSlot, CONNECTION_BYTES};
+use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
@@ -35,20 +42,24 @@ use tower::ServiceExt;
 use self::answer::Answer;
 use self::authority::Mended;
 use self::begun::Begun;
+use self::cork::Cork;
 use self::intake::Intake;
 use self::memory::{Counted, Memory, UNREAD_MAX};
 use self::message::Call;
 use self::stream_tasks::StreamExecutor;
 use crate::config::{ByteSize, Config, Cores, MemoryLimit};
+use crate::gate::{Gate, Pass, Visit};
 use crate::metrics::calls::Method;
 use crate::open_files::OpenFiles;
 use crate::placement_link::PlacementLink;
 use crate::services;
+use crate::services::loopback::Loopback;
 use crate::services::raft::RaftService;
 use crate::services::{Calls, Forwarder, Route};
+use crate::settings::LiveSettings;
 use crate::store_handle::StoreHandle;
 use crate::transport::Offer;
-use crate::{http2, pages};
+use crate::{gateway, http2, pages};
 
 /// A connection must send its first byte within this time.
 const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -78,14 +89,25 @@ const CALL_NAME_MAX: usize = 256;
 #[derive(Clone)]
 pub(crate) struct Services {
     grpc: axum::Router,
+    gate: Gate,
     raft: RaftService,
     forwarder: Forwarder,
     http: axum::Router,
+    /// Until the port is served.
+    recorder: Option<web::Recorder>,
     store: StoreHandle,
     connections: Arc<Semaphore>,
     acceptor: Arc<Acceptor>,
     limits: http2::Inbound,
     closed: watch::Receiver<bool>,
+}
+
+/// The state of one connection.
+struct Connection {
+    memory: Arc<Memory>,
+    visit: Arc<Visit>,
+    /// The request that makes a wire of the connection.
+    offer: Mutex<Option<(Offer, Pass)>>,
 }
 
 impl Services {
@@ -94,42 +116,42 @@ impl Services {
         link: &PlacementLink,
         forwarder: Forwarder,
         etcd: &Etcd,
-        (config, cores): (&Config, Cores),
+        (config, cores, settings): (&Config, Cores, &LiveSettings),
         closed: watch::Receiver<bool>,
     ) -> Self {
         let store = link.host().store().clone();
         let members = forwarder.members().clone();
+        let process = pages::process(&members, config, cores, settings);
+        let (http, recorder) = web::router(link.host(), Arc::new(forwarder.clone()), process);
+        let gate = Gate::new(link.host().access().clone(), &config.data_dir);
+        let acceptor = Acceptor::new(members.dialer().certificates().cloned());
         Self {
-            grpc: services::router(calls, link, members.dialer(), etcd, &closed),
-            http: web::router(
-                link.host(),
-                Arc::new(forwarder.clone()),
-                pages::process(&members, config, cores),
-            ),
+            grpc: services::router(calls, link, members.dialer(), etcd, &gate, config, &closed),
+            http: http.merge(settings.encryption().routes()).merge(gate.routes()),
+            gate,
+            recorder: Some(recorder),
             raft: calls.raft.clone(),
             forwarder,
             store,
             connections: Arc::new(Semaphore::new(connections_max(config))),
-            acceptor: Arc::new(Acceptor::new(members.dialer().certificates().cloned())),
+            acceptor: Arc::new(acceptor.lenient(config.security.client_cert_optional)),
             limits: http2::Inbound::new(config),
             closed,
         }
     }
 
+    /// The pages of HTTP.
+    pub(crate) fn pages(&self) -> axum::Router {
+        self.http.clone()
+    }
+
     async fn call(
         self,
-        mut request: hyper::Request<hyper::body::Incoming>,
-        memory: Arc<Memory>,
-        offered: Arc<Mutex<Option<Offer>>>,
+        request: hyper::Request<hyper::body::Incoming>,
+        connection: Arc<Connection>,
     ) -> Result<hyper::Response<Counted>, Infallible> {
-        let response = match Offer::accept(&mut request) {
-            Some((offer, acceptance)) => {
-                *offered.lock().unwrap_or_else(PoisonError::into_inner) = Some(offer);
-                acceptance
-            }
-            None => self.answer(request, &memory).await?,
-        };
-        let heavy = response.extensions().get::<HeavyReply>();
+        let response = self.answer(request, &connection).await;
+        let (memory, heavy) = (connection.memory.clone(), response.extensions().get());
         let encoding = heavy.map(|HeavyReply(bytes)| memory.budget.unsent(*bytes));
         Ok(response.map(|body| Counted { body, memory, encoding }))
     }
@@ -137,8 +159,8 @@ impl Services {
     async fn answer(
         self,
         mut request: hyper::Request<hyper::body::Incoming>,
-        memory: &Arc<Memory>,
-    ) -> Result<axum::response::Response, Infallible> {
+        connection: &Arc<Connection>,
+    ) -> Response {
         let content_type = request.headers().get(hyper::header::CONTENT_TYPE);
         let is_grpc = content_type.is_some_and(|t| t.as_bytes().starts_with(b"application/grpc"));
         // A browser sends gRPC's content type to a foreign port only over HTTP/1.
@@ -146,12 +168,98 @@ impl Services {
             && let Some(refusal) =
                 origin::refusal(&mut request, self.forwarder.members().advertise())
         {
-            return Ok(refusal);
+            return refusal;
         }
-        if !is_grpc {
-            return self.http.oneshot(request).await;
+        match is_grpc {
+            true => self.answer_call(request, connection).await,
+            // A box, so that calls do not have the size of pages and the gateway.
+            false => Box::pin(self.answer_page(request.map(Body::new), connection)).await,
         }
+    }
+
+    async fn answer_page(
+        self,
+        mut request: hyper::Request<Body>,
+        on: &Arc<Connection>,
+    ) -> Response {
+        let path = request.uri().path();
+        if gateway::serves(path) {
+            // The gateway's calls pass the gate. A probe shows no keys, and needs no login.
+            let caller = gateway::is_probe(path).then(|| on.visit.node());
+            let loopback = self.loopback(request.headers(), on, caller);
+            return gateway::answer(request, loopback, self.store).await;
+        }
+        let admitted = match Offer::is_in(&request) {
+            true => on.visit.admit_wire(&mut request).await,
+            false => on.visit.admit_page(&mut request).await,
+        };
+        match admitted.map(|pass| (Offer::accept(&mut request), pass)) {
+            Err(refusal) => refusal,
+            Ok((Some((offer, acceptance)), pass)) => {
+                *on.offer.lock().unwrap_or_else(PoisonError::into_inner) = Some((offer, pass));
+                acceptance
+            }
+            Ok((None, pass)) => {
+                pass.around(pin!(self.http.oneshot(request).map(|Ok(page)| page))).await
+            }
+        }
+    }
+
+    /// The way to [`Self::answer_call`] for the calls that a request with these headers leads to.
+    /// Without a `caller` the gate finds the caller by the headers.
+    fn loopback(
+        &self,
+        headers: &HeaderMap,
+        on: &Arc<Connection>,
+        caller: Option<Caller>,
+    ) -> Loopback {
+        let (services, connection) = (self.clone(), on.clone());
+        let port = move |mut request: hyper::Request<Body>| {
+            let (services, connection) = (services.clone(), connection.clone());
+            if let Some(caller) = &caller {
+                request.extensions_mut().insert(caller.clone());
+            }
+            async move { services.answer_call(request, &connection).await }.boxed()
+        };
+        Loopback::new(Arc::new(port), headers)
+    }
+
+    /// Every call of gRPC passes here: from a socket, from the gateway, and from locks.
+    async fn answer_call<B>(self, mut request: hyper::Request<B>, on: &Arc<Connection>) -> Response
+    where
+        B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + Unpin + 'static,
+    {
         let call = request.uri().clone();
+        let mut response = match on.visit.admit_call(&mut request).await {
+            Ok(pass) => pass.around(pin!(self.answer_admitted(request, on))).await,
+            Err(refusal) => refusal.into_http(),
+        };
+        if response.headers().get(Status::GRPC_STATUS).is_some_and(|code| code == UNIMPLEMENTED) {
+            response.headers_mut().insert(Status::GRPC_MESSAGE, unserved(&call));
+        }
+        if let Some(text) = response.headers_mut().get_mut(Status::GRPC_MESSAGE) {
+            shorten(text);
+        }
+        response
+    }
+
+    async fn answer_admitted<B>(
+        self,
+        mut request: hyper::Request<B>,
+        on: &Arc<Connection>,
+    ) -> Response
+    where
+        B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + Unpin + 'static,
+    {
+        let call = request.uri().clone();
+        if services::calls_back(call.path()) {
+            // A wait for a lock outlives the client's token.
+            let caller = Caller::of(request.extensions()).cloned();
+            let loopback = self.loopback(request.headers(), on, caller);
+            request.extensions_mut().insert(loopback);
+        } else if call.path() == services::AUTHENTICATE {
+            request.extensions_mut().insert(on.visit.clone());
+        }
         let method = Method::at(call.path());
         let begun = Begun::default();
         // A single call keeps its admission until it is answered.
@@ -161,35 +269,30 @@ impl Services {
             request.extensions_mut().insert(slot.clone());
         }
         let is_gzip = request.headers().get("grpc-encoding").is_some_and(|name| name == "gzip");
-        let of = Call { memory: memory.clone(), uri: call.clone(), is_gzip, slot: slot.clone() };
+        let of = Call { memory: on.memory.clone(), uri: call.clone(), is_gzip, slot: slot.clone() };
         let mut request = request.map(|body| match method {
             Some(_) => Body::new(Intake::new(begun.watch(body), of, parcel)),
             None => Body::new(Intake::new(body, of, parcel)),
         });
         match self.forwarder.route(&mut request).await {
             Route::Here => {}
-            Route::There(leader) => return Ok(self.forwarder.pass_on(leader, request).await),
-            Route::Nowhere(status) => return Ok(status.into_http()),
+            Route::There(leader) => return self.forwarder.pass_on(leader, request).await,
+            Route::Nowhere(status) => return status.into_http(),
         }
         let clock = self.store.runtime();
         let began = clock.now();
-        let mut response = self.grpc.oneshot(request).await?;
+        let Ok(mut response) = self.grpc.oneshot(request).await;
+        let failed = response.headers().get(Status::GRPC_STATUS).is_some_and(|s| s != "0");
         if let Some(method) = method {
-            let status = response.headers().get(Status::GRPC_STATUS);
-            let failed = status.is_some_and(|s| s != "0");
             let long = self.store.metrics().call(method, began, clock.now(), failed, begun.get());
             if let Some(call) = long {
                 let store = self.store.clone();
                 response = response.map(|body| Body::new(Answer::new(body, store, call)));
             }
+        } else {
+            self.store.metrics().other_call(call.path(), clock.now().since(began), failed);
         }
-        if response.headers().get(Status::GRPC_STATUS).is_some_and(|code| code == UNIMPLEMENTED) {
-            response.headers_mut().insert(Status::GRPC_MESSAGE, unserved(&call));
-        }
-        if let Some(text) = response.headers_mut().get_mut(Status::GRPC_MESSAGE) {
-            shorten(text);
-        }
-        Ok(response)
+        response
     }
 }
 
@@ -222,9 +325,6 @@ fn shorten(text: &mut HeaderValue) {
     let short = [&kept[..end], ELLIPSIS].concat();
     *text = HeaderValue::from_bytes(&short).expect("a part of a value and three dots are one");
 }
-
-/// The memory of an idle connection, about.
-const CONNECTION_BYTES: u64 = 16 << 10;
 
 /// Connections that may be open at once. They take at most a quarter of the memory limit.
 fn connections_max(config: &Config) -> usize {
@@ -260,8 +360,11 @@ pub(crate) fn listen(socket: TcpSocket, config: &Config) -> std::io::Result<TcpL
 
 /// Serves until the node closes, and then until all connections have ended. They are cut off when
 /// this is.
-pub(crate) async fn serve(listener: TcpListener, services: Services) {
+pub(crate) async fn serve(listener: TcpListener, mut services: Services) {
     let mut connections = JoinSet::new();
+    if let Some(recorder) = services.recorder.take() {
+        connections.spawn(recorder.run(services.closed.clone()));
+    }
     accept(listener, services, &mut connections).await;
     while connections.join_next().await.is_some() {}
 }
@@ -327,28 +430,31 @@ async fn serve_connection(
         return Ok(());
     };
     let memory = Memory::new(services.store.memory().clone(), services.store.runtime().clone());
-    let stalled = memory.clone();
-    let (raft, offered) = (services.raft.clone(), Arc::new(Mutex::new(None)));
-    let offers = offered.clone();
-    let call = move |request| services.clone().call(request, memory.clone(), offers.clone());
-    let stream = TokioIo::new(Mended::new(stream));
+    let visit = Arc::new(services.gate.visit(peer, &stream));
+    let (raft, stalled) = (services.raft.clone(), memory.clone());
+    let state = Arc::new(Connection { memory, visit, offer: Mutex::default() });
+    let shared = state.clone();
+    let call = move |request| services.clone().call(request, shared.clone());
+    let mut cork = Cork::new(stream);
+    let stream = TokioIo::new(Mended::new(cork.clone()));
     let connection = builder.serve_connection_with_upgrades(stream, service_fn(call));
-    let mut connection = std::pin::pin!(connection);
+    let mut connection = pin!(connection);
     tokio::select! {
-        result = connection.as_mut() => result?,
+        result = cork.drive(connection.as_mut()) => result??,
         () = stalled.until_stalled(UNREAD_MAX) => {
             tracing::warn!(%peer, "unread answers hold up other reads, connection closed");
             return Ok(());
         }
         () = closed.wait_for(|closed| *closed).map(drop) => {
             connection.as_mut().graceful_shutdown();
-            return connection.await;
+            return cork.drive(connection).await?;
         }
     }
-    let offer = offered.lock().unwrap_or_else(PoisonError::into_inner).take();
-    if let Some(offer) = offer {
-        // A box, so that the connections of clients do not have the size of a wire.
-        Box::pin(raft.serve_wire(offer)).await;
+    let offer = state.offer.lock().unwrap_or_else(PoisonError::into_inner).take();
+    if let Some((offer, pass)) = offer {
+        cork.flush().await?;
+        // Boxes, so that the connections of clients do not have the size of a wire.
+        future::select(Box::pin(pass.revoked()), Box::pin(raft.serve_wire(offer))).await;
     }
     Ok(())
 }

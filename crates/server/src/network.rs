@@ -15,15 +15,19 @@ use proto::calls::{StoreReply, StoreRequest};
 use proto::deadlock::deadlock_client::DeadlockClient;
 use proto::deadlock::{DeadlockRequest, DeadlockResponse};
 use proto::import_sstpb::import_sst_client::ImportSstClient;
+use proto::pontoonpb::access_client::AccessClient;
+use proto::pontoonpb::backups_client::BackupsClient;
+use proto::pontoonpb::{FollowRequest, FollowResponse, WorkRequest, WorkResponse};
 use proto::tikvpb::tikv_client::TikvClient;
-use proto::{backup, import_sstpb, kvrpcpb, metapb, pdpb};
+use proto::{SignedChannel, backup, import_sstpb, kvrpcpb, metapb, pdpb};
 use service::Network;
 use service::network::{Failure, Inbound, PlacementAnswer, PlacementCall};
+use service::placement_host::FOLLOW_WAIT;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 use crate::placement_link::{KnownMembers, LocalMembers, Pd, Remote};
 use crate::transport::{Resolver, channel_to, sign};
@@ -44,7 +48,7 @@ pub(crate) struct GrpcNetwork {
     /// Where the addresses of nodes are kept for the next start.
     known: KnownMembers,
     /// Connections to other stores.
-    stores: Mutex<BTreeMap<StoreId, Channel>>,
+    stores: Mutex<BTreeMap<StoreId, SignedChannel>>,
     buckets: buckets::Buckets,
 }
 
@@ -67,12 +71,12 @@ impl GrpcNetwork {
         }
     }
 
-    fn stores(&self) -> MutexGuard<'_, BTreeMap<StoreId, Channel>> {
+    fn stores(&self) -> MutexGuard<'_, BTreeMap<StoreId, SignedChannel>> {
         self.stores.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A connection to a store, kept for the next call.
-    async fn connected(&self, store: StoreId) -> Result<Channel, LinkError> {
+    async fn connected(&self, store: StoreId) -> Result<SignedChannel, LinkError> {
         if let Some(channel) = self.stores().get(&store) {
             return Ok(channel.clone());
         }
@@ -86,7 +90,7 @@ impl GrpcNetwork {
         &self,
         store: StoreId,
         patience: Duration,
-        call: impl FnOnce(Channel) -> F,
+        call: impl FnOnce(SignedChannel) -> F,
     ) -> Result<R, LinkError>
     where
         F: Future<Output = Result<R, Status>>,
@@ -148,6 +152,19 @@ impl Network for GrpcNetwork {
         Box::pin(self.ask(to, patience, call))
     }
 
+    fn work(
+        &self,
+        to: StoreId,
+        task: WorkRequest,
+        patience: Duration,
+    ) -> BoxFuture<'_, Result<WorkResponse, LinkError>> {
+        let call = |channel| async move {
+            let mut store = BackupsClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+            store.work(task).await.map(Response::into_inner)
+        };
+        Box::pin(self.ask(to, patience, call))
+    }
+
     fn detector(
         &self,
         at: StoreId,
@@ -181,6 +198,30 @@ impl Network for GrpcNetwork {
         })
     }
 
+    fn follow_access(
+        &self,
+        request: FollowRequest,
+        patience: Duration,
+    ) -> BoxFuture<'_, Result<FollowResponse, String>> {
+        let follow = move |leader: Pd| async move {
+            let mut leader: AccessClient<Channel> = leader.of_service();
+            match leader.follow(request).await {
+                // A leader of an earlier release has no users.
+                Err(status) if status.code() == Code::Unimplemented => {
+                    tokio::time::sleep(FOLLOW_WAIT * u32::from(request.waits)).await;
+                    Ok(Response::new(FollowResponse::default()))
+                }
+                answer => answer,
+            }
+        };
+        Box::pin(async move {
+            self.remote.call(follow, |_| None, patience).await.map_err(|failure| match failure {
+                Failure::Passing(why) => why,
+                Failure::Refused(why) => why.to_string(),
+            })
+        })
+    }
+
     fn forget_placement_leader(&self) {
         self.remote.forget_leader();
     }
@@ -200,7 +241,7 @@ impl Network for GrpcNetwork {
     }
 }
 
-fn tikv(channel: Channel) -> TikvClient<Channel> {
+fn tikv(channel: SignedChannel) -> TikvClient<Channel> {
     TikvClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
 }
 
@@ -218,6 +259,10 @@ async fn send(mut pd: Pd, call: PlacementCall) -> Result<Response<PlacementAnswe
         Call::GetAllStores(call) => pd.get_all_stores(call).await?.map(Answer::GetAllStores),
         Call::AskBatchSplit(call) => pd.ask_batch_split(call).await?.map(Answer::AskBatchSplit),
         Call::GetMinTs(call) => pd.get_min_ts(call).await?.map(Answer::GetMinTs),
+        Call::Control(call) => {
+            let mut leader: BackupsClient<Channel> = pd.of_service();
+            leader.control(call).await?.map(Box::new).map(Answer::Control)
+        }
         Call::GetAllKeyspacesGcStates(call) => {
             pd.get_all_keyspaces_gc_states(call).await?.map(Answer::GetAllKeyspacesGcStates)
         }

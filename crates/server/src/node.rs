@@ -24,15 +24,16 @@ use service::reporter::Reporter;
 use service::runtime::Task;
 use service::start_up::StartUp;
 use service::txn::{LockWaits, TxnService};
-use service::{import, quiet, safe_ts};
-use store::{Recovered, ShardInput};
+use service::{access_follower, import, quiet, safe_ts};
+use storage::engine::BlockCache;
+use store::{Recovered, ReplicaStart, ShardInput, StoreIdent};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::clock::Clock;
-use crate::config::{Config, Cores};
-use crate::data_folder::DataFolder;
+use crate::config::{Config, Cores, Setup};
+use crate::data_folder::{self, DataFolder};
 use crate::disk_watch::{DiskThreads, DiskWatch};
 use crate::listener::{self, Services};
 use crate::memory::{self, MemoryWatch};
@@ -40,8 +41,10 @@ use crate::placement_host::EtcdQueue;
 use crate::placement_link::{KnownMembers, LocalMembers, PlacementLink, greet_the_silent};
 use crate::runtime::{OnFatal, SweeperThread, Threads};
 use crate::services::{Calls, Forwarder};
+use crate::settings::LiveSettings;
+use crate::status_port::{Shown, StatusPort};
 use crate::store_handle::StoreHandle;
-use crate::{COMPATIBLE_VERSION, gc};
+use crate::{COMPATIBLE_VERSION, gate, gc};
 
 mod core;
 mod disk;
@@ -50,7 +53,7 @@ mod start_error;
 
 use self::core::Core;
 use self::disk::Disk;
-use self::reach::Reach;
+use self::reach::{Port, Reach};
 pub use self::start_error::StartError;
 
 /// Calls in progress have so long to end when the node stops.
@@ -61,6 +64,10 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(300);
 pub struct Node {
     address: SocketAddr,
     calls: Calls,
+    pub(crate) pages: axum::Router,
+    /// This start has founded the cluster, or finished its founding.
+    pub(crate) has_founded: bool,
+    pub(crate) settings: LiveSettings,
     store: StoreHandle,
     threads: Threads,
     sweeper: SweeperThread,
@@ -83,16 +90,25 @@ impl Node {
     /// lies here alone can be written to, and every other one has a leader (or is not likely to
     /// get one soon).
     pub async fn open(config: Config) -> Result<Self, StartError> {
-        Self::open_on(config, Cores::of_machine()).await
+        Self::open_on(config.clone(), &config.into()).await
     }
 
-    pub(crate) async fn open_on(mut config: Config, cores: Cores) -> Result<Self, StartError> {
+    /// `config` is the settled configuration of `setup`.
+    pub(crate) async fn open_on(mut config: Config, setup: &Setup) -> Result<Self, StartError> {
         config.check()?;
         memory::size_caches(&mut config);
         let socket = listener::bind(config.listen);
         let socket = socket.map_err(|cause| listen_error(config.listen, cause))?;
-        let folder = DataFolder::open(&config.data_dir)?;
-        Self::start(config, cores, Some(socket), folder).await
+        let folder = DataFolder::open(&config).await?;
+        let takes_recorded_version = setup.takes_recorded_version();
+        let etcd_quota = setup.etcd_quota();
+        let port = Port {
+            socket,
+            gathers: setup.may_found_together(),
+            takes_recorded_version,
+            etcd_quota,
+        };
+        Self::start(config, setup.cores(), Some(port), folder).await
     }
 
     /// Opens a node without a port, which only this process can call, through its [`Calls`]. The
@@ -103,21 +119,16 @@ impl Node {
         memory::size_caches_embedded(&mut config.storage);
         let folder = match in_memory {
             true => DataFolder::in_memory(),
-            false => DataFolder::open(&config.data_dir)?,
+            false => DataFolder::open(&config).await?,
         };
         Self::start(config, Cores::of_machine(), None, folder).await
     }
 
     /// A box, so that the threads' work is compiled in this crate, not in each program that starts
     /// a node.
-    fn start(
-        config: Config,
-        cores: Cores,
-        socket: Option<TcpSocket>,
-        folder: DataFolder,
-    ) -> Starting {
+    fn start(config: Config, cores: Cores, port: Option<Port>, folder: DataFolder) -> Starting {
         Box::pin(async move {
-            let node = Self::assemble(config, cores, socket, folder).await?;
+            let node = Self::assemble(config, cores, port, folder).await?;
             // Not earlier: a refused start prints nothing but its cause.
             tracing::info!(%cores, shards = cores.places(), "the node is sized");
             Ok(node)
@@ -125,47 +136,46 @@ impl Node {
     }
 
     async fn assemble(
-        config: Config,
+        mut config: Config,
         cores: Cores,
-        socket: Option<TcpSocket>,
+        port: Option<Port>,
         folder: DataFolder,
     ) -> Result<Self, StartError> {
-        let clock = Clock::start();
-        let reach = Reach::open(&config, socket.as_ref())?;
+        let (clock, reach) = (Clock::start(), Reach::open(&config, port.as_ref())?);
         let disk = Disk::open(&config, cores, &folder, &clock)?;
-        let (ident, joins) = disk.identity(&config, &folder, &clock, &reach).await?;
+        let (ident, joins) = disk.identity(&mut config, &folder, &clock, &reach).await?;
         let (rocks, cache) = (disk.rocks.clone(), disk.cache());
-        let opened = disk.recover(&folder, &ident)?.reachable(socket.is_some())?;
-        let listener = socket.map(|socket| listen(socket, &config)).transpose()?;
+        let opened = disk.recover(&folder, &ident)?.reachable(port.is_some())?;
+        let limits = port.as_ref().map(|port| port.etcd_quota).unwrap_or_default().limits(&config);
+        let listener = port.map(|port| listen(port.socket, &config)).transpose()?;
         let known = KnownMembers::open(folder.members(), &config.join);
         let core = Core::start((&config, cores), clock, &ident, opened, known, &reach)?;
         let Core { store, threads, sweeper, link, members, .. } = core;
         let record = store_record(&store, &reach.advertise, &folder, clock.unix_seconds(), &config);
-        let disk = DiskWatch::of(&config, &folder);
-        let (closing, closed) = watch::channel(false);
+        let (disk, (closing, closed)) = (DiskWatch::of(&config, &folder), watch::channel(false));
         let reporter = reporter(&link, &record, &disk);
         let stopping = reporter.stopping();
         let (reporting, accepted) = reporter.start(core.reports, core.on_fatal.clone());
         let txn = TxnService::new(store.clone(), link.clone());
         let (txn_tasks, lock_waits) = txn.start(core.leading);
+        link.host().limit_etcd(limits);
         let (desk, clerk) = EtcdQueue::open(link.host().clone());
-        let own = own_tasks(&link, &txn, &config, &members, core.on_fatal);
-        let all = reporting.into_iter().chain(txn_tasks).chain(own).chain([clerk]);
-        let mut tasks: JoinSet<()> = all.collect();
-        let rounds = gc::rounds(link.clone(), txn.clone());
-        if listener.is_some() {
-            // The memory of a program that has the store within it is not for the store to watch.
-            tasks.spawn(MemoryWatch::new(&config, cache, store.memory().clone()).run());
-        }
-        let forwarder = Forwarder::new(link.host().clone(), members.clone());
+        let own = own_tasks((&link, joins), &txn, &config, &members, core.on_fatal)?;
+        let mut tasks = reporting.into_iter().chain(txn_tasks).chain(own).chain([clerk]).collect();
+        let settings = live_settings((&config, &folder), &link, cache, &listener, &mut tasks);
+        let forwarder = Forwarder::new(link.host().clone(), members.clone(), &config);
         let etcd = Etcd::new(desk, Arc::new(forwarder.clone()), closed.clone());
         let calls = Calls::new(&store, &link, &txn, members.remote(), &etcd, &closed);
-        let services = Services::new(&calls, &link, forwarder, &etcd, (&config, cores), closed);
-        let serving = listener.map(|listener| listener::serve(listener, services));
+        let backups = calls.keep_backups(&link, &etcd, &closed);
+        let setup = (&config, cores, &settings);
+        let services = Services::new(&calls, &link, forwarder, &etcd, setup, closed);
         let mut node = Self {
             address: reach.listen,
             calls,
-            room: disk.start(rocks, &store).map_err(StartError::Threads)?,
+            settings,
+            pages: services.pages(),
+            has_founded: is_founding(&ident, &core.recovered),
+            room: disk.start(rocks, &store, &folder).map_err(StartError::Threads)?,
             store,
             threads,
             sweeper,
@@ -176,12 +186,13 @@ impl Node {
             fatal: core.fatal,
             _folder: folder,
         };
+        let later = [gc::rounds(link.clone(), txn), backups];
         let start = StartUp { link, record, joins, accepted, timeout: join_timeout(&config) };
-        if let Err(error) = node.begin(start, serving, &core.recovered).await {
+        if let Err(error) = node.begin(start, listener, services, &core.recovered).await {
             node.stop().await;
             return Err(error);
         }
-        node.tasks.spawn(rounds);
+        node.tasks.extend(later);
         Ok(node)
     }
 
@@ -189,7 +200,8 @@ impl Node {
     async fn begin(
         &mut self,
         start: StartUp,
-        serving: Option<impl Future<Output = ()> + Send + 'static>,
+        listener: Option<TcpListener>,
+        services: Services,
         recovered: &Recovered,
     ) -> Result<(), StartError> {
         for start in recovered.starts.clone() {
@@ -197,14 +209,24 @@ impl Node {
             told.map_err(|_| StartError::Stopped)?;
         }
         self.tasks.spawn(import::sweep(self.store.clone(), self.closing.subscribe()));
-        if let Some(serving) = serving {
-            self.tasks.spawn(serving);
+        if let Some(listener) = listener {
+            self.tasks.spawn(listener::serve(listener, services));
+        }
+        if start.joins {
+            // The store gets no data before it knows whom to refuse.
+            start.link.host().access().settled().await;
         }
         let mut fatal = self.fatal.clone();
         tokio::select! {
             result = start.run(recovered) => result.map_err(StartError::from),
             _ = fatal.wait_for(Option::is_some) => Err(StartError::Stopped),
         }
+    }
+
+    /// Shows the node on the port for as long as the node runs.
+    pub(crate) fn show_on(&mut self, port: StatusPort) {
+        let (pages, store) = (self.pages.clone(), self.store.clone());
+        self.tasks.spawn(port.show(Shown { pages, store, stopping: self.stopping.subscribe() }));
     }
 
     /// The node's in-process calls. Calls fail once the node is stopped.
@@ -248,7 +270,7 @@ impl Node {
     /// Takes no more calls, gives those in progress a moment, writes and applies what was taken,
     /// syncs.
     pub async fn halt(mut self) {
-        drop(self.calls);
+        drop((self.calls, self.pages, self.settings));
         self.closing.send_replace(true);
         let drain = async {
             while self.closing.receiver_count() > 0 {
@@ -278,6 +300,13 @@ impl Node {
     }
 }
 
+/// Whether the store is the founder, and has not got as far as the cluster's first region.
+fn is_founding(ident: &StoreIdent, recovered: &Recovered) -> bool {
+    let is_alone =
+        |start: &ReplicaStart| start.region.id.is_system() && start.region.peers.len() == 1;
+    ident.store_id == StoreId::FOUNDER && recovered.starts.iter().all(is_alone)
+}
+
 fn listen(socket: TcpSocket, config: &Config) -> Result<TcpListener, StartError> {
     listener::listen(socket, config).map_err(|cause| listen_error(config.listen, cause))
 }
@@ -299,7 +328,7 @@ fn store_record(
         status_address: advertise.to_owned(),
         peer_address: advertise.to_owned(),
         version: COMPATIBLE_VERSION.to_owned(),
-        git_hash: env!("CARGO_PKG_VERSION").to_owned(),
+        git_hash: placement::release(),
         start_timestamp: i64::try_from(unix_seconds).unwrap_or(i64::MAX),
         deploy_path: folder.path().display().to_string(),
         node_state: metapb::NodeState::Serving.into(),
@@ -331,19 +360,42 @@ fn reporter(link: &PlacementLink, record: &metapb::Store, disk: &DiskWatch) -> R
 
 /// The node's background tasks, apart from reporting and transactions.
 fn own_tasks(
-    link: &PlacementLink,
+    (link, joins): (&PlacementLink, bool),
     txn: &TxnService,
     config: &Config,
     members: &LocalMembers,
     on_fatal: OnFatal,
-) -> [Task; 5] {
-    [
+) -> Result<[Task; 6], StartError> {
+    let credential = members.dialer().credential().clone();
+    let on_table = Arc::new(move |table: &_| gate::show_proof(&credential, table));
+    let follower = access_follower::start(link.clone(), joins, on_table, on_fatal.clone());
+    let unreadable = |why| data_folder::unusable(&config.data_dir, why);
+    Ok([
+        follower.map_err(unreadable)?,
         link.host().scheduler(),
         Box::pin(greet_the_silent(link.host().clone(), members.clone())),
         safe_ts::task(link.clone(), txn.clone(), config.raft.safe_ts_interval.0),
         gc::poll(link.clone(), config.gc.poll_interval.0, on_fatal),
         quiet::task(link.host().store().clone()),
-    ]
+    ])
+}
+
+/// The settings that can change, and the tasks for memory and keys that obey them. The memory of
+/// a program that has the store within it is not for the store to watch.
+fn live_settings(
+    (config, folder): (&Config, &DataFolder),
+    link: &PlacementLink,
+    cache: Option<BlockCache>,
+    port: &Option<TcpListener>,
+    tasks: &mut JoinSet<()>,
+) -> LiveSettings {
+    let memory = link.host().store().memory();
+    let watch = port.is_some().then(|| MemoryWatch::new(config, cache, memory.clone()));
+    let cache = watch.as_ref().map(MemoryWatch::cache_size);
+    let settings = LiveSettings::new(config, link, cache, folder.encryption.clone());
+    tasks.spawn(folder.encryption.clone().look_after());
+    tasks.extend(watch.map(MemoryWatch::run));
+    settings
 }
 
 fn join_timeout(config: &Config) -> Duration {

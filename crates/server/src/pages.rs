@@ -8,16 +8,25 @@ use web::Process;
 
 use crate::config::{ByteSize, Config, Cores, MemoryLimit};
 use crate::disk_watch::DiskWatch;
+use crate::layout::HISTORY;
 use crate::memory::resident;
 use crate::placement_link::LocalMembers;
+use crate::settings::LiveSettings;
 
-pub(crate) fn process(members: &LocalMembers, config: &Config, cores: Cores) -> Process {
+pub(crate) fn process(
+    members: &LocalMembers,
+    config: &Config,
+    cores: Cores,
+    settings: &LiveSettings,
+) -> Process {
     let disk = DiskWatch::new(config.data_dir.clone(), 0, 0);
     let (for_stores, remote) = (members.clone(), members.remote().clone());
+    let encryption = settings.encryption().clone();
     Process {
         dialer: members.dialer().clone(),
         advertise: members.advertise().to_owned(),
         config: effective(config, cores, members.advertise()),
+        settings: Box::new(settings.clone()),
         memory_limit: match config.memory_limit {
             MemoryLimit::Size(ByteSize(bytes)) => bytes,
             // The system does not say of what.
@@ -27,6 +36,9 @@ pub(crate) fn process(members: &LocalMembers, config: &Config, cores: Cores) -> 
         known_stores: Box::new(move || for_stores.stores()),
         known_addresses: Box::new(move || remote.known_addresses()),
         disk_space: Box::new(move || disk.space()),
+        log: crate::log::text,
+        series: Box::new(move || encryption.series()),
+        history_folder: config.data_dir.join(HISTORY),
     }
 }
 
@@ -41,15 +53,10 @@ fn effective(config: &Config, cores: Cores, advertise: &str) -> Value {
     // A path may be any bytes, JSON is text.
     let text = |path: &Path| PathBuf::from(path.to_string_lossy().into_owned());
     let mut config = Config { advertise: Some(advertise.to_owned()), ..config.clone() };
-    let security = &mut config.security;
-    for path in [
-        &mut config.data_dir,
-        &mut security.ca_path,
-        &mut security.cert_path,
-        &mut security.key_path,
-    ] {
+    for path in config.paths() {
         *path = text(path);
     }
+    config.security.encryption.hide_secrets();
     let split = config.split();
     config.coprocessor.region_max_size = Some(ByteSize(split.max_bytes));
     config.coprocessor.region_split_size = Some(ByteSize(split.piece_bytes));
@@ -60,6 +67,6 @@ fn effective(config: &Config, cores: Cores, advertise: &str) -> Value {
     shown["storage"]["enable-ttl"] = json!(version.has_ttl());
     shown["cores"] = json!(cores.count());
     shown["import"] = json!({ "num-threads": service::import::DOWNLOADS_MAX });
-    shown["log-backup"] = json!({ "enable": false });
+    shown["log-backup"] = json!({ "enable": true, "max-flush-interval": "5s" });
     shown
 }

@@ -121,6 +121,9 @@ impl Drop for StopOnDrop {
 
 /// The components that the threads run.
 pub(crate) struct Parts {
+    pub(crate) feed: store::SystemFeed,
+    /// Where the entries of other regions go, for listeners to changes.
+    pub(crate) taps: store::taps::Taps,
     /// Each gets a thread, and there are as many appliers.
     pub(crate) shards: Vec<Shard>,
     pub(crate) log_writer: LogWriter,
@@ -194,7 +197,8 @@ impl Threads {
         let stop = StopOnDrop { mailbox: mailbox.clone(), stopping: stopping.clone() };
         let (jobs, mut running) = JobQueues::start(&parts, &mailbox, &stopping)?;
         let applier = |_| {
-            Applier::new(parts.engine.clone()).with_imports(ImportFolder::new(&parts.snapshots))
+            let applier = Applier::new(parts.engine.clone()).with_feed(parts.feed.clone());
+            applier.with_taps(parts.taps.clone()).with_imports(ImportFolder::new(&parts.snapshots))
         };
         let appliers = Arc::new(Crew::new("all appliers", (0..count).map(applier).collect()));
         let wiring = Arc::new(Wiring {

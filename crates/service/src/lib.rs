@@ -24,7 +24,9 @@
 //! | `backup` | backups, restores and imports: the stores' side and the commands' side |
 //! | `pd`, `etcd` | calls on the placement driver |
 //! | `local`, `driver` | the ways to this node's store and to the placement driver |
+//! | `callers` | the node's copy of the users and roles, and the caller of a call |
 //! | `memory`, `admission` | how much the node takes on: its memory, the pace of its disk |
+//! | `priority`, `metering` | the order of waiting requests; their costs by SQL statement |
 //! | `background`, `node` | unasked work; the steps of a start and a stop |
 //! | `errors`, `metrics` | refusals in the words of the protocol; counters |
 //! | `runtime`, `network`, `external` | the seams |
@@ -34,6 +36,7 @@
 mod admission;
 mod background;
 pub mod backup;
+pub mod callers;
 mod driver;
 mod errors;
 pub mod etcd;
@@ -41,14 +44,16 @@ pub mod external;
 pub mod kv;
 mod local;
 pub mod memory;
+pub mod metering;
 pub mod metrics;
 pub mod network;
 mod node;
 pub mod pd;
+mod priority;
 pub mod runtime;
 pub mod testing;
 
-pub use background::{gc, quiet, reporter};
+pub use background::{access_follower, gc, quiet, reporter};
 pub use backup::import;
 pub use driver::{link as placement_link, members};
 pub use kv::{KvService, deadlock, safe_ts, txn};

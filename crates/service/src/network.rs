@@ -14,6 +14,9 @@ use placement::PlacementError;
 use proto::backup::storage_backend::Backend;
 use proto::calls::{StoreReply, StoreRequest};
 use proto::deadlock::{DeadlockRequest, DeadlockResponse};
+use proto::pontoonpb::{
+    ControlRequest, ControlResponse, FollowRequest, FollowResponse, WorkRequest, WorkResponse,
+};
 use proto::{backup, import_sstpb, kvrpcpb, metapb, pdpb};
 use tokio::sync::mpsc;
 use tonic::metadata::{MetadataMap, MetadataValue};
@@ -62,6 +65,17 @@ pub trait Network: Send + Sync {
         patience: Duration,
     ) -> BoxFuture<'_, Result<import_sstpb::IngestResponse, LinkError>>;
 
+    /// Gives another store a task of a backup.
+    fn work(
+        &self,
+        to: StoreId,
+        _task: WorkRequest,
+        _patience: Duration,
+    ) -> BoxFuture<'_, Result<WorkResponse, LinkError>> {
+        let refusal = LinkError::Refused(format!("no task of a backup reaches store {to}"));
+        Box::pin(std::future::ready(Err(refusal)))
+    }
+
     /// Reports waits for locks to the detector on another store, which answers with deadlocks.
     fn detector(
         &self,
@@ -81,6 +95,13 @@ pub trait Network: Send + Sync {
         &self,
         heartbeats: mpsc::Receiver<pdpb::RegionHeartbeatRequest>,
     ) -> BoxFuture<'_, Result<Inbound<pdpb::RegionHeartbeatResponse>, String>>;
+
+    /// Asks that leader for the table of users. An error says why there is no answer.
+    fn follow_access(
+        &self,
+        request: FollowRequest,
+        patience: Duration,
+    ) -> BoxFuture<'_, Result<FollowResponse, String>>;
 
     /// The next call to the placement driver asks anew which node leads it.
     fn forget_placement_leader(&self);
@@ -129,6 +150,7 @@ pub enum PlacementCall {
     AskBatchSplit(pdpb::AskBatchSplitRequest),
     GetMinTs(pdpb::GetMinTsRequest),
     GetAllKeyspacesGcStates(pdpb::GetAllKeyspacesGcStatesRequest),
+    Control(ControlRequest),
 }
 
 /// The answer to the call of the same name.
@@ -146,6 +168,7 @@ pub enum PlacementAnswer {
     AskBatchSplit(pdpb::AskBatchSplitResponse),
     GetMinTs(pdpb::GetMinTsResponse),
     GetAllKeyspacesGcStates(pdpb::GetAllKeyspacesGcStatesResponse),
+    Control(Box<ControlResponse>),
 }
 
 impl PlacementCall {
@@ -163,6 +186,7 @@ impl PlacementCall {
             Self::AskBatchSplit(_) => "AskBatchSplit",
             Self::GetMinTs(_) => "GetMinTS",
             Self::GetAllKeyspacesGcStates(_) => "GetAllKeyspacesGCStates",
+            Self::Control(_) => "Control",
         }
     }
 }
@@ -181,6 +205,7 @@ impl PlacementAnswer {
             Self::AskBatchSplit(answer) => answer.header.as_ref(),
             Self::GetMinTs(answer) => answer.header.as_ref(),
             Self::GetAllKeyspacesGcStates(answer) => answer.header.as_ref(),
+            Self::Control(_) => None,
         }
     }
 }

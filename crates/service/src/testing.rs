@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use base::{ClusterId, Peer, PeerId, Region, RegionId, StoreId, Term};
 use futures_util::future::BoxFuture;
-use placement::{Members, Settings};
+use placement::{Members, Settings, no_etcd_keys};
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use storage::disk::MemoryDisk;
 use storage::engine::MemoryEngine;
@@ -18,6 +18,7 @@ use tonic::Status;
 use txn::ApiVersion;
 
 use crate::background::gc::Gc;
+use crate::callers::Caller;
 use crate::driver::host::PlacementHost;
 use crate::driver::members::Membership;
 use crate::local::handle::{StoreHandle, StoreParts};
@@ -48,7 +49,7 @@ pub fn leading(term: Term) -> (PlacementHost, impl FnMut() -> Option<Proposal>) 
         metrics: Arc::default(),
     });
     let host = PlacementHost::new(store, Settings::default());
-    host.lead(&report(term)).expect("there are no rows");
+    host.lead_with(&report(term), no_etcd_keys(CLUSTER)).expect("there are no rows");
     let next = move || match next()? {
         ShardInput::Propose(proposal) => Some(proposal),
         _ => panic!("no proposal"),
@@ -84,6 +85,7 @@ impl Membership for NoMembers {
     fn keep_alive(
         &self,
         _: LeaseKeepAliveRequest,
+        _: Option<Caller>,
     ) -> BoxFuture<'_, Result<LeaseKeepAliveResponse, Status>> {
         Box::pin(ready(Err(Status::unavailable("no member is known"))))
     }

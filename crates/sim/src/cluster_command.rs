@@ -67,6 +67,10 @@ impl Command {
                 "--minimise" => command.minimise = true,
                 "--no-admin" => command.options.admin.clear(),
                 "--backups" => command.options.backups = true,
+                "--changes" => command.options.changes = true,
+                "--encryption" => command.options.encryption = Some(true),
+                "--etcd" => command.options.etcd = Some(true),
+                "--no-etcd" => command.options.etcd = Some(false),
                 "--transactions" => command.options.transactions = Some(true),
                 "--no-transactions" => command.options.transactions = Some(false),
                 _ => {
@@ -311,6 +315,9 @@ fn flags(command: &Command) -> String {
     if options.admin.is_empty() && !usual.admin.is_empty() {
         flags += " --no-admin";
     }
+    if options.changes {
+        flags += " --changes";
+    }
     if options.backups {
         flags += " --backups";
     }
@@ -318,6 +325,14 @@ fn flags(command: &Command) -> String {
         Some(true) => flags += " --transactions",
         Some(false) => flags += " --no-transactions",
         None => {}
+    }
+    match options.etcd.filter(|_| options.etcd != usual.etcd) {
+        Some(true) => flags += " --etcd",
+        Some(false) => flags += " --no-etcd",
+        None => {}
+    }
+    if options.encryption != usual.encryption {
+        flags += " --encryption";
     }
     flags
 }

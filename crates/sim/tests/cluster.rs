@@ -29,6 +29,25 @@ fn clusters_keep_their_promises() {
     assert_eq!(totals.tangled, 0, "histories that nobody can tell: {totals}");
 }
 
+/// The same with listeners: events give the state at each checkpoint, and so does a restore.
+#[test]
+fn watches_and_logs_keep_their_promises() {
+    let options = Options { changes: true, ..Options::default() };
+    let mut totals = Totals::default();
+    for seed in 0..12 {
+        match run_caught(seed, &options) {
+            Ok(report) => totals.add(&report.totals),
+            Err(broken) => panic!("{broken}\nagain: ./x sim --seed {seed} --changes --trace"),
+        }
+    }
+    let counts = totals.backups;
+    assert!(counts.changes_heard > 2_000 && counts.checkpoints_compared > 300, "{totals}");
+    assert!(counts.watches_resumed > 20 && counts.ranges_deleted > 10, "{totals}");
+    assert!(totals.merges > 5, "{totals}");
+    let twice = [0, 0].map(|seed| run_caught(seed, &options).map(|report| report.hash).ok());
+    assert_eq!(twice[0], twice[1], "a seed is one run");
+}
+
 /// The same with backups: each restore equals the model, and promised history stays.
 #[test]
 fn backups_keep_their_promises() {
@@ -43,6 +62,7 @@ fn backups_keep_their_promises() {
     let counts = totals.backups;
     assert!(counts.incremental > 50 && counts.failed > 20 && counts.resumed > 0, "{totals}");
     assert!(counts.ranges_deleted > 10 && counts.imports > 10 && counts.old_reads > 10, "{totals}");
+    assert!(counts.files > 10, "{totals}");
     assert!(counts.keys_certain > counts.keys_compared / 3, "the model says little: {totals}");
     assert!(totals.collected > 100 && totals.merges > 10, "{totals}");
     let twice = [0, 0].map(|seed| run_caught(seed, &options).map(|report| report.hash).ok());
@@ -62,6 +82,26 @@ fn transactions_keep_their_promises() {
     }
     println!("{totals}");
     assert!(totals.txns_committed > 1_000 && totals.sums > 100, "{totals}");
+}
+
+/// The same with etcd's clients.
+#[test]
+fn etcd_keeps_its_promises() {
+    let options = Options::etcd();
+    let run = |seed| {
+        run_caught(seed, &options).unwrap_or_else(|broken| {
+            panic!("{broken}\nagain: ./x sim --seed {seed} --etcd --no-transactions --clients 1")
+        })
+    };
+    let reports: Vec<_> = (0..8).map(run).collect();
+    let mut totals = Totals::default();
+    reports.iter().for_each(|report| totals.add(&report.totals));
+    let counts = totals.etcd;
+    assert!(counts.revisions > 2_000 && counts.unanswered > 0, "{totals}");
+    assert!(counts.follower_reads > 500 && counts.events > 5_000, "{totals}");
+    assert!(counts.cancelled > 20 && counts.outlived > 4, "{totals}");
+    assert!(counts.renewals > 100 && counts.expired > 20, "{totals}");
+    assert_eq!(run(0), reports[0], "a seed is one history");
 }
 
 /// The same seed gives the same run, and another seed another.

@@ -27,5 +27,5 @@ fn every_broken_rule_of_backups_is_found() {
     let of_backups = Mutation::all().into_iter().filter(|it| matches!(it, Mutation::Backup(_)));
     let hunts: Vec<_> = of_backups.map(|mutation| cluster::hunt(mutation, LIMIT)).collect();
     hunts.iter().for_each(|hunt| println!("{hunt}"));
-    assert_eq!(hunts.iter().filter(|hunt| hunt.found.is_some()).count(), 3);
+    assert_eq!(hunts.iter().filter(|hunt| hunt.found.is_some()).count(), 4);
 }

@@ -55,7 +55,13 @@ struct Args {
     /// Size of each node's disk
     #[arg(long, default_value_t = 600)]
     disk_mib: u64,
-    /// The operator's actions, separated by commas [default: all but rewind]
+    /// Whether the nodes encrypt their files [default: for seeds 1, 4, 7, ...]
+    #[arg(long)]
+    encryption: Option<bool>,
+    /// Add a watch and replays, from backups in the program `minio` on the path
+    #[arg(long)]
+    minio: bool,
+    /// The operator's actions, separated by commas [default: all but replay and rewind]
     #[arg(long, value_delimiter = ',')]
     only: Vec<Action>,
 }
@@ -116,11 +122,18 @@ async fn soak(
 ) -> Result<(), Stuck> {
     let mut prng = Prng::new(args.seed);
     let Args { memory_mib, disk_mib, .. } = *args;
-    let machines = Machines::prepare(program, folder, memory_mib, disk_mib, journal.clone())?;
+    let mut machines = Machines::prepare(program, folder, memory_mib, disk_mib, journal.clone())?;
+    if args.encryption.unwrap_or(args.seed % 3 == 1) {
+        machines.encrypt()?;
+    }
     let mut cluster = Cluster::found(machines).await?;
     let db = cluster.connect().await?;
     let dialer = cluster.machines().dialer.clone();
-    let clients = Clients::start(db, dialer, cluster.addresses(), prng.fork(), journal).await?;
+    let mut clients = Clients::start(db, dialer, cluster.addresses(), prng.fork(), journal).await?;
+    let replays = args.minio || args.only.contains(&Action::Replay);
+    if replays && cluster.schedule_backups(args.minio).await? {
+        clients.add_watch(&mut prng).await?;
+    }
     let operated = Operator::new(&mut cluster, &clients, prng).work(&args.only, length).await;
     // The histories are worth a check in a cluster that does not heal, too.
     if let Err(Stuck(why)) = operated {
@@ -128,5 +141,8 @@ async fn soak(
         cluster.describe().await;
     }
     cluster.watching(Box::pin(clients.finish())).await?;
+    if cluster.machines().is_encrypted {
+        cluster.check_encryption().await?;
+    }
     cluster.ctl(&["check"]).await
 }

@@ -11,9 +11,10 @@ use std::time::{Duration, Instant};
 use base::Prng;
 use clap::ValueEnum;
 use rustix::process::Signal;
+use serde_json::Value;
 
-use crate::clients::Clients;
-use crate::cluster::{Cluster, MACHINES, Node, list, succeed};
+use crate::clients::{Clients, State};
+use crate::cluster::{Cluster, MACHINES, Node, Shelf, list, succeed};
 use crate::journal::{Journal, Stuck};
 
 /// An action of the operator.
@@ -35,6 +36,8 @@ pub enum Action {
     Rotate,
     /// A backup, restored into a new cluster
     Backup,
+    /// The state of a moment, restored from the scheduled backups and their log
+    Replay,
     /// All disks go back to an earlier state, which loses writes: shows that the checks can fail
     Rewind,
 }
@@ -55,7 +58,10 @@ impl<'a> Operator<'a> {
 
     /// Begins actions for `length`, and leaves a healthy cluster.
     pub async fn work(mut self, only: &[Action], length: Duration) -> Result<(), Stuck> {
-        let all = Action::value_variants().iter().copied().filter(|one| *one != Action::Rewind);
+        let is_usual = |one: &Action| {
+            *one != Action::Rewind && (*one != Action::Replay || self.cluster.shelf.is_some())
+        };
+        let all = Action::value_variants().iter().copied().filter(is_usual);
         let actions: Vec<Action> = if only.is_empty() { all.collect() } else { only.to_vec() };
         let mut deck = Vec::new();
         let began = Instant::now();
@@ -64,6 +70,9 @@ impl<'a> Operator<'a> {
                 deck.clone_from(&actions);
             }
             let action = deck.swap_remove(self.prng.below(deck.len() as u64) as usize);
+            if self.cluster.machines().is_encrypted {
+                self.cluster.rotate_data_keys().await;
+            }
             self.pause(3).await;
             Box::pin(self.act(action)).await?;
             self.journal.count(&format!("{action:?}").to_lowercase());
@@ -88,6 +97,7 @@ impl<'a> Operator<'a> {
             Action::Fill => self.fill().await,
             Action::Rotate => self.rotate().await,
             Action::Backup => self.back_up().await,
+            Action::Replay => self.replay().await,
             Action::Rewind => self.rewind().await,
         }
     }
@@ -240,7 +250,7 @@ impl<'a> Operator<'a> {
             Ok(_) => {
                 let expected = self.clients.still_there(before);
                 self.cluster.ctl(&["backup", "verify", &place]).await?;
-                if let Some(address) = self.restore(&place).await? {
+                if let Some(address) = self.restore(&["--from", &place]).await? {
                     let db = self.cluster.connect_to(&address).await?;
                     let checked = Box::pin(self.clients.check_restored(&db, &expected));
                     self.cluster.watching(checked).await;
@@ -254,15 +264,56 @@ impl<'a> Operator<'a> {
         Ok(())
     }
 
+    async fn replay(&mut self) -> Result<(), Stuck> {
+        let Some(place) = self.cluster.shelf.as_ref().map(Shelf::place) else { return Ok(()) };
+        self.journal.note("a moment is restored, before which the backups' server goes away");
+        self.until_restorable(0).await?;
+        self.cluster.shelf.iter_mut().for_each(Shelf::go_away);
+        self.pause(10).await;
+        let wanted = self.cluster.watching(Box::pin(self.clients.state())).await?;
+        self.disturb().await?;
+        self.cluster.shelf.iter_mut().try_for_each(Shelf::come_back)?;
+        self.until_restorable(wanted.ts.0).await?;
+        let at = wanted.ts.0.to_string();
+        if let Some(address) =
+            self.restore(&["--from", &place, "--at", &at, "--raw-as-of-backup"]).await?
+        {
+            let db = self.cluster.connect_to(&address).await?;
+            let restored = self.cluster.watching(Box::pin(State::now(&db))).await?;
+            if let Err(Stuck(why)) = restored.check_equals(&wanted) {
+                self.journal.find("replay", why);
+            }
+        }
+        self.cluster.target = None;
+        Ok(())
+    }
+
+    /// Waits until the log reaches from a full backup to `ts`.
+    async fn until_restorable(&mut self, ts: u64) -> Result<(), Stuck> {
+        let reaches = async |cluster: &mut Cluster| {
+            let shown = cluster.try_ctl(&["--json", "backup", "schedule"]).await;
+            let shown = shown.map_err(|Stuck(why)| why)??;
+            let page: Value = serde_json::from_str(&shown).map_err(|_| shown)?;
+            let log = &page["log"];
+            match log["checkpoint"].as_u64() >= Some(ts) && !log["full_backup"].is_null() {
+                true => Ok(()),
+                false => {
+                    Err(format!("the log lags: {} {}", log["trouble"], log["full_backup_trouble"]))
+                }
+            }
+        };
+        self.cluster.until(reaches).await
+    }
+
     /// Restores into a new cluster of one node, and returns its address.
-    async fn restore(&mut self, place: &str) -> Result<Option<String>, Stuck> {
+    async fn restore(&mut self, flags: &[&str]) -> Result<Option<String>, Stuck> {
         let began = Instant::now();
         let mut target = Node::new(self.cluster.machines(), MACHINES)?;
         target.start(self.cluster.machines(), &[])?;
         let address = target.address.clone();
         self.cluster.target = Some(target);
         self.cluster.until(async |cluster| cluster.get(&address, "/ready").await).await?;
-        let restore = self.cluster.begin_ctl(&address, &["restore", "--from", place])?;
+        let restore = self.cluster.begin_ctl(&address, &[&["restore"], flags].concat())?;
         match self.cluster.end_ctl(restore).await? {
             Ok(text) => self.journal.detail(format_args!("after {:.1?}: {text}", began.elapsed())),
             Err(why) => {

@@ -48,6 +48,8 @@ pub const RECENTLY_DESTROYED_RANGES: [u8; 2] = [LOCAL_PREFIX, 0x23];
 pub const COLLECTED_BELOW: [u8; 2] = [LOCAL_PREFIX, 0x21];
 /// The store's `gc.ratio-threshold`, as a tool has set it. TiKV keeps this in its file of settings.
 pub const GC_RATIO_THRESHOLD: [u8; 2] = [LOCAL_PREFIX, 0x22];
+/// The store's copy of the table of users and roles. Also specific to Pontoon.
+pub const ACCESS_TABLE: [u8; 2] = [LOCAL_PREFIX, 0x24];
 
 const REGION_RAFT_PREFIX: u8 = 0x02;
 const REGION_META_PREFIX: u8 = 0x03;

@@ -27,10 +27,11 @@
 //! Invariants: what `sync` returned for is there after any crash; damage that is more than a torn
 //! tail is told and never read over; nothing here panics on bytes that it finds on a disk.
 //!
-//! Where to start: [`engine`] for data, [`log`] for entries. Tests: scripts, random operations and
-//! crashes beside each.
+//! Where to start: [`engine`] for data, [`log`] for entries, [`encrypted`] for their keys.
+//! Tests: scripts, random operations and crashes beside each.
 
 pub mod disk;
+pub mod encrypted;
 pub mod engine;
 pub mod keys;
 pub mod log;

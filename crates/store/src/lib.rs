@@ -88,6 +88,7 @@ pub mod snapshot;
 pub mod split_check;
 mod start;
 mod store_wide;
+mod system_feed;
 
 pub use applied::{Applied, Milestone};
 pub use apply::{Applier, ApplyInput, ApplyOutbox, ApplyTask, Installation, Waiting};
@@ -111,6 +112,7 @@ pub use log_writer::{Done, LogOutbox, LogStep, LogWrite, LogWriter};
 pub use merge::{Absorbed, MergeState};
 pub use messages::{RaftMessage, SnapshotCredit, StoreAlive};
 pub use outbox::Outbox;
+pub use read::taps;
 pub use read::{
     LeaderClaim, OpenClaim, Purpose, ReadFrom, ReadPermit, ReadRefusal, RegionView, RegionViews,
     RequestHeader, SafePoint, SafeTimes,
@@ -124,3 +126,4 @@ pub use request::{
 pub use router::{Effect, Host, Router, Stopped};
 pub use shard::{Due, Shard};
 pub use start::{RecoverError, Recovered, ReplicaStart, bootstrap, last_applied, recover};
+pub use system_feed::{SystemChange, SystemFeed};

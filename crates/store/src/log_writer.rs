@@ -122,6 +122,7 @@ impl LogWriter {
     }
 
     fn write(&mut self, inbox: &mut [LogWrite]) -> Result<(), LogError> {
+        self.log.renew()?;
         // A write of the file costs as much as some KiB in it, so small batches share a record.
         let mut batches = inbox.iter_mut().map(|write| &mut write.batch);
         if let Some(mut record) = batches.next() {

@@ -15,7 +15,8 @@ pub const FILE_LINES_MAX: usize = 600;
 pub const FUNCTION_LINES_MAX: usize = 60;
 
 /// Crates that decide, and so must run the same on a simulated clock, disk and network.
-pub(crate) const CORE: [&str; 7] = ["base", "raft", "storage", "store", "etcd", "placement", "txn"];
+pub(crate) const CORE: [&str; 8] =
+    ["base", "raft", "storage", "store", "access", "etcd", "placement", "txn"];
 
 /// Core crates whose state must not depend on how a hash map was seeded.
 const ORDERED: [&str; 5] = ["raft", "store", "etcd", "placement", "txn"];

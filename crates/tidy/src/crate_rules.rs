@@ -9,20 +9,23 @@ use crate::manifest::{self, Dependency};
 use crate::tree::File;
 
 /// The workspace crates that a crate may use. Down only: see docs/ARCHITECTURE.md.
-const MAY_USE: [(&str, &[&str]); 21] = [
+const MAY_USE: [(&str, &[&str]); 25] = [
     ("base", &[]),
     ("proto", &["base"]),
     ("external", &["base"]),
     ("tidy", &[]),
     ("raft", &["base"]),
-    ("storage", &["base"]),
+    ("encryption", &["base"]),
+    ("shim", &["encryption"]),
+    ("storage", &["base", "encryption", "shim"]),
     ("coprocessor", &["base"]),
     ("txn", &["base", "proto", "storage"]),
     // Depends only on the protocol, so that the client works unchanged over any link.
     ("client", &["base", "proto"]),
     ("net", &["base", "proto", "external"]),
     ("etcd", &["base", "proto"]),
-    ("placement", &["base", "proto", "etcd"]),
+    ("access", &["base", "proto"]),
+    ("placement", &["base", "proto", "access", "etcd"]),
     ("store", &["base", "proto", "raft", "storage"]),
     // As a client it ends the transactions that garbage collection cannot wait for.
     (
@@ -30,6 +33,7 @@ const MAY_USE: [(&str, &[&str]); 21] = [
         &[
             "base",
             "proto",
+            "access",
             "coprocessor",
             "storage",
             "txn",
@@ -39,12 +43,15 @@ const MAY_USE: [(&str, &[&str]); 21] = [
             "external",
         ],
     ),
-    ("web", &["base", "proto", "net", "placement", "storage", "store", "service"]),
+    ("profile", &[]),
+    ("web", &["base", "proto", "net", "placement", "profile", "storage", "store", "service"]),
     (
         "server",
         &[
             "base",
             "proto",
+            "access",
+            "encryption",
             "raft",
             "storage",
             "txn",
@@ -64,6 +71,8 @@ const MAY_USE: [(&str, &[&str]); 21] = [
             "base",
             "checkers",
             "proto",
+            "access",
+            "encryption",
             "raft",
             "coprocessor",
             "storage",
@@ -76,10 +85,10 @@ const MAY_USE: [(&str, &[&str]); 21] = [
         ],
     ),
     // Shows the rows of a database to people, and hosts the backups of `service`.
-    ("tools", &["base", "proto", "coprocessor", "client", "net", "storage", "service"]),
+    ("tools", &["base", "proto", "access", "coprocessor", "client", "net", "storage", "service"]),
     // Knows the nodes only as processes, so that it tests any build.
     ("soak", &["base", "checkers", "proto", "coprocessor", "client", "net", "tools"]),
-    ("pontoon", &["base", "proto", "coprocessor", "server", "client", "net", "tools"]),
+    ("pontoon", &["base", "proto", "coprocessor", "server", "client", "net", "profile", "tools"]),
 ];
 
 /// Limit on the external dependencies of a crate in [`CORE`].
@@ -109,6 +118,15 @@ pub fn layers(files: &[File]) -> Vec<Finding> {
         }
     }
     found
+}
+
+/// Files with leave for unsafe code outside the shim.
+pub fn unsafe_code(files: &[File]) -> Vec<Finding> {
+    let lint = ["unsafe", "code,"].join("_");
+    let others = files.iter().filter(|file| file.is_rust() && file.crate_name() != Some("shim"));
+    let allows = |file: &&File| file.text.replace(')', ",").contains(&lint);
+    let why = || "unsafe code belongs into the crate `shim`".to_owned();
+    others.filter(allows).map(|file| finding(file, 0, "unsafe", why())).collect()
 }
 
 /// Crates without the workspace's lints.

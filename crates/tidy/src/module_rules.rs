@@ -13,7 +13,8 @@ pub const FOLDER_FILES_MAX: usize = 20;
 const CALLS: &str = "calls";
 
 /// Crates whose modules have no import cycle. Add a crate once its cycles are gone.
-const WITHOUT_CIRCLES: [&str; 20] = [
+const WITHOUT_CIRCLES: [&str; 21] = [
+    "access",
     "base",
     "checkers",
     "client",

@@ -98,3 +98,8 @@ fn core_crates_have_few_dependencies() {
 fn dependencies_have_reasons() {
     expect_none("dependency-reason", crate_rules::dependency_reasons(&tree::read()));
 }
+
+#[test]
+fn one_crate_has_all_unsafe_code() {
+    expect_none("unsafe", crate_rules::unsafe_code(&tree::read()));
+}

@@ -40,10 +40,12 @@ fn each_rule_is_hunted_and_has_its_switches_in_one_place() {
     let rules = &rules.expect("the list of rules").text;
     let all = names_after(between(rules, "pub enum Rule {", "\n}"), "\n    ");
     let listed = |name| names_after(between(rules, name, "];"), "Self::");
-    let hunted = ["const OF_STORE", "const OF_TXN", "const OF_BACKUP"].map(listed);
+    let hunted =
+        ["const OF_STORE", "const OF_TXN", "const OF_BACKUP", "const OF_ETCD", "const OF_FEED"];
+    let hunted = hunted.map(listed);
     assert_eq!(hunted.into_iter().flatten().collect::<BTreeSet<_>>(), all);
 
-    let crates = ["storage", "store", "placement", "txn", "service"];
+    let crates = ["storage", "store", "placement", "etcd", "txn", "service"];
     let product = files.iter().filter(|file| file.is_source_of(&crates));
     let product: String = product.map(|file| file.text.as_str()).collect();
     let in_product = names_after(&product, "keep(Rule::");

@@ -33,6 +33,10 @@ impl Connection {
         };
         let served = link.api_version().await;
         if served.is_none() && given.is_none() {
+            // A caller without a login learns nothing, and another version would not help.
+            if let Err(refused @ ClientError::Refused { .. }) = link.placement().stores().await {
+                return Err(refused.into());
+            }
             let text = "no store says which version of the API it serves, so it is taken for 1";
             complain(format_args!("pontoon: {text}: --api-version names another"));
         }
@@ -65,6 +69,7 @@ fn choose(given: Option<ApiVersion>, served: Option<ApiVersion>) -> (ApiVersion,
             let serves = name(served);
             let text =
                 format!("--api-version {flag} is given, the cluster serves version {serves}");
+            let text = text + ": leave the flag out";
             (given, Some(text))
         }
         // Requests to the two modes of version 1 are the same.
@@ -99,8 +104,8 @@ mod tests {
             assert_eq!(choose(given, served), (spoken, None), "{given:?} {served:?}");
         }
         let (spoken, text) = choose(Some(V1), Some(V2));
-        let expected = "--api-version 1 is given, the cluster serves version 2";
+        let expected = "--api-version 1 is given, the cluster serves version 2: leave the flag out";
         assert_eq!((spoken, text.as_deref()), (V1, Some(expected)));
-        assert!(choose(Some(V2), Some(V1Ttl)).1.is_some_and(|text| text.ends_with("version 1ttl")));
+        assert!(choose(Some(V2), Some(V1Ttl)).1.is_some_and(|text| text.contains("version 1ttl")));
     }
 }

@@ -7,6 +7,7 @@ use client::ApiVersion;
 use net::{CertificateFiles, Certificates, Dialer, Use};
 
 use super::CommandError;
+use crate::login::with_login;
 
 /// The error as one line that names the flag and, where there is a likely one, the flag that was
 /// meant.
@@ -16,7 +17,10 @@ pub fn flag_error(error: &clap::Error) -> String {
         let usage = text.lines().find_map(|line| line.strip_prefix("Usage: ")).unwrap_or("pontoon");
         let words = usage.split(' ').take_while(|word| !word.starts_with(['[', '<']));
         let program = words.collect::<Vec<_>>().join(" ");
-        return format!("a command is missing: {program} --help lists them");
+        let listed = text.lines().skip_while(|line| *line != "Commands:").skip(1);
+        let rows = listed.take_while(|line| !line.is_empty()).filter(|row| !row.starts_with("   "));
+        let names: Vec<_> = rows.filter_map(|row| row.split_whitespace().next()).collect();
+        return format!("a command is missing: {} ({program} --help says more)", names.join(", "));
     }
     let message = text.split("\n\n").next().unwrap_or_default();
     let message = message.strip_prefix("error: ").unwrap_or(message);
@@ -63,11 +67,11 @@ impl TlsArgs {
                     let text = "TLS needs --ca, and mostly --cert and --key";
                     Err(CommandError::new(format_args!("{address}: {text}")))
                 }
-                None => Ok(Dialer::default()),
+                None => Ok(with_login(Dialer::default())),
             };
         };
         let certificates = Certificates::open(CertificateFiles { ca, own }, Use::Client);
-        certificates.map(|files| Dialer::new(Some(files))).map_err(CommandError::new)
+        certificates.map(|files| with_login(Dialer::new(Some(files)))).map_err(CommandError::new)
     }
 }
 
@@ -122,7 +126,7 @@ mod tests {
 
     #[test]
     fn the_flag_is_named() {
-        assert_eq!(line(""), "a command is missing: pontoon --help lists them");
+        assert_eq!(line(""), "a command is missing: shell, bench (pontoon --help says more)");
         assert!(line("frob").contains("'frob'"));
         assert_eq!(line("shel"), "unrecognized subcommand 'shel' (did you mean shell?)");
         assert!(line("shell --adr x").contains("'--adr'"));

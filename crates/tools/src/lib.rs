@@ -5,7 +5,9 @@
 //!   shell ─┐
 //!   bench ─┴─▶ client over remote ── gRPC ──▶ any node, this one or TiKV
 //!   ctl ─────▶ remote ── HTTP ──▶ the nodes of a cluster
-//!     └─ backup ─▶ service::backup ── gRPC ──▶ stores
+//!     ├─ etcd ── gRPC ──▶ the placement driver's leader
+//!     └─ backup ─┬─▶ service::backup ── gRPC ──▶ stores
+//!   data ────────┘
 //! ```
 //!
 //! A change of crate `server` does not compile this crate anew.
@@ -14,13 +16,20 @@ mod backup;
 pub mod bench;
 mod connection;
 pub mod ctl;
+pub mod data;
+mod etcd;
 mod flags;
+mod keyspaces;
+mod login;
+mod moment;
 mod outage;
 pub mod remote;
 pub mod shell;
 mod table;
+pub mod watch;
 
 pub use flags::{TlsArgs, flag_error};
+pub use login::{log_in, user_flag};
 
 use std::fmt;
 use std::io::Write;
@@ -37,18 +46,39 @@ pub fn complain(line: impl fmt::Display) {
 
 /// A command that failed, told in one line.
 #[derive(Debug)]
-pub struct CommandError(String);
+pub struct CommandError {
+    line: String,
+    exit_code: u8,
+}
 
 impl CommandError {
     /// The line to print.
     pub fn new(line: impl fmt::Display) -> CommandError {
-        CommandError(line.to_string())
+        CommandError { line: line.to_string(), exit_code: 1 }
+    }
+
+    /// The code with which the program ends: 1, or 2 where a condition did not hold.
+    pub fn exit_code(&self) -> u8 {
+        self.exit_code
+    }
+
+    /// The same of a command that writes. Its first call only reads, so a refusal names the role
+    /// for backups, which reads all keys and would not be enough.
+    pub(crate) fn of_writer(self) -> CommandError {
+        let lack = |right: access::Right| format!("needs the role {}", right.role());
+        let line = self.line.replace(&lack(access::Right::Backup), &lack(access::Right::Restore));
+        CommandError { line, ..self }
+    }
+
+    /// A command that worked, and found its condition false.
+    pub(crate) fn unmet(line: impl fmt::Display) -> CommandError {
+        CommandError { exit_code: 2, ..CommandError::new(line) }
     }
 }
 
 impl fmt::Display for CommandError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.line)
     }
 }
 

@@ -15,6 +15,15 @@ impl Table {
         self.rows.push(cells);
     }
 
+    /// An object for each row, with the headings as names: `lives (ms)` becomes `lives_ms`.
+    pub(crate) fn objects(&self) -> impl Iterator<Item = serde_json::Value> {
+        let name = |heading: &String| heading.replace(" (", "_").replace(')', "");
+        let object = move |row: &Vec<String>| {
+            self.rows[0].iter().map(name).zip(row.iter().map(String::as_str)).collect()
+        };
+        self.rows[1..].iter().map(object)
+    }
+
     /// Renders the table. Columns of numbers are right-aligned.
     pub(crate) fn text(&self) -> String {
         let columns = self.rows[0].len();

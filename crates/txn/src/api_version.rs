@@ -28,6 +28,9 @@ pub(crate) const TXN_PREFIX: u8 = b'x';
 /// A key of version 2 begins with its kind and the number of its keyspace.
 const KEYSPACE_BYTES: usize = 4;
 
+/// The remedy for a key without its mode and keyspace.
+const V2_KEYS: &str = "set the client to API V2, so that it puts a keyspace before each key";
+
 /// The mode of a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ApiVersion {
@@ -45,7 +48,11 @@ pub enum ApiVersion {
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum RequestError {
     /// The request was made for a store in another mode.
-    #[error("API version mismatch: this store runs {}, the request has {requested}", store.name())]
+    #[error(
+        "API version mismatch: this store runs {}, the request has {requested}: {}",
+        store.name(),
+        store.remedy()
+    )]
     ApiVersion {
         /// The store's mode.
         store: ApiVersion,
@@ -53,13 +60,16 @@ pub enum RequestError {
         requested: String,
     },
     /// A V2 key or range that does not lie among the raw keys.
-    #[error("key mode mismatch: in API V2 the key {} is not a raw key", hex(key))]
+    #[error("key mode mismatch: in API V2 the key {} is not a raw key: {V2_KEYS}", hex(key))]
     KeyMode {
         /// User form.
         key: Bytes,
     },
     /// A key or range of a transaction that does not lie where the request's version has them.
-    #[error("key mode mismatch: in API V2 the key {} is not a transactional key", hex(key))]
+    #[error(
+        "key mode mismatch: in API V2 the key {} is not a transactional key: {V2_KEYS}",
+        hex(key)
+    )]
     TxnKeyMode {
         /// User form.
         key: Bytes,
@@ -77,7 +87,10 @@ pub enum RequestError {
         size: usize,
     },
     /// A time to live for a store that keeps none.
-    #[error("ttl is not enabled in this store, but the request has one")]
+    #[error(
+        "ttl is not enabled in this store, but the request has one: expiry needs a new cluster \
+         with --api-version 2 or 1ttl, into which `pontoon ctl backup` and `restore` move the data"
+    )]
     TtlNotEnabled,
     /// A batch with neither no, nor one, nor as many times to live as pairs.
     #[error("the request has {ttls} ttls for {pairs} pairs: give none, one for all, or one each")]
@@ -143,6 +156,18 @@ impl ApiVersion {
             Self::V1 => "V1",
             Self::V1Ttl => "V1TTL",
             Self::V2 => "V2",
+        }
+    }
+
+    /// The ways out for a client whose request does not fit this mode.
+    fn remedy(self) -> &'static str {
+        match self {
+            Self::V1 => "set the client to V1, or found a new cluster with --api-version 2",
+            Self::V1Ttl => {
+                "it serves raw requests of V1 only; transactions and keyspaces need a new cluster \
+                 with --api-version 2"
+            }
+            Self::V2 => "set the client to V2, or found a new cluster with --api-version 1",
         }
     }
 
@@ -278,7 +303,8 @@ mod tests {
         assert_eq!(ApiVersion::from_number(3), None);
         assert_eq!(
             ApiVersion::V1.check_raw_request(2).expect_err("V2 in a V1 store").to_string(),
-            "API version mismatch: this store runs V1, the request has V2"
+            "API version mismatch: this store runs V1, the request has V2: set the client to V1, \
+             or found a new cluster with --api-version 2"
         );
     }
 

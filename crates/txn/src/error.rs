@@ -1,4 +1,7 @@
 //! Why a transactional command has no answer, and who must act.
+//!
+//! Some errors reach a client only as text, in `abort` or `retryable`. There TiKV writes the name
+//! of its error, and programs search for that name: so our texts begin with it.
 
 use base::TimeStamp;
 use bytes::Bytes;
@@ -97,8 +100,8 @@ pub enum KeyError {
     #[error("key {:?} is locked by {}", .0.key, .0.lock.start_ts)]
     Locked(LockInfo),
     /// Another transaction wrote the key in between, or this transaction is rolled back.
-    #[error("write conflict ({:?}) of {} with {} on {:?}", .0.reason, .0.start_ts,
-        .0.conflict_ts, .0.key)]
+    #[error("WriteConflict: write conflict ({:?}) of {} with {} on {:?}", .0.reason,
+        .0.start_ts, .0.conflict_ts, .0.key)]
     Conflict(Conflict),
     /// The key has a value although it must not.
     #[error("key {key:?} already exists")]
@@ -241,7 +244,7 @@ pub struct DeadlockFound {
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum Abort {
     /// A rollback came too late.
-    #[error("transaction {start_ts} is already committed at {commit_ts} on {key:?}")]
+    #[error("Committed: transaction {start_ts} is already committed at {commit_ts} on {key:?}")]
     Committed {
         /// Of the transaction.
         start_ts: TimeStamp,
@@ -251,7 +254,7 @@ pub enum Abort {
         key: Bytes,
     },
     /// A prewrite relied on a pessimistic lock that is gone and cannot be had again.
-    #[error("pessimistic lock of {start_ts} on {key:?} not found")]
+    #[error("PessimisticLockNotFound: pessimistic lock of {start_ts} on {key:?} not found")]
     PessimisticLockNotFound {
         /// Of the transaction.
         start_ts: TimeStamp,
@@ -259,7 +262,10 @@ pub enum Abort {
         key: Bytes,
     },
     /// The transaction that wants a pessimistic lock is rolled back on the key.
-    #[error("transaction {start_ts} was rolled back on {key:?}, it gets no pessimistic lock")]
+    #[error(
+        "PessimisticLockRolledBack: transaction {start_ts} was rolled back on {key:?}, it gets no \
+         pessimistic lock"
+    )]
     PessimisticLockRolledBack {
         /// Of the transaction.
         start_ts: TimeStamp,
@@ -267,7 +273,10 @@ pub enum Abort {
         key: Bytes,
     },
     /// The transaction's own lock is of the other kind than the request allows.
-    #[error("the lock of {start_ts} on {key:?} is {found:?}, which the request does not allow")]
+    #[error(
+        "LockTypeNotMatch: the lock of {start_ts} on {key:?} is {found:?}, which the request does \
+         not allow"
+    )]
     LockType {
         /// Of the transaction.
         start_ts: TimeStamp,
@@ -276,10 +285,23 @@ pub enum Abort {
         /// The kind of the lock that was found.
         found: LockKind,
     },
-    /// Timestamps of a request contradict each other.
+    /// A commit that would not come after its start, or that no read could see.
+    #[error("InvalidTxnTso: transaction {start_ts} cannot commit at {commit_ts}: {why}")]
+    CommitTs {
+        /// Of the transaction.
+        start_ts: TimeStamp,
+        /// As asked for.
+        commit_ts: TimeStamp,
+        /// The defect.
+        why: &'static str,
+    },
+    /// The client could not tell which keys are locked.
+    #[error("LockIfExistsFailed: lock_only_if_exists is set, but return_values is not")]
+    LockIfExists,
+    /// A timestamp of the request cannot be used.
     #[error("invalid timestamps: {what} (start {start_ts}, other {other_ts})")]
     Timestamps {
-        /// The rule that is broken.
+        /// The defect.
         what: &'static str,
         /// Of the transaction.
         start_ts: TimeStamp,
@@ -296,8 +318,20 @@ pub enum Abort {
         number: i32,
     },
     /// A key that must not be written in this store's mode, or is too long.
-    #[error(transparent)]
+    #[error("{}", .0.for_transactions())]
     Key(#[from] RequestError),
+}
+
+impl RequestError {
+    /// The text for the client of a transaction. Raw calls have no names in their texts.
+    pub fn for_transactions(&self) -> String {
+        match self {
+            Self::ApiVersion { .. } => format!("ApiVersionNotMatched: {self}"),
+            Self::KeyMode { .. } | Self::TxnKeyMode { .. } => format!("InvalidKeyMode: {self}"),
+            Self::KeyTooLarge { .. } => format!("KeyTooLarge: {self}"),
+            _ => self.to_string(),
+        }
+    }
 }
 
 impl From<Abort> for TxnError {

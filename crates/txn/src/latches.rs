@@ -146,6 +146,11 @@ impl Latches {
         next
     }
 
+    /// The smallest number of a command that holds or waits.
+    pub fn oldest(&self) -> Option<CommandId> {
+        self.commands.keys().next().copied()
+    }
+
     /// Whether nobody holds or waits for anything.
     pub fn is_empty(&self) -> bool {
         self.commands.is_empty()

@@ -58,6 +58,7 @@
 
 pub mod actions;
 mod api_version;
+pub mod changes;
 pub mod concurrency;
 mod error;
 pub mod gc;

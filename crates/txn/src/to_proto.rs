@@ -217,6 +217,7 @@ mod tests {
 
     use super::*;
     use crate::records::{Key, LastChange};
+    use crate::{Abort, RequestError};
 
     fn lock() -> Lock {
         let mut lock = Lock::new(LockKind::Put, "p".into(), TimeStamp(7), 30);
@@ -291,9 +292,31 @@ mod tests {
             reason: ConflictReason::Optimistic,
         };
         let conflict = key_error(&KeyError::Conflict(conflict));
-        assert!(conflict.retryable.contains("write conflict"));
+        assert!(conflict.retryable.starts_with("WriteConflict: write conflict"));
         let reason = conflict.conflict.expect("a conflict").reason;
         assert_eq!(reason, kvrpcpb::write_conflict::Reason::Optimistic as i32);
+    }
+
+    #[test]
+    fn an_abort_begins_with_the_name_that_tikv_gives_it() {
+        let (start_ts, commit_ts) = (TimeStamp(2), TimeStamp(1));
+        let key = || bytes::Bytes::from("k");
+        for (abort, name) in [
+            (Abort::Committed { start_ts, commit_ts, key: key() }, "Committed"),
+            (Abort::PessimisticLockNotFound { start_ts, key: key() }, "PessimisticLockNotFound"),
+            (
+                Abort::PessimisticLockRolledBack { start_ts, key: key() },
+                "PessimisticLockRolledBack",
+            ),
+            (Abort::LockType { start_ts, key: key(), found: LockKind::Put }, "LockTypeNotMatch"),
+            (Abort::CommitTs { start_ts, commit_ts, why: "" }, "InvalidTxnTso"),
+            (Abort::LockIfExists, "LockIfExistsFailed"),
+            (RequestError::KeyTooLarge { size: 9_000 }.into(), "KeyTooLarge"),
+            (RequestError::TxnKeyMode { key: key() }.into(), "InvalidKeyMode"),
+        ] {
+            let text = key_error(&abort.into()).abort;
+            assert_eq!(text.split_once(": ").map(|(first, _)| first), Some(name), "{text}");
+        }
     }
 
     #[test]

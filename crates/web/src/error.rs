@@ -101,7 +101,7 @@ impl From<HostError> for HttpError {
             HostError::NotLeader(error) => error.into(),
             HostError::Placement(error) => error.into(),
             HostError::Region(_) => Self::unavailable(error.to_string()),
-            HostError::Engine(_) => Self::internal(error.to_string()),
+            HostError::Engine(_) | HostError::Index(_) => Self::internal(error.to_string()),
         }
     }
 }

@@ -4,26 +4,32 @@
 //! A request waits for a leader and is then sent once. A sent request may have been carried out, so
 //! a connection that breaks afterwards gives status 502. An unreachable leader gives 503, after
 //! which clients ask another node.
+//!
+//! With `?store=ID` a node's own pages are those of that store, so that a browser needs to reach
+//! one node only. A request names no address: it goes to the address on record.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::extract::{Request, State};
+use axum::body::{Body, Bytes};
+use axum::extract::rejection::BytesRejection;
+use axum::extract::{FromRequest, Request, State};
 use axum::http::header::{
     CONNECTION, EXPECT, HOST, HeaderMap, HeaderName, HeaderValue, TE, TRAILER, TRANSFER_ENCODING,
     UPGRADE,
 };
-use axum::http::{Uri, Version};
+use axum::http::{Method, Uri, Version};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use net::Stream;
+use service::callers::{self, Caller};
 use tokio::time::{Instant, timeout};
 
 use super::error::HttpError;
-use super::{ShownNode, pd};
+use super::query::Query;
+use super::{Process, ShownNode, pd};
 
 /// A request waits so long for a leader, as at PD.
 const LEADER_WAIT: Duration = Duration::from_secs(3);
@@ -36,6 +42,13 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Where the placement driver tells what the page for people shows.
 pub(super) const PAGE_DATA: &str = "/page/cluster";
+pub(super) const PAGE_REGIONS: &str = "/page/regions";
+
+/// The beginnings of the paths that take `?store=ID`. The status port serves none of them.
+const OF_A_STORE: [&str; 3] = ["/history/", "/debug/", "/region/"];
+
+/// Marks a request that was sent to its store's address: another store there refuses it.
+const AT_STORE: &str = "pontoon-at-store";
 
 /// Marks a request that was passed on, under PD's name: it is not passed on again.
 const PASSED_ON: &str = "pd-redirector";
@@ -58,20 +71,82 @@ pub(super) async fn to_leader(
     next: Next,
 ) -> Response {
     let path = request.uri().path();
-    let is_pds =
-        path.starts_with("/pd/") || path.starts_with("/resource-manager/") || path == PAGE_DATA;
+    let is_pds = path.starts_with("/pd/")
+        || path.starts_with("/resource-manager/")
+        || [PAGE_DATA, PAGE_REGIONS].contains(&path);
     if !is_pds || pd::members::answers_anywhere(path) {
         return next.run(request).await;
     }
+    let request = match is_for_node(request).await {
+        Ok((request, true)) => return next.run(request).await,
+        Ok((request, false)) => request,
+        Err(refusal) => return refusal.into_response(),
+    };
     let was_passed_on = request.headers().contains_key(PASSED_ON);
     let answer = match way(&node, was_passed_on).await {
         Ok(Way::Here) => return next.run(request).await,
-        Ok(Way::There(leader, stream)) => {
-            pass_on(&leader, stream, &node.process.advertise, request).await
-        }
+        Ok(Way::There(leader, stream)) => pass_on(&leader, stream, &node.process, request).await,
         Err(error) => Err(error),
     };
     answer.unwrap_or_else(IntoResponse::into_response)
+}
+
+/// Whether the request changes this node's log. PD's path for settings serves that too, so only
+/// the body tells.
+async fn is_for_node(request: Request) -> Result<(Request, bool), BytesRejection> {
+    if request.method() != Method::POST || request.uri().path() != "/pd/api/v1/config" {
+        return Ok((request, false));
+    }
+    let (head, body) = request.into_parts();
+    let body = Bytes::from_request(Request::new(body), &()).await?;
+    let is_for_node = serde_json::from_slice(&body).is_ok_and(|it| pd::config::is_for_node(&it));
+    Ok((Request::from_parts(head, body.into()), is_for_node))
+}
+
+/// Forwards the requests for another store's own pages.
+pub(super) async fn to_store(
+    State(node): State<Arc<ShownNode>>,
+    mut request: Request,
+    next: Next,
+) -> Result<Response, HttpError> {
+    let (uri, own) = (request.uri(), node.store.store_id().0);
+    let store = match OF_A_STORE.iter().any(|path| uri.path().starts_with(path)) {
+        true => Query::parse(uri.query().unwrap_or_default())?.number::<u64>("store")?,
+        false => None,
+    };
+    let Some(store) = store.filter(|store| *store != own) else {
+        return Ok(next.run(request).await);
+    };
+    if request.method() != Method::GET {
+        return Err(HttpError::method("only GET is passed on to another store"));
+    }
+    if request.headers().contains_key(AT_STORE) {
+        return Err(HttpError::bad_gateway(format!("store {own} answers in place of {store}")));
+    }
+    let mut stores = (node.process.known_stores)().into_iter();
+    let address = match stores.find(|known| known.id == store) {
+        Some(known) => {
+            request.headers_mut().insert(AT_STORE, store.into());
+            Some(known.address)
+        }
+        // Only the members know the stores.
+        None if request.headers().contains_key(PASSED_ON) => None,
+        None => timeout(LEADER_WAIT, node.members.leader_elsewhere()).await.unwrap_or_default(),
+    };
+    let unknown = || HttpError::not_found(format!("this node knows no store {store}"));
+    let address = address.ok_or_else(unknown)?;
+    let failed = |cause: String| {
+        HttpError::unavailable(format!("store {store} does not answer at {address}: {cause}"))
+    };
+    let stream = timeout(CONNECT_TIMEOUT, node.process.dialer.stream(&address)).await;
+    let stream = stream.map_err(|late| failed(late.to_string()))?;
+    let stream = stream.map_err(|error| failed(error.to_string()))?;
+    let patience = match request.uri().path().starts_with("/debug/pprof/") {
+        true => Duration::from_secs((*profile::SECONDS.end()).into()) + ANSWER_TIMEOUT,
+        false => ANSWER_TIMEOUT,
+    };
+    let sent = send(&address, stream, &node.process, request, patience).await;
+    sent.map_err(|(Failure::NotSent(cause) | Failure::Lost(cause))| failed(cause))
 }
 
 /// The way to the placement driver, as soon as it runs here or a leader can be reached: one that is
@@ -105,7 +180,7 @@ async fn way(node: &ShownNode, was_passed_on: bool) -> Result<Way, HttpError> {
 }
 
 /// Nothing was sent: the client may ask again, and another node.
-fn unreachable(leader: &str, cause: &dyn std::error::Error) -> HttpError {
+fn unreachable(leader: &str, cause: &dyn std::fmt::Display) -> HttpError {
     HttpError::unavailable(format!("the leader, {leader}, cannot be reached: {cause}"))
 }
 
@@ -119,18 +194,40 @@ pub(super) async fn get(
     let stream = stream.map_err(|error| unreachable(address, &error))?;
     let mut request = Request::new(Body::empty());
     *request.uri_mut() = path.parse().map_err(|error| unreachable(address, &error))?;
-    pass_on(address, stream, &node.process.advertise, request).await
+    pass_on(address, stream, &node.process, request).await
 }
 
 async fn pass_on(
     leader: &str,
     stream: Stream,
-    us: &str,
-    mut request: Request,
+    us: &Process,
+    request: Request,
 ) -> Result<Response, HttpError> {
+    send(leader, stream, us, request, ANSWER_TIMEOUT).await.map_err(|failure| match failure {
+        Failure::NotSent(cause) => unreachable(leader, &cause),
+        Failure::Lost(cause) => {
+            let text = "it may have done what was asked";
+            HttpError::bad_gateway(format!("the leader, {leader}, gave no answer: {cause}; {text}"))
+        }
+    })
+}
+
+/// Why another node has not answered.
+enum Failure {
+    NotSent(String),
+    Lost(String),
+}
+
+async fn send(
+    address: &str,
+    stream: Stream,
+    us: &Process,
+    mut request: Request,
+    patience: Duration,
+) -> Result<Response, Failure> {
     let (mut sender, connection) = http1::handshake::<_, Body>(TokioIo::new(stream))
         .await
-        .map_err(|error| unreachable(leader, &error))?;
+        .map_err(|error| Failure::NotSent(error.to_string()))?;
     // Ends with the answer, or when nobody reads that any more.
     tokio::spawn(async move {
         if let Err(error) = connection.await {
@@ -143,17 +240,16 @@ async fn pass_on(
     *request.uri_mut() = path.map_or_else(Uri::default, Uri::from);
     *request.version_mut() = Version::HTTP_11;
     remove_connection(request.headers_mut());
-    for (name, value) in [(HOST, leader), (HeaderName::from_static(PASSED_ON), us)] {
-        let value = HeaderValue::from_str(value).map_err(|error| unreachable(leader, &error))?;
+    let caller = Caller::of(request.extensions()).cloned();
+    callers::pass_on(caller.as_ref(), us.dialer.credential(), request.headers_mut());
+    for (name, value) in [(HOST, address), (HeaderName::from_static(PASSED_ON), &us.advertise)] {
+        let value =
+            HeaderValue::from_str(value).map_err(|error| Failure::NotSent(error.to_string()))?;
         request.headers_mut().insert(name, value);
     }
-    let lost = |cause: String| {
-        let text = "it may have done what was asked";
-        HttpError::bad_gateway(format!("the leader, {leader}, gave no answer: {cause}; {text}"))
-    };
-    let mut answer = match timeout(ANSWER_TIMEOUT, sender.send_request(request)).await {
-        Ok(answer) => answer.map_err(|error| lost(error.to_string()))?,
-        Err(_) => return Err(lost(format!("{} s have passed", ANSWER_TIMEOUT.as_secs()))),
+    let mut answer = match timeout(patience, sender.send_request(request)).await {
+        Ok(answer) => answer.map_err(|error| Failure::Lost(error.to_string()))?,
+        Err(_) => return Err(Failure::Lost(format!("{} s have passed", patience.as_secs()))),
     };
     remove_connection(answer.headers_mut());
     Ok(answer.map(Body::new))

@@ -5,6 +5,8 @@
 //!   /status /ready /config /metrics ...    this node        status, config, metrics
 //!   / /page/...                            the cluster      page, for people with a browser
 //!   /cluster/health                        the cluster      health, even without a majority
+//!   /history/...                           this node        history: its curves and events
+//!   /debug/...                             this node        debug: profiles, memory, the log
 //!   /region/{id}                           a replica here   region
 //!   /pd/api/v1, /pd/api/v2                 the cluster      pd; where the placement driver is not:
 //!                                                           forward
@@ -26,9 +28,11 @@
 mod borders;
 mod config;
 mod dashboards;
+mod debug;
 mod error;
 mod forward;
 mod health;
+mod history;
 mod index;
 mod log_level;
 mod metrics;
@@ -39,7 +43,8 @@ mod region;
 mod status;
 mod text;
 
-use std::sync::Arc;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
 
 use axum::Router;
 use axum::extract::State;
@@ -51,11 +56,15 @@ use placement::Placement;
 use proto::pdpb;
 use serde_json::Value;
 use service::members::Membership;
+use service::metrics::series::Series;
 use service::placement_host::PlacementHost;
 use service::store_handle::StoreHandle;
 
+pub use self::config::{NodeSettings, NotChanged};
 use self::error::HttpError;
-pub use self::log_level::{SetLogLevel, let_log_level_change};
+pub use self::history::Recorder;
+pub use self::log_level::{SetLogLevel, let_log_level_change, set_log_level};
+pub use self::text::time as utc_time;
 
 /// Information about the process for the pages, and the means to reach other nodes.
 pub struct Process {
@@ -63,8 +72,10 @@ pub struct Process {
     pub dialer: Dialer,
     /// Where this node is reached, `host:port`.
     pub advertise: String,
-    /// The response of `/config`; constant while the node runs.
+    /// The response of `/config` at the start.
     pub config: Value,
+    /// The settings that may have changed since.
+    pub settings: Box<dyn NodeSettings>,
     /// Bytes that the node may use; 0 if unknown.
     pub memory_limit: u64,
     /// Bytes that the process has in memory, if the system tells.
@@ -75,10 +86,20 @@ pub struct Process {
     pub known_addresses: Box<dyn Fn() -> Vec<String> + Send + Sync>,
     /// Bytes of the disk, and those that are free.
     pub disk_space: Box<dyn Fn() -> (u64, u64) + Send + Sync>,
+    /// The latest lines of the log.
+    pub log: fn() -> String,
+    /// Metrics that only the process has.
+    pub series: Box<dyn Fn() -> Vec<Series> + Send + Sync>,
+    /// Where the curves and events are kept for the next start.
+    pub history_folder: PathBuf,
 }
 
-/// The router for every HTTP path.
-pub fn router(host: &PlacementHost, members: Arc<dyn Membership>, process: Process) -> Router {
+/// The router for every HTTP path, and the task that gives its curves their points.
+pub fn router(
+    host: &PlacementHost,
+    members: Arc<dyn Membership>,
+    process: Process,
+) -> (Router, Recorder) {
     let uptime = host.now().since(base::Instant::ZERO);
     let node = Arc::new(ShownNode {
         store: host.store().clone(),
@@ -86,9 +107,10 @@ pub fn router(host: &PlacementHost, members: Arc<dyn Membership>, process: Proce
         members,
         process,
         slow: page::Gathered::default(),
+        history: Mutex::default(),
         started_at_ms: host.wall_ms().saturating_sub(uptime.as_millis() as u64),
     });
-    Router::new()
+    let router = Router::new()
         .merge(index::routes())
         .merge(status::routes())
         .merge(health::routes())
@@ -96,12 +118,16 @@ pub fn router(host: &PlacementHost, members: Arc<dyn Membership>, process: Proce
         .merge(borders::routes())
         .merge(config::routes())
         .merge(metrics::routes())
+        .merge(history::routes())
+        .merge(debug::routes())
         .merge(page::routes())
         .merge(pd::routes())
         .fallback(no_such_path)
         .method_not_allowed_fallback(no_such_method)
         .layer(middleware::from_fn_with_state(node.clone(), forward::to_leader))
-        .with_state(node)
+        .layer(middleware::from_fn_with_state(node.clone(), forward::to_store))
+        .with_state(node.clone());
+    (router, Recorder(node))
 }
 
 /// The node's state, from which the pages are rendered.
@@ -112,6 +138,7 @@ struct ShownNode {
     process: Process,
     /// The slowest requests of all nodes.
     slow: page::Gathered,
+    history: Mutex<history::History>,
     started_at_ms: u64,
 }
 

@@ -13,9 +13,7 @@ pub fn let_log_level_change(set: SetLogLevel) {
     let _ = SET.set(set);
 }
 
-pub(crate) fn set_log_level(level: &str) -> Result<(), String> {
-    let set = SET.get().ok_or("the program of this node keeps its log by itself")?;
-    set(level)?;
-    tracing::info!(level, "the log changes");
-    Ok(())
+/// Changes the level. An error says what is wrong with it.
+pub fn set_log_level(level: &str) -> Result<(), String> {
+    SET.get().ok_or("the program of this node keeps its log by itself")?(level)
 }

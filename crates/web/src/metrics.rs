@@ -25,6 +25,9 @@ async fn metrics(State(node): Node) -> impl IntoResponse {
     let mut text = store.metrics().text(&engine, store.runtime().now());
     let mut known = dashboards::tikv::series(&node, &engine);
     known.extend(dashboards::pd::series(&node));
+    known.extend(dashboards::etcd::series(&node));
+    known.extend(dashboards::changes::series(&node));
+    known.extend((node.process.series)());
     series::write(&mut text, known);
     series::end(&mut text);
     ([(CONTENT_TYPE, OPENMETRICS)], text)

@@ -2,8 +2,9 @@
 //!
 //! ```text
 //!   /                   a browser asks for text/html: the page; others get the index
-//!   /page/style.css, script.js                            files of the page, in the program itself
+//!   /page/NAME.css, .js the files of the page, in the program itself; `script.js` is the first
 //!   /page/cluster       what it shows: answered where the placement driver runs (data, words)
+//!   /page/regions       all regions in short, answered there too (regions)
 //!   /page/slow          the slowest requests of this node, which that one asks all for (slow)
 //! ```
 //!
@@ -11,12 +12,14 @@
 //! script: whatever a key or a label holds, it stays text.
 
 mod data;
+mod regions;
 mod slow;
 mod words;
 
 use std::sync::Arc;
 
 use axum::Router;
+use axum::extract::Path;
 use axum::http::header::{
     ACCEPT, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderMap, HeaderName,
     REFERRER_POLICY, VARY, X_CONTENT_TYPE_OPTIONS,
@@ -24,7 +27,7 @@ use axum::http::header::{
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
-use super::{ShownNode, forward};
+use super::{HttpError, ShownNode, forward};
 
 pub(super) use self::slow::Gathered;
 
@@ -32,12 +35,34 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
                       connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; \
                       frame-ancestors 'none'";
 
+const PAGE: &str = include_str!("page/files/page.html");
+
+const FILES: [(&str, &str); 11] = [
+    ("style.css", include_str!("page/files/style.css")),
+    ("script.js", include_str!("page/files/script.js")),
+    ("cluster.js", include_str!("page/files/cluster.js")),
+    ("curves.js", include_str!("page/files/curves.js")),
+    ("details.js", include_str!("page/files/details.js")),
+    ("elements.js", include_str!("page/files/elements.js")),
+    ("grid.js", include_str!("page/files/grid.js")),
+    ("heat.js", include_str!("page/files/heat.js")),
+    ("keys.js", include_str!("page/files/keys.js")),
+    ("overview.js", include_str!("page/files/overview.js")),
+    ("text.js", include_str!("page/files/text.js")),
+];
+
 pub(super) fn routes() -> Router<Arc<ShownNode>> {
     Router::new()
-        .route("/page/style.css", get(style))
-        .route("/page/script.js", get(script))
         .route(forward::PAGE_DATA, get(data::cluster))
+        .route(forward::PAGE_REGIONS, get(regions::all))
         .route(slow::HERE, get(slow::here))
+        .route("/page/{name}", get(named_file))
+}
+
+async fn named_file(Path(name): Path<String>) -> Result<Response, HttpError> {
+    let found = FILES.iter().find(|(own, _)| *own == name);
+    let (_, text) = found.ok_or_else(|| HttpError::not_found("the page has no such file"))?;
+    Ok(file(if name.ends_with(".css") { "text/css" } else { "text/javascript" }, text))
 }
 
 /// Whether somebody with a browser asks.
@@ -50,15 +75,7 @@ pub(super) fn is_wanted(headers: &HeaderMap) -> bool {
 }
 
 pub(super) fn page() -> Response {
-    file("text/html", include_str!("page/files/page.html"))
-}
-
-async fn style() -> Response {
-    file("text/css", include_str!("page/files/style.css"))
-}
-
-async fn script() -> Response {
-    file("text/javascript", include_str!("page/files/script.js"))
+    file("text/html", PAGE)
 }
 
 /// A new version of the program has new files, so a browser asks each time.
@@ -94,11 +111,7 @@ mod tests {
 
     #[test]
     fn the_page_is_small_and_names_no_other_host() {
-        let files = [
-            include_str!("page/files/page.html"),
-            include_str!("page/files/style.css"),
-            include_str!("page/files/script.js"),
-        ];
+        let files = [&FILES.map(|(_, text)| text)[..], &[PAGE]].concat();
         assert!(files.iter().map(|file| file.len()).sum::<usize>() < 150_000);
         for file in files {
             for word in ["http:", "https:", "innerHTML", "insertAdjacentHTML", "eval("] {

@@ -6,6 +6,7 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use super::error::HttpError;
 use super::text;
@@ -22,7 +23,7 @@ impl<S: Sync> FromRequestParts<S> for Query {
 }
 
 impl Query {
-    fn parse(query: &str) -> Result<Self, HttpError> {
+    pub(super) fn parse(query: &str) -> Result<Self, HttpError> {
         let mut pairs = Vec::new();
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -107,9 +108,51 @@ pub(super) fn number<N: std::str::FromStr>(name: &str, text: &str) -> Result<N, 
     text.parse().map_err(|_| HttpError::bad_request(format!("{name}: {text:?} is no such number")))
 }
 
-/// Reads a body.
+/// Reads a body, which may be a file as any editor saved it.
 pub(super) fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, HttpError> {
-    serde_json::from_slice(body).map_err(|error| HttpError::bad_request(format!("body: {error}")))
+    let bad = |why: &dyn std::fmt::Display| HttpError::bad_request(format!("body: {why}"));
+    let text = base::text::decode(body).map_err(|error| bad(&error))?;
+    serde_json::from_str(&text).map_err(|error| bad(&error))
+}
+
+/// Reads a body whose objects have `known` fields. Another field is refused if it seems a slip for
+/// a known field, or the query says `strict`. Else it is ignored, as it may be of a later PD.
+pub(super) fn json_of<T: DeserializeOwned>(
+    body: &[u8],
+    query: &Query,
+    known: &[&str],
+) -> Result<T, HttpError> {
+    check_fields(&json(body)?, known, query.flag("strict")).map_err(HttpError::bad_request)?;
+    json(body)
+}
+
+fn check_fields(value: &Value, known: &[&str], is_strict: bool) -> Result<(), String> {
+    let check = |inner| check_fields(inner, known, is_strict);
+    let Value::Object(fields) = value else {
+        return value.as_array().into_iter().flatten().try_for_each(check);
+    };
+    for (name, inner) in fields {
+        if known.contains(&&name[..]) {
+            check(inner)?;
+        } else if let Some(meant) = known.iter().find(|known| is_slip(name, known)) {
+            return Err(format!("there is no field {name:?}: did you mean {meant:?}?"));
+        } else if is_strict {
+            return Err(format!("there is no field {name:?}; known are {}", known.join(", ")));
+        }
+    }
+    Ok(())
+}
+
+/// Whether the names differ in case and separators alone, and in one letter, or two of a long name.
+fn is_slip(name: &str, known: &str) -> bool {
+    let squeezed = |name: &str| name.replace(['_', '-', ' '], "").to_lowercase();
+    let (name, known) = (squeezed(name), squeezed(known));
+    let most = match known.len() {
+        ..3 => 0,
+        3..10 => 1,
+        _ => 2,
+    };
+    name.len().abs_diff(known.len()) <= most && strsim::osa_distance(&name, &known) <= most
 }
 
 #[cfg(test)]
@@ -130,6 +173,19 @@ mod tests {
         let query = Query::parse("format=hex&key=00fF&bad=0").expect("valid");
         assert_eq!(query.key("key").expect("hex"), &b"\0\xff"[..]);
         assert!(query.key("bad").is_err());
+    }
+
+    #[test]
+    fn a_misspelt_field_is_refused_and_a_foreign_field_only_if_strict() {
+        let read = |query, body: &str| {
+            let query = Query::parse(query).expect("valid");
+            json_of::<Value>(body.as_bytes(), &query, &["rules", "label_constraints"]).is_ok()
+        };
+        assert!(read("strict", "\u{feff}{\"rules\": [{\"label_constraints\": []}]}"));
+        for name in ["label-constraints", "labelConstraints", "lable_constraint", "Rules"] {
+            assert!(!read("", &format!("{{\"rules\": [{{\"{name}\": []}}]}}")), "{name}");
+        }
+        assert!(read("", "{\"later\": {\"rule\": 1}}") && !read("strict", "{\"later\": 1}"));
     }
 
     #[test]

@@ -66,7 +66,7 @@ pub(super) fn duration(duration: Duration) -> String {
 
 /// Milliseconds since 1970 as a date and time in UTC: `2026-11-22T18:50:00.123Z`. The calendar ends
 /// with the year 9999.
-pub(super) fn time(unix_ms: u64) -> String {
+pub fn time(unix_ms: u64) -> String {
     let time = i64::try_from(unix_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
     format!("{:.3}", time.unwrap_or(Timestamp::MAX))
 }

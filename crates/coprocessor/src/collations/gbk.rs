@@ -8,6 +8,8 @@ use std::sync::LazyLock;
 
 use encoding_rs::Encoding;
 
+use super::Weights;
+
 /// The weight of a character that the charset does not have.
 const MISSING: u16 = b'?' as u16;
 
@@ -42,21 +44,29 @@ fn letter(code: u8) -> u8 {
 }
 
 /// The weight of a character in `gbk_chinese_ci`.
-pub(super) fn weight(c: char) -> u16 {
+fn weight(c: char) -> u16 {
     WEIGHTS.get(c as usize).copied().unwrap_or(MISSING)
 }
 
+/// Whether GBK has a character.
+pub(super) fn has(c: char) -> bool {
+    c.is_ascii() || weight(c) != MISSING
+}
+
 /// Appends that weight: a letter has one byte.
-pub(super) fn write_weight(c: char, out: &mut Vec<u8>) {
+pub(super) fn write_weight(c: char, out: &mut Weights) {
     match u8::try_from(weight(c)) {
-        Ok(small) => out.push(small),
-        Err(_) => out.extend_from_slice(&weight(c).to_be_bytes()),
+        Ok(small) => out.push(&[small]),
+        Err(_) => out.push(&weight(c).to_be_bytes()),
     }
 }
 
 /// Appends the bytes of a character, a question mark if the charset does not have it.
-pub(super) fn write(charset: &'static Encoding, c: char, out: &mut Vec<u8>) {
+pub(super) fn write(charset: &'static Encoding, c: char, out: &mut Weights) {
+    if c.is_ascii() {
+        return out.push(&[c as u8]);
+    }
     let mut buffer = [0; 4];
     let (bytes, _, is_missing) = charset.encode(c.encode_utf8(&mut buffer));
-    out.extend_from_slice(if is_missing { b"?" } else { &bytes });
+    out.push(if is_missing { b"?" } else { &bytes });
 }

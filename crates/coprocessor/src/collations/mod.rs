@@ -6,10 +6,12 @@
 mod gbk;
 mod general;
 mod unicode;
+mod weights;
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
+use self::weights::{KeyBytes, Weights};
 use crate::error::{Error, Result};
 
 /// How texts compare.
@@ -77,22 +79,36 @@ impl Collation {
 
     /// The key of a text.
     pub fn key(self, text: &[u8]) -> Cow<'_, [u8]> {
-        let text = self.cut(text);
         if self.keeps_bytes() {
-            return Cow::Borrowed(text);
+            return Cow::Borrowed(self.cut(text));
         }
         let mut key = Vec::with_capacity(text.len() * 2);
-        characters(text).for_each(|c| self.write_weights(c, &mut key));
+        self.write_key(text, usize::MAX, &mut key);
         Cow::Owned(key)
     }
 
+    /// Appends the key of a text, but no more than `most` bytes of it.
+    pub fn write_key(self, text: &[u8], most: usize, out: &mut Vec<u8>) {
+        let text = self.cut(text);
+        if self.keeps_bytes() {
+            out.extend_from_slice(&text[..text.len().min(most)]);
+        } else if self == Self::General && text.len() <= most / 2 && text.is_ascii() {
+            let start = out.len();
+            out.resize(start + 2 * text.len(), 0);
+            let weights = out[start..].as_chunks_mut::<2>().0.iter_mut();
+            weights.zip(text).for_each(|(weight, byte)| weight[1] = byte.to_ascii_uppercase());
+        } else {
+            out.extend(KeyBytes::new(self, text).take(most));
+        }
+    }
+
     /// Appends the weights of a character.
-    fn write_weights(self, c: char, out: &mut Vec<u8>) {
+    fn write_weights(self, c: char, out: &mut Weights) {
         match self {
             Self::Binary | Self::Bytes | Self::Padded => {
-                out.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
+                out.push(c.encode_utf8(&mut [0; 4]).as_bytes());
             }
-            Self::General => out.extend_from_slice(&general::weight(c).to_be_bytes()),
+            Self::General => out.push(&general::weight(c).to_be_bytes()),
             Self::OldUnicode => unicode::VERSION_4.write(c, out),
             Self::Unicode => unicode::VERSION_9.write(c, out),
             Self::Gbk => gbk::write(encoding_rs::GBK, c, out),
@@ -101,41 +117,51 @@ impl Collation {
         }
     }
 
-    /// The order of two texts.
+    /// The order of two texts. Only characters from the first different byte on are weighed, until
+    /// the first different weight.
     pub fn compare(self, a: &[u8], b: &[u8]) -> Ordering {
+        let (a, b) = (self.cut(a), self.cut(b));
         if self.keeps_bytes() {
-            return self.cut(a).cmp(self.cut(b));
+            return a.cmp(b);
         }
-        self.key(a).cmp(&self.key(b))
+        let common = a.iter().zip(b).take_while(|(a, b)| a == b).count();
+        let same = std::str::from_utf8(&a[..common]).map_or_else(|e| e.valid_up_to(), str::len);
+        KeyBytes::new(self, &a[same..]).cmp(KeyBytes::new(self, &b[same..]))
     }
 
     /// Whether two characters are the same, as LIKE sees them.
+    #[inline]
     pub fn same_character(self, a: char, b: char) -> bool {
-        if a == b || self.keeps_bytes() {
-            return a == b;
-        }
         match self {
-            Self::General => return general::weight(a) == general::weight(b),
-            Self::GbkChinese => return gbk::weight(a) == gbk::weight(b),
-            _ => {}
+            _ if a == b => true,
+            Self::Binary | Self::Bytes | Self::Padded => false,
+            Self::General | Self::OldUnicode | Self::Unicode
+                if a.is_ascii_graphic() && b.is_ascii_graphic() =>
+            {
+                a.eq_ignore_ascii_case(&b)
+            }
+            // Characters above U+FFFF have a common weight, but LIKE tells them apart.
+            Self::OldUnicode if a.max(b) > '\u{ffff}' => false,
+            _ => self.same_weights(a, b),
         }
-        let weights = |c| {
-            let mut weights = Vec::new();
-            self.write_weights(c, &mut weights);
-            weights
-        };
-        weights(a) == weights(b)
+    }
+
+    fn same_weights(self, a: char, b: char) -> bool {
+        let (mut of_a, mut of_b) = (Weights::new(), Weights::new());
+        self.write_weights(a, &mut of_a);
+        self.write_weights(b, &mut of_b);
+        of_a.bytes() == of_b.bytes()
+    }
+
+    /// Whether the collation's charset has a character.
+    pub fn has_character(self, c: char) -> bool {
+        !matches!(self, Self::Gbk | Self::GbkChinese) || gbk::has(c)
     }
 
     /// Whether capitals and small letters are the same.
     pub fn ignores_case(self) -> bool {
         matches!(self, Self::General | Self::OldUnicode | Self::Unicode | Self::GbkChinese)
     }
-}
-
-/// The characters of a text, up to the first bytes that are none.
-fn characters(text: &[u8]) -> impl Iterator<Item = char> {
-    text.utf8_chunks().next().map_or("", |chunk| chunk.valid()).chars()
 }
 
 #[cfg(test)]
@@ -163,6 +189,37 @@ mod tests {
             assert_eq!(["Ab ", "é", "ß", "中"].map(|text| key(id, text)), keys, "{id}");
         }
         assert!(Collation::from_id(-248).is_err());
+    }
+
+    #[test]
+    fn comparisons_and_beginnings_of_keys_agree_with_whole_keys() {
+        let pieces =
+            ["a", "A", "é", "ß", "ss", " ", "\0", "中", "😀", "\u{fdfa}"].map(str::as_bytes);
+        let pieces = [&pieces[..], &[b"\xe4\xb8", b"\xad"]].concat();
+        let mut random = base::Prng::new(1);
+        let mut text = || {
+            let length = random.below(4);
+            (0..length).flat_map(|_| pieces[random.below(12) as usize]).copied().collect::<Vec<_>>()
+        };
+        for id in [63, 46, 45, 224, 255, 87, 28, 249] {
+            let collation = Collation::from_id(-id).unwrap();
+            for most in 0..2_000 {
+                let (a, b) = (text(), text());
+                let key = collation.key(&a);
+                assert_eq!(collation.compare(&a, &b), key.cmp(&collation.key(&b)), "{a:?} {b:?}");
+                let mut beginning = Vec::new();
+                collation.write_key(&a, most % 8, &mut beginning);
+                assert_eq!(beginning, key[..key.len().min(most % 8)]);
+            }
+        }
+    }
+
+    #[test]
+    fn every_character_has_room_for_its_weights() {
+        let all: String = ('\0'..='\u{2ffff}').collect();
+        for collation in [Collation::OldUnicode, Collation::Unicode] {
+            assert!(collation.key(all.as_bytes()).len() > all.len() / 2);
+        }
     }
 
     #[test]

@@ -11,11 +11,15 @@ use std::sync::LazyLock;
 
 use unicode_normalization::char::decompose_canonical;
 
+use super::Weights;
+
 /// A version of the table.
 pub(super) struct Table {
     /// Its characters, and where the weights of each end.
     ends: Vec<(u32, usize)>,
     weights: Vec<u16>,
+    /// For each character up to U+FFFF its place in `ends`, if it has one.
+    places: Vec<u16>,
     /// Version 4.0.0: it knows no character above U+FFFF, and not what Hangul is made of.
     is_old: bool,
 }
@@ -47,25 +51,33 @@ impl Table {
             ends.push((code, weights.len()));
             code += 1;
         }
-        Self { ends, weights, is_old }
+        let mut places = vec![u16::MAX; 1 << 16];
+        // MySQL's tables leave out the last two codes, which are no characters.
+        let known = ends.iter().enumerate().filter(|(_, (code, _))| *code < 0xfffe);
+        known.for_each(|(place, (code, _))| places[*code as usize] = place as u16);
+        Self { ends, weights, places, is_old }
     }
 
     /// The weights of a character, `None` if the table does not have it.
     fn of(&self, code: u32) -> Option<&[u16]> {
-        let place = self.ends.binary_search_by_key(&code, |(code, _)| *code).ok()?;
+        let place = match self.places.get(code as usize) {
+            Some(&u16::MAX) => return None,
+            Some(place) => usize::from(*place),
+            None => self.ends.binary_search_by_key(&code, |(code, _)| *code).ok()?,
+        };
         let start = if place == 0 { 0 } else { self.ends[place - 1].1 };
         Some(&self.weights[start..self.ends[place].1])
     }
 
     /// Appends the weights of a character.
-    pub(super) fn write(&self, c: char, out: &mut Vec<u8>) {
+    pub(super) fn write(&self, c: char, out: &mut Weights) {
         let code = c as u32;
         if let Some(weights) = self.of(code) {
-            weights.iter().for_each(|weight| out.extend_from_slice(&weight.to_be_bytes()));
+            weights.iter().for_each(|weight| out.push(&weight.to_be_bytes()));
             return;
         }
         match code {
-            0x1_0000.. if self.is_old => out.extend_from_slice(&[0xff, 0xfd]),
+            0x1_0000.. if self.is_old => out.push(&[0xff, 0xfd]),
             0xac00..=0xd7a3 if !self.is_old => {
                 decompose_canonical(c, |letter| self.write(letter, out));
             }
@@ -91,9 +103,9 @@ impl Table {
     }
 }
 
-fn write_pair(first: u16, second: u32, out: &mut Vec<u8>) {
-    out.extend_from_slice(&first.to_be_bytes());
-    out.extend_from_slice(&(second as u16 | 0x8000).to_be_bytes());
+fn write_pair(first: u16, second: u32, out: &mut Weights) {
+    out.push(&first.to_be_bytes());
+    out.push(&(second as u16 | 0x8000).to_be_bytes());
 }
 
 #[cfg(test)]
@@ -103,9 +115,9 @@ mod tests {
     #[test]
     fn letters_with_a_stroke() {
         let key = |table: &Table, text: &str| {
-            let mut key = Vec::new();
+            let mut key = Weights::new();
             text.chars().for_each(|c| table.write(c, &mut key));
-            key
+            key.bytes().to_vec()
         };
         let old = |text| key(&VERSION_4, text);
         assert!(old("l") < old("ł") && old("ł") < old("m") && old("Ł") == old("ł"));

@@ -6,7 +6,7 @@ use super::{Column, Text, Value};
 use crate::codec::{comparable_int, comparable_real};
 use crate::error::Result;
 use crate::types::{FieldType, Kind};
-use crate::values::{Decimal, Json, Time, Tree, Vector};
+use crate::values::{Decimal, Json, Part, Time, Vector, View};
 
 /// The flag byte of a NULL, which sorts before all values.
 const NULL: u8 = 0;
@@ -41,7 +41,7 @@ impl Column {
                 let time = Time::get(Time::slots(&self.slots), row);
                 out.extend_from_slice(&(time.bits() >> 4).to_be_bytes());
             }
-            Kind::Json => write_tree(&Json::get(Json::slots(&self.slots), row).tree()?, out),
+            Kind::Json => write_document(Json::get(Json::slots(&self.slots), row).root()?, out)?,
             Kind::Vector => {
                 for float in Vector::get(Vector::slots(&self.slots), row).floats() {
                     out.push(VALUE);
@@ -52,36 +52,52 @@ impl Column {
         }
         Ok(())
     }
+
+    /// Appends a key that tells equal values from others, and has no order. That spares a text the
+    /// second copy.
+    pub fn write_identity(&self, field: &FieldType, row: usize, out: &mut Vec<u8>) -> Result<()> {
+        if field.kind() != Kind::Text || self.is_null(row) {
+            return self.write_key(field, row, out);
+        }
+        out.extend_from_slice(&[VALUE, 0, 0, 0, 0]);
+        let start = out.len();
+        field.collate()?.write_key(Text::get(Text::slots(&self.slots), row), usize::MAX, out);
+        let length = (out.len() - start) as u32;
+        out[start - 4..start].copy_from_slice(&length.to_le_bytes());
+        Ok(())
+    }
 }
 
-/// The order of documents is that of [`Tree`].
-fn write_tree(tree: &Tree, out: &mut Vec<u8>) {
-    out.push(tree.rank());
-    match tree {
-        Tree::Null => {}
-        Tree::Int(number) => write_number(*number as f64, (*number).into(), out),
-        Tree::Unsigned(number) => write_number(*number as f64, (*number).into(), out),
-        Tree::Real(number) => write_number(*number, *number as i128, out),
-        Tree::Text(text) => base::codec::encode_bytes_to(text.as_bytes(), out),
-        Tree::Bool(value) => out.push(u8::from(*value)),
-        Tree::Time(time) => out.extend_from_slice(&(time.bits() >> 4).to_be_bytes()),
-        Tree::Duration(time, _) => out.extend_from_slice(&comparable_int(time.0)),
-        Tree::Opaque { bytes, .. } => base::codec::encode_bytes_to(bytes, out),
-        Tree::Array(items) => {
-            for item in items {
+/// The order of documents is that of [`Part::compare`].
+fn write_document(part: Part<'_>, out: &mut Vec<u8>) -> Result<()> {
+    let view = part.view()?;
+    out.push(view.rank());
+    match view {
+        View::Null => {}
+        View::Int(number) => write_number(number as f64, number.into(), out),
+        View::Unsigned(number) => write_number(number as f64, number.into(), out),
+        View::Real(number) => write_number(number, number as i128, out),
+        View::Text(bytes) | View::Opaque(_, bytes) => base::codec::encode_bytes_to(bytes, out),
+        View::Bool(value) => out.push(u8::from(value)),
+        View::Time(time) => out.extend_from_slice(&(time.bits() >> 4).to_be_bytes()),
+        View::Duration(time, _) => out.extend_from_slice(&comparable_int(time.0)),
+        View::Array(items) => {
+            for item in items.values() {
                 out.push(VALUE);
-                write_tree(item, out);
+                write_document(item?, out)?;
             }
             out.push(NULL);
         }
-        Tree::Object(members) => {
-            out.extend_from_slice(&(members.len() as u32).to_be_bytes());
-            for (name, value) in members {
-                base::codec::encode_bytes_to(name.as_bytes(), out);
-                write_tree(value, out);
+        View::Object(members) => {
+            out.extend_from_slice(&(members.count() as u32).to_be_bytes());
+            for member in members.members() {
+                let (name, value) = member?;
+                base::codec::encode_bytes_to(name, out);
+                write_document(value, out)?;
             }
         }
     }
+    Ok(())
 }
 
 /// A double has no room for all integers: the whole part decides between those that it takes for

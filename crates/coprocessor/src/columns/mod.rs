@@ -124,6 +124,20 @@ impl Column {
         self.nulls.push(other.is_null(row));
     }
 
+    /// Whether a row is a copy of a row of another column.
+    pub fn is_copy(&self, row: usize, other: &Self, of: usize) -> bool {
+        self.is_null(row) == other.is_null(of)
+            && match (&self.slots, &other.slots) {
+                (Slots::Ints(a), Slots::Ints(b)) => a[row] == b[of],
+                (Slots::Reals(a), Slots::Reals(b)) => a[row].to_bits() == b[of].to_bits(),
+                (Slots::Decimals(a), Slots::Decimals(b)) => {
+                    a[row] == b[of] && a[row].shown() == b[of].shown()
+                }
+                (Slots::Texts(a), Slots::Texts(b)) => a.get(row) == b.get(of),
+                _ => false,
+            }
+    }
+
     /// The rows with these numbers.
     #[must_use]
     pub fn pick(&self, rows: &[u32]) -> Self {

@@ -77,6 +77,12 @@ impl Executor for Limit {
         self.is_done || self.child.is_done()
     }
 
+    fn rewind(&mut self) -> bool {
+        (self.left, self.is_done) = (self.limit, self.limit == 0);
+        self.partition.clear();
+        self.child.rewind()
+    }
+
     fn next(&mut self, run: &mut Run<'_>) -> Result<Option<Batch>> {
         if self.is_done {
             return Ok(None);

@@ -2,6 +2,7 @@
 
 mod aggregation;
 mod limit;
+mod look_up;
 mod plan;
 mod projection;
 mod scan;
@@ -9,7 +10,7 @@ mod selection;
 mod summary;
 mod top;
 
-pub use plan::plan;
+pub use plan::{Planned, plan};
 pub use scan::{Scan, Scanner};
 
 use crate::columns::Batch;
@@ -35,6 +36,8 @@ pub struct Run<'a> {
     pub clock: fn() -> i64,
     /// The statistics of each executor, if the request asks for them.
     pub summaries: Vec<Summary>,
+    /// Entries of an index whose rows are left to the client, until they are put into the answer.
+    pub left_to_client: Vec<Batch>,
 }
 
 /// The execution statistics of an executor.
@@ -55,6 +58,11 @@ pub trait Executor {
 
     /// Whether it is known that no row follows.
     fn is_done(&self) -> bool;
+
+    /// Goes back before the first batch, if the executor can serve another request with its plan.
+    fn rewind(&mut self) -> bool {
+        false
+    }
 
     /// Returns the next batch, which may be empty, or `None` after the last batch.
     fn next(&mut self, run: &mut Run<'_>) -> Result<Option<Batch>>;

@@ -3,8 +3,9 @@
 use super::Executor;
 use super::aggregation::Aggregation;
 use super::limit::Limit;
+use super::look_up::LookUp;
 use super::projection::Projection;
-use super::scan::{Rows, Scan};
+use super::scan::{Points, Rows, Scan};
 use super::selection::Selection;
 use super::summary::Measured;
 use super::top::{OrderBy, Top};
@@ -15,46 +16,69 @@ use crate::rows::IndexRows;
 use crate::tipb::{self, ExecType};
 use crate::types::FieldType;
 
-/// The last executor of a list, and whether the scan goes from the end.
-pub fn plan(
-    steps: &[tipb::Executor],
-    plan: &tipb::DagRequest,
-    context: &Context,
-) -> Result<(Box<dyn Executor>, bool)> {
+/// The executors of a plan.
+pub struct Planned {
+    /// The executor whose rows are the answer.
+    pub last: Box<dyn Executor>,
+    /// Whether the scan goes from the end.
+    pub reverse: bool,
+    /// The ranges that are single keys.
+    pub points: Points,
+    /// The types of the entries that an index look-up leaves to the client.
+    pub entries: Option<Vec<FieldType>>,
+}
+
+/// Builds the executors of a plan, each over the one before.
+///
+/// A look-up lists the steps of its index, those of its table, itself, and the steps behind it. The
+/// look-up takes the place of the table's scan here.
+pub fn plan(plan: &tipb::DagRequest, context: &Context) -> Result<Planned> {
+    let steps = &plan.executors;
     let (first, rest) =
         steps.split_first().ok_or_else(|| Error::plan("a plan without executors"))?;
     let takes_all = |step: &tipb::Executor| {
         use ExecType::{TypeAggregation, TypeStreamAgg, TypeTopN};
         matches!(step.tp(), TypeAggregation | TypeStreamAgg | TypeTopN)
     };
-    let (scan, reverse) = scan(first, rest.iter().any(takes_all))?;
+    let (scan, reverse, points) = scan(first)?;
     let measured = |executor, index| match plan.collect_execution_summaries {
         true => Box::new(Measured::new(executor, index)) as Box<dyn Executor>,
         false => executor,
     };
-    let mut last = measured(scan, 0);
-    for (index, executor) in rest.iter().enumerate() {
-        last = measured(step(executor, last, context)?, index + 1);
+    let mut last = measured(Box::new(scan.for_all_rows(rest.iter().any(takes_all))), 0);
+    let look_up = steps.iter().position(|step| step.tp() == ExecType::TypeIndexLookUp);
+    let mut entries = None;
+    for (index, executor) in steps.iter().enumerate().skip(1) {
+        let own = match (look_up, &executor.tbl_scan) {
+            (Some(at), Some(table)) if index < at && entries.is_none() => {
+                entries = Some(last.schema().to_vec());
+                let look_up = steps[at].index_lookup.clone().unwrap_or_default();
+                Box::new(LookUp::new(last, &look_up, table)?)
+            }
+            (Some(at), _) if index == at && entries.is_some() => last,
+            _ => step(executor, last, context)?,
+        };
+        last = measured(own, index);
     }
-    Ok((last, reverse))
+    Ok(Planned { last, reverse, points, entries })
 }
 
-fn scan(executor: &tipb::Executor, for_all_rows: bool) -> Result<(Box<dyn Executor>, bool)> {
-    let scan = match (executor.tp(), &executor.tbl_scan, &executor.idx_scan) {
+/// The first executor, whether it goes from the end, and which of its ranges are single keys.
+fn scan(executor: &tipb::Executor) -> Result<(Scan, bool, Points)> {
+    match (executor.tp(), &executor.tbl_scan, &executor.idx_scan) {
         (ExecType::TypeTableScan, Some(scan), _) => {
             let primary = &scan.primary_column_ids;
             let changed = &scan.primary_prefix_column_ids;
-            (Scan::table(&scan.columns, primary, changed)?, scan.desc)
+            let points = if primary.is_empty() { Points::Handles } else { Points::None };
+            Ok((Scan::table(&scan.columns, primary, changed)?, scan.desc, points))
         }
         (ExecType::TypeIndexScan, _, Some(scan)) => {
             let rows = IndexRows::new(&scan.columns, &scan.primary_column_ids);
-            (Scan::new(Rows::Index(rows), &scan.columns)?, scan.desc)
+            let points = if scan.unique { Points::All } else { Points::None };
+            Ok((Scan::new(Rows::Index(rows), &scan.columns)?, scan.desc, points))
         }
-        (other, ..) => {
-            return Err(Error::plan(format!("a plan begins with {}", other.as_str_name())));
-        }
-    };
-    Ok((Box::new(scan.0.for_all_rows(for_all_rows)), scan.1))
+        (other, ..) => Err(Error::plan(format!("a plan begins with {}", other.as_str_name()))),
+    }
 }
 
 /// An executor over the one before.

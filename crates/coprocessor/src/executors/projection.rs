@@ -30,6 +30,10 @@ impl Executor for Projection {
         self.child.is_done()
     }
 
+    fn rewind(&mut self) -> bool {
+        self.child.rewind()
+    }
+
     fn next(&mut self, run: &mut Run<'_>) -> Result<Option<Batch>> {
         let Some(batch) = self.child.next(run)? else { return Ok(None) };
         if batch.rows == 0 {

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use super::{Executor, Run};
 use crate::columns::{Batch, Column};
 use crate::error::Result;
-use crate::rows::{IndexRows, TableRows, check_columns};
-use crate::source::{Pair, Source};
+use crate::rows::{IndexRows, PREFIX, TableRows, check_columns};
+use crate::source::{Pair, Source, is_prefix_range};
 use crate::tipb;
 use crate::types::{FieldType, Kind};
 use crate::values::Decimal;
@@ -19,13 +19,38 @@ const FIRST_ROWS: usize = 32;
 pub const ROWS_MAX: usize = 1024;
 
 /// Bytes of keys and values after which a batch ends: rows may have megabytes each.
-const BATCH_BYTES_MAX: usize = 1 << 20;
+pub(super) const BATCH_BYTES_MAX: usize = 1 << 20;
+
+/// Which ranges over all keys with a prefix hold no key but the prefix. TiDB asks so for one key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Points {
+    /// None are known to.
+    #[default]
+    None,
+    /// Those of whole integer handles.
+    Handles,
+    /// All: the ranges give each column of a unique index.
+    All,
+}
+
+impl Points {
+    fn has(self, range: &KeyRange) -> bool {
+        let is_whole = match self {
+            Self::None => false,
+            Self::Handles => range.start.len() == PREFIX + size_of::<i64>(),
+            Self::All => true,
+        };
+        range.end.strip_suffix(&[0]) == Some(&range.start[..])
+            || is_whole && is_prefix_range(&range.start, &range.end)
+    }
+}
 
 /// Walks over the ranges of a request, and knows how far it is.
 pub struct Scanner<'a> {
     source: &'a mut dyn Source,
     ranges: &'a [KeyRange],
     reverse: bool,
+    points: Points,
     /// Ranges that are done, and whether the next one is begun.
     done: usize,
     is_begun: bool,
@@ -52,7 +77,19 @@ impl<'a> Scanner<'a> {
         let last = None;
         let counts = vec![0; ranges.len()];
         let bytes = 0;
-        Self { source, ranges, reverse, done, is_begun, last, keys_left, counts, bytes }
+        let points = Points::None;
+        Self { source, ranges, reverse, points, done, is_begun, last, keys_left, counts, bytes }
+    }
+
+    /// Lets the scanner read the ranges of `points` as single keys.
+    #[must_use]
+    pub fn with_points(self, points: Points) -> Self {
+        Self { points, ..self }
+    }
+
+    /// The source, for keys outside of the ranges.
+    pub fn source(&mut self) -> &mut dyn Source {
+        self.source
     }
 
     /// Reads up to `most` pairs, fewer if they are long. Returns false behind the last one.
@@ -67,13 +104,10 @@ impl<'a> Scanner<'a> {
         let mut bytes = 0;
         while self.done < self.ranges.len() {
             let index = if self.reverse { self.ranges.len() - 1 - self.done } else { self.done };
-            if !self.is_begun {
-                self.source.begin(&self.ranges[index], self.reverse)?;
-                self.is_begun = true;
-            }
+            let range = &self.ranges[index];
             let before = count;
             let last = &mut self.last;
-            let is_full = self.source.each(&mut |pair| {
+            let take = &mut |pair: Pair<'_>| {
                 count += 1;
                 bytes += pair.key.len() + pair.value.len();
                 let is_full = count == most || bytes >= BATCH_BYTES_MAX;
@@ -82,7 +116,16 @@ impl<'a> Scanner<'a> {
                 }
                 take(pair)?;
                 Ok(is_full)
-            })?;
+            };
+            let was_begun = std::mem::replace(&mut self.is_begun, true);
+            let is_full = if self.points.has(range) {
+                !was_begun && self.source.get(&range.start, take)?
+            } else {
+                if !was_begun {
+                    self.source.begin(range, self.reverse)?;
+                }
+                self.source.each(take)?
+            };
             self.counts[index] += (count - before) as i64;
             if is_full {
                 self.bytes += bytes as u64;
@@ -92,6 +135,14 @@ impl<'a> Scanner<'a> {
             (self.done, self.is_begun) = (self.done + 1, false);
         }
         Ok(false)
+    }
+
+    /// No more pairs are left, as far as the ranges tell.
+    fn pairs_at_most(&self) -> usize {
+        match self.ranges {
+            [range] if self.points.has(range) => 1,
+            _ => usize::MAX,
+        }
     }
 
     /// Whether the request may read no more keys.
@@ -136,6 +187,7 @@ pub enum Rows {
 pub struct Scan {
     rows: Rows,
     schema: Vec<FieldType>,
+    first_size: usize,
     next_size: usize,
     /// Rows of the largest batch of this scan.
     size_max: usize,
@@ -155,14 +207,16 @@ impl Scan {
         let defaults = columns.iter().filter_map(|column| column.default_val.as_ref());
         let row_bytes: usize = slots.chain(defaults.map(Bytes::len)).sum();
         let size_max = (BATCH_BYTES_MAX / row_bytes.max(1)).clamp(1, ROWS_MAX);
-        Ok(Self { rows, schema, next_size: FIRST_ROWS, size_max, is_done: false })
+        let (first_size, next_size) = (FIRST_ROWS, FIRST_ROWS);
+        Ok(Self { rows, schema, first_size, next_size, size_max, is_done: false })
     }
 
     /// Reads full-size batches from the start, for a parent that consumes all rows before returning
     /// any.
     #[must_use]
     pub fn for_all_rows(self, is_so: bool) -> Self {
-        Self { next_size: if is_so { ROWS_MAX } else { self.next_size }, ..self }
+        let size = if is_so { ROWS_MAX } else { self.first_size };
+        Self { first_size: size, next_size: size, ..self }
     }
 
     /// A scan of these columns of a table: see [`TableRows::new`].
@@ -181,13 +235,19 @@ impl Executor for Scan {
         self.is_done
     }
 
+    fn rewind(&mut self) -> bool {
+        (self.next_size, self.is_done) = (self.first_size, false);
+        true
+    }
+
     fn next(&mut self, run: &mut Run<'_>) -> Result<Option<Batch>> {
         if self.is_done {
             return Ok(None);
         }
         let size = self.next_size.min(self.size_max);
         self.next_size = size * 2;
-        let column = |field: &FieldType| Column::new(field.kind(), size);
+        let room = run.scanner.pairs_at_most().min(size);
+        let column = |field: &FieldType| Column::new(field.kind(), room);
         let mut columns: Vec<Column> = self.schema.iter().map(column).collect();
         let mut rows = 0;
         let context = run.context;

@@ -2,10 +2,12 @@
 
 use super::{Executor, Run};
 use crate::columns::{Batch, Slots, Text};
+use crate::context::Context;
 use crate::error::Result;
 use crate::expressions::{Expression, Operand};
+use crate::functions::real_of_text;
 use crate::types::{FieldType, Kind};
-use crate::values::{Decimal, Json, Tree};
+use crate::values::{Decimal, Json};
 
 /// Filters rows.
 pub struct Selection {
@@ -29,6 +31,10 @@ impl Executor for Selection {
         self.child.is_done()
     }
 
+    fn rewind(&mut self) -> bool {
+        self.child.rewind()
+    }
+
     fn next(&mut self, run: &mut Run<'_>) -> Result<Option<Batch>> {
         let Some(mut batch) = self.child.next(run)? else { return Ok(None) };
         // A condition is evaluated on what passed those before it: errors and warnings depend on
@@ -38,7 +44,7 @@ impl Executor for Selection {
                 break;
             }
             let values = run.context.allowance.scope(|| condition.evaluate(run.context, &batch))?;
-            let passed = passed(&values, condition.field.kind(), batch.rows as u32);
+            let passed = passed(run.context, &values, condition.field.kind(), batch.rows as u32)?;
             if passed.len() < batch.rows {
                 run.context.allowance.spend(batch.memory())?;
                 batch = batch.pick(&passed);
@@ -49,29 +55,37 @@ impl Executor for Selection {
 }
 
 /// The rows for which a condition is true.
-fn passed(values: &Operand<'_>, kind: Kind, rows: u32) -> Vec<u32> {
+fn passed(context: &Context, values: &Operand<'_>, kind: Kind, rows: u32) -> Result<Vec<u32>> {
     let column = values.column();
     if let (Kind::Int, Slots::Ints(numbers)) = (kind, &column.slots)
         && !values.is_constant()
         && column.nulls.count() == 0
     {
-        return (0..rows).zip(numbers).filter(|(_, v)| **v != 0).map(|(row, _)| row).collect();
+        return Ok((0..rows).zip(numbers).filter(|(_, v)| **v != 0).map(|(row, _)| row).collect());
     }
-    (0..rows).filter(|row| truth(values, kind, *row as usize)).collect()
+    let mut passed = Vec::new();
+    for row in 0..rows {
+        if truth(context, values, kind, row as usize)? == Some(true) {
+            passed.push(row);
+        }
+    }
+    Ok(passed)
 }
 
-/// Whether a value is neither NULL nor 0. A text counts by the number that it begins with.
-fn truth(values: &Operand<'_>, kind: Kind, row: usize) -> bool {
-    let truth = match kind {
+/// Whether a value is not 0; `None` for NULL. A text is cast to a double, with all that this says.
+fn truth(context: &Context, values: &Operand<'_>, kind: Kind, row: usize) -> Result<Option<bool>> {
+    Ok(match kind {
         Kind::Int | Kind::Duration => values.get::<i64>(row).map(|value| value != 0),
         Kind::Time => values.get::<i64>(row).map(|value| value >> 4 != 0),
         Kind::Real => values.get::<f64>(row).map(|value| value != 0.0),
         Kind::Decimal => values.get::<Decimal>(row).map(|value| !value.is_zero()),
         Kind::Text => {
-            values.get::<Text>(row).map(|text| !Decimal::parse(text.trim_ascii()).0.is_zero())
+            let number = values.get::<Text>(row).map(|text| real_of_text(context, text));
+            number.transpose()?.map(|number| number != 0.0)
         }
-        Kind::Json => values.get::<Json>(row).map(|json| json.tree() != Ok(Tree::Int(0))),
+        Kind::Json => {
+            values.get::<Json>(row).map(|json| json.view()).transpose()?.map(|view| !view.is_zero())
+        }
         Kind::Vector => values.column().get::<Text>(values.at(row)).map(|vector| vector.len() > 4),
-    };
-    truth == Some(true)
+    })
 }

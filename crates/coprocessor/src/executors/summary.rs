@@ -27,6 +27,10 @@ impl Executor for Measured {
         self.child.is_done()
     }
 
+    fn rewind(&mut self) -> bool {
+        self.child.rewind()
+    }
+
     fn next(&mut self, run: &mut Run<'_>) -> Result<Option<Batch>> {
         let start = (run.clock)();
         let batch = self.child.next(run)?;

@@ -84,7 +84,7 @@ impl Top {
         for row in 0..batch.rows {
             key.clear();
             write_key(&partitions, row, &mut key)?;
-            if key != self.partition {
+            if !partitions.is_empty() && key != self.partition {
                 self.partition.clone_from(&key);
                 append(&mut complete, self.kept.take());
             }

@@ -6,7 +6,7 @@ use crate::context::Context;
 use crate::error::{Error, Result};
 use crate::tipb::{self, ExprType};
 use crate::types::{FieldType, Kind, flag, tp};
-use crate::values::{Decimal, Duration, Time, TimeKind, VectorRef};
+use crate::values::{Decimal, Duration, JsonRef, Time, TimeKind, VectorRef};
 
 /// A column of one row. The type is corrected where it does not tell how the value lies there.
 pub(super) fn constant(
@@ -24,6 +24,7 @@ pub(super) fn constant(
             Some(Kind::Decimal) => tp::DECIMAL,
             Some(Kind::Time) => tp::DATETIME,
             Some(Kind::Duration) => tp::DURATION,
+            Some(Kind::Json) => tp::JSON,
             Some(Kind::Vector) => tp::VECTOR,
             _ => tp::VAR_STRING,
         };
@@ -42,6 +43,7 @@ fn value_kind(tp: ExprType) -> Option<Kind> {
         ExprType::MysqlDecimal => Kind::Decimal,
         ExprType::MysqlDuration => Kind::Duration,
         ExprType::MysqlTime => Kind::Time,
+        ExprType::MysqlJson => Kind::Json,
         ExprType::TiDbVectorFloat32 => Kind::Vector,
         _ => return None,
     })
@@ -72,6 +74,11 @@ fn read(expr: &tipb::Expr, field: &FieldType, context: &Context) -> Option<Resul
             let is_stored = kind == TimeKind::Timestamp;
             Column::of(if is_stored { time.in_zone(&context.zone) } else { time })
         }
+        ExprType::MysqlJson => {
+            let mut column = Column::new(Kind::Json, 1);
+            column.push_bytes(value.get(..JsonRef::length(value)?)?);
+            column
+        }
         ExprType::TiDbVectorFloat32 => {
             let mut column = Column::new(Kind::Vector, 1);
             column.push_bytes(VectorRef::read(value)?.bytes());
@@ -79,4 +86,27 @@ fn read(expr: &tipb::Expr, field: &FieldType, context: &Context) -> Option<Resul
         }
         _ => return None,
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Surroundings;
+    use crate::columns::Text;
+
+    #[test]
+    fn a_document_is_read_in_its_stored_form_unless_it_is_cut_off() {
+        let surroundings = Surroundings { clock: || 0, zone: jiff::tz::TimeZone::UTC, seed: 0 };
+        let context = Context::new(&tipb::DagRequest::default(), &surroundings).unwrap();
+        let mut field = FieldType::from(&tipb::ColumnInfo::default());
+        let mut read = |val: &'static [u8]| {
+            let mut expr = tipb::Expr { val: val.into(), ..tipb::Expr::default() };
+            expr.set_tp(ExprType::MysqlJson);
+            constant(&expr, &mut field, &context)
+        };
+        let seven = b"\x09\x07\0\0\0\0\0\0\0";
+        assert_eq!(read(seven).unwrap().get::<Text>(0), Some(&seven[..]));
+        assert!(read(&seven[..5]).is_err());
+        assert_eq!(field.kind(), Kind::Json);
+    }
 }

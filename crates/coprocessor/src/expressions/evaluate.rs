@@ -2,13 +2,14 @@
 //! is for some of them only, these are picked out first.
 
 use std::borrow::Cow;
+use std::cell::OnceCell;
 
 use super::slices::run_in_slices;
-use super::{CallNode, Expression, Node};
+use super::{CallNode, Expression, List, Node};
 use crate::columns::{Batch, Column, Slots};
 use crate::context::Context;
 use crate::error::Result;
-use crate::functions::{Branches, Call, Operand, Run, check_size};
+use crate::functions::{Branches, Call, Items, Operand, Rows, Run, check_size};
 use crate::types::Kind;
 
 impl Expression {
@@ -38,10 +39,12 @@ impl Expression {
                 Ok(Operand { column: Cow::Owned(names), is_constant: numbers.is_constant })
             }
             Node::Call(node) => {
-                let values = context.allowance.scope(|| node.evaluate(self, context, batch))?;
-                context.allowance.hold(values.column.memory())?;
-                context.allowance.spend(values.column.memory())?;
-                Ok(values)
+                if let Some(value) = node.value.as_ref().and_then(OnceCell::get) {
+                    return Ok(Operand { column: Cow::Borrowed(value), is_constant: true });
+                }
+                let warnings = context.warning_count();
+                let column = context.allowance.scope(|| node.evaluate(self, context, batch))?;
+                node.account_for(column, context, warnings)
             }
         }
     }
@@ -80,12 +83,30 @@ impl Expression {
 }
 
 impl CallNode {
-    fn evaluate<'a>(
-        &'a self,
-        expression: &'a Expression,
+    /// Counts the values of the call, before which there were so many `warnings`. A constant is
+    /// kept, unless later batches owe the same warning.
+    fn account_for(&self, column: Column, context: &Context, warnings: u64) -> Result<Operand<'_>> {
+        context.allowance.spend(column.memory())?;
+        let column = match &self.value {
+            Some(value) if context.warning_count() == warnings => {
+                context.allowance.keep(column.memory())?;
+                Cow::Borrowed(value.get_or_init(|| column))
+            }
+            _ => {
+                context.allowance.hold(column.memory())?;
+                Cow::Owned(column)
+            }
+        };
+        Ok(Operand { column, is_constant: self.is_constant })
+    }
+
+    fn evaluate(
+        &self,
+        expression: &Expression,
         context: &Context,
-        batch: &'a Batch,
-    ) -> Result<Operand<'a>> {
+        batch: &Batch,
+    ) -> Result<Column> {
+        let rows = if self.is_constant { 1 } else { batch.rows };
         let call = Call {
             context,
             name: self.name,
@@ -97,11 +118,9 @@ impl CallNode {
             Run::Rows(run) => {
                 let arguments = self.arguments.iter().map(|a| a.evaluate(context, batch));
                 let arguments = arguments.collect::<Result<Vec<_>>>()?;
-                let is_constant = !arguments.is_empty() && arguments.iter().all(|a| a.is_constant);
-                let rows = if is_constant { 1 } else { batch.rows };
-                let column = Cow::Owned(run_in_slices(run, &call, &arguments, rows)?);
-                Ok(Operand { column, is_constant })
+                run_in_slices(run, &call, &arguments, rows)
             }
+            Run::List(take_items) => self.evaluate_list(*take_items, &call, batch, rows),
             Run::Branches(run) => {
                 let evaluate = &|argument: usize, rows: &[u32]| {
                     let branch = &self.arguments[argument];
@@ -115,9 +134,44 @@ impl CallNode {
                 };
                 let arguments = self.arguments.len();
                 let branches = Branches { arguments, rows: batch.rows, evaluate };
-                let column = Cow::Owned(run(&call, &branches)?);
-                Ok(Operand { column, is_constant: false })
+                run(&call, &branches)
             }
         }
+    }
+
+    fn evaluate_list(
+        &self,
+        take_items: fn(&Call<'_>, Items) -> Result<Rows>,
+        call: &Call<'_>,
+        batch: &Batch,
+        rows: usize,
+    ) -> Result<Column> {
+        let list = match self.list.get() {
+            Some(list) => list,
+            None => {
+                let items = self.items(call.context, batch)?;
+                let arguments = [&[0], &items.varying_places[..]].concat();
+                let run = take_items(call, items)?;
+                self.list.get_or_init(|| List { run, arguments })
+            }
+        };
+        let values = |place: &usize| self.arguments[*place].evaluate(call.context, batch);
+        let arguments = list.arguments.iter().map(values).collect::<Result<Vec<_>>>()?;
+        run_in_slices(&list.run, call, &arguments, rows)
+    }
+
+    /// Evaluates the constants behind the first argument.
+    fn items(&self, context: &Context, batch: &Batch) -> Result<Items> {
+        let (constant_places, varying_places): (Vec<_>, Vec<_>) =
+            (1..self.arguments.len()).partition(|place| self.arguments[*place].is_constant());
+        let mut constants: Option<Column> = None;
+        for place in &constant_places {
+            let value =
+                context.allowance.scope(|| self.arguments[*place].evaluate(context, batch))?;
+            context.allowance.keep(value.column.memory())?;
+            constants.get_or_insert_with(|| value.column.emptied()).push_from(&value.column, 0);
+        }
+        let constants = constants.unwrap_or_else(|| Column::new(Kind::Int, 0));
+        Ok(Items { constants, constant_places, varying_places })
     }
 }

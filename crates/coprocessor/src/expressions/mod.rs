@@ -7,10 +7,12 @@ mod slices;
 
 pub use crate::functions::{Branches, Operand};
 
+use std::cell::OnceCell;
+
 use bytes::Bytes;
 
 use crate::columns::Column;
-use crate::functions::Function;
+use crate::functions::{Function, Rows};
 use crate::types::FieldType;
 
 /// Levels of an expression. Threads have two mebibytes of stack.
@@ -52,6 +54,26 @@ struct CallNode {
     reads: Vec<usize>,
     /// The depth of the expression tree.
     depth: usize,
+    /// Whether all rows have the same value.
+    is_constant: bool,
+    /// The value of a constant call, once it was evaluated without a warning. `None` in a call
+    /// whose caller is constant too: only the outermost value is needed again.
+    value: Option<OnceCell<Column>>,
+    /// For a function of a list.
+    list: OnceCell<List>,
+}
+
+/// A function of a list that has taken its constants.
+struct List {
+    run: Rows,
+    /// The arguments that each row still brings.
+    arguments: Vec<usize>,
+}
+
+impl std::fmt::Debug for List {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("List").field("arguments", &self.arguments).finish_non_exhaustive()
+    }
 }
 
 impl Expression {
@@ -68,6 +90,16 @@ impl Expression {
     /// The value, if the expression is a constant.
     pub fn as_constant(&self) -> Option<&Column> {
         if let Node::Constant(value) = &self.node { Some(value) } else { None }
+    }
+
+    /// Whether all rows have the same value, in every batch.
+    fn is_constant(&self) -> bool {
+        match &self.node {
+            Node::Constant(_) => true,
+            Node::Column(_) => false,
+            Node::Names(inner) => inner.is_constant(),
+            Node::Call(call) => call.is_constant,
+        }
     }
 
     /// How many levels it has.

@@ -1,6 +1,8 @@
 //! From the messages of a plan to expressions. All checks of types are here, so that an evaluation
 //! finds the columns that it expects.
 
+use std::cell::OnceCell;
+
 use bytes::Bytes;
 use prost::Message;
 
@@ -82,17 +84,7 @@ impl Expression {
             }
         };
         let function = functions::find(signature).expect("all casts are served");
-        let mut reads = Vec::new();
-        self.add_reads(&mut reads);
-        let call = CallNode {
-            name: signature.as_str_name(),
-            function,
-            fields: vec![self.field.clone()],
-            depth: self.depth() + 1,
-            arguments: vec![self],
-            metadata: Bytes::new(),
-            reads,
-        };
+        let call = CallNode::new(signature, function, vec![self], Bytes::new());
         Ok(Self { field: FieldType::new(field.tp), node: Node::Call(Box::new(call)) })
     }
 
@@ -127,7 +119,7 @@ impl Expression {
 
 /// A column or a constant.
 fn leaf(expr: &tipb::Expr, schema: &[FieldType], context: &Context) -> Result<Expression> {
-    let mut field = FieldType::from(&expr.field_type.clone().unwrap_or_default());
+    let mut field = expr.field_type.as_ref().map(FieldType::from).unwrap_or_default();
     if expr.tp() != ExprType::ColumnRef {
         let value = constant(expr, &mut field, context)?;
         return Ok(Expression { field, node: Node::Constant(value) });
@@ -205,19 +197,48 @@ impl Open {
             let sides = arguments.into_iter().flat_map(|argument| argument.into_sides(name));
             arguments = sides.collect();
         }
-        let own = if let Run::Branches(_) = function.run { BRANCHES_DEPTH } else { 1 };
-        let depth = arguments.iter().map(Expression::depth).max().unwrap_or(0) + own;
-        if depth > DEPTH_MAX {
+        let call = CallNode::new(signature, function, arguments, expr.val);
+        if call.depth > DEPTH_MAX {
             return Err(too_deep());
         }
-        let fields = arguments.iter().map(|argument| argument.field.clone()).collect();
+        Ok(Expression { field, node: Node::Call(Box::new(call)) })
+    }
+}
+
+impl CallNode {
+    fn new(
+        signature: ScalarFuncSig,
+        function: Function,
+        mut arguments: Vec<Expression>,
+        metadata: Bytes,
+    ) -> Self {
+        let has_branches = matches!(function.run, Run::Branches(_));
+        let own = if has_branches { BRANCHES_DEPTH } else { 1 };
+        let depth = arguments.iter().map(Expression::depth).max().unwrap_or(0) + own;
+        // A function without arguments, as UUID, may give each row another value.
+        let is_constant =
+            !has_branches && !arguments.is_empty() && arguments.iter().all(Expression::is_constant);
         let mut reads = Vec::new();
-        arguments.iter().for_each(|argument| argument.add_reads(&mut reads));
+        for argument in &mut arguments {
+            argument.add_reads(&mut reads);
+            if is_constant && let Node::Call(inner) = &mut argument.node {
+                inner.value = None;
+            }
+        }
         reads.sort_unstable();
         reads.dedup();
-        let metadata = expr.val;
-        let call = CallNode { name, function, arguments, fields, metadata, reads, depth };
-        Ok(Expression { field, node: Node::Call(Box::new(call)) })
+        Self {
+            name: signature.as_str_name(),
+            function,
+            fields: arguments.iter().map(|argument| argument.field.clone()).collect(),
+            arguments,
+            metadata,
+            reads,
+            depth,
+            is_constant,
+            value: is_constant.then(OnceCell::new),
+            list: OnceCell::new(),
+        }
     }
 }
 

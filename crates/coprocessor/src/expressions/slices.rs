@@ -1,7 +1,7 @@
 //! Runs a function over a batch in slices of rows, between which a request can be ended.
 //!
-//! A batch has about a mebibyte of rows, but each row meets all constants of a call again: a long
-//! text, or the thousands of items of an IN.
+//! A batch has about a mebibyte of rows, but each row meets all constants of a call again, and a
+//! constant may be a long text.
 
 use std::borrow::Cow;
 
@@ -13,8 +13,8 @@ use crate::types::Kind;
 /// The bytes that a function looks at in a slice, unless a single row has more.
 const SLICE_BYTES: usize = 1 << 20;
 
-/// A function of texts makes temporary copies of a row's arguments, and a function of documents
-/// makes trees: 32 bytes for an item that has two to five as text or stored.
+/// A function of texts makes temporary copies of a row's arguments, and a function that parses or
+/// changes documents makes trees: 32 bytes for an item that has two to five as text or stored.
 const TEXT_SWELL: usize = 2;
 const TREE_SWELL: usize = 16;
 
@@ -66,7 +66,8 @@ fn row_memory(call: &Call<'_>, arguments: &[Operand<'_>]) -> usize {
 }
 
 fn makes_trees(call: &Call<'_>) -> bool {
-    call.name.contains("Json") || call.arguments.iter().any(|field| field.kind() == Kind::Json)
+    call.result.kind() == Kind::Json && call.name != "JsonExtractSig"
+        || matches!(call.name, "JsonValidStringSig" | "JsonUnquoteSig")
 }
 
 impl Operand<'_> {

@@ -76,3 +76,14 @@ impl Branches<'_> {
         (self.evaluate)(argument, rows)
     }
 }
+
+/// The arguments of a call behind the first one, sorted into constants and others.
+#[derive(Debug)]
+pub struct Items {
+    /// The values of the constants.
+    pub(crate) constants: Column,
+    /// The places of the constants among the arguments, in ascending order.
+    pub(crate) constant_places: Vec<usize>,
+    /// The other arguments, in ascending order. A row has their values behind the first argument.
+    pub(crate) varying_places: Vec<usize>,
+}

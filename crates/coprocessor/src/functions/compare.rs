@@ -1,4 +1,4 @@
-//! Comparisons, IN, and IS NULL.
+//! Comparisons and IS NULL.
 
 use std::cmp::Ordering;
 
@@ -21,13 +21,6 @@ pub(super) fn find(sig: Sig) -> Option<Function> {
             Sig::DurationIsNull => is_null(Kind::Duration),
             Sig::JsonIsNull => is_null(Kind::Json),
             Sig::VectorFloat32IsNull => is_null(Kind::Vector),
-            Sig::InInt => is_in::<i64>(),
-            Sig::InReal => is_in::<f64>(),
-            Sig::InDecimal => is_in::<Decimal>(),
-            Sig::InString => is_in::<Text>(),
-            Sig::InTime => is_in::<Time>(),
-            Sig::InDuration => is_in::<Duration>(),
-            Sig::InJson => is_in::<Json>(),
             _ => return None,
         })
     })
@@ -86,7 +79,7 @@ fn comparison(sig: Sig) -> Option<Function> {
 }
 
 /// Types with an order. `a` and `b` say which arguments they are.
-trait Comparable: Value {
+pub(super) trait Comparable: Value {
     fn order(
         call: &Call<'_>,
         a: (Self::Ref<'_>, usize),
@@ -145,7 +138,7 @@ impl Comparable for Json {
         a: (Self::Ref<'_>, usize),
         b: (Self::Ref<'_>, usize),
     ) -> Result<Ordering> {
-        Ok(a.0.tree()?.cmp(&b.0.tree()?))
+        a.0.root()?.compare(b.0.root()?)
     }
 }
 
@@ -205,23 +198,4 @@ fn null_equals<V: Comparable>() -> Function {
 
 fn is_null(kind: Kind) -> Function {
     each_row(Takes::these([kind]), |_, row| row.is_null(0))
-}
-
-/// True if one item is equal. Else NULL if there is a NULL anywhere.
-fn is_in<V: Comparable>() -> Function {
-    let takes = Takes::these([V::KIND, V::KIND]).and_more([V::KIND]);
-    each_row(takes, |call, row| {
-        let Some(value) = row.get::<V>(0) else { return Ok(None) };
-        let mut answer = Some(false);
-        for index in 1..row.len() {
-            match row.get::<V>(index) {
-                Some(item) if V::order(call, (value, 0), (item, index))?.is_eq() => {
-                    return Ok(Some(true));
-                }
-                Some(_) => {}
-                None => answer = None,
-            }
-        }
-        Ok(answer)
-    })
 }

@@ -7,7 +7,7 @@ use sha2::{Sha224, Sha256, Sha384, Sha512};
 use super::shape::{Call, Function, binary, nullary, unary};
 use super::text::hex;
 use crate::columns::Text;
-use crate::error::{Error, Result, codes};
+use crate::error::{Error, Result, codes, quote};
 use crate::tipb::ScalarFuncSig as Sig;
 use crate::values::Decimal;
 
@@ -66,11 +66,13 @@ fn uuid(call: &Call<'_>, count: i64) -> String {
 /// A UUID, with or without dashes and braces.
 fn parse(text: &[u8]) -> Result<u128> {
     let bad = || {
-        let text = String::from_utf8_lossy(text);
-        let text = format!("Incorrect string value: '{text}' for function uuid");
+        let text = format!("Incorrect string value: '{}' for function uuid", quote(text));
         Error::data(codes::WRONG_VALUE_FOR_FUNCTION, text)
     };
-    let trimmed = std::str::from_utf8(text).map_err(|_| bad())?.trim();
+    /// With dashes and braces.
+    const LENGTH_MAX: usize = 38;
+    let trimmed = Some(text.trim_ascii()).filter(|trimmed| trimmed.len() <= LENGTH_MAX);
+    let trimmed = trimmed.and_then(|trimmed| std::str::from_utf8(trimmed).ok()).ok_or_else(bad)?;
     let inner = trimmed.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
     let text = inner.unwrap_or(trimmed);
     let dashes: Vec<usize> = text.match_indices('-').map(|(at, _)| at).collect();

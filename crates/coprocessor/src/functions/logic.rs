@@ -6,7 +6,7 @@ use crate::error::Result;
 use crate::functions::Branches;
 use crate::tipb::ScalarFuncSig as Sig;
 use crate::types::Kind;
-use crate::values::{Decimal, Json, Tree};
+use crate::values::{Decimal, Json};
 
 /// The functions of this family.
 pub(super) fn find(sig: Sig) -> Option<Function> {
@@ -17,7 +17,7 @@ pub(super) fn find(sig: Sig) -> Option<Function> {
         Sig::UnaryNotInt => unary::<i64, _>(|_, a| a == 0),
         Sig::UnaryNotReal => unary::<f64, _>(|_, a| a == 0.0),
         Sig::UnaryNotDecimal => unary::<Decimal, _>(|_, a| a.is_zero()),
-        Sig::UnaryNotJson => unary::<Json, _>(|_, a| a.tree().map(|tree| tree == Tree::Int(0))),
+        Sig::UnaryNotJson => unary::<Json, _>(|_, a| a.view().map(|view| view.is_zero())),
         Sig::IntIsTrue => truth::<i64>(true, false, |a| a != 0),
         Sig::IntIsTrueWithNull => truth::<i64>(true, true, |a| a != 0),
         Sig::IntIsFalse => truth::<i64>(false, false, |a| a != 0),

@@ -59,7 +59,9 @@ fn real(sig: Sig) -> Option<Function> {
         Sig::Sin => unary::<f64, _>(|_, x| x.sin()),
         Sig::Cos => unary::<f64, _>(|_, x| x.cos()),
         Sig::Cot => unary::<f64, _>(|_, x| finite(1.0 / x.tan(), || format!("cot({x})"))),
-        Sig::Degrees => unary::<f64, _>(|_, x| x.to_degrees()),
+        Sig::Degrees => {
+            unary::<f64, _>(|_, x| finite(x.to_degrees(), || format!("degrees({x:e})")))
+        }
         Sig::Radians => unary::<f64, _>(|_, x| x.to_radians()),
         Sig::Exp => unary::<f64, _>(|_, x| finite(x.exp(), || format!("exp({x})"))),
         Sig::Pow => binary::<f64, f64, _>(|_, x, y| finite(x.powf(y), || format!("pow({x}, {y})"))),

@@ -19,8 +19,11 @@ mod compare;
 mod control;
 mod hashes;
 mod json;
+mod like;
+mod lists;
 mod logic;
 mod math;
+mod memo;
 mod patterns;
 mod regexp;
 mod shape;
@@ -28,7 +31,8 @@ mod text;
 mod time;
 mod vector;
 
-pub use arguments::{Branches, Operand};
+pub use arguments::{Branches, Items, Operand};
+pub(crate) use cast::real_of_text;
 pub use shape::{Call, Function, Row, Run, Takes};
 pub(crate) use shape::{Rows, check_result, check_size};
 
@@ -36,8 +40,9 @@ use crate::tipb::ScalarFuncSig;
 
 /// The function of a signature, if it is served.
 pub fn find(signature: ScalarFuncSig) -> Option<Function> {
-    const FAMILIES: [fn(ScalarFuncSig) -> Option<Function>; 12] = [
+    const FAMILIES: [fn(ScalarFuncSig) -> Option<Function>; 14] = [
         compare::find,
+        lists::find,
         logic::find,
         control::find,
         arithmetic::find,
@@ -45,6 +50,7 @@ pub fn find(signature: ScalarFuncSig) -> Option<Function> {
         cast::find,
         text::find,
         hashes::find,
+        like::find,
         patterns::find,
         time::find,
         json::find,

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::{Branches, Operand};
+use super::{Branches, Items, Operand};
 use crate::collations::Collation;
 use crate::columns::{Column, Output, Slots, Value};
 use crate::context::Context;
@@ -100,6 +100,9 @@ pub enum Run {
     Rows(Rows),
     /// The function says which argument is evaluated for which rows.
     Branches(fn(&Call<'_>, &Branches<'_>) -> Result<Column>),
+    /// The function takes the constants among its later arguments once, and gives a function of the
+    /// first argument and the remaining ones.
+    List(fn(&Call<'_>, Items) -> Result<Rows>),
 }
 
 /// A function of the table.
@@ -245,6 +248,12 @@ impl<'a> Row<'a> {
     pub fn is_null(self, argument: usize) -> bool {
         self.arguments[argument].is_null(self.row)
     }
+
+    /// The values of an argument, and the place of this row's value among them.
+    pub(super) fn place(self, argument: usize) -> (&'a Operand<'a>, usize) {
+        let values = &self.arguments[argument];
+        (values, values.at(self.row))
+    }
 }
 
 /// A function that is called per row and reads the arguments from the `Row`.
@@ -252,14 +261,18 @@ pub fn each_row<O: Output>(
     takes: Takes,
     f: impl Fn(&Call<'_>, Row<'_>) -> O + 'static,
 ) -> Function {
-    let run: Rows = Box::new(move |call, arguments, rows| {
+    Function { takes, gives: O::KIND, run: Run::Rows(by_rows(f)) }
+}
+
+/// Runs a function of a `Row` over all rows.
+pub fn by_rows<O: Output>(f: impl Fn(&Call<'_>, Row<'_>) -> O + 'static) -> Rows {
+    Box::new(move |call, arguments, rows| {
         let mut result = Column::new(O::KIND, rows);
         for row in 0..rows {
             put(call, &mut result, f(call, Row { arguments, row }))?;
         }
         Ok(result)
-    });
-    Function { takes, gives: O::KIND, run: Run::Rows(run) }
+    })
 }
 
 /// A function that evaluates an argument only for the rows that need the value.
@@ -269,30 +282,4 @@ pub fn branches(
     run: fn(&Call<'_>, &Branches<'_>) -> Result<Column>,
 ) -> Function {
     Function { takes, gives, run: Run::Branches(run) }
-}
-
-/// Keeps what was made of the last text, as a pattern that is the same in each row.
-#[derive(Debug)]
-pub struct Memo<T>(std::cell::RefCell<Option<(Vec<u8>, T)>>);
-
-impl<T> Default for Memo<T> {
-    fn default() -> Self {
-        Self(std::cell::RefCell::new(None))
-    }
-}
-
-impl<T> Memo<T> {
-    /// Runs `use_it` on what `make` makes of `key`, or made of it the last time.
-    pub fn with<R>(
-        &self,
-        key: &[u8],
-        make: impl FnOnce() -> Result<T>,
-        use_it: impl FnOnce(&T) -> R,
-    ) -> Result<R> {
-        let mut kept = self.0.borrow_mut();
-        if kept.as_ref().is_none_or(|(last, _)| last != key) {
-            *kept = Some((key.to_vec(), make()?));
-        }
-        Ok(use_it(&kept.as_ref().expect("it was made").1))
-    }
 }

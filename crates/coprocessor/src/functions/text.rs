@@ -1,27 +1,28 @@
 //! Functions of texts: lengths, parts, letters, joins.
 
-use super::cast::fit_text;
-use super::shape::{Call, Function, Row, Takes, binary, check_size, each_row, ternary, unary};
+use super::shape::{Call, Function, Takes, binary, check_size, each_row, ternary, unary};
+use crate::collations::Collation;
 use crate::columns::Text;
-use crate::error::{Error, Result, codes};
+use crate::error::{Error, QUOTED_BYTES, Result, codes};
 use crate::tipb::ScalarFuncSig as Sig;
 use crate::types::Kind;
+use crate::values::characters;
 
 /// The functions of this family.
 pub(super) fn find(sig: Sig) -> Option<Function> {
     Some(match sig {
         Sig::Length | Sig::CharLength => unary::<Text, _>(|_, text| text.len() as i64),
         Sig::BitLength => unary::<Text, _>(|_, text| text.len() as i64 * 8),
-        Sig::CharLengthUtf8 => unary::<Text, _>(|_, text| characters(text).count() as i64),
+        Sig::CharLengthUtf8 => unary::<Text, _>(|_, text| characters::count(text) as i64),
         Sig::Ascii => unary::<Text, _>(|_, text| text.first().map_or(0, |byte| i64::from(*byte))),
         Sig::LTrim => unary::<Text, _>(|_, text| trimmed(text, true)),
         Sig::RTrim => unary::<Text, _>(|_, text| trimmed(text, false)),
         Sig::Upper | Sig::Lower => unary::<Text, _>(|_, text| text.to_vec()),
         Sig::UpperUtf8 => {
-            unary::<Text, _>(|_, text| each_letter(text, |c| single(c.to_uppercase(), c)))
+            unary::<Text, _>(|call, text| each_letter(call, text, |c| single(c.to_uppercase(), c)))
         }
         Sig::LowerUtf8 => {
-            unary::<Text, _>(|_, text| each_letter(text, |c| single(c.to_lowercase(), c)))
+            unary::<Text, _>(|call, text| each_letter(call, text, |c| single(c.to_lowercase(), c)))
         }
         Sig::Reverse => unary::<Text, _>(|_, text| text.iter().rev().copied().collect::<Vec<_>>()),
         Sig::ReverseUtf8 => unary::<Text, _>(|_, text| {
@@ -43,8 +44,7 @@ pub(super) fn find(sig: Sig) -> Option<Function> {
             text[text.len() - text.len().min(count.max(0) as usize)..].to_vec()
         }),
         Sig::RightUtf8 => binary::<Text, i64, _>(|_, text, count| {
-            let all = characters(text).count();
-            slice(text, all - all.min(count.max(0) as usize), usize::MAX).to_vec()
+            text[characters::place_of_last(text, count.max(0) as usize).unwrap_or(0)..].to_vec()
         }),
         Sig::Replace => ternary::<Text, Text, Text, _>(replace),
         Sig::Substring2Args => binary::<Text, i64, _>(|_, t, at| part(t, at, i64::MAX, false)),
@@ -69,27 +69,13 @@ fn of_many(sig: Sig) -> Option<Function> {
                 .map(|between| join(call, &parts.collect::<Vec<_>>(), between))
                 .transpose()
         }),
-        Sig::Elt => {
-            each_row(Takes::these([Kind::Int, Kind::Text]).and_more([Kind::Text]), |_, row| {
-                let index = row.get::<i64>(0).and_then(|index| usize::try_from(index).ok());
-                let index = index.filter(|index| (1..row.len()).contains(index));
-                index.and_then(|index| row.get::<Text>(index)).map(<[u8]>::to_vec)
-            })
-        }
-        Sig::FieldInt => field(Kind::Int, |_, row, i| Ok(row.get::<i64>(0) == row.get::<i64>(i))),
-        Sig::FieldReal => field(Kind::Real, |_, row, i| Ok(row.get::<f64>(0) == row.get::<f64>(i))),
-        Sig::FieldString => {
-            field(Kind::Text, |call, row, i| match (row.get::<Text>(0), row.get::<Text>(i)) {
-                (Some(a), Some(b)) => Ok(call.collation()?.compare(a, b).is_eq()),
-                _ => Ok(false),
-            })
-        }
+        // The length of the result's type counts characters of the argument: nothing is cut.
         Sig::ToBinary => unary::<Text, _>(|call, text| {
             let charset = charset(&call.arguments[0].charset);
             let encode = |charset: &'static encoding_rs::Encoding| {
                 charset.encode(&String::from_utf8_lossy(text)).0.into_owned()
             };
-            fit_text(call, charset.map_or_else(|| text.to_vec(), encode))
+            charset.map_or_else(|| text.to_vec(), encode)
         }),
         Sig::FromBinary => unary::<Text, _>(from_binary),
         _ => return None,
@@ -100,24 +86,6 @@ fn of_many(sig: Sig) -> Option<Function> {
 fn join(call: &Call<'_>, parts: &[&[u8]], between: &[u8]) -> Result<Vec<u8>> {
     check_size(call.context, parts.iter().map(|part| part.len() + between.len()).sum())?;
     Ok(parts.join(between))
-}
-
-/// The place of the first argument among the others; 0 for none, and for NULL.
-fn field(
-    kind: Kind,
-    equal: impl Fn(&Call<'_>, Row<'_>, usize) -> Result<bool> + 'static,
-) -> Function {
-    each_row(Takes::these([kind, kind]).and_more([kind]), move |call, row| {
-        if row.is_null(0) {
-            return Ok(0);
-        }
-        for i in 1..row.len() {
-            if !row.is_null(i) && equal(call, row, i)? {
-                return Ok(i as i64);
-            }
-        }
-        Ok(0)
-    })
 }
 
 /// Charsets whose bytes are not those of UTF-8.
@@ -131,7 +99,7 @@ fn charset(name: &str) -> Option<&'static encoding_rs::Encoding> {
 
 fn from_binary(call: &Call<'_>, text: &[u8]) -> Result<Vec<u8>> {
     let bad = || {
-        let bytes = hex(text, true);
+        let bytes = hex(&text[..text.len().min(QUOTED_BYTES / 2)], true);
         let text =
             format!("Cannot convert string '{bytes}' from binary to {}", call.result.charset);
         Error::data(codes::CANNOT_CONVERT_TEXT, text)
@@ -146,32 +114,20 @@ fn from_binary(call: &Call<'_>, text: &[u8]) -> Result<Vec<u8>> {
     }
 }
 
-/// Where the characters of a text begin. Bytes that are no text count as characters.
-pub(super) fn characters(text: &[u8]) -> impl Iterator<Item = usize> + '_ {
-    let starts = text.iter().enumerate().filter(|(_, byte)| **byte & 0xc0 != 0x80);
-    starts.map(|(at, _)| at)
-}
-
-/// So many characters from the one with this number, counted from 0.
-pub(super) fn slice(text: &[u8], from: usize, count: usize) -> &[u8] {
-    let place = |index: usize| characters(text).nth(index).unwrap_or(text.len());
-    &text[place(from)..place(from.saturating_add(count))]
-}
-
 /// SUBSTRING: places count from 1, negative ones from the end.
 fn part(text: &[u8], at: i64, count: i64, in_characters: bool) -> Vec<u8> {
-    let all = if in_characters { characters(text).count() } else { text.len() } as i64;
-    let from = if at < 0 { all + at } else { at - 1 };
-    if at == 0 || from < 0 || from >= all || count <= 0 {
-        return Vec::new();
-    }
-    let count = count.min(all - from) as usize;
-    let from = from as usize;
-    if in_characters {
-        slice(text, from, count).to_vec()
-    } else {
-        text[from..from + count].to_vec()
-    }
+    let (distance, count) = (at.unsigned_abs() as usize, count.max(0) as usize);
+    let start = match (at, in_characters) {
+        (0, _) => None,
+        (..0, true) => characters::place_of_last(text, distance),
+        (..0, false) => text.len().checked_sub(distance),
+        (_, true) => characters::place(text, distance - 1),
+        (_, false) => Some(distance - 1),
+    };
+    let rest = start.and_then(|start| text.get(start..)).unwrap_or_default();
+    let part =
+        if in_characters { characters::first(rest, count) } else { &rest[..rest.len().min(count)] };
+    part.to_vec()
 }
 
 /// Without the spaces at one side.
@@ -183,7 +139,12 @@ fn trimmed(text: &[u8], at_start: bool) -> Vec<u8> {
     text[..text.len() - text.iter().rev().take_while(is_space).count()].to_vec()
 }
 
-fn each_letter(text: &[u8], change: impl Fn(char) -> char) -> String {
+/// A letter stays if the text's charset lacks its other form.
+fn each_letter(call: &Call<'_>, text: &[u8], change: impl Fn(char) -> char) -> String {
+    let argument = &call.arguments[0];
+    let collation = if argument.charset == "gbk" { Ok(Collation::Gbk) } else { argument.collate() };
+    let collation = collation.unwrap_or(Collation::Bytes);
+    let change = |c| Some(change(c)).filter(|other| collation.has_character(*other)).unwrap_or(c);
     String::from_utf8_lossy(text).chars().map(change).collect()
 }
 

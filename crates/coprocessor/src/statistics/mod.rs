@@ -41,6 +41,7 @@ pub fn analyze(
         page_bytes: 0,
         clock: surroundings.clock,
         summaries: Vec::new(),
+        left_to_client: Vec::new(),
     };
     let columns = || plan.col_req.as_ref().ok_or_else(|| Error::plan("statistics of no column"));
     let index = || plan.idx_req.as_ref().ok_or_else(|| Error::plan("statistics of no index"));

@@ -379,6 +379,10 @@ impl Decimal {
     pub fn multiply(&self, other: &Self) -> Result<Self, Overflow> {
         /// Digits after the point that a product keeps.
         const SCALE: usize = 31;
+        // MySQL judges by the digits that the product may need.
+        if self.whole_digits() + other.whole_digits() > WORDS * DIGITS {
+            return Err(Overflow);
+        }
         let words = multiply(self.used(), other.used());
         let fraction = self.fraction_words() + other.fraction_words();
         let scale = usize::from(self.scale + other.scale).min(SCALE);
@@ -436,14 +440,9 @@ impl Decimal {
 
     /// Appends a key whose byte order matches the numeric order. 1.5 and 1.50 have equal keys.
     pub fn write_key(&self, out: &mut Vec<u8>) {
-        let start = out.len();
-        out.push(1);
-        out.push(self.whole);
-        self.words.iter().for_each(|word| out.extend_from_slice(&word.to_be_bytes()));
-        if self.negative {
-            out[start..].iter_mut().for_each(|byte| *byte = !*byte);
-            out[start] = 0;
-        }
+        let flip = if self.negative { u32::MAX } else { 0 };
+        out.extend_from_slice(&[u8::from(!self.negative), self.whole ^ flip as u8]);
+        out.extend_from_slice(self.words.map(|word| (word ^ flip).to_be_bytes()).as_flattened());
     }
 
     /// The digits with exactly so many after the point; what lies behind them is left out.

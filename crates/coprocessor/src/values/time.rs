@@ -9,7 +9,7 @@ use std::cmp::Ordering;
 use std::fmt;
 
 use jiff::Timestamp;
-use jiff::tz::TimeZone;
+use jiff::tz::{AmbiguousOffset, TimeZone};
 
 /// Which type a [`Time`] has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -185,6 +185,22 @@ impl Time {
     /// The moment, in microseconds since 1970, at which a clock in `zone` shows this. `None`: a
     /// change of the zone skips it, or there is no such day.
     pub fn to_moment(self, zone: &TimeZone) -> Option<i64> {
+        let moment = zone.to_ambiguous_timestamp(self.to_civil()?);
+        if matches!(moment.offset(), AmbiguousOffset::Gap { .. }) {
+            return None;
+        }
+        moment.compatible().ok().map(Timestamp::as_microsecond)
+    }
+
+    /// The same; for a time that a change of the zone skips, the moment of that change.
+    pub fn to_nearest_moment(self, zone: &TimeZone) -> Option<i64> {
+        self.to_moment(zone).or_else(|| {
+            let before = zone.to_ambiguous_timestamp(self.to_civil()?).earlier().ok()?;
+            Some(zone.following(before).next()?.timestamp().as_microsecond())
+        })
+    }
+
+    fn to_civil(self) -> Option<jiff::civil::DateTime> {
         let p = self.parts();
         let small = |part: u32| part as i8;
         let civil = jiff::civil::DateTime::new(
@@ -196,11 +212,28 @@ impl Time {
             small(p.second),
             p.micro as i32 * 1000,
         );
-        let moment = zone.to_ambiguous_timestamp(civil.ok()?);
-        if matches!(moment.offset(), jiff::tz::AmbiguousOffset::Gap { .. }) {
-            return None;
+        civil.ok()
+    }
+
+    /// Whether the date has a month and a day.
+    pub fn has_whole_date(self) -> bool {
+        let parts = self.parts();
+        parts.month > 0 && parts.day > 0
+    }
+
+    /// The beginning of the next second. `None`: that lies on the day after a date that is not
+    /// whole, or after the last day.
+    pub fn next_second(self) -> Option<Self> {
+        let parts = Parts { micro: 0, ..self.parts() };
+        let next = parts.hour * 3600 + parts.minute * 60 + parts.second + 1;
+        if i64::from(next) < DAY {
+            let (hour, minute, second) = (next / 3600, next / 60 % 60, next % 60);
+            let parts = Parts { hour, minute, second, ..parts };
+            return Some(Self::new(parts, self.kind(), self.decimals()));
         }
-        moment.compatible().ok().map(Timestamp::as_microsecond)
+        let midnight = (self.civil_micros().div_euclid(MICROS) + 1) * MICROS;
+        Self::from_civil_micros(midnight, self.kind(), self.decimals())
+            .filter(|_| self.has_whole_date())
     }
 
     /// A TIMESTAMP as it is stored, shown in `zone`. 0 stays 0.
@@ -272,6 +305,11 @@ pub fn days_from_civil(year: i64, month: u32, day: u32) -> i64 {
     let of_era = year.rem_euclid(400);
     let of_year = (153 * ((i64::from(month) + 9) % 12) + 2) / 5 + i64::from(day) - 1;
     era * 146_097 + of_era * 365 + of_era / 4 - of_era / 100 + of_year - 719_468
+}
+
+/// The same as MySQL counts for weeks and `TIMESTAMPDIFF`, where the year 0 has no leap day.
+pub fn day_number(year: i64, month: u32, day: u32) -> i64 {
+    days_from_civil(year, month, day) + i64::from((year, month) < (0, 3))
 }
 
 /// Year, month and day of a day since 1970.

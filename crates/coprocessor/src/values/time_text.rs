@@ -66,11 +66,8 @@ impl Time {
         if !parts.is_valid(rules) {
             return None;
         }
-        let mut time = Self::new(parts, TimeKind::DateTime, decimals);
-        if carry {
-            let later = time.civil_micros() + MICROS;
-            time = Self::from_civil_micros(later, TimeKind::DateTime, decimals)?;
-        }
+        let time = Self::new(parts, TimeKind::DateTime, decimals);
+        let time = if carry { time.next_second()? } else { time };
         time.cast(kind, decimals, rules)
     }
 
@@ -91,7 +88,7 @@ impl Time {
                 let parts = Parts { micro: (micro + up) as u32, ..self.parts() };
                 time = Self::new(parts, kind, decimals);
             } else {
-                time = Self::from_civil_micros(self.civil_micros() + up, kind, decimals)?;
+                time = time.next_second()?;
             }
         }
         /// The last second of a TIMESTAMP.
@@ -131,10 +128,10 @@ impl Time {
             0 => 0,
             101..=691_231 => (number + 20_000_000) * TIME,
             700_101..=991_231 => (number + 19_000_000) * TIME,
-            10_000_101..=99_991_231 => number * TIME,
+            991_232..=99_991_231 => number * TIME,
             101_000_000..=691_231_235_959 => number + 20_000_000 * TIME,
             700_101_000_000..=991_231_235_959 => number + 19_000_000 * TIME,
-            10_000_101_000_000..=99_991_231_235_959 => number,
+            1_000_000_000_000..=99_991_231_235_959 => number,
             _ => return None,
         };
         let part = |unit: i64, size: i64| (number / unit % size) as u32;
@@ -156,6 +153,9 @@ impl Time {
         /// Larger numbers have a time of day.
         const DATE_MAX: i64 = 99_991_231;
         let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+        if whole.starts_with('-') && fraction.bytes().any(|digit| digit != b'0') {
+            return None;
+        }
         let whole = whole.parse().ok()?;
         let time = Self::from_number(whole, TimeKind::DateTime, 6, rules)?;
         if whole <= DATE_MAX {
@@ -163,6 +163,12 @@ impl Time {
         }
         let parts = Parts { micro: micros(fraction.as_bytes(), 6), ..time.parts() };
         Some((Self::checked(parts, TimeKind::DateTime, 6, rules)?, true))
+    }
+
+    /// The digits of a double for [`Time::from_decimal`]. MySQL takes the exact value, and not the
+    /// shortest digits that read back as it.
+    pub fn digits_of(real: f64) -> String {
+        if real.abs() < 1.0 { real.to_string() } else { format!("{real:.9}") }
     }
 
     /// `20240229` or `20240229131415`, and the microseconds.
@@ -182,7 +188,8 @@ fn split_offset(text: &[u8]) -> Option<(&[u8], Option<i32>)> {
     if let Some(rest) = text.strip_suffix(b"Z") {
         return Some((rest, Some(0)));
     }
-    let at = text.iter().rposition(|byte| matches!(byte, b'+' | b'-')).unwrap_or(text.len());
+    let is_sign = |at: &usize| matches!(text[*at], b'+' | b'-');
+    let at = (0..text.len()).rev().take("+08:00".len()).find(is_sign).unwrap_or(text.len());
     let (time, offset) = text.split_at(at);
     let (hours, minutes) = match offset {
         [_, a, b] => ([*a, *b], *b"00"),
@@ -269,6 +276,10 @@ fn separated(text: &[u8], decimals: u8) -> Option<Parts> {
         rest = &behind[behind.iter().take_while(is_between).count()..];
         if rest.len() == behind.len() {
             return None;
+        }
+        // No other separator may stand at the end.
+        if behind == b"T" {
+            break;
         }
     }
     if numbers.len() < 3 {
@@ -415,14 +426,12 @@ fn is_date_with_time(text: &[u8]) -> bool {
 /// Hours, minutes and seconds, and what follows them.
 type Clock<'a> = ([i64; 3], &'a [u8]);
 
-/// The number that a text begins with, and what follows.
+/// The number that a text begins with, and what follows. Beyond 32 bits it is no part of a TIME.
 fn number(text: &[u8]) -> Option<(i64, &[u8])> {
-    /// Enough for any TIME, and no overflow.
-    const DIGITS_MAX: usize = 12;
     let length = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
     let (digits, rest) = text.split_at(length);
-    let value = || digits.iter().fold(0, |sum, digit| sum * 10 + i64::from(digit - b'0'));
-    (1..=DIGITS_MAX).contains(&length).then(|| (value(), rest))
+    let value: u32 = std::str::from_utf8(digits).ok()?.parse().ok()?;
+    Some((value.into(), rest))
 }
 
 /// `D h[:m[:s]]`

@@ -2,13 +2,17 @@
 //!
 //! A line of `results.tsv` is an expression ([`notation`]), its result in a SELECT, the warnings
 //! there, and what it comes to in a strict INSERT where that differs. Each runs twice: with its
-//! constants, and with columns that hold them.
+//! constants, and with columns that hold them. The results in `rules.tsv` were not recorded, but
+//! follow from the rules of TiKV and MySQL for edge values.
 //!
 //! ```text
 //! LINE=CastStringAsInt ./x test -p pontoon-coprocessor --test expressions
 //! ```
 
+mod costs;
+mod lists;
 mod notation;
+mod patterns;
 
 use std::fmt::Write;
 
@@ -124,13 +128,24 @@ fn evaluate(
     (found, kind, warnings)
 }
 
+/// The result of an expression, which is the same with constants and with columns.
+fn both_ways(source: &str) -> String {
+    let expr = notation::read(&mut &*source);
+    let (mut schema, mut columns) = (Vec::new(), Vec::new());
+    let same = with_columns(&expr, &mut schema, &mut columns);
+    let found = evaluate(&expr, &[], Vec::new(), SELECT).0;
+    assert_eq!(found, evaluate(&same, &schema, columns, SELECT).0, "{source}");
+    found
+}
+
 #[test]
 fn expressions_have_the_results_of_tidb() {
     let wanted = std::env::var("LINE").unwrap_or_default();
     let mut report = String::new();
     let mut lines = 0;
     let mut bad = 0;
-    for line in include_str!("results.tsv").lines().filter(|line| line.contains(&wanted)) {
+    let all = include_str!("results.tsv").lines().chain(include_str!("rules.tsv").lines());
+    for line in all.filter(|line| line.contains(&wanted)) {
         lines += 1;
         let mut cells = line.split('\t');
         let mut cell = || cells.next().unwrap_or_default();

@@ -126,7 +126,7 @@ fn typed(kind: &str, sizes: &str, gives: Kind) -> FieldType {
     }
 }
 
-fn plain_type(kind: Kind) -> i32 {
+pub fn plain_type(kind: Kind) -> i32 {
     match kind {
         Kind::Int => tp::LONG_LONG,
         Kind::Real => tp::DOUBLE,
@@ -140,7 +140,7 @@ fn plain_type(kind: Kind) -> i32 {
 }
 
 /// A type as TiDB writes it: texts compare by `utf8mb4_bin`.
-fn field(tp: i32, flag: u32) -> FieldType {
+pub fn field(tp: i32, flag: u32) -> FieldType {
     FieldType { tp, flag, flen: -1, decimal: -1, collate: -46, ..FieldType::default() }
 }
 

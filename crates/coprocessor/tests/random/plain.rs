@@ -7,7 +7,9 @@ use bytes::Bytes;
 use pontoon_coprocessor::collations::Collation;
 use pontoon_coprocessor::tipb::{self, ExprType, ScalarFuncSig};
 use pontoon_coprocessor::types::tp;
-use pontoon_coprocessor::values::{Decimal, Duration, Parts, Rounding, Time, TimeKind, Tree};
+use pontoon_coprocessor::values::{
+    Decimal, Duration, JsonRef, Parts, Rounding, Time, TimeKind, Tree,
+};
 use prost::Message;
 
 /// Collations by MySQL's number: one that tells letters by their case, and one that does not.
@@ -49,6 +51,21 @@ impl Kind {
     }
 }
 
+/// The documents of the rows, in their order.
+const DOCUMENTS: [&str; 9] =
+    ["null", "-2", "1", "1.5", r#""a""#, r#"{"a": 1}"#, "[]", "[1, [2]]", "true"];
+
+/// A key in whose order documents are: numbers lie between `null` and all others.
+fn json_place(tree: &Tree) -> (Option<usize>, i128) {
+    let listed =
+        DOCUMENTS.iter().position(|text| Tree::parse(text.as_bytes()).as_ref() == Some(tree));
+    match tree {
+        Tree::Int(number) => (Some(1), 2 * i128::from(*number)),
+        Tree::Real(number) => (Some(1), (2.0 * number) as i128),
+        _ => (listed, 0),
+    }
+}
+
 /// The data have no answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Failed;
@@ -67,7 +84,9 @@ impl Value {
             Self::Text(text) => text.clone(),
             Self::Time(time) => time.to_string().into_bytes(),
             Self::Duration(nanos) => Duration(*nanos).to_text(0).into_bytes(),
-            Self::Json(tree) => tree.to_text().into_bytes(),
+            Self::Json(tree) => {
+                JsonRef::new(&tree.to_json().0).to_text().expect("it is whole").into_bytes()
+            }
         })
     }
 
@@ -85,7 +104,7 @@ impl Value {
             }
             (Self::Time(a), Self::Time(b)) => a.packed().cmp(&b.packed()),
             (Self::Duration(a), Self::Duration(b)) => a.cmp(b),
-            (Self::Json(a), Self::Json(b)) => a.cmp(b),
+            (Self::Json(a), Self::Json(b)) => json_place(a).cmp(&json_place(b)),
             _ => panic!("{self:?} beside {other:?}"),
         }
     }
@@ -302,9 +321,7 @@ pub fn value(kind: Kind, random: &mut Prng) -> Value {
         }
         Kind::Duration => Value::Duration((random.below(9) as i64 - 4) * 45_296_000_000_000),
         Kind::Json => {
-            let texts =
-                ["null", "true", "1", "-2", "1.5", r#""a""#, "[]", "[1, [2]]", r#"{"a": 1}"#];
-            let text = texts[random.below(texts.len() as u64) as usize];
+            let text = DOCUMENTS[random.below(DOCUMENTS.len() as u64) as usize];
             Value::Json(Tree::parse(text.as_bytes()).expect("the text is JSON"))
         }
     }

@@ -74,6 +74,10 @@ impl Column {
                     };
                     has_number(a, b) || has_number(b, a)
                 }
+                "VECTOR" => {
+                    let floats = |text: &[u8]| serde_json::from_slice::<Vec<f32>>(text).ok();
+                    floats(a) == floats(b)
+                }
                 "JSON" => {
                     let value = |text: &[u8]| serde_json::from_slice::<Value>(text).ok();
                     value(a) == value(b)

@@ -69,10 +69,14 @@ fn judge(case: &Value, request: &Request, answer: &Answer) -> Outcome {
     let response = tipb::SelectResponse::decode(&answer.data[..]).expect("it was just encoded");
     let code = response.error.as_ref().map(|error| error.code as u64);
     let rows = decode::rows(response.encode_type, &response.chunks, &columns, &plan);
-    if let Some(expected) = case["answer"]["rows"].as_array() {
-        return look_up(expected, &response, &plan);
+    // The answer of an index look-up has a list for the handles that are left to the client too.
+    let is_look_up = case["answer"].is_object();
+    let left = response.intermediate_outputs.iter().map(|output| output.chunks.len());
+    if !left.eq(is_look_up.then_some(0)) {
+        return Outcome::Wrong(format!("handles {:?}", response.intermediate_outputs));
     }
-    let recorded = compare(case, &case["error"], &case["answer"], &columns, code, &rows);
+    let expected = if is_look_up { &case["answer"]["rows"] } else { &case["answer"] };
+    let recorded = compare(case, &case["error"], expected, &columns, code, &rows);
     let has_own = !case["tidb_answer"].is_null() || !case["tidb_error"].is_null();
     let problem = match recorded {
         Err(_) if has_own => {
@@ -101,23 +105,6 @@ fn judge(case: &Value, request: &Request, answer: &Answer) -> Outcome {
         return Outcome::Wrong(format!("covers {:?}, expected {covered:?}", answer.covered));
     }
     Outcome::Right
-}
-
-/// Rows of an index look-up, or the handles of those that are left to the client.
-fn look_up(
-    expected: &[Value],
-    response: &tipb::SelectResponse,
-    plan: &tipb::DagRequest,
-) -> Outcome {
-    let [output] = &response.intermediate_outputs[..] else {
-        return Outcome::Wrong("one list of handles expected".to_owned());
-    };
-    let handle = [Column::read("INT")];
-    let handles = decode::rows(output.encode_type, &output.chunks, &handle, plan);
-    let mut wanted: Vec<Row> =
-        expected.iter().map(|row| vec![Some(row[0].to_string().into_bytes())]).collect();
-    wanted.retain(|row| !handles.contains(row));
-    if wanted.is_empty() { Outcome::Right } else { Outcome::Wrong(format!("handles {handles:?}")) }
 }
 
 fn compare(
@@ -212,6 +199,18 @@ fn analyze() {
 #[test]
 fn bootstrap() {
     group(include_str!("cases/bootstrap.jsonl"), 0);
+}
+
+/// Recorded plans over edge values; the name of a case is the rule that it needs.
+#[test]
+fn edges() {
+    group(include_str!("cases/edges.jsonl"), 0);
+}
+
+/// The same for a sample of nearly all signatures.
+#[test]
+fn edges_sample() {
+    group(include_str!("cases/edges-sample.jsonl"), 0);
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! Keys and values that a test gives to a plan.
 
 use base::KeyRange;
-use pontoon_coprocessor::{Pair, Result, Source};
+use bytes::Bytes;
+use pontoon_coprocessor::{Pair, Result, Source, TakeFound};
 
 /// Pairs; those of each range are in the order of their keys.
 #[derive(Default)]
@@ -31,5 +32,15 @@ impl Source for Pairs {
         let Some(place) = self.left.pop() else { return Ok(None) };
         let (key, value) = &self.pairs[place];
         Ok(Some(Pair { key, value, commit_ts: 1 }))
+    }
+
+    fn look_up(&mut self, keys: &[Bytes], take: &mut TakeFound<'_>) -> Result<()> {
+        for key in keys {
+            let found = self.pairs.iter().find(|(own, _)| own == key);
+            if take(found.map(|(key, value)| Pair { key, value, commit_ts: 1 }))? {
+                break;
+            }
+        }
+        Ok(())
     }
 }

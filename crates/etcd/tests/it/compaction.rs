@@ -1,16 +1,17 @@
 //! Compaction: what is given up, what stays, and that history does not grow without end.
 
-use pontoon_etcd::{EtcdError, HISTORY_BYTES_KEPT, HISTORY_BYTES_MAX, HISTORY_TIME};
-use proto::etcdserverpb::RangeRequest;
+use std::time::Duration;
+
+use pontoon_etcd::{EtcdError, HISTORY_BYTES_KEPT, HISTORY_TIME, Limits};
 
 use crate::Host;
-use crate::{put, range};
+use crate::put;
 
 impl Host {
     /// Chores until none is left.
     pub(super) fn sweep(&mut self) {
         let mut rounds = 0;
-        while self.keys.chores_wait(self.now).is_some() {
+        while self.keys.chores_wait(self.now) == Some(Duration::ZERO) {
             self.chores();
             rounds += 1;
             assert!(rounds < 10_000, "the sweep does not end");
@@ -18,7 +19,7 @@ impl Host {
     }
 
     /// How many event rows there are.
-    fn event_rows(&self) -> usize {
+    pub(super) fn event_rows(&self) -> usize {
         self.rows.keys().filter(|key| key.starts_with(b"etcd/event/")).count()
     }
 }
@@ -134,28 +135,33 @@ fn history_is_kept_for_an_hour_and_for_longer_while_it_is_small() {
 }
 
 #[test]
-fn history_that_is_too_long_is_cut_by_itself() {
-    let mut host = Host::new();
-    for i in 0..200 {
-        host.put(&format!("live{i}"), "");
-    }
-    // Also when each key changes only once: what is old is old then, too.
-    let value = "x".repeat(20_000);
-    let batch = |round: usize| (0..80).map(move |i| format!("k{}", (round * 80 + i) % 2_000));
-    for round in 0..250 {
-        let writes: Vec<_> = batch(round).map(|key| put(&key, &value)).collect();
-        assert_eq!(host.batch(&writes).len(), 80);
+fn long_history_is_cut_to_five_minutes() {
+    let mut host = Host::within(Limits { quota: 64 << 20, ..Limits::default() });
+    host.put("live", "");
+    let value = "x".repeat(100_000);
+    // A write each second, so revisions tell the age.
+    for _ in 0..1_500 {
+        let revision = host.put("a", &value);
+        host.pass(Duration::from_secs(1));
         host.sweep();
-        let size = host.keys.size();
-        assert!(size.history_bytes() <= HISTORY_BYTES_MAX, "{size:?}");
-        assert_eq!(size.events, host.event_rows());
+        let kept = revision - host.keys.compacted();
+        assert!(kept >= revision.min(299) && kept <= 365, "{kept} of {revision}");
+        assert_eq!(host.keys.size().events, host.event_rows());
     }
-    let size = host.keys.size();
-    assert_eq!(size.keys, 2_200);
-    assert!(size.history_bytes() > HISTORY_BYTES_MAX / 3, "half of it stays: {size:?}");
     let compacted = host.keys.compacted();
-    assert!(compacted > 4_000, "{compacted}");
-    let old = RangeRequest { revision: compacted - 1, ..range("k", "l") };
-    assert_eq!(host.range(&old), Err(EtcdError::Compacted));
-    assert_eq!(host.get("live0").unwrap().mod_revision, 2);
+    assert_eq!(host.get_at("a", compacted - 1), Err(EtcdError::Compacted));
+    assert_eq!(host.get_at("a", compacted).unwrap().unwrap().value, value);
+    assert_eq!(host.get("live").unwrap().mod_revision, 2);
+}
+
+#[test]
+fn a_compaction_during_a_sweep_is_swept_too() {
+    let mut host = Host::new();
+    let writes: Vec<_> = (0..500).map(|i| put(&format!("k{}", i % 7), "")).collect();
+    (0..20).for_each(|_| drop(host.batch(&writes)));
+    host.compact(9_000).unwrap();
+    host.chores();
+    host.compact(10_001).unwrap();
+    host.sweep();
+    assert_eq!(host.event_rows(), 7);
 }

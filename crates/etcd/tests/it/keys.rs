@@ -1,7 +1,7 @@
 //! Put, Range, DeleteRange: revisions, versions, options, refusals.
 
 use bytes::Bytes;
-use pontoon_etcd::{EtcdCode, EtcdError, EtcdReply, SPACE_BYTES_MAX, WRITE_BYTES_MAX};
+use pontoon_etcd::{EtcdCode, EtcdError, EtcdReply, WRITE_BYTES_MAX};
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::{LeaseRevokeRequest, PutRequest, RangeRequest};
 
@@ -198,31 +198,9 @@ fn texts_and_codes_are_those_that_clients_compare() {
 }
 
 #[test]
-fn a_full_store_takes_deletions_and_then_has_room() {
-    let mut host = Host::new();
-    let big = "x".repeat(WRITE_BYTES_MAX - 1_000);
-    let mut count = 0;
-    let refusal = loop {
-        match host.etcd(put(&format!("{count:04}"), &big)) {
-            Ok(_) => count += 1,
-            Err(error) => break error,
-        }
-    };
-    assert_eq!(refusal, EtcdError::NoSpace);
-    let taken = host.keys.size().bytes;
-    assert!(taken <= SPACE_BYTES_MAX && taken > SPACE_BYTES_MAX - big.len() - 1_000, "{taken}");
-    host.restart();
-    assert_eq!(host.keys.size().bytes, taken);
-    assert_eq!(host.etcd(put("y", &big)), Err(EtcdError::NoSpace));
-    assert_eq!(host.delete("0000", "0010"), 10);
-    // Their history would fill the space that they had: it is given up, be it ever so young.
-    host.sweep();
-    host.put("y", &big);
-}
-
-#[test]
 fn no_proposal_becomes_too_large() {
     let mut host = Host::new();
+    host.keys = host.keys.with_removals(false);
     let value = "x".repeat(1 << 20);
     let writes: Vec<_> = (0..6).map(|i| put(&format!("big{i}"), &value)).collect();
     let replies = host.batch(&writes);

@@ -196,6 +196,7 @@ fn a_lease_with_very_many_keys_ends_step_by_step() {
         let writes: Vec<_> = (first..keys.min(first + 1_000)).map(put).collect();
         host.batch(&writes);
     }
+    host.keys = host.keys.with_removals(false);
     assert_eq!(host.revoke(7), Err(EtcdError::TooLarge));
     host.pass(SECOND * 10);
     host.chores();

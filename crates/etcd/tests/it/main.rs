@@ -6,15 +6,20 @@ mod compaction;
 mod keys;
 mod leases;
 mod model;
+mod replica;
+mod space;
 mod transactions;
 mod watches;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::{ClusterId, Instant};
 use bytes::Bytes;
-use pontoon_etcd::{Change, EtcdError, EtcdKeys, EtcdReply, EtcdWrite};
+use pontoon_etcd::{
+    Change, EtcdError, EtcdKeys, EtcdReply, EtcdWrite, Limits, Rows, Watchers, Woken,
+};
 use proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest,
     RangeResponse,
@@ -27,33 +32,63 @@ const CLUSTER: ClusterId = ClusterId(7_001);
 struct Host {
     rows: BTreeMap<Bytes, Bytes>,
     keys: EtcdKeys,
+    /// The same rows, for the values that the index leaves there.
+    disk: Arc<Disk>,
+    watchers: Watchers,
+    /// The streams that the last write woke.
+    woken: Woken,
     now: Instant,
     wall_ms: u64,
 }
 
+#[derive(Default)]
+struct Disk(std::sync::Mutex<BTreeMap<Bytes, Bytes>>);
+
+impl Rows for Disk {
+    fn row(&self, key: &[u8]) -> Option<Bytes> {
+        self.0.lock().unwrap().get(key).cloned()
+    }
+}
+
+fn no_keys(disk: &Arc<Disk>, limits: Limits) -> EtcdKeys {
+    let mut keys = EtcdKeys::new(CLUSTER, |_, _| None, |key| key.starts_with(b"own/"));
+    keys.limits = limits;
+    keys.patient(disk.clone()).with_removals(true)
+}
+
 impl Host {
     fn new() -> Self {
-        let keys = EtcdKeys::new(CLUSTER, |_, _| None);
-        Self { rows: BTreeMap::new(), keys, now: Instant::ZERO, wall_ms: 1_700_000_000_000 }
+        Self::within(Limits::default())
+    }
+
+    fn within(limits: Limits) -> Self {
+        let (disk, mut watchers) = (Arc::default(), Watchers::default());
+        let keys = no_keys(&disk, limits);
+        let woken = watchers.tell(&keys, true);
+        let (now, wall_ms) = (Instant::ZERO, 1_700_000_000_000);
+        Self { rows: BTreeMap::new(), keys, disk, watchers, woken, now, wall_ms }
     }
 
     /// Applies and commits.
     fn write<R>(&mut self, Change { rows, reply }: Change<R>) -> R {
-        let prepared = self.keys.prepare(&rows);
-        assert!(self.keys.commit(&prepared).unwrap().is_empty());
         for (key, value) in rows.iter() {
-            match value {
-                Some(value) => self.rows.insert(key.clone(), value.clone()),
-                None => self.rows.remove(key),
-            };
+            self.keys.apply(key, value).unwrap();
+            for rows in [&mut self.rows, &mut self.disk.0.lock().unwrap()] {
+                match value {
+                    Some(value) => rows.insert(key.clone(), value.clone()),
+                    None => rows.remove(key),
+                };
+            }
         }
+        self.woken = self.watchers.tell(&self.keys, false);
         reply
     }
 
-    /// Another leader takes over: all but the rows is gone. The order of rows must not matter.
+    /// A replica that has only the rows leads from now on.
     fn restart(&mut self) {
-        self.keys = Self::new().keys;
-        self.rows.iter().rev().for_each(|(key, value)| self.keys.apply(key, Some(value)).unwrap());
+        self.keys = no_keys(&self.disk, self.keys.limits);
+        self.rows.iter().for_each(|(key, value)| self.keys.apply(key, Some(value)).unwrap());
+        self.woken = self.watchers.tell(&self.keys, true);
     }
 
     fn pass(&mut self, time: Duration) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use base::Prng;
 use bytes::Bytes;
-use pontoon_etcd::{EtcdError, EtcdReply, EtcdWrite, Watches};
+use pontoon_etcd::{EtcdError, EtcdReply, EtcdWrite, Limits, Watches};
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::watch_request::RequestUnion;
@@ -167,6 +167,10 @@ fn key(prng: &mut Prng) -> String {
 
 fn random_put(prng: &mut Prng) -> proto::etcdserverpb::PutRequest {
     let mut request = put_request(&key(prng), &prng.below(1_000).to_string());
+    if prng.one_in(3) {
+        // Such a value stays on the disk.
+        request.value = request.value.repeat(400).into();
+    }
     request.lease = if prng.one_in(3) { 1 + prng.below(4) as i64 } else { 0 };
     request
 }
@@ -251,20 +255,22 @@ impl Watcher {
     }
 
     /// Another stream, from the revision after the last event.
-    fn come_back(&mut self, host: &Host) {
+    fn come_back(&mut self, host: &mut Host) {
         let request = WatchCreateRequest {
             key: bytes("\0"),
             range_end: bytes("\0"),
             start_revision: self.next,
             ..Default::default()
         };
+        self.watches.close(&mut host.watchers);
         self.watches = Watches::default();
         let request_union = Some(RequestUnion::CreateRequest(request));
-        self.watches.take(&host.keys, WatchRequest { request_union }, host.now);
+        self.watches.take(&host.keys, &mut host.watchers, WatchRequest { request_union }, host.now);
     }
 
-    fn listen(&mut self, host: &Host, model: &Model) {
-        while let Some(answer) = self.watches.next(&host.keys, host.now) {
+    fn listen(&mut self, host: &mut Host, model: &Model) {
+        self.watches.hear(&mut host.watchers);
+        while let Some(answer) = self.watches.next(&host.keys, host.now).unwrap() {
             if answer.canceled {
                 assert_eq!(answer.compact_revision, model.compacted);
                 assert!(self.next < model.compacted, "nothing it needs was given up");
@@ -312,10 +318,12 @@ fn check_states(host: &Host, model: &Model, prng: &mut Prng) {
 
 fn run(seed: u64, rounds: u32) {
     let mut prng = Prng::new(seed);
-    let mut host = Host::new();
+    // Half of the seeds write each deletion of several keys as a removal.
+    let deletion_bytes = if seed.is_multiple_of(2) { 0 } else { usize::MAX };
+    let mut host = Host::within(Limits { deletion_bytes, ..Limits::default() });
     let mut model = Model::new();
     let mut watcher = Watcher::new();
-    watcher.come_back(&host);
+    watcher.come_back(&mut host);
     for round in 0..rounds {
         let count = 1 + prng.below(6);
         let writes: Vec<_> =
@@ -334,15 +342,15 @@ fn run(seed: u64, rounds: u32) {
             host.chores();
         }
         if prng.one_in(3) {
-            watcher.listen(&host, &model);
+            watcher.listen(&mut host, &model);
         }
         if prng.one_in(10) {
-            watcher.come_back(&host);
+            watcher.come_back(&mut host);
         }
         host.pass(Duration::from_millis(prng.below(100)));
         check_states(&host, &model, &mut prng);
     }
-    watcher.listen(&host, &model);
+    watcher.listen(&mut host, &model);
 }
 
 #[test]

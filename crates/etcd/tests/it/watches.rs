@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pontoon_etcd::{EtcdWrite, HISTORY_TIME, PROGRESS_INTERVAL, Watches};
+use pontoon_etcd::{EtcdWrite, HISTORY_TIME, PROGRESS_INTERVAL, Watches, Woken};
 use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
@@ -28,7 +28,7 @@ impl Stream {
 
     fn send(&mut self, request: RequestUnion) {
         let request = WatchRequest { request_union: Some(request) };
-        self.watches.take(&self.host.keys, request, self.host.now);
+        self.watches.take(&self.host.keys, &mut self.host.watchers, request, self.host.now);
     }
 
     /// Creates a watch and returns its id.
@@ -40,7 +40,9 @@ impl Stream {
     }
 
     fn next(&mut self) -> Option<WatchResponse> {
-        self.watches.next(&self.host.keys, self.host.now)
+        self.watches.hear(&mut self.host.watchers);
+        self.watches.look_at_progress();
+        self.watches.next(&self.host.keys, self.host.now).unwrap()
     }
 
     /// Drains the stream's events as `revision:key`, with a minus for deletions.
@@ -363,4 +365,107 @@ fn a_large_response_is_fragmented_if_the_client_allows() {
             if fragment { &[(2, true), (2, true), (1, false)] } else { &[(5, false)] };
         assert_eq!(pieces, expected);
     }
+}
+
+#[test]
+fn a_write_wakes_only_the_streams_that_it_concerns() {
+    let mut host = Host::new();
+    let spans = [("a", ""), ("a", "c"), ("b", "\0"), ("c", "")];
+    let mut streams = [0, 1, 2, 3].map(Watches::new);
+    for (stream, (key, end)) in streams.iter_mut().zip(spans) {
+        let request_union = Some(RequestUnion::CreateRequest(watch(key, end)));
+        stream.take(&host.keys, &mut host.watchers, WatchRequest { request_union }, host.now);
+    }
+    for (key, concerned) in [("a", vec![0, 1]), ("b", vec![1, 2]), ("0", vec![]), ("z", vec![2])] {
+        host.put(key, "1");
+        assert_eq!(host.woken, Woken::Some(concerned), "{key}");
+        streams.iter_mut().for_each(|stream| stream.hear(&mut host.watchers));
+    }
+    streams.iter_mut().for_each(|stream| stream.close(&mut host.watchers));
+    host.put("a", "2");
+    assert_eq!((host.watchers.count(), &host.woken), (0, &Woken::Some(vec![])));
+}
+
+#[test]
+fn an_idle_watch_outlives_a_compaction_but_not_a_gap() {
+    let mut stream = Stream::new();
+    stream.create(watch("a", ""));
+    assert_eq!(stream.next(), None);
+    stream.host.put("b", "1");
+    let revision = stream.host.put("b", "2");
+    stream.host.compact(revision).unwrap();
+    stream.host.sweep();
+    stream.host.put("a", "1");
+    assert_eq!(stream.told(), ["4:a"]);
+
+    // A snapshot brings keys whose history has lost a change of the watched key.
+    let unaware = std::mem::take(&mut stream.host.watchers);
+    stream.host.put("a", "2");
+    let revision = stream.host.put("b", "3");
+    stream.host.compact(revision).unwrap();
+    stream.host.watchers = unaware;
+    stream.host.restart();
+    let end = stream.next().unwrap();
+    assert!(end.canceled && end.compact_revision == revision, "{end:?}");
+}
+
+/// A follower may index several entries at once.
+#[test]
+fn an_idle_watch_outlives_writes_that_come_with_their_compaction_unless_they_are_swept() {
+    for is_swept in [false, true] {
+        let mut stream = Stream::new();
+        stream.create(watch("a", ""));
+        assert_eq!(stream.next(), None);
+        let unaware = std::mem::take(&mut stream.host.watchers);
+        stream.host.put("b", "1");
+        stream.host.put("b", "2");
+        let revision = stream.host.put("c", "1");
+        stream.host.compact(revision).unwrap();
+        if is_swept {
+            stream.host.sweep();
+        }
+        stream.host.watchers = unaware;
+        stream.host.put("a", "1");
+        let answer = stream.next().unwrap();
+        assert_eq!((answer.canceled, answer.events.len()), (is_swept, usize::from(!is_swept)));
+    }
+}
+
+#[test]
+fn only_a_busy_watch_gets_several_revisions_in_an_answer() {
+    let mut stream = Stream::new();
+    stream.create(watch("a", ""));
+    let mut first_answer = |pause_ms, puts| {
+        stream.host.pass(Duration::from_millis(pause_ms));
+        stream.host.batch(&vec![put("a", ""); puts]);
+        let first = stream.next().unwrap().events.len();
+        assert_eq!(first + stream.told().len(), puts);
+        first
+    };
+    assert_eq!([600, 600, 600].map(|puts| first_answer(100, puts)), [1, 1, 600]);
+    assert_eq!(first_answer(3_000, 5), 1);
+}
+
+#[test]
+fn only_a_stream_with_steady_events_in_a_crowd_gathers_them() {
+    let mut stream = Stream::new();
+    stream.create(watch("a", "c"));
+    for number in 1..10 {
+        let request_union = Some(RequestUnion::CreateRequest(watch("a", "")));
+        let Host { keys, watchers, now, .. } = &mut stream.host;
+        Watches::new(number).take(keys, watchers, WatchRequest { request_union }, *now);
+    }
+    // The events in the first answer to three puts, and the length of the pause behind them.
+    let mut turn = |after_ms, key| {
+        stream.host.pass(Duration::from_millis(after_ms));
+        stream.host.batch(&vec![put(key, ""); 3]);
+        let first = stream.next().unwrap().events.len();
+        assert_eq!(first + stream.told().len(), 3);
+        let now = stream.host.now;
+        (first, stream.watches.pause(now).map(|until| until.since(now).as_millis()))
+    };
+    assert_eq!([turn(0, "b"), turn(0, "b")], [(1, None); 2], "no other stream hears of this key");
+    assert_eq!([turn(100, "a"), turn(100, "a")], [(1, None); 2], "single events do not wait");
+    assert_eq!([turn(3, "a"), turn(7, "a")], [(1, Some(7)), (3, Some(10))]);
+    assert_eq!([turn(100, "a"), turn(100, "a")], [(3, None), (1, None)]);
 }

@@ -6,7 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
+use object_store::aws::{
+    AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, AwsCredentialProvider, Checksum,
+};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::path::Path;
@@ -31,6 +33,9 @@ const ROLE_VARIABLES: [&str; 3] = [
     "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
     "AWS_CONTAINER_CREDENTIALS_FULL_URI",
 ];
+
+/// BR knows an error of its settings by these first words.
+pub(crate) const BAD: &str = "bad storage backend: ";
 
 type Headers = Vec<(&'static str, String)>;
 
@@ -68,9 +73,14 @@ pub(super) fn open(backend: &Backend, headers: Headers) -> Result<Bucket, String
     // reqwest takes the provider of the process. An error says that one is installed.
     let _ = crate::certificates::provider().install_default();
     let (store, scheme, bucket, prefix, endpoint, class) = match backend {
-        Backend::S3(it) => {
-            (s3(it, headers)?, "s3", &it.bucket, &it.prefix, &it.endpoint, &it.storage_class)
-        }
+        Backend::S3(it) => (
+            Arc::new(s3(it, headers)?) as _,
+            "s3",
+            &it.bucket,
+            &it.prefix,
+            &it.endpoint,
+            &it.storage_class,
+        ),
         Backend::Gcs(it) => {
             (gcs(it)?, "gs", &it.bucket, &it.prefix, &it.endpoint, &it.storage_class)
         }
@@ -99,7 +109,7 @@ pub(super) fn open(backend: &Backend, headers: Headers) -> Result<Bucket, String
 }
 
 fn bad(error: impl ToString) -> String {
-    format!("bad storage backend: {}", secret::hide(&error.to_string()))
+    format!("{BAD}{}", secret::hide(&error.to_string()))
 }
 
 /// The caller decides how long to go on.
@@ -181,7 +191,32 @@ fn s3_keys(s3: &S3) -> Result<Option<Keys>, String> {
     Err(format!("credential info not found: {missing} is not set"))
 }
 
-fn s3(s3: &S3, mut headers: Headers) -> Result<Arc<dyn ObjectStore>, String> {
+fn region_of(s3: &S3) -> String {
+    let region = given(&s3.region).map(str::to_owned).or_else(|| variable("AWS_REGION"));
+    region.unwrap_or_else(|| "us-east-1".to_owned())
+}
+
+/// The means to call another service of AWS.
+pub(crate) struct Aws {
+    /// `None`: Amazon's own server.
+    pub(crate) url: Option<String>,
+    pub(crate) region: String,
+    pub(crate) credentials: AwsCredentialProvider,
+    pub(crate) options: ClientOptions,
+}
+
+/// Takes endpoint, region and keys as for a bucket: `object_store` hands out its search for
+/// credentials only as a part of a bucket's client.
+pub(crate) fn aws(account: S3) -> Result<Aws, String> {
+    let _ = crate::certificates::provider().install_default();
+    let account = S3 { bucket: "unused".to_owned(), force_path_style: true, ..account };
+    let credentials = s3(&account, Vec::new())?.credentials().clone();
+    let url = url_of(&account.endpoint)?;
+    let options = options(url.as_deref(), true);
+    Ok(Aws { url, region: region_of(&account), credentials, options })
+}
+
+fn s3(s3: &S3, mut headers: Headers) -> Result<AmazonS3, String> {
     if !s3.profile.is_empty() {
         return Err(bad("stores read no profiles of S3"));
     }
@@ -190,8 +225,7 @@ fn s3(s3: &S3, mut headers: Headers) -> Result<Arc<dyn ObjectStore>, String> {
     }
     let (url, in_host) = s3_address(s3)?;
     let keys = if s3.role_arn.is_empty() { s3_keys(s3)? } else { None };
-    let region = given(&s3.region).map(str::to_owned).or_else(|| variable("AWS_REGION"));
-    let region = region.unwrap_or_else(|| "us-east-1".to_owned());
+    let region = region_of(s3);
     let texts = keys.iter().flat_map(|keys| [&keys.id].into_iter().chain(&keys.token));
     if !region.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
         || texts.into_iter().any(|text| !text.chars().all(|c| c.is_ascii_graphic()))
@@ -230,7 +264,7 @@ fn s3(s3: &S3, mut headers: Headers) -> Result<Arc<dyn ObjectStore>, String> {
         .with_disable_bulk_delete(true)
         .with_retry(no_retries())
         .with_client_options(options);
-    Ok(Arc::new(builder.build().map_err(bad)?))
+    builder.build().map_err(bad)
 }
 
 fn header_map(headers: Headers) -> Result<HeaderMap, String> {

@@ -26,6 +26,7 @@ pub(super) struct AllowedClients {
     roots: Arc<RootCertStore>,
     algorithms: WebPkiSupportedAlgorithms,
     allowed: AllowedNames,
+    is_mandatory: bool,
 }
 
 impl AllowedClients {
@@ -33,16 +34,27 @@ impl AllowedClients {
         roots: &Arc<RootCertStore>,
         provider: &Arc<CryptoProvider>,
         allowed: &AllowedNames,
+        is_mandatory: bool,
     ) -> Result<Self, rustls::Error> {
         let signed = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
             .build()
             .map_err(|error| rustls::Error::General(error.to_string()))?;
         let algorithms = provider.signature_verification_algorithms;
-        Ok(Self { signed, roots: roots.clone(), algorithms, allowed: allowed.clone() })
+        Ok(Self {
+            signed,
+            roots: roots.clone(),
+            algorithms,
+            allowed: allowed.clone(),
+            is_mandatory,
+        })
     }
 }
 
 impl ClientCertVerifier for AllowedClients {
+    fn client_auth_mandatory(&self) -> bool {
+        self.is_mandatory
+    }
+
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         self.signed.root_hint_subjects()
     }

@@ -88,7 +88,7 @@ fn check(
         return Ok(());
     }
     let now = UnixTime::now();
-    let clients = AllowedClients::new(roots, provider, &AllowedNames::default());
+    let clients = AllowedClients::new(roots, provider, &AllowedNames::default(), true);
     let as_client = clients.and_then(|clients| clients.verify_client_cert(own, rest, now));
     let algorithms = provider.signature_verification_algorithms.all;
     let as_server = ParsedCertificate::try_from(own).and_then(|own| {

@@ -1,6 +1,6 @@
 //! Calls of backups and restores: holds, marks, and the cluster's state as rows and back.
 
-use base::Instant;
+use base::{Instant, TimeStamp};
 use bytes::Bytes;
 use etcd::backup::pair;
 use prost::Message;
@@ -11,7 +11,8 @@ use proto::pontoonpb::{self, Adopt, ControlResponse, Export};
 
 use super::{Answer, Plan};
 use crate::backup::{
-    MARKS, REPLICAS, Subject, is_local, is_portable, keyspaces_of_rows, row_subject,
+    FILL_MARKS, MARKS, REPLICAS, Subject, is_local, is_portable, keyspaces_of_rows, row_of_users,
+    row_subject,
 };
 use crate::config::settings::REPLICAS_DEFAULT;
 use crate::gc::{life_time, signs};
@@ -38,6 +39,7 @@ impl Placement {
             stores,
             keyspaces: self.keyspaces.ids().iter().map(named).collect(),
             unfinished_restores: self.config.names(MARKS).count() as u64,
+            marks: self.config.names(MARKS).map(str::to_owned).collect(),
         }
     }
 
@@ -45,6 +47,12 @@ impl Placement {
     pub fn hold_ends_ms(&self, name: &str, time_ms: u64) -> u64 {
         let found = self.gc.global_barriers(time_ms).find(|(id, _)| *id == name);
         found.map_or(0, |(_, barrier)| barrier.ends_at_ms)
+    }
+
+    /// The timestamp that the hold of this name keeps.
+    pub fn held(&self, name: &str, time_ms: u64) -> Option<TimeStamp> {
+        let found = self.gc.global_barriers(time_ms).find(|(id, _)| *id == name);
+        found.map(|(_, barrier)| TimeStamp(barrier.ts))
     }
 
     /// Sets or ends a hold: a global GC barrier with the name of one backup.
@@ -69,16 +77,27 @@ impl Placement {
         Change { rows, reply: ControlResponse { is_marked, ..ControlResponse::default() } }
     }
 
-    /// A page of the state. The first page has all rows but etcd's keys, and fixes their revision.
-    pub fn export(&self, request: &Export) -> Answer<ControlResponse> {
+    /// The name of the restore from etcd's snapshot that has begun and not ended.
+    pub fn fill_mark(&self) -> Option<String> {
+        self.config.names(FILL_MARKS).next().map(str::to_owned)
+    }
+
+    /// Begins a page of the state, which the returned function finishes: etcd's values may lie on
+    /// the disk. The first page has all rows but etcd's keys, and fixes their revision.
+    pub fn export(&self, request: &Export) -> impl FnOnce() -> Answer<ControlResponse> + use<> {
         let mut page = ControlResponse { revision: request.revision, ..<_>::default() };
         if request.revision == 0 {
-            page.rows = self.own_rows();
+            let has_users = !self.access.users().is_empty() || !self.access.roles().is_empty();
+            let users = has_users.then(|| row_of_users(&self.access.for_backup()));
+            page.rows = users.into_iter().chain(self.own_rows()).collect();
         }
-        self.etcd.export(is_local, &request.start, &mut page)?;
-        assert!(page.rows.is_sorted_by(|a, b| a.key < b.key), "the rows of a file ascend");
-        assert!(page.revision > 0, "later pages are told from the first");
-        Ok(page)
+        let (keys, start) = (self.etcd(), request.start.clone());
+        move || {
+            keys.export(is_local, &start, &mut page)?;
+            assert!(page.rows.is_sorted_by(|a, b| a.key < b.key), "the rows of a file ascend");
+            assert!(page.revision > 0, "later pages are told from the first");
+            Ok(page)
+        }
     }
 
     /// The rows other than etcd's, in key order.
@@ -121,6 +140,9 @@ impl Placement {
         for row in [Subject::Keyspaces, Subject::Labels, Subject::Settings].into_iter().flat_map(of)
         {
             self.adopt_row(&row, &own, &mut plan)?;
+        }
+        for row in of(Subject::Users) {
+            self.adopt_users(&row.value, TimeStamp::compose(wall_ms, 0).0, &mut plan)?;
         }
         self.etcd.adopt(is_local, &of(Subject::Etcd), &mut plan)?;
         if page.is_trial {

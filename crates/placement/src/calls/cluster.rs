@@ -141,6 +141,7 @@ impl Placement {
         let Some(store) = &request.store else {
             return Err(PlacementError::invalid("no store in the request"));
         };
+        self.check_knows_users(store)?;
         let mut rows = RowChanges::default();
         let merged = self.cluster.plan_store(store, self.settings(), &mut rows)?;
         self.gc().plan_told_life_time(&merged, &mut rows);

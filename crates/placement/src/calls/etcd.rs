@@ -1,18 +1,28 @@
 //! Calls about etcd's keys, and about what is kept among them: global config and resource groups.
 
-use base::Instant;
+use base::{ClusterId, Instant};
 use bytes::Bytes;
-use etcd::{EtcdBatch, EtcdChores, EtcdKeys, Prepared};
+use etcd::{EtcdBatch, EtcdChores, EtcdKeys, Limits};
 use proto::resource_manager::{
     KeyspaceIdValue, ResourceGroup, TokenBucketsRequest, TokenBucketsResponse,
 };
 
 use super::{Answer, Plan, of_rows};
+use crate::gc::signs;
 use crate::resource_groups::Groups;
-use crate::{Change, Placement, RowChanges};
+use crate::{Change, Placement};
 
 /// The key of etcd that clients with resource control read and watch.
 const CONTROLLER: &str = "resource_group/controller";
+
+/// The keys that the placement driver reads itself, and those that TiDB cannot do without.
+const OWN_PREFIXES: [&str; 4] = ["/tidb/", "/keyspaces/tidb/", "/global/config", "resource_group/"];
+
+/// etcd's keys before any row is applied.
+pub fn no_etcd_keys(cluster_id: ClusterId) -> EtcdKeys {
+    let is_own = |key: &[u8]| OWN_PREFIXES.iter().any(|prefix| key.starts_with(prefix.as_bytes()));
+    EtcdKeys::new(cluster_id, signs::note, is_own)
+}
 
 impl Placement {
     /// etcd's keys as they are now.
@@ -30,11 +40,15 @@ impl Placement {
         self.etcd.chores_done(chores, now);
     }
 
-    /// [`commit`](Self::commit), for rows that were [made ready](EtcdKeys::prepare). Should the
-    /// keys have changed since, the rows are committed one by one.
-    pub fn commit_prepared(&mut self, rows: &RowChanges, prepared: &Prepared) {
-        let rest = self.etcd.commit(prepared).unwrap_or(rows);
-        self.commit(rest);
+    /// See [`EtcdKeys::follow`].
+    #[must_use]
+    pub fn etcd_follow(&mut self, replica: EtcdKeys) -> EtcdKeys {
+        self.etcd.follow(replica)
+    }
+
+    /// Sets the bounds of etcd's keys.
+    pub fn limit_etcd(&mut self, limits: Limits) {
+        self.etcd.limits = limits;
     }
 
     /// Whether there are rows that [`plan_config_move`](Self::plan_config_move) makes keys of.

@@ -4,6 +4,7 @@
 //! subject what its rules read; and puts the result into a message of PD's protocol.
 
 mod backup;
+mod changes;
 mod cluster;
 mod config;
 mod etcd;
@@ -14,7 +15,10 @@ mod regions;
 mod rules;
 mod schedule;
 mod timestamps;
+mod users;
 
+pub use self::changes::REWRITES_MAX;
+pub use self::etcd::no_etcd_keys;
 pub use self::regions::Borders;
 use crate::{Change, PlacementError, RowChanges};
 

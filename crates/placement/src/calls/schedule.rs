@@ -7,9 +7,10 @@ use proto::pdpb;
 use proto::pdpb::ErrorType;
 
 use super::{Answer, Plan};
+use crate::backup::MARKS;
 use crate::schedule::{
-    self, Diagnosis, Facts, Health, Operator, OperatorCounts, Order, Planned, Progress, Reasons,
-    Record, RecordStatus, Replication, Scheduling, View,
+    self, Diagnosis, Facts, Health, HealthStatus, Operator, OperatorCounts, Order, Planned,
+    Progress, Reasons, Record, RecordStatus, Replication, Scheduling, View,
 };
 use crate::{Change, Placement, PlacementError, RegionInfo, RowChanges};
 
@@ -202,7 +203,23 @@ impl Placement {
 
     /// The state of the cluster, by heartbeats and the latest probes.
     pub fn health(&self, now: Instant) -> Health {
-        self.view(now).health()
+        let mut health = self.view(now).health();
+        if self.fill_mark().is_some() {
+            health.problems.push("etcd-restore has begun and not ended: keys are missing".into());
+            if health.status == HealthStatus::Healthy {
+                health.status = HealthStatus::Degraded;
+            }
+        }
+        // Only advice: the owner may have given up the restore, and nothing ends its mark then.
+        if self.config.names(MARKS).next().is_some() {
+            health.advice.push("a restore has begun and not ended: its command resumes it".into());
+        }
+        health
+    }
+
+    /// The regions that [`Self::health`] counts as troubled.
+    pub fn troubled_regions(&self, now: Instant) -> crate::TroubledRegions {
+        self.view(now).troubled_regions()
     }
 
     /// How a region is, and what keeps it from being as it should.

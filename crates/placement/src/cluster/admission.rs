@@ -149,7 +149,7 @@ impl Cluster {
             if let Some(other) = api_version(&other.meta).filter(|other| *other != version) {
                 let text = format!(
                     "a store of API version {version} cannot join: store {id} is of API \
-                     version {other}"
+                     version {other}; start the node on an empty folder, with --api-version {other}"
                 );
                 return Err(PlacementError::refused(text));
             }

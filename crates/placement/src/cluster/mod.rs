@@ -36,6 +36,10 @@ const DISCONNECTED_AFTER: Duration = Duration::from_secs(20);
 /// A store that was silent for this long counts as down.
 const DOWN_AFTER: Duration = Duration::from_secs(30 * 60);
 
+/// PutClusterConfig and backups may name any number of replicas, and each check of a region takes
+/// memory for each replica. A larger number counts as this number.
+const PEER_COUNT_MAX: u32 = 255;
+
 /// How long a store has been silent: a judgement, not a state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Liveness {
@@ -268,6 +272,7 @@ impl Cluster {
             // Earlier versions kept a message that names no number.
             meta.max_peer_count = REPLICAS_DEFAULT;
         }
+        meta.max_peer_count = meta.max_peer_count.min(PEER_COUNT_MAX);
         self.meta = Some(meta);
         Ok(())
     }

@@ -193,6 +193,11 @@ impl Config {
         self.rows.iter().map(|(name, value)| (&name[..], &value[..]))
     }
 
+    /// The rows from this name on.
+    pub(crate) fn rows_from(&self, name: &str) -> impl Iterator<Item = (&str, &str)> + use<'_> {
+        self.rows.range(name.to_owned()..).map(|(name, value)| (&name[..], &value[..]))
+    }
+
     /// Whether there is a row of this name.
     pub(crate) fn has_row(&self, name: &str) -> bool {
         self.rows.contains_key(name)

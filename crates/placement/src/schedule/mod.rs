@@ -38,7 +38,9 @@ use base::{Instant, RegionId};
 
 use self::controller::OperatorController;
 pub use self::controller::{OperatorCounts, Origin, Record, RecordStatus};
-pub use self::explain::{Diagnosis, Health, HealthStatus, Reasons, RegionCounts, Replication};
+pub use self::explain::{
+    Diagnosis, Health, HealthStatus, Reasons, RegionCounts, Replication, TroubledRegions,
+};
 pub(crate) use self::manual::driver_heir;
 pub use self::operator::Operator;
 pub use self::order::{Order, Planned, Step};

@@ -1,7 +1,7 @@
 //! The global config: what its calls mean on etcd's keys, and what an older version wrote of it.
 
 use bytes::{BufMut, Bytes};
-use pontoon_placement::etcd::{EtcdReply, EtcdWrite, Watches};
+use pontoon_placement::etcd::{EtcdReply, EtcdWrite, Watchers, Watches};
 use pontoon_placement::{ConfigPath, PlacementError, config_changes, config_event, config_values};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
@@ -42,8 +42,8 @@ fn watched(host: &Host, path: &str, start_revision: i64) -> Vec<pdpb::GlobalConf
     let request_union = Some(RequestUnion::CreateRequest(create));
     let mut watches = Watches::default();
     let keys = host.placement.etcd();
-    watches.take(&keys, WatchRequest { request_union }, host.now);
-    let answers = std::iter::from_fn(|| watches.next(&keys, host.now));
+    watches.take(&keys, &mut Watchers::default(), WatchRequest { request_union }, host.now);
+    let answers = std::iter::from_fn(|| watches.next(&keys, host.now).unwrap());
     answers.flat_map(|answer| answer.events).filter_map(config_event).collect()
 }
 

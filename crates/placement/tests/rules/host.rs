@@ -7,7 +7,7 @@ use base::{ClusterId, Instant, TimeStamp};
 use bytes::Bytes;
 use pontoon_placement::etcd::{EtcdError, EtcdReply, EtcdWrite};
 use pontoon_placement::{Change, Placement, PlacementError, RowChanges, TsoWait};
-use proto::etcdserverpb::{DeleteRangeRequest, PutRequest};
+use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
 use proto::mvccpb::KeyValue;
 use proto::pdpb::ErrorType;
 use proto::{metapb, pdpb};
@@ -49,13 +49,7 @@ impl Host {
     ) -> Result<R, PlacementError> {
         let change = plan(&self.placement)?;
         self.apply(&change.rows);
-        // Both ways come to the same.
-        if change.rows.len() % 2 == 0 {
-            let prepared = self.placement.etcd().prepare(&change.rows);
-            self.placement.commit_prepared(&change.rows, &prepared);
-        } else {
-            self.placement.commit(&change.rows);
-        }
+        self.placement.commit(&change.rows);
         Ok(change.reply)
     }
 
@@ -118,7 +112,8 @@ impl Host {
     }
 
     pub(crate) fn get(&self, key: &str) -> Option<KeyValue> {
-        self.placement.etcd().get(key.as_bytes()).cloned()
+        let request = RangeRequest { key: key.to_owned().into(), ..Default::default() };
+        self.placement.etcd().range(&request).unwrap().kvs.pop()
     }
 
     /// Timestamps as the server takes them: waits and saves as told.

@@ -248,6 +248,17 @@ fn a_cluster_config_without_a_number_of_copies_changes_none() {
 }
 
 #[test]
+fn a_cluster_config_with_billions_of_replicas_is_cut_down() {
+    let mut host = Host::bootstrapped();
+    let cluster = Some(metapb::Cluster { id: CLUSTER.0, max_peer_count: u32::MAX });
+    let request = pdpb::PutClusterConfigRequest { header: header(), cluster };
+    host.write(|placement| placement.put_cluster_config(&request)).unwrap();
+    let request = pdpb::GetClusterConfigRequest { header: header() };
+    let config = host.placement.get_cluster_config(&request).unwrap().cluster.unwrap();
+    assert_eq!(config.max_peer_count, 255);
+}
+
+#[test]
 fn a_known_store_keeps_the_fields_that_it_leaves_empty() {
     let mut host = Host::bootstrapped();
     let whole = metapb::Store {
@@ -278,7 +289,8 @@ fn all_stores_are_of_one_api_version() {
         |id, version| metapb::Store { labels: vec![label("api-version", version)], ..store(id) };
     host.put_store(of(4, "2")).unwrap();
     let error = host.put_store(of(5, "1")).unwrap_err();
-    let text = "a store of API version 1 cannot join: store 4 is of API version 2";
+    let text = "a store of API version 1 cannot join: store 4 is of API version 2; start the node \
+                on an empty folder, with --api-version 2";
     assert_eq!((kind(&error), error.to_string()), (ErrorType::Unknown, text.to_owned()));
     host.put_store(of(5, "2")).unwrap();
     bury(&mut host, 4);

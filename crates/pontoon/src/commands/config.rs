@@ -40,12 +40,16 @@ pub fn run(args: &ConfigArgs) -> Result<(), CommandError> {
     }
     let config = setup.settled().map_err(CommandError::new)?;
     let or = |text: String, otherwise: &str| if text.is_empty() { otherwise.into() } else { text };
+    let mut join = or(config.join.join(", "), "none: an empty data folder founds a cluster");
+    if setup.may_found_together() {
+        join += ": these nodes found a cluster if all of them are empty";
+    }
     let is_tls = config.security.files().is_some();
     for (name, value) in [
         ("data-dir", config.data_dir.display().to_string()),
         ("listen", config.listen.to_string()),
         ("advertise", config.advertise.unwrap_or_else(|| config.listen.to_string())),
-        ("join", or(config.join.join(", "), "none: an empty data folder founds a cluster")),
+        ("join", join),
         ("tls", if is_tls { "on" } else { "off: plain text" }.to_owned()),
     ] {
         say(format_args!("{name:10} {value}"));

@@ -3,9 +3,14 @@
 
 pub mod config;
 pub mod dev;
+mod log;
 mod log_filter;
 pub mod start;
+mod systemd;
 mod version;
 
-pub use tools::{CommandError, TlsArgs, bench, complain, ctl, flag_error, say, shell};
+pub use tools::{
+    CommandError, TlsArgs, bench, complain, ctl, data, flag_error, log_in, say, shell, user_flag,
+    watch,
+};
 pub use version::version;

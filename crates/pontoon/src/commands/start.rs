@@ -2,24 +2,34 @@
 //!
 //! One line goes to standard output, when the node serves; everything else goes to standard error.
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use net::host_and_port;
-use server::config::{Cores, Setup, listen_address};
-use server::{ApiVersionName, MemoryLimit, Node, SetLogLevel, let_log_level_change};
-use tokio::signal::unix::{SignalKind, signal};
-use tracing_subscriber::EnvFilter;
-use tracing_subscriber::reload::Handle;
+use server::config::{Cores, Setup, Variables, listen_address};
+use server::{ApiVersionName, MemoryLimit, Node};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::{CommandError, TlsArgs, log_filter, say};
+use super::{CommandError, TlsArgs, log, log_filter, say, systemd};
 
-/// Flags of `pontoon start`. A setting without a flag comes from the configuration file, or else
-/// from the defaults.
+const AFTER_HELP: &str = "\
+Each flag and setting has a variable: PONTOON_DATA_DIR for --data-dir, PONTOON_GC_LIFE_TIME for
+gc.life-time. A flag overrides its variable, and a variable overrides the file.
+
+Examples:
+  pontoon start
+  pontoon start --listen 0.0.0.0:2379 --advertise db-1:2379 \\
+      --join db-1:2379,db-2:2379,db-3:2379 --bootstrap-expect 3";
+
+/// Flags of `pontoon start`. A setting without a flag comes from the environment, the
+/// configuration file, or else from the defaults.
 #[derive(Args, Clone, Debug)]
+#[command(after_help = AFTER_HELP)]
 pub struct StartArgs {
     #[command(flatten)]
     flags: NodeFlags,
@@ -59,10 +69,18 @@ pub(super) struct NodeFlags {
     /// Nodes of a cluster that an empty data folder joins; without it, it founds one
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     join: Vec<String>,
+    /// The N nodes of --join, this one among them, found a cluster once all of them are empty. An
+    /// empty node at the address of a lost store replaces that store
+    #[arg(long, value_name = "N")]
+    bootstrap_expect: Option<NonZeroUsize>,
+    /// A further port in plain text, for probes and metrics: /live, /ready, /status and /metrics
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = listen)]
+    status_listen: Option<SocketAddr>,
     /// Where this store is: clients that name the same labels read from it rather than from others
     #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = label)]
     labels: Vec<(String, String)>,
-    /// Mode of raw data, chosen at the first start [default: 1]
+    /// 1: raw keys or transactions; 1ttl: raw keys that may expire; 2: both, in keyspaces. Fixed by
+    /// the first start [default: that of the data folder, or else 1]
     #[arg(long, value_name = "VERSION")]
     api_version: Option<ApiVersionName>,
     /// Memory limit of the node: a size such as 4GiB, or a share of the machine's memory [default:
@@ -103,23 +121,23 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// a time, and half for snapshots, garbage collection and the like. Tokio would start up to 512.
 const BLOCKING_THREADS: usize = 64;
 
-/// Runs the node until SIGTERM or SIGINT, or until it fails.
+/// The flags that have a variable, without their dashes.
+pub fn flag_names() -> Vec<String> {
+    let command = StartArgs::augment_args(clap::Command::new("start"));
+    let shown = command.get_arguments().filter(|flag| !flag.is_hide_set());
+    shown.filter_map(|flag| flag.get_long()).map(str::to_owned).collect()
+}
+
+/// Runs the node until SIGTERM or SIGINT, or until it fails. SIGHUP reads the file again.
 pub fn run(args: &StartArgs) -> Result<(), CommandError> {
-    let mut setup = args.flags.setup(args.config.as_deref())?;
-    if args.shares_config {
-        setup.forget_foreign_addresses();
-    }
-    init_log(args, &setup);
+    let setup = args.setup()?;
+    log::init(&setup);
     abort_on_panic();
     if args.time_locks {
         server::time_locks();
     }
     raise_file_limit();
-    for ignored in setup.ignored() {
-        let file = args.config.as_deref().map(|path| tracing::field::display(path.display()));
-        let hint = Some(&ignored.hint).filter(|hint| !hint.is_empty());
-        tracing::warn!(file, key = ignored.key, hint, "unknown key, ignored");
-    }
+    args.tell_ignored(&setup);
     server::spare_idle_memory(setup.cores());
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -128,19 +146,20 @@ pub fn run(args: &StartArgs) -> Result<(), CommandError> {
         .max_blocking_threads(BLOCKING_THREADS)
         .build()
         .map_err(|error| CommandError::new(format!("threads: {error}")))?;
-    let result = runtime.block_on(serve(setup, args.until_stdin_closes));
+    let result = runtime.block_on(serve(args, setup));
     // Unfinished calls keep the engine open. A process that exits while the engine is being closed
     // is aborted.
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     result
 }
 
-async fn serve(setup: Setup, until_stdin_closes: bool) -> Result<(), CommandError> {
+async fn serve(args: &StartArgs, setup: Setup) -> Result<(), CommandError> {
     let stop = |kind| signal(kind).map_err(|error| CommandError::new(format!("signals: {error}")));
     let mut terminate = stop(SignalKind::terminate())?;
     let mut interrupt = stop(SignalKind::interrupt())?;
-    let mut orphaned = watch_stdin(until_stdin_closes);
-    let mut opening = Box::pin(Node::open_with(setup));
+    let mut hangup = stop(SignalKind::hangup())?;
+    let mut orphaned = watch_stdin(args.until_stdin_closes);
+    let mut opening = Box::pin(Node::open_with(setup.clone()));
     let opened = tokio::select! {
         node = &mut opening => Some(node.map_err(CommandError::new)?),
         _ = terminate.recv() => None,
@@ -159,6 +178,7 @@ async fn serve(setup: Setup, until_stdin_closes: bool) -> Result<(), CommandErro
         node.store_id(),
         node.cluster_id()
     ));
+    systemd::notify("READY=1");
     let failure = tokio::select! {
         _ = terminate.recv() => None,
         _ = interrupt.recv() => None,
@@ -168,7 +188,9 @@ async fn serve(setup: Setup, until_stdin_closes: bool) -> Result<(), CommandErro
             return Ok(());
         }
         failure = node.failed() => Some(failure),
+        never = args.reload_at(&mut hangup, &node, &setup) => match never {},
     };
+    systemd::notify("STOPPING=1");
     node.stop().await;
     failure.map_or(Ok(()), |failure| Err(CommandError::new(failure)))
 }
@@ -187,18 +209,71 @@ fn watch_stdin(watches: bool) -> Pin<Box<dyn Future<Output = ()>>> {
     Box::pin(async move { drop(receiver.await) })
 }
 
+impl StartArgs {
+    /// The settings of the file, overridden by the environment and by all flags.
+    fn setup(&self) -> Result<Setup, CommandError> {
+        let mut setup = self.flags.setup(self.config.as_deref())?;
+        if self.shares_config {
+            setup.forget_foreign_addresses();
+        }
+        if let Some(level) = &self.log_level {
+            setup.set_log_level(&level.0);
+        }
+        if let Some(format) = self.log_format {
+            setup.set_logs_json(matches!(format, LogFormat::Json));
+        }
+        Ok(setup)
+    }
+
+    fn tell_ignored(&self, setup: &Setup) {
+        for ignored in setup.ignored() {
+            let file = self.config.as_deref().filter(|_| !Variables::is_own(ignored.key.as_ref()));
+            let file = file.map(|path| tracing::field::display(path.display()));
+            let hint = Some(&ignored.hint).filter(|hint| !hint.is_empty());
+            tracing::warn!(file, key = ignored.key, hint, "unknown key, ignored");
+        }
+    }
+
+    /// Reads the file again at each signal. A bad file changes nothing, and the node goes on.
+    async fn reload_at(&self, signal: &mut Signal, node: &Node, started: &Setup) -> Infallible {
+        while signal.recv().await.is_some() {
+            if let Err(error) = self.reload(node, started).await {
+                let error = net::secret::hide(&error.to_string());
+                tracing::warn!(%error, "SIGHUP: all settings stay as they are");
+            }
+        }
+        std::future::pending().await
+    }
+
+    async fn reload(&self, node: &Node, started: &Setup) -> Result<(), CommandError> {
+        let no_file = || CommandError::new("the node was started without --config");
+        let file = self.config.as_deref().ok_or_else(no_file)?;
+        // A pipe would block, or look like an empty file.
+        if file.exists() && !file.is_file() {
+            return Err(CommandError::new(format!("{} is no regular file", file.display())));
+        }
+        let setup = self.setup()?;
+        self.tell_ignored(&setup);
+        node.reload(started, &setup).await.map_err(CommandError::new)
+    }
+}
+
 impl NodeFlags {
-    /// The settings of the file, overridden by the flags.
+    /// The settings of the file, overridden by the environment and by the flags.
     pub(super) fn setup(&self, file: Option<&Path>) -> Result<Setup, CommandError> {
-        let from_file = file.map(Setup::from_file).transpose().map_err(CommandError::new)?;
-        let mut setup = from_file.unwrap_or_default();
+        let names = flag_names();
+        let names: Vec<_> = names.iter().map(String::as_str).collect();
+        let setup = Setup::from_sources(file, &Variables::of_process(), &names);
+        let mut setup = setup.map_err(CommandError::new)?;
+        self.bootstrap_expect.into_iter().for_each(|nodes| setup.set_bootstrap_expect(nodes));
+        self.status_listen.into_iter().for_each(|address| setup.set_status_listen(address));
+        self.api_version.into_iter().for_each(|version| setup.set_api_version(version));
         self.cores.into_iter().for_each(|cores| setup.set_cores(cores));
         let (config, flags) = (&mut setup.config, self.clone());
         config.data_dir = flags.data_dir.unwrap_or(config.data_dir.clone());
         config.listen = flags.listen.unwrap_or(config.listen);
         config.memory_limit = flags.memory_limit.unwrap_or(config.memory_limit);
         config.server.labels.extend(flags.labels);
-        config.storage.api_version = flags.api_version.unwrap_or(config.storage.api_version);
         let security = &mut config.security;
         for (path, given) in [
             (&mut security.ca_path, flags.tls.ca),
@@ -211,7 +286,7 @@ impl NodeFlags {
         if security.files().is_none() && urls.any(|url| url.starts_with("https://")) {
             return Err(CommandError::new("https:// asks for TLS: give --ca, --cert and --key"));
         }
-        let address = |url: &String| host_and_port(url).to_owned();
+        let address = |url: &String| host_and_port(url.trim()).to_owned();
         config.advertise = flags.advertise.as_ref().map(address).or(config.advertise.take());
         if !flags.join.is_empty() {
             config.join = flags.join.iter().map(address).collect();
@@ -233,34 +308,6 @@ fn label(text: &str) -> Result<(String, String), String> {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
         _ => Err("KEY=VALUE is needed".to_owned()),
     }
-}
-
-fn init_log(args: &StartArgs, setup: &Setup) {
-    let level = args.log_level.as_ref().map(|level| &level.0[..]).or(setup.log_level());
-    let filter = EnvFilter::new(log_filter::renamed(level.unwrap_or("info")));
-    let of_file = if setup.logs_json() { LogFormat::Json } else { LogFormat::Text };
-    // A line that cannot be written is lost. To say so on standard error, too, would be a panic.
-    let log = tracing_subscriber::fmt()
-        .log_internal_errors(false)
-        .with_writer(std::io::stderr)
-        .with_env_filter(filter);
-    match args.log_format.unwrap_or(of_file) {
-        LogFormat::Text => {
-            let log = log.with_ansi(false).with_filter_reloading();
-            let_log_level_change(setter(log.reload_handle()));
-            log.init();
-        }
-        LogFormat::Json => {
-            let log = log.json().with_filter_reloading();
-            let_log_level_change(setter(log.reload_handle()));
-            log.init();
-        }
-    }
-}
-
-/// Returns the callback that changes the log filter while the node runs.
-fn setter<S: 'static>(filter: Handle<EnvFilter, S>) -> SetLogLevel {
-    Box::new(move |text| filter.reload(log_filter::parse(text)?).map_err(|error| error.to_string()))
 }
 
 /// A panic is a broken invariant: the process ends before anything more is written.

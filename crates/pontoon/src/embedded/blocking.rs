@@ -107,6 +107,23 @@ impl Store {
     }
 
     /// Waits for anything async about the store, such as a call of [`Db::raw`].
+    ///
+    /// ```
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use pontoon::WatchEvent;
+    ///
+    /// let store = pontoon::blocking::memory()?;
+    /// let mut watch = store.db().watch(b"user:", b"user;", store.wait(store.db().timestamp())?);
+    /// store.transaction(|txn| txn.put(b"user:ann", "here"))?;
+    /// let commit = loop {
+    ///     if let WatchEvent::Commit(commit) = store.wait(watch.next())? {
+    ///         break commit;
+    ///     }
+    /// };
+    /// assert_eq!(commit.changes[0].key, "user:ann");
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn wait<T>(&self, future: impl Future<Output = T>) -> T {
         self.runtime.block_on(future)
     }

@@ -71,6 +71,16 @@ impl Server {
         std::fs::write(path, "5").expect("Linux resets the peak");
     }
 
+    /// The processor time of the threads that run now.
+    #[allow(dead_code)] // Only the measurements beside the tests of limits need this.
+    pub fn processor_seconds(&self) -> f64 {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", self.child.id()));
+        let threads = threads.expect("the server runs").flatten();
+        let texts = threads.flat_map(|own| std::fs::read_to_string(own.path().join("schedstat")));
+        let nanos = texts.filter_map(|text| text.split(' ').next()?.parse::<f64>().ok());
+        nanos.sum::<f64>() / 1e9
+    }
+
     fn status_mib(&self, name: &str) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()));
         let status = status.expect("the server runs");

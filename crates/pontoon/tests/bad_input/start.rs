@@ -107,12 +107,12 @@ fn a_folder_of_another_api_version_is_left_alone() {
     fill(folder.path(), &["--api-version", "1"]);
     for other in ["1ttl", "2"] {
         let line = refused_on(folder.path(), &["--api-version", other]);
-        assert!(line.contains("API version"), "{line}");
+        assert!(line.contains("API version") && line.contains("leave api-version out"), "{line}");
     }
     holds_its_key(folder.path());
     let other = self::folder();
     fill(other.path(), &["--api-version", "2"]);
-    assert!(refused_on(other.path(), &[]).contains("API version"));
+    assert!(refused_on(other.path(), &["--api-version", "1"]).contains("API version"));
 }
 
 #[test]

@@ -47,6 +47,17 @@ fn the_server_is_asked_for_its_api_version() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_grpc_server_of_another_kind_is_named_as_such() {
+    let port = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
+    let address = port.local_addr().expect("it is bound").to_string();
+    let incoming = tonic::transport::server::TcpIncoming::from(port);
+    let no_services = tonic::transport::Server::builder().add_routes(<_>::default());
+    tokio::spawn(no_services.serve_with_incoming(incoming));
+    let error = error_of(&pontoon(&["shell", "--addr", &address, "-e", "get a"]));
+    assert!(error.contains(&address) && error.contains("is no Pontoon"), "{error}");
+}
+
 /// As behind a proxy, or in a container whose port has another number outside.
 #[test]
 fn a_node_that_advertises_another_address_is_used_at_the_given_one() {

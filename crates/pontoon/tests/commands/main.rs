@@ -1,11 +1,20 @@
 //! The commands as a person runs them, against a node.
 
+mod access;
 mod backup;
 mod closed_output;
 mod connection;
 mod cores;
+mod data;
+mod encryption;
+mod environment;
+mod etcd_restore;
 mod founding;
+mod gathering;
+mod incident;
+mod live;
 mod node;
+mod records;
 #[path = "../refusal/mod.rs"]
 mod refusal;
 mod scripts;
@@ -51,7 +60,7 @@ fn wrong_flags_are_one_line() {
         (&["start", "--cores", "0"], "1 to 1024"),
         (&["dev", "--nodes", "0"], "--nodes"),
         (&["dev", "--listen", "0.0.0.0:0"], "--listen 0.0.0.0:0"),
-        (&[], "a command is missing"),
+        (&[], "a command is missing: start, dev, shell, import"),
     ] {
         let error = refusal(args, pontoon(args));
         assert!(error.contains(named), "{args:?}: {error}");
@@ -60,7 +69,14 @@ fn wrong_flags_are_one_line() {
 
 #[test]
 fn help_and_version_are_no_errors() {
-    for args in [&["--help"][..], &["shell", "--help"], &["bench", "raw", "--help"], &["version"]] {
+    for args in [
+        &["--help"][..],
+        &["shell", "--help"],
+        &["bench", "raw", "--help"],
+        &["version"],
+        &["help"],
+        &["help", "import"],
+    ] {
         let output = pontoon(args);
         assert!(output.status.success() && !output.stdout.is_empty(), "{args:?}");
     }

@@ -15,19 +15,19 @@ use crate::node::{Node, PONTOON};
 use crate::pontoon;
 use crate::refusal::refusal;
 
-fn folder() -> tempfile::TempDir {
+pub(crate) fn folder() -> tempfile::TempDir {
     tempfile::tempdir().expect("a folder can be made")
 }
 
 /// Writes a file, and returns its path.
-fn write(folder: &Path, name: &str, text: &str) -> String {
+pub(crate) fn write(folder: &Path, name: &str, text: &str) -> String {
     let path = folder.join(name);
     fs::write(&path, text).expect("it can be written");
     path.to_str().expect("text").to_owned()
 }
 
 /// The whole answer to a request. `head` is its first line and its headers.
-fn ask(node: &Node, head: &str, body: &str) -> String {
+pub(crate) fn ask(node: &Node, head: &str, body: &str) -> String {
     let mut stream = TcpStream::connect(node.address()).expect("the node listens");
     let rest = format!("Connection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     stream.write_all(format!("{head}\r\n{rest}").as_bytes()).expect("the node reads");
@@ -36,13 +36,13 @@ fn ask(node: &Node, head: &str, body: &str) -> String {
     answer
 }
 
-fn get(node: &Node, path: &str) -> Value {
+pub(crate) fn get(node: &Node, path: &str) -> Value {
     let answer = ask(node, &format!("GET {path} HTTP/1.1\r\nHost: node"), "");
     let (_, body) = answer.split_once("\r\n\r\n").expect("it has a body");
     serde_json::from_str(body).unwrap_or_else(|_| panic!("{answer}"))
 }
 
-fn start_with_log(folder: &Path, flags: &[&str]) -> (Node, String) {
+pub(crate) fn start_with_log(folder: &Path, flags: &[&str]) -> (Node, String) {
     let log = folder.join("log");
     let file = File::create(&log).expect("it can be made");
     let node = Node::start_with_log(&folder.join("data"), flags, file.into());

@@ -1,4 +1,4 @@
-//! Answers of etcd's API, whose values are in memory already.
+//! Answers of etcd's API, whose values are read from the disk.
 
 use futures_util::future::join_all;
 use proto::etcdserverpb::kv_client::KvClient;

@@ -6,6 +6,7 @@
 
 #![cfg(target_os = "linux")]
 
+mod costs;
 mod etcd;
 mod messages;
 mod node;

@@ -1,5 +1,6 @@
 //! Requests that are large when they arrive, or when they are unpacked or decoded.
 
+use std::cell::Cell;
 use std::io::Write;
 
 use bytes::Bytes;
@@ -16,6 +17,7 @@ use tonic::Status;
 use tonic::codegen::{Service, http};
 
 use crate::node::{Node, refused_for};
+use crate::patience::until;
 use crate::scans::message;
 
 /// Sends an encoded message, and returns the head of the answer. As a struct the message would not
@@ -115,17 +117,21 @@ async fn send_large_batch(node: &Node) -> Result<String, String> {
     if taken > 0 && taken + busy == 128 { Ok(text) } else { Err(text) }
 }
 
-/// No put is large by itself.
+/// No put is large by itself. How many are refused as busy depends on the disk's speed, so each is
+/// sent again until it is taken, as clients do.
 pub async fn many_puts(node: &Node) -> Result<String, String> {
     let (context, value) = (Some(node.store.context()), bytes::Bytes::from(vec![7; 200_000]));
     let put = kvrpcpb::RawPutRequest { context, key: "many".into(), value, ..Default::default() };
+    let sent = Cell::new(0);
     let three = async |_| {
         let client = node.server.connect().await.client;
-        let puts = [(); 3].map(|()| async { client.clone().raw_put(put.clone()).await });
-        let answers = futures_util::future::join_all(puts).await;
-        answers.iter().flatten().filter(|answer| answer.get_ref().region_error.is_none()).count()
+        let is_taken = async || {
+            sent.set(sent.get() + 1);
+            let answer = client.clone().raw_put(put.clone()).await;
+            answer.is_ok_and(|answer| answer.get_ref().region_error.is_none())
+        };
+        join_all([(); 3].map(|()| until("a put is taken", is_taken))).await;
     };
-    let served: usize = futures_util::future::join_all((0..200).map(three)).await.iter().sum();
-    let text = format!("{served} of 600 served");
-    if served > 300 { Ok(text) } else { Err(text) }
+    join_all((0..200).map(three)).await;
+    Ok(format!("all taken, after {} refusals", sent.get() - 600))
 }

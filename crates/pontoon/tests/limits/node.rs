@@ -29,6 +29,11 @@ pub struct Node {
 
 impl Node {
     pub async fn start(limit_mib: usize) -> Self {
+        Self::start_program(&std::env::var("PROGRAM").unwrap_or(PONTOON.to_owned()), limit_mib)
+            .await
+    }
+
+    pub async fn start_program(program: &str, limit_mib: usize) -> Self {
         let folder = tempfile::tempdir().expect("a folder can be made");
         let config = folder.path().join("config");
         // A single region, so that the clients need not follow splits; and no collection.
@@ -38,8 +43,7 @@ impl Node {
         std::fs::write(&config, text).expect("a file can be written");
         let limit = format!("{limit_mib}MiB");
         let flags = ["--memory-limit", &limit, "--config", config.to_str().expect("text")];
-        let program = std::env::var("PROGRAM").unwrap_or(PONTOON.to_owned());
-        let server = Server::start_program(&program, &folder.path().join("data"), &flags);
+        let server = Server::start_program(program, &folder.path().join("data"), &flags);
         let store = server.connect().await;
         let failures = RefCell::default();
         Self { server, store, limit_bytes: limit_mib << 20, failures, _folder: folder }

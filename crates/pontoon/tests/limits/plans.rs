@@ -99,7 +99,7 @@ pub async fn large_pattern(node: &Node) -> Result<String, String> {
 /// As a look-up of one key, which begins on a thread of the network, and as a scan.
 pub async fn slow_like(node: &Node) -> Result<String, String> {
     let blanks = call(Sig::Space, tp::VAR_STRING, &[number(1_000_000)]);
-    let pattern = call(Sig::Concat, tp::VAR_STRING, &[text("%"), blanks, text("x")]);
+    let pattern = call(Sig::Concat, tp::VAR_STRING, &[text("%"), blanks, text("_x%")]);
     let plan = filter(call(Sig::LikeSig, tp::LONG_LONG, &[spaces(2_000_000), pattern, number(92)]));
     let began = Instant::now();
     for end in [[&key(0)[..], &[0]].concat().into(), key(1)] {

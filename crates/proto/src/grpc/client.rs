@@ -14,6 +14,7 @@ use tonic::transport::{Channel, Endpoint, Error};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::codec::{Codec, Incoming, Outgoing, Read, read};
+use super::credential::{Credential, SignedChannel};
 
 /// Calls the service `S`, given as `dyn Trait`, over a `T`. Cheap to clone.
 ///
@@ -21,13 +22,25 @@ use super::codec::{Codec, Incoming, Outgoing, Read, read};
 /// and are not compressed, unless told otherwise.
 pub struct Client<S: ?Sized, T> {
     grpc: Grpc<T>,
+    credential: Credential,
     service: PhantomData<fn(&S)>,
 }
 
 impl<S: ?Sized> Client<S, Channel> {
     /// A client over this connection.
-    pub fn new(channel: Channel) -> Self {
-        Self { grpc: Grpc::new(channel), service: PhantomData }
+    pub fn new(channel: impl Into<SignedChannel>) -> Self {
+        let SignedChannel { channel, credential } = channel.into();
+        Self { grpc: Grpc::new(channel), credential, service: PhantomData }
+    }
+
+    /// A client of another service, with the same connection and limits.
+    pub fn of_service<Other: ?Sized>(self) -> Client<Other, Channel> {
+        Client { grpc: self.grpc, credential: self.credential, service: PhantomData }
+    }
+
+    fn signed<Q>(&self, mut request: Request<Q>) -> Request<Q> {
+        self.credential.show_in(request.metadata_mut().as_mut());
+        request
     }
 
     /// Connects to `address`.
@@ -66,7 +79,7 @@ impl<S: ?Sized> Client<S, Channel> {
         path: &'static str,
         request: Request<Q>,
     ) -> Result<Response<R>, Status> {
-        let request = request.map(Outgoing::new);
+        let request = self.signed(request.map(Outgoing::new));
         let reply = unary(&mut self.grpc, path, request, Incoming::read::<R>).await?;
         Ok(reply.map(Incoming::typed))
     }
@@ -77,7 +90,7 @@ impl<S: ?Sized> Client<S, Channel> {
         path: &'static str,
         request: Request<Q>,
     ) -> Result<Response<Streaming<R>>, Status> {
-        let request = request.map(Outgoing::new);
+        let request = self.signed(request.map(Outgoing::new));
         ready(&mut self.grpc).await?;
         let path = PathAndQuery::from_static(path);
         self.grpc.server_streaming(request, path, Codec::new(read::<R>)).await
@@ -89,7 +102,7 @@ impl<S: ?Sized> Client<S, Channel> {
         path: &'static str,
         requests: Request<impl Stream<Item = Q> + Send + 'static>,
     ) -> Result<Response<R>, Status> {
-        let requests = outgoing(requests);
+        let requests = self.signed(outgoing(requests));
         let reply = client_streaming(&mut self.grpc, path, requests, Incoming::read::<R>);
         Ok(reply.await?.map(Incoming::typed))
     }
@@ -100,7 +113,7 @@ impl<S: ?Sized> Client<S, Channel> {
         path: &'static str,
         requests: Request<impl Stream<Item = Q> + Send + 'static>,
     ) -> Result<Response<Streaming<R>>, Status> {
-        let requests = outgoing(requests);
+        let requests = self.signed(outgoing(requests));
         ready(&mut self.grpc).await?;
         let path = PathAndQuery::from_static(path);
         self.grpc.streaming(requests, path, Codec::new(read::<R>)).await
@@ -109,7 +122,7 @@ impl<S: ?Sized> Client<S, Channel> {
 
 impl<S: ?Sized, T: Clone> Clone for Client<S, T> {
     fn clone(&self) -> Self {
-        Self { grpc: self.grpc.clone(), service: PhantomData }
+        Self { grpc: self.grpc.clone(), credential: self.credential.clone(), service: PhantomData }
     }
 }
 

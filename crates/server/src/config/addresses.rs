@@ -1,7 +1,7 @@
 //! Addresses and labels in the forms of TiKV's and PD's files: URLs, names of hosts, lists in a
 //! text, and an empty text for no value.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::{SocketAddr, ToSocketAddrs};
 
@@ -18,6 +18,12 @@ pub fn listen_address(text: &str) -> Result<SocketAddr, String> {
     }
     let found = address.to_socket_addrs().map_err(|error| format!("{address}: {error}"))?;
     found.min_by_key(SocketAddr::is_ipv6).ok_or_else(|| format!("{address} has no address"))
+}
+
+/// The addresses in the one order and spelling that all nodes arrive at.
+pub(crate) fn named_nodes(join: &[String]) -> Vec<String> {
+    let named: BTreeSet<_> = join.iter().map(|address| address.to_ascii_lowercase()).collect();
+    named.into_iter().collect()
 }
 
 pub(super) fn listen<'de, D: Deserializer<'de>>(from: D) -> Result<SocketAddr, D::Error> {

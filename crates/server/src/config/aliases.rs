@@ -6,7 +6,7 @@ use toml::{Table, Value};
 use super::{ByteSize, Config, Interval, keys};
 
 /// Turns a value into the form of the own key. `None`: the value leaves the choice to the program.
-type Convert = fn(&Value) -> Result<Option<Value>, String>;
+pub(super) type Convert = fn(&Value) -> Result<Option<Value>, String>;
 
 /// The key of TiKV or PD, the own key, and the conversion. Of two rows for one own key the first
 /// counts: clients connect to PD's address.
@@ -75,7 +75,11 @@ pub(super) fn apply(config: &mut Config, given: &mut Table) -> Result<Applied, S
 }
 
 /// The configuration with another value for one key.
-fn with(config: &Config, key: &str, value: Option<Value>) -> Result<Option<Config>, String> {
+pub(super) fn with(
+    config: &Config,
+    key: &str,
+    value: Option<Value>,
+) -> Result<Option<Config>, String> {
     let Some(value) = value else { return Ok(None) };
     let mut table = Table::try_from(config).map_err(|error| error.to_string())?;
     keys::set(&mut table, key, value);
@@ -86,7 +90,7 @@ fn with(config: &Config, key: &str, value: Option<Value>) -> Result<Option<Confi
     }
 }
 
-fn as_is(value: &Value) -> Result<Option<Value>, String> {
+pub(super) fn as_is(value: &Value) -> Result<Option<Value>, String> {
     Ok(Some(value.clone()))
 }
 
@@ -102,7 +106,7 @@ fn single_url(value: &Value) -> Result<Option<Value>, String> {
     }
 }
 
-fn number(value: &Value) -> Result<Option<Value>, String> {
+pub(super) fn number(value: &Value) -> Result<Option<Value>, String> {
     let number = keys::text(value).parse::<i64>().map_err(|_| "a whole number is needed")?;
     Ok(Some(number.into()))
 }

@@ -12,7 +12,7 @@ use super::aliases::{self, ALIASES};
 use super::setup::ForeignPlaces;
 use super::{
     ApiVersionName, Config, ConfigError, CoprocessorConfig, GcConfig, GcLifeTime, Ignored, Setup,
-    keys, protection, strays,
+    Variables, keys, protection, strays,
 };
 
 /// With API version 1 this key of TiKV's section `storage` says that raw values can expire.
@@ -23,12 +23,27 @@ impl Setup {
     /// [ignored](Self::ignored), unless it may be meant to protect data or to decide their place:
     /// that is an error.
     pub fn from_file(path: &Path) -> Result<Self, ConfigError> {
+        Self::from_file_with_text(path).map(|(setup, _)| setup)
+    }
+
+    /// The settings of the variables, and else of the file. The caller obeys the variables of the
+    /// `flags`. The error is one line that names the file or the variable.
+    pub fn from_sources(
+        file: Option<&Path>,
+        variables: &Variables,
+        flags: &[&str],
+    ) -> Result<Self, String> {
+        let read = file.map(Self::from_file_with_text).transpose().map_err(|it| it.to_string())?;
+        let text = read.map(|(_, text)| text).unwrap_or_default();
+        variables.over(&text, flags).map_err(|cause| without_secrets(&cause))
+    }
+
+    fn from_file_with_text(path: &Path) -> Result<(Self, String), ConfigError> {
         let bytes = std::fs::read(path)
             .map_err(|cause| ConfigError::Read { path: path.to_owned(), cause })?;
         let text = text::decode(&bytes).map_err(|error| error.to_string());
-        text.and_then(|text| Self::from_text(&text)).map_err(|cause| ConfigError::Parse {
-            path: path.to_owned(),
-            cause: net::secret::hide(&cause),
+        text.and_then(|text| Ok((Self::from_text(&text)?, text.to_string()))).map_err(|cause| {
+            ConfigError::Parse { path: path.to_owned(), cause: without_secrets(&cause) }
         })
     }
 
@@ -38,8 +53,9 @@ impl Setup {
         let mut given: toml::Table =
             toml::from_str(&text).map_err(|error| one_line(&text, error))?;
         let mut config: Config = toml::from_str(&text).map_err(|error| one_line(&text, error))?;
-        let strays = strays::judge(&given, &known_keys())?;
-        protection::check(&given)?;
+        let known = known_keys();
+        let strays = strays::judge(&given, &known)?;
+        protection::check(&given, &known)?;
         config.security.normalise();
         if config.data_dir.as_os_str().is_empty() {
             config.data_dir = Config::default().data_dir;
@@ -61,6 +77,7 @@ impl Setup {
         let mut setup = Self::take(config, &mut given)?;
         let jobs = "storage.background-jobs";
         setup.names_background_jobs = is_foreign(jobs) || keys::get(&given, jobs).is_some();
+        setup.names_api_version = keys::get(&given, "storage.api-version").is_some();
         setup.foreign = foreign;
         let ignored = applied.ignored.into_iter().chain(strays);
         setup.ignored = ignored.map(|(key, hint)| Ignored { key, hint }).collect();
@@ -99,13 +116,30 @@ impl Config {
     }
 }
 
+/// The keys that have an effect, without other names for them.
+pub(super) fn own_keys() -> Vec<String> {
+    let all = Config::all_keys();
+    let of_config = keys::leaves(&all).into_iter().map(|(key, _)| key);
+    of_config.chain(["server.labels".to_owned()]).chain(Setup::keys()).collect()
+}
+
 /// The keys that have an effect, the own keys first.
-fn known_keys() -> Vec<String> {
+pub(super) fn known_keys() -> Vec<String> {
     let all = Config::all_keys();
     let own = keys::leaves(&all).into_iter().map(|(key, _)| key);
     let aliases = ALIASES.iter().map(|(key, ..)| *key);
     let others = aliases.chain(["server.labels", "security.cacert-path"]).map(str::to_owned);
     own.chain(others).chain([format!("storage.{ENABLE_TTL}")]).chain(Setup::keys()).collect()
+}
+
+/// An error quotes a value of the wrong form, and a long run of hex digits may be a master key.
+fn without_secrets(cause: &str) -> String {
+    let cause = net::secret::hide(cause);
+    let hide = |piece: &str| match piece.trim_start_matches(|it: char| it.is_ascii_hexdigit()) {
+        rest if piece.len() - rest.len() >= 32 => format!("***{rest}"),
+        _ => piece.to_owned(),
+    };
+    cause.split_inclusive(|it: char| !it.is_ascii_hexdigit()).map(hide).collect()
 }
 
 /// Line, cause and key of an error.

@@ -4,32 +4,13 @@
 
 use toml::Value;
 
-use super::keys;
+use super::{encryption, keys};
 
 /// The section that holds only protection settings, in both TiKV's and PD's files.
 const SECTION: &str = "security";
 
-/// The settings of the section that are supported, by `SecurityConfig`.
-const OBEYED: [&str; 7] = [
-    "security.ca-path",
-    "security.cacert-path",
-    "security.cert-path",
-    "security.key-path",
-    "security.cert-allowed-cn",
-    "security.cert-allowed-san",
-    "security.redact-info-log",
-];
-
-/// Values that leave a protection switched off, besides empty values and `false`.
-const DEFAULTS: [(&str, &str); 3] = [
-    ("security.encryption.data-encryption-method", "plaintext"),
-    ("security.encryption.master-key.type", "plaintext"),
-    ("security.encryption.previous-master-key.type", "plaintext"),
-];
-
-/// Settings that only tune a protection and do not switch it on.
-const DETAILS: [&str; 3] = [
-    "security.encryption.data-key-rotation-period",
+/// Settings for TiKV's list of encrypted files. Here each file names its own key.
+const DETAILS: [&str; 2] = [
     "security.encryption.enable-file-dictionary-log",
     "security.encryption.file-dictionary-rewrite-threshold",
 ];
@@ -46,15 +27,15 @@ const ADDRESSES: [&str; 8] = [
     "pd.endpoints",
 ];
 
-/// Names the first setting that asks for protection in vain.
-pub(super) fn check(given: &toml::Table) -> Result<(), String> {
+/// Names the first setting that asks for protection in vain. The `known` keys are obeyed.
+pub(super) fn check(given: &toml::Table, known: &[String]) -> Result<(), String> {
     let section = given.get(SECTION);
-    let asked = section.and_then(|section| first_in_use(SECTION, section));
+    let asked = section.and_then(|section| first_in_use(SECTION, section, known));
     if let Some(name) = asked {
-        let rest = match name.starts_with("security.encryption") {
+        let rest = match name.starts_with(encryption::SECTION) {
             true => {
-                "encryption of files, which this version does not have: remove the setting to \
-                 start without"
+                "encryption by a name that is unknown here: there are data-encryption-method, \
+                 data-key-rotation-period, and master keys from a file or from the KMS of AWS"
             }
             false => {
                 "protection by a name that is unknown here: TLS has security.ca-path, cert-path, \
@@ -78,25 +59,23 @@ fn has_authority(section: &Value) -> bool {
     ["ca-path", "cacert-path"].into_iter().filter_map(path).any(|path| !path.is_empty())
 }
 
-fn first_in_use(name: &str, value: &Value) -> Option<String> {
+fn first_in_use(name: &str, value: &Value, known: &[String]) -> Option<String> {
     let is_in_use = match value {
         Value::Table(table) => {
             return table.iter().find_map(|(key, value)| {
                 let name = format!("{name}.{key}");
-                first_in_use(&name, value)
+                first_in_use(&name, value, known)
             });
         }
-        Value::Array(items) => return items.iter().find_map(|item| first_in_use(name, item)),
-        Value::String(text) => {
-            let is_default = |(known, default): &(&str, &str)| {
-                name == *known && text.trim().eq_ignore_ascii_case(default)
-            };
-            !text.trim().is_empty() && !DEFAULTS.iter().any(is_default)
+        Value::Array(items) => {
+            return items.iter().find_map(|item| first_in_use(name, item, known));
         }
+        Value::String(text) => !text.trim().is_empty(),
         Value::Boolean(is_on) => *is_on,
         Value::Integer(_) | Value::Float(_) | Value::Datetime(_) => true,
     };
-    (is_in_use && !DETAILS.contains(&name) && !OBEYED.contains(&name)).then(|| name.to_owned())
+    let is_obeyed = DETAILS.contains(&name) || known.iter().any(|key| key == name);
+    (is_in_use && !is_obeyed).then(|| name.to_owned())
 }
 
 fn is_https(given: &toml::Table, key: &str) -> bool {
@@ -133,16 +112,7 @@ mod tests {
             ("security.ssl-ca = 'x'", "security.ssl-ca", "protection"),
             ("client-urls = 'HTTPS://pd:2379'", "client-urls", "TLS"),
             ("[pd]\nendpoints = ['x:1', 'https://pd:2379']", "pd.endpoints", "TLS"),
-            (
-                "[security.encryption]\ndata-encryption-method = 'aes256-ctr'",
-                "security.encryption.data-encryption-method",
-                "encryption",
-            ),
-            (
-                "[security.encryption.master-key]\ntype = 'file'\npath = '/key'",
-                "security.encryption.master-key.path",
-                "encryption",
-            ),
+            ("[security.encryption]\nmethod = 'aes256-ctr'", "encryption.method", "encryption"),
         ] {
             let error = Config::from_text(text).expect_err(text);
             let says = format!("{named} asks for {missing}");

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use net::{AllowedNames, CertificateError, CertificateFiles, Certificates, Use};
 use serde::{Deserialize, Serialize};
 
-use super::{Config, ConfigError};
+use super::{Config, ConfigError, EncryptionConfig};
 use crate::metrics::slow::KeysInLog;
 
 /// Certificates. With them every connection to the node and between nodes is encrypted, and both
@@ -29,6 +29,11 @@ pub struct SecurityConfig {
     /// `?`; `"marker"`, as hex digits between marks. Default `false`.
     #[serde(with = "redaction")]
     pub redact_info_log: KeysInLog,
+    /// A client may show a password in place of a certificate, while logins are on.
+    pub(crate) client_cert_optional: bool,
+    /// A file with `USER:PASSWORD`, with which an empty node joins a cluster whose logins are on.
+    pub(crate) join_login_path: PathBuf,
+    pub(crate) encryption: EncryptionConfig,
     #[serde(skip_serializing)]
     cacert_path: PathBuf,
 }
@@ -104,6 +109,23 @@ impl SecurityConfig {
             warnings.push(format!("nodes with the same allowed names refuse this one: {name}"));
         }
         Ok((Some(certificates), warnings))
+    }
+
+    /// The user and the password with which the node joins, if a file is named.
+    pub(crate) fn join_login(&self) -> Result<Option<(String, String)>, CertificateError> {
+        let path = self.join_login_path.clone();
+        if path.as_os_str().is_empty() {
+            return Ok(None);
+        }
+        let text = match std::fs::read_to_string(&path) {
+            Ok(text) => text,
+            Err(cause) => return Err(CertificateError::File { path, cause }),
+        };
+        let line = text.trim_start_matches('\u{feff}').lines().next().unwrap_or_default();
+        let why = "the first line is not USER:PASSWORD".to_owned();
+        let (user, password) =
+            line.split_once(':').ok_or(CertificateError::Unusable { path, why })?;
+        Ok(Some((user.to_owned(), password.to_owned())))
     }
 
     fn allowed_names(&self) -> AllowedNames {

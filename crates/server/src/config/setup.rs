@@ -1,17 +1,24 @@
 //! Everything that a node is started with.
 
 use std::fmt;
+use std::net::SocketAddr;
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
 use service::runtime::Cores;
 use toml::Table;
 
 use super::cluster::ClusterSettings;
-use super::{Config, ConfigError, background_jobs, keys};
-use crate::data_folder::DataFolder;
+use super::etcd::{self, EtcdQuota};
+use super::{
+    ApiVersionName, Config, ConfigError, background_jobs, keys, listen_address, named_nodes,
+};
+use crate::layout::holds_data;
 
 const LOG_LEVEL: [&str; 2] = ["log.level", "log-level"];
 const LOG_FORMAT: [&str; 2] = ["log.format", "log-format"];
+const BOOTSTRAP_EXPECT: &str = "bootstrap-expect";
+const STATUS_LISTEN: &str = "status-listen";
 const CORES: &str = "cores";
 const GC_RATIO: &str = "gc.ratio-threshold";
 
@@ -21,13 +28,18 @@ const GC_RATIO: &str = "gc.ratio-threshold";
 pub struct Setup {
     /// The settings of the node.
     pub config: Config,
+    pub(crate) bootstrap_expect: Option<NonZeroUsize>,
+    pub(crate) status_listen: Option<SocketAddr>,
     pub(crate) cluster: ClusterSettings,
     /// `None`: those of the machine.
     cores: Option<Cores>,
     /// The file gives `storage.background-jobs`, which otherwise follows the cores.
     pub(super) names_background_jobs: bool,
+    /// A flag, the file or a program has chosen the API version.
+    pub(super) names_api_version: bool,
     pub(crate) gc_ratio: Option<f64>,
-    log_level: Option<&'static str>,
+    etcd_quota: EtcdQuota,
+    log_level: Option<String>,
     logs_json: bool,
     pub(super) ignored: Vec<Ignored>,
     /// The values that TiKV's and PD's keys gave; a flag may replace them in `config`.
@@ -63,7 +75,7 @@ impl fmt::Display for Ignored {
 
 impl From<Config> for Setup {
     fn from(config: Config) -> Self {
-        Self { config, ..Self::default() }
+        Self { config, names_api_version: true, ..Self::default() }
     }
 }
 
@@ -78,9 +90,38 @@ impl Setup {
         self.cores.unwrap_or_default()
     }
 
+    pub(crate) fn etcd_quota(&self) -> EtcdQuota {
+        self.etcd_quota
+    }
+
     /// Sizes the node for so many cores.
     pub fn set_cores(&mut self, cores: Cores) {
         self.cores = Some(cores);
+    }
+
+    /// Lets the nodes of `join`, which must be so many, found a cluster once all of them are empty.
+    pub fn set_bootstrap_expect(&mut self, nodes: NonZeroUsize) {
+        self.bootstrap_expect = Some(nodes);
+    }
+
+    /// Whether the nodes of `join` may found a cluster.
+    pub fn may_found_together(&self) -> bool {
+        self.bootstrap_expect.is_some()
+    }
+
+    /// Chooses the API version. A data folder of another version is refused.
+    pub fn set_api_version(&mut self, version: ApiVersionName) {
+        (self.config.storage.api_version, self.names_api_version) = (version, true);
+    }
+
+    /// Whether a data folder's own API version counts, because none was chosen.
+    pub fn takes_recorded_version(&self) -> bool {
+        !self.names_api_version && self.config.storage.api_version == ApiVersionName::V1
+    }
+
+    /// Opens a port in plain text for probes and metrics.
+    pub fn set_status_listen(&mut self, address: SocketAddr) {
+        self.status_listen = Some(address);
     }
 
     /// A warning if the node is sized for more cores than it can get.
@@ -94,7 +135,17 @@ impl Setup {
 
     /// The level of the log, if the file names a level.
     pub fn log_level(&self) -> Option<&str> {
-        self.log_level
+        self.log_level.as_deref()
+    }
+
+    /// Overrides the file's level of the log, by a level or a filter.
+    pub fn set_log_level(&mut self, level: &str) {
+        self.log_level = Some(level.to_owned());
+    }
+
+    /// Overrides the file's form of the log.
+    pub fn set_logs_json(&mut self, is_json: bool) {
+        self.logs_json = is_json;
     }
 
     /// Whether the file asks for a log in JSON.
@@ -123,7 +174,8 @@ impl Setup {
             config.storage.background_jobs = background_jobs(cores);
         }
         config.check()?;
-        if DataFolder::holds_data(&config.data_dir) {
+        self.check_beside(&config)?;
+        if holds_data(&config.data_dir) {
             return Ok(config);
         }
         let no_folder = |rule| {
@@ -143,13 +195,34 @@ impl Setup {
         self.check_no_data_left_behind(&Config::default().data_dir).map(|()| config)
     }
 
+    /// The checks of the settings that depend on the addresses in `config`.
+    fn check_beside(&self, config: &Config) -> Result<(), ConfigError> {
+        let named = named_nodes(&config.join).len();
+        if let Some(nodes) = self.bootstrap_expect.filter(|nodes| nodes.get() != named) {
+            let value = format!("{nodes}, but join names {named}");
+            let rule = "join must name each of these nodes, this node too";
+            return Err(ConfigError::Range { key: BOOTSTRAP_EXPECT, value, rule });
+        }
+        let is_unusable = |at: &SocketAddr| at.port() == 0 || *at == config.listen;
+        if let Some(address) = self.status_listen.filter(is_unusable) {
+            let rule = "a fixed port other than that of listen is needed";
+            return Err(ConfigError::Range {
+                key: STATUS_LISTEN,
+                value: address.to_string(),
+                rule,
+            });
+        }
+        Ok(())
+    }
+
     /// The files of a PD and a TiKV on one machine, joined, name the node as its own PD.
     pub(super) fn without_own_endpoints(&self) -> Config {
         let mut config = self.config.clone();
         let is_own = |target: &String| {
             Some(target) == config.advertise.as_ref() || *target == config.listen.to_string()
         };
-        if config.join == self.foreign.join && config.join.iter().all(is_own) {
+        let is_foreign = config.join == self.foreign.join && self.bootstrap_expect.is_none();
+        if is_foreign && config.join.iter().all(is_own) {
             config.join.clear();
         }
         config
@@ -158,7 +231,7 @@ impl Setup {
     /// Earlier releases ignored `storage.data-dir`, and kept the data in the default folder.
     pub(super) fn check_no_data_left_behind(&self, default: &Path) -> Result<(), ConfigError> {
         let is_foreign = self.foreign.data_dir.as_ref() == Some(&self.config.data_dir);
-        if !is_foreign || !DataFolder::holds_data(default) {
+        if !is_foreign || !holds_data(default) {
             return Ok(());
         }
         let rule = "this folder has no data, but ./pontoon-data has, where earlier releases kept \
@@ -171,6 +244,8 @@ impl Setup {
     pub(super) fn keys() -> Vec<String> {
         let own =
             LOG_LEVEL.into_iter().chain(LOG_FORMAT).chain([CORES, GC_RATIO]).map(str::to_owned);
+        let own = own.chain([BOOTSTRAP_EXPECT, STATUS_LISTEN].map(str::to_owned));
+        let own = own.chain(etcd::KEYS.map(str::to_owned));
         own.chain(ClusterSettings::keys()).collect()
     }
 
@@ -188,6 +263,13 @@ impl Setup {
         });
         let cores = take(&[CORES])
             .map(|(key, text)| text.parse().map_err(|why| format!("{key} = {text}: {why}")));
+        let etcd_quota = take(&etcd::KEYS)
+            .map(|(key, text)| text.parse().map_err(|why| format!("{key}: {why}")));
+        let bootstrap_expect = take(&[BOOTSTRAP_EXPECT]).map(|(key, text)| {
+            text.parse().map_err(|_| format!("{key}: a number of nodes is needed"))
+        });
+        let status_listen = take(&[STATUS_LISTEN])
+            .map(|(key, text)| listen_address(&text).map_err(|why| format!("{key}: {why}")));
         let log_level = take(&LOG_LEVEL).map(|(key, text)| match &text[..] {
             "warning" => Ok("warn"),
             "critical" | "fatal" | "panic" => Ok("error"),
@@ -202,10 +284,13 @@ impl Setup {
             _ => Err(format!("{key}: text or json")),
         });
         Ok(Self {
+            bootstrap_expect: bootstrap_expect.transpose()?,
+            status_listen: status_listen.transpose()?,
             cluster,
             cores: cores.transpose()?,
             gc_ratio: gc_ratio.transpose()?,
-            log_level: log_level.transpose()?,
+            etcd_quota: etcd_quota.transpose()?.unwrap_or_default(),
+            log_level: log_level.transpose()?.map(str::to_owned),
             logs_json: logs_json.transpose()?.unwrap_or(false),
             ..Self::from(config)
         })

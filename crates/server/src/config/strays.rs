@@ -9,7 +9,7 @@ use toml::{Table, Value};
 use super::keys;
 
 /// The keys for the protection and the place of data, each with likely synonyms.
-const GUARDED: [(&str, &[&str]); 17] = [
+const GUARDED: [(&str, &[&str]); 19] = [
     ("data-dir", &["dir", "path", "store", "data", "datapath", "datafolder", "datadirectory"]),
     ("join", &["peers", "seeds", "members", "pd"]),
     ("pd.endpoints", &[]),
@@ -19,6 +19,8 @@ const GUARDED: [(&str, &[&str]); 17] = [
     ("security.key-path", &["key", "keyfile", "privatekey"]),
     ("security.cert-allowed-cn", &[]),
     ("security.cert-allowed-san", &[]),
+    ("security.client-cert-optional", &[]),
+    ("security.join-login-path", &[]),
     ("security.redact-info-log", &[]),
     ("storage.api-version", &[]),
     ("storage.enable-ttl", &[]),
@@ -50,7 +52,7 @@ const REMARKS: [(&str, &str); 13] = [
     ("rocksdb.wal-dir", ONE_FOLDER),
     ("raftdb.wal-dir", ONE_FOLDER),
     ("raftstore.capacity", "a store may fill its whole disk, except for storage.reserve-mib"),
-    ("server.status-addr", ONE_PORT),
+    ("server.status-addr", "one port carries all services; status-listen opens one for probes"),
     ("server.advertise-status-addr", ONE_PORT),
     ("peer-urls", ONE_PORT),
     ("advertise-peer-urls", ONE_PORT),
@@ -119,7 +121,11 @@ fn guard(key: &str) -> Option<String> {
         true => name == "dataencryptionmethod" && !key.starts_with("security."),
         false => key.split(|letter: char| !letter.is_ascii_alphanumeric()).any(is_protecting),
     };
-    asks.then(|| "protection is set in [security], by ca-path, cert-path and key-path".to_owned())
+    let place = match key.to_ascii_lowercase().contains("encryption") {
+        true => "encryption is set in [security.encryption]",
+        false => "protection is set in [security], by ca-path, cert-path and key-path",
+    };
+    asks.then(|| place.to_owned())
 }
 
 fn nearest<'a>(key: &str, known: &'a [String]) -> Option<&'a str> {
@@ -138,13 +144,13 @@ fn resembles(key: &str, known: &str) -> bool {
 }
 
 /// One slip in a short name, or two in a long name.
-fn is_near(name: &str, known: &str) -> bool {
+pub(super) fn is_near(name: &str, known: &str) -> bool {
     let most = if known.len() < 10 { 1 } else { 2 };
     name.len().abs_diff(known.len()) <= most && slips(name, known) <= most
 }
 
 /// The letters that must be added, dropped, changed or swapped to make `a` into `b`.
-fn slips(a: &str, b: &str) -> usize {
+pub(super) fn slips(a: &str, b: &str) -> usize {
     let (a, b) = (a.as_bytes(), b.as_bytes());
     // `rows[i][j]` is the result for the first `i` letters of `a` and the first `j` of `b`.
     let mut rows = vec![(0..=b.len()).collect::<Vec<_>>()];
@@ -188,7 +194,7 @@ fn name_of(key: &str) -> &str {
 }
 
 /// Small letters and digits only.
-fn squeezed(text: &str) -> String {
+pub(super) fn squeezed(text: &str) -> String {
     text.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect()
 }
 

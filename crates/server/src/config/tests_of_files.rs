@@ -124,7 +124,7 @@ fn a_stray_key_that_protects_data_or_decides_their_place_is_an_error() {
         ("\"security.ca-path\" = 'a'", "ca-path in [security]"),
         ("[tls]\ncert = 'a'", "cert-path in [security]"),
         ("cluster-ssl-ca = 'a'", "[security]"),
-        ("[rocksdb]\ndata-encryption-method = 'aes256-ctr'", "[security]"),
+        ("[rocksdb]\ndata-encryption-method = 'aes256-ctr'", "[security.encryption]"),
         ("data_dir = 'd'", "data-dir, above the first section"),
         ("DataDir = 'd'", "data-dir, above"),
         ("[server]\ndata-dir = 'd'", "data-dir, above"),

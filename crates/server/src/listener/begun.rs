@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::body::{Body, Frame, SizeHint};
 
 /// Where they are kept.
 #[derive(Clone, Default)]
@@ -13,7 +13,7 @@ pub(super) struct Begun(Arc<OnceLock<Bytes>>);
 
 impl Begun {
     /// The same body, of which the first piece is kept as well.
-    pub(super) fn watch(&self, body: Incoming) -> Watched {
+    pub(super) fn watch<B>(&self, body: B) -> Watched<B> {
         Watched { body, begun: self.clone() }
     }
 
@@ -24,19 +24,19 @@ impl Begun {
 }
 
 /// A request's body.
-pub(super) struct Watched {
-    body: Incoming,
+pub(super) struct Watched<B> {
+    body: B,
     begun: Begun,
 }
 
-impl Body for Watched {
+impl<B: Body<Data = Bytes> + Unpin> Body for Watched<B> {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = B::Error;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
         let polled = Pin::new(&mut self.body).poll_frame(context);
         if let Poll::Ready(Some(Ok(frame))) = &polled
             && let Some(piece) = frame.data_ref()

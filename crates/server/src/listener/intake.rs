@@ -13,6 +13,7 @@
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use axum::BoxError;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -135,7 +136,7 @@ impl<B> Intake<B> {
     }
 }
 
-impl<B: Body<Data = Bytes, Error = hyper::Error> + Unpin> Body for Intake<B> {
+impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Unpin> Body for Intake<B> {
     type Data = Bytes;
     type Error = Status;
 

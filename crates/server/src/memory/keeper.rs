@@ -19,6 +19,11 @@ impl Keeper {
         Self { wanted: cache, cache, refuses: false, shared: u64::MAX }
     }
 
+    /// Another size for the cache while there is room. The cache grows to it look by look.
+    pub(super) fn want(&mut self, cache: u64) {
+        (self.wanted, self.cache) = (cache, self.cache.min(cache));
+    }
+
     /// Bytes that the cache may hold beside the bytes that calls have `claimed`. Claims that were
     /// allocated at the latest look count twice: nobody knows how far a call has got.
     pub(super) fn cache(&self, claimed: u64) -> u64 {
@@ -87,6 +92,16 @@ mod tests {
             keeper.look(500 * MIB, shrunk, 1_000 * MIB);
         }
         assert_eq!((keeper.cache(0), keeper.refuses()), (600 * MIB, false));
+    }
+
+    #[test]
+    fn the_cache_follows_a_new_size() {
+        let mut keeper = Keeper::new(600 * MIB);
+        for wanted in [100 * MIB, 700 * MIB] {
+            keeper.want(wanted);
+            (0..10).for_each(|_| keeper.look(200 * MIB, 100 * MIB, 1_000 * MIB));
+            assert_eq!(keeper.cache(0), wanted);
+        }
     }
 
     #[test]

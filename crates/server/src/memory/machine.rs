@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// Bytes that the machine has, or that the container of this process may use if that is less.
 /// `None` where the system does not tell.
-pub(super) fn available() -> Option<u64> {
+pub(crate) fn available() -> Option<u64> {
     let total = kib_line(&fs::read_to_string("/proc/meminfo").ok()?, "MemTotal:")?;
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     Some(total.min(group_limit(Path::new("/sys/fs/cgroup"), &groups).unwrap_or(u64::MAX)))

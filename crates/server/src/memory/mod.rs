@@ -16,7 +16,7 @@ mod machine;
 mod shares;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use service::memory::MemoryBudget;
@@ -49,7 +49,7 @@ pub fn spare_idle_memory(cores: Cores) {
     }
 }
 
-pub(crate) use self::machine::resident;
+pub(crate) use self::machine::{available, resident};
 
 /// Fills in what the configuration leaves to the machine, and tells of a limit that it does not
 /// have. Where the system does not say what there is, sizes are those of a small machine.
@@ -150,6 +150,17 @@ impl Cache {
     }
 }
 
+/// Changes the size of a running node's cache.
+pub(crate) struct CacheSize(Weak<Mutex<Cache>>);
+
+impl CacheSize {
+    /// Takes effect with the next measurement.
+    pub(crate) fn set(&self, mib: u32) {
+        let Some(cache) = self.0.upgrade() else { return };
+        cache.lock().unwrap_or_else(PoisonError::into_inner).keeper.want(u64::from(mib) << 20);
+    }
+}
+
 impl MemoryWatch {
     /// For a node with settled configuration.
     pub(crate) fn new(config: &Config, blocks: Option<BlockCache>, budget: MemoryBudget) -> Self {
@@ -170,6 +181,10 @@ impl MemoryWatch {
             }
         });
         Self { cache, limit: config.memory_limit, budget }
+    }
+
+    pub(crate) fn cache_size(&self) -> CacheSize {
+        CacheSize(Arc::downgrade(&self.cache))
     }
 
     /// Looks and acts until the node ends.

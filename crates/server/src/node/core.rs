@@ -59,16 +59,16 @@ impl Core {
         let Opened { engine, gc, log, recovered, snapshots } = opened;
         let (metrics, views) = (metrics(config), Arc::new(RegionViews::new(ident.store_id)));
         let remote = remote(ident, &engine, &views, &known, reach);
-        let (on_fatal, fatal) = fatal_channel();
+        let ((on_fatal, fatal), (tell, leading)) = (fatal_channel(), mpsc::unbounded_channel());
         let brake = Brake::open(config, reach.listen.port() != 0, &on_fatal)?;
         let (on_report, reports) = Leaving::begin(&engine, &known, ident, &recovered).reports();
-        let (leading_sender, leading) = mpsc::unbounded_channel();
         let peers = peers(ident, &engine, &views, &remote, &reach.advertise);
-        let resolver = peers.resolver.clone();
-        let of_shards = shard_config(config, &clock, &gc);
-        let threads = Threads::start(Parts {
+        let (resolver, of_shards) = (peers.resolver.clone(), shard_config(config, &clock, &gc));
+        let parts = Parts {
             shards: Shard::several(cores.places(), of_shards, log.reader(), views.clone()),
             log_writer: LogWriter::new(log),
+            feed: views.system_feed().clone(),
+            taps: views.taps().clone(),
             engine: engine.clone(),
             snapshots: snapshots.clone(),
             gc: gc.clone(),
@@ -76,10 +76,10 @@ impl Core {
             clock,
             metrics: metrics.clone(),
             on_report,
-            on_leading: Box::new(move |event| drop(leading_sender.send(event))),
+            on_leading: Box::new(move |event| drop(tell.send(event))),
             on_fatal: on_fatal.clone(),
-        })
-        .map_err(StartError::Threads)?;
+        };
+        let threads = Threads::start(parts).map_err(StartError::Threads)?;
         let sweeper = sweeper(&gc, &engine, &views, clock, threads.mailbox(), &on_fatal)?;
         let members = LocalMembers::new(&engine, &views, &remote, &reach.advertise, brake);
         let store = StoreHandle::new(StoreParts {

@@ -6,16 +6,18 @@ use std::time::Duration;
 use base::{ClusterId, Prng};
 use service::founding;
 use storage::disk::{Disk as Medium, MemoryDisk, RealDisk};
+use storage::encrypted::EncryptedDisk;
 use storage::engine::{BlockCache, Engine, MemoryEngine, RocksEngine, RocksOptions};
 use storage::log::{LogOptions, RaftLog};
 use store::snapshot::SnapshotFolder;
 use store::{LocalState, Recovered, ReplicaStart, StoreIdent, bootstrap};
 
-use super::{Reach, StartError};
+use super::{Reach, StartError, listen_error};
 use crate::clock::Clock;
-use crate::config::{Config, Cores};
+use crate::config::{ApiVersionName, Config, Cores};
 use crate::data_folder::DataFolder;
 use crate::disk_watch::DiskWatch;
+use crate::gathering::{Failure, Gathering};
 use crate::gc::Gc;
 use crate::open_files::OpenFiles;
 use crate::placement_link::{Joiner, KnownMembers};
@@ -69,7 +71,8 @@ impl Disk {
         let (disk, engine, rocks) = Self::media(config, cores, folder, &gc)?;
         gc.state().recall(&*engine)?;
         let log_options = LogOptions { salt: random(clock), ..LogOptions::default() };
-        let log = RaftLog::open(disk.clone(), &folder.log(), log_options)?;
+        let keys = folder.encryption.keyring().unwrap_or_default();
+        let log = RaftLog::open_with_keys(disk.clone(), keys, &folder.log(), log_options)?;
         Ok(Self { engine, rocks, gc, disk, log })
     }
 
@@ -90,19 +93,41 @@ impl Disk {
             return Ok((disk.clone(), Arc::new(MemoryEngine::with_disk(disk)), None));
         }
         let options = DiskWatch::of(config, folder).fit(rocks(config, gc));
-        let engine = RocksEngine::open_for(cores.places(), &folder.engine(), &options)?;
-        Ok((Arc::new(RealDisk::new()), Arc::new(engine.clone()), Some(engine)))
+        let keys = folder.encryption.keyring();
+        let disk: Arc<dyn Medium> = match keys.clone() {
+            Some(keys) => {
+                Arc::new(EncryptedDisk::new(Arc::new(RealDisk), &folder.snapshots(), keys))
+            }
+            None => Arc::new(RealDisk),
+        };
+        let engine = RocksEngine::open_with_keys(cores.places(), &folder.engine(), &options, keys)?;
+        Ok((disk, Arc::new(engine.clone()), Some(engine)))
+    }
+
+    /// Puts the API version of the folder's data into `config`.
+    fn adopt_version(&self, config: &mut Config) -> Result<(), StartError> {
+        if let Some(ident) = bootstrap::store_ident(&*self.engine)? {
+            let names = [ApiVersionName::V1, ApiVersionName::V1Ttl, ApiVersionName::V2];
+            let is_recorded =
+                |it: &ApiVersionName| ident.api_version == i32::from(it.version().number());
+            // An unknown version is refused with the identity.
+            config.storage.api_version = names.into_iter().find(is_recorded).unwrap_or(names[0]);
+        }
+        Ok(())
     }
 
     /// The identity of the local store. An empty store joins the cluster that the configuration
     /// names, or else founds a cluster. Also returns whether the store has just joined.
     pub(super) async fn identity(
         &self,
-        config: &Config,
+        config: &mut Config,
         folder: &DataFolder,
         clock: &Clock,
         reach: &Reach,
     ) -> Result<(StoreIdent, bool), StartError> {
+        if reach.takes_recorded_version {
+            self.adopt_version(config)?;
+        }
         let api_version = config.storage.api_version.version();
         let joiner = Joiner {
             targets: &config.join,
@@ -117,11 +142,19 @@ impl Disk {
             joiner.check_cluster(&ident, &known).await?;
             return Ok((ident, false));
         }
-        let joins = !config.join.is_empty();
-        let ident = match joins {
-            true => joiner.run().await?,
-            false => founding::founder(new_cluster_id(clock), api_version),
+        let joined = match (reach.gathers, config.join.is_empty()) {
+            (true, _) => {
+                let gathered = Box::pin(Gathering::new(&joiner).run(|| random(clock))).await;
+                gathered.map_err(|failure| match failure {
+                    Failure::Listen(cause) => listen_error(reach.listen, cause),
+                    Failure::Join(error) => error.into(),
+                })?
+            }
+            (false, true) => None,
+            (false, false) => Some(joiner.run().await?),
         };
+        let joins = joined.is_some();
+        let ident = joined.unwrap_or_else(|| founding::founder(new_cluster_id(clock), api_version));
         bootstrap::bootstrap_store(&*self.engine, &ident)?;
         Ok((ident, joins))
     }

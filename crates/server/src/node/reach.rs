@@ -15,15 +15,33 @@ pub(super) struct Reach {
     pub(super) advertise: String,
     /// Speaks TLS if the node does.
     pub(super) dialer: Dialer,
+    /// An empty node may found a cluster together with the nodes of `join`.
+    pub(super) gathers: bool,
+    /// No API version was chosen, so that of the data folder counts.
+    pub(super) takes_recorded_version: bool,
+}
+
+/// The port of a node, bound and not yet listening.
+pub(super) struct Port {
+    pub(super) socket: TcpSocket,
+    pub(super) etcd_quota: crate::config::EtcdQuota,
+    pub(super) gathers: bool,
+    pub(super) takes_recorded_version: bool,
 }
 
 impl Reach {
     /// A node without a socket is reached by nobody, and reaches nobody.
-    pub(super) fn open(config: &Config, socket: Option<&TcpSocket>) -> Result<Self, StartError> {
-        let Some(socket) = socket else {
+    pub(super) fn open(config: &Config, port: Option<&Port>) -> Result<Self, StartError> {
+        let Some(Port { socket, gathers, takes_recorded_version, .. }) = port else {
             let listen = SocketAddr::from(([127, 0, 0, 1], 0));
             let advertise = config.advertise.clone().unwrap_or_else(|| listen.to_string());
-            return Ok(Self { listen, advertise, dialer: Dialer::default() });
+            return Ok(Self {
+                listen,
+                advertise,
+                dialer: Dialer::default(),
+                gathers: false,
+                takes_recorded_version: false,
+            });
         };
         let listen = socket.local_addr().map_err(|cause| listen_error(config.listen, cause))?;
         let advertise = config.advertise.clone().unwrap_or_else(|| listen.to_string());
@@ -31,6 +49,16 @@ impl Reach {
         for warning in warnings {
             tracing::warn!("{warning}");
         }
-        Ok(Self { listen, advertise, dialer: Dialer::new(certificates) })
+        let dialer = Dialer::new(certificates);
+        if let Some((user, password)) = config.security.join_login()? {
+            dialer.log_in(&user, &password);
+        }
+        Ok(Self {
+            listen,
+            advertise,
+            dialer,
+            gathers: *gathers,
+            takes_recorded_version: *takes_recorded_version,
+        })
     }
 }

@@ -45,7 +45,11 @@ pub enum StartError {
     #[error(transparent)]
     Identity(#[from] BootstrapError),
     /// The folder's data is of another API version.
-    #[error("the data folder holds data of API version {found}, but {asked} is asked for")]
+    #[error(
+        "the data folder holds data of API version {found}, but {asked} is asked for: leave \
+         api-version out, or move the data into a new cluster with `pontoon ctl backup` and \
+         `restore`, or with `pontoon export` and `import`"
+    )]
     ApiVersion {
         /// The API version of the data.
         found: &'static str,
@@ -53,7 +57,7 @@ pub enum StartError {
         asked: &'static str,
     },
     /// The folder's data is of an API version that this program does not know.
-    #[error("the data folder holds data of the unknown API version {0}")]
+    #[error("the data folder holds data of the unknown API version {0}: use a later release")]
     UnknownApiVersion(i32),
     /// A node without a port cannot reach the others that have copies of its data.
     #[error(

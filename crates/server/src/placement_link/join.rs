@@ -48,7 +48,9 @@ pub enum JoinError {
     },
     /// The cluster's raw data is of another API version.
     #[error(
-        "the cluster at {target} holds data of API version {found}, this node is to hold {asked}"
+        "the cluster at {target} holds data of API version {found}, this node is to hold \
+         {asked}: start it with --api-version {}",
+        found.trim_start_matches('V').to_lowercase()
     )]
     ApiVersion {
         /// The node that was asked.

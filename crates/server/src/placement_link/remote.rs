@@ -306,7 +306,8 @@ pub(super) async fn connect(dialer: &Dialer, address: &str) -> Result<Pd, String
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)
             .keep_alive_while_idle(true)
     };
-    let channel = dialer.channel(address, settle).await.map_err(|error| error.to_string())?;
+    let channel =
+        dialer.signed_channel(address, settle).await.map_err(|error| error.to_string())?;
     Ok(PdClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX))
 }
 

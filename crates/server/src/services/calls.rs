@@ -5,8 +5,10 @@ use std::sync::Arc;
 use base::{ClusterId, StoreId};
 use proto::tikvpb::tikv_server::Tikv;
 use service::KvService;
+use service::backup::{BackupService, log};
 use service::etcd::Etcd;
 use service::pd::{self, PdService};
+use service::runtime::Task;
 use service::txn::TxnService;
 use tokio::sync::watch;
 
@@ -22,6 +24,7 @@ pub struct Calls {
     pub(super) kv: Arc<KvService>,
     pub(super) pd: Arc<PdService>,
     pub(super) txn: TxnService,
+    pub(super) backups: BackupService,
     pub(crate) raft: RaftService,
     host: PlacementHost,
     store_id: StoreId,
@@ -45,7 +48,20 @@ impl Calls {
         let pd = pd::service(link.host().clone(), etcd.clone(), closed.clone());
         let host = link.host().clone();
         let store_id = store.store_id();
-        Self { kv: Arc::new(kv), pd: Arc::new(pd), txn, raft, host, store_id }
+        let backups = BackupService::new(&txn, link);
+        Self { kv: Arc::new(kv), pd: Arc::new(pd), txn, backups, raft, host, store_id }
+    }
+
+    /// The task that takes the continuous backups while the placement driver runs here.
+    pub(crate) fn keep_backups(
+        &self,
+        link: &PlacementLink,
+        etcd: &Etcd,
+        closed: &watch::Receiver<bool>,
+    ) -> Task {
+        let (kv, pd, backups) = (self.kv.clone(), self.pd.clone(), self.backups.clone());
+        let node = log::Node { link: link.clone(), kv, pd, backups, etcd: etcd.clone() };
+        log::task(node, log::Pace::default(), closed.clone())
     }
 
     /// The cluster.

@@ -16,6 +16,7 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either};
 use hyper::{Request, Response};
 use net::{Dialer, host_and_port};
+use service::callers::{self, Caller};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::server::NamedService;
@@ -76,7 +77,7 @@ impl<S> Forwarding<S> {
         let address = address.to_owned();
         let dialer = self.dialer.clone();
         let channel = channel_at(&Place { address: address.clone(), dialer }).await;
-        let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
+        let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?.channel;
         self.channels().insert(address, channel.clone());
         Ok(Some(channel))
     }
@@ -96,6 +97,8 @@ where
             Err(status) => return status.into_http(),
         };
         request.headers_mut().remove(FORWARDED_HOST);
+        let caller = Caller::of(request.extensions()).cloned();
+        callers::pass_on(caller.as_ref(), self.dialer.credential(), request.headers_mut());
         match channel.oneshot(request).await {
             // A refusal is all in the head, and must leave as such: an empty body after it would be
             // an answer without its trailers.

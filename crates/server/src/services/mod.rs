@@ -5,13 +5,19 @@
 //!   pdpb.PD                service::pd         the placement driver
 //!   pontoonpb.Backups      service::backup     Pontoon's own backups and restores
 //!   backup.Backup          service::backup     regions as files of BR, written by stores
+//!   logbackup.LogBackup    service::backup     how far the log of BR's task has come
+//!   cdcpb.ChangeData       service::kv::feed   committed changes, for TiCDC
 //!   debugpb.Debug          debug               metrics, for Lightning
 //!   deadlock.Deadlock      service::deadlock   waits for locks, told by other stores
 //!   import_sstpb.ImportSST  service::backup    many sorted rows at once, past the log
 //!   keyspacepb.Keyspace    service::keyspace   names of keyspaces
 //!   etcdserverpb.*         service::etcd       etcd's keys, leases and watches, as rows of the
 //!   meta_storagepb.*                           placement driver; the same in other messages
+//!   etcdserverpb.Auth, pontoonpb.Access   users   users and roles; their way to each node
+//!   v3lockpb.*, v3electionpb.*   contest       etcd's locks and elections, made of those keys
 //!   resource_manager.*     service::resource_manager   what groups of requests may spend
+//!   diagnosticspb.*        diagnostics         the machine and the log, for TiDB's tables
+//!   resource_usage_agent.*  top_sql            what SQL statements cost
 //!   grpc.health.v1.Health            serving, as long as the node answers at all
 //! ```
 //!
@@ -22,34 +28,41 @@
 //! Where to start: [`router`].
 
 mod calls;
+mod contest;
 mod debug;
+mod diagnostics;
 mod forward;
+mod judged;
+pub(crate) mod loopback;
 pub(crate) mod raft;
 #[cfg(test)]
 mod tests;
 mod to_leader;
+mod top_sql;
+mod users;
 
 pub use calls::Calls;
+pub(crate) use contest::calls_back;
 pub(crate) use to_leader::{Forwarder, Route};
+pub(crate) use users::AUTHENTICATE;
 
 use std::sync::Arc;
 
 use axum::Router;
 use net::Dialer;
-use proto::tikvpb::tikv_server::TikvServer;
-use service::backup::BackupService;
-use service::{KvService, deadlock, etcd, keyspace, pd, resource_manager};
+use service::kv::feed;
+use service::{KvService, backup, deadlock, etcd, keyspace, pd, resource_manager};
 use tokio::sync::watch;
 use tonic::codec::CompressionEncoding;
 use tonic::service::Routes;
 
 use self::forward::Forwarding;
+use self::judged::StoreServer;
 use self::raft::{RaftLimits, RaftParts, RaftService};
+use crate::config::Config;
+use crate::gate::Gate;
 use crate::placement_link::{PlacementLink, Remote};
 use crate::store_handle::StoreHandle;
-
-/// The largest request that a store reads, unpacked. Far more than is taken.
-const REQUEST_BYTES_MAX: usize = 256 << 20;
 
 /// Takes the messages of other stores. Streams end when `closed` turns true.
 fn replication(store: &StoreHandle, remote: &Remote, closed: watch::Receiver<bool>) -> RaftService {
@@ -66,17 +79,13 @@ fn replication(store: &StoreHandle, remote: &Remote, closed: watch::Receiver<boo
     })
 }
 
-/// The calls of a store on a port. Requests that are too large are read, up to a point, so that
-/// they get the answer that clients understand.
+/// The calls of a store on a port.
 fn store_server(
     calls: Arc<KvService>,
     link: &PlacementLink,
     dialer: &Dialer,
-) -> Forwarding<TikvServer<KvService>> {
-    let service = TikvServer::from_arc(calls)
-        .accept_compressed(CompressionEncoding::Gzip)
-        .max_decoding_message_size(REQUEST_BYTES_MAX);
-    Forwarding::new(service, link.clone(), dialer.clone())
+) -> Forwarding<StoreServer> {
+    Forwarding::new(StoreServer::new(calls), link.clone(), dialer.clone())
 }
 
 /// Routes calls to the services. Streams end when `closed` turns true. An unknown call or service
@@ -86,12 +95,14 @@ pub(crate) fn router(
     link: &PlacementLink,
     dialer: &Dialer,
     etcd: &etcd::Etcd,
+    gate: &Gate,
+    config: &Config,
     closed: &watch::Receiver<bool>,
 ) -> Router {
     // It says "serving" for the empty name, which means the whole server, from the start.
     let (_, health) = tonic_health::server::health_reporter();
     let health = health.accept_compressed(CompressionEncoding::Gzip);
-    let backups = BackupService::new(&calls.txn, link);
+    let backups = &calls.backups;
     let routes = Routes::new(store_server(calls.kv.clone(), link, dialer))
         .add_service(deadlock::server(calls.txn.clone(), link.cluster_id(), closed.clone()))
         .add_service(pd::server(calls.pd.clone()))
@@ -101,6 +112,11 @@ pub(crate) fn router(
         .add_service(backups.server())
         .add_service(debug::server(link.host().store(), backups.import()))
         .add_service(resource_manager::server(calls.pd.clone(), closed.clone()))
+        .add_service(diagnostics::server(&config.data_dir))
+        .add_service(top_sql::server(link.host().store(), closed.clone()))
+        .add_service(feed::cdc::server(calls.kv.feed().clone()))
+        .add_service(backup::log::server(link.clone(), closed.clone()))
         .add_service(health);
-    etcd::add(routes, etcd).into_axum_router()
+    let routes = users::add(etcd::add(routes, etcd), link.host(), etcd, gate);
+    contest::add(routes, closed).into_axum_router()
 }

@@ -88,6 +88,8 @@ impl Node {
         let parts = Parts {
             shards: Shard::several(3, config, log.reader(), views.clone()),
             log_writer: LogWriter::new(log),
+            feed: views.system_feed().clone(),
+            taps: views.taps().clone(),
             engine: engine.clone(),
             snapshots: snapshots.clone(),
             gc: gc.clone(),

@@ -5,7 +5,8 @@
 //! never resent, because it may have been carried out. A response that breaks off ends with a
 //! status on which clients retry.
 //!
-//! Renewals of leases are another matter: see `service::etcd`.
+//! A node with a replica of the system region answers reads and watches itself. Renewals of leases
+//! are another matter: see `service::etcd`.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -14,7 +15,6 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
-use base::RegionId;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream;
@@ -22,16 +22,17 @@ use hyper::body::Frame;
 use hyper::header::{HeaderMap, HeaderValue};
 use net::Dialer;
 use placement::Members;
-use prost::Message;
 use proto::etcdserverpb::lease_client::LeaseClient;
-use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse, RangeRequest};
-use service::etcd::{LEADER_TIMEOUT, LOOK_INTERVAL, MESSAGE_BYTES_MAX, leader_changed, unled};
+use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
+use service::callers::{self, Caller};
+use service::etcd::{LEADER_TIMEOUT, LOOK_INTERVAL, leader_changed, unled};
 use service::members::Membership;
 use tonic::metadata::MetadataValue;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Status};
+use tonic::{Code, IntoStreamingRequest, Status};
 use tower::ServiceExt;
 
+use crate::config::Config;
 use crate::placement_host::PlacementHost;
 use crate::placement_link::LocalMembers;
 
@@ -67,23 +68,33 @@ pub(crate) struct Forwarder {
     members: LocalMembers,
     calls: Link,
     /// Watches stay for long. They shall not take the places of calls.
-    watches: Link,
+    streams: Arc<Mutex<Vec<Link>>>,
+    /// The most streams on a link. The leader would let a stream beyond its limit wait.
+    streams_max: usize,
 }
 
 /// Where the leader was last, `host:port`, and a connection to it.
 #[derive(Clone, Default)]
 struct Link(Arc<Mutex<Option<(String, Channel)>>>);
 
+/// A connection to the leader, and the link that counts the call.
+pub(crate) struct Way {
+    link: Link,
+    channel: Channel,
+}
+
 /// Where a call is answered.
 pub(crate) enum Route {
     Here,
-    There(Channel),
+    There(Way),
     Nowhere(Status),
 }
 
 impl Forwarder {
-    pub(crate) fn new(host: PlacementHost, members: LocalMembers) -> Self {
-        Self { host, members, calls: Link::default(), watches: Link::default() }
+    pub(crate) fn new(host: PlacementHost, members: LocalMembers, config: &Config) -> Self {
+        // The leader is taken to have this node's limit. Streams that end free their place late.
+        let streams_max = config.server.streams_max.div_ceil(2) as usize;
+        Self { host, members, calls: Link::default(), streams: Arc::default(), streams_max }
     }
 
     /// The members, as far as this node knows them.
@@ -107,23 +118,22 @@ impl Forwarder {
         if !needs_leader(path) || path == KEEP_ALIVE && !was_passed_on {
             return Route::Here;
         }
-        let link = self.link(path);
+        if is_for_replica(path) && self.host.etcd().is_ready() {
+            return Route::Here;
+        }
+        let (link, path) = (self.link(path), &path.to_owned());
         let mut leads = self.host.leads();
         let started = Instant::now();
-        let mut may_be_old = None;
         loop {
             leads.mark_unchanged();
-            match self.look(link).await {
+            if is_for_replica(path) && self.host.etcd().is_ready() {
+                return Route::Here;
+            }
+            match self.look(&link).await {
                 // The forwarding node had an outdated leader. Do not forward twice.
                 Some(Route::There(_)) if was_passed_on => return Route::Nowhere(leader_changed()),
                 Some(route) => return route,
                 None => {}
-            }
-            if may_be_old.is_none() && self.has_replica() {
-                may_be_old = Some(takes_old(request).await);
-            }
-            if may_be_old == Some(true) {
-                return Route::Here;
             }
             if started.elapsed() > LEADER_TIMEOUT {
                 return Route::Nowhere(unled(request.headers()));
@@ -133,13 +143,21 @@ impl Forwarder {
         }
     }
 
-    fn has_replica(&self) -> bool {
-        self.host.store().views().get(RegionId::SYSTEM).is_some()
-    }
-
-    /// The link to use for a call.
-    fn link(&self, path: &str) -> &Link {
-        if path == WATCH { &self.watches } else { &self.calls }
+    /// The link to use for a call. The call holds the link for as long as it runs.
+    fn link(&self, path: &str) -> Link {
+        if path != WATCH {
+            return self.calls.clone();
+        }
+        let mut links = self.streams.lock().unwrap_or_else(PoisonError::into_inner);
+        // A link that only this list holds has no streams, and its connection may go.
+        let mut is_first = true;
+        links.retain(|link| std::mem::take(&mut is_first) || Arc::strong_count(&link.0) > 1);
+        let free =
+            links.iter().find(|link| Arc::strong_count(&link.0) <= self.streams_max).cloned();
+        free.unwrap_or_else(|| {
+            links.push(Link::default());
+            links[links.len() - 1].clone()
+        })
     }
 
     /// Where the placement driver runs now, if that is known and answers.
@@ -152,25 +170,36 @@ impl Forwarder {
             return Some(Route::Here);
         }
         let address = self.members.leader_elsewhere().await?;
-        link.connect(self.members.dialer(), address).await.map(Route::There)
+        link.connect(self.members.dialer(), address)
+            .await
+            .map(|channel| Route::There(Way { link: link.clone(), channel }))
+    }
+
+    fn sign(&self, caller: Option<&Caller>, headers: &mut HeaderMap) {
+        callers::pass_on(caller, self.members.dialer().credential(), headers);
     }
 
     /// Sends the call and returns what comes back.
     pub(crate) async fn pass_on(
         &self,
-        channel: Channel,
+        Way { link, channel }: Way,
         request: hyper::Request<Body>,
     ) -> axum::response::Response {
-        let link = self.link(request.uri().path()).clone();
         let mut request = request.map(tonic::body::Body::new);
         request.headers_mut().insert(PASSED_ON, HeaderValue::from_static("1"));
-        match channel.oneshot(request).await {
+        let caller = Caller::of(request.extensions()).cloned();
+        self.sign(caller.as_ref(), request.headers_mut());
+        let response = channel.oneshot(request).await;
+        self.host.etcd().passed_on();
+        match response {
             // A refusal is all in the head, and must leave as such: an empty body after it would be
             // an answer without its trailers.
             Ok(response) if response.headers().contains_key(Status::GRPC_STATUS) => {
                 response.map(|_| Body::empty())
             }
-            Ok(response) => response.map(|body| Body::new(Passed { body, has_ended: false })),
+            Ok(response) => {
+                response.map(|body| Body::new(Passed { body, has_ended: false, _link: link }))
+            }
             Err(error) => {
                 tracing::debug!(%error, "a call of etcd was not passed on");
                 link.lock().take();
@@ -200,27 +229,33 @@ impl Membership for Forwarder {
     fn keep_alive(
         &self,
         request: LeaseKeepAliveRequest,
+        caller: Option<Caller>,
     ) -> BoxFuture<'_, Result<LeaseKeepAliveResponse, Status>> {
         Box::pin(async move {
             let Some(Route::There(leader)) = self.leader().await else {
                 return Err(leader_changed());
             };
-            let answer = keep_alive(leader, request).await;
-            if answer.as_ref().is_err_and(|status| status.code() == Code::Unavailable) {
-                // The next call makes a new connection.
-                self.calls.lock().take();
-            }
-            answer
+            let mut requests = tonic::Request::new(stream::iter([request]));
+            requests.metadata_mut().insert(PASSED_ON, MetadataValue::from_static("1"));
+            self.sign(caller.as_ref(), requests.metadata_mut().as_mut());
+            keep_alive(leader.channel, requests).await.map_err(|status| match status.code() {
+                // tonic's codes for a connection that breaks. A client that hears any but
+                // UNAVAILABLE takes its lease for lost.
+                Code::Unavailable | Code::Unknown | Code::Internal | Code::Cancelled => {
+                    // The next call makes a new connection.
+                    self.calls.lock().take();
+                    leader_changed()
+                }
+                _ => status,
+            })
         })
     }
 }
 
 async fn keep_alive(
     leader: Channel,
-    request: LeaseKeepAliveRequest,
+    requests: impl IntoStreamingRequest<Message = LeaseKeepAliveRequest>,
 ) -> Result<LeaseKeepAliveResponse, Status> {
-    let mut requests = tonic::Request::new(stream::iter([request]));
-    requests.metadata_mut().insert(PASSED_ON, MetadataValue::from_static("1"));
     let mut answers = LeaseClient::new(leader).lease_keep_alive(requests).await?.into_inner();
     answers.message().await?.ok_or_else(leader_changed)
 }
@@ -253,29 +288,23 @@ impl Link {
 
 fn needs_leader(path: &str) -> bool {
     let Some(call) = path.strip_prefix("/etcdserverpb.") else { return false };
-    ["KV/", "Watch/", "Lease/", "Maintenance/Hash"].iter().any(|prefix| call.starts_with(prefix))
+    let reads = ["Get", "List", "Status", "Authenticate"];
+    let edits_users = call.starts_with("Auth/") && !reads.iter().any(|end| call.ends_with(end));
+    edits_users || call.starts_with("KV/") || call.starts_with("Lease/") || is_for_replica(path)
 }
 
-/// Whether a call is a read that takes what any member has, be it old. Its message is read to find
-/// out, and put back.
-async fn takes_old(request: &mut hyper::Request<Body>) -> bool {
-    if request.uri().path() != "/etcdserverpb.KV/Range" {
-        return false;
-    }
-    let body = std::mem::take(request.body_mut());
-    let Ok(body) = axum::body::to_bytes(body, MESSAGE_BYTES_MAX).await else { return false };
-    *request.body_mut() = Body::from(body.clone());
-    // Expect an uncompressed message after four length bytes. An undecodable request waits for a
-    // leader.
-    let message = body.strip_prefix(&[0]).and_then(|rest| rest.get(4..));
-    let range = message.and_then(|message| RangeRequest::decode(message).ok());
-    range.is_some_and(|range| range.serializable)
+/// Whether any replica of the system region answers the call.
+fn is_for_replica(path: &str) -> bool {
+    let Some(call) = path.strip_prefix("/etcdserverpb.") else { return false };
+    let calls = ["KV/Range", "Watch/", "Maintenance/Hash", "Maintenance/Alarm", "Maintenance/Snap"];
+    calls.iter().any(|prefix| call.starts_with(prefix))
 }
 
 /// An answer on its way back.
 struct Passed {
     body: tonic::body::Body,
     has_ended: bool,
+    _link: Link,
 }
 
 impl hyper::body::Body for Passed {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use base::{ClusterId, StoreId};
+use proto::SignedChannel;
 use proto::tikvpb::tikv_client::TikvClient;
 use service::network::sign_caller;
 use tokio::time::timeout;
@@ -65,7 +66,9 @@ pub(super) async fn connect_for_messages(
     let silent = |_| failed("no answer in time".to_owned());
     let stream = timeout(CONNECT_TIMEOUT, place.dialer.stream(address)).await.map_err(silent)?;
     let stream = stream.map_err(|error| failed(error.to_string()))?;
-    let offer = wire::offer(stream, address, signed(parts, ()).into_parts().0);
+    let mut metadata = signed(parts, ()).into_parts().0;
+    place.dialer.credential().show_in(metadata.as_mut());
+    let offer = wire::offer(stream, address, metadata);
     match timeout(CALLEE_SILENCE_MAX, offer).await.map_err(silent)? {
         Some((reader, writer)) => Ok(Way::Wire(reader, writer)),
         None => channel_at(&place).await.map(|channel| Way::Grpc(TikvClient::new(channel))),
@@ -81,7 +84,10 @@ pub(super) async fn connect(
 }
 
 /// The same for any service, at the address that `resolver` says.
-pub(crate) async fn channel_to(resolver: &Resolver, store: StoreId) -> Result<Channel, LinkError> {
+pub(crate) async fn channel_to(
+    resolver: &Resolver,
+    store: StoreId,
+) -> Result<SignedChannel, LinkError> {
     channel_at(&resolve(resolver, store).await?).await
 }
 
@@ -91,7 +97,7 @@ async fn resolve(resolver: &Resolver, store: StoreId) -> Result<Place, LinkError
 }
 
 /// A new connection to the store at this place.
-pub(crate) async fn channel_at(place: &Place) -> Result<Channel, LinkError> {
+pub(crate) async fn channel_at(place: &Place) -> Result<SignedChannel, LinkError> {
     let settle = |endpoint: Endpoint| {
         endpoint
             .connect_timeout(CONNECT_TIMEOUT)
@@ -99,7 +105,7 @@ pub(crate) async fn channel_at(place: &Place) -> Result<Channel, LinkError> {
             .keep_alive_timeout(KEEP_ALIVE)
             .keep_alive_while_idle(true)
     };
-    let channel = place.dialer.channel(&place.address, settle).await;
+    let channel = place.dialer.signed_channel(&place.address, settle).await;
     let failed = |cause| LinkError::Connect { address: place.address.clone(), cause };
     channel.map_err(|error| failed(error.to_string()))
 }

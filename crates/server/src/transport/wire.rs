@@ -151,12 +151,14 @@ pub(crate) struct Offer {
 pub(crate) type Frames<'a> = BoxStream<'a, Result<Bytes, Status>>;
 
 impl Offer {
+    /// Whether a request asks for a wire.
+    pub(crate) fn is_in<B>(request: &Request<B>) -> bool {
+        request.headers().get(UPGRADE) == Some(&PROTOCOL)
+    }
+
     /// Accepts a request for a wire. The connection becomes the wire when the answer is sent.
     pub(crate) fn accept<B>(request: &mut Request<B>) -> Option<(Self, Response<Body>)> {
-        if request.headers().get(UPGRADE) != Some(&PROTOCOL) {
-            return None;
-        }
-        let upgrade = request.extensions_mut().remove()?;
+        let upgrade = Self::is_in(request).then(|| request.extensions_mut().remove())??;
         let metadata = MetadataMap::from_headers(std::mem::take(request.headers_mut()));
         let answer = Response::builder().status(StatusCode::SWITCHING_PROTOCOLS);
         let answer = answer.header(CONNECTION, "upgrade").header(UPGRADE, PROTOCOL);

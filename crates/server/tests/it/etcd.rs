@@ -1,6 +1,9 @@
 //! etcd's services over gRPC: on one node, on nodes that do not lead, and through a change of
 //! leader. The rules themselves are tested in the crate `placement`.
 
+mod contests;
+mod gateway;
+
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -68,7 +71,7 @@ impl Cluster {
         cluster
     }
 
-    async fn restart(&mut self, number: usize) {
+    pub(crate) async fn restart(&mut self, number: usize) {
         if let Some(node) = self.nodes[number].take() {
             node.stop().await;
         }
@@ -98,6 +101,25 @@ impl Cluster {
         self.nodes.iter().position(is_it).unwrap()
     }
 
+    /// The numbers of the running nodes that are members, or that are not.
+    async fn members(&self, are_members: bool) -> Vec<usize> {
+        let mut client = self.client(self.leader(3).await).await;
+        let list = client.cluster().member_list(MemberListRequest::default()).await.unwrap();
+        let ids: Vec<_> = list.into_inner().members.iter().map(|member| member.id).collect();
+        let is_meant = |node: &Node| ids.contains(&node.store_id().0) == are_members;
+        (0..self.nodes.len()).filter(|at| self.nodes[*at].as_ref().is_some_and(is_meant)).collect()
+    }
+
+    pub(crate) async fn followers(&self) -> Vec<usize> {
+        let leader = self.leader(3).await;
+        self.members(true).await.into_iter().filter(|number| *number != leader).collect()
+    }
+
+    /// A node without a replica of the system region.
+    pub(crate) async fn outsider(&self) -> usize {
+        eventually("an outsider", async || self.members(false).await.pop()).await
+    }
+
     pub(crate) async fn stop(self) {
         for node in self.nodes.into_iter().flatten() {
             node.stop().await;
@@ -125,7 +147,7 @@ impl Client {
         ClusterClient::new(self.channel.clone())
     }
 
-    fn maintenance(&mut self) -> MaintenanceClient<Channel> {
+    pub(crate) fn maintenance(&mut self) -> MaintenanceClient<Channel> {
         MaintenanceClient::new(self.channel.clone())
     }
 
@@ -144,13 +166,17 @@ impl Client {
         Ok(value)
     }
 
-    async fn grant(&mut self, ttl: i64) -> i64 {
+    pub(crate) async fn grant(&mut self, ttl: i64) -> i64 {
         let request = LeaseGrantRequest { ttl, id: 0 };
         self.lease().lease_grant(request).await.unwrap().into_inner().id
     }
 
     /// Watches everything under a prefix from a revision on, 0: from now on.
-    async fn watch(&mut self, prefix: &str, start_revision: i64) -> Result<Watch, Status> {
+    pub(crate) async fn watch(
+        &mut self,
+        prefix: &str,
+        start_revision: i64,
+    ) -> Result<Watch, Status> {
         let (requests, outbound) = mpsc::channel(4);
         let mut range_end = prefix.as_bytes().to_vec();
         *range_end.last_mut().unwrap() += 1;
@@ -170,7 +196,7 @@ impl Client {
     }
 }
 
-struct Watch {
+pub(crate) struct Watch {
     requests: mpsc::Sender<WatchRequest>,
     answers: Streaming<WatchResponse>,
 }
@@ -182,7 +208,7 @@ impl Watch {
     }
 
     /// The next events until there are so many: revision, and whether it is a put.
-    async fn events(&mut self, count: usize) -> Vec<(i64, bool)> {
+    pub(crate) async fn events(&mut self, count: usize) -> Vec<(i64, bool)> {
         let mut events = Vec::new();
         while events.len() < count {
             for event in self.next().await.unwrap().events {
@@ -217,7 +243,7 @@ async fn a_node_answers_like_an_etcd_of_one_member() {
     assert_eq!(status.code(), Code::Unimplemented);
     client.put("a", "1", 0).await.unwrap();
     let status = client.maintenance().status(StatusRequest {}).await.unwrap().into_inner();
-    assert_eq!((status.leader, status.version.as_str()), (member.id, "3.5.13"));
+    assert_eq!((status.leader, status.version.as_str()), (member.id, "3.5.24"));
     assert!(status.db_size > 0 && status.errors.is_empty() && status.raft_applied_index > 0);
     let alarms = client.maintenance().alarm(AlarmRequest::default()).await.unwrap().into_inner();
     assert!(alarms.alarms.is_empty());
@@ -389,11 +415,12 @@ async fn any_node_serves_and_a_change_of_leader_loses_nothing() {
         let leads = cluster.nodes[leader].as_ref().unwrap().store_id().0;
         assert_eq!(status.leader, leads, "told by node {number}");
     }
-    let others: Vec<usize> = (0..4).filter(|number| *number != leader).collect();
+    let others = [cluster.outsider().await, cluster.followers().await[0]];
     let mut client = cluster.client(others[0]).await;
     let lease = client.grant(600).await;
     assert_eq!(keep_alive(&mut client, lease, 2).await, [600, 600]);
     let mut watch = client.watch("k", 2).await.unwrap();
+    let mut at_follower = cluster.client(others[1]).await.watch("k", last + 2).await.unwrap();
     last = client.put("k/leased", "1", lease).await.unwrap();
     let expected: Vec<_> = (2..=last).map(|revision| (revision, true)).collect();
     assert_eq!(watch.events(expected.len()).await, expected);
@@ -404,6 +431,7 @@ async fn any_node_serves_and_a_change_of_leader_loses_nothing() {
     let mut client = cluster.client(others[1]).await;
     let next = eventually("a put", async || client.put("k", "after", 0).await.ok()).await;
     assert!(next > last);
+    assert_eq!(at_follower.events(1).await, [(last + 1, true)], "it outlives the leader");
     let mut watch = client.watch("k", last + 1).await.unwrap();
     let heard = watch.events(1).await;
     assert_eq!(heard[0], (last + 1, true), "the first event after the last that was heard");
@@ -467,7 +495,7 @@ async fn a_missing_leader_is_reported_only_on_request() {
     // Until it knows, the node may take itself or another for the leader.
     until("no leader", async || refused(true).await.as_deref() == Some("etcdserver: no leader"))
         .await;
-    assert_eq!(refused(false).await.unwrap(), "etcdserver: leader changed");
+    assert_eq!(refused(false).await, None, "the replica here serves the watch");
 
     // Reads that take what the node has are answered all the same.
     let old = RangeRequest { key: "k".into(), serializable: true, ..Default::default() };
@@ -479,9 +507,8 @@ async fn a_missing_leader_is_reported_only_on_request() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watches_passed_on_hold_up_no_other_call() {
-    let cluster = Cluster::start("slow", 3).await;
-    let leader = cluster.leader(3).await;
-    let other = (leader + 1) % 3;
+    let cluster = Cluster::start("slow", 4).await;
+    let (leader, other) = (cluster.leader(3).await, cluster.outsider().await);
     let mut direct = cluster.client(leader).await;
     let mut client = cluster.client(other).await;
     let mut get = async |what: &str| {
@@ -502,11 +529,14 @@ async fn watches_passed_on_hold_up_no_other_call() {
         get("clients that read slowly").await;
     }
 
+    // More than one connection to the leader takes.
     let mut others = [cluster.client(other).await, cluster.client(other).await];
-    for number in watches.len()..STREAMS_MAX as usize {
+    for number in 0..STREAMS_MAX as usize * 3 / 2 {
         watches.push(others[number % 2].watch("k", 0).await.unwrap());
     }
     get("the end of watches").await;
+    let revision = direct.put("k", "1", 0).await.unwrap();
+    assert_eq!(watches.pop().unwrap().events(1).await, [(revision, true)]);
     drop(watches);
     cluster.stop().await;
 }

@@ -151,6 +151,8 @@ async fn the_index_names_paths_that_are_there() {
         let page = running.ask("GET", &path, "").await;
         // No store is being removed, which PD tells with this status.
         let is_there = page.status == 200 || page.body.contains("ErrProgressNotFound");
+        // The test's program has no sampler.
+        let is_there = is_there || page.body.contains("profiles are taken by the program pontoon");
         assert!(is_there, "{path}: {} {}", page.status, page.body);
     }
     running.stop().await;
@@ -529,11 +531,14 @@ async fn safe_points_and_resolved_timestamps() {
 
     let path = "/pd/api/v1/min-resolved-ts";
     let page = running.get(path).await;
-    assert_eq!((&page["min_resolved_ts"], &page["is_real_time"]), (&json!(0), &json!(false)));
+    let mut resolved = page["min_resolved_ts"].as_u64().unwrap();
+    assert!(resolved > 0 && page["is_real_time"] == true, "{page}");
     assert_eq!(page["stores_min_resolved_ts"], Value::Null);
     for scope in ["cluster", "1"] {
         let page = running.get(&format!("{path}?scope={scope}")).await;
-        assert_eq!(page["stores_min_resolved_ts"], json!({ "1": 0 }), "{scope}");
+        assert_eq!(page["stores_min_resolved_ts"], json!({ "1": page["min_resolved_ts"] }));
+        let before = std::mem::replace(&mut resolved, page["min_resolved_ts"].as_u64().unwrap());
+        assert!(resolved > before, "each call asks the stores: {scope}");
     }
     running.refused(&format!("{path}?scope=1,9"), 404, "store 9").await;
     running.refused(&format!("{path}?scope=x"), 400, "scope").await;

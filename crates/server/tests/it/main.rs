@@ -3,10 +3,12 @@
 
 #![expect(clippy::unwrap_used, reason = "a test says what it expects by unwrapping it")]
 
+mod access;
 mod authority;
 mod cluster;
 mod connections;
 mod etcd;
+mod etcd_replicas;
 mod http;
 mod meta_storage;
 mod page;

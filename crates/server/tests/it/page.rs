@@ -46,5 +46,8 @@ async fn the_page_is_told_of_stores_and_versions() {
     assert_eq!(data["heat"]["borders"], serde_json::json!([""]));
     assert!(running.get("/page/cluster").await["heat"].is_null());
     assert!(running.get("/page/slow").await.as_array().is_some());
+    assert_eq!(store["release"], env!("CARGO_PKG_VERSION"));
+    let regions = running.get("/page/regions").await;
+    assert_eq!((&regions[0][0], &regions[1][5]), (&u64::MAX.into(), &serde_json::json!([1])));
     running.stop().await;
 }

@@ -9,7 +9,9 @@ use crate::http::start;
 async fn a_store_has_a_resolved_timestamp_and_a_keyspace_a_safe_point() {
     let running = start("resolved", ApiVersionName::V1).await;
     let path = "/pd/api/v1/min-resolved-ts";
-    assert_eq!(running.get(&format!("{path}/1")).await, running.get(path).await);
+    let resolved = async |path: &str| running.get(path).await["min_resolved_ts"].as_u64().unwrap();
+    let of_store = resolved(&format!("{path}/1")).await;
+    assert!(0 < of_store && of_store < resolved(path).await);
     running.refused(&format!("{path}/9"), 404, "store 9").await;
     running.refused(&format!("{path}/x"), 400, "store id").await;
 

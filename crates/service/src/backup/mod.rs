@@ -12,6 +12,7 @@
 //! | --- | --- |
 //! | `job` | the command's side: plans a backup or a restore, and checks the outcome |
 //! | `node` | the cluster's side: a store reads and loads its regions' rows, and their files |
+//! | `log` | the continuous backup, which the cluster takes by itself |
 //! | `format` | Pontoon's files, manifests and sums |
 //! | `storage` | folders on a `Disk`, and patience with any [`external::Storage`] |
 //! | `export`, `import`, `table` | the protocols and the files of BR and Lightning |
@@ -36,6 +37,7 @@ mod export;
 mod format;
 pub mod import;
 mod job;
+pub mod log;
 mod node;
 mod pace;
 mod regions;
@@ -43,10 +45,10 @@ mod storage;
 mod table;
 
 pub use self::export::ExportService;
-pub use self::format::{Head, Kind, MasterKey, version_name};
+pub use self::format::{Head, Kind, MasterKey, Row, version_name};
 pub use self::job::{
-    BackupError, Chain, Cluster, Found, Job, JobOptions, Keys, Place, Places, Progress,
-    RestoreOrder, Restored, TakeOrder, Taken, Verified, list,
+    BackupError, Chain, Cluster, Exported, Found, Job, JobOptions, Keys, Place, Places, Point,
+    Progress, RestoreOrder, Restored, TakeOrder, Taken, Target, Verified, list,
 };
 pub use self::node::BackupService;
 pub use self::regions::{Backups, address};

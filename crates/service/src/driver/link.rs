@@ -15,11 +15,13 @@ use std::time::Duration;
 use base::{ClusterId, RegionId, TimeStamp};
 use placement::PlacementError;
 use placement::header::timestamp as placement_timestamp;
+use proto::pontoonpb::control_request::Task;
+use proto::pontoonpb::{ControlRequest, ControlResponse};
 use proto::{metapb, pdpb};
 use store::RegionError;
 use txn::gc::SafePoints;
 
-use crate::driver::host::{HostError, PlacementHost};
+use crate::driver::host::{HostError, NotPlacementLeader, PlacementHost};
 use crate::network::{Failure, Network, PlacementAnswer as Answer, PlacementCall as Call};
 use crate::runtime::backoff::Backoff;
 
@@ -206,6 +208,21 @@ impl PlacementLink {
         Ok(safe_points(&answer))
     }
 
+    /// A task of Pontoon's own.
+    pub(crate) async fn control(
+        &self,
+        task: Task,
+        budget: Duration,
+    ) -> Result<ControlResponse, LinkError> {
+        let request = ControlRequest { cluster_id: self.cluster_id().0, task: Some(task) };
+        let answer = self.call(Call::Control(request), budget).await?;
+        let Answer::Control(answer) = answer else { unreachable!("{OF_ITS_KIND}") };
+        match answer.refusal.is_empty() {
+            true => Ok(*answer),
+            false => Err(PlacementError::Invalid { message: answer.refusal }.into()),
+        }
+    }
+
     /// Does `call` until it is answered, one way or the other, and says from time to time that it
     /// waits.
     pub async fn patiently<R, F>(&self, mut call: impl FnMut(Duration) -> F) -> Result<R, LinkError>
@@ -292,6 +309,10 @@ impl PlacementHost {
                 let time_ms = self.time_ms().await;
                 let states = self.read(|p| p.get_all_keyspaces_gc_states(request, time_ms));
                 Answer::GetAllKeyspacesGcStates(states??)
+            }
+            Call::Control(request) => {
+                let answer = Box::pin(super::control::answer(self, request.clone())).await;
+                Answer::Control(Box::new(answer.map_err(|_| NotPlacementLeader)?))
             }
         })
     }

@@ -9,6 +9,8 @@ pub use placement::decides_without;
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use tonic::Status;
 
+use crate::callers::Caller;
+
 /// The members as this node sees them, and the way to the one that leads.
 pub trait Membership: Send + Sync {
     /// The members, as soon as one of them is known to lead or a client would wait too long; with
@@ -24,9 +26,10 @@ pub trait Membership: Send + Sync {
     /// The placement driver says that it is at `address`.
     fn greeted(&self, address: &str);
 
-    /// Renews a lease of etcd at the leader, which is another node.
+    /// Renews a lease of etcd at the leader, which is another node, in the caller's name.
     fn keep_alive(
         &self,
         request: LeaseKeepAliveRequest,
+        caller: Option<Caller>,
     ) -> BoxFuture<'_, Result<LeaseKeepAliveResponse, Status>>;
 }

@@ -15,6 +15,6 @@ pub fn status(error: &HostError) -> Status {
         }
         HostError::Placement(error) => Status::unknown(error.to_string()),
         HostError::Region(error) => Status::unavailable(format!("not leader: {error}")),
-        HostError::Engine(error) => Status::unknown(error.to_string()),
+        HostError::Engine(_) | HostError::Index(_) => Status::unknown(error.to_string()),
     }
 }

@@ -22,7 +22,7 @@ use storage::engine::EngineError;
 use store::RegionError;
 pub(crate) use store::region_error_to_proto as region_error;
 use tonic::Status;
-use txn::concurrency::{ReadRefused, TsTooLarge};
+use txn::concurrency::{Fenced, ReadRefused, TsTooLarge};
 use txn::raw::RawError;
 use txn::scheduler::SubmitRefused;
 use txn::wire::requests::BadRequest;
@@ -67,7 +67,7 @@ impl From<NoRoom> for Refusal {
 impl From<BadRequest> for Refusal {
     fn from(error: BadRequest) -> Self {
         match error {
-            BadRequest::Request(error) => error.into(),
+            BadRequest::Request(error) => Self::Text(error.for_transactions()),
             BadRequest::Abort(abort) => KeyError::from(abort).into(),
         }
     }
@@ -101,7 +101,7 @@ pub(crate) fn raw_refusal(error: RawError, region: &Arc<Region>) -> Refusal {
 pub(crate) fn txn_refusal(error: TxnError, region: &Arc<Region>) -> Refusal {
     match error {
         TxnError::Key(error) => (*error).into(),
-        TxnError::Request(error) => error.into(),
+        TxnError::Request(error) => Refusal::Text(error.for_transactions()),
         TxnError::KeyNotInRegion { key } => {
             RegionError::KeyNotInRegion { key, region: region.clone() }.into()
         }
@@ -129,11 +129,19 @@ impl From<TsTooLarge> for Refusal {
     }
 }
 
+/// Clients send a stale command again soon, and would wait for seconds after `ServerIsBusy`.
+impl From<Fenced> for Refusal {
+    fn from(Fenced(region): Fenced) -> Self {
+        RegionError::StaleCommand(region).into()
+    }
+}
+
 impl From<ReadRefused> for Refusal {
     fn from(error: ReadRefused) -> Self {
         match error {
             ReadRefused::Ts(error) => error.into(),
             ReadRefused::Key(error) => (*error).into(),
+            ReadRefused::Fenced(error) => error.into(),
         }
     }
 }
@@ -142,6 +150,7 @@ impl From<SubmitRefused> for Refusal {
     fn from(error: SubmitRefused) -> Self {
         match error {
             SubmitRefused::Ts(error) => error.into(),
+            SubmitRefused::Fenced(error) => error.into(),
             SubmitRefused::Busy => RegionError::ServerIsBusy { reason: error.to_string() }.into(),
         }
     }

@@ -1,8 +1,8 @@
 //! `etcdserverpb.KV`: reads and writes.
 
+use access::etcd::{judge_delete, judge_put, judge_read, judge_txn};
 use base::RegionId;
-use placement::etcd::{EtcdError, EtcdKeys, EtcdReply, EtcdWrite, only_reads};
-use prost::Message;
+use placement::etcd::{EtcdError, EtcdReply, EtcdWrite, only_reads};
 use proto::etcdserverpb::kv_server::Kv;
 use proto::etcdserverpb::request_op;
 use proto::etcdserverpb::{
@@ -12,10 +12,9 @@ use proto::etcdserverpb::{
 use tonic::{Request, Response, Status};
 
 use super::Etcd;
-use super::status::{of_host, of_queue, refused};
-
-/// A range of more keys is read on a thread of its own.
-const KEYS_AT_ONCE: usize = 1_000;
+use super::judge::judge;
+use super::status::{of_queue, refused};
+use crate::callers::Caller;
 
 /// Keys with this prefix are taken on a full disk: TiDB writes them to drop a table and to collect
 /// old versions.
@@ -30,43 +29,6 @@ impl Etcd {
         }
         self.queue.write(write).await.map_err(of_queue)
     }
-
-    /// The keys that a read is answered from.
-    async fn keys(&self, serializable: bool) -> Result<EtcdKeys, Status> {
-        let keys = match serializable {
-            // Where nobody is known to lead, what this node has will do.
-            true => self.queue.keys_soon().or_else(|_| self.replica()),
-            false => self.queue.keys().await,
-        };
-        keys.map_err(|error| of_host(&error))
-    }
-
-    /// Reads a range.
-    pub(super) async fn read_range(
-        &self,
-        keys: EtcdKeys,
-        request: RangeRequest,
-    ) -> Result<RangeResponse, EtcdError> {
-        self.read(keys.looked_at(&request), move || keys.range(&request)).await
-    }
-
-    /// Runs a read that looks at so many keys. A long read holds up no thread of the network, and a
-    /// large answer waits for its turn in the node's memory.
-    async fn read<T: Message + 'static>(
-        &self,
-        looked_at: usize,
-        read: impl FnOnce() -> Result<T, EtcdError> + Send + 'static,
-    ) -> Result<T, EtcdError> {
-        let (answer, _permit) = if looked_at <= KEYS_AT_ONCE {
-            (read()?, None)
-        } else {
-            let permit = self.long_reads.acquire().await.ok();
-            let answer = self.runtime().block(read).await;
-            (answer.expect("a read does not panic, and is not cancelled")?, permit)
-        };
-        self.queue.host().store().memory().await_turn(answer.encoded_len()).await;
-        Ok(answer)
-    }
 }
 
 #[tonic::async_trait]
@@ -75,14 +37,22 @@ impl Kv for Etcd {
         &self,
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeResponse>, Status> {
-        let request = request.into_inner();
-        let keys = self.keys(request.serializable).await?;
+        let (metadata, extensions, request) = request.into_parts();
+        let RangeRequest { key, range_end, .. } = &request;
+        judge(Caller::of(&extensions), "KV/Range", |grant| judge_read(grant, key, range_end))?;
+        let keys = match request.serializable {
+            true => self.local_keys().await?,
+            false => self.newest_keys(metadata.as_ref()).await?,
+        };
         let mut response = self.read_range(keys, request).await.map_err(refused)?;
         self.complete(&mut response.header);
         Ok(Response::new(response))
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
+        self.judge_with_leases(Caller::of(request.extensions()), "KV/Put", |grant, leases| {
+            judge_put(grant, request.get_ref(), leases)
+        })?;
         let write = EtcdWrite::Put(request.into_inner());
         let EtcdReply::Put(mut response) = self.write(write).await? else {
             return Err(another_kind());
@@ -95,6 +65,8 @@ impl Kv for Etcd {
         &self,
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
+        let caller = Caller::of(request.extensions());
+        judge(caller, "KV/DeleteRange", |grant| judge_delete(grant, request.get_ref()))?;
         let write = EtcdWrite::DeleteRange(request.into_inner());
         let EtcdReply::DeleteRange(mut response) = self.write(write).await? else {
             return Err(another_kind());
@@ -104,11 +76,16 @@ impl Kv for Etcd {
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
-        let request = request.into_inner();
+        let (metadata, extensions, request) = request.into_parts();
+        self.judge_with_leases(Caller::of(&extensions), "KV/Txn", |grant, leases| {
+            judge_txn(grant, &request, leases)
+        })?;
         let mut response = if only_reads(&request) {
-            let keys = self.keys(false).await?;
+            let keys = self.newest_keys(metadata.as_ref()).await?;
             let looked_at = keys.looked_at_by_txn(&request);
-            self.read(looked_at, move || keys.read_txn(&request)).await.map_err(refused)?
+            self.read(keys, looked_at, move |keys| keys.read_txn(&request))
+                .await
+                .map_err(refused)?
         } else {
             let EtcdReply::Txn(response) = self.write(EtcdWrite::Txn(request)).await? else {
                 return Err(another_kind());

@@ -7,6 +7,9 @@
 
 use std::time::Duration;
 
+use access::Use;
+use access::etcd::{judge_lease, judge_read};
+use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use placement::etcd::{EtcdReply, EtcdWrite};
 use proto::etcdserverpb::lease_server::Lease;
@@ -20,8 +23,10 @@ use tonic::codegen::BoxStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::Etcd;
+use super::judge::judge;
 use super::kv::another_kind;
 use super::status::{of_host, stopped, unled};
+use crate::callers::Caller;
 
 /// A call waits so long for a leader.
 pub const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -34,12 +39,13 @@ impl Etcd {
     async fn keep_alive(
         &self,
         request: LeaseKeepAliveRequest,
+        caller: Option<&Caller>,
     ) -> Result<LeaseKeepAliveResponse, Status> {
         loop {
             let is_here = *self.queue.host().leads().borrow();
             let answer = match is_here {
-                true => self.keep_alive_here(request).await,
-                false => self.members.keep_alive(request).await,
+                true => self.keep_alive_here(request, caller).await,
+                false => self.members.keep_alive(request, caller.cloned()).await,
             };
             match answer {
                 Err(status) if status.code() == Code::Unavailable => {}
@@ -52,7 +58,11 @@ impl Etcd {
     async fn keep_alive_here(
         &self,
         request: LeaseKeepAliveRequest,
+        caller: Option<&Caller>,
     ) -> Result<LeaseKeepAliveResponse, Status> {
+        self.judge_with_leases(caller, "Lease/LeaseKeepAlive", |grant, leases| {
+            judge_lease(grant, Use::Write, request.id, leases)
+        })?;
         let EtcdReply::KeepAlive(mut response) = self.write(EtcdWrite::KeepAlive(request)).await?
         else {
             return Err(another_kind());
@@ -65,6 +75,7 @@ impl Etcd {
 /// A stream of renewals.
 struct Renewing {
     etcd: Etcd,
+    caller: Option<Caller>,
     requests: Streaming<LeaseKeepAliveRequest>,
     /// The end when there is no leader for long.
     unled: Status,
@@ -74,13 +85,14 @@ struct Renewing {
 impl Renewing {
     /// The next answer; `None` when the client has ended its side.
     async fn next(&mut self) -> Option<Result<LeaseKeepAliveResponse, Status>> {
-        let Self { etcd, requests, unled, closed } = self;
+        let Self { etcd, caller, requests, unled, closed } = self;
         let renewed = async {
             let request = match requests.next().await? {
                 Ok(request) => request,
                 Err(status) => return Some(Err(status)),
             };
-            let renewed = etcd.runtime().timeout(LEADER_TIMEOUT, etcd.keep_alive(request));
+            let renewed = etcd.keep_alive(request, caller.as_ref());
+            let renewed = etcd.runtime().timeout(LEADER_TIMEOUT, renewed);
             Some(renewed.await.unwrap_or_else(|| Err(unled.clone())))
         };
         tokio::select! {
@@ -108,6 +120,10 @@ impl Lease for Etcd {
         &self,
         request: Request<LeaseRevokeRequest>,
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
+        let (caller, id) = (Caller::of(request.extensions()), request.get_ref().id);
+        self.judge_with_leases(caller, "Lease/LeaseRevoke", |grant, leases| {
+            judge_lease(grant, Use::Write, id, leases)
+        })?;
         let write = EtcdWrite::Revoke(request.into_inner());
         let EtcdReply::Revoke(mut response) = self.write(write).await? else {
             return Err(another_kind());
@@ -123,6 +139,7 @@ impl Lease for Etcd {
     ) -> Result<Response<BoxStream<LeaseKeepAliveResponse>>, Status> {
         let renewing = Renewing {
             etcd: self.clone(),
+            caller: Caller::of(request.extensions()).cloned(),
             unled: unled(request.metadata().as_ref()),
             requests: request.into_inner(),
             closed: self.closed.clone(),
@@ -144,16 +161,23 @@ impl Lease for Etcd {
         let keys = self.queue.keys().await.map_err(|error| of_host(&error))?;
         // Later than the keys: a lease has no more than all its time.
         let now = self.queue.host().now();
-        let mut response = keys.time_to_live(&request.into_inner(), now);
+        let mut response = keys.time_to_live(request.get_ref(), now);
+        judge(Caller::of(request.extensions()), "Lease/LeaseTimeToLive", |grant| {
+            response.keys.iter().try_for_each(|key| judge_read(grant, key, &Bytes::new()))
+        })?;
         self.complete(&mut response.header);
         Ok(Response::new(response))
     }
 
     async fn lease_leases(
         &self,
-        _: Request<LeaseLeasesRequest>,
+        request: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
         let mut response = self.queue.keys().await.map_err(|error| of_host(&error))?.leases();
+        let caller = Caller::of(request.extensions());
+        self.judge_with_leases(caller, "Lease/LeaseLeases", |grant, leases| {
+            response.leases.iter().try_for_each(|it| judge_lease(grant, Use::Read, it.id, leases))
+        })?;
         self.complete(&mut response.header);
         Ok(Response::new(response))
     }

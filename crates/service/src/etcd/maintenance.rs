@@ -1,53 +1,56 @@
 //! `etcdserverpb.Maintenance`: what `etcdctl endpoint` asks a member.
 //!
-//! There are no alarms to be set or cleared: a store that is full says so to each write and takes
-//! writes again as soon as there is room. Nor is there anything to defragment.
+//! The alarm NOSPACE is not stored: it stands while puts are refused, and ends as soon as there is
+//! room. Nor is there anything to defragment.
 
-use base::{KeyRange, RegionId};
-use placement::etcd::{REVISION_ROWS, known_revision};
+use access::{Need, Right};
+use base::{RegionId, StoreId};
+use placement::etcd::EtcdKeys;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::maintenance_server::Maintenance;
 use proto::etcdserverpb::{
-    AlarmRequest, AlarmResponse, DefragmentRequest, DefragmentResponse, HashKvRequest,
-    HashKvResponse, HashRequest, HashResponse, SnapshotRequest, SnapshotResponse, StatusRequest,
-    StatusResponse,
+    AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest, DefragmentResponse,
+    HashKvRequest, HashKvResponse, HashRequest, HashResponse, MoveLeaderRequest,
+    MoveLeaderResponse, SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse,
 };
-use storage::engine::{Cf, EngineError};
-use storage::keys;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
-use super::status::{no_leader, of_host, refused};
-use super::{COMPATIBLE_ETCD, Etcd, ROWS};
-use crate::driver::host::last_row;
+use super::status::{denied, no_leader, refused, stopped};
+use super::{COMPATIBLE_ETCD, Etcd};
+use crate::callers::Caller;
 
 impl Etcd {
+    /// The keys of this replica, with values that stay readable for as long as the keys live.
+    /// For a thread that may wait.
+    pub(super) async fn pinned_keys(&self) -> Result<EtcdKeys, Status> {
+        Ok(self.replica().pinned(self.local_keys().await?))
+    }
+
+    /// The hash of this member's own rows.
     async fn hash(&self, revision: i64) -> Result<HashKvResponse, Status> {
-        let keys = self.queue.keys().await.map_err(|error| of_host(&error))?;
+        let mut keys = self.pinned_keys().await?;
+        if revision > keys.revision() && self.newest_keys(&<_>::default()).await.is_ok() {
+            keys = self.pinned_keys().await?;
+        }
         let compact_revision = keys.compacted();
         let newest = keys.revision();
-        // All keys are read, by a thread that serves nobody else meanwhile.
+        let _permit = self.long_reads.acquire().await;
         let hash = self.runtime().block(move || keys.hash(revision)).await;
-        let hash = hash.expect("a read does not panic, and is not cancelled").map_err(refused)?;
+        let hash = hash.ok_or_else(stopped)?.map_err(refused)?;
         let mut header = self.header();
         header.get_or_insert_default().revision = newest;
         Ok(HashKvResponse { header, hash, compact_revision })
     }
 
-    /// The newest revision that this node knows of, and about how many bytes all keys take. However
-    /// many there are, that costs the same: monitoring asks for it all the time.
-    fn extent(&self) -> Result<(i64, u64), EngineError> {
-        if let Ok(keys) = self.queue.keys_soon() {
-            return Ok((keys.revision(), keys.size().bytes as u64));
-        }
-        let engine = self.queue.host().store().engine();
-        let mut newest = Vec::new();
-        for (start, end) in REVISION_ROWS {
-            newest.extend(last_row(&**engine, &KeyRange::new(start, end))?);
-        }
-        let (start, end) = keys::data_range(RegionId::SYSTEM, &KeyRange::new(ROWS.0, ROWS.1));
-        let bytes = engine.approximate_size(Cf::Default, &KeyRange::new(start, end))?;
-        Ok((known_revision(newest.iter().map(|(key, value)| (key, value))), bytes))
+    /// The alarms of this member: NOSPACE while the quota or a full disk refuses puts.
+    fn alarms(&self) -> Vec<AlarmMember> {
+        let store = self.queue.host().store();
+        let is_full = self.replica().keys().is_ok_and(|keys| keys.space().is_full());
+        let member = store.views().full_disk_of(RegionId::SYSTEM);
+        let member = member.or(is_full.then(|| store.store_id()));
+        let alarm = AlarmType::Nospace.into();
+        member.map(|member| AlarmMember { member_id: member.0, alarm }).into_iter().collect()
     }
 }
 
@@ -59,17 +62,19 @@ impl Maintenance for Etcd {
         let view = self.queue.host().store().views().get(RegionId::SYSTEM);
         let applied = view.as_ref().map_or(0, |view| view.applied);
         // A node without a replica knows of no revision.
-        let extent = view.and_then(|_| self.extent().ok());
-        let (revision, bytes) = extent.unwrap_or_default();
-        let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
+        let keys = self.replica().keys();
+        let (revision, size) = keys.map(|keys| (keys.revision(), keys.size())).unwrap_or_default();
         let mut header = self.header();
         header.get_or_insert_default().revision = revision;
-        let errors = if leader == 0 { vec![no_leader().message().to_owned()] } else { vec![] };
+        let mut errors = Vec::from_iter((leader == 0).then(|| no_leader().message().to_owned()));
+        // etcd's text of an alarm, which scripts look for.
+        let told = |alarm: &AlarmMember| format!("memberID:{} alarm:NOSPACE ", alarm.member_id);
+        errors.extend(self.alarms().iter().map(told));
         Ok(Response::new(StatusResponse {
             header,
             version: COMPATIBLE_ETCD.to_owned(),
-            db_size: bytes,
-            db_size_in_use: bytes,
+            db_size: size.bytes as i64,
+            db_size_in_use: size.live_bytes as i64,
             leader,
             raft_index: applied,
             raft_applied_index: applied,
@@ -83,10 +88,27 @@ impl Maintenance for Etcd {
         &self,
         request: Request<AlarmRequest>,
     ) -> Result<Response<AlarmResponse>, Status> {
-        if request.into_inner().action() == AlarmAction::Activate {
-            return Err(Status::unimplemented("alarms cannot be raised by hand"));
+        let action = request.get_ref().action();
+        if let Some(caller) =
+            Caller::of(request.extensions()).filter(|_| action != AlarmAction::Get)
+        {
+            caller.grant().meets(Need::Right(Right::Operate)).map_err(|refusal| {
+                caller.witness().refused("Maintenance/Alarm", &refusal);
+                denied(&refusal)
+            })?;
         }
-        Ok(Response::new(AlarmResponse { header: self.header(), alarms: Vec::new() }))
+        let alarms = match action {
+            AlarmAction::Get => {
+                self.local_keys().await?;
+                self.alarms()
+            }
+            // The answer lists the alarms that were ended.
+            AlarmAction::Deactivate => Vec::new(),
+            AlarmAction::Activate => {
+                return Err(Status::unimplemented("alarms cannot be raised by hand"));
+            }
+        };
+        Ok(Response::new(AlarmResponse { header: self.header(), alarms }))
     }
 
     async fn defragment(
@@ -108,10 +130,18 @@ impl Maintenance for Etcd {
         Ok(Response::new(self.hash(request.into_inner().revision).await?))
     }
 
+    async fn move_leader(
+        &self,
+        request: Request<MoveLeaderRequest>,
+    ) -> Result<Response<MoveLeaderResponse>, Status> {
+        self.hand_over(StoreId(request.into_inner().target_id)).await?;
+        Ok(Response::new(MoveLeaderResponse::default()))
+    }
+
     async fn snapshot(
         &self,
         _: Request<SnapshotRequest>,
     ) -> Result<Response<BoxStream<SnapshotResponse>>, Status> {
-        Err(Status::unimplemented("there is no snapshot of etcd's keys alone"))
+        self.snapshot_stream().await.map(Response::new)
     }
 }

@@ -8,6 +8,7 @@
 
 use std::future::ready;
 
+use access::etcd::{judge_delete, judge_meta_read, judge_put};
 use futures_util::StreamExt;
 use placement::etcd::{EtcdError, EtcdReply, EtcdWrite};
 use proto::etcdserverpb::{
@@ -21,8 +22,10 @@ use tonic::{Request, Response, Status};
 
 use super::Etcd;
 use super::QueueError;
+use super::judge::judge;
 use super::kv::another_kind;
 use super::status::{for_clients_of_pd, status_of};
+use crate::callers::Caller;
 use crate::driver;
 
 impl Etcd {
@@ -82,7 +85,10 @@ impl MetaStorage for Etcd {
         &self,
         request: Request<wire::GetRequest>,
     ) -> Result<Response<wire::GetResponse>, Status> {
-        let wire::GetRequest { key, range_end, limit, revision, .. } = request.into_inner();
+        let (_, extensions, wire::GetRequest { key, range_end, limit, revision, .. }) =
+            request.into_parts();
+        let caller = Caller::of(&extensions);
+        judge(caller, "MetaStorage/Get", |grant| judge_meta_read(grant, &key, &range_end))?;
         let request = RangeRequest { key, range_end, limit, revision, ..Default::default() };
         let keys = self.queue.keys().await.map_err(|error| driver::status::status(&error))?;
         Ok(Response::new(match self.read_range(keys, request).await {
@@ -102,8 +108,13 @@ impl MetaStorage for Etcd {
         &self,
         request: Request<wire::PutRequest>,
     ) -> Result<Response<wire::PutResponse>, Status> {
-        let wire::PutRequest { key, value, lease, prev_kv, .. } = request.into_inner();
+        let (_, extensions, wire::PutRequest { key, value, lease, prev_kv, .. }) =
+            request.into_parts();
         let request = PutRequest { key, value, lease, prev_kv, ..Default::default() };
+        self.judge_with_leases(Caller::of(&extensions), "MetaStorage/Put", |grant, leases| {
+            judge_put(grant, &request, leases)
+        })
+        .map_err(for_clients_of_pd)?;
         Ok(Response::new(match self.meta_write(EtcdWrite::Put(request)).await? {
             Ok(EtcdReply::Put(put)) => wire::PutResponse {
                 header: self.meta_header(put.header.map_or(0, |header| header.revision), None),
@@ -118,8 +129,11 @@ impl MetaStorage for Etcd {
         &self,
         request: Request<wire::DeleteRequest>,
     ) -> Result<Response<wire::DeleteResponse>, Status> {
-        let wire::DeleteRequest { key, range_end, prev_kv, .. } = request.into_inner();
+        let (_, extensions, wire::DeleteRequest { key, range_end, prev_kv, .. }) =
+            request.into_parts();
         let request = DeleteRangeRequest { key, range_end, prev_kv };
+        let caller = Caller::of(&extensions);
+        judge(caller, "MetaStorage/Delete", |grant| judge_delete(grant, &request))?;
         Ok(Response::new(match self.meta_write(EtcdWrite::DeleteRange(request)).await? {
             Ok(EtcdReply::DeleteRange(gone)) => wire::DeleteResponse {
                 header: self.meta_header(gone.header.map_or(0, |header| header.revision), None),
@@ -139,12 +153,13 @@ impl MetaStorage for Etcd {
     ) -> Result<Response<BoxStream<wire::WatchResponse>>, Status> {
         let host = self.queue.host();
         host.read(|_| ()).map_err(|error| driver::status::status(&error.into()))?;
-        let wire::WatchRequest { key, range_end, start_revision, prev_kv, .. } =
-            request.into_inner();
+        let (_, extensions, wire::WatchRequest { key, range_end, start_revision, prev_kv, .. }) =
+            request.into_parts();
+        let caller = Caller::of(&extensions).cloned();
         let create =
             WatchCreateRequest { key, range_end, start_revision, prev_kv, ..Default::default() };
         let etcd = self.clone();
-        let told = self.watch_one(create).filter_map(move |told| {
+        let told = self.watch_one(create, caller).filter_map(move |told| {
             ready(match told {
                 Ok(told) => etcd.meta_told(told, start_revision).map(Ok),
                 Err(end) => Some(Err(for_clients_of_pd(end))),

@@ -1,9 +1,10 @@
 //! The services of etcd, version 3, on the placement driver's address.
 //!
 //! ```text
-//!   KV, Lease, Watch, Maintenance.Hash*   where the placement driver runs; others pass them on
+//!   KV.Range, Watch, Maintenance          each node with a replica; others pass them on
+//!   the rest of KV, Lease                 where the placement driver runs; others pass them on
 //!   Lease.LeaseKeepAlive                  each node, which passes on message by message
-//!   Cluster, Maintenance, Auth            each node for itself
+//!   Cluster, Maintenance                  each node for itself
 //!   meta_storagepb.MetaStorage            the same keys, where the placement driver runs
 //!
 //!   call ──> the host ──┬─ it runs here ──> queue ──> rows of the system region, or memory
@@ -13,51 +14,47 @@
 //! Unlike the calls of [`crate::pd`], these are passed on: a client of etcd takes any member for as
 //! good as any other, and never looks for the leader.
 //!
-//! The placement driver implements the semantics (`placement::etcd`); this module adds headers and
-//! gRPC status codes. Where to start: [`add`], then `kv`.
+//! Crate `etcd` has the rules; this module adds threads, headers and gRPC status codes. Where to
+//! start: [`add`], then `kv`, `read` and `queue`; `driver::etcd_replica` has the index.
 
-mod auth;
 mod cluster;
+mod judge;
 mod kv;
 mod lease;
 mod maintenance;
 mod meta_storage;
+mod move_leader;
 mod queue;
+mod read;
+pub mod snapshot;
 mod status;
 mod watch;
 
 use std::sync::Arc;
 
-use base::{KeyRange, RegionId};
-use bytes::Bytes;
-use placement::Placement;
-use placement::etcd::EtcdKeys;
+use base::RegionId;
 use proto::etcdserverpb::ResponseHeader;
-use proto::etcdserverpb::auth_server::AuthServer;
 use proto::etcdserverpb::cluster_server::ClusterServer;
 use proto::etcdserverpb::kv_server::KvServer;
 use proto::etcdserverpb::lease_server::LeaseServer;
 use proto::etcdserverpb::maintenance_server::MaintenanceServer;
 use proto::etcdserverpb::watch_server::WatchServer;
 use proto::meta_storagepb::meta_storage_server::MetaStorageServer;
-use storage::engine::EngineError;
 use tokio::sync::{Semaphore, watch as channel};
 use tonic::codec::CompressionEncoding;
 use tonic::service::Routes;
 
 pub use lease::{LEADER_TIMEOUT, LOOK_INTERVAL};
 pub use queue::{EtcdQueue, QueueError};
+pub use status::{denied, leader_changed, no_leader, of_host, stopped, unled};
 pub(crate) use status::{for_clients_of_pd, status_of};
-pub use status::{leader_changed, unled};
 
-use crate::driver::host::{HostError, NotPlacementLeader, rows};
 use crate::driver::members::Membership;
 use crate::runtime::Runtime;
 
 /// The release of etcd whose API this is, as `endpoint status` shows it. Kubernetes reads from its
-/// own cache only beside this one or a newer one: since then progress is told when all before it
-/// was.
-const COMPATIBLE_ETCD: &str = "3.5.13";
+/// own cache only from 3.5.13 on, and kubeadm 1.34 refuses an etcd below 3.5.24.
+pub const COMPATIBLE_ETCD: &str = "3.5.24";
 
 /// Maximum size of a received message. The etcd rules set a smaller limit, and a request above that
 /// limit gets etcd's error text.
@@ -66,9 +63,6 @@ pub const MESSAGE_BYTES_MAX: usize = 8 << 20;
 /// Long reads at a time. Each holds a list of its keys until its answer has memory.
 const LONG_READS_MAX: usize = 2;
 
-/// The rows of etcd's keys and leases: from the first on, up to the second.
-const ROWS: (&[u8], &[u8]) = (b"etcd/", b"etcd0");
-
 /// State shared by the etcd services.
 #[derive(Clone)]
 pub struct Etcd {
@@ -76,6 +70,7 @@ pub struct Etcd {
     members: Arc<dyn Membership>,
     closed: channel::Receiver<bool>,
     long_reads: Arc<Semaphore>,
+    snapshots: Arc<Semaphore>,
 }
 
 impl Etcd {
@@ -85,7 +80,9 @@ impl Etcd {
         members: Arc<dyn Membership>,
         closed: channel::Receiver<bool>,
     ) -> Self {
-        Self { queue, members, closed, long_reads: Arc::new(Semaphore::new(LONG_READS_MAX)) }
+        let long_reads = Arc::new(Semaphore::new(LONG_READS_MAX));
+        let snapshots = Arc::new(Semaphore::new(snapshot::SNAPSHOTS_MAX));
+        Self { queue, members, closed, long_reads, snapshots }
     }
 
     /// The members.
@@ -112,28 +109,10 @@ impl Etcd {
     }
 
     /// A header that tells no revision.
-    fn header(&self) -> Option<ResponseHeader> {
+    pub fn header(&self) -> Option<ResponseHeader> {
         let mut header = None;
         self.complete(&mut header);
         header
-    }
-
-    /// The rows of this node's replica, as far as it has applied them.
-    fn rows(&self) -> Result<Vec<(Bytes, Bytes)>, EngineError> {
-        rows(&**self.queue.host().store().engine(), &KeyRange::new(ROWS.0, ROWS.1))
-    }
-
-    /// The etcd keys in the local replica's rows, for a node that does not lead.
-    fn replica(&self) -> Result<EtcdKeys, HostError> {
-        let host = self.queue.host();
-        let view = || host.store().views().get(RegionId::SYSTEM).ok_or(NotPlacementLeader);
-        let before = view()?;
-        let rows = self.rows()?;
-        // A snapshot that is taken in replaces the rows step by step.
-        if !view()?.has_same_data(&before) {
-            return Err(NotPlacementLeader.into());
-        }
-        Ok(Placement::load(host.cluster_id(), rows, host.now(), host.wall_ms())?.etcd())
     }
 
     /// The term of the system region as its replica here knows it; 0 if there is none.
@@ -158,7 +137,6 @@ pub fn add(routes: Routes, etcd: &Etcd) -> Routes {
         .add_service(
             MaintenanceServer::new(etcd.clone()).accept_compressed(CompressionEncoding::Gzip),
         )
-        .add_service(AuthServer::new(etcd.clone()).accept_compressed(CompressionEncoding::Gzip))
         .add_service(
             MetaStorageServer::new(etcd.clone())
                 .accept_compressed(CompressionEncoding::Gzip)

@@ -2,8 +2,7 @@
 //! together.
 //!
 //! ```text
-//!   Put, Txn, KeepAlive ... ──> queue ──> writer: plan all ── one proposal ── commit ──> answers
-//!                                           │                                    └──> watches
+//!   Put, Txn, KeepAlive ... ──> queue ──> writer: plan all ── one proposal ── index ──> answers
 //!                                           └── chores when they are due: leases, history
 //! ```
 //!
@@ -11,12 +10,14 @@
 //! one takes. Renewals of leases and the look for leases that have run out take turns as well: a
 //! lease that was renewed is not taken away by a plan that was made before.
 
+use std::future::ready;
 use std::time::Duration;
 
 use base::Instant;
+use base::rule::{Rule, keep};
 use placement::etcd::{EtcdBatch, EtcdChores, EtcdError, EtcdKeys, EtcdReply, EtcdWrite};
 use placement::{Change, Placement};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 
 use crate::driver::host::{HostError, NotPlacementLeader, PlacementHost};
 use crate::runtime::Task;
@@ -26,6 +27,12 @@ const WAITING_MAX: usize = 4_096;
 
 /// So many are planned together.
 const BATCH_MAX: usize = 512;
+
+/// When so many callers write at once, ...
+const CROWD: usize = 3;
+
+/// ... a batch waits at most so long for all of them. A proposal costs more than a dozen puts.
+const GATHER_TIME: Duration = Duration::from_millis(1);
 
 /// After chores that could not be done.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -53,35 +60,37 @@ struct Waiting {
 pub struct EtcdQueue {
     host: PlacementHost,
     waiting: mpsc::Sender<Waiting>,
-    changed: watch::Receiver<()>,
 }
 
 /// The only writer of etcd's keys.
 struct EtcdWriter {
     host: PlacementHost,
     waiting: mpsc::Receiver<Waiting>,
-    changed: watch::Sender<()>,
     /// When chores are due.
     chores_at: Option<Instant>,
+    /// The callers of the last batch and those that waited behind it, who are likely to come again.
+    expected: usize,
 }
 
 impl EtcdQueue {
-    /// Opens the queue, with the task of its writer.
+    /// Opens the queue, with the task of its writer and of the replica's indexer.
     pub fn open(host: PlacementHost) -> (Self, Task) {
         let (sender, waiting) = mpsc::channel(WAITING_MAX);
-        let changed = host.keys_changed();
-        let queue = Self { host: host.clone(), waiting: sender, changed: changed.subscribe() };
-        (queue, Box::pin(EtcdWriter { host, waiting, changed, chores_at: None }.run()))
+        let queue = Self { host: host.clone(), waiting: sender };
+        let index = host.etcd().index();
+        let task = async {
+            tokio::select! {
+                biased;
+                () = index => {}
+                () = EtcdWriter { host, waiting, chores_at: None, expected: 0 }.run() => {}
+            }
+        };
+        (queue, Box::pin(task))
     }
 
     /// The placement driver, should it run here.
     pub fn host(&self) -> &PlacementHost {
         &self.host
-    }
-
-    /// Told whenever keys may have changed.
-    pub fn changed(&self) -> watch::Receiver<()> {
-        self.changed.clone()
     }
 
     /// Answers once what was asked is applied.
@@ -92,16 +101,15 @@ impl EtcdQueue {
         receive.await.unwrap_or(Err(QueueError::Lost))
     }
 
-    /// The keys, after confirming that no other leader has written newer data.
+    /// The newest keys, with the times of their leases, which only the leader has.
     pub async fn keys(&self) -> Result<EtcdKeys, HostError> {
-        let (term, keys) = self.host.read_in_term(Placement::etcd)?;
+        let (term, ()) = self.host.read_in_term(|_| ())?;
+        let newest = self.host.newest_keys().await?;
+        let mut keys = self.host.read(Placement::etcd)?;
+        // Another leader may have renewed leases.
         self.host.confirm_term(term).await?;
+        drop(keys.follow(newest));
         Ok(keys)
-    }
-
-    /// The keys as this node has them.
-    pub fn keys_soon(&self) -> Result<EtcdKeys, NotPlacementLeader> {
-        self.host.read(Placement::etcd)
     }
 }
 
@@ -111,7 +119,9 @@ impl EtcdWriter {
         let mut leads = self.host.leads();
         // It may run here already.
         leads.mark_changed();
+        let mut changes = self.host.etcd().changes();
         loop {
+            let is_idle = self.chores_at.is_none() && *leads.borrow();
             tokio::select! {
                 // Requests come last: there may always be another one.
                 biased;
@@ -124,10 +134,19 @@ impl EtcdWriter {
                     let done = self.do_chores().await;
                     let wait = if done { self.chores_wait() } else { Some(RETRY_INTERVAL) };
                     self.chores_at = wait.map(|wait| self.host.now() + wait);
+                    // A long sweep leaves every other turn to the requests.
+                    if let Ok(first) = self.waiting.try_recv() {
+                        self.serve(first).await;
+                    }
+                }
+                // A restore writes leases and compactions past this queue.
+                _ = changes.changed(), if is_idle => {
+                    self.chores_at = self.chores_wait().map(|wait| self.host.now() + wait);
                 }
                 waiting = self.waiting.recv() => {
                     let Some(first) = waiting else { return };
                     self.serve(first).await;
+                    changes.mark_unchanged();
                     let next = self.chores_wait().map(|wait| self.host.now() + wait);
                     self.chores_at = self.chores_at.into_iter().chain(next).min();
                 }
@@ -139,14 +158,29 @@ impl EtcdWriter {
         self.host.read(Placement::etcd).ok()?.chores_wait(self.host.now())
     }
 
-    /// Writes `first` and the requests that wait behind it.
-    async fn serve(&mut self, first: Waiting) {
-        let mut waiting = vec![first];
-        while waiting.len() < BATCH_MAX
+    /// `first` and the requests that wait behind it, or are expected soon.
+    async fn gather(&mut self, first: Waiting) -> Vec<Waiting> {
+        let mut batch = vec![first];
+        let expected = if self.expected >= CROWD { self.expected.min(BATCH_MAX) } else { 0 };
+        let rest = async {
+            while batch.len() < expected
+                && let Some(next) = self.waiting.recv().await
+            {
+                batch.push(next);
+            }
+        };
+        self.host.runtime().timeout(GATHER_TIME, rest).await;
+        while batch.len() < BATCH_MAX
             && let Ok(next) = self.waiting.try_recv()
         {
-            waiting.push(next);
+            batch.push(next);
         }
+        batch
+    }
+
+    /// Writes `first` and the requests that come with it.
+    async fn serve(&mut self, first: Waiting) {
+        let mut waiting = self.gather(first).await;
         // Skip abandoned writes: a caller that gave up must not find its write applied later.
         waiting.retain(|waiting| !waiting.answer.is_closed());
         let mut writes = Vec::new();
@@ -158,6 +192,7 @@ impl EtcdWriter {
         while !writes.is_empty() {
             match self.write(&writes).await {
                 Ok(batch) => {
+                    self.expected = writes.len() + self.waiting.len();
                     writes.drain(..batch.replies.len());
                     let told = answers.drain(..batch.replies.len());
                     for (answer, reply) in told.zip(batch.replies) {
@@ -178,18 +213,13 @@ impl EtcdWriter {
     }
 
     async fn write(&self, writes: &[EtcdWrite]) -> Result<EtcdBatch, HostError> {
-        let now = self.host.now();
-        let wall_ms = self.host.wall_ms();
         let (term, ()) = self.host.read_in_term(|_| ())?;
-        let plan = |keys: &EtcdKeys| {
-            let Change { rows, reply } = keys.plan(writes, now, wall_ms);
-            let wrote = !rows.is_empty();
-            Change { rows, reply: (reply, wrote) }
+        let plan = |keys| async {
+            let Change { rows, reply } = self.plan(keys, writes).await?;
+            Ok(Change { reply: (reply, !rows.is_empty()), rows })
         };
         let (batch, wrote) = self.host.write_keys(plan).await?;
-        if wrote {
-            self.changed.send_replace(());
-        } else {
+        if !wrote && keep(Rule::EtcdAnswersOfLeader) {
             self.host.confirm_term(term).await?;
         }
         // The time that the write took is not the leases'.
@@ -198,13 +228,32 @@ impl EtcdWriter {
         Ok(batch)
     }
 
+    /// Plans on this thread, unless the first request needs the disk or much time.
+    async fn plan(
+        &self,
+        keys: EtcdKeys,
+        writes: &[EtcdWrite],
+    ) -> Result<Change<EtcdBatch>, HostError> {
+        let (now, wall_ms) = (self.host.now(), self.host.wall_ms());
+        let quick = self.host.etcd().quick(keys.clone()).plan(writes, now, wall_ms);
+        let [Err(EtcdError::Deferred { bytes })] = quick.reply.replies[..] else {
+            return Ok(quick);
+        };
+        // No place in the line of reads: all writes and leases would wait for slow readers.
+        let _answer = self.host.store().memory().unsent(bytes);
+        let keys = keys.with_removals(self.host.read(Placement::all_read_removals)?);
+        let writes = writes.to_vec();
+        let planned = self.host.runtime().block(move || keys.plan(&writes, now, wall_ms));
+        Ok(planned.await.ok_or(NotPlacementLeader)?)
+    }
+
     /// A round of chores. Whether it was done.
     async fn do_chores(&self) -> bool {
         let now = self.host.now();
         if let Err(error) = self.host.move_old_config().await {
             tracing::debug!(%error, "the global config of an older version");
         }
-        match self.host.write_keys(|keys| keys.plan_chores(now)).await {
+        match self.host.write_keys(|keys| ready(Ok(keys.plan_chores(now)))).await {
             Ok(chores) => self.finish_chores(&chores),
             Err(error) => {
                 tracing::debug!(%error, "chores of etcd's keys");
@@ -214,7 +263,6 @@ impl EtcdWriter {
     }
 
     fn finish_chores(&self, chores: &EtcdChores) -> bool {
-        self.changed.send_replace(());
         let now = self.host.now();
         self.host.update(|placement| placement.etcd_chores_done(chores, now)).is_ok()
     }

@@ -1,5 +1,6 @@
 //! How a refusal travels: etcd's codes and words, which its clients compare.
 
+use access::Denied;
 use placement::etcd::{EtcdCode, EtcdError};
 use tonic::codegen::http::HeaderMap;
 use tonic::{Code, Status};
@@ -17,20 +18,32 @@ pub fn leader_changed() -> Status {
 }
 
 /// No leader is known. Some clients do not retry after this status.
-pub(super) fn no_leader() -> Status {
+pub fn no_leader() -> Status {
     Status::unavailable("etcdserver: no leader")
 }
 
 /// The refusal while no member leads. Clients end a watch for good when they hear `no leader`, so
 /// only those hear it that asked to be told.
 pub fn unled(headers: &HeaderMap) -> Status {
-    let asked = headers.get(REQUIRES_LEADER).is_some_and(|value| value == "true");
-    if asked { no_leader() } else { leader_changed() }
+    if requires_leader(headers) { no_leader() } else { leader_changed() }
+}
+
+/// Whether the client wants its call to end when the member knows no leader.
+pub(super) fn requires_leader(headers: &HeaderMap) -> bool {
+    headers.get(REQUIRES_LEADER).is_some_and(|value| value == "true")
 }
 
 /// The node stops. Clients go elsewhere.
-pub(super) fn stopped() -> Status {
+pub fn stopped() -> Status {
     Status::unavailable("etcdserver: server stopped")
+}
+
+/// The caller may not do that. The audit log has the reason: clients compare the whole text.
+pub fn denied(denied: &Denied) -> Status {
+    match denied.user {
+        None => Status::invalid_argument("etcdserver: user name is empty"),
+        Some(_) => Status::permission_denied("etcdserver: permission denied"),
+    }
 }
 
 /// Whether it was written is not known.
@@ -45,15 +58,19 @@ pub(super) fn refused(error: EtcdError) -> Status {
         EtcdCode::NotFound => Code::NotFound,
         EtcdCode::FailedPrecondition => Code::FailedPrecondition,
         EtcdCode::ResourceExhausted => Code::ResourceExhausted,
+        EtcdCode::Unavailable => Code::Unavailable,
     };
     Status::new(code, error.to_string())
 }
 
-pub(super) fn of_host(error: &HostError) -> Status {
+/// The refusal of a call that the placement driver has not answered.
+pub fn of_host(error: &HostError) -> Status {
     match error {
         HostError::NotLeader(_) => leader_changed(),
         HostError::Region(_) => timed_out(),
-        HostError::Placement(_) | HostError::Engine(_) => Status::unknown(error.to_string()),
+        HostError::Placement(_) | HostError::Engine(_) | HostError::Index(_) => {
+            Status::unknown(error.to_string())
+        }
     }
 }
 

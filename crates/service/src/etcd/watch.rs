@@ -1,26 +1,40 @@
-//! `etcdserverpb.Watch`: a stream of watches, told of changes as they are committed.
+//! `etcdserverpb.Watch`: a stream of watches, told of changes as this node's replica applies them.
 //!
-//! The stream ends with an error that clients come again after: when the placement driver leaves
-//! this node, and when the node stops. They go on at the revision after the last that they heard.
+//! A stream outlives changes of the leader. It ends with an error that clients come again after:
+//! when the node stops or loses its replica, and when a client that requires a leader has none.
+//! Clients go on at the revision after the last that they heard.
 
-use std::future::ready;
+use std::future::{pending, ready};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::{Stream, StreamExt, stream};
-use placement::Placement;
-use placement::etcd::Watches;
+use access::etcd::{judge_meta_read, judge_read};
+use access::{Denied, Grant};
+use base::Instant;
+use bytes::Bytes;
+use futures_util::future::OptionFuture;
+use futures_util::{FutureExt, Stream, StreamExt, stream};
+use placement::etcd::{EtcdError, EtcdKeys, Watches};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::watch_server::Watch;
 use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
-use tokio::sync::watch;
+use tokio::sync::Notify;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::Etcd;
-use super::status::{leader_changed, stopped};
+use super::judge::{cancel_reason, judge};
+use super::status::{leader_changed, no_leader, refused, requires_leader, stopped};
+use super::{Etcd, LOOK_INTERVAL};
+use crate::callers::Caller;
+use crate::driver::etcd_replica::NoKeys;
 
 /// Watches that want to hear of progress are looked at this often.
 const PROGRESS_LOOK: Duration = Duration::from_secs(30);
+
+/// A stream that requires a leader ends when it finds none at two looks that are so far apart.
+/// etcd waits for three election timeouts.
+const LEADER_LOOK: Duration = Duration::from_secs(3);
 
 #[tonic::async_trait]
 impl Watch for Etcd {
@@ -28,96 +42,249 @@ impl Watch for Etcd {
         &self,
         request: Request<Streaming<WatchRequest>>,
     ) -> Result<Response<BoxStream<WatchResponse>>, Status> {
-        Ok(Response::new(Box::pin(self.watching(Box::pin(request.into_inner())).answers())))
+        let requires_leader = requires_leader(request.metadata().as_ref());
+        if requires_leader && !self.knows_leader() {
+            // An election may be under way.
+            self.newest_keys(request.metadata().as_ref()).await?;
+        }
+        let reader = Reader::of(Caller::of(request.extensions()).cloned(), judge_read);
+        let watching = self.watching(Box::pin(request.into_inner()), requires_leader, reader);
+        Ok(Response::new(Box::pin(watching.answers())))
     }
 }
 
 impl Etcd {
-    /// The responses of a single watch, until the watch is cancelled or fails.
+    /// The responses to a stream of requests, without gRPC around them.
+    pub fn watch_many(&self, requests: BoxStream<WatchRequest>) -> BoxStream<WatchResponse> {
+        Box::pin(self.watching(requests, false, None).answers())
+    }
+
+    /// The responses of a single watch, until the watch is cancelled, fails or has no leader.
     pub(crate) fn watch_one(
         &self,
         create: WatchCreateRequest,
+        caller: Option<Caller>,
     ) -> impl Stream<Item = Result<WatchResponse, Status>> + Send + use<> {
         let request_union = Some(RequestUnion::CreateRequest(create));
         let request = ready(Ok(WatchRequest { request_union }));
-        self.watching(Box::pin(stream::once(request))).answers()
+        let reader = Reader::of(caller, judge_meta_read);
+        self.watching(Box::pin(stream::once(request)), true, reader).answers()
     }
 
-    fn watching(&self, requests: BoxStream<WatchRequest>) -> Watching {
+    fn watching(
+        &self,
+        requests: BoxStream<WatchRequest>,
+        requires_leader: bool,
+        reader: Option<Reader>,
+    ) -> Watching {
+        let wake = Arc::new(Notify::new());
+        let number = self.replica().open_stream(wake.clone());
+        let mut closed = self.closed.clone();
         Watching {
             etcd: self.clone(),
-            requests,
-            requests_ended: false,
-            watches: Watches::default(),
-            changed: self.queue.changed(),
-            leads: self.queue.host().leads(),
-            closed: self.closed.clone(),
+            reader,
+            number,
+            requests: Some(requests),
+            watches: Arc::new(Mutex::new(Watches::new(number))),
+            wake,
+            round: 0,
+            requires_leader,
+            was_unled: false,
+            progress_at: self.runtime().now() + PROGRESS_LOOK,
+            tick: None,
+            closed: Box::pin(async move { drop(closed.wait_for(|closed| *closed).await) }),
         }
+    }
+}
+
+/// A wait that is kept from one answer to the next, because its making takes a lock.
+type Wait = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// Judges a key and a range's end.
+type Rule = fn(&Grant, &Bytes, &Bytes) -> Result<(), Denied>;
+
+/// The caller of a stream, whose watches end with the permission to read their keys.
+struct Reader {
+    caller: Caller,
+    rule: Rule,
+    /// The version of the table by which the watches were judged, and the wait for another.
+    version: u64,
+    edit: Wait,
+}
+
+impl Reader {
+    fn of(caller: Option<Caller>, rule: Rule) -> Option<Self> {
+        let caller = caller?;
+        let version = caller.copy().version();
+        let edit = Box::pin(caller.copy().clone().changed_from(version));
+        Some(Self { caller, rule, version, edit })
+    }
+
+    fn objection(&self, key: &Bytes, range_end: &Bytes) -> Option<String> {
+        let rule = |grant: &Grant| (self.rule)(grant, key, range_end);
+        judge(Some(&self.caller), "Watch/Watch", rule).err().as_ref().map(cancel_reason)
     }
 }
 
 struct Watching {
     etcd: Etcd,
-    requests: BoxStream<WatchRequest>,
-    /// The client has ended its side. Its watches go on.
-    requests_ended: bool,
-    watches: Watches,
-    changed: watch::Receiver<()>,
-    leads: watch::Receiver<bool>,
-    closed: watch::Receiver<bool>,
+    /// `None`: the stream comes from this process.
+    reader: Option<Reader>,
+    number: u64,
+    /// `None`: the client has ended its side. Its watches go on.
+    requests: Option<BoxStream<WatchRequest>>,
+    /// Shared only with the thread that reads values for them.
+    watches: Arc<Mutex<Watches>>,
+    wake: Arc<Notify>,
+    /// The replica's round in which the watches last looked at their progress.
+    round: u64,
+    requires_leader: bool,
+    was_unled: bool,
+    progress_at: Instant,
+    tick: Option<Wait>,
+    closed: Wait,
+}
+
+impl Drop for Watching {
+    fn drop(&mut self) {
+        let mut watches = lock(&self.watches);
+        self.etcd.replica().look(|moment| watches.close(moment.watchers));
+        self.etcd.replica().close_stream(self.number);
+    }
 }
 
 impl Watching {
     fn answers(self) -> impl Stream<Item = Result<WatchResponse, Status>> + Send {
         // The state `None` ends the stream.
-        stream::unfold(Some(self), |state| async move {
+        stream::unfold(Some(Box::new(self)), |state| async move {
             let mut watching = state?;
-            let answer = watching.next().await?;
+            let answer = watching.next().await.transpose()?;
             let next = answer.is_ok().then_some(watching);
             Some((answer, next))
         })
     }
 
     /// The next answer; `None` when the client has ended its side and no watch is left.
-    async fn next(&mut self) -> Option<Result<WatchResponse, Status>> {
-        let runtime = self.etcd.runtime().clone();
+    async fn next(&mut self) -> Result<Option<WatchResponse>, Status> {
         loop {
-            self.changed.mark_unchanged();
-            self.leads.mark_unchanged();
-            let host = self.etcd.queue.host();
-            let watches = &mut self.watches;
-            match host.read(Placement::etcd).map(|keys| watches.next(&keys, host.now())) {
-                Ok(Some(mut answer)) => {
-                    self.etcd.complete(&mut answer.header);
-                    return Some(Ok(answer));
-                }
-                Ok(None) if self.requests_ended && self.watches.is_empty() => return None,
-                Ok(None) => {}
-                Err(_) => return Some(Err(leader_changed())),
+            if let Some(mut answer) = self.answer().await? {
+                self.etcd.complete(&mut answer.header);
+                return Ok(Some(answer));
             }
-            tokio::select! {
-                _ = self.closed.wait_for(|closed| *closed) => return Some(Err(stopped())),
-                // The senders live as long as the node.
-                _ = self.leads.changed() => {}
-                _ = self.changed.changed() => {}
-                () = runtime.sleep(PROGRESS_LOOK) => {}
-                request = self.requests.next(), if !self.requests_ended => {
-                    let request = match request {
-                        Some(Ok(request)) => request,
-                        Some(Err(status)) => return Some(Err(status)),
-                        None => {
-                            self.requests_ended = true;
-                            continue;
-                        }
-                    };
-                    let host = self.etcd.queue.host();
-                    let watches = &mut self.watches;
-                    match host.read(Placement::etcd) {
-                        Ok(keys) => watches.take(&keys, request, host.now()),
-                        Err(_) => return Some(Err(leader_changed())),
-                    }
-                }
+            if self.requests.is_none() && lock(&self.watches).is_empty() {
+                return Ok(None);
+            }
+            if let Some(request) = self.wait().await? {
+                Box::pin(self.take(request)).await?;
             }
         }
     }
+
+    /// An answer, if there is one now.
+    async fn answer(&mut self) -> Result<Option<WatchResponse>, Status> {
+        let (keys, round) = self.etcd.replica().look(|moment| {
+            lock(&self.watches).hear(moment.watchers);
+            (moment.keys.clone(), moment.round)
+        });
+        let keys = match keys {
+            Ok(keys) => keys,
+            Err(NoKeys::Loading) => return Ok(None),
+            Err(NoKeys::Absent | NoKeys::Broken(_)) => return Err(leader_changed()),
+        };
+        if let Some(old) = self.reader.take_if(|it| it.version != it.caller.copy().version()) {
+            let reader = Reader::of(Some(old.caller), old.rule).expect("there is a caller");
+            lock(&self.watches).end_where(&keys, |key, end| reader.objection(key, end));
+            self.reader = Some(reader);
+        }
+        if std::mem::replace(&mut self.round, round) != round {
+            lock(&self.watches).look_at_progress();
+        }
+        let answer = lock(&self.watches).next(&keys, self.etcd.runtime().now());
+        match answer {
+            Err(EtcdError::Deferred { bytes }) => Box::pin(self.answer_aside(keys, bytes)).await,
+            answer => answer.map_err(refused),
+        }
+    }
+
+    /// An answer that needs the disk.
+    async fn answer_aside(
+        &mut self,
+        keys: EtcdKeys,
+        bytes: usize,
+    ) -> Result<Option<WatchResponse>, Status> {
+        let (replica, store) = (self.etcd.replica().clone(), self.etcd.queue.host().store());
+        let keys = replica.pinned(keys);
+        let _turn = store.memory().await_turn(bytes).await;
+        let _thread = store.read_thread(<_>::default()).await;
+        let (watches, now) = (self.watches.clone(), store.runtime().now());
+        let read = store.runtime().block(move || lock(&watches).next(&keys, now));
+        read.await.ok_or_else(stopped)?.map_err(refused)
+    }
+
+    /// Waits until there may be an answer, or for the next request.
+    async fn wait(&mut self) -> Result<Option<WatchRequest>, Status> {
+        let Self { etcd, reader, requests, wake, tick, closed, .. } = self;
+        let pause = if self.requires_leader { LEADER_LOOK } else { PROGRESS_LOOK };
+        let ticks = tick.get_or_insert_with(|| {
+            let runtime = etcd.runtime().clone();
+            async move { runtime.sleep(pause).await }.boxed()
+        });
+        let awaits_revisions = lock(&self.watches).awaits_revisions();
+        let gathers_until = lock(&self.watches).pause(etcd.runtime().now());
+        tokio::select! {
+            biased;
+            () = closed => return Err(stopped()),
+            Some(request) = async { Some(requests.as_mut()?.next().await) } => match request {
+                Some(request) => return request.map(Some),
+                None => *requests = None,
+            },
+            () = ticks => return self.on_tick().map(|()| None),
+            () = wake.notified(), if gathers_until.is_none() => {}
+            () = etcd.runtime().sleep_until(gathers_until) => {}
+            Some(()) = OptionFuture::from(reader.as_mut().map(|reader| &mut reader.edit)) => {
+                // The next answer judges the watches, and begins a new wait.
+                reader.as_mut().expect("the wait was a reader's").edit = Box::pin(pending());
+            }
+            () = async { etcd.runtime().sleep(LOOK_INTERVAL).await }, if awaits_revisions => {}
+        }
+        Ok(None)
+    }
+
+    fn on_tick(&mut self) -> Result<(), Status> {
+        self.tick = None;
+        let is_unled = self.requires_leader && !self.etcd.knows_leader();
+        if std::mem::replace(&mut self.was_unled, is_unled) && is_unled {
+            return Err(no_leader());
+        }
+        let now = self.etcd.runtime().now();
+        if now >= self.progress_at {
+            self.progress_at = now + PROGRESS_LOOK;
+            lock(&self.watches).look_at_progress();
+        }
+        Ok(())
+    }
+
+    async fn take(&mut self, request: WatchRequest) -> Result<(), Status> {
+        // A watch from now on begins behind the writes that were made through this node.
+        self.etcd.local_keys().await?;
+        let now = self.etcd.runtime().now();
+        let objection = match (&self.reader, &request.request_union) {
+            (Some(reader), Some(RequestUnion::CreateRequest(create))) => {
+                reader.objection(&create.key, &create.range_end)
+            }
+            _ => None,
+        };
+        self.etcd.replica().look(|moment| {
+            let keys = moment.keys.as_ref().map_err(|_| leader_changed())?;
+            match objection {
+                Some(reason) => lock(&self.watches).refuse(keys, reason),
+                None => lock(&self.watches).take(keys, moment.watchers, request, now),
+            }
+            Ok(())
+        })
+    }
+}
+
+fn lock(watches: &Mutex<Watches>) -> MutexGuard<'_, Watches> {
+    watches.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -8,11 +8,16 @@
 //! | --- | --- |
 //! | `request`, `pool` | what all calls share: target, deadline, mutations; threads for reads |
 //! | `raw`, `txn`, `batch` | raw calls; transactions and TiDB's plans; many calls in one message |
+//! | `judge`, `node_link` | callers that may not use all keys; the node as a client |
+//! | `feed` | committed changes, for watches and TiCDC |
 //! | `split`, `splitter` | splits of regions |
 //! | `deadlock`, `safe_ts` | calls between stores: cycles of waits; timestamps for stale reads |
 
 mod batch;
 pub mod deadlock;
+pub mod feed;
+mod judge;
+pub(crate) mod node_link;
 pub(crate) mod pool;
 pub(crate) mod raw;
 pub(crate) mod request;
@@ -24,8 +29,9 @@ pub mod txn;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use base::CHANGES_PLUGIN;
+use base::{CHANGES_PLUGIN, HOLD_PLUGIN, RESOLVED_PLUGIN, WATCH_PLUGIN};
 use futures_util::Stream;
+use proto::calls::ByValue;
 use proto::kvrpcpb;
 use proto::raft_serverpb::{Done, RaftMessage, SnapshotChunk};
 use proto::tikvpb::tikv_server::Tikv;
@@ -33,8 +39,12 @@ use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse, BatchRaftMessag
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
+pub use self::judge::JavaClient;
+use crate::callers::Caller;
 use crate::driver::link::PlacementLink;
 use crate::kv::batch::{Batch, Health, Inbound};
+use crate::kv::feed::ChangeFeed;
+use crate::kv::judge::Doubter;
 use crate::kv::raw::RawService;
 use crate::kv::txn::TxnService;
 use crate::local::handle::StoreHandle;
@@ -50,6 +60,7 @@ pub struct KvService {
     /// Takes raft messages and snapshots.
     replication: Arc<dyn Tikv>,
     health: Health,
+    feed: ChangeFeed,
     closed: watch::Receiver<bool>,
 }
 
@@ -64,7 +75,22 @@ impl KvService {
         closed: watch::Receiver<bool>,
     ) -> Self {
         let health = Health::new(store.clone());
-        Self { raw: RawService::new(store), txn, link, replication, health, closed }
+        let feed = ChangeFeed::new(link.clone(), txn.clone(), closed.clone());
+        Self { raw: RawService::new(store), txn, link, replication, health, feed, closed }
+    }
+
+    /// The store's change feed.
+    pub fn feed(&self) -> &ChangeFeed {
+        &self.feed
+    }
+
+    /// The single calls that go to a region, for a [`Caller`] that may not use all keys.
+    pub fn for_restricted_callers(&self) -> ByValue {
+        judge::service(Arc::new(self.clone()), self.doubter())
+    }
+
+    fn doubter(&self) -> Doubter {
+        Doubter { link: self.link.clone(), txn: self.txn.clone() }
     }
 
     /// The answers to messages with many commands each, as those are ready.
@@ -72,13 +98,15 @@ impl KvService {
         &self,
         inbound: S,
         admitted: AdmissionSlot,
+        caller: Option<Caller>,
     ) -> impl Stream<Item = Result<BatchCommandsResponse, Status>> + Send + use<S> {
         let batch = Batch::new(
             self.raw.clone(),
-            self.txn.clone(),
+            self.doubter(),
             Arc::new(self.clone()),
             self.health.clone(),
             admitted,
+            caller,
         );
         batch.serve(inbound, self.closed.clone())
     }
@@ -205,7 +233,7 @@ impl Tikv for KvService {
         &self,
         request: Request<kvrpcpb::DeleteRangeRequest>,
     ) -> Result<Response<kvrpcpb::DeleteRangeResponse>, Status> {
-        self.txn.answer(self.txn.delete_range(request.into_inner())).await.map(Response::new)
+        self.txn.delete_range(request.into_inner()).await.map(Response::new)
     }
 
     async fn unsafe_destroy_range(
@@ -346,9 +374,11 @@ impl Tikv for KvService {
         request: Request<kvrpcpb::RawCoprocessorRequest>,
     ) -> Result<Response<kvrpcpb::RawCoprocessorResponse>, Status> {
         let request = request.into_inner();
-        let answer = match request.copr_name == CHANGES_PLUGIN {
-            true => self.txn.changes(request).await,
-            false => self.raw.plugin(request).await,
+        let answer = match &request.copr_name[..] {
+            CHANGES_PLUGIN => self.txn.changes(request).await,
+            WATCH_PLUGIN | HOLD_PLUGIN => Box::pin(self.feed.answer(request)).await,
+            RESOLVED_PLUGIN => Ok(Box::pin(safe_ts::answer(&self.link, &self.txn)).await),
+            _ => self.raw.plugin(request).await,
         };
         answer.map(Response::new)
     }
@@ -375,7 +405,8 @@ impl Tikv for KvService {
         Status,
     > {
         let admitted = request.extensions().get().cloned().unwrap_or_default();
-        Ok(Response::new(Box::pin(self.answer_commands(request.into_inner(), admitted))))
+        let caller = Caller::of(request.extensions()).cloned();
+        Ok(Response::new(Box::pin(self.answer_commands(request.into_inner(), admitted, caller))))
     }
 
     async fn read_index(
@@ -390,8 +421,7 @@ impl Tikv for KvService {
         request: Request<kvrpcpb::CheckLeaderRequest>,
     ) -> Result<Response<kvrpcpb::CheckLeaderResponse>, Status> {
         check_cluster(self.link.cluster_id(), request.metadata())?;
-        let views = self.raw.store().views();
-        Ok(Response::new(safe_ts::check_leaders(views, request.get_ref())))
+        Ok(Response::new(self.feed.check_leaders(request.get_ref())))
     }
 
     async fn get_store_safe_ts(

@@ -24,7 +24,7 @@ pub(crate) async fn read_in_turn<T: Send + 'static>(
 ) -> Result<T, Refusal> {
     let runtime = store.runtime();
     let deadline = target.deadline.unwrap_or(target.began + MEMORY_WAIT_MAX);
-    let mut meter = store.memory().answer();
+    let mut meter = store.memory().answer().with_priority(target.priority);
     loop {
         // The meter comes back with the answer, which so stays charged until the caller has it.
         let attempt = move || Ok((read(&meter), read, meter));
@@ -55,7 +55,7 @@ pub(crate) async fn read_on_pool<T: Send + 'static>(
         false => None,
     };
     let mut place = store.read_queue().enter(target.is_low);
-    let thread = store.read_thread().await;
+    let thread = store.read_thread(target.priority).await;
     let served = store.clone();
     let region = target.header.region_id;
     let came = target.began;

@@ -8,6 +8,8 @@ use store::{ReadFrom, RequestHeader, Writes};
 use txn::Mutation;
 
 use crate::local::handle::StoreHandle;
+use crate::metering::Account;
+use crate::priority::Priority;
 use crate::runtime::Runtime;
 
 /// A scan for at most so many rows is tried on the caller's thread.
@@ -45,6 +47,10 @@ pub(crate) struct Target {
     pub(crate) fills_cache: bool,
     /// Whether a long read lets others go first.
     pub(crate) is_low: bool,
+    /// Of the request's resource group.
+    pub(crate) priority: Priority,
+    /// Where the request's cost is charged, while Top SQL listens.
+    pub(crate) account: Option<Account>,
 }
 
 impl Target {
@@ -67,6 +73,8 @@ impl Target {
             allowed_on_full_disk,
             fills_cache,
             is_low,
+            priority: Priority::of(context),
+            account: None,
         }
     }
 

@@ -13,9 +13,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use base::{Epoch, PeerId, Region, RegionId, StoreId, TimeStamp};
+use base::{Epoch, PeerId, RESOLVED_PLUGIN, Region, RegionId, StoreId, TimeStamp};
 use futures_util::future::join_all;
-use proto::kvrpcpb;
+use placement::Placement;
+use proto::calls::{StoreReply, StoreRequest};
+use proto::{kvrpcpb, pdpb};
 use storage::engine::EngineError;
 use store::{LeaderClaim, OpenClaim, RegionViews, SafePoint};
 use txn::mvcc::oldest_locks;
@@ -31,6 +33,9 @@ const TIMESTAMP_BUDGET: Duration = Duration::from_secs(1);
 /// A store must answer within this time.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Long enough for another store's round in which a third store is silent.
+const ROUND_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// Moves the safe timestamps on.
 struct SafeTs {
     link: PlacementLink,
@@ -43,6 +48,16 @@ pub fn task(link: PlacementLink, txn: TxnService, interval: Duration) -> Task {
     Box::pin(SafeTs { link, txn, interval }.run())
 }
 
+/// `RawCoprocessor` with the plug-in [`RESOLVED_PLUGIN`]: a round at once.
+pub(crate) async fn answer(
+    link: &PlacementLink,
+    txn: &TxnService,
+) -> kvrpcpb::RawCoprocessorResponse {
+    let rounds = SafeTs { link: link.clone(), txn: txn.clone(), interval: Duration::ZERO };
+    let data = rounds.round().await.map(|ts| ts.0.to_be_bytes().to_vec()).unwrap_or_default();
+    kvrpcpb::RawCoprocessorResponse { data: data.into(), ..Default::default() }
+}
+
 /// The claims that each store is asked about, and the regions for which it agrees.
 type Asked = BTreeMap<StoreId, Vec<kvrpcpb::LeaderInfo>>;
 type Agreed = BTreeMap<StoreId, BTreeSet<u64>>;
@@ -50,17 +65,67 @@ type Agreed = BTreeMap<StoreId, BTreeSet<u64>>;
 impl SafeTs {
     /// Runs until it is aborted.
     async fn run(self) {
-        let store = self.link.host().store();
+        let host = self.link.host();
         loop {
-            store.runtime().sleep(self.interval).await;
-            match self.link.min_ts(TIMESTAMP_BUDGET).await {
-                Ok(ts) => {
-                    store.gc().state().tell_clock(store.runtime().unix_seconds());
-                    store.gc().state().tell_time(store.api_version(), ts);
-                    self.advance(ts).await;
-                }
-                Err(error) => tracing::debug!(%error, "no timestamp for reads of the past"),
+            let pause = host.runtime().sleep(self.interval);
+            let asked = tokio::select! {
+                biased;
+                answered = host.resolved_wanted() => Some(answered),
+                () = pause => None,
+            };
+            match &asked {
+                Some(_) => self.gather().await,
+                None => drop(self.round().await),
             }
+        }
+    }
+
+    /// Returns the least safe timestamp of the regions led here.
+    async fn round(&self) -> Option<TimeStamp> {
+        let store = self.link.host().store();
+        let ts = self.link.min_ts(TIMESTAMP_BUDGET).await;
+        let ts =
+            ts.inspect_err(|error| tracing::debug!(%error, "no timestamp for reads of the past"));
+        let ts = ts.ok()?;
+        store.gc().state().tell_clock(store.runtime().unix_seconds());
+        store.gc().state().tell_time(store.api_version(), ts);
+        self.advance(ts).await;
+        let led = store
+            .views()
+            .all()
+            .into_iter()
+            .filter(|it| it.is_leader() && !it.region.id.is_system());
+        Some(led.map(|view| store.views().safe_times().of(&view)).fold(ts, TimeStamp::min))
+    }
+
+    /// Has every store run a round, and tells the placement driver here the outcomes.
+    async fn gather(&self) {
+        let host = self.link.host();
+        let live = |placement: &Placement| {
+            placement.stores().filter(|it| !it.is_tombstone()).map(|it| it.meta.id).collect()
+        };
+        let stores: Vec<u64> = host.read(live).unwrap_or_default();
+        let gather = |store_id| async move {
+            let min_resolved_ts = match StoreId(store_id) {
+                here if here == host.store().store_id() => self.round().await?.0,
+                other => self.resolved_at(other).await?,
+            };
+            let header = self.link.header();
+            let report = pdpb::ReportMinResolvedTsRequest { header, store_id, min_resolved_ts };
+            host.update(|placement| placement.report_min_resolved_ts(&report)).ok().map(drop)
+        };
+        join_all(stores.into_iter().map(gather)).await;
+    }
+
+    async fn resolved_at(&self, store: StoreId) -> Option<u64> {
+        let copr_name = RESOLVED_PLUGIN.to_owned();
+        let request = kvrpcpb::RawCoprocessorRequest { copr_name, ..Default::default() };
+        let request = StoreRequest::RawCoprocessor(request);
+        match self.link.network().store(store, request, ROUND_TIMEOUT).await.ok()? {
+            StoreReply::RawCoprocessor(reply) => {
+                reply.data[..].try_into().ok().map(u64::from_be_bytes)
+            }
+            _ => None,
         }
     }
 
@@ -134,7 +199,7 @@ pub fn check_leaders(
     kvrpcpb::CheckLeaderResponse { regions, ts: request.ts }
 }
 
-fn claim_to_proto(claim: &LeaderClaim) -> kvrpcpb::LeaderInfo {
+pub(crate) fn claim_to_proto(claim: &LeaderClaim) -> kvrpcpb::LeaderInfo {
     let SafePoint { ts, applied } = claim.safe;
     kvrpcpb::LeaderInfo {
         region_id: claim.region_id.0,

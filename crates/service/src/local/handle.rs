@@ -17,15 +17,17 @@ use store::{
     Proposal, ReadFrom, ReadPermit, ReadRefusal, ReadRequest, RegionError, RegionView, RegionViews,
     ReplyTo, RequestHeader, ShardInput, WriteResult, Writes,
 };
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::oneshot;
 use txn::ApiVersion;
 
 use crate::local::gc_handle::Gc;
 use crate::local::latches::{LatchGuard, LatchTable};
 use crate::local::mailbox::Mailbox;
-use crate::local::read_queue::ReadQueue;
+use crate::local::read_queue::{ReadQueue, ReadThread};
 use crate::memory::{MemoryBudget, NO_MEMORY};
+use crate::metering::Metering;
 use crate::metrics::Metrics;
+use crate::priority::Priority;
 use crate::runtime::Runtime;
 
 /// A region that was just cut off another one has a leader within a few round-trips; requests wait
@@ -44,6 +46,7 @@ struct Shared {
     latches: Arc<LatchTable>,
     reads: ReadQueue,
     memory: MemoryBudget,
+    metering: Metering,
 }
 
 /// The parts of a store handle.
@@ -72,7 +75,9 @@ impl StoreHandle {
     /// The store that is made of these.
     pub fn new(parts: StoreParts) -> Self {
         let reads = ReadQueue::new(parts.runtime.clone());
-        Self(Arc::new(Shared { parts, latches: Arc::default(), reads, memory: <_>::default() }))
+        let metering = Metering::new(parts.runtime.clone());
+        let (latches, memory) = Default::default();
+        Self(Arc::new(Shared { parts, latches, reads, memory, metering }))
     }
 
     /// This store.
@@ -140,9 +145,14 @@ impl StoreHandle {
         &self.0.reads
     }
 
-    /// Waits until a read may have a thread, which the read keeps with the returned permit.
-    pub(crate) async fn read_thread(&self) -> OwnedSemaphorePermit {
-        self.0.reads.thread(self.memory().read_threads()).await
+    /// Waits until a read may have a thread, which the read keeps with the returned value.
+    pub(crate) async fn read_thread(&self, priority: Priority) -> ReadThread {
+        self.0.reads.thread(self.memory().read_threads(), priority).await
+    }
+
+    /// The costs of requests, by SQL statement.
+    pub fn metering(&self) -> &Metering {
+        &self.0.metering
     }
 
     /// How many reads wait for a thread.

@@ -1,25 +1,26 @@
 //! How long reads wait for a thread, and who goes first.
 //!
 //! Reads that may take long run on the runtime's pool of blocking threads, no more than
-//! [`THREADS`] at a time, and the others wait in the order in which they came. So the number of
-//! threads does not grow with that of clients, and disks with many requests under way gain nothing
-//! from more. Reads whose data are in memory are not among them: the thread that took the request
+//! [`THREADS`] at a time, and the others wait in the order of [`Waiters`]. So the number of threads
+//! does not grow with that of clients, and disks with many requests under way gain nothing from
+//! more. Reads whose data are in memory are not among them: the thread that took the request
 //! answers it.
 //!
 //! The time that is told here is measured, not foretold: a read that comes now stands behind one
 //! that has waited for so long already.
 //!
-//! Reads of low priority, by which clients list or collect much, run one at a time. Each begins
-//! when no other read waits for a thread and a core is free. On a store that is always busy it
-//! begins after [`LOW_WAIT_MAX`] as soon as there is a thread.
+//! Reads marked `CommandPri::Low`, by which clients list or collect much, run one at a time. Each
+//! begins when no other read waits for a thread and a core is free. On a store that is always busy
+//! it begins after [`LOW_WAIT_MAX`] as soon as there is a thread.
 
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use base::Instant;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
+use crate::priority::{Priority, Ticket, Waiters};
 use crate::runtime::Runtime;
 
 /// A read of low priority waits no longer for a free core.
@@ -39,16 +40,37 @@ struct Shared {
     moved: Notify,
     /// The turn of the one read of low priority that may run.
     low_turn: Arc<Semaphore>,
-    threads: Arc<Semaphore>,
+    threads: Mutex<Threads>,
     cores: usize,
 }
 
 #[derive(Debug, Default)]
 struct Reads {
-    /// When those came that wait for a thread.
-    waiting: VecDeque<Instant>,
+    /// When those came that wait for a thread, by the number of their place.
+    waiting: BTreeMap<u64, Instant>,
+    places: u64,
     /// How many wait or run, those of low priority aside.
     ordinary: usize,
+}
+
+#[derive(Debug, Default)]
+struct Threads {
+    /// The threads that reads may have, as the latest read was told.
+    allowed: usize,
+    in_use: usize,
+    waiters: Waiters<oneshot::Sender<()>>,
+}
+
+impl Threads {
+    fn hand_out(&mut self) {
+        while self.in_use < self.allowed
+            && let Some(waiter) = self.waiters.pop()
+        {
+            self.in_use += 1;
+            // A read that has stopped waiting is about to give the thread back.
+            let _ = waiter.send(());
+        }
+    }
 }
 
 impl ReadQueue {
@@ -57,7 +79,7 @@ impl ReadQueue {
         let moved = Notify::new();
         let low_turn = Arc::new(Semaphore::new(1));
         let cores = runtime.cores().count();
-        let threads = Arc::new(Semaphore::new(THREADS));
+        let threads = Mutex::default();
         Self(Arc::new(Shared { runtime, reads: Mutex::default(), moved, low_turn, threads, cores }))
     }
 
@@ -66,9 +88,9 @@ impl ReadQueue {
         self.reads().waiting.len()
     }
 
-    /// About how long a read waits that comes now: as long as the one whose turn is next has.
+    /// About how long a read waits that comes now: as long as the oldest waiting read has.
     pub(crate) fn wait(&self) -> Duration {
-        let first = self.reads().waiting.front().copied();
+        let first = self.reads().waiting.values().next().copied();
         first.map_or(Duration::ZERO, |came| self.0.runtime.now().since(came))
     }
 
@@ -76,10 +98,12 @@ impl ReadQueue {
     /// [begins](Place::begin).
     pub(crate) fn enter(&self, is_low: bool) -> Place {
         let mut reads = self.reads();
-        reads.waiting.push_back(self.0.runtime.now());
+        reads.places += 1;
+        let number = reads.places;
+        reads.waiting.insert(number, self.0.runtime.now());
         reads.ordinary += usize::from(!is_low);
         drop(reads);
-        Place { queue: self.clone(), is_low, waits: true }
+        Place { queue: self.clone(), number, is_low, waits: true }
     }
 
     /// Waits until a read of low priority may enter. The read keeps the turn that is returned until
@@ -92,11 +116,23 @@ impl ReadQueue {
         turn
     }
 
-    /// Waits until a read may have a thread, which the read keeps with the returned permit. A node
+    /// Waits until a read may have a thread, which the read keeps with the returned value. A node
     /// with little memory runs at most `threads_max` reads at a time.
-    pub(crate) async fn thread(&self, threads_max: u64) -> OwnedSemaphorePermit {
-        let permits = (THREADS as u32).div_ceil(threads_max.clamp(2, THREADS as u64) as u32);
-        self.0.threads.clone().acquire_many_owned(permits).await.expect("it is never closed")
+    pub(crate) async fn thread(&self, threads_max: u64, priority: Priority) -> ReadThread {
+        let (given, is_given) = oneshot::channel();
+        let thread = {
+            let mut threads = self.threads();
+            threads.allowed = threads_max.clamp(2, THREADS as u64) as usize;
+            let ticket = threads.waiters.push(priority, given);
+            threads.hand_out();
+            ReadThread { queue: self.clone(), ticket }
+        };
+        let _ = is_given.await;
+        thread
+    }
+
+    fn threads(&self) -> MutexGuard<'_, Threads> {
+        self.0.threads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn until(&self, is_so: impl Fn(&Reads) -> bool) {
@@ -114,10 +150,28 @@ impl ReadQueue {
     }
 }
 
+/// A read's right to a thread, or its wait for that right.
+#[must_use = "the thread goes to the next read when this is dropped"]
+pub(crate) struct ReadThread {
+    queue: ReadQueue,
+    ticket: Ticket,
+}
+
+impl Drop for ReadThread {
+    fn drop(&mut self) {
+        let mut threads = self.queue.threads();
+        if threads.waiters.remove(self.ticket).is_none() {
+            threads.in_use -= 1;
+            threads.hand_out();
+        }
+    }
+}
+
 /// The place of a read, until it is done.
 #[must_use = "a read counts for as long as it has its place"]
 pub(crate) struct Place {
     queue: ReadQueue,
+    number: u64,
     is_low: bool,
     waits: bool,
 }
@@ -126,8 +180,7 @@ impl Place {
     /// The read has a thread now.
     pub(crate) fn begin(&mut self) {
         if std::mem::take(&mut self.waits) {
-            // Threads are given out in the order of arrival, so the first place is this one's.
-            self.queue.reads().waiting.pop_front();
+            self.queue.reads().waiting.remove(&self.number);
             self.queue.0.moved.notify_waiters();
         }
     }
@@ -173,10 +226,32 @@ mod tests {
         for threads_max in [2, 3, 17, 32] {
             let queue = new_queue();
             let threads: Vec<_> =
-                std::iter::from_fn(|| queue.thread(threads_max).now_or_never()).collect();
+                std::iter::from_fn(|| queue.thread(threads_max, Priority::MEDIUM).now_or_never())
+                    .collect();
             let count = threads.len() as u64;
             assert!(count <= threads_max && count > threads_max / 2, "{count} of {threads_max}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_free_thread_goes_to_the_highest_priority() {
+        let queue = new_queue();
+        let wait = |priority| Box::pin(queue.thread(2, priority));
+        let [mut running, _other] = [wait(Priority::LOW).await, wait(Priority::LOW).await];
+        let priorities = [Priority::LOW, Priority::MEDIUM, Priority::HIGH, Priority::MEDIUM];
+        let mut waits: Vec<_> = priorities.map(wait).into_iter().enumerate().collect();
+        assert!(waits.iter_mut().all(|(_, wait)| wait.now_or_never().is_none()));
+        assert!(wait(Priority::HIGH).now_or_never().is_none(), "this one gives up");
+        for expected in [2, 1, 3, 0] {
+            drop(running);
+            let served =
+                waits.iter_mut().find_map(|(number, wait)| Some((*number, wait.now_or_never()?)));
+            let (number, thread) = served.expect("a thread is free");
+            assert_eq!(number, expected);
+            waits.retain(|(other, _)| *other != number);
+            running = thread;
+        }
+        assert_eq!(queue.threads().in_use, 2);
     }
 
     #[tokio::test]

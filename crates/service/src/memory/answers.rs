@@ -10,6 +10,7 @@ use txn::NoRoom;
 
 use super::line::Claim;
 use super::{ANSWER_PARTS, COUNTED_BYTES, LARGE_BYTES, MemoryBudget};
+use crate::priority::Priority;
 
 /// An answer is in memory twice: as values, and encoded for the connection.
 const COPIES: u64 = 2;
@@ -21,18 +22,22 @@ const NEXT_TRY: u64 = 4;
 impl MemoryBudget {
     /// Begins to count one answer.
     pub(crate) fn answer(&self) -> AnswerMeter {
-        let budget = self.clone();
-        AnswerMeter { budget, claim: OnceCell::new(), allowed: Cell::new(0), missed: Cell::new(0) }
+        let (budget, priority) = (self.clone(), Priority::default());
+        AnswerMeter {
+            budget,
+            priority,
+            claim: OnceCell::new(),
+            allowed: Cell::new(0),
+            missed: Cell::new(0),
+        }
     }
 
-    /// Waits until an answer of `bytes`, whose values are in memory anyway, may be encoded. An
-    /// answer above the limit of reads is not refused, but waits until it is alone.
-    pub(crate) async fn await_turn(&self, bytes: usize) {
+    /// Waits until an answer of `bytes` may be made, and keeps its place with the returned meter.
+    /// An answer above the limit of reads is not refused, but waits until it is alone.
+    pub(crate) async fn await_turn(&self, bytes: usize) -> AnswerMeter {
         let meter = self.answer();
         let most = usize::try_from(self.answer_max()).unwrap_or(usize::MAX);
-        if meter.reach(bytes.min(most)).is_err() {
-            meter.wait().await;
-        }
+        if meter.reach(bytes.min(most)).is_err() { meter.wait().await } else { meter }
     }
 
     /// Whether a single value that is read already may go out at once. Otherwise its read takes a
@@ -93,6 +98,7 @@ impl Drop for Unsent {
 /// Charges one growing answer to the budget.
 pub(crate) struct AnswerMeter {
     budget: MemoryBudget,
+    priority: Priority,
     /// Only a large answer joins the line.
     claim: OnceCell<Claim>,
     /// The size up to which the answer may grow without asking.
@@ -102,6 +108,11 @@ pub(crate) struct AnswerMeter {
 }
 
 impl AnswerMeter {
+    /// The meter of a read that stands in line with this priority.
+    pub(crate) fn with_priority(self, priority: Priority) -> Self {
+        Self { priority, ..self }
+    }
+
     /// Checks that the answer may have `bytes` in all.
     #[inline]
     pub(crate) fn reach(&self, bytes: usize) -> Result<(), NoRoom> {
@@ -146,7 +157,7 @@ impl AnswerMeter {
     }
 
     fn claim(&self) -> &Claim {
-        self.claim.get_or_init(|| self.budget.0.reads.join())
+        self.claim.get_or_init(|| self.budget.0.reads.join_with(self.priority))
     }
 
     fn allow(&self, bytes: u64) {

@@ -1,4 +1,5 @@
-//! A line for memory: claims are served in the order of their arrival.
+//! A line for memory: claims are served in the order of their tickets. A ticket follows from the
+//! arrival; a claim of a higher priority counts as older by a bounded number of arrivals.
 //!
 //! Invariants:
 //! 1. No claim grows while an older claim waits, so the oldest claim finishes.
@@ -11,6 +12,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::oneshot;
 
+use crate::priority::Priority;
+
+/// For each level of priority that a claim lacks, so many later claims may go before it.
+const PASSES_A_LEVEL: u64 = 16;
+
 /// Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Line(Arc<Mutex<State>>);
@@ -20,7 +26,7 @@ struct State {
     capacity: u64,
     /// No claim gets its first bytes.
     is_closed: bool,
-    tickets: u64,
+    arrivals: u64,
     /// The bytes of each claim, by ticket.
     claims: BTreeMap<u64, u64>,
     /// The bytes that claims want in all, by ticket.
@@ -48,11 +54,19 @@ impl Line {
         self.state().held
     }
 
-    /// A claim to no bytes yet, behind all earlier claims.
+    /// A claim to no bytes yet, behind all earlier claims of the medium priority.
     pub(super) fn join(&self) -> Claim {
+        self.join_with(Priority::default())
+    }
+
+    /// A claim to no bytes yet, behind all earlier claims of its priority or a higher one.
+    pub(super) fn join_with(&self, priority: Priority) -> Claim {
         let mut state = self.state();
-        state.tickets += 1;
-        Claim { line: self.clone(), ticket: state.tickets }
+        state.arrivals += 1;
+        let levels = priority.levels_below_high();
+        // The last byte tells apart the claims of different priorities that share a place.
+        let ticket = ((state.arrivals + levels * PASSES_A_LEVEL) << 8) | levels;
+        Claim { line: self.clone(), ticket }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -176,6 +190,18 @@ mod tests {
         drop(first);
         assert!(is_served(&mut second_wait) && third.try_reach(50));
         assert_eq!(line.held(), 100);
+    }
+
+    #[test]
+    fn a_bounded_number_of_claims_of_a_higher_priority_go_first() {
+        let line = line(100);
+        let running = line.join_with(Priority::HIGH);
+        assert!(running.try_reach(60));
+        let waiting = line.join_with(Priority::MEDIUM);
+        assert!(waiting.reach(50).now_or_never().is_none());
+        assert!(!line.join_with(Priority::LOW).try_reach(1));
+        let passes = (0..1_000).take_while(|_| line.join_with(Priority::HIGH).try_reach(1)).count();
+        assert_eq!(passes as u64, 8 * PASSES_A_LEVEL - 1);
     }
 
     #[test]

@@ -37,6 +37,9 @@ pub const LARGE_BYTES: usize = 256 << 10;
 /// Smaller requests are not weighed, and smaller answers are not counted at all.
 pub const COUNTED_BYTES: usize = 32 << 10;
 
+/// The memory of an idle connection, about.
+pub const CONNECTION_BYTES: u64 = 16 << 10;
+
 /// Large requests in progress have at most this part of the limit together ...
 const REQUESTS_PARTS: u64 = 16;
 /// ... and at most so many bytes: the disk gains nothing from more, and a region refuses writes
@@ -121,7 +124,12 @@ impl MemoryBudget {
 
     /// The bytes that requests, reads and unsent answers have, or are about to allocate.
     pub fn claimed(&self) -> u64 {
-        self.0.requests.held() + self.0.reads.held() + self.0.unsent.load(Ordering::Relaxed)
+        self.claims().iter().sum()
+    }
+
+    /// The same apart: of requests, of reads, and of unsent answers.
+    pub fn claims(&self) -> [u64; 3] {
+        [self.0.requests.held(), self.0.reads.held(), self.0.unsent.load(Ordering::Relaxed)]
     }
 
     /// Whether all reads and writes of clients are refused.

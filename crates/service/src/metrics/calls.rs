@@ -15,8 +15,8 @@ use proto::tikvpb::batch_commands_response::Response;
 use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
 
 use super::Metrics;
-use super::series::{Durations, Labels, Series};
-use super::slow::{SlowRequest, Target};
+use super::series::{Durations, Labels, Series, Tally};
+use super::slow::{RAW_WRITES, SlowRequest, Target};
 use super::work::snake;
 
 /// The service whose calls are measured.
@@ -62,6 +62,20 @@ impl Method {
         M::decode(&command[..]).ok()
     }
 
+    /// Whether the method reads data, and changes none.
+    fn reads(self) -> bool {
+        let name = NAMES[self.0].0;
+        ["Get", "Scan", "Coprocessor", "Checksum"].iter().any(|word| name.contains(word))
+            && name.starts_with(['K', 'R', 'C'])
+    }
+
+    /// Whether the method changes data.
+    fn writes(self) -> bool {
+        let label = self.label();
+        RAW_WRITES.contains(&&label[..])
+            || command_label(&label).is_some_and(|command| WRITES.contains(&&command[..]))
+    }
+
     /// As the boards of TiKV have it: `raw_get_key_ttl`.
     fn label(self) -> String {
         snake(NAMES[self.0].0)
@@ -93,6 +107,20 @@ impl CallTimes {
         if failed {
             calls.failed.fetch_add(1, Ordering::Relaxed);
         }
+    }
+
+    /// The durations of all reads and of all writes, and the number of failed calls.
+    pub(super) fn totals(&self) -> (Tally, Tally, u64) {
+        let (mut reads, mut writes, mut failed) = (Tally::default(), Tally::default(), 0);
+        for (at, calls) in self.0.iter().enumerate().filter(|(_, calls)| calls.took.count() > 0) {
+            if Method(at).reads() {
+                reads = reads.plus(calls.took.tally());
+            } else if Method(at).writes() {
+                writes = writes.plus(calls.took.tally());
+            }
+            failed += calls.failed.load(Ordering::Relaxed);
+        }
+        (reads, writes, failed)
     }
 
     /// All counters start at zero. A histogram has some thirty lines, so a method that is not
@@ -250,6 +278,20 @@ mod tests {
             ("UnsafeDestroyRange", "unsafe_destroy_range"),
         ] {
             assert_eq!(Method::named(name).unwrap().label(), label);
+        }
+    }
+
+    #[test]
+    fn reads_and_writes_are_told_apart_and_calls_without_data_are_neither() {
+        let kind = |name| Method::named(name).map(|method| (method.reads(), method.writes()));
+        for name in ["KvGet", "KvScan", "RawBatchGet", "Coprocessor"] {
+            assert_eq!(kind(name), Some((true, false)), "{name}");
+        }
+        for name in ["KvPrewrite", "KvPessimisticLock", "RawPut", "RawCompareAndSwap"] {
+            assert_eq!(kind(name), Some((false, true)), "{name}");
+        }
+        for name in ["GetHealthFeedback", "GetLockWaitInfo", "SplitRegion"] {
+            assert_eq!(kind(name), Some((false, false)), "{name}");
         }
     }
 

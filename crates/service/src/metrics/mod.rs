@@ -23,6 +23,7 @@ use self::rounds::Rounds;
 use self::series::{Durations, Series};
 use self::slow::SlowLog;
 use self::slowest::Slowest;
+use self::totals::EtcdCalls;
 use self::transport::TransportCounters;
 use self::work::Work;
 use crate::admission::WriteWatch;
@@ -33,6 +34,7 @@ pub mod rounds;
 pub mod series;
 pub mod slow;
 pub mod slowest;
+pub mod totals;
 pub mod transport;
 pub mod work;
 pub mod writes;
@@ -59,6 +61,7 @@ pub struct Metrics {
     log_times: Durations,
     apply_times: Durations,
     calls: CallTimes,
+    etcd: EtcdCalls,
     slow: SlowLog,
     slowest: Slowest,
     work: Work,
@@ -201,6 +204,11 @@ impl Metrics {
     /// Counters of the traffic to and from other stores.
     pub fn transport(&self) -> &TransportCounters {
         &self.transport
+    }
+
+    /// The connections that are open.
+    pub fn connections(&self) -> u64 {
+        get(&self.connections)
     }
 
     /// A connection was taken; the value returned gives it back when it is dropped.

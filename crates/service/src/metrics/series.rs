@@ -180,6 +180,48 @@ impl Durations {
     pub fn count(&self) -> u64 {
         self.0.count()
     }
+
+    /// The counts of the buckets at this moment.
+    pub fn tally(&self) -> Tally {
+        Tally(self.0.buckets.each_ref().map(|bucket| bucket.load(Ordering::Relaxed)))
+    }
+}
+
+/// A copy of the buckets of [`Durations`], to calculate with.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Tally([u64; BUCKETS + 1]);
+
+impl Tally {
+    /// The durations of both.
+    pub fn plus(self, other: Self) -> Self {
+        Self(std::array::from_fn(|at| self.0[at] + other.0[at]))
+    }
+
+    /// The durations that were added after `earlier`.
+    pub fn since(self, earlier: Self) -> Self {
+        Self(std::array::from_fn(|at| self.0[at].saturating_sub(earlier.0[at])))
+    }
+
+    /// How many there were.
+    pub fn count(&self) -> u64 {
+        self.0.iter().sum()
+    }
+
+    /// The duration that this `share` of all did not exceed; `None` if there were none. Durations
+    /// count as spread evenly within their bucket, as in Prometheus.
+    pub fn quantile(&self, share: f64) -> Option<Duration> {
+        let mut rank = share * self.count() as f64;
+        for (at, count) in self.0.iter().enumerate().filter(|(_, count)| **count > 0) {
+            if rank <= *count as f64 {
+                let upper = (FIRST_NS << at) as f64;
+                let lower = if at == 0 { 0.0 } else { upper / 2.0 };
+                let ns = lower + (upper - lower) * rank / *count as f64;
+                return Some(Duration::from_nanos(ns as u64));
+            }
+            rank -= *count as f64;
+        }
+        None
+    }
 }
 
 impl Amounts {
@@ -242,6 +284,19 @@ mod tests {
             assert_eq!((found, spread.count), (Some(bucket), 1), "{ns} ns");
             assert!(spread.buckets[bucket].0 >= ns as f64 / 1e9);
         }
+    }
+
+    #[test]
+    fn quantiles_are_those_of_the_durations_between_two_tallies() {
+        let durations = Durations::default();
+        durations.add(Duration::from_secs(9));
+        let before = durations.tally();
+        assert_eq!(before.since(before).quantile(0.5), None);
+        (0..98).for_each(|_| durations.add(Duration::from_micros(150)));
+        (0..2).for_each(|_| durations.add(Duration::from_millis(1)));
+        let between = durations.tally().since(before);
+        let micros = [0.49, 0.99, 1.0].map(|share| between.quantile(share).unwrap().as_micros());
+        assert_eq!((between.count(), micros), (100, [150, 1_200, 1_600]));
     }
 
     #[test]

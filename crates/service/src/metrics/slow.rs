@@ -152,7 +152,7 @@ impl From<Steps> for Spent {
 }
 
 /// Raw calls that write. Answers to raw calls have no place for where their time went.
-const RAW_WRITES: [&str; 6] = [
+pub(super) const RAW_WRITES: [&str; 6] = [
     "raw_put",
     "raw_batch_put",
     "raw_delete",

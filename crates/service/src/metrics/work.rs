@@ -28,6 +28,9 @@ const OUTCOMES: [&str; 8] = [
 /// The place of those that were refused for want of room.
 const BUSY: usize = 4;
 
+/// The place of the errors without a label of their own.
+const OTHER: usize = 7;
+
 /// The dashboards' labels for heartbeat responses; the first label means no order.
 const ORDERS: [&str; 5] = ["noop", "change peer", "transfer leader", "split region", "merge"];
 
@@ -43,7 +46,7 @@ fn outcome(result: &WriteResult) -> usize {
         Err(RegionError::ServerIsBusy { .. }) => BUSY,
         Err(RegionError::RegionNotFound(_)) => 5,
         Err(RegionError::KeyNotInRegion { .. }) => 6,
-        Err(_) => 7,
+        Err(_) => OTHER,
     }
 }
 
@@ -217,6 +220,16 @@ impl Work {
             self.committing.add(steps.committing);
             self.applying.add(steps.applying);
         }
+    }
+
+    /// Requests to regions that were refused as busy or have failed, and those that the client is
+    /// to send elsewhere or again.
+    pub(super) fn refusals(&self) -> (u64, u64) {
+        let count = |at: usize| get(&self.writes.outcomes[at]) + get(&self.asked.outcomes[at]);
+        let all: u64 = (1..OUTCOMES.len()).map(count).sum();
+        let failed = count(BUSY) + count(OTHER);
+        let plans: u64 = self.plans.iter().map(|plans| get(&plans.failed)).sum();
+        (failed + plans, all.saturating_sub(failed))
     }
 
     /// `reads` were answered without asking the group.

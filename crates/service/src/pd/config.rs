@@ -50,7 +50,7 @@ impl PdService {
             ..Default::default()
         };
         let cluster_id = self.host.cluster_id();
-        let told = self.etcd.watch_one(watch).filter_map(move |told| {
+        let told = self.etcd.watch_one(watch, None).filter_map(move |told| {
             ready(match told {
                 Ok(told) => changes(told, header::success(cluster_id)).map(Ok),
                 Err(error) => Some(Err(for_clients_of_pd(error))),

@@ -22,7 +22,6 @@ mod config;
 pub mod keyspace;
 mod local;
 pub mod resource_manager;
-mod split;
 mod streams;
 #[cfg(test)]
 mod tests;
@@ -30,6 +29,7 @@ mod tso;
 
 use std::sync::Arc;
 
+use access::Right;
 use base::{KeyRange, RegionId};
 use futures_util::Stream;
 use placement::{Placement, RecoveryMark, header};
@@ -40,8 +40,10 @@ use tonic::codec::CompressionEncoding;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
-pub use crate::driver::status::status;
-pub use split::{Outcome, split as split_regions};
+pub use crate::callers::Caller;
+use crate::driver::split;
+pub use crate::driver::split::{Outcome, split as split_regions};
+use crate::driver::status::status;
 pub(crate) use streams::{answers, changes};
 
 use crate::driver::host::PlacementHost;
@@ -90,7 +92,10 @@ impl Pd for PdService {
         &self,
         request: Request<pdpb::GetMembersRequest>,
     ) -> Result<Response<pdpb::GetMembersResponse>, Status> {
-        if let Some((_, address)) = caller_in(request.metadata()) {
+        // This node would show its proof at the address.
+        if let Some((_, address)) = caller_in(request.metadata())
+            && Caller::may(request.extensions(), Right::Node)
+        {
             self.members.greeted(address);
         }
         let members = self.members.led().await;

@@ -116,7 +116,8 @@ async fn streams_of_reports_end_when_the_placement_driver_begins_anew_on_the_sam
     assert!(without_orders.report().is_none() && with_orders.report().is_none());
     assert!(without_orders.answer().is_none());
 
-    host.lead(&testing::report(6)).expect("there are no rows");
+    let etcd = placement::no_etcd_keys(CLUSTER);
+    host.lead_with(&testing::report(6), etcd).expect("there are no rows");
     for answer in [with_orders.answer(), without_orders.report()] {
         let status = answer.expect("the stream ends").expect_err("with an error");
         assert!(status.message().contains("not leader"), "{status}");

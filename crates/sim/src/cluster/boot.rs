@@ -105,21 +105,12 @@ impl World {
     /// Log and engine are opened and brought together, and the replicas run.
     fn open(&mut self, slot: Slot, store_id: StoreId) {
         self.founded |= store_id == StoreId::FOUNDER;
-        let salt = self.prng.next_u64();
+        let Ok(()) = self.read_keys(slot) else { return self.crash(slot, true) };
         let machine = self.nodes[slot].machine.clone();
+        let salt = self.prng.next_u64();
         let mut log = match machine.open_log(salt) {
             Ok(log) => log,
-            Err(LogError::Full { .. }) => return self.restart_later(slot),
-            Err(LogError::Damaged(damage)) => {
-                let known = self.faults.may_be_damaged(slot);
-                assert!(known, "no damage without a fault: node {slot}: {damage}");
-                return self.is_damaged(slot);
-            }
-            // A sync was told to fail.
-            Err(LogError::Io { .. }) if self.faults.is_expected(slot) => {
-                return self.crash(slot, true);
-            }
-            Err(error) => panic!("a log opens: node {slot}: {error}"),
+            Err(error) => return self.fail_on_log(slot, &error),
         };
         if store_id == StoreId::FOUNDER && !self.make_system_region(slot, &mut log) {
             return;
@@ -132,9 +123,7 @@ impl World {
             }
             Err(error) => panic!("a store recovers: node {slot}: {error}"),
         };
-        if recovered.repair(&mut log).is_err() {
-            return self.crash(slot, true);
-        }
+        let Ok(_) = recovered.repair(&mut log) else { return self.crash(slot, true) };
         if !self.effect(slot) {
             return;
         }
@@ -162,6 +151,21 @@ impl World {
         self.stores.insert(store_id, slot);
         self.wake(slot, Actor::Shard);
         self.go_on(slot, recovered);
+    }
+
+    /// The log does not open, which a fault must explain.
+    fn fail_on_log(&mut self, slot: Slot, error: &LogError) {
+        match error {
+            LogError::Full { .. } => self.restart_later(slot),
+            LogError::Damaged(damage) => {
+                let known = self.faults.may_be_damaged(slot);
+                assert!(known, "no damage without a fault: node {slot}: {damage}");
+                self.is_damaged(slot);
+            }
+            // A sync was told to fail.
+            LogError::Io { .. } if self.faults.is_expected(slot) => self.crash(slot, true),
+            error => panic!("a log opens: node {slot}: {error}"),
+        }
     }
 
     /// The last process may have ended between leaving the system region and writing down where the
@@ -288,6 +292,7 @@ impl World {
         let id = self.nodes[slot].store_id.map_or(0, |id| id.0);
         let address = format!("{address}/{id}");
         metapb::Store {
+            git_hash: placement::release(),
             id,
             status_address: address.clone(),
             peer_address: address.clone(),

@@ -15,7 +15,7 @@ use proto::tikvpb::batch_commands_response::Response;
 use proto::tikvpb::tikv_server::Tikv;
 use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
 use proto::{kvrpcpb, metapb};
-use service::backup::BackupService;
+use service::backup::{BackupService, log};
 use service::etcd::Etcd;
 use service::gc::{self, Gc};
 use service::mailbox::Mailbox;
@@ -29,7 +29,7 @@ use service::start_up::StartUp;
 use service::store_handle::{StoreHandle, StoreParts};
 use service::testing::NoMembers;
 use service::txn::{LockWaits, TxnService};
-use service::{KvService, Runtime, safe_ts};
+use service::{KvService, Runtime, access_follower, safe_ts};
 use store::snapshot::SnapshotFolder;
 use store::{
     LeaderEvent, Proposal, ReadFrom, RegionViews, Report, RequestHeader, ShardInput, Write,
@@ -45,7 +45,7 @@ use super::event::{CallId, Caller, Event, Purpose, Reply, Request, Slot};
 use super::node_machine::NodeMachine;
 use super::node_network::NodeNetwork;
 use super::process::Machine;
-use super::txn::{Ask, LeafId, News, Owner, TxnPlan, ask_for_commit_ts};
+use super::txn::{Ask, LeafId, News, Owner, Port, TxnPlan, ask_for_commit_ts};
 use super::world::World;
 
 /// Work for a thread that may wait for the disk.
@@ -67,7 +67,7 @@ const SAFE_POINT_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) struct Calls {
     service: Arc<KvService>,
     backups: BackupService,
-    etcd: EtcdQueue,
+    etcd: (EtcdQueue, Etcd),
     txn: TxnService,
     store: StoreHandle,
     link: PlacementLink,
@@ -170,7 +170,26 @@ impl Calls {
             open,
             _lock_waits: lock_waits,
         };
+        tasks.extend(backups.and_then(|plan| plan.pace()).map(|pace| calls.keep_backups(pace)));
         (calls, tasks)
+    }
+
+    /// The task that takes the cluster's own backups.
+    fn keep_backups(&self, pace: log::Pace) -> Task {
+        let Services { kv, pd, api: etcd, backups, .. } = self.services();
+        log::task(
+            log::Node { link: self.link.clone(), kv, pd, backups, etcd },
+            pace,
+            self.open.subscribe(),
+        )
+    }
+
+    /// The task that keeps the copy of the users, unless the engine fails.
+    fn follow_users(&self, port: Port) -> Option<Task> {
+        let on_fatal: OnFatal = Arc::new(move |reason| port.tell(News::Broken(reason)));
+        let link = self.link.clone();
+        let task = access_follower::start(link, false, Arc::new(|_| ()), on_fatal.clone());
+        task.map_err(|reason| on_fatal(reason)).ok()
     }
 
     /// The views of all regions.
@@ -198,7 +217,8 @@ impl Calls {
     /// The services, for an errand.
     pub(crate) fn services(&self) -> Services {
         let (kv, pd) = (self.service.clone(), self.pd.clone());
-        Services { kv, pd, etcd: self.etcd.clone(), backups: self.backups.clone() }
+        let (etcd, api) = self.etcd.clone();
+        Services { kv, pd, etcd, api, backups: self.backups.clone() }
     }
 
     /// Whether the placement driver knows that the store lives.
@@ -243,7 +263,11 @@ impl World {
         let settings = Settings { max_store_down, ..Settings::default() };
         let plan = ServicePlan { txn, backups: self.plan.backups.clone(), settings };
         let record = self.store_record(slot);
-        let (calls, tasks) = Calls::start(machine, record, snapshots, gc, node, plan);
+        let (calls, mut tasks) = Calls::start(machine, record, snapshots, gc, node, plan);
+        if let Some(etcd) = &self.etcd {
+            calls.placement().limit_etcd(etcd.limits);
+            tasks.extend(calls.follow_users(self.executor.port(Owner::Node(slot))));
+        }
         tasks.into_iter().for_each(|task| self.executor.spawn(Owner::Node(slot), task));
         calls
     }
@@ -336,7 +360,7 @@ impl World {
         let request_ids = (0..calls.len() as u64).collect();
         let message = BatchCommandsRequest { requests, request_ids, ..Default::default() };
         let answers =
-            core.calls.service.answer_commands(stream::iter([Ok(message)]), <_>::default());
+            core.calls.service.answer_commands(stream::iter([Ok(message)]), <_>::default(), None);
         let answered = answers.for_each(move |answer| {
             let answer = answer.unwrap_or_else(|status| panic!("calls are answered: {status}"));
             for (id, reply) in replies(answer) {
@@ -416,7 +440,7 @@ impl World {
         claims: &kvrpcpb::CheckLeaderRequest,
     ) {
         let Some(core) = self.nodes[slot].core() else { return };
-        let agreed = Box::new(safe_ts::check_leaders(&core.views, claims));
+        let agreed = Box::new(core.calls.service.feed().check_leaders(claims));
         self.answer(slot, caller, id, Reply::Agreed(agreed));
     }
 
@@ -535,10 +559,10 @@ fn start_reports(
 fn start_pd(
     host: &PlacementHost,
     closed: &watch::Receiver<bool>,
-) -> (Arc<PdService>, EtcdQueue, Task) {
+) -> (Arc<PdService>, (EtcdQueue, Etcd), Task) {
     let (desk, clerk) = EtcdQueue::open(host.clone());
     let etcd = Etcd::new(desk.clone(), Arc::new(NoMembers), closed.clone());
-    (Arc::new(pd::service(host.clone(), etcd, closed.clone())), desk, clerk)
+    (Arc::new(pd::service(host.clone(), etcd.clone(), closed.clone())), (desk, etcd), clerk)
 }
 
 /// The request, if the answer is noted for the checks.

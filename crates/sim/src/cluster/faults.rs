@@ -267,6 +267,7 @@ impl World {
             Fault::ClockJump => {
                 let by = self.some_time();
                 self.nodes[slot].clock.jump(by);
+                self.etcd.iter().for_each(|etcd| etcd.clock_jumped(by));
                 true
             }
             Fault::WallJump => {

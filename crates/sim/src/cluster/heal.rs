@@ -14,6 +14,7 @@ use store::RegionView;
 
 use super::boot::Boot;
 use super::checks::{hash_region, region_on_disk};
+use super::etcd::EtcdClients;
 use super::event::{Event, Slot};
 use super::process::Machine;
 use super::txn::hash_live;
@@ -55,6 +56,7 @@ impl World {
             self.queue.after(ms(1), Event::Client(client));
         }
         self.recorder.end_all();
+        self.etcd.iter().for_each(EtcdClients::finish);
         self.until_well(began + HEAL_LIMIT);
         self.heal_txns();
         self.totals.heal_ms = self.now().since(began).as_millis() as u64;
@@ -65,6 +67,7 @@ impl World {
         }
         let end = self.now() + ms(REST_MS);
         self.run_until(end);
+        self.audit_etcd();
         self.until_well(end + HEAL_LIMIT);
         self.stays_well();
         self.check_leftovers();
@@ -135,6 +138,7 @@ impl World {
         if let Some(client) = self.busy_txn_client() {
             return Err(format!("transactional client {client} is not done"));
         }
+        self.is_etcd_done()?;
         match self.clients.iter().position(|client| !client.is_done()) {
             Some(client) => Err(format!("client {client} is not done")),
             None => Ok(()),
@@ -285,8 +289,7 @@ impl World {
     }
 
     fn check_logs(&self, slot: Slot, views: &[Arc<RegionView>]) {
-        let disk = self.nodes[slot].machine.disk.image();
-        let machine = super::process::Machine { disk, ..self.nodes[slot].machine.clone() };
+        let machine = self.nodes[slot].machine.with_copied_disk();
         let log = machine.open_log(0).expect("a copy of a log opens").reader();
         for view in views {
             let id = view.region.id;

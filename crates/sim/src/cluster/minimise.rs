@@ -30,6 +30,7 @@ pub fn minimise(seed: u64, options: &Options) -> Option<Minimal> {
     }
     found.try_without(seed, |options| options.admin.clear());
     found.try_without(seed, |options| options.transactions = Some(false));
+    found.try_without(seed, |options| options.etcd = Some(false));
     for clients in [1, 2, 4, 8] {
         if found.try_without(seed, |options| options.clients = Some(clients)) {
             break;

@@ -24,6 +24,7 @@
 //! | the service of production, on a node | `calls`, `cold`, `node_network` |
 //! | clients and workloads | `client`, `raw_calls`, `workload`; for transactions `txn` |
 //! | backups, restores and imports | `backups` |
+//! | etcd's clients | `etcd` |
 //! | admin traffic | `admin`, `bursts` |
 //! | faults and their bounds | `faults`, `network`, `clock` |
 //! | promises of each step | `checks`, `promises`, `read_checks` |
@@ -39,6 +40,7 @@ mod client;
 mod clock;
 mod cold;
 mod drive;
+mod etcd;
 mod event;
 mod faults;
 mod heal;
@@ -69,6 +71,8 @@ use std::time::Duration;
 use base::Instant;
 
 pub use self::admin::AdminKind;
+use self::etcd::EtcdClients;
+pub use self::etcd::EtcdCounts;
 use self::event::Event;
 pub use self::faults::Fault;
 pub use self::minimise::{Minimal, minimise};
@@ -96,7 +100,7 @@ pub fn run(seed: u64, options: &Options) -> RunReport {
     if let Some(story) = options.story {
         return story.tell(seed, options);
     }
-    if options.backups {
+    if options.backups || options.changes {
         return backups::run(seed, options);
     }
     let mut world = World::new(seed, options);
@@ -126,6 +130,7 @@ impl World {
             self.queue.after(Duration::from_millis(at), Event::Client(client));
         }
         self.begin_txns();
+        self.begin_etcd();
         if !self.plan.faults.is_empty() {
             // Some runs are disturbed while the cluster is founded.
             let at = if self.prng.one_in(4) { 10 } else { 4_000 };
@@ -141,6 +146,7 @@ impl World {
         let verdict = self.history.check();
         self.check_txns();
         let totals = &mut self.totals;
+        totals.etcd = self.etcd.as_ref().map(EtcdClients::check).unwrap_or_default();
         (totals.keys, totals.tangled) = (verdict.keys, verdict.unknown);
         totals.states_compared = self.checks.states_compared;
         totals.leases_compared = self.checks.leases_compared;

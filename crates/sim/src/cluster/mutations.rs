@@ -25,6 +25,10 @@ pub enum Mutation {
     Txn(rule::Rule),
     /// Of backups, and of the history that garbage collection keeps.
     Backup(rule::Rule),
+    /// Of etcd's API.
+    Etcd(rule::Rule),
+    /// Of the change feed.
+    Feed(rule::Rule),
 }
 
 impl Mutation {
@@ -37,7 +41,20 @@ impl Mutation {
         let raft = raft::Rule::ALL.into_iter().map(Self::Raft);
         let txn = built(rule::Rule::OF_TXN).map(Self::Txn);
         let backup = built(rule::Rule::OF_BACKUP).map(Self::Backup);
-        store.chain(txn).chain(backup).chain(raft).collect()
+        let etcd = built(rule::Rule::OF_ETCD).map(Self::Etcd);
+        let feed = built(rule::Rule::OF_FEED).map(Self::Feed);
+        store.chain(txn).chain(backup).chain(etcd).chain(feed).chain(raft).collect()
+    }
+
+    /// The runs whose clients depend on the rule.
+    fn options(self) -> Options {
+        match self {
+            Self::Store(_) | Self::Raft(_) => Options::default(),
+            Self::Txn(_) => Options { transactions: Some(true), ..Options::default() },
+            Self::Backup(_) => Options { backups: true, ..Options::default() },
+            Self::Etcd(_) => Options::etcd(),
+            Self::Feed(_) => Options { changes: true, ..Options::default() },
+        }
     }
 
     /// Its name.
@@ -47,6 +64,8 @@ impl Mutation {
             Self::Raft(rule) => format!("raft {rule:?}"),
             Self::Txn(rule) => format!("txn {rule:?}"),
             Self::Backup(rule) => format!("backup {rule:?}"),
+            Self::Etcd(rule) => format!("etcd {rule:?}"),
+            Self::Feed(rule) => format!("feed {rule:?}"),
         }
     }
 }
@@ -57,9 +76,13 @@ pub(crate) struct Breaking;
 impl Breaking {
     pub(crate) fn new(mutation: Option<Mutation>) -> Self {
         rule::break_rule(match mutation {
-            Some(Mutation::Store(broken) | Mutation::Txn(broken) | Mutation::Backup(broken)) => {
-                Some(broken)
-            }
+            Some(
+                Mutation::Store(broken)
+                | Mutation::Txn(broken)
+                | Mutation::Backup(broken)
+                | Mutation::Etcd(broken)
+                | Mutation::Feed(broken),
+            ) => Some(broken),
             _ => None,
         });
         Self
@@ -97,9 +120,8 @@ pub struct Hunt {
 /// Runs seeds until a run exposes the broken rule, or for `limit` of processor time, since other
 /// processes may share the machine.
 pub fn hunt(mutation: Mutation, limit: Duration) -> Hunt {
-    let transactions = matches!(mutation, Mutation::Txn(_)).then_some(true);
-    let backups = matches!(mutation, Mutation::Backup(_));
-    let options = Options { transactions, backups, breaks: Some(mutation), ..Options::default() };
+    let options = Options { breaks: Some(mutation), ..mutation.options() };
+    let has_scripts = !matches!(mutation, Mutation::Backup(_) | Mutation::Feed(_));
     let began = Instant::now();
     let before = processor_time();
     let mut seeds = 0;
@@ -107,7 +129,7 @@ pub fn hunt(mutation: Mutation, limit: Duration) -> Hunt {
         let mut found = run_caught(seeds, &options).err();
         let mut scenario = None;
         seeds += 1;
-        if found.is_none() && seeds == SEEDS_BEFORE_SCRIPTS && !backups {
+        if found.is_none() && seeds == SEEDS_BEFORE_SCRIPTS && has_scripts {
             (scenario, found) = play_scripts(mutation).unzip();
         }
         let took = match (before, processor_time()) {

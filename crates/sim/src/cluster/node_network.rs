@@ -13,6 +13,8 @@ use futures_util::{Stream, StreamExt, stream};
 use proto::backup::storage_backend::Backend;
 use proto::deadlock::{DeadlockRequest, DeadlockResponse};
 use proto::import_sstpb::import_sst_server::ImportSst;
+use proto::pontoonpb::backups_server::Backups;
+use proto::pontoonpb::{FollowRequest, FollowResponse, WorkRequest, WorkResponse};
 use proto::{import_sstpb, kvrpcpb, metapb, pdpb};
 use service::Network;
 use service::network::{Failure, Inbound, PlacementAnswer, PlacementCall};
@@ -117,6 +119,22 @@ impl Network for NodeNetwork {
         )
     }
 
+    fn work(
+        &self,
+        to: StoreId,
+        task: WorkRequest,
+        patience: Duration,
+    ) -> BoxFuture<'_, Result<WorkResponse, LinkError>> {
+        let errand = Errand::request(|node| async move {
+            node.backups.work(tonic::Request::new(task)).await.map(tonic::Response::into_inner)
+        });
+        // A lost message stands for a broken connection, which a real node notices soon.
+        let patience = patience.min(STREAM_PATIENCE);
+        Box::pin(
+            async move { Errand::outcome(self.port.call_node(Some(to), errand, patience).await) },
+        )
+    }
+
     fn storage(&self, backend: &Backend) -> Result<Arc<dyn Storage>, String> {
         match (&self.shelf, backend) {
             (Some(shelf), Backend::S3(s3)) => Ok(shelf.open(&s3.prefix, &self.port)),
@@ -172,6 +190,21 @@ impl Network for NodeNetwork {
                 }
                 _ => Err("no connection".to_owned()),
             }
+        })
+    }
+
+    fn follow_access(
+        &self,
+        request: FollowRequest,
+        patience: Duration,
+    ) -> BoxFuture<'_, Result<FollowResponse, String>> {
+        let errand = Errand::request(move |node| async move {
+            let answer = node.etcd.host().answer_follower(request).await;
+            answer.map_err(|error| tonic::Status::unavailable(error.to_string()))
+        });
+        Box::pin(async move {
+            let answer = Errand::outcome(self.port.call_node(None, errand, patience).await);
+            answer.map_err(|error| error.to_string())
         })
     }
 

@@ -38,8 +38,14 @@ pub struct Options {
     pub loss: Option<u64>,
     /// Whether there are transactional clients; `None`: the seed decides.
     pub transactions: Option<bool>,
+    /// Whether there are clients of etcd; `None`: the seed decides.
+    pub etcd: Option<bool>,
+    /// Whether the disks are encrypted; `None`: the seed decides.
+    pub encryption: Option<bool>,
     /// The clients are those of backups, and a second cluster is restored.
     pub backups: bool,
+    /// The clients watch changes, and a second cluster is restored to a point in time.
+    pub changes: bool,
     /// Whether each applied state is compared, or one in eight.
     pub thorough: bool,
     /// A story that replaces the seeded clients, admin traffic and faults; `None`: no story.
@@ -64,7 +70,10 @@ impl Default for Options {
             think: None,
             loss: None,
             transactions: None,
+            etcd: None,
+            encryption: None,
             backups: false,
+            changes: false,
             thorough: true,
             story: None,
             trace: None,
@@ -75,6 +84,11 @@ impl Default for Options {
 }
 
 impl Options {
+    /// Clients of etcd, and little else to spend time on.
+    pub fn etcd() -> Self {
+        Self { etcd: Some(true), transactions: Some(false), clients: Some(1), ..Self::default() }
+    }
+
     /// Five nodes as they are configured by themselves (idle groups sleep after two seconds), with
     /// twenty clients; nothing fails, and regions change as the cluster wants it alone: what the
     /// speed of the simulator is told by.
@@ -86,6 +100,7 @@ impl Options {
             sleep_ticks: Some(20),
             think: Some(Duration::from_secs(1)),
             transactions: Some(false),
+            etcd: Some(false),
             admin: BTreeSet::new(),
             thorough: false,
             ..Self::default()

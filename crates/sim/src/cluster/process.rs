@@ -6,7 +6,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use base::{Instant, KeyRange, Prng, StoreId, Term};
+use encryption::Keyring;
 use storage::disk::MemoryDisk;
+use storage::encrypted::EncryptedDisk;
 use storage::engine::{GarbageRule, MemoryEngine};
 use storage::log::{LogError, LogOptions, LogReader, Preparer, RaftLog};
 use store::import::ImportFolder;
@@ -47,13 +49,23 @@ impl Results {
 pub(crate) struct Machine {
     pub(crate) disk: MemoryDisk,
     pub(crate) engine: MemoryEngine,
+    /// Empty, unless the seed has encrypted disks.
+    pub(crate) keys: Arc<Keyring>,
+    /// The disk as snapshots and imports see it.
+    files: Arc<EncryptedDisk>,
 }
 
 impl Machine {
     pub(crate) fn new() -> Self {
-        let disk = MemoryDisk::new();
-        let engine = MemoryEngine::with_disk(Arc::new(disk.clone()));
-        Self { disk, engine }
+        let (disk, keys) = (MemoryDisk::new(), Arc::new(Keyring::seeded(0)));
+        let files =
+            Arc::new(EncryptedDisk::new(Arc::new(disk.clone()), Path::new("snap"), keys.clone()));
+        Self { disk, engine: MemoryEngine::with_disk(files.clone()), keys, files }
+    }
+
+    /// The same with a copy of the disk, from which to open a second log.
+    pub(crate) fn with_copied_disk(&self) -> Self {
+        Self { disk: self.disk.image(), ..self.clone() }
     }
 
     /// The same, where this may be dropped.
@@ -63,7 +75,12 @@ impl Machine {
 
     pub(crate) fn open_log(&self, salt: u64) -> Result<RaftLog, LogError> {
         let options = LogOptions { segment_bytes: SEGMENT_BYTES, salt, ..LogOptions::default() };
-        RaftLog::open(Arc::new(self.disk.clone()), Path::new("log"), options)
+        RaftLog::open_with_keys(
+            Arc::new(self.disk.clone()),
+            self.keys.clone(),
+            Path::new("log"),
+            options,
+        )
     }
 
     /// The folder of snapshots, swept but for those that are still to be installed.
@@ -71,11 +88,7 @@ impl Machine {
         &self,
         recovered: &Recovered,
     ) -> Result<SnapshotFolder, store::snapshot::SnapshotError> {
-        SnapshotFolder::open(
-            Arc::new(self.disk.clone()),
-            Path::new("snap"),
-            &recovered.installing(),
-        )
+        SnapshotFolder::open(self.files.clone(), Path::new("snap"), &recovered.installing())
     }
 
     /// The process ends; the power may go too.
@@ -204,12 +217,14 @@ impl Core {
         let views = calls.views().clone();
         let shards = Shards::new(Shard::several(plan.shards, config, log.reader(), views.clone()));
         let applier = |_| {
-            Applier::new(Arc::new(machine.engine.clone())).with_imports(ImportFolder::new(&folder))
+            let applier = Applier::new(Arc::new(machine.engine.clone()));
+            let applier = applier.with_taps(views.taps().clone());
+            applier.with_imports(ImportFolder::new(&folder)).with_feed(views.system_feed().clone())
         };
         let reader = log.reader();
         let writer = LogWriter::new(log);
         Self {
-            views,
+            views: views.clone(),
             shards,
             preparer: writer.preparer(),
             log: reader,

@@ -6,6 +6,7 @@ use std::fmt;
 use store::ShardInput;
 
 use super::admin::AdminKind;
+use super::etcd::EtcdCounts;
 use super::faults::Fault;
 
 /// Counts of one run, or of many.
@@ -103,6 +104,8 @@ pub struct Totals {
     pub faults: BTreeMap<Fault, u64>,
     /// The work of the clients of backups.
     pub backups: BackupCounts,
+    /// The work of etcd's clients.
+    pub etcd: EtcdCounts,
 }
 
 /// Counts of runs with backups.
@@ -118,6 +121,8 @@ pub struct BackupCounts {
     pub ranges_deleted: u64,
     /// Keys that were imported with an old timestamp.
     pub imports: u64,
+    /// Runs of `pontoon import` that were reported done.
+    pub files: u64,
     /// Reads of the history of a TiDB that is away.
     pub old_reads: u64,
     /// Restores that were compared with the model.
@@ -128,6 +133,12 @@ pub struct BackupCounts {
     pub keys_compared: u64,
     /// Compared keys for which the model allowed a single value.
     pub keys_certain: u64,
+    /// Changes that watches have heard.
+    pub changes_heard: u64,
+    /// Checkpoints at which a watch's events were compared with a snapshot.
+    pub checkpoints_compared: u64,
+    /// Watches that went on from a checkpoint.
+    pub watches_resumed: u64,
 }
 
 impl BackupCounts {
@@ -137,23 +148,37 @@ impl BackupCounts {
         self.failed += other.failed;
         self.ranges_deleted += other.ranges_deleted;
         self.imports += other.imports;
+        self.files += other.files;
         self.old_reads += other.old_reads;
         self.restored += other.restored;
         self.resumed += other.resumed;
         self.keys_compared += other.keys_compared;
         self.keys_certain += other.keys_certain;
+        self.changes_heard += other.changes_heard;
+        self.checkpoints_compared += other.checkpoints_compared;
+        self.watches_resumed += other.watches_resumed;
     }
 }
 
 impl fmt::Display for BackupCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { taken, incremental, failed, ranges_deleted, imports, old_reads, .. } = self;
-        let Self { restored, resumed, keys_compared, keys_certain, .. } = self;
+        let Self { restored, resumed, keys_compared, keys_certain, files, .. } = self;
+        let Self { changes_heard, checkpoints_compared, watches_resumed, .. } = self;
+        if *changes_heard > 0 {
+            return write!(
+                f,
+                "changes: heard {changes_heard}, checkpoints compared {checkpoints_compared}, \
+                 watches resumed {watches_resumed}, ranges deleted {ranges_deleted}; points \
+                 restored {restored} ({resumed} further runs), keys compared {keys_compared}"
+            );
+        }
         write!(
             f,
             "backups: taken {taken} ({incremental} incremental), failed {failed}; ranges deleted \
              {ranges_deleted}, imports {imports}, reads of history {old_reads}; restored \
-             {restored} ({resumed} resumed), keys compared {keys_compared} ({keys_certain} certain)"
+             {restored} ({resumed} resumed), keys compared {keys_compared} ({keys_certain} \
+             certain); files imported {files}"
         )
     }
 }
@@ -222,6 +247,7 @@ impl Totals {
         self.hand_overs += other.hand_overs;
         self.virtual_ms += other.virtual_ms;
         self.backups.add(&other.backups);
+        self.etcd.add(&other.etcd);
         self.heal_ms = self.heal_ms.max(other.heal_ms);
         for (kind, (dones, all)) in &other.admin {
             let sum = self.admin.entry(kind).or_default();
@@ -304,8 +330,11 @@ impl fmt::Display for Totals {
             self.heal_ms as f64 / 1e3
         )?;
         self.fmt_transactions(f)?;
-        if self.backups.taken > 0 {
+        if self.backups.restored > 0 {
             writeln!(f, "{}", self.backups)?;
+        }
+        if self.etcd.revisions > 0 {
+            writeln!(f, "{}", self.etcd)?;
         }
         let admin = self.admin.iter().map(|(kind, (done, all))| format!("{kind} {done}/{all}"));
         writeln!(f, "admin: {}", admin.collect::<Vec<_>>().join(", "))?;

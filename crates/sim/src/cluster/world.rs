@@ -10,6 +10,7 @@ use super::admin::AdminKind;
 use super::calls::Served;
 use super::checks::Checks;
 use super::client::Client;
+use super::etcd::EtcdClients;
 use super::event::{Actor, CallId, Caller, Event, Purpose, Reply, Request, Slot, Timer};
 use super::faults::Faults;
 use super::history::History;
@@ -58,6 +59,9 @@ pub(crate) struct World {
     pub(crate) stores: BTreeMap<StoreId, Slot>,
     pub(crate) network: Network,
     pub(crate) clients: Vec<Client>,
+    pub(crate) etcd: Option<EtcdClients>,
+    /// `None`: the disks are plain.
+    pub(crate) key_prng: Option<Prng>,
     pub(crate) history: History,
     pub(crate) checks: Checks,
     pub(crate) faults: Faults,
@@ -102,6 +106,8 @@ impl World {
             nodes,
             network,
             clients,
+            etcd: EtcdClients::draw(seed, options),
+            key_prng: super::drive::keys::draw(seed, options),
             history: History::default(),
             checks: Checks::new(options.thorough, plan.collects()),
             faults: Faults::new(prng.fork()),

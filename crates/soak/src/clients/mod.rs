@@ -6,6 +6,7 @@
 //! | `registers` | raw get and compare-and-swap; etcd's get, put and transaction | linearizable |
 //! | `lists` | transactions that read and append | snapshot isolation |
 //! | `bank` | transfers between rows; plans over the rows and their index | sums, receipts |
+//! | `mirror` | a watch of all transactional keys | equals a snapshot at each checkpoint |
 //! | `bulk` | large raw values that are written, deleted or expire | each byte |
 //!
 //! A call is never cancelled: its answer, or its error, says what may have happened.
@@ -13,6 +14,7 @@
 mod bank;
 mod bulk;
 mod lists;
+mod mirror;
 mod registers;
 mod table;
 
@@ -32,6 +34,8 @@ use tools::remote::GrpcLink;
 use self::bank::Bank;
 use self::bulk::Bulk;
 use self::lists::Lists;
+use self::mirror::Mirror;
+pub use self::mirror::State;
 use self::registers::{Protocol, Registers};
 use crate::journal::{Journal, Stuck};
 
@@ -40,6 +44,9 @@ type Db = client::Db<GrpcLink>;
 /// The names under which successful steps are counted.
 const KINDS: [&str; 6] =
     ["raw calls", "etcd calls", "list txns", "transfers", "plans", "bulk puts"];
+
+/// The same for the watch, which earlier releases lack.
+const WATCH: &str = "watch checks";
 
 /// Clients of each kind that has conflicts.
 const RIVALS: usize = 3;
@@ -55,6 +62,7 @@ pub struct Clients {
     lists: Rc<Lists>,
     bank: Rc<Bank>,
     bulk: Rc<Bulk>,
+    kinds: Vec<&'static str>,
     tasks: RefCell<Vec<JoinHandle<()>>>,
     ends: Rc<Cell<bool>>,
     journal: Journal,
@@ -82,6 +90,7 @@ impl Clients {
             bank: Rc::new(Bank::open(db.clone(), journal.clone()).await?),
             bulk: Rc::new(Bulk::new(db.raw(), journal.clone())),
             db,
+            kinds: KINDS.to_vec(),
             tasks: RefCell::default(),
             ends: Rc::default(),
             journal: journal.clone(),
@@ -98,6 +107,17 @@ impl Clients {
         clients.repeat(plans, 500, prng, &clients.bank, Bank::audit);
         clients.repeat(bulk, 500, prng, &clients.bulk, Bulk::step);
         Ok(clients)
+    }
+
+    pub async fn add_watch(&mut self, prng: &mut Prng) -> Result<(), Stuck> {
+        let mirror = Rc::new(Mirror::open(self.db.clone(), self.journal.clone()).await?);
+        self.repeat(WATCH, 1000, prng, &mirror, Mirror::step);
+        self.kinds.push(WATCH);
+        Ok(())
+    }
+
+    pub async fn state(&self) -> Result<State, Stuck> {
+        State::now(&self.db).await
     }
 
     /// Starts a client that takes a step about every `pause_ms`.
@@ -123,13 +143,14 @@ impl Clients {
     }
 
     /// The successful steps of each kind so far.
-    pub fn progress(&self) -> [u64; KINDS.len()] {
-        KINDS.map(|kind| self.journal.counted(kind))
+    pub fn progress(&self) -> Vec<u64> {
+        self.kinds.iter().map(|kind| self.journal.counted(kind)).collect()
     }
 
     /// Whether each kind has succeeded since `before`.
     pub fn have_passed(&self, before: &[u64]) -> Result<(), String> {
-        let idle = KINDS.iter().zip(before).find(|(kind, n)| self.journal.counted(kind) == **n);
+        let idle =
+            self.kinds.iter().zip(before).find(|(kind, n)| self.journal.counted(kind) == **n);
         idle.map_or(Ok(()), |(kind, _)| Err(format!("no {kind} succeed in a healthy cluster")))
     }
 

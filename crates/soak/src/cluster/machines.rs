@@ -47,6 +47,7 @@ pub struct Machines {
     pub disk_mib: u64,
     pub dialer: Dialer,
     pub journal: Journal,
+    pub is_encrypted: bool,
     authority: Authority,
     block: (u16, TcpListener),
 }
@@ -68,7 +69,24 @@ impl Machines {
         let dialer = Dialer::new(Some(certificates));
         let block = free_block().ok_or(Stuck("no block of ports is free".to_owned()))?;
         let folder = folder.to_owned();
-        Ok(Self { program, folder, memory_mib, disk_mib, dialer, journal, authority, block })
+        Ok(Self {
+            program,
+            folder,
+            memory_mib,
+            disk_mib,
+            dialer,
+            journal,
+            is_encrypted: false,
+            authority,
+            block,
+        })
+    }
+
+    /// Nodes that start from now on encrypt their files.
+    pub fn encrypt(&mut self) -> Result<(), Stuck> {
+        self.is_encrypted = true;
+        let config = CONFIG.to_owned() + &super::encryption::settings(&self.folder)?;
+        Ok(fs::write(self.folder.join("config.toml"), config)?)
     }
 
     pub fn address(&self, machine: usize) -> String {

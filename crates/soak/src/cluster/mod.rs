@@ -2,9 +2,11 @@
 //!
 //! Every wait goes through [`Cluster::watching`], so the nodes are watched all the time.
 
+mod encryption;
 mod health;
 mod machines;
 mod node;
+mod shelf;
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -19,6 +21,7 @@ use tools::remote::{self, GrpcLink, http};
 pub use self::health::list;
 pub use self::machines::{Machines, succeed};
 pub use self::node::Node;
+pub use self::shelf::Shelf;
 use crate::journal::Stuck;
 
 /// Nodes of the cluster.
@@ -36,6 +39,8 @@ pub struct Cluster {
     pub nodes: Vec<Node>,
     /// A cluster of its own with one node, during a restore.
     pub target: Option<Node>,
+    /// The place of the scheduled backups, if the release has those.
+    pub shelf: Option<Shelf>,
     machines: Machines,
     /// The output of `ctl --help`: earlier releases lack commands.
     ctl_help: String,
@@ -55,8 +60,14 @@ impl Cluster {
         let mut first = Node::new(&machines, 0)?;
         first.start(&machines, &[])?;
         let ctl_help = String::new();
-        let mut cluster =
-            Self { nodes: vec![first], target: None, machines, ctl_help, commands_run: 0 };
+        let mut cluster = Self {
+            nodes: vec![first],
+            target: None,
+            shelf: None,
+            machines,
+            ctl_help,
+            commands_run: 0,
+        };
         cluster.store_of(0).await?;
         for machine in 1..NODES {
             cluster.nodes.push(Node::new(&cluster.machines, machine)?);
@@ -67,6 +78,16 @@ impl Cluster {
         cluster.ctl(&["set", "max-merge-region-size", "1"]).await?;
         cluster.heal().await?;
         Ok(cluster)
+    }
+
+    /// Has the cluster back itself up from now on. Returns false for a release without changes.
+    pub async fn schedule_backups(&mut self, is_bucket: bool) -> Result<bool, Stuck> {
+        if !self.try_ctl(&["backup", "--help"]).await?.is_ok_and(|it| it.contains("schedule")) {
+            return Ok(false);
+        }
+        let place = self.shelf.insert(Shelf::open(&self.machines, is_bucket)?).place();
+        self.ctl(&["backup", "schedule", "--to", &place, "--every", "1m", "--keep", "10m"]).await?;
+        Ok(true)
     }
 
     pub fn machines(&self) -> &Machines {
@@ -222,6 +243,7 @@ impl Cluster {
         self.commands_run += 1;
         let output = self.machines.folder.join(format!("ctl-{}", self.commands_run));
         let mut command = self.machines.command("ctl", &output)?;
+        command.envs(shelf::CREDENTIALS).env_remove("AWS_SESSION_TOKEN");
         let process = command.args(["--addr", addresses]).args(words).spawn()?;
         Ok(Ctl { process, output, words: words.join(" ") })
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
+use tokio::time::timeout;
 use tonic::client::Grpc;
 use tonic::codec::{Codec, CompressionEncoding, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::Channel;
@@ -11,9 +12,30 @@ use tonic::{Code, Request, Status};
 use crate::schema::{self, Method};
 use crate::wire::{Tree, Value};
 
-/// Of these calls the begin of the answer is enough. A watch has no end, a backup is as slow as it
-/// was asked to be, and the largest batch of timestamps uses up 16 seconds.
-const OPEN_ENDED: [&str; 3] = ["Watch", "/backup.Backup/backup", "/pdpb.PD/Tso"];
+/// These calls need not end. A watch and a subscription have no end, a
+/// backup is as slow as it was asked to be, and the largest batch of timestamps uses up 16 seconds.
+/// A contender for a lock or in an election waits for the contenders before it.
+const OPEN_ENDED: [&str; 11] = [
+    "Watch",
+    "Subscribe",
+    "/backup.Backup/backup",
+    "/pdpb.PD/Tso",
+    "Lock/Lock",
+    "Election/Campaign",
+    "Election/Observe",
+    "/v3/watch",
+    "/v3/lock/lock",
+    "/v3/election/campaign",
+    "/v3/election/observe",
+];
+
+/// Ends an open-ended call after a while, and waits for the end of any other.
+async fn to_its_end(path: &str, call: impl Future<Output = Answer>) -> Answer {
+    match OPEN_ENDED.iter().any(|part| path.contains(part)) {
+        true => timeout(Duration::from_millis(500), call).await.unwrap_or(Answer::Taken),
+        false => call.await,
+    }
+}
 
 /// How far a request got.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,6 +95,10 @@ pub struct Call {
 impl Call {
     /// Ends when the node has ended its answer.
     pub async fn send(self, channel: Channel) -> Answer {
+        to_its_end(&self.method.path, self.answer(channel)).await
+    }
+
+    async fn answer(self, channel: Channel) -> Answer {
         let name = self.method.path.rsplit('/').next().expect("a path has a last part");
         match self.answers(channel).await {
             Ok(answer) => answer,
@@ -97,18 +123,10 @@ impl Call {
         let path = self.method.path.parse().expect("the path of a method");
         let mut answers = grpc.streaming(request, path, Plain).await?.into_inner();
         let mut answer = Answer::Taken;
-        let all = async {
-            while let Some(message) = answers.message().await? {
-                if let Some(refusal) = refusal(&self.method.output, message) {
-                    answer = refusal;
-                }
+        while let Some(message) = answers.message().await? {
+            if let Some(refusal) = refusal(&self.method.output, message) {
+                answer = refusal;
             }
-            Ok::<(), Status>(())
-        };
-        if OPEN_ENDED.iter().any(|part| self.method.path.contains(part)) {
-            tokio::time::timeout(Duration::from_millis(500), all).await.unwrap_or(Ok(()))?;
-        } else {
-            all.await?;
         }
         Ok(answer)
     }
@@ -144,6 +162,10 @@ pub struct Page {
 
 impl Page {
     pub async fn send(self, address: String) -> Answer {
+        to_its_end(&self.path.clone(), self.answer(address)).await
+    }
+
+    async fn answer(self, address: String) -> Answer {
         let Self { method, path, body } = self;
         let head = format!(
             "{method} {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\

@@ -1,5 +1,5 @@
 //! The HTTP paths. A router does not list its paths, so they are read from the sources of the crate
-//! `web`, together with the words that their handlers may look for.
+//! `web` and of etcd's gateway, together with the words that their handlers may look for.
 
 use std::path::Path;
 use std::sync::LazyLock;
@@ -36,8 +36,23 @@ static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
             routes.extend(methods.into_iter().map(route));
         }
     }
+    routes.extend(gateway());
     routes
 });
+
+/// The paths of etcd's gateway and of its probes, which are tables.
+fn gateway() -> Vec<Route> {
+    let table = |source: &'static str, name: &str| {
+        let table = source.split_once(name).and_then(|(_, rest)| rest.split_once("];"));
+        table.expect("a table of paths").0.split('"').skip(1).step_by(2)
+    };
+    let calls = table(include_str!("../../../server/src/gateway/paths.rs"), "const CALLS");
+    let probes = include_str!("../../../server/src/gateway/probes.rs");
+    let fields = words(include_str!("examples.txt"));
+    let post = |path| Route { method: "POST", path: format!("/v3/{path}"), words: fields.clone() };
+    let get = |path: &str| Route { method: "GET", path: path.to_owned(), words: words(probes) };
+    calls.step_by(2).map(post).chain(table(probes, "const PATHS").map(get)).collect()
+}
 
 pub fn all() -> &'static [Route] {
     &ROUTES

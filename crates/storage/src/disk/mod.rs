@@ -78,6 +78,11 @@ pub trait Disk: Send + Sync {
         self.list(dir)?.iter().try_for_each(|name| self.remove(&dir.join(name)))
     }
 
+    /// Removes a folder if nothing is in it. Returns whether the folder went.
+    fn remove_empty_dir(&self, _dir: &Path) -> bool {
+        false
+    }
+
     /// Makes the names in `dir` durable: creations, renames and removals up to now.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 

@@ -95,6 +95,10 @@ impl Disk for RealDisk {
         fs::remove_file(path)
     }
 
+    fn remove_empty_dir(&self, dir: &Path) -> bool {
+        fs::remove_dir(dir).is_ok()
+    }
+
     fn remove_dir(&self, dir: &Path) -> io::Result<()> {
         fs::remove_dir_all(dir)
     }

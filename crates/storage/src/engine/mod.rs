@@ -201,6 +201,16 @@ pub trait Snapshot: Send + Sync {
     /// seek.
     fn iter(&self, cf: Cf, options: IterOptions) -> Result<Box<dyn Cursor + '_>, EngineError>;
 
+    /// A cursor over family `write` that is right only about keys that end in a timestamp above
+    /// `after`. Files without such keys are not read, so other keys may be missing, or be back.
+    fn iter_newer(
+        &self,
+        options: IterOptions,
+        _after: u64,
+    ) -> Result<Box<dyn Cursor + '_>, EngineError> {
+        self.iter(Cf::Write, options)
+    }
+
     /// The same snapshot for threads that must not wait: a read that needs a file, or has to pass
     /// thousands of deleted keys, fails as [`Uncached`](EngineErrorKind::Uncached). `None`: the
     /// snapshot never reads files.

@@ -23,6 +23,8 @@
 //! knows that the database goes last. A snapshot keeps the database open: the folder stays locked
 //! until the last snapshot is dropped.
 
+mod cursor;
+
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -31,13 +33,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use base::KeyRange;
 use bytes::Bytes;
+use encryption::Keyring;
 use rocksdb::{
     AsColumnFamilyRef, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, DBPinnableSlice,
-    DBRawIterator, ErrorKind, FlushOptions, IngestExternalFileOptions, Options, Range, ReadOptions,
-    ReadTier, SizeApproximationFlags, WriteOptions,
+    Env, ErrorKind, FlushOptions, IngestExternalFileOptions, Options, Range, ReadOptions, ReadTier,
+    SizeApproximationFlags, WriteOptions,
 };
 use self_cell::self_cell;
 
+use self::cursor::RocksCursor;
 use super::rocks_options::Indexes;
 use super::room::{Background, table_bytes};
 use super::{
@@ -88,6 +92,8 @@ struct Shared {
     cache: BlockCache,
     background: Background,
     has_whole_indexes: AtomicBool,
+    /// `None`: all files are plain.
+    env: Option<Env>,
 }
 
 impl RocksEngine {
@@ -108,8 +114,20 @@ impl RocksEngine {
         dir: &Path,
         options: &RocksOptions,
     ) -> Result<Self, EngineError> {
-        let indexes = options.indexes(table_bytes(dir));
-        let open = |cache: &_, database| open_database(dir, options, (cache, indexes), database);
+        Self::open_with_keys(writers, dir, options, None)
+    }
+
+    /// The same. With `keys` new files get the current key, and old files may have any key or none.
+    pub fn open_with_keys(
+        writers: usize,
+        dir: &Path,
+        options: &RocksOptions,
+        keys: Option<Arc<Keyring>>,
+    ) -> Result<Self, EngineError> {
+        let (indexes, env) = (options.indexes(table_bytes(dir)), keys.map(shim::env));
+        let open = |cache: &_, database| {
+            open_database(dir, options, (cache, indexes), within(env.as_ref(), database))
+        };
         let logs = sync_logs(&RealDisk::new(), dir)
             .map_err(|error| EngineError::from_io("sync the logs of", dir, &error))?;
         if logs == 0 && dir.join("CURRENT").exists() {
@@ -140,6 +158,7 @@ impl RocksEngine {
             cache,
             background,
             has_whole_indexes: AtomicBool::new(indexes == Indexes::Whole),
+            env,
         });
         Ok(Self { shared, options: options.clone() })
     }
@@ -208,6 +227,11 @@ pub(super) fn sync_logs(disk: &dyn Disk, dir: &Path) -> io::Result<usize> {
     let logs: Vec<_> = names.iter().filter(|name| name.ends_with(".log")).collect();
     logs.iter().try_for_each(|name| disk.open(&dir.join(name))?.sync_data())?;
     Ok(logs.len())
+}
+
+fn within(env: Option<&Env>, mut options: Options) -> Options {
+    env.into_iter().for_each(|env| options.set_env(env));
+    options
 }
 
 fn open_database(
@@ -378,7 +402,7 @@ impl Engine for RocksEngine {
     }
 
     fn sst_writer(&self, cf: Cf, path: &Path) -> Result<Box<dyn SstWriter>, EngineError> {
-        rocks_writer::create(self.options.outgoing(cf), path)
+        rocks_writer::create(within(self.shared.env.as_ref(), self.options.outgoing(cf)), path)
     }
 
     fn garbage(&self) -> Arc<dyn GarbageRule> {
@@ -458,7 +482,20 @@ impl Snapshot for RocksSnapshot {
     }
 
     fn iter(&self, cf: Cf, options: IterOptions) -> Result<Box<dyn Cursor + '_>, EngineError> {
-        Ok(self.cursor(cf, options, ReadTier::All))
+        Ok(self.cursor(cf, options, ReadOptions::default()))
+    }
+
+    fn iter_newer(
+        &self,
+        options: IterOptions,
+        after: u64,
+    ) -> Result<Box<dyn Cursor + '_>, EngineError> {
+        let mut reads = ReadOptions::default();
+        reads.set_table_filter(move |table| {
+            table.num_range_deletions() > 0
+                || shim::newest_version(table).is_none_or(|newest| newest > after)
+        });
+        Ok(self.cursor(Cf::Write, options, reads))
     }
 
     fn in_memory(&self) -> Option<Box<dyn Snapshot + '_>> {
@@ -470,13 +507,8 @@ impl Snapshot for RocksSnapshot {
 }
 
 impl RocksSnapshot {
-    fn cursor(&self, cf: Cf, options: IterOptions, tier: ReadTier) -> Box<dyn Cursor + '_> {
+    fn cursor(&self, cf: Cf, options: IterOptions, mut reads: ReadOptions) -> Box<dyn Cursor + '_> {
         let shared = self.0.borrow_owner();
-        let mut reads = ReadOptions::default();
-        reads.set_read_tier(tier);
-        if tier == ReadTier::BlockCache {
-            reads.set_max_skippable_internal_keys(IN_MEMORY_SKIPS_MAX);
-        }
         reads.set_iterate_lower_bound(options.range.start);
         if !options.range.end.is_empty() {
             reads.set_iterate_upper_bound(options.range.end);
@@ -508,66 +540,9 @@ impl Snapshot for InMemory<'_> {
     }
 
     fn iter(&self, cf: Cf, options: IterOptions) -> Result<Box<dyn Cursor + '_>, EngineError> {
-        Ok(self.of.cursor(cf, options, ReadTier::BlockCache))
-    }
-}
-
-struct RocksCursor<'a> {
-    iter: DBRawIterator<'a>,
-    shared: &'a Shared,
-}
-
-impl RocksCursor<'_> {
-    /// Whether it arrived somewhere. Nowhere may be the end of the keys or a failed read.
-    fn arrived(&self) -> Result<bool, EngineError> {
-        if self.iter.valid() {
-            return Ok(true);
-        }
-        self.iter.status().map_err(|error| self.shared.fail("read a snapshot of", error))?;
-        Ok(false)
-    }
-}
-
-impl Cursor for RocksCursor<'_> {
-    fn seek(&mut self, key: &[u8]) -> Result<bool, EngineError> {
-        self.iter.seek(key);
-        self.arrived()
-    }
-
-    fn seek_for_prev(&mut self, key: &[u8]) -> Result<bool, EngineError> {
-        self.iter.seek_for_prev(key);
-        self.arrived()
-    }
-
-    fn seek_to_first(&mut self) -> Result<bool, EngineError> {
-        self.iter.seek_to_first();
-        self.arrived()
-    }
-
-    fn seek_to_last(&mut self) -> Result<bool, EngineError> {
-        self.iter.seek_to_last();
-        self.arrived()
-    }
-
-    fn next(&mut self) -> Result<bool, EngineError> {
-        self.iter.next();
-        self.arrived()
-    }
-
-    fn prev(&mut self) -> Result<bool, EngineError> {
-        self.iter.prev();
-        self.arrived()
-    }
-
-    fn valid(&self) -> bool {
-        self.iter.valid()
-    }
-
-    fn key(&self) -> &[u8] {
-        self.iter.key().expect("the cursor stands on a key")
-    }
-
-    fn value(&self) -> &[u8] {
-        self.iter.value().expect("the cursor stands on a key")
+        let mut reads = ReadOptions::default();
+        reads.set_read_tier(ReadTier::BlockCache);
+        reads.set_max_skippable_internal_keys(IN_MEMORY_SKIPS_MAX);
+        Ok(self.of.cursor(cf, options, reads))
     }
 }

@@ -54,6 +54,9 @@ const LEVEL0_FILES_MAX: i32 = 200;
 /// By default they stay until the cache is full: gigabytes, for a small store with many updates.
 const UNCACHE_AGGRESSIVENESS: u32 = 300;
 
+/// RocksDB begins a new manifest at this size, or at six times the size at which it began the last.
+pub(super) const MANIFEST_BYTES: usize = 4 * MIB;
+
 /// Files for other stores have a form that TiKV's RocksDB reads too: newer ones begin with 6.
 const OUTGOING_FORMAT: i32 = 5;
 
@@ -183,7 +186,7 @@ impl RocksOptions {
         // Nothing ahead of time.
         options.set_allow_fallocate(false);
         options.set_manifest_preallocation_size(64 * KIB);
-        options.set_max_manifest_file_size(4 * MIB);
+        options.set_max_manifest_file_size(MANIFEST_BYTES);
         options.set_keep_log_file_num(1);
         options.set_stats_dump_period_sec(0);
         options.set_stats_persist_period_sec(0);
@@ -241,6 +244,7 @@ impl RocksOptions {
             // The last level has most keys, and no filters: they would make each get of a key that
             // is there a seventh dearer. A missing key costs a block of that level instead.
             options.set_optimize_filters_for_hits(true);
+            shim::note_newest_version(&mut options);
         }
         options
     }

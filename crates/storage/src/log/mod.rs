@@ -19,7 +19,7 @@
 //!
 //! `batch` what is written; `record`, `segment` the bytes; `writer` write and sync; `pool` where
 //! files come from; `index` where entries are; `reader` reading; `purge` giving back space;
-//! `survey` and `recover` opening.
+//! `survey` and `recover` opening; `cipher` and `renewal` encryption.
 //!
 //! # Invariants
 //! 1. A record is one batch: after a crash all of it is there or none.
@@ -72,6 +72,7 @@
 //! Where to start: [`RaftLog::write`], then `record.rs`, then `recover.rs`.
 
 mod batch;
+mod cipher;
 mod error;
 mod index;
 mod pool;
@@ -79,6 +80,7 @@ mod purge;
 mod reader;
 mod record;
 mod recover;
+mod renewal;
 mod segment;
 mod survey;
 #[cfg(test)]
@@ -90,6 +92,7 @@ pub use error::{Damage, LogError, LostEntries, ReadError};
 pub use pool::Preparer;
 pub use purge::PurgeReport;
 pub use reader::LogReader;
+pub(crate) use segment::header_of_segment;
 pub use writer::RaftLog;
 
 /// How a log is kept. Fixed when it is opened; all of it may differ from one opening to the next.

@@ -13,12 +13,13 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use encryption::{KeyId, KeyStream, Keyring};
+
 use crate::disk::{Disk, DiskFile};
 
 use super::error::LogError;
-use super::segment::{FIRST_RECORD, FileHead, MARKER_LEN, Segment};
+use super::segment::{self, FIRST_RECORD, FileHead, MARKER_LEN, Segment};
 
-const SUFFIX: &str = ".raftlog";
 /// Segments of an unusual length are a multiple of this long.
 const UNIT: u64 = 4096;
 /// Length of a new log's first segment: short, because the start of a new store waits for it.
@@ -28,11 +29,20 @@ const FIRST_BYTES: u64 = 1 << 20;
 pub(super) struct Spare {
     pub(super) path: PathBuf,
     pub(super) file: Arc<dyn DiskFile>,
+    /// The key of the old bytes in the file.
+    pub(super) key: Option<KeyId>,
+}
+
+impl From<Segment> for Spare {
+    fn from(segment: Segment) -> Self {
+        Self { key: segment.key(), path: segment.path, file: segment.file }
+    }
 }
 
 /// The supply of segments of a log.
 pub(super) struct Pool {
     disk: Arc<dyn Disk>,
+    pub(super) keys: Arc<Keyring>,
     dir: PathBuf,
     segment_bytes: u64,
     spares_max: usize,
@@ -62,14 +72,13 @@ pub(super) struct PoolOptions {
     pub(super) synced: u64,
 }
 
-/// The number in the name of a segment's file; `None` for files that are none.
-pub(super) fn name_number(name: &str) -> Option<u64> {
-    let digits = name.strip_suffix(SUFFIX)?;
-    digits.bytes().all(|byte| byte.is_ascii_digit()).then(|| digits.parse().ok())?
-}
-
 impl Pool {
-    pub(super) fn new(disk: Arc<dyn Disk>, dir: &Path, options: PoolOptions) -> Self {
+    pub(super) fn new(
+        disk: Arc<dyn Disk>,
+        keys: Arc<Keyring>,
+        dir: &Path,
+        options: PoolOptions,
+    ) -> Self {
         assert!(options.next_seq > 0, "segments are numbered from one");
         let PoolOptions { segment_bytes, spares_max, salt, spares, next_seq, next_name, synced } =
             options;
@@ -78,6 +87,7 @@ impl Pool {
         let synced = AtomicU64::new(synced);
         Self {
             disk,
+            keys,
             dir,
             segment_bytes,
             spares_max,
@@ -137,7 +147,7 @@ impl Pool {
             return Some(ready);
         }
         // A large segment overtook it: its number is too low now.
-        stock.spares.push(Spare { path: ready.path, file: ready.file });
+        stock.spares.push(ready.into());
         None
     }
 
@@ -152,24 +162,27 @@ impl Pool {
 
     /// Makes a segment of a spare or of a new file. The caller holds `preparing`.
     fn build(&self) -> Result<Segment, LogError> {
-        let spare = self.stock().spares.pop();
+        let stream = self.keys.new_stream();
+        let key = stream.as_ref().map(|stream| stream.seal().key);
+        self.remove_spares_unless(key)?;
+        let spare = self.stock().spares.pop_if(|spare| spare.key == key);
         let (spare, is_new) = match spare {
             Some(spare) => (spare, false),
             None => (self.create()?, true),
         };
-        let built = self.fill(&spare, is_new);
+        let head = self.next_head(stream.as_ref());
+        let built = self.fill(&spare, &head, is_new);
         if built.is_err() {
             // Best effort: a file left behind has no records and is found at the next start.
             let _ = self.disk.remove(&spare.path);
         }
-        let head = built?;
-        Ok(Segment::new(&head, spare.path, spare.file, self.segment_bytes))
+        built?;
+        Ok(Segment::new((&head, stream), spare.path, spare.file, self.segment_bytes))
     }
 
-    fn fill(&self, spare: &Spare, is_new: bool) -> Result<FileHead, LogError> {
-        let Spare { path, file } = spare;
+    fn fill(&self, spare: &Spare, head: &FileHead, is_new: bool) -> Result<(), LogError> {
+        let Spare { path, file, .. } = spare;
         let io = |what, source| LogError::io(what, path, source);
-        let head = self.next_head();
         if is_new {
             file.preallocate(self.segment_bytes).map_err(|error| io("preallocate", error))?;
         }
@@ -178,13 +191,34 @@ impl Pool {
         if is_new {
             self.sync_dir()?;
         }
-        Ok(head)
+        Ok(())
+    }
+
+    /// Removes the files that no segment uses, and whose bytes have another key than `key`.
+    pub(super) fn remove_idle_unless(&self, key: Option<KeyId>) -> Result<(), LogError> {
+        let _preparing = self.preparing.lock().expect("nobody panics while preparing");
+        let mut stock = self.stock();
+        let ready = stock.ready.take_if(|ready| ready.key() != key);
+        stock.spares.extend(ready.map(Spare::from));
+        drop(stock);
+        self.remove_spares_unless(key)
+    }
+
+    fn remove_spares_unless(&self, key: Option<KeyId>) -> Result<(), LogError> {
+        let old: Vec<_> = self.stock().spares.extract_if(.., |spare| spare.key != key).collect();
+        old.iter().try_for_each(|spare| self.remove(&spare.path))
+    }
+
+    /// Whether the disk has room for so many further segments.
+    pub(super) fn has_room_for(&self, segments: u64) -> bool {
+        self.disk.available(&self.dir).is_ok_and(|bytes| bytes >= segments * self.segment_bytes)
     }
 
     /// A segment of just the length for records of `len` bytes.
     fn large(&self, len: u64) -> Result<Segment, LogError> {
-        let Spare { path, file } = self.create()?;
-        let head = self.next_head();
+        let Spare { path, file, .. } = self.create()?;
+        let stream = self.keys.new_stream();
+        let head = self.next_head(stream.as_ref());
         let size = (u64::from(FIRST_RECORD) + len + MARKER_LEN).next_multiple_of(UNIT);
         let written = file
             .preallocate(size)
@@ -196,7 +230,7 @@ impl Pool {
             let _ = self.disk.remove(&path);
             return Err(error);
         }
-        Ok(Segment::new(&head, path, file, size))
+        Ok(Segment::new((&head, stream), path, file, size))
     }
 
     fn create(&self) -> Result<Spare, LogError> {
@@ -205,16 +239,17 @@ impl Pool {
             stock.next_name += 1;
             stock.next_name - 1
         };
-        let path = self.dir.join(format!("{number:08}{SUFFIX}"));
+        let path = self.dir.join(segment::file_name(number));
         let file = self.disk.create(&path).map_err(|error| LogError::io("create", &path, error))?;
-        Ok(Spare { path, file })
+        Ok(Spare { path, file, key: None })
     }
 
-    fn next_head(&self) -> FileHead {
+    fn next_head(&self, stream: Option<&KeyStream>) -> FileHead {
         let mut stock = self.stock();
         let seq = stock.next_seq;
         stock.next_seq = seq.checked_add(1).expect("a log has less than 2^32 segments in its life");
-        FileHead { salt: self.salt, seq, synced: self.synced.load(Ordering::Acquire) }
+        let synced = self.synced.load(Ordering::Acquire);
+        FileHead { salt: self.salt, seq, synced, seal: stream.map(KeyStream::seal) }
     }
 
     /// Makes it durable which files there are.
@@ -225,17 +260,17 @@ impl Pool {
     /// Takes back the file of a dead segment. Returns whether it will be used again; otherwise it
     /// is removed, and whoever still reads it can go on.
     pub(super) fn give_back(&self, segment: Arc<Segment>) -> Result<bool, LogError> {
-        let fits = segment.size == self.segment_bytes;
+        let fits = segment.size == self.segment_bytes && segment.key() == self.keys.current_id();
         match Arc::try_unwrap(segment) {
             // No reader has the segment any more.
-            Ok(Segment { path, file, .. }) => {
+            Ok(segment) => {
                 let mut stock = self.stock();
                 if fits && stock.spares.len() < self.spares_max {
-                    stock.spares.push(Spare { path, file });
+                    stock.spares.push(segment.into());
                     return Ok(true);
                 }
                 drop(stock);
-                self.remove(&path)?;
+                self.remove(&segment.path)?;
             }
             Err(segment) => self.remove(&segment.path)?,
         }

@@ -53,9 +53,14 @@ impl RaftLog {
     /// be written again is not what was written. The log is what it was then, and can be written.
     /// `Io` if a file could not be removed; it will be at the next start.
     pub fn purge(&mut self) -> Result<PurgeReport, LogError> {
+        self.purge_through(0)
+    }
+
+    /// The same, and the segments up to number `unwanted` go however little they waste.
+    pub(super) fn purge_through(&mut self, unwanted: u32) -> Result<PurgeReport, LogError> {
         self.refuse_after_failure()?;
         let mut report = PurgeReport::default();
-        let rewritten = self.rewrite_old(&mut report);
+        let rewritten = self.rewrite_old(unwanted, &mut report);
         self.stats.bytes_rewritten += report.bytes_rewritten;
         // Even if there was no space to write old rows again: what is dead can go, and makes space.
         let oldest = self.oldest_live();
@@ -70,8 +75,8 @@ impl RaftLog {
         rewritten.map(|()| report)
     }
 
-    fn rewrite_old(&mut self, report: &mut PurgeReport) -> Result<(), LogError> {
-        while let Some(oldest) = self.segment_to_rewrite() {
+    fn rewrite_old(&mut self, unwanted: u32, report: &mut PurgeReport) -> Result<(), LogError> {
+        while let Some(oldest) = self.segment_to_rewrite(unwanted) {
             let budget = self.options.rewrite_bytes_max.saturating_sub(report.bytes_rewritten);
             if budget == 0 {
                 report.more = true;
@@ -99,9 +104,9 @@ impl RaftLog {
         live.map_or(self.active.seq, |(seq, _)| *seq)
     }
 
-    /// The oldest segment with live rows, if the log wastes so much that these should be written
-    /// again.
-    fn segment_to_rewrite(&self) -> Option<u32> {
+    /// The oldest segment with live rows, if the segment is unwanted, or the log wastes so much
+    /// that these rows should be written again.
+    fn segment_to_rewrite(&self, unwanted: u32) -> Option<u32> {
         let index = self.index.read().expect(NO_PANIC);
         let full = index.segments.values().filter(|used| used.segment.seq != self.active.seq);
         let full = full.skip_while(|used| used.live_rows == 0);
@@ -109,7 +114,7 @@ impl RaftLog {
         let size: u64 = full.clone().map(|used| used.segment.size).sum();
         let wasted = size.saturating_sub(live);
         let allowed = live.max(2 * self.options.segment_bytes);
-        full.map(|used| used.segment.seq).next().filter(|_| wasted > allowed)
+        full.map(|used| used.segment.seq).next().filter(|seq| wasted > allowed || *seq <= unwanted)
     }
 
     /// Writes live rows of segment `seq` again, about `budget` bytes of them. Returns how many

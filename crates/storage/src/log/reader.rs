@@ -174,11 +174,14 @@ impl Piece {
 
     /// Reads the piece and appends its entries, checked, to `entries`.
     pub(super) fn read(&self, region: RegionId, entries: &mut Vec<Entry>) -> Result<(), ReadError> {
-        let Segment { path, file, .. } = &*self.segment;
+        let Segment { path, file, cipher, .. } = &*self.segment;
         let start = self.start();
         let mut bytes = BytesMut::zeroed((self.end() - start) as usize);
         file.read_at(&mut bytes, u64::from(start))
             .map_err(|source| ReadError::Io { path: path.clone(), source })?;
+        if let Some(cipher) = cipher {
+            cipher.open_entries(&mut bytes, u64::from(start));
+        }
         let bytes = bytes.freeze();
         for (index, slot) in (self.first..).zip(&self.slots) {
             let at = (slot.offset - start) as usize;

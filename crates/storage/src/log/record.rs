@@ -2,14 +2,14 @@
 //!
 //! ```text
 //!    ┌──────────────── head, 40 bytes ────────────────┐┌─ meta ─┐┌─ data ─┐┌ zeros to ┐
-//!    crc  meta crc  meta len  data len  start  synced  oldest  0   rows     entries   8 bytes
-//!    u32  u32       u32       u32       u64    u64     u32   u32
+//!    crc  meta crc  meta len  data len  start  synced  oldest  branch  rows  entries   8 bytes
+//!    u32  u32       u32       u32       u64    u64     u32     u32
 //! ```
 //! All numbers are little endian. `crc` covers the rest of the head and, though they are not
 //! written there, the log's salt and the segment's number: in a file that is used again no old head
 //! passes for a new one. `meta crc` covers the rows; each entry's row has the checksum of its data.
 //! So every byte that matters is covered exactly once, and one entry can be checked without reading
-//! its whole record.
+//! its whole record. `branch` is 0 in a plain record: see `cipher`.
 //!
 //! | row | tag | then |
 //! |---|---|---|
@@ -21,6 +21,8 @@
 //! An entry in a row is its term u64, the checksum of its data u32, and its kind and length in one
 //! u32. The data itself follows the rows, entry by entry in their order.
 
+use std::ops::Range;
+
 use base::{EntryKind, Index, RegionId, Term};
 use crc32fast::Hasher;
 
@@ -28,6 +30,9 @@ use super::batch::{BatchRow, LogBatch};
 
 /// Length of a record's head.
 pub(super) const HEAD_LEN: usize = 40;
+/// Where a head has the checksum of the rows, and the branch.
+pub(super) const META_CRC: Range<usize> = 4..8;
+const BRANCH: Range<usize> = 36..40;
 /// Records begin at multiples of this, counted from the file's start.
 pub(super) const ALIGN: usize = 8;
 /// The largest record.
@@ -100,7 +105,7 @@ impl Head {
 
     fn encode(&self, seed: u32) -> [u8; HEAD_LEN] {
         let mut out = [0; HEAD_LEN];
-        out[4..8].copy_from_slice(&self.meta_crc.to_le_bytes());
+        out[META_CRC].copy_from_slice(&self.meta_crc.to_le_bytes());
         out[8..12].copy_from_slice(&self.meta_len.to_le_bytes());
         out[12..16].copy_from_slice(&self.data_len.to_le_bytes());
         out[16..24].copy_from_slice(&self.start.to_le_bytes());
@@ -129,11 +134,23 @@ impl Head {
             oldest: u32_at(bytes, 32),
         };
         // Cheap tests first: most places that are looked at hold no head.
-        let plausible = head.oldest > 0 && head.synced <= head.start && u32_at(bytes, 36) == 0;
+        let plausible = head.oldest > 0 && head.synced <= head.start;
         let inside = head.record_len() <= room && head.start.checked_add(room).is_some();
         let valid = plausible && inside && u32_at(bytes, 0) == head_crc(bytes, seed);
         valid.then_some(head)
     }
+}
+
+/// The branch in the head of a record.
+pub(super) fn branch(record: &[u8]) -> u32 {
+    u32_at(record, BRANCH.start)
+}
+
+/// Gives the head of a record another branch, and the checksum that fits.
+pub(super) fn set_branch(record: &mut [u8], branch: u32, seed: u32) {
+    record[BRANCH].copy_from_slice(&branch.to_le_bytes());
+    let crc = head_crc(record, seed);
+    record[..4].copy_from_slice(&crc.to_le_bytes());
 }
 
 fn head_crc(head: &[u8], seed: u32) -> u32 {
@@ -158,6 +175,17 @@ pub(super) struct Encoded<'a> {
     pub(super) head: Head,
     /// Long entry data, in order, each with the offset in the encoded bytes at which to insert it.
     pub(super) long: Vec<(usize, &'a [u8])>,
+}
+
+impl Encoded<'_> {
+    /// The bytes of the record in their order. `encoded` is the buffer of [`encode`].
+    pub(super) fn parts<'a>(&'a self, encoded: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
+        let mut taken = 0;
+        let before_each = self.long.iter().flat_map(move |&(place, data)| {
+            [&encoded[std::mem::replace(&mut taken, place)..place], data]
+        });
+        before_each.chain([&encoded[self.long.last().map_or(0, |(place, _)| *place)..]])
+    }
 }
 
 /// Encodes `batch` as one record into `out`, replacing its content. Long entry data is not copied.

@@ -20,6 +20,7 @@ use std::path::Path;
 use std::sync::{Arc, RwLock};
 
 use base::{Index, RegionId};
+use encryption::Keyring;
 
 use crate::disk::Disk;
 
@@ -37,11 +38,12 @@ const FIRST: usize = FIRST_RECORD as usize;
 /// See [`RaftLog::open`].
 pub(super) fn open(
     disk: Arc<dyn Disk>,
+    keys: Arc<Keyring>,
     dir: &Path,
     options: LogOptions,
 ) -> Result<RaftLog, LogError> {
     disk.create_dir(dir).map_err(|error| LogError::io("create", dir, error))?;
-    let mut survey = Survey::of(&*disk, dir)?;
+    let mut survey = Survey::of(&*disk, &keys, dir)?;
     let mut replay = Replay::new(survey.vouched);
     let live = std::mem::take(&mut survey.live);
     let end = replay.run(&live)?;
@@ -53,7 +55,7 @@ pub(super) fn open(
     if let Some(last) = live.last() {
         make_durable(&last.segment, &replay, &end)?;
     }
-    let pool = Arc::new(fill_pool(disk, dir, options, survey, &replay)?);
+    let pool = Arc::new(fill_pool(disk, keys, dir, options, survey, &replay)?);
     let mut log = match live.last() {
         Some(last) => resume(pool, options, replay, last.segment.clone(), &end),
         None => begin(pool, options, replay)?,
@@ -74,7 +76,7 @@ fn renumber_idle(survey: &mut Survey, synced: u64) -> Result<(), LogError> {
         let salt = salt.expect("it has a head, which has the salt");
         idle.seq = survey.next_seq;
         survey.next_seq += 1;
-        let head = FileHead { salt, seq: idle.seq, synced };
+        let head = FileHead { salt, seq: idle.seq, synced, seal: idle.seal };
         let written = idle.file.write_at(&head.encode(), 0).and_then(|()| idle.file.sync_data());
         written.map_err(|error| LogError::io("write", &idle.path, error))?;
     }
@@ -108,6 +110,7 @@ fn make_durable(segment: &Segment, replay: &Replay, end: &End) -> Result<(), Log
 
 fn fill_pool(
     disk: Arc<dyn Disk>,
+    keys: Arc<Keyring>,
     dir: &Path,
     options: LogOptions,
     survey: Survey,
@@ -116,9 +119,9 @@ fn fill_pool(
     let Survey { idle, salt, next_seq, next_name, .. } = survey;
     let mut spares = Vec::new();
     let mut removed = Vec::new();
-    for Idle { path, file, size, .. } in idle {
+    for Idle { path, file, size, seal, .. } in idle {
         if size == options.segment_bytes && spares.len() <= options.spare_segments_max {
-            spares.push(Spare { path, file });
+            spares.push(Spare { path, file, key: seal.map(|seal| seal.key) });
         } else {
             removed.push(path);
         }
@@ -132,7 +135,7 @@ fn fill_pool(
         next_name,
         synced: replay.vouched,
     };
-    let pool = Pool::new(disk, dir, pool);
+    let pool = Pool::new(disk, keys, dir, pool);
     removed.iter().try_for_each(|path| pool.remove(path))?;
     // Their numbers may be used again from here on: a power loss must not bring them back.
     pool.sync_dir()?;
@@ -157,6 +160,8 @@ fn begin(pool: Arc<Pool>, options: LogOptions, replay: Replay) -> Result<RaftLog
         vouched: 0,
         oldest,
         leftover: false,
+        branch: None,
+        renewed: None,
         buffer: Vec::new(),
         failure: None,
         stats: LogStats::default(),
@@ -185,6 +190,8 @@ fn resume(
         vouched,
         oldest,
         leftover: false,
+        branch: None,
+        renewed: None,
         buffer: Vec::new(),
         failure: None,
         stats: LogStats::default(),
@@ -229,7 +236,7 @@ impl Replay {
             // Without a base, or with another: the segment was never written, or all its records
             // are unreadable. The next segment's base tells which.
             if let Some(base) = found.base.filter(|base| *base == self.position) {
-                found.segment.read(&mut bytes)?;
+                found.segment.read_plain(&mut bytes, base)?;
                 end = self.segment(&found.segment, &bytes, base, next);
             }
             if let Some(next) = next.filter(|next| *next != self.position) {

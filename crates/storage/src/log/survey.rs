@@ -4,12 +4,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use encryption::{KeyStream, Keyring, Seal};
+
 use crate::disk::{Disk, DiskFile};
 
 use super::error::{Damage, LogError};
-use super::pool;
 use super::record::{ALIGN, HEAD_LEN, Head};
-use super::segment::{Decoded, FIRST_RECORD, FileHead, Segment};
+use super::segment::{self, Decoded, FIRST_RECORD, FileHead, Segment};
 
 const FIRST: usize = FIRST_RECORD as usize;
 
@@ -30,6 +31,7 @@ pub(super) struct Idle {
     pub(super) size: u64,
     /// Number of the segment it is the file of; 0 if it has no head.
     pub(super) seq: u32,
+    pub(super) seal: Option<Seal>,
 }
 
 /// The files of a log's folder.
@@ -51,7 +53,7 @@ pub(super) struct Survey {
 
 impl Survey {
     /// Looks at every file of `dir` and finds out which segments are needed. Changes nothing.
-    pub(super) fn of(disk: &dyn Disk, dir: &Path) -> Result<Survey, LogError> {
+    pub(super) fn of(disk: &dyn Disk, keys: &Keyring, dir: &Path) -> Result<Survey, LogError> {
         let mut survey = Survey {
             live: Vec::new(),
             idle: Vec::new(),
@@ -61,7 +63,7 @@ impl Survey {
             next_seq: 1,
             next_name: 1,
         };
-        let mut segments = survey.open_all(disk, dir)?;
+        let mut segments = survey.open_all(disk, keys, dir)?;
         segments.sort_by_key(|found| found.segment.seq);
         survey.check_heads(&segments)?;
         survey.find_last(&mut segments)?;
@@ -69,11 +71,16 @@ impl Survey {
         Ok(survey)
     }
 
-    fn open_all(&mut self, disk: &dyn Disk, dir: &Path) -> Result<Vec<Found>, LogError> {
+    fn open_all(
+        &mut self,
+        disk: &dyn Disk,
+        keys: &Keyring,
+        dir: &Path,
+    ) -> Result<Vec<Found>, LogError> {
         let mut segments = Vec::new();
         let names = disk.list(dir).map_err(|error| LogError::io("list", dir, error))?;
         for name in names {
-            let Some(number) = pool::name_number(&name) else { continue };
+            let Some(number) = segment::name_number(&name) else { continue };
             self.next_name = self.next_name.max(number.saturating_add(1));
             let path = dir.join(name);
             let io = |what, error| LogError::io(what, &path, error);
@@ -82,8 +89,12 @@ impl Survey {
             let mut start = vec![0; size.min((FIRST + HEAD_LEN) as u64) as usize];
             file.read_at(&mut start, 0).map_err(|error| io("read", error))?;
             match FileHead::decode(&start[..start.len().min(FIRST)], &path)? {
-                Decoded::Head(head) => segments.push(Found::new(head, path, file, size, &start)),
-                Decoded::Blank => self.add_blank(Idle { path, file, size, seq: 0 })?,
+                Decoded::Head(head) => {
+                    let stream = head.seal.map(|seal| keys.stream(&seal)).transpose();
+                    let stream = stream.map_err(|error| io("decrypt", io::Error::other(error)))?;
+                    segments.push(Found::new((head, stream), path, file, size, &start));
+                }
+                Decoded::Blank => self.add_blank(Idle { path, file, size, seq: 0, seal: None })?,
                 Decoded::Damaged => return Err(damaged(&path, 0, "the head is unreadable")),
             }
         }
@@ -167,13 +178,13 @@ impl Survey {
 impl Found {
     /// `start` are the file's first bytes, up to behind the head of the first record.
     fn new(
-        head: FileHead,
+        (head, stream): (FileHead, Option<KeyStream>),
         path: PathBuf,
         file: Arc<dyn DiskFile>,
         size: u64,
         start: &[u8],
     ) -> Self {
-        let segment = Segment::new(&head, path, file, size);
+        let segment = Segment::new((&head, stream), path, file, size);
         let room = size.saturating_sub(FIRST as u64);
         let first = start.get(FIRST..).and_then(|bytes| Head::decode(bytes, room, segment.seed));
         let base = first.map(|head| head.start);
@@ -182,7 +193,8 @@ impl Found {
 
     fn into_idle(self) -> Idle {
         let Segment { path, file, size, seq, .. } = &*self.segment;
-        Idle { path: path.clone(), file: file.clone(), size: *size, seq: *seq }
+        let seal = self.segment.seal();
+        Idle { path: path.clone(), file: file.clone(), size: *size, seq: *seq, seal }
     }
 }
 
@@ -190,6 +202,21 @@ impl Segment {
     /// Reads the whole file into `bytes`.
     pub(super) fn read(&self, bytes: &mut Vec<u8>) -> Result<(), LogError> {
         read_whole(&self.path, &*self.file, self.size, bytes)
+    }
+
+    /// Reads and decrypts the records. `base` is the log position of the first record.
+    pub(super) fn read_plain(&self, bytes: &mut Vec<u8>, base: u64) -> Result<(), LogError> {
+        self.read(bytes)?;
+        let Some(cipher) = &self.cipher else { return Ok(()) };
+        let mut records = Vec::new();
+        each_head(bytes, FIRST, self.seed, Some(base), |at, head| {
+            records.push(at..at + head.record_len() as usize);
+        });
+        for record in records {
+            let offset = record.start as u64;
+            cipher.open_record(&mut bytes[record], offset, self.seed);
+        }
+        Ok(())
     }
 }
 

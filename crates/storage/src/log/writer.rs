@@ -1,9 +1,11 @@
 //! The log's one writer.
 
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
 
 use base::{Index, RegionId, Term};
+use encryption::{KeyId, Keyring};
 
 use crate::disk::Disk;
 
@@ -42,6 +44,10 @@ pub struct RaftLog {
     /// Whether a write failed for lack of space. There may be a whole record at `offset` then,
     /// which does not count.
     pub(super) leftover: bool,
+    /// The branch of the key stream for the next records; `None` if a new branch is due.
+    pub(super) branch: Option<NonZeroU32>,
+    /// The key that all files are known to have.
+    pub(super) renewed: Option<Option<KeyId>>,
     pub(super) buffer: Vec<u8>,
     pub(super) failure: Option<Failure>,
     pub(super) stats: LogStats,
@@ -59,8 +65,18 @@ impl RaftLog {
     ///
     /// Errors: `Damaged`, `Newer`, `Foreign`, `Io`, and `Full` for a new log.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, options: LogOptions) -> Result<RaftLog, LogError> {
+        Self::open_with_keys(disk, Arc::default(), dir, options)
+    }
+
+    /// The same for a log whose new segments get the current key of `keys`.
+    pub fn open_with_keys(
+        disk: Arc<dyn Disk>,
+        keys: Arc<Keyring>,
+        dir: &Path,
+        options: LogOptions,
+    ) -> Result<RaftLog, LogError> {
         options.check();
-        recover::open(disk, dir, options)
+        recover::open(disk, keys, dir, options)
     }
 
     /// Appends a batch: one write of the file. Readers see it at once; it is durable after the next
@@ -168,7 +184,7 @@ impl RaftLog {
         let record = record::encode(batch, resets, head, self.active.seed, &mut self.buffer);
         assert_eq!(record.head.record_len(), len, "a record has the length it was given room for");
         if let Err(error) = self.write_parts(&record) {
-            self.leftover = true;
+            (self.leftover, self.branch) = (true, None);
             return Err(match LogError::io("write", &self.active.path, error) {
                 LogError::Io { source, .. } => self.fail("write", source),
                 full => full,
@@ -185,30 +201,36 @@ impl RaftLog {
 
     /// Writes what is in `buffer`, and long data between. A crash may leave any part of it, as it
     /// may of a single write.
-    fn write_parts(&self, record: &Encoded<'_>) -> std::io::Result<()> {
-        let file = &self.active.file;
+    fn write_parts(&mut self, record: &Encoded<'_>) -> std::io::Result<()> {
+        let Segment { file, cipher, seed, .. } = &*self.active;
         let mut offset = self.offset;
-        let mut written = 0;
-        for &(place, data) in &record.long {
-            file.write_at(&self.buffer[written..place], offset)?;
-            offset += (place - written) as u64;
-            file.write_at(data, offset)?;
-            offset += data.len() as u64;
-            written = place;
+        if let Some(cipher) = cipher.as_ref().filter(|_| record.head.meta_len > 0) {
+            let branch = *self.branch.get_or_insert_with(|| self.pool.keys.new_branch());
+            let mut bytes = Vec::with_capacity(record.head.record_len() as usize);
+            record.parts(&self.buffer).for_each(|part| bytes.extend_from_slice(part));
+            cipher.close_record(&mut bytes, offset, branch, *seed);
+            return file.write_at(&bytes, offset);
         }
-        file.write_at(&self.buffer[written..], offset)
+        for part in record.parts(&self.buffer) {
+            file.write_at(part, offset)?;
+            offset += part.len() as u64;
+        }
+        Ok(())
     }
 
-    /// Goes on to a new segment if a record of `len` bytes does not fit the active one. All of the
-    /// old one is durable before anything is written to the new one.
+    /// Goes on to a new segment if a record of `len` bytes does not fit the active one.
     fn make_room(&mut self, len: u64) -> Result<(), LogError> {
-        if self.leftover {
-            self.cover_leftover()?;
-        }
+        self.cover_leftover()?;
         let reserve = if len == MARKER_LEN { 0 } else { MARKER_LEN };
         if self.offset + len + reserve <= self.active.size {
             return Ok(());
         }
+        self.begin_segment(len)
+    }
+
+    /// Goes on to a segment with room for `len` bytes. All of the old segment is durable before
+    /// anything is written to the new one.
+    pub(super) fn begin_segment(&mut self, len: u64) -> Result<(), LogError> {
         let next = Arc::new(self.pool.take(self.active.seq, len)?);
         self.sync()?;
         self.index.write().expect(NO_PANIC).add_segment(next.clone());
@@ -220,9 +242,8 @@ impl RaftLog {
 
     /// Puts a record without rows over what a failed write may have left, durably, so that no crash
     /// brings it back once anything was written after it.
-    fn cover_leftover(&mut self) -> Result<(), LogError> {
-        self.leftover = false;
-        if self.offset + MARKER_LEN > self.active.size {
+    pub(super) fn cover_leftover(&mut self) -> Result<(), LogError> {
+        if !std::mem::take(&mut self.leftover) || self.offset + MARKER_LEN > self.active.size {
             return Ok(());
         }
         self.write_record(&LogBatch::new(), &[])?;

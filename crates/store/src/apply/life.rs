@@ -12,7 +12,6 @@ use storage::keys;
 
 use super::stage::put_tombstone;
 use super::{Applied, Applier, ApplyOutbox, ApplyRegion, Milestone};
-use crate::Fatal;
 use crate::codec::states::{self, ApplyState, LocalState};
 use crate::command::members;
 use crate::consistency::ComputeHash;
@@ -20,6 +19,7 @@ use crate::job::Job;
 use crate::merge::{Absorbed, MergeState};
 use crate::snapshot::{BUILDS_MAX, BuildSnapshot, CancelToken};
 use crate::start::bootstrap;
+use crate::{Fatal, SystemChange};
 
 /// A snapshot that replaces what a replica holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,6 +127,7 @@ impl Applier {
         self.batch.put(Cf::Raft, &keys::apply_state_key(id), &state);
         self.batch.put(Cf::Raft, &keys::snapshot_raft_state_key(id), &installation.raft_state);
         self.unsynced.push(installation.milestone(Milestone::Applying));
+        self.feed(id, |_| SystemChange::Replacing);
         self.write(out)
     }
 
@@ -189,6 +190,7 @@ impl Applier {
             }
         }
         self.unsynced.push(Applied::milestone(region.id, Milestone::Destroyed(peer)));
+        self.feed(region.id, |_| SystemChange::Gone);
         self.write(out)
     }
 

@@ -33,7 +33,7 @@ mod turns;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use base::{Entry, EntryKind, Epoch, Index, KeyRange, PeerId, Region, RegionId, Term};
+use base::{Entry, EntryKind, Epoch, Index, KeyRange, PeerId, Region, RegionId, Term, TimeStamp};
 use raft::LogPos;
 use storage::engine::{Cf, Engine, WriteBatch};
 use storage::keys;
@@ -48,9 +48,10 @@ use crate::import::{ImportFolder, ImportedFile};
 use crate::job::Job;
 use crate::layout::{Divided, Part};
 use crate::merge::{Absorbed, MergeState};
+use crate::read::taps::{Deed, EntryWrites, Tapped, Taps};
 use crate::request::{ReplyTo, WriteResult};
 use crate::snapshot::CancelToken;
-use crate::{Fatal, RegionError};
+use crate::{Fatal, RegionError, SystemChange, SystemFeed};
 
 pub use life::Installation;
 
@@ -134,7 +135,11 @@ impl ApplyInput {
     /// a few writes on a follower: no caller waits and no region changes. Code that waits for the
     /// applied index must have the input applied at once.
     pub fn can_wait(&self) -> bool {
-        let Self::Apply(ApplyTask { entries, waiting, .. }) = self else { return false };
+        let Self::Apply(ApplyTask { region_id, entries, waiting }) = self else { return false };
+        // Watches of etcd's keys wait for the system region.
+        if region_id.is_system() {
+            return false;
+        }
         let is_small = entries.iter().map(|entry| entry.data.len()).sum::<usize>() <= FEW_BYTES;
         let writes = |entry: &Entry| entry.kind == EntryKind::Normal && is_writes(&entry.data);
         waiting.is_empty() && is_small && entries.iter().all(writes)
@@ -211,6 +216,17 @@ impl ApplyRegion {
         Applied { index, term: self.term, truncated, ..notice }
     }
 
+    /// The effect on the data of the entry just staged. `flashback` is the region's from before.
+    fn deed(&self, entry: &Entry, flashback: Option<TimeStamp>) -> Option<Deed> {
+        if entry.kind == EntryKind::Normal && is_writes(&entry.data) {
+            Some(Deed::Wrote(EntryWrites(entry.data.clone())))
+        } else if self.imports.is_some() {
+            Some(Deed::Ingested)
+        } else {
+            (self.region.flashback != flashback).then_some(Deed::Flashback(self.region.flashback))
+        }
+    }
+
     fn pos(&self) -> LogPos {
         LogPos { index: self.state.applied, term: self.term }
     }
@@ -248,6 +264,12 @@ pub struct Applier {
     members_changed: bool,
     replies: Vec<(ReplyTo, WriteResult)>,
     keys_written: u64,
+    feed: Option<SystemFeed>,
+    /// Changes of the system region, which go into the feed when the batch is written.
+    unfed: Vec<SystemChange>,
+    taps: Taps,
+    /// Entries of other regions, which go into the taps when the batch is written.
+    untapped: Vec<Tapped>,
 }
 
 impl Applier {
@@ -270,7 +292,26 @@ impl Applier {
             members_changed: false,
             replies: Vec::new(),
             keys_written: 0,
+            feed: None,
+            unfed: Vec::new(),
+            taps: Taps::default(),
+            untapped: Vec::new(),
         }
+    }
+
+    /// Sends the changes of the system region to `feed`.
+    pub fn with_feed(self, feed: SystemFeed) -> Self {
+        Self { feed: Some(feed), ..self }
+    }
+
+    /// Sends the entries of all other regions to `taps`.
+    pub fn with_taps(self, taps: Taps) -> Self {
+        Self { taps, ..self }
+    }
+
+    /// Notes a step in the life of a replica, if it is that of the system region.
+    fn feed(&mut self, id: RegionId, change: impl FnOnce(&dyn Engine) -> SystemChange) {
+        self.unfed.extend(id.is_system().then(|| change(&*self.engine)));
     }
 
     /// Keys written so far: a counter for the driver to export.
@@ -327,14 +368,14 @@ impl Applier {
         let id = region.region.id;
         let old = self.regions.insert(id, region);
         assert!(old.is_none(), "region {id} is applied already");
+        self.feed(id, |engine| SystemChange::Whole(engine.snapshot()));
     }
 
     fn apply(&mut self, task: ApplyTask, out: &mut ApplyOutbox) -> Result<(), Fatal> {
         let id = task.region_id;
         let Some(mut region) = self.regions.get_mut(&id).filter(|region| !region.removed) else {
             // The entries are committed and other replicas apply them; the result is unknown here.
-            let late = task.waiting.into_iter().flat_map(|waiting| waiting.replies);
-            self.replies.extend(late.map(|reply| (reply, Err(RegionError::Undetermined))));
+            self.replies.extend(undetermined(task.waiting));
             return Ok(());
         };
         if let Some(paused) = &mut region.paused {
@@ -343,7 +384,7 @@ impl Applier {
         }
         let mut waiting = task.waiting.into_iter().peekable();
         for (at, entry) in task.entries.iter().enumerate() {
-            let next = region.state.applied + 1;
+            let (next, flashback) = (region.state.applied + 1, region.region.flashback);
             assert_eq!(entry.index, next, "region {id}: entries are applied in order");
             let mut result = region
                 .stage(entry, &*self.engine, &mut self.batch)
@@ -358,19 +399,23 @@ impl Applier {
                 result = taken;
                 region = self.regions.get_mut(&id).expect("it takes over, and stays");
             }
+            let deed = region.deed(entry, flashback).filter(|_| result.is_ok());
             if let Some(import) = region.imports.take() {
                 self.import(id, import, out)?;
                 region = self.regions.get_mut(&id).expect("no entry has removed it");
             }
-            region.state.applied = entry.index;
-            region.term = entry.term;
+            match deed {
+                Some(_) if id.is_system() => self.unfed.extend(SystemChange::rows_of(entry)),
+                Some(deed) => self.untapped.push(Tapped { region: id, index: entry.index, deed }),
+                None => {}
+            }
+            (region.state.applied, region.term) = (entry.index, entry.term);
             while let Some(proposal) = waiting.next_if(|w| w.index <= entry.index) {
                 self.replies.extend(answers(id, proposal, entry, &result));
             }
             region.state.commit = (entry.index, entry.term);
             if region.removed {
-                let late = waiting.by_ref().flat_map(|waiting| waiting.replies);
-                self.replies.extend(late.map(|reply| (reply, Err(RegionError::Undetermined))));
+                self.replies.extend(undetermined(waiting.by_ref()));
                 break;
             }
             if region.hash_asked.is_some() {
@@ -380,10 +425,7 @@ impl Applier {
                 region = self.regions.get_mut(&id).expect("no entry has removed it");
             }
         }
-        assert!(
-            waiting.peek().is_none(),
-            "region {id}: a caller waits for an entry not in its task"
-        );
+        assert!(waiting.peek().is_none(), "region {id}: a caller waits for an entry of no task");
         if !task.entries.is_empty() && self.staged.last() != Some(&id) {
             self.staged.push(id);
         }
@@ -402,6 +444,14 @@ impl Applier {
             self.engine.write(&self.batch).map_err(|cause| Fatal::engine(&cause))?;
             self.batch.clear();
         }
+        let is_gone = |id: &RegionId| id.is_system() && self.regions[id].removed;
+        self.unfed.extend(self.staged.iter().any(is_gone).then_some(SystemChange::Gone));
+        match &self.feed {
+            Some(feed) if !self.unfed.is_empty() => feed.send(self.unfed.drain(..)),
+            _ => self.unfed.clear(),
+        }
+        self.taps.send(&self.untapped);
+        self.untapped.clear();
         out.replies.append(&mut self.replies);
         for id in std::mem::take(&mut self.staged) {
             let region = self.regions.get_mut(&id).expect("it was staged");
@@ -425,6 +475,14 @@ impl Applier {
         }
         Ok(())
     }
+}
+
+/// The answers for callers whose entries this replica will not apply.
+fn undetermined(
+    late: impl IntoIterator<Item = Waiting>,
+) -> impl Iterator<Item = (ReplyTo, WriteResult)> {
+    let replies = late.into_iter().flat_map(|waiting| waiting.replies);
+    replies.map(|reply| (reply, Err(RegionError::Undetermined)))
 }
 
 /// The replies to callers that wait for `entry`, or for a proposal replaced by `entry`.

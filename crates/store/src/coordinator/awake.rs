@@ -8,8 +8,8 @@
 //! | installing | replicas with a snapshot on its way in | when it is in |
 //!
 //! A replica is sorted anew at the end of each turn in which it was touched, as nothing happens to
-//! it otherwise. Leaders that sleep still repeat their reports to placement: once in a while a
-//! few of them, so that each has its turn within an interval.
+//! it otherwise. Leaders that sleep still repeat their reports to placement, and followers remind
+//! their leaders: once in a while a few of them, so that each has its turn within an interval.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -188,6 +188,7 @@ impl Coordinator {
             // It may have left in this turn.
             let Some(replica) = self.replicas.get_mut(&id) else { continue };
             replica.report_again(now, &self.config, out);
+            out.send.extend(replica.reminder());
             if !id.is_system() && replica.wants_look(now, &self.checks.config) {
                 self.checks.waiting.insert(id);
             }

@@ -70,6 +70,15 @@ impl OpenClaim {
     pub fn region(&self) -> &Arc<Region> {
         &self.view.region
     }
+
+    /// Whether the stores of `by` are a quorum with this store.
+    pub fn has_quorum(&self, by: &BTreeSet<StoreId>) -> bool {
+        let region = &self.view.region;
+        members::conf_of(region).has_quorum(|id: PeerId| {
+            let peer = region.peer(id).expect("raft's members are the region's");
+            id == self.claim.peer || by.contains(&peer.store_id)
+        })
+    }
 }
 
 impl RegionViews {
@@ -113,12 +122,7 @@ impl RegionViews {
     /// that was lowered to `ts` for locks. If they are a quorum with this store, `ts` is safe.
     /// Returns whether they are.
     pub fn confirm_claim(&self, claim: &OpenClaim, ts: TimeStamp, by: &BTreeSet<StoreId>) -> bool {
-        let region = &claim.view.region;
-        let agrees = |id: PeerId| {
-            let peer = region.peer(id).expect("raft's members are the region's");
-            id == claim.claim.peer || by.contains(&peer.store_id)
-        };
-        let confirmed = members::conf_of(region).has_quorum(agrees);
+        let confirmed = claim.has_quorum(by);
         if confirmed {
             self.safe_times().learn(&claim.view, SafePoint { ts, applied: claim.applied });
         }

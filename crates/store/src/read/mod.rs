@@ -4,7 +4,7 @@
 //! finds regions by id or, through `ranges`, by key. A reader takes a `permit` from that table,
 //! reads the engine, and has the permit checked again. A permit rests on the leader's `lease`, on a
 //! read index (`replica/reads.rs`), or, for a stale read, on a `safe_time` that leaders establish
-//! by `claims`.
+//! by `claims`. Listeners to changes read applied entries from `taps`.
 //!
 //! The tables of views and of safe times are shared between threads, and each has a lock.
 
@@ -13,6 +13,7 @@ mod lease;
 mod permit;
 mod ranges;
 mod safe_time;
+pub mod taps;
 mod view;
 mod views;
 

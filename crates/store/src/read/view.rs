@@ -60,11 +60,14 @@ impl RequestHeader {
         Self { region_id, peer, epoch: Some(epoch), term: 0, purpose: Purpose::Any }
     }
 
-    /// The addressee of a client's request. Omitted fields match no replica.
+    /// The addressee of a client's request. Omitted fields match no replica, and neither does the
+    /// system region: its rows, users and roles among them, are not for clients.
     pub fn of(context: &kvrpcpb::Context) -> Self {
         let peer = context.peer.unwrap_or_default();
         Self {
-            region_id: RegionId(context.region_id),
+            region_id: Some(RegionId(context.region_id))
+                .filter(|id| !id.is_system())
+                .unwrap_or_default(),
             peer: Peer::voter(PeerId(peer.id), StoreId(peer.store_id)),
             epoch: context.region_epoch.as_ref().map(proto::epoch_from_proto),
             term: context.term,

@@ -10,8 +10,9 @@ use base::{HeldRecords, KeyRange, PeerRole, Region, RegionId, StoreId, TimeStamp
 use super::ranges::Ranges;
 use super::safe_time::SafeTimes;
 use super::view::{RegionView, RequestHeader};
-use crate::RegionError;
 use crate::layout::place_of;
+use crate::read::taps::Taps;
+use crate::{RegionError, SystemFeed};
 
 /// Regions that an error names at most.
 const SIBLINGS_MAX: usize = 16;
@@ -37,6 +38,8 @@ pub struct RegionViews {
     newest_record: AtomicU64,
     undated_records: AtomicU64,
     safe_times: SafeTimes,
+    system_feed: SystemFeed,
+    taps: Taps,
 }
 
 /// Aligned so that two slots share no line of a processor's cache.
@@ -48,6 +51,8 @@ struct Slot {
     account: Account,
     /// How often a view was written.
     changes: AtomicU64,
+    /// How often a view came, went, or changed in something that a claim rests on.
+    turnovers: AtomicU64,
 }
 
 /// The state that changes with a region's descriptor, under a single lock, so that a region with a
@@ -78,6 +83,8 @@ impl RegionViews {
             newest_record: AtomicU64::new(0),
             undated_records: AtomicU64::new(0),
             safe_times: SafeTimes::default(),
+            system_feed: SystemFeed::default(),
+            taps: Taps::default(),
         }
     }
 
@@ -140,6 +147,22 @@ impl RegionViews {
     /// Up to which timestamps the replicas here know everything.
     pub fn safe_times(&self) -> &SafeTimes {
         &self.safe_times
+    }
+
+    /// The feed for the appliers to [fill](crate::Applier::with_feed).
+    pub fn system_feed(&self) -> &SystemFeed {
+        &self.system_feed
+    }
+
+    /// The taps for the appliers to [fill](crate::Applier::with_taps).
+    pub fn taps(&self) -> &Taps {
+        &self.taps
+    }
+
+    /// A counter that stands still while no replica here comes or goes, and none changes its term,
+    /// leader or descriptor. So long all [claims](Self::claims) and their answers stay the same.
+    pub fn turnovers(&self) -> u64 {
+        self.slots.iter().map(|slot| slot.turnovers.load(Ordering::SeqCst)).sum()
     }
 
     /// The region's view, if it has a replica here.
@@ -280,6 +303,7 @@ impl RegionViews {
 
     fn hide(&self, published: &mut Published, region: RegionId) {
         self.slot(region).write().remove(&region);
+        self.slot(region).turnovers.fetch_add(1, Ordering::SeqCst);
         published.shown.remove(&region);
         published.ranges.remove(region);
         published.awaiting_leader.remove(&region);
@@ -338,7 +362,12 @@ impl RegionViews {
 impl Slot {
     fn new() -> Self {
         let account = Account::new("views");
-        Self { views: RwLock::default(), account, changes: AtomicU64::new(0) }
+        Self {
+            views: RwLock::default(),
+            account,
+            changes: AtomicU64::new(0),
+            turnovers: AtomicU64::new(0),
+        }
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, BTreeMap<RegionId, Arc<RegionView>>> {
@@ -349,6 +378,10 @@ impl Slot {
         let id = view.region.id;
         let old = self.account.hold(self.write()).insert(id, view.clone());
         self.changes.fetch_add(1, Ordering::Release);
+        let standing = |of: &RegionView| (of.term, of.leader, of.serves_reads, of.region.epoch);
+        if old.as_deref().map(standing) != Some(standing(view)) {
+            self.turnovers.fetch_add(1, Ordering::SeqCst);
+        }
         if let Some(old) = old.filter(|old| old.peer.id == view.peer.id) {
             let is_behind = view.region.epoch.is_behind(&old.region.epoch);
             assert!(!is_behind, "region {id}: epoch went back");

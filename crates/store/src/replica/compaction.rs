@@ -24,6 +24,10 @@ use crate::config::ShardConfig;
 use crate::outbox::Outbox;
 use crate::request::{RegionRequest, ReplyTo};
 
+/// The system region keeps so many times its limits for a living member. The region is never split,
+/// so its snapshot may have gigabytes of etcd's keys.
+const SYSTEM_PATIENCE: u64 = 16;
+
 /// The members for which a compaction leaves entries that they lack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Leave {
@@ -44,8 +48,9 @@ pub(super) struct Compaction {
     truncated: (Index, Term),
     /// The log has gone up to this index.
     cut: Index,
-    /// Bytes appended since the last compaction was proposed, and that compaction's term and index.
+    /// Bytes appended since the last compaction was proposed here, or another leader's was applied.
     log_bytes: u64,
+    /// The term and index of the last compaction that was proposed here.
     asked: (Term, Index),
 }
 
@@ -69,6 +74,9 @@ impl Compaction {
     }
 
     pub(super) fn applied(&mut self, truncated: (Index, Term)) {
+        if truncated.0 > self.truncated.0.max(self.asked.1) {
+            self.log_bytes = 0;
+        }
         self.truncated = truncated;
     }
 
@@ -114,7 +122,8 @@ impl Replica {
         if !over(1) {
             return self.announce_log_start(config, out);
         }
-        let index = self.compactable(if over(2) { Leave::Fed } else { Leave::Living });
+        let patience = if self.region.id.is_system() { SYSTEM_PATIENCE } else { 2 };
+        let index = self.compactable(if over(patience) { Leave::Fed } else { Leave::Living });
         let freed = index.saturating_sub(self.compaction.truncated.0);
         if freed > 0 && index > self.compact_asked() && freed * 2 >= entries {
             self.propose_compaction(index, Vec::new(), out);

@@ -205,6 +205,9 @@ impl Replica {
             // This region's keys may already be written through the merge target.
             return;
         }
+        if self.is_overfed_by(&message.message.body) {
+            return;
+        }
         match self.node.step(message.message) {
             Ok(()) => {}
             Err(error @ raft::StepError::TwoLeaders { .. }) => {
@@ -214,8 +217,12 @@ impl Replica {
         }
     }
 
-    /// Notes a peer that is, or was, a member.
+    /// Notes a peer that is, or was, a member. The hint shows that this replica is behind, so a
+    /// sleeping replica wakes and asks the members.
     pub(crate) fn contact(&mut self, peer: Peer) {
+        if self.is_quiet() {
+            self.wake();
+        }
         if self.contacts.peer(peer.id).is_none() {
             self.contacts.heard(peer, 0);
         }

@@ -24,6 +24,9 @@ const HELD_BYTES_MAX: usize = 64 << 10;
 /// Writes are refused while more than this waits to be applied: the engine cannot keep up.
 const APPLYING_BYTES_MAX: usize = 64 << 20;
 
+/// A follower of the system region takes no entries while more than this waits to be applied.
+const SYSTEM_APPLYING_BYTES_MAX: usize = 16 << 20;
+
 /// The proposals of a replica, by stage.
 #[derive(Default)]
 pub(super) struct Proposals {
@@ -68,6 +71,14 @@ impl Replica {
             Ok(()) => self.proposals.queue.push(proposal),
             Err(error) => out.replies.push((proposal.reply, Err(error))),
         }
+    }
+
+    /// Whether a message's entries count as lost, so that the leader sends them again. A follower
+    /// of the system region may soon lead, and timestamps would then wait for its backlog.
+    pub(super) fn is_overfed_by(&self, body: &raft::Body) -> bool {
+        self.proposals.applying_bytes > SYSTEM_APPLYING_BYTES_MAX
+            && self.region.id.is_system()
+            && matches!(body, raft::Body::Append { entries, .. } if !entries.is_empty())
     }
 
     fn check(&self, proposal: &Proposal) -> Result<(), RegionError> {
@@ -213,7 +224,11 @@ impl Replica {
             let parts = together.into_iter().map(|proposal| (proposal.writes, proposal.reply));
             let (writes, replies) = parts.unzip();
             let entry = command::encode_writes(self.region.epoch, flashback, writes);
-            let proposed = self.node.propose_quietly(entry);
+            // Followers tell watches of the system region's rows, so they hear of a commit at once.
+            let proposed = match self.region.id.is_system() {
+                true => self.node.propose(entry),
+                false => self.node.propose_quietly(entry),
+            };
             self.await_entry(proposed, replies, out);
         }
     }

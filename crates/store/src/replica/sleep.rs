@@ -5,10 +5,12 @@
 //! when another store that matters to it is silent (`store_wide/liveness.rs`).
 
 use base::StoreId;
+use raft::Body;
 
 use super::Replica;
 use crate::command::members;
 use crate::config::ShardConfig;
+use crate::messages::RaftMessage;
 
 /// Counters that change with any activity in a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -47,6 +49,17 @@ impl Replica {
         let leader = self.node.leader()?;
         let known = self.region.peer(leader).or_else(|| self.contacts.peer(leader));
         known.copied().filter(|peer| peer.store_id != self.peer.store_id)
+    }
+
+    /// A sleeping follower may have missed its removal, or a merge, in a moment too short for a
+    /// store to seem silent. So the follower repeats its answer to the first round of the term: a
+    /// sleeping leader sleeps on, and the leader's store answers a sender that is no member.
+    pub(crate) fn reminder(&self) -> Option<RaftMessage> {
+        let leader = self.leader_heard()?;
+        let answer = Body::HeartbeatResponse { round: 1 };
+        let term = self.node.term();
+        let notice = RaftMessage::notice(self.region.id, self.peer, leader, term, answer);
+        Some(RaftMessage { epoch: self.region.epoch, ..notice })
     }
 
     /// Counts the ticks of the store that have passed during the sleep, up to `now`: promises to

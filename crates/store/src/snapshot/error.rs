@@ -86,6 +86,9 @@ impl SnapshotError {
         if error.kind() == io::ErrorKind::NotFound {
             return Self::Missing(path.to_owned());
         }
+        if error.kind() == io::ErrorKind::InvalidData {
+            return Self::Data { what: path.display().to_string(), cause: error.to_string() };
+        }
         let full = matches!(
             error.kind(),
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge

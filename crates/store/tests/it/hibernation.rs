@@ -46,9 +46,10 @@ fn ticks_to_serve(cluster: &mut Cluster, most: u32) -> u32 {
 #[test]
 fn an_idle_group_says_nothing() {
     let (mut cluster, _) = sleeping(3);
-    let (messages, signs) = cluster.said;
+    let ((messages, signs), reminders) = (cluster.said, cluster.reminders);
     cluster.ticks(300);
     assert_eq!(cluster.said.0, messages, "no heartbeats");
+    assert_eq!(cluster.reminders - reminders, 2 * 15, "each follower, once in 20 ticks");
     // Each of the two pairs with the leader's store, both ways, every three ticks.
     let signs = cluster.said.1 - signs;
     assert!((4 * 95..=4 * 101).contains(&signs), "{signs} signs of life");
@@ -320,15 +321,15 @@ fn a_replica_removed_in_its_sleep_makes_room_for_a_part_of_the_region() {
         assert!(slot.is_ok(), "{:?}", slot.answer());
     };
     change(&mut cluster, REGION, remove(100 + store.0));
-    cluster.deaf.clear();
     cluster.ticks(300);
-    assert!(cluster.node(store.0).views.get(REGION).is_some(), "it sleeps on");
     let view = cluster.view(leader, REGION);
     let cuts = vec![cut(&view.region, b"m", 60)];
     let split =
         store::SplitRequest { header: header_of(&view), cuts, reply: Slot::default().reply() };
     cluster.nodes[leader].inbox.push(ShardInput::Split(split));
     cluster.ticks(10);
+    assert!(cluster.node(store.0).views.get(REGION).is_some(), "it sleeps on");
+    cluster.deaf.clear();
     change(&mut cluster, RegionId(60), learner(699, store.0));
     cluster.ticks(200);
     assert!(cluster.node(store.0).views.get(RegionId(60)).is_some(), "the old one is in the way");

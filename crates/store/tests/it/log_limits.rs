@@ -5,8 +5,8 @@ use pontoon_store as store;
 use std::io::ErrorKind;
 use std::sync::Arc;
 
-use crate::common::{Cluster, Machine, Node, REGION, TICK, learner, region_on};
-use base::{Entry, EntryKind, Epoch, Instant};
+use crate::common::{Cluster, Machine, Node, REGION, TICK, header_of, learner, region_on};
+use base::{Entry, EntryKind, Epoch, Instant, Region, RegionId};
 use bytes::Bytes;
 use prost::Message;
 use proto::raft_cmdpb;
@@ -45,13 +45,35 @@ fn a_log_shrinks_by_its_bytes() {
     assert_eq!(cluster.snapshots, [], "nobody lacked what went");
 }
 
-/// Runs the stores for a tick without finishing any long job.
-fn turn_without_jobs(cluster: &mut Cluster) {
+/// A new leader that counted every byte since its start would forget the log at once.
+#[test]
+fn a_leader_that_was_away_for_a_moment_needs_no_snapshot() {
+    let config = ShardConfig { log_bytes_max: 64 << 10, ..ShardConfig::default() };
+    let mut cluster = Cluster::with(3, 3, config);
+    let first = cluster.leader() as u64 + 1;
+    for i in 0..20u8 {
+        cluster.put(REGION, &[i], &vec![i; 16 << 10]);
+        cluster.ticks(2);
+    }
+    cluster.stop(first, None);
+    cluster.ticks(100);
+    cluster.put(REGION, b"k", b"v");
+    cluster.ticks(20);
+    cluster.start(first);
+    cluster.ticks(50);
+    cluster.check_equal(REGION);
+    assert_eq!(cluster.snapshots, []);
+}
+
+/// Runs the stores for a tick without finishing any long job. The `stalled` store applies nothing.
+fn turn_without_jobs(cluster: &mut Cluster, stalled: Option<usize>) {
     for _ in 0..8 {
-        for node in &mut cluster.nodes {
+        for (at, node) in cluster.nodes.iter_mut().enumerate() {
             node.turn_shard(cluster.now);
             node.turn_log();
-            node.turn_applier();
+            if stalled != Some(at) {
+                node.turn_applier();
+            }
             cluster.wire.extend(node.sent.drain(..));
             cluster.credits.extend(node.credits.drain(..));
         }
@@ -74,7 +96,7 @@ fn a_new_replica_catches_up_while_much_is_written() {
         for _ in 0..3 {
             drop(cluster.node(1).put(b"k", &[i]));
         }
-        turn_without_jobs(&mut cluster);
+        turn_without_jobs(&mut cluster, None);
         if i % 10 == 9 {
             cluster.nodes.iter_mut().for_each(Node::run_job);
         }
@@ -82,6 +104,30 @@ fn a_new_replica_catches_up_while_much_is_written() {
     assert_eq!(cluster.snapshots.len(), 1, "it needs what the log forgot, again and again");
     cluster.ticks(5);
     cluster.check_equal(REGION);
+}
+
+#[test]
+fn a_stalled_follower_of_the_system_region_holds_little_and_needs_no_snapshot() {
+    const SYSTEM: RegionId = RegionId::SYSTEM;
+    let config = ShardConfig { log_bytes_max: 4 << 20, ..ShardConfig::default() };
+    let mut cluster = Cluster::around(&Region { id: SYSTEM, ..region_on(&[1, 2, 3]) }, 3, config);
+    let leader = cluster.leader_of(SYSTEM);
+    let stalled = (leader + 1) % 3;
+    for i in 0..40u8 {
+        cluster.now = cluster.now + TICK;
+        let mut writes = Writes::new();
+        writes.put(Cf::Default, &[i], &vec![i; 1 << 20]);
+        let header = header_of(&cluster.view(leader, SYSTEM));
+        let put = cluster.nodes[leader].propose(header, writes);
+        turn_without_jobs(&mut cluster, Some(stalled));
+        assert!(put.is_ok(), "the other two are a majority");
+    }
+    let last = cluster.nodes[stalled].machine.open_log_reader().last_index(SYSTEM);
+    let waiting = last - cluster.view(stalled, SYSTEM).applied;
+    assert!((16..=20).contains(&waiting), "{waiting} entries of 1 MiB wait");
+    cluster.ticks(20);
+    cluster.check_equal(SYSTEM);
+    assert_eq!(cluster.snapshots, []);
 }
 
 /// The entry with which a leader lets the log forget.

@@ -31,14 +31,18 @@ const WORK_TIMEOUT: Duration = Duration::from_secs(900);
 /// A page travels without waiting for acknowledgements on a fast line.
 const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 
-pub(super) struct GrpcCluster {
+pub(crate) struct GrpcCluster {
     link: GrpcLink,
     stores: Mutex<BTreeMap<u64, BackupsClient<Channel>>>,
 }
 
 impl GrpcCluster {
-    pub(super) fn new(link: GrpcLink) -> Self {
+    pub(crate) fn new(link: GrpcLink) -> Self {
         Self { link, stores: Mutex::default() }
+    }
+
+    pub(crate) fn link(&self) -> &GrpcLink {
+        &self.link
     }
 
     fn stores(&self) -> MutexGuard<'_, BTreeMap<u64, BackupsClient<Channel>>> {
@@ -56,7 +60,7 @@ impl GrpcCluster {
                 .keep_alive_timeout(KEEPALIVE)
                 .initial_stream_window_size(STREAM_WINDOW_BYTES)
         };
-        let channel = self.link.placement().dialer().channel(&address, settle).await;
+        let channel = self.link.placement().dialer().signed_channel(&address, settle).await;
         let channel =
             channel.map_err(|why| LinkError::Unsent(format!("cannot reach {address}: {why}")))?;
         let client = BackupsClient::new(channel).max_decoding_message_size(usize::MAX);

@@ -1,6 +1,7 @@
 //! The flags of `pontoon ctl backup` and `pontoon ctl restore`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
@@ -32,12 +33,12 @@ pub struct BackupArgs {
     pub(super) look: Option<Look>,
 }
 
-/// Commands that need no cluster.
+/// The commands beside a single backup. `verify` and `list` need no cluster.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(super) enum Look {
     /// Read all files of a backup and of those that it goes on from, and check their sums.
     Verify {
-        /// The backup; once more for each earlier backup that has moved.
+        /// The backup, or a schedule's place; once more for each earlier backup that has moved.
         #[arg(value_name = "FOLDER|URL", required = true)]
         places: Vec<String>,
         /// The key of an encrypted backup; once more for each other key of the chain.
@@ -53,6 +54,40 @@ pub(super) enum Look {
         #[arg(long, value_name = "FILE")]
         key_file: Vec<PathBuf>,
     },
+    /// Have the cluster take full backups and a log of changes by itself, or show their state.
+    Schedule(ScheduleArgs),
+}
+
+/// Flags of `pontoon ctl backup schedule`.
+#[derive(Clone, Debug, clap::Args)]
+pub(super) struct ScheduleArgs {
+    /// Where to: an empty folder that all nodes see under this path, or a bucket's URL.
+    #[arg(long, value_name = "FOLDER|URL")]
+    pub(super) to: Option<String>,
+    /// The time between two full backups [default: as it is set, at first 24h]
+    #[arg(long, value_name = "TIME", value_parser = period, requires = "to")]
+    pub(super) every: Option<Duration>,
+    /// How far back a restore can go. Older files are deleted after each full backup [default: as
+    /// it is set, at first 14d]
+    #[arg(long, value_name = "TIME", value_parser = period, requires = "to")]
+    pub(super) keep: Option<Duration>,
+    /// The key that encrypts backups and log. The cluster keeps a copy until --stop.
+    #[arg(long, value_name = "FILE", requires = "to")]
+    pub(super) key_file: Option<PathBuf>,
+    /// End the schedule. The files stay.
+    #[arg(long, conflicts_with = "to")]
+    pub(super) stop: bool,
+}
+
+/// A time of a second or more, which may begin with days.
+fn period(text: &str) -> Result<Duration, String> {
+    let (days, rest) = text.split_once('d').unwrap_or(("0", text));
+    let rest = if rest.is_empty() { Ok(Duration::ZERO) } else { base::parse_duration(rest) };
+    let days = days.parse::<u16>().ok().map(|days| Duration::from_secs(u64::from(days) * 86_400));
+    let time = days.zip(rest.ok()).and_then(|(days, rest)| days.checked_add(rest));
+    let fits = |time: &Duration| (1..=u64::from(u32::MAX)).contains(&time.as_secs());
+    time.filter(fits)
+        .ok_or_else(|| "a time of a second or more has its unit, as 90m, 24h or 14d".into())
 }
 
 /// Flags of `pontoon ctl restore`.
@@ -79,6 +114,23 @@ pub struct RestoreArgs {
     /// Restore even if the rows, uncompressed, are larger than the free space of the stores.
     #[arg(long)]
     pub skip_space_check: bool,
+    /// Restore users and roles alone, as after a restore by another user than root.
+    #[arg(long, conflicts_with_all = ["data_only", "from_key", "to_key", "keyspace"])]
+    pub(super) users_only: bool,
+    #[command(flatten)]
+    pub(super) point: PointArgs,
+}
+
+/// Flags for the place of a schedule.
+#[derive(Clone, Debug, clap::Args)]
+pub(super) struct PointArgs {
+    /// For the place of a schedule: the time to restore, such as '2026-05-04 14:03:59' (local),
+    /// 2026-05-04T12:03:59Z, or a timestamp [default: latest]
+    #[arg(long, value_name = "TIME")]
+    pub(super) at: Option<String>,
+    /// Raw keys are in no log: restore them as the full backup before that time has them.
+    #[arg(long)]
+    pub(super) raw_as_of_backup: bool,
 }
 
 /// Flags of both commands.
@@ -129,6 +181,6 @@ impl clap::Args for Timeout {
 impl BackupArgs {
     /// Whether the command only looks at backups.
     pub(crate) fn is_look(&self) -> bool {
-        self.look.is_some()
+        matches!(self.look, Some(Look::Verify { .. } | Look::List { .. }))
     }
 }

@@ -4,6 +4,7 @@
 mod cluster;
 mod flags;
 mod places;
+mod schedule;
 mod show;
 
 use std::io::Read;
@@ -13,17 +14,21 @@ use std::time::Duration;
 
 use base::{KeyRange, codec};
 use service::Runtime;
+use service::backup::log::History;
 use service::backup::{
-    BackupError, Chain, Job, JobOptions, Keys, MasterKey, Places, Progress, RestoreOrder, TakeOrder,
+    BackupError, Chain, Job, JobOptions, Keys, MasterKey, Places, Point, Progress, RestoreOrder,
+    TakeOrder,
 };
 use service::clock::Clock;
 use tokio::signal::unix::{SignalKind, signal};
 
-use self::cluster::GrpcCluster;
+pub(crate) use self::cluster::GrpcCluster;
 pub use self::flags::{BackupArgs, RestoreArgs};
 use self::flags::{Look, Shared};
 use self::places::RealPlaces;
 use self::show::Screen;
+pub(crate) use self::show::{megabytes, one_line};
+use crate::moment::read_moment;
 use crate::shell::{quote, read_key};
 use crate::{CommandError, TlsArgs, remote};
 
@@ -97,12 +102,29 @@ pub(crate) async fn take(way: &Way<'_>, args: &BackupArgs) -> Result<(), Command
     let Session { places, screen, progress, .. } = &session;
     match &args.look {
         Some(Look::Verify { places: names, key_file }) => {
-            let chain = Chain::open(places, names, &read_keys(key_file)?).await?;
-            screen.verified(&chain, &chain.verify(progress).await?);
+            let keys = read_keys(key_file)?;
+            match Chain::open(places, names, &keys).await {
+                Ok(chain) => screen.verified(&chain, &chain.verify(progress).await?, None),
+                Err(error) => {
+                    let history = history_instead(places, &names[0], error).await?;
+                    let (chain, verified) = history.verify(places, &keys, progress).await?;
+                    screen.verified(&chain, &verified, Some(&history));
+                }
+            }
         }
         Some(Look::List { place, key_file }) => {
-            screen.listed(&service::backup::list(places, place, &read_keys(key_file)?).await?);
+            let (mut history, keys) = (History::open(places, place).await?, read_keys(key_file)?);
+            if let Some(history) = &mut history {
+                history.leave_out_missing(places, &keys).await?;
+            }
+            let found = match service::backup::list(places, place, &keys).await {
+                // The first backup of a schedule may not have begun.
+                Err(_) if history.as_ref().is_some_and(|it| it.spans().is_empty()) => Vec::new(),
+                found => found?,
+            };
+            screen.listed(&found, history.as_ref());
         }
+        Some(Look::Schedule(args)) => Box::pin(schedule::run(&session, args)).await?,
         None => {
             let keys = read_keys(&args.shared.key_file)?;
             let (place, range) = (
@@ -125,24 +147,76 @@ pub(crate) async fn take(way: &Way<'_>, args: &BackupArgs) -> Result<(), Command
 /// Restores a backup.
 pub(crate) async fn restore(way: &Way<'_>, args: &RestoreArgs) -> Result<(), CommandError> {
     let session = Session::new(way, &args.shared);
+    let keys = session.keys(args.from_key.as_deref(), args.to_key.as_deref())?;
+    let (point, chain) = source_of(&session.places, args).await?;
     let order = RestoreOrder {
-        keys: session.keys(args.from_key.as_deref(), args.to_key.as_deref())?,
-        chain: Chain::open(&session.places, &args.from, &read_keys(&args.shared.key_file)?).await?,
+        keys,
+        chain,
         data_only: args.data_only,
         skip_space_check: args.skip_space_check,
     };
-    let job = session.job(args.limit).await?;
-    let interrupted = "interrupted; the restore is incomplete, the same command resumes it";
+    let job = session.job(args.limit).await.map_err(CommandError::of_writer)?;
+    if args.users_only {
+        session.screen.users_restored(&job.restore_users(&order.chain).await?);
+        return Ok(());
+    }
+    let restore = async {
+        match &point {
+            Some(point) => job.restore_point(&order, point, args.point.raw_as_of_backup).await,
+            None => job.restore(&order).await,
+        }
+    };
+    let at = point.as_ref().map(Point::at);
+    let same = at.map_or_else(String::new, |ts| format!(" with --at {}", ts.0));
+    let interrupted =
+        format!("interrupted; the restore is incomplete, the same command{same} resumes it");
     let restored = tokio::select! {
-        restored = Box::pin(job.restore(&order)) => restored?,
+        restored = Box::pin(restore) => restored?,
         () = interruption()? => return Err(CommandError::new(interrupted)),
     };
-    session.screen.restored(&order.chain, &restored);
+    session.screen.restored(&order.chain, at, &restored);
     Ok(())
 }
 
+/// The backup to restore, and the point in time if the place is a schedule's.
+async fn source_of(
+    places: &RealPlaces,
+    args: &RestoreArgs,
+) -> Result<(Option<Point>, Chain), CommandError> {
+    let keys = read_keys(&args.shared.key_file)?;
+    let at = args.point.at.as_deref().filter(|at| !at.eq_ignore_ascii_case("latest"));
+    let at = at.map(|at| read_moment("--at", at)).transpose()?;
+    let history = match &args.from[..] {
+        [place] if args.point.at.is_some() => History::open(places, place).await?,
+        _ if args.point.at.is_some() => {
+            return Err(CommandError::new("--at needs a single --from"));
+        }
+        names => match Chain::open(places, names, &keys).await {
+            Ok(chain) => return Ok((None, chain)),
+            Err(error) => Some(history_instead(places, &names[0], error).await?),
+        },
+    };
+    let no_log = "--at needs the place of `pontoon ctl backup schedule`, and --from has no log";
+    let mut history = history.ok_or_else(|| CommandError::new(no_log))?;
+    history.leave_out_missing(places, &keys).await?;
+    let (point, chain) = Point::plan(places, history, at, &keys).await?;
+    Ok((Some(point), chain))
+}
+
+/// A place that has failed with `error` as a single backup may be a schedule's.
+async fn history_instead(
+    places: &RealPlaces,
+    name: &str,
+    error: BackupError,
+) -> Result<History, BackupError> {
+    match error.0.contains("is no whole backup") {
+        true => History::open(places, name).await.ok().flatten().ok_or(error),
+        false => Err(error),
+    }
+}
+
 /// Returns at Ctrl-C or SIGTERM, which no longer end the program.
-fn interruption() -> Result<impl Future<Output = ()>, CommandError> {
+pub(crate) fn interruption() -> Result<impl Future<Output = ()>, CommandError> {
     let listen =
         |kind| signal(kind).map_err(|why| CommandError::new(format!("cannot start: {why}")));
     let (mut interrupt, mut end) =

@@ -1,10 +1,13 @@
 //! The output of backups: a line of progress on a terminal, and the outcome.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use base::TimeStamp;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
+use service::backup::log::{History, time_of};
 use service::backup::{Chain, Found, OnWait, Progress, Restored, Taken, Verified};
 use tokio::task::JoinHandle;
 
@@ -24,12 +27,12 @@ pub(super) struct Screen {
 }
 
 /// A text that may hold a user's or a server's words, without control characters.
-pub(super) fn one_line(text: &str) -> String {
+pub(crate) fn one_line(text: &str) -> String {
     let shown = |c: char| if c.is_control() { c.escape_default().collect() } else { c.to_string() };
     text.chars().map(shown).collect()
 }
 
-fn megabytes(bytes: u64) -> String {
+pub(crate) fn megabytes(bytes: u64) -> String {
     format!("{:.1} MB", bytes as f64 / MEGABYTE)
 }
 
@@ -92,42 +95,83 @@ impl Screen {
         );
     }
 
-    pub(super) fn restored(&self, chain: &Chain, restored: &Restored) {
+    pub(super) fn restored(&self, chain: &Chain, at: Option<TimeStamp>, restored: &Restored) {
         let Restored { rows, files, files_before, notices } = restored;
         let before =
             (*files_before > 0).then(|| format!("files that are in already: {files_before}\n"));
         let (before, done) = (before.unwrap_or_default(), self.speed(*rows));
-        self.end(notices, &format!("{before}{}: {done}, files: {files}", chain.place()));
+        let at = at.map(|ts| format!(", and the log up to {} (timestamp {})", time_of(ts), ts.0));
+        let (place, at) = (chain.place(), at.unwrap_or_default());
+        self.end(notices, &format!("{before}{place}: {done}, files: {files}{at}"));
     }
 
-    pub(super) fn verified(&self, chain: &Chain, Verified { backups, files, rows }: &Verified) {
+    pub(super) fn users_restored(&self, notices: &[String]) {
+        self.end(notices, "the users and roles whose names were free are restored");
+    }
+
+    pub(super) fn verified(
+        &self,
+        chain: &Chain,
+        Verified { backups, files, rows }: &Verified,
+        history: Option<&History>,
+    ) {
         let text = format!(
-            "{}: whole, {}, backups: {backups}, files: {files}",
+            "{}: whole, {}, backups: {backups}, files: {files}\n{}",
             chain.taken(),
-            self.speed(*rows)
+            self.speed(*rows),
+            history.map(restorable).unwrap_or_default()
         );
         let json = json!({
             "head": chain.head(), "backups": backups, "files": files,
             "rows": rows.0, "bytes": rows.1,
         });
-        self.end_look(chain.head().warning().as_slice(), &text, &json);
+        let mut notices = history.map(History::gaps).unwrap_or_default();
+        notices.extend(chain.head().warning());
+        self.end_look(&notices, text.trim_end(), &json);
     }
 
-    pub(super) fn listed(&self, found: &[Found]) {
+    /// The place of a schedule has a `history`.
+    pub(super) fn listed(&self, found: &[Found], history: Option<&History>) {
+        let spans = history.map(History::spans).unwrap_or_default();
         let headings = ["backup", "taken", "id", "api", "since", "files", "rows", "size", "state"];
         let mut table = Table::new(&headings);
         found
             .iter()
             .for_each(|found| table.row(cells(found).iter().map(|it| one_line(it)).collect()));
         let entry = |Found { name, head, files, is_partial, fault }: &Found| {
+            let taken = head.as_ref().map(|head| TimeStamp(head.timestamp));
+            let span = spans.iter().find(|it| taken.is_some_and(|ts| it.contains(&ts)));
             json!({
+                "restorable_until": span.map(|span| span.end().0),
                 "name": name, "head": head, "partial": is_partial, "fault": fault,
                 "files": files.map(|it| it.0), "rows": files.map(|it| it.1),
                 "bytes": files.map(|it| it.2),
             })
         };
-        self.end_look(&[], table.text().trim_end(), &found.iter().map(entry).collect());
+        let text = table.text() + &history.map(restorable).unwrap_or_default();
+        let gaps = history.map(History::gaps).unwrap_or_default();
+        self.end_look(&gaps, text.trim_end(), &found.iter().map(entry).collect());
     }
+}
+
+/// A line for each span that can be restored.
+fn restorable(history: &History) -> String {
+    let line = |span: &RangeInclusive<TimeStamp>| {
+        let (from, to) = (*span.start(), last_whole_millisecond(*span.end()));
+        match from <= to {
+            true => format!("restorable from {} to {}\n", time_of(from), time_of(to)),
+            false => format!("restorable at timestamp {}\n", span.end().0),
+        }
+    };
+    match &history.spans()[..] {
+        [] => "nothing is restorable yet".to_owned(),
+        spans => spans.iter().map(line).collect(),
+    }
+}
+
+/// A time in `--at` stands for the end of its millisecond.
+fn last_whole_millisecond(ts: TimeStamp) -> TimeStamp {
+    TimeStamp::compose(ts.physical_ms().saturating_sub(1), TimeStamp::LOGICAL_MAX)
 }
 
 fn cells(Found { name, head, files, is_partial, fault }: &Found) -> [String; 9] {

@@ -80,6 +80,11 @@ impl Cluster {
         Ok(())
     }
 
+    /// How to reach nodes, and the addresses that the user gave.
+    pub(super) fn entrances(&self) -> (&Dialer, &[String]) {
+        (&self.dialer, &self.given)
+    }
+
     /// The nodes to ask about an outage.
     pub(super) fn watch(&self) -> Watch {
         Watch::new(&self.dialer, self.given.clone(), None)
@@ -317,10 +322,12 @@ pub(super) fn name_of(region: u64) -> String {
 fn accept(path: &str, answer: Answer) -> Result<Value, CommandError> {
     match answer.status {
         200..=299 => Ok(answer.body),
-        status => Err(CommandError::new(match answer.body.as_str() {
-            Some(why) => format!("refused: {why}"),
-            None => format!("refused: {path} answers with status {status}"),
-        })),
+        status => {
+            Err(CommandError::new(match answer.body.as_str().or(answer.body["message"].as_str()) {
+                Some(why) => format!("refused: {why}"),
+                None => format!("refused: {path} answers with status {status}"),
+            }))
+        }
     }
 }
 

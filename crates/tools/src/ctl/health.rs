@@ -37,8 +37,8 @@ pub(super) async fn health(cluster: &Cluster, json: bool) -> Result<(), CommandE
 async fn ask(cluster: &Cluster) -> Result<Report, CommandError> {
     cluster.health_after(GRACE).await.map_err(|none| match none {
         NoReport::Older => CommandError::new(
-            "the placement driver runs an earlier release, which does not tell its health: \
-             ctl stores and ctl may-stop work",
+            "this node or the placement driver runs an earlier release, which does not tell its \
+             health: ctl stores and ctl may-stop work",
         ),
         NoReport::Silent(cause) => CommandError::new(cause),
     })

@@ -11,13 +11,18 @@
 //! Every command ends within its timeout (`--timeout`), and says what it waited for. The output is
 //! for people; for read-only commands, `--json` prints the servers' responses.
 
+mod access;
+mod bundle;
 mod change;
 mod check;
 mod cluster;
+mod encryption;
 mod health;
 mod line;
+mod records;
 mod recover;
 mod schedule;
+mod set;
 mod show;
 mod survivor;
 
@@ -85,9 +90,9 @@ pub enum CtlCommand {
     },
     /// Show the settings of scheduling.
     Settings,
-    /// Change a setting.
+    /// Change a setting of the cluster, or of all running nodes.
     Set {
-        /// The setting's name, as `ctl settings` shows it.
+        /// The setting's name, as `ctl settings` shows it, or a node's key such as `log.level`.
         #[arg(value_name = "NAME")]
         name: String,
         /// The new value.
@@ -260,6 +265,9 @@ pub fn run(args: &CtlArgs) -> Result<(), CommandError> {
                 let cluster = &mut Cluster::at(dialer()?, &args.addr, patience).await?;
                 match command {
                     CtlCommand::Recover { .. } => execute(cluster, args, &[]).await,
+                    CtlCommand::Set { name, value } if set::is_of_nodes(cluster, name).await? => {
+                        set::set_on_nodes(cluster, None, name, value).await
+                    }
                     _ if survivor::looks(command) => look(cluster, args).await,
                     _ => watch()?.explain(slow_after, Box::pin(execute(cluster, args, &[]))).await,
                 }
@@ -281,8 +289,27 @@ async fn judge(flags: &Flags, command: &Later) -> Result<(), CommandError> {
     let dialer = flags.tls.dialer(flags.addr.iter().map(String::as_str))?;
     let timeout = Duration::from_secs(flags.timeout);
     let cluster = &mut Cluster::at(dialer, &flags.addr, timeout).await?;
+    let watch = cluster.watch();
     match command {
+        Later::DebugBundle(args) => bundle::write(cluster, args, flags.json).await,
+        Later::EtcdRestore(args) => {
+            let Flags { tls, addr, json, .. } = flags;
+            let way = Way { tls, addresses: addr, patience: timeout, json: *json };
+            crate::etcd::restore(&way, args).await.map_err(CommandError::of_writer)
+        }
+        Later::Encryption(args) => encryption::run(cluster, args, timeout, flags.json).await,
         Later::Health => health::health(cluster, flags.json).await,
+        Later::SetOnStore { store, name, value } => {
+            set::set_on_nodes(cluster, Some(*store), name, value).await
+        }
+        Later::Records(command) => {
+            let run = Box::pin(records::run(cluster, command, flags.json));
+            watch.explain(SLOW_AFTER.min(timeout / 4), run).await
+        }
+        Later::Access(command) => {
+            let run = Box::pin(access::run(cluster, command, flags.json));
+            watch.explain(SLOW_AFTER.min(timeout / 4), run).await
+        }
         Later::MayStop { store } => health::may_stop(cluster, *store, flags.json).await,
     }
 }
@@ -321,7 +348,7 @@ async fn execute(
         CtlCommand::Region { region } => show::region(cluster, *region, missing, json).await,
         CtlCommand::Why { id } => schedule::why(cluster, *id, json).await,
         CtlCommand::Settings => schedule::settings(cluster, json).await,
-        CtlCommand::Set { name, value } => schedule::set(cluster, name, value).await,
+        CtlCommand::Set { name, value } => set::set(cluster, name, value).await,
         CtlCommand::EvictLeaders { store, end } => {
             schedule::evict_leaders(cluster, *store, *end).await
         }

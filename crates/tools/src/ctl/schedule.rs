@@ -58,16 +58,6 @@ pub(super) async fn settings(cluster: &mut Cluster, json: bool) -> Result<(), Co
     print(&table.text())
 }
 
-pub(super) async fn set(
-    cluster: &mut Cluster,
-    name: &str,
-    value: &str,
-) -> Result<(), CommandError> {
-    let body = json!({ name: value });
-    cluster.ask("POST", "/pd/api/v1/config", Some(&body), Repeat::Yes).await?;
-    print(&format!("{name} is {value:?}\n"))
-}
-
 /// Takes all leaders from a store and waits until it has none, or lets it lead again.
 pub(super) async fn evict_leaders(
     cluster: &mut Cluster,

@@ -140,7 +140,7 @@ fn epoch(region: &Value) -> String {
 }
 
 /// `[first, last)` as they can be given to `ctl split`.
-fn keys(region: &Value) -> String {
+pub(super) fn keys(region: &Value) -> String {
     let key = |key: &Value| quote(&parse_hex(key.as_str().unwrap_or("")).unwrap_or_default());
     let end = match region["end_key"].as_str() {
         Some("") | None => "end".to_owned(),

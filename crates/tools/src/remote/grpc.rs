@@ -9,11 +9,15 @@ use client::{
     StoreRequest, Task,
 };
 use net::Dialer;
+use tokio::sync::watch;
 
 use super::identity;
 use super::lanes::Lanes;
 use super::placement::Placement;
 use super::timestamps::Timestamps;
+
+/// A program waits so long for its background work before it ends.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A cluster over gRPC. It lives on the tokio runtime on which its calls are awaited.
 #[derive(Debug)]
@@ -22,6 +26,8 @@ pub struct GrpcLink {
     timestamps: Timestamps,
     lanes: Lanes,
     started: Instant,
+    /// Each task in the background holds a receiver.
+    tasks: watch::Sender<()>,
 }
 
 impl GrpcLink {
@@ -35,7 +41,8 @@ impl GrpcLink {
         let timestamps = Timestamps::default();
         let lanes = Lanes::new(connections);
         lanes.look_at_given(&placement, &[placement.answered().to_owned()]).await;
-        Ok(GrpcLink { placement, timestamps, lanes, started: Instant::now() })
+        let (started, tasks) = (Instant::now(), watch::Sender::new(()));
+        Ok(GrpcLink { placement, timestamps, lanes, started, tasks })
     }
 
     /// The version of the API that the cluster's stores serve; none if none of them says so.
@@ -56,6 +63,12 @@ impl GrpcLink {
             }
         }
         Ok(advertised)
+    }
+
+    /// Waits for the commits and rollbacks that go on in the background. If a program ends before
+    /// them, their locks hold the next reader up.
+    pub(crate) async fn finish_tasks(&self) {
+        let _ = tokio::time::timeout(FINISH_TIMEOUT, self.tasks.closed()).await;
     }
 
     /// The placement driver, for what concerns the cluster and not the data.
@@ -95,6 +108,10 @@ impl Link for GrpcLink {
     }
 
     fn spawn(&self, task: Task) {
-        tokio::spawn(task);
+        let running = self.tasks.subscribe();
+        tokio::spawn(async move {
+            task.await;
+            drop(running);
+        });
     }
 }

@@ -55,3 +55,12 @@ pub async fn request_over(
     let RawAnswer { status, location, body } = answer;
     Ok(Answer { status, location, body: serde_json::from_slice(&body).unwrap_or(Value::Null) })
 }
+
+/// A user's text as one segment of a path.
+pub(crate) fn segment(text: &str) -> String {
+    let escaped = |byte: u8| match byte {
+        b'-' | b'_' | b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' => char::from(byte).to_string(),
+        _ => format!("%{byte:02X}"),
+    };
+    text.bytes().map(escaped).collect()
+}

@@ -304,6 +304,10 @@ async fn read_all(
         match answers.message().await {
             Ok(Some(message)) => hand_out(message, stream),
             Ok(None) => return LinkError::Lost("the stream ended".to_owned()),
+            // A withdrawn user loses the stream, and commands under way may be carried out.
+            Err(status) if client::is_denied(&status) => {
+                return LinkError::Lost(status.message().to_owned());
+            }
             Err(status) => return LinkError::from(&status),
         }
     }

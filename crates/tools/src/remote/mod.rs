@@ -20,8 +20,8 @@ use std::time::Duration;
 
 use client::{ApiVersion, ClientError, Db, DbOptions, LinkError};
 use net::{DialError, Dialer};
+use proto::SignedChannel;
 use tonic::Status;
-use tonic::transport::Channel;
 
 pub use grpc::GrpcLink;
 pub(crate) use identity::{clusters_at, get_all, one_cluster, store_at};
@@ -63,8 +63,8 @@ pub fn client(link: GrpcLink, api_version: ApiVersion) -> Db<GrpcLink> {
 }
 
 /// Opens a connection to `host:port` or a URL.
-pub(crate) async fn channel(dialer: &Dialer, address: &str) -> Result<Channel, ClientError> {
-    let channel = dialer.channel(address, |to| to.connect_timeout(CONNECT_TIMEOUT)).await;
+pub(crate) async fn channel(dialer: &Dialer, address: &str) -> Result<SignedChannel, ClientError> {
+    let channel = dialer.signed_channel(address, |to| to.connect_timeout(CONNECT_TIMEOUT)).await;
     let address = address.to_owned();
     channel.map_err(|error| match error {
         DialError::Address(_) => ClientError::Address { address },

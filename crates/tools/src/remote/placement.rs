@@ -10,6 +10,7 @@ use base::TimeStamp;
 use bytes::Bytes;
 use client::{ClientError, LinkError, PlacementReply, PlacementRequest};
 use net::{Dialer, host_and_port};
+use proto::SignedChannel;
 use proto::pdpb::pd_client::PdClient;
 use proto::{metapb, pdpb};
 use tonic::transport::Channel;
@@ -60,7 +61,7 @@ pub struct Placement {
 #[derive(Clone, Debug)]
 struct Member {
     client: PdClient<Channel>,
-    channel: Channel,
+    channel: SignedChannel,
     /// The member's address and the source of the address.
     at: String,
     /// Why the leader is not asked instead, if there is such a reason.
@@ -71,7 +72,7 @@ struct Member {
 struct Answer {
     address: String,
     client: PdClient<Channel>,
-    channel: Channel,
+    channel: SignedChannel,
     members: pdpb::GetMembersResponse,
 }
 
@@ -264,7 +265,7 @@ impl Placement {
     }
 
     /// The same connection, for other services of the leader.
-    pub(crate) fn leader_channel(&self) -> Channel {
+    pub(crate) fn leader_channel(&self) -> SignedChannel {
         self.member().channel
     }
 
@@ -448,7 +449,10 @@ async fn ask_members(
     let reply = reply.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")));
     let reply = reply.map_err(|status| ClientError::Unreachable {
         address: address.to_owned(),
-        cause: describe(&status),
+        cause: match status.code() {
+            Code::Unimplemented => "the server there is no Pontoon; it may be an etcd".to_owned(),
+            _ => describe(&status),
+        },
     })?;
     Ok(reply.into_inner())
 }

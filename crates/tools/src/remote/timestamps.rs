@@ -15,7 +15,7 @@ use super::placement::Placement;
 /// Callers of one request at most.
 const CALLERS_MAX: usize = 1024;
 
-type Caller = oneshot::Sender<pdpb::TsoResponse>;
+type Caller = oneshot::Sender<Result<pdpb::TsoResponse, LinkError>>;
 
 /// The stream, if one is open.
 #[derive(Debug, Default)]
@@ -37,7 +37,7 @@ impl Timestamps {
         let broken = || lost("the stream of timestamps ended");
         let answered = async {
             stream.send(caller).await.map_err(|_| broken())?;
-            answer.await.map_err(|_| broken())
+            answer.await.map_err(|_| broken())?
         };
         let timeout = tokio::time::timeout(CALL_TIMEOUT, answered).await;
         let outcome = timeout.unwrap_or_else(|_| Err(lost("no timestamp in time")));
@@ -86,6 +86,10 @@ async fn serve(
         if let Some(outbound) = outbound.take() {
             match leader.tso(outbound).await {
                 Ok(answers) => stream = Some(answers.into_inner()),
+                Err(status) if client::is_denied(&status) => {
+                    let refuse = |caller: Caller| drop(caller.send(Err(LinkError::from(&status))));
+                    return waiting.into_iter().for_each(refuse);
+                }
                 Err(_) => return,
             }
         }
@@ -105,7 +109,7 @@ fn hand_out(answer: &pdpb::TsoResponse, callers: &mut Vec<Caller>) {
         });
         let answer = pdpb::TsoResponse { timestamp: own, count: 1, ..answer.clone() };
         // A caller that has stopped waiting needs none.
-        let _ = caller.send(answer);
+        let _ = caller.send(Ok(answer));
     }
 }
 
@@ -120,8 +124,8 @@ mod tests {
         let (mut callers, mut receivers): (Vec<_>, Vec<_>) =
             (0..3).map(|_| oneshot::channel()).unzip();
         hand_out(&answer, &mut callers);
-        let logical = |receiver: &mut oneshot::Receiver<pdpb::TsoResponse>| {
-            receiver.try_recv().expect("answered").timestamp.expect("with one").logical
+        let logical = |receiver: &mut oneshot::Receiver<Result<pdpb::TsoResponse, _>>| {
+            receiver.try_recv().unwrap().unwrap().timestamp.unwrap().logical
         };
         assert_eq!(receivers.iter_mut().map(logical).collect::<Vec<_>>(), [7, 8, 9]);
     }

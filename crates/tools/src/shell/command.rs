@@ -1,12 +1,15 @@
 //! The shell's commands: the command table, and the parser for a line.
 
+use std::path::PathBuf;
+
+use base::KeyRange;
 use bytes::Bytes;
 use client::{Expected, NewValue};
 
-use super::escape::{Word, parse_hex, split};
+use super::escape::{Word, parse_hex, prefix_range, split, split_line};
 
 /// Rows or regions shown when the line names no limit.
-const LIMIT_DEFAULT: usize = 100;
+pub(super) const LIMIT_DEFAULT: usize = 100;
 
 /// A command, read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,6 +65,18 @@ pub enum Command {
     Quit,
 }
 
+/// Any command. [`Command`] was released, and programs may match it, so later commands are here.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    Released(Command),
+    Count(KeyRange),
+    /// Writes a file's bytes as a value, to expire after so many seconds.
+    PutFile(Bytes, PathBuf, u64),
+    GetFile(Bytes, PathBuf),
+    Keyspaces,
+    Use(String),
+}
+
 /// Where a command belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Group {
@@ -95,17 +110,23 @@ pub struct Usage {
     pub arguments: &'static str,
     /// A one-line description of the command.
     pub about: &'static str,
-    read: fn(&Arguments<'_>) -> Result<Command, String>,
+    read: Reader,
 }
 
-/// Every command there is.
+#[derive(Clone, Copy)]
+enum Reader {
+    Released(Read),
+    Later(ReadLater),
+}
+
+/// The commands that [`read`] knows.
 pub const COMMANDS: [Usage; 21] = [
     both("get", "KEY...", "show the value of each key", |a| a.keys().map(Command::Get)),
     both("put", "KEY VALUE [ttl SECONDS]", "write a value; with ttl it expires (raw)", put),
     both("delete", "KEY...", "delete keys; missing ones are no error", |a| {
         a.keys().map(Command::Delete)
     }),
-    both("scan", "FROM [TO] [LIMIT]", "show pairs from FROM on, TO not included", |a| {
+    both("scan", "FROM [TO] [LIMIT]", "show pairs from FROM up to TO, 100 by default", |a| {
         scan(a, false)
     }),
     both("rscan", "FROM [TO] [LIMIT]", "the same range, the last pair first", |a| scan(a, true)),
@@ -142,33 +163,87 @@ pub const COMMANDS: [Usage; 21] = [
     any("quit", "", "leave (also exit, Ctrl-D)", |a| a.alone(Command::Quit)),
 ];
 
+/// The further commands of the shell.
+const LATER: [Usage; 7] = [
+    later(Group::Both, "prefix", "PREFIX [LIMIT]", "show pairs whose keys begin so", prefix),
+    later(Group::Both, "count", "[FROM] [TO]", "count keys, all by default", |a| {
+        a.between(0, 2)?;
+        Ok(Action::Count(KeyRange::new(a.bound(0)?, a.bound(1)?)))
+    }),
+    later(Group::Both, "count-prefix", "PREFIX", "count keys that begin so", |a| {
+        a.between(1, 1)?;
+        Ok(Action::Count(prefix_range(&a.bytes(0)?)))
+    }),
+    later(Group::Both, "put-file", "KEY FILE [ttl SECONDS]", "write a file as the value", |a| {
+        a.between(2, 4)?;
+        Ok(Action::PutFile(a.bytes(0)?, a.text(1).into(), a.ttl(2)?))
+    }),
+    later(Group::Both, "get-file", "KEY FILE", "write the value into a file", |a| {
+        a.between(2, 2)?;
+        Ok(Action::GetFile(a.bytes(0)?, a.text(1).into()))
+    }),
+    later(Group::Any, "keyspaces", "", "keyspaces, in API version 2", |a| {
+        a.between(0, 0).map(|()| Action::Keyspaces)
+    }),
+    later(Group::Any, "use", "KEYSPACE", "go on with the keys of another keyspace", |a| {
+        a.between(1, 1).map(|()| Action::Use(a.text(0)))
+    }),
+];
+
 type Read = fn(&Arguments<'_>) -> Result<Command, String>;
+type ReadLater = fn(&Arguments<'_>) -> Result<Action, String>;
 type Text = &'static str;
 
+const fn later(group: Group, name: Text, arguments: Text, about: Text, read: ReadLater) -> Usage {
+    Usage { group, name, arguments, about, read: Reader::Later(read) }
+}
+
 const fn both(name: Text, arguments: Text, about: Text, read: Read) -> Usage {
-    Usage { group: Group::Both, name, arguments, about, read }
+    Usage { group: Group::Both, name, arguments, about, read: Reader::Released(read) }
 }
 
 const fn raw(name: Text, arguments: Text, about: Text, read: Read) -> Usage {
-    Usage { group: Group::Raw, name, arguments, about, read }
+    Usage { group: Group::Raw, name, arguments, about, read: Reader::Released(read) }
 }
 
 const fn txn(name: Text, arguments: Text, about: Text, read: Read) -> Usage {
-    Usage { group: Group::Transactions, name, arguments, about, read }
+    Usage { group: Group::Transactions, name, arguments, about, read: Reader::Released(read) }
 }
 
 const fn any(name: Text, arguments: Text, about: Text, read: Read) -> Usage {
-    Usage { group: Group::Any, name, arguments, about, read }
+    Usage { group: Group::Any, name, arguments, about, read: Reader::Released(read) }
+}
+
+/// The rows of all commands.
+pub(super) fn usages() -> impl Iterator<Item = &'static Usage> {
+    COMMANDS.iter().chain(&LATER)
 }
 
 /// The row of a command by its name, in any case.
 pub fn find(name: &str) -> Option<&'static Usage> {
     let name = if name.eq_ignore_ascii_case("exit") { "quit" } else { name };
-    COMMANDS.iter().find(|usage| usage.name.eq_ignore_ascii_case(name))
+    usages().find(|usage| usage.name.eq_ignore_ascii_case(name))
 }
 
 /// Reads a line: none if it is blank or a comment. With `hex`, keys and values are hex digits.
 pub fn read(line: &str, hex: bool) -> Result<Option<Command>, String> {
+    match read_words(line, hex, split)? {
+        None => Ok(None),
+        Some(Action::Released(command)) => Ok(Some(command)),
+        Some(_) => Err("this command has no form as a Command".to_owned()),
+    }
+}
+
+/// The same for all commands, and with single quotes.
+pub(super) fn read_action(line: &str, hex: bool) -> Result<Option<Action>, String> {
+    read_words(line, hex, split_line)
+}
+
+fn read_words(
+    line: &str,
+    hex: bool,
+    split: fn(&str) -> Result<Vec<Word>, String>,
+) -> Result<Option<Action>, String> {
     if line.trim_start().starts_with('#') {
         return Ok(None);
     }
@@ -177,7 +252,11 @@ pub fn read(line: &str, hex: bool) -> Result<Option<Command>, String> {
     let name = String::from_utf8_lossy(&name.bytes).into_owned();
     let usage = find(&name).ok_or_else(|| format!("'{name}' is not a command: help lists them"))?;
     let arguments = Arguments { words, hex };
-    (usage.read)(&arguments).map(Some).map_err(|why| {
+    let action = match usage.read {
+        Reader::Released(read) => read(&arguments).map(Action::Released),
+        Reader::Later(read) => read(&arguments),
+    };
+    action.map(Some).map_err(|why| {
         let space = if usage.arguments.is_empty() { "" } else { " " };
         format!("{why}: {}{space}{}", usage.name, usage.arguments)
     })
@@ -212,6 +291,20 @@ impl Arguments<'_> {
         parse_hex(&text).map(Bytes::from).ok_or_else(|| format!("'{text}' is not hex"))
     }
 
+    /// A bound of a range, which is open if the line ends before.
+    fn bound(&self, at: usize) -> Result<Bytes, String> {
+        if at < self.words.len() { self.bytes(at) } else { Ok(Bytes::new()) }
+    }
+
+    /// A name.
+    fn text(&self, at: usize) -> String {
+        String::from_utf8_lossy(&self.words[at].bytes).into_owned()
+    }
+
+    fn limit(&self, at: usize) -> Result<usize, String> {
+        if at < self.words.len() { self.number(at) } else { Ok(LIMIT_DEFAULT) }
+    }
+
     fn keys(&self) -> Result<Vec<Bytes>, String> {
         self.between(1, usize::MAX)?;
         (0..self.words.len()).map(|at| self.bytes(at)).collect()
@@ -239,10 +332,15 @@ fn put(arguments: &Arguments<'_>) -> Result<Command, String> {
 
 fn scan(arguments: &Arguments<'_>, reverse: bool) -> Result<Command, String> {
     arguments.between(1, 3)?;
-    let start = arguments.bytes(0)?;
-    let end = if arguments.words.len() > 1 { arguments.bytes(1)? } else { Bytes::new() };
-    let limit = if arguments.words.len() > 2 { arguments.number(2)? } else { LIMIT_DEFAULT };
+    let (start, end, limit) = (arguments.bytes(0)?, arguments.bound(1)?, arguments.limit(2)?);
     Ok(Command::Scan { start, end, limit, reverse })
+}
+
+fn prefix(arguments: &Arguments<'_>) -> Result<Action, String> {
+    arguments.between(1, 2)?;
+    let (KeyRange { start, end }, limit) =
+        (prefix_range(&arguments.bytes(0)?), arguments.limit(1)?);
+    Ok(Action::Released(Command::Scan { start, end, limit, reverse: false }))
 }
 
 fn cas(arguments: &Arguments<'_>) -> Result<Command, String> {
@@ -272,25 +370,17 @@ fn begin(arguments: &Arguments<'_>) -> Result<Command, String> {
 
 fn locks(arguments: &Arguments<'_>) -> Result<Command, String> {
     arguments.between(0, 3)?;
-    let bound = |at| match arguments.words.len() > at {
-        true => arguments.bytes(at),
-        false => Ok(Bytes::new()),
-    };
-    let limit = if arguments.words.len() > 2 { arguments.number(2)? } else { LIMIT_DEFAULT };
-    Ok(Command::Locks(bound(0)?, bound(1)?, limit))
+    Ok(Command::Locks(arguments.bound(0)?, arguments.bound(1)?, arguments.limit(2)?))
 }
 
 fn rows(arguments: &Arguments<'_>) -> Result<Command, String> {
     arguments.between(1, 2)?;
-    let limit = if arguments.words.len() > 1 { arguments.number(1)? } else { LIMIT_DEFAULT };
-    Ok(Command::Rows(arguments.number(0)?, limit))
+    Ok(Command::Rows(arguments.number(0)?, arguments.limit(1)?))
 }
 
 fn regions(arguments: &Arguments<'_>) -> Result<Command, String> {
     arguments.between(0, 2)?;
-    let key = if arguments.words.is_empty() { Bytes::new() } else { arguments.bytes(0)? };
-    let limit = if arguments.words.len() > 1 { arguments.number(1)? } else { LIMIT_DEFAULT };
-    Ok(Command::Regions(key, limit))
+    Ok(Command::Regions(arguments.bound(0)?, arguments.limit(1)?))
 }
 
 #[cfg(test)]

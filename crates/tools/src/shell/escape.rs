@@ -2,9 +2,13 @@
 //!
 //! A line is split into words at blanks. A word may stand in double quotes. Inside and outside of
 //! quotes `\xNN`, `\n`, `\t`, `\r`, `\0`, `\\`, `\"` and `\ ` (a blank) stand for a byte. The
-//! shell's output can be typed in again.
+//! shell's output can be typed in again. In the shell's own lines a word may also stand in single
+//! quotes, where only `\'` is an escape.
 
+use std::borrow::Cow;
 use std::fmt::Write as _;
+
+use base::KeyRange;
 
 use crate::CommandError;
 
@@ -26,10 +30,25 @@ impl Word {
 
 /// Cuts a line into words, or says what is wrong with it.
 pub fn split(line: &str) -> Result<Vec<Word>, String> {
+    split_with(line, |_| None)
+}
+
+/// The same with single quotes too. An apostrophe that no quote closes is a character.
+pub(super) fn split_line(line: &str) -> Result<Vec<Word>, String> {
+    split_with(line, take_single_quoted)
+}
+
+fn take_single_quoted(text: &str) -> Option<(Word, &str)> {
+    let text = text.strip_prefix('\'')?;
+    let (end, _) = text.match_indices('\'').find(|(at, _)| !text[..*at].ends_with('\\'))?;
+    end_quotes(text[..end].replace("\\'", "'").into_bytes(), &text[end + 1..]).ok()
+}
+
+fn split_with(line: &str, first: fn(&str) -> Option<(Word, &str)>) -> Result<Vec<Word>, String> {
     let mut words = Vec::new();
     let mut rest = line.trim_start();
     while !rest.is_empty() {
-        let (word, after) = take_word(rest)?;
+        let (word, after) = first(rest).map_or_else(|| take_word(rest), Ok)?;
         words.push(word);
         rest = after.trim_start();
     }
@@ -100,9 +119,8 @@ pub fn parse_hex(digits: &str) -> Option<Vec<u8>> {
 /// Bytes as hex digits.
 pub fn to_hex(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(2 * bytes.len());
-    for byte in bytes {
-        write!(text, "{byte:02x}").expect("writing to a string cannot fail");
-    }
+    let digit = |half: u8| char::from(b"0123456789abcdef"[usize::from(half)]);
+    text.extend(bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]));
     text
 }
 
@@ -136,6 +154,38 @@ fn escape_bytes(bytes: &[u8], text: &mut String) {
     }
 }
 
+/// Stands before the hex digits of bytes that are no text, as in PostgreSQL.
+pub(crate) const HEX_MARK: &str = "\\x";
+
+/// The digits of a text that is [`HEX_MARK`] and whole bytes in hex.
+pub(crate) fn marked_digits(text: &str) -> Option<&str> {
+    let is_hex = |digits: &&str| {
+        digits.len().is_multiple_of(2) && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
+    };
+    text.strip_prefix(HEX_MARK).filter(is_hex)
+}
+
+/// Bytes for a cell or a string of JSON: as they are if editors and terminals keep them, and else
+/// as [`HEX_MARK`] and hex digits.
+pub(crate) fn text_or_hex(bytes: &[u8]) -> Cow<'_, str> {
+    let is_control = |byte: &u8| (*byte < b' ') & !matches!(byte, b'\t' | b'\n' | b'\r');
+    // Without an early exit the loop is compiled to vector instructions.
+    let has_controls = bytes.iter().fold(false, |found, byte| found | is_control(byte));
+    match std::str::from_utf8(bytes) {
+        Ok(text) if !has_controls && marked_digits(text).is_none() => text.into(),
+        _ => (HEX_MARK.to_owned() + &to_hex(bytes)).into(),
+    }
+}
+
+/// The keys that begin with `prefix`.
+pub(crate) fn prefix_range(prefix: &[u8]) -> KeyRange {
+    let end = match prefix.iter().rposition(|byte| *byte != u8::MAX) {
+        Some(last) => [&prefix[..last], &[prefix[last] + 1]].concat(),
+        None => Vec::new(),
+    };
+    KeyRange::new(prefix.to_vec(), end)
+}
+
 /// A key as `ctl regions` writes it, with or without quotes, or hex digits.
 pub fn read_key(key: &str, hex: bool) -> Result<Vec<u8>, CommandError> {
     let bad = |why: &str| CommandError::new(format!("key {key}: {why}"));
@@ -162,6 +212,19 @@ mod tests {
         assert_eq!(words("  put a\t b  "), [&b"put"[..], b"a", b"b"]);
         assert_eq!(words(r#"put "a b" "" c\ d"#), [&b"put"[..], b"a b", b"", b"c d"]);
         assert!(words("   ").is_empty());
+    }
+
+    #[test]
+    fn single_quotes_keep_their_text() {
+        let line = split_line(r#"'{"a": "\n"}' '' 'it\'s' it's 'tis"#).expect("the line is right");
+        let words: Vec<_> = line.iter().map(|word| &word.bytes[..]).collect();
+        assert_eq!(words, [&br#"{"a": "\n"}"#[..], b"", b"it's", b"it's", b"'tis"]);
+    }
+
+    #[test]
+    fn a_prefix_ends_before_the_next_prefix() {
+        assert_eq!(prefix_range(b"a\xff"), KeyRange::new(&b"a\xff"[..], "b"));
+        assert_eq!(prefix_range(b"\xff"), KeyRange::new(&b"\xff"[..], ""));
     }
 
     #[test]

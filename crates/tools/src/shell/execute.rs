@@ -1,42 +1,78 @@
-//! Carries out commands and writes what they yield.
-
-use std::io::{self, Write};
+//! Carries out commands, and shows the cluster and the help.
 
 use bytes::Bytes;
-use client::{Db, Keys, Pair, Txn};
+use client::{Db, Keys, Txn};
 use proto::metapb;
+use serde_json::{Value, json};
 
-use super::command::{COMMANDS, Command, Group, Usage, find};
-use super::escape::{quote, to_hex};
-use crate::CommandError;
+use super::command::{Action, Command, Group, LIMIT_DEFAULT, Usage, find, usages};
+use super::output::{Output, shorten};
 use crate::connection::Connection;
-use crate::remote::{GrpcLink, RegionInfo};
+use crate::remote::{GrpcLink, Placement, RegionInfo};
+use crate::{CommandError, keyspaces};
 
 /// A connected shell without its input.
 pub(super) struct Session<'a> {
     pub(super) connection: &'a Connection,
+    /// The id of the keyspace in use, and its name unless it is the first.
+    pub(super) keyspace: (u32, Option<String>),
     /// The transaction in progress.
     pub(super) txn: Option<Txn<GrpcLink>>,
-    pub(super) hex: bool,
-    pub(super) out: &'a mut dyn Write,
+    /// That transaction has put or deleted a key.
+    pub(super) has_writes: bool,
+    pub(super) out: Output<'a>,
 }
 
 /// Whether to go on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Next {
     Line,
+    /// A `cas` has not swapped: a strict shell stops.
+    NotSwapped,
     End,
 }
 
 impl<'a> Session<'a> {
-    pub(super) fn db(&self) -> &'a Db<GrpcLink> {
-        &self.connection.db
+    pub(super) fn db(&self) -> Db<GrpcLink> {
+        self.connection.db.in_keyspace(self.keyspace.0)
+    }
+
+    pub(super) fn placement(&self) -> &'a Placement {
+        self.connection.db.link().placement()
     }
 
     /// Carries out one command.
-    pub(super) async fn execute(&mut self, command: Command) -> Result<Next, CommandError> {
+    pub(super) async fn execute(&mut self, action: Action) -> Result<Next, CommandError> {
         let connection = self.connection;
-        connection.explain(self.carry_out(command)).await
+        let next = connection.explain(self.act(action)).await?;
+        self.out.flush().map(|()| next)
+    }
+
+    async fn act(&mut self, action: Action) -> Result<Next, CommandError> {
+        match action {
+            Action::Released(command) => return self.carry_out(command).await,
+            Action::Count(range) => self.count(range).await?,
+            Action::PutFile(key, path, ttl_s) => self.put_file(&key, &path, ttl_s).await?,
+            Action::GetFile(key, path) => self.get_file(&key, &path).await?,
+            Action::Keyspaces => {
+                let page = keyspaces::ask(self.connection, "").await?;
+                self.out.table(&keyspaces::table(&page))?;
+            }
+            Action::Use(name) => {
+                self.enter(name).await?;
+                self.out.ok()?;
+            }
+        }
+        Ok(Next::Line)
+    }
+
+    /// Goes on in another keyspace.
+    pub(super) async fn enter(&mut self, name: String) -> Result<(), CommandError> {
+        if self.txn.is_some() {
+            return Err(CommandError::new("a transaction has one keyspace: commit or rollback"));
+        }
+        self.keyspace = (keyspaces::id_of(self.connection, &name).await?, Some(name));
+        Ok(())
     }
 
     async fn carry_out(&mut self, command: Command) -> Result<Next, CommandError> {
@@ -45,21 +81,10 @@ impl<'a> Session<'a> {
             Command::Put(key, value, ttl_s) => self.put(&key, value, ttl_s).await?,
             Command::Delete(keys) => self.delete(&keys).await?,
             Command::Scan { start, end, limit, reverse } => {
-                let pairs = self.scan(&start, &end, limit, reverse).await?;
-                self.pairs(&pairs)?;
+                self.show_range(&start, &end, limit, reverse).await?;
             }
-            Command::DeleteRange(start, end) => {
-                self.refuse_in_txn("delete-range")?;
-                self.db().raw().delete_range(&start, &end).await?;
-                self.line("ok")?;
-            }
-            Command::Cas(key, expected, new) => {
-                self.refuse_in_txn("cas")?;
-                let outcome = self.db().raw().compare_and_swap(&key, expected, new).await?;
-                let found = outcome.found.map_or("none".to_owned(), |value| self.show(&value));
-                let verb = if outcome.swapped { "swapped, was" } else { "not swapped, is" };
-                self.line(&format!("{verb} {found}"))?;
-            }
+            Command::DeleteRange(start, end) => self.delete_range(&start, &end).await?,
+            Command::Cas(key, expected, new) => return self.cas(&key, expected, new).await,
             Command::Ttl(key) => self.ttl(&key).await?,
             Command::Begin(pessimistic) => self.begin(pessimistic).await?,
             Command::Commit => self.commit().await?,
@@ -78,83 +103,30 @@ impl<'a> Session<'a> {
         Ok(Next::Line)
     }
 
-    async fn scan(
-        &mut self,
-        start: &[u8],
-        end: &[u8],
-        limit: usize,
-        reverse: bool,
-    ) -> Result<Vec<Pair>, CommandError> {
-        let raw = self.db().raw();
-        Ok(match (&self.txn, reverse) {
-            (Some(txn), false) => txn.scan(start, end, limit).await?,
-            (Some(txn), true) => txn.scan_reverse(start, end, limit).await?,
-            (None, false) => raw.scan(start, end, limit).await?,
-            (None, true) => raw.scan_reverse(start, end, limit).await?,
-        })
-    }
-
-    async fn get(&mut self, keys: &[Bytes]) -> Result<(), CommandError> {
-        for key in keys {
-            let value = match &self.txn {
-                Some(txn) => txn.get(key).await?,
-                None => self.db().raw().get(key).await?,
-            };
-            let value = value.map_or("(not found)".to_owned(), |value| self.show(&value));
-            match keys.len() {
-                1 => self.line(&value)?,
-                _ => self.line(&format!("{}  {value}", self.show(key)))?,
-            }
-        }
-        Ok(())
-    }
-
-    async fn put(&mut self, key: &[u8], value: Bytes, ttl_s: u64) -> Result<(), CommandError> {
-        match &mut self.txn {
-            Some(_) if ttl_s > 0 => {
-                return Err(CommandError::new("what a transaction writes does not expire"));
-            }
-            Some(txn) => txn.put(key, value).await?,
-            None => self.db().raw().put(key, value, ttl_s).await?,
-        }
-        self.line("ok")
-    }
-
-    async fn delete(&mut self, keys: &[Bytes]) -> Result<(), CommandError> {
-        for key in keys {
-            match &mut self.txn {
-                Some(txn) => txn.delete(key).await?,
-                None => self.db().raw().delete(key).await?,
-            }
-        }
-        self.line("ok")
-    }
-
-    async fn ttl(&mut self, key: &[u8]) -> Result<(), CommandError> {
-        self.refuse_in_txn("ttl")?;
-        let text = match self.db().raw().ttl(key).await? {
-            None => "(not found)".to_owned(),
-            Some(0) => "never expires".to_owned(),
-            Some(seconds) => format!("{seconds} s"),
-        };
-        self.line(&text)
-    }
-
     async fn regions(&mut self, key: &[u8], limit: usize) -> Result<(), CommandError> {
-        let api = Keys::raw(self.connection.version);
+        let api = Keys::raw(self.connection.version).in_keyspace(self.keyspace.0);
         let start =
             if key.is_empty() { Bytes::new() } else { api.placement_key(&api.data_key(key)) };
-        for info in self.db().link().placement().regions(&start, limit).await? {
-            self.line(&self.region_line(&info))?;
+        let mut regions = self.placement().regions(&start, limit.saturating_add(1)).await?;
+        let more = shorten(&mut regions, limit);
+        for info in &regions {
+            self.out.answer(&self.region_line(info), &self.region_json(info))?;
         }
-        Ok(())
+        self.out.tell_of(more, "regions")
+    }
+
+    fn region_json(&self, RegionInfo { region, leader, .. }: &RegionInfo) -> Value {
+        let leader = leader.filter(|peer| peer.id != 0).map(|peer| peer.store_id);
+        let stores: Vec<_> = region.peers.iter().map(|peer| peer.store_id).collect();
+        let [start, end] = [&region.start_key, &region.end_key].map(|key| self.out.show(key));
+        json!({ "id": region.id, "start": start, "end": end, "leader": leader, "stores": stores })
     }
 
     fn region_line(&self, info: &RegionInfo) -> String {
         let region = &info.region;
         let bound = |key: &Bytes, none: &str| match key.is_empty() {
             true => none.to_owned(),
-            false => self.show(key),
+            false => self.out.show(key),
         };
         let epoch = region.region_epoch.as_ref();
         let epoch = epoch.map_or("?".into(), |e| format!("{}/{}", e.conf_ver, e.version));
@@ -171,37 +143,51 @@ impl<'a> Session<'a> {
     }
 
     async fn stores(&mut self) -> Result<(), CommandError> {
-        for store in self.db().link().placement().stores().await? {
-            self.line(&store_line(&store))?;
+        for store in self.placement().stores().await? {
+            let json = json!({
+                "id": store.id, "address": store.address,
+                "state": store.state().as_str_name(), "version": store.version,
+            });
+            self.out.answer(&store_line(&store), &json)?;
         }
         Ok(())
     }
 
     async fn status(&mut self) -> Result<(), CommandError> {
-        let placement = self.db().link().placement();
+        let placement = self.placement();
         let members = placement.members().await?;
         let stores = placement.stores().await?;
         let regions = placement.regions(b"", usize::MAX).await?;
         let led = regions.iter().filter(|r| r.leader.as_ref().is_some_and(|peer| peer.id != 0));
         let leader = members.leader.as_ref().and_then(|leader| leader.client_urls.first());
         let up = stores.iter().filter(|store| store.state() == metapb::StoreState::Up).count();
+        let led = led.count();
+        let json = json!({
+            "cluster": placement.cluster_id(), "leader": leader, "members": members.members.len(),
+            "stores": stores.len(), "stores_up": up, "regions": regions.len(), "regions_led": led,
+        });
         let leader = leader.map_or("none", String::as_str);
         let lines = [
             format!("cluster    {}", placement.cluster_id()),
             format!("placement  {leader} leads {} members", members.members.len()),
             format!("stores     {up} up of {}", stores.len()),
-            format!("regions    {}, {} with a leader", regions.len(), led.count()),
+            format!("regions    {}, {led} with a leader", regions.len()),
         ];
-        self.line(&lines.join("\n"))
+        self.out.answer(&lines.join("\n"), &json)
     }
 
     async fn members(&mut self) -> Result<(), CommandError> {
-        let reply = self.db().link().placement().members().await?;
+        let reply = self.placement().members().await?;
         let leader = reply.leader.as_ref().map_or(0, |leader| leader.member_id);
         for member in &reply.members {
             let mark = if member.member_id == leader { "  leader" } else { "" };
             let urls = member.client_urls.join(" ");
-            self.line(&format!("{}  {}  {urls}{mark}", member.member_id, member.name))?;
+            let json = json!({
+                "id": member.member_id, "name": member.name, "urls": member.client_urls,
+                "leads": member.member_id == leader,
+            });
+            let text = format!("{}  {}  {urls}{mark}", member.member_id, member.name);
+            self.out.answer(&text, &json)?;
         }
         Ok(())
     }
@@ -209,35 +195,22 @@ impl<'a> Session<'a> {
     fn help(&mut self, name: Option<&str>) -> Result<(), CommandError> {
         let Some(name) = name else {
             for (group, title) in Group::ALL {
-                self.line(title)?;
-                for row in COMMANDS.iter().filter(|row| row.group == group) {
-                    self.line(&format!("  {}", help_line(row)))?;
+                self.out.line(title)?;
+                for row in usages().filter(|row| row.group == group) {
+                    self.out.line(&format!("  {}", help_line(row)))?;
                 }
             }
-            return self.line(
+            return self.out.line(&format!(
                 "\nKeys and values: words, or \"in quotes\"; \\xNN \\n \\t \\\\ \\\" are bytes.\n\
-                 \"\" as TO means: to the last key.",
-            );
+                 'Single quotes' keep their text as it is.\n\
+                 TO is not included, and \"\" means: to the last key. LIMIT is {LIMIT_DEFAULT} \
+                 unless given.",
+            ));
         };
         let row = find(name).ok_or_else(|| {
             CommandError::new(format!("'{name}' is not a command: help lists them"))
         })?;
-        self.line(&help_line(row))
-    }
-
-    pub(super) fn pairs(&mut self, pairs: &[Pair]) -> Result<(), CommandError> {
-        for pair in pairs {
-            self.line(&format!("{}  {}", self.show(&pair.key), self.show(&pair.value)))?;
-        }
-        Ok(())
-    }
-
-    pub(super) fn show(&self, bytes: &[u8]) -> String {
-        if self.hex { to_hex(bytes) } else { quote(bytes) }
-    }
-
-    pub(super) fn line(&mut self, line: &str) -> Result<(), CommandError> {
-        writeln!(self.out, "{line}").map_err(|e| output_error(&e))
+        self.out.line(&help_line(row))
     }
 }
 
@@ -247,9 +220,4 @@ fn help_line(row: &Usage) -> String {
 
 fn store_line(store: &metapb::Store) -> String {
     format!("store {}  {}  {:?}  version {}", store.id, store.address, store.state(), store.version)
-}
-
-/// The error for a failed write of output, for example to a closed pipe.
-pub(super) fn output_error(error: &io::Error) -> CommandError {
-    CommandError::new(format!("cannot write: {error}"))
 }

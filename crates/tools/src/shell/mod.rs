@@ -1,7 +1,7 @@
 //! `pontoon shell`: reads and writes by hand.
 //!
 //! ```text
-//!   line ── escape ──▶ words ── command ──▶ Command ── execute ──▶ client, output
+//!   line ── escape ──▶ words ── command ──▶ Action ── execute, keys ──▶ client, output
 //! ```
 //!
 //! Keys are raw, but between `begin` and `commit` or `rollback` they are those of the transaction;
@@ -10,11 +10,13 @@
 //!
 //! With `-e` it carries out the commands given and ends; otherwise it reads lines, with history and
 //! completion of command names on a terminal. After an error it goes on, unless a script is within
-//! a transaction.
+//! a transaction or `--strict`.
 
 mod command;
 mod escape;
 mod execute;
+mod keys;
+mod output;
 mod script;
 mod tables;
 mod transactions;
@@ -32,16 +34,21 @@ use rustyline::validate::Validator;
 use rustyline::{Context, Editor};
 
 pub use command::{COMMANDS, Command, Group, Usage, find, read};
+pub(crate) use escape::{HEX_MARK, marked_digits, prefix_range, text_or_hex};
 pub use escape::{Word, parse_hex, quote, read_key, split, to_hex};
 
 use super::connection::Connection;
 use super::flags::api_version;
-use super::{CommandError, TlsArgs};
-use execute::{Next, Session, output_error};
+use super::{CommandError, TlsArgs, complain};
+use command::Action;
+use execute::{Next, Session};
+use output::{Output, Style};
 use script::Script;
 
 /// Lines of history that are kept.
 const HISTORY_MAX: usize = 1000;
+
+const NOT_SWAPPED: &str = "cas has not swapped";
 
 /// Flags of `pontoon shell`.
 #[derive(Clone, Debug, clap::Args)]
@@ -63,43 +70,99 @@ pub struct ShellArgs {
     pub hex: bool,
 }
 
+const EXAMPLES: &str = r#"Examples:
+  pontoon shell                             type commands; help lists them
+  pontoon shell -e 'put user:1 Ada' -e 'prefix user:' -e 'count-prefix user:'
+  pontoon shell -e begin -e 'put a 1' -e 'put b 2' -e commit
+  pontoon shell --json -e 'scan "" "" 1000'
+  pontoon shell --strict < commands.txt
+
+scan, prefix, locks and regions show 100 rows unless a LIMIT is given."#;
+
+/// All flags of `pontoon shell`. [`ShellArgs`] was released, and programs may build it from its
+/// fields, so later flags are here.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub struct ShellLine {
+    #[command(flatten)]
+    args: ShellArgs,
+    /// Keyspace to begin in, in API version 2 [default: DEFAULT].
+    #[arg(long, value_name = "NAME")]
+    keyspace: Option<String>,
+    /// Print a line of JSON for each answer or row.
+    #[arg(long)]
+    json: bool,
+    /// Print keys and values as they are, with a tab between them.
+    #[arg(long, conflicts_with_all = ["json", "hex"])]
+    plain: bool,
+    /// Stop a script at its first error; stop with exit code 2 at a cas that does not swap.
+    #[arg(long)]
+    strict: bool,
+}
+
 /// Runs the shell to its end.
 pub fn run(args: &ShellArgs) -> Result<(), CommandError> {
+    let args = args.clone();
+    run_line(&ShellLine { args, keyspace: None, json: false, plain: false, strict: false })
+}
+
+/// Runs the shell with the later flags too.
+pub fn run_line(flags: &ShellLine) -> Result<(), CommandError> {
+    let args = &flags.args;
     // Lines given are checked before anything is sent: a mistake in the last must not leave half
     // done.
-    let lines = args.execute.iter().map(|line| command::read(line, args.hex));
-    let commands: Vec<_> = lines.collect::<Result<_, _>>().map_err(CommandError::new)?;
+    let lines = args.execute.iter().map(|line| command::read_action(line, args.hex));
+    let actions: Vec<_> = lines.collect::<Result<_, _>>().map_err(CommandError::new)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
         .build()
         .map_err(|e| CommandError::new(format!("cannot start a thread: {e}")))?;
     let connection =
-        runtime.block_on(Connection::open(&args.tls, &args.addr, args.api_version, 1))?;
-    let mut out = io::stdout().lock();
-    let mut session = Session { connection: &connection, txn: None, hex: args.hex, out: &mut out };
-    if args.execute.is_empty() {
-        return match io::stdin().is_terminal() {
-            true => interact(&runtime, &mut session, args),
-            false => run_script(&runtime, &mut session, args.hex),
-        };
+        &runtime.block_on(Connection::open(&args.tls, &args.addr, args.api_version, 1))?;
+    let style = match (flags.json, flags.plain) {
+        (true, _) => Style::Json,
+        (_, true) => Style::Plain,
+        _ => Style::Quoted,
+    };
+    let out = Output { to: &mut io::stdout().lock(), style, hex: args.hex };
+    let mut session =
+        Session { connection, keyspace: (0, None), txn: None, has_writes: false, out };
+    if let Some(name) = flags.keyspace.clone() {
+        runtime.block_on(session.enter(name))?;
     }
-    let outcome = execute_all(&runtime, &mut session, commands.into_iter().flatten());
-    let ended = runtime.block_on(session.end());
-    outcome.and(ended)
+    let is_typed = args.execute.is_empty() && io::stdin().is_terminal();
+    let outcome = match (is_typed, args.execute.is_empty()) {
+        (true, _) => interact(&runtime, &mut session, args),
+        (_, true) => run_script(&runtime, &mut session, flags),
+        _ => execute_all(&runtime, &mut session, actions.into_iter().flatten(), flags.strict),
+    };
+    let lost_writes = runtime.block_on(async move {
+        let lost_writes = session.end().await;
+        drop(session);
+        connection.db.link().finish_tasks().await;
+        lost_writes
+    });
+    match outcome.and(lost_writes)? && !is_typed {
+        true => Err(CommandError::new("the transaction has no commit, so its writes are lost")),
+        false => Ok(()),
+    }
 }
 
 fn execute_all(
     runtime: &tokio::runtime::Runtime,
     session: &mut Session<'_>,
-    commands: impl Iterator<Item = Command>,
+    actions: impl Iterator<Item = Action>,
+    is_strict: bool,
 ) -> Result<(), CommandError> {
-    for command in commands {
-        if runtime.block_on(session.execute(command))? == Next::End {
-            break;
+    for action in actions {
+        match runtime.block_on(session.execute(action))? {
+            Next::NotSwapped if is_strict => return Err(CommandError::unmet(NOT_SWAPPED)),
+            Next::Line | Next::NotSwapped => {}
+            Next::End => break,
         }
     }
-    session.out.flush().map_err(|e| output_error(&e))
+    Ok(())
 }
 
 /// Reads lines from a terminal.
@@ -112,8 +175,8 @@ fn interact(
     let history = history_file();
     // The first time there is none.
     let _ = history.as_ref().map(|path| editor.load_history(path));
-    let cluster = session.db().link().placement().cluster_id();
-    session.line(&format!("cluster {cluster} at {}; help lists the commands", args.addr))?;
+    let cluster = session.placement().cluster_id();
+    session.out.remark(&format!("cluster {cluster} at {}; help lists the commands", args.addr))?;
     loop {
         let line = match editor.readline(&session.prompt()) {
             Ok(line) => line,
@@ -125,8 +188,8 @@ fn interact(
             // A line that is not remembered is no reason to stop.
             let _ = editor.add_history_entry(&line);
         }
-        match one_line(runtime, session, &line, args.hex) {
-            Ok(Next::Line) => {}
+        match one_line(runtime, session, command::read_action(&line, args.hex)) {
+            Ok(Next::Line | Next::NotSwapped) => {}
             Ok(Next::End) => break,
             Err(error) => eprintln!("error: {error}"),
         }
@@ -134,38 +197,40 @@ fn interact(
     if let Some(path) = history {
         save_history(&mut editor, &path);
     }
-    runtime.block_on(session.end())
+    Ok(())
 }
 
 /// Reads the lines of a file or of another program.
 fn run_script(
     runtime: &tokio::runtime::Runtime,
     session: &mut Session<'_>,
-    hex: bool,
+    flags: &ShellLine,
 ) -> Result<(), CommandError> {
     let mut script = Script::new(io::stdin().lock());
-    let mut failed = false;
-    let read = loop {
-        let line = match script.next_line() {
-            Ok(Some(line)) => line,
-            Ok(None) => break Ok(()),
-            Err(error) => break Err(CommandError::new(error)),
-        };
-        match one_line(runtime, session, &line, hex) {
-            Ok(Next::Line) => {}
-            Ok(Next::End) => break Ok(()),
+    let (mut number, mut failed) = (0, false);
+    while let Some(line) = script.next_line().map_err(CommandError::new)? {
+        number += 1;
+        let action = command::read_action(&line, flags.args.hex);
+        // The later lines would run outside of the transaction or the keyspace that they are for.
+        // That holds for a misspelt name too.
+        let name = line.split_whitespace().next().unwrap_or_default().to_ascii_lowercase();
+        let opens = ["begin", "use"].iter().any(|it| strsim::damerau_levenshtein(it, &name) <= 1);
+        match one_line(runtime, session, action) {
+            Ok(Next::NotSwapped) if flags.strict => {
+                return Err(CommandError::unmet(format_args!("line {number}: {NOT_SWAPPED}")));
+            }
+            Ok(Next::Line | Next::NotSwapped) => {}
+            Ok(Next::End) => break,
             Err(error) => {
                 failed = true;
-                eprintln!("error: {error}");
+                complain(format_args!("error: line {number}: {error}"));
                 // A transaction is atomic: stop at its first error.
-                if line.trim_start().starts_with("begin") || session.txn.is_some() {
-                    break Ok(());
+                if flags.strict || opens || session.txn.is_some() {
+                    break;
                 }
             }
         }
-    };
-    let ended = runtime.block_on(session.end());
-    read.and(ended)?;
+    }
     match failed {
         true => Err(CommandError::new("not all lines could be carried out")),
         false => Ok(()),
@@ -175,15 +240,10 @@ fn run_script(
 fn one_line(
     runtime: &tokio::runtime::Runtime,
     session: &mut Session<'_>,
-    line: &str,
-    hex: bool,
+    action: Result<Option<Action>, String>,
 ) -> Result<Next, CommandError> {
-    let Some(command) = command::read(line, hex).map_err(CommandError::new)? else {
-        return Ok(Next::Line);
-    };
-    let next = runtime.block_on(session.execute(command))?;
-    session.out.flush().map_err(|e| output_error(&e))?;
-    Ok(next)
+    let action = action.map_err(CommandError::new)?;
+    action.map_or(Ok(Next::Line), |action| runtime.block_on(session.execute(action)))
 }
 
 fn open_editor() -> rustyline::Result<Editor<CommandNames, FileHistory>> {
@@ -224,7 +284,7 @@ impl Completer for CommandNames {
         if typed.contains(char::is_whitespace) {
             return Ok((position, Vec::new()));
         }
-        let names = COMMANDS.iter().map(|row| row.name).filter(|name| name.starts_with(typed));
+        let names = command::usages().map(|row| row.name).filter(|name| name.starts_with(typed));
         Ok((0, names.map(|name| format!("{name} ")).collect()))
     }
 }

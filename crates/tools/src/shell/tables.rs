@@ -9,6 +9,7 @@ use coprocessor::{shown, tipb};
 use serde::Deserialize;
 
 use super::execute::Session;
+use super::output::shorten;
 use crate::CommandError;
 use crate::remote::GrpcLink;
 use crate::table::Table;
@@ -130,43 +131,47 @@ fn records(table: i64) -> (Vec<u8>, Vec<u8>) {
 impl Session<'_> {
     /// Describes a key of TiDB.
     pub(super) fn meaning(&self, key: &[u8]) -> Option<String> {
-        shown::key(key, &|bytes| self.show(bytes))
+        shown::key(key, &|bytes| self.out.show(bytes))
     }
 
     /// Shows the first rows of a table, as they are now.
     pub(super) async fn rows(&mut self, table: i64, limit: usize) -> Result<(), CommandError> {
         let snapshot = self.db().snapshot().await?;
         let (start, end) = records(table);
-        let rows = snapshot.scan(&start, &end, limit).await?;
-        if rows.is_empty() {
-            return self.line(&format!("table {table} has no rows"));
+        let mut rows = snapshot.scan(&start, &end, limit.saturating_add(1)).await?;
+        let more = shorten(&mut rows, limit);
+        if rows.is_empty() && !more {
+            return self.out.remark(&format!("table {table} has no rows"));
         }
-        let text = match describe(&snapshot, table).await? {
-            Some(description) => self.typed(&description, &rows)?,
-            None => self.untyped(&rows, start.len())?,
-        };
-        self.line(text.trim_end())
+        match describe(&snapshot, table).await? {
+            Some(description) => {
+                self.out.remark(&format!("table {}", description.name.original))?;
+                self.out.table(&self.typed(&description, &rows)?)?;
+            }
+            None => self.out.line(self.untyped(&rows, start.len())?.trim_end())?,
+        }
+        self.out.tell_of(more, "rows")
     }
 
-    fn typed(&self, description: &Description, rows: &[Pair]) -> Result<String, CommandError> {
+    fn typed(&self, description: &Description, rows: &[Pair]) -> Result<Table, CommandError> {
         let names: Vec<_> = description.columns().iter().map(|c| &c.name.original[..]).collect();
         let types = description.types();
         let primary = description.primary();
         let mut table = Table::new(&names);
         for Pair { key, value } in rows {
-            let cells = shown::columns(&types, &primary, key, value, &|bytes| self.show(bytes));
-            table.row(cells.map_err(|error| damaged(&self.show(key), &error))?);
+            let cells = shown::columns(&types, &primary, key, value, &|bytes| self.out.show(bytes));
+            table.row(cells.map_err(|error| damaged(&self.out.show(key), &error))?);
         }
-        Ok(format!("table {}\n{}", description.name.original, table.text()))
+        Ok(table)
     }
 
     fn untyped(&self, rows: &[Pair], prefix: usize) -> Result<String, CommandError> {
-        let quote = |bytes: &[u8]| self.show(bytes);
+        let quote = |bytes: &[u8]| self.out.show(bytes);
         let mut text = "nothing describes the table: columns by their numbers\n".to_owned();
         for Pair { key, value } in rows {
             let handle = shown::handle(&key[prefix..], &quote).unwrap_or_else(|| quote(key));
             let columns = shown::untyped(value, &quote);
-            let columns = columns.map_err(|error| damaged(&self.show(key), &error))?;
+            let columns = columns.map_err(|error| damaged(&self.out.show(key), &error))?;
             let columns = columns.into_iter().map(|(id, value)| format!("  {id}: {value}"));
             text += &format!("{handle}{}\n", columns.collect::<String>());
         }

@@ -4,17 +4,20 @@ use base::TimeStamp;
 use bytes::Bytes;
 use client::TxnOptions;
 use proto::kvrpcpb::{LockInfo, MvccInfo, Op};
+use serde_json::json;
 
 use super::execute::Session;
+use super::output::shorten;
 use crate::CommandError;
 use crate::table::Table;
 
 impl Session<'_> {
     /// The prompt, which shows the open transaction if there is one.
     pub(super) fn prompt(&self) -> String {
+        let place = self.keyspace.1.as_ref().map_or_else(String::new, |name| format!(" {name}"));
         match &self.txn {
-            Some(txn) => format!("pontoon, transaction {}> ", txn.start_ts().0),
-            None => "pontoon> ".to_owned(),
+            Some(txn) => format!("pontoon{place}, transaction {}> ", txn.start_ts().0),
+            None => format!("pontoon{place}> "),
         }
     }
 
@@ -38,38 +41,38 @@ impl Session<'_> {
         };
         let txn = self.db().begin(options).await?;
         let start_ts = txn.start_ts().0;
-        self.txn = Some(txn);
-        self.line(&format!("began at {start_ts}"))
+        (self.txn, self.has_writes) = (Some(txn), false);
+        self.out.answer(&format!("began at {start_ts}"), &json!({ "start_ts": start_ts }))
     }
 
     pub(super) async fn commit(&mut self) -> Result<(), CommandError> {
         let committed = self.take_txn()?.commit().await?;
-        match committed {
-            Some(at) => self.line(&format!("committed at {}", at.0)),
-            None => self.line("committed: nothing was written"),
-        }
+        let text = match committed {
+            Some(at) => format!("committed at {}", at.0),
+            None => "committed: nothing was written".to_owned(),
+        };
+        self.out.answer(&text, &json!({ "commit_ts": committed.map(|at| at.0) }))
     }
 
     pub(super) async fn rollback(&mut self) -> Result<(), CommandError> {
         self.take_txn()?.rollback().await?;
-        self.line("rolled back")
+        self.out.answer("rolled back", &json!({ "rolled_back": true }))
     }
 
-    /// The end of the shell is the end of its transaction.
-    pub(super) async fn end(&mut self) -> Result<(), CommandError> {
+    /// The end of the shell is the end of its transaction. Returns whether writes are lost so.
+    pub(super) async fn end(&mut self) -> Result<bool, CommandError> {
         if self.txn.is_none() {
-            return Ok(());
+            return Ok(false);
         }
-        self.line("the transaction in progress is given up")?;
-        self.rollback().await
+        self.out.remark("the transaction in progress is given up")?;
+        self.rollback().await.map(|()| self.has_writes)
     }
 
     pub(super) async fn lock(&mut self, keys: &[Bytes]) -> Result<(), CommandError> {
         let txn = self.txn.as_mut().ok_or_else(none_begun)?;
         let found = txn.lock_for_update(keys).await?;
         for key in keys {
-            let value = found.get(key).map_or("(not found)".to_owned(), |value| self.show(value));
-            self.line(&format!("{}  {value}", self.show(key)))?;
+            self.out.pair(key, found.get(key))?;
         }
         Ok(())
     }
@@ -81,46 +84,47 @@ impl Session<'_> {
         limit: usize,
     ) -> Result<(), CommandError> {
         let now = self.db().timestamp().await?;
-        let locks = self.db().locks(start, end, now, limit).await?;
-        if locks.is_empty() {
-            return self.line("no locks");
+        let mut locks = self.db().locks(start, end, now, limit.saturating_add(1)).await?;
+        let more = shorten(&mut locks, limit);
+        if locks.is_empty() && !more {
+            return self.out.remark("no locks");
         }
         let headings = ["key", "kind", "start_ts", "lives (ms)", "primary", "min_commit_ts"];
         let mut table = Table::new(&headings);
         for lock in &locks {
             let kind = if lock.use_async_commit { "async " } else { "" };
             table.row(vec![
-                self.show(&lock.key),
+                self.out.show(&lock.key),
                 format!("{kind}{}", lock_kind(lock.lock_type())),
                 lock.lock_version.to_string(),
                 lives_ms(lock, now),
-                self.show(&lock.primary_lock),
+                self.out.show(&lock.primary_lock),
                 lock.min_commit_ts.to_string(),
             ]);
         }
-        self.line(table.text().trim_end())
+        self.out.table(&table)?;
+        self.out.tell_of(more, "locks")
     }
 
     pub(super) async fn mvcc(&mut self, key: &[u8]) -> Result<(), CommandError> {
         let info = self.db().versions(key).await?;
         if let Some(meaning) = self.meaning(key) {
-            self.line(&meaning)?;
+            self.out.remark(&meaning)?;
         }
         if info.lock.is_none() && info.writes.is_empty() && info.values.is_empty() {
-            return self.line("nothing is stored");
+            return self.out.remark("nothing is stored");
         }
-        let text = self.mvcc_table(&info);
-        self.line(text.trim_end())
+        self.out.table(&self.mvcc_table(&info))
     }
 
-    fn mvcc_table(&self, info: &MvccInfo) -> String {
+    fn mvcc_table(&self, info: &MvccInfo) -> Table {
         let long = |start_ts: u64| {
             let value = info.values.iter().find(|value| value.start_ts == start_ts);
-            value.map(|value| self.show(&value.value))
+            value.map(|value| self.out.show(&value.value))
         };
         let value = |short: &Bytes, kind: Op, start_ts: u64| match kind {
-            Op::Put if short.is_empty() => long(start_ts).unwrap_or_else(|| self.show(short)),
-            Op::Put => self.show(short),
+            Op::Put if short.is_empty() => long(start_ts).unwrap_or_else(|| self.out.show(short)),
+            Op::Put => self.out.show(short),
             _ => String::new(),
         };
         let mut table = Table::new(&["kind", "commit_ts", "start_ts", "value"]);
@@ -128,7 +132,7 @@ impl Session<'_> {
             let kind = lock.r#type();
             let about = format!("locked, {}", lock_kind(kind));
             let value = value(&lock.short_value, kind, lock.start_ts);
-            let primary = format!("{value}  (primary {})", self.show(&lock.primary));
+            let primary = format!("{value}  (primary {})", self.out.show(&lock.primary));
             table.row(vec![about, "-".to_owned(), lock.start_ts.to_string(), primary]);
         }
         for write in &info.writes {
@@ -138,7 +142,7 @@ impl Session<'_> {
             let start_ts = write.start_ts.to_string();
             table.row(vec![lock_kind(kind).to_owned(), commit_ts, start_ts, value]);
         }
-        table.text()
+        table
     }
 
     fn take_txn(&mut self) -> Result<client::Txn<crate::remote::GrpcLink>, CommandError> {

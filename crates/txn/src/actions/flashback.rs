@@ -215,7 +215,7 @@ impl Flashback {
 
 fn check_version(version: TimeStamp, start_ts: TimeStamp) -> Result<(), TxnError> {
     if version >= start_ts {
-        let what = "a flashback goes back to before its start";
+        let what = "the version to go back to is not before the flashback's start";
         return Err(Abort::Timestamps { what, start_ts, other_ts: version }.into());
     }
     Ok(())

@@ -51,11 +51,11 @@ impl Flush {
         if self.min_commit_ts == TimeStamp::MAX {
             let start_ts = self.start_ts;
             let other_ts = self.min_commit_ts;
-            let what = "a commit comes before the last timestamp";
+            let what = "min_commit_ts is the largest timestamp";
             return Err(Abort::Timestamps { what, start_ts, other_ts }.into());
         }
         if self.generation == 0 {
-            return Err(Abort::Request("a flush has a generation above 0").into());
+            return Err(Abort::Request("the generation of the flush is 0").into());
         }
         if self.keys.iter().any(|(op, ..)| *op == Op::SharedLock) {
             return Err(Abort::MutationKind { number: 7 }.into());

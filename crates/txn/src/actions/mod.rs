@@ -133,10 +133,10 @@ pub enum AssertionLevel {
     Strict,
 }
 
-/// Refuses start timestamps that no transaction can have.
+/// Refuses the timestamps by which records and reads say "none" and "the newest".
 fn check_start_ts(start_ts: TimeStamp) -> Result<(), Abort> {
     if start_ts.0 == 0 || start_ts == TimeStamp::MAX {
-        let what = "a transaction starts between the first and the last timestamp";
+        let what = "the start is 0 or the largest timestamp";
         return Err(Abort::Timestamps { what, start_ts, other_ts: start_ts });
     }
     Ok(())
@@ -144,11 +144,12 @@ fn check_start_ts(start_ts: TimeStamp) -> Result<(), Abort> {
 
 /// Refuses commits that are not after the start.
 fn check_commit_ts(start_ts: TimeStamp, commit_ts: TimeStamp) -> Result<(), Abort> {
-    if commit_ts <= start_ts || commit_ts == TimeStamp::MAX {
-        let what = "a commit comes after its start";
-        return Err(Abort::Timestamps { what, start_ts, other_ts: commit_ts });
-    }
-    Ok(())
+    let why = match commit_ts {
+        TimeStamp::MAX => "that is the largest timestamp",
+        _ if commit_ts <= start_ts => "that is not after its start",
+        _ => return Ok(()),
+    };
+    Err(Abort::CommitTs { start_ts, commit_ts, why })
 }
 
 /// A value as it goes into a record: inside it, or into family `default`.

@@ -2,10 +2,9 @@
 //! `for_update_ts` on the way.
 //!
 //! A request locks all its keys or fails. A key locked by another transaction ends the attempt: the
-//! scheduler lets the request wait ([`crate::waiting`]), without latches, and answers when the lock
-//! is released. The mode "force lock" (single key) differs: the request takes the lock even if a
-//! newer version exists, and reports the conflict; a waiter in this mode gets the lock by running
-//! this action again.
+//! scheduler lets the request wait ([`crate::waiting`]), without latches, and runs it again when
+//! the lock is released, unless the holder's commit is a conflict already. In the mode "force lock"
+//! (single key) the request takes the lock even above a newer version, and reports the conflict.
 //!
 //! A lock may be shared: several transactions can hold it, and no transaction can change the key. A
 //! request for an exclusive lock first closes the shared lock to new holders and is told to retry;
@@ -45,7 +44,7 @@ pub struct PessimisticLock {
     pub start_ts: TimeStamp,
     /// Of the locks.
     pub ttl_ms: u64,
-    /// Versions above are a conflict.
+    /// Versions above are a conflict. May be below the start.
     pub for_update_ts: TimeStamp,
     /// The commit must not be below.
     pub min_commit_ts: TimeStamp,
@@ -112,17 +111,19 @@ impl PessimisticLock {
 
     fn check_request(&self, reader: &Reader<'_>) -> Result<(), TxnError> {
         check_start_ts(self.start_ts)?;
-        if self.for_update_ts < self.start_ts || self.for_update_ts == TimeStamp::MAX {
+        // With 0 the lock would be read as an optimistic transaction's; above the largest timestamp
+        // nothing can commit.
+        if self.for_update_ts.0 == 0 || self.for_update_ts == TimeStamp::MAX {
             let start_ts = self.start_ts;
             let other_ts = self.for_update_ts;
-            let what = "for_update_ts is not below the start";
+            let what = "for_update_ts is 0 or the largest timestamp";
             return Err(Abort::Timestamps { what, start_ts, other_ts }.into());
         }
         if self.only_if_exists && self.read != WhatToRead::Values {
-            return Err(Abort::Request("lock_only_if_exists needs return_values").into());
+            return Err(Abort::LockIfExists.into());
         }
         if self.allow_conflict && self.keys.len() > 1 {
-            return Err(Abort::Request("only one key can be locked with force").into());
+            return Err(Abort::Request("WakeUpModeForceLock is set for more than one key").into());
         }
         check_keys(reader, self.latch_keys())
     }
@@ -272,7 +273,7 @@ impl PessimisticLock {
         lock.min_commit_ts = self.min_commit_ts;
         lock.with_conflict = conflict_ts.is_some();
         lock.last_change = LastChange::above(newest.as_ref().map(|(ts, write)| (*ts, write)));
-        assert!(lock.for_update_ts >= self.start_ts, "a lock is as of the start or later");
+        assert!(lock.for_update_ts.0 != 0, "the lock is a pessimistic transaction's");
         match shared {
             shared if self.shared => changes.hold_pessimistic(key.clone(), lock.beside(shared)),
             // It takes the place of a record.
@@ -348,10 +349,10 @@ impl PessimisticLock {
         Ok(KeyLocked { value, exists, conflict_ts })
     }
 
-    /// The error for a waiter after the lock was released: the waiter does not get the lock, but
-    /// may retry. `commit_ts` belongs to the transaction that released the lock, and is 0 after a
-    /// rollback.
+    /// The error for a waiter whose key `holder` committed at `commit_ts`, above `for_update_ts`:
+    /// the waiter does not get the lock, but may retry.
     pub fn woken(&self, key: &Key, holder: TimeStamp, commit_ts: TimeStamp) -> KeyError {
+        assert!(commit_ts > self.for_update_ts, "an older commit is no conflict");
         KeyError::Conflict(Conflict {
             start_ts: self.start_ts,
             conflict_ts: holder,

@@ -182,16 +182,10 @@ impl Prewrite {
 
     fn check_request(&self, reader: &Reader<'_>) -> Result<(), TxnError> {
         check_start_ts(self.start_ts)?;
-        if self.is_pessimistic() && self.for_update_ts < self.start_ts {
-            let start_ts = self.start_ts;
-            let other_ts = self.for_update_ts;
-            let what = "for_update_ts is not below the start";
-            return Err(Abort::Timestamps { what, start_ts, other_ts }.into());
-        }
         if self.for_update_ts.max(self.min_commit_ts) == TimeStamp::MAX {
             let start_ts = self.start_ts;
             let other_ts = TimeStamp::MAX;
-            let what = "a commit comes before the last timestamp";
+            let what = "for_update_ts or min_commit_ts is the largest timestamp";
             return Err(Abort::Timestamps { what, start_ts, other_ts }.into());
         }
         let (wrong, number) = match self.is_pessimistic() {

@@ -42,7 +42,9 @@ impl ResolveLock {
     /// Refuses outcomes that cannot be.
     pub fn check_request(&self) -> Result<(), TxnError> {
         if self.is_lite && self.outcomes.len() != 1 {
-            return Err(crate::Abort::Request("keys go with one transaction").into());
+            return Err(
+                crate::Abort::Request("keys are named, but not exactly one transaction").into()
+            );
         }
         for (start_ts, commit_ts) in &self.outcomes {
             check_start_ts(*start_ts)?;

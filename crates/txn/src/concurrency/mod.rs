@@ -55,6 +55,11 @@ pub struct TsTooLarge {
     pub limit: TimeStamp,
 }
 
+/// Tables are being ingested into the range: the request is to be sent again.
+#[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
+#[error("rows are being imported into region {0}")]
+pub struct Fenced(pub RegionId);
+
 /// Why a read must not go on.
 #[derive(Debug, Error, PartialEq, Eq)]
 pub enum ReadRefused {
@@ -64,6 +69,9 @@ pub enum ReadRefused {
     /// A lock that is only in memory is in the way.
     #[error(transparent)]
     Key(#[from] Box<KeyError>),
+    /// An import commits rows among its keys: try again at once.
+    #[error(transparent)]
+    Fenced(#[from] Fenced),
 }
 
 /// Names one attempt to sync `max_ts` for a leader's term and a region's version.

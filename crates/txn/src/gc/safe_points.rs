@@ -230,6 +230,11 @@ impl GcState {
         self.time().is_some()
     }
 
+    /// The seconds since 1970 of the last timestamp that the store was told; 0 before the first.
+    pub fn told_s(&self) -> u64 {
+        self.time().map_or(0, |time| time.now_s)
+    }
+
     pub(super) fn time(&self) -> Option<Time> {
         self.inner().time
     }

@@ -36,10 +36,12 @@ mod reader;
 mod rows;
 mod scan;
 mod states;
+mod walk;
 
 pub use foreign::Owners;
 pub use get::{ReadOptions, Value};
 pub use meet::LockVerdict;
+pub(crate) use oldest::bound as commit_bound;
 pub use oldest::oldest_locks;
 pub use reader::{Isolation, Known, LockScan, Overlapped, Reader, TxnRecord};
 pub(crate) use reader::{damaged, decode_key, decode_write};

@@ -47,7 +47,7 @@ pub fn oldest_locks(
 }
 
 /// Below which a commit of the lock cannot be.
-fn bound(record: &[u8]) -> TimeStamp {
+pub(crate) fn bound(record: &[u8]) -> TimeStamp {
     match Lock::peek(record) {
         Ok((LockKind::Put | LockKind::Delete, start_ts)) => start_ts,
         Ok((LockKind::Lock | LockKind::Pessimistic, _)) => TimeStamp::MAX,

@@ -8,8 +8,8 @@
 
 use base::{KeyRange, TimeStamp};
 
-use super::scan::{Place, Walk};
-use super::{Key, Lock, ReadOptions, Reader, Row, Scan};
+use super::walk::{Place, Walk};
+use super::{Key, Lock, ReadOptions, Reader, Row, Scan, Value};
 use crate::{KeyError, TxnError};
 
 /// An iterator over the rows of successive ranges.
@@ -23,6 +23,8 @@ pub struct Rows<'r, 'a> {
     /// The last row, if it was read where it lies.
     place: Place,
     meets_newer: bool,
+    /// The versions of the ranges before the one at hand.
+    versions: u64,
 }
 
 /// A row in the memory of the engine.
@@ -44,7 +46,7 @@ impl<'a> Reader<'a> {
         let place = Place::default();
         let seen = 0;
         let meets_newer = false;
-        Rows { reader: self, read, with_locks, walk, seen, place, meets_newer }
+        Rows { reader: self, read, with_locks, walk, seen, place, meets_newer, versions: 0 }
     }
 
     /// Checks the locks in a range whose rows were read without regard to locks. Fails if a lock
@@ -69,7 +71,7 @@ impl Rows<'_, '_> {
         };
         let scan = Scan { start, end, reverse, ..Scan::default() };
         let bounds = self.reader.scan_bounds(&scan)?;
-        self.place.is_on = false;
+        self.end_walk();
         self.walk = match bounds.is_empty() {
             true => None,
             false => Some(Walk::begin(self.reader, &bounds, reverse, self.with_locks)?),
@@ -77,9 +79,44 @@ impl Rows<'_, '_> {
         Ok(())
     }
 
+    fn end_walk(&mut self) {
+        let steps = self.walk.take().map_or(0, |walk| walk.steps);
+        self.versions += steps + u64::from(std::mem::take(&mut self.place.is_on));
+    }
+
+    /// The row of a single key, whose lock counts at once. The range at hand ends.
+    pub fn get(&mut self, key: &Key) -> Result<Option<Value>, TxnError> {
+        self.end_walk();
+        self.seen += 1;
+        if self.seen.is_multiple_of(256) {
+            self.reader.check_interrupt()?;
+        }
+        self.reader.get(key, self.read)
+    }
+
+    /// Looks whether a single key has a lock or a version above the read, for
+    /// [`meets_newer`](Self::meets_newer). That costs as much as to get the key.
+    pub fn look_for_newer(&mut self, key: &Key) -> Result<(), TxnError> {
+        self.versions += self.reader.take_seen();
+        self.meets_newer = self.meets_newer
+            || self.reader.load_lock(key)?.is_some()
+            || self
+                .reader
+                .seek_write(key, TimeStamp::MAX)?
+                .is_some_and(|(ts, _)| ts > self.read.ts);
+        self.reader.take_seen();
+        Ok(())
+    }
+
+    /// Ends the reading, and tells how many versions were looked at: old and deleted ones too.
+    pub fn into_versions(mut self) -> u64 {
+        self.end_walk();
+        self.versions + self.reader.take_seen()
+    }
+
     /// Gives the rows that can be read where they lie to `take`, until that has enough and says so.
     /// Returns whether it did. Else [`Rows::next_row`] finds the next row, or that there is none.
-    pub fn each_near(&mut self, take: &mut dyn FnMut(Pair<'_>) -> bool) -> Result<bool, TxnError> {
+    pub fn each_near(&mut self, take: &mut impl FnMut(Pair<'_>) -> bool) -> Result<bool, TxnError> {
         let Some(walk) = &mut self.walk else { return Ok(false) };
         loop {
             self.seen += 1;
@@ -87,7 +124,7 @@ impl Rows<'_, '_> {
                 self.reader.check_interrupt()?;
             }
             let Some(value) = walk.near(self.read, &mut self.place)? else { return Ok(false) };
-            let key = &self.place.user[..];
+            let key = self.place.user();
             let commit_ts = self.place.commit_ts;
             if take(Pair { key, value, commit_ts }) {
                 return Ok(true);
@@ -97,7 +134,7 @@ impl Rows<'_, '_> {
 
     /// The key of the last row, if it was read where it lies.
     pub fn near_key(&self) -> Option<&[u8]> {
-        self.place.is_on.then_some(&self.place.user[..])
+        self.place.is_on.then(|| self.place.user())
     }
 
     /// Whether a key had a version above the read, or may have had one: a later read of the same

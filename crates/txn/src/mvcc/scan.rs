@@ -17,12 +17,10 @@ use base::{KeyRange, TimeStamp, codec};
 use bytes::Bytes;
 use proto::PairWriter;
 use proto::kvrpcpb::KvPair;
-use storage::engine::{Cf, Cursor};
+use storage::engine::Cf;
 
-use super::reader::{NEAR_STEPS, damaged, decode_key, decode_lock, decode_write};
-use super::{
-    BadRecord, Isolation, Key, Pair, ReadOptions, Reader, Value, Write, WriteKind, split_versioned,
-};
+use super::walk::{Place, Walk};
+use super::{Isolation, Key, Pair, ReadOptions, Reader, Value};
 use crate::{KeyError, TxnError, to_proto};
 
 pub use changes::Change;
@@ -145,11 +143,11 @@ impl Reader<'_> {
             }
             if let Some(value) = walk.near(read, &mut place)? {
                 let value = if scan.key_only { &[] } else { value };
-                let pair = Pair { key: &place.user, value, commit_ts: place.commit_ts };
-                found.add(place.user.len() + value.len(), |rows| rows.take_pair(pair));
+                let pair = Pair { key: place.user(), value, commit_ts: place.commit_ts };
+                found.add(place.user().len() + value.len(), |rows| rows.take_pair(pair));
                 (self.room)(found.bytes)?;
                 if found.is_full() {
-                    return Ok(seen_part(range, &Key::new(place.user), scan.reverse));
+                    return Ok(seen_part(range, &Key::new(place.user().to_vec()), scan.reverse));
                 }
                 continue;
             }
@@ -294,247 +292,13 @@ impl<T: TakesRows> Found<'_, T> {
     }
 }
 
-/// The key of a row that can be read where it lies, in memory that is used again for the next one.
-#[derive(Default)]
-pub(super) struct Place {
-    pub(super) user: Vec<u8>,
-    /// Engine form.
-    data: Vec<u8>,
-    pub(super) commit_ts: TimeStamp,
-    /// The walk still stands there.
-    pub(super) is_on: bool,
-}
-
-/// Where a scan is.
-pub(super) struct Walk<'a> {
-    /// `None` if there are none, or they do not matter.
-    locks: Option<Box<dyn Cursor + 'a>>,
-    /// Stands on the newest version of the next key, in reverse on its oldest one.
-    pub(super) versions: Box<dyn Cursor + 'a>,
-    pub(super) reverse: bool,
-}
-
-impl<'a> Walk<'a> {
-    pub(super) fn begin(
-        reader: &Reader<'a>,
-        bounds: &KeyRange,
-        reverse: bool,
-        with_locks: bool,
-    ) -> Result<Self, TxnError> {
-        let first = |mut cursor: Box<dyn Cursor + 'a>| {
-            if reverse {
-                cursor.seek_to_last()?
-            } else {
-                cursor.seek_to_first()?
-            };
-            Ok::<_, TxnError>(cursor)
-        };
-        let locks = match with_locks {
-            true => Some(first(reader.cursor(Cf::Lock, bounds)?)?),
-            false => None,
-        };
-        Ok(Self { locks, versions: first(reader.cursor(Cf::Write, bounds)?)?, reverse })
-    }
-
-    pub(super) fn lock_key(&self) -> Option<&[u8]> {
-        self.locks.as_ref().filter(|cursor| cursor.valid()).map(|cursor| cursor.key())
-    }
-
-    /// The value of the next row, if it can be read where it lies: its key has no lock, and its
-    /// newest version is a short value that the read sees. The row's key goes into `place`, and the
-    /// row that was there before is left behind.
-    pub(super) fn near(
-        &mut self,
-        read: &ReadOptions,
-        place: &mut Place,
-    ) -> Result<Option<&[u8]>, TxnError> {
-        let was_on = std::mem::take(&mut place.is_on);
-        let is_there = if was_on { self.versions.next()? } else { self.versions.valid() };
-        if self.reverse || read.isolation == Isolation::RcCheckTs || !is_there {
-            return Ok(None);
-        }
-        loop {
-            let version = self.versions.key();
-            let bad = |cause| damaged(Cf::Write, version, cause);
-            let (data, commit_ts) = split_versioned(version).map_err(bad)?;
-            if was_on && data == place.data {
-                self.pass(&decode_key(Cf::Write, &place.data)?)?;
-                if self.versions.valid() {
-                    continue;
-                }
-                return Ok(None);
-            }
-            let is_locked = self.lock_key().is_some_and(|lock| lock <= data);
-            if is_locked || commit_ts > read.ts {
-                return Ok(None);
-            }
-            let Some(value) = Write::plain_value(self.versions.value()) else { return Ok(None) };
-            place.user.clear();
-            let region = data.get(1..).unwrap_or_default();
-            codec::decode_bytes_to(region, &mut place.user).ok_or_else(|| bad(BadRecord::Key))?;
-            place.data.clear();
-            place.data.extend_from_slice(data);
-            (place.commit_ts, place.is_on) = (commit_ts, true);
-            return Ok(Some(value));
-        }
-    }
-
-    /// Leaves the row behind that [`near`](Self::near) has found, if it stands on one.
-    pub(super) fn leave(&mut self, place: &mut Place) -> Result<(), TxnError> {
-        let is_same = std::mem::take(&mut place.is_on)
-            && self.versions.next()?
-            && split_versioned(self.versions.key()).is_ok_and(|(data, _)| data == place.data);
-        if is_same {
-            self.pass(&decode_key(Cf::Write, &place.data)?)?;
-        }
-        Ok(())
-    }
-
-    /// The next key that has a lock or a version.
-    pub(super) fn nearest(&self) -> Result<Option<Key>, TxnError> {
-        let version = match self.versions.valid() {
-            true => {
-                let place = self.versions.key();
-                let split = split_versioned(place);
-                Some(split.map_err(|cause| damaged(Cf::Write, place, cause))?.0)
-            }
-            false => None,
-        };
-        let nearest = match (self.lock_key(), version) {
-            (None, other) | (other, None) => other,
-            (Some(a), Some(b)) => Some(if (a < b) != self.reverse { a } else { b }),
-        };
-        nearest.map(|data| decode_key(Cf::Write, data)).transpose()
-    }
-
-    /// Whether the version at hand, the newest of its key, is above a timestamp.
-    pub(super) fn has_version_above(&self, ts: base::TimeStamp) -> bool {
-        self.versions.valid()
-            && split_versioned(self.versions.key()).is_ok_and(|(_, commit_ts)| commit_ts > ts)
-    }
-
-    /// The value that the read sees for `key`, which is the nearest key.
-    pub(super) fn row(
-        &mut self,
-        reader: &mut Reader<'a>,
-        key: &Key,
-        read: &ReadOptions,
-        key_only: bool,
-    ) -> Result<Option<Value>, TxnError> {
-        if self.lock_key() == Some(key.data()) {
-            let cursor = self.locks.as_ref().expect("it has a key");
-            let lock = decode_lock(cursor.key(), cursor.value())?;
-            if let Some(lock) = read.judge(key, lock, false)? {
-                return reader.accessed_value(key, &lock, key_only);
-            }
-        }
-        if !self.versions.valid() || !key.is_of(self.versions.key()) {
-            return Ok(None);
-        }
-        if read.isolation == Isolation::RcCheckTs {
-            return reader.visible_value(key, read, key_only);
-        }
-        let near = if self.reverse {
-            self.near_from_oldest(key, read)?
-        } else {
-            self.near_from_newest(key, read)?
-        };
-        let (commit_ts, write) = match near {
-            Near::Unknown => return reader.visible_value(key, read, key_only),
-            Near::Nothing => return Ok(None),
-            Near::Change(commit_ts, write) => (commit_ts, write),
-        };
-        if write.kind != WriteKind::Put || !write.passes_gc_fence(read.ts) {
-            return Ok(None);
-        }
-        let value = if key_only { Bytes::new() } else { reader.load_value(key, &write)? };
-        Ok(Some(Value { value, commit_ts }))
-    }
-
-    /// Looks at a few versions from the newest down for the change that the read sees.
-    fn near_from_newest(&mut self, key: &Key, read: &ReadOptions) -> Result<Near, TxnError> {
-        for _ in 0..NEAR_STEPS {
-            let (commit_ts, write) = decode_write(&*self.versions)?;
-            if commit_ts <= read.ts && write.kind.is_change() {
-                return Ok(Near::Change(commit_ts, write));
-            }
-            if !self.versions.next()? || !key.is_of(self.versions.key()) {
-                return Ok(Near::Nothing);
-            }
-        }
-        Ok(Near::Unknown)
-    }
-
-    /// The same from the oldest up.
-    fn near_from_oldest(&mut self, key: &Key, read: &ReadOptions) -> Result<Near, TxnError> {
-        let mut best = Near::Nothing;
-        for _ in 0..NEAR_STEPS {
-            let (commit_ts, write) = decode_write(&*self.versions)?;
-            if commit_ts > read.ts {
-                return Ok(best);
-            }
-            if write.kind.is_change() {
-                best = Near::Change(commit_ts, write);
-            }
-            if !self.versions.prev()? || !key.is_of(self.versions.key()) {
-                return Ok(best);
-            }
-        }
-        Ok(Near::Unknown)
-    }
-
-    /// Leaves `key` behind on both sides.
-    pub(super) fn pass(&mut self, key: &Key) -> Result<(), TxnError> {
-        if self.lock_key() == Some(key.data()) {
-            let cursor = self.locks.as_mut().expect("it has a key");
-            if self.reverse {
-                cursor.prev()?
-            } else {
-                cursor.next()?
-            };
-        }
-        let cursor = &mut self.versions;
-        for _ in 0..NEAR_STEPS {
-            if !cursor.valid() || !key.is_of(cursor.key()) {
-                return Ok(());
-            }
-            if self.reverse {
-                cursor.prev()?
-            } else {
-                cursor.next()?
-            };
-        }
-        if cursor.valid() && key.is_of(cursor.key()) {
-            if self.reverse {
-                cursor.seek_for_prev(key.data())?;
-            } else {
-                // The key's oldest possible version; a zero byte more is behind it.
-                let mut behind = key.versioned_data(TimeStamp(0));
-                behind.push(0);
-                cursor.seek(&behind)?;
-            }
-        }
-        Ok(())
-    }
-}
-
-/// The result of checking the nearest few versions.
-enum Near {
-    /// The change that the read sees.
-    Change(TimeStamp, Write),
-    /// The read sees no change.
-    Nothing,
-    /// The change, if any, is further away.
-    Unknown,
-}
-
 #[cfg(test)]
 mod tests {
     use base::{INIT_EPOCH, Prng, Region, RegionId};
     use storage::engine::{Engine, MemoryEngine, WriteBatch};
 
     use super::*;
-    use crate::mvcc::{Lock, LockKind};
+    use crate::mvcc::{Lock, LockKind, Write, WriteKind};
 
     /// Thirty keys, most with a version at 6, some with a lock that begins at 10 or later.
     fn random_data(prng: &mut Prng) -> MemoryEngine {

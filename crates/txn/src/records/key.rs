@@ -85,6 +85,7 @@ impl fmt::Debug for Key {
 }
 
 /// Key and timestamp of a versioned key, in whatever form the key is.
+#[inline]
 pub fn split_versioned(versioned: &[u8]) -> Result<(&[u8], TimeStamp), BadRecord> {
     let (key, ts) = versioned.split_last_chunk::<TS_LEN>().ok_or(BadRecord::Key)?;
     Ok((key, TimeStamp(!u64::from_be_bytes(*ts))))

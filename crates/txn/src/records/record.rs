@@ -98,6 +98,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Steps over a LEB128 number.
+    #[inline]
     pub(super) fn skip_var_u64(&mut self) -> Result<(), BadRecord> {
         let last = self.rest.iter().take(VAR_U64_MAX).position(|byte| *byte < 0x80);
         self.rest = &self.rest[last.ok_or(BadRecord::Number)? + 1..];
@@ -114,6 +115,7 @@ impl<'a> Fields<'a> {
     }
 
     /// A string of at most 255 bytes behind one byte of length.
+    #[inline]
     pub(super) fn short(&mut self) -> Result<&'a [u8], BadRecord> {
         let len = usize::from(self.byte()?);
         self.take(len)

@@ -215,6 +215,7 @@ impl Write {
 
     /// The value in a stored record of a `Put`, if it is short and nothing else has to be looked
     /// at.
+    #[inline]
     pub(crate) fn plain_value(record: &[u8]) -> Option<&[u8]> {
         let mut fields = Fields::new(record);
         if fields.byte().ok()? != WriteKind::Put.byte() {

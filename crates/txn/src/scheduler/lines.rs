@@ -1,15 +1,15 @@
 //! Commands that wait in line for a pessimistic lock: how they get there and how they leave.
 //!
 //! ```text
-//!   park ──► in line ─┬─ released, turn ─┬─ mode retry: Answer (a conflict: try again)
-//!                     │                  └─ mode force: latches again ─► Granted ─► as if new
+//!   park ──► in line ─┬─ released, turn ─┬─ a newer commit, no force: Answer (a conflict)
+//!                     │                  └─ else: latches again ─► Granted ─► as if new
 //!                     ├─ time is up ────── Answer (the lock that is there)
 //!                     ├─ deadlock ──────── Answer (the cycle)
 //!                     ├─ region lost ───── Lost
 //!                     └─ cancel ────────── nobody is there to be answered
 //! ```
 
-use base::{Instant, RegionId, TimeStamp};
+use base::{Instant, KeyRange, RegionId, TimeStamp};
 use bytes::Bytes;
 
 use super::{Effect, LockCommand, Reply, Scheduler, Ticket};
@@ -121,6 +121,12 @@ impl Scheduler {
         keys.iter().for_each(|key| self.forget_unless_awaited(key));
     }
 
+    /// Whether a command in line wants a key of `range` (region form).
+    pub(super) fn waits_in(&self, range: &KeyRange) -> bool {
+        let mut keys = self.parked.values().flat_map(|parked| parked.action.latch_keys());
+        keys.any(|key| range.contains(key.region_slice()))
+    }
+
     /// When [`Self::expire`] has something to do.
     pub fn next_timer(&self) -> Option<Instant> {
         self.waits.next_timer()
@@ -138,11 +144,14 @@ impl Scheduler {
                 let held = LockRefused::Held(Box::new(info));
                 self.effects.push(Effect::Answer(id, refused(held)));
             }
-            (WokenWhy::Released { holder, commit_ts }, WaitMode::Retry) => {
+            (WokenWhy::Released { holder, commit_ts }, WaitMode::Retry)
+                if commit_ts > parked.action.for_update_ts =>
+            {
                 let error = parked.action.woken(&key, holder, commit_ts);
                 self.effects.push(answer_error(id, error));
             }
-            (WokenWhy::Released { .. }, WaitMode::Force) => {
+            // Some clients hand a conflict to their program, so none is told that may not be one.
+            (WokenWhy::Released { .. }, WaitMode::Retry | WaitMode::Force) => {
                 self.commands += 1;
                 self.bytes += parked.bytes;
                 let names = parked.action.latch_keys().map(Key::region_slice);

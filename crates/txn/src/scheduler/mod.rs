@@ -5,7 +5,7 @@
 //!                 ▲          │                                         ├─► Next::Propose ► applied
 //!                 │          └─► NotSynced                             │             or failed
 //!                 │                                                    └─► Next::Wait
-//!   force-lock    └────────── woken ◄── released, expire, deadlock ◄────────┘   │ else: Answer
+//!   runs again    └────────── woken ◄── released, expire, deadlock ◄────────┘   │ else: Answer
 //!                                                                               ▼
 //!   whatever concerns other commands than the one at hand:  take_effects ──► Effect
 //! ```
@@ -17,7 +17,8 @@
 //! waits; what must not be lost is a value: [`Ticket`] while latches are held or waited for,
 //! [`Flight`] while writes are under way.
 //!
-//! Reads go past all that: [`Scheduler::begin_read`], a snapshot, done.
+//! Reads go past all that: [`Scheduler::begin_read`], a snapshot, done. Imported tables go past it
+//! too, behind `fences`.
 //!
 //! Order of the steps, and why:
 //!
@@ -40,6 +41,7 @@
 //!    bounded line ([`LockWaits`]); a bounded number of locks in memory.
 
 mod command;
+mod fences;
 mod lines;
 mod newest;
 mod regions;
@@ -54,11 +56,12 @@ use thiserror::Error;
 pub use command::{Command, Keys, LockCommand, Ran, Reply, Step};
 
 use crate::actions::{Changes, LockOutcome, LockRefused, Outcome, Released};
-use crate::concurrency::{Concurrency, ReadRefused, TsTooLarge};
+use crate::concurrency::{Concurrency, Fenced, ReadRefused, TsTooLarge};
 use crate::latches::{Acquired, CommandId, Latches};
 use crate::mvcc::{Key, Known, Lock, ReadOptions};
 use crate::waiting::{LockWaits, WaitFor};
 use crate::{LockInfo, Mutation};
+use fences::Fences;
 use lines::Parked;
 use newest::Newest;
 use regions::Led;
@@ -142,6 +145,9 @@ pub enum SubmitRefused {
     /// It reads at, or would write down, a timestamp that nobody can have.
     #[error(transparent)]
     Ts(#[from] TsTooLarge),
+    /// An import commits rows among its keys: try again at once.
+    #[error(transparent)]
+    Fenced(#[from] Fenced),
 }
 
 /// The command needs a synced `max_ts`, and the region has none: see [`Scheduler::leads`].
@@ -206,6 +212,7 @@ pub struct Scheduler {
     /// When records of unknown age had come so many times, none was newer than this.
     dated: (u64, TimeStamp),
     newest: Newest,
+    fences: Fences,
     last_id: CommandId,
     commands: usize,
     bytes: usize,
@@ -226,6 +233,7 @@ impl Scheduler {
             lost_up_to: TimeStamp(0),
             dated: (0, TimeStamp(0)),
             newest: Newest::new(),
+            fences: Fences::default(),
             last_id: 0,
             commands: 0,
             bytes: 0,
@@ -241,9 +249,13 @@ impl Scheduler {
     /// The part of a read of `keys` that comes before its snapshot. Not for stale reads.
     pub fn begin_read<'a>(
         &mut self,
-        keys: impl IntoIterator<Item = &'a Key>,
+        keys: impl IntoIterator<Item = &'a Key> + Clone,
         read: &ReadOptions,
     ) -> Result<(), ReadRefused> {
+        let meets = |range: &KeyRange| {
+            keys.clone().into_iter().any(|key| range.contains(key.region_slice()))
+        };
+        self.fences.read(read.ts, meets)?;
         self.concurrency.begin_read(keys, read)
     }
 
@@ -253,6 +265,7 @@ impl Scheduler {
         range: &KeyRange,
         read: &ReadOptions,
     ) -> Result<(), ReadRefused> {
+        self.fences.read(read.ts, |fenced| !fenced.intersect(range).is_empty())?;
         self.concurrency.begin_read_range(range, read)
     }
 
@@ -261,6 +274,7 @@ impl Scheduler {
     /// Locks in the engine are not looked at here.
     pub fn close_up_to(&mut self, ts: TimeStamp) -> Result<TimeStamp, TsTooLarge> {
         self.concurrency.raise_max_ts(ts)?;
+        let ts = self.fences.close_up_to(ts);
         let shown = self.concurrency.locks().map(|(_, lock)| TimeStamp(lock.min_commit_ts.0 - 1));
         Ok(shown.fold(ts, TimeStamp::min))
     }
@@ -282,6 +296,9 @@ impl Scheduler {
         if let Some(ts) = command.writes_ts() {
             self.concurrency.believe(ts)?;
         }
+        let meets =
+            |range: &KeyRange| command.latch_keys().any(|key| range.contains(key.region_slice()));
+        self.fences.write(meets)?;
         self.last_id += 1;
         let id = self.last_id;
         let names = command.latch_keys().map(Key::region_slice);

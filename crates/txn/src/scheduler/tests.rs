@@ -302,13 +302,39 @@ fn line(store: &mut Store, waiters: &[LockCommand]) -> Vec<CommandId> {
     ids
 }
 
+/// Commits `k`, which the transaction has locked.
+fn commit_locked(store: &mut Store, start_ts: u64, commit_ts: u64) {
+    let Command::Prewrite(mut request) = prewrite(start_ts, "k") else { unreachable!() };
+    request.for_update_ts = request.start_ts;
+    store.run(at(2), &Command::Prewrite(request));
+    store.run(at(2), &commit(start_ts, commit_ts, "k"));
+}
+
+#[test]
+fn a_waiter_gets_the_lock_if_the_holder_leaves_no_newer_version() {
+    for commit_ts in [None, Some(7), Some(9)] {
+        let mut store = Store::leading();
+        store.run(at(0), &Command::Lock(lock(5, 5, "k", 0)));
+        let command = Command::Lock(lock(8, 9, "k", 1_000));
+        let Some(Next::Wait(ticket)) = store.begin(at(1), &command) else { panic!("it waits") };
+        match commit_ts {
+            Some(commit_ts) => commit_locked(&mut store, 5, commit_ts),
+            None => drop(store.run(at(2), &unlock(5, "k"))),
+        }
+        assert_eq!(store.scheduler.take_effects().last(), Some(&Effect::Granted(ticket.id())));
+        let next = store.go_on(at(2), ticket, &command);
+        assert!(matches!(next, Next::Answer(Reply::Lock(LockOutcome::Granted(_)))), "{next:?}");
+        assert_eq!((store.scheduler.commands(), store.scheduler.waiting()), (0, 0));
+    }
+}
+
 #[test]
 fn a_released_lock_wakes_one() {
     for mut store in [Store::without_memory(), Store::leading()] {
         let ids = line(&mut store, &[lock(9, 9, "k", 1_000), lock(8, 8, "k", 1_000)]);
         let effects = store.scheduler.take_effects();
         assert!(matches!(&effects[..], [Effect::Detect(a), Effect::Detect(_)] if a.txn.0 == 9));
-        store.run(at(2), &unlock(5, "k"));
+        commit_locked(&mut store, 5, 10);
         let effects = store.scheduler.take_effects();
         let [Effect::WaitOver(over), Effect::Answer(woken, Reply::Lock(outcome))] = &effects[..]
         else {
@@ -574,16 +600,78 @@ fn ten_thousand_wait_at_one_key() {
     const WAITERS: u64 = 10_000;
     let mut store = Store::leading();
     let waiters: Vec<_> = (10..10 + WAITERS).map(|ts| lock(ts, ts, "k", 60_000)).collect();
-    line(&mut store, &waiters);
+    let ids = line(&mut store, &waiters);
     store.scheduler.take_effects();
     let mut holder = 5;
-    for round in 0..WAITERS {
+    for (id, waiter) in ids.into_iter().zip(waiters) {
         store.run(at(2), &unlock(holder, "k"));
-        let woken = |effect: &Effect| matches!(effect, Effect::Answer(..));
-        assert_eq!(store.scheduler.take_effects().iter().filter(|e| woken(e)).count(), 1);
-        holder = 10 + round;
-        store.run(at(2), &Command::Lock(lock(holder, holder, "k", 0)));
+        assert_eq!(store.scheduler.take_effects()[1..], [Effect::Granted(id)]);
+        holder = waiter.action.start_ts.0;
+        let command = Command::Lock(waiter);
+        let ticket = Ticket { id, bytes: command.byte_size() };
+        assert!(matches!(store.go_on(at(2), ticket, &command), Next::Answer(_)));
         assert!(store.scheduler.take_effects().len() <= 1, "a hand-over concerns nobody else");
     }
     assert_eq!(store.scheduler.waiting(), 0);
+}
+
+/// A store with a fence `10` around the keys from `b` to `y`.
+fn fenced(mut store: Store) -> Store {
+    let range = KeyRange::new(key("b").region(), key("y").region());
+    assert!(store.scheduler.raise_fence(TimeStamp(10), UNDER, range));
+    store
+}
+
+fn read(store: &mut Store, name: &str, ts: u64) -> Result<(), ReadRefused> {
+    store.scheduler.begin_read([&key(name)], &ReadOptions::at(TimeStamp(ts)))
+}
+
+#[test]
+fn a_fence_falls_when_a_transaction_meets_its_range() {
+    let stands_after = |meet: fn(&mut Store)| {
+        let mut store = fenced(Store::leading());
+        assert_eq!(store.scheduler.settle_fence(TimeStamp(10)), Some(true));
+        meet(&mut store);
+        store.scheduler.shut_fence(TimeStamp(10), UNDER, TimeStamp(20))
+    };
+    assert!(stands_after(|store| drop(read(store, "k", 9))), "an older read");
+    assert!(stands_after(|store| drop(read(store, "z", 21))), "a read of another key");
+    assert!(stands_after(|store| drop(store.run(at(0), &prewrite(5, "a")))));
+    assert!(!stands_after(|store| drop(read(store, "k", 21))));
+    assert!(!stands_after(|store| drop(store.run(at(0), &prewrite(5, "k")))));
+    assert!(!stands_after(|store| {
+        drop(store.scheduler.begin_read_range(&KeyRange::all(), &ReadOptions::at(TimeStamp(21))));
+    }));
+    assert!(!stands_after(|store| {
+        assert!(store.scheduler.close_up_to(TimeStamp::compose(60_000, 0)).is_ok());
+    }));
+}
+
+#[test]
+fn tables_commit_above_all_that_came_before_their_fence() {
+    let mut store = Store::leading();
+    let Some(Next::Propose(writes, _, flight)) = store.begin(at(0), &prewrite(5, "k")) else {
+        panic!("nobody is in its way")
+    };
+    read(&mut store, "k", 14).expect("no lock is shown");
+    let (mut store, id) = (fenced(store), TimeStamp(10));
+    assert_eq!(store.scheduler.settle_fence(id), Some(false));
+    assert!(!store.scheduler.shut_fence(id, UNDER, TimeStamp(20)), "a command is under way");
+    store.apply(at(0), &writes, flight);
+    assert_eq!(store.scheduler.settle_fence(id), Some(true));
+    assert!(!store.scheduler.shut_fence(id, UNDER, TimeStamp(15)), "a commit may lie there");
+    assert!(!store.scheduler.shut_fence(id, Leadership { term: 7, ..UNDER }, TimeStamp(16)));
+    assert!(store.scheduler.shut_fence(id, UNDER, TimeStamp(16)));
+}
+
+#[test]
+fn a_shut_fence_keeps_transactions_and_safe_timestamps_out() {
+    let (mut store, id) = (fenced(Store::leading()), TimeStamp(10));
+    assert_eq!(store.scheduler.settle_fence(id), Some(true));
+    assert!(store.scheduler.shut_fence(id, UNDER, TimeStamp(20)));
+    assert_eq!(read(&mut store, "k", 21), Err(Fenced(UNDER.region).into()));
+    assert!(matches!(store.scheduler.submit(&prewrite(5, "k")), Err(SubmitRefused::Fenced(_))));
+    assert_eq!(store.scheduler.close_up_to(TimeStamp::compose(60_000, 0)), Ok(id));
+    store.scheduler.drop_fence(id);
+    assert_eq!(read(&mut store, "k", 21), Ok(()));
 }

@@ -1,10 +1,10 @@
 //! The lines of transactions that wait for a lock.
 //!
 //! One line a key, oldest transaction (smallest start timestamp) first. When the lock is released
-//! the first one is woken. In the normal mode it is not given the lock: it is told to try again,
-//! and may never do so. So unless the key is locked again, the next one is woken after a short
-//! delay, and so on: one at a time, never the whole line. In the mode "force lock" the woken
-//! request is run again by the scheduler, which gives it the lock.
+//! the first one is woken, and the scheduler runs its request again. After a newer commit only the
+//! mode "force lock" gets the lock: other waiters are told to try again, and may never do so. So
+//! unless the key is locked again, the next one is woken after a short delay, and so on: one at a
+//! time, never the whole line.
 //!
 //! ```text
 //!   enqueue ──► [ 5 | 8 | 9 ]   released ──► 5 woken, 8 due in 20 ms
@@ -42,9 +42,9 @@ pub type WaiterId = u64;
 /// The treatment of a waiter when its turn comes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitMode {
-    /// The waiter is told to retry.
+    /// After a newer commit the waiter is told to retry.
     Retry,
-    /// The waiter is given the lock.
+    /// The waiter is given the lock in any case.
     Force,
 }
 

@@ -6,7 +6,7 @@
 //!      lock released ──► released ─┤                           ▼ deadlock and leaves the line
 //!      time passes   ──► expire  ──┤
 //!                                  ▼
-//!      woken: told to try again, or given the lock (force lock)
+//!      woken: run again, or told of the conflict with the holder's commit
 //! ```
 //!
 //! Both are plain structures: time is an argument, and what they decide is returned.

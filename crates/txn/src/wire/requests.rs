@@ -130,7 +130,7 @@ impl Requests {
         // A client that cuts its mutations into batches may send the actions of all with each:
         // those beyond belong to nothing.
         if !actions.is_empty() && actions.len() < request.mutations.len() {
-            return abort(Abort::Request("an action for each mutation, or none at all"));
+            return abort(Abort::Request("there are fewer pessimistic_actions than mutations"));
         }
         let mut keys = Vec::with_capacity(request.mutations.len());
         for (i, mutation) in request.mutations.into_iter().enumerate() {
@@ -143,7 +143,7 @@ impl Requests {
         }
         for constraint in request.for_update_ts_constraints {
             let Some(key) = keys.get_mut(constraint.index as usize) else {
-                return abort(Abort::Request("a constraint of a mutation that is not there"));
+                return abort(Abort::Request("a for_update_ts constraint names no mutation"));
             };
             key.expected_for_update_ts = Some(TimeStamp(constraint.expected_for_update_ts));
         }
@@ -179,7 +179,7 @@ impl Requests {
                 return abort(Abort::MutationKind { number: mutation.op });
             }
             if mutation.op != op {
-                return abort(Abort::Request("shared locks are asked for apart from others"));
+                return abort(Abort::Request("shared and exclusive locks are mixed"));
             }
             let must_be_absent = assertion(mutation.assertion) == Assertion::NotExist;
             keys.push((self.written(context, &mutation.key)?, must_be_absent));

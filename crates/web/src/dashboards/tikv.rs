@@ -9,8 +9,8 @@ use std::fs;
 use rustix::time::{ClockId, clock_gettime};
 use storage::engine::EngineProperties;
 
-use crate::ShownNode;
 use crate::status::regions_of_clients;
+use crate::{ShownNode, debug};
 use service::metrics::series::{Labels, Series};
 
 /// Thread names, each with the name under which dashboards find TiKV's equivalent thread.
@@ -22,6 +22,7 @@ pub(crate) fn series(node: &ShownNode, engine: &EngineProperties) -> Vec<Series>
     all.extend(store(node, engine));
     all.push(stalls(engine));
     all.extend(certificates(node));
+    all.push(memory(node, engine));
     all
 }
 
@@ -33,14 +34,18 @@ fn typed<const N: usize>(values: [(&str, u64); N]) -> [(Labels, f64); N] {
     values.map(|(kind, value)| (vec![("type", kind.to_owned())], value as f64))
 }
 
+/// The processor time of the process since its start.
+pub(crate) fn processor_seconds() -> f64 {
+    let time = clock_gettime(ClockId::ProcessCPUTime);
+    time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
+}
+
 fn process(node: &ShownNode) -> Vec<Series> {
-    let cpu = clock_gettime(ClockId::ProcessCPUTime);
-    let cpu = cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9;
     let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get()) as f64;
     let started = node.started_at_ms() as f64 / 1e3;
     let memory = node.process.memory_limit as f64;
     vec![
-        Series::counter("process_cpu_seconds", "Processor time", one(cpu)),
+        Series::counter("process_cpu_seconds", "Processor time", one(processor_seconds())),
         Series::gauge(
             "process_resident_memory_bytes",
             "Memory",
@@ -53,6 +58,12 @@ fn process(node: &ShownNode) -> Vec<Series> {
         Series::gauge("pd_service_maxprocs", "Cores", one(cores)),
         Series::gauge("pd_service_memory_quota_bytes", "Limit of memory", one(memory)),
     ]
+}
+
+fn memory(node: &ShownNode, engine: &EngineProperties) -> Series {
+    let owners = debug::memory::owners(node, engine, (node.process.resident)()).into_iter();
+    let owners = owners.map(|owner| (vec![("owner", owner.name.to_owned())], owner.bytes as f64));
+    Series::gauge("pontoon_memory_bytes", "Memory by owner", owners)
 }
 
 /// Without TLS the series have no values.

@@ -76,7 +76,22 @@ async fn of_driver(node: &ShownNode) -> Option<Health> {
         }
         placement.health(now)
     };
-    node.host.update(judge).ok()
+    let mut health = node.host.update(judge).ok()?;
+    health.advice.extend(beside_regions(node));
+    Some(health)
+}
+
+/// Troubles that change no status, because a restart of a node must not wait for their end.
+fn beside_regions(node: &ShownNode) -> Vec<String> {
+    let space = node.host.etcd().keys().ok().map(|keys| keys.space()).filter(|it| it.is_full());
+    let mut lines = Vec::from_iter(space.map(|it| format!("etcd's puts are refused, as {it}")));
+    let logs = node.host.log_statuses().clone();
+    for log in logs.scheduled.into_iter().chain(logs.of_br) {
+        if !log.trouble.is_empty() || !log.full_trouble.is_empty() {
+            lines.push("a continuous backup fails: `pontoon ctl backup schedule` says why".into());
+        }
+    }
+    lines
 }
 
 /// Whether another node's page is about this node's cluster.

@@ -33,6 +33,7 @@ async fn one(node: &ShownNode, store: &metapb::Store) -> Probe {
     };
     match (status["cluster_id"].as_u64(), status["store_id"].as_u64()) {
         (Some(id), _) if id != node.host.cluster_id().0 => Probe::Stranger(ClusterId(id)),
+        (_, Some(0)) => Probe::Fails("a node with an empty data folder answers there".to_owned()),
         (_, Some(id)) if id != store.id => Probe::Fails(format!("store {id} answers there")),
         // A store of another make (TiFlash) tells no identity: its heartbeats decide.
         _ => answers(status["disk_is_full"] == true),

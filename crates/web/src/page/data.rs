@@ -13,8 +13,9 @@ use ::placement::{
 };
 use axum::Json;
 use axum::extract::State;
-use base::{Instant, RegionId, StoreId};
+use base::{Instant, RegionId, StoreId, TimeStamp};
 use serde_json::{Value, json};
+use service::placement_host::LogStatuses;
 
 use super::{slow, words};
 use crate::Node;
@@ -74,6 +75,7 @@ pub(super) async fn cluster(State(node): Node, query: Query) -> Result<Json<Valu
         "done": taken.done.iter().map(record).collect::<Vec<_>>(),
         "slow": *slow,
         "gc": gc(&taken.gc),
+        "backup": backup(&node),
         "heat": taken.heat.as_ref().map(|map| heat(&node, map)),
     })))
 }
@@ -136,6 +138,7 @@ fn store_page(taken: &Taken, store: &StoreInfo, now: Instant) -> Value {
         "id": id.0,
         "address": store.meta.address,
         "version": store.meta.version,
+        "release": placement::without_level(&store.meta.git_hash),
         "labels": labels.map(|label| [&label.key, &label.value]).collect::<Vec<_>>(),
         "state": stores::state_name(store, now),
         "reasons": taken.reasons.get(&id),
@@ -186,6 +189,19 @@ fn record(record: &Record) -> Value {
         "status": record.status.name(),
         "detail": waits,
     })
+}
+
+/// The continuous backup: the cluster's own, or else BR's.
+fn backup(node: &ShownNode) -> Option<Value> {
+    let LogStatuses { scheduled, of_br } = node.host.log_statuses().clone();
+    let lacks_full_backup = scheduled.as_ref().is_some_and(|status| status.full_backup == 0);
+    let status = scheduled.or(of_br)?;
+    let trouble = [status.trouble, status.full_trouble].into_iter().find(|text| !text.is_empty());
+    Some(json!({
+        "checkpoint_ms": TimeStamp(status.checkpoint).physical_ms(),
+        "lacks_full_backup": lacks_full_backup,
+        "trouble": trouble,
+    }))
 }
 
 fn gc(report: &GcReport) -> Value {

@@ -17,11 +17,10 @@ use base::TimeStamp;
 use bytes::Bytes;
 use placement::{PlacementError, RecoveryMark};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use service::placement_host::HostError;
 
 use crate::error::HttpError;
-use crate::log_level::set_log_level;
 use crate::query::json as read_json;
 use crate::{Node, ShownNode};
 
@@ -36,9 +35,9 @@ pub(crate) fn routes() -> Router<Arc<ShownNode>> {
         .route("/pd/api/v1/admin/base-alloc-id", post(raise_ids))
 }
 
-async fn change_log(body: Bytes) -> Result<Json<&'static str>, HttpError> {
+async fn change_log(State(node): Node, body: Bytes) -> Result<Json<&'static str>, HttpError> {
     let level: String = read_json(&body)?;
-    set_log_level(&level).map_err(|why| HttpError::bad_request(format!("{level:?}: {why}")))?;
+    crate::config::change(&node, Map::from_iter([("log.level".to_owned(), level.into())])).await?;
     Ok(Json("The log level is updated."))
 }
 

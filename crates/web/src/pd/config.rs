@@ -4,6 +4,7 @@
 //!   GET  config, config/schedule, config/replicate, config/pd-server    what is in effect
 //!   POST the same {"leader-schedule-limit": 8, ...}   all of it or nothing; kept in rows
 //!   POST config?ttlSecond=300 {...}                   for a while; 0 takes it back
+//!   POST config {"log.level": "debug"}                of the node that is asked
 //!   GET  config/default                               what is in effect where nobody sets anything
 //!   GET, POST config/cluster-version, config/replication-mode, config/label-property
 //! ```
@@ -51,7 +52,7 @@ pub(crate) fn routes() -> Router<Arc<ShownNode>> {
 async fn config(State(node): Node) -> Result<Json<Value>, HttpError> {
     let url = node.process.dialer.url(&node.process.advertise);
     let gc = node.placement(|p| p.gc_settings())?.map(|(name, value)| (name.into(), json!(value)));
-    Ok(Json(json!({
+    let mut config = json!({
         "name": format!("pontoon-{}", node.store.store_id()),
         "data-dir": node.process.config["data-dir"],
         "client-urls": url,
@@ -65,7 +66,11 @@ async fn config(State(node): Node) -> Result<Json<Value>, HttpError> {
         "replication-mode": { "replication-mode": MAJORITY },
         "label-property": {},
         "gc": serde_json::Map::from_iter(gc),
-    })))
+    });
+    if let Some(log) = crate::config::in_force(&node).get("log") {
+        config["log"] = log.clone();
+    }
+    Ok(Json(config))
 }
 
 async fn defaults() -> Json<Value> {
@@ -190,12 +195,30 @@ pub(crate) fn shortest(number: f64) -> Value {
     }
 }
 
+/// Whether the body of a change names a setting of the log, which each node has for itself.
+pub(crate) fn is_for_node(body: &Map<String, Value>) -> bool {
+    body.keys().any(|name| is_of_log(name))
+}
+
+fn is_of_log(name: &str) -> bool {
+    name.starts_with("log.") || name == "log-level"
+}
+
 async fn change(
     State(node): Node,
     query: Query,
     body: Bytes,
 ) -> Result<Json<&'static str>, HttpError> {
     let body: Map<String, Value> = read_json(&body)?;
+    if is_for_node(&body) {
+        let ttl = query.number::<u64>("ttlSecond")?.map(|_| "ttlSecond");
+        let other = body.keys().map(String::as_str).find(|name| !is_of_log(name));
+        if let Some(other) = other.or(ttl) {
+            let text = format!("the log is a setting of one node: change it without {other}");
+            return Err(HttpError::bad_request(text));
+        }
+        return crate::config::change(&node, body).await.map(|()| Json("The config is updated."));
+    }
     let mut changes = Vec::new();
     flatten(&body, &mut changes)?;
     let changes: Vec<_> = changes.iter().map(|(name, value)| (&name[..], &value[..])).collect();

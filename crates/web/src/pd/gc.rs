@@ -8,7 +8,7 @@ use axum::extract::{Path, State};
 use axum::routing::{delete, get};
 use axum::{Json, Router};
 use base::StoreId;
-use placement::backup::HOLDS;
+use placement::backup::ALL_HOLDS;
 use placement::{GC_WORKER, NATIVE_BR};
 use proto::pdpb;
 use proto::pontoonpb::Hold;
@@ -45,7 +45,7 @@ async fn safe_points(State(node): Node) -> Result<Json<Value>, HttpError> {
     // A service to its own eyes, though its barrier is one for all keyspaces.
     let global = answer.global_gc_barriers.unwrap_or_default().barriers;
     let backups =
-        global.iter().filter(|b| b.barrier_id == NATIVE_BR || b.barrier_id.starts_with(HOLDS));
+        global.iter().filter(|b| b.barrier_id == NATIVE_BR || b.barrier_id.starts_with(ALL_HOLDS));
     services.extend(
         backups.map(|b| (&b.barrier_id[..], expiry_s(wall_ms, b.ttl_seconds), b.barrier_ts)),
     );
@@ -83,7 +83,8 @@ async fn remove_service(
     Path(service): Path<String>,
 ) -> Result<Json<&'static str>, HttpError> {
     let time_ms = node.host.time_ms().await;
-    if service.starts_with(HOLDS) {
+    // A client's service may have such a name too.
+    if service.starts_with(ALL_HOLDS) && node.placement(|p| p.held(&service, time_ms))?.is_some() {
         let ended = Hold { name: service, ..Hold::default() };
         node.host.write(|p| p.hold(&ended, time_ms)).await?;
     } else {
@@ -110,10 +111,14 @@ fn expiry_s(wall_ms: u64, ttl_s: i64) -> i64 {
 
 /// `scope` asks for single stores besides: `cluster` for all, or a list of ids.
 async fn min_resolved_ts(State(node): Node, query: Query) -> Result<Json<Value>, HttpError> {
-    let stores = resolved_by_store(&node)?;
+    let stores = resolved_by_store(&node).await?;
+    // As in PD: a store without leaders, such as a dead store, holds nothing back.
+    let loads = node.placement(|placement| placement.regions().store_loads())?;
+    let mut leading = stores.clone();
+    leading.retain(|id, _| loads.get(&StoreId(*id)).is_some_and(|load| load.leaders > 0));
     let (asked, shown) = match query.text("scope")? {
-        "" => (stores.clone(), json!(null)),
-        "cluster" => (stores.clone(), json!(stores)),
+        "" => (leading, json!(null)),
+        "cluster" => (leading, json!(stores)),
         ids => {
             let asked = scope(&stores, ids)?;
             (asked.clone(), json!(asked))
@@ -131,11 +136,14 @@ async fn store_resolved_ts(
     Path(store): Path<String>,
 ) -> Result<Json<Value>, HttpError> {
     let id = number("store id", &store)?;
-    let resolved = resolved_by_store(&node)?.remove(&id);
+    let resolved = resolved_by_store(&node).await?.remove(&id);
     Ok(Json(resolved_page(resolved.ok_or_else(|| no_such_store(StoreId(id)))?)))
 }
 
-fn resolved_by_store(node: &ShownNode) -> Result<BTreeMap<u64, u64>, HttpError> {
+/// Asks the stores. For a store that does not answer, its last answer stands.
+async fn resolved_by_store(node: &ShownNode) -> Result<BTreeMap<u64, u64>, HttpError> {
+    node.placement(|_| ())?;
+    node.host.gather_resolved().await;
     node.placement(|p| {
         let live = p.stores().filter(|store| !store.is_tombstone());
         live.map(|store| (store.meta.id, store.min_resolved_ts)).collect()

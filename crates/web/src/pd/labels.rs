@@ -21,11 +21,28 @@ use serde_json::{Value, json};
 
 use crate::error::HttpError;
 use crate::pd::rules::{hex, show, unhex};
-use crate::query::{json as read_json, number};
+use crate::query::{Query, json as read_json, json_of, number};
 use crate::{Node, ShownNode, borders, text};
 
 /// The only kind that there is.
 const KEY_RANGE: &str = "key-range";
+
+/// The fields of all bodies here.
+const FIELDS: &[&str] = &[
+    "id",
+    "index",
+    "labels",
+    "key",
+    "value",
+    "ttl",
+    "start_at",
+    "rule_type",
+    "data",
+    "start_key",
+    "end_key",
+    "sets",
+    "deletes",
+];
 
 pub(crate) fn routes() -> Router<Arc<ShownNode>> {
     Router::new()
@@ -160,15 +177,23 @@ struct Patch {
     deletes: Option<Vec<String>>,
 }
 
-async fn change(State(node): Node, body: Bytes) -> Result<Json<&'static str>, HttpError> {
-    let Patch { sets, deletes } = read_json(&body)?;
+async fn change(
+    State(node): Node,
+    query: Query,
+    body: Bytes,
+) -> Result<Json<&'static str>, HttpError> {
+    let Patch { sets, deletes } = json_of(&body, &query, FIELDS)?;
     let sets = sets.unwrap_or_default().into_iter().map(RulePage::read);
     let sets = sets.collect::<Result<Vec<_>, _>>()?;
     write(&node, sets, deletes.unwrap_or_default(), "Update region label rules successfully.").await
 }
 
-async fn set_rule(State(node): Node, body: Bytes) -> Result<Json<&'static str>, HttpError> {
-    let rule: RulePage = read_json(&body)?;
+async fn set_rule(
+    State(node): Node,
+    query: Query,
+    body: Bytes,
+) -> Result<Json<&'static str>, HttpError> {
+    let rule: RulePage = json_of(&body, &query, FIELDS)?;
     write(&node, vec![rule.read()?], Vec::new(), "Update region label rule successfully.").await
 }
 

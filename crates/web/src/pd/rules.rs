@@ -28,9 +28,35 @@ use serde_json::{Value, json};
 
 use crate::error::HttpError;
 use crate::pd::regions::no_such_region;
-use crate::query::{Query, json as read_json, number};
+use crate::query::{Query, json_of, number};
 use crate::text::peer_page;
 use crate::{Node, ShownNode, borders, text};
+
+/// The fields of all bodies here.
+const FIELDS: &[&str] = &[
+    "group_id",
+    "id",
+    "index",
+    "override",
+    "start_key",
+    "end_key",
+    "role",
+    "is_witness",
+    "count",
+    "label_constraints",
+    "key",
+    "op",
+    "values",
+    "location_labels",
+    "isolation_level",
+    "version",
+    "create_timestamp",
+    "action",
+    "delete_by_id_prefix",
+    "group_index",
+    "group_override",
+    "rules",
+];
 
 pub(crate) fn routes() -> Router<Arc<ShownNode>> {
     Router::new()
@@ -274,14 +300,22 @@ async fn fit_of_region(
     Ok(Json(json!({ "rule-fits": fits.collect::<Vec<_>>(), "orphan-peers": peers(&orphans) })))
 }
 
-async fn set_rules(State(node): Node, body: Bytes) -> Result<Json<&'static str>, HttpError> {
-    let pages: Vec<RulePage> = read_json(&body)?;
+async fn set_rules(
+    State(node): Node,
+    query: Query,
+    body: Bytes,
+) -> Result<Json<&'static str>, HttpError> {
+    let pages: Vec<RulePage> = json_of(&body, &query, FIELDS)?;
     let puts = pages.into_iter().map(|page| page.read().map(RuleChange::Put));
     write(&node, puts.collect::<Result<_, _>>()?, "Update rules successfully.").await
 }
 
-async fn set_rule(State(node): Node, body: Bytes) -> Result<Json<&'static str>, HttpError> {
-    let page: RulePage = read_json(&body)?;
+async fn set_rule(
+    State(node): Node,
+    query: Query,
+    body: Bytes,
+) -> Result<Json<&'static str>, HttpError> {
+    let page: RulePage = json_of(&body, &query, FIELDS)?;
     write(&node, vec![RuleChange::Put(page.read()?)], "Update rule successfully.").await
 }
 
@@ -295,8 +329,12 @@ struct OnePage {
 }
 
 /// Adds and removes rules: all or none.
-async fn change_rules(State(node): Node, body: Bytes) -> Result<Json<&'static str>, HttpError> {
-    let pages: Vec<OnePage> = read_json(&body)?;
+async fn change_rules(
+    State(node): Node,
+    query: Query,
+    body: Bytes,
+) -> Result<Json<&'static str>, HttpError> {
+    let pages: Vec<OnePage> = json_of(&body, &query, FIELDS)?;
     let change = |OnePage { rule, action, delete_by_id_prefix }| match &action[..] {
         "add" => Ok(RuleChange::Put(rule.read()?)),
         "del" if delete_by_id_prefix => Ok(RuleChange::RemoveNamed(rule.group_id, rule.id)),
@@ -355,8 +393,12 @@ async fn group(State(node): Node, Path(id): Path<String>) -> Result<Response, Ht
     .await
 }
 
-async fn set_group(State(node): Node, body: Bytes) -> Result<Json<&'static str>, HttpError> {
-    let GroupPage { id, index, overrides } = read_json(&body)?;
+async fn set_group(
+    State(node): Node,
+    query: Query,
+    body: Bytes,
+) -> Result<Json<&'static str>, HttpError> {
+    let GroupPage { id, index, overrides } = json_of(&body, &query, FIELDS)?;
     if id.is_empty() {
         return Err(HttpError::bad_request("a group of rules needs an id"));
     }
@@ -430,7 +472,7 @@ async fn set_bundles(
     query: Query,
     body: Bytes,
 ) -> Result<Json<&'static str>, HttpError> {
-    let bundles: Vec<BundlePage> = read_json(&body)?;
+    let bundles: Vec<BundlePage> = json_of(&body, &query, FIELDS)?;
     let named: BTreeSet<String> = bundles.iter().map(|bundle| bundle.group_id.clone()).collect();
     let is_partial = query.flag("partial");
     let others =
@@ -445,9 +487,10 @@ async fn set_bundles(
 async fn set_bundle(
     State(node): Node,
     Path(group): Path<String>,
+    query: Query,
     body: Bytes,
 ) -> Result<Json<&'static str>, HttpError> {
-    let bundle: BundlePage = read_json(&body)?;
+    let bundle: BundlePage = json_of(&body, &query, FIELDS)?;
     if !bundle.group_id.is_empty() && bundle.group_id != group {
         let text = format!("the bundle is of group {}, the path names {group}", bundle.group_id);
         return Err(HttpError::bad_request(text));

@@ -21,9 +21,9 @@ use std::time::{Duration, Instant};
 use server_under_test::Server;
 use tikv_client::{BoundRange, Key, RawClient};
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
 
 use ledger::{Ledger, Random};
+use writer::Writers;
 
 type Failure = Box<dyn std::error::Error>;
 
@@ -116,7 +116,7 @@ async fn load_and_kill(
 ) -> Result<u64, Failure> {
     let client = RawClient::new(vec![server.address()]).await?;
     let (sender, mut answered) = mpsc::unbounded_channel();
-    let mut writers = JoinSet::new();
+    let writers = Writers::new()?;
     for (writer, first) in ledger.writers() {
         writers.spawn(writer::write(client.clone(), ledger.seed(), writer, first, sender.clone()));
     }
@@ -133,7 +133,7 @@ async fn load_and_kill(
         written += 1;
     }
     server.kill()?;
-    writers.shutdown().await;
+    writers.end().await?;
     // Answers given before the kill count, even if they are still queued.
     while let Some(answer) = answered.recv().await {
         ledger.note(answer);

@@ -1,6 +1,6 @@
 //! Which group a row belongs to.
 
-use std::collections::HashMap;
+use foldhash::HashMap;
 
 use crate::columns::{Column, Slots};
 use crate::error::Result;
@@ -43,7 +43,7 @@ impl Groups {
         let finder = match (values, is_sorted) {
             (0, _) => Finder::One,
             (_, true) => Finder::Last(Vec::new()),
-            (_, false) => Finder::Map(HashMap::new()),
+            (_, false) => Finder::Map(HashMap::default()),
         };
         Self { columns: Vec::new(), finder, recent: Vec::new(), count: 0 }
     }
@@ -92,7 +92,7 @@ impl Groups {
             }
             key.clear();
             for (column, field) in by.iter().zip(fields) {
-                column.write_key(field, row, &mut key)?;
+                column.write_identity(field, row, &mut key)?;
             }
             let known = match &self.finder {
                 Finder::Last(last) if self.count > 0 && *last == key => Some(self.count as u32 - 1),

@@ -6,7 +6,7 @@ use crate::error::{Result, codes};
 use crate::functions::shape::{Call, Function, unary};
 use crate::tipb::ScalarFuncSig as Sig;
 use crate::values::decimal::PRECISION_MAX;
-use crate::values::{Decimal, Duration, Json, JsonRef, Time, Tree};
+use crate::values::{Decimal, Duration, Json, JsonRef, Time, View};
 
 /// The functions of this file.
 pub(super) fn find(sig: Sig) -> Option<Function> {
@@ -74,25 +74,28 @@ fn from_real(call: &Call<'_>, value: f64) -> Result<Decimal> {
     }
 }
 
-/// The number that a text begins with; the rest is cut (1292).
+/// The number that a text begins with; the rest is cut (1292), and so is a number too small.
 fn from_text(call: &Call<'_>, text: &[u8]) -> Result<Decimal> {
     let trimmed = text.trim_ascii();
     let digits = number_prefix(trimmed, false);
-    if digits.len() < trimmed.len() || digits.is_empty() {
+    let number = Decimal::parse(digits).0;
+    let mut before_exponent = digits.iter().take_while(|byte| !matches!(byte, b'e' | b'E'));
+    let is_lost = number.is_zero() && before_exponent.any(|byte| matches!(byte, b'1'..=b'9'));
+    if digits.len() < trimmed.len() || digits.is_empty() || is_lost {
         call.context.cut_value("DECIMAL", text)?;
     }
-    fit(call, Decimal::parse(digits).0)
+    fit(call, number)
 }
 
 fn from_json(call: &Call<'_>, json: JsonRef<'_>) -> Result<Decimal> {
-    match json.tree()? {
-        Tree::Int(value) => fit(call, value.into()),
-        Tree::Unsigned(value) => fit(call, value.into()),
-        Tree::Real(value) => from_real(call, value),
-        Tree::Bool(value) => fit(call, i64::from(value).into()),
-        Tree::Text(text) => from_text(call, text.as_bytes()),
-        other => {
-            call.context.cut_value("DECIMAL", other.to_text().as_bytes())?;
+    match json.view()? {
+        View::Int(value) => fit(call, value.into()),
+        View::Unsigned(value) => fit(call, value.into()),
+        View::Real(value) => from_real(call, value),
+        View::Bool(value) => fit(call, i64::from(value).into()),
+        View::Text(text) => from_text(call, text),
+        _ => {
+            call.context.cut_value("DECIMAL", json.excerpt()?.as_bytes())?;
             fit(call, Decimal::default())
         }
     }

@@ -5,7 +5,7 @@ use crate::columns::Text;
 use crate::error::{Result, codes};
 use crate::functions::shape::{Call, Function, unary};
 use crate::tipb::ScalarFuncSig as Sig;
-use crate::values::{Decimal, Duration, Json, JsonRef, Rounding, Time, Tree};
+use crate::values::{Decimal, Duration, Json, JsonRef, Rounding, Time, View};
 
 /// The functions of this file.
 pub(super) fn find(sig: Sig) -> Option<Function> {
@@ -117,14 +117,14 @@ fn from_text(call: &Call<'_>, text: &[u8]) -> Result<i64> {
 
 /// Numbers are rounded, texts are parsed. A non-numeric value gives 0 (1292).
 fn from_json(call: &Call<'_>, json: JsonRef<'_>) -> Result<i64> {
-    match json.tree()? {
-        Tree::Int(value) => Ok(value),
-        Tree::Unsigned(value) => Ok(value as i64),
-        Tree::Real(value) => from_real(call, value),
-        Tree::Bool(value) => Ok(value.into()),
-        Tree::Text(text) => from_text(call, text.as_bytes()),
-        other => {
-            call.context.cut_value("INTEGER", other.to_text().as_bytes())?;
+    match json.view()? {
+        View::Int(value) => Ok(value),
+        View::Unsigned(value) => Ok(value as i64),
+        View::Real(value) => from_real(call, value),
+        View::Bool(value) => Ok(value.into()),
+        View::Text(text) => from_text(call, text),
+        _ => {
+            call.context.cut_value("INTEGER", json.excerpt()?.as_bytes())?;
             Ok(0)
         }
     }

@@ -1,5 +1,6 @@
 //! Casts to JSON.
 
+use super::BINARY_MAX;
 use crate::collations::Collation;
 use crate::columns::Text;
 use crate::error::{Error, Result, codes};
@@ -32,19 +33,20 @@ pub(super) fn find(sig: Sig) -> Option<Function> {
     })
 }
 
-/// A text is parsed only if the plan says so. Bytes stay bytes.
+/// Bytes stay bytes. A text is parsed only if the plan says so.
 fn from_text(call: &Call<'_>, text: &[u8]) -> Result<Json> {
-    if call.result.has(flag::PARSE_TO_JSON) {
-        let message = "Invalid JSON text: The document root must not be followed by other values.";
-        return Json::parse(text).ok_or_else(|| Error::data(codes::INVALID_JSON, message));
-    }
     let field = &call.arguments[0];
     if field.collate().is_ok_and(|collation| collation == Collation::Binary) {
         let mut bytes = text.to_vec();
         if field.tp == tp::STRING {
-            bytes.resize(usize::try_from(field.length).unwrap_or(0).max(text.len()), 0);
+            let length = usize::try_from(field.length).unwrap_or(0).min(BINARY_MAX);
+            bytes.resize(length.max(text.len()), 0);
         }
         return Ok(Tree::Opaque { code: field.tp as u8, bytes }.to_json());
+    }
+    if call.result.has(flag::PARSE_TO_JSON) {
+        let message = "Invalid JSON text: The document root must not be followed by other values.";
+        return Json::parse(text).ok_or_else(|| Error::data(codes::INVALID_JSON, message));
     }
     Ok(Tree::Text(String::from_utf8_lossy(text).into_owned()).to_json())
 }

@@ -8,6 +8,8 @@ mod real;
 mod text;
 mod time;
 
+pub(crate) use real::real_of_text;
+
 use super::shape::{Call, Function};
 use crate::tipb::ScalarFuncSig as Sig;
 
@@ -25,7 +27,8 @@ pub(super) fn find(sig: Sig) -> Option<Function> {
     FILES.iter().find_map(|file| file(sig))
 }
 
-pub(in crate::functions) use text::fit as fit_text;
+/// Longer than any BINARY.
+const BINARY_MAX: usize = 1 << 16;
 
 /// Whether the cast is in a UNION: a negative number without room for its sign becomes 0 there.
 fn is_in_union(call: &Call<'_>) -> bool {

@@ -2,10 +2,11 @@
 
 use super::{is_in_union, number_prefix};
 use crate::columns::Text;
+use crate::context::Context;
 use crate::error::Result;
 use crate::functions::shape::{Call, Function, unary};
 use crate::tipb::ScalarFuncSig as Sig;
-use crate::values::{Decimal, Duration, Json, JsonRef, Time, Tree};
+use crate::values::{Decimal, Duration, Json, JsonRef, Time, View};
 
 /// The functions of this file.
 pub(super) fn find(sig: Sig) -> Option<Function> {
@@ -40,34 +41,38 @@ fn joined(number: i64, micros: i64) -> f64 {
     text.parse().expect("digits are a number")
 }
 
+fn from_text(call: &Call<'_>, text: &[u8]) -> Result<f64> {
+    real_of_text(call.context, text).map(|value| signed(call, value))
+}
+
 /// The number that a text begins with; the rest is cut (1292), but not if there is no text at all.
-pub(super) fn from_text(call: &Call<'_>, text: &[u8]) -> Result<f64> {
+pub(crate) fn real_of_text(context: &Context, text: &[u8]) -> Result<f64> {
     let trimmed = text.trim_ascii();
     let digits = number_prefix(trimmed, false);
     let rest = &trimmed[digits.len()..];
     // The exponent that an `e` at the end announces is 0.
     let is_exponent = matches!(rest, [b'e' | b'E']) && !digits.is_empty();
     if !rest.is_empty() && !is_exponent {
-        call.context.cut_value("DOUBLE", text)?;
+        context.cut_value("DOUBLE", text)?;
     }
     let value: f64 = std::str::from_utf8(digits).unwrap_or_default().parse().unwrap_or(0.0);
     if value.is_infinite() {
-        call.context.cut_value("DOUBLE", text)?;
+        context.cut_value("DOUBLE", text)?;
         return Ok(f64::MAX.copysign(value));
     }
-    Ok(signed(call, value))
+    Ok(value)
 }
 
 fn from_json(call: &Call<'_>, json: JsonRef<'_>) -> Result<f64> {
-    match json.tree()? {
-        Tree::Int(value) => Ok(value as f64),
-        Tree::Unsigned(value) => Ok(value as f64),
-        Tree::Real(value) => Ok(value),
-        Tree::Bool(value) => Ok(f64::from(u8::from(value))),
-        Tree::Null => Ok(0.0),
-        Tree::Text(text) => from_text(call, text.as_bytes()),
-        other => {
-            call.context.cut_value("DOUBLE", other.to_text().as_bytes())?;
+    match json.view()? {
+        View::Int(value) => Ok(value as f64),
+        View::Unsigned(value) => Ok(value as f64),
+        View::Real(value) => Ok(value),
+        View::Bool(value) => Ok(f64::from(u8::from(value))),
+        View::Null => Ok(0.0),
+        View::Text(text) => from_text(call, text),
+        _ => {
+            call.context.cut_value("DOUBLE", json.excerpt()?.as_bytes())?;
             Ok(0.0)
         }
     }

@@ -6,7 +6,8 @@ use crate::error::Result;
 use crate::functions::shape::{Call, Function, unary};
 use crate::functions::time::today_plus;
 use crate::tipb::ScalarFuncSig as Sig;
-use crate::values::{Decimal, Duration, Json, JsonRef, Time, Tree};
+use crate::types::tp;
+use crate::values::{Decimal, Duration, Json, JsonRef, Parts, Time, View};
 
 /// The functions of this file.
 pub(super) fn find(sig: Sig) -> Option<Function> {
@@ -14,10 +15,15 @@ pub(super) fn find(sig: Sig) -> Option<Function> {
         Sig::CastIntAsTime => unary::<i64, _>(|call, value| {
             let kind = call.result.time_kind();
             let decimals = call.result.second_decimals();
-            let time = Time::from_number(value, kind, decimals, &call.context.time_rules());
+            let time = match call.arguments[0].tp {
+                tp::YEAR => from_year(value).map(|parts| Time::new(parts, kind, decimals)),
+                _ => Time::from_number(value, kind, decimals, &call.context.time_rules()),
+            };
             or_null(call, time, value.to_string().as_bytes())
         }),
-        Sig::CastRealAsTime => unary::<f64, _>(|call, value| from_number(call, &value.to_string())),
+        Sig::CastRealAsTime => {
+            unary::<f64, _>(|call, value| from_number(call, &Time::digits_of(value)))
+        }
         Sig::CastDecimalAsTime => {
             unary::<Decimal, _>(|call, value| from_number(call, &value.to_string()))
         }
@@ -47,6 +53,11 @@ fn or_null(call: &Call<'_>, time: Option<Time>, value: &[u8]) -> Result<Option<T
     Ok(time)
 }
 
+/// A YEAR is a date without a month and a day.
+fn from_year(year: i64) -> Option<Parts> {
+    matches!(year, 0 | 1901..=2155).then(|| Parts { year: year as u32, ..Parts::default() })
+}
+
 fn from_number(call: &Call<'_>, number: &str) -> Result<Option<Time>> {
     let kind = call.result.time_kind();
     let decimals = call.result.second_decimals();
@@ -67,17 +78,17 @@ fn from_text(call: &Call<'_>, text: &[u8]) -> Result<Option<Time>> {
 fn from_json(call: &Call<'_>, json: JsonRef<'_>) -> Result<Option<Time>> {
     let kind = call.result.time_kind();
     let decimals = call.result.second_decimals();
-    match json.tree()? {
-        Tree::Time(time) => {
+    match json.view()? {
+        View::Time(time) => {
             let cast = time.cast(kind, decimals, &call.context.time_rules());
             or_null(call, cast, time.to_string().as_bytes())
         }
-        Tree::Duration(time, _) => {
+        View::Duration(time, _) => {
             let sum = today_plus(call.context, time);
             let sum = sum.and_then(|sum| sum.cast(kind, decimals, &call.context.time_rules()));
             or_null(call, sum, time.to_text(6).as_bytes())
         }
-        Tree::Text(text) => from_text(call, text.as_bytes()),
-        other => or_null(call, None, other.to_text().as_bytes()),
+        View::Text(text) => from_text(call, text),
+        _ => or_null(call, None, json.excerpt()?.as_bytes()),
     }
 }

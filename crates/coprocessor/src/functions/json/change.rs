@@ -1,7 +1,7 @@
 //! Functions that give a changed document.
 
 use super::path::{Leg, Path};
-use super::{path, value};
+use super::{Paths, value};
 use crate::error::{Error, Result, codes};
 use crate::functions::shape::{Call, Function, Row, Takes, each_row};
 use crate::tipb::ScalarFuncSig as Sig;
@@ -11,19 +11,22 @@ use crate::values::{Json, JsonRef, Tree};
 
 /// The functions of this file.
 pub(super) fn find(sig: Sig) -> Option<Function> {
-    let pairs = || {
-        let pair = [Kind::Text, Kind::Json];
-        Takes::these([Kind::Json, Kind::Text, Kind::Json]).and_more(pair)
+    let changing = |how| {
+        let takes = Takes::these([Kind::Json, Kind::Text, Kind::Json]);
+        let paths = Paths::default();
+        each_row(takes.and_more([Kind::Text, Kind::Json]), move |call, row| {
+            change(call, row, &paths, how)
+        })
     };
     Some(match sig {
-        Sig::JsonSetSig => each_row(pairs(), |call, row| change(call, row, Change::Set)),
-        Sig::JsonInsertSig => each_row(pairs(), |call, row| change(call, row, Change::Insert)),
-        Sig::JsonReplaceSig => each_row(pairs(), |call, row| change(call, row, Change::Replace)),
-        Sig::JsonArrayAppendSig => each_row(pairs(), |call, row| change(call, row, Change::Append)),
+        Sig::JsonSetSig => changing(Change::Set),
+        Sig::JsonInsertSig => changing(Change::Insert),
+        Sig::JsonReplaceSig => changing(Change::Replace),
+        Sig::JsonArrayAppendSig => changing(Change::Append),
         Sig::JsonRemoveSig => {
-            each_row(Takes::these([Kind::Json, Kind::Text]).and_more([Kind::Text]), |call, row| {
-                remove(call, row)
-            })
+            let takes = Takes::these([Kind::Json, Kind::Text]).and_more([Kind::Text]);
+            let paths = Paths::default();
+            each_row(takes, move |call, row| remove(call, row, &paths))
         }
         Sig::JsonMergeSig => each_row(documents(), |_, row| merge(row)),
         Sig::JsonMergePatchSig => each_row(documents(), |_, row| merge_patches(row)),
@@ -49,7 +52,7 @@ enum Change {
 }
 
 /// Takes paths and values in pairs. A NULL path or document gives NULL.
-fn change(call: &Call<'_>, row: Row<'_>, change: Change) -> Result<Option<Json>> {
+fn change(call: &Call<'_>, row: Row<'_>, paths: &Paths, change: Change) -> Result<Option<Json>> {
     let Some(mut tree) = row.get::<Json>(0).map(JsonRef::tree).transpose()? else {
         return Ok(None);
     };
@@ -57,7 +60,7 @@ fn change(call: &Call<'_>, row: Row<'_>, change: Change) -> Result<Option<Json>>
     for argument in (1..row.len()).step_by(2) {
         bytes += row.get::<Json>(argument - 1).map_or(0, |json| json.bytes().len());
         call.context.allowance.spend(bytes)?;
-        let Some(path) = path(row, argument)? else { return Ok(None) };
+        let Some(path) = paths.get(row, argument)? else { return Ok(None) };
         path.single()?;
         change_at(&mut tree, &path.0, value(row, argument + 1)?, change);
         // Each pair may add the depth of its value, and a call may have any number of pairs.
@@ -110,12 +113,12 @@ fn change_at(tree: &mut Tree, legs: &[Leg], value: Tree, change: Change) {
     }
 }
 
-fn remove(call: &Call<'_>, row: Row<'_>) -> Result<Option<Json>> {
+fn remove(call: &Call<'_>, row: Row<'_>, paths: &Paths) -> Result<Option<Json>> {
     let Some(mut tree) = row.get::<Json>(0).map(JsonRef::tree).transpose()? else {
         return Ok(None);
     };
     for argument in 1..row.len() {
-        let Some(path) = path(row, argument)? else { return Ok(None) };
+        let Some(path) = paths.get(row, argument)? else { return Ok(None) };
         path.single()?;
         call.context.allowance.spend(row.get::<Json>(0).map_or(0, |json| json.bytes().len()))?;
         remove_at(&mut tree, &path)?;

@@ -3,33 +3,35 @@
 mod change;
 mod path;
 
+use std::rc::Rc;
+
 use path::Path;
 
-use super::shape::{Call, Function, Memo, Row, Takes, binary, each_row, unary};
+use super::memo::Memo;
+use super::shape::{Call, Function, Row, Takes, binary, check_size, each_row, unary};
 use crate::allowance::Allowance;
 use crate::columns::Text;
 use crate::error::{Error, Result, codes};
 use crate::tipb::ScalarFuncSig as Sig;
 use crate::types::{Kind, tp};
-use crate::values::{Json, JsonRef, TimeKind, Tree};
+use crate::values::{Json, JsonRef, Part, TimeKind, Tree, View};
 
 /// The functions of this family.
 pub(super) fn find(sig: Sig) -> Option<Function> {
+    let paths = Paths::default();
     Some(match sig {
         Sig::JsonTypeSig => {
-            unary::<Json, _>(|_, json| json.tree().map(|t| type_name(&t).to_owned()))
+            unary::<Json, _>(|_, json| json.view().map(|view| type_name(view).to_owned()))
         }
         Sig::JsonExtractSig => {
-            let memo = Memo::default();
             let takes = Takes::these([Kind::Json, Kind::Text]).and_more([Kind::Text]);
-            each_row(takes, move |call, row| extract(call, row, &memo))
+            each_row(takes, move |call, row| extract(call, row, &paths))
         }
         Sig::JsonUnquoteSig => unary::<Text, _>(|_, text| unquote(text)),
         Sig::JsonLengthSig => {
-            each_row(Takes::these([Kind::Json]).and_maybe([Kind::Text]), |call, row| {
-                Ok(at_path(call, row, 1)?.map(|tree| match tree {
-                    Tree::Array(items) => items.len() as i64,
-                    Tree::Object(members) => members.len() as i64,
+            each_row(Takes::these([Kind::Json]).and_maybe([Kind::Text]), move |_, row| {
+                Ok(paths.value_at(row, 1)?.map(Part::view).transpose()?.map(|view| match view {
+                    View::Array(all) | View::Object(all) => all.count() as i64,
                     _ => 1,
                 }))
             })
@@ -48,19 +50,19 @@ pub(super) fn find(sig: Sig) -> Option<Function> {
         }
         Sig::JsonContainsSig => {
             let takes = Takes::these([Kind::Json, Kind::Json]).and_maybe([Kind::Text]);
-            each_row(takes, |call, row| {
-                let target = at_path(call, row, 2)?;
+            each_row(takes, move |call, row| {
+                let target = paths.value_at(row, 2)?;
                 let candidate = row.get::<Json>(1);
                 let Some((target, candidate)) = target.zip(candidate) else { return Ok(None) };
-                contains(&target, &candidate.tree()?, &call.context.allowance).map(Some)
+                contains(target, candidate.root()?, &call.context.allowance).map(Some)
             })
         }
         Sig::JsonMemberOfSig => binary::<Json, Json, _>(|_, value, json| {
-            let value = value.tree()?;
-            Ok(match json.tree()? {
-                Tree::Array(items) => items.contains(&value),
-                other => other == value,
-            })
+            let is_equal = |item: Result<Part<'_>>| Ok(item?.compare(value.root()?)?.is_eq());
+            match json.view()? {
+                View::Array(items) => decide(items.values().map(is_equal), true),
+                _ => is_equal(json.root()),
+            }
         }),
         other => return change::find(other),
     })
@@ -71,54 +73,48 @@ fn value(row: Row<'_>, argument: usize) -> Result<Tree> {
     row.get::<Json>(argument).map_or(Ok(Tree::Null), JsonRef::tree)
 }
 
-/// A path in an argument, `None` for NULL.
-fn path(row: Row<'_>, argument: usize) -> Result<Option<Path>> {
-    row.get::<Text>(argument).map(Path::parse).transpose()
-}
+/// The paths among the arguments of a call.
+#[derive(Default)]
+struct Paths(Memo<Path>);
 
-/// The value of the document (argument 0) at the path in `argument`, or the whole document if the
-/// call has no such argument.
-fn at_path(call: &Call<'_>, row: Row<'_>, argument: usize) -> Result<Option<Tree>> {
-    let Some(json) = row.get::<Json>(0) else { return Ok(None) };
-    if row.len() <= argument {
-        return json.tree().map(Some);
+impl Paths {
+    /// The path in an argument, `None` for NULL.
+    fn get(&self, row: Row<'_>, argument: usize) -> Result<Option<Rc<Path>>> {
+        let parsed = |text| self.0.of(row, &[argument], || Path::parse(text));
+        row.get::<Text>(argument).map(parsed).transpose()
     }
-    let Some(path) = path(row, argument)? else { return Ok(None) };
-    path.single()?;
-    Ok(path.find(&json.tree()?, &call.context.allowance)?.first().map(|tree| (*tree).clone()))
+
+    /// The value of the document (argument 0) at the path in `argument`, or the whole document if
+    /// the call has no such argument.
+    fn value_at<'a>(&self, row: Row<'a>, argument: usize) -> Result<Option<Part<'a>>> {
+        let Some(json) = row.get::<Json>(0) else { return Ok(None) };
+        if row.len() <= argument {
+            return json.root().map(Some);
+        }
+        let Some(path) = self.get(row, argument)? else { return Ok(None) };
+        path.single()?;
+        path.find_one(json.root()?)
+    }
 }
 
 /// Returns the value for a single path without wildcards or ranges, else an array of all matches.
-fn extract(call: &Call<'_>, row: Row<'_>, memo: &Memo<Path>) -> Result<Option<Json>> {
-    let Some(json) = row.get::<Json>(0) else { return Ok(None) };
-    let tree = json.tree()?;
+fn extract(call: &Call<'_>, row: Row<'_>, paths: &Paths) -> Result<Option<Json>> {
+    let Some(root) = row.get::<Json>(0).map(JsonRef::root).transpose()? else { return Ok(None) };
     let mut found = Vec::new();
     let allowance = &call.context.allowance;
-    let mut bytes = 0;
-    let mut is_single = row.len() == 2;
     for argument in 1..row.len() {
-        let Some(text) = row.get::<Text>(argument) else { return Ok(None) };
-        let find = |path: &Path| {
-            is_single &= path.single().is_ok();
-            path.find(&tree, allowance)
-        };
-        found.extend(memo.with(text, || Path::parse(text), find)??);
+        let Some(path) = paths.get(row, argument)? else { return Ok(None) };
+        if row.len() == 2 && path.is_single() {
+            return Ok(path.find_one(root)?.map(Part::to_json));
+        }
+        found.extend(path.find(root, allowance)?);
         allowance.need(size_of_val(&found[..]))?;
     }
-    Ok(match found.len() {
-        0 => None,
-        _ if is_single => Some(found[0].to_json()),
-        _ => {
-            // Paths may name the same part again and again.
-            for part in &found {
-                let own = part.memory();
-                bytes += own;
-                allowance.need(2 * bytes)?;
-                allowance.spend(own)?;
-            }
-            Some(Tree::Array(found.into_iter().cloned().collect()).to_json())
-        }
-    })
+    // Paths may name the same part again and again.
+    let bytes = found.iter().map(|part| size_of::<Part<'_>>() + part.size()).sum();
+    check_size(call.context, bytes)?;
+    allowance.spend(bytes)?;
+    Ok((!found.is_empty()).then(|| Json::array(&found)))
 }
 
 fn object(row: Row<'_>) -> Result<Json> {
@@ -147,24 +143,23 @@ fn unquote(text: &[u8]) -> Result<Vec<u8>> {
 }
 
 /// An array contains a candidate if any item of the array contains the candidate.
-fn contains(target: &Tree, candidate: &Tree, allowance: &Allowance<'_>) -> Result<bool> {
+fn contains(target: Part<'_>, candidate: Part<'_>, allowance: &Allowance<'_>) -> Result<bool> {
     allowance.spend(1)?;
-    match (target, candidate) {
-        (Tree::Object(target), Tree::Object(candidate)) => {
-            let has = |(name, value)| match target.get::<String>(name) {
-                Some(own) => contains(own, value, allowance),
-                None => Ok(false),
+    match (target.view()?, candidate.view()?) {
+        (View::Object(target), View::Object(candidate)) => {
+            let has = |member: Result<(&[u8], Part<'_>)>| {
+                let (name, value) = member?;
+                target.member(name)?.map_or(Ok(false), |own| contains(own, value, allowance))
             };
-            decide(candidate.iter().map(has), false)
+            decide(candidate.members().map(has), false)
         }
-        (Tree::Array(_), Tree::Array(items)) => {
-            decide(items.iter().map(|item| contains(target, item, allowance)), false)
+        (View::Array(_), View::Array(items)) => {
+            decide(items.values().map(|item| contains(target, item?, allowance)), false)
         }
-        (Tree::Array(items), other) => {
-            decide(items.iter().map(|item| contains(item, other, allowance)), true)
+        (View::Array(items), _) => {
+            decide(items.values().map(|item| contains(item?, candidate, allowance)), true)
         }
-        (Tree::Object(_), _) => Ok(false),
-        (target, candidate) => Ok(target == candidate),
+        _ => Ok(target.compare(candidate)?.is_eq()),
     }
 }
 
@@ -173,20 +168,20 @@ fn decide(mut answers: impl Iterator<Item = Result<bool>>, decisive: bool) -> Re
     answers.find(|answer| *answer != Ok(!decisive)).unwrap_or(Ok(!decisive))
 }
 
-fn type_name(tree: &Tree) -> &'static str {
-    match tree {
-        Tree::Null => "NULL",
-        Tree::Bool(_) => "BOOLEAN",
-        Tree::Int(_) => "INTEGER",
-        Tree::Unsigned(_) => "UNSIGNED INTEGER",
-        Tree::Real(_) => "DOUBLE",
-        Tree::Text(_) => "STRING",
-        Tree::Array(_) => "ARRAY",
-        Tree::Object(_) => "OBJECT",
-        Tree::Time(time) if time.kind() == TimeKind::Date => "DATE",
-        Tree::Time(_) => "DATETIME",
-        Tree::Duration(..) => "TIME",
-        Tree::Opaque { code, .. } => match i32::from(*code) {
+fn type_name(view: View<'_>) -> &'static str {
+    match view {
+        View::Null => "NULL",
+        View::Bool(_) => "BOOLEAN",
+        View::Int(_) => "INTEGER",
+        View::Unsigned(_) => "UNSIGNED INTEGER",
+        View::Real(_) => "DOUBLE",
+        View::Text(_) => "STRING",
+        View::Array(_) => "ARRAY",
+        View::Object(_) => "OBJECT",
+        View::Time(time) if time.kind() == TimeKind::Date => "DATE",
+        View::Time(_) => "DATETIME",
+        View::Duration(..) => "TIME",
+        View::Opaque(code, _) => match i32::from(code) {
             tp::BIT => "BIT",
             tp::VARCHAR | tp::TINY_BLOB..=tp::STRING => "BLOB",
             _ => "OPAQUE",

@@ -1,9 +1,9 @@
 //! Paths: `$.a[1]."b c"[last]**.d`.
 
 use crate::allowance::Allowance;
-use crate::error::{Error, Result, codes};
-use crate::values::Tree;
+use crate::error::{Error, Result, codes, quote};
 use crate::values::json::DEPTH_MAX;
+use crate::values::{Part, View};
 
 /// Where something lies in a document.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,7 +84,10 @@ impl Text<'_> {
             self.0 = rest;
             return serde_json::from_str(quoted).ok();
         }
-        let is_letter = |c: char| c.is_alphanumeric() || c == '_' || c == '$';
+        let is_letter = |c: char| match c.is_ascii() {
+            true => c.is_ascii_alphanumeric() || c == '_' || c == '$',
+            false => !c.is_whitespace(),
+        };
         let length = self.0.find(|c| !is_letter(c)).unwrap_or(self.0.len());
         let (name, rest) = self.0.split_at(length);
         self.0 = rest;
@@ -119,11 +122,12 @@ impl Text<'_> {
 impl Path {
     /// Reads a text (3143).
     pub fn parse(text: &[u8]) -> Result<Self> {
-        let text = String::from_utf8_lossy(text);
         let bad = || {
+            let text = quote(text);
             let message = format!("Invalid JSON path expression. The error is around '{text}'.");
             Error::data(codes::INVALID_JSON_PATH, message)
         };
+        let text = String::from_utf8_lossy(text);
         let mut rest = Text(&text);
         let mut legs = Vec::new();
         if !rest.skip("$") {
@@ -139,12 +143,16 @@ impl Path {
         Ok(Self(legs))
     }
 
+    /// Whether the path means at most one place.
+    pub fn is_single(&self) -> bool {
+        self.0.iter().all(|leg| matches!(leg, Leg::Member(_) | Leg::Item(_)))
+    }
+
     /// An error if it may mean several places.
     pub fn single(&self) -> Result<()> {
         /// MySQL's number for it.
         const SEVERAL: u32 = 3149;
-        let is_single = |leg: &Leg| matches!(leg, Leg::Member(_) | Leg::Item(_));
-        if self.0.iter().all(is_single) {
+        if self.is_single() {
             return Ok(());
         }
         let text = "In this situation, path expressions may not contain the * and ** tokens or an \
@@ -152,21 +160,38 @@ impl Path {
         Err(Error::data(SEVERAL, text))
     }
 
-    /// The values that match the path, without duplicates.
-    pub fn find<'a>(&self, tree: &'a Tree, allowance: &Allowance<'_>) -> Result<Vec<&'a Tree>> {
-        let mut found = vec![tree];
+    /// The value at a path that [is single](Self::is_single).
+    pub fn find_one<'a>(&self, mut part: Part<'a>) -> Result<Option<Part<'a>>> {
         for leg in &self.0 {
-            let mut next: Vec<&Tree> = Vec::new();
-            for tree in found {
-                let before = next.len();
-                leg.find(tree, &mut next);
-                allowance.need(size_of_val(&next[..]))?;
-                allowance.spend(1 + next.len() - before)?;
+            let mut found = None;
+            leg.find(part, &mut |own| {
+                found = Some(own);
+                Ok(())
+            })?;
+            let Some(found) = found else { return Ok(None) };
+            part = found;
+        }
+        Ok(Some(part))
+    }
+
+    /// The values that match the path. A value that is reached in two ways comes once.
+    pub fn find<'a>(&self, root: Part<'a>, allowance: &Allowance<'_>) -> Result<Vec<Part<'a>>> {
+        let mut found = vec![root];
+        // Only behind `**` do the values at hand contain each other.
+        let mut may_repeat = false;
+        for leg in &self.0 {
+            let mut next = Vec::new();
+            let mut seen = foldhash::HashSet::default();
+            for part in found {
+                leg.find(part, &mut |own| {
+                    if !may_repeat || seen.insert(own.address()) {
+                        next.push(own);
+                    }
+                    allowance.need(2 * size_of_val(&next[..]))?;
+                    allowance.spend(1)
+                })?;
             }
-            if *leg == Leg::Below {
-                let mut seen = std::collections::BTreeSet::new();
-                next.retain(|tree| seen.insert(std::ptr::from_ref::<Tree>(tree)));
-            }
+            may_repeat |= *leg == Leg::Below;
             found = next;
         }
         Ok(found)
@@ -174,36 +199,36 @@ impl Path {
 }
 
 impl Leg {
-    fn find<'a>(&self, tree: &'a Tree, found: &mut Vec<&'a Tree>) {
-        match (self, tree) {
-            (Self::Member(name), Tree::Object(members)) => found.extend(members.get(name)),
-            (Self::AnyMember, Tree::Object(members)) => found.extend(members.values()),
-            (Self::AnyItem, Tree::Array(items)) => found.extend(items),
-            (Self::Item(place), Tree::Array(items)) => {
-                found.extend(place.index(items.len()).and_then(|index| items.get(index)));
+    fn find<'a>(&self, part: Part<'a>, take: &mut dyn FnMut(Part<'a>) -> Result<()>) -> Result<()> {
+        match (self, part.view()?) {
+            (Self::Member(name), View::Object(members)) => {
+                members.member(name.as_bytes())?.map_or(Ok(()), take)
             }
-            (Self::Items(first, last), Tree::Array(items)) => {
-                let start = first.index(items.len()).unwrap_or(0);
-                let end = last.index(items.len()).map_or(0, |last| last.saturating_add(1));
-                found.extend(items.get(start..end.min(items.len())).unwrap_or_default());
+            (Self::AnyMember, View::Object(all)) | (Self::AnyItem, View::Array(all)) => {
+                all.values().try_for_each(|value| take(value?))
+            }
+            (Self::Item(place), View::Array(items)) => match place.index(items.count()) {
+                Some(index) if index < items.count() => take(items.value(index)?),
+                _ => Ok(()),
+            },
+            (Self::Items(first, last), View::Array(items)) => {
+                let start = first.index(items.count()).unwrap_or(0);
+                let end = last.index(items.count()).map_or(0, |last| last.saturating_add(1));
+                items.values_in(start, end).try_for_each(|item| take(item?))
             }
             // A value that is no array is like an array of itself.
-            (Self::Item(place), other) if place.index(1) == Some(0) => found.push(other),
-            (Self::Items(first, last), other) => {
-                let has_first = first.index(1) == Some(0);
-                if has_first && last.index(1).is_some() {
-                    found.push(other);
-                }
+            (Self::Item(place), _) if place.index(1) == Some(0) => take(part),
+            (Self::Items(first, last), _)
+                if first.index(1) == Some(0) && last.index(1).is_some() =>
+            {
+                take(part)
             }
-            (Self::Below, tree) => {
-                found.push(tree);
-                match tree {
-                    Tree::Array(items) => items.iter().for_each(|item| self.find(item, found)),
-                    Tree::Object(members) => members.values().for_each(|m| self.find(m, found)),
-                    _ => {}
-                }
+            (Self::Below, View::Array(all) | View::Object(all)) => {
+                take(part)?;
+                all.values().try_for_each(|value| self.find(value?, take))
             }
-            _ => {}
+            (Self::Below, _) => take(part),
+            _ => Ok(()),
         }
     }
 }
@@ -211,12 +236,14 @@ impl Leg {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::values::{Json, JsonRef};
 
     fn find(json: &str, path: &str) -> Vec<String> {
-        let tree = Tree::parse(json.as_bytes()).unwrap();
+        let Json(bytes) = Json::parse(json.as_bytes()).unwrap();
+        let root = JsonRef::new(&bytes).root().unwrap();
         let found = Path::parse(path.as_bytes()).unwrap();
-        let found = found.find(&tree, &Allowance::new(&crate::Unlimited)).unwrap();
-        found.iter().map(|tree| tree.to_text()).collect()
+        let found = found.find(root, &Allowance::new(&crate::Unlimited)).unwrap();
+        found.iter().map(|part| JsonRef::new(&part.to_json().0).to_text().unwrap()).collect()
     }
 
     #[test]
@@ -228,6 +255,8 @@ mod tests {
         assert_eq!(find(json, "$**.a"), [r#"[1, 2, {"b c": 3}]"#, "4"]);
         assert_eq!(find(json, "$.d.*"), ["4"]);
         assert_eq!(find("7", "$[0]"), ["7"]);
+        assert_eq!(find("[1, null, null]", "$**[0]"), ["1", "null", "null"]);
+        assert_eq!(find(r#"{"ชื่อ": 1}"#, "$.ชื่อ"), ["1"]);
         assert!(find("[]", "$[0 to 1]").is_empty() && find(json, "$.x").is_empty());
         for bad in ["", "a", "$.", "$[", "$**", "$.1", "$[1", "$x"] {
             assert!(Path::parse(bad.as_bytes()).is_err(), "{bad}");

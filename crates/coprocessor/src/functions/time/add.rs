@@ -4,10 +4,11 @@ use super::interval::{Interval, Unit};
 use super::today_plus;
 use crate::columns::{Output, Text, Value};
 use crate::error::Result;
-use crate::functions::shape::{Call, Function, ternary};
+use crate::functions::memo::Memo;
+use crate::functions::shape::{Call, Function, Takes, each_row};
 use crate::tipb::ScalarFuncSig as Sig;
 use crate::types::Kind;
-use crate::values::{Decimal, Duration, Time, TimeKind};
+use crate::values::{Decimal, Duration, Parts, Time, TimeKind};
 
 /// The functions of this file. Their names tell the operation, the type of the time, that of the
 /// number, and `Datetime` where a TIME becomes one.
@@ -37,7 +38,9 @@ pub(super) fn find(sig: Sig) -> Option<Function> {
         None if types.starts_with("Real") => by_number::<f64, String>(
             &types["Real".len()..],
             adds,
-            |call, value, unit, interval| number_later(call, &value.to_string(), unit, interval),
+            |call, value, unit, interval| {
+                number_later(call, &Time::digits_of(value), unit, interval)
+            },
         )?,
         None if types.starts_with("Decimal") => {
             let later: Later<Decimal, String> = |call, value, unit, interval| {
@@ -59,10 +62,10 @@ fn by_number<A: Value, O: Output + 'static>(
     later: Later<A, O>,
 ) -> Option<Function> {
     Some(match number {
-        "String" => with::<A, Text, O>(adds, later, false, |text| text.to_vec()),
-        "Int" => with::<A, i64, O>(adds, later, true, |value| value.to_string().into_bytes()),
-        "Real" => with::<A, f64, O>(adds, later, true, |value| value.to_string().into_bytes()),
-        "Decimal" => with::<A, Decimal, O>(adds, later, true, |v| v.to_string().into_bytes()),
+        "String" => with::<A, Text, O>(adds, later, |text| text.to_vec()),
+        "Int" => with::<A, i64, O>(adds, later, |value| value.to_string().into_bytes()),
+        "Real" => with::<A, f64, O>(adds, later, |value| value.to_string().into_bytes()),
+        "Decimal" => with::<A, Decimal, O>(adds, later, |v| v.to_string().into_bytes()),
         _ => return None,
     })
 }
@@ -70,26 +73,40 @@ fn by_number<A: Value, O: Output + 'static>(
 fn with<A: Value, N: Value, O: Output + 'static>(
     adds: bool,
     later: Later<A, O>,
-    is_number: bool,
     text: for<'a> fn(N::Ref<'a>) -> Vec<u8>,
 ) -> Function {
-    ternary::<A, N, Text, _>(move |call, time, number, unit| {
-        let unit = Unit::new(unit);
-        let number = text(number);
-        if N::KIND == Kind::Real && !unit.has_decimals() && number.contains(&b'.') {
-            // TiDB rounds DECIMALs without a word, doubles with one.
-            call.context.cut_value("datetime", &number)?;
+    let memo = Memo::default();
+    each_row(Takes::these([A::KIND, N::KIND, Kind::Text]), move |call, row| {
+        let arguments = (row.get::<A>(0), row.get::<N>(1), row.get::<Text>(2));
+        let (Some(time), Some(number), Some(unit)) = arguments else { return Ok(None) };
+        let amount = memo.of(row, &[1, 2], || {
+            let (unit, number) = (Unit::new(unit), text(number));
+            let cut = match N::KIND {
+                // TiDB rounds DECIMALs without a word, doubles with one.
+                Kind::Real if !unit.has_decimals() && number.contains(&b'.') => Some("datetime"),
+                Kind::Text if !unit.takes_all(&number) => Some("DECIMAL"),
+                _ => None,
+            };
+            let interval = unit.interval(&number, N::KIND != Kind::Text);
+            let interval = interval.map(|own| if adds { own } else { own.negated() });
+            Ok(Amount { unit, interval, cut: cut.map(|kind| (kind, number)) })
+        })?;
+        if let Some((kind, number)) = &amount.cut {
+            call.context.cut_value(kind, number)?;
         }
-        if !is_number && !unit.takes_all(&number) {
-            call.context.cut_value("DECIMAL", &number)?;
-        }
-        match unit.interval(&number, is_number) {
-            Some(interval) => {
-                later(call, time, &unit, if adds { interval } else { interval.negated() })
-            }
+        match amount.interval {
+            Some(interval) => later(call, time, &amount.unit, interval),
             None => overflow(call),
         }
     })
+}
+
+/// A number and a unit, as they were read.
+struct Amount {
+    unit: Unit,
+    interval: Option<Interval>,
+    /// The type and the number that a warning names, if a part of the number does not count.
+    cut: Option<(&'static str, Vec<u8>)>,
 }
 
 /// NULL: the years end (1441).
@@ -99,14 +116,16 @@ fn overflow<T>(call: &Call<'_>) -> Result<Option<T>> {
 
 /// Dates without a month or a day cannot be counted on.
 fn added(call: &Call<'_>, time: Time, interval: Interval) -> Result<Option<Time>> {
-    let parts = time.parts();
-    if parts.month == 0 || parts.day == 0 {
+    if !time.has_whole_date() {
         call.context.bad_time("datetime", time.to_string().as_bytes())?;
         return Ok(None);
     }
     match interval.add_to(time) {
-        // There is no year 0 but in the date that is all zeros.
-        Some(later) if later.parts().year == 0 => Ok(Some(Time::default())),
+        // There is no year 0 but in the date that is all zeros; the time of day stays.
+        Some(later) if later.parts().year == 0 => {
+            let parts = Parts { month: 0, day: 0, ..later.parts() };
+            Ok(Some(Time::new(parts, later.kind(), later.decimals())))
+        }
         Some(later) => Ok(Some(later)),
         None => overflow(call),
     }

@@ -110,8 +110,8 @@ fn several(first: &str, last: &str, text: &[u8]) -> Option<Interval> {
     let mut micros = 0i64;
     for (digits, (name, unit)) in digits.iter().zip(&units[missing..]) {
         let number: i64 = if *name == "MICROSECOND" {
-            // They are the decimals of the seconds.
-            format!("{digits:0<6.6}").parse().ok()?
+            // They are filled up like the decimals of the seconds, and never cut.
+            format!("{digits:0<6}").parse().ok()?
         } else {
             digits.parse().ok()?
         };

@@ -1,6 +1,6 @@
 //! Times made of numbers, and their texts.
 
-use super::{any_date, format::format, now};
+use super::{format::format, now, whole_date};
 use crate::columns::Text;
 use crate::functions::shape::{Call, Function, binary, nullary, ternary, unary};
 use crate::tipb::ScalarFuncSig as Sig;
@@ -11,13 +11,13 @@ use crate::values::{Decimal, Duration, Rounding, Time, TimeKind};
 pub(super) fn find(sig: Sig) -> Option<Function> {
     Some(match sig {
         Sig::DateFormatSig => binary::<Time, Text, _>(|call, time, text| {
-            any_date(call, time, |time| format(time, text)).map(Option::flatten)
+            whole_date(call, time, |time| format(time, text))
         }),
         Sig::FromUnixTime1Arg => unary::<Decimal, _>(|call, seconds| {
             from_unix_time(call, seconds, call.result.second_decimals())
         }),
         Sig::FromUnixTime2Arg => binary::<Decimal, Text, _>(|call, seconds, text| {
-            from_unix_time(call, seconds, 6).and_then(|time| format(time, text))
+            from_unix_time(call, seconds, 6).map(|time| format(time, text))
         }),
         Sig::SysDateWithoutFsp => nullary(|call| now(call.context, 0)),
         Sig::SysDateWithFsp => {

@@ -33,17 +33,7 @@ pub(super) fn today_plus(context: &Context, time: Duration) -> Option<Time> {
 
 /// NULL for a date without a month or a day (1292).
 fn whole_date<T>(call: &Call<'_>, time: Time, f: impl FnOnce(Time) -> T) -> Result<Option<T>> {
-    let parts = time.parts();
-    if parts.month == 0 || parts.day == 0 {
-        call.context.bad_time("datetime", time.to_string().as_bytes())?;
-        return Ok(None);
-    }
-    Ok(Some(f(time)))
-}
-
-/// NULL for the date that is all zeros (1292).
-fn any_date<T>(call: &Call<'_>, time: Time, f: impl FnOnce(Time) -> T) -> Result<Option<T>> {
-    if time.is_zero() {
+    if !time.has_whole_date() {
         call.context.bad_time("datetime", time.to_string().as_bytes())?;
         return Ok(None);
     }
@@ -51,10 +41,11 @@ fn any_date<T>(call: &Call<'_>, time: Time, f: impl FnOnce(Time) -> T) -> Result
 }
 
 /// Whole seconds since 1970 of a time in the zone of the request, and its microseconds.
+/// MySQL's moments begin with the second 1.
 fn unix_time(context: &Context, time: Time) -> Option<(i64, i64)> {
     /// The first second of 3001-01-19.
     const END: i64 = 32_536_771_200;
-    let moment = if time.is_zero() { None } else { time.to_moment(&context.zone) };
-    let moment = moment.filter(|moment| (0..END * MICROS).contains(moment))?;
+    let moment = time.to_nearest_moment(&context.zone);
+    let moment = moment.filter(|moment| (MICROS..END * MICROS).contains(moment))?;
     Some((moment / MICROS, moment % MICROS))
 }

@@ -1,7 +1,7 @@
 //! Parts of a time, and differences.
 
-use super::week::{day_of_week, week};
-use super::{any_date, unix_time, whole_date};
+use super::week::{day_of_week, days, week};
+use super::{unix_time, whole_date};
 use crate::columns::Text;
 use crate::error::Result;
 use crate::functions::shape::{Call, Function, binary, ternary, unary};
@@ -34,15 +34,11 @@ pub(super) fn find(sig: Sig) -> Option<Function> {
         Sig::MicroSecond => unary::<Duration, _>(|_, time| time.0.abs() / 1000 % MICROS),
         Sig::TimeToSec => unary::<Duration, _>(|_, time| time.0 / 1_000_000_000),
         Sig::Date => unary::<Time, _>(|call, time| {
-            any_date(call, time, |time| time.cast(TimeKind::Date, 0, &call.context.time_rules()))
+            whole_date(call, time, |time| time.cast(TimeKind::Date, 0, &call.context.time_rules()))
                 .map(Option::flatten)
         }),
-        Sig::Year => {
-            unary::<Time, _>(|call, time| any_date(call, time, |time| i64::from(time.parts().year)))
-        }
-        Sig::Month => unary::<Time, _>(|call, time| {
-            any_date(call, time, |time| i64::from(time.parts().month))
-        }),
+        Sig::Year => unary::<Time, _>(|_, time| i64::from(time.parts().year)),
+        Sig::Month => unary::<Time, _>(|_, time| i64::from(time.parts().month)),
         Sig::MonthName => unary::<Time, _>(|_, time| {
             let index = (time.parts().month as usize).checked_sub(1);
             index.map(|index| MONTHS[index].to_owned())
@@ -89,8 +85,13 @@ pub(super) fn day_of_year(time: Time) -> i64 {
 fn difference(call: &Call<'_>, unit: &[u8], a: Time, b: Time) -> Result<Option<i64>> {
     let both = whole_date(call, a, |a| whole_date(call, b, |b| (a, b)));
     let Some((a, b)) = both?.transpose()?.flatten() else { return Ok(None) };
-    let micros = b.civil_micros() - a.civil_micros();
-    Ok(match &unit.to_ascii_uppercase()[..] {
+    let counted = |time: Time| days(time) * DAY * MICROS + time.time_of_day().0 / 1000;
+    let micros = counted(b) - counted(a);
+    let mut name = [0; "MICROSECOND".len()];
+    let Some(name) = name.get_mut(..unit.len()) else { return Ok(None) };
+    name.copy_from_slice(unit);
+    name.make_ascii_uppercase();
+    Ok(match &*name {
         b"MICROSECOND" => Some(micros),
         b"SECOND" => Some(micros / MICROS),
         b"MINUTE" => Some(micros / (60 * MICROS)),

@@ -1,16 +1,18 @@
 //! Weeks, in the eight ways in which MySQL counts them.
 
 use crate::values::Time;
-use crate::values::time::{DAY, MICROS, days_from_civil};
+use crate::values::time::{DAY, MICROS, day_number};
 
-fn day_number(time: Time) -> i64 {
-    time.civil_micros().div_euclid(DAY * MICROS)
+/// The [`day_number`] of a date.
+pub(super) fn days(time: Time) -> i64 {
+    let parts = time.parts();
+    day_number(parts.year.into(), parts.month, parts.day)
 }
 
 /// Sunday is 0.
 pub(super) fn day_of_week(time: Time) -> u32 {
     // 1970 began with a Thursday.
-    (day_number(time) + 4).rem_euclid(7) as u32
+    (time.civil_micros().div_euclid(DAY * MICROS) + 4).rem_euclid(7) as u32
 }
 
 /// The year and the week of a date. Even modes begin weeks with Sunday, odd ones with Monday. In
@@ -23,12 +25,12 @@ pub(super) fn week(time: Time, mode: i64) -> (i64, i64) {
     let needs_four_days = matches!(mode, 1 | 3 | 4 | 6);
     // The day on which week 1 of a year begins.
     let begin = |year: i64| {
-        let new_year = days_from_civil(year, 1, 1);
+        let new_year = day_number(year, 1, 1);
         let back = (new_year + 4 - first_day).rem_euclid(7);
         let is_in_last_year = if needs_four_days { back > 3 } else { back > 0 };
         new_year - back + if is_in_last_year { 7 } else { 0 }
     };
-    let day = day_number(time);
+    let day = days(time);
     let year = i64::from(time.parts().year);
     let has_zero = mode & 2 == 0;
     let year = match () {

@@ -58,6 +58,7 @@ impl Decimal {
     }
 
     /// Reads what [`Decimal::write_datum`] writes; returns how many bytes it took.
+    #[inline]
     pub fn read_datum(data: &[u8]) -> Option<(Self, usize)> {
         let precision = usize::from(*data.first()?);
         let scale = usize::from(*data.get(1)?);
@@ -65,36 +66,53 @@ impl Decimal {
             return None;
         }
         let whole = precision - scale;
-        let negative = data.get(2)? & 0x80 == 0;
-        let mut at = 2;
-        let mut flip = 0x80;
-        let mut words = [0u32; WORDS + 2];
+        let mut digits = Digits::new(&data[2..])?;
+        let mut number = Self::default();
         let mut count = 0;
-        let mut take = |digits: usize| {
-            let bytes = data.get(at..at + BYTES[digits])?;
-            let invert = if negative { 0xff } else { 0 };
-            let word = bytes.iter().fold(0u32, |word, byte| {
-                let byte = byte ^ std::mem::take(&mut flip) ^ invert;
-                word << 8 | u32::from(byte)
-            });
-            at += bytes.len();
-            words[count] = word;
-            count += 1;
-            (word < POWERS[digits]).then_some(())
-        };
-        if !whole.is_multiple_of(DIGITS) {
-            take(whole % DIGITS)?;
+        for place in (0..whole.div_ceil(DIGITS)).rev() {
+            let word = digits.take((whole - place * DIGITS).min(DIGITS))?;
+            number.words[count] = word;
+            count += usize::from(count > 0 || word > 0);
         }
-        for _ in 0..whole / DIGITS + scale / DIGITS {
-            take(DIGITS)?;
+        for place in 0..scale.div_ceil(DIGITS) {
+            let own = (scale - place * DIGITS).min(DIGITS);
+            let word = digits.take(own)? * POWERS[DIGITS - own];
+            if let Some(slot) = number.words.get_mut(count + place) {
+                *slot = word;
+            }
         }
-        if !scale.is_multiple_of(DIGITS) {
-            take(scale % DIGITS)?;
-            words[count - 1] *= POWERS[DIGITS - scale % DIGITS];
+        number.whole = count as u8;
+        number.scale = scale.min((WORDS - count) * DIGITS) as u8;
+        number.shown = scale.min(usize::from(SCALE_MAX)) as u8;
+        number.negative = digits.is_negative && !number.is_zero();
+        Some((number, data.len() - digits.rest.len()))
+    }
+}
+
+/// The unread digits of a datum.
+struct Digits<'a> {
+    rest: &'a [u8],
+    is_negative: bool,
+    /// The bits that are flipped in the next byte: the first byte has the sign too.
+    flipped: u8,
+}
+
+impl<'a> Digits<'a> {
+    fn new(data: &'a [u8]) -> Option<Self> {
+        let is_negative = data.first()? & 0x80 == 0;
+        Some(Self { rest: data, is_negative, flipped: if is_negative { 0x7f } else { 0x80 } })
+    }
+
+    /// The number that the next so many digits make.
+    fn take(&mut self, digits: usize) -> Option<u32> {
+        let (bytes, rest) = self.rest.split_at_checked(BYTES[digits])?;
+        self.rest = rest;
+        let mut word = 0;
+        for byte in bytes {
+            word = word << 8 | u32::from(byte ^ self.flipped);
+            self.flipped = if self.is_negative { 0xff } else { 0 };
         }
-        let fraction = scale.div_ceil(DIGITS);
-        let shown = scale.min(usize::from(SCALE_MAX)) as u8;
-        Some((Self::pack(negative, &words[..count], fraction, scale, shown).ok()?, at))
+        (word < POWERS[digits]).then_some(word)
     }
 }
 

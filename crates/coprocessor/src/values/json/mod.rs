@@ -1,17 +1,19 @@
 //! JSON as rows have it: a type byte, then the value; documents hold offsets of what is in them.
 //!
-//! Functions read a document as a [`Tree`] and write a tree back.
+//! Functions read a document where it lies, [`Part`] by part. Only those that change a document
+//! make a [`Tree`] of it, and write that back.
 
 mod order;
-mod read;
+mod stored;
 mod text;
 mod write;
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
 
+pub use stored::{Container, Part, View};
+
 use super::{Duration, Time};
-use crate::error::{Error, Result};
+use crate::error::Result;
 
 /// Type bytes.
 pub mod types {
@@ -54,7 +56,7 @@ pub struct Json(pub Vec<u8>);
 pub struct JsonRef<'a>(&'a [u8]);
 
 /// A document that can be changed.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Tree {
     /// `null`.
     Null,
@@ -93,20 +95,6 @@ impl Json {
 }
 
 impl Tree {
-    /// The bytes that a copy takes, about.
-    pub(crate) fn memory(&self) -> usize {
-        let member =
-            |(name, value): (&String, &Self)| 2 * size_of::<String>() + name.len() + value.memory();
-        let inner = match self {
-            Self::Array(items) => items.iter().map(Self::memory).sum(),
-            Self::Object(members) => members.iter().map(member).sum(),
-            Self::Text(text) => text.len(),
-            Self::Opaque { bytes, .. } => bytes.len(),
-            _ => 0,
-        };
-        size_of::<Self>() + inner
-    }
-
     /// The levels of arrays and objects; 0 for any other value.
     pub(crate) fn depth(&self) -> usize {
         match self {
@@ -128,27 +116,25 @@ impl<'a> JsonRef<'a> {
         self.0
     }
 
-    /// A type code from [`types`]. A column never holds an empty document.
-    pub fn type_byte(self) -> u8 {
-        self.0[0]
+    /// The outermost value.
+    pub fn root(self) -> Result<Part<'a>> {
+        Part::root(self.0)
     }
 
-    /// The whole document.
+    /// The outermost level of the document.
+    pub fn view(self) -> Result<View<'a>> {
+        self.root()?.view()
+    }
+
+    /// A copy that can be changed.
     pub fn tree(self) -> Result<Tree> {
-        let bytes = Cell::new(self.0.len());
-        let room = read::Room { depth: DEPTH_MAX, bytes: &bytes };
-        let value = read::value(self.type_byte(), &self.0[1..], room);
-        value.ok_or_else(|| {
-            Error::corrupt(format!(
-                "a JSON document that is damaged or has over {DEPTH_MAX} levels"
-            ))
-        })
+        self.root()?.tree()
     }
 
     /// The length of the document that some data begin with. `None`: they do not.
     pub fn length(data: &[u8]) -> Option<usize> {
         let (kind, value) = data.split_first()?;
-        let length = read::length(*kind, value)? + 1;
+        let length = stored::length(*kind, value)? + 1;
         (length <= data.len()).then_some(length)
     }
 }

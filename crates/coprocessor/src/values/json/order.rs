@@ -1,12 +1,14 @@
-//! The order of documents: first by type, then by value.
+//! The order of documents: first by type, then by value. A comparison ends at the first difference.
 
 use std::cmp::Ordering;
 
-use super::Tree;
+use super::{Part, View};
+use crate::error::Result;
+use crate::values::TimeKind;
 
-impl Tree {
+impl View<'_> {
     /// Types from the lowest; all numbers are one.
-    pub fn rank(&self) -> u8 {
+    pub fn rank(self) -> u8 {
         match self {
             Self::Null => 0,
             Self::Int(_) | Self::Unsigned(_) | Self::Real(_) => 1,
@@ -14,53 +16,62 @@ impl Tree {
             Self::Object(_) => 3,
             Self::Array(_) => 4,
             Self::Bool(_) => 5,
-            Self::Time(time) if time.kind() == crate::values::TimeKind::Date => 6,
+            Self::Time(time) if time.kind() == TimeKind::Date => 6,
             Self::Duration(..) => 7,
             Self::Time(_) => 8,
-            Self::Opaque { .. } => 9,
+            Self::Opaque(..) => 9,
         }
     }
 
-    fn as_real(&self) -> f64 {
+    /// The nearest double, if the value is a number.
+    pub fn as_real(self) -> Option<f64> {
         match self {
-            Self::Int(number) => *number as f64,
-            Self::Unsigned(number) => *number as f64,
-            Self::Real(number) => *number,
-            _ => f64::NAN,
+            Self::Int(number) => Some(number as f64),
+            Self::Unsigned(number) => Some(number as f64),
+            Self::Real(number) => Some(number),
+            _ => None,
         }
     }
-}
 
-impl PartialEq for Tree {
-    fn eq(&self, other: &Self) -> bool {
-        self.cmp(other) == Ordering::Equal
+    /// Whether the value is a number that equals 0: only such a document is false.
+    pub fn is_zero(self) -> bool {
+        self.as_real() == Some(0.0)
     }
 }
 
-impl Eq for Tree {}
-
-impl PartialOrd for Tree {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for Tree {
-    fn cmp(&self, other: &Self) -> Ordering {
-        match (self, other) {
-            (Self::Int(a), Self::Int(b)) => a.cmp(b),
-            (Self::Unsigned(a), Self::Unsigned(b)) => a.cmp(b),
-            (Self::Int(a), Self::Unsigned(b)) => i128::from(*a).cmp(&i128::from(*b)),
-            (Self::Unsigned(a), Self::Int(b)) => i128::from(*a).cmp(&i128::from(*b)),
-            (Self::Text(a), Self::Text(b)) => a.as_bytes().cmp(b.as_bytes()),
-            (Self::Array(a), Self::Array(b)) => a.cmp(b),
-            (Self::Object(a), Self::Object(b)) => a.len().cmp(&b.len()).then_with(|| a.cmp(b)),
-            (Self::Bool(a), Self::Bool(b)) => a.cmp(b),
-            (Self::Time(a), Self::Time(b)) if self.rank() == other.rank() => a.cmp(b),
-            (Self::Duration(a, _), Self::Duration(b, _)) => a.cmp(b),
-            (Self::Opaque { bytes: a, .. }, Self::Opaque { bytes: b, .. }) => a.cmp(b),
-            (a, b) if a.rank() == 1 && b.rank() == 1 => a.as_real().total_cmp(&b.as_real()),
-            (a, b) => a.rank().cmp(&b.rank()),
+impl Part<'_> {
+    /// The order of two values.
+    pub fn compare(self, other: Part<'_>) -> Result<Ordering> {
+        use View::{Array, Bool, Duration, Int, Object, Opaque, Text, Time, Unsigned};
+        let (a, b) = (self.view()?, other.view()?);
+        if a.rank() != b.rank() {
+            return Ok(a.rank().cmp(&b.rank()));
         }
+        Ok(match (a, b) {
+            (Int(a), Int(b)) => a.cmp(&b),
+            (Unsigned(a), Unsigned(b)) => a.cmp(&b),
+            (Int(a), Unsigned(b)) => i128::from(a).cmp(&i128::from(b)),
+            (Unsigned(a), Int(b)) => i128::from(a).cmp(&i128::from(b)),
+            (Text(a), Text(b)) | (Opaque(_, a), Opaque(_, b)) => a.cmp(b),
+            (Array(a), Array(b)) => {
+                let items = a.values().zip(b.values()).map(|(a, b)| a?.compare(b?));
+                first_difference(items)?.then(a.count().cmp(&b.count()))
+            }
+            (Object(a), Object(b)) if a.count() != b.count() => a.count().cmp(&b.count()),
+            (Object(a), Object(b)) => {
+                first_difference(a.members().zip(b.members()).map(|(a, b)| {
+                    let (a, b) = (a?, b?);
+                    if a.0 == b.0 { a.1.compare(b.1) } else { Ok(a.0.cmp(b.0)) }
+                }))?
+            }
+            (Bool(a), Bool(b)) => a.cmp(&b),
+            (Time(a), Time(b)) => a.cmp(&b),
+            (Duration(a, _), Duration(b, _)) => a.cmp(&b),
+            (a, b) => a.as_real().partial_cmp(&b.as_real()).unwrap_or(Ordering::Equal),
+        })
     }
+}
+
+fn first_difference(mut orders: impl Iterator<Item = Result<Ordering>>) -> Result<Ordering> {
+    orders.find(|order| !matches!(order, Ok(Ordering::Equal))).unwrap_or(Ok(Ordering::Equal))
 }

@@ -38,14 +38,37 @@ fn damaged_documents_are_errors() {
 #[test]
 fn numbers_as_text() {
     for (number, text) in [(100.0, "100.0"), (1e15, "1e15"), (1e-16, "1e-16"), (0.5, "0.5")] {
-        assert_eq!(Tree::Real(number).to_text(), text);
+        assert_eq!(JsonRef::new(&Tree::Real(number).to_json().0).to_text().unwrap(), text);
     }
 }
 
 #[test]
 fn order() {
     let sorted = ["null", "-1", "1.5", "2", r#""a""#, r#""b""#, "{}", "[]", "[1]", "false", "true"];
-    let trees: Vec<_> = sorted.iter().map(|text| Tree::parse(text.as_bytes()).unwrap()).collect();
-    assert!(trees.is_sorted() && trees.windows(2).all(|pair| pair[0] != pair[1]));
-    assert_eq!(Tree::Int(1), Tree::Real(1.0));
+    let order = |a: &str, b: &str| {
+        let [a, b] = [a, b].map(|text| Json::parse(text.as_bytes()).unwrap().0);
+        JsonRef::new(&a).root().unwrap().compare(JsonRef::new(&b).root().unwrap()).unwrap()
+    };
+    assert!(sorted.windows(2).all(|pair| order(pair[0], pair[1]).is_lt()));
+    assert!(order("1", "1.0").is_eq() && order(r#"{"a": [-0.0]}"#, r#"{"a": [0]}"#).is_eq());
+}
+
+#[test]
+fn each_member_is_found_by_its_name() {
+    let members: Vec<_> = (0..100).map(|number| format!(r#""{number}": {number}"#)).collect();
+    let Json(bytes) = Json::parse(format!("{{{}}}", members.join(",")).as_bytes()).unwrap();
+    let Ok(View::Object(object)) = JsonRef::new(&bytes).view() else { panic!("an object") };
+    let find = |name: &str| object.member(name.as_bytes()).unwrap().map(|m| m.tree().unwrap());
+    assert!((0..100).all(|number| find(&number.to_string()) == Some(Tree::Int(number))));
+    assert_eq!([find(""), find("100"), find("a")], [None, None, None]);
+}
+
+#[test]
+fn the_beginning_of_a_text_is_that_of_the_whole_text() {
+    let Json(bytes) = Json::parse(r#"{"ééé": ["ü€ü€ü€", 12, {"b": null}]}"#.as_bytes()).unwrap();
+    let whole = JsonRef::new(&bytes).to_text().unwrap();
+    for most in 0..whole.len() {
+        let text = JsonRef::new(&bytes).text_up_to(most).unwrap();
+        assert!(text.len() > most && text.as_bytes()[..most] == whole.as_bytes()[..most], "{text}");
+    }
 }

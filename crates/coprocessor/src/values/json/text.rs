@@ -4,13 +4,25 @@ use std::fmt::Write;
 
 use serde_json::Value;
 
-use super::{JsonRef, Tree};
-use crate::error::Result;
+use super::{JsonRef, Part, Tree, View};
+use crate::error::{QUOTED_BYTES, Result};
 
 impl JsonRef<'_> {
     /// The text that a client sees: `{"a": 1, "b": [1, 2]}`.
     pub fn to_text(self) -> Result<String> {
-        Ok(self.tree()?.to_text())
+        self.text_up_to(usize::MAX)
+    }
+
+    /// As much of the text as a message quotes.
+    pub(crate) fn excerpt(self) -> Result<String> {
+        self.text_up_to(QUOTED_BYTES)
+    }
+
+    /// A text that is right in its first `bytes`, and longer than those if the whole text is.
+    pub(crate) fn text_up_to(self, bytes: usize) -> Result<String> {
+        let mut text = String::new();
+        write_text(self.root()?, bytes, &mut text)?;
+        Ok(text)
     }
 }
 
@@ -19,51 +31,55 @@ impl Tree {
     pub fn parse(text: &[u8]) -> Option<Self> {
         serde_json::from_slice::<Value>(text).ok().map(Self::from)
     }
+}
 
-    /// The text that a client sees.
-    pub fn to_text(&self) -> String {
-        let mut text = String::new();
-        self.write_text(&mut text);
-        text
-    }
-
-    fn write_text(&self, out: &mut String) {
-        match self {
-            Self::Null => *out += "null",
-            Self::Bool(value) => *out += if *value { "true" } else { "false" },
-            Self::Int(number) => *out += &number.to_string(),
-            Self::Unsigned(number) => *out += &number.to_string(),
-            Self::Real(number) => *out += &real(*number),
-            Self::Text(text) => quote(text, out),
-            Self::Array(items) => {
-                out.push('[');
-                for (i, item) in items.iter().enumerate() {
-                    *out += if i == 0 { "" } else { ", " };
-                    item.write_text(out);
-                }
-                out.push(']');
-            }
-            Self::Object(members) => {
-                out.push('{');
-                for (i, (name, value)) in members.iter().enumerate() {
-                    *out += if i == 0 { "" } else { ", " };
-                    quote(name, out);
-                    *out += ": ";
-                    value.write_text(out);
-                }
-                out.push('}');
-            }
-            Self::Opaque { code, bytes } => {
-                let _ = write!(out, "\"base64:type{code}:{}\"", base64(bytes));
-            }
-            Self::Time(time) => {
-                let _ = write!(out, "\"{time}\"");
-            }
-            Self::Duration(duration, _) => {
-                let _ = write!(out, "\"{}\"", duration.to_text(6));
-            }
+/// Leaves out what would begin behind the first `most` bytes of `out`.
+fn write_text(part: Part<'_>, most: usize, out: &mut String) -> Result<()> {
+    let _ = match part.view()? {
+        View::Null => out.write_str("null"),
+        View::Bool(value) => write!(out, "{value}"),
+        View::Int(number) => write!(out, "{number}"),
+        View::Unsigned(number) => write!(out, "{number}"),
+        View::Real(number) => out.write_str(&real(number)),
+        View::Text(text) => out.write_str(&quoted(text, most)),
+        View::Array(items) => {
+            let items = items.values().map(|item| Ok((None, item?)));
+            return write_list(['[', ']'], items, most, out);
         }
+        View::Object(members) => {
+            let members = members.members().map(|member| member.map(|(a, b)| (Some(a), b)));
+            return write_list(['{', '}'], members, most, out);
+        }
+        View::Opaque(code, bytes) => {
+            write!(out, "\"base64:type{code}:{}\"", base64(&bytes[..bytes.len().min(most)]))
+        }
+        View::Time(time) => write!(out, "\"{time}\""),
+        View::Duration(duration, _) => write!(out, "\"{}\"", duration.to_text(6)),
+    };
+    Ok(())
+}
+
+fn write_list<'a>(
+    [open, close]: [char; 2],
+    values: impl Iterator<Item = Result<(Option<&'a [u8]>, Part<'a>)>>,
+    most: usize,
+    out: &mut String,
+) -> Result<()> {
+    out.push(open);
+    for (i, value) in values.enumerate() {
+        if out.len() > most {
+            break;
+        }
+        let (name, value) = value?;
+        *out += if i == 0 { "" } else { ", " };
+        if let Some(name) = name {
+            *out += &quoted(name, most);
+            *out += ": ";
+        }
+        write_text(value, most, out)?;
     }
+    out.push(close);
+    Ok(())
 }
 
 impl From<Value> for Tree {
@@ -85,9 +101,10 @@ impl From<Value> for Tree {
     }
 }
 
-/// Appends a string with its quotes.
-pub fn quote(text: &str, out: &mut String) {
-    *out += &serde_json::to_string(text).expect("a string is JSON");
+/// A string with its quotes. A cut behind `most` bytes leaves the last character of these whole.
+fn quoted(text: &[u8], most: usize) -> String {
+    let text = &text[..text.len().min(most.saturating_add(char::MAX_LEN_UTF8))];
+    serde_json::to_string(&String::from_utf8_lossy(text)).expect("a string is JSON")
 }
 
 /// A double has a point or an exponent, so that it is read back as one.

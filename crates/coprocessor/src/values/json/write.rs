@@ -1,8 +1,17 @@
-//! From trees to bytes.
+//! From trees and parts to documents.
 
-use super::{Json, Tree, types};
+use super::{Json, Part, Tree, types};
 use crate::codec;
 use crate::values::TimeKind;
+
+impl Json {
+    /// An array of copies of stored values.
+    pub fn array(items: &[Part<'_>]) -> Self {
+        let mut out = vec![types::ARRAY];
+        write_document(&[], items.iter(), Part::write, &mut out);
+        Self(out)
+    }
+}
 
 impl Tree {
     /// Its bytes.
@@ -32,7 +41,8 @@ impl Tree {
         }
     }
 
-    fn write(&self, out: &mut Vec<u8>) {
+    /// Appends the value, and returns its type byte.
+    fn write(&self, out: &mut Vec<u8>) -> u8 {
         match self {
             Self::Null => out.push(0),
             Self::Bool(value) => out.push(if *value { 1 } else { 2 }),
@@ -49,12 +59,13 @@ impl Tree {
                 out.extend_from_slice(&duration.0.to_le_bytes());
                 out.extend_from_slice(&decimals.to_le_bytes());
             }
-            Self::Array(items) => write_document(&[], items.iter(), items.len(), out),
+            Self::Array(items) => write_document(&[], items.iter(), Self::write, out),
             Self::Object(members) => {
                 let names: Vec<_> = members.keys().map(String::as_bytes).collect();
-                write_document(&names, members.values(), members.len(), out);
+                write_document(&names, members.values(), Self::write, out);
             }
         }
+        self.type_byte()
     }
 }
 
@@ -64,12 +75,13 @@ fn write_bytes(bytes: &[u8], out: &mut Vec<u8>) {
 }
 
 /// Count, size, places of names, places of values, names, values. An array has no names.
-fn write_document<'a>(
+fn write_document<V>(
     names: &[&[u8]],
-    values: impl Iterator<Item = &'a Tree>,
-    count: usize,
+    values: impl ExactSizeIterator<Item = V>,
+    write: impl Fn(V, &mut Vec<u8>) -> u8,
     out: &mut Vec<u8>,
 ) {
+    let count = values.len();
     let start = out.len();
     let here = |out: &Vec<u8>| ((out.len() - start) as u32).to_le_bytes();
     out.extend_from_slice(&(count as u32).to_le_bytes());
@@ -85,16 +97,15 @@ fn write_document<'a>(
     }
     for (i, value) in values.enumerate() {
         let at = entries + i * 5;
-        out[at] = value.type_byte();
-        if value.type_byte() == types::LITERAL {
-            let mut literal = Vec::new();
-            value.write(&mut literal);
-            out[at + 1] = literal[0];
-            continue;
-        }
         let offset = here(out);
-        out[at + 1..at + 5].copy_from_slice(&offset);
-        value.write(out);
+        let kind = write(value, out);
+        out[at] = kind;
+        if kind == types::LITERAL {
+            // A literal lies in its entry.
+            out[at + 1] = out.pop().expect("a literal has a byte");
+        } else {
+            out[at + 1..at + 5].copy_from_slice(&offset);
+        }
     }
     let size = here(out);
     out[start + 4..start + 8].copy_from_slice(&size);

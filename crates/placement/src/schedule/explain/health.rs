@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use base::StoreId;
+use base::{RegionId, StoreId};
 use proto::metapb;
 
 use crate::cluster::absence::{StoreHealth, decides_without, missing, remedies};
@@ -56,6 +56,15 @@ pub struct RegionCounts {
     pub unavailable: usize,
     /// Available regions with too few sound voters.
     pub under_replicated: usize,
+}
+
+/// The regions behind the [`RegionCounts`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TroubledRegions {
+    /// Regions without a majority or a known leader.
+    pub unavailable: Vec<RegionId>,
+    /// Available regions with too few sound voters.
+    pub under_replicated: Vec<RegionId>,
 }
 
 /// The state of a cluster.
@@ -115,24 +124,23 @@ impl Health {
 
 /// Regions with the same trouble.
 #[derive(Default)]
-struct Troubled {
-    count: usize,
-    examples: Vec<String>,
-}
+struct Troubled(Vec<RegionId>);
 
 impl Troubled {
     fn add(&mut self, region: &RegionInfo) {
-        self.count += 1;
-        if self.examples.len() < EXAMPLES_MAX {
-            let id = region.id();
-            self.examples.push(if id.is_system() { "system".to_owned() } else { id.to_string() });
-        }
+        self.0.push(region.id());
+    }
+
+    fn count(&self) -> usize {
+        self.0.len()
     }
 
     fn line(&self, trouble: &str) -> Option<String> {
-        assert!(self.examples.len() <= self.count, "examples are among the counted regions");
-        let names = self.examples.join(", ");
-        match self.count {
+        assert!(!self.0.iter().skip(1).any(|id| id.is_system()), "the system region comes first");
+        let name =
+            |id: &RegionId| if id.is_system() { "system".to_owned() } else { id.to_string() };
+        let names = self.0.iter().take(EXAMPLES_MAX).map(name).collect::<Vec<_>>().join(", ");
+        match self.count() {
             0 => None,
             1 => Some(format!("region {names} has {trouble}")),
             count if count <= EXAMPLES_MAX => Some(format!("regions {names} have {trouble}")),
@@ -158,7 +166,7 @@ impl View<'_> {
         let missing = missing(&stores);
         let Survey { stranded, unreported, short, mut needed } = self.survey(&missing);
         let holes = self.regions.holes().len();
-        let is_unknown = holes > 0 || unreported.count > 0 || self.regions.system().is_none();
+        let is_unknown = holes > 0 || unreported.count() > 0 || self.regions.system().is_none();
         let mut problems: Vec<String> = stranded.line("no majority").into_iter().collect();
         problems.extend(unreported.line("no known leader"));
         if holes > 0 {
@@ -181,7 +189,7 @@ impl View<'_> {
         if self.cluster.stores().any(|store| store.is_serving() && store.is_full()) {
             advice.push("delete data, or make the disk larger (docs/full-disk.md)".to_owned());
         }
-        if missing.is_empty() && short.count > 0 {
+        if missing.is_empty() && short.count() > 0 {
             advice.push("pontoon ctl why REGION says how far the repair is".to_owned());
         }
         if stores.len() < self.wanted {
@@ -190,11 +198,18 @@ impl View<'_> {
         }
         let regions = RegionCounts {
             all: self.regions.len(),
-            unavailable: stranded.count + unreported.count,
-            under_replicated: short.count,
+            unavailable: stranded.count() + unreported.count(),
+            under_replicated: short.count(),
         };
         let is_early = is_unknown && self.cluster.uptime(self.now) < REPORTS_WITHIN;
         Health { status, problems, advice, stores, regions, is_early }
+    }
+
+    /// The regions that [`Self::health`] counts as troubled.
+    pub(crate) fn troubled_regions(&self) -> TroubledRegions {
+        let survey = self.survey(&missing(&self.cluster.store_healths(self.now)));
+        let unavailable = [survey.stranded.0, survey.unreported.0].concat();
+        TroubledRegions { unavailable, under_replicated: survey.short.0 }
     }
 
     fn survey(&self, missing: &[StoreId]) -> Survey {

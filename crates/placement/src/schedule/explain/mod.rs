@@ -7,7 +7,7 @@ mod why;
 
 use std::sync::Arc;
 
-pub use self::health::{Health, HealthStatus, RegionCounts};
+pub use self::health::{Health, HealthStatus, RegionCounts, TroubledRegions};
 pub use self::why::Reasons;
 use super::checkers;
 use super::schedulers::{leaders, regions};

@@ -12,6 +12,7 @@ use std::thread;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
+use server::config::Variables;
 
 /// A node that died is started again after this time.
 const RESTART_INTERVAL: Duration = Duration::from_secs(1);
@@ -176,6 +177,11 @@ impl Keeper {
         if let Some(config) = config {
             command.arg("--shares-config").arg("--config").arg(config);
         }
+        // Variables describe a single node, or the certificates of a client.
+        for (name, _) in std::env::vars_os().filter(|(name, _)| Variables::is_own(name)) {
+            command.env_remove(name);
+        }
+        command.env_remove("NOTIFY_SOCKET");
         // In a group of its own: an interrupt of the terminal is for the one who started it.
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log).process_group(0);
         command.spawn()

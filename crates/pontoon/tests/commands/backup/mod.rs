@@ -1,9 +1,11 @@
 //! Backups: taken while others write, and restored into empty nodes.
 
 mod bucket;
+mod continuous;
 mod places;
 mod state;
 mod tiny_files;
+mod watch;
 mod whole;
 
 use std::fs;

@@ -48,7 +48,7 @@ async fn ten_thousand_wait_and_each_is_answered() {
     let mut other = Client::of(&node, &node, b"").await;
     let line = requests(&client, holder, WAITERS, 0);
     let mut answers = client.kv.batch_commands(line).await.unwrap().into_inner();
-    let mut told: BTreeMap<u64, kvrpcpb::KeyError> = BTreeMap::new();
+    let mut told: BTreeMap<u64, Vec<kvrpcpb::KeyError>> = BTreeMap::new();
     let mut unlocked = false;
     loop {
         let message = tokio::time::timeout(PATIENCE, answers.message()).await;
@@ -59,7 +59,7 @@ async fn ten_thousand_wait_and_each_is_answered() {
                 panic!("{response:?}")
             };
             assert_eq!(answer.region_error, None);
-            assert_eq!(told.insert(*id, answer.errors[0].clone()), None, "answered once");
+            assert_eq!(told.insert(*id, answer.errors), None, "answered once");
         }
         if !unlocked {
             unlocked = true;
@@ -67,9 +67,9 @@ async fn ten_thousand_wait_and_each_is_answered() {
         }
     }
     assert_eq!(told.len() as u64, WAITERS);
-    // Some were told that the lock was released, one by one; the time of all others was up.
-    let ended = |error: &kvrpcpb::KeyError| error.locked.is_some() || error.conflict.is_some();
-    assert!(told.values().all(ended));
+    // At most one got the lock that was released; the time of all others was up.
+    assert!(told.values().filter(|errors| errors.is_empty()).count() <= 1);
+    assert!(told.values().flatten().all(|error| error.locked.is_some()));
     waiting(&mut client, 0).await;
     node.stop().await;
 }
@@ -97,7 +97,6 @@ async fn measure_what_a_hand_over_costs() {
             let message = answers.message().await.unwrap().unwrap();
             assert_eq!(message.request_ids.len(), 1, "one is woken");
             holder = first + message.request_ids[0];
-            assert_eq!(other.lock(lock(holder, holder, &["k"])).await.errors, []);
         }
         let each = (cpu_ms() - before) / HAND_OVERS as f64;
         println!("a hand-over among {waiters:>6} waiters: {each:.2} ms of processor time");

@@ -23,4 +23,5 @@ mod tidb_figures;
 mod tidb_plans;
 mod tidb_table;
 mod timestamps;
+mod top_sql;
 mod two_phase;

@@ -38,11 +38,29 @@ async fn a_pessimistic_transaction() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_waiter_is_told_to_try_again() {
-    let (node, mut client) = one_node("wait").await;
+async fn a_waiter_gets_a_lock_that_is_given_up() {
+    let (node, mut client) = one_node("given-up").await;
     let Wait { holder, waiter, told } =
         wait_for_lock(&mut client, "k", WakeUpMode::WakeUpModeNormal).await;
     client.unlock(&["k"], holder, holder).await;
+    assert_eq!(told.await.unwrap().errors, []);
+    let mut other = lock(client.ts().await, client.ts().await, &["k"]);
+    other.wait_timeout = -1;
+    let refused = client.lock(other).await;
+    assert_eq!(refused.errors[0].locked.as_ref().unwrap().lock_version, waiter);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_a_newer_commit_a_waiter_is_told_to_try_again() {
+    let (node, mut client) = one_node("wait").await;
+    let Wait { holder, waiter, told } =
+        wait_for_lock(&mut client, "k", WakeUpMode::WakeUpModeNormal).await;
+    let mut request = prewrite(holder, &[("k", "v")]);
+    (request.for_update_ts, request.pessimistic_actions) = (holder, vec![1]);
+    assert_eq!(client.prewrite(request).await.errors, []);
+    let at = client.ts().await;
+    assert_eq!(client.commit(&["k"], holder, at).await.error, None);
     let told = told.await.unwrap();
     let conflict = told.errors[0].conflict.as_ref().unwrap();
     assert_eq!((conflict.start_ts, conflict.conflict_ts), (waiter, holder));

@@ -20,8 +20,8 @@ use super::tidb_table::{entry, handles, insert, request, rows, scan, send};
 const ROWS: i64 = 200_000;
 const SCANS: usize = 10;
 
-/// Reads in a message of `BatchCommands`, by which TiDB sends both kinds. The gets of a message
-/// share work that each plan does for itself, so the ratio depends on this number.
+/// Reads in a message of `BatchCommands`, by which TiDB sends both kinds. The reads of a message
+/// share work, so the ratio depends on this number.
 const BATCHES: [usize; 2] = [1, 32];
 
 /// The time of each measurement, and how often each is repeated.
@@ -79,7 +79,8 @@ async fn cost_us(client: &Client, batch: usize, read: impl Fn(Vec<u8>) -> Comman
 async fn print_point_costs(client: &Client, batch: usize, ts: u64) {
     let plan = scan(true);
     let select = |key: Vec<u8>| {
-        let range = cop::KeyRange { end: [&key[..], &[0]].concat().into(), start: key.into() };
+        let value = i64::from_be_bytes(*key.last_chunk().unwrap()) ^ i64::MIN;
+        let range = cop::KeyRange { start: key.into(), end: entry(value + 1).into() };
         Command::Coprocessor(request(client, &plan, range, ts))
     };
     let mut of_get = f64::MAX;

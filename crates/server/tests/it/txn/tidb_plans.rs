@@ -1,9 +1,15 @@
 //! Plans through a node: pages, several regions in one request, locks, deadlines and bad plans.
 
+use futures_util::stream;
+use proto::tikvpb::batch_commands_request::request::Cmd as Command;
+use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
+use proto::tikvpb::{BatchCommandsRequest, batch_commands_request};
 use proto::{coprocessor as cop, kvrpcpb};
 
 use super::bench::{Client, one_node, prewrite};
-use super::tidb_table::{handles, insert, request, row, rows, scan, send};
+use super::tidb_table::{
+    entry, handles, insert, left_handles, look_up, request, row, rows, scan, send,
+};
 use crate::patience::eventually;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -30,9 +36,7 @@ async fn the_pages_of_a_scan_have_each_row_once() {
 async fn each_task_of_a_request_has_its_own_outcome() {
     let (node, mut client) = one_node("tidb-tasks").await;
     insert(&mut client, 0..20).await;
-    let mut lock = prewrite(client.ts().await, &[("primary", "")]);
-    lock.mutations[0].key = row(18).into();
-    assert_eq!(client.prewrite(lock).await.errors, []);
+    lock_row(&mut client, 18).await;
     let old_epoch = client.context.region_epoch;
     let split = kvrpcpb::SplitRegionRequest {
         context: client.context(),
@@ -77,6 +81,96 @@ async fn each_task_of_a_request_has_its_own_outcome() {
     assert_eq!(locked.locked.as_ref().unwrap().key, row(18));
     assert!(stale.region_error.as_ref().unwrap().epoch_not_match.is_some(), "{stale:?}");
     assert!(beyond.other_error.contains("Request range exceeds bound"), "{beyond:?}");
+    node.stop().await;
+}
+
+async fn lock_row(client: &mut Client, handle: i64) {
+    let mut lock = prewrite(client.ts().await, &[("primary", "")]);
+    lock.mutations[0].key = row(handle).into();
+    assert_eq!(client.prewrite(lock).await.errors, []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_tells_the_bytes_and_the_versions_that_it_read() {
+    let (node, mut client) = one_node("tidb-figures-of-a-plan").await;
+    for _ in 0..5 {
+        insert(&mut client, 0..100).await;
+    }
+    let ts = client.ts().await;
+    let seen = async |range| {
+        let answer = send(&client, request(&client, &scan(false), range, ts)).await;
+        let seen = answer.exec_details_v2.unwrap().scan_detail_v2.unwrap();
+        (seen.processed_versions, seen.processed_versions_size, seen.total_versions)
+    };
+    let pair = row(0).len() as u64 + 17;
+    assert_eq!(seen(rows(0..100)).await, (100, 100 * pair, 500));
+    assert_eq!(seen(rows(7..8)).await, (1, pair, 1));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_point_plan_of_a_message_has_its_own_outcome() {
+    let (node, mut client) = one_node("tidb-points").await;
+    let before = client.ts().await;
+    insert(&mut client, 0..10).await;
+    lock_row(&mut client, 4).await;
+    let ts = client.ts().await;
+    let point = |handle, ts| request(&client, &scan(false), rows(handle..handle + 1), ts);
+    let by_index = cop::KeyRange { start: entry(6).into(), end: entry(7).into() };
+    let mut stale = point(1, ts);
+    stale.context.as_mut().unwrap().region_epoch = Some(Default::default());
+    let plans = [
+        point(1, ts),
+        point(2, ts),
+        point(2, before),
+        point(4, ts),
+        point(77, ts),
+        request(&client, &scan(true), by_index, ts),
+        stale,
+        point(3, ts),
+    ];
+    let command = |plan| batch_commands_request::Request { cmd: Some(Command::Coprocessor(plan)) };
+    let requests = plans.map(command).to_vec();
+    let message =
+        BatchCommandsRequest { requests, request_ids: (0..8).collect(), ..<_>::default() };
+    let answers = client.kv.batch_commands(stream::iter([message])).await;
+    let mut answers = answers.unwrap().into_inner();
+    let mut found = vec![String::new(); 8];
+    while let Some(message) = answers.message().await.unwrap() {
+        for (id, answer) in message.request_ids.into_iter().zip(message.responses) {
+            let Some(Answer::Coprocessor(answer)) = answer.cmd else { panic!("{answer:?}") };
+            found[id as usize] += &match (answer.locked, answer.region_error) {
+                (Some(_), _) => "locked".to_owned(),
+                (_, Some(_)) => "region".to_owned(),
+                _ => format!("{:?}", handles(&answer.data)),
+            };
+        }
+    }
+    assert_eq!(found, ["[1]", "[2]", "[]", "locked", "[]", "[6]", "region", "[3]"]);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_look_up_reads_the_rows_of_other_regions_and_leaves_a_locked_row() {
+    let (node, mut client) = one_node("tidb-look-up").await;
+    insert(&mut client, 0..100).await;
+    lock_row(&mut client, 60).await;
+    let split_keys = vec![row(0).into(), row(50).into()];
+    let split =
+        kvrpcpb::SplitRegionRequest { context: client.context(), split_keys, ..<_>::default() };
+    let index = client.kv.split_region(split).await.unwrap().into_inner().regions.remove(0);
+    client.context.region_id = index.id;
+    client.context.region_epoch = index.region_epoch;
+    client.context.peer = Some(index.peers[0]);
+    let ts = client.ts().await;
+    let entries = cop::KeyRange { start: entry(0).into(), end: entry(100).into() };
+    let answer = eventually("all regions have a lease", async || {
+        let answer = send(&client, request(&client, &look_up(), entries.clone(), ts)).await;
+        (answer.region_error.is_none() && left_handles(&answer.data).len() <= 1).then_some(answer)
+    })
+    .await;
+    assert_eq!(left_handles(&answer.data), [60]);
+    assert_eq!(handles(&answer.data), (0..100).filter(|handle| *handle != 60).collect::<Vec<_>>());
     node.stop().await;
 }
 

@@ -14,6 +14,7 @@ const SELECT: i64 = 103;
 /// Numbers of executors.
 const TABLE_SCAN: i32 = 0;
 const INDEX_SCAN: i32 = 1;
+const LOOK_UP: i32 = 20;
 
 /// MySQL's number of BIGINT.
 const BIGINT: i32 = 8;
@@ -27,6 +28,20 @@ pub struct Plan {
     pub executors: Vec<Executor>,
     #[prost(uint32, repeated, tag = "5")]
     pub output_offsets: Vec<u32>,
+    #[prost(message, repeated, tag = "20")]
+    channels: Vec<Channel>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Channel {
+    #[prost(uint32, repeated, tag = "2")]
+    output_offsets: Vec<u32>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct LookUp {
+    #[prost(uint32, repeated, tag = "1")]
+    handle_offsets: Vec<u32>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -37,10 +52,14 @@ pub struct Executor {
     table: Option<TableScan>,
     #[prost(message, optional, tag = "3")]
     index: Option<IndexScan>,
+    #[prost(message, optional, tag = "24")]
+    look_up: Option<LookUp>,
 }
 
 #[derive(Clone, PartialEq, Message)]
 struct TableScan {
+    #[prost(int64, tag = "1")]
+    table_id: i64,
     #[prost(message, repeated, tag = "2")]
     columns: Vec<Column>,
 }
@@ -66,6 +85,15 @@ struct Rows {
     #[prost(bytes = "vec", optional, tag = "1")]
     error: Option<Vec<u8>>,
     #[prost(message, repeated, tag = "3")]
+    chunks: Vec<Chunk>,
+    #[prost(message, repeated, tag = "11")]
+    left: Vec<Left>,
+}
+
+/// The entries that a look-up leaves to the client.
+#[derive(Clone, PartialEq, Message)]
+struct Left {
+    #[prost(message, repeated, tag = "2")]
     chunks: Vec<Chunk>,
 }
 
@@ -126,11 +154,22 @@ pub fn scan(by_index: bool) -> Plan {
     let scan = match by_index {
         true => {
             let index = Some(IndexScan { columns, unique: true });
-            Executor { tp: INDEX_SCAN, table: None, index }
+            Executor { tp: INDEX_SCAN, index, ..Executor::default() }
         }
-        false => Executor { tp: TABLE_SCAN, table: Some(TableScan { columns }), index: None },
+        false => {
+            let table = Some(TableScan { table_id: 5, columns });
+            Executor { tp: TABLE_SCAN, table, ..Executor::default() }
+        }
     };
-    Plan { executors: vec![scan], output_offsets: vec![1] }
+    Plan { executors: vec![scan], output_offsets: vec![1], channels: Vec::new() }
+}
+
+/// A plan that gives the handles of the rows that the index names.
+pub fn look_up() -> Plan {
+    let look_up = Some(LookUp { handle_offsets: vec![1] });
+    let last = Executor { tp: LOOK_UP, look_up, ..Executor::default() };
+    let executors = [scan(true).executors, scan(false).executors, vec![last]].concat();
+    Plan { executors, output_offsets: vec![1], channels: vec![Channel { output_offsets: vec![1] }] }
 }
 
 pub fn request(client: &Client, plan: &Plan, range: cop::KeyRange, start_ts: u64) -> cop::Request {
@@ -153,6 +192,15 @@ pub async fn send(client: &Client, request: cop::Request) -> cop::Response {
 pub fn handles(answer: &[u8]) -> Vec<i64> {
     let rows = Rows::decode(answer).unwrap();
     assert_eq!(rows.error.as_deref().map(String::from_utf8_lossy), None);
-    let datums = rows.chunks.iter().flat_map(|chunk| chunk.datums.as_chunks::<9>().0);
+    numbers(&rows.chunks)
+}
+
+/// The handles that a [`look_up`] leaves to the client.
+pub fn left_handles(answer: &[u8]) -> Vec<i64> {
+    numbers(&Rows::decode(answer).unwrap().left[0].chunks)
+}
+
+fn numbers(chunks: &[Chunk]) -> Vec<i64> {
+    let datums = chunks.iter().flat_map(|chunk| chunk.datums.as_chunks::<9>().0);
     datums.map(|[_, handle @ ..]| i64::from_be_bytes(*handle) ^ i64::MIN).collect()
 }

@@ -15,7 +15,6 @@
 //! ranges holds [`Gc::replacing`], and so does a step.
 
 mod destroy;
-mod link;
 mod pause;
 mod poll;
 mod reclaims;

@@ -17,9 +17,9 @@ use client::{ApiVersion, ClientError, Db, DbOptions};
 use placement::{LifeTime, Placement};
 use txn::ApiVersion as StoreApi;
 
-use super::link::NodeLink;
 use crate::driver::host::{HostError, PlacementHost};
 use crate::driver::link::PlacementLink;
+use crate::kv::node_link::NodeLink;
 use crate::kv::txn::TxnService;
 
 /// How often it is looked whether a round is due: that costs microseconds.

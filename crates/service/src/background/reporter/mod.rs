@@ -160,7 +160,7 @@ async fn pass_on(
             Report::Leads(_) | Report::Lost(_) => {}
         }
         let taken: Result<(), HostError> = match &report {
-            Report::Leads(report) if report.region.id.is_system() => link.host().lead(report),
+            Report::Leads(report) if report.region.id.is_system() => link.host().lead(report).await,
             Report::Lost(region) if region.is_system() => {
                 link.host().step_down();
                 Ok(())

@@ -41,6 +41,15 @@ impl MasterKey {
         Ok(Self(digits.unwrap_or_else(|| secret.to_vec())))
     }
 
+    /// The key as a schedule keeps it.
+    pub(crate) fn secret(&self) -> Bytes {
+        self.0.clone().into()
+    }
+
+    pub(crate) fn of_secret(secret: &[u8]) -> Self {
+        Self(secret.to_vec())
+    }
+
     pub(crate) fn for_backup(&self, id: &str, timestamp: u64) -> Cipher {
         Cipher(derive(&self.0, &format!("backup {id} {timestamp}")))
     }

@@ -29,6 +29,7 @@ pub(super) use self::file::Listed;
 pub(super) use self::hex::{from_hex, to_hex};
 pub(super) use self::manifest::{BadManifest, FORMAT, MANIFEST, Manifest, Piece, Since};
 pub use self::manifest::{Head, version_name};
-pub(super) use self::rows::{ROW_HEAD, Row, Rows, Sum, Tally};
+pub use self::rows::Row;
+pub(super) use self::rows::{ROW_HEAD, Rows, Sum, Tally};
 pub use self::span::Kind;
 pub(super) use self::span::{Scope, Span, keyspace_prefix};

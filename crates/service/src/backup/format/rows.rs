@@ -16,11 +16,13 @@ pub(crate) const ROW_HEAD: usize = 16;
 
 /// A key and its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Row<'a> {
-    pub(crate) key: &'a [u8],
-    pub(crate) value: &'a [u8],
+pub struct Row<'a> {
+    /// In API V2 with its mode and keyspace.
+    pub key: &'a [u8],
+    /// Without an expiry time or flags.
+    pub value: &'a [u8],
     /// Seconds since 1970; 0 is never.
-    pub(crate) expiry_s: u64,
+    pub expiry_s: u64,
 }
 
 impl<'a> Row<'a> {
@@ -37,12 +39,13 @@ impl<'a> Row<'a> {
         self.expiry_s == 0 || self.expiry_s > horizon_s.max(DELETED_S)
     }
 
-    pub(crate) fn append_to(&self, bytes: &mut Vec<u8>) {
+    /// Adds the row to a page.
+    pub fn append_to(&self, bytes: &mut Vec<u8>) {
         RawRow::encode(self.key, self.value, self.expiry_s, bytes);
     }
 
     /// Takes the first row from `bytes`.
-    fn take(bytes: &mut &'a [u8]) -> Option<Self> {
+    pub fn take(bytes: &mut &'a [u8]) -> Option<Self> {
         let key = bytes.try_get_u32_le().ok()? as usize;
         let value = bytes.try_get_u32_le().ok()? as usize;
         let expiry_s = bytes.try_get_u64_le().ok()?;
@@ -56,7 +59,7 @@ pub(crate) struct Rows(Bytes);
 
 impl Rows {
     /// Rows that this program has appended in key order.
-    pub(crate) fn appended(bytes: Vec<u8>) -> Self {
+    pub(crate) fn appended(bytes: impl Into<Bytes>) -> Self {
         Self(bytes.into())
     }
 
@@ -87,6 +90,15 @@ impl Rows {
         std::iter::from_fn(move || Row::take(&mut rest))
     }
 
+    pub(crate) fn first_key(&self) -> Option<Bytes> {
+        self.iter().next().map(|row| Bytes::copy_from_slice(row.key))
+    }
+
+    /// The rows behind `front`, with which these rows begin.
+    pub(crate) fn after(&self, front: &Self) -> Self {
+        Self(self.0.slice(front.0.len()..))
+    }
+
     /// The offset of the first row for which `is_it`, given the row and its offset, is true.
     fn find(&self, is_it: impl Fn(&Row<'_>, usize) -> bool) -> usize {
         let mut rest = &self.0[..];
@@ -112,7 +124,7 @@ impl Rows {
             return None;
         }
         let dropped = Self(self.0.split_off(self.find(|_, offset| offset > bytes_max)));
-        dropped.iter().next().map(|row| Bytes::copy_from_slice(row.key))
+        dropped.first_key()
     }
 
     /// Takes the first rows that fit into `bytes_max`, and at least one.

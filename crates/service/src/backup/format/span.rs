@@ -95,6 +95,13 @@ impl Span {
         KeyRange::new(self.start.clone(), self.end.clone())
     }
 
+    /// The keys in the form in which regions are split.
+    pub(crate) fn region_range(&self, api: ApiVersion) -> KeyRange {
+        let key = |key| self.kind.region_key(api, key);
+        let end = if self.end.is_empty() { Bytes::new() } else { key(&self.end) };
+        KeyRange::new(key(&self.start), end)
+    }
+
     /// The keys from `start` on.
     pub(crate) fn rest(&self, start: Bytes) -> Self {
         Self { start, ..self.clone() }

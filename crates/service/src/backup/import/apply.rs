@@ -158,7 +158,12 @@ impl ImportService {
                 outcome?;
             }
         }
-        Ok(())
+        match (cf, changes.first(), changes.last()) {
+            (Cf::Write, Some((first, _)), Some((last, _))) => {
+                self.shared.txn.report_import(first, last).await
+            }
+            _ => Ok(()),
+        }
     }
 }
 

@@ -37,7 +37,8 @@ impl Content {
 }
 
 fn misfit(what: &str, api: ApiVersion) -> String {
-    format!("incompatible api version: the file has {what}, and the store has {}", api.name())
+    let (name, remedy) = (api.name(), "restore into a cluster with the backup's --api-version");
+    format!("incompatible api version: the file has {what}, and the store has {name}: {remedy}")
 }
 
 /// Refuses a file that its client says is of another API version. V1 is also the value of clients

@@ -3,11 +3,11 @@
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use base::{Peer, Region};
+use base::{Peer, Region, TimeStamp};
 use futures_util::future::try_join_all;
 use proto::import_sstpb as wire;
 use proto::{errorpb, kvrpcpb};
-use storage::engine::EngineProperties;
+use storage::engine::{Cf, EngineProperties};
 use store::import::{ImportedFile, newest_record};
 use store::{ImportRequest, ReadFrom, RegionError, RequestHeader, ShardInput};
 use tonic::Status;
@@ -21,6 +21,9 @@ const LOOK_TIMEOUT: Duration = Duration::from_secs(5);
 /// Imports wait from so many files in level 0 of a family on: half of the number at which RocksDB
 /// slows down the writes of all clients.
 const LEVEL0_FILES_MAX: u64 = 10;
+
+/// The refusal of tables whose fence is down. They are not ingested, and never will be.
+pub(crate) const FENCE_IS_DOWN: &str = "a transaction has met the keys of the tables";
 
 /// Whether the engine is so far behind that another file would soon hold up clients.
 fn must_yield(engine: &EngineProperties) -> bool {
@@ -68,7 +71,17 @@ impl ImportService {
         context: kvrpcpb::Context,
         metas: &[wire::SstMeta],
     ) -> Result<wire::IngestResponse, Status> {
-        let error = match self.try_take_in(context, metas).await {
+        self.take_in_behind(None, context, metas).await
+    }
+
+    /// The same, but only if `fence` still stands.
+    pub(crate) async fn take_in_behind(
+        &self,
+        fence: Option<TimeStamp>,
+        context: kvrpcpb::Context,
+        metas: &[wire::SstMeta],
+    ) -> Result<wire::IngestResponse, Status> {
+        let error = match self.try_take_in(fence, context, metas).await {
             Ok(()) => None,
             Err(refusal) => Some(error_of(refusal)?),
         };
@@ -77,6 +90,7 @@ impl ImportService {
 
     async fn try_take_in(
         &self,
+        fence: Option<TimeStamp>,
         context: kvrpcpb::Context,
         metas: &[wire::SstMeta],
     ) -> Result<(), Refusal> {
@@ -101,7 +115,7 @@ impl ImportService {
         let service = self.clone();
         let work = async move {
             let _claim = claim;
-            service.import(&context, files).await
+            service.import(fence, &context, files).await
         };
         self.store().runtime().finish(work).await.unwrap_or_else(|| Err(unfinished()))
     }
@@ -121,6 +135,7 @@ impl ImportService {
 
     async fn import(
         &self,
+        fence: Option<TimeStamp>,
         context: &kvrpcpb::Context,
         files: Vec<ImportedFile>,
     ) -> Result<(), Refusal> {
@@ -141,14 +156,26 @@ impl ImportService {
             ShardInput::Import(ImportRequest { header, files, only_in_term, reply })
         };
         let known = self.shared.folder.newest(&files);
+        let shut = |id| {
+            let shut = self.shared.txn.shut_fence(id, guard.view(), known.unwrap_or_default());
+            shut.ok_or_else(|| text(FENCE_IS_DOWN))
+        };
+        let _shut = fence.map(shut).transpose()?;
         let outcome = store.ask(import).await;
         // Record the import even if the outcome is unknown.
+        let records = files.iter().filter(|file| file.cf == Cf::Write && fence.is_none());
+        let first = records.clone().map(|file| file.first.clone()).min();
+        let unfenced = first.zip(records.map(|file| file.last.clone()).max());
         let engine = store.engine().clone();
         let newest = match known {
             Some(newest) => newest,
             None => self.on_pool(move || Ok(newest_record(&*engine, &files)?)).await?,
         };
         self.shared.txn.imported(region.id, newest);
+        if let (Some((first, last)), Ok(()) | Err(RegionError::Undetermined)) = (unfenced, &outcome)
+        {
+            self.shared.txn.report_import(&first, &last).await?;
+        }
         Ok(outcome?)
     }
 

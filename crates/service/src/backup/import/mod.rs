@@ -41,6 +41,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 pub(super) use self::form::Content;
 use self::guards::Guards;
+pub(super) use self::ingest::FENCE_IS_DOWN;
 pub(super) use self::staging::{NO_ROOM, RecordEncoder, Staging};
 use super::storage::{self, OnWait, Patient};
 use crate::driver::link::PlacementLink;

@@ -31,7 +31,7 @@ pub(super) enum Failure {
     /// The store cannot use the storage: the next try goes through the command.
     Blind,
     /// The store runs a release without tasks.
-    Older,
+    Older(u64),
     Passing(String),
     /// The store names another replica as the leader.
     Elsewhere(metapb::Peer),
@@ -115,8 +115,8 @@ impl<C: Cluster> Job<C> {
         let why = match failure {
             Failure::Blind => return Ok(()),
             Failure::ForGood(error) => return Err(error),
-            Failure::Older => {
-                return fail("a store runs an earlier release: finish the upgrade first");
+            Failure::Older(store) => {
+                return fail(format!("store {store} runs an earlier release: upgrade it first"));
             }
             Failure::Passing(why) => why,
             Failure::Elsewhere(leader) => {
@@ -128,7 +128,10 @@ impl<C: Cluster> Job<C> {
         let waited = now.since(*tries.first_failure.get_or_insert(now));
         tries.failures += 1;
         if waited > self.options.patience && tries.failures >= TRIES_MIN {
-            return fail(format!("the cluster has not got on for {} s: {why}", waited.as_secs()));
+            return fail(format!(
+                "the cluster has made no progress for {} s: {why}",
+                waited.as_secs()
+            ));
         }
         self.runtime.sleep(tries.backoff.pause()).await;
         Ok(())
@@ -215,6 +218,17 @@ impl<C: Cluster> Job<C> {
         self.is_recent(&self.silent, store)
     }
 
+    /// One try of a task without files, at a replica of the region.
+    pub(super) async fn work_at(
+        &self,
+        at: &Located,
+        peer: metapb::Peer,
+        span: &Span,
+        task: work_request::Task,
+    ) -> Result<WorkResponse, Failure> {
+        self.work(peer.store_id, request(span, at.context(peer), task)).await
+    }
+
     /// One try of a task at a store. The answer may hold locks.
     pub(super) async fn work(
         &self,
@@ -224,7 +238,8 @@ impl<C: Cluster> Job<C> {
         request.context.get_or_insert_default().cluster_id = self.cluster.cluster_id();
         let had_storage = !request.layers.is_empty()
             || matches!(&request.task, Some(work_request::Task::Read(read)) if read.file.is_some());
-        let answer = self.cluster.work(store, request).await.transpose().ok_or(Failure::Older)?;
+        let answer =
+            self.cluster.work(store, request).await.transpose().ok_or(Failure::Older(store))?;
         let refusal = match answer {
             Ok(WorkResponse { region_error: Some(error), .. }) => {
                 return Err(of_region(store, error));

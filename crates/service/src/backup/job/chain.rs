@@ -136,6 +136,16 @@ impl Chain {
         self.links.last().expect("a chain has a backup")
     }
 
+    /// Names the first file of the newest backup that is not there with its length.
+    pub(crate) async fn lacks(&self) -> Result<Option<String>, BackupError> {
+        Ok(self.last().lacks().await?.map(|why| self.last().place.failed(why).0))
+    }
+
+    /// The number of the newest backup's files.
+    pub(crate) fn file_count(&self) -> usize {
+        self.last().manifest.files.len()
+    }
+
     /// The first line of the newest backup's manifest.
     pub fn head(&self) -> &Head {
         &self.last().manifest.head

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use proto::metapb::Peer;
 use proto::pontoonpb::work_request::Task;
-use proto::pontoonpb::{Load, Tables, WorkRequest, WorkResponse};
+use proto::pontoonpb::{Load, Split, Tables, WorkRequest, WorkResponse, control_request};
 
 use super::calls::{Failure, Located, Tries, next_key, page_of, request, with_layers};
 use super::chain::Chain;
@@ -20,12 +20,26 @@ use super::{BackupError, Cluster, Job};
 use crate::backup::format::{Kind, Layers, Page, Span, Sum};
 
 /// Files below this share of a page are not worth a table.
-const SMALLEST_TABLE: u64 = 64;
+pub(super) const SMALLEST_TABLE: u64 = 64;
 
 /// After so many failures of a page the log is used.
-const STAGINGS_MAX: usize = 3;
+pub(super) const STAGINGS_MAX: usize = 3;
+
+/// Borders in one call.
+const BORDERS_A_CALL: usize = 250;
 
 impl<C: Cluster> Job<C> {
+    /// Makes regions for much data, so that many stores and threads take it in. Without them
+    /// regions are cut later, as they grow.
+    pub(super) async fn split_at(&self, borders: &[Bytes]) {
+        for borders in borders.chunks(BORDERS_A_CALL) {
+            let split = control_request::Task::Split(Split { borders: borders.to_vec() });
+            if let Err(error) = self.control(split).await {
+                return self.notice(format!("regions were not split beforehand: {error}"));
+            }
+        }
+    }
+
     /// Returns the count of the rows that were loaded.
     pub(super) async fn load(&self, chain: &Chain, step: &Step) -> Result<Sum, BackupError> {
         let ts = self.timestamp().await?;
@@ -98,15 +112,15 @@ impl<C: Cluster> Job<C> {
         let asked: Vec<_> = peers.iter().zip(blind).map(ask).collect();
         let answer = self.all_or_none(at, &span, &peers, join_all(asked).await).await?;
         if !answer.tables.is_empty() {
-            let tables = Task::Ingest(Tables { tables: answer.tables.clone() });
-            self.work(at.leader.store_id, request(&span, at.context(at.leader), tables)).await?;
+            let tables = Task::Ingest(Tables { tables: answer.tables.clone(), fence: 0 });
+            self.work_at(at, at.leader, &span, tables).await?;
         }
         let page = page_of(answer, &span)?;
         Ok(Page { next: page.next.or(relayed.next), ..page })
     }
 
     /// An answer, if all replicas have given one. Else the tables that were staged are removed.
-    async fn all_or_none(
+    pub(super) async fn all_or_none(
         &self,
         at: &Located,
         span: &Span,
@@ -119,9 +133,9 @@ impl<C: Cluster> Job<C> {
         let Some(failed) = failed else { return answers.swap_remove(0) };
         for (peer, answer) in peers.iter().zip(&answers) {
             if let Ok(WorkResponse { tables, .. }) = answer {
-                let discard = Task::Discard(Tables { tables: tables.clone() });
+                let discard = Task::Discard(Tables { tables: tables.clone(), fence: 0 });
                 // Tables that stay go with the region's next change.
-                let _ = self.work(peer.store_id, request(span, at.context(*peer), discard)).await;
+                let _ = self.work_at(at, *peer, span, discard).await;
             }
         }
         answers.swap_remove(failed)

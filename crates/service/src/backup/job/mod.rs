@@ -8,13 +8,17 @@
 //! | `older` | reads at stores of an earlier release, for a backup before an upgrade |
 //! | `take`, `claim`, `hold` | a backup |
 //! | `check`, `restore`, `plan` | a restore, and the check of files that also stands alone |
+//! | `replay` | a restore of a point in time |
 //! | `state` | the cluster's state, both ways |
+//! | `import`, `export`, `target` | rows from and for a user's file |
 
 mod calls;
 mod chain;
 mod check;
 mod claim;
+mod export;
 mod hold;
+mod import;
 mod list;
 mod load;
 mod older;
@@ -22,16 +26,18 @@ mod place;
 mod plan;
 mod progress;
 mod read;
+mod replay;
 mod restore;
 mod state;
 mod take;
+mod target;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use base::{Instant, KeyRange};
+use base::{Instant, KeyRange, TimeStamp};
 use client::{Link, LinkError};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use proto::pontoonpb::control_request::Task;
@@ -41,12 +47,16 @@ use txn::ApiVersion;
 
 pub use self::chain::Chain;
 pub use self::check::Verified;
+pub use self::export::Exported;
 pub use self::list::{Found, list};
 pub use self::place::{Place, Places};
 pub use self::progress::Progress;
+pub use self::replay::Point;
 pub use self::restore::{RestoreOrder, Restored};
 pub use self::take::{TakeOrder, Taken};
-use super::format::Scope;
+pub use self::target::Target;
+use super::format::{MasterKey, Scope};
+use super::log;
 use super::node::PAGES_MAX;
 use crate::runtime::Runtime;
 
@@ -194,13 +204,54 @@ impl<C: Cluster> Job<C> {
         std::mem::take(&mut locked(&self.notices))
     }
 
+    /// Has the cluster take its backups by itself, into `place`. Returns the schedule's timestamp.
+    pub async fn schedule(
+        &self,
+        places: &dyn Places,
+        place: &Place,
+        (every, keep): (Duration, Duration),
+        key: Option<&MasterKey>,
+    ) -> Result<TimeStamp, BackupError> {
+        if self.api == ApiVersion::V1Ttl {
+            return fail(
+                "a cluster of API version 1ttl has only raw keys, which no log can follow",
+            );
+        }
+        // An earlier release refuses this, before the place is touched.
+        let now = TimeStamp(self.look_at_log().await?.timestamp);
+        log::prepare(places, place, self.cluster.cluster_id(), now).await?;
+        let schedule = wire::Schedule {
+            backend: Some(place.backend.clone()),
+            name: place.address.split('?').next().unwrap_or_default().to_owned(),
+            every_ms: every.as_millis() as u64,
+            keep_ms: keep.as_millis() as u64,
+            key: key.map(MasterKey::secret).unwrap_or_default(),
+            ..wire::Schedule::default()
+        };
+        Ok(TimeStamp(self.control(Task::Schedule(schedule)).await?.timestamp))
+    }
+
+    /// Ends the cluster's own backups, and deletes no file.
+    pub async fn end_schedule(&self) -> Result<(), BackupError> {
+        self.control(Task::Schedule(wire::Schedule::default())).await.map(drop)
+    }
+
+    /// The schedule, the status of the logs, and a new timestamp.
+    pub async fn look_at_log(&self) -> Result<ControlResponse, BackupError> {
+        self.control(Task::LookAtLog(wire::Describe {})).await
+    }
+
     /// The id of a keyspace of the cluster.
     fn keyspace_id(&self, name: &str) -> Result<u32, BackupError> {
         if self.api != ApiVersion::V2 {
-            return fail("--keyspace needs a cluster of API version 2");
+            return fail("--keyspace needs a cluster that was founded with --api-version 2");
         }
+        let hint = "`pontoon ctl keyspaces` lists and creates them";
         let found = self.description.keyspaces.iter().find(|keyspace| keyspace.name == name);
-        found.map_or_else(|| fail(format!("the cluster has no keyspace {name:?}")), |it| Ok(it.id))
+        found.map_or_else(
+            || fail(format!("the cluster has no keyspace {name:?}: {hint}")),
+            |it| Ok(it.id),
+        )
     }
 }
 

@@ -51,7 +51,7 @@ impl Place {
         Patient { storage, runtime, patience, on_wait: self.on_wait.clone() }
     }
 
-    pub(super) fn patient(&self) -> Patient {
+    pub(crate) fn patient(&self) -> Patient {
         self.within(self.patience)
     }
 
@@ -65,12 +65,12 @@ impl Place {
         }
     }
 
-    pub(super) fn failed(&self, why: impl fmt::Display) -> BackupError {
+    pub(crate) fn failed(&self, why: impl fmt::Display) -> BackupError {
         BackupError(format!("{self}: {why}"))
     }
 
     /// The beginning of a small object; `None` if there is no such object.
-    pub(super) async fn peek(&self, name: &str) -> Result<Option<external::Part>, BackupError> {
+    pub(crate) async fn peek(&self, name: &str) -> Result<Option<external::Part>, BackupError> {
         match self.patient().get(name, 0..HEAD_BYTES).await {
             Ok(part) => Ok(Some(part)),
             Err(StorageError::Missing) => Ok(None),
@@ -78,7 +78,16 @@ impl Place {
         }
     }
 
-    pub(super) async fn entries(&self) -> Result<Vec<Entry>, BackupError> {
+    /// An object of at most `bytes_max` bytes.
+    pub(crate) async fn whole(&self, name: &str, bytes_max: u64) -> Result<Bytes, StorageError> {
+        let first = self.patient().get(name, 0..HEAD_BYTES).await?;
+        match first.size <= HEAD_BYTES {
+            true => Ok(first.bytes),
+            false => Ok(self.patient().get(name, 0..first.size.min(bytes_max)).await?.bytes),
+        }
+    }
+
+    pub(crate) async fn entries(&self) -> Result<Vec<Entry>, BackupError> {
         self.patient().list().await.map_err(|why| self.failed(why))
     }
 
@@ -138,7 +147,7 @@ impl Place {
     }
 
     /// The address of a folder in this place.
-    pub(super) fn child(&self, name: &str) -> String {
+    pub(crate) fn child(&self, name: &str) -> String {
         resolve(&self.address, name)
     }
 }

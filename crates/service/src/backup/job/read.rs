@@ -128,7 +128,7 @@ impl<'a, C: Cluster> Walk<'a, C> {
         let (mut page, is_relayed) = match job.work(at.leader.store_id, request).await {
             Ok(answer) if answer.locks.is_empty() => (page_of(answer, &span)?, is_relayed),
             Ok(answer) => return Ok(self.snapshot.resolve(answer.locks).await.map(|()| None)?),
-            Err(Failure::Older) => {
+            Err(Failure::Older(_)) => {
                 (job.read_older(&span, &self.snapshot, &self.read()).await?, true)
             }
             Err(failure) => return Err(failure),

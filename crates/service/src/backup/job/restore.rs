@@ -13,8 +13,6 @@ use base::KeyRange;
 use bytes::Bytes;
 use placement::backup::{keyspace_of_row, keyspaces_of_rows};
 use proto::kvrpcpb::KvPair;
-use proto::pontoonpb::control_request::Task;
-use proto::pontoonpb::{Mark, Split};
 use txn::ApiVersion;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -34,9 +32,6 @@ const FIRST_HORIZON_S: u64 = 3_600;
 /// The same for the check that is repeated at the end: longer than a step takes, and than the
 /// clocks of machines differ.
 const LAST_HORIZON_S: u64 = 120;
-
-/// Borders in one call.
-const BORDERS_A_CALL: usize = 250;
 
 /// A restore to make.
 pub struct RestoreOrder {
@@ -82,15 +77,31 @@ struct Run<'a, C> {
 impl<C: Cluster> Job<C> {
     /// Restores a backup. A run may be dropped at any time; the same order resumes it.
     pub async fn restore(&self, order: &RestoreOrder) -> Result<Restored, BackupError> {
+        self.restore_before(order, &[]).await
+    }
+
+    /// The keys that an order is about, as the backup has them.
+    pub(super) async fn scope_to_restore(
+        &self,
+        order: &RestoreOrder,
+    ) -> Result<Scope, BackupError> {
+        Ok(self.plan_restore(order).await?.scope)
+    }
+
+    /// Restores a backup, and sets the marks of a further step before its own mark goes.
+    pub(super) async fn restore_before(
+        &self,
+        order: &RestoreOrder,
+        marks: &[String],
+    ) -> Result<Restored, BackupError> {
         let run = self.plan_restore(order).await?;
         order.chain.head().warning().into_iter().for_each(|text| self.notice(text));
         let steps = run.steps();
         let horizon_s = self.runtime.unix_seconds() + FIRST_HORIZON_S;
         let sums = run.check_files(&steps, horizon_s).await?;
         let steps: Vec<(Step, Tally)> = steps.into_iter().zip(sums).collect();
-        if steps.iter().all(|(_, sums)| sums.whole().rows == 0)
-            && order.keys.range != KeyRange::all()
-        {
+        let has_rows = |(_, sums): &(Step, Tally)| sums.whole().rows > 0;
+        if !steps.iter().any(has_rows) && order.keys.range != KeyRange::all() && marks.is_empty() {
             self.notice("the backup has no rows between these keys");
         }
         let used: BTreeSet<u32> = steps.iter().flat_map(|(_, it)| &it.keyspaces).copied().collect();
@@ -110,7 +121,6 @@ impl<C: Cluster> Job<C> {
         }
 
         let files = missing.len();
-        let has_rows = |(_, sums): &(Step, Tally)| sums.whole().rows > 0;
         let files_before = steps.iter().filter(|step| has_rows(step)).count() - files;
         let written = async {
             run.mark(Some(true)).await?;
@@ -123,6 +133,9 @@ impl<C: Cluster> Job<C> {
             for_all(self.workers(), steps, |(step, sums)| run.compare(step, sums, horizon_s))
                 .await?;
             run.adopt_state(order.data_only).await?;
+            for name in marks {
+                self.mark_as(name, Some(true)).await?;
+            }
             run.mark(Some(false)).await.map(|_| loaded)
         };
         let loaded = Box::pin(written).await.map_err(|error| {
@@ -148,7 +161,10 @@ impl<C: Cluster> Job<C> {
             version_name(to)
         );
         if from.number() > to.number() {
-            return fail(versions);
+            let name = version_name(from);
+            return fail(format!(
+                "{versions}: restore into a new cluster with --api-version {name}"
+            ));
         }
         let mut keyspaces = chain.keyspace_rows().await?;
         let named =
@@ -156,7 +172,10 @@ impl<C: Cluster> Job<C> {
             {
                 Some((id, _)) if from == ApiVersion::V2 => Ok(id),
                 None if from == ApiVersion::V2 && !keyspaces.is_empty() => {
-                    fail(format!("the backup has no keyspace {name:?}"))
+                    let id = name.strip_prefix("restored-").and_then(|id| id.parse().ok());
+                    let id = id.filter(|id| *id <= placement::KEYSPACE_ID_MAX);
+                    let hint = "a keyspace that is younger than the backup is called restored-ID";
+                    id.ok_or(BackupError(format!("the backup has no keyspace {name:?}: {hint}")))
                 }
                 _ => self.keyspace_id(name),
             };
@@ -175,8 +194,10 @@ impl<C: Cluster> Job<C> {
             scope.0.iter().find(|span| !is_kept(span) && !plan::files(chain, span).is_empty())
         {
             return fail(format!(
-                "{versions}, which cannot hold the backup's {} rows",
-                lost.kind.name()
+                "{versions}, which cannot hold the backup's {} rows: restore into a new cluster \
+                 with --api-version {}",
+                lost.kind.name(),
+                version_name(from)
             ));
         }
         let is_whole = scope == Scope::all(from);
@@ -215,7 +236,7 @@ impl<C: Cluster> Run<'_, C> {
         let keys =
             serde_json::to_vec(&(&self.scope, self.moved_to)).expect("keys have a form in JSON");
         let name = format!("{}/{:016x}", self.chain.head().id, xxh3_64(&keys));
-        Ok(self.job.control(Task::Mark(Mark { name, set })).await?.is_marked)
+        self.job.mark_as(&name, set).await
     }
 
     /// The sums that the steps will have in the cluster.
@@ -294,8 +315,6 @@ impl<C: Cluster> Run<'_, C> {
         Ok(for_all(job.workers(), steps, load).await?.into_iter().sum())
     }
 
-    /// Makes regions for much data, so that many stores and threads take it in. Without them
-    /// regions are cut later, as they grow.
     async fn cut_regions(&self) {
         let mut keys = Vec::new();
         for span in &self.scope.0 {
@@ -312,14 +331,7 @@ impl<C: Cluster> Run<'_, C> {
             .0
             .iter()
             .any(|span| span.kind == Kind::Txn && !plan::files(self.chain, span).is_empty());
-        let borders = plan::borders(keys, has_txn);
-        for borders in borders.chunks(BORDERS_A_CALL) {
-            if let Err(error) =
-                self.job.control(Task::Split(Split { borders: borders.to_vec() })).await
-            {
-                return self.job.notice(format!("regions were not split beforehand: {error}"));
-            }
-        }
+        self.job.split_at(&plan::borders(keys, has_txn)).await;
     }
 
     /// Fails unless the cluster's rows of the step have the sums of the backup's.

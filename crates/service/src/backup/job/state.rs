@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::backup::node::USERS_NEED_ROOT;
 use bytes::Bytes;
 use placement::backup::{Subject, keyspace_of_row, keyspaces_of_rows, row_subject};
 use proto::kvrpcpb::KvPair;
@@ -23,7 +24,7 @@ const NOTICES_MAX: usize = 20;
 
 /// The things that no backup holds, and those that a part of a cluster comes without.
 const NEVER_HELD: &str = "old versions, GC safe points, stores with their labels and limits";
-pub(super) const OF_WHOLE: &str = "settings, placement rules, resource groups, etcd's keys";
+pub(super) const OF_WHOLE: &str = "settings, placement rules, resource groups, etcd's keys, users";
 
 fn pairs(rows: &Rows) -> Vec<KvPair> {
     let own = |part| rows.bytes().slice_ref(part);
@@ -141,12 +142,34 @@ impl<C: Cluster> Job<C> {
                      region labels",
                 );
             }
+            if moves_keys && rows.iter().any(is_of_users) {
+                self.notice(
+                    "the permissions of roles name keys of another API version: grant them again \
+                     with --keyspace",
+                );
+            }
             for page in pages(rows) {
                 notices.extend(self.control(Task::Adopt(page)).await?.notices);
             }
         }
         self.pass_on(notices);
         Ok(())
+    }
+
+    /// Gives the cluster the backup's users and roles, and nothing else. Returns the notices.
+    pub async fn restore_users(&self, chain: &Chain) -> Result<Vec<String>, BackupError> {
+        for file in chain.state_files() {
+            if let Some(row) = chain.state_rows(file).await?.into_iter().find(is_of_users) {
+                let page = Adopt { rows: vec![row], ..Adopt::default() };
+                let notices = self.control(Task::Adopt(page)).await?.notices;
+                if notices.iter().any(|notice| notice == USERS_NEED_ROOT) {
+                    return Err(BackupError("only root restores users and roles".to_owned()));
+                }
+                self.pass_on(notices);
+                return Ok(self.take_notices());
+            }
+        }
+        Err(BackupError(format!("{} has no users or roles", chain.place())))
     }
 
     fn pass_on(&self, notices: Vec<String>) {
@@ -156,6 +179,10 @@ impl<C: Cluster> Job<C> {
             self.notice(format!("and {more} more of this kind"));
         }
     }
+}
+
+fn is_of_users(row: &KvPair) -> bool {
+    row_subject(&row.key) == Some(Subject::Users)
 }
 
 /// The rows in requests. The rules stay together.

@@ -167,7 +167,7 @@ impl<C: Cluster> Job<C> {
     }
 
     /// The backup's timestamp, and that of the earlier backup if its versions are held too.
-    async fn hold_versions(
+    pub(super) async fn hold_versions(
         &self,
         id: &str,
         earlier: Option<&Chain>,

@@ -5,7 +5,7 @@ use base::{Region, TimeStamp};
 use bytes::Bytes;
 use proto::import_sstpb::SstMeta;
 use proto::kvrpcpb::Context;
-use proto::pontoonpb::{Load, WorkResponse};
+use proto::pontoonpb::{Load, Tables, WorkResponse};
 use storage::engine::Cf;
 use store::import::ImportedFile;
 use store::{RegionError, RequestHeader, Writes};
@@ -13,7 +13,7 @@ use txn::ApiVersion;
 
 use super::{BackupService, Undone, Work, refused};
 use crate::backup::format::{Kind, Page, Row, Rows, Tally};
-use crate::backup::import::{NO_ROOM, RecordEncoder, Staging};
+use crate::backup::import::{FENCE_IS_DOWN, NO_ROOM, RecordEncoder, Staging};
 use crate::errors::Refusal;
 
 /// Bytes of rows in a proposal, unless one row is larger.
@@ -124,6 +124,8 @@ impl BackupService {
     ) -> Result<Tally, Undone> {
         let header = RequestHeader::of(&work.context);
         let mut tally = Tally::default();
+        let keys = rows.iter().next().zip(rows.iter().last()).filter(|_| encoder.kind == Kind::Txn);
+        let keys = keys.map(|(first, last)| [first.key, last.key].map(base::codec::encode_bytes));
         while !rows.bytes().is_empty() {
             let mut writes = Writes::new();
             for row in
@@ -144,17 +146,33 @@ impl BackupService {
             self.regions.txn().imported(header.region_id, encoder.newest());
             outcome?;
         }
+        if let Some([first, last]) = keys {
+            self.regions.txn().report_import(&first, &last).await?;
+        }
         Ok(tally)
+    }
+
+    /// Raises a fence around the span's keys in the region.
+    pub(super) async fn fence(&self, work: Work, id: TimeStamp) -> Result<WorkResponse, Undone> {
+        let region = self.region_of(&work)?;
+        let range = work.layers.span.region_range(self.store().api_version());
+        let raised =
+            self.regions.txn().raise_fence(&work.context, range.intersect(&region.range), id);
+        Ok(WorkResponse { is_contended: !raised.await?, ..WorkResponse::default() })
     }
 
     pub(super) async fn ingest(
         &self,
         context: Context,
-        tables: &[SstMeta],
+        Tables { tables, fence }: &Tables,
     ) -> Result<WorkResponse, Undone> {
         let context = Context { replica_read: false, ..context };
-        let answer = self.import.take_in(context, tables).await.map_err(Refusal::Call)?;
-        Ok(WorkResponse { region_error: answer.error, ..WorkResponse::default() })
+        let fence = (*fence != 0).then_some(TimeStamp(*fence));
+        let answer = self.import.take_in_behind(fence, context, tables).await;
+        let error = answer.map_err(Refusal::Call)?.error;
+        let is_contended = error.as_ref().is_some_and(|error| error.message == FENCE_IS_DOWN);
+        let region_error = error.filter(|_| !is_contended);
+        Ok(WorkResponse { region_error, is_contended, ..WorkResponse::default() })
     }
 
     pub(super) async fn discard(&self, tables: &[SstMeta]) -> Result<WorkResponse, Undone> {

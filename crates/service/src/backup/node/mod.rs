@@ -3,13 +3,14 @@
 //! A task covers one page of one region, and the store remembers nothing of it. So a command can
 //! send any task again, to whichever store has the region by then.
 
-mod control;
 mod load;
 mod read;
+mod rights;
 
+pub(super) use self::rights::USERS_NEED_ROOT;
 use std::sync::Arc;
 
-use base::{Region, RegionId};
+use base::{Region, RegionId, TimeStamp};
 use proto::backup::backup_server::BackupServer;
 use proto::kvrpcpb::Context;
 use proto::pontoonpb::backups_server::{self, BackupsServer};
@@ -25,6 +26,7 @@ use super::format::{Archive, Cipher, Kind, Layer, Layers, Listed, Scope, Span, U
 use super::import::ImportService;
 use super::regions::{Backups, key_error_text};
 use super::storage;
+use crate::driver::control;
 use crate::driver::link::PlacementLink;
 use crate::errors::{Refusal, check_cluster};
 use crate::kv::txn::TxnService;
@@ -122,7 +124,7 @@ impl BackupService {
         let task = request.task.take().ok_or_else(|| refused("the task is of a later release"))?;
         let work = self.understand(request)?;
         let weight = match &task {
-            Task::Ingest(_) | Task::Discard(_) => 0,
+            Task::Ingest(_) | Task::Discard(_) | Task::Fence(_) => 0,
             Task::Read(read) if read.compares => 2 * PAGE_WEIGHT,
             _ if work.layers.layers.len() > 1 => 2 * PAGE_WEIGHT,
             Task::Load(_) => PAGE_WEIGHT + 1,
@@ -139,7 +141,8 @@ impl BackupService {
                 Ok(work.layers.check(work.horizon_s, check.has_keyspaces).await?.into_wire())
             }
             Task::Load(load) => self.load(work, load).await,
-            Task::Ingest(tables) => self.ingest(work.context, &tables.tables).await,
+            Task::Ingest(tables) => self.ingest(work.context, &tables).await,
+            Task::Fence(id) => self.fence(work, TimeStamp(id)).await,
             Task::Discard(tables) => self.discard(&tables.tables).await,
         }
     }
@@ -200,6 +203,7 @@ impl BackupService {
 #[tonic::async_trait]
 impl backups_server::Backups for BackupService {
     async fn work(&self, request: Request<WorkRequest>) -> Result<Response<WorkResponse>, Status> {
+        rights::check_work(&request)?;
         let mut answer = WorkResponse::default();
         match self.try_work(request.into_inner()).await {
             Ok(done) => answer = done,
@@ -219,6 +223,10 @@ impl backups_server::Backups for BackupService {
         &self,
         request: Request<ControlRequest>,
     ) -> Result<Response<ControlResponse>, Status> {
-        control::answer(self.link.host(), request.into_inner()).await.map(Response::new)
+        let (_, extensions, mut request) = request.into_parts();
+        let notice = rights::check_control(&extensions, &mut request)?;
+        let mut answer = control::answer(self.link.host(), request).await?;
+        answer.notices.extend(notice);
+        Ok(Response::new(answer))
     }
 }

@@ -87,8 +87,7 @@ impl BackupService {
         };
         let (api, span) = (self.store().api_version(), layers.span.clone());
         let kind = span.kind;
-        let end = if span.end.is_empty() { Bytes::new() } else { kind.region_key(api, &span.end) };
-        let range = KeyRange::new(kind.region_key(api, &span.start), end).intersect(&region.range);
+        let range = span.region_range(api).intersect(&region.range);
         let collector = Collector {
             page: Page::default(),
             rows: (!read.only_sums).then(Vec::new),

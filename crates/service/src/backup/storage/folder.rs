@@ -90,7 +90,13 @@ impl Storage for Folder {
     }
 
     fn delete<'a>(&'a self, name: &'a str) -> Answer<'a, ()> {
-        self.on_file(name, remove)
+        // As in a bucket, the folders in a name go with their last file.
+        let folders = name.matches('/').count();
+        self.on_file(name, move |disk, path| {
+            remove(disk, path)?;
+            path.ancestors().skip(1).take(folders).all(|folder| disk.remove_empty_dir(folder));
+            Ok(())
+        })
     }
 }
 

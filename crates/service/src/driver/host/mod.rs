@@ -8,6 +8,8 @@
 //!   the leadership is lost ──> None: every call answers "not leader"
 //! ```
 //!
+//! etcd's rows are not loaded: each replica keeps an index of them (`etcd_keys`).
+//!
 //! Writes take turns, so that a plan always sees what the one before it wrote. Nothing is answered
 //! that is not applied. Raft itself checks the leadership: a plan made in one term cannot be
 //! written in another. Timestamps alone come from memory, so they are given out under the lease of
@@ -15,12 +17,13 @@
 //! out larger ones before.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use base::lock::{Lock, Locked};
 use base::{ClusterId, Instant, KeyRange, RegionId, StoreId, Term, TimeStamp};
 use bytes::Bytes;
-use placement::etcd::{EtcdKeys, Prepared};
+use placement::etcd::{self, EtcdKeys};
 use placement::{Change, Placement, PlacementError, RowChanges, Settings, TsoWait};
 use proto::region_to_proto;
 use storage::engine::{Cf, Engine, EngineError, IterOptions};
@@ -28,19 +31,21 @@ use storage::keys;
 use store::{ReadRequest, RegionError, RegionReport, RequestHeader, ShardInput, Writes};
 use tokio::sync::watch;
 
+mod changes;
 mod etcd_keys;
 mod orders;
 mod parts;
 mod rules;
 #[cfg(test)]
 mod tests;
+mod users;
 
+pub use self::changes::LogStatuses;
+pub use self::users::{EditError, FOLLOW_WAIT};
+use crate::callers::TableCopy;
+use crate::driver::etcd_replica::{EtcdReplica, NoKeys};
 use crate::local::handle::StoreHandle;
 use crate::runtime::Runtime;
-
-/// A write of more rows than this is prepared before it is committed. So many are committed in less
-/// than a millisecond.
-const ROWS_UNPREPARED: usize = 64;
 
 /// So long a question may wait for the placement driver to begin, and then for what it must know:
 /// that the cluster is founded, where a region is led.
@@ -66,6 +71,9 @@ pub enum HostError {
     /// Its rows could not be read.
     #[error(transparent)]
     Engine(#[from] EngineError),
+    /// The index of etcd's keys could not be made.
+    #[error("{0}")]
+    Index(String),
 }
 
 /// A loaded placement driver and the term it may write in.
@@ -82,9 +90,14 @@ struct Shared {
     writes: Arc<tokio::sync::Mutex<()>>,
     leads: watch::Sender<bool>,
     reported: watch::Sender<()>,
-    keys_changed: watch::Sender<()>,
+    etcd: EtcdReplica,
+    /// Rows of etcd are proposed and not yet in the index here. A follower may have them already.
+    writes_keys: AtomicBool,
     settings: Settings,
     order_streams: orders::OrderStreams,
+    access: TableCopy,
+    followers: users::Followers,
+    changes: changes::Changes,
 }
 
 /// The exclusive right to plan and write.
@@ -98,14 +111,18 @@ impl PlacementHost {
     /// The home on this store. The placement driver does not run there yet.
     pub fn new(store: StoreHandle, settings: Settings) -> Self {
         Self(Arc::new(Shared {
+            etcd: EtcdReplica::new(store.clone()),
+            writes_keys: AtomicBool::new(false),
             store,
             led: Lock::new("placement driver", None),
             writes: Arc::default(),
             leads: watch::Sender::new(false),
             reported: watch::Sender::new(()),
-            keys_changed: watch::Sender::new(()),
             settings,
             order_streams: orders::OrderStreams::default(),
+            access: TableCopy::default(),
+            followers: users::Followers::default(),
+            changes: changes::Changes::default(),
         }))
     }
 
@@ -140,6 +157,11 @@ impl PlacementHost {
     /// The store of this node.
     pub fn store(&self) -> &StoreHandle {
         &self.0.store
+    }
+
+    /// This node's copy of the users and roles, wherever the placement driver runs.
+    pub fn access(&self) -> &TableCopy {
+        &self.0.access
     }
 
     /// Whether the placement driver runs here, and when that changes.
@@ -239,19 +261,6 @@ impl PlacementHost {
         let turn = self.turn().await?;
         let (term, planned) = self.read_in_term(plan)?;
         self.carry_out(turn, term, planned?).await
-    }
-
-    /// The same for etcd's keys. They change only in the turn of a write, so the plan is made on a
-    /// copy, and may take its time: the placement driver is not held up by it.
-    pub async fn write_keys<R>(
-        &self,
-        plan: impl FnOnce(&EtcdKeys) -> Change<R>,
-    ) -> Result<R, HostError> {
-        let turn = self.turn().await?;
-        let (term, keys) = self.read_in_term(Placement::etcd)?;
-        let change = plan(&keys);
-        drop(keys);
-        self.carry_out(turn, term, change).await
     }
 
     /// Returns when it is this write's turn.
@@ -374,48 +383,60 @@ impl PlacementHost {
     async fn write_rows(&self, rows: &RowChanges, term: Term) -> Result<(), HostError> {
         let led = self.led().as_ref().map(|led| (led.header, led.term));
         let (header, _) = led.filter(|(_, now)| *now == term).ok_or(NotPlacementLeader)?;
+        let is_of_etcd = |key: &[u8]| key.starts_with(etcd::rows::PREFIX);
+        let writing = rows.iter().any(|(key, _)| is_of_etcd(key)).then(|| self.writing_keys());
         let result = self.0.store.write(header, writes_of(rows), Some(term)).await;
         if matches!(result, Err(RegionError::Undetermined)) {
             self.leave(|led| led.term == term);
         }
         result?;
+        let keys = match writing {
+            Some(_) => Some(self.written_keys(term).await?),
+            None => None,
+        };
+        let rows = &rows.without(is_of_etcd);
         let mut rules = self.prepare_rules(rows).await?;
         let others = rules.as_ref().map(|_| rows.without(placement::is_row_of_rules));
         let rows = others.as_ref().unwrap_or(rows);
-        let prepared = self.prepare(rows);
-        {
-            let mut led = self.led();
-            let led = led.as_mut().filter(|led| led.term == term).ok_or(NotPlacementLeader)?;
-            if let Some(rules) = &mut rules {
-                led.placement.commit_rules(rules);
-            }
-            match &prepared {
-                Some(prepared) => led.placement.commit_prepared(rows, prepared),
-                None => led.placement.commit(rows),
-            }
+        let mut led = self.led();
+        let placement = led.as_mut().filter(|led| led.term == term).map(|led| &mut led.placement);
+        let placement = placement.ok_or(NotPlacementLeader)?;
+        if let Some(rules) = &mut rules {
+            placement.commit_rules(rules);
         }
-        if rows.change_keys() {
-            self.0.keys_changed.send_replace(());
+        if !rows.is_empty() || rules.is_some() {
+            placement.commit(rows);
         }
+        let before = keys.map(|keys| placement.etcd_follow(keys));
+        // The lock first: nobody waits while the old index goes.
+        drop(led);
+        drop(before);
         Ok(())
     }
 
-    /// Makes many rows ready while others go on asking the placement driver.
-    fn prepare(&self, rows: &RowChanges) -> Option<Prepared> {
-        let keys = (rows.len() > ROWS_UNPREPARED).then(|| self.read(Placement::etcd))?;
-        Some(keys.ok()?.prepare(rows))
-    }
-
     /// This node leads the system region in the report's term, and has applied everything before
-    /// it.
-    pub fn lead(&self, report: &RegionReport) -> Result<(), HostError> {
-        if self.led().as_ref().is_some_and(|led| led.term == report.term) {
+    /// it. Waits if the index of etcd's keys is still being made: GC must not miss TiDB's keys.
+    pub async fn lead(&self, report: &RegionReport) -> Result<(), HostError> {
+        if self.term() == Some(report.term) {
             return Ok(());
         }
+        match self.0.etcd.current().await {
+            Ok(keys) => self.lead_with(report, keys),
+            Err(NoKeys::Broken(reason)) => Err(HostError::Index(reason)),
+            // The replica has left since the report.
+            Err(NoKeys::Absent | NoKeys::Loading) => Ok(()),
+        }
+    }
+
+    pub(crate) fn lead_with(&self, report: &RegionReport, keys: EtcdKeys) -> Result<(), HostError> {
         // Without the lock: to read many rows takes long, and whoever asks meanwhile would hold up
         // a thread that serves others. There is one caller, so no other term begins here.
-        let rows = rows(&**self.0.store.engine(), &KeyRange::all())?;
+        let engine = &**self.0.store.engine();
+        let before = rows(engine, &KeyRange::new(Bytes::new(), etcd::rows::PREFIX))?;
+        let behind = rows(engine, &KeyRange::new(etcd::rows::END, Bytes::new()))?;
+        let rows = before.into_iter().chain(behind);
         let mut placement = Placement::load(self.cluster_id(), rows, self.now(), self.wall_ms())?;
+        drop(placement.etcd_follow(self.0.etcd.unpinned(keys)));
         placement.configure(self.0.settings.clone());
         let views = self.0.store.views().all();
         placement.recall(views.iter().map(|view| region_to_proto(&view.region)));
@@ -472,22 +493,6 @@ fn writes_of(rows: &RowChanges) -> Writes {
         }
     }
     writes
-}
-
-/// The last of the placement driver's rows in `range`, as far as the replica here has applied them.
-pub fn last_row(
-    engine: &dyn Engine,
-    range: &KeyRange,
-) -> Result<Option<(Bytes, Bytes)>, EngineError> {
-    let (start, end) = keys::data_range(RegionId::SYSTEM, range);
-    let snapshot = engine.snapshot();
-    let options = IterOptions::within(KeyRange::new(start, end));
-    let mut cursor = snapshot.iter(Cf::Default, options)?;
-    if !cursor.seek_to_last()? {
-        return Ok(None);
-    }
-    let key = keys::origin_key(cursor.key()).expect("the range has the prefix");
-    Ok(Some((Bytes::copy_from_slice(key), Bytes::copy_from_slice(cursor.value()))))
 }
 
 /// The placement driver's rows in `range`, as far as the replica here has applied them.

@@ -4,12 +4,13 @@
 use std::pin::pin;
 
 use futures_util::FutureExt;
-use placement::WINDOW_MS;
 use placement::etcd::EtcdWrite;
+use placement::{WINDOW_MS, no_etcd_keys};
 use proto::etcdserverpb::{
     DeleteRangeRequest, LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest,
 };
 use proto::pdpb;
+use store::{SystemChange, Write};
 
 use super::*;
 use crate::etcd::EtcdQueue;
@@ -70,7 +71,7 @@ async fn a_change_planned_in_one_term_is_not_written_in_another() {
     let mut planned = pin!(allocate(&host));
     assert!(planned.as_mut().now_or_never().is_none(), "what proposes it has not run yet");
     host.step_down();
-    host.lead(&report(7)).expect("there are no rows");
+    host.lead_with(&report(7), no_etcd_keys(CLUSTER)).expect("there are no rows");
     let outcome = tokio::time::timeout(AT_ONCE, planned).await;
     assert!(matches!(outcome, Ok(Err(HostError::NotLeader(_)))), "{outcome:?}");
     assert!(next().is_none(), "nothing was proposed");
@@ -81,6 +82,8 @@ async fn a_lease_has_its_whole_time_once_it_is_written() {
     let (host, next) = leading(5);
     let (desk, clerk) = EtcdQueue::open(host.clone());
     host.runtime().spawn(clerk);
+    let feed = host.store().views().system_feed();
+    feed.send([SystemChange::Whole(host.store().engine().snapshot())]);
     let grant = EtcdWrite::Grant(LeaseGrantRequest { ttl: 60, id: 1 });
     let mut granted = pin!(desk.write(grant));
     assert!(granted.as_mut().now_or_never().is_none(), "it is to be written");
@@ -88,10 +91,16 @@ async fn a_lease_has_its_whole_time_once_it_is_written() {
     let planned = host.now();
     while host.now() == planned {}
     let written = host.now();
+    feed.send(proposal.writes.iter().map(|write| match write {
+        Write::Put { key, value, .. } => {
+            SystemChange::Row(key.to_vec().into(), Some(value.to_vec().into()))
+        }
+        other => panic!("{other:?}"),
+    }));
     proposal.reply.answer(Ok(()));
     granted.await.expect("it is written");
     let request = LeaseTimeToLiveRequest { id: 1, keys: false };
-    let keys = desk.keys_soon().expect("it leads");
+    let keys = host.read(Placement::etcd).expect("it leads");
     assert_eq!(keys.time_to_live(&request, written).ttl, 60);
 }
 
@@ -105,9 +114,10 @@ fn held(host: &PlacementHost, hold: impl FnOnce(&mut Placement)) -> Duration {
     held.expect("it leads")
 }
 
-/// The shortest of some tries: a machine that does other things meanwhile only adds to it.
+/// The shortest of some tries: a machine that does other things meanwhile only adds to it. So
+/// does glibc's `malloc`, which sorts up to 10,000 freed chunks in a call until all are in bins.
 fn shortest(held: impl FnMut(u32) -> Duration) -> Duration {
-    (0..5).map(held).min().expect("there are tries")
+    (0..=200).map(held).min().expect("there are tries")
 }
 
 #[tokio::test]
@@ -118,34 +128,26 @@ async fn no_call_of_etcd_holds_up_the_placement_driver_for_long() {
         let key = format!("key/{i:06}").into();
         EtcdWrite::Put(PutRequest { key, value: "value".into(), ..Default::default() })
     };
-    let plan = |writes: &[EtcdWrite]| {
-        let keys = host.read(Placement::etcd).expect("it leads");
-        keys.plan(writes, host.now(), host.wall_ms()).rows
+    let written = |mut keys: EtcdKeys, writes: &[EtcdWrite]| {
+        let rows = keys.plan(writes, host.now(), host.wall_ms()).rows;
+        rows.iter().for_each(|(key, value)| keys.apply(key, value).expect("it was planned"));
+        keys
     };
-    for first in (0..KEYS).step_by(ROWS_UNPREPARED) {
-        let writes: Vec<_> = (first..KEYS.min(first + ROWS_UNPREPARED)).map(put).collect();
-        let rows = plan(&writes);
-        host.update(|placement| placement.commit(&rows)).expect("it leads");
-    }
-    let copy = shortest(|_| held(&host, |placement| drop(placement.etcd())));
-    let few = shortest(|_| {
-        let rows = plan(&(0..ROWS_UNPREPARED).map(put).collect::<Vec<_>>());
-        // A reader has a copy, so nothing can be changed in place.
-        let _reader = host.read(Placement::etcd).expect("it leads");
-        held(&host, |placement| placement.commit(&rows))
-    });
-
+    let puts: Vec<_> = (0..KEYS).map(put).collect();
+    let full = puts.chunks(1_000).fold(no_etcd_keys(CLUSTER), written);
     let all = DeleteRangeRequest { key: "key/".into(), range_end: "key0".into(), prev_kv: false };
-    let many = plan(&[EtcdWrite::DeleteRange(all)]);
-    assert_eq!(many.len(), KEYS);
-    let prepared = host.read(Placement::etcd).expect("it leads").prepare(&many);
-    let many = held(&host, |placement| placement.commit_prepared(&many, &prepared));
-    assert_eq!(host.read(|placement| placement.etcd().size().keys), Ok(0));
-    println!("a copy {copy:?}, {ROWS_UNPREPARED} rows {few:?}, {KEYS} rows {many:?}");
+    let empty = written(full.clone(), &[EtcdWrite::DeleteRange(all)]);
+
+    let copy = shortest(|_| held(&host, |placement| drop(placement.etcd())));
+    let mut before = Vec::new();
+    let follow = shortest(|round| {
+        let keys = if round % 2 == 1 { full.clone() } else { empty.clone() };
+        held(&host, |placement| before.push(placement.etcd_follow(keys)))
+    });
+    assert_eq!(host.read(|placement| placement.etcd().size().events), Ok(2 * KEYS));
+    println!("a copy {copy:?}, the deletion of {KEYS} keys {follow:?}");
     // Without optimization, and on a busy machine.
-    assert!(copy < Duration::from_millis(1), "{copy:?}");
-    assert!(few < Duration::from_millis(50), "{few:?}");
-    assert!(many < Duration::from_millis(10), "{many:?}");
+    assert!(copy.max(follow) < Duration::from_millis(1), "{copy:?}, {follow:?}");
 }
 
 #[tokio::test]

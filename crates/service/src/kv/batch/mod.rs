@@ -1,7 +1,7 @@
 //! `BatchCommands`: many requests in one message, answers in any order. Fast clients use no other.
 //!
 //! ```text
-//!   message ─┬─ gets ─── lease, cache, lease again ─────────────────────────► answers at once
+//!   message ─┬─ gets, point plans ─── lease, cache, lease again ────────────► answers at once
 //!            ├─ puts, deletes ─── joined by region ─── proposal ─── applied ──┐
 //!            └─ others, and what the cache does not have ─── a task each ─────┤
 //!                                                                             ▼
@@ -24,6 +24,7 @@ mod health;
 mod large;
 mod misses;
 mod ready;
+mod restricted;
 mod transactions;
 
 use std::future::Future;
@@ -50,9 +51,11 @@ pub(crate) use self::health::Health;
 use self::large::LargeMessages;
 use self::misses::{MISSED_TOGETHER, Misses};
 use self::ready::Ready;
+use crate::callers::Caller;
 use crate::errors::Refusal;
+use crate::kv::judge::Doubter;
 use crate::kv::raw::{RawService, Write, WriteGroup, WriteKind};
-use crate::kv::txn::{Job, TxnService};
+use crate::kv::txn::{Asked, Job, TxnService};
 use crate::memory::{AdmissionSlot, COUNTED_BYTES, MemoryBudget, Unsent};
 use crate::metrics::calls::Awaited;
 use crate::runtime::Runtime;
@@ -74,6 +77,9 @@ pub(crate) struct Batch {
     txn: TxnService,
     /// The service as a trait object, for dispatching calls by name.
     service: Arc<dyn Tikv>,
+    /// `None`: the stream comes from this process.
+    caller: Option<Caller>,
+    doubter: Doubter,
     health: Health,
     /// When a message told of the store's health last; `None`: the next one does.
     told: Option<Instant>,
@@ -90,6 +96,8 @@ pub(crate) struct Batch {
     jobs: Vec<Job>,
     /// Transactional gets of the current message.
     gets: Vec<(u64, kvrpcpb::GetRequest)>,
+    /// Point plans of the current message.
+    plans: Vec<Asked>,
     /// Pending requests, tracked for metrics.
     awaited: Awaited,
     large: LargeMessages,
@@ -128,17 +136,20 @@ impl Batch {
     /// A stream that hands commands which are not joined to `service`.
     pub(crate) fn new(
         raw: RawService,
-        txn: TxnService,
+        doubter: Doubter,
         service: Arc<dyn Tikv>,
         health: Health,
         admitted: AdmissionSlot,
+        caller: Option<Caller>,
     ) -> Self {
         let (sender, done) = mpsc::unbounded_channel();
         let queue = Arc::new(Queue { sender, memory: raw.store().memory().clone() });
         Self {
             raw,
-            txn,
+            txn: doubter.txn.clone(),
             service,
+            caller,
+            doubter,
             health,
             told: None,
             queue,
@@ -148,6 +159,7 @@ impl Batch {
             failed: false,
             jobs: Vec::new(),
             gets: Vec::new(),
+            plans: Vec::new(),
             awaited: Awaited::default(),
             large: LargeMessages::new(admitted),
             misses: Misses::default(),
@@ -291,9 +303,13 @@ impl Batch {
         }
         self.ready.reserve(requests.len());
         let mut sorted = Sorted::default();
+        let restriction = self.caller.as_ref().and_then(Caller::restriction);
         for (at, (id, request)) in request_ids.into_iter().zip(requests).enumerate() {
             match (request.cmd, left_out.next_if(|left_out| left_out.command == at)) {
-                (Some(command), None) => self.sort(id, command, &mut sorted)?,
+                (Some(command), None) => match &restriction {
+                    None => self.sort(id, command, &mut sorted)?,
+                    Some(grant) => self.judge_and_sort(id, command, grant, &mut sorted)?,
+                },
                 (Some(command), Some(left_out)) => {
                     self.ready.push(id, large::refusal(command, left_out));
                 }
@@ -305,6 +321,7 @@ impl Batch {
         }
         self.answer_raw_gets(sorted.reads)?;
         self.txn.begin_all(std::mem::take(&mut self.jobs));
+        self.answer_plans();
         self.answer_txn_gets()
     }
 
@@ -322,7 +339,9 @@ impl Batch {
             Command::RawDelete(request) if !request.for_cas => {
                 self.join(id, WriteKind::Delete, raw.delete_write(request), sorted)?;
             }
-            Command::RawBatchDelete(request) if !request.for_cas => {
+            Command::RawBatchDelete(request)
+                if !request.for_cas && raw.may_join(request.keys.len()) =>
+            {
                 self.join(id, WriteKind::BatchDelete, raw.batch_delete_write(request), sorted)?;
             }
             other => self.start(id, other),
@@ -352,6 +371,7 @@ impl Batch {
         let txn = self.txn.clone();
         match command {
             Command::Get(r) => self.gets.push((id, r)),
+            Command::Coprocessor(r) if TxnService::is_point_plan(&r) => self.plans.push((id, r)),
             Command::Prewrite(r) => self.run(id, txn.prewrite(r), Answer::Prewrite),
             Command::Commit(r) => self.run(id, txn.commit(r), Answer::Commit),
             Command::PessimisticLock(r) => {
@@ -369,7 +389,6 @@ impl Batch {
                 self.run(id, txn.batch_rollback(r), Answer::BatchRollback);
             }
             Command::Flush(r) => self.run(id, txn.flush(r), Answer::Flush),
-            Command::DeleteRange(r) => self.run(id, txn.delete_range(r), Answer::DeleteRange),
             Command::GetHealthFeedback(_) => {
                 self.told = None;
                 self.ready.push(id, Some(Answer::GetHealthFeedback(self.health.answer())));
@@ -386,12 +405,19 @@ impl Batch {
                 let service = self.service.clone();
                 self.later(id, async move { call(&*service, request).await });
             }
-            Err(OtherCommand::Empty(request)) => self.answer_empty(id, request),
-            Err(OtherCommand::BroadcastTxnStatus(_)) => {
+            Err(other) => self.answer_other(id, other),
+        }
+    }
+
+    /// Answers a command that goes to no region, and names no key.
+    fn answer_other(&mut self, id: u64, command: OtherCommand) {
+        match command {
+            OtherCommand::Empty(request) => self.answer_empty(id, request),
+            OtherCommand::BroadcastTxnStatus(_) => {
                 let answer = Answer::BroadcastTxnStatus(kvrpcpb::BroadcastTxnStatusResponse {});
                 self.ready.push(id, Some(answer));
             }
-            Err(OtherCommand::Import(_)) => {
+            OtherCommand::Import(_) => {
                 let error = "KvImport is not served".to_owned();
                 let answer = kvrpcpb::ImportResponse { error, ..Default::default() };
                 self.ready.push(id, Some(Answer::Import(answer)));
@@ -436,10 +462,10 @@ impl Batch {
         sorted: &mut Sorted,
     ) -> Result<(), Refusal> {
         if let Some(group) = sorted.writes.iter_mut().find(|group| group.takes(write)) {
-            return Ok(group.join(id, kind, write)?);
+            return Ok(group.join(&self.raw, id, kind, write)?);
         }
         let mut group = WriteGroup::open(&self.raw, &write.target)?;
-        group.join(id, kind, write)?;
+        group.join(&self.raw, id, kind, write)?;
         sorted.writes.push(group);
         Ok(())
     }

@@ -1,7 +1,8 @@
 //! The transactional commands of a message: those of one region go to the scheduler together, and
-//! gets are answered together.
+//! gets and point plans are answered together.
 
 use proto::calls::ReplyFields;
+use proto::tikvpb::batch_commands_request::request::Cmd as Command;
 use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
 use tonic::Status;
 
@@ -20,6 +21,17 @@ impl Batch {
         let owed = self.owe(id);
         let done = move |response: Result<R, Status>| owed.answer(response.map(answer));
         self.jobs.extend(self.txn.job(prepared, done));
+    }
+
+    /// Answers point plans that need not wait, and sets the others going.
+    pub(super) fn answer_plans(&mut self) {
+        if self.plans.is_empty() {
+            return;
+        }
+        let answer = |id, answer| self.ready.push(id, Some(Answer::Coprocessor(answer)));
+        for (id, alone) in self.txn.plans_together(std::mem::take(&mut self.plans), answer) {
+            self.call(id, Command::Coprocessor(alone));
+        }
     }
 
     /// Answers transactional gets that need not wait, and sets the others going.

@@ -10,8 +10,8 @@ use proto::kvrpcpb;
 use proto::tikvpb::batch_commands_response::response::Cmd;
 use store::{ReadFrom, RegionError, RegionView, ReplyTo, RequestHeader, WriteResult, Writes};
 use tonic::Status;
-use txn::Mutation;
 use txn::raw::{CompareAndSwap, Writer};
+use txn::{ApiVersion, Mutation, changes};
 
 use super::{RawService, replies};
 use crate::errors::{Refusal, to_response};
@@ -19,6 +19,9 @@ use crate::kv::pool::to_the_end;
 use crate::kv::request::{GROUP_BYTES_MAX, Target, add, encoded_size};
 
 const _: () = assert!(2 * GROUP_BYTES_MAX <= RAFT_ENTRY_SIZE_MAX);
+
+/// The marks of so many keys fit a proposal, beside a full group.
+const MARKS_MAX: usize = 256;
 
 /// A write whose keys were not yet compared with any region.
 pub(crate) struct Write {
@@ -35,6 +38,25 @@ impl Write {
 impl RawService {
     fn writer(&self) -> Writer {
         Writer { api: self.store.api_version(), now_s: self.store.runtime().unix_seconds() }
+    }
+
+    /// The marks by which a changefeed learns later of the deletions among `mutations`.
+    fn marks(&self, mutations: &[Mutation]) -> Vec<Mutation> {
+        if self.api() != ApiVersion::V2 {
+            return Vec::new();
+        }
+        let deleted = mutations.iter().filter(|it| matches!(it, Mutation::Delete { .. }));
+        let mut deleted = deleted.filter_map(key).peekable();
+        if deleted.peek().is_none() {
+            return Vec::new();
+        }
+        let now_s = self.store.runtime().unix_seconds().max(self.store.gc().state().told_s());
+        deleted.map(|key| changes::raw::mark(key, now_s)).collect()
+    }
+
+    /// Whether the deletion of so many keys may join a group.
+    pub(crate) fn may_join(&self, keys: usize) -> bool {
+        keys <= MARKS_MAX || self.api() != ApiVersion::V2
     }
 
     /// The write for a `RawPut`.
@@ -215,7 +237,17 @@ impl RawService {
         term: Option<Term>,
     ) -> Result<(), Refusal> {
         let view = self.store.views().route(&target.header)?;
-        let Some(writes) = encode(&view, target, mutations)? else { return Ok(()) };
+        let Some(mut writes) = encode(&view, target, mutations)? else { return Ok(()) };
+        let mut marks = self.marks(mutations);
+        // A mark without its deletion does no harm, so the marks of a large batch go first.
+        if marks.len() > MARKS_MAX {
+            for some in std::mem::take(&mut marks).chunks(2 * MARKS_MAX) {
+                let mut ahead = Writes::new();
+                add_marks(&mut ahead, some);
+                self.store.write(target.header, ahead, term).await?;
+            }
+        }
+        add_marks(&mut writes, &marks);
         Ok(self.store.write(target.header, writes, term).await?)
     }
 }
@@ -224,6 +256,15 @@ fn key(mutation: &Mutation) -> Option<&[u8]> {
     match mutation {
         Mutation::Put { key, .. } | Mutation::Delete { key, .. } => Some(key),
         Mutation::DeleteRange { .. } => None,
+    }
+}
+
+/// A full disk admits deletions, with their marks too.
+fn add_marks(writes: &mut Writes, marks: &[Mutation]) {
+    let only_deletes = writes.only_delete();
+    marks.iter().for_each(|mark| add(writes, mark));
+    if only_deletes {
+        writes.count_as_deletions();
     }
 }
 
@@ -289,6 +330,8 @@ pub(crate) struct WriteGroup {
     /// then.
     view: Arc<RegionView>,
     writes: Writes,
+    /// Of the deletions among the writes, with their encoded size.
+    marks: (Vec<Mutation>, usize),
     /// A full disk refuses puts, so deletions must not share a proposal with them.
     is_disk_full: bool,
     waiting: Vec<(u64, WriteKind)>,
@@ -304,13 +347,13 @@ impl WriteGroup {
             writes.allow_on_full_disk();
         }
         let is_disk_full = service.store.views().full_disk_of(header.region_id).is_some();
-        Ok(Self { header, view, writes, is_disk_full, waiting: Vec::new() })
+        Ok(Self { header, view, writes, marks: (Vec::new(), 0), is_disk_full, waiting: Vec::new() })
     }
 
     /// Whether `write` may join: it goes to the same region, and all together are not too much for
     /// one proposal.
     pub(crate) fn takes(&self, write: &Write) -> bool {
-        let size = self.writes.byte_size() + encoded_size(&write.mutations);
+        let size = self.writes.byte_size() + self.marks.1 + encoded_size(&write.mutations);
         self.header == write.target.header
             && self.writes.allowed_on_full_disk() == write.target.allowed_on_full_disk
             && (!self.is_disk_full || self.writes.only_delete() == write.only_deletes())
@@ -321,12 +364,16 @@ impl WriteGroup {
     /// touched.
     pub(crate) fn join(
         &mut self,
+        service: &RawService,
         id: u64,
         kind: WriteKind,
         write: &Write,
     ) -> Result<(), RegionError> {
         check_keys(&self.view, &write.mutations)?;
         write.mutations.iter().for_each(|mutation| add(&mut self.writes, mutation));
+        let marks = service.marks(&write.mutations);
+        self.marks.1 += encoded_size(&marks);
+        self.marks.0.extend(marks);
         self.waiting.push((id, kind));
         Ok(())
     }
@@ -342,10 +389,11 @@ impl WriteGroup {
         service: &RawService,
         done: impl FnOnce(Vec<(u64, WriteKind)>, WriteResult) + Send + 'static,
     ) {
-        let Self { header, writes, waiting, .. } = self;
+        let Self { header, mut writes, marks, waiting, .. } = self;
         if writes.is_empty() {
             return done(waiting, Ok(()));
         }
+        add_marks(&mut writes, &marks.0);
         let store = service.store.clone();
         let write = store.metrics().propose(header.region_id, store.runtime().now());
         let reply = ReplyTo::new(move |result| {

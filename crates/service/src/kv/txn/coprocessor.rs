@@ -2,15 +2,18 @@
 //! evaluates a plan; this module supplies the rows, as of the plan's timestamp.
 //!
 //! A request may have tasks for other regions of this store: each is a request of its own. Plans
-//! that read a few single keys begin on the caller's thread, and move to the pool as soon as they
-//! need much time or memory (`limits`). Other plans run on the pool.
+//! that read a few single keys begin on the caller's thread, those of a message `together`, and
+//! move to the pool as soon as they need much time or memory (`limits`). Other plans run on the
+//! pool.
 
 #[cfg(test)]
 mod figures;
 mod limits;
+mod neighbours;
 mod pairs;
 #[cfg(test)]
 mod tests;
+mod together;
 mod turns;
 
 use std::collections::BTreeMap;
@@ -19,9 +22,8 @@ use std::time::Duration;
 
 use base::{Instant, KeyRange, Region, TimeStamp, codec};
 use bytes::Bytes;
-use coprocessor::{Answer, Error, Surroundings};
+use coprocessor::{Answer, Error, Plans, Surroundings};
 use futures_util::future::{join, join_all};
-use jiff::tz::TimeZone;
 use proto::coprocessor as wire;
 use proto::kvrpcpb::{Context, ScanDetailV2};
 use store::{Purpose, last_applied};
@@ -30,7 +32,9 @@ use txn::mvcc::{Isolation, ReadOptions, Reader};
 use txn::{NoRoom, TxnError};
 
 use self::limits::{PlanLimits, Thread, weigh};
-use self::pairs::Pairs;
+use self::neighbours::Neighbours;
+use self::pairs::{Pairs, Reading};
+pub(crate) use self::together::Asked;
 pub(super) use self::turns::Turns;
 use super::reads::{INLINE_KEYS_MAX, ReadKeys};
 use super::source::Source;
@@ -50,7 +54,6 @@ const KEYSPACE_PREFIX: usize = 4;
 /// A plan over ranges of a region.
 #[derive(Clone)]
 struct Plan {
-    context: Context,
     tp: i64,
     start_ts: u64,
     request: coprocessor::Request,
@@ -58,9 +61,9 @@ struct Plan {
     kept_version: Option<u64>,
     /// The common prefix of the plan's keys, before the table.
     prefix: Bytes,
-    /// Nanoseconds since 1970, and the time zone of the node.
-    clock: fn() -> i64,
-    zone: TimeZone,
+    /// The ranges are a few single keys.
+    is_little: bool,
+    surroundings: Surroundings,
 }
 
 impl TxnService {
@@ -81,14 +84,14 @@ impl TxnService {
                 peer: task.peer,
                 ..context.clone()
             };
-            let plan = plan(context, &request, &task.ranges);
-            async move { (task.task_id, self.run_task(plan, room).await) }
+            let plan = self.plan(&request, &task.ranges);
+            async move { (task.task_id, self.run_task(&context, plan, room).await) }
         });
         let kept_version = request.is_cache_enabled.then_some(request.cache_if_match_version);
-        let main = plan(context.clone(), &request, &request.ranges);
+        let main = self.plan(&request, &request.ranges);
         let main = main.map(|plan| Plan { kept_version, ..plan });
         let others = join_all(others.collect::<Vec<_>>());
-        let (main, others) = join(self.run_plan(main), others).await;
+        let (main, others) = join(self.run_plan(&context, main), others).await;
         let mut response = response(main)?;
         for (task_id, outcome) in others {
             let task = self::response(outcome)?;
@@ -109,34 +112,31 @@ impl TxnService {
     /// A client sends a task that was refused again, as a request of its own.
     async fn run_task(
         &self,
+        context: &Context,
         plan: Result<Plan, String>,
         room: &AtomicU64,
     ) -> Result<wire::Response, Refusal> {
-        let response = self.run_plan(plan).await?;
+        let response = self.run_plan(context, plan).await?;
         let take = |left: u64| left.checked_sub(response.data.len() as u64);
         room.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).map_err(|_| NoRoom::Busy)?;
         Ok(response)
     }
 
-    async fn run_plan(&self, plan: Result<Plan, String>) -> Result<wire::Response, Refusal> {
+    async fn run_plan(
+        &self,
+        context: &Context,
+        plan: Result<Plan, String>,
+    ) -> Result<wire::Response, Refusal> {
         let plan = plan.map_err(Refusal::Text)?;
-        let is_little = reads_few_keys(&plan.request.ranges);
-        let (clock, zone) = (self.runtime().wall_clock(), self.runtime().time_zone());
-        let plan = Plan { clock, zone, ..plan };
         let ts = TimeStamp(plan.start_ts);
-        let mut target = self.read_target(&plan.context, ts)?;
+        let mut target = self.read_target(context, ts)?;
         target.deadline = Some(target.deadline.unwrap_or(target.began + TIME_MAX));
         if plan.tp == coprocessor::requests::CHECKSUM {
             // Those who flash a region back look at its checksum meanwhile.
             target.header.purpose = Purpose::ReadAt(TimeStamp(0));
         }
-        let mut read = self.requests().read_options(&plan.context, ts.0);
-        let whole = |range: &KeyRange| {
-            let start = joined(&plan.prefix, &range.start);
-            let end = joined(&plan.prefix, &range.end);
-            self.requests().range(&plan.context, &start, &end)
-        };
-        let ranges = plan.request.ranges.iter().map(whole).collect::<Result<Vec<_>, _>>()?;
+        let mut read = self.requests().read_options(context, ts.0);
+        let ranges = self.region_ranges(&plan, context)?;
         let guard = self.guard(&target, &mut read, &ReadKeys::Ranges(&ranges)).await?;
         check_ranges(&ranges, guard.region())?;
         let kept = read.clone();
@@ -150,67 +150,111 @@ impl TxnService {
         }
         let prefix = plan.prefix.clone();
         let data = Source::new(&target, guard, BTreeMap::new())?;
-        let at_once = |reader: &mut Reader<'_>| run(reader, &read, &plan, &Thread::Network);
-        let outcome = match (is_little && !target.is_low).then(|| data.read_now(at_once)).flatten()
-        {
-            Some(outcome) => outcome?,
-            None => {
-                let pool = Thread::Pool(Some((self.shared.turns.clone(), self.runtime().clone())));
-                data.read_later(move |reader| run(reader, &read, &plan, &pool)).await?
-            }
-        };
-        let keys = outcome.answer.as_ref().ok();
-        let pairs = keys.map(|answer| answer.pairs);
-        self.store().metrics().plan(kind, target.began, started, self.now(), pairs);
-        self.store().metrics().steps(keys.map_or(&[][..], |answer| &answer.steps[..]));
+        let outcome = self.run_on_fitting_thread(data, target, read, plan).await?;
+        let times = (started, self.now());
+        self.count_plan(kind, &target, times, &outcome);
         self.check_safe_point(&kept, &ReadKeys::Ranges(&ranges))?;
         let answer = outcome.answer.map_err(|error| Refusal::Text(error.to_string()))?;
         let can_be_cached = version.is_some() && outcome.is_steady && answer.can_be_kept;
-        let response = answered(answer, &prefix, &target, (started, self.now()));
+        let response = answered(answer, outcome.seen, &prefix, &target, times);
         let cache_last_version = version.unwrap_or_default();
         Ok(wire::Response { can_be_cached, cache_last_version, ..response })
     }
+
+    /// Runs a plan on the caller's thread if that is enough, else on the pool.
+    async fn run_on_fitting_thread(
+        &self,
+        data: Source,
+        target: Target,
+        read: ReadOptions,
+        plan: Plan,
+    ) -> Result<Outcome, Refusal> {
+        let at_once = |reader: &mut Reader<'_>| {
+            run(reader, &read, &plan, &Thread::Network, &mut Plans::default(), None)
+        };
+        if let Some(outcome) =
+            (plan.is_little && !target.is_low).then(|| data.read_now(at_once)).flatten()
+        {
+            return outcome;
+        }
+        let turns = self.shared.turns.with_priority(target.priority);
+        let pool = Thread::Pool(Some((turns, self.runtime().clone())));
+        let service = self.clone();
+        let later = move |reader: &mut Reader<'_>| {
+            let neighbours = Neighbours { service: &service, target: &target, read: &read };
+            run(reader, &read, &plan, &pool, &mut Plans::default(), Some(neighbours))
+        };
+        data.read_later(later).await
+    }
+
+    fn count_plan(&self, kind: i64, target: &Target, times: (Instant, Instant), outcome: &Outcome) {
+        let answer = outcome.answer.as_ref().ok();
+        let pairs = answer.map(|_| outcome.seen.processed_versions);
+        self.store().metering().read(target.account, outcome.seen.processed_versions);
+        self.store().metrics().plan(kind, target.began, times.0, times.1, pairs);
+        self.store().metrics().steps(answer.map_or(&[][..], |answer| &answer.steps[..]));
+    }
+
+    /// The ranges of a plan in region form.
+    fn region_ranges(&self, plan: &Plan, context: &Context) -> Result<Vec<KeyRange>, Refusal> {
+        let whole = |range: &KeyRange| {
+            let start = joined(&plan.prefix, &range.start);
+            let end = joined(&plan.prefix, &range.end);
+            self.requests().range(context, &start, &end)
+        };
+        Ok(plan.request.ranges.iter().map(whole).collect::<Result<_, _>>()?)
+    }
+
+    /// The plan of a request over these ranges. An error is a text for the client.
+    fn plan(&self, request: &wire::Request, ranges: &[wire::KeyRange]) -> Result<Plan, String> {
+        coprocessor::check_type(request.tp).map_err(|error| error.to_string())?;
+        let is_little = reads_few_keys(ranges);
+        let (prefix, ranges) =
+            table_ranges(ranges).ok_or("a range of a request is not one of a table")?;
+        let start_ts = match request.start_ts {
+            // Decoded here, on the caller's thread and outside the budget.
+            0 if weigh(request.tp, &request.data, LARGE_BYTES) > LARGE_BYTES => {
+                return Err("a large plan needs its timestamp in the request".to_owned());
+            }
+            0 => coprocessor::start_ts(request.tp, &request.data),
+            start_ts => start_ts,
+        };
+        let clock = self.runtime().wall_clock();
+        let zone = self.runtime().time_zone();
+        Ok(Plan {
+            tp: request.tp,
+            start_ts,
+            request: coprocessor::Request {
+                data: request.data.clone(),
+                ranges,
+                page: request.paging_size,
+                page_bytes: request.paging_size_bytes,
+                keys_max: Some(request.max_keys_read).filter(|keys| *keys > 0),
+            },
+            kept_version: None,
+            prefix,
+            is_little,
+            surroundings: Surroundings { clock, zone, seed: clock() as u64 },
+        })
+    }
 }
 
-/// The plan of a request over these ranges. An error is a text for the client.
-fn plan(
-    context: Context,
-    request: &wire::Request,
-    ranges: &[wire::KeyRange],
-) -> Result<Plan, String> {
-    coprocessor::check_type(request.tp).map_err(|error| error.to_string())?;
+/// The common prefix of the ranges before their table, and the ranges without that prefix.
+fn table_ranges(ranges: &[wire::KeyRange]) -> Option<(Bytes, Vec<KeyRange>)> {
+    /// Bytes of `t` and the table's id.
+    const TABLE: usize = 9;
     let has_prefix = ranges.iter().all(|range| range.start.first() == Some(&b'x'));
     let length = if has_prefix && !ranges.is_empty() { KEYSPACE_PREFIX } else { 0 };
     let prefix = ranges.first().and_then(|range| range.start.get(..length)).unwrap_or_default();
-    let prefix = Bytes::copy_from_slice(prefix);
+    let bound = |key: &Bytes| {
+        let own = key.starts_with(prefix).then(|| key.slice(prefix.len()..));
+        own.filter(|own| own.len() >= TABLE && own[0] == b't')
+    };
     let own = |range: &wire::KeyRange| {
-        let bound = |key: &Bytes| key.starts_with(&prefix).then(|| key.slice(prefix.len()..));
-        let bounds = bound(&range.start).zip(bound(&range.end));
-        let range = bounds.map(|(start, end)| KeyRange { start, end });
-        /// Bytes of `t` and the table's id.
-        const TABLE: usize = 9;
-        let is_table = |key: &Bytes| key.len() >= TABLE && key[0] == b't';
-        range.filter(|range| is_table(&range.start) && is_table(&range.end) && !range.is_empty())
+        let range = KeyRange { start: bound(&range.start)?, end: bound(&range.end)? };
+        (!range.is_empty()).then_some(range)
     };
-    let ranges = ranges.iter().map(own).collect::<Option<Vec<_>>>();
-    let ranges = ranges.ok_or("a range of a request is not one of a table")?;
-    let start_ts = match request.start_ts {
-        // Decoded here, on the caller's thread and outside the budget.
-        0 if weigh(request.tp, &request.data, LARGE_BYTES) > LARGE_BYTES => {
-            return Err("a large plan needs its timestamp in the request".to_owned());
-        }
-        0 => coprocessor::start_ts(request.tp, &request.data),
-        start_ts => start_ts,
-    };
-    let keys_max = Some(request.max_keys_read).filter(|keys| *keys > 0);
-    let data = request.data.clone();
-    let page = request.paging_size;
-    let page_bytes = request.paging_size_bytes;
-    let own = coprocessor::Request { data, ranges, page, page_bytes, keys_max };
-    let tp = request.tp;
-    let kept_version = None;
-    let (request, clock, zone) = (own, || 0, TimeZone::UTC);
-    Ok(Plan { context, tp, start_ts, request, kept_version, prefix, clock, zone })
+    Some((Bytes::copy_from_slice(prefix), ranges.iter().map(own).collect::<Option<_>>()?))
 }
 
 fn joined(prefix: &Bytes, key: &Bytes) -> Bytes {
@@ -235,81 +279,80 @@ fn check_ranges(ranges: &[KeyRange], region: &Region) -> Result<(), Refusal> {
     }
 }
 
-/// Whether the ranges are a few single keys.
-fn reads_few_keys(ranges: &[KeyRange]) -> bool {
-    let is_key = |range: &KeyRange| range.end.strip_suffix(&[0]) == Some(&range.start[..]);
+/// Whether the ranges are a few single keys, or look so: the plan knows whether an index is unique.
+fn reads_few_keys(ranges: &[wire::KeyRange]) -> bool {
+    let is_key = |wire::KeyRange { start, end }: &wire::KeyRange| {
+        end.strip_suffix(&[0]) == Some(start) || coprocessor::is_prefix_range(start, end)
+    };
     ranges.len() <= INLINE_KEYS_MAX && ranges.iter().all(is_key)
 }
 
 /// The result of a plan.
 struct Outcome {
     answer: Result<Answer, Error>,
+    seen: ScanDetailV2,
     /// There was no lock and no version above the read: later reads of the same data see the same.
     is_steady: bool,
 }
 
-/// Runs a plan. Locks are looked for when it is known how far it read: one that is in the way ends
-/// it, and for a value that is still in a lock it is run again.
+/// Runs a plan. Locks in its ranges are looked for when it is known how far it read: one that is in
+/// the way ends it, and for a value that is still in a lock it is run again.
 fn run(
     reader: &mut Reader<'_>,
     read: &ReadOptions,
     plan: &Plan,
     thread: &Thread,
+    plans: &mut Plans,
+    neighbours: Option<Neighbours<'_>>,
 ) -> Result<Outcome, TxnError> {
     let limits = &PlanLimits::new(reader, thread, plan)?;
-    let with_locks = read.isolation == Isolation::RcCheckTs;
-    let (mut outcome, passed) = attempt(reader, read, plan, limits, with_locks)?;
+    let pairs = Pairs::new(
+        reader.rows(read, read.isolation == Isolation::RcCheckTs),
+        plan,
+        limits,
+        neighbours,
+    );
+    let (answer, Reading { passed, seen, meets_newer }) = attempt(pairs, plan, limits, plans)?;
     if read.isolation != Isolation::Snapshot {
-        outcome.is_steady = false;
-        return Ok(outcome);
+        return Ok(Outcome { answer, seen, is_steady: false });
     }
+    let mut is_steady = !meets_newer;
     for range in &passed {
         if reader.scan_locks(range, 1, |_, _| true)?.locks.is_empty() {
             continue;
         }
-        outcome.is_steady = false;
+        is_steady = false;
         if reader.takes_from_locks(range, read)? {
-            let (outcome, _) = attempt(reader, read, plan, limits, true)?;
-            return Ok(Outcome { is_steady: false, ..outcome });
+            let pairs = Pairs::new(reader.rows(read, true), plan, limits, neighbours);
+            let (answer, Reading { seen, .. }) = attempt(pairs, plan, limits, plans)?;
+            return Ok(Outcome { answer, seen, is_steady });
         }
     }
-    Ok(outcome)
+    Ok(Outcome { answer, seen, is_steady })
 }
 
-/// Runs a plan once. Returns the ranges that it read too, in region form.
-fn attempt<'a>(
-    reader: &mut Reader<'a>,
-    read: &ReadOptions,
-    plan: &Plan,
-    limits: &PlanLimits<'a>,
-    with_locks: bool,
-) -> Result<(Outcome, Vec<KeyRange>), TxnError> {
-    let rows = reader.rows(read, with_locks);
-    let mut pairs = Pairs::new(rows, &plan.prefix, limits);
-    let clock = plan.clock;
-    let surroundings = Surroundings { clock, zone: plan.zone.clone(), seed: clock() as u64 };
-    let answer =
-        coprocessor::serve_within(plan.tp, &plan.request, &mut pairs, &surroundings, limits);
-    match limits.take_reason() {
-        Some(reason) => Err(reason),
-        None => {
-            let is_steady = !pairs.rows.meets_newer();
-            Ok((Outcome { answer, is_steady }, pairs.passed()))
-        }
-    }
+/// Runs a plan once.
+fn attempt(
+    mut pairs: Pairs<'_, '_>,
+    Plan { tp, request, surroundings, .. }: &Plan,
+    limits: &PlanLimits<'_>,
+    plans: &mut Plans,
+) -> Result<(Result<Answer, Error>, Reading), TxnError> {
+    let answer = match *tp {
+        coprocessor::requests::SELECT => plans.select(request, &mut pairs, surroundings, limits),
+        tp => coprocessor::serve_within(tp, request, &mut pairs, surroundings, limits),
+    };
+    let reading = pairs.finish();
+    limits.take_reason().map_or(Ok((answer, reading)), Err)
 }
 
 fn answered(
     answer: Answer,
+    seen: ScanDetailV2,
     prefix: &Bytes,
     target: &Target,
     times: (Instant, Instant),
 ) -> wire::Response {
-    let seen = ScanDetailV2 {
-        processed_versions: answer.pairs,
-        total_versions: answer.pairs,
-        ..ScanDetailV2::default()
-    };
     let range = answer.covered.map(|range| wire::KeyRange {
         start: joined(prefix, &range.start),
         end: joined(prefix, &range.end),

@@ -54,7 +54,10 @@ impl Point {
         guard: &ReadGuard,
         now: &mut Instant,
     ) -> Result<kvrpcpb::GetResponse, TxnError> {
+        let metering = guard.store().metering();
+        let _charged = metering.stopwatch(self.target.account);
         let found = reader.get(&self.key, &self.read)?;
+        metering.read(self.target.account, 1);
         let mut seen =
             ScanDetailV2 { total_versions: reader.take_seen(), ..ScanDetailV2::default() };
         let mut response =
@@ -266,7 +269,9 @@ impl TxnService {
         let read = |part: Range<usize>| {
             let gets = gets.clone();
             async move {
-                let target = gets[part.start].point.target;
+                let priority = gets[part.clone()].iter().map(|get| get.point.target.priority).max();
+                let priority = priority.unwrap_or_default();
+                let target = Target { priority, ..gets[part.start].point.target };
                 let read = move |meter: &AnswerMeter| get_from_files(&gets[part.clone()], meter);
                 read_in_turn(self.store(), &target, read).await
             }

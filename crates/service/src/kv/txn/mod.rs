@@ -57,6 +57,7 @@ use txn::scheduler::{Command, Limits, Reply, Scheduler, Ticket};
 use txn::wire::replies::{self, Shape};
 use txn::wire::requests::Requests;
 
+pub(crate) use self::coprocessor::Asked;
 use self::coprocessor::Turns;
 use crate::driver::link::PlacementLink;
 use crate::errors::{self, Refusal, to_response};
@@ -283,7 +284,8 @@ impl TxnService {
     /// Whether the request is for this cluster, and what its context asks for.
     fn target(&self, context: &Context) -> Result<Target, Refusal> {
         errors::check_cluster(context, self.store().cluster_id())?;
-        Ok(Target::new(context, ReadFrom::Leader, self.now()))
+        let account = self.store().metering().account(&context.resource_group_tag);
+        Ok(Target { account, ..Target::new(context, ReadFrom::Leader, self.now()) })
     }
 
     /// The same, for a read at `ts`.
@@ -462,7 +464,7 @@ impl TxnService {
         Ok(Prepared::new(target, command, replies::flush))
     }
 
-    pub(crate) fn delete_range(
+    fn range_deletion(
         &self,
         mut request: kvrpcpb::DeleteRangeRequest,
     ) -> Result<Prepared<kvrpcpb::DeleteRangeResponse>, Refusal> {

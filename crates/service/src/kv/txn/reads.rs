@@ -96,7 +96,8 @@ impl TxnService {
         let guard = self.guard(&target, &mut read, &ReadKeys::Keys(&keys)).await?;
         let first = keys.first().cloned();
         let kept = read.clone();
-        let few = keys.len() <= INLINE_KEYS_MAX;
+        let asked = keys.len();
+        let few = asked <= INLINE_KEYS_MAX;
         let started = self.now();
         let get = move |reader: &mut Reader<'_>| {
             let rows = reader.batch_get(&keys, &read)?;
@@ -107,6 +108,7 @@ impl TxnService {
             false => self.read_later(&target, guard, BTreeMap::new(), get).await?,
         };
         self.check_safe_point(&kept, &ReadKeys::Keys(first.as_slice()))?;
+        self.store().metering().read(target.account, asked as u64);
         let pairs = replies::pairs(rows, request.need_commit_ts);
         let seen = seen(&pairs, total_versions);
         let details = details::of_read(target.began, started, self.now(), seen);
@@ -140,6 +142,7 @@ impl TxnService {
             false => self.read_later(&target, guard, BTreeMap::new(), get).await?,
         };
         self.check_safe_point(&kept, &ReadKeys::Range(&range))?;
+        self.store().metering().read(target.account, rows.len() as u64);
         Ok(kvrpcpb::ScanResponse { encoded: rows.finish(), ..Default::default() })
     }
 
@@ -167,6 +170,7 @@ impl TxnService {
         let found = self.read_later(&target, guard, BTreeMap::new(), run).await?;
         let pair = |(key, value)| kvrpcpb::KvPair { key, value, ..Default::default() };
         let pairs: Vec<_> = found.into_iter().map(pair).collect();
+        self.store().metering().read(target.account, pairs.len() as u64);
         let seen = seen(&pairs, pairs.len() as u64);
         let details = details::of_read(target.began, started, self.now(), seen);
         let exec_details_v2 = Some(details);
@@ -214,7 +218,7 @@ impl TxnService {
         }
     }
 
-    fn begin_read(
+    pub(super) fn begin_read(
         &self,
         region: RegionId,
         read: &ReadOptions,

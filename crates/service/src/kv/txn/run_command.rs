@@ -273,7 +273,8 @@ impl TxnService {
         let guard = guard.clone();
         self.runtime().spawn(async move {
             let runtime = service.runtime().clone();
-            let thread = service.store().read_thread().await;
+            let priority = missed.iter().map(|(job, ..)| job.target.priority).max();
+            let thread = service.store().read_thread(priority.unwrap_or_default()).await;
             let run = move || {
                 let _held = thread;
                 let missed = service.run_on(&*snapshot, missed, &memory, &guard);
@@ -305,6 +306,7 @@ impl TxnService {
         let mut missed = Vec::new();
         let mut now = self.now();
         for (mut job, ticket, known) in started {
+            let _charged = self.store().metering().stopwatch(job.target.account);
             reader.set_known(known);
             let result = match job.target.is_late(self.runtime()) {
                 true => Err(Refusal::Region(Box::new(errors::deadline_exceeded()))),
@@ -318,7 +320,9 @@ impl TxnService {
             };
             let began = std::mem::replace(&mut now, self.now());
             job.spent.running += now.since(began);
-            job.spent.versions += reader.take_seen();
+            let seen = reader.take_seen();
+            job.spent.versions += seen;
+            self.store().metering().read(job.target.account, seen);
             match result {
                 Ok(outcome) => ran.push((job, ticket, outcome)),
                 Err(refusal) => refused.push((job, ticket, refusal)),
@@ -352,6 +356,10 @@ impl TxnService {
                 }
                 Next::Propose(mutations, reply, flight) => {
                     writes.push(mutations);
+                    if let Some(account) = job.target.account {
+                        let keys = job.command.latch_keys().count();
+                        self.store().metering().wrote(account, keys as u64);
+                    }
                     let is_repeatable = job.command.is_repeatable();
                     let Job { done, spent, .. } = job;
                     proposed.push(Proposed { is_repeatable, done, spent, reply, flight });

@@ -13,6 +13,7 @@ use crate::kv::pool::{read_in_turn, read_on_pool};
 use crate::kv::request::INLINE_MAX;
 use crate::local::handle::ReadGuard;
 use crate::memory::AnswerMeter;
+use crate::metering::Stopwatch;
 
 /// Nothing that happens to the region matters any more: the snapshot was taken in time.
 pub(super) struct Source {
@@ -66,7 +67,7 @@ impl Source {
         read: impl FnOnce(&mut Reader<'_>) -> Result<T, TxnError> + Send + 'static,
     ) -> Result<T, Refusal> {
         let (store, target) = (self.guard.store().clone(), self.target);
-        let meter = store.memory().answer();
+        let meter = store.memory().answer().with_priority(target.priority);
         read_on_pool(&store, &target, move || self.read_in_time(&meter, read)).await
     }
 
@@ -87,10 +88,15 @@ impl Source {
         meter: &AnswerMeter,
         read: impl FnOnce(&mut Reader<'_>) -> T,
     ) -> T {
+        let stopwatch = self.guard.store().metering().stopwatch(self.target.account);
+        let interrupted = || {
+            stopwatch.iter().for_each(Stopwatch::lap);
+            interrupted()
+        };
         let room = |bytes| meter.reach(bytes);
         let has_raw_keys = self.guard.store().api_version() != ApiVersion::V2;
         let reader = Reader::new(snapshot, self.guard.region()).with_memory_locks(&self.locks);
-        let reader = reader.interrupted_by(interrupted).within(&room);
+        let reader = reader.interrupted_by(&interrupted).within(&room);
         read(&mut reader.filling_cache(self.target.fills_cache).beside_raw_keys(has_raw_keys))
     }
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use base::{KeyRange, TimeStamp};
+use base::{KeyRange, TimeStamp, codec};
 use bytes::Bytes;
 use proto::kvrpcpb;
 use store::{FlashbackRequest, Purpose, RegionError, RequestHeader, ShardInput};
@@ -15,6 +15,7 @@ use txn::scheduler::{Command, Reply, Step};
 
 use super::details::{self, Spent};
 use super::{Target, TxnService, context_of};
+use crate::driver::rewrites;
 use crate::errors::{Refusal, to_response};
 use crate::kv::pool::on_pool;
 
@@ -249,9 +250,32 @@ impl TxnService {
     async fn destroy(&self, start: Bytes, end: Bytes) -> Result<(), Refusal> {
         let range = destroyed_range(&start, &end)?;
         self.states().for_each(|mut state| state.scheduler.destroy_in_memory(&range));
-        let store = self.store().clone();
+        let (store, destroyed) = (self.store().clone(), range.clone());
         on_pool(self.store(), move || Ok(store.gc().destroy_range(&**store.engine(), &range)?))
-            .await
+            .await?;
+        rewrites::deleted(&self.shared.link, destroyed).await
+    }
+
+    /// `KvDeleteRange`.
+    pub(crate) async fn delete_range(
+        &self,
+        request: kvrpcpb::DeleteRangeRequest,
+    ) -> Result<kvrpcpb::DeleteRangeResponse, Status> {
+        let [start, end] =
+            [&request.start_key, &request.end_key].map(|key| codec::encode_bytes(key));
+        let (range, service) =
+            ((!request.notify_only).then(|| KeyRange::new(start, end)), self.clone());
+        let delete = async move {
+            let answer = service.answer(service.range_deletion(request)).await?;
+            match range.filter(|_| answer.region_error.is_none() && answer.error.is_empty()) {
+                Some(range) => to_response(
+                    rewrites::deleted(&service.shared.link, range).await.map(|()| answer),
+                ),
+                None => Ok(answer),
+            }
+        };
+        let stopped = || Err(Status::unavailable("the node stops"));
+        self.runtime().finish(delete).await.unwrap_or_else(stopped)
     }
 }
 

@@ -14,6 +14,7 @@ use proto::pontoonpb::backups_server::Backups;
 use proto::pontoonpb::{ControlRequest, ControlResponse, WorkRequest, WorkResponse};
 use service::KvService;
 use service::backup::{BackupService, Cluster};
+use service::etcd::Etcd;
 use service::pd::PdService;
 use service::placement_host::EtcdQueue;
 use service::runtime::SimulatedMachine;
@@ -35,6 +36,8 @@ pub(crate) struct Services {
     pub(crate) kv: Arc<KvService>,
     pub(crate) pd: Arc<PdService>,
     pub(crate) etcd: EtcdQueue,
+    /// The gRPC services of etcd.
+    pub(crate) api: Etcd,
     pub(crate) backups: BackupService,
 }
 

@@ -3,17 +3,25 @@
 //! ```text
 //!   first cluster    writers: transactions, raw keys, deleted ranges, imports ──▶ model
 //!                    taker: full and incremental backups, rivals, kills ──▶ shelf
+//!                    importer: files in and out, beside transactions on their keys
 //!                    historian: a TiDB that goes away, and reads its old versions
 //!   second cluster   restorer: shelf ──▶ cluster, killed and resumed ──▶ compared with the model
 //! ```
 //!
+//! A run with `--changes` has other clients in both clusters: `changers` and `watchers` in the
+//! first, which takes its own backups, and in the second a restore of a point in time (`schedule`).
+//!
 //! Both clusters have the faults and the admin traffic of any run, and collect garbage by rounds.
 
+mod changers;
+mod importer;
 mod link;
 mod model;
 mod restorer;
+mod schedule;
 mod shelf;
 mod taker;
+mod watchers;
 mod writers;
 
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -23,6 +31,7 @@ use base::{Instant, Prng};
 use bytes::Bytes;
 use client::{Db, DbOptions};
 use service::Runtime;
+use service::backup::log::Pace;
 use service::backup::{BackupError, Job, JobOptions, Kind, MasterKey};
 use txn::ApiVersion;
 
@@ -48,6 +57,8 @@ pub(crate) struct BackupPlan {
     pub(crate) shelf: Shelf,
     page_bytes: u64,
     is_encrypted: bool,
+    /// The nodes follow a schedule of backups.
+    has_log: bool,
 }
 
 /// A client of one cluster. Clones are parts of the same process.
@@ -70,11 +81,18 @@ pub(crate) fn run(seed: u64, options: &Options) -> RunReport {
         shelf: Shelf::new(prng.fork()),
         page_bytes: [200, 1_000, 60_000][prng.below(3) as usize],
         is_encrypted: prng.one_in(3),
+        has_log: options.changes,
     };
+    if options.changes {
+        return run_with_changes(seed, options, plan, prng);
+    }
     let model = Arc::default();
     let first = live(seed, options, &plan, &model, |client| {
         writers::begin(&client, &mut prng);
         client.port.spawn(Box::pin(taker::live(client.clone(), prng.fork())));
+        if plan.api != ApiVersion::V1Ttl {
+            importer::begin(&client, &mut prng);
+        }
     });
     let api = if prng.one_in(3) { ApiVersion::V2 } else { plan.api };
     let options = Options { duration: options.duration / 3, ..options.clone() };
@@ -89,6 +107,27 @@ pub(crate) fn run(seed: u64, options: &Options) -> RunReport {
     RunReport { seed, hash: first.hash ^ second.hash, totals }
 }
 
+/// A cluster that is watched and takes its own backups, then a cluster that gets a point in time.
+fn run_with_changes(seed: u64, options: &Options, plan: BackupPlan, mut prng: Prng) -> RunReport {
+    let api = if plan.api == ApiVersion::V1Ttl { ApiVersion::V2 } else { plan.api };
+    let (plan, model) = (BackupPlan { api, ..plan }, Arc::default());
+    let first = live(seed, options, &plan, &model, |client| {
+        changers::begin(&client, &mut prng);
+        watchers::begin(&client, &mut prng);
+        client.port.spawn(Box::pin(schedule::keep(client.clone(), prng.fork())));
+    });
+    let options = Options { duration: options.duration / 6, ..options.clone() };
+    plan.shelf.end_outage();
+    let second = live(prng.next_u64(), &options, &plan, &model, |client| {
+        client.port.spawn(Box::pin(schedule::restore(client.clone(), prng.fork())));
+    });
+    let mut totals = first.totals;
+    totals.add(&second.totals);
+    totals.backups = model.lock().expect("one thread").counts;
+    assert_eq!(totals.backups.restored, 1, "liveness: a point in time is restored");
+    RunReport { seed, hash: first.hash ^ second.hash, totals }
+}
+
 /// The life of one cluster with the clients that `begin` starts.
 fn live(
     seed: u64,
@@ -98,6 +137,7 @@ fn live(
     begin: impl FnOnce(Client),
 ) -> RunReport {
     let mut options = Options { clients: Some(0), transactions: Some(false), ..options.clone() };
+    options.etcd = Some(false);
     // Holds and life times are promises in wall time.
     options.faults.remove(&Fault::WallJump);
     let mut world = World::new(seed, &options);
@@ -118,6 +158,17 @@ fn key(kind: Kind, number: u64) -> Bytes {
 }
 
 impl BackupPlan {
+    /// The pace of the nodes' own backups, if they take any.
+    pub(crate) fn pace(&self) -> Option<Pace> {
+        let segment_bytes = self.page_bytes as usize;
+        self.has_log.then_some(Pace {
+            flush: ms(1_000),
+            look: ms(500),
+            quiet: ms(1_000),
+            segment_bytes,
+        })
+    }
+
     /// A border among the keys of the writers.
     pub(crate) fn some_border(&self, prng: &mut Prng) -> Bytes {
         let kind = if prng.one_in(2) { Kind::Txn } else { Kind::Raw };

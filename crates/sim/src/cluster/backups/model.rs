@@ -38,6 +38,8 @@ pub(super) struct Model {
     changes: BTreeMap<(Kind, Bytes), Vec<(Value, Effect)>>,
     pub(super) backups: Vec<Backup>,
     pub(super) counts: BackupCounts,
+    /// Of a run with listeners.
+    pub(super) story: super::changers::Story,
 }
 
 impl Model {

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use base::{KeyRange, Prng};
 use bytes::Bytes;
 use client::{Db, Pair};
+use proto::etcdserverpb::RangeRequest;
+use proto::mvccpb::KeyValue;
 use service::backup::{Chain, Keys, Kind, RestoreOrder};
 use tonic::Status;
 use txn::ApiVersion;
@@ -90,11 +92,11 @@ async fn read_all(
         _ => {
             let errand = Errand::request(|node| async move {
                 let keys = node.etcd.keys().await.map_err(|_| Status::unavailable("not read"))?;
-                let pair = |kv: &proto::mvccpb::KeyValue| Pair {
-                    key: kv.key.clone(),
-                    value: kv.value.clone(),
-                };
-                Ok(keys.between(b"k", b"l").map(pair).collect::<Vec<_>>())
+                let all =
+                    RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() };
+                let read = keys.range(&all).map_err(|_| Status::unavailable("not read"))?;
+                let pair = |kv: KeyValue| Pair { key: kv.key, value: kv.value };
+                Ok(read.kvs.into_iter().map(pair).collect::<Vec<_>>())
             });
             db.link().at_driver(errand).await.ok()?
         }

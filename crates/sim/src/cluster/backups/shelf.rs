@@ -65,12 +65,14 @@ impl Shelf {
     /// A place, as the owner of `port` reaches it.
     pub(crate) fn open(&self, prefix: &str, port: &Port) -> Arc<dyn Storage> {
         let State { places, prng, faults, .. } = &mut *self.state();
-        let objects = places.entry(prefix.to_owned()).or_insert_with(|| {
+        let (place, folder) = prefix.split_once('/').unwrap_or((prefix, ""));
+        let objects = places.entry(place.to_owned()).or_insert_with(|| {
             let objects = MemoryStorage::default();
             objects.fail(*faults, prng.next_u64());
             objects
         });
-        Arc::new(Remote { objects: objects.clone(), shelf: self.clone(), port: port.clone() })
+        let objects = if folder.is_empty() { objects.clone() } else { objects.within(folder) };
+        Arc::new(Remote { objects, shelf: self.clone(), port: port.clone() })
     }
 
     /// How long a message takes, and whether the bucket is there.
@@ -132,7 +134,7 @@ impl Storage for Remote {
 
 impl Places for Client {
     fn open(&self, name: &str) -> Result<Place, BackupError> {
-        let prefix = name.rsplit('/').next().unwrap_or(name).to_owned();
+        let prefix = name.trim_start_matches("s3://shelf/").to_owned();
         Ok(Place {
             address: format!("s3://shelf/{prefix}"),
             storage: self.plan.shelf.open(&prefix, &self.port),

@@ -239,7 +239,8 @@ impl Writer {
             tables = staged;
         }
         let leader = context.peer.expect("the context names the leader");
-        let ingest = async { ask(leader, Task::Ingest(Tables { tables })).await.is_some() };
+        let ingest =
+            async { ask(leader, Task::Ingest(Tables { tables, fence: 0 })).await.is_some() };
         let is_sure = self.noted(Kind::Txn, &[key], Some(value.clone()), ingest).await;
         self.client.model().counts.imports += u64::from(is_sure);
     }

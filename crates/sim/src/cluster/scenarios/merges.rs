@@ -11,7 +11,7 @@ use crate::cluster::event::{Actor, Slot};
 use crate::cluster::network::Kind;
 use crate::cluster::world::ms;
 
-const STORIES: [Told; 13] = [
+const STORIES: [Told; 14] = [
     ("bug_07_a_source_that_knows_last_of_its_merge_8034", 3, known_last_at_home),
     ("bug_14_a_merge_that_was_off_and_one_for_good_6460", 3, off_and_for_good),
     ("bug_15_stops_on_its_way_back_into_a_merge_7027", 3, stops_on_its_way_back),
@@ -24,6 +24,7 @@ const STORIES: [Told; 13] = [
     ("a_sleeping_group_without_clients_replaces_its_leader", 3, leader_lost_while_asleep),
     ("bug_16429_step_by_step_while_asleep", 3, step_by_step_while_asleep),
     ("a_group_that_a_write_has_woken_repeats_lost_appends", 3, woken_by_a_write),
+    ("a_follower_that_slept_through_its_removal_leaves", 3, removed_while_asleep),
     ("a_reader_that_stood_still_learns_that_its_replica_is_gone", 3, reader_stands_still),
 ];
 
@@ -240,6 +241,25 @@ fn woken_by_a_write(script: &mut Script) {
     let led = script.leader("a").1;
     let view = script.world.nodes[slow].views().and_then(|views| views.get(led.region.id));
     assert_eq!(view.map(|view| view.applied), Some(led.applied), "the follower catches up");
+}
+
+/// The stores share another sleeping group, and the gap is too short for a store to seem silent.
+fn removed_while_asleep(script: &mut Script) {
+    two_regions(script);
+    script.sleep_after(3);
+    script.rule_members(true);
+    let (home, _) = script.leader("a");
+    let other = script.leader("x").1.region.peer_on(script.store(home)).map(|peer| peer.id);
+    script.transfer("x", other.expect("each store has each region"));
+    script.run(4_000);
+    let (deaf, peer) = script.follower("a");
+    script.world.network.cut.insert((home, deaf));
+    script.change("a", &[PeerChange::Remove(peer)]);
+    script.join();
+    assert!(region_on(&script.world, deaf, "a").is_some(), "the follower has heard nothing");
+    script.until("the follower leaves", |world| region_on(world, deaf, "a").is_none());
+    script.rule_members(false);
+    script.well();
 }
 
 fn reader_stands_still(script: &mut Script) {

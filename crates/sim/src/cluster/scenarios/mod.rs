@@ -92,6 +92,7 @@ impl Scenario {
             faults: BTreeSet::new(),
             admin: BTreeSet::new(),
             transactions: Some(false),
+            etcd: Some(false),
             story: Some(Story(plot)),
             ..Options::default()
         };

@@ -15,7 +15,7 @@ use super::{Scenario, Told};
 use crate::cluster::event::{Actor, Slot};
 use crate::cluster::world::{World, ms};
 
-const STORIES: [Told; 16] = [
+const STORIES: [Told; 17] = [
     ("test_different_db_path_2b", 5, different_disks),
     ("test_one_partition_2b", 5, one_partition),
     ("test_one_snapshot_2c", 3, one_snapshot),
@@ -32,6 +32,7 @@ const STORIES: [Told; 16] = [
     ("a_region_is_cut_while_all_is_looked_at", 3, cut_while_looked_at),
     ("members_change_while_the_system_region_moves", 5, founder_leaves),
     ("a_report_of_a_former_leader_comes_late", 4, late_report),
+    ("a_deposed_leader_gets_a_request_of_etcd_that_writes_nothing", 3, deposed_leader),
 ];
 
 pub(super) fn all() -> Vec<Scenario> {
@@ -237,6 +238,20 @@ fn stamps_without_lease(script: &mut Script) {
     let messages = script.world.totals.messages - before;
     assert!(messages < 1_000, "{messages} messages for six timestamps");
     script.well();
+}
+
+/// The leader hands over its place and hears nobody from then on, so it believes that it still
+/// leads. A request that writes nothing has no proposal that could fail.
+fn deposed_leader(script: &mut Script) {
+    let (old, view) = placement_leader(script);
+    let heir = view.region.peers.iter().find(|peer| peer.id != view.peer.id).expect("three");
+    let new = script.world.stores[&heir.store_id];
+    let others = (0..script.world.nodes.len()).filter(|slot| *slot != old);
+    script.world.network.cut.extend(others.map(|slot| (slot, old)));
+    script.world.transfer_to(old, &view, heir.id);
+    script.world.write_then_ask(new, old);
+    script.until("both answers", |world| world.are_etcd_callers_done());
+    script.join();
 }
 
 /// Where the placement driver runs.

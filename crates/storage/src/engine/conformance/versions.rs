@@ -90,6 +90,34 @@ fn a_newer_file_without_the_key_costs_no_block() {
     assert!(unread > 950, "a filter of ten bits a key errs once in a hundred, not {unread}");
 }
 
+#[test]
+fn a_look_for_newer_versions_leaves_older_files_out_and_no_deletion() {
+    let bench = Bench::new(Kind::Rocks);
+    let file_with = |fill: &dyn Fn(&mut WriteBatch)| {
+        let mut batch = WriteBatch::new();
+        fill(&mut batch);
+        bench.engine.write(&batch).expect("write");
+        bench.engine.flush().expect("flush");
+    };
+    let seen_after = |ts| {
+        let snapshot = bench.engine.snapshot();
+        let mut cursor = snapshot.iter_newer(IterOptions::default(), ts).expect("a cursor");
+        let (mut keys, mut is_valid) = (Vec::new(), cursor.seek_to_first().expect("a read"));
+        while is_valid {
+            keys.push(cursor.key()[7]);
+            is_valid = cursor.next().expect("a read");
+        }
+        keys
+    };
+    file_with(&|batch| batch.put(Cf::Write, &versioned(1, !10), b"old"));
+    file_with(&|batch| (2..5).for_each(|key| batch.put(Cf::Write, &versioned(key, !20), b"new")));
+    assert_eq!([9, 10, 20].map(seen_after), [vec![1, 2, 3, 4], vec![2, 3, 4], vec![]]);
+    file_with(&|batch| batch.delete(Cf::Write, &versioned(2, !20)));
+    assert_eq!(seen_after(10), [3, 4]);
+    file_with(&|batch| batch.delete_range(Cf::Write, &versioned(3, !0), &versioned(4, !0)));
+    assert_eq!(seen_after(10), [3]);
+}
+
 /// Files of other stores and of earlier releases have filters over whole keys.
 #[test]
 fn versions_are_found_in_a_file_with_another_filter() {

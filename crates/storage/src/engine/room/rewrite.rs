@@ -22,7 +22,10 @@ use super::survey::size;
 use super::tables::BOTTOM;
 use super::{Merge, Tables};
 use crate::engine::garbage::goes;
-use crate::engine::{Cf, Cursor, Engine, EngineError, IterOptions, RocksEngine, Snapshot};
+use crate::engine::rocks_options::MANIFEST_BYTES;
+use crate::engine::{
+    Cf, Cursor, Engine, EngineError, IterOptions, RocksEngine, Snapshot, WriteBatch,
+};
 
 /// A cursor steps over so many records before it seeks.
 const STEPS_MAX: usize = 4;
@@ -30,6 +33,9 @@ const STEPS_MAX: usize = 4;
 /// Room beyond the estimate of an output, as one part in so many of the input: the dead records
 /// may compress better than the live records.
 const ERROR_PARTS: u64 = 32;
+
+/// A key that no record has: keys begin with 01, `s` or `z`.
+const NO_KEY: &[u8] = &[0];
 
 /// Called when RocksDB has admitted a compaction and fixed its inputs.
 type OnAdmission = Box<dyn FnOnce() -> Option<Visible>>;
@@ -175,6 +181,25 @@ impl RocksEngine {
         options.set_allow_write_stall(true);
         let flushed = self.db().flush_cfs_opt(&Cf::ALL.map(|cf| self.family(cf)), &options);
         flushed.map_err(|error| self.fail("flush", error))
+    }
+
+    /// Leaves the write-ahead logs and the manifest for new files, which get the current key.
+    pub fn begin_new_logs(&self) -> Result<(), EngineError> {
+        let limit = |bytes: usize, growth_percent| {
+            let bytes = bytes.to_string();
+            let size = ("max_manifest_file_size", &bytes[..]);
+            let set =
+                self.db().set_db_options(&[size, ("max_manifest_space_amp_pct", growth_percent)]);
+            set.map_err(|error| self.fail("set options of", error))
+        };
+        // A flush of nothing would keep the log, and write nothing into the manifest.
+        let mut batch = WriteBatch::new();
+        batch.delete(Cf::Raft, NO_KEY);
+        self.write(&batch)?;
+        limit(1, "0")?;
+        let flushed = self.flush_at_once();
+        // 500 is RocksDB's default.
+        limit(MANIFEST_BYTES, "500").and(flushed)
     }
 
     /// Compresses the upper levels too, until the next start. A compaction that reads compressed

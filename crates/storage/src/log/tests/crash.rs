@@ -3,6 +3,8 @@
 
 use std::io;
 
+use encryption::Method;
+
 use super::*;
 
 /// The log, what it must hold after each write since it was opened, and how many of those are
@@ -11,6 +13,8 @@ struct Run {
     prng: Prng,
     disk: MemoryDisk,
     options: LogOptions,
+    /// Odd seeds rotate them.
+    keys: Arc<Keyring>,
     log: RaftLog,
     history: Vec<Model>,
     durable: usize,
@@ -29,10 +33,10 @@ impl Run {
             rewrite_bytes_max: 1 + prng.below(4000),
             salt: seed,
         };
-        let disk = MemoryDisk::new();
-        let log = open(&disk, options).unwrap();
+        let (disk, keys) = (MemoryDisk::new(), Arc::new(Keyring::seeded(seed)));
+        let log = open_with(&disk, &keys, options).unwrap();
         let history = vec![Model::default()];
-        Run { prng, disk, options, log, history, durable: 0, perhaps: Vec::new(), seed }
+        Run { prng, disk, options, keys, log, history, durable: 0, perhaps: Vec::new(), seed }
     }
 
     fn now(&self) -> &Model {
@@ -53,7 +57,18 @@ impl Run {
         }
     }
 
+    fn renew(&mut self) {
+        match self.prng.below(30) {
+            0 => self.keys.adopt(self.keys.rotated(Method::ALL[self.prng.below(3) as usize], 0)),
+            1..=5 => self.log.renew().unwrap_or_else(|error| panic!("seed {}: {error}", self.seed)),
+            _ => {}
+        }
+    }
+
     fn step(&mut self) {
+        if self.seed % 2 == 1 {
+            self.renew();
+        }
         match self.prng.below(40) {
             0..=24 => self.write(),
             25..=31 => {
@@ -100,8 +115,8 @@ impl Run {
         self.disk.fail_next_write(u64::MAX, io::ErrorKind::StorageFull);
         // The injected failure may hit recovery itself; then it is tried again, as an operator
         // would.
-        let opened = open(&self.disk, self.options).or_else(|error| match error {
-            LogError::Full { .. } => open(&self.disk, self.options),
+        let opened = open_with(&self.disk, &self.keys, self.options).or_else(|error| match error {
+            LogError::Full { .. } => open_with(&self.disk, &self.keys, self.options),
             error => Err(error),
         });
         self.log = opened.unwrap_or_else(|error| panic!("seed {}: {error}", self.seed));
@@ -146,7 +161,7 @@ fn crashes_in_a_row_lose_nothing_more() {
         let found = run.now().clone();
         for _ in 0..3 {
             run.disk.power_loss(&mut run.prng);
-            run.log = open(&run.disk, run.options).unwrap();
+            run.log = open_with(&run.disk, &run.keys, run.options).unwrap();
             assert_eq!(Model::of(&run.log.reader()), found, "seed {seed}");
         }
     }

@@ -280,13 +280,13 @@ fn files_of_another_log_or_version_are_refused() {
     assert!(matches!(error, LogError::Damaged { .. }), "a copy of a segment: {error}");
 
     let mut newer = own.clone();
-    newer[12] = 2;
+    newer[12] = 3;
     let crc = crc32fast::hash(&newer[12..64]);
     newer[8..12].copy_from_slice(&crc.to_le_bytes());
     let error = after(&sample, |disk| plant(disk, "00000099.raftlog", &newer)).unwrap_err();
     let text = error.to_string();
-    assert!(matches!(error, LogError::Newer { found: 2, known: 1, .. }), "{error}");
-    assert!(text.contains("00000099.raftlog has format 2") && text.contains("up to 1"), "{text}");
+    assert!(matches!(error, LogError::Newer { found: 3, known: 2, .. }), "{error}");
+    assert!(text.contains("00000099.raftlog has format 3") && text.contains("up to 2"), "{text}");
 
     // Files that are not named like segments are ignored.
     let found = after(&sample, |disk| plant(disk, "LOCK", b"17")).unwrap();

@@ -3,6 +3,7 @@
 mod basics;
 mod crash;
 mod damage;
+mod keys;
 mod measure;
 mod space;
 
@@ -12,6 +13,7 @@ use std::sync::Arc;
 
 use base::{Entry, EntryKind, Index, Prng, RegionId, Term};
 use bytes::Bytes;
+use encryption::Keyring;
 
 use super::{LogBatch, LogError, LogOptions, LogReader, RaftLog};
 use crate::disk::{Disk, MemoryDisk};
@@ -29,6 +31,14 @@ fn small() -> LogOptions {
 
 fn open(disk: &MemoryDisk, options: LogOptions) -> Result<RaftLog, LogError> {
     RaftLog::open(Arc::new(disk.clone()), dir(), options)
+}
+
+fn open_with(
+    disk: &MemoryDisk,
+    keys: &Arc<Keyring>,
+    options: LogOptions,
+) -> Result<RaftLog, LogError> {
+    RaftLog::open_with_keys(Arc::new(disk.clone()), keys.clone(), dir(), options)
 }
 
 fn files(disk: &MemoryDisk) -> Vec<PathBuf> {

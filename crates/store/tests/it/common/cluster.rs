@@ -43,6 +43,8 @@ pub(crate) struct Cluster {
     pub broken: Vec<(u64, u64)>,
     /// Messages and signs of life that were sent so far.
     pub said: (usize, usize),
+    /// Reminders of sleeping followers that were sent so far.
+    pub reminders: usize,
     /// Snapshots that arrived.
     pub snapshots: Vec<(RegionId, PeerId)>,
     config: ShardConfig,
@@ -58,11 +60,15 @@ impl Cluster {
     /// `size` stores, of which the first `members` share a region.
     pub(crate) fn with(size: u64, members: u64, config: ShardConfig) -> Self {
         let stores: Vec<u64> = (1..=members).collect();
-        let region = region_on(&stores);
+        Self::around(&region_on(&stores), size, config)
+    }
+
+    /// `size` stores, of which the first have the region's replicas.
+    pub(crate) fn around(region: &Region, size: u64, config: ShardConfig) -> Self {
         let nodes = (1..=size).map(|id| {
             let machine = Machine::new(id);
-            match id <= members {
-                true => machine.found(&region),
+            match id <= region.peers.len() as u64 {
+                true => machine.found(region),
                 false => machine.join(),
             }
             machine.start(ShardConfig { seed: config.seed * 100 + id, ..config.clone() })
@@ -80,6 +86,7 @@ impl Cluster {
             credits: Vec::new(),
             broken: Vec::new(),
             said: (0, 0),
+            reminders: 0,
             snapshots: Vec::new(),
             config,
             starts: size,
@@ -158,11 +165,19 @@ impl Cluster {
             if messages.is_empty() && signs.is_empty() && credits.is_empty() {
                 return;
             }
-            self.said = (self.said.0 + messages.len(), self.said.1 + signs.len());
+            self.count(&messages, signs.len());
             signs.into_iter().for_each(|sign| self.carry_sign(sign, false));
             credits.into_iter().for_each(|credit| self.carry_credit(credit, false));
             messages.into_iter().for_each(|message| self.carry(message, false));
         }
+    }
+
+    /// A sleeping follower's reminders are counted apart from the talk of groups.
+    fn count(&mut self, messages: &[RaftMessage], signs: usize) {
+        let reminder = Body::HeartbeatResponse { round: 1 };
+        let reminders = messages.iter().filter(|it| it.message.body == reminder).count();
+        self.said = (self.said.0 + messages.len() - reminders, self.said.1 + signs);
+        self.reminders += reminders;
     }
 
     /// Placement tells what the leaders of orphans say, or that it knows of none.

@@ -4,8 +4,8 @@ use base::{KeyRange, TimeStamp};
 use bytes::Bytes;
 
 use super::super::reader::decode_lock;
+use super::super::walk::{Near, Walk};
 use super::super::{Key, ReadOptions, Reader, Write, WriteKind};
-use super::{Near, Walk};
 use crate::TxnError;
 
 /// A change of a key.

@@ -103,7 +103,7 @@ impl Bench {
 
 fn show_refused(refused: &ReadRefused) -> String {
     match refused {
-        ReadRefused::Ts(error) => format!("refused: {error}"),
+        ReadRefused::Ts(_) | ReadRefused::Fenced(_) => format!("refused: {refused}"),
         ReadRefused::Key(error) => {
             assert!(matches!(**error, KeyError::Locked(_) | KeyError::Conflict(_)));
             format!("in memory, {}", show::key_error(error))

@@ -360,7 +360,7 @@ impl World {
                 let KeyError::Locked(info) = &*error else { panic!("{error}") };
                 vec![Row { key: info.key.clone(), outcome: Err(error) }]
             }
-            Err(ReadRefused::Ts(error)) => panic!("{error}"),
+            Err(error) => panic!("{error}"),
         }
     }
 

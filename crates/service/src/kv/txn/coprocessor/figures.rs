@@ -8,6 +8,7 @@ use base::{INIT_EPOCH, KeyRange, Prng, Region, RegionId, TimeStamp};
 use bytes::Bytes;
 use coprocessor::tipb::{self, EncodeType, ExecType, ExprType, ScalarFuncSig};
 use coprocessor::types::tp;
+use coprocessor::{Plans, Surroundings};
 use prost::Message;
 use storage::engine::{Cf, Engine, IterOptions, RocksEngine, RocksOptions, Snapshot, WriteBatch};
 use txn::mvcc::{Key, ReadOptions, Reader, Write, WriteKind};
@@ -179,14 +180,13 @@ pub(super) fn request(executors: Vec<tipb::Executor>, outputs: u32, of_index: bo
         ..<_>::default()
     };
     Plan {
-        context: <_>::default(),
         tp: coprocessor::requests::SELECT,
         start_ts: 20,
         request,
         kept_version: None,
         prefix: Bytes::new(),
-        clock: || 0,
-        zone: jiff::tz::TimeZone::UTC,
+        is_little: false,
+        surroundings: Surroundings { clock: || 0, zone: jiff::tz::TimeZone::UTC, seed: 0 },
     }
 }
 
@@ -195,8 +195,8 @@ pub(super) fn region() -> Region {
     Region { id: RegionId(2), range, epoch: INIT_EPOCH, peers: Vec::new(), flashback: None }
 }
 
-/// Prints the best of a few rounds.
-fn measure(name: &str, rows: u64, mut round: impl FnMut()) {
+/// Prints and returns the rows a second of the best of a few rounds.
+fn measure(name: &str, rows: u64, mut round: impl FnMut()) -> f64 {
     round();
     let times = (0..5).map(|_| {
         let start = processor_time();
@@ -205,6 +205,7 @@ fn measure(name: &str, rows: u64, mut round: impl FnMut()) {
     });
     let best = times.fold(f64::MAX, f64::min);
     println!("{name:<40} {:>6.2} million rows a second", rows as f64 / best / 1e6);
+    rows as f64 / best
 }
 
 fn engine_alone(snapshot: &dyn Snapshot, range: &KeyRange) -> u64 {
@@ -234,12 +235,11 @@ fn measure_what_a_row_costs() {
     let snapshot = engine.snapshot();
     let region = region();
     let read = ReadOptions::at(TimeStamp(20));
-    for (name, is_index) in
-        [("the engine alone: records", false), ("the engine alone: index", true)]
-    {
+    let alone = [("the engine alone: records", false), ("the engine alone: index", true)];
+    let floors = alone.map(|(name, is_index)| {
         let range = request(Vec::new(), 0, is_index).request.ranges.remove(0);
-        measure(name, ROWS, || assert_eq!(engine_alone(&*snapshot, &range), ROWS));
-    }
+        measure(name, ROWS, || assert_eq!(engine_alone(&*snapshot, &range), ROWS))
+    });
     let range = request(Vec::new(), 0, false).request.ranges.remove(0);
     measure("with versions and locks: records", ROWS, || {
         let mut reader = Reader::new(&*snapshot, &region);
@@ -260,12 +260,15 @@ fn measure_what_a_row_costs() {
             continue;
         }
         let plan = request(executors, outputs, is_index);
-        measure(name, ROWS, || {
+        let speed = measure(name, ROWS, || {
             let mut reader = Reader::new(&*snapshot, &region);
-            let outcome = run(&mut reader, &read, &plan, &Thread::Pool(None)).expect("it is read");
+            let outcome =
+                run(&mut reader, &read, &plan, &Thread::Pool(None), &mut Plans::default(), None);
+            let outcome = outcome.expect("it is read");
             let answer = outcome.answer.expect("a plan");
             let response = tipb::SelectResponse::decode(&answer.data[..]).expect("an answer");
             assert!(response.error.is_none() && answer.pairs == ROWS, "{:?}", response.error);
         });
+        println!("{:<40} {:>6.2} of the engine alone", "", speed / floors[usize::from(is_index)]);
     }
 }

@@ -2,32 +2,52 @@
 
 use base::KeyRange;
 use bytes::Bytes;
-use coprocessor::{Error, Pair, Source};
+use coprocessor::{Error, Pair, Source, TakeFound};
+use proto::kvrpcpb::ScanDetailV2;
 use txn::TxnError;
-use txn::mvcc::Rows;
+use txn::mvcc::{Key, Rows};
 use txn::wire::requests::region_range;
 
-use super::joined;
 use super::limits::PlanLimits;
+use super::neighbours::Neighbours;
+use super::{Plan, joined};
 
 /// The rows of a reader, without what their keys have before the table.
 pub(super) struct Pairs<'r, 'a> {
-    pub(super) rows: Rows<'r, 'a>,
-    prefix: &'r Bytes,
+    rows: Rows<'r, 'a>,
+    plan: &'r Plan,
     /// Ranges that were begun, and which way; all but the last one are read to their ends.
     begun: Vec<(KeyRange, bool)>,
     /// The last row, if it is not read where it lies.
     current: Option<(Bytes, Bytes)>,
     limits: &'r PlanLimits<'a>,
+    neighbours: Option<Neighbours<'r>>,
+    seen: ScanDetailV2,
+}
+
+/// The reading that a plan has done.
+pub(super) struct Reading {
+    /// The ranges whose locks are still to be looked at, in region form.
+    pub(super) passed: Vec<KeyRange>,
+    /// Clients charge a resource group for the bytes, and show the versions.
+    pub(super) seen: ScanDetailV2,
+    /// A key had a version above the read, or may have had one.
+    pub(super) meets_newer: bool,
 }
 
 impl<'r, 'a> Pairs<'r, 'a> {
-    pub(super) fn new(rows: Rows<'r, 'a>, prefix: &'r Bytes, limits: &'r PlanLimits<'a>) -> Self {
-        Self { rows, prefix, begun: Vec::new(), current: None, limits }
+    pub(super) fn new(
+        rows: Rows<'r, 'a>,
+        plan: &'r Plan,
+        limits: &'r PlanLimits<'a>,
+        neighbours: Option<Neighbours<'r>>,
+    ) -> Self {
+        let seen = ScanDetailV2::default();
+        Self { rows, plan, begun: Vec::new(), current: None, limits, neighbours, seen }
     }
 
-    /// The ranges read, in region form; the last range is cut at the last row read.
-    pub(super) fn passed(mut self) -> Vec<KeyRange> {
+    /// The last range is cut at the last row read.
+    pub(super) fn finish(mut self) -> Reading {
         let last = self.rows.near_key().or(self.current.as_ref().map(|(key, _)| &key[..]));
         if let (Some(key), Some((range, reverse))) = (last, self.begun.last_mut()) {
             match reverse {
@@ -35,15 +55,30 @@ impl<'r, 'a> Pairs<'r, 'a> {
                 false => range.end = [key, &[0]].concat().into(),
             }
         }
-        self.begun.iter().map(|(range, _)| region_range(&range.start, &range.end)).collect()
+        let passed = self.begun.iter().map(|(range, _)| region_range(&range.start, &range.end));
+        let meets_newer = self.rows.meets_newer();
+        self.seen.total_versions += self.rows.into_versions();
+        Reading { passed: passed.collect(), seen: self.seen, meets_newer }
     }
+}
+
+/// Counts a visible pair, and gives it the form in which plans read it.
+#[inline]
+fn counted<'p>(pair: txn::mvcc::Pair<'p>, prefix: usize, seen: &mut ScanDetailV2) -> Pair<'p> {
+    seen.processed_versions += 1;
+    seen.processed_versions_size += (pair.key.len() + pair.value.len()) as u64;
+    Pair { key: &pair.key[prefix..], value: pair.value, commit_ts: pair.commit_ts.0 }
+}
+
+fn pair<'p>(key: &'p Key, found: &'p txn::mvcc::Value) -> txn::mvcc::Pair<'p> {
+    txn::mvcc::Pair { key: key.user(), value: &found.value, commit_ts: found.commit_ts }
 }
 
 impl Source for Pairs<'_, '_> {
     fn begin(&mut self, range: &KeyRange, reverse: bool) -> Result<(), Error> {
         let range = KeyRange {
-            start: joined(self.prefix, &range.start),
-            end: joined(self.prefix, &range.end),
+            start: joined(&self.plan.prefix, &range.start),
+            end: joined(&self.plan.prefix, &range.end),
         };
         self.current = None;
         self.rows.begin(&range, reverse).map_err(|reason| self.limits.stop(reason))?;
@@ -56,15 +91,17 @@ impl Source for Pairs<'_, '_> {
         take: &mut dyn FnMut(Pair<'_>) -> Result<bool, Error>,
     ) -> Result<bool, Error> {
         self.limits.pause();
-        let prefix = self.prefix.len();
+        let prefix = self.plan.prefix.len();
         loop {
             self.current = None;
             let mut taken = Ok(false);
             let near = self.rows.each_near(&mut |pair| {
-                let key = &pair.key[prefix..];
-                let commit_ts = pair.commit_ts.0;
-                taken = take(Pair { key, value: pair.value, commit_ts });
-                !matches!(taken, Ok(false))
+                let outcome = take(counted(pair, prefix, &mut self.seen));
+                let is_enough = !matches!(outcome, Ok(false));
+                if is_enough {
+                    taken = outcome;
+                }
+                is_enough
             });
             if near.map_err(|reason| self.limits.stop(reason))? {
                 return taken;
@@ -74,6 +111,35 @@ impl Source for Pairs<'_, '_> {
                 return Ok(true);
             }
         }
+    }
+
+    fn get(
+        &mut self,
+        key: &Bytes,
+        take: &mut dyn FnMut(Pair<'_>) -> Result<bool, Error>,
+    ) -> Result<bool, Error> {
+        self.limits.pause();
+        self.current = None;
+        let key = Key::new(joined(&self.plan.prefix, key));
+        let stop = |reason| self.limits.stop(reason);
+        if self.plan.kept_version.is_some() {
+            self.rows.look_for_newer(&key).map_err(stop)?;
+        }
+        let Some(found) = self.rows.get(&key).map_err(stop)? else { return Ok(false) };
+        take(counted(pair(&key, &found), self.plan.prefix.len(), &mut self.seen))
+    }
+
+    fn look_up(&mut self, keys: &[Bytes], take: &mut TakeFound<'_>) -> Result<(), Error> {
+        // Rows of other regions may have to be read from files.
+        let neighbours = self.neighbours.ok_or_else(|| self.limits.stop(TxnError::Interrupted))?;
+        let prefix = &self.plan.prefix;
+        let keys: Vec<Key> = keys.iter().map(|key| Key::new(joined(prefix, key))).collect();
+        let versions = neighbours.get_each(&keys, |key, found| {
+            coprocessor::Limits::time(self.limits)?;
+            take(found.map(|found| counted(pair(key, found), prefix.len(), &mut self.seen)))
+        })?;
+        self.seen.total_versions += versions;
+        Ok(())
     }
 
     /// The next row, which is not read where it lies.
@@ -87,8 +153,8 @@ impl Source for Pairs<'_, '_> {
         match row.outcome {
             Ok(found) => {
                 let (key, value) = self.current.insert((row.key, found.value));
-                let key = &key[self.prefix.len()..];
-                Ok(Some(Pair { key, value, commit_ts: found.commit_ts.0 }))
+                let pair = txn::mvcc::Pair { key, value, commit_ts: found.commit_ts };
+                Ok(Some(counted(pair, self.plan.prefix.len(), &mut self.seen)))
             }
             Err(locked) => Err(self.limits.stop(TxnError::Key(locked))),
         }

@@ -28,7 +28,14 @@ fn refusal(engine: &RocksEngine, plan: &Plan, limit: u64, headroom: u64) -> Opti
     let snapshot = engine.snapshot();
     let region = Arc::new(region());
     let mut reader = Reader::new(&*snapshot, &region).within(&room);
-    match run(&mut reader, &ReadOptions::at(TimeStamp(20)), plan, &Thread::Pool(None)) {
+    match run(
+        &mut reader,
+        &ReadOptions::at(TimeStamp(20)),
+        plan,
+        &Thread::Pool(None),
+        &mut Plans::default(),
+        None,
+    ) {
         Ok(outcome) => {
             assert!(outcome.answer.expect("the plan is a right one").pairs > 0);
             None

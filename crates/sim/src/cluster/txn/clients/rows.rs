@@ -1,12 +1,12 @@
 //! A table as a database keeps it: rows, and an index of their balances. Plans read a snapshot of
 //! it, however many regions and pages it lies in: the balances come to 0 together, and the index
-//! has the same rows.
+//! has the same rows. So have an index look-up and point plans.
 
 use std::sync::LazyLock;
 
 use base::Prng;
 use bytes::Bytes;
-use client::{ClientError, Link, Txn};
+use client::{ClientError, Link, Snapshot, Txn};
 use coprocessor::tipb::{self, EncodeType, ExecType};
 use coprocessor::types::tp;
 use prost::Message;
@@ -55,7 +55,7 @@ fn balance(row: &Bytes) -> i64 {
 }
 
 /// A scan of balances and handles, of the rows or of the index.
-fn plan(of_index: bool) -> Bytes {
+fn scan(of_index: bool) -> tipb::Executor {
     let column = |column_id, pk_handle| {
         let column_len = -1;
         let decimal = -1;
@@ -69,7 +69,7 @@ fn plan(of_index: bool) -> Bytes {
         }
     };
     let columns = vec![column(1, false), column(-1, true)];
-    let scan = match of_index {
+    match of_index {
         true => tipb::Executor {
             tp: ExecType::TypeIndexScan.into(),
             idx_scan: Some(tipb::IndexScan { columns, ..<_>::default() }),
@@ -77,24 +77,49 @@ fn plan(of_index: bool) -> Bytes {
         },
         false => tipb::Executor {
             tp: ExecType::TypeTableScan.into(),
-            tbl_scan: Some(tipb::TableScan { columns, ..<_>::default() }),
+            tbl_scan: Some(tipb::TableScan { table_id: 7, columns, ..<_>::default() }),
             ..<_>::default()
         },
-    };
-    let executors = vec![scan];
+    }
+}
+
+fn plan(executors: Vec<tipb::Executor>) -> Bytes {
+    let output_offsets = vec![0, 1];
+    let channel = tipb::IntermediateOutputChannel { executor_idx: 2, output_offsets: vec![0, 1] };
+    let intermediate_output_channels = Vec::from_iter((executors.len() > 1).then_some(channel));
     let encode_type = EncodeType::TypeChunk.into();
-    let plan =
-        tipb::DagRequest { executors, output_offsets: vec![0, 1], encode_type, ..<_>::default() };
+    let plan = tipb::DagRequest {
+        executors,
+        output_offsets,
+        encode_type,
+        intermediate_output_channels,
+        ..<_>::default()
+    };
     plan.encode_to_vec().into()
 }
 
-static PLANS: LazyLock<[Bytes; 2]> = LazyLock::new(|| [plan(false), plan(true)]);
+static PLANS: LazyLock<[Bytes; 2]> = LazyLock::new(|| [false, true].map(|of| plan(vec![scan(of)])));
 
-/// Handles and balances in an answer: a chunk has the number of rows, that of NULLs, which is 0,
-/// and the values of one column, then the same of the other.
-fn rows(answer: &Bytes) -> Vec<(i64, i64)> {
+static LOOK_UP: LazyLock<Bytes> = LazyLock::new(|| {
+    let index_lookup = Some(tipb::IndexLookUp { index_handle_offsets: vec![1], keep_order: false });
+    let tp = ExecType::TypeIndexLookUp.into();
+    plan(vec![scan(true), scan(false), tipb::Executor { tp, index_lookup, ..<_>::default() }])
+});
+
+fn decode(answer: &Bytes) -> tipb::SelectResponse {
     let answer = tipb::SelectResponse::decode(answer.clone()).expect("an answer");
     assert!(answer.error.is_none(), "plans of sound rows have answers: {:?}", answer.error);
+    answer
+}
+
+/// Handles and balances in an answer.
+fn rows(answer: &Bytes) -> Vec<(i64, i64)> {
+    rows_of(&decode(answer).chunks)
+}
+
+/// A chunk has the number of rows, that of NULLs, which is 0, and the values of one column, then
+/// the same of the other.
+fn rows_of(chunks: &[tipb::Chunk]) -> Vec<(i64, i64)> {
     let of_chunk = |chunk: &tipb::Chunk| {
         let half = chunk.rows_data.len() / 2;
         let column = |data: &[u8]| {
@@ -104,7 +129,27 @@ fn rows(answer: &Bytes) -> Vec<(i64, i64)> {
         let (balances, handles) = chunk.rows_data.split_at(half);
         column(handles).into_iter().zip(column(balances)).collect::<Vec<_>>()
     };
-    answer.chunks.iter().flat_map(of_chunk).collect()
+    chunks.iter().flat_map(of_chunk).collect()
+}
+
+fn bound(mark: u8) -> Vec<u8> {
+    [&TABLE[..], &[b'_', mark]].concat()
+}
+
+/// All rows by an index look-up; those that the stores leave to the client, by point plans.
+async fn look_up(snapshot: &Snapshot<SimLink>) -> Result<Vec<(i64, i64)>, ClientError> {
+    let mut found = Vec::new();
+    for answer in snapshot.compute(&LOOK_UP, &bound(b'i')[..], &bound(b'j')[..], 0).await? {
+        let answer = decode(&answer);
+        found.extend(rows_of(&answer.chunks));
+        for (handle, _) in rows_of(&answer.intermediate_outputs[0].chunks) {
+            let (start, end) = (row_key(handle), row_key(handle + 1));
+            let answers = snapshot.compute(&PLANS[0], &start[..], &end[..], 0).await?;
+            found.extend(answers.iter().flat_map(rows));
+        }
+    }
+    found.sort_unstable();
+    Ok(found)
 }
 
 impl Worker {
@@ -159,7 +204,6 @@ impl Worker {
         let mut found = Vec::new();
         for (plan, mark) in PLANS.iter().zip([b'r', b'i']) {
             let page = [0, 1, 3][self.prng.below(3) as usize];
-            let bound = |mark| [&TABLE[..], &[b'_', mark]].concat();
             let start = bound(mark);
             let end = bound(mark + 1);
             let Ok(answers) = snapshot.compute(plan, &start[..], &end[..], page).await else {
@@ -174,5 +218,8 @@ impl Worker {
         assert_eq!(sum, 0, "snapshot isolation: rows of a plan at {ts}: {:?}", found[0]);
         assert_eq!(found[0], found[1], "snapshot isolation: rows and index of plans at {ts}");
         self.recorder.summed();
+        if let Ok(looked_up) = look_up(&snapshot).await {
+            assert_eq!(found[0], looked_up, "snapshot isolation: rows of a look-up at {ts}");
+        }
     }
 }

@@ -22,7 +22,7 @@ import org.tikv.txn.TwoPhaseCommitter;
 
 /** The client's two-phase commit, step by step, and its reads. It knows no pessimistic locks. */
 class TransactionTest {
-  private static final int BACK_OFF_MS = 20_000;
+  static final int BACK_OFF_MS = 20_000;
 
   /** Longer than a client that is gone may hold up another: its locks live an hour here. */
   private static final long LOCK_MS = 3_600_000;
@@ -39,19 +39,19 @@ class TransactionTest {
     }
   }
 
-  private static BackOffer backOff() {
+  static BackOffer backOff() {
     return ConcreteBackOffer.newCustomBackOff(BACK_OFF_MS);
   }
 
-  private static long now(TiSession session) {
+  static long now(TiSession session) {
     return session.getTimestamp().getVersion();
   }
 
-  private static byte[] key(int number) {
+  static byte[] key(int number) {
     return numbered(number).toByteArray();
   }
 
-  private static List<BytePairWrapper> secondaries(int count, String value) {
+  static List<BytePairWrapper> secondaries(int count, String value) {
     List<BytePairWrapper> pairs = new ArrayList<>();
     for (int number = 1; number < count; number++) {
       pairs.add(new BytePairWrapper(key(number), value.getBytes()));
@@ -68,7 +68,7 @@ class TransactionTest {
   }
 
   /** Writes keys from number 0, which is the primary. Returns the timestamp of the commit. */
-  private static long write(TiSession session, int count, String value) throws Exception {
+  static long write(TiSession session, int count, String value) throws Exception {
     try (TwoPhaseCommitter committer = new TwoPhaseCommitter(session, now(session), LOCK_MS)) {
       committer.prewritePrimaryKey(backOff(), key(0), value.getBytes());
       committer.prewriteSecondaryKeys(key(0), secondaries(count, value).iterator(), BACK_OFF_MS);
@@ -79,7 +79,7 @@ class TransactionTest {
     }
   }
 
-  private static void expectAll(TiSession session, KVClient client, int count, String value) {
+  static void expectAll(TiSession session, KVClient client, int count, String value) {
     long version = now(session);
     List<KvPair> found = client.scan(numbered(0), numbered(count), version);
     assertEquals(count, found.size());

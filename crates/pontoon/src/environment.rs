@@ -1,0 +1,48 @@
+//! Flags from the environment: `PONTOON_DATA_DIR` stands for `--data-dir`, unless that is given.
+//!
+//! A node takes all its flags so. The tools take only the address, the certificates and the user,
+//! because one environment often serves a node and its tools, and `--api-version` means something
+//! else in each.
+
+use std::ffi::{OsStr, OsString};
+
+use clap::{Arg, ArgMatches, Command};
+use pontoon::commands::{complain, flag_error, start};
+use server::config::Variables;
+
+const OF_TOOLS: [&str; 5] = ["addr", "ca", "cert", "key", "user"];
+
+/// Parses a command line once more, with the variables as the defaults of their flags. `plain` is
+/// the result without variables, so an error here is one variable's, and is told with its name.
+pub(crate) fn fill(
+    mut command: Command,
+    words: &[OsString],
+    plain: ArgMatches,
+) -> Result<ArgMatches, String> {
+    let variables = Variables::of_process();
+    let flags = match plain.subcommand_name() {
+        Some("start" | "config") => start::flag_names(),
+        Some("dev") | None => return Ok(plain),
+        Some(_) => {
+            for line in variables.misspelt(&OF_TOOLS) {
+                complain(format_args!("pontoon: warning: {line}"));
+            }
+            OF_TOOLS.map(str::to_owned).into()
+        }
+    };
+    let mut matches = plain;
+    for flag in flags {
+        let Some(value) = variables.get(&flag) else { continue };
+        // clap keeps a default for as long as the program runs.
+        command = with_default(command, &flag, Box::leak(value.into()));
+        let parsed = command.clone().try_get_matches_from(words);
+        matches =
+            parsed.map_err(|it| format!("{}: {}", Variables::name(&flag), flag_error(&it)))?;
+    }
+    Ok(matches)
+}
+
+fn with_default(command: Command, flag: &str, value: &'static OsStr) -> Command {
+    let set = |arg: Arg| if arg.get_long() == Some(flag) { arg.default_value(value) } else { arg };
+    command.mut_args(set).mut_subcommands(|inner| with_default(inner, flag, value))
+}

@@ -1,0 +1,47 @@
+//! The quota of etcd's keys.
+
+use std::str::FromStr;
+
+use placement::etcd::{Limits, QUOTA_DEFAULT, QUOTA_MAX};
+
+use super::{ByteSize, Config, MemoryLimit};
+
+/// The key in the file, and etcd's and PD's name for it.
+pub(super) const KEYS: [&str; 2] = ["etcd.quota", "quota-backend-bytes"];
+
+/// A smaller number is probably meant in another unit.
+const QUOTA_MIN: u64 = 1 << 20;
+
+/// The most that the live keys may take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct EtcdQuota(pub(crate) ByteSize);
+
+impl Default for EtcdQuota {
+    fn default() -> Self {
+        Self(ByteSize(QUOTA_DEFAULT as u64))
+    }
+}
+
+impl FromStr for EtcdQuota {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text.parse() {
+            // As in etcd.
+            Ok(ByteSize(0)) => Ok(Self::default()),
+            Ok(size) if (QUOTA_MIN..=QUOTA_MAX as u64).contains(&size.0) => Ok(Self(size)),
+            _ => Err(format!("{text:?} is no size from 1MiB to 8GiB")),
+        }
+    }
+}
+
+impl EtcdQuota {
+    /// The bounds of etcd's keys on a node whose sizes are filled in.
+    pub(crate) fn limits(self, config: &Config) -> Limits {
+        let memory = match config.memory_limit {
+            MemoryLimit::Size(ByteSize(bytes)) => bytes as usize,
+            MemoryLimit::Percent(_) => usize::MAX,
+        };
+        Limits { quota: self.0.0 as usize, memory, ..Limits::default() }
+    }
+}

@@ -1,0 +1,107 @@
+//! The keys at a start. [`Unlocked::get`] reaches the master key and writes nothing, so a start
+//! that fails there leaves no trace. [`Unlocked::settle`] runs under the folder's lock.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use encryption::{KeyFile, KeyList, Keyring, MasterKey, Method};
+use storage::disk::RealDisk;
+use storage::encrypted::{Census, key_file};
+
+use super::keys::{Keys, of_key_file};
+use super::master;
+use crate::config::{EncryptionConfig, Source};
+
+/// The findings of a start before the folder is locked.
+pub(crate) struct Unlocked {
+    settings: EncryptionConfig,
+    file: Option<KeyFile>,
+    /// `None`: the settings name no master key.
+    keys: Option<(MasterKey, KeyList)>,
+    /// The key file is not under that master key yet.
+    is_new_master: bool,
+}
+
+impl Unlocked {
+    /// Opens the key file of `folder`, which need not exist.
+    pub(crate) async fn get(settings: &EncryptionConfig, folder: &Path) -> Result<Self, String> {
+        let (current, previous) = (&settings.master_key, &settings.previous_master_key);
+        let file = read(folder)?;
+        let found = |keys, is_new_master| {
+            Ok(Self { settings: settings.clone(), file: file.clone(), keys, is_new_master })
+        };
+        let Some(file) = &file else {
+            return match settings.data_encryption_method {
+                Method::Plaintext => found(None, false),
+                _ => found(Some((master::obtain(current).await?, KeyList::default())), true),
+            };
+        };
+        if let Some(keys) = master::open(current, file).await? {
+            return found(Some(keys), false);
+        }
+        let opened = master::open(previous, file).await;
+        let opened = opened.map_err(|error| error.replacen("master key", "previous master key", 1));
+        match (opened?, current.source, previous.source) {
+            (Some(keys), Source::Plaintext, _) => found(Some(keys), false),
+            (Some((_, list)), ..) => found(Some((master::obtain(current).await?, list)), true),
+            (None, Source::Plaintext, Source::Plaintext) => found(None, false),
+            (None, _, Source::Plaintext) => Err(format!(
+                "the master key ({current}) is wrong: it does not open {}. To change the master \
+                 key, name the old key as previous-master-key",
+                key_file::NAME
+            )),
+            (None, ..) => Err(format!(
+                "the master key ({current}) and the previous master key ({previous}) are both \
+                 wrong: neither opens {}",
+                key_file::NAME
+            )),
+        }
+    }
+
+    /// Makes the key file fit the settings. `is_marked`: the folder says that it is encrypted.
+    pub(super) fn settle(
+        self,
+        folder: &Path,
+        is_marked: bool,
+        census: &mut Census,
+    ) -> Result<Option<Keys>, String> {
+        let Self { settings, file, keys, is_new_master } = self;
+        if read(folder)? != file {
+            return Err("in use by another process".to_owned());
+        }
+        let name = key_file::NAME;
+        let lack = match (&file, &keys) {
+            (Some(_), None) => Some("[security.encryption.master-key] is not set".to_owned()),
+            (None, _) if is_marked => Some(format!("its key file {name} is missing")),
+            _ => None,
+        };
+        if let Some(lack) = lack {
+            // A file whose removal is not durable could come back, and need its key.
+            let files = census.sync(&RealDisk).and_then(|()| census.take(&RealDisk));
+            if files.map_err(|error| error.to_string())?.iter().any(|file| file.key.is_some()) {
+                return Err(format!("holds encrypted files, and {lack}"));
+            }
+            key_file::remove(&RealDisk, folder).map_err(of_key_file)?;
+        }
+        if let Some(warning) = settings.warning(folder) {
+            tracing::warn!("{warning}");
+        }
+        let Some((master, list)) = keys else { return Ok(None) };
+        let keyring = Arc::new(Keyring::default());
+        // Nothing else uses the keyring before the key file is under this master key.
+        key_file::adopt(&RealDisk, folder, list, &keyring).map_err(of_key_file)?;
+        let keys = Keys { folder: folder.to_owned(), keyring, settings, master };
+        if is_new_master || keys.method() != keys.settings.data_encryption_method {
+            keys.write(keys.wanted_list(&keys.settings), &keys.master)?;
+        }
+        Ok(Some(keys))
+    }
+}
+
+fn read(folder: &Path) -> Result<Option<KeyFile>, String> {
+    // The folder's own checks name a path that is no folder.
+    if !folder.is_dir() {
+        return Ok(None);
+    }
+    key_file::read(&RealDisk, folder).map_err(of_key_file)
+}

@@ -1,0 +1,221 @@
+//! The gate: every call and every page passes here before anything reads its body.
+//!
+//! ```text
+//!   connection ── certificate ──┐
+//!   head ── proof, token, password ── logins ──> Caller ── calls, pages: the need ──┬─> Pass
+//!                                                                           audit <─┴─ refusal
+//! ```
+//!
+//! Crate `access` has the rules, and the services judge the keys of a request. While logins are
+//! off, the gate only notes the caller, so that open streams can be judged when logins go on.
+//!
+//! Invariants:
+//! 1. While logins are on, a call or page that the tables here do not list is not served.
+//! 2. Only a node that proves to know the table's secret may call in another's name.
+//! 3. A stream ends as soon as its caller lacks the stream's need (`pass`).
+
+mod audit;
+mod calls;
+mod logins;
+mod pages;
+mod pass;
+mod passwords;
+mod tokens;
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+
+use access::{Denied, Lack, Need, Right};
+use axum::Json;
+use axum::http::header::WWW_AUTHENTICATE;
+use axum::http::{Request, StatusCode};
+use axum::response::{IntoResponse, Response};
+use service::callers::{Caller, Identity, ON_BEHALF, TableCopy};
+use tonic::{Code, Status};
+
+use self::audit::{Audit, Trail};
+use self::calls::Rule;
+use self::logins::Proven;
+pub(crate) use self::logins::{BadLogin, show_proof};
+pub(crate) use self::pass::Pass;
+use self::passwords::Passwords;
+pub(crate) use self::passwords::random_bytes;
+use self::tokens::Tokens;
+
+/// The refusal of a client without a certificate, which only a password would let in.
+const NEEDS_CERTIFICATE: &str = "permission denied: logins are off, so a certificate is needed";
+
+/// A node's gate. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Gate(Arc<Shared>);
+
+struct Shared {
+    copy: TableCopy,
+    audit: Arc<Audit>,
+    passwords: Passwords,
+    tokens: Tokens,
+}
+
+/// A connection at the gate.
+pub(crate) struct Visit {
+    gate: Gate,
+    address: SocketAddr,
+    /// The caller of the calls that show no login.
+    own: Caller,
+    /// The connection is over TLS, and the client has shown no certificate.
+    lacks_certificate: bool,
+    trail: Arc<Trail>,
+    proven: Proven,
+}
+
+/// Why a call or a page is refused.
+enum Refusal {
+    Login(BadLogin),
+    Denied(Denied),
+    NoCertificate,
+}
+
+impl Gate {
+    /// `folder` is the node's data folder.
+    pub(crate) fn new(copy: TableCopy, folder: &Path) -> Self {
+        let (audit, passwords) = (Arc::new(Audit::new(folder)), Passwords::new(folder));
+        Self(Arc::new(Shared { copy, audit, passwords, tokens: Tokens::default() }))
+    }
+
+    /// Takes a new connection from `address`.
+    pub(crate) fn visit(&self, address: SocketAddr, stream: &net::Stream) -> Visit {
+        let name = stream.peer_name();
+        let lacks_certificate = name.is_none() && matches!(stream, net::Stream::Tls(_));
+        let name = name.filter(|name| !name.is_empty());
+        let identity = name.map_or(Identity::Nameless, |name| Identity::Named(name.into()));
+        let trail = Arc::new(Trail::new(self.0.audit.clone(), address));
+        let own = Caller::new(identity, self.0.copy.clone(), trail.clone());
+        Visit { gate: self.clone(), address, own, lacks_certificate, trail, proven: <_>::default() }
+    }
+
+    /// The hash of a new password.
+    pub(crate) async fn hash(&self, password: String) -> Result<bytes::Bytes, String> {
+        self.0.passwords.hash(password).await
+    }
+
+    /// The pages `/access` and `/audit`.
+    pub(crate) fn routes(&self) -> axum::Router {
+        pages::routes(self.0.copy.clone(), self.0.audit.clone())
+    }
+}
+
+impl Visit {
+    /// Admits a gRPC call, and puts its caller among its extensions. A call that the node makes to
+    /// itself may have its caller there already.
+    pub(crate) async fn admit_call<B>(&self, request: &mut Request<B>) -> Result<Pass, Status> {
+        let (uri, is_on) = (request.uri().clone(), self.is_on());
+        let rule = match calls::rule_of(uri.path()) {
+            Some(rule) => rule,
+            None if is_on => return Err(Status::unimplemented("")),
+            None => Rule::of(Need::Right(Right::Node)),
+        };
+        let admitted = self.admit(request, rule, uri.path()).await;
+        admitted.map_err(|refusal| refusal.status(uri.path(), rule.need))
+    }
+
+    /// The same for a page.
+    pub(crate) async fn admit_page<B>(&self, request: &mut Request<B>) -> Result<Pass, Response> {
+        let rule = pages::rule_of(request.method(), request.uri().path());
+        let name = format!("{} {}", request.method(), pages::without_key(request.uri().path()));
+        self.admit(request, rule, &name).await.map_err(Refusal::page)
+    }
+
+    /// The same for a request that makes a wire of the connection.
+    pub(crate) async fn admit_wire<B>(&self, request: &mut Request<B>) -> Result<Pass, Response> {
+        let rule = Rule { is_stream: true, ..Rule::of(Need::Right(Right::Node)) };
+        self.admit(request, rule, "GET /raft").await.map_err(Refusal::page)
+    }
+
+    /// The node itself, as the caller of its own checks.
+    pub(crate) fn node(&self) -> Caller {
+        self.caller(Identity::Node(self.gate.0.copy.table().secret().clone()))
+    }
+
+    async fn admit<B>(
+        &self,
+        request: &mut Request<B>,
+        rule: Rule,
+        name: &str,
+    ) -> Result<Pass, Refusal> {
+        let is_open = rule.need == Need::Nothing;
+        let caller = match request.extensions_mut().remove::<Caller>() {
+            Some(caller) => caller,
+            None => self.identify(request.headers(), is_open).await.map_err(|bad| {
+                self.trail.failed_login(name, &bad);
+                Refusal::Login(bad)
+            })?,
+        };
+        let is_node = matches!(caller.identity(), Identity::Node(_));
+        if !is_open && !is_node {
+            self.gate.0.copy.settled().await;
+            if self.lacks_certificate && !self.is_on() {
+                return Err(Refusal::NoCertificate);
+            }
+        }
+        caller.grant().meets(rule.need).map_err(|denied| {
+            caller.witness().refused(name, &denied);
+            Refusal::Denied(denied)
+        })?;
+        // The node that the client came to knows the client's address, and keeps the record.
+        let is_act = rule.is_act && !is_node && !request.headers().contains_key(ON_BEHALF);
+        let act = (is_act && self.is_on()).then(|| name.to_owned());
+        let pass = Pass::new(&caller, rule, name, act, self.lacks_certificate);
+        request.extensions_mut().insert(caller);
+        Ok(pass)
+    }
+
+    fn is_on(&self) -> bool {
+        let copy = &self.gate.0.copy;
+        copy.version() != 0 && copy.table().is_on()
+    }
+
+    fn caller(&self, identity: Identity) -> Caller {
+        Caller::new(identity, self.gate.0.copy.clone(), self.trail.clone())
+    }
+}
+
+impl Refusal {
+    /// etcd's calls get etcd's words, which clients compare.
+    fn status(self, path: &str, need: Need) -> Status {
+        let is_contest = path.starts_with("/v3lockpb.") || path.starts_with("/v3electionpb.");
+        let is_of_etcd = is_contest || path.starts_with("/etcdserverpb.");
+        let status = match self {
+            Self::NoCertificate => Status::permission_denied(NEEDS_CERTIFICATE),
+            Self::Login(bad) if is_of_etcd => bad.for_etcd(),
+            // The call may have been signed just before the secret changed.
+            Self::Login(BadLogin::Proof) => Status::unavailable(BadLogin::Proof.to_string()),
+            Self::Login(bad) => Status::permission_denied(bad.to_string()),
+            Self::Denied(denied) if !is_of_etcd => Status::permission_denied(denied.to_string()),
+            Self::Denied(Denied { user: Some(_), lack: Lack::User })
+                if matches!(need, Need::Right(_)) =>
+            {
+                Status::failed_precondition(access::AccessError::UserNotFound.to_string())
+            }
+            Self::Denied(denied) => service::etcd::denied(&denied),
+        };
+        if is_contest { Status::new(Code::Unknown, status.message()) } else { status }
+    }
+
+    /// With 401 a browser asks for a name and a password.
+    fn page(self) -> Response {
+        let (may_log_in, text) = match self {
+            Self::NoCertificate => (false, NEEDS_CERTIFICATE.to_owned()),
+            Self::Login(bad) => (true, bad.to_string()),
+            Self::Denied(denied) => {
+                let is_anonymous = denied.user.as_deref() == Some(access::ANONYMOUS);
+                (denied.lack == Lack::User || is_anonymous, denied.to_string())
+            }
+        };
+        let challenge = [(WWW_AUTHENTICATE, r#"Basic realm="Pontoon", charset="UTF-8""#)];
+        match may_log_in {
+            true => (StatusCode::UNAUTHORIZED, challenge, Json(text)).into_response(),
+            false => (StatusCode::FORBIDDEN, Json(text)).into_response(),
+        }
+    }
+}

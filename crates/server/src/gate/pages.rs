@@ -1,0 +1,123 @@
+//! The need of every page, and the gate's own pages.
+
+use std::sync::Arc;
+
+use access::{Need, Right};
+use axum::http::{Method, StatusCode};
+use axum::routing::get;
+use axum::{Json, Router};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use proto::authpb::Permission;
+use serde_json::{Value, json};
+use service::callers::TableCopy;
+
+use super::audit::Audit;
+use super::calls::Rule;
+
+const MONITOR: Need = Need::Right(Right::Monitor);
+const OPERATE: Need = Need::Right(Right::Operate);
+const ROOT: Need = Need::Right(Right::Root);
+
+/// Paths, with their need to read and their need to change. A path that ends with `*` stands for
+/// all paths that begin so, and the first row that fits counts. The paths of etcd's gateway are
+/// calls, and etcd's probes are open.
+const PAGES: &[(&str, Need, Need)] = &[
+    // As on the status port.
+    ("/status /ready /metrics", Need::Nothing, OPERATE),
+    ("/pd/ping /pd/api/v1/ping /pd/api/v2/ready /pd/api/v2/livez", Need::Nothing, OPERATE),
+    ("/pd/api/v2/readyz", Need::Nothing, OPERATE),
+    // Clients find their way by these, and tools explain an outage.
+    (
+        "/config /cluster/health /pd/health /pd/api/v1/health* /pd/api/v1/members",
+        Need::User,
+        OPERATE,
+    ),
+    ("/pd/api/v1/leader /pd/api/v1/version /pd/api/v1/min-resolved-ts*", Need::User, OPERATE),
+    ("/pd/api/v2/keyspaces/*", Need::User, OPERATE),
+    // The log and the profiles may hold keys.
+    ("/debug/*", OPERATE, OPERATE),
+    ("/ /page/* /history/* /region/* /store/keys /engine_type /encryption*", MONITOR, OPERATE),
+    ("/pd/* /resource-manager/*", MONITOR, OPERATE),
+    ("/access /audit", ROOT, ROOT),
+];
+
+/// Paths that go on with a key.
+const WITH_KEYS: [&str; 2] = ["/pd/api/v1/region/key/", "/pd/api/v1/config/rules/key/"];
+
+fn listed(path: &str) -> Option<(Need, Need)> {
+    let fits = |listed: &str| match listed.strip_suffix('*') {
+        Some(prefix) => path.starts_with(prefix),
+        None => path == listed,
+    };
+    let (_, read, change) = PAGES.iter().find(|(paths, ..)| paths.split(' ').any(fits))?;
+    Some((*read, *change))
+}
+
+pub(super) fn rule_of(method: &Method, path: &str) -> Rule {
+    let (read, change) = listed(path).unwrap_or((ROOT, ROOT));
+    match *method {
+        Method::GET | Method::HEAD => Rule::of(read),
+        _ => Rule { is_act: true, ..Rule::of(change) },
+    }
+}
+
+/// The path as the audit log may hold it.
+pub(super) fn without_key(path: &str) -> &str {
+    WITH_KEYS.into_iter().find(|prefix| path.starts_with(prefix)).unwrap_or(path)
+}
+
+pub(super) fn routes(copy: TableCopy, audit: Arc<Audit>) -> Router {
+    let latest = move || async move {
+        let read = tokio::task::spawn_blocking(move || audit.latest()).await;
+        let read = read.map_err(std::io::Error::other).and_then(|lines| lines);
+        let failed =
+            |error| (StatusCode::INTERNAL_SERVER_ERROR, Json(format!("audit log: {error}")));
+        read.map(Json).map_err(failed)
+    };
+    let table = move || std::future::ready(Json(shown(&copy.table())));
+    Router::new().route("/access", get(table)).route("/audit", get(latest))
+}
+
+/// The table without hashes and the secret. Keys are in base64, as in etcd's gateway.
+fn shown(table: &access::Table) -> Value {
+    let user = |(name, user): (&String, &access::User)| {
+        let has_password = !user.hash.is_empty();
+        json!({ "name": name, "has_password": has_password, "roles": user.roles })
+    };
+    let permission = |it: &Permission| {
+        let (key, range_end) = (STANDARD.encode(&it.key), STANDARD.encode(&it.range_end));
+        json!({ "type": it.perm_type().as_str_name(), "key": key, "range_end": range_end })
+    };
+    let role = |(name, permissions): (&String, &Vec<Permission>)| {
+        let permissions = Vec::from_iter(permissions.iter().map(permission));
+        json!({ "name": name, "permissions": permissions })
+    };
+    json!({
+        "enabled": table.is_on(),
+        "revision": table.revision(),
+        "users": Vec::from_iter(table.users().iter().map(user)),
+        "roles": Vec::from_iter(table.roles().iter().map(role)),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Config, Node};
+
+    /// A router has no list of its paths, but shows them when it is printed.
+    #[tokio::test]
+    async fn every_page_of_a_node_is_listed() {
+        let node = Node::embed(Config::default(), true).await.unwrap();
+        let printed = format!("{:?}", node.pages);
+        let paths =
+            printed.split('"').filter(|it| it.starts_with('/') && !it.contains("__private"));
+        let paths: Vec<_> = paths.collect();
+        assert!(paths.len() > 100 && paths.contains(&"/encryption/rotate"), "{paths:?}");
+        let unlisted: Vec<_> = paths.into_iter().filter(|path| listed(path).is_none()).collect();
+        assert_eq!(unlisted, [""; 0]);
+        assert_eq!(rule_of(&Method::GET, "/new").need, ROOT);
+        node.stop().await;
+    }
+}

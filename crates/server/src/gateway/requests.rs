@@ -1,0 +1,221 @@
+//! The body of a request: JSON objects in a row, each read as a message once it is whole.
+
+use axum::body::{Body, BodyDataStream};
+use bytes::{Buf, Bytes};
+use futures_util::{Stream, StreamExt, stream};
+use placement::etcd::EtcdError;
+use prost_reflect::{DynamicMessage, Kind, MessageDescriptor};
+use serde_json::Value;
+use service::etcd::MESSAGE_BYTES_MAX;
+use service::memory::{ADMITTED_BYTES, Admission};
+use tokio::sync::oneshot;
+use tonic::Status;
+
+use super::{HEAVY_BYTES, convert};
+use crate::services::loopback::framed;
+use crate::store_handle::StoreHandle;
+
+/// The longest object: the longest message of gRPC in base64, with room for names.
+const TEXT_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 2 * 3;
+
+/// The most fields, items and objects within an object. The largest flat transaction has a few
+/// thousand values.
+const VALUES_MAX: usize = 1 << 16;
+
+/// About the most memory of such a value while the object is parsed.
+const VALUE_BYTES: usize = 512;
+
+/// Bytes that may stand between objects: white space, and the mark with which editors begin UTF-8.
+const BLANKS: &[u8] = b" \t\r\n\xEF\xBB\xBF";
+
+/// The messages of a body.
+pub(super) struct Requests {
+    body: BodyDataStream,
+    /// Received bytes that are not looked at yet.
+    rest: Bytes,
+    kind: MessageDescriptor,
+    store: StoreHandle,
+}
+
+impl Requests {
+    pub(super) fn new(body: Body, kind: MessageDescriptor, store: StoreHandle) -> Self {
+        Self { body: body.into_data_stream(), rest: Bytes::new(), kind, store }
+    }
+
+    /// The message of a call that takes a single message. An empty body stands for `{}`.
+    pub(super) async fn only(mut self) -> Result<Bytes, Status> {
+        let message = self.next().await?;
+        if self.skip_blanks().await? {
+            return Err(malformed("there is text behind the object"));
+        }
+        Ok(message.unwrap_or_else(|| framed(&())))
+    }
+
+    /// All messages, up to the first that is refused.
+    pub(super) fn all(self, refuse: oneshot::Sender<Status>) -> impl Stream<Item = Bytes> + Send {
+        stream::unfold((self, refuse), |(mut requests, refuse)| async move {
+            match requests.next().await {
+                Ok(message) => Some((message?, (requests, refuse))),
+                Err(refusal) => {
+                    drop(refuse.send(refusal));
+                    None
+                }
+            }
+        })
+    }
+
+    async fn next(&mut self) -> Result<Option<Bytes>, Status> {
+        if !self.skip_blanks().await? {
+            return Ok(None);
+        }
+        if self.rest[0] != b'{' {
+            return Err(malformed("an object must begin with {"));
+        }
+        let (mut text, mut scan, mut claim) = (Vec::new(), Scan::default(), Claim::default());
+        loop {
+            let end = scan.end_in(&self.rest);
+            let part = self.rest.split_to(end.unwrap_or(self.rest.len()));
+            let length = text.len() + part.len();
+            // The text, the parsed message, and the encoded message.
+            let bytes = 3 * length + scan.values * VALUE_BYTES;
+            let fits = length <= TEXT_BYTES_MAX && scan.values <= VALUES_MAX;
+            if !fits || !claim.reach(bytes, &self.store).await {
+                return Err(Status::invalid_argument(EtcdError::TooLarge.to_string()));
+            }
+            text.extend_from_slice(&part);
+            if end.is_some() {
+                let kind = self.kind.clone();
+                return convert(bytes > 3 * HEAVY_BYTES, move || parse(&text, kind))
+                    .await
+                    .map(Some);
+            }
+            if !self.receive().await? {
+                return Err(malformed("the body ends within an object"));
+            }
+        }
+    }
+
+    /// Returns whether anything follows.
+    async fn skip_blanks(&mut self) -> Result<bool, Status> {
+        loop {
+            self.rest.advance(self.rest.iter().take_while(|byte| BLANKS.contains(byte)).count());
+            if !self.rest.is_empty() {
+                return Ok(true);
+            }
+            if !self.receive().await? {
+                return Ok(false);
+            }
+        }
+    }
+
+    /// Returns whether the body went on.
+    async fn receive(&mut self) -> Result<bool, Status> {
+        let Some(piece) = self.body.next().await else { return Ok(false) };
+        self.rest = piece.map_err(|error| malformed(&format!("the body broke off: {error}")))?;
+        Ok(true)
+    }
+}
+
+/// The library's switch that ignores unknown fields would also read a misspelt name of an enum as
+/// the default, and so turn `NOTEQUAL` into `EQUAL`.
+fn parse(text: &[u8], kind: MessageDescriptor) -> Result<Bytes, Status> {
+    let without_unknown_fields = |_| {
+        let mut object = serde_json::from_slice(text)?;
+        drop_unknown_fields(&mut object, &kind);
+        DynamicMessage::deserialize(kind.clone(), object)
+    };
+    let mut json = serde_json::Deserializer::from_slice(text);
+    let message = DynamicMessage::deserialize(kind.clone(), &mut json);
+    let message = message.or_else(without_unknown_fields);
+    Ok(framed(&message.map_err(|error| malformed(&error.to_string()))?))
+}
+
+/// The parser has limited the depth to 128.
+fn drop_unknown_fields(json: &mut Value, kind: &MessageDescriptor) {
+    match json {
+        Value::Array(items) => items.iter_mut().for_each(|item| drop_unknown_fields(item, kind)),
+        Value::Object(fields) => fields.retain(|name, value| {
+            let field = kind.get_field_by_json_name(name).or_else(|| kind.get_field_by_name(name));
+            if let Some(Kind::Message(inner)) = field.as_ref().map(|field| field.kind()) {
+                drop_unknown_fields(value, &inner);
+            }
+            field.is_some()
+        }),
+        _ => {}
+    }
+}
+
+/// The parser's words may quote a value of any length.
+fn malformed(why: &str) -> Status {
+    Status::invalid_argument(format!("malformed JSON: {why:.300}"))
+}
+
+/// The memory of an object that is being read. The claim ends before the message is handed on,
+/// which is admitted like any other message.
+#[derive(Default)]
+struct Claim {
+    admission: Option<Admission>,
+    bytes: usize,
+}
+
+impl Claim {
+    /// Waits until the object may take `bytes`. Returns false if no request may take so many.
+    async fn reach(&mut self, bytes: usize, store: &StoreHandle) -> bool {
+        let most = usize::try_from(store.memory().request_max()).unwrap_or(usize::MAX);
+        if (ADMITTED_BYTES.max(self.bytes + 1)..=most).contains(&bytes) {
+            self.bytes = bytes.next_power_of_two().min(most);
+            match &self.admission {
+                Some(admission) => admission.reach(self.bytes as u64).await,
+                None => {
+                    self.admission = Some(store.memory().admit(self.bytes, store.runtime()).await);
+                }
+            }
+        }
+        bytes <= most
+    }
+}
+
+/// Finds the end of an object that arrives in pieces. A parser would begin anew with each piece.
+#[derive(Default)]
+struct Scan {
+    depth: usize,
+    in_string: bool,
+    is_escaped: bool,
+    values: usize,
+}
+
+impl Scan {
+    /// The length of the object's last part, if the object ends in `piece`.
+    fn end_in(&mut self, piece: &[u8]) -> Option<usize> {
+        for (at, byte) in piece.iter().enumerate() {
+            match (self.in_string, byte) {
+                _ if self.is_escaped => self.is_escaped = false,
+                (true, b'\\') => self.is_escaped = true,
+                (_, b'"') => self.in_string = !self.in_string,
+                (false, b',') => self.values += 1,
+                (false, b'{') => (self.depth, self.values) = (self.depth + 1, self.values + 1),
+                (false, b'}') if self.depth == 1 => return Some(at + 1),
+                (false, b'}') => self.depth -= 1,
+                _ => {}
+            }
+        }
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_object_ends_at_its_own_brace_however_it_is_cut() {
+        let object = br#"{"a":"}\"{\\","b":[{},{"c":"\u007d"}]}"#;
+        let body = [object, &b" {}"[..]].concat();
+        for cut in 0..object.len() {
+            let mut scan = Scan::default();
+            assert_eq!(scan.end_in(&body[..cut]), None);
+            assert_eq!(scan.end_in(&body[cut..]), Some(object.len() - cut));
+            assert_eq!(scan.values, 5);
+        }
+    }
+}

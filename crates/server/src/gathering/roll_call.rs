@@ -1,0 +1,138 @@
+//! The decision of an empty node: found a cluster, join one, or wait.
+//!
+//! Silence never counts as empty, and no time-out decides. A node founds only if all of this holds
+//! in two rounds in a row:
+//!
+//! 1. Every named node answers as empty, and no two names lead to one process.
+//! 2. All nodes have the same list, and so agree on the first address, whose node is the founder.
+//! 3. All find this process at the first address. So a second process that takes the address for
+//!    its own does not found too, and the others can reach the founder.
+//!
+//! A ticket ends before its node takes an identity. Equal tickets in both rounds therefore prove
+//! that all nodes were empty at the same moment, and not merely one after another.
+
+use base::ClusterId;
+use serde::{Deserialize, Serialize};
+
+use crate::config::named_nodes;
+
+/// A random number for one stretch of time in which one process has no identity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Ticket(pub(super) u64);
+
+/// The answer of an empty node. Nodes of other releases read these fields.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Empty {
+    pub(super) ticket: Ticket,
+    /// The named nodes, sorted.
+    pub(super) join: Vec<String>,
+    /// The ticket that the node last found at the first address.
+    pub(super) first: Option<Ticket>,
+}
+
+/// The result of a question to one address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Answer {
+    /// No usable answer, and the cause.
+    Silent(String),
+    Empty(Empty),
+    /// A store of this cluster.
+    Member(ClusterId),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Found,
+    /// The cluster of the node at this address.
+    Join(String),
+    /// The reason, for the log.
+    Wait(String),
+}
+
+/// The rounds of one ticket. A round begins after the last round was judged.
+pub(super) struct RollCall {
+    own: Empty,
+    /// The tickets of the last round, if that round allowed a founding.
+    agreed: Option<Vec<Ticket>>,
+}
+
+impl RollCall {
+    pub(super) fn new(ticket: Ticket, join: &[String]) -> Self {
+        assert!(!join.is_empty(), "a roll call needs names");
+        Self { own: Empty { ticket, join: named_nodes(join), first: None }, agreed: None }
+    }
+
+    /// The answer that the node gives in the roll calls of other nodes.
+    pub(super) fn own(&self) -> &Empty {
+        &self.own
+    }
+
+    /// Judges a round: an answer for each named node, in their order.
+    pub(super) fn judge(&mut self, answers: &[Answer]) -> Verdict {
+        assert_eq!(answers.len(), self.own.join.len(), "one answer for each named node");
+        self.own.first = match &answers[0] {
+            Answer::Empty(first) => Some(first.ticket),
+            Answer::Silent(_) | Answer::Member(_) => None,
+        };
+        let earlier = self.agreed.take();
+        if let Some(verdict) = self.existing_cluster(answers) {
+            return verdict;
+        }
+        match self.agreement(answers) {
+            Ok(tickets) if earlier.as_ref() == Some(&tickets) => Verdict::Found,
+            Ok(tickets) => {
+                self.agreed = Some(tickets);
+                Verdict::Wait("all named nodes are empty, and are asked once more".to_owned())
+            }
+            Err(reason) => Verdict::Wait(reason),
+        }
+    }
+
+    fn existing_cluster(&self, answers: &[Answer]) -> Option<Verdict> {
+        let mut members = self.own.join.iter().zip(answers).filter_map(|(at, it)| match it {
+            Answer::Member(cluster) => Some((at, cluster)),
+            Answer::Silent(_) | Answer::Empty(_) => None,
+        });
+        let (address, cluster) = members.next()?;
+        Some(match members.find(|(_, other)| *other != cluster) {
+            None => Verdict::Join(address.clone()),
+            Some((other_address, other)) => Verdict::Wait(format!(
+                "{address} is of cluster {cluster}, but {other_address} of cluster {other}: stop \
+                 the wrong one, or name the nodes of one cluster"
+            )),
+        })
+    }
+
+    /// The tickets of all named nodes if this node may found, or else the obstacle.
+    fn agreement(&self, answers: &[Answer]) -> Result<Vec<Ticket>, String> {
+        let Empty { ticket, join, first } = &self.own;
+        let mut empty: Vec<(&String, &Empty)> = Vec::new();
+        let mut obstacles = Vec::new();
+        for (address, answer) in join.iter().zip(answers) {
+            match answer {
+                Answer::Empty(other) if other.join != *join => obstacles.push(format!(
+                    "{address} has --join {}, and all nodes need the same list",
+                    other.join.join(",")
+                )),
+                Answer::Empty(other) => {
+                    let twin = empty.iter().find(|(_, known)| known.ticket == other.ticket);
+                    obstacles
+                        .extend(twin.map(|(at, _)| format!("{at} and {address} are one node")));
+                    empty.push((address, other));
+                }
+                Answer::Silent(cause) => obstacles.push(format!("{address}: {cause}")),
+                Answer::Member(_) => unreachable!("a member is joined"),
+            }
+        }
+        if !obstacles.is_empty() {
+            return Err(obstacles.join("; "));
+        }
+        if *first != Some(*ticket) {
+            return Err(format!("all named nodes are empty, and {} is to found", join[0]));
+        }
+        match empty.iter().find(|(_, other)| other.first != Some(*ticket)) {
+            Some((address, _)) => Err(format!("{address} has not found this node at {}", join[0])),
+            None => Ok(empty.iter().map(|(_, other)| other.ticket).collect()),
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! The service `resource_usage_agent.ResourceMeteringPubSub`, which feeds TiDB's Top SQL. The
+//! figures come from [`service::metering`].
+
+use futures_util::StreamExt;
+use proto::resource_usage_agent::resource_metering_pub_sub_server::{
+    ResourceMeteringPubSub, ResourceMeteringPubSubServer,
+};
+use proto::resource_usage_agent::{ResourceMeteringRequest, ResourceUsageRecord};
+use service::metering::Metering;
+use tokio::sync::watch;
+use tonic::codec::CompressionEncoding;
+use tonic::codegen::BoxStream;
+use tonic::{Request, Response, Status};
+
+use crate::runtime::processor_time;
+use crate::store_handle::StoreHandle;
+
+pub(super) struct TopSql {
+    metering: Metering,
+    closed: watch::Receiver<bool>,
+}
+
+/// Streams end when `closed` turns true.
+pub(super) fn server(
+    store: &StoreHandle,
+    closed: watch::Receiver<bool>,
+) -> ResourceMeteringPubSubServer<TopSql> {
+    ResourceMeteringPubSubServer::new(TopSql { metering: store.metering().clone(), closed })
+        .accept_compressed(CompressionEncoding::Gzip)
+}
+
+#[tonic::async_trait]
+impl ResourceMeteringPubSub for TopSql {
+    async fn subscribe(
+        &self,
+        _: Request<ResourceMeteringRequest>,
+    ) -> Result<Response<BoxStream<ResourceUsageRecord>>, Status> {
+        let mut closed = self.closed.clone();
+        let stops = async move { drop(closed.wait_for(|closed| *closed).await) };
+        let records = self.metering.subscribe(processor_time).take_until(stops);
+        Ok(Response::new(Box::pin(records.map(Ok))))
+    }
+}

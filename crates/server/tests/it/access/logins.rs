@@ -1,0 +1,176 @@
+//! Passwords, tokens, open streams, and nodes that come and go while logins are on.
+
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use futures_util::{FutureExt, StreamExt, stream};
+use net::{CertificateFiles, Certificates, Dialer, Use};
+use pontoon_server::Node;
+use proto::etcdserverpb as etcd;
+use proto::etcdserverpb::auth_client::AuthClient;
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::watch_client::WatchClient;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::tikvpb::BatchCommandsRequest;
+use proto::tikvpb::tikv_client::TikvClient;
+use tonic::{Code, Request, Status};
+
+use super::Cluster;
+use crate::patience::{eventually, until};
+
+async fn log_in(cluster: &Cluster, name: &str, password: &str) -> Result<String, Status> {
+    let request = etcd::AuthenticateRequest { name: name.into(), password: password.into() };
+    let answer = AuthClient::new(cluster.channel("", 0).await).authenticate(request).await;
+    Ok(answer?.into_inner().token)
+}
+
+async fn put(cluster: &Cluster, node: usize, token: &str, key: &'static str) -> Result<(), Status> {
+    let mut request = Request::new(etcd::PutRequest { key: key.into(), ..<_>::default() });
+    request.metadata_mut().insert("token", token.parse().unwrap());
+    KvClient::new(cluster.channel("", node).await).put(request).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_in_plain_text_stays_closed_through_restarts_and_takes_only_nodes_with_a_login() {
+    let mut cluster = Cluster::start(3, false).await;
+    cluster.close().await;
+    let token = log_in(&cluster, "shop", "shop").await.unwrap();
+    let check = async |cluster: &Cluster| {
+        for node in 0..cluster.nodes.len() {
+            until("a put", async || put(cluster, node, &token, "s").await.is_ok()).await;
+            let refusal = put(cluster, node, &token, "t").await.unwrap_err();
+            assert_eq!(refusal.message(), "etcdserver: permission denied");
+            let refusal = put(cluster, node, "x", "s").await.unwrap_err();
+            assert_eq!(refusal.code(), Code::Unauthenticated);
+            assert_eq!(cluster.page(&Dialer::default(), node, "GET /health").await.0, 200);
+        }
+    };
+    check(&cluster).await;
+
+    let refusal = Node::open(cluster.config(3, "")).await.err().unwrap().to_string();
+    assert!(refusal.contains("permission denied"), "{refusal}");
+    cluster.add_user("node", "pontoon:node").await;
+    let login = cluster.folder.path().join("login");
+    std::fs::write(&login, "\u{feff}node:node\r\n").unwrap();
+    let joined = Node::open(cluster.config(3, &format!("join-login-path = {login:?}"))).await;
+    cluster.nodes.push(joined.unwrap());
+    check(&cluster).await;
+
+    let listens: Vec<_> = cluster.nodes.iter().map(Node::address).collect();
+    join_all(cluster.nodes.drain(..).map(Node::halt)).await;
+    let start = |(number, listen)| {
+        Node::open(pontoon_server::Config { listen, ..cluster.config(number, "") })
+    };
+    let nodes = join_all(listens.into_iter().enumerate().map(start)).await;
+    cluster.nodes = nodes.into_iter().map(Result::unwrap).collect();
+    check(&cluster).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn logins_stay_off_while_a_store_cannot_learn_the_secret() {
+    let mut cluster = Cluster::start(2, false).await;
+    cluster.add_user("root", "root").await;
+    let config = cluster.config(2, "");
+    Node::open(config.clone()).await.unwrap().stop().await;
+    let enable = async |cluster: &Cluster| {
+        cluster.auth().await.auth_enable(etcd::AuthEnableRequest {}).await
+    };
+    let refusal = eventually("an answer", async || {
+        Some(enable(&cluster).await.unwrap_err()).filter(|it| it.code() != Code::Unavailable)
+    });
+    assert!(refusal.await.message().contains("does not answer: start or remove the store"));
+    cluster.nodes.push(Node::open(config).await.unwrap());
+    until("logins go on", async || enable(&cluster).await.is_ok()).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn open_streams_end_within_a_second_of_their_right() {
+    let cluster = Cluster::start(2, true).await;
+    let commands = async |user| {
+        let mut store = TikvClient::new(cluster.channel(user, 1).await);
+        store.batch_commands(stream::pending::<BatchCommandsRequest>()).await.unwrap().into_inner()
+    };
+    let (mut of_stranger, mut of_shop) = (commands("stranger").await, commands("shop").await);
+    cluster.close().await;
+    let soon = Duration::from_secs(1);
+    let end = tokio::time::timeout(soon, of_stranger.message()).await.unwrap().unwrap_err();
+    assert_eq!(end.message(), "logins were switched on");
+
+    let create = |key: &'static str| {
+        let create = etcd::WatchCreateRequest { key: key.into(), ..<_>::default() };
+        etcd::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
+    };
+    let requests = stream::iter([create("t"), create("s")]).chain(stream::pending());
+    let mut watcher = WatchClient::new(cluster.channel("shop", 1).await);
+    let mut watches = watcher.watch(requests).await.unwrap().into_inner();
+    let denied = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
+    assert_eq!(watches.message().await.unwrap().unwrap().cancel_reason, denied);
+    assert!(!watches.message().await.unwrap().unwrap().canceled);
+
+    let mut auth = cluster.auth().await;
+    auth.role_delete(etcd::AuthRoleDeleteRequest { role: "shop".into() }).await.unwrap();
+    let end = tokio::time::timeout(soon, watches.message()).await.unwrap().unwrap().unwrap();
+    assert!(end.canceled && end.cancel_reason == denied, "{end:?}");
+    assert!(of_shop.message().now_or_never().is_none(), "the user keeps its stream");
+    auth.user_delete(etcd::AuthUserDeleteRequest { name: "shop".into() }).await.unwrap();
+    let end = tokio::time::timeout(soon, of_shop.message()).await.unwrap().unwrap_err();
+    assert_eq!(end.message(), r#"permission denied: user "shop" does not exist"#);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn guesses_take_turns_and_hold_up_no_other_user() {
+    let cluster = Cluster::start(1, false).await;
+    cluster.close().await;
+    log_in(&cluster, "shop", "shop").await.unwrap();
+    let began = Instant::now();
+    let guesses = ["a", "b", "c"].map(|guess| log_in(&cluster, "root", guess));
+    let other = async {
+        log_in(&cluster, "shop", "shop").await.unwrap();
+        began.elapsed()
+    };
+    let (guesses, other) = tokio::join!(join_all(guesses), other);
+    assert!(guesses.iter().all(|it| it.as_ref().unwrap_err().code() == Code::InvalidArgument));
+    let all = began.elapsed();
+    assert!(
+        all >= Duration::from_millis(250 + 500 + 1_000) && other < all / 2,
+        "{other:?} {all:?}"
+    );
+
+    let spare = cluster.data_dir(0).join("ROOT-PASSWORD");
+    std::fs::write(&spare, "spare\r\n").unwrap();
+    let token = log_in(&cluster, "root", "spare").await.unwrap();
+    put(&cluster, 0, &token, "a").await.unwrap();
+    std::fs::remove_file(spare).unwrap();
+    log_in(&cluster, "root", "spare").await.unwrap_err();
+    let root = cluster.dialer("root");
+    until("the audit log has it all", async || {
+        let (_, lines) = cluster.page(&root, 0, "GET /audit").await;
+        assert!(!lines.contains("spare"), "{lines}");
+        let has = ["switch logins on", "password in the data folder"].map(|it| lines.contains(it));
+        has == [true; 2] && lines.matches("wrong password").count() == 4
+    })
+    .await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_password_stands_for_a_certificate_only_while_logins_are_on() {
+    let mut cluster = Cluster::start(0, true).await;
+    cluster.nodes.push(Node::open(cluster.config(0, "client-cert-optional = true")).await.unwrap());
+    let files = CertificateFiles { own: None, ..cluster.sign("nobody").unwrap() };
+    let dialer = Dialer::new(Some(Certificates::open(files, Use::Client).unwrap()));
+    let (status, text) = cluster.page(&dialer, 0, "GET /pd/api/v1/stores").await;
+    assert!(status == 403 && text.contains("a certificate is needed"), "{text}");
+    cluster.close().await;
+    assert_eq!(cluster.page(&dialer, 0, "GET /").await.0, 401);
+    let add =
+        etcd::AuthUserAddRequest { name: "ann".into(), password: "p:w".into(), ..<_>::default() };
+    cluster.auth().await.user_add(add).await.unwrap();
+    dialer.log_in("ann", "p:w");
+    assert_eq!(cluster.page(&dialer, 0, "GET /config").await.0, 200);
+    assert_eq!(cluster.page(&dialer, 0, "GET /").await.0, 403);
+    cluster.stop().await;
+}

@@ -1,0 +1,82 @@
+//! Reads the rows of a range for `pontoon export`, in key order.
+
+use std::pin::pin;
+
+use base::{KeyRange, TimeStamp};
+use bytes::Bytes;
+use tokio::sync::mpsc;
+
+use super::read::Wanted;
+use super::target::Target;
+use super::{BackupError, Cluster, Job, fail};
+use crate::backup::format::Kind;
+
+/// An export that has read all rows.
+#[derive(Clone, Debug)]
+pub struct Exported {
+    /// The timestamp of the snapshot. Raw keys have no versions, so each is as it was when read.
+    pub timestamp: Option<TimeStamp>,
+    /// For people.
+    pub notices: Vec<String>,
+}
+
+impl<C: Cluster> Job<C> {
+    /// Sends the rows between two of the user's keys to `pages`, as [`Row`](crate::backup::Row)
+    /// encodes them. The snapshot's versions are held however slowly the pages are taken. When
+    /// `stop` returns, the run fails.
+    pub async fn export(
+        &self,
+        target: &Target,
+        range: &KeyRange,
+        pages: mpsc::Sender<Bytes>,
+        stop: impl Future<Output = ()>,
+    ) -> Result<Exported, BackupError> {
+        let id = format!("export-{:016x}", self.cluster.seed());
+        let has_versions = target.kind == Kind::Txn;
+        let read = async {
+            if !has_versions {
+                return self.send_pages(target, range, TimeStamp(0), pages).await.map(|()| None);
+            }
+            let (ts, _) = self.hold_versions(&id, None).await?;
+            tokio::select! {
+                biased;
+                sent = self.send_pages(target, range, ts, pages) => sent.map(|()| Some(ts)),
+                never = self.keep_holding(&id, ts) => never,
+            }
+        };
+        let timestamp = tokio::select! {
+            biased;
+            () = pin!(stop) => fail("interrupted"),
+            read = Box::pin(read) => read,
+        };
+        if has_versions {
+            self.release(&id).await;
+        }
+        let timestamp = timestamp?;
+        if self.progress.rows().0 == 0 && self.has_other_kind(target, range).await {
+            self.notice(match has_versions {
+                true => "there are raw keys only: leave --txn out to export those",
+                false => "there are keys of transactions only: --txn exports those",
+            });
+        }
+        Ok(Exported { timestamp, notices: self.take_notices() })
+    }
+
+    async fn send_pages(
+        &self,
+        target: &Target,
+        range: &KeyRange,
+        ts: TimeStamp,
+        pages: mpsc::Sender<Bytes>,
+    ) -> Result<(), BackupError> {
+        self.progress.begin("export", 0);
+        let mut walk = self.walk(&target.span(range.clone()), ts, Wanted::All);
+        while let Some((_, page)) = walk.page().await? {
+            if pages.send(page.rows.into_bytes()).await.is_err() {
+                return fail("the rows cannot be written");
+            }
+            self.progress.add(page.tally.whole());
+        }
+        Ok(())
+    }
+}

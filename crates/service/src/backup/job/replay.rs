@@ -1,0 +1,459 @@
+//! Restores a point in time: a full backup, and then the log's changes as transactions.
+//!
+//! Replaying the log twice leaves the same rows, so an interrupted run replays from the beginning.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use base::{KeyRange, TimeStamp};
+use bytes::Bytes;
+use client::{ClientError, TxnOptions};
+use placement::backup::keyspaces_of_rows;
+use proto::pontoonpb::control_request::Task;
+use proto::pontoonpb::{Mark, NamedKeyspace};
+use txn::ApiVersion;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use super::chain::Chain;
+use super::place::Places;
+use super::read::Wanted;
+use super::restore::{RestoreOrder, Restored};
+use super::{BackupError, Cluster, Job, Keys, Progress, Verified, fail, for_all};
+use crate::backup::format::{Kind, MasterKey, Row, Scope, Span, Sum, version_name};
+use crate::backup::log::{History, Index, IndexName, LogKey, LoggedChange, time_of};
+use crate::backup::pace::Pace;
+
+/// Changes are gathered up to so many bytes, so that a key that changes often is written seldom.
+const GATHERED_BYTES: usize = 64 << 20;
+
+/// The memory of a gathered change, beside its key and value.
+const CHANGE_BYTES: usize = 100;
+
+/// Bytes of rows in one transaction, which then commits in one phase.
+const TXN_BYTES: usize = 128 << 10;
+
+/// Keys of a deleted range that are read at once.
+const PAGE_KEYS: usize = 1_024;
+
+/// A point in time, and the way there.
+pub struct Point {
+    history: History,
+    /// The timestamps of the full backup and of the point.
+    span: RangeInclusive<TimeStamp>,
+    keys: Vec<LogKey>,
+}
+
+impl Point {
+    /// Plans a restore of `at`, or of the latest time. Returns the full backup to begin with.
+    pub async fn plan(
+        places: &dyn Places,
+        history: History,
+        at: Option<TimeStamp>,
+        keys: &[MasterKey],
+    ) -> Result<(Self, Chain), BackupError> {
+        let at = at.map_or_else(|| history.latest(), Ok)?;
+        let (from, folder) = history.base_of(at)?.clone();
+        let chain = Chain::open(places, &[history.root.child(&folder)], keys).await?;
+        let keys = history.log_keys(keys);
+        Ok((Self { history, span: from..=at, keys }, chain))
+    }
+
+    /// The time that is restored.
+    pub fn at(&self) -> TimeStamp {
+        *self.span.end()
+    }
+
+    /// The indexes with changes, each with the part of the way that only this index is read for.
+    fn legs(&self) -> Vec<(IndexName, RangeInclusive<TimeStamp>)> {
+        let (mut legs, mut reached) = (Vec::new(), *self.span.start());
+        for name in &self.history.indexes {
+            let until = name.until.min(self.at());
+            if name.after <= reached && until > reached {
+                legs.extend(
+                    (!name.is_blank()).then_some((*name, TimeStamp(reached.0 + 1)..=until)),
+                );
+                reached = until;
+            }
+        }
+        assert_eq!(reached, self.at(), "the point lies in a span");
+        legs
+    }
+
+    /// A warning, if a range was deleted before the log had read the changes up to the point.
+    async fn doubt(&self) -> Result<Option<String>, BackupError> {
+        let Some((last, _)) = self.legs().pop() else { return Ok(None) };
+        let (doubts, at) = (Index::read(&self.history.log, last).await?.tail.doubts, self.at().0);
+        let doubt = doubts.into_iter().find(|it| it.read_until < at && at < it.deleted_at);
+        Ok(doubt.map(|doubt| {
+            format!(
+                "a range was deleted at {}, when the log had read up to {}: the range's changes \
+                 since then may be missing",
+                time_of(TimeStamp(doubt.deleted_at)),
+                time_of(TimeStamp(doubt.read_until))
+            )
+        }))
+    }
+
+    /// The steps of a leg, in their order.
+    async fn steps(
+        &self,
+        (name, leg): &(IndexName, RangeInclusive<TimeStamp>),
+    ) -> Result<Vec<Step>, BackupError> {
+        let index = Index::read(&self.history.log, *name).await?;
+        let changes = index.changes(&self.history.log, &self.keys).await?;
+        let changes = changes.into_iter().map(|change| (change.commit_ts, Step::Change(change)));
+        let deletions = index.tail.deletions.into_iter();
+        let deletions = deletions
+            .map(|it| (TimeStamp(it.timestamp), Step::Deletion(KeyRange::new(it.start, it.end))));
+        let mut steps: Vec<_> =
+            changes.chain(deletions).filter(|(ts, _)| leg.contains(ts)).collect();
+        steps.sort_by_key(|(ts, _)| *ts);
+        Ok(steps.into_iter().map(|(_, step)| step).collect())
+    }
+}
+
+impl History {
+    /// Reads every full backup and the log. Returns the newest backup, whose rows are counted.
+    pub async fn verify(
+        &self,
+        places: &dyn Places,
+        keys: &[MasterKey],
+        progress: &Progress,
+    ) -> Result<(Chain, Verified), BackupError> {
+        self.latest()?;
+        let (mut newest, mut files) = (None, 0);
+        for (_, folder) in &self.fulls {
+            let chain = Chain::open(places, &[self.root.child(folder)], keys).await?;
+            let verified = chain.verify(progress).await?;
+            (newest, files) = (Some((chain, verified.rows)), files + verified.files);
+        }
+        let (chain, rows) = newest.expect("a span begins with a backup");
+        let is_needed = |name: &&IndexName| self.is_needed(**name);
+        let (needed, keys): (Vec<_>, _) =
+            (self.indexes.iter().filter(is_needed).collect(), self.log_keys(keys));
+        progress.begin("verify the log", needed.len());
+        for name in needed {
+            let index = Index::read(&self.log, *name).await?;
+            index.changes(&self.log, &keys).await?;
+            files += index.metadata.file_groups.len();
+            progress.step();
+        }
+        Ok((chain, Verified { backups: self.fulls.len(), files, rows }))
+    }
+
+    fn log_keys(&self, keys: &[MasterKey]) -> Vec<LogKey> {
+        keys.iter().map(|key| LogKey::of_schedule(key, self.cluster_id)).collect()
+    }
+}
+
+enum Step {
+    Change(LoggedChange),
+    Deletion(KeyRange),
+}
+
+/// Keys and their values; none for a deletion.
+type Rows = Vec<(Bytes, Option<Bytes>)>;
+
+fn bytes_of((key, value): &(Bytes, Option<Bytes>)) -> usize {
+    key.len() + value.as_ref().map_or(0, Bytes::len)
+}
+
+/// The effect of a replay, at eight bytes for a written row.
+#[derive(Default)]
+struct Replayed {
+    sum: Sum,
+    /// Sorted at the end of the replay.
+    hashes: Vec<u64>,
+    deletions: Vec<KeyRange>,
+}
+
+impl Replayed {
+    fn hash(key: &[u8], value: Option<&[u8]>) -> u64 {
+        xxh3_64_with_seed(key, value.map_or(0, xxh3_64))
+    }
+
+    /// Whether the replay has made this difference from the full backup.
+    fn explains(&self, row: &Row<'_>) -> bool {
+        let value = (!row.is_deleted()).then_some(row.value);
+        self.hashes.binary_search(&Self::hash(row.key, value)).is_ok()
+            || row.is_deleted() && self.deletions.iter().any(|range| range.contains(row.key))
+    }
+}
+
+/// The keyspace of a key of transactions, if it has one.
+fn keyspace_of(api: ApiVersion, key: &[u8]) -> Option<u32> {
+    match key {
+        [b'x', a, b, c, ..] if api == ApiVersion::V2 => Some(u32::from_be_bytes([0, *a, *b, *c])),
+        _ => None,
+    }
+}
+
+impl<C: Cluster> Job<C> {
+    /// Restores a point in time; the order has its full backup. Raw keys are in no log, so a backup
+    /// with raw keys is refused unless they may be `raw_as_of_backup`. A run may be dropped at any
+    /// time; the same order resumes it.
+    pub async fn restore_point(
+        &self,
+        order: &RestoreOrder,
+        point: &Point,
+        raw_as_of_backup: bool,
+    ) -> Result<Restored, BackupError> {
+        let RestoreOrder { chain, keys: Keys { range, keyspace }, .. } = order;
+        if chain.head().api() != self.api {
+            let version = version_name(chain.head().api());
+            return fail(format!("a point in time needs a cluster of its API version, {version}"));
+        }
+        let scope = self.scope_to_restore(order).await?;
+        if !raw_as_of_backup {
+            refuse_raw_keys(chain, &scope)?;
+        }
+        let keyspaces = self.check_log(point, &scope).await?;
+        let younger = self.younger_keyspaces(chain, keyspaces).await?;
+        let doubt = point.doubt().await?;
+        let wanted = format!("{range:?} {keyspace:?}");
+        let name = format!("{}/log-{:016x}", chain.head().id, xxh3_64(wanted.as_bytes()));
+        let (begun, reached) = (name.clone(), format!("{name}/{}", point.at().0));
+        let mut restored =
+            Restored { rows: (0, 0), files: 0, files_before: 0, notices: Vec::new() };
+        if !self.mark_as(&begun, None).await? {
+            restored = self.restore_before(order, &[reached.clone(), begun.clone()]).await?;
+        } else if !self.mark_as(&reached, None).await? {
+            let mut marks = self.description.marks.iter();
+            let at = marks.find_map(|mark| mark.strip_prefix(&name)?.strip_prefix('/'));
+            return fail(format!(
+                "a restore of another time is unfinished here: --at {} resumes that",
+                at.unwrap_or("with its time")
+            ));
+        }
+        let replayed = async {
+            self.adopt_keyspaces(&[], &younger, false).await?;
+            let replayed = self.replay(point, &scope).await?;
+            let foreign = self.foreign_key(chain, &scope, &replayed).await?;
+            // After a foreign key too: no further replay would mend that.
+            self.mark_as(&begun, Some(false)).await?;
+            self.mark_as(&reached, Some(false)).await.map(|_| (replayed.sum, foreign))
+        };
+        let (replayed, foreign) = Box::pin(replayed).await.map_err(|error| {
+            let same = format!("the same command with --at {}", point.at().0);
+            BackupError(format!("{error}; the restore is incomplete, {same} resumes it"))
+        })?;
+        if let Some(key) = foreign.map(|key| (self.options.show_key)(&key)) {
+            return fail(format!(
+                "the cluster differs from the backup and its log at the key {key}: has a client \
+                 written there? Delete the restored keys, and restore again"
+            ));
+        }
+        restored.rows = (restored.rows.0 + replayed.rows, restored.rows.1 + replayed.bytes);
+        self.notice(format!(
+            "only transactional keys are in the log: raw keys, etcd's keys, users and settings are \
+             those of {}",
+            chain.taken()
+        ));
+        restored.notices.extend(self.take_notices().into_iter().chain(doubt));
+        Ok(restored)
+    }
+
+    pub(super) async fn mark_as(&self, name: &str, set: Option<bool>) -> Result<bool, BackupError> {
+        Ok(self.control(Task::Mark(Mark { name: name.to_owned(), set })).await?.is_marked)
+    }
+
+    /// The keyspaces that the full backup does not name. Their rows must not go to a keyspace that
+    /// only shares the id.
+    async fn younger_keyspaces(
+        &self,
+        chain: &Chain,
+        mut ids: BTreeSet<u32>,
+    ) -> Result<BTreeSet<u32>, BackupError> {
+        ids.remove(&placement::DEFAULT_KEYSPACE_ID);
+        for (id, _) in keyspaces_of_rows(&chain.keyspace_rows().await?) {
+            ids.remove(&id);
+        }
+        let mut here = self.description.keyspaces.iter().filter(|it| ids.contains(&it.id));
+        match here.find(|it| it.name != format!("restored-{}", it.id)) {
+            Some(NamedKeyspace { id, name }) => fail(format!(
+                "the log has rows of keyspace {id}, which is younger than the full backup, and in \
+                 the cluster that id is {name:?}: nothing is restored; use a new cluster"
+            )),
+            None => Ok(ids),
+        }
+    }
+
+    /// Reads all of the log that the point needs. Returns the keyspaces of its changes.
+    async fn check_log(&self, point: &Point, scope: &Scope) -> Result<BTreeSet<u32>, BackupError> {
+        let (legs, mut keyspaces) = (point.legs(), BTreeSet::new());
+        self.progress.begin("check the log", legs.len());
+        for leg in &legs {
+            let steps = point.steps(leg).await;
+            for step in
+                steps.map_err(|why| BackupError(format!("nothing is restored, as {why}")))?
+            {
+                if let Step::Change(LoggedChange { key, .. }) = step
+                    && ranges_of(scope).any(|range| range.contains(&key))
+                {
+                    keyspaces.extend(keyspace_of(self.api, &key));
+                }
+            }
+            self.progress.step();
+        }
+        Ok(keyspaces)
+    }
+
+    async fn replay(&self, point: &Point, scope: &Scope) -> Result<Replayed, BackupError> {
+        let (legs, ranges): (_, Vec<_>) = (point.legs(), ranges_of(scope).collect());
+        self.progress.begin("replay", legs.len());
+        let (mut gathered, mut bytes, mut done) = (BTreeMap::new(), 0, Replayed::default());
+        for leg in &legs {
+            for step in point.steps(leg).await? {
+                match step {
+                    Step::Change(LoggedChange { key, value, .. })
+                        if ranges.iter().any(|it| it.contains(&key)) =>
+                    {
+                        bytes += CHANGE_BYTES + key.len() + value.as_ref().map_or(0, Bytes::len);
+                        gathered.insert(key, value);
+                    }
+                    Step::Change(_) => {}
+                    Step::Deletion(deleted) => {
+                        gathered.retain(|key, _| !deleted.contains(key));
+                        for range in ranges.iter().map(|range| range.intersect(&deleted)) {
+                            self.delete_all(range).await?;
+                        }
+                        done.deletions.push(deleted);
+                    }
+                }
+            }
+            if bytes >= GATHERED_BYTES {
+                self.write_gathered(std::mem::take(&mut gathered), &mut done).await?;
+                bytes = 0;
+            }
+            self.progress.step();
+        }
+        self.write_gathered(gathered, &mut done).await?;
+        done.hashes.sort_unstable();
+        Ok(done)
+    }
+
+    async fn write_gathered(
+        &self,
+        rows: BTreeMap<Bytes, Option<Bytes>>,
+        done: &mut Replayed,
+    ) -> Result<(), BackupError> {
+        done.hashes.extend(rows.iter().map(|(key, value)| Replayed::hash(key, value.as_deref())));
+        done.sum += self.write_all(rows.into_iter().collect()).await?;
+        Ok(())
+    }
+
+    /// A key whose row in the cluster is neither the full backup's nor one of the replay.
+    async fn foreign_key(
+        &self,
+        chain: &Chain,
+        scope: &Scope,
+        replayed: &Replayed,
+    ) -> Result<Option<Bytes>, BackupError> {
+        let mut spans = super::plan::steps(chain, scope, self.options.page_bytes);
+        spans.retain(|span| span.kind == Kind::Txn);
+        self.progress.begin("compare", spans.len());
+        let no_prefix = &Bytes::new();
+        let look = |span: Span| async move {
+            let wanted = Wanted::Differences(chain, no_prefix);
+            let mut walk = self.walk(&span, self.timestamp().await?, wanted);
+            while let Some((_, page)) = walk.page().await? {
+                if let Some(row) = page.rows.iter().find(|row| !replayed.explains(row)) {
+                    return Ok(Some(Bytes::copy_from_slice(row.key)));
+                }
+            }
+            self.progress.step();
+            Ok(None)
+        };
+        Ok(for_all(self.workers(), spans, look).await?.into_iter().flatten().next())
+    }
+
+    /// Deletes the rows of a range by transactions.
+    async fn delete_all(&self, mut range: KeyRange) -> Result<(), BackupError> {
+        let db =
+            self.client_of(keyspace_of(self.api, &[&range.start[..], &[0; 3]].concat()).is_some());
+        let mut tries = self.tries();
+        while !range.is_empty() {
+            let scan = async {
+                db.snapshot()
+                    .await?
+                    .in_all_keyspaces()
+                    .scan(&range.start, &range.end, PAGE_KEYS)
+                    .await
+            };
+            let page = match Box::pin(scan).await {
+                Ok(page) => page,
+                Err(error) => {
+                    self.after(error.into(), &mut tries).await?;
+                    continue;
+                }
+            };
+            let Some(last) = page.last() else { break };
+            (range.start, tries) = ([&last.key[..], &[0]].concat().into(), self.tries());
+            self.write_all(page.into_iter().map(|pair| (pair.key, None)).collect()).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes rows in key order, by small transactions that each stay in one keyspace.
+    async fn write_all(&self, rows: Rows) -> Result<Sum, BackupError> {
+        let (mut batches, mut bytes, mut sum) = (Vec::<Rows>::new(), 0, Sum::default());
+        for row in rows {
+            let is_of_keyspace =
+                |batch: &Rows| keyspace_of(self.api, &batch[0].0) == keyspace_of(self.api, &row.0);
+            if bytes >= TXN_BYTES || !batches.last().is_some_and(is_of_keyspace) {
+                batches.push(Vec::new());
+                bytes = 0;
+            }
+            let size = bytes_of(&row);
+            (bytes, sum.rows, sum.bytes) = (bytes + size, sum.rows + 1, sum.bytes + size as u64);
+            batches.last_mut().expect("a batch is begun").push(row);
+        }
+        let pace = &Pace::new(self.options.bytes_a_second, &self.runtime);
+        let write = |batch: Rows| async move {
+            pace.spend(batch.iter().map(bytes_of).sum::<usize>() as u64).await;
+            let mut tries = self.tries();
+            loop {
+                match Box::pin(self.commit(&batch)).await {
+                    Ok(()) => return Ok(()),
+                    Err(error) if error.may_be_run_again() || error.is_undetermined() => {
+                        self.after(error.into(), &mut tries).await?;
+                    }
+                    Err(error) => return fail(error.to_string()),
+                }
+            }
+        };
+        for_all(self.workers(), batches, write).await?;
+        self.progress.add(sum);
+        Ok(sum)
+    }
+
+    async fn commit(&self, rows: &Rows) -> Result<(), ClientError> {
+        let keyspace = keyspace_of(self.api, &rows[0].0);
+        let db = self.client_of(keyspace.is_some()).in_keyspace(keyspace.unwrap_or(0));
+        let mut txn = db.begin(TxnOptions::optimistic()).await?;
+        for (key, value) in rows {
+            let key = &key[keyspace.map_or(0, |_| 4)..];
+            match value {
+                Some(value) => txn.put(key, value.clone()).await?,
+                None => txn.delete(key).await?,
+            }
+        }
+        txn.commit().await.map(drop)
+    }
+}
+
+/// The transactional keys of a scope.
+fn ranges_of(scope: &Scope) -> impl Iterator<Item = KeyRange> {
+    scope.0.iter().filter(|span| span.kind == Kind::Txn).map(|span| span.range())
+}
+
+fn refuse_raw_keys(chain: &Chain, scope: &Scope) -> Result<(), BackupError> {
+    if scope.0.iter().all(|it| it.kind == Kind::Txn || super::plan::files(chain, it).is_empty()) {
+        return Ok(());
+    }
+    fail(format!(
+        "raw keys have no versions, so the log has none of their changes: add \
+         --raw-as-of-backup to restore them as they were in {}",
+        chain.taken()
+    ))
+}

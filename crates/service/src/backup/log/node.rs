@@ -1,0 +1,186 @@
+//! The node of the placement driver as a client of its own cluster, and of a storage.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::{Instant, StoreId, TimeStamp};
+use client::{Link, LinkError, PlacementReply, PlacementRequest, StoreReply, StoreRequest, Task};
+use external::Storage;
+use proto::backup::StorageBackend;
+use proto::backup::storage_backend::Backend;
+use proto::pontoonpb::backups_server::Backups;
+use proto::pontoonpb::{ControlRequest, ControlResponse, Hold, WorkRequest, WorkResponse};
+use tonic::{Request, Response};
+
+use super::HOLD_TIME;
+use crate::KvService;
+use crate::backup::job::{BackupError, Cluster, Place, Places};
+use crate::backup::{BackupService, Folder};
+use crate::driver::control::answer as control;
+use crate::driver::host::PlacementHost;
+use crate::driver::link::PlacementLink;
+use crate::etcd::Etcd;
+use crate::pd::PdService;
+use crate::runtime::Runtime;
+
+/// A poll of a watch takes a quarter of a second, and a lock is resolved within a few.
+const STORE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A task may wait for others, and for a few requests to a slow bucket.
+const WORK_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// A storage that fails for longer is reported, and tried again from the last index on.
+const STORAGE_PATIENCE: Duration = Duration::from_secs(10);
+
+/// The services of a node. Cheap to clone.
+#[derive(Clone)]
+pub struct Node {
+    /// The way to other nodes.
+    pub link: PlacementLink,
+    /// The store's calls.
+    pub kv: Arc<KvService>,
+    /// The placement driver's calls.
+    pub pd: Arc<PdService>,
+    /// The store's tasks of backups.
+    pub backups: BackupService,
+    /// The keys in which BR has its task.
+    pub etcd: Etcd,
+}
+
+impl Node {
+    pub(super) fn host(&self) -> &PlacementHost {
+        self.link.host()
+    }
+
+    pub(super) fn runtime(&self) -> &Runtime {
+        self.host().runtime()
+    }
+
+    pub(super) fn store_id(&self) -> StoreId {
+        self.host().store().store_id()
+    }
+
+    pub(super) async fn timestamp(&self) -> Result<TimeStamp, BackupError> {
+        self.host().timestamps(1).await.map_err(|why| BackupError(why.to_string()))
+    }
+
+    /// Keeps the versions from `ts` on. Returns false if they are gone already.
+    pub(super) async fn hold(&self, name: &str, ts: TimeStamp) -> Result<bool, BackupError> {
+        let seconds = HOLD_TIME.as_secs() as u32;
+        let hold = Hold { name: name.to_owned(), timestamp: ts.0, seconds };
+        let time_ms = self.host().time_ms().await;
+        let held = self.host().write(|placement| placement.hold(&hold, time_ms)).await;
+        Ok(held.map_err(|why| BackupError(why.to_string()))?.hold_ends_ms > 0)
+    }
+
+    /// Ends a hold, if there is one. After a failure the next look tries again.
+    pub(super) async fn release(&self, name: &str) {
+        let time_ms = self.host().time_ms().await;
+        if self.host().read(|placement| placement.held(name, time_ms).is_some()) == Ok(true) {
+            let end = Hold { name: name.to_owned(), timestamp: 0, seconds: 0 };
+            let _ = self.host().write(|placement| placement.hold(&end, time_ms)).await;
+        }
+    }
+
+    /// The folders below a storage, by paths from `/` on. `name` is the storage's, for people.
+    pub(super) fn places(&self, name: &str, root: Option<StorageBackend>) -> Below {
+        let root = root.and_then(|root| root.backend);
+        Below { link: self.link.clone(), name: name.trim_end_matches('/').to_owned(), root }
+    }
+}
+
+impl Link for Node {
+    fn cluster_id(&self) -> u64 {
+        self.link.cluster_id().0
+    }
+
+    async fn store(&self, store_id: u64, request: StoreRequest) -> Result<StoreReply, LinkError> {
+        match StoreId(store_id) {
+            here if here == self.store_id() => {
+                request.call(&*self.kv).await.map_err(|it| (&it).into())
+            }
+            other => self.link.network().store(other, request, STORE_TIMEOUT).await,
+        }
+    }
+
+    async fn placement(&self, request: PlacementRequest) -> Result<PlacementReply, LinkError> {
+        self.pd.answer(request).await.map_err(|status| (&status).into())
+    }
+
+    fn now(&self) -> Instant {
+        self.runtime().now()
+    }
+
+    async fn wait(&self, duration: Duration) {
+        self.runtime().sleep(duration).await;
+    }
+
+    fn seed(&self) -> u64 {
+        self.runtime().wall_ms().rotate_left(24) ^ self.now().0 ^ self.store_id().0
+    }
+
+    fn spawn(&self, task: Task) {
+        self.runtime().spawn(task);
+    }
+}
+
+impl Cluster for Node {
+    async fn work(
+        &self,
+        store_id: u64,
+        task: WorkRequest,
+    ) -> Result<Option<WorkResponse>, LinkError> {
+        let answer = match StoreId(store_id) {
+            here if here == self.store_id() => {
+                let answer = self.backups.work(Request::new(task)).await;
+                answer.map(Response::into_inner).map_err(|status| (&status).into())
+            }
+            other => self.link.network().work(other, task, WORK_TIMEOUT).await,
+        };
+        answer.map(Some)
+    }
+
+    async fn control(&self, request: ControlRequest) -> Result<ControlResponse, LinkError> {
+        control(self.host(), request).await.map_err(|status| (&status).into())
+    }
+}
+
+pub(super) struct Below {
+    link: PlacementLink,
+    name: String,
+    root: Option<Backend>,
+}
+
+impl Places for Below {
+    fn open(&self, address: &str) -> Result<Place, BackupError> {
+        let path = address.trim_end_matches('/');
+        let name = format!("{}{path}", self.name);
+        let failed = |why: &str| BackupError(format!("{name}: {why}"));
+        let mut backend = self.root.clone().ok_or_else(|| failed("no storage is named"))?;
+        let prefix = match &mut backend {
+            Backend::Local(local) => &mut local.path,
+            Backend::S3(s3) => &mut s3.prefix,
+            Backend::Gcs(gcs) => &mut gcs.prefix,
+            Backend::AzureBlobStorage(azure) => &mut azure.prefix,
+            _ => return Err(failed("a log needs a folder, S3, GCS or Azure")),
+        };
+        *prefix = match prefix.is_empty() {
+            true => path.trim_start_matches('/').to_owned(),
+            false => format!("{}{path}", prefix.trim_end_matches('/')),
+        };
+        let store = self.link.host().store();
+        let runtime = store.runtime().clone();
+        let storage: Arc<dyn Storage> = match &backend {
+            Backend::Local(local) if Path::new(&local.path).is_absolute() => {
+                let disk = store.snapshots().shared_disk();
+                Arc::new(Folder::new(disk, runtime.clone(), Path::new(&local.path)))
+            }
+            Backend::Local(_) => return Err(failed("a folder needs its whole path")),
+            bucket => self.link.network().storage(bucket).map_err(|why| failed(&why))?,
+        };
+        let (backend, address) = (StorageBackend { backend: Some(backend) }, format!("{path}/"));
+        let on_wait = Arc::new(|_: &str| {});
+        Ok(Place { name, address, storage, backend, runtime, patience: STORAGE_PATIENCE, on_wait })
+    }
+}

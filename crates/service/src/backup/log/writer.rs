@@ -1,0 +1,191 @@
+//! Writes a log: gathers the events of a watch into segments, and uploads them.
+
+use std::convert::Infallible;
+
+use base::{Instant, TimeStamp};
+use client::{Db, DbOptions, Link, WatchEvent};
+use external::Storage;
+use proto::pontoonpb::Rewrite;
+
+use super::Pace;
+use super::doubts::Doubts;
+use super::index::{CHECKPOINTS, INDEXES, IndexName};
+use super::node::Node;
+use super::segment::{LogKey, Segment};
+use crate::backup::job::{BackupError, Place};
+
+/// The changes that wait for their turn in the writer's watch.
+const WATCH_BYTES: usize = 32 << 20;
+
+/// The owner of a log.
+pub(super) trait Owner: Sync {
+    /// Whether the log has this key.
+    fn wants(&self, key: &[u8]) -> bool;
+
+    /// All changes up to `checkpoint` are in the storage.
+    fn reached(
+        &self,
+        checkpoint: TimeStamp,
+    ) -> impl Future<Output = Result<(), BackupError>> + Send;
+
+    /// Rows were imported at `ts`, so the log cannot lead from before that time to after.
+    fn broken_at(&self, ts: TimeStamp);
+
+    /// The log does not move for this reason.
+    fn stalled(&self, why: String);
+}
+
+/// Why a writer has ended.
+pub(super) enum Ended {
+    /// Another try may succeed.
+    Passing(BackupError),
+    /// The changes since the last index are gone.
+    Lost(String),
+}
+
+impl From<BackupError> for Ended {
+    fn from(error: BackupError) -> Self {
+        Self::Passing(error)
+    }
+}
+
+pub(super) struct Writer<'a, O> {
+    node: &'a Node,
+    pace: Pace,
+    log: Place,
+    key: Option<LogKey>,
+    owner: &'a O,
+    /// The name of the hold on garbage collection.
+    hold: &'a str,
+    /// Keeps the object names of two writers apart.
+    id: u64,
+    /// The last index, if it is blank. The next blank index replaces it.
+    blank: Option<IndexName>,
+    flushed_at: Option<Instant>,
+    doubts: Doubts,
+}
+
+impl<'a, O: Owner> Writer<'a, O> {
+    pub(super) fn new(
+        node: &'a Node,
+        pace: Pace,
+        log: Place,
+        key: Option<LogKey>,
+        owner: &'a O,
+        hold: &'a str,
+    ) -> Self {
+        let (id, doubts) = (node.seed(), Doubts::default());
+        Self { node, pace, log, key, owner, hold, id, blank: None, flushed_at: None, doubts }
+    }
+
+    /// Logs the changes above `after`.
+    pub(super) async fn run(mut self, after: TimeStamp) -> Result<Infallible, Ended> {
+        if !self.node.hold(self.hold, after).await? {
+            return Err(Ended::Lost(format!(
+                "the versions since timestamp {} are collected",
+                after.0
+            )));
+        }
+        // Without keyspaces a client names the keys of all keyspaces.
+        let db = Db::new(self.node.clone(), DbOptions::default());
+        let mut watch = db.watch(b"", b"", after).with_memory(WATCH_BYTES);
+        let (mut segment, mut newest) = (Segment::new(after), after);
+        self.doubts = Doubts::new(after);
+        loop {
+            match watch.next().await.map_err(ended)? {
+                WatchEvent::Commit(mut commit) => {
+                    if segment.bytes >= self.pace.segment_bytes && commit.commit_ts > newest {
+                        segment = self.flush(segment, newest).await?;
+                    }
+                    commit.changes.retain(|change| self.owner.wants(&change.key));
+                    // The import's own timestamp is in no segment.
+                    if commit.commit_ts > segment.after {
+                        newest = commit.commit_ts;
+                        segment.add(commit);
+                    }
+                }
+                WatchEvent::RangeDeleted { start, end, ts } if ts > segment.after => {
+                    newest = ts;
+                    segment.deletions.push(Rewrite {
+                        start,
+                        end,
+                        timestamp: ts.0,
+                        is_deletion: true,
+                    });
+                }
+                WatchEvent::RangeImported { ts, .. } => {
+                    // Of a run of imports, the times in between are of no use.
+                    if !segment.is_empty() || self.blank.is_some_and(|it| it.until == segment.after)
+                    {
+                        self.flush(segment, TimeStamp(ts.0 - 1).max(newest)).await?;
+                    }
+                    (segment, newest, self.blank) = (Segment::new(ts), ts, None);
+                    self.owner.broken_at(ts);
+                }
+                WatchEvent::Checkpoint(ts) if self.is_due() => {
+                    segment = self.flush(segment, ts).await?
+                }
+                WatchEvent::Checkpoint(ts) => self.look_for_deletions(ts)?,
+                WatchEvent::Stalled(why) => self.owner.stalled(why),
+                _ => {}
+            }
+        }
+    }
+
+    fn look_for_deletions(&mut self, read_until: TimeStamp) -> Result<(), BackupError> {
+        let tick = self.node.host().read(|it| it.tick(self.doubts.known(), read_until));
+        self.doubts.look(read_until, &tick.map_err(|why| BackupError(why.to_string()))?.rewrites);
+        Ok(())
+    }
+
+    fn is_due(&self) -> bool {
+        self.flushed_at.is_none_or(|at| self.node.now().since(at) >= self.pace.flush)
+    }
+
+    /// Uploads a segment that is complete up to `until`, and begins the next.
+    async fn flush(
+        &mut self,
+        mut segment: Segment,
+        until: TimeStamp,
+    ) -> Result<Segment, BackupError> {
+        if until <= segment.after {
+            return Ok(segment);
+        }
+        self.flushed_at = Some(self.node.now());
+        self.look_for_deletions(until)?;
+        segment.doubts = self.doubts.of_segment(until);
+        let replaced =
+            self.blank.take().filter(|blank| segment.is_empty() && blank.until == segment.after);
+        segment.after = replaced.map_or(segment.after, |blank| blank.after);
+        let (ids, key) = ((self.node.store_id().0, self.id), self.key.clone());
+        let packed =
+            self.node.runtime().block(move || segment.finish(until, ids, key.as_ref())).await;
+        let (mut objects, index) =
+            packed.ok_or_else(|| BackupError("the node stops".to_owned()))?;
+        let (name, storage) = (index.name(), self.log.patient());
+        objects.push((format!("{INDEXES}/{name}"), index.encode()));
+        objects
+            .push((format!("{CHECKPOINTS}/{}.ts", ids.0), until.0.to_le_bytes().to_vec().into()));
+        for (path, bytes) in objects {
+            let put = storage.put(&path, vec![bytes]).await;
+            put.map_err(|why| self.log.failed(format_args!("{path}: {why}")))?;
+        }
+        self.blank = name.is_blank().then_some(name);
+        if let Some(replaced) = replaced {
+            // An index that stays does no harm.
+            let _ = self.log.storage.delete(&format!("{INDEXES}/{replaced}")).await;
+        }
+        self.node.hold(self.hold, until).await?;
+        self.owner.reached(until).await?;
+        Ok(Segment::new(until))
+    }
+}
+
+/// Any other refusal, as by a store of an earlier release, may pass.
+fn ended(error: client::ClientError) -> Ended {
+    let text = error.to_string();
+    match text.contains("since timestamp") {
+        true => Ended::Lost(text),
+        false => Ended::Passing(BackupError(text)),
+    }
+}

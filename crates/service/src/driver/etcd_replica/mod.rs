@@ -1,0 +1,213 @@
+//! etcd's keys at a replica of the system region, whether it leads or not.
+//!
+//! ```text
+//!   applier ── SystemFeed ──> indexer ── publish ──> EtcdReplica ──┬─> reads, hashes, snapshots
+//!                                                                  ├─> the watches concerned
+//!                                                                  └─> the placement driver
+//! ```
+//!
+//! The indexer is the only writer of the index, and takes whole entries, so every published state
+//! is one that the log has had. A new leader has nothing to load.
+
+mod indexer;
+mod rows;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use base::lock::Lock;
+use placement::etcd::{EtcdKeys, Limits, Watchers, Woken};
+use tokio::sync::{Notify, watch};
+
+use self::rows::{CachedRows, PinnedRows, StoredRows};
+use crate::local::handle::StoreHandle;
+
+/// Why the node has no keys.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NoKeys {
+    /// The node has no replica, or stops.
+    Absent,
+    /// The index is being made, or a snapshot is replacing the rows.
+    Loading,
+    /// A row cannot be read, for this reason.
+    Broken(String),
+}
+
+/// The keys of this node's replica. Cheap to clone.
+#[derive(Clone)]
+pub struct EtcdReplica(Arc<Shared>);
+
+struct Shared {
+    store: StoreHandle,
+    published: Lock<Published>,
+    /// How many changes of the feed are in the published keys.
+    taken: watch::Sender<u64>,
+    /// How many calls this node has passed on to the leader, ...
+    passed: AtomicU64,
+    /// ... and how many of them are known to be in the index here.
+    seen: AtomicU64,
+}
+
+/// Under one lock, because the news of a watch are true for these keys only.
+struct Published {
+    keys: Result<EtcdKeys, NoKeys>,
+    limits: Limits,
+    watchers: Watchers,
+    streams: BTreeMap<u64, Arc<Notify>>,
+    last_stream: u64,
+    /// Grows when all streams have to look at their progress.
+    round: u64,
+}
+
+/// The replica as a stream of watches sees it, under the lock.
+pub(crate) struct Moment<'a> {
+    pub(crate) keys: &'a Result<EtcdKeys, NoKeys>,
+    pub(crate) watchers: &'a mut Watchers,
+    pub(crate) round: u64,
+}
+
+impl EtcdReplica {
+    /// No keys, until the [indexer](Self::index) runs.
+    pub(crate) fn new(store: StoreHandle) -> Self {
+        let published = Published {
+            keys: Err(NoKeys::Absent),
+            limits: Limits::default(),
+            watchers: Watchers::default(),
+            streams: BTreeMap::new(),
+            last_stream: 0,
+            round: 0,
+        };
+        let published = Lock::new("etcd's keys", published);
+        let (passed, seen) = Default::default();
+        Self(Arc::new(Shared { store, published, taken: watch::Sender::new(0), passed, seen }))
+    }
+
+    /// The keys as far as the index has come. A call on them never waits: see
+    /// [`pinned`](Self::pinned).
+    pub fn keys(&self) -> Result<EtcdKeys, NoKeys> {
+        self.0.published.lock().keys.clone()
+    }
+
+    /// Whether there are keys.
+    pub fn is_ready(&self) -> bool {
+        self.0.published.lock().keys.is_ok()
+    }
+
+    /// The keys with all that the replica had applied at the call. Waits while they are loaded.
+    pub async fn current(&self) -> Result<EtcdKeys, NoKeys> {
+        let sent = self.0.store.views().system_feed().sent();
+        if *self.0.taken.borrow() < sent {
+            let _ = self.changes().wait_for(|taken| *taken >= sent).await;
+        }
+        self.loaded().await
+    }
+
+    /// The keys, once they are loaded.
+    pub(crate) async fn loaded(&self) -> Result<EtcdKeys, NoKeys> {
+        let mut keys = self.keys();
+        while keys.as_ref().err() == Some(&NoKeys::Loading) {
+            let mut changes = self.changes();
+            keys = self.keys();
+            if keys.as_ref().err() == Some(&NoKeys::Loading) {
+                changes.changed().await.expect("this struct has the sender");
+            }
+        }
+        keys
+    }
+
+    /// Notes that the leader has answered a call which this node passed on.
+    pub fn passed_on(&self) {
+        self.0.passed.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// The count of those calls, if the index may lack some of their writes.
+    pub(crate) fn unseen_writes(&self) -> Option<u64> {
+        let passed = self.0.passed.load(Ordering::SeqCst);
+        (self.0.seen.load(Ordering::SeqCst) < passed).then_some(passed)
+    }
+
+    /// The index has caught up since so many calls were passed on.
+    pub(crate) fn saw_writes(&self, passed: u64) {
+        self.0.seen.fetch_max(passed, Ordering::SeqCst);
+    }
+
+    /// Told whenever the keys may have changed.
+    pub(crate) fn changes(&self) -> watch::Receiver<u64> {
+        self.0.taken.subscribe()
+    }
+
+    /// The same keys for a thread that may wait. Later sweeps leave their values readable, so the
+    /// engine keeps garbage for as long as they live.
+    pub(crate) fn pinned(&self, keys: EtcdKeys) -> EtcdKeys {
+        keys.patient(Arc::new(PinnedRows(self.0.store.engine().snapshot())))
+    }
+
+    /// The same keys for the placement driver, which keeps them for long. No sweep runs beside its
+    /// writes.
+    pub(crate) fn unpinned(&self, keys: EtcdKeys) -> EtcdKeys {
+        keys.patient(Arc::new(StoredRows(self.0.store.engine().clone())))
+    }
+
+    /// The same keys for a thread that must not wait.
+    pub(crate) fn quick(&self, keys: EtcdKeys) -> EtcdKeys {
+        keys.quick(Arc::new(CachedRows(self.0.store.engine().clone())))
+    }
+
+    /// The bounds of this node.
+    pub fn limits(&self) -> Limits {
+        self.0.published.lock().limits
+    }
+
+    /// See [`PlacementHost::limit_etcd`](crate::driver::host::PlacementHost::limit_etcd).
+    pub(crate) fn set_limits(&self, limits: Limits) {
+        let mut published = self.0.published.lock();
+        published.limits = limits;
+        published.keys.iter_mut().for_each(|keys| keys.limits = limits);
+    }
+
+    /// How many streams and watches there are.
+    pub fn watch_counts(&self) -> (usize, usize) {
+        let published = self.0.published.lock();
+        (published.streams.len(), published.watchers.count())
+    }
+
+    /// Numbers a stream of watches, which `wake` tells of news until it is
+    /// [closed](Self::close_stream).
+    pub(crate) fn open_stream(&self, wake: Arc<Notify>) -> u64 {
+        let mut published = self.0.published.lock();
+        published.last_stream += 1;
+        let stream = published.last_stream;
+        published.streams.insert(stream, wake);
+        stream
+    }
+
+    pub(crate) fn close_stream(&self, stream: u64) {
+        self.0.published.lock().streams.remove(&stream);
+    }
+
+    pub(crate) fn look<T>(&self, look: impl FnOnce(Moment<'_>) -> T) -> T {
+        let Published { keys, watchers, round, .. } = &mut *self.0.published.lock();
+        look(Moment { keys, watchers, round: *round })
+    }
+
+    /// Shows the next state, and wakes the streams that it concerns. See [`Watchers::tell`].
+    fn publish(&self, mut keys: Result<EtcdKeys, NoKeys>, is_anew: bool) {
+        let mut published = self.0.published.lock();
+        keys.iter_mut().for_each(|keys| keys.limits = published.limits);
+        let woken = keys.as_ref().map_or(Woken::All, |keys| published.watchers.tell(keys, is_anew));
+        let before = std::mem::replace(&mut published.keys, keys);
+        let woken: Vec<_> = match woken {
+            Woken::Some(streams) if !is_anew => {
+                streams.iter().filter_map(|stream| published.streams.get(stream).cloned()).collect()
+            }
+            _ => {
+                published.round += 1;
+                published.streams.values().cloned().collect()
+            }
+        };
+        drop(published);
+        woken.iter().for_each(|stream| stream.notify_one());
+        drop(before);
+    }
+}

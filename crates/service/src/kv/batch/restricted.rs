@@ -1,0 +1,45 @@
+//! The commands of a caller that may not use all keys: each is judged by itself.
+
+use std::sync::Arc;
+
+use access::Grant;
+use access::tikv::is_plainly_allowed;
+use proto::calls::{StoreReply, StoreRequest};
+use tonic::Status;
+
+use super::{Answer, Batch, Command, Sorted};
+use crate::kv::judge::{Judged, judged, refusal};
+
+impl Batch {
+    pub(super) fn judge_and_sort(
+        &mut self,
+        id: u64,
+        command: Command,
+        grant: &Arc<Grant>,
+        sorted: &mut Sorted,
+    ) -> Result<(), Status> {
+        if is_plainly_allowed(grant, &command) {
+            return self.sort(id, command, sorted);
+        }
+        let caller = self.caller.as_ref().expect("a grant is a caller's");
+        match StoreRequest::from_command(command).map(|request| judged(caller, grant, request)) {
+            Ok(Judged::Allowed(request)) => {
+                let command = request.into_command().expect("the request was a command");
+                return self.sort(id, command, sorted);
+            }
+            Ok(Judged::Doubted(request)) => {
+                let reply = self.doubter.clone().answer(grant.clone(), request);
+                self.later(id, async move { reply.await.map(answer) });
+            }
+            Ok(Judged::Refused(request, denied)) => {
+                self.ready.push(id, Some(answer(refusal(&request, &denied))));
+            }
+            Err(other) => self.answer_other(id, other),
+        }
+        Ok(())
+    }
+}
+
+fn answer(reply: StoreReply) -> Answer {
+    reply.into_answer().expect("the request was a command, so its reply is an answer")
+}

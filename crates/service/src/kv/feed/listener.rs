@@ -1,0 +1,81 @@
+//! A listener: the subscriptions of one client, and when they take their steps.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use super::ChangeFeed;
+use super::overdue::Overdue;
+use super::rounds::Round;
+use super::subscriptions::{Subscriptions, Wishes};
+
+/// Listeners of a store. Each has a tap, and may have a snapshot.
+const LISTENERS_MAX: usize = 1_024;
+
+/// Without rounds a listener still looks so often whether its regions are led here.
+const LOOK_INTERVAL: Duration = Duration::from_millis(300);
+
+/// Entries are gathered for so long: a message costs far more than a change in it.
+const GATHER_TIME: Duration = Duration::from_millis(4);
+
+pub(super) struct Listener {
+    feed: ChangeFeed,
+    rounds: watch::Receiver<Arc<Round>>,
+    overdue: Overdue,
+    pub(super) subscriptions: Subscriptions,
+}
+
+impl Listener {
+    /// The error is a text for the client.
+    pub(super) fn open(feed: &ChangeFeed, wishes: Wishes) -> Result<Self, String> {
+        let store = feed.store();
+        if store.views().taps().count() >= LISTENERS_MAX {
+            return Err(format!("store {} has {LISTENERS_MAX} listeners", store.store_id()));
+        }
+        let subscriptions = Subscriptions::new(store.clone(), wishes);
+        Ok(Self {
+            feed: feed.clone(),
+            rounds: feed.rounds(),
+            overdue: Overdue::default(),
+            subscriptions,
+        })
+    }
+
+    /// Returns when a step is worth taking: after a round, and with `is_eager` after an entry too.
+    /// May be dropped at any time.
+    pub(super) async fn wait(&mut self, is_eager: bool) {
+        if self.subscriptions.has_work() || !self.subscriptions.news.ended.is_empty() {
+            return;
+        }
+        let runtime = self.feed.store().runtime();
+        let tap = &self.subscriptions.tap;
+        let entries = async {
+            poll_fn(|context| tap.poll_ready(context)).await;
+            runtime.sleep(GATHER_TIME).await;
+        };
+        tokio::select! {
+            biased;
+            Ok(()) = self.rounds.changed() => self.rounds.mark_changed(),
+            () = entries, if is_eager => {}
+            () = runtime.sleep(LOOK_INTERVAL) => {}
+        }
+    }
+
+    /// Adds to the news of the subscriptions. `None`: the node stops.
+    pub(super) async fn step(self) -> Option<Self> {
+        let Self { feed, mut rounds, mut overdue, mut subscriptions } = self;
+        let is_new = subscriptions.takes_round() && rounds.has_changed().unwrap_or(false);
+        let round = is_new.then(|| rounds.borrow_and_update().clone());
+        if let Some(round) = &round {
+            overdue.look(&feed, &subscriptions, round.ts);
+        }
+        let step = move || {
+            subscriptions.step(round);
+            subscriptions
+        };
+        let subscriptions = feed.store().runtime().block(step).await?;
+        Some(Self { feed, rounds, overdue, subscriptions })
+    }
+}

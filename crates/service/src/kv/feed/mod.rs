@@ -1,0 +1,79 @@
+//! The change feed of a store: committed changes, and how far they are complete.
+//!
+//! ```text
+//!   applier ── tap ──▶ listener: scan, then live changes, from one cut ──┬─▶ polls  our watches
+//!                         ▲  tracks the locks of its subscriptions       └─▶ cdc    TiCDC
+//!   rounds: timestamp ─ close ─ confirm leaders ──▶ resolved below the oldest lock
+//! ```
+//!
+//! | file | subject |
+//! | --- | --- |
+//! | `listener`, `subscriptions` | a client's wishes at this store, and the client's news |
+//! | `rounds`, `leaders` | timestamps up to which the regions led here are complete |
+//! | `overdue` | locks of dead clients, which would hold a listener back |
+//! | `polls`, `cdc` | the two protocols |
+//!
+//! Invariants:
+//! 1. No change comes at or below a timestamp that its subscription was told as resolved.
+//! 2. A subscription ends with its leader's term, with its region's range, and wherever changes
+//!    could be missing. The client subscribes again from its resolved timestamp.
+//! 3. Without a listener nothing runs, and no write ever waits for a listener.
+//!
+//! Deleted and imported ranges come with the rounds, from `driver::rewrites`.
+//!
+//! Where to start: `subscriptions`, then `rounds`.
+
+pub mod cdc;
+mod leaders;
+mod listener;
+mod overdue;
+mod polls;
+mod rounds;
+mod subscriptions;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::watch;
+
+use self::polls::Parked;
+use self::rounds::Round;
+use crate::driver::link::PlacementLink;
+use crate::kv::txn::TxnService;
+use crate::local::handle::StoreHandle;
+
+/// The feed of a store. Cheap to clone.
+#[derive(Clone)]
+pub struct ChangeFeed(Arc<Shared>);
+
+struct Shared {
+    link: PlacementLink,
+    txn: TxnService,
+    closed: watch::Receiver<bool>,
+    /// Tells this start of the node from earlier starts.
+    life: u64,
+    /// The latest round, while rounds are run.
+    rounds: Mutex<Option<watch::Sender<Arc<Round>>>>,
+    parked: Mutex<Parked>,
+}
+
+impl ChangeFeed {
+    /// Listeners end when `closed` turns true.
+    pub(crate) fn new(link: PlacementLink, txn: TxnService, closed: watch::Receiver<bool>) -> Self {
+        let life = txn.runtime().wall_ms() << 20;
+        let (rounds, parked) = Default::default();
+        Self(Arc::new(Shared { link, txn, closed, life, rounds, parked }))
+    }
+
+    fn store(&self) -> &StoreHandle {
+        self.0.txn.store()
+    }
+
+    /// Returns when the node stops.
+    async fn closed(&self) {
+        let _ = self.0.closed.clone().wait_for(|is_closed| *is_closed).await;
+    }
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,562 @@
+//! The subscriptions of one listener: each wants the changes of a part of a region.
+//!
+//! ```text
+//!   waits ──▶ tap follows, snapshot, locks ──▶ scan, page by page ──▶ caught up: gets resolved
+//!                        └─ from here on, entries behind the snapshot give live changes
+//! ```
+//!
+//! A step does a bounded amount of work, and may wait for the disk. A listener that takes no steps
+//! costs the store its tap and one snapshot.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use base::rule::{Rule, keep};
+use base::{Epoch, Index, KeyRange, Region, RegionId, Term, TimeStamp, codec};
+use bytes::Bytes;
+use proto::errorpb;
+use proto::pontoonpb::{Behind, Rewrite};
+use storage::engine::{Cf, Snapshot};
+use storage::keys;
+use store::taps::{Cut, Deed, EntryWrites, Tap, Tapped};
+use store::{Purpose, RegionError, RequestHeader, Write};
+use txn::TxnError;
+use txn::changes::raw::RawChanges;
+use txn::changes::{Commit, OpenLocks, Record, sweep, sweep_newer};
+use txn::mvcc::Reader;
+
+use super::rounds::Round;
+use crate::errors::region_error;
+use crate::local::handle::StoreHandle;
+
+/// A step ends after so many bytes of changes, ...
+pub(super) const STEP_BYTES: usize = 1 << 20;
+
+/// ... or after so many rows. The begin of a subscription counts as [`BEGIN_ROWS`].
+const STEP_ROWS: usize = 1 << 16;
+const BEGIN_ROWS: usize = 1 << 8;
+
+/// The locks that a listener tracks, and its raw changes that wait for a timestamp. A larger
+/// transaction is followed once it has ended.
+const HELD_BYTES_MAX: usize = 64 << 20;
+
+/// The most subscriptions that wait for a scan. TiKV has the same bound.
+const WAITING_MAX: usize = 10_000;
+
+/// A subscription that a client asks for.
+pub(super) struct Wanted {
+    pub(super) id: u64,
+    pub(super) region: RegionId,
+    pub(super) version: u64,
+    /// Region form; may be wider than the region.
+    pub(super) range: KeyRange,
+    pub(super) after: TimeStamp,
+    /// The subscription is to raw keys.
+    pub(super) raw: Option<RawChanges>,
+}
+
+/// Why a subscription has ended.
+pub(super) enum End {
+    /// The client shall subscribe again, perhaps elsewhere.
+    Region(Box<errorpb::Error>),
+    /// The listener has fallen behind, and shall subscribe again.
+    Congested,
+    /// Changes that the client wants are gone for good.
+    TooOld(String),
+}
+
+impl From<RegionError> for End {
+    fn from(error: RegionError) -> Self {
+        Self::Region(Box::new(region_error(&error)))
+    }
+}
+
+/// A value may be missing because its range was just deleted. Lasting damage stalls the client,
+/// which shows the text.
+impl From<TxnError> for End {
+    fn from(error: TxnError) -> Self {
+        busy(error.to_string())
+    }
+}
+
+pub(super) fn busy(reason: impl Into<String>) -> End {
+    RegionError::ServerIsBusy { reason: reason.into() }.into()
+}
+
+/// The outcome of steps, to be told in the order of the fields.
+#[derive(Default)]
+pub(super) struct News {
+    /// With the ids of their subscriptions.
+    pub(super) commits: Vec<(u64, Commit)>,
+    pub(super) rewrites: Vec<Rewrite>,
+    pub(super) ended: Vec<(u64, End)>,
+    pub(super) caught_up: Vec<u64>,
+    /// Holds for all subscriptions that have caught up, but those `behind`.
+    pub(super) resolved: Option<TimeStamp>,
+    pub(super) behind: Vec<Behind>,
+    /// Of the commits.
+    pub(super) bytes: usize,
+}
+
+impl News {
+    fn add(&mut self, id: u64, commit: Commit) {
+        self.bytes += commit.bytes();
+        self.commits.push((id, commit));
+    }
+}
+
+struct Subscription {
+    /// As at the cut. Its flashback is kept current.
+    region: Region,
+    term: Term,
+    range: KeyRange,
+    /// The last entry in the scan's snapshot.
+    cut: Index,
+    after: TimeStamp,
+    resolved: TimeStamp,
+    locks: OpenLocks,
+    is_caught_up: bool,
+    /// Keys that got records at or below the resolved timestamp, as by a restore.
+    late: Option<KeyRange>,
+    raw: Option<RawChanges>,
+}
+
+/// The one scan that is under way.
+struct Scan {
+    id: u64,
+    snapshot: Arc<dyn Snapshot>,
+    /// `write`, and for raw keys `default` afterwards.
+    cf: Cf,
+    rest: KeyRange,
+}
+
+/// The choices of a listener's client.
+#[derive(Clone, Copy)]
+pub(super) struct Wishes {
+    pub(super) old_values: bool,
+    /// Deleted and imported ranges are reported.
+    pub(super) rewrites: bool,
+    /// Later changes are left out.
+    pub(super) until: TimeStamp,
+}
+
+pub(super) struct Subscriptions {
+    store: StoreHandle,
+    pub(super) tap: Tap,
+    pub(super) wishes: Wishes,
+    waiting: VecDeque<Wanted>,
+    begun: BTreeMap<u64, Subscription>,
+    by_region: BTreeSet<(RegionId, u64)>,
+    scan: Option<Scan>,
+    /// Live changes whose values are not read yet.
+    unloaded: VecDeque<(u64, Record)>,
+    /// The round from before the tap was last emptied. The round is told behind the tapped changes.
+    due: Option<Arc<Round>>,
+    /// The store's turnovers when the leaders were last looked at.
+    turnovers: u64,
+    /// The news since they were last taken.
+    pub(super) news: News,
+}
+
+impl Subscriptions {
+    pub(super) fn new(store: StoreHandle, wishes: Wishes) -> Self {
+        let (waiting, begun, by_region, unloaded, news) = Default::default();
+        let (tap, scan, due) = (store.views().taps().open(), None, None);
+        Self {
+            store,
+            tap,
+            wishes,
+            waiting,
+            begun,
+            by_region,
+            scan,
+            unloaded,
+            due,
+            turnovers: 0,
+            news,
+        }
+    }
+
+    pub(super) fn add(&mut self, wanted: Wanted) {
+        match self.waiting.len() < WAITING_MAX {
+            true => self.waiting.push_back(wanted),
+            false => self.news.ended.push((wanted.id, busy("too many scans wait"))),
+        }
+    }
+
+    /// Ends a subscription without news of that.
+    pub(super) fn remove(&mut self, id: u64) {
+        self.waiting.retain(|wanted| wanted.id != id);
+        self.scan.take_if(|scan| scan.id == id);
+        let Some(Subscription { region, .. }) = self.begun.remove(&id) else { return };
+        self.by_region.remove(&(region.id, id));
+        self.leave_if_unwanted(region.id);
+    }
+
+    fn leave_if_unwanted(&self, region: RegionId) {
+        if self.by_region.range((region, 0)..=(region, u64::MAX)).next().is_none() {
+            self.tap.leave(region);
+        }
+    }
+
+    fn end(&mut self, id: u64, why: End) {
+        self.remove(id);
+        self.news.ended.push((id, why));
+    }
+
+    /// Whether a step would do something without a new round or entry.
+    pub(super) fn has_work(&self) -> bool {
+        self.scan.is_some() || !self.waiting.is_empty() || !self.unloaded.is_empty()
+    }
+
+    /// Whether the next step may take a new round.
+    pub(super) fn takes_round(&self) -> bool {
+        self.unloaded.is_empty()
+    }
+
+    /// The parts of regions whose oldest lock began below `ts`.
+    pub(super) fn locked_before(&self, ts: TimeStamp) -> Vec<(Region, KeyRange)> {
+        let is_locked = |it: &&Subscription| it.locks.oldest().is_some_and(|oldest| oldest < ts);
+        self.begun
+            .values()
+            .filter(is_locked)
+            .map(|it| (it.region.clone(), it.range.clone()))
+            .collect()
+    }
+
+    /// Adds to the news. `round` must have ended before this call.
+    pub(super) fn step(&mut self, round: Option<Arc<Round>>) {
+        if self.takes_round() {
+            self.due = round;
+            self.empty_tap();
+        }
+        let bytes_max = self.news.bytes + STEP_BYTES;
+        self.load(bytes_max);
+        // Scans get their share however many live changes there are.
+        let (bytes_max, mut rows) = (self.news.bytes + STEP_BYTES, STEP_ROWS);
+        while rows > 0 && self.news.bytes < bytes_max && self.scan_some(&mut rows, bytes_max) {}
+        self.look_at_leaders();
+        if let Some(round) = self.due.take_if(|_| self.unloaded.is_empty()) {
+            self.resolve(&round);
+        }
+    }
+
+    fn empty_tap(&mut self) {
+        let Some(entries) = self.tap.take() else {
+            let all: Vec<u64> = self.begun.keys().copied().collect();
+            return all.into_iter().for_each(|id| self.end(id, End::Congested));
+        };
+        let mut ended = BTreeMap::new();
+        for Tapped { region, index, deed } in &entries {
+            for (_, id) in self.by_region.range((*region, 0)..=(*region, u64::MAX)) {
+                let subscription = self.begun.get_mut(id).expect("both tables have it");
+                let found = |record| self.unloaded.push_back((*id, record));
+                let taken = match deed {
+                    _ if *index <= subscription.cut => Ok(()),
+                    Deed::Wrote(writes) => subscription.take(writes, found).map_err(End::from),
+                    Deed::Ingested if !keep(Rule::RescanAfterIngest) => Ok(()),
+                    Deed::Ingested => Err(busy("tables were ingested")),
+                    Deed::Flashback(began) => {
+                        subscription.region.flashback = *began;
+                        Ok(())
+                    }
+                };
+                ended.extend(taken.err().map(|why| (*id, why)));
+            }
+        }
+        if !entries.is_empty() && self.held_bytes() > HELD_BYTES_MAX {
+            let largest = self.begun.iter().max_by_key(|(_, it)| it.bytes());
+            ended.extend(largest.map(|(id, _)| (*id, End::Congested)));
+        }
+        ended.into_iter().for_each(|(id, why)| self.end(id, why));
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.begun.values().map(Subscription::bytes).sum()
+    }
+
+    /// Gives live changes their values.
+    fn load(&mut self, bytes_max: usize) {
+        if self.unloaded.is_empty() {
+            return;
+        }
+        let snapshot = self.store.engine().snapshot();
+        while self.news.bytes < bytes_max
+            && let Some((id, record)) = self.unloaded.pop_front()
+        {
+            let is_wanted = record.commit_ts() <= self.wishes.until;
+            let Some(subscription) = self.begun.get(&id).filter(|_| is_wanted) else { continue };
+            let before = TimeStamp(record.commit_ts().0 - 1);
+            let mut reader = Reader::new(&*snapshot, &subscription.region);
+            let loaded = record.load(&mut reader, self.wishes.old_values).map_err(End::from);
+            drop(reader);
+            match check_history(&self.store, &subscription.range, before).and(loaded) {
+                Ok(commit) => self.news.add(id, commit),
+                Err(why) => self.end(id, why),
+            }
+        }
+    }
+
+    /// Goes on with the scan, or begins the next. Returns false if there is none.
+    fn scan_some(&mut self, rows: &mut usize, bytes_max: usize) -> bool {
+        let Some(mut scan) = self.scan.take() else {
+            let Some(wanted) = self.waiting.pop_front() else { return false };
+            *rows = rows.saturating_sub(BEGIN_ROWS);
+            let (id, region) = (wanted.id, wanted.region);
+            if let Err(why) = self.begin(wanted) {
+                self.leave_if_unwanted(region);
+                self.news.ended.push((id, why));
+            }
+            return true;
+        };
+        let (id, news) = (scan.id, &mut self.news);
+        let subscription = self.begun.get_mut(&id).expect("a scan ends with its subscription");
+        let next = subscription.scan(&scan, self.wishes, |commit| {
+            commit.into_iter().for_each(|commit| news.add(id, commit));
+            *rows -= 1;
+            *rows > 0 && news.bytes < bytes_max
+        });
+        // After the page: a collection may take versions out of a snapshot.
+        let is_whole = check_history(&self.store, &subscription.range, subscription.after);
+        match is_whole.and(next.map_err(End::from)) {
+            Ok(Some(start)) => {
+                scan.rest.start = start;
+                self.scan = Some(scan);
+            }
+            Ok(None) if subscription.raw.is_some() && scan.cf == Cf::Write => {
+                self.scan =
+                    Some(Scan { cf: Cf::Default, rest: subscription.range.clone(), ..scan });
+            }
+            Ok(None) => {
+                subscription.is_caught_up = true;
+                self.news.caught_up.push(id);
+            }
+            Err(why) => {
+                self.news.commits.retain(|(of, _)| *of != id);
+                self.end(id, why);
+            }
+        }
+        true
+    }
+
+    /// Needs neither a lease nor the group, so a sleeping region sleeps on: the data of a deposed
+    /// leader are old but true, and no round confirms that leader.
+    fn begin(&mut self, wanted: Wanted) -> Result<(), End> {
+        let Wanted { id, region, version, range, after, raw } = wanted;
+        let term = term_of(&self.store, region, version)?;
+        if self.begun.contains_key(&id) {
+            return Err(busy("the subscription exists already"));
+        }
+        self.tap.follow(region);
+        let snapshot = self.store.engine().snapshot();
+        let cut = Cut::of(&*snapshot, region).map_err(TxnError::from)?;
+        let cut = cut.filter(|cut| cut.region.epoch.version == version);
+        let Cut { applied, region } = cut.ok_or_else(|| busy("the region is changing"))?;
+        let range = range.intersect(&region.range);
+        check_history(&self.store, &range, after)?;
+        let mut locks = OpenLocks::default();
+        let too_many = sweep(&*snapshot, Cf::Lock, &range, |key, record| {
+            locks.put(key, record);
+            Ok(locks.bytes() <= HELD_BYTES_MAX)
+        });
+        if too_many?.is_some()
+            || locks.bytes() > 0 && locks.bytes() + self.held_bytes() > HELD_BYTES_MAX
+        {
+            return Err(End::Congested);
+        }
+        self.by_region.insert((region.id, id));
+        self.scan = Some(Scan { id, snapshot, cf: Cf::Write, rest: range.clone() });
+        let (cut, resolved, is_caught_up, late) = (applied, after, false, None);
+        let begun = Subscription {
+            region,
+            term,
+            range,
+            cut,
+            after,
+            resolved,
+            locks,
+            is_caught_up,
+            late,
+            raw,
+        };
+        self.begun.insert(id, begun);
+        Ok(())
+    }
+
+    /// Ends the subscriptions whose region is no longer led here as it was. Their last values may
+    /// have been read from a replica that is being removed, and are not told.
+    fn look_at_leaders(&mut self) {
+        let turnovers = self.store.views().turnovers();
+        if std::mem::replace(&mut self.turnovers, turnovers) == turnovers {
+            return;
+        }
+        let why =
+            |it: &Subscription| match term_of(&self.store, it.region.id, it.region.epoch.version) {
+                Ok(term) => (term != it.term).then(|| busy("the region has a new term")),
+                Err(why) => Some(why),
+            };
+        let ended: BTreeMap<_, _> =
+            self.begun.iter().filter_map(|(id, it)| Some((*id, why(it)?))).collect();
+        if !ended.is_empty() {
+            self.news.commits.retain(|(id, _)| !ended.contains_key(id));
+        }
+        ended.into_iter().for_each(|(id, why)| self.end(id, why));
+    }
+
+    fn resolve(&mut self, round: &Round) {
+        let (news, mut too_old) = (&mut self.news, Vec::new());
+        (news.resolved, news.behind) = (Some(round.ts), Vec::new());
+        for (id, it) in &mut self.begun {
+            it.raw.iter_mut().flat_map(|raw| raw.stamp(round.ts)).for_each(|it| news.add(*id, it));
+            if !it.is_caught_up {
+                continue;
+            }
+            if self.wishes.rewrites && it.resolved < round.forgotten {
+                too_old.push((*id, it.resolved));
+                continue;
+            }
+            let is_led = round.led.get(&it.region.id) == Some(&(it.term, it.region.epoch.version));
+            // A flashback commits above its start, and locks only one key.
+            let oldest = it.locks.oldest().filter(|_| keep(Rule::ResolveBelowLocks));
+            let reach =
+                oldest.into_iter().chain(it.region.flashback).fold(round.ts, TimeStamp::min);
+            if is_led && reach > it.resolved {
+                if self.wishes.rewrites && keep(Rule::ReportRewrites) {
+                    it.report_rewrites(round.rewrites(it.resolved, reach), &mut news.rewrites);
+                }
+                it.resolved = reach;
+            }
+            if it.resolved != round.ts {
+                news.behind.push(Behind { id: *id, resolved: it.resolved.0, is_locked: is_led });
+            }
+        }
+        for (id, ts) in too_old {
+            let most = placement::REWRITES_MAX;
+            let why = format!(
+                "more than {most} ranges were deleted or imported since timestamp {}",
+                ts.0
+            );
+            self.end(id, End::TooOld(why));
+        }
+    }
+}
+
+impl Subscription {
+    fn bytes(&self) -> usize {
+        self.locks.bytes() + self.raw.as_ref().map_or(0, RawChanges::bytes)
+    }
+
+    /// Shows `found` the change of each row, if any, until `found` declines more. Returns the key
+    /// of the next row.
+    fn scan(
+        &mut self,
+        Scan { snapshot, cf, rest, .. }: &Scan,
+        Wishes { old_values, until, .. }: Wishes,
+        mut found: impl FnMut(Option<Commit>) -> bool,
+    ) -> Result<Option<Bytes>, TxnError> {
+        let (mut reader, mut has_room) = (Reader::new(&**snapshot, &self.region), true);
+        let (after, is_raw) = (self.after, self.raw.is_some());
+        let visit = |key: &[u8], value: &[u8]| {
+            if !has_room {
+                return Ok(false);
+            }
+            has_room = found(match &mut self.raw {
+                Some(raw) => raw.of_row(&**snapshot, *cf, key, value)?,
+                None => {
+                    let record =
+                        Record::of(key, value, after)?.filter(|it| it.commit_ts() <= until);
+                    record.map(|record| record.load(&mut reader, old_values)).transpose()?
+                }
+            });
+            Ok(true)
+        };
+        match is_raw {
+            true => sweep(&**snapshot, *cf, rest, visit),
+            false => sweep_newer(&**snapshot, rest, after, visit),
+        }
+    }
+
+    /// Follows the locks of an entry, and shows `found` its commits.
+    fn take(
+        &mut self,
+        writes: &EntryWrites,
+        mut found: impl FnMut(Record),
+    ) -> Result<(), TxnError> {
+        for write in writes.iter() {
+            match write {
+                Write::Put { cf: Cf::Lock, key, value } if self.range.contains(key) => {
+                    self.locks.put(key, value);
+                }
+                Write::Delete { cf: Cf::Lock, key } => self.locks.delete(key),
+                Write::DeleteRange { cf: Cf::Lock, start, end } => {
+                    self.locks.delete_range(start, end)
+                }
+                Write::Put { cf: Cf::Default, key, value } => self.take_raw(key, Some(value)),
+                Write::Delete { cf: Cf::Default, key } => self.take_raw(key, None),
+                Write::Put { cf: Cf::Write, key, value } if self.range.contains(key) => {
+                    match Record::of(key, value, self.after)? {
+                        Some(record) if record.commit_ts() > self.resolved => found(record),
+                        Some(record) if !record.may_be_repeated() => self.note_late(record.key()),
+                        _ => {}
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn take_raw(&mut self, key: &[u8], stored: Option<&[u8]>) {
+        if let Some(raw) = self.raw.as_mut().filter(|_| self.range.contains(key)) {
+            raw.push(key, stored);
+        }
+    }
+
+    fn note_late(&mut self, key: &[u8]) {
+        let [start, end] =
+            [key, &[key, &[0]].concat()].map(|key| Bytes::from(codec::encode_bytes(key)));
+        self.late = Some(match self.late.take() {
+            Some(late) => KeyRange::new(late.start.min(start), late.end.max(end)),
+            None => KeyRange::new(start, end),
+        });
+    }
+
+    /// Reports the parts of `rewrites` that lie in the range, and the late records.
+    fn report_rewrites(&mut self, rewrites: &[Rewrite], out: &mut Vec<Rewrite>) {
+        let timestamp = self.resolved.0 + 1;
+        let late = self.late.take().map(|KeyRange { start, end }| Rewrite {
+            start,
+            end,
+            timestamp,
+            is_deletion: false,
+        });
+        for rewrite in late.iter().chain(rewrites) {
+            let range =
+                KeyRange::new(rewrite.start.clone(), rewrite.end.clone()).intersect(&self.range);
+            if !range.is_empty() {
+                out.push(Rewrite { start: range.start, end: range.end, ..*rewrite });
+            }
+        }
+    }
+}
+
+/// The term in which the region is led here with this range, and has applied all earlier terms.
+fn term_of(store: &StoreHandle, region: RegionId, version: u64) -> Result<Term, End> {
+    let peer = store.views().get(region).ok_or(RegionError::RegionNotFound(region))?.peer;
+    let header = RequestHeader::new(region, peer, Epoch { version, conf_ver: 0 });
+    // A flashback lets reads of the past in.
+    let view =
+        store.views().route(&RequestHeader { purpose: Purpose::ReadAt(TimeStamp(0)), ..header })?;
+    view.serves_reads.then_some(view.term).ok_or_else(|| busy("the region's leader is not ready"))
+}
+
+/// Whether all versions above `ts`, and the versions before them, are still there.
+fn check_history(store: &StoreHandle, range: &KeyRange, ts: TimeStamp) -> Result<(), End> {
+    match store.gc().state().check(&keys::data_key(&range.start), ts) {
+        Err(txn::Abort::Timestamps { other_ts, .. }) => Err(End::TooOld(format!(
+            "the versions since timestamp {} are collected: the GC safe point is {}",
+            ts.0, other_ts.0
+        ))),
+        _ => Ok(()),
+    }
+}

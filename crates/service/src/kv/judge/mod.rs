@@ -1,0 +1,101 @@
+//! Requests of callers that may not use all keys. Such a request is judged as a value, alone or as
+//! a command of a stream, before the store sees it.
+//!
+//! A refusal travels in the reply. As a gRPC status it would end a stream with other requests, and
+//! clients would take the store for gone, and try again for a long time. Only the client in Java
+//! needs other forms ([`JavaClient`]).
+
+mod locks;
+
+use std::future::ready;
+use std::sync::Arc;
+
+use access::tikv::{Verdict, judge};
+use access::{Denied, Grant};
+use proto::calls::{AnswersValues, ByValue, Called, ErrorField, StoreReply, StoreRequest};
+use proto::errorpb;
+use proto::tikvpb::tikv_server::Tikv;
+use tonic::{Extensions, Status};
+
+pub(super) use self::locks::Doubter;
+use crate::callers::Caller;
+
+/// Marks a call of TiKV's client in Java, which repeats a call for up to 40 s after an error of a
+/// key (`KVClient`, `TxnKVClient` and `RetryPolicy` of 3.3.5).
+#[derive(Clone, Copy, Debug)]
+pub struct JavaClient;
+
+/// A request after its judgement.
+pub(super) enum Judged {
+    Allowed(StoreRequest),
+    /// For the [`Doubter`].
+    Doubted(StoreRequest),
+    Refused(StoreRequest, Denied),
+}
+
+pub(super) fn judged(caller: &Caller, grant: &Grant, mut request: StoreRequest) -> Judged {
+    match judge(grant, &mut request) {
+        Ok(Verdict::Allowed) => Judged::Allowed(request),
+        Ok(Verdict::Doubted) => Judged::Doubted(request),
+        Err(denied) => {
+            caller.witness().refused(request.name(), &denied);
+            Judged::Refused(request, denied)
+        }
+    }
+}
+
+pub(super) fn refusal(request: &StoreRequest, denied: &Denied) -> StoreReply {
+    let mut reply = request.empty_reply();
+    let fields = reply.fields();
+    match fields.error() {
+        // Clients do not look for an error in raw pairs.
+        ErrorField::Pairs(_) | ErrorField::Locked(_) | ErrorField::None => {
+            *fields.region_error() = Some(final_error(denied));
+        }
+        _ => fields.set_error_text(denied.to_string()),
+    }
+    reply
+}
+
+/// The two phases of a commit end only with this status, and all other calls only with an error of
+/// the region.
+fn refusal_for_java(request: &StoreRequest, denied: &Denied) -> Result<StoreReply, Status> {
+    if matches!(request, StoreRequest::KvPrewrite(_) | StoreRequest::KvCommit(_)) {
+        return Err(Status::permission_denied(denied.to_string()));
+    }
+    let mut reply = request.empty_reply();
+    *reply.region_error() = Some(final_error(denied));
+    Ok(reply)
+}
+
+/// Of all errors of regions, the clients in Go, Rust and Java hand only this kind to the program at
+/// once.
+fn final_error(denied: &Denied) -> errorpb::Error {
+    let raft_entry_too_large = Some(errorpb::RaftEntryTooLarge::default());
+    errorpb::Error { message: denied.to_string(), raft_entry_too_large, ..Default::default() }
+}
+
+/// Judges single calls, and hands the allowed calls to the store.
+struct Judge {
+    store: Arc<dyn Tikv>,
+    doubter: Doubter,
+}
+
+pub(super) fn service(store: Arc<dyn Tikv>, doubter: Doubter) -> ByValue {
+    ByValue(Box::new(Judge { store, doubter }))
+}
+
+impl AnswersValues for Judge {
+    fn answer(&self, extensions: Extensions, request: StoreRequest) -> Called<'_> {
+        let caller = Caller::of(&extensions).expect("the host sends only restricted callers here");
+        let grant = caller.grant();
+        match judged(caller, &grant, request) {
+            Judged::Allowed(request) => request.call_for_the_wire(&*self.store),
+            Judged::Doubted(request) => Box::pin(self.doubter.clone().answer(grant, request)),
+            Judged::Refused(request, denied) => Box::pin(ready(match extensions.get() {
+                Some(JavaClient) => refusal_for_java(&request, &denied),
+                None => Ok(refusal(&request, &denied)),
+            })),
+        }
+    }
+}

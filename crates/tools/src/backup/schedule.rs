@@ -1,0 +1,172 @@
+//! `pontoon ctl backup schedule`: sets, ends and shows the backups that the cluster takes itself.
+
+use std::time::Duration;
+
+use base::TimeStamp;
+use proto::pontoonpb::{ControlResponse, LogStatus, Schedule};
+use serde_json::{Value, json};
+use service::backup::log::time_of;
+use service::backup::{Job, Places};
+
+use super::flags::ScheduleArgs;
+use super::show::one_line;
+use super::{GrpcCluster, Session, read_keys};
+use crate::{CommandError, complain, say};
+
+/// The times of a first schedule, unless flags name others.
+const EVERY: Duration = Duration::from_hours(24);
+const KEEP: Duration = Duration::from_hours(14 * 24);
+
+const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The command waits so long for a small cluster's first full backup, once the log moves.
+const FIRST_BACKUP_WAIT: Duration = Duration::from_secs(10);
+
+/// `--stop` waits so long for the log: twice the time between two indexes.
+const LAST_CHANGES_WAIT: Duration = Duration::from_secs(10);
+
+pub(super) async fn run(session: &Session<'_>, args: &ScheduleArgs) -> Result<(), CommandError> {
+    let job = session.job(None).await?;
+    if args.stop {
+        await_last_changes(&job).await?;
+        job.end_schedule().await?;
+    }
+    if let Some(to) = &args.to {
+        let key = read_keys(args.key_file.as_slice())?.pop();
+        // A forgotten --keep must not delete backups.
+        let before = job.look_at_log().await?.schedule;
+        let [every, keep] =
+            before.map_or([EVERY, KEEP], |it| [it.every_ms, it.keep_ms].map(Duration::from_millis));
+        let times = (args.every.unwrap_or(every), args.keep.unwrap_or(keep));
+        let places = &session.places;
+        let set_at = job.schedule(places, &places.open(to)?, times, key.as_ref()).await?;
+        await_start(&job, set_at, session.way.patience).await?;
+        complain(
+            "pontoon: the log has transactional keys; raw keys and etcd's keys are in the full \
+             backups only",
+        );
+    }
+    let answer = job.look_at_log().await?;
+    match session.way.json {
+        true => say(format_args!("{:#}", as_json(&answer))),
+        false => say(as_text(&answer)),
+    }
+    Ok(())
+}
+
+/// Waits until the log has all that was committed before the command, or says where the log ends.
+async fn await_last_changes(job: &Job<GrpcCluster>) -> Result<(), CommandError> {
+    let (began, now) = (tokio::time::Instant::now(), job.look_at_log().await?.timestamp);
+    loop {
+        let ControlResponse { schedule, scheduled_log, .. } = job.look_at_log().await?;
+        let status = scheduled_log.unwrap_or_default();
+        if schedule.is_none() || status.checkpoint >= now {
+            return Ok(());
+        }
+        if began.elapsed() > LAST_CHANGES_WAIT {
+            let end = time_of(TimeStamp(status.checkpoint));
+            complain(format_args!("pontoon: the log lags, and lacks the changes after {end}"));
+            return Ok(());
+        }
+        tokio::time::sleep(LOOK_INTERVAL).await;
+    }
+}
+
+/// Success rests on an index that the cluster has written.
+async fn await_start(
+    job: &Job<GrpcCluster>,
+    set_at: TimeStamp,
+    patience: Duration,
+) -> Result<(), CommandError> {
+    let began = tokio::time::Instant::now();
+    loop {
+        let status = job.look_at_log().await?.scheduled_log.unwrap_or_default();
+        let moves = status.checkpoint > set_at.0;
+        let is_whole = status.full_backup > set_at.0;
+        if moves && (is_whole || began.elapsed() > FIRST_BACKUP_WAIT) {
+            return Ok(());
+        }
+        if !moves && began.elapsed() > patience {
+            let why = if status.trouble.is_empty() { "no cause is known" } else { &status.trouble };
+            return Err(CommandError::new(format!(
+                "the schedule is set, but the log does not move: {}; the cluster goes on trying \
+                 until --stop",
+                one_line(why)
+            )));
+        }
+        tokio::time::sleep(LOOK_INTERVAL).await;
+    }
+}
+
+fn lag_s(now: u64, status: &LogStatus) -> f64 {
+    let [now, checkpoint] = [now, status.checkpoint].map(|ts| TimeStamp(ts).physical_ms());
+    now.saturating_sub(checkpoint) as f64 / 1e3
+}
+
+/// A time in its largest whole unit.
+fn period(ms: u64) -> String {
+    let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s")];
+    let unit = units.into_iter().find(|(unit, _)| ms.is_multiple_of(*unit));
+    unit.map_or_else(|| format!("{ms}ms"), |(unit, name)| format!("{}{name}", ms / unit))
+}
+
+fn as_text(
+    ControlResponse { schedule, scheduled_log, log_of_br, timestamp, .. }: &ControlResponse,
+) -> String {
+    let log = |status: &LogStatus| {
+        let (time, lag) = (time_of(TimeStamp(status.checkpoint)), lag_s(*timestamp, status));
+        let trouble =
+            (!status.trouble.is_empty()).then(|| format!("; stands still: {}", status.trouble));
+        format!("log up to {time}, {lag:.1} s ago{}", trouble.unwrap_or_default())
+    };
+    let mut lines = vec![match schedule {
+        Some(Schedule { name, every_ms, keep_ms, is_encrypted, .. }) => {
+            format!(
+                "{name}: a full backup every {}, kept for {}{}",
+                period(*every_ms),
+                period(*keep_ms),
+                if *is_encrypted { ", encrypted" } else { "" }
+            )
+        }
+        None => "no backups are scheduled".to_owned(),
+    }];
+    if let Some(status) = scheduled_log.as_ref().filter(|_| schedule.is_some()) {
+        lines.push(match status.full_backup {
+            0 => "no full backup leads into the log yet".to_owned(),
+            ts => format!("last full backup: {}", time_of(TimeStamp(ts))),
+        });
+        lines.extend(
+            (!status.full_trouble.is_empty()).then(|| format!("failed: {}", status.full_trouble)),
+        );
+        lines.push(log(status));
+    }
+    lines.extend(
+        log_of_br.iter().map(|status| format!("BR's task {}: {}", status.name, log(status))),
+    );
+    lines.iter().map(|line| one_line(line)).collect::<Vec<_>>().join("\n")
+}
+
+fn as_json(
+    ControlResponse { schedule, scheduled_log, log_of_br, timestamp, .. }: &ControlResponse,
+) -> Value {
+    let some = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+    let log = |status: &LogStatus| {
+        json!({
+            "name": status.name,
+            "checkpoint": status.checkpoint,
+            "lag_seconds": lag_s(*timestamp, status),
+            "trouble": some(&status.trouble),
+            "full_backup": (status.full_backup > 0).then_some(status.full_backup),
+            "full_backup_trouble": some(&status.full_trouble),
+        })
+    };
+    let set = |Schedule { name, every_ms, keep_ms, is_encrypted, .. }: &Schedule| {
+        let [every, keep] = [*every_ms, *keep_ms].map(period);
+        json!({ "to": name, "every": every, "keep": keep, "encrypted": is_encrypted })
+    };
+    let scheduled_log = scheduled_log.as_ref().filter(|_| schedule.is_some());
+    json!({
+        "schedule": schedule.as_ref().map(set), "log": scheduled_log.map(log),
+        "log_of_br": log_of_br.as_ref().map(log),
+    })
+}

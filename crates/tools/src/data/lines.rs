@@ -1,0 +1,205 @@
+//! The lines of an imported file: unpacked, in UTF-8, and counted.
+
+use std::io::{self, BufRead, BufReader, Cursor, ErrorKind, Read};
+
+use base::text;
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use flate2::read::MultiGzDecoder;
+
+/// Room for the largest row in hex.
+pub(super) const LINE_BYTES_MAX: usize = 17 << 20;
+
+const BUFFER_BYTES: usize = 64 << 10;
+
+const GZIP: &[u8] = b"\x1f\x8b";
+
+/// The first bytes of files that people take for tables, and the remedy for each.
+const FOREIGN: [(&[u8], &str); 7] = [
+    (b"PK\x03\x04", "a ZIP archive or a workbook: unpack it, or save the sheet as CSV"),
+    (b"\xd0\xcf\x11\xe0", "a workbook: save the sheet as CSV"),
+    (b"\x28\xb5\x2f\xfd", "packed with zstd: pipe it through zstdcat"),
+    (b"\xfd7zXZ\0", "packed with xz: pipe it through xzcat"),
+    (b"BZh91AY", "packed with bzip2: pipe it through bzcat"),
+    (b"PAR1\x15", "in Parquet: convert it to CSV"),
+    (b"\xff\xfe\0\0", "in UTF-32: save it as UTF-8"),
+];
+
+/// A fault of the file.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}: {why}")]
+pub(super) struct BadLine {
+    pub(super) line: u64,
+    pub(super) why: String,
+}
+
+impl BadLine {
+    pub(super) fn new(line: u64, why: impl Into<String>) -> Self {
+        Self { line, why: why.into() }
+    }
+
+    fn unread(line: u64, error: &io::Error) -> Self {
+        match error.kind() {
+            ErrorKind::UnexpectedEof => Self::new(line, "the gzip file is cut off"),
+            ErrorKind::InvalidInput => {
+                Self::new(line, format!("the gzip file is damaged: {error}"))
+            }
+            _ => Self::new(line, error.to_string()),
+        }
+    }
+}
+
+type Input<'a> = Box<dyn Read + 'a>;
+
+/// The first bytes of `input`, and all of it once more.
+fn peek(mut input: Input<'_>, bytes: usize) -> Result<(Vec<u8>, Input<'_>), BadLine> {
+    let mut start = Vec::new();
+    if let Err(error) = input.by_ref().take(bytes as u64).read_to_end(&mut start) {
+        let line = 1 + start.split(|byte| *byte == b'\n').skip(1).count();
+        return Err(BadLine::unread(line as u64, &error));
+    }
+    Ok((start.clone(), Box::new(Cursor::new(start).chain(input))))
+}
+
+/// Reads a file line by line.
+pub(super) struct Lines<'a> {
+    input: BufReader<Input<'a>>,
+    /// A line feed, or the carriage return of old Macs.
+    end: u8,
+    line: String,
+    number: u64,
+}
+
+impl<'a> Lines<'a> {
+    /// A byte-order mark overrides `encoding`.
+    pub(super) fn open(
+        input: impl Read + 'a,
+        encoding: Option<&'static Encoding>,
+    ) -> Result<Self, BadLine> {
+        let (mut start, mut input) = peek(Box::new(input), 8)?;
+        if start.starts_with(GZIP) {
+            (start, input) = peek(Box::new(MultiGzDecoder::new(input)), 8)?;
+        }
+        if let Some((_, what)) = FOREIGN.iter().find(|(magic, _)| start.starts_with(magic)) {
+            return Err(BadLine::new(1, format!("the file is {what}")));
+        }
+        let (found, mark) = text::Encoding::of(&start);
+        let encoding = encoding.filter(|_| mark == 0).unwrap_or(match found {
+            text::Encoding::Utf8 => UTF_8,
+            text::Encoding::Utf16Le => UTF_16LE,
+            text::Encoding::Utf16Be => UTF_16BE,
+        });
+        input.read_exact(&mut start[..mark]).map_err(|error| BadLine::unread(1, &error))?;
+        if encoding != UTF_8 {
+            input = Box::new(Decoded::new(input, encoding));
+        }
+        let (start, input) = peek(input, BUFFER_BYTES)?;
+        let mut from_end = start.iter().skip_while(|byte| !b"\r\n".contains(byte)).peekable();
+        let is_of_mac =
+            from_end.peek().is_some() && from_end.find(|it| **it != b'\r') != Some(&b'\n');
+        let input = BufReader::with_capacity(BUFFER_BYTES, input);
+        Ok(Self {
+            input,
+            end: if is_of_mac { b'\r' } else { b'\n' },
+            line: String::new(),
+            number: 0,
+        })
+    }
+
+    /// Goes to the next line. Returns false behind the last.
+    pub(super) fn advance(&mut self) -> Result<bool, BadLine> {
+        let mut bytes = std::mem::take(&mut self.line).into_bytes();
+        bytes.clear();
+        let number = self.number + 1;
+        let read = self.input.by_ref().take(LINE_BYTES_MAX as u64).read_until(self.end, &mut bytes);
+        match read.map_err(|error| BadLine::unread(number, &error))? {
+            0 => return Ok(false),
+            LINE_BYTES_MAX => {
+                return Err(BadLine::new(number, "the row is above the limit of 8 MiB"));
+            }
+            _ => self.number = number,
+        }
+        self.line = String::from_utf8(bytes).map_err(|error| {
+            let why = match error.utf8_error().error_len() {
+                None => "the file is cut off within a character",
+                Some(_) => {
+                    "the text is not UTF-8: name the file's character set, such as \
+                     --encoding windows-1252, or save it as UTF-8"
+                }
+            };
+            BadLine::new(number, why)
+        })?;
+        Ok(true)
+    }
+
+    /// Goes to the next line that is not blank.
+    pub(super) fn advance_to_text(&mut self) -> Result<bool, BadLine> {
+        while self.advance()? {
+            if !self.line.trim_start().is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// The present line, with its end.
+    pub(super) fn line(&self) -> &str {
+        &self.line
+    }
+
+    /// The number of the present line, from 1 on.
+    pub(super) fn number(&self) -> u64 {
+        self.number
+    }
+
+    /// A fault of the present line.
+    pub(super) fn bad(&self, why: impl Into<String>) -> BadLine {
+        BadLine::new(self.number, why)
+    }
+}
+
+/// Text in another encoding, as UTF-8.
+struct Decoded<'a> {
+    input: BufReader<Input<'a>>,
+    decoder: Decoder,
+    text: Cursor<Vec<u8>>,
+    /// How the text ends, once that is known. A fault is told after the text before it.
+    end: Option<Result<(), ()>>,
+}
+
+impl<'a> Decoded<'a> {
+    fn new(input: Input<'a>, encoding: &'static Encoding) -> Self {
+        let (input, decoder) = (BufReader::new(input), encoding.new_decoder_without_bom_handling());
+        Self { input, decoder, text: Cursor::default(), end: None }
+    }
+
+    fn refill(&mut self) -> io::Result<()> {
+        let bytes = self.input.fill_buf()?;
+        let (is_last, mut text) = (bytes.is_empty(), vec![0; 4 * bytes.len() + 16]);
+        let (outcome, read, written) =
+            self.decoder.decode_to_utf8_without_replacement(bytes, &mut text, is_last);
+        self.input.consume(read);
+        text.truncate(written);
+        self.text = Cursor::new(text);
+        self.end = match outcome {
+            DecoderResult::Malformed(..) => Some(Err(())),
+            _ => is_last.then_some(Ok(())),
+        };
+        Ok(())
+    }
+}
+
+impl Read for Decoded<'_> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        while self.text.fill_buf()?.is_empty() {
+            match self.end {
+                None => self.refill()?,
+                Some(Ok(())) => break,
+                Some(Err(())) => {
+                    let name = self.decoder.encoding().name();
+                    return Err(io::Error::other(format!("the text is not {name}, or is cut off")));
+                }
+            }
+        }
+        self.text.read(out)
+    }
+}

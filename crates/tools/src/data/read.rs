@@ -1,0 +1,344 @@
+//! Finds the keys and values in the lines of a file, whose format and header it makes out.
+
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::value::RawValue;
+
+use super::cells::{Cells, Dialect};
+use super::flags::{Format, Layout};
+use super::lines::{BadLine, Lines};
+
+/// The column of expiry times.
+pub(super) const EXPIRES: &str = "expires";
+
+/// Makes a spreadsheet take a cell for text. A file that uses it has it before the header's names.
+pub(super) const APOSTROPHE: char = '\'';
+
+/// The header is looked for in so many lines.
+const TITLE_LINES_MAX: u64 = 100;
+
+/// Unused columns that a notice names.
+const NAMED_MAX: usize = 8;
+
+/// After so many rows a last value without a line end, shorter than all others, counts as cut off.
+const ROWS_TO_COMPARE: u64 = 100;
+
+/// A row as the file writes it.
+#[derive(Debug)]
+pub(super) struct Record<'a> {
+    pub(super) key: &'a str,
+    pub(super) value: &'a str,
+    /// Empty: never.
+    pub(super) expires: &'a str,
+}
+
+/// Takes a row, or says what is wrong with it.
+pub(super) type Sink<'a> = &'a mut dyn FnMut(&Record<'_>) -> Result<(), String>;
+
+/// Gives `sink` all rows. Returns notices for people.
+pub(super) fn read(
+    mut lines: Lines<'_>,
+    layout: &Layout,
+    may_be_empty: bool,
+    sink: Sink<'_>,
+) -> Result<Vec<String>, BadLine> {
+    if !lines.advance_to_text()? {
+        let empty = "the file is empty".to_owned();
+        return if may_be_empty { Ok(vec![empty]) } else { Err(BadLine::new(1, empty)) };
+    }
+    let first = lines.line().trim();
+    let is_json =
+        first.starts_with('{') && !layout.no_header || first == "[" || first.starts_with("[{");
+    match layout.format {
+        Some(Format::Jsonl) => read_json(&mut lines, layout, sink),
+        None if is_json => read_json(&mut lines, layout, sink),
+        Some(_) if is_json => Err(lines.bad("this is JSON, and --format names another format")),
+        _ => Table::find(&mut lines, layout)?.read(&mut lines, sink),
+    }
+}
+
+fn left_out(what: &str, names: &BTreeSet<String>) -> Option<String> {
+    let hint = if names.contains(EXPIRES) { " (--expiry reads the expiry times)" } else { "" };
+    let names: Vec<_> = names.iter().take(NAMED_MAX).map(|name| excerpt(name)).collect();
+    (!names.is_empty()).then(|| format!("{what} left out: {}{hint}", names.join(", ")))
+}
+
+/// The start of a text of the file, for a message.
+pub(super) fn excerpt(text: &str) -> String {
+    let start: String = text.trim().chars().take(40).collect();
+    let more = if start.len() < text.trim().len() { "..." } else { "" };
+    format!("'{start}{more}'")
+}
+
+/// Reads JSON lines from the present line on.
+fn read_json(
+    lines: &mut Lines<'_>,
+    layout: &Layout,
+    sink: Sink<'_>,
+) -> Result<Vec<String>, BadLine> {
+    let mut unused = BTreeSet::new();
+    loop {
+        read_object(lines.line(), layout, &mut unused, sink).map_err(|why| lines.bad(why))?;
+        if !lines.advance_to_text()? {
+            return Ok(Vec::from_iter(left_out("fields", &unused)));
+        }
+    }
+}
+
+fn read_object(
+    line: &str,
+    layout: &Layout,
+    unused: &mut BTreeSet<String>,
+    sink: Sink<'_>,
+) -> Result<(), String> {
+    let mut fields: BTreeMap<String, &RawValue> =
+        serde_json::from_str(line.trim_end()).map_err(|error| no_object(line, &error))?;
+    let mut take = |name: &str| {
+        let alike = || fields.keys().find(|it| it.eq_ignore_ascii_case(name)).cloned();
+        let name = if fields.contains_key(name) { name.to_owned() } else { alike()? };
+        fields.remove(&name).map(RawValue::get).filter(|json| *json != "null")
+    };
+    let expires = layout.expiry.then(|| take(EXPIRES)).flatten().map(json_text).transpose()?;
+    let mut needed = |name: &str, flag: &str| {
+        let missing = || format!("the field '{name}' is missing or null; {flag} names another");
+        json_text(take(name).ok_or_else(missing)?)
+    };
+    let key = needed(&layout.key_column, "--key-column")?;
+    let value = needed(&layout.value_column, "--value-column")?;
+    if unused.len() < NAMED_MAX {
+        unused.extend(fields.into_keys());
+    }
+    sink(&Record { key: &key, value: &value, expires: &expires.unwrap_or_default() })
+}
+
+/// The characters of a string. Numbers, objects and arrays stay JSON, as written.
+fn json_text(json: &str) -> Result<Cow<'_, str>, String> {
+    match json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+        None => Ok(json.into()),
+        Some(text) if !text.contains('\\') => Ok(text.into()),
+        Some(_) => serde_json::from_str::<String>(json)
+            .map(Cow::Owned)
+            .map_err(|_| "a string has half of a surrogate pair".to_owned()),
+    }
+}
+
+fn no_object(line: &str, error: &serde_json::Error) -> String {
+    match line.trim() {
+        text if text.starts_with('[') => {
+            "an array, where each line needs an object: convert the file with jq -c '.[]'".into()
+        }
+        "{" => "an object must stand on one line: convert the file with jq -c .".to_owned(),
+        text if !text.starts_with('{') => format!("{} is no JSON object", excerpt(text)),
+        _ if error.is_eof() => "the JSON object is cut off".to_owned(),
+        _ => format!("the JSON object is broken at column {}", error.column()),
+    }
+}
+
+/// The columns of a CSV or TSV file.
+struct Table {
+    dialect: Dialect,
+    key: usize,
+    value: usize,
+    expires: Option<usize>,
+    /// The columns up to the last that has a name.
+    width: usize,
+    has_apostrophes: bool,
+    /// The present line is the header, and not the first row.
+    has_header: bool,
+    notices: Vec<String>,
+}
+
+impl Table {
+    /// Makes out the columns, from the present line on.
+    fn find(lines: &mut Lines<'_>, layout: &Layout) -> Result<Self, BadLine> {
+        let separators: &[char] = match (&layout.separator, layout.format) {
+            (Some(given), _) => std::slice::from_ref(given),
+            (None, Some(Format::Tsv)) => &['\t'],
+            (None, Some(_)) => &[',', ';', '|'],
+            (None, None) => &['\t', ',', ';', '|'],
+        };
+        let has_quotes = !layout.no_quotes;
+        let dialect =
+            |separator: &char| Dialect { separator: *separator, has_quotes, is_padded: false };
+        if layout.no_header {
+            let plain = |separator| Self::plain(dialect(separator), layout.expiry);
+            let tables = separators.iter().map(plain).collect();
+            return Self::for_first_row(tables, lines.line()).map_err(|why| lines.bad(why));
+        }
+        let (first, title) = (lines.number(), excerpt(lines.line()));
+        loop {
+            for dialect in separators.iter().map(dialect) {
+                let found = Self::of_header(lines.line(), dialect, layout);
+                let Some(mut table) = found.map_err(|why| lines.bad(why))? else { continue };
+                if lines.number() > first {
+                    let line = lines.number();
+                    table
+                        .notices
+                        .push(format!("lines above the header in line {line} are left out"));
+                }
+                return Ok(table);
+            }
+            if layout.format.is_none() && lines.line().starts_with("{\"") {
+                return Err(BadLine::new(first, format!("{title} is no JSON object")));
+            }
+            if lines.number() >= first + TITLE_LINES_MAX || !lines.advance_to_text()? {
+                return Err(BadLine::new(first, no_header(&title, layout)));
+            }
+        }
+    }
+
+    /// Chooses the separator of a file without a header. Tabs are rare within cells, so a tab wins.
+    fn for_first_row(mut tables: Vec<Self>, line: &str) -> Result<Self, String> {
+        let fits = |table: &&Self| {
+            let mut cells = Cells::default();
+            cells.take(line, table.dialect) == Ok(true) && table.record(&cells).is_ok()
+        };
+        let of = |table: &Self| table.dialect.separator;
+        let separator = match tables.iter().filter(fits).map(of).collect::<Vec<_>>()[..] {
+            [only] | [only @ '\t', ..] => Some(only),
+            [one, other, ..] => {
+                return Err(format!("{one:?} or {other:?} may part the cells: give --separator"));
+            }
+            // The first cells go on in the next line, or the row is bad.
+            [] => line.chars().find(|it| tables.iter().any(|table| of(table) == *it)),
+        };
+        let at = tables.iter().position(|table| Some(of(table)) == separator);
+        Ok(tables.swap_remove(at.unwrap_or(0)))
+    }
+
+    fn plain(dialect: Dialect, has_expiry: bool) -> Self {
+        Self {
+            dialect,
+            key: 0,
+            value: 1,
+            expires: has_expiry.then_some(2),
+            width: 2 + usize::from(has_expiry),
+            has_apostrophes: false,
+            has_header: false,
+            notices: Vec::new(),
+        }
+    }
+
+    /// `None`: the line is no header in this dialect.
+    fn of_header(line: &str, dialect: Dialect, layout: &Layout) -> Result<Option<Self>, String> {
+        let (mut cells, mut exact) = (Cells::default(), Cells::default());
+        if cells.take(line, Dialect { is_padded: true, ..dialect }) != Ok(true) {
+            return Ok(None);
+        }
+        let name = |cell: &str| cell.trim().trim_start_matches(APOSTROPHE).to_lowercase();
+        let mut names: Vec<String> = cells.iter().map(name).collect();
+        let width = names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1);
+        let wanted = [&layout.key_column[..], &layout.value_column, EXPIRES].map(name);
+        let [Some(key), Some(value), expires] =
+            wanted.each_ref().map(|wanted| names.iter().position(|name| name == wanted))
+        else {
+            return Ok(None);
+        };
+        let expires = expires.filter(|_| layout.expiry);
+        if layout.expiry && expires.is_none() {
+            return Err(format!("--expiry needs a column '{EXPIRES}' in the header"));
+        }
+        [key, value].into_iter().chain(expires).for_each(|used| names[used].clear());
+        let unused: BTreeSet<String> = names.into_iter().filter(|name| !name.is_empty()).collect();
+        if let Some(twice) = wanted[..2].iter().find(|name| unused.contains(*name)) {
+            return Err(format!("the header has two columns '{twice}'"));
+        }
+        let is_padded = exact.take(line, dialect) != Ok(true) || !exact.iter().eq(cells.iter());
+        Ok(Some(Self {
+            dialect: Dialect { is_padded, ..dialect },
+            key,
+            value,
+            expires,
+            width,
+            has_apostrophes: cells.get(key).starts_with(APOSTROPHE),
+            has_header: true,
+            notices: Vec::from_iter(left_out("columns", &unused)),
+        }))
+    }
+
+    fn read(mut self, lines: &mut Lines<'_>, sink: Sink<'_>) -> Result<Vec<String>, BadLine> {
+        let mut cells = Cells::default();
+        let (mut rows, mut shortest) = (0, usize::MAX);
+        let header = self.has_header.then(|| lines.line().to_owned());
+        let (mut with_blanks, mut like_header) = (None, None);
+        let mut has_line = !self.has_header || lines.advance()?;
+        while has_line {
+            let first = lines.number();
+            let bad = |why| BadLine::new(first, why);
+            while !cells.take(lines.line(), self.dialect).map_err(|why| bad(why.to_owned()))? {
+                if !lines.advance()? {
+                    return Err(bad("a quote is not closed: is the file cut off?".to_owned()));
+                }
+            }
+            if !cells.is_blank() {
+                let record = self.record(&cells).map_err(bad)?;
+                if !lines.line().ends_with(['\n', '\r', '"']) {
+                    let is_short = rows >= ROWS_TO_COMPARE && record.value.len() < shortest;
+                    self.notices.push(without_line_end(first, is_short).map_err(bad)?);
+                }
+                with_blanks = with_blanks.or(cells.has_loose_blanks().then_some(first));
+                like_header =
+                    like_header.or((header.as_deref() == Some(lines.line())).then_some(first));
+                (rows, shortest) = (rows + 1, shortest.min(record.value.len()));
+                sink(&record).map_err(bad)?;
+            }
+            has_line = lines.advance()?;
+        }
+        let doubts = [
+            (with_blanks, "blanks around a cell are kept as a part of it"),
+            (like_header, "this repeats the header, and is taken for a row"),
+        ];
+        let told =
+            doubts.iter().filter_map(|(line, why)| Some(format!("line {}: {why}", (*line)?)));
+        Ok(self.notices.into_iter().chain(told).collect())
+    }
+
+    fn record<'a>(&self, cells: &'a Cells) -> Result<Record<'a>, String> {
+        let (count, width) = (cells.count(), self.width);
+        if count < width {
+            return Err(format!("the row has {count} of {width} cells: is it cut off?"));
+        }
+        if (width..count).any(|at| !cells.get(at).is_empty()) {
+            let separator = self.dialect.separator;
+            let remedy = format!("a cell with {separator:?} in it needs double quotes");
+            return Err(format!("the row has {count} cells in place of {width}: {remedy}"));
+        }
+        let cell = |at| match cells.get(at) {
+            cell if self.has_apostrophes => cell.strip_prefix(APOSTROPHE).unwrap_or(cell),
+            cell => cell,
+        };
+        match cell(self.key) {
+            "" => Err("the row has no key".to_owned()),
+            key => {
+                Ok(Record { key, value: cell(self.value), expires: self.expires.map_or("", cell) })
+            }
+        }
+    }
+}
+
+/// Some spreadsheets end a file without a line end, so that alone proves no cut.
+fn without_line_end(line: u64, is_short: bool) -> Result<String, String> {
+    match is_short {
+        true => Err("the file seems cut off, as its last value is the shortest and has no line \
+                     end: add a line end if the file is whole"
+            .to_owned()),
+        false => Ok(format!("line {line} has no line end: check that the file is not cut off")),
+    }
+}
+
+fn no_header(title: &str, layout: &Layout) -> String {
+    let Layout { key_column, value_column, format, .. } = layout;
+    let format = match format {
+        Some(Format::Tsv) => "TSV ",
+        Some(_) => "CSV ",
+        None => "",
+    };
+    format!(
+        "no {format}header has the columns '{key_column}' and '{value_column}'; the file begins \
+         with {title}: give --key-column and --value-column, or --no-header"
+    )
+}

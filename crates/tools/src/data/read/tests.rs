@@ -1,0 +1,117 @@
+//! Files as people save them, and broken files.
+
+use std::io::Write;
+
+use clap::Parser;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+
+use super::*;
+use crate::data::ImportArgs;
+
+#[derive(Parser)]
+struct Line {
+    #[command(flatten)]
+    args: ImportArgs,
+}
+
+/// The rows as `key=value`, then the notices; or the error.
+fn outcome(flags: &str, file: &[u8]) -> Result<(Vec<String>, Vec<String>), String> {
+    let Line { args } = Line::parse_from(["import"].into_iter().chain(flags.split_whitespace()));
+    let mut rows = Vec::new();
+    let mut sink = |record: &Record<'_>| {
+        rows.push(format!("{}={}", record.key, record.value));
+        Ok(())
+    };
+    let lines = Lines::open(file, args.encoding);
+    let notices = lines.and_then(|lines| read(lines, &args.layout, false, &mut sink));
+    Ok((rows, notices.map_err(|bad| bad.to_string())?))
+}
+
+fn gzip(text: &str) -> Vec<u8> {
+    let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
+    packed.write_all(text.as_bytes()).expect("memory takes it");
+    packed.finish().expect("memory takes it")
+}
+
+const CLEAN: &str = "key,value\n007,\"a, \"\"b\"\"\"\nü,\n";
+
+#[test]
+fn files_as_people_save_them_have_the_rows_of_the_clean_file() {
+    let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let json = r#"{"key":"007","Value":"a, \"b\""}
+
+                  {"value":"","key":"\u00fc"}"#;
+    for (flags, file) in [
+        ("", CLEAN.into()),
+        ("", format!("\u{feff}{}", CLEAN.replace('\n', "\r\n")).into_bytes()),
+        ("", CLEAN.replace('\n', "\r").into()),
+        ("", CLEAN.replace('\n', "\r\r\n").into()),
+        ("", CLEAN.trim_end().into()),
+        ("", utf16(&format!("\u{feff}{CLEAN}"))),
+        ("", [gzip(&CLEAN[..12]), gzip(&CLEAN[12..])].concat()),
+        ("", "sep=;\nMy \"data\";;\n\nKEY;Value;\n007;a, \"b\";\n;;\n \nü;;\n".into()),
+        ("", "n\tvalue\tkey\n1\ta, \"b\"\t007\n2\t\tü\n".into()),
+        ("", "key , value\n007 , \"a, \"\"b\"\"\"\nü,  \n".into()),
+        ("", "'key,'value\n'007,\"a, \"\"b\"\"\"\nü,\n".into()),
+        ("", json.into()),
+        ("--no-header", CLEAN[10..].into()),
+        ("--key-column id", CLEAN.replace("key", "Id").into()),
+        ("--encoding latin1", CLEAN.chars().map(|letter| letter as u8).collect()),
+    ] {
+        let rows = outcome(flags, &file).map(|(rows, _)| rows.join("|"));
+        assert_eq!(rows.as_deref(), Ok("007=a, \"b\"|ü="), "{}", file.escape_ascii());
+    }
+}
+
+#[test]
+fn cells_keep_their_blanks_line_ends_and_json() {
+    let rows = |flags, file: &str| outcome(flags, file.as_bytes()).expect("it is whole").0;
+    assert_eq!(rows("", "key,value\n a,\"1\r\n\n2\"\n"), [" a=1\r\n\n2"]);
+    assert_eq!(rows("--no-quotes", "key\tvalue\na\t\"1\" 2\n"), ["a=\"1\" 2"]);
+    assert_eq!(rows("", r#"{"key":1.50,"value":{"b": 1,"a":[]}}"#), [r#"1.50={"b": 1,"a":[]}"#]);
+}
+
+#[test]
+fn parts_that_are_left_out_are_named() {
+    let (_, notices) =
+        outcome("", b"Title\nkey,value,expires\nkey,value,expires\na ,1,2").expect("it has a row");
+    let expected = [
+        "columns left out: 'expires' (--expiry reads the expiry times)",
+        "lines above the header in line 2 are left out",
+        "line 4 has no line end: check that the file is not cut off",
+        "line 4: blanks around a cell are kept as a part of it",
+        "line 3: this repeats the header, and is taken for a row",
+    ];
+    assert_eq!(notices, expected);
+}
+
+#[test]
+fn a_bad_file_is_refused_with_its_line_and_the_cause() {
+    let long = format!("key,value\n{}", "a,1234\n".repeat(200));
+    let packed = gzip(&long);
+    for (flags, file, error) in [
+        ("", &b""[..], "line 1: the file is empty"),
+        ("", b"a,1\nb,2\n", "line 1: no header has the columns 'key' and 'value'"),
+        ("--format tsv", CLEAN.as_bytes(), "line 1: no TSV header"),
+        ("--format jsonl", CLEAN.as_bytes(), "line 1: 'key,value' is no JSON object"),
+        ("--format csv", b"{\"key\":1}", "line 1: this is JSON"),
+        ("", b"key,value,Key\n", "line 1: the header has two columns 'key'"),
+        ("", b"key,value\na,\"1\n2\"\nb", "line 4: the row has 1 of 2 cells"),
+        ("", b"key,value\na,1,2\n", "line 2: the row has 3 cells in place of 2"),
+        ("", b"key,value\n\na,\"1\n2", "line 3: a quote is not closed"),
+        ("", b"key,value\na,\"1\"2\n", "line 2: text follows a closing quote"),
+        ("", b"key,value\n,1\n", "line 2: the row has no key"),
+        ("", b"key,value\na,\xfc\n", "line 2: the text is not UTF-8"),
+        ("", b"\xff\xfek\0\n\0e", "line 2: the text is not UTF-16LE"),
+        ("", &long.as_bytes()[..long.len() - 2], "line 201: the file seems cut off"),
+        ("", &packed[..packed.len() - 4], "line 202: the gzip file is cut off"),
+        ("", b"PK\x03\x04....", "line 1: the file is a ZIP archive"),
+        ("", b"{\"key\":1,\"value\":2}\n{\"key\":\"a", "line 2: the JSON object is cut off"),
+        ("", b"{\"key\":1,\"value\":null}", "line 1: the field 'value' is missing or null"),
+        ("", b"[{\"key\":1,\"value\":2}]", "line 1: an array"),
+    ] {
+        let found = outcome(flags, file).expect_err(error);
+        assert!(found.starts_with(error), "{found}, not {error}");
+    }
+}

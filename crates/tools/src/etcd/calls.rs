@@ -1,0 +1,119 @@
+//! The calls of a restore. Each may be sent twice, and is tried again until the patience ends.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use client::LinkError;
+use proto::SignedChannel;
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::lease_client::LeaseClient;
+use proto::etcdserverpb::{CompactionRequest, LeaseGrantRequest, RangeRequest, RangeResponse};
+use proto::pontoonpb::backups_client::BackupsClient;
+use proto::pontoonpb::control_request::Task;
+use proto::pontoonpb::fill::Step;
+use proto::pontoonpb::{AccessTable, Adopt, ControlRequest, ControlResponse, Fill};
+use service::etcd::snapshot::row_of_users;
+use tonic::{Code, Response, Status};
+
+use crate::remote::{CALL_TIMEOUT, Placement};
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Keys in one answer of the comparison.
+const RANGE_KEYS: i64 = 4_096;
+
+/// Why a restore stops.
+pub(super) enum Stop {
+    /// The cluster's keys do not allow it.
+    Refused(String),
+    /// Another run may get further.
+    Failed(String),
+}
+
+pub(super) struct Calls {
+    pub(super) placement: Placement,
+    pub(super) patience: Duration,
+    /// See [`Fill::name`].
+    pub(super) name: String,
+}
+
+impl Calls {
+    async fn patiently<T, F: Future<Output = Result<Response<T>, Status>>>(
+        &self,
+        call: impl Fn(SignedChannel) -> F,
+    ) -> Result<T, Stop> {
+        let began = Instant::now();
+        loop {
+            let answer = call(self.placement.leader_channel());
+            let why = match tokio::time::timeout(CALL_TIMEOUT.min(self.patience), answer).await {
+                Ok(Ok(answer)) => return Ok(answer.into_inner()),
+                Ok(Err(status)) if status.code() == Code::Unimplemented => {
+                    let text = "the cluster is no Pontoon, or runs an earlier release";
+                    return Err(Stop::Refused(text.to_owned()));
+                }
+                Ok(Err(status)) if client::is_denied(&status) => {
+                    return Err(Stop::Failed(status.message().to_owned()));
+                }
+                Ok(Err(status)) => LinkError::from(&status).to_string(),
+                Err(_) => "no answer in time".to_owned(),
+            };
+            if began.elapsed() >= self.patience {
+                let waited = began.elapsed().as_secs();
+                let text = format!("the cluster has made no progress for {waited} s: {why}");
+                return Err(Stop::Failed(text));
+            }
+            tokio::time::sleep(RETRY_INTERVAL).await;
+            self.placement.find_leader().await;
+        }
+    }
+
+    pub(super) async fn step(&self, step: Step) -> Result<ControlResponse, Stop> {
+        self.control(Task::Fill(Fill { name: self.name.clone(), step: Some(step) })).await
+    }
+
+    /// Adds the users and roles whose names are free. Returns lines for people.
+    pub(super) async fn adopt(&self, users: &AccessTable) -> Result<Vec<String>, Stop> {
+        if users.users.is_empty() && users.roles.is_empty() {
+            return Ok(Vec::new());
+        }
+        let page = Adopt { rows: vec![row_of_users(users)], ..Adopt::default() };
+        Ok(self.control(Task::Adopt(page)).await?.notices)
+    }
+
+    async fn control(&self, task: Task) -> Result<ControlResponse, Stop> {
+        let request = &ControlRequest { cluster_id: self.placement.cluster_id(), task: Some(task) };
+        let call = |leader: SignedChannel| async move {
+            let answer = BackupsClient::new(leader.clone()).control(request.clone()).await?;
+            if answer.get_ref().is_early {
+                // Any request to compact sets the sweep going, also one that is refused.
+                let _ = KvClient::new(leader).compact(CompactionRequest::default()).await;
+                return Err(Status::unavailable("the history of deleted keys is being removed"));
+            }
+            Ok(answer)
+        };
+        match self.patiently(call).await? {
+            answer if answer.refusal.is_empty() => Ok(answer),
+            answer => Err(Stop::Refused(answer.refusal)),
+        }
+    }
+
+    /// The first keys from `key` up to `range_end`.
+    pub(super) async fn range(&self, key: Bytes, range_end: Bytes) -> Result<RangeResponse, Stop> {
+        let request = &RangeRequest { key, range_end, limit: RANGE_KEYS, ..<_>::default() };
+        let call = |leader| async move {
+            KvClient::new(leader).max_decoding_message_size(usize::MAX).range(request.clone()).await
+        };
+        self.patiently(call).await
+    }
+
+    pub(super) async fn grant(&self, id: i64, ttl: i64) -> Result<(), Stop> {
+        let call = |leader| async move {
+            match LeaseClient::new(leader).lease_grant(LeaseGrantRequest { id, ttl }).await {
+                // The lease exists.
+                Err(status) if status.code() == Code::FailedPrecondition => Ok(Response::new(())),
+                answer => answer.map(|_| Response::new(())),
+            }
+        };
+        self.patiently(call).await
+    }
+}
