@@ -54,6 +54,11 @@ impl Replica {
                 return Err(self.busy(&format!("learner {} lags behind", peer.id)));
             }
         }
+        // A follower may have the whole log and be unable to apply it, as without the source of a
+        // merge. Its snapshot must come from a voter, and only the leader surely has the data.
+        if !next.peer(self.peer.id).is_some_and(keeps_vote) {
+            return Err(self.busy("the leader cannot give up its vote: move the leadership first"));
+        }
         // One of two voters is demoted before it goes: until the other knows for sure that it is
         // alone, and not only in memory, it may need the vote.
         let voters = members::conf_of(&self.region).voters;
@@ -72,8 +77,7 @@ impl Replica {
 
     fn has_sound_majority(&self, next: &Region) -> bool {
         let status = self.node.status();
-        let decides = |peer: &&Peer| matches!(peer.role, PeerRole::Voter | PeerRole::IncomingVoter);
-        let voters = next.peers.iter().filter(decides);
+        let voters = next.peers.iter().filter(|peer| keeps_vote(peer));
         // A member that asked for a snapshot may have its log but no data.
         let lacks = |id| status.members.iter().any(|m| m.id == id && lacks_snapshot(m));
         let sound = voters.clone().filter(|peer| self.is_alive(peer.id) && !lacks(peer.id));
@@ -97,10 +101,8 @@ impl Replica {
         if !self.node.is_leader() || status.transferring_to.is_some() {
             return;
         }
-        let fits = |peer: &&Peer| {
-            let votes = matches!(peer.role, PeerRole::Voter | PeerRole::IncomingVoter);
-            votes && peer.id != self.peer.id && !self.lags(peer.id)
-        };
+        let fits =
+            |peer: &&Peer| keeps_vote(peer) && peer.id != self.peer.id && !self.lags(peer.id);
         let matched = |peer: &&Peer| {
             let member = status.members.iter().find(|member| member.id == peer.id);
             member.map_or(0, |member| member.matched)
@@ -138,6 +140,11 @@ impl Replica {
             self.node.report_unreachable(peer.id);
         }
     }
+}
+
+/// Whether the peer votes, also once a joint change is over.
+fn keeps_vote(peer: &Peer) -> bool {
+    matches!(peer.role, PeerRole::Voter | PeerRole::IncomingVoter)
 }
 
 /// Whether the member needs a snapshot, and did not say yet that it is installed.

@@ -128,6 +128,7 @@ fn a_peer_comes_back_under_another_id() {
 fn a_replica_is_replaced_by_a_joint_change() {
     let mut cluster = cluster(3);
     cluster.change(REGION, &[learner(204, 4)]);
+    assert!(cluster.transfer(REGION, PeerId(101)).is_ok());
     cluster.ticks(10);
     cluster.change(REGION, &[voter(204, 4), remove(102)]);
     cluster.ticks(10);
@@ -142,15 +143,20 @@ fn a_replica_is_replaced_by_a_joint_change() {
 }
 
 #[test]
-fn the_leader_can_be_replaced_by_a_joint_change() {
+fn the_leader_is_replaced_only_after_it_has_handed_over() {
     let mut cluster = cluster(3);
     cluster.change(REGION, &[learner(204, 4)]);
     cluster.ticks(10);
     let leader = cluster.leader();
     let old = cluster.view(leader, REGION).peer;
-    let slot = cluster.try_change(REGION, &[remove(old.id.0)]);
-    assert!(matches!(slot.error(), RegionError::ServerIsBusy { .. }), "not at once");
-    cluster.change(REGION, &[voter(204, 4), remove(old.id.0)]);
+    let replace = [voter(204, 4), remove(old.id.0)];
+    for changes in [&replace[..], &replace[1..]] {
+        let slot = cluster.try_change(REGION, changes);
+        assert!(matches!(slot.error(), RegionError::ServerIsBusy { .. }), "{changes:?}");
+    }
+    assert!(cluster.transfer(REGION, PeerId(if old.id.0 == 102 { 103 } else { 102 })).is_ok());
+    cluster.ticks(10);
+    cluster.change(REGION, &replace);
     cluster.ticks(60);
     let region = cluster.check_equal(REGION);
     assert_eq!(region.peer(old.id).map(|peer| peer.role), Some(PeerRole::Learner));

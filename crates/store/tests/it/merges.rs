@@ -3,7 +3,7 @@
 
 use pontoon_store as store;
 
-use crate::common::{Cluster, REGION, Slot, header_of};
+use crate::common::{Cluster, REGION, Slot, header_of, learner};
 use base::{Epoch, PeerId, RegionId, StoreId};
 use prost::Message as _;
 use storage::engine::{Cf, Engine};
@@ -295,8 +295,29 @@ fn a_target_waits_in_vain() {
     assert!(forgotten > 0, "no power loss took the split, and left the log");
 }
 
-/// Like before, and the target that waits becomes a part of a third region meanwhile: nobody is
-/// left who could send it a snapshot, so it goes, and the third region waits for it in vain.
+/// The member that waits has the whole log, so it looks well. As the only voter it would need a
+/// snapshot for ever: the learners have the data, and cannot lead.
+#[test]
+fn a_target_that_waits_in_vain_is_not_left_as_the_only_voter() {
+    let config = ShardConfig { log_entries_max: 20, ..ShardConfig::default() };
+    let target = RegionId(8);
+    let waiting = (0..40).find_map(|seed| {
+        let mut cluster = Cluster::with(4, 3, config.clone());
+        cluster.split(REGION, b"c", target.0);
+        takes_over_what_store_3_forgot(&mut cluster, target, seed).then_some(cluster)
+    });
+    let mut cluster = waiting.expect("a power loss takes the split, and leaves the log");
+    cluster.ticks(5);
+    let change = cluster.try_change(target, &[learner(81, 1), learner(82, 2)]);
+    cluster.ticks(400);
+    cluster.put(target, b"e", b"more");
+    assert_eq!(value(&mut cluster, 3, b"d"), Some(b"middle".to_vec()));
+    assert!(matches!(change.error(), RegionError::ServerIsBusy { .. }), "{:?}", change.answer());
+}
+
+/// A source never comes back, and the target that waits becomes a part of a third region meanwhile:
+/// nobody is left who could send it a snapshot, so it goes, and the third region waits for it in
+/// vain.
 #[test]
 fn a_target_that_waits_and_is_taken_over_itself() {
     let config = ShardConfig { log_entries_max: 20, ..ShardConfig::default() };
