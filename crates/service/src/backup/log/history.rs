@@ -205,6 +205,14 @@ pub(super) fn runs(indexes: &[IndexName]) -> Vec<RangeInclusive<TimeStamp>> {
     runs
 }
 
+/// The indexes that end before the oldest full backup. The log's last index is never among them:
+/// the next writer goes on from there, and the versions before it may be collected.
+pub(super) fn outdated(mut indexes: Vec<IndexName>, oldest_full: TimeStamp) -> Vec<IndexName> {
+    let end = indexes.iter().map(|index| index.until).max().unwrap_or_default();
+    indexes.retain(|index| index.until < oldest_full.min(end));
+    indexes
+}
+
 fn spans(
     fulls: impl Iterator<Item = TimeStamp>,
     indexes: &[IndexName],
@@ -226,11 +234,20 @@ mod tests {
     use super::*;
     use crate::backup::log::Index;
 
+    fn index((after, until): (u64, u64)) -> IndexName {
+        Index::new(1, vec![], IndexTail { after, until, ..<_>::default() }).name()
+    }
+
+    #[test]
+    fn a_log_that_lags_behind_the_oldest_full_backup_keeps_its_last_index() {
+        let indexes = [(10, 20), (20, 30), (30, 40)].map(index);
+        for (oldest_full, count) in [(20, 0), (25, 1), (40, 2), (50, 2)] {
+            assert_eq!(outdated(indexes.to_vec(), TimeStamp(oldest_full)), indexes[..count]);
+        }
+    }
+
     #[test]
     fn a_span_reaches_from_a_full_backup_to_the_next_gap() {
-        let index = |(after, until)| {
-            Index::new(1, vec![], IndexTail { after, until, ..<_>::default() }).name()
-        };
         let indexes = [(10, 20), (15, 18), (20, 30), (31, 40), (40, 50), (60, 70)].map(index);
         assert_eq!(IndexName::parse(&indexes[0].to_string()), Some(indexes[0]));
         let spans = spans([5, 12, 25, 45].map(TimeStamp).into_iter(), &indexes);

@@ -13,7 +13,7 @@ use prost::Message;
 use proto::backup::BackupMeta;
 use proto::pontoonpb::{LogStatus, Schedule};
 
-use super::history::{FULL, History, LOG, NOTE, indexes_in, owner_of, runs, time_of};
+use super::history::{FULL, History, LOG, NOTE, indexes_in, outdated, owner_of, runs, time_of};
 use super::index::{INDEXES, Index};
 use super::node::{Below, Node};
 use super::segment::LogKey;
@@ -262,7 +262,7 @@ impl<'a> Run<'a> {
             }
         }
         let first = fulls.get(kept).map_or(TimeStamp(0), |(ts, _)| *ts);
-        for name in indexes.into_iter().filter(|name| name.until < first) {
+        for name in outdated(indexes, first) {
             if !name.is_blank() {
                 // The objects of a damaged index stay.
                 let index = Index::read(&log, name).await;
