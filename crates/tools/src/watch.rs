@@ -105,10 +105,15 @@ async fn watch(args: &WatchArgs) -> Result<(), CommandError> {
         () = interruption()? => Some(watch.checkpoint()),
     };
     // The hold moves only past changes that have left this program.
-    if let Some(reached) = reached.filter(|_| printer.out.flush().is_ok()) {
-        let _ = tokio::time::timeout(SAVE_TIME, watch.save(reached)).await;
-    }
-    Ok(())
+    let Some(reached) = reached.filter(|_| printer.out.flush().is_ok()) else { return Ok(()) };
+    let why = match tokio::time::timeout(SAVE_TIME, watch.save(reached)).await {
+        Ok(Ok(())) => return Ok(()),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => format!("no answer within {SAVE_TIME:?}"),
+    };
+    Err(CommandError::new(format!(
+        "the checkpoint is not saved, so the next run may repeat events: {why}"
+    )))
 }
 
 async fn in_keyspace(

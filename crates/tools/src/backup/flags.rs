@@ -183,4 +183,21 @@ impl BackupArgs {
     pub(crate) fn is_look(&self) -> bool {
         matches!(self.look, Some(Look::Verify { .. } | Look::List { .. }))
     }
+
+    /// The first flag that was given for a single backup.
+    pub(super) fn first_flag(&self) -> Option<&'static str> {
+        let Self { to, since, from_key, to_key, limit, shared, look: _ } = self;
+        let Shared { keyspace, key_file, through_command, timeout: _ } = shared;
+        let flags = [
+            ("--to", !to.is_empty()),
+            ("--since", since.is_some()),
+            ("--from-key", from_key.is_some()),
+            ("--to-key", to_key.is_some()),
+            ("--limit", limit.is_some()),
+            ("--keyspace", keyspace.is_some()),
+            ("--key-file", !key_file.is_empty()),
+            ("--through-command", *through_command),
+        ];
+        flags.into_iter().find_map(|(flag, is_given)| is_given.then_some(flag))
+    }
 }

@@ -124,7 +124,16 @@ pub(crate) async fn take(way: &Way<'_>, args: &BackupArgs) -> Result<(), Command
             };
             screen.listed(&found, history.as_ref());
         }
-        Some(Look::Schedule(args)) => Box::pin(schedule::run(&session, args)).await?,
+        Some(Look::Schedule(schedule)) => {
+            // A key that was passed over would leave all backups unencrypted.
+            if let Some(flag) = args.first_flag() {
+                return Err(CommandError::new(format!(
+                    "{flag} before `schedule` is a flag of a single backup: a schedule's own flags \
+                     follow the word, and `pontoon ctl backup schedule --help` lists them"
+                )));
+            }
+            Box::pin(schedule::run(&session, schedule)).await?;
+        }
         None => {
             let keys = read_keys(&args.shared.key_file)?;
             let (place, range) = (

@@ -72,7 +72,6 @@ async fn await_last_changes(job: &Job<GrpcCluster>) -> Result<(), CommandError> 
     }
 }
 
-/// Success rests on an index that the cluster has written.
 async fn await_start(
     job: &Job<GrpcCluster>,
     set_at: TimeStamp,
@@ -81,20 +80,37 @@ async fn await_start(
     let began = tokio::time::Instant::now();
     loop {
         let status = job.look_at_log().await?.scheduled_log.unwrap_or_default();
-        let moves = status.checkpoint > set_at.0;
-        let is_whole = status.full_backup > set_at.0;
-        if moves && (is_whole || began.elapsed() > FIRST_BACKUP_WAIT) {
-            return Ok(());
-        }
-        if !moves && began.elapsed() > patience {
-            let why = if status.trouble.is_empty() { "no cause is known" } else { &status.trouble };
-            return Err(CommandError::new(format!(
-                "the schedule is set, but the log does not move: {}; the cluster goes on trying \
-                 until --stop",
-                one_line(why)
-            )));
+        if let Some(verdict) = judge_start(&status, set_at, began.elapsed(), patience) {
+            return verdict;
         }
         tokio::time::sleep(LOOK_INTERVAL).await;
+    }
+}
+
+/// Success rests on an index that the cluster has written, and on a full backup that is whole or
+/// still under way. `None`: it is too early to tell.
+fn judge_start(
+    status: &LogStatus,
+    set_at: TimeStamp,
+    waited: Duration,
+    patience: Duration,
+) -> Option<Result<(), CommandError>> {
+    let failure = |what: &str, why: &str| {
+        let why = if why.is_empty() { "no cause is known" } else { why };
+        Err(CommandError::new(format!(
+            "the schedule is set, but {what}: {}; the cluster goes on trying until --stop",
+            one_line(why)
+        )))
+    };
+    if status.checkpoint <= set_at.0 {
+        (waited > patience).then(|| failure("the log does not move", &status.trouble))
+    } else if status.full_backup > set_at.0 {
+        Some(Ok(()))
+    } else {
+        (waited > FIRST_BACKUP_WAIT).then(|| match &status.full_trouble[..] {
+            "" => Ok(()),
+            why => failure("its first full backup has failed", why),
+        })
     }
 }
 
@@ -169,4 +185,30 @@ fn as_json(
         "schedule": schedule.as_ref().map(set), "log": scheduled_log.map(log),
         "log_of_br": log_of_br.as_ref().map(log),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_start_without_a_log_or_with_a_failed_full_backup_is_no_success() {
+        let judge = |checkpoint, full_backup, trouble: &str, waited_s| {
+            let full_trouble = trouble.to_owned();
+            let status = LogStatus { checkpoint, full_backup, full_trouble, ..<_>::default() };
+            let [waited, patience] = [waited_s, 30].map(Duration::from_secs);
+            let verdict = judge_start(&status, TimeStamp(5), waited, patience);
+            verdict.map(|verdict| verdict.map_err(|error| error.to_string()))
+        };
+        assert_eq!(judge(6, 6, "", 0), Some(Ok(())));
+        assert_eq!(judge(6, 0, "", 11), Some(Ok(())), "a large backup takes longer");
+        assert_eq!([judge(6, 0, "no room", 9), judge(5, 6, "", 29)], [None, None]);
+        for (verdict, wanted) in [
+            (judge(6, 0, "no room", 11), "its first full backup has failed: no room;"),
+            (judge(5, 6, "", 31), "the log does not move: no cause is known;"),
+        ] {
+            let error = verdict.expect("a verdict").expect_err(wanted);
+            assert!(error.contains(wanted), "{error}");
+        }
+    }
 }
