@@ -114,50 +114,59 @@ impl CallNode {
             arguments: &self.fields,
             metadata: &self.metadata,
         };
-        match &self.function.run {
-            Run::Rows(run) => {
-                let arguments = self.arguments.iter().map(|a| a.evaluate(context, batch));
-                let arguments = arguments.collect::<Result<Vec<_>>>()?;
-                run_in_slices(run, &call, &arguments, rows)
+        // This frame is on the stack once for each level, so all other work has frames of its own.
+        let (run, places) = match &self.function.run {
+            Run::Rows(run) => (run, None),
+            Run::List(take_items) => {
+                let list = self.list(*take_items, &call, batch)?;
+                (&list.run, Some(&list.arguments[..]))
             }
-            Run::List(take_items) => self.evaluate_list(*take_items, &call, batch, rows),
-            Run::Branches(run) => {
-                let evaluate = &|argument: usize, rows: &[u32]| {
-                    let branch = &self.arguments[argument];
-                    let values =
-                        context.allowance.scope(|| branch.column_of_rows(context, batch, rows))?;
-                    // Conditions are dropped at once, and chosen values are kept and copied.
-                    if let Slots::Texts(texts) = &values.slots {
-                        context.allowance.hold(2 * texts.memory())?;
-                    }
-                    Ok(values)
-                };
-                let arguments = self.arguments.len();
-                let branches = Branches { arguments, rows: batch.rows, evaluate };
-                run(&call, &branches)
-            }
+            Run::Branches(run) => return self.branch(*run, &call, batch),
+        };
+        let count = places.map_or(self.arguments.len(), <[usize]>::len);
+        let mut operands = Vec::with_capacity(count);
+        for at in 0..count {
+            let place = places.map_or(at, |places| places[at]);
+            operands.push(self.arguments[place].evaluate(context, batch)?);
         }
+        run_in_slices(run, &call, &operands, rows)
     }
 
-    fn evaluate_list(
+    #[inline(never)]
+    fn branch(
+        &self,
+        run: fn(&Call<'_>, &Branches<'_>) -> Result<Column>,
+        call: &Call<'_>,
+        batch: &Batch,
+    ) -> Result<Column> {
+        let context = call.context;
+        let evaluate = &|argument: usize, rows: &[u32]| {
+            let branch = &self.arguments[argument];
+            let values = context.allowance.scope(|| branch.column_of_rows(context, batch, rows))?;
+            // Conditions are dropped at once, and chosen values are kept and copied.
+            if let Slots::Texts(texts) = &values.slots {
+                context.allowance.hold(2 * texts.memory())?;
+            }
+            Ok(values)
+        };
+        run(call, &Branches { arguments: self.arguments.len(), rows: batch.rows, evaluate })
+    }
+
+    /// The function of a list, which takes its constants at the first batch.
+    #[inline(never)]
+    fn list(
         &self,
         take_items: fn(&Call<'_>, Items) -> Result<Rows>,
         call: &Call<'_>,
         batch: &Batch,
-        rows: usize,
-    ) -> Result<Column> {
-        let list = match self.list.get() {
-            Some(list) => list,
-            None => {
-                let items = self.items(call.context, batch)?;
-                let arguments = [&[0], &items.varying_places[..]].concat();
-                let run = take_items(call, items)?;
-                self.list.get_or_init(|| List { run, arguments })
-            }
-        };
-        let values = |place: &usize| self.arguments[*place].evaluate(call.context, batch);
-        let arguments = list.arguments.iter().map(values).collect::<Result<Vec<_>>>()?;
-        run_in_slices(&list.run, call, &arguments, rows)
+    ) -> Result<&List> {
+        if let Some(list) = self.list.get() {
+            return Ok(list);
+        }
+        let items = self.items(call.context, batch)?;
+        let arguments = [&[0], &items.varying_places[..]].concat();
+        let run = take_items(call, items)?;
+        Ok(self.list.get_or_init(|| List { run, arguments }))
     }
 
     /// Evaluates the constants behind the first argument.

@@ -213,7 +213,11 @@ impl CallNode {
         metadata: Bytes,
     ) -> Self {
         let has_branches = matches!(function.run, Run::Branches(_));
-        let own = if has_branches { BRANCHES_DEPTH } else { 1 };
+        // A list evaluates its constants by itself.
+        let is_computed = |item: &Expression| item.is_constant() && item.depth() > 0;
+        let computes_items =
+            matches!(function.run, Run::List(_)) && arguments.iter().skip(1).any(is_computed);
+        let own = if has_branches || computes_items { BRANCHES_DEPTH } else { 1 };
         let depth = arguments.iter().map(Expression::depth).max().unwrap_or(0) + own;
         // A function without arguments, as UUID, may give each row another value.
         let is_constant =

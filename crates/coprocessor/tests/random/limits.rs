@@ -67,11 +67,11 @@ fn with_stack_of_a_server(test: impl FnOnce() + Send + 'static) {
     thread.expect("a thread").join().expect("no panic");
 }
 
-/// A function of itself of itself of itself … Beside the last argument stands a column.
-fn deep(levels: u32, sig: ScalarFuncSig, arguments: usize) -> tipb::DagRequest {
-    let mut condition = column(1);
+/// A function of itself of itself of itself … Beside the last argument stands `leaf`.
+fn deep(levels: u32, sig: ScalarFuncSig, arguments: usize, leaf: &tipb::Expr) -> tipb::DagRequest {
+    let mut condition = leaf.clone();
     for _ in 0..levels {
-        let mut children = vec![column(1); arguments];
+        let mut children = vec![leaf.clone(); arguments];
         children[arguments - 1] = condition;
         condition = call(sig, Kind::Int, &children);
     }
@@ -82,18 +82,22 @@ fn deep(levels: u32, sig: ScalarFuncSig, arguments: usize) -> tipb::DagRequest {
 
 #[test]
 fn deep_expressions_have_a_limit() {
+    let constant = call(ScalarFuncSig::Length, Kind::Int, &[text("a")]);
     let functions = [
-        (ScalarFuncSig::UnaryNotInt, 1, 1000),
-        (ScalarFuncSig::LogicalAnd, 2, 1000),
-        (ScalarFuncSig::LogicalOr, 2, 1000),
-        (ScalarFuncSig::PlusInt, 2, 1000),
-        (ScalarFuncSig::CaseWhenInt, 3, 333),
-        (ScalarFuncSig::CoalesceInt, 2, 333),
+        (ScalarFuncSig::UnaryNotInt, 1, column(1), 1000),
+        (ScalarFuncSig::LogicalAnd, 2, column(1), 1000),
+        (ScalarFuncSig::LogicalOr, 2, column(1), 1000),
+        (ScalarFuncSig::PlusInt, 2, column(1), 1000),
+        (ScalarFuncSig::PlusInt, 2, constant.clone(), 999),
+        (ScalarFuncSig::InInt, 2, column(1), 1000),
+        (ScalarFuncSig::InInt, 2, constant, 333),
+        (ScalarFuncSig::CaseWhenInt, 3, column(1), 333),
+        (ScalarFuncSig::CoalesceInt, 2, column(1), 333),
     ];
     with_stack_of_a_server(move || {
-        for (sig, arguments, most) in functions {
-            let run =
-                |levels| answer(requests::SELECT, &deep(levels, sig, arguments), &mut table());
+        for (sig, arguments, leaf, most) in functions {
+            let plan = |levels| deep(levels, sig, arguments, &leaf);
+            let run = |levels| answer(requests::SELECT, &plan(levels), &mut table());
             assert!(run(most).is_ok(), "{sig:?}");
             let refused = Error::plan("an expression of more than 1000 levels");
             assert_eq!(run(most + 1), Err(refused), "{sig:?}");
