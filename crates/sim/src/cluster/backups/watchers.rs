@@ -153,8 +153,11 @@ impl Watcher {
                 assert!(got.keys().all(|key| key.starts_with(b"xi")), "nothing is made up: {got:?}")
             }
         }
+        // A deleted range takes the record by which a store knows a repeated request. So a late
+        // copy of a commit in one phase commits again there, and the watch must tell of that too.
+        let may_repeat = |earlier| earlier < commit_ts && got.keys().all(|key| is_doomed(key));
         assert!(
-            heard.commits.insert(start_ts, commit_ts).is_none(),
+            heard.commits.insert(start_ts, commit_ts).is_none_or(may_repeat),
             "a transaction comes once: {start_ts}"
         );
         for change in changes {
