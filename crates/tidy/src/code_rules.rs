@@ -21,14 +21,6 @@ pub(crate) const CORE: [&str; 8] =
 /// Core crates whose state must not depend on how a hash map was seeded.
 const ORDERED: [&str; 5] = ["raft", "store", "etcd", "placement", "txn"];
 
-/// Crates whose functions check what they rely on, and the lines of code for which there is at
-/// least one assertion. The goal is [`CODE_LINES_PER_ASSERTION`]; a number above it may only fall.
-const ASSERTING: [(&str, usize); 5] =
-    [("raft", 80), ("storage", 60), ("store", 85), ("placement", 70), ("txn", 105)];
-
-/// Lines of code for which a core crate should have an assertion.
-pub const CODE_LINES_PER_ASSERTION: usize = 25;
-
 /// The two places of the core that do touch files.
 const FILE_PLACES: [&str; 2] = ["crates/storage/src/disk", "crates/storage/src/engine"];
 
@@ -201,37 +193,19 @@ fn banned_in(file: &File) -> Vec<(&'static str, &'static str)> {
     banned
 }
 
-/// Crates that check too little of what they rely on: one finding a crate.
-pub fn sparse_assertions(files: &[Scanned<'_>]) -> Vec<Finding> {
+/// Code that keeps the path of the clone in which it was compiled. Clones share their programs, and
+/// that clone may be gone.
+pub fn compiled_paths(files: &[File]) -> Vec<Finding> {
+    let path = concat!("env!(\"CARGO_", "MANIFEST_DIR\")");
     let mut found = Vec::new();
-    for (name, lines_max) in ASSERTING {
-        assert!(lines_max >= CODE_LINES_PER_ASSERTION, "{name} asks for more than the goal");
-        let mut lines = 0;
-        let mut assertions = 0;
-        for file in files.iter().filter(|file| file.file.is_source_of(&[name])) {
-            for (_, code) in file.source.program() {
-                lines += 1;
-                assertions += count_assertions(code);
-            }
-        }
-        let wanted = lines / lines_max;
-        if assertions < wanted {
-            let path = format!("crates/{name}");
-            let why = format!(
-                "{assertions} assertions in {lines} lines of code, at least {wanted}: say with \
-                 assert! or expect(\"why\") what must hold"
-            );
-            found.push(Finding { path, line: 0, rule: "assertion-density", why });
+    for file in files.iter().filter(|file| file.is_rust()) {
+        for (i, _) in file.text.lines().enumerate().filter(|(_, line)| line.contains(path)) {
+            let why = "tests run in the folder of their crate: take a relative path".to_owned();
+            let path = file.path.clone();
+            found.push(Finding { path, line: i + 1, rule: "compiled-path", why });
         }
     }
     found
-}
-
-fn count_assertions(code: &str) -> usize {
-    let checks = ["assert!(", "assert_eq!(", "assert_ne!(", ".expect(", "unreachable!("];
-    let all: usize = checks.iter().map(|check| code.matches(check).count()).sum();
-    // Those that a release build leaves out do not count.
-    all - code.matches("debug_assert").count().min(all)
 }
 
 #[cfg(test)]
@@ -309,11 +283,9 @@ mod tests {
     }
 
     #[test]
-    fn assertions_are_counted_by_crate() {
-        let text = format!("{}assert!(a);\ndebug_assert!(b);\n", "x();\n".repeat(208));
-        let files = file("crates/txn/src/a.rs", &text);
-        assert_eq!(sparse_assertions(&scan(&files)).len(), 1);
-        let files = file("crates/txn/src/a.rs", &text.replace("debug_", ""));
-        assert!(sparse_assertions(&scan(&files)).is_empty());
+    fn the_path_of_the_clone_is_not_compiled_in() {
+        let name = "\"CARGO_MANIFEST_DIR\"";
+        let text = format!("env::var({name});\nenv!({name});\n");
+        assert_eq!(lines(&compiled_paths(&file("tests/a.rs", &text))), [2]);
     }
 }

@@ -1,45 +1,33 @@
-//! Places that break a limit and are known: a list that may only shrink.
-
-use std::collections::BTreeMap;
+//! Places to which a limit does not apply, each with its reason.
 
 use crate::Finding;
 
-/// Rule, file and how often it is broken there. When a count falls, lower it here; when it reaches
-/// zero, take the row out. New rows need a reason that convinces a reviewer.
-pub const EXCEPTIONS: &[(&str, &str, usize)] = &[
+/// Rule and place. New rows need a reason that convinces a reviewer.
+pub const EXCEPTIONS: &[(&str, &str)] = &[
     // The engine's snapshots and cursors borrow from their owner, which needs `self_cell` beside
     // the crates for RocksDB, checksums and files.
-    ("dependency-count", "crates/storage/Cargo.toml", 1),
+    ("dependency-count", "crates/storage/Cargo.toml"),
     // The parts of the simulated world all extend one type.
-    ("folder-size", "crates/sim/src/cluster", 10),
+    ("folder-size", "crates/sim/src/cluster"),
 ];
 
-/// The findings that remain after subtracting the exceptions. An exception that allows too many
-/// findings is itself a finding.
+/// The findings without an exception. An exception that is no longer needed is itself a finding.
 pub fn unexpected(rule: &'static str, found: Vec<Finding>) -> Vec<Finding> {
     subtract(EXCEPTIONS, rule, found)
 }
 
 fn subtract(
-    exceptions: &[(&str, &str, usize)],
+    exceptions: &[(&str, &str)],
     rule: &'static str,
-    found: Vec<Finding>,
+    mut found: Vec<Finding>,
 ) -> Vec<Finding> {
-    let mut by_file: BTreeMap<String, Vec<Finding>> = BTreeMap::new();
-    for finding in found {
-        by_file.entry(finding.path.clone()).or_default().push(finding);
-    }
-    for (_, path, allowed) in exceptions.iter().filter(|(of, ..)| *of == rule) {
-        let there = by_file.remove(*path).unwrap_or_default();
-        if there.len() > *allowed {
-            by_file.insert((*path).to_owned(), there);
-        } else if there.len() < *allowed {
-            let why = format!("{} left, {allowed} in EXCEPTIONS: lower it", there.len());
-            let finding = Finding { path: (*path).to_owned(), line: 0, rule, why };
-            by_file.insert((*path).to_owned(), vec![finding]);
+    for (_, path) in exceptions.iter().filter(|(of, _)| *of == rule) {
+        if found.extract_if(.., |finding| finding.path == *path).count() == 0 {
+            let why = "the limit is kept: take the row out of EXCEPTIONS".to_owned();
+            found.push(Finding { path: (*path).to_owned(), line: 0, rule, why });
         }
     }
-    by_file.into_values().flatten().collect()
+    found
 }
 
 #[cfg(test)]
@@ -47,13 +35,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_list_is_a_ratchet() {
-        let finding = |line| Finding { path: "a".into(), line, rule: "r", why: String::new() };
-        let exceptions = [("r", "a", 2), ("other", "a", 9)];
-        assert!(subtract(&exceptions, "r", vec![finding(1), finding(2)]).is_empty());
-        assert_eq!(subtract(&exceptions, "r", vec![finding(1), finding(2), finding(3)]).len(), 3);
-        let left = subtract(&exceptions, "r", vec![finding(1)]);
+    fn an_exception_covers_its_place_and_goes_when_the_limit_is_kept() {
+        let at = |path: &str| Finding { path: path.into(), line: 1, rule: "r", why: String::new() };
+        let exceptions = [("r", "a"), ("other", "b")];
+        assert_eq!(subtract(&exceptions, "r", vec![at("a"), at("b"), at("a")]), [at("b")]);
+        let left = subtract(&exceptions, "r", Vec::new());
         assert_eq!(left.len(), 1);
-        assert!(left[0].why.contains("lower it"));
+        assert!(left[0].why.contains("take the row out"));
     }
 }

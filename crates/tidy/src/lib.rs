@@ -12,10 +12,10 @@
 //!   the modules `*_rules`, and `prose` ────────────────────── findings ──▶ exceptions ──▶ test
 //! ```
 //!
-//! The limits are a ratchet. A place that does not keep one stands in [`exceptions`] by rule and
-//! file with its count; the count may fall and must then be lowered, and may never rise.
+//! A place to which a limit does not apply stands in [`exceptions`], with the reason.
 //!
-//! Start with `tests/house_limits.rs`, which has a test per rule. This crate has no dependencies.
+//! Start with `tests/it/house_limits.rs`, which has a test per rule. This crate has no
+//! dependencies.
 
 pub mod code_rules;
 pub mod crate_rules;

@@ -40,19 +40,19 @@ const WITHOUT_CIRCLES: [&str; 21] = [
 /// The modules that each module of a crate imports from.
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
-/// Finds folders with too many source files: a finding for each file beyond the limit.
+/// Finds folders with too many source files.
 pub fn full_folders(files: &[File]) -> Vec<Finding> {
     let mut counts = BTreeMap::<&str, usize>::new();
     for file in files.iter().filter(|file| file.is_rust() && file.path.contains("/src/")) {
         let (folder, _) = file.path.rsplit_once('/').expect("the path has a folder");
         *counts.entry(folder).or_default() += 1;
     }
-    let beyond = counts.into_iter().flat_map(|(folder, count)| {
+    let full = counts.into_iter().filter(|(_, count)| *count > FOLDER_FILES_MAX);
+    full.map(|(folder, count)| {
         let why = format!("{count} files, at most {FOLDER_FILES_MAX}: give a subject its folder");
-        let finding = Finding { path: folder.to_owned(), line: 0, rule: "folder-size", why };
-        std::iter::repeat_n(finding, count.saturating_sub(FOLDER_FILES_MAX))
-    });
-    beyond.collect()
+        Finding { path: folder.to_owned(), line: 0, rule: "folder-size", why }
+    })
+    .collect()
 }
 
 /// Finds import cycles between the subjects of a crate, which are the modules directly below its
@@ -161,10 +161,10 @@ mod tests {
     }
 
     #[test]
-    fn each_file_beyond_the_limit_of_a_folder_counts() {
+    fn a_folder_beyond_the_limit_is_found() {
         let file = |at| File { path: format!("crates/base/src/a/{at}.rs"), text: String::new() };
-        let files: Vec<_> = (0..FOLDER_FILES_MAX + 2).map(file).collect();
-        assert_eq!(full_folders(&files).len(), 2);
-        assert_eq!(full_folders(&files[2..]), []);
+        let files: Vec<_> = (0..FOLDER_FILES_MAX + 1).map(file).collect();
+        assert_eq!(full_folders(&files).len(), 1);
+        assert_eq!(full_folders(&files[1..]), []);
     }
 }

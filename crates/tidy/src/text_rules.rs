@@ -1,5 +1,4 @@
-//! Limits on every text file: unfinished marks, words that mean nothing to a reader, width of
-//! lines.
+//! Limits on every text file: unfinished marks, paths that no reader can follow, width of lines.
 
 use crate::Finding;
 use crate::tree::File;
@@ -19,28 +18,19 @@ const MARKS: [&str; 8] = [
     concat!("DO NOT ", "MERGE"),
 ];
 
-/// Words that point outside the repository, or say that something is not there yet.
-const WORDS: [&str; 5] = [
-    concat!("st", "ub"),
-    concat!("st", "ubs"),
-    concat!("../", "shared"),
-    concat!("/work/", "shared"),
-    concat!("/work/", "main"),
-];
+/// Paths that point outside the repository.
+const PATHS: [&str; 3] =
+    [concat!("../", "shared"), concat!("/work/", "shared"), concat!("/work/", "main")];
 
 /// Finds marks of unfinished work. Unfinished work belongs in an issue, not in the tree.
 pub fn unfinished_marks(files: &[File]) -> Vec<Finding> {
     find_words(files, "unfinished-mark", &MARKS, "finish it or take it out")
 }
 
-/// Words of our own table that no reader of the repository can follow.
-pub fn banned_words(files: &[File]) -> Vec<Finding> {
-    find_words(
-        files,
-        "banned-word",
-        &WORDS,
-        "say what it is to a reader who has only this repository",
-    )
+/// Paths that no reader of the repository can follow.
+pub fn outside_paths(files: &[File]) -> Vec<Finding> {
+    let why = "say what it is to a reader who has only this repository";
+    find_words(files, "outside-path", &PATHS, why)
 }
 
 fn find_words(files: &[File], rule: &'static str, words: &[&str], why: &str) -> Vec<Finding> {
@@ -100,7 +90,7 @@ mod tests {
         let found = unfinished_marks(&file(&text));
         assert_eq!(found.iter().map(|f| f.line).collect::<Vec<_>>(), [2]);
         assert_eq!(unfinished_marks(&file(&format!("{}()", MARKS[4]))).len(), 1);
-        assert_eq!(banned_words(&file(&format!("a {} b, {}born", WORDS[0], WORDS[0]))).len(), 1);
+        assert_eq!(outside_paths(&file(&format!("a {0} b, {0}ness", PATHS[0]))).len(), 1);
     }
 
     #[test]

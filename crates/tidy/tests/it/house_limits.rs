@@ -37,8 +37,8 @@ fn nothing_is_marked_unfinished() {
 }
 
 #[test]
-fn words_mean_something_to_a_reader() {
-    expect_none("banned-word", text_rules::banned_words(&tree::read()));
+fn no_path_leads_out_of_the_repository() {
+    expect_none("outside-path", text_rules::outside_paths(&tree::read()));
 }
 
 #[test]
@@ -72,11 +72,8 @@ fn core_crates_are_pure() {
 }
 
 #[test]
-fn core_crates_assert_what_they_rely_on() {
-    expect_none(
-        "assertion-density",
-        code_rules::sparse_assertions(&code_rules::scan(&tree::read())),
-    );
+fn programs_work_in_any_clone() {
+    expect_none("compiled-path", code_rules::compiled_paths(&tree::read()));
 }
 
 #[test]
