@@ -2,8 +2,7 @@
 # The repository's one command: build, run, test, check, measure. `./x help` lists what it can do.
 #
 # Everything is built with the release profile into one folder that outlives this clone. RocksDB is compiled once
-# a machine (scripts/rocksdb.sh). `./x test` turns debug assertions on for our own crates alone; the settings of
-# all other crates are pinned in Cargo.toml, so that they are shared.
+# a machine (scripts/rocksdb.sh). Tests compile our own crates a second time, and no others (scripts/testing.sh).
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 
@@ -11,19 +10,25 @@ source scripts/setup.sh
 source scripts/progress.sh
 source scripts/lint.sh
 source scripts/package.sh
+source scripts/steps.sh
 
-if [[ -z ${CARGO_TARGET_DIR:-} ]]; then
-    export CARGO_TARGET_DIR="$cache_folder/target"
-fi
+CARGO_TARGET_DIR=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-$cache_folder/target}")
+export CARGO_TARGET_DIR
+
+source scripts/testing.sh
+source scripts/hunt.sh
 
 usage() {
     cat <<'HELP'
 ./x run [ARGS]       build Pontoon and start it: `pontoon start ARGS`
-./x test [ARGS]      all tests: our crates', the real clients', the kill loop. ARGS go to `cargo test`
-                     and then only that runs: `./x test -p pontoon-raft election`
+./x test [ARGS]      all tests: our crates', the real clients', the kill loop. ARGS go to nextest, and then
+                     only that runs: `./x test -p pontoon-raft election`; -P long lifts the limits of a test
+./x hunt [--minutes M] [--seed S]  looks for new faults, for about M minutes (10): new seeds of the simulators, the
+                     soak, drawn requests, limits of latency
 ./x package [FOLDER] what people install: .tar.gz, .deb, a Python wheel, and a folder for a container image
 ./x package --arm64|--program FILE [FOLDER]  the same, cross-compiled; or of a program that is built already
-./x check            what must be clean before a commit: linters, rustfmt, clippy, house limits, documentation
+./x check [NAME...]  what must be clean before a commit: rustfmt, tidy, features, shellcheck, ruff, mypy, promtool,
+                     clippy, doc
 ./x bench [ARGS]     this machine's figures beside etcd's, on the same disk, in one run (scripts/bench.sh)
 ./x bench txn        transactions beside etcd's, and beside raw calls
 ./x bench etcd [1|3|idle|large...]  etcd's API beside etcd: puts, gets, watches, and 2 GiB of values
@@ -58,7 +63,7 @@ usage() {
 ./x kill-loop --txn [--nodes 3] [N]  the same of transfers between accounts, whose sum stays what it is
 ./x soak [ARGS]      five real nodes on small disks, with checked clients and a rough operator: --seed S,
                      --minutes M (2); of the program $PONTOON, if that is set (docs/soak.md)
-./x requests         extreme requests to every gRPC method and HTTP path of real nodes; $SEED, $SEEDS, $ONLY
+./x requests         drawn extreme requests to every gRPC method and HTTP path of real nodes; $SEED, $SEEDS, $ONLY
 ./x sim [ARGS]       whole clusters under seeded faults, every history checked: --seed S (again, with --trace or
                      --minimise), --seeds A..B, --jobs N, --minutes M; docs/simulation.md has more
 ./x sim scenarios    the directed scenarios, in one process
@@ -75,9 +80,6 @@ usage() {
 ./x help             this page
 HELP
 }
-
-# The feature by which a rule of a core crate can be broken on purpose, to see that a check finds it.
-readonly breakable=pontoon-sim/mutations
 
 # Where `build_binary` leaves the program.
 readonly binary="$CARGO_TARGET_DIR/release/pontoon"
@@ -121,65 +123,21 @@ run() {
     exec "$binary" start "$@"
 }
 
-# Cargo for tests and simulations: our crates have debug assertions, and rules that can be broken on purpose.
-# Other crates keep their settings (see Cargo.toml), and all of these commands share one build. The crates in which
-# tests wait more than they compute are compiled soon rather than well.
-cargo_test() {
-    local command=$1 crate soon=()
-    shift
-    for crate in pontoon pontoon-server pontoon-soak pontoon-tools pontoon-web; do
-        soon+=(--config "profile.release.package.$crate.opt-level=1")
-    done
-    # A test needs no commit: with one, each commit would compile the program anew.
-    PONTOON_COMMIT='' CARGO_PROFILE_RELEASE_DEBUG_ASSERTIONS=true cargo_release "$command" "${soon[@]}" "$@"
-}
-
-# Memory limit of each test program, including the servers that it starts.
-readonly tests_mib=1024
-
-run_tests() {
-    need_build_tools
-    need_rocksdb
-    hash openssl faketime 2>/dev/null || need_debian_packages openssl faketime
-    if (($#)); then
-        cargo_test test "$@"
-        return
-    fi
-    command -v python3 >/dev/null || need_debian_packages python3
-    local runner="['$PWD/scripts/within-memory.py', '$tests_mib']"
-    step "tests" cargo_test test --workspace --features "$breakable" --no-fail-fast \
-        --config "target.'cfg(all())'.runner = $runner"
-    # The program that the tests ran, with its debug assertions.
-    export PONTOON="$binary"
-    step "real clients" interop/run
-    step "kill loop" scripts/kill-loop.sh 4
-}
-
+# The cheap checks come first.
 check() {
+    local name
+    (($#)) || set -- rustfmt tidy features shellcheck ruff mypy promtool clippy doc
+    for name; do
+        declare -F "lint_$name" >/dev/null || fail "there is no check '$name': ./x help lists them"
+    done
     need_build_tools
     begin_rocksdb
-    step "shellcheck" lint_bash
-    step "ruff" lint_python
-    step "mypy" lint_python_types
-    step "promtool" lint_prometheus
-    step "rustfmt" cargo fmt --all --check
-    step "rustfmt of the clients" cargo fmt --all --check --manifest-path interop/rust/Cargo.toml
-    step "rustfmt of bench/raft" cargo fmt --check --manifest-path bench/raft/Cargo.toml
-    step "rustfmt of fuzz" cargo fmt --check --manifest-path fuzz/Cargo.toml
-    step "clippy" cargo_release clippy --workspace --all-targets --keep-going --quiet -- -D warnings
-    step "house limits" cargo_test test --quiet --workspace --features "$breakable" --test house_limits
-    RUSTDOCFLAGS="-D warnings" step "documentation" \
-        cargo_release doc --workspace --no-deps --quiet
+    begin_steps
+    for name; do
+        step "$name" "./x check $name" "lint_$name"
+    done
     wait_for_rocksdb
-}
-
-# Runs a command under a name, and says how long it took, or that it failed.
-step() {
-    local name=$1 began=$SECONDS
-    shift
-    say "$name"
-    "$@" || fail "$name: failed (see above)"
-    say "$name took $((SECONDS - began)) s"
+    end_steps
 }
 
 # `./x bench raft`: needs no server. It builds beside the server, because its dependencies are others.
@@ -205,8 +163,7 @@ bench_waiters() {
 
 # `./x bench tiny-files`: the same.
 bench_tiny_files() {
-    run_tests --quiet --workspace --features "$breakable" --test commands tiny_file -- --nocapture 2>&1 |
-        grep '^Download of'
+    run_tests -p pontoon a_tiny_file -- --ignored --nocapture 2>&1 | grep -o 'Download of.*'
 }
 
 # `./x bench limits`: the same, for each limit of memory.
@@ -215,7 +172,7 @@ bench_limits() {
     (($#)) || set -- 256 512 2048
     for mib; do
         say "memory-limit ${mib}MiB"
-        LIMIT_MIB=$mib run_tests --quiet --workspace --features "$breakable" --test limits -- --nocapture 2>&1 |
+        LIMIT_MIB=$mib run_tests -P long -p pontoon beside_every_load -- --ignored --nocapture 2>&1 |
             grep -E '^[^ ].*: memory [0-9.]+ of the limit'
     done
 }
@@ -227,7 +184,7 @@ bench_coprocessor() {
     (($# == 0)) || export PONTOON_OLD=$1
     # Tests allocate with glibc, which would ask the system for the pages of each large column anew.
     export MALLOC_MMAP_THRESHOLD_=33554432 MALLOC_TRIM_THRESHOLD_=1073741824
-    cargo_release test --workspace --lib --test it --test bounded --test expressions --test limits -- \
+    cargo_release test --workspace --lib --test it --test bounded --test expressions -- \
         --include-ignored --nocapture --test-threads 1 measure_what_a_row_costs measure_point_reads_and_long_scans \
         a_request_takes measure_functions_over_short_and_long_values measure_what_whole_plans_cost
 }
@@ -287,16 +244,16 @@ copy_with_switches() {
 # The simulator with every switch, in one build. The feature `patched` gives our crates other names in the build
 # folder, so the ordinary builds stay fresh, and third-party crates are shared with them.
 sim_patched() {
-    local build=(test --quiet --workspace --features "$breakable,pontoon-base/patched" --test command --test mutations)
-    mkdir -p "$CARGO_TARGET_DIR"
-    CARGO_TARGET_DIR=$(realpath "$CARGO_TARGET_DIR")
+    need_rocksdb
+    test_features+=,pontoon-base/patched
     copy_with_switches "$CARGO_TARGET_DIR/patched"
     cd "$CARGO_TARGET_DIR/patched"
-    cargo_test "${build[@]}" --no-run
+    cargo_test build --quiet --bin pontoon-sim
     if [[ $* == mutations ]]; then
-        step "the model of transactions" cargo_test "${build[@]}" broken_rules_are_found
+        say "the model of transactions"
+        cargo_test test --quiet --test it mutations::broken_rules_are_found
     fi
-    exec "$CARGO_TARGET_DIR/release/pontoon-sim" "$@"
+    exec "$test_programs/pontoon-sim" "$@"
 }
 
 # Needs no server. Our crates are those of the tests: with debug assertions.
@@ -304,31 +261,17 @@ sim() {
     need_build_tools
     if [[ ${1:-} == placement ]]; then
         sim_placement "${@:2}"
-        return
-    fi
-    need_rocksdb
-    if [[ ${1:-} == mutations && ${2:-} != raft || " $* " == *" --break "* ]]; then
+    elif [[ ${1:-} == mutations && ${2:-} != raft || " $* " == *" --break "* ]]; then
         sim_patched "$@"
-        return
+    else
+        build_test_program pontoon-sim
+        exec "$test_programs/pontoon-sim" "$@"
     fi
-    # Cargo makes the program for its own tests too, and so from what `./x test` has built; `run` would build all
-    # crates once more, without the features that only tests ask for.
-    cargo_test test --quiet --workspace --features "$breakable" --test command --no-run
-    exec "$CARGO_TARGET_DIR/release/pontoon-sim" "$@"
 }
 
-# Both programs are those of the tests, with debug assertions, unless $PONTOON names another build.
 soak() {
-    need_build_tools
-    need_rocksdb
-    # As for `sim`: Cargo makes each program for its tests.
-    cargo_test test --quiet --workspace --features "$breakable" --test arguments --test ctl --no-run
-    PONTOON=${PONTOON:-$binary} exec "$CARGO_TARGET_DIR/release/pontoon-soak" "$@"
-}
-
-requests() {
-    run_tests --quiet --workspace --features "$breakable" --test ctl --no-run
-    run_tests --quiet --workspace --features "$breakable" --test requests -- --nocapture
+    build_test_program pontoon-soak
+    with_test_program "$test_programs/pontoon-soak" "$@"
 }
 
 # Needs no server. It builds beside it, because everything is instrumented.
@@ -351,15 +294,16 @@ case $command in
     run) run "$@" ;;
     test) run_tests "$@" ;;
     package) optimise_across_crates && package "$@" ;;
-    check) check ;;
+    check) check "$@" ;;
+    hunt) hunt "$@" ;;
     bench) bench "$@" ;;
     example) with_binary examples/run "$@" ;;
-    interop) with_binary interop/run "$@" ;;
+    interop) with_test_program interop/run "$@" ;;
     fuzz) fuzz "$@" ;;
     sim) sim "$@" ;;
-    requests) requests ;;
+    requests) run_tests -P long -p pontoon-soak no_drawn_request -- --ignored --nocapture ;;
     soak) soak "$@" ;;
-    kill-loop) with_binary scripts/kill-loop.sh "$@" ;;
+    kill-loop) with_test_program scripts/kill-loop.sh "$@" ;;
     setup) need_build_tools ;;
     help | -h | --help) usage ;;
     *) fail "unknown command '$command': ./x help lists them" ;;

@@ -51,9 +51,7 @@ func TestNewestResourceGroups(t *testing.T) {
 		began := time.Now()
 		_, _, _, _, err = control.OnRequestWait(ctx, name, request{})
 		must(t, err)
-		if time.Since(began) > startsWithin {
-			t.Fatalf("the first request of %s waited %v", name, time.Since(began))
-		}
+		inTime(t, "the first request of "+name, time.Since(began))
 	}
 	must(t, control.Stop())
 	_, err = client.DeleteResourceGroup(ctx, "oltp")

@@ -4,6 +4,7 @@ package interop
 
 import (
 	"context"
+	"os"
 	"testing"
 	"time"
 
@@ -15,6 +16,15 @@ import (
 
 // startsWithin is what a program may wait before its first transaction.
 const startsWithin = 200 * time.Millisecond
+
+// inTime checks that limit in the suite go-latency, which runs while the machine has no other work.
+func inTime(t *testing.T, what string, took time.Duration) {
+	t.Helper()
+	t.Logf("%s took %v", what, took)
+	if os.Getenv("LATENCY") != "" && took > startsWithin {
+		t.Fatalf("%s may take %v", what, startsWithin)
+	}
+}
 
 func TestNewestProgramsStartAtOnce(t *testing.T) {
 	s := start(t, "1")
@@ -28,9 +38,7 @@ func TestNewestProgramsStartAtOnce(t *testing.T) {
 		best = min(best, time.Since(began))
 		must(t, client.Close())
 	}
-	if best > startsWithin {
-		t.Fatalf("the quickest of five starts took %v", best)
-	}
+	inTime(t, "the quickest of five starts", best)
 }
 
 // The calls that resource control makes at its start, and other services of the placement driver.
@@ -44,8 +52,9 @@ func TestNewestMetaStorage(t *testing.T) {
 	began := time.Now()
 	response, err := client.Get(ctx, []byte("resource_group/controller"))
 	must(t, err)
-	if len(response.Kvs) != 0 || response.Header.Revision != 1 || time.Since(began) > startsWithin {
-		t.Fatalf("%v after %v", response, time.Since(began))
+	inTime(t, "the first get", time.Since(began))
+	if len(response.Kvs) != 0 || response.Header.Revision != 1 {
+		t.Fatalf("%v", response)
 	}
 	revision := opt.WithRev(response.Header.Revision + 1)
 	events, err := client.Watch(ctx, []byte("resource_group/"), opt.WithPrefix(), revision)

@@ -34,7 +34,7 @@
 //! 6. The gRPC layer limits a message to 4 MiB unless told otherwise, on both sides. That is too
 //!    small for this protocol: whoever builds a server or a client raises it.
 //!
-//! Invariant: the descriptors equal the table `tests/wire.tsv`, message by message and call by
+//! Invariant: the descriptors equal the table `tests/it/wire.tsv`, message by message and call by
 //! call. A change of a `.proto` file that changes the wire fails the test. `pontoonpb` is ours
 //! alone, and not in the table.
 //!

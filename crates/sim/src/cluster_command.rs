@@ -20,7 +20,7 @@ const WHOLE_RUN: u64 = 300;
 struct Command {
     seeds: Range<u64>,
     jobs: u64,
-    minutes: Option<u64>,
+    limit: Option<Duration>,
     calm: bool,
     twice: bool,
     minimise: bool,
@@ -48,7 +48,7 @@ impl Command {
         let mut command = Self {
             seeds: 0..scenario.as_ref().map_or(100, |scenario| scenario.seeds),
             jobs: 1,
-            minutes: None,
+            limit: None,
             calm,
             twice: false,
             minimise: false,
@@ -92,7 +92,7 @@ impl Command {
             "--seeds" => self.seeds = range(value)?,
             "--jobs" => self.jobs = number(value)?.max(1),
             "--scenario" => {}
-            "--minutes" => self.minutes = Some(number(value)?),
+            "--minutes" => self.limit = Some(minutes(value)?),
             "--seconds" => self.options.duration = Duration::from_secs(number(value)?),
             "--nodes" => self.options.nodes = Some(number(value)? as usize),
             "--clients" => self.options.clients = Some(number(value)? as usize),
@@ -156,6 +156,12 @@ fn number(text: &str) -> Result<u64, String> {
     text.parse().map_err(|_| format!("'{text}' is not a number"))
 }
 
+/// A length of time in minutes, which may have a fraction.
+pub fn minutes(text: &str) -> Result<Duration, String> {
+    let time = text.parse().ok().and_then(|it: f64| Duration::try_from_secs_f64(60.0 * it).ok());
+    time.ok_or_else(|| format!("'{text}' is not a number of minutes"))
+}
+
 fn range(text: &str) -> Result<Range<u64>, String> {
     match text.split_once("..") {
         None => Ok(0..number(text)?),
@@ -209,7 +215,7 @@ fn run_seeds(command: &Command) -> bool {
 
 /// The seeds of one thread: every so-manieth.
 fn run_share(command: &Command, job: u64, began: Instant) -> Tally {
-    let limit = command.minutes.map(|minutes| Duration::from_secs(60 * minutes));
+    let limit = command.limit;
     let end = if limit.is_some() { u64::MAX } else { command.seeds.end };
     let mut tally = Tally::default();
     let mut told = Instant::now();
@@ -275,7 +281,7 @@ fn minimise(command: &Command) -> bool {
         seeds: seed..seed + 1,
         options: minimal.options.clone(),
         jobs: 1,
-        minutes: None,
+        limit: None,
         scenario: command.scenario.clone(),
         ..*command
     };

@@ -58,7 +58,7 @@ pontoon-sim mutations [raft|cluster|NAME] [SECONDS]
 /// The parsed arguments of `raft`.
 struct RaftCommand {
     seeds: Range<u64>,
-    minutes: Option<u64>,
+    limit: Option<Duration>,
     options: RaftOptions,
 }
 
@@ -94,7 +94,7 @@ pub fn run(arguments: &[String]) -> Result<bool, String> {
 
 impl RaftCommand {
     fn parse(arguments: &[String]) -> Result<Self, String> {
-        let mut command = Self { seeds: 0..SEEDS, minutes: None, options: RaftOptions::default() };
+        let mut command = Self { seeds: 0..SEEDS, limit: None, options: RaftOptions::default() };
         let mut rest = arguments.iter();
         while let Some(name) = rest.next() {
             if name == "--trace" {
@@ -110,7 +110,7 @@ impl RaftCommand {
                     command.options.trace = true;
                 }
                 "--steps" => command.options.steps = parse_number(value)?,
-                "--minutes" => command.minutes = Some(parse_number(value)?),
+                "--minutes" => command.limit = Some(cluster_command::minutes(value)?),
                 other => return Err(format!("there is no option '{other}'")),
             }
         }
@@ -132,7 +132,7 @@ fn parse_range(text: &str) -> Result<Range<u64>, String> {
 /// Runs the seeds and prints a summary. Whether no promise was broken and everything was reached.
 fn run_raft(command: &RaftCommand) -> bool {
     let began = Instant::now();
-    let limit = command.minutes.map(|minutes| Duration::from_secs(60 * minutes));
+    let limit = command.limit;
     let seeds = match limit {
         Some(_) => command.seeds.start..u64::MAX,
         None => command.seeds.clone(),

@@ -29,7 +29,7 @@ struct Case {
 }
 
 fn cases() -> Vec<Case> {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/recorded/cases");
+    let folder = "tests/recorded/cases";
     let files = std::fs::read_dir(folder).expect("the cases are in the tree");
     let mut paths: Vec<_> = files.map(|file| file.expect("an entry").path()).collect();
     paths.sort();

@@ -99,7 +99,7 @@ mod tests {
         );
         for (_, new) in MOVED {
             let (name, path) = new.split_once("::").expect("a module of a crate");
-            let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../{name}/src"));
+            let sources = Path::new("..").join(name).join("src");
             let module = sources.join(path.replace("::", "/"));
             assert!(module.is_dir() || module.with_extension("rs").is_file(), "{module:?}");
         }

@@ -121,7 +121,8 @@ fn shortest(held: impl FnMut(u32) -> Duration) -> Duration {
 }
 
 #[tokio::test]
-async fn no_call_of_etcd_holds_up_the_placement_driver_for_long() {
+#[ignore = "a limit of latency: ./x hunt"]
+async fn calls_of_etcd_release_the_placement_driver_in_time() {
     const KEYS: usize = 60_000;
     let (host, _next) = leading(5);
     let put = |i: usize| {

@@ -1,0 +1,140 @@
+//! Users and roles as an administrator makes them, and the tools with a login.
+
+use std::io::Write;
+use std::process::{Command, Stdio};
+
+use crate::commands::node::{Node, PONTOON};
+
+/// Runs a command as a user whose password is its name. An underscore stands for a blank, and
+/// the fourth word is standard input: the name in `ctl users add NAME`.
+fn run(node: &Node, user: &str, line: &str) -> Result<String, String> {
+    let mut child = Command::new(PONTOON)
+        .args(line.split(' ').map(|word| word.replace('_', " ")))
+        .envs([
+            ("PONTOON_ADDR", node.address()),
+            ("PONTOON_USER", user),
+            ("PONTOON_PASSWORD", user),
+        ])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("the binary was built for this test");
+    let words: Vec<_> = line.split(' ').collect();
+    // A command that needs no password may have ended already.
+    let _ = writeln!(child.stdin.take().expect("a pipe"), "{}", words.get(3).unwrap_or(&""));
+    let output = child.wait_with_output().expect("it is our child");
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    if output.status.success() { Ok(text) } else { Err(text) }
+}
+
+fn closed(node: &Node, keys: &str) {
+    let grant = format!("ctl roles grant shop readwrite {keys}");
+    for line in [
+        "ctl users add root --role root",
+        "ctl roles add shop",
+        &grant,
+        "ctl users add shop --role shop",
+        "ctl auth enable",
+    ] {
+        run(node, "", line).expect(line);
+    }
+}
+
+#[test]
+fn the_tools_work_within_a_role_and_name_what_it_lacks() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let node = Node::start(folder.path(), &[]);
+    closed(&node, "--prefix shop/");
+    assert_eq!(run(&node, "shop", "shell -e put_shop/a_1 -e get_shop/a"), Ok("ok\n\"1\"\n".into()));
+    for (user, line, said) in [
+        ("shop", "shell -e put_a_1", r#"user "shop" may not write the key "a""#),
+        ("shop", "shell -e scan_a_z", r#"may not read all keys from "a" to "z""#),
+        ("shop", "ctl stores", "needs the role pontoon:monitor"),
+        ("shop", "ctl users remove root", r#"user "shop" needs the role root"#),
+        ("", "shell -e get_a", "the call names no user"),
+        ("", "shell -e begin -e get_a", "the call names no user"),
+        ("", "ctl health", "the call names no user"),
+        ("nobody", "ctl stores", r#"the password of user "nobody" is wrong"#),
+        ("root", "ctl users add ann --role monitor", r#"there is no role "monitor""#),
+        ("shop", "import /dev/null", "needs the role pontoon:restore"),
+        ("root", "ctl roles grant pontoon:monitor read --all", "is ready-made"),
+        ("root", "ctl roles grant shop read --prefix \"\"", "a key is empty"),
+    ] {
+        let error = run(&node, user, line).expect_err(line);
+        assert!(error.contains(said) && error.lines().count() == 1, "{user}: {line}: {error}");
+    }
+    let export = run(&node, "shop", "export").expect_err("an export holds back garbage collection");
+    assert!(export.contains("needs the role pontoon:backup"), "{export}");
+    let roles = run(&node, "root", "ctl roles").expect("root may");
+    assert!(
+        roles.contains(r#"readwrite --prefix "shop/""#) && roles.contains("pontoon:tidb"),
+        "{roles}"
+    );
+    let audit = run(&node, "root", "ctl audit").expect("root may");
+    assert!(audit.contains(r#"add user "shop""#) && audit.contains("RawPut"), "{audit}");
+    assert!(run(&node, "root", "ctl users remove root").is_err_and(|it| it.contains("root stays")));
+    run(&node, "root", "ctl users grant shop root").expect("root may");
+    let resigned = run(&node, "shop", "ctl users revoke shop root");
+    assert_eq!(resigned, Ok("user \"shop\" is changed\n".into()));
+}
+
+#[test]
+fn a_backup_brings_users_with_their_passwords_and_keyspaces() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let start = |name| Node::start(&folder.path().join(name), &["--api-version", "2"]);
+    let (source, place) = (start("source"), folder.path().join("backup"));
+    run(&source, "", "ctl keyspaces create shop").expect("logins are off");
+    closed(&source, "--keyspace shop");
+    run(&source, "shop", "shell --keyspace shop -e put_a_1").expect("its own keyspace");
+    run(&source, "shop", "shell -e put_a_1").expect_err("the default keyspace");
+    run(&source, "root", "ctl users add saver --role pontoon:backup").expect("root may");
+    let place = place.display();
+    run(&source, "saver", &format!("ctl backup --to {place}")).expect("its role");
+    run(&source, "saver", "shell -e put_a_1").expect_err("the role only reads");
+
+    let target = start("target");
+    let said = run(&target, "", &format!("ctl restore --from {place}")).expect("logins are off");
+    assert!(said.contains("logins were on in the backup"), "{said}");
+    run(&target, "", "ctl auth enable").expect("root is there");
+    assert_eq!(run(&target, "shop", "shell --keyspace shop -e get_a"), Ok("\"1\"\n".into()));
+}
+
+#[test]
+fn root_adds_the_users_that_another_users_restore_left_out() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let start = |name| Node::start(&folder.path().join(name), &[]);
+    let (source, target, place) = (start("source"), start("target"), folder.path().join("backup"));
+    closed(&source, "--prefix shop/");
+    run(&source, "root", "shell -e put_shop/a_1 -e put_secret_2").expect("root may");
+    run(&source, "root", "ctl users add ann --role shop").expect("root may");
+    run(&source, "root", &format!("ctl backup --to {}", place.display())).expect("root may");
+
+    closed(&target, "--prefix secret");
+    run(&target, "root", "ctl users add loader --role pontoon:restore").expect("root may");
+    let restore = format!("ctl restore --from {}", place.display());
+    assert!(run(&target, "loader", &restore).expect("its role").contains("--users-only"));
+    let restore = restore + " --users-only";
+    assert!(run(&target, "loader", &restore).expect_err("not root").contains("only root"));
+    let said = run(&target, "root", &restore).expect("root may");
+    assert!(said.contains(r#"user "ann" is restored without the role "shop""#), "{said}");
+    let refusal = run(&target, "ann", "shell -e get_secret").expect_err("another role's key");
+    assert!(refusal.contains("may not read"), "{refusal}");
+}
+
+#[test]
+fn a_root_without_a_password_is_not_locked_out() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let node = Node::start(folder.path(), &[]);
+    run(&node, "", "ctl users add root --role root --no-password").expect("logins are off");
+    assert!(run(&node, "", "ctl auth enable").expect_err("no TLS").contains("has no password"));
+
+    // As etcdctl would.
+    crate::commands::settings::ask(&node, "POST /v3/auth/enable HTTP/1.1\r\nHost: 127.0.0.1", "{}");
+    run(&node, "root", "ctl users").expect_err("logins are on");
+    let spare = folder.path().join("ROOT-PASSWORD");
+    std::fs::write(&spare, "root\n").expect("the folder is there");
+    run(&node, "root", "ctl users password root").expect("the way back");
+    std::fs::remove_file(spare).expect("it is there");
+    run(&node, "root", "ctl users").expect("root has a password now");
+}

@@ -1,0 +1,165 @@
+//! `pontoon watch`, and the feed behind it.
+
+use std::process::{Command, Stdio};
+
+use proto::kvrpcpb::{DeleteRangeRequest, Mutation, PrewriteRequest};
+use proto::pdpb::UpdateGcSafePointRequest;
+use proto::pdpb::pd_client::PdClient;
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+
+use super::*;
+use crate::commands::node::PONTOON;
+
+impl Cluster {
+    pub(super) async fn now(&self) -> TimeStamp {
+        self.db.timestamp().await.expect("a timestamp")
+    }
+
+    /// Puts pairs, and deletes the keys without a value.
+    pub(super) async fn change(&self, changes: &[(&str, Option<&str>)]) -> TimeStamp {
+        let mut txn = self.db.begin(TxnOptions::default()).await.expect("begun");
+        for (key, value) in changes {
+            match value {
+                Some(value) => txn.put(key.as_bytes(), value.to_string()).await,
+                None => txn.delete(key.as_bytes()).await,
+            }
+            .expect("buffered");
+        }
+        txn.commit().await.expect("committed").expect("something was written")
+    }
+
+    /// Deletes a range of the first region, with its history.
+    pub(super) async fn delete_range(&self, start: &'static str, end: &'static str) {
+        let (context, mut store) = self.first_region().await;
+        let request = DeleteRangeRequest {
+            context,
+            start_key: start.into(),
+            end_key: end.into(),
+            notify_only: false,
+        };
+        let answer = store.kv_delete_range(request).await.expect("an answer").into_inner();
+        assert_eq!(answer, Default::default());
+    }
+
+    fn watch(&self, args: &[&str]) -> Output {
+        pontoon(&[&["watch", "--addr", self.node.address(), "--until", "now"], args].concat())
+    }
+
+    /// The events up to now, without checkpoints and times.
+    fn events(&self, args: &[&str]) -> Vec<Value> {
+        let output = self.watch(&[args, &["--json"]].concat());
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let lines = String::from_utf8(output.stdout).expect("text");
+        let mut events: Vec<Value> =
+            lines.lines().map(|line| line.parse().expect("JSON")).collect();
+        assert!(events.is_sorted_by_key(|event| event["ts"].as_u64()), "{lines}");
+        assert_eq!(events.last().map(|event| &event["type"]), Some(&json!("checkpoint")));
+        events.retain(|event| event["type"] != "checkpoint");
+        let content = |event: Value| match event.get("changes") {
+            Some(changes) => changes.clone(),
+            None => json!([event["type"], event["start"], event["end"]]),
+        };
+        events.into_iter().map(content).collect()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_has_transactions_in_order_and_the_ranges_deleted_in_its_absence() {
+    let cluster = Cluster::start(ApiVersion::V1).await;
+    cluster.change(&[("k1", Some("old"))]).await;
+    cluster.cut(&["k5"]).await;
+    let from = cluster.now().await.0.to_string();
+    let long = "v".repeat(300);
+    cluster.change(&[("k7", Some(&long)), ("k1", Some("zwölf\n")), ("other", Some(""))]).await;
+    cluster.delete_range("a", "k0").await;
+    cluster.change(&[("k7", None), ("k8", Some("\0"))]).await;
+    let wanted = [
+        json!([
+            { "key": "k1", "value": "zwölf\n", "old_value": "old" },
+            { "key": "k7", "value": long, "old_value": null },
+        ]),
+        json!(["range-deleted", "k", "k0"]),
+        json!([
+            { "key": "k7", "value": null, "old_value": long },
+            { "key": "k8", "value": "\\x00", "old_value": null },
+        ]),
+    ];
+    assert_eq!(cluster.events(&["k", "--from", &from, "--old-values"]), wanted);
+    let text = String::from_utf8(cluster.watch(&["k8", "--from", &from]).stdout).expect("text");
+    assert!(text.contains("Z\n  put \"k8\"  \"\\x00\"\ncheckpoint "), "{text}");
+    let checkpoint = text.split_whitespace().last().expect("a checkpoint");
+    cluster.change(&[("k9", Some("new"))]).await;
+    assert_eq!(cluster.events(&["--from", checkpoint]), [json!([{ "key": "k9", "value": "new" }])]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_named_watch_goes_on_where_it_ended_and_holds_collection_back() {
+    let cluster = Cluster::start_with(ApiVersion::V2, "[gc]\npoll-interval = '100ms'").await;
+    let start = cluster.now().await.0.to_string();
+    assert_eq!(cluster.events(&["--name", "index"]), [Value::Null; 0]);
+    for value in ["1", "2"] {
+        cluster.change(&[("k", Some(value))]).await;
+        assert_eq!(cluster.events(&["--name", "index"]), [json!([{ "key": "k", "value": value }])]);
+    }
+    let held = cluster.db.checkpoint_of("index").await.expect("an answer").expect("a hold");
+    let mut pd = PdClient::connect(cluster.url()).await.expect("it serves");
+    let header = Some(proto::pdpb::RequestHeader {
+        cluster_id: cluster.db.link().placement().cluster_id(),
+        ..<_>::default()
+    });
+    let request = UpdateGcSafePointRequest { header, safe_point: held.0 };
+    pd.update_gc_safe_point(request).await.expect("an answer");
+    until("the store knows the safe point", async || {
+        !cluster.watch(&["--from", &start]).status.success()
+    })
+    .await;
+    let error = String::from_utf8(cluster.watch(&["--from", &start]).stderr).expect("text");
+    assert!(error.contains(&format!("are collected: the GC safe point is {}", held.0)), "{error}");
+    cluster.db.forget_watch("index").await.expect("an answer");
+    assert_eq!(cluster.db.checkpoint_of("index").await, Ok(None));
+    for (args, cause) in
+        [(["--from", "2999-01-01"], "ahead"), (["--from", "soon"], "write a timestamp")]
+    {
+        assert!(refusal(&args, cluster.watch(&args)).contains(cause), "{args:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_named_watch_that_cannot_save_its_checkpoint_fails() {
+    let cluster = Cluster::start(ApiVersion::V1).await;
+    let mut watch = Command::new(PONTOON);
+    watch.args(["watch", "--addr", cluster.node.address(), "--name", "index"]);
+    let watch = watch.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it is built");
+    until("the watch has a hold", async || {
+        cluster.db.checkpoint_of("index").await.expect("an answer").is_some()
+    })
+    .await;
+    drop(cluster.node);
+    kill_process(Pid::from_child(&watch), Signal::TERM).expect("it is our child");
+    let output = watch.wait_with_output().expect("it ends");
+    let error = String::from_utf8(output.stderr).expect("text");
+    assert_eq!(output.status.code(), Some(1), "{error}");
+    assert!(error.contains("the checkpoint is not saved"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_lock_of_a_dead_client_holds_a_watch_back_until_it_expires() {
+    let cluster = Cluster::start(ApiVersion::V1).await;
+    let (start_ts, (context, mut store)) = (cluster.now().await, cluster.first_region().await);
+    let mutations = vec![Mutation { key: "dead".into(), value: "never".into(), ..<_>::default() }];
+    let (primary_lock, start_version) = ("dead".into(), start_ts.0);
+    let prewrite = PrewriteRequest {
+        context,
+        mutations,
+        primary_lock,
+        start_version,
+        lock_ttl: 3_000,
+        ..<_>::default()
+    };
+    assert_eq!(store.kv_prewrite(prewrite).await.expect("an answer").into_inner().errors, []);
+    cluster.change(&[("k", Some("v"))]).await;
+    let events = cluster.events(&["--from", &start_ts.0.to_string()]);
+    assert_eq!(events, [json!([{ "key": "k", "value": "v" }])]);
+    assert!(cluster.now().await.physical_ms() > start_ts.physical_ms() + 3_000);
+}

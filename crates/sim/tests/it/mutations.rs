@@ -1,0 +1,31 @@
+//! Each rule of the core, broken on purpose, is found by the checks.
+
+use std::time::Duration;
+
+use pontoon_sim::cluster::{self, Mutation};
+use pontoon_sim::raft::{Rule, hunt};
+
+/// How long the hunt for one rule may take.
+const LIMIT: Duration = Duration::from_secs(60);
+
+#[test]
+fn every_broken_rule_is_found() {
+    println!("| rule | seeds | seconds | what found it |");
+    let mut missed = Vec::new();
+    for rule in Rule::ALL {
+        let hunt = hunt(rule, LIMIT);
+        println!("{hunt}");
+        if hunt.found.is_none() {
+            missed.push(rule);
+        }
+    }
+    assert_eq!(missed, [], "broken, and not found");
+}
+
+#[test]
+fn every_broken_rule_of_backups_is_found() {
+    let of_backups = Mutation::all().into_iter().filter(|it| matches!(it, Mutation::Backup(_)));
+    let hunts: Vec<_> = of_backups.map(|mutation| cluster::hunt(mutation, LIMIT)).collect();
+    hunts.iter().for_each(|hunt| println!("{hunt}"));
+    assert!(!hunts.is_empty() && hunts.iter().all(|hunt| hunt.found.is_some()));
+}
