@@ -193,6 +193,7 @@ async fn a_client_splits_at_keys_of_its_choice() {
     let halves = |answer: kvrpcpb::SplitRegionResponse| (answer.left, answer.right);
     let (left, right) = halves(running.split(b"z", &["z"], true).await);
     assert_eq!((&left.unwrap().end_key[..], &right.unwrap().start_key[..]), (&b"z"[..], &b"z"[..]));
+    running.regions_once(5).await;
     // Keys of transactions are encoded by the server.
     let answer = running.split(b"z", &["zz"], false).await;
     assert_eq!(answer.regions[1].start_key, codec::encode_bytes(b"zz"));
