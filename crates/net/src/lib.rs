@@ -28,6 +28,7 @@ mod kinds;
 pub mod kms;
 mod names;
 pub mod secret;
+mod status;
 mod stream;
 
 pub use accept::Acceptor;
@@ -35,4 +36,5 @@ pub use address::host_and_port;
 pub use certificates::{CertificateError, CertificateFiles, Certificates, Standing, Use};
 pub use dial::{DialError, Dialer};
 pub use names::AllowedNames;
+pub use status::is_passing;
 pub use stream::Stream;

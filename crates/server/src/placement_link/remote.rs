@@ -16,7 +16,7 @@ use proto::pdpb::pd_client::PdClient;
 pub(crate) use service::network::Failure;
 use service::network::age_in;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 
 use crate::transport::Callers;
 
@@ -188,7 +188,7 @@ impl Remote {
                 refusal(header(&response)).map_or(Ok(response), Err)
             }
             Ok(Err(status)) => {
-                if !passes(&status) {
+                if !net::is_passing(&status) {
                     let message = status.message().to_owned();
                     return Err(Failure::Refused(PlacementError::Invalid { message }));
                 }
@@ -320,13 +320,6 @@ fn refusal(header: Option<&pdpb::ResponseHeader>) -> Option<Failure> {
         kind => PlacementError::Refused { kind, message: error.message.clone() },
     };
     Some(Failure::Refused(refusal))
-}
-
-/// Whether a later try, at this or another member, may succeed.
-fn passes(status: &Status) -> bool {
-    let code = status.code();
-    matches!(code, Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled)
-        || std::error::Error::source(status).is_some()
 }
 
 /// A status in a few words.

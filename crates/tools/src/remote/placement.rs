@@ -308,7 +308,7 @@ impl Placement {
     ) -> Result<T, LinkError> {
         match with_timeout(call).await {
             Ok(reply) => Ok(reply),
-            Err(status) if passes(&status) => {
+            Err(status) if net::is_passing(&status) => {
                 let failure = self.failure(&describe(&status));
                 self.find_leader().await;
                 Err(LinkError::Lost(failure))
@@ -462,11 +462,6 @@ async fn with_timeout<T>(call: impl Future<Output = Result<T, Status>>) -> Resul
         Ok(outcome) => outcome,
         Err(_) => Err(Status::deadline_exceeded("no answer in time")),
     }
-}
-
-/// Whether another try, perhaps at another member, may succeed.
-fn passes(status: &Status) -> bool {
-    matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled)
 }
 
 /// The error in a header: `Ok(None)` for no error, `Ok(Some)` if transient, `Err` if permanent.
