@@ -21,7 +21,8 @@ use proto::backup::storage_backend::Backend;
 pub use self::backends::Keys;
 use self::errors::{explain, is_broken_off, status_of};
 
-/// Larger objects are sent in parts, so that a slow line gets through within the timeout.
+/// Larger objects are sent in parts, so that a slow line gets through within the timeout. An
+/// object with headers of its own is always one request.
 const WHOLE_BYTES_MAX: usize = 24 << 20;
 
 /// S3 takes parts from 5 MiB on, and Cloudflare R2 only parts of equal size.
@@ -52,6 +53,9 @@ pub struct BucketSettings {
 /// The objects of a bucket with a prefix.
 pub struct Bucket {
     store: Arc<dyn ObjectStore>,
+    /// Has the headers for new objects, such as an ACL. `object_store` would send them with every
+    /// request of a client, and S3 refuses them in a listing and with a part.
+    creator: Option<Arc<dyn ObjectStore>>,
     prefix: Path,
     /// The storage class of new objects.
     attributes: Attributes,
@@ -118,7 +122,12 @@ impl Bucket {
         mode: PutMode,
     ) -> object_store::Result<()> {
         let options = PutOptions { mode, attributes: self.attributes.clone(), ..<_>::default() };
-        self.store.put_opts(path, payload, options).await.map(drop)
+        self.creator
+            .as_ref()
+            .unwrap_or(&self.store)
+            .put_opts(path, payload, options)
+            .await
+            .map(drop)
     }
 
     async fn begin_parts(&self, path: &Path) -> object_store::Result<Box<dyn MultipartUpload>> {
@@ -157,11 +166,10 @@ impl Bucket {
 
     async fn put_chunks(&self, name: &str, chunks: Vec<Bytes>) -> Result<(), StorageError> {
         let path = self.path(name)?;
-        let sent = match chunks.iter().map(Bytes::len).sum::<usize>() {
-            0..=WHOLE_BYTES_MAX => {
-                self.put_whole(&path, chunks.into_iter().collect(), PutMode::Overwrite).await
-            }
-            _ => self.put_parts(&path, chunks).await,
+        let is_large = chunks.iter().map(Bytes::len).sum::<usize>() > WHOLE_BYTES_MAX;
+        let sent = match is_large && self.creator.is_none() {
+            true => self.put_parts(&path, chunks).await,
+            false => self.put_whole(&path, chunks.into_iter().collect(), PutMode::Overwrite).await,
         };
         let Err(error) = sent else { return Ok(()) };
         if is_broken_off(&error)

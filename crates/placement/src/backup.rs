@@ -15,7 +15,8 @@
 //! Invariants:
 //! 1. A restore never gives a keyspace's id to another name, nor a name to another id.
 //! 2. A restore replaces nothing that was set in the cluster, and says so where the backup differs.
-//! 3. Adopting a page a second time changes nothing.
+//! 3. A restore leaves no key with fewer voters, fewer places or no repair, unless it is asked to.
+//! 4. Adopting a page a second time changes nothing.
 
 use etcd::EtcdKeys;
 use prost::Message;
@@ -45,6 +46,10 @@ pub const HOLDS: &str = "pontoon-backup-";
 pub const ALL_HOLDS: &str = "pontoon-";
 
 pub(crate) const REPLICAS: &[u8] = b"replicas";
+
+/// The settings that say where replicas lie, and whether lost ones are replaced.
+const PLACEMENT_SETTINGS: [&str; 4] =
+    ["halt-scheduling", "isolation-level", "location-labels", "replica-schedule-limit"];
 
 /// The records of restores that earlier releases kept among etcd's keys.
 const OLD_MARKS: &str = "/pontoon/restore/";
@@ -79,6 +84,15 @@ pub fn row_subject(key: &[u8]) -> Option<Subject> {
     }
 }
 
+/// Whether a row has a say in how many replicas there are, and where.
+pub fn is_of_placement(key: &[u8]) -> bool {
+    match RowKey::parse(key) {
+        Some(RowKey::Rule(..) | RowKey::RuleGroup(_)) => true,
+        Some(RowKey::Setting(name)) => PLACEMENT_SETTINGS.contains(&&name[..]),
+        _ => key == REPLICAS,
+    }
+}
+
 /// The row of a backup that holds these users and roles.
 pub fn row_of_users(table: &AccessTable) -> KvPair {
     etcd::backup::pair(&RowKey::Access, table.encode_to_vec())
@@ -104,7 +118,9 @@ pub fn keyspaces_of_rows(rows: &[KvPair]) -> Vec<(u32, String)> {
 /// Whether [`adopt_keys`] can plan the page.
 pub fn has_only_keys(page: &Adopt) -> bool {
     let is_of_etcd = |row: &KvPair| row_subject(&row.key) == Some(Subject::Etcd);
-    !page.is_trial && page.keyspaces.is_empty() && page.rows.iter().all(is_of_etcd)
+    !(page.is_trial || page.replaces_placement)
+        && page.keyspaces.is_empty()
+        && page.rows.iter().all(is_of_etcd)
 }
 
 /// Plans a page of a backup as [`adopt`](crate::Placement::adopt) does, on a copy of the keys.

@@ -34,6 +34,17 @@ const ROLE_VARIABLES: [&str; 3] = [
     "AWS_CONTAINER_CREDENTIALS_FULL_URI",
 ];
 
+/// The canned ACLs that S3 documents for objects.
+const CANNED_ACLS: [&str; 7] = [
+    "private",
+    "public-read",
+    "public-read-write",
+    "authenticated-read",
+    "aws-exec-read",
+    "bucket-owner-read",
+    "bucket-owner-full-control",
+];
+
 /// BR knows an error of its settings by these first words.
 pub(crate) const BAD: &str = "bad storage backend: ";
 
@@ -69,26 +80,31 @@ fn given(value: &str) -> Option<&str> {
     Some(value).filter(|value| !value.is_empty())
 }
 
-pub(super) fn open(backend: &Backend, headers: Headers) -> Result<Bucket, String> {
+pub(super) fn open(backend: &Backend, mut headers: Headers) -> Result<Bucket, String> {
     // reqwest takes the provider of the process. An error says that one is installed.
     let _ = crate::certificates::provider().install_default();
-    let (store, scheme, bucket, prefix, endpoint, class) = match backend {
-        Backend::S3(it) => (
-            Arc::new(s3(it, headers)?) as _,
-            "s3",
-            &it.bucket,
-            &it.prefix,
-            &it.endpoint,
-            &it.storage_class,
-        ),
+    let (scheme, bucket, prefix, endpoint, class) = match backend {
+        Backend::S3(it) => {
+            headers.extend(s3_acl(it)?);
+            ("s3", &it.bucket, &it.prefix, &it.endpoint, &it.storage_class)
+        }
         Backend::Gcs(it) => {
-            (gcs(it)?, "gs", &it.bucket, &it.prefix, &it.endpoint, &it.storage_class)
+            headers.extend(given(&it.predefined_acl).map(|acl| ("x-goog-acl", with_hyphens(acl))));
+            ("gs", &it.bucket, &it.prefix, &it.endpoint, &it.storage_class)
         }
         Backend::AzureBlobStorage(it) => {
-            (azure(it)?, "azure", &it.bucket, &it.prefix, &it.endpoint, &it.storage_class)
+            ("azure", &it.bucket, &it.prefix, &it.endpoint, &it.storage_class)
         }
         _ => return Err("bad storage backend: stores know S3, GCS, Azure and folders".to_owned()),
     };
+    let client = |headers| match backend {
+        Backend::S3(it) => Ok(Arc::new(s3(it, headers)?) as _),
+        Backend::Gcs(it) => gcs(it, headers),
+        Backend::AzureBlobStorage(it) => azure(it),
+        _ => unreachable!("other backends are refused"),
+    };
+    let store = client(Vec::new())?;
+    let creator = (!headers.is_empty()).then(|| client(headers)).transpose()?;
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || ".-_".contains(c);
     // A secret key may hold a slash, which makes the rest of the key the prefix.
     if bucket.contains([':', '@']) {
@@ -98,9 +114,13 @@ pub(super) fn open(backend: &Backend, headers: Headers) -> Result<Bucket, String
         return Err(format!("bad storage backend: {bucket:?} is no name of a bucket"));
     }
     let url = format!("{scheme}://{bucket}");
+    if !class.chars().all(|c| c.is_ascii_graphic()) {
+        return Err(bad(format!("{class:?} is no storage class")));
+    }
     let class = given(class).map(|class| (Attribute::StorageClass, class.to_owned()));
     Ok(Bucket {
         store,
+        creator,
         prefix: Path::parse(prefix.trim_matches('/')).map_err(bad)?,
         attributes: Attributes::from_iter(class),
         server: given(endpoint).map_or(&url[..], host_and_port).to_owned(),
@@ -216,12 +236,38 @@ pub(crate) fn aws(account: S3) -> Result<Aws, String> {
     Ok(Aws { url, region: region_of(&account), credentials, options })
 }
 
-fn s3(s3: &S3, mut headers: Headers) -> Result<AmazonS3, String> {
+fn s3_acl(s3: &S3) -> Result<Option<(&'static str, String)>, String> {
+    let Some(acl) = given(&s3.acl) else { return Ok(None) };
+    // Some servers pass over a name that they do not know.
+    if has_amazons_ways(s3) && !CANNED_ACLS.contains(&acl) {
+        return Err(bad(format!("acl is one of {}", CANNED_ACLS.join(", "))));
+    }
+    Ok(Some(("x-amz-acl", acl.to_owned())))
+}
+
+fn has_amazons_ways(s3: &S3) -> bool {
+    ["", "aws"].contains(&&s3.provider[..])
+}
+
+/// The kind of encryption at the server. S3 uses a key of the KMS only if the kind is named too.
+fn s3_encryption(s3: &S3) -> Result<Option<&str>, String> {
+    match (&s3.sse[..], given(&s3.sse_kms_key_id)) {
+        ("", key) => Ok(key.map(|_| "aws:kms")),
+        (kind @ ("aws:kms" | "aws:kms:dsse"), _) | (kind @ "AES256", None) => Ok(Some(kind)),
+        ("AES256", Some(_)) => Err(bad("sse-kms-key-id needs sse=aws:kms, not AES256")),
+        _ => Err(bad("sse is one of AES256, aws:kms, aws:kms:dsse")),
+    }
+}
+
+fn s3(s3: &S3, headers: Headers) -> Result<AmazonS3, String> {
     if !s3.profile.is_empty() {
         return Err(bad("stores read no profiles of S3"));
     }
     if !s3.role_arn.is_empty() && variable(ROLE_VARIABLES[0]).is_none() {
         return Err(bad("a role of S3 is assumed only with AWS_WEB_IDENTITY_TOKEN_FILE"));
+    }
+    if !s3.external_id.is_empty() {
+        return Err(bad("a role of S3 is assumed without an external id"));
     }
     let (url, in_host) = s3_address(s3)?;
     let keys = if s3.role_arn.is_empty() { s3_keys(s3)? } else { None };
@@ -232,7 +278,6 @@ fn s3(s3: &S3, mut headers: Headers) -> Result<AmazonS3, String> {
     {
         return Err(bad("the region, the key id or the token has a character that is not allowed"));
     }
-    headers.extend(given(&s3.acl).map(|acl| ("x-amz-acl", acl.to_owned())));
     let options =
         options(url.as_deref(), keys.is_some()).with_default_headers(header_map(headers)?);
     let mut builder = match keys {
@@ -243,16 +288,17 @@ fn s3(s3: &S3, mut headers: Headers) -> Result<AmazonS3, String> {
         }
         None => AmazonS3Builder::from_env(),
     };
-    let encryption =
-        [("aws_server_side_encryption", &s3.sse), ("aws_sse_kms_key_id", &s3.sse_kms_key_id)];
-    for (name, value) in encryption.into_iter().filter(|(_, value)| !value.is_empty()) {
-        builder = builder.with_config(name.parse().map_err(bad)?, value);
+    if let Some(kind) = s3_encryption(s3)? {
+        builder = builder.with_config("aws_server_side_encryption".parse().map_err(bad)?, kind);
+    }
+    if let Some(key) = given(&s3.sse_kms_key_id) {
+        builder = builder.with_config("aws_sse_kms_key_id".parse().map_err(bad)?, key);
     }
     if let Some(role) = given(&s3.role_arn) {
         builder = builder.with_config(AmazonS3ConfigKey::RoleArn, role);
     }
     // Amazon wants a checksum wherever Object Lock retains objects; other providers may refuse it.
-    if s3.object_lock_enabled || ["", "aws"].contains(&&s3.provider[..]) {
+    if s3.object_lock_enabled || has_amazons_ways(s3) {
         builder = builder.with_checksum_algorithm(Checksum::SHA256);
     }
     let builder = url.into_iter().fold(builder, AmazonS3Builder::with_endpoint);
@@ -275,7 +321,7 @@ fn header_map(headers: Headers) -> Result<HeaderMap, String> {
     Ok(map)
 }
 
-fn gcs(gcs: &Gcs) -> Result<Arc<dyn ObjectStore>, String> {
+fn gcs(gcs: &Gcs, headers: Headers) -> Result<Arc<dyn ObjectStore>, String> {
     let url = url_of(&gcs.endpoint)?;
     let mut builder = match given(&gcs.credentials_blob) {
         Some(key) => GoogleCloudStorageBuilder::new().with_service_account_key(key),
@@ -295,9 +341,7 @@ fn gcs(gcs: &Gcs) -> Result<Arc<dyn ObjectStore>, String> {
         // BR names the endpoint of the JSON API; objects are below the server itself.
         builder = builder.with_base_url(url.trim_end_matches("/storage/v1"));
     }
-    let acl = given(&gcs.predefined_acl).map(|acl| ("x-goog-acl", with_hyphens(acl)));
-    let options =
-        options(url.as_deref(), false).with_default_headers(header_map(Vec::from_iter(acl))?);
+    let options = options(url.as_deref(), false).with_default_headers(header_map(headers)?);
     let builder = builder.with_bucket_name(&gcs.bucket).with_retry(no_retries());
     Ok(Arc::new(builder.with_client_options(options).build().map_err(bad)?))
 }
@@ -375,6 +419,11 @@ mod tests {
             S3 { bucket: "a b".into(), ..good.clone() },
             S3 { region: "a\nb".into(), ..good.clone() },
             S3 { access_key: "id\r".into(), ..good.clone() },
+            S3 { acl: "privat".into(), ..good.clone() },
+            S3 { sse: "sse-c".into(), ..good.clone() },
+            S3 { sse: "AES256".into(), sse_kms_key_id: "k".into(), ..good.clone() },
+            S3 { storage_class: "a\nb".into(), ..good.clone() },
+            S3 { external_id: "e".into(), ..good.clone() },
             S3 { profile: "p".into(), ..good },
         ] {
             assert!(opened(bad).is_err_and(|why| why.starts_with("bad storage backend")));

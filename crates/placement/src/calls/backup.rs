@@ -6,15 +6,13 @@ use etcd::backup::pair;
 use prost::Message;
 use proto::keyspacepb::KeyspaceMeta;
 use proto::kvrpcpb::KvPair;
-use proto::metapb;
 use proto::pontoonpb::{self, Adopt, ControlResponse, Export};
 
 use super::{Answer, Plan};
 use crate::backup::{
-    FILL_MARKS, MARKS, REPLICAS, Subject, is_local, is_portable, keyspaces_of_rows, row_of_users,
-    row_subject,
+    FILL_MARKS, MARKS, REPLICAS, Subject, is_local, is_of_placement, is_portable,
+    keyspaces_of_rows, row_of_users, row_subject,
 };
-use crate::config::settings::REPLICAS_DEFAULT;
 use crate::gc::{life_time, signs};
 use crate::keyspaces::new_keyspace;
 use crate::rows::{self, RowKey};
@@ -119,7 +117,7 @@ impl Placement {
         rows
     }
 
-    /// Plans a page of a backup's state. The rules and their groups must come in one page.
+    /// Plans a page of a backup's state. The rows of placement must come in one page.
     pub fn adopt(&self, page: &Adopt, wall_ms: u64) -> Plan<ControlResponse> {
         if let Some(row) = page.rows.iter().find(|row| row_subject(&row.key).is_none()) {
             return Err(PlacementError::bad_row(&row.key, rows::UNKNOWN));
@@ -136,10 +134,17 @@ impl Placement {
         self.check_keyspaces(&page.rows)?;
         self.name_keyspaces(&page.keyspaces, &page.rows, wall_ms, &mut plan)?;
         let own = self.own_rows();
-        self.adopt_rules(&of(Subject::Rules), &own, &mut plan);
-        for row in [Subject::Keyspaces, Subject::Labels, Subject::Settings].into_iter().flat_map(of)
-        {
-            self.adopt_row(&row, &own, &mut plan)?;
+        let (mut given, had) = (protection_in(&page.rows), protection_in(&own));
+        given.sort_by(|a, b| a.key.cmp(&b.key));
+        given.dedup_by(|a, b| a.key == b.key);
+        match page.replaces_placement {
+            true => self.replace_protection(&given, &had, &mut plan)?,
+            false => self.adopt_protection(&given, &had, &mut plan)?,
+        }
+        let rows =
+            [Subject::Keyspaces, Subject::Labels, Subject::Settings].into_iter().flat_map(of);
+        for row in rows.filter(|row| !is_of_placement(&row.key)) {
+            self.adopt_row(&row, &own, &mut plan);
         }
         for row in of(Subject::Users) {
             self.adopt_users(&row.value, TimeStamp::compose(wall_ms, 0).0, &mut plan)?;
@@ -200,25 +205,10 @@ impl Placement {
         Ok(())
     }
 
-    fn adopt_rules(&self, rules: &[KvPair], own: &[KvPair], plan: &mut Page) {
-        let own: Vec<&KvPair> =
-            own.iter().filter(|row| row_subject(&row.key) == Some(Subject::Rules)).collect();
-        if own.is_empty() {
-            for row in rules {
-                plan.rows.put(&RowKey::parse(&row.key).expect("it is a rule"), row.value.clone());
-            }
-        } else if !rules.is_empty() && !own.into_iter().eq(rules) {
-            plan.reply.notices.push(kept("placement rules"));
-        }
-    }
-
-    fn adopt_row(&self, row: &KvPair, own: &[KvPair], plan: &mut Page) -> Answer<()> {
+    fn adopt_row(&self, row: &KvPair, own: &[KvPair], plan: &mut Page) {
         let known = own.binary_search_by(|own| own.key.cmp(&row.key)).ok().map(|at| &own[at].value);
         let text = String::from_utf8_lossy(&row.value);
-        let Some(key) = RowKey::parse(&row.key) else {
-            assert_eq!(row.key, REPLICAS, "the subjects were looked at");
-            return self.adopt_replicas(&text, plan);
-        };
+        let key = RowKey::parse(&row.key).expect("the subjects were looked at");
         let planned = plan.rows.len();
         match (&key, known) {
             (RowKey::Setting(name), _) if name == signs::ROW => {
@@ -233,6 +223,10 @@ impl Placement {
                     .notices
                     .extend((plan.rows.len() > planned).then(|| kept_longer("life-time")));
             }
+            (RowKey::Setting(name), None) if self.config.is_in_file(name) => {
+                let is_same = self.config.has_setting(name, &text, self.cluster.replicas());
+                plan.reply.notices.extend((!is_same).then(|| kept(name)));
+            }
             (_, None) => plan.rows.put(&key, row.value.clone()),
             (RowKey::Keyspace(_), Some(_)) => {}
             (_, Some(known)) if *known == row.value => {}
@@ -241,22 +235,11 @@ impl Placement {
             }
             _ => plan.reply.notices.push(kept(&row.key.escape_ascii().to_string())),
         }
-        Ok(())
     }
+}
 
-    fn adopt_replicas(&self, text: &str, plan: &mut Page) -> Answer<()> {
-        let count = text.parse().ok().filter(|count| *count > 0);
-        let count: u32 =
-            count.ok_or_else(|| PlacementError::bad_row(REPLICAS, "not a number above 0"))?;
-        let meta = self.cluster.meta().ok_or(PlacementError::NotBootstrapped)?;
-        if meta.max_peer_count == REPLICAS_DEFAULT && count != REPLICAS_DEFAULT {
-            let meta = metapb::Cluster { max_peer_count: count, ..meta };
-            plan.rows.put(&RowKey::Cluster, meta.encode_to_vec());
-        } else if meta.max_peer_count != count {
-            plan.reply.notices.push(kept("max-replicas"));
-        }
-        Ok(())
-    }
+fn protection_in(rows: &[KvPair]) -> Vec<KvPair> {
+    rows.iter().filter(|row| is_of_placement(&row.key)).cloned().collect()
 }
 
 fn kept(what: &str) -> String {

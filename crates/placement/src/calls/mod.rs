@@ -10,6 +10,7 @@ mod config;
 mod etcd;
 mod gc;
 mod keyspaces;
+mod protection;
 mod recovery;
 mod regions;
 mod rules;

@@ -24,6 +24,14 @@ use crate::regions::RegionInfo;
 use crate::rows::RowKey;
 use crate::{PlacementError, RowChanges};
 
+/// Follows the cluster's description in its first row. Each later write of the row, by any release,
+/// leaves the tail out.
+#[derive(Message)]
+pub(super) struct FirstTail {
+    #[prost(bool, tag = "1001")]
+    pub(super) has_default_replicas: bool,
+}
+
 impl Cluster {
     /// Plans the rows of the cluster and of its first store.
     pub(crate) fn plan_bootstrap(
@@ -38,7 +46,8 @@ impl Cluster {
         let store = metapb::Store { labels: usable_labels(&[], store), ..store.clone() };
         self.plan_store(&store, settings, rows)?;
         let meta = metapb::Cluster { id: self.id.0, max_peer_count: REPLICAS_DEFAULT };
-        rows.put(&RowKey::Cluster, meta.encode_to_vec());
+        let tail = FirstTail { has_default_replicas: true };
+        rows.put(&RowKey::Cluster, [meta.encode_to_vec(), tail.encode_to_vec()].concat());
         rows.put_u64(&RowKey::BootstrappedAt, wall_ms);
         Ok(())
     }

@@ -24,6 +24,7 @@ use proto::pdpb::ErrorType;
 use proto::{metapb, pdpb};
 use semver::Version;
 
+use self::bootstrap::FirstTail;
 pub(crate) use self::bootstrap::{check_first, replication_status};
 pub use self::members::{Member, Members, cluster_info};
 use self::slowness::Slowness;
@@ -138,6 +139,8 @@ pub(crate) struct Cluster {
     id: ClusterId,
     /// `None` until the cluster is bootstrapped.
     meta: Option<metapb::Cluster>,
+    /// The number of replicas is still that of the bootstrap.
+    has_default_replicas: bool,
     bootstrapped_at_ms: u64,
     /// The lowest version among live stores; `None` until there is a store.
     version: Option<Version>,
@@ -153,6 +156,7 @@ impl Cluster {
         Self {
             id,
             meta: None,
+            has_default_replicas: false,
             bootstrapped_at_ms: 0,
             version: None,
             stores: BTreeMap::new(),
@@ -180,6 +184,12 @@ impl Cluster {
         let replicas = self.meta.map_or(1, |meta| meta.max_peer_count as usize);
         assert!(replicas > 0, "a region without replicas");
         replicas
+    }
+
+    /// Whether no user has set the number of replicas. A cluster that an earlier release founded
+    /// has no record of that, so its number counts as chosen.
+    pub(crate) fn has_default_replicas(&self) -> bool {
+        self.has_default_replicas
     }
 
     /// The lowest version among live stores; `None` until there is a store.
@@ -273,6 +283,7 @@ impl Cluster {
             meta.max_peer_count = REPLICAS_DEFAULT;
         }
         meta.max_peer_count = meta.max_peer_count.min(PEER_COUNT_MAX);
+        self.has_default_replicas = rows::read_message::<FirstTail>(value)?.has_default_replicas;
         self.meta = Some(meta);
         Ok(())
     }

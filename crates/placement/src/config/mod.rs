@@ -173,6 +173,11 @@ impl Config {
         temporary.or_else(|| self.rows.get(name)).map(|text| &text[..])
     }
 
+    /// Whether the node's file gives the setting another value than its default.
+    pub(crate) fn is_in_file(&self, name: &str) -> bool {
+        item(name).is_some_and(|it| (it.read)(&self.base) != (it.read)(&Settings::default()))
+    }
+
     /// How far a restore put the bound of timestamps ahead of the time.
     pub(crate) fn clock_ahead_ms(&self) -> u64 {
         self.text(CLOCK_AHEAD).and_then(|text| text.parse().ok()).unwrap_or(0)

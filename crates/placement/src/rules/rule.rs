@@ -155,6 +155,15 @@ impl Ask {
         self.role != RuleRole::Learner
     }
 
+    /// Whether the replicas are kept apart by all labels and at the level of `other`.
+    pub(super) fn spreads_like(&self, other: &Self) -> bool {
+        let has =
+            |name: &String| self.location_labels.iter().any(|it| it.eq_ignore_ascii_case(name));
+        let level = &other.isolation_level;
+        other.location_labels.iter().all(has)
+            && (level.is_empty() || level.eq_ignore_ascii_case(&self.isolation_level))
+    }
+
     /// Whether a store with these labels may hold one of the replicas. One with an exclusive label
     /// is there only for rules that name it.
     pub(crate) fn allows(&self, labels: &[StoreLabel]) -> bool {

@@ -13,8 +13,8 @@ use proto::metapb::StoreLabel;
 
 use super::book::Book;
 use super::labels::{LabelRule, RegionLabel};
-use super::ranges::{Ranges, applied};
-use super::rule::{PlacementRule, RuleGroup};
+use super::ranges::{Demand, Ranges, applied};
+use super::rule::{Ask, PlacementRule, RuleGroup};
 use crate::RowChanges;
 use crate::rows::{RowKey, is_row_of_rules};
 
@@ -50,6 +50,30 @@ impl Rulebook {
         }
         let ranges = Ranges::compile(&book, &self.default, false);
         PreparedRules { before: self.book, after: Arc::new(book), default: self.default, ranges }
+    }
+
+    /// Why the rules of `rows` would protect some key less than the default rule alone does.
+    pub(crate) fn harm_of(self, rows: &RowChanges) -> Option<String> {
+        let (stores, default) = (self.stores.clone(), Ask::of(&self.default));
+        let PreparedRules { after, ranges, .. } = self.prepare(rows);
+        if !after.has_own_default() {
+            return Some("they replace the rule pd/default".to_owned());
+        }
+        let harm = |demand: &Demand| {
+            let voters = || demand.asks.iter().filter(|ask| ask.votes());
+            let count: usize = voters().map(|ask| ask.count).sum();
+            let lacks_store = |ask: &&Ask| !stores.iter().any(|labels| ask.allows(labels));
+            if demand.asks.is_empty() {
+                None
+            } else if count < default.count {
+                Some(format!("some keys would have {count} of {} voters", default.count))
+            } else if !voters().all(|ask| ask.spreads_like(&default)) {
+                Some("some keys would lose the location-labels or the isolation-level".to_owned())
+            } else {
+                voters().find(lacks_store).map(|ask| format!("no store can be a {}", ask.text()))
+            }
+        };
+        ranges.map_or_else(Some, |ranges| ranges.demands().iter().find_map(harm))
     }
 
     /// The rules that pass `wanted`, in order of application.

@@ -30,6 +30,7 @@
 //!    bear them out.
 //! 5. A restore writes nothing before all files were found whole, and succeeds only if the
 //!    cluster's sums equal those of the backup.
+//! 6. A reader with a key reads nothing that the key does not vouch for, unless it is told to.
 //!
 //! Where to start: [`Job::take`], then [`Job::restore`].
 
@@ -45,7 +46,7 @@ mod storage;
 mod table;
 
 pub use self::export::ExportService;
-pub use self::format::{Head, Kind, MasterKey, Row, version_name};
+pub use self::format::{GivenKeys, Head, Kind, MasterKey, Row, version_name};
 pub use self::job::{
     BackupError, Chain, Cluster, Exported, Found, Job, JobOptions, Keys, Place, Places, Point,
     Progress, RestoreOrder, Restored, TakeOrder, Taken, Target, Verified, list,

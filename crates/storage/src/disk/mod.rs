@@ -50,6 +50,17 @@ pub trait Disk: Send + Sync {
     /// Makes an empty file. `AlreadyExists` if there is one of this name.
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
 
+    /// As [`create_dir`](Self::create_dir), for rows outside of the data folder: other users get no
+    /// rights, unless the parent is shared with them.
+    fn create_private_dir(&self, dir: &Path) -> io::Result<()> {
+        self.create_dir(dir)
+    }
+
+    /// As [`create`](Self::create), with the rights of such a folder.
+    fn create_private(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        self.create(path)
+    }
+
     /// Opens a file to read and write. `NotFound` if there is none.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
 
@@ -69,6 +80,14 @@ pub trait Disk: Send + Sync {
 
     /// Gives a file another name in the same folder; a file that had that name is gone.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
+
+    /// Gives a file a name that is free, in the same folder. `AlreadyExists` if the name is taken.
+    fn rename_new(&self, from: &Path, to: &Path) -> io::Result<()> {
+        match self.open_to_read(to) {
+            Ok(_) => Err(io::ErrorKind::AlreadyExists.into()),
+            Err(_) => self.rename(from, to),
+        }
+    }
 
     /// Removes a file. Open handles can still read the file.
     fn remove(&self, path: &Path) -> io::Result<()>;

@@ -1,12 +1,13 @@
 //! The real file system.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
 
 use rustix::buffer::spare_capacity;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
 use super::{Disk, DiskFile};
@@ -14,6 +15,10 @@ use super::{Disk, DiskFile};
 /// Zeros are written in pieces of this many bytes. Linux caches a piece as one folio, and ext4
 /// walks all blocks of a folio for each later write into it, and again for the sync.
 const ZEROS: usize = 32 << 10;
+
+/// Bits of a folder's mode: new entries get its group; users remove only their own, as in `/tmp`.
+const SETGID: u32 = 0o2000;
+const STICKY: u32 = 0o1000;
 
 /// The machine's own file system. Has no state: any number of them are the same disk.
 #[derive(Clone, Copy, Debug, Default)]
@@ -24,22 +29,59 @@ impl RealDisk {
     pub fn new() -> Self {
         Self
     }
-}
 
-impl Disk for RealDisk {
-    fn create_dir(&self, dir: &Path) -> io::Result<()> {
+    /// Makes each missing folder by `make`, and syncs the new name in its parent, from the top down.
+    fn make_dirs(&self, dir: &Path, make: fn(&Path) -> io::Result<()>) -> io::Result<()> {
         if dir.is_dir() {
             return Ok(());
         }
-        // Each new name is synced in its parent, from the top down.
         if let Some(parent) = dir.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-            self.create_dir(parent)?;
+            self.make_dirs(parent, make)?;
         }
-        match fs::create_dir(dir) {
+        match make(dir) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists && dir.is_dir() => {}
             other => other?,
         }
         self.sync_dir(dir.parent().unwrap_or(Path::new(".")))
+    }
+}
+
+/// The permissions of the folder in which `path` lies.
+fn mode_around(path: &Path) -> io::Result<u32> {
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    Ok(fs::metadata(parent.unwrap_or(Path::new(".")))?.permissions().mode())
+}
+
+/// A parent with the setgid bit passes on the rights of its group.
+fn make_private_dir(dir: &Path) -> io::Result<()> {
+    let around = mode_around(dir)?;
+    DirBuilder::new().mode(0o700).create(dir)?;
+    if around & SETGID != 0 {
+        // Not every file system has permissions.
+        let _ = fs::set_permissions(dir, Permissions::from_mode(SETGID | 0o700 | around & 0o070));
+    }
+    Ok(())
+}
+
+/// The permissions of a private file in a folder of this mode. Users who may write to the folder
+/// share it on purpose, as a command and the stores do, and must read each other's files.
+fn private_mode(around: u32) -> u32 {
+    let is_shared = around & 0o022 != 0 && around & STICKY == 0;
+    let has_onlookers = around & 0o003 == 0o001;
+    match (is_shared, has_onlookers) {
+        (false, _) => 0o600,
+        (true, true) => 0o640,
+        (true, false) => 0o644,
+    }
+}
+
+impl Disk for RealDisk {
+    fn create_dir(&self, dir: &Path) -> io::Result<()> {
+        self.make_dirs(dir, |dir| fs::create_dir(dir))
+    }
+
+    fn create_private_dir(&self, dir: &Path) -> io::Result<()> {
+        self.make_dirs(dir, make_private_dir)
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
@@ -57,6 +99,12 @@ impl Disk for RealDisk {
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(path)?;
+        Ok(Arc::new(RealFile { file }))
+    }
+
+    fn create_private(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        let mode = private_mode(mode_around(path)?);
+        let file = File::options().read(true).write(true).create_new(true).mode(mode).open(path)?;
         Ok(Arc::new(RealFile { file }))
     }
 
@@ -89,6 +137,23 @@ impl Disk for RealDisk {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         assert_eq!(from.parent(), to.parent(), "a file is renamed within its folder");
         fs::rename(from, to)
+    }
+
+    /// NFS has links and no such rename, FAT and SMB the other way round, and some FUSE neither.
+    fn rename_new(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let is_settled = |error: &io::Error| {
+            matches!(error.kind(), io::ErrorKind::AlreadyExists | io::ErrorKind::NotFound)
+        };
+        match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE).map_err(io::Error::from) {
+            Err(error) if !is_settled(&error) => {}
+            outcome => return outcome,
+        }
+        match fs::hard_link(from, to) {
+            Ok(()) => fs::remove_file(from),
+            Err(error) if is_settled(&error) => Err(error),
+            Err(_) if to.exists() => Err(io::ErrorKind::AlreadyExists.into()),
+            Err(_) => fs::rename(from, to),
+        }
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {

@@ -41,6 +41,10 @@ fn conforms(disk: &dyn Disk, dir: &Path) {
 
     disk.create(&b).unwrap().write_at(b"b", 0).unwrap();
     assert_eq!(disk.list(dir).unwrap(), ["a", "b"]);
+    assert_eq!(kind(disk.rename_new(&a, &b)), io::ErrorKind::AlreadyExists);
+    disk.rename_new(&a, &dir.join("c")).unwrap();
+    assert_eq!(disk.list(dir).unwrap(), ["b", "c"]);
+    disk.rename_new(&dir.join("c"), &a).unwrap();
     disk.rename(&a, &b).unwrap();
     assert_eq!(disk.list(dir).unwrap(), ["b"]);
     assert_eq!(kind(disk.rename(&a, &b)), io::ErrorKind::NotFound);
@@ -59,6 +63,27 @@ fn both_disks_conform() {
     let folder = std::env::temp_dir().join(format!("disk-{}", std::process::id()));
     conforms(&RealDisk::new(), &folder.join("below").join("it"));
     std::fs::remove_dir_all(folder).unwrap();
+}
+
+#[test]
+fn private_files_are_open_only_to_those_who_share_the_folder() {
+    use std::os::unix::fs::PermissionsExt;
+    rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
+    let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o7777;
+    for (around, of_file, of_folder) in [
+        (0o755, 0o600, 0o700),
+        (0o1777, 0o600, 0o700),
+        (0o777, 0o644, 0o700),
+        (0o770, 0o644, 0o700),
+        (0o2775, 0o640, 0o2770),
+    ] {
+        let folder = tempfile::tempdir().unwrap();
+        let [file, below] = ["file", "one/two"].map(|name| folder.path().join(name));
+        std::fs::set_permissions(&folder, PermissionsExt::from_mode(around)).unwrap();
+        RealDisk.create_private(&file).unwrap();
+        RealDisk.create_private_dir(&below).unwrap();
+        assert_eq!((mode(&file), mode(&below)), (of_file, of_folder), "in {around:o}");
+    }
 }
 
 fn memory_file() -> (MemoryDisk, PathBuf, Arc<dyn DiskFile>) {

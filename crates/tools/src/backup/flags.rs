@@ -44,6 +44,9 @@ pub(super) enum Look {
         /// The key of an encrypted backup; once more for each other key of the chain.
         #[arg(long, value_name = "FILE")]
         key_file: Vec<PathBuf>,
+        /// With a key: also read backups that are not encrypted.
+        #[arg(long, requires = "key_file")]
+        allow_plain: bool,
     },
     /// Show the backup in a place, and the backups in its folders.
     List {
@@ -53,6 +56,9 @@ pub(super) enum Look {
         /// A key of encrypted backups, to show their sizes too.
         #[arg(long, value_name = "FILE")]
         key_file: Vec<PathBuf>,
+        /// With a key: also read backups that are not encrypted.
+        #[arg(long, requires = "key_file")]
+        allow_plain: bool,
     },
     /// Have the cluster take full backups and a log of changes by itself, or show their state.
     Schedule(ScheduleArgs),
@@ -117,6 +123,13 @@ pub struct RestoreArgs {
     /// Restore users and roles alone, as after a restore by another user than root.
     #[arg(long, conflicts_with_all = ["data_only", "from_key", "to_key", "keyspace"])]
     pub(super) users_only: bool,
+    /// Replace the cluster's max-replicas, placement rules and location settings by the backup's,
+    /// even if regions then have fewer replicas.
+    #[arg(long, conflicts_with_all = ["data_only", "from_key", "to_key", "keyspace", "users_only"])]
+    pub(super) replace_placement: bool,
+    /// As --replace-placement, and restore nothing else.
+    #[arg(long, conflicts_with_all = ["data_only", "from_key", "to_key", "keyspace", "users_only"])]
+    pub(super) placement_only: bool,
     #[command(flatten)]
     pub(super) point: PointArgs,
 }
@@ -142,6 +155,9 @@ pub(super) struct Shared {
     /// The key that encrypts the backup; once more for each other key of earlier backups.
     #[arg(long, value_name = "FILE")]
     pub(super) key_file: Vec<PathBuf>,
+    /// With a key: also read backups that are not encrypted.
+    #[arg(long, requires = "key_file")]
+    pub(super) allow_plain: bool,
     /// Send all rows through this command: the stores get neither credentials nor keys.
     #[arg(long)]
     pub(super) through_command: bool,
@@ -187,7 +203,7 @@ impl BackupArgs {
     /// The first flag that was given for a single backup.
     pub(super) fn first_flag(&self) -> Option<&'static str> {
         let Self { to, since, from_key, to_key, limit, shared, look: _ } = self;
-        let Shared { keyspace, key_file, through_command, timeout: _ } = shared;
+        let Shared { keyspace, key_file, allow_plain: _, through_command, timeout: _ } = shared;
         let flags = [
             ("--to", !to.is_empty()),
             ("--since", since.is_some()),

@@ -16,8 +16,8 @@ use base::{KeyRange, codec};
 use service::Runtime;
 use service::backup::log::History;
 use service::backup::{
-    BackupError, Chain, Job, JobOptions, Keys, MasterKey, Places, Point, Progress, RestoreOrder,
-    TakeOrder,
+    BackupError, Chain, GivenKeys, Job, JobOptions, Keys, MasterKey, Places, Point, Progress,
+    RestoreOrder, TakeOrder,
 };
 use service::clock::Clock;
 use tokio::signal::unix::{SignalKind, signal};
@@ -101,8 +101,8 @@ pub(crate) async fn take(way: &Way<'_>, args: &BackupArgs) -> Result<(), Command
     let session = Session::new(way, &args.shared);
     let Session { places, screen, progress, .. } = &session;
     match &args.look {
-        Some(Look::Verify { places: names, key_file }) => {
-            let keys = read_keys(key_file)?;
+        Some(Look::Verify { places: names, key_file, allow_plain }) => {
+            let keys = read_keys(key_file)?.allowing_plain(*allow_plain);
             match Chain::open(places, names, &keys).await {
                 Ok(chain) => screen.verified(&chain, &chain.verify(progress).await?, None),
                 Err(error) => {
@@ -112,8 +112,9 @@ pub(crate) async fn take(way: &Way<'_>, args: &BackupArgs) -> Result<(), Command
                 }
             }
         }
-        Some(Look::List { place, key_file }) => {
-            let (mut history, keys) = (History::open(places, place).await?, read_keys(key_file)?);
+        Some(Look::List { place, key_file, allow_plain }) => {
+            let keys = read_keys(key_file)?.allowing_plain(*allow_plain);
+            let mut history = History::open(places, place).await?;
             if let Some(history) = &mut history {
                 history.leave_out_missing(places, &keys).await?;
             }
@@ -135,7 +136,7 @@ pub(crate) async fn take(way: &Way<'_>, args: &BackupArgs) -> Result<(), Command
             Box::pin(schedule::run(&session, schedule)).await?;
         }
         None => {
-            let keys = read_keys(&args.shared.key_file)?;
+            let keys = read_keys(&args.shared.key_file)?.allowing_plain(args.shared.allow_plain);
             let (place, range) = (
                 places.open(&args.to)?,
                 session.keys(args.from_key.as_deref(), args.to_key.as_deref())?,
@@ -144,7 +145,7 @@ pub(crate) async fn take(way: &Way<'_>, args: &BackupArgs) -> Result<(), Command
                 Some(since) => Some(Chain::open(places, std::slice::from_ref(since), &keys).await?),
                 None => None,
             };
-            let order = TakeOrder { place, since, keys: range, key: keys.into_iter().next() };
+            let order = TakeOrder { place, since, keys: range, key: keys.iter().next().cloned() };
             let taken =
                 Box::pin(session.job(args.limit).await?.take(&order, interruption()?)).await?;
             screen.taken(&args.to, order.since.as_ref(), &taken);
@@ -163,10 +164,15 @@ pub(crate) async fn restore(way: &Way<'_>, args: &RestoreArgs) -> Result<(), Com
         chain,
         data_only: args.data_only,
         skip_space_check: args.skip_space_check,
+        replaces_placement: args.replace_placement,
     };
     let job = session.job(args.limit).await.map_err(CommandError::of_writer)?;
     if args.users_only {
         session.screen.users_restored(&job.restore_users(&order.chain).await?);
+        return Ok(());
+    }
+    if args.placement_only {
+        session.screen.placement_restored(&job.restore_placement(&order.chain).await?);
         return Ok(());
     }
     let restore = async {
@@ -192,7 +198,7 @@ async fn source_of(
     places: &RealPlaces,
     args: &RestoreArgs,
 ) -> Result<(Option<Point>, Chain), CommandError> {
-    let keys = read_keys(&args.shared.key_file)?;
+    let keys = read_keys(&args.shared.key_file)?.allowing_plain(args.shared.allow_plain);
     let at = args.point.at.as_deref().filter(|at| !at.eq_ignore_ascii_case("latest"));
     let at = at.map(|at| read_moment("--at", at)).transpose()?;
     let history = match &args.from[..] {
@@ -254,7 +260,7 @@ fn read_bound(text: &str) -> Result<Vec<u8>, CommandError> {
     }
 }
 
-fn read_keys(files: &[PathBuf]) -> Result<Vec<MasterKey>, CommandError> {
+fn read_keys(files: &[PathBuf]) -> Result<GivenKeys, CommandError> {
     let read = |path: &Path| {
         let mut bytes = Vec::new();
         let file = std::fs::File::open(path);
@@ -264,7 +270,7 @@ fn read_keys(files: &[PathBuf]) -> Result<Vec<MasterKey>, CommandError> {
     let named = |path: &PathBuf| {
         read(path).map_err(|why| CommandError::new(format!("--key-file {}: {why}", path.display())))
     };
-    files.iter().map(named).collect()
+    files.iter().map(named).collect::<Result<Vec<_>, _>>().map(GivenKeys::new)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use net::bucket::{Bucket, Keys};
+use percent_encoding::percent_decode_str;
 use proto::backup::storage_backend::Backend;
 use proto::backup::{AzureBlobStorage, Gcs, Local, S3, StorageBackend};
 use service::Runtime;
@@ -65,23 +66,30 @@ fn whole_path(path: &Path) -> Result<String, String> {
 /// The settings of a URL.
 struct Settings<'a> {
     /// Names and values that were not taken yet.
-    left: Vec<(&'a str, &'a str)>,
+    left: Vec<(&'a str, String)>,
     /// The names that were asked for.
     known: Vec<&'static str>,
 }
 
 impl<'a> Settings<'a> {
-    fn of(query: &'a str) -> Self {
-        let pairs = query.split('&').filter(|pair| !pair.is_empty());
-        let left = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, ""))).collect();
-        Self { left, known: Vec::new() }
+    fn of(query: &'a str) -> Result<Self, String> {
+        let mut left = Vec::<(&str, String)>::new();
+        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            let value = percent_decode_str(value).decode_utf8_lossy().into_owned();
+            if left.iter().any(|(known, other)| *known == name && *other != value) {
+                return Err(format!("{name} is given twice"));
+            }
+            left.push((name, value));
+        }
+        Ok(Self { left, known: Vec::new() })
     }
 
     /// Empty if the setting is not there.
     fn take(&mut self, name: &'static str) -> String {
         self.known.push(name);
         let given = self.left.extract_if(.., |(given, _)| *given == name);
-        given.last().map_or_else(String::new, |(_, value)| value.to_owned())
+        given.last().map_or_else(String::new, |(_, value)| value)
     }
 
     /// The error does not show the value, which may be a secret.
@@ -97,13 +105,19 @@ fn backend(url: &str, of: impl Fn(&str) -> Option<String>) -> Result<Backend, St
     let (scheme, path) = place.split_once("://").unwrap_or_default();
     let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
     let (bucket, prefix) = (bucket.to_owned(), prefix.to_owned());
-    let mut settings = Settings::of(query);
+    let mut settings = Settings::of(query).map_err(|why| format!("{place}: {why}"))?;
     let or = |given: String, names: &[&str]| {
         let values = [given].into_iter().chain(names.iter().filter_map(|name| of(name)));
         values.into_iter().find(|value| !value.is_empty()).unwrap_or_default()
     };
     let (endpoint, storage_class) = (settings.take("endpoint"), settings.take("storage-class"));
     let backend = match &scheme.to_ascii_lowercase()[..] {
+        known if needs_thawing(known, &storage_class) => {
+            return Err(format!(
+                "{place}: storage-class {storage_class} cannot be read until it is thawed, and a \
+                 backup reads its place: let a lifecycle rule of the bucket move finished backups"
+            ));
+        }
         known if SCHEMES.contains(&known) && bucket.is_empty() => {
             return Err(format!("{place}: there is no bucket: {scheme}://BUCKET/PREFIX has one"));
         }
@@ -147,6 +161,17 @@ fn backend(url: &str, of: impl Fn(&str) -> Option<String>) -> Result<Backend, St
         }
     };
     settings.check_all_taken().map(|()| backend).map_err(|why| format!("{place}: {why}"))
+}
+
+/// Whether the service hands out objects of this class only after a request to restore them. GCS
+/// and S3's `GLACIER_IR` hand out theirs at once.
+fn needs_thawing(scheme: &str, class: &str) -> bool {
+    let frozen: &[&str] = match scheme {
+        "s3" => &["GLACIER", "DEEP_ARCHIVE"],
+        "azure" | "azblob" => &["Archive"],
+        _ => &[],
+    };
+    frozen.iter().any(|frozen| frozen.eq_ignore_ascii_case(class))
 }
 
 /// The key of a service account, which works on any machine; empty for other credentials.
@@ -207,12 +232,23 @@ mod tests {
     }
 
     #[test]
+    fn values_may_be_escaped_and_classes_that_are_read_at_once_are_taken() {
+        let own = s3("s3://b?sse=aws%3Akms&storage-class=GLACIER_IR", "").expect("a bucket");
+        assert_eq!([own.sse, own.storage_class], ["aws:kms", "GLACIER_IR"]);
+        assert!(backend("gs://b?storage-class=ARCHIVE", |_| None).is_ok());
+    }
+
+    #[test]
     fn a_wrong_url_is_refused_without_its_secrets() {
         for (url, words) in [
             ("s3://", "there is no bucket"),
             ("s4://x", "\"s4://x\" is no folder"),
             ("s3://b?secret-access-key=hush", "secret-access-key: the settings"),
             ("s3://b?force-path-style=hush", "true or false"),
+            ("s3://b?sse=AES256&sse=hush", "sse is given twice"),
+            ("s3://b?storage-class=GLACIER", "cannot be read until it is thawed"),
+            ("s3://b?storage-class=deep_archive", "cannot be read until it is thawed"),
+            ("azure://b?storage-class=Archive", "cannot be read until it is thawed"),
             ("gs://b?region=hush", "are endpoint, storage-class"),
         ] {
             assert!(

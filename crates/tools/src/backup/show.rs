@@ -109,6 +109,13 @@ impl Screen {
         self.end(notices, "the users and roles whose names were free are restored");
     }
 
+    pub(super) fn placement_restored(&self, notices: &[String]) {
+        self.end(
+            notices,
+            "replicas, placement rules and location settings are those of the backup",
+        );
+    }
+
     pub(super) fn verified(
         &self,
         chain: &Chain,

@@ -56,9 +56,10 @@ impl Output {
                 (File::options().append(true).open(path)?, None)
             }
             Some((path, about)) => {
-                // A link keeps its target, and a file that is replaced its permissions.
+                // A link keeps its target, and a file that is replaced its permissions. A new file
+                // is as private as the data folder.
                 let path = fs::canonicalize(path).or_else(|_| std::path::absolute(path))?;
-                let mode = about.map_or(Permissions::from_mode(0o666), |it| it.permissions());
+                let mode = about.map_or(Permissions::from_mode(0o600), |it| it.permissions());
                 let folder = path.parent().unwrap_or(&path);
                 remove_abandoned(folder)?;
                 let mut builder = tempfile::Builder::new();

@@ -51,7 +51,36 @@ impl MasterKey {
     }
 
     pub(crate) fn for_backup(&self, id: &str, timestamp: u64) -> Cipher {
-        Cipher(derive(&self.0, &format!("backup {id} {timestamp}")))
+        Cipher(derive(&self.0, format!("backup {id} {timestamp}")))
+    }
+}
+
+/// The keys with which backups are read. A key is required once it is given: with the right to write
+/// to a place, anybody could put a plain backup where an encrypted one was.
+#[derive(Clone, Default)]
+pub struct GivenKeys {
+    keys: Vec<MasterKey>,
+    allows_plain: bool,
+}
+
+impl GivenKeys {
+    /// Without a key, plain backups are read.
+    pub fn new(keys: impl IntoIterator<Item = MasterKey>) -> Self {
+        Self { keys: keys.into_iter().collect(), allows_plain: false }
+    }
+
+    /// The same keys, with which plain backups are read or not.
+    pub fn allowing_plain(self, allows_plain: bool) -> Self {
+        Self { allows_plain, ..self }
+    }
+
+    /// The keys, in the order in which they were given.
+    pub fn iter(&self) -> impl Iterator<Item = &MasterKey> {
+        self.keys.iter()
+    }
+
+    pub(crate) fn refuses_plain(&self) -> bool {
+        !self.keys.is_empty() && !self.allows_plain
     }
 }
 
@@ -63,8 +92,8 @@ fn text_of(file: &[u8]) -> Option<String> {
     Some(std::str::from_utf8(text).ok()?.split_whitespace().collect())
 }
 
-fn derive(key: &[u8], purpose: &str) -> Bytes {
-    let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), purpose.as_bytes());
+fn derive(key: &[u8], purpose: impl AsRef<[u8]>) -> Bytes {
+    let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), purpose.as_ref());
     Bytes::copy_from_slice(tag.as_ref())
 }
 
@@ -78,8 +107,13 @@ impl Cipher {
         to_hex(&derive(&self.0, "check")[..8])
     }
 
+    /// Vouches for bytes that stay plain.
+    pub(crate) fn sign(&self, bytes: &[u8]) -> Bytes {
+        derive(&derive(&self.0, "sign"), bytes)
+    }
+
     fn of_file(&self, name: &str) -> (LessSafeKey, Nonce) {
-        let key = UnboundKey::new(&AES_256_GCM, &derive(&self.0, &format!("file {name}")));
+        let key = UnboundKey::new(&AES_256_GCM, &derive(&self.0, format!("file {name}")));
         let key = LessSafeKey::new(key.expect("SHA-256 gives 32 bytes"));
         (key, Nonce::assume_unique_for_key([0; 12]))
     }

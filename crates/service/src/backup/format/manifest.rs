@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use txn::ApiVersion;
 
-use super::cipher::{Cipher, MasterKey};
+use super::cipher::{Cipher, GivenKeys};
 use super::file::{Listed, line};
 use super::hex;
 use super::rows::Sum;
@@ -105,6 +105,11 @@ pub(crate) enum BadManifest {
     NoKey,
     #[error("wrong key: the backup is encrypted with another key")]
     WrongKey,
+    #[error(
+        "the backup is not encrypted, though a key is given, so it may have been replaced: \
+         --allow-plain reads it all the same"
+    )]
+    Plain,
 }
 
 /// The version of the API as a manifest has it.
@@ -138,10 +143,12 @@ impl Head {
     }
 
     /// The backup's key, from the one of `keys` that fits; `None` if the backup is plain.
-    pub(crate) fn cipher(&self, keys: &[MasterKey]) -> Result<Option<Cipher>, BadManifest> {
-        let Some(check) = &self.key_check else { return Ok(None) };
+    pub(crate) fn cipher(&self, keys: &GivenKeys) -> Result<Option<Cipher>, BadManifest> {
+        let Some(check) = &self.key_check else {
+            return if keys.refuses_plain() { Err(BadManifest::Plain) } else { Ok(None) };
+        };
         let mut ciphers = keys.iter().map(|key| key.for_backup(&self.id, self.timestamp));
-        let failure = if keys.is_empty() { BadManifest::NoKey } else { BadManifest::WrongKey };
+        let failure = keys.iter().next().map_or(BadManifest::NoKey, |_| BadManifest::WrongKey);
         ciphers.find(|cipher| cipher.check() == *check).map(Some).ok_or(failure)
     }
 }

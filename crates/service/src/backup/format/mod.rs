@@ -24,7 +24,7 @@ mod span;
 
 pub(super) use self::archive::{Archive, Layer, Layers, Page, Unread};
 pub(super) use self::cipher::Cipher;
-pub use self::cipher::MasterKey;
+pub use self::cipher::{GivenKeys, MasterKey};
 pub(super) use self::file::Listed;
 pub(super) use self::hex::{from_hex, to_hex};
 pub(super) use self::manifest::{BadManifest, FORMAT, MANIFEST, Manifest, Piece, Since};

@@ -16,7 +16,7 @@ use jiff::Timestamp;
 use super::place::{Place, Places};
 use super::{BackupError, fail};
 use crate::backup::format::{
-    Archive, BadManifest, Head, Layer, Layers, MANIFEST, Manifest, MasterKey, Since, Span,
+    Archive, BadManifest, GivenKeys, Head, Layer, Layers, MANIFEST, Manifest, Since, Span,
 };
 
 /// Files of one backup in one task. A request stays small where a range has very many files.
@@ -35,12 +35,12 @@ pub struct Chain {
 }
 
 impl Link {
-    pub(super) async fn open(place: Place, keys: &[MasterKey]) -> Result<Self, BackupError> {
+    pub(super) async fn open(place: Place, keys: &GivenKeys) -> Result<Self, BackupError> {
         let Some(text) = place.manifest().await? else {
             return fail(format!("{place} is no whole backup: it has no {MANIFEST}"));
         };
         let bad = |why: BadManifest| match why {
-            BadManifest::NoKey | BadManifest::WrongKey => place.failed(why),
+            BadManifest::NoKey | BadManifest::WrongKey | BadManifest::Plain => place.failed(why),
             _ => place.failed(format_args!("{MANIFEST}: {why}")),
         };
         let cipher = Head::decode(&text).and_then(|head| head.cipher(keys)).map_err(bad)?;
@@ -53,7 +53,7 @@ impl Link {
         &self,
         since: &Since,
         places: &dyn Places,
-        keys: &[MasterKey],
+        keys: &GivenKeys,
     ) -> Result<Self, BackupError> {
         let mut why = String::new();
         for address in self.place.candidates(&since.place) {
@@ -64,7 +64,7 @@ impl Link {
             why = match found {
                 Ok(found) if found.manifest.head.id == since.id => return Ok(found),
                 Ok(other) => format!("{} holds another backup", other.place),
-                Err(error) if error.0.contains("the backup is encrypted") => return Err(error),
+                Err(error) if is_about_keys(&error) => return Err(error),
                 Err(error) => error.0,
             };
         }
@@ -81,13 +81,19 @@ impl Link {
     }
 }
 
+/// Whether a backup was found, and the given keys are not its own.
+fn is_about_keys(error: &BackupError) -> bool {
+    let causes = [BadManifest::NoKey, BadManifest::WrongKey, BadManifest::Plain];
+    causes.iter().any(|cause| error.0.ends_with(&cause.to_string()))
+}
+
 impl Chain {
     /// The newest of the backups named, and those that it goes on from, each where it is named or
     /// where it lay.
     pub async fn open(
         places: &dyn Places,
         names: &[String],
-        keys: &[MasterKey],
+        keys: &GivenKeys,
     ) -> Result<Self, BackupError> {
         let mut named = Vec::new();
         for name in names {

@@ -5,6 +5,7 @@
 //! files of different names, and only the first can make the manifest.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::rule::{Rule, keep};
@@ -15,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::place::Place;
 use super::{BackupError, Cluster, Job, fail};
 use crate::backup::format::{Kind, Listed, MANIFEST, Manifest};
-use crate::backup::storage::UNFINISHED;
+use crate::backup::storage::meant_name;
 
 const CLAIM: &str = "claim-";
 
@@ -40,6 +41,8 @@ pub(super) struct Claim {
     pub(super) content: Bytes,
     /// The claims of runs that were found dead.
     dead: Claims,
+    /// The storage has confirmed the claim, even if that cannot be read back.
+    is_written: AtomicBool,
 }
 
 pub(super) fn claim_number(name: &str) -> Option<u64> {
@@ -48,9 +51,14 @@ pub(super) fn claim_number(name: &str) -> Option<u64> {
 
 /// Whether this is the name of a file of the backup `id`.
 fn is_file_of(name: &str, id: &str) -> bool {
-    let name = name.strip_suffix(UNFINISHED).unwrap_or(name);
+    let name = meant_name(name).unwrap_or(name);
     let stem = name.strip_suffix(".rows").or(name.strip_suffix(".state"));
     stem.is_some_and(|stem| stem.ends_with(&format!("-{id}")))
+}
+
+/// Whether a run was killed while it wrote this file, which was to be its claim or its manifest.
+fn is_begun_record(name: &str) -> bool {
+    meant_name(name).is_some_and(|name| name == MANIFEST || claim_number(name).is_some())
 }
 
 fn taken<T>(place: &Place, what: &str) -> Result<T, BackupError> {
@@ -60,13 +68,20 @@ fn taken<T>(place: &Place, what: &str) -> Result<T, BackupError> {
 /// The claims in a place that holds nothing but claims and the files of their runs.
 async fn claims(place: &Place) -> Result<Claims, BackupError> {
     let entries = place.entries().await?;
-    if entries.iter().any(|entry| entry.name == MANIFEST) {
-        return taken(place, "holds a backup already");
+    match entries.iter().find(|entry| entry.name == MANIFEST) {
+        // An earlier release made the name first.
+        Some(Entry { size: Some(0), .. }) => {
+            return Err(place.failed(format_args!(
+                "{MANIFEST} is empty, as a killed backup may have left it: delete that file"
+            )));
+        }
+        Some(_) => return taken(place, "holds a backup already"),
+        None => {}
     }
     let mut claims = Claims::default();
     for (entry, number) in entries.iter().filter_map(|it| Some((it, claim_number(&it.name)?))) {
         let content = place.peek(&entry.name).await?;
-        // A claim in a folder is empty for a moment, and goes when its run ends.
+        // A claim goes when its run ends.
         let Some(owner) = content.and_then(|part| serde_json::from_slice(&part.bytes).ok()) else {
             return taken(
                 place,
@@ -78,7 +93,10 @@ async fn claims(place: &Place) -> Result<Claims, BackupError> {
     claims.0.sort_by_key(|(number, _)| *number);
     // The root of a file system is an empty place too.
     let is_harmless = |Entry { name, size }: &&Entry| {
-        claims.owns(name) || claim_number(name).is_some() || name == "lost+found" && size.is_none()
+        claims.owns(name)
+            || claim_number(name).is_some()
+            || is_begun_record(name)
+            || name == "lost+found" && size.is_none()
     };
     match entries.iter().find(|entry| !is_harmless(entry)) {
         Some(entry) => taken(place, &format!("is not empty ({:?} lies there)", entry.name)),
@@ -116,6 +134,7 @@ impl<C: Cluster> Job<C> {
             name: format!("{CLAIM}{number}"),
             content,
             dead,
+            is_written: AtomicBool::new(false),
         })
     }
 }
@@ -146,6 +165,7 @@ impl Claim {
         if let Err(why @ (StorageError::Refused(_) | StorageError::Missing)) = &written {
             return Err(failed(why));
         }
+        self.is_written.fetch_or(written.is_ok(), Ordering::Relaxed);
         match storage.get(name, 0..content.len() as u64 + 1).await {
             Ok(found) => Ok(found.bytes == content),
             Err(StorageError::Missing) if written.is_err() => Ok(false),
@@ -192,7 +212,9 @@ impl Claim {
         }
         let listed: BTreeSet<_> = manifest.files.iter().map(|it| &it.name[..]).collect();
         let is_left = |name: &str| {
-            is_file_of(name, &self.id) && !listed.contains(name) || self.dead.owns(name)
+            is_file_of(name, &self.id) && !listed.contains(name)
+                || self.dead.owns(name)
+                || is_begun_record(name)
         };
         let dead = self.dead.0.iter().map(|(number, _)| format!("{CLAIM}{number}"));
         // Files that stay do the backup no harm.
@@ -218,6 +240,7 @@ impl Claim {
         match own {
             Ok(found) if found.bytes == self.content => claims.push(self.name.clone()),
             Ok(_) | Err(StorageError::Missing) => {}
+            Err(_) if self.is_written.load(Ordering::Relaxed) => claims.push(self.name.clone()),
             Err(error) => return Err(error),
         }
         for claims in [claims, Vec::new()] {

@@ -6,7 +6,7 @@ use super::chain::Link;
 use super::claim::claim_number;
 use super::place::{Place, Places};
 use super::{BackupError, fail, for_all};
-use crate::backup::format::{Head, Listed, MANIFEST, MasterKey, Scope, Since};
+use crate::backup::format::{BadManifest, GivenKeys, Head, Listed, MANIFEST, Scope, Since};
 
 /// Folders that are looked into at a time.
 const AT_ONCE: usize = 8;
@@ -31,7 +31,7 @@ pub struct Found {
 pub async fn list(
     places: &dyn Places,
     name: &str,
-    keys: &[MasterKey],
+    keys: &GivenKeys,
 ) -> Result<Vec<Found>, BackupError> {
     let place = places.open(name)?;
     let entries = place.entries().await?;
@@ -81,7 +81,7 @@ async fn is_at_hand(places: &dyn Places, place: &Place, since: &Since) -> bool {
 async fn look(
     places: &dyn Places,
     place: Place,
-    keys: &[MasterKey],
+    keys: &GivenKeys,
 ) -> Result<Option<Found>, BackupError> {
     let faulty = |fault: String| Some(Found { fault: Some(fault), ..Found::default() });
     let Some(first) = place.peek(MANIFEST).await? else {
@@ -100,8 +100,12 @@ async fn look(
     {
         found.fault = Some("the backup before is not where it was".to_owned());
     }
-    if head.cipher(keys).is_err() {
-        return Ok(Some(found));
+    match head.cipher(keys) {
+        Err(BadManifest::Plain) => {
+            return Ok(Some(Found { fault: Some("not encrypted".to_owned()), ..found }));
+        }
+        Err(_) => return Ok(Some(found)),
+        Ok(_) => {}
     }
     let Ok(link) = Link::open(place, keys).await else {
         return Ok(Some(Found { fault: Some(format!("{MANIFEST} is damaged")), ..found }));

@@ -19,8 +19,8 @@ use super::place::Places;
 use super::read::Wanted;
 use super::restore::{RestoreOrder, Restored};
 use super::{BackupError, Cluster, Job, Keys, Progress, Verified, fail, for_all};
-use crate::backup::format::{Kind, MasterKey, Row, Scope, Span, Sum, version_name};
-use crate::backup::log::{History, Index, IndexName, LogKey, LoggedChange, time_of};
+use crate::backup::format::{GivenKeys, Kind, Row, Scope, Span, Sum, version_name};
+use crate::backup::log::{History, Index, IndexName, LogKeys, LoggedChange, time_of};
 use crate::backup::pace::Pace;
 
 /// Changes are gathered up to so many bytes, so that a key that changes often is written seldom.
@@ -40,7 +40,7 @@ pub struct Point {
     history: History,
     /// The timestamps of the full backup and of the point.
     span: RangeInclusive<TimeStamp>,
-    keys: Vec<LogKey>,
+    keys: LogKeys,
 }
 
 impl Point {
@@ -49,13 +49,14 @@ impl Point {
         places: &dyn Places,
         history: History,
         at: Option<TimeStamp>,
-        keys: &[MasterKey],
+        keys: &GivenKeys,
     ) -> Result<(Self, Chain), BackupError> {
         let at = at.map_or_else(|| history.latest(), Ok)?;
         let (from, folder) = history.base_of(at)?.clone();
         let chain = Chain::open(places, &[history.root.child(&folder)], keys).await?;
-        let keys = history.log_keys(keys);
-        Ok((Self { history, span: from..=at, keys }, chain))
+        let (span, keys) = (from..=at, history.log_keys(keys));
+        history.check_blanks(places, &span, &keys).await?;
+        Ok((Self { history, span, keys }, chain))
     }
 
     /// The time that is restored.
@@ -117,10 +118,10 @@ impl History {
     pub async fn verify(
         &self,
         places: &dyn Places,
-        keys: &[MasterKey],
+        keys: &GivenKeys,
         progress: &Progress,
     ) -> Result<(Chain, Verified), BackupError> {
-        self.latest()?;
+        let latest = self.latest()?;
         let (mut newest, mut files) = (None, 0);
         for (_, folder) in &self.fulls {
             let chain = Chain::open(places, &[self.root.child(folder)], keys).await?;
@@ -131,6 +132,7 @@ impl History {
         let is_needed = |name: &&IndexName| self.is_needed(**name);
         let (needed, keys): (Vec<_>, _) =
             (self.indexes.iter().filter(is_needed).collect(), self.log_keys(keys));
+        self.check_blanks(places, &(self.fulls[0].0..=latest), &keys).await?;
         progress.begin("verify the log", needed.len());
         for name in needed {
             let index = Index::read(&self.log, *name).await?;
@@ -139,10 +141,6 @@ impl History {
             progress.step();
         }
         Ok((chain, Verified { backups: self.fulls.len(), files, rows }))
-    }
-
-    fn log_keys(&self, keys: &[MasterKey]) -> Vec<LogKey> {
-        keys.iter().map(|key| LogKey::of_schedule(key, self.cluster_id)).collect()
     }
 }
 

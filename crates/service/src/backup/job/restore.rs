@@ -44,6 +44,21 @@ pub struct RestoreOrder {
     pub data_only: bool,
     /// Restores even if the rows, uncompressed, are larger than the free space of the stores.
     pub skip_space_check: bool,
+    /// The backup's number of replicas and its rules replace the cluster's, even if they are weaker.
+    pub replaces_placement: bool,
+}
+
+impl RestoreOrder {
+    /// A restore of the whole backup.
+    pub fn of(chain: Chain) -> Self {
+        Self {
+            chain,
+            keys: Keys::default(),
+            data_only: false,
+            skip_space_check: false,
+            replaces_placement: false,
+        }
+    }
 }
 
 /// A restore whose sums were found right.
@@ -94,6 +109,9 @@ impl<C: Cluster> Job<C> {
         order: &RestoreOrder,
         marks: &[String],
     ) -> Result<Restored, BackupError> {
+        if order.replaces_placement {
+            self.check_placement(&order.chain)?;
+        }
         let run = self.plan_restore(order).await?;
         order.chain.head().warning().into_iter().for_each(|text| self.notice(text));
         let steps = run.steps();
@@ -132,7 +150,7 @@ impl<C: Cluster> Job<C> {
             self.progress.begin("compare", steps.len());
             for_all(self.workers(), steps, |(step, sums)| run.compare(step, sums, horizon_s))
                 .await?;
-            run.adopt_state(order.data_only).await?;
+            run.adopt_state(order).await?;
             for name in marks {
                 self.mark_as(name, Some(true)).await?;
             }
@@ -361,10 +379,11 @@ impl<C: Cluster> Run<'_, C> {
         ))
     }
 
-    async fn adopt_state(&self, data_only: bool) -> Result<(), BackupError> {
+    async fn adopt_state(&self, order: &RestoreOrder) -> Result<(), BackupError> {
         let job = self.job;
-        if self.chain.has_whole_state() && self.is_complete() && !data_only {
-            return job.adopt_state(self.chain, self.moved_to.is_some()).await;
+        if self.chain.has_whole_state() && self.is_complete() && !order.data_only {
+            let moves_keys = self.moved_to.is_some();
+            return job.adopt_state(self.chain, moves_keys, order.replaces_placement).await;
         }
         let why = match self.chain.head().format {
             ..FORMAT => ", as the backup is of an earlier release",

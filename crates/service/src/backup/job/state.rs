@@ -4,11 +4,13 @@
 use std::collections::BTreeSet;
 
 use crate::backup::node::USERS_NEED_ROOT;
-use bytes::Bytes;
-use placement::backup::{Subject, keyspace_of_row, keyspaces_of_rows, row_subject};
+use placement::backup::{
+    Subject, is_of_placement, keyspace_of_row, keyspaces_of_rows, row_subject,
+};
 use proto::kvrpcpb::KvPair;
 use proto::pontoonpb::control_request::Task;
 use proto::pontoonpb::{Adopt, Export};
+use txn::ApiVersion;
 
 use super::chain::Chain;
 use super::claim::Claim;
@@ -126,6 +128,7 @@ impl<C: Cluster> Job<C> {
         &self,
         chain: &Chain,
         moves_keys: bool,
+        replaces_placement: bool,
     ) -> Result<(), BackupError> {
         let mut notices = Vec::new();
         for file in chain.state_files() {
@@ -148,7 +151,11 @@ impl<C: Cluster> Job<C> {
                      with --keyspace",
                 );
             }
-            for page in pages(rows) {
+            // The first file has all rows of placement.
+            let (placement, rows): (Vec<_>, _) =
+                rows.into_iter().partition(|row| is_of_placement(&row.key));
+            let first = Some(Adopt { rows: placement, replaces_placement, ..Adopt::default() });
+            for page in first.filter(|page| !page.rows.is_empty()).into_iter().chain(pages(rows)) {
                 notices.extend(self.control(Task::Adopt(page)).await?.notices);
             }
         }
@@ -172,6 +179,29 @@ impl<C: Cluster> Job<C> {
         Err(BackupError(format!("{} has no users or roles", chain.place())))
     }
 
+    /// Fails unless the backup's placement can take the place of the cluster's.
+    pub(super) fn check_placement(&self, chain: &Chain) -> Result<(), BackupError> {
+        let why = if !chain.has_whole_state() {
+            "has no placement, as it is of a part of the keys or of an earlier release"
+        } else if self.api == ApiVersion::V2 && chain.head().api() != self.api {
+            "is of another API version, whose keys its placement rules name"
+        } else {
+            return Ok(());
+        };
+        Err(BackupError(format!("nothing is restored: {} {why}", chain.place())))
+    }
+
+    /// Gives the cluster the backup's placement instead of its own, and nothing else. Returns the
+    /// notices.
+    pub async fn restore_placement(&self, chain: &Chain) -> Result<Vec<String>, BackupError> {
+        self.check_placement(chain)?;
+        let mut rows = chain.state_rows(chain.state_files()[0]).await?;
+        rows.retain(|row| is_of_placement(&row.key));
+        let page = Adopt { rows, replaces_placement: true, ..Adopt::default() };
+        self.pass_on(self.control(Task::Adopt(page)).await?.notices);
+        Ok(self.take_notices())
+    }
+
     fn pass_on(&self, notices: Vec<String>) {
         let more = notices.len().saturating_sub(NOTICES_MAX);
         notices.into_iter().take(NOTICES_MAX).for_each(|text| self.notice(text));
@@ -185,17 +215,13 @@ fn is_of_users(row: &KvPair) -> bool {
     row_subject(&row.key) == Some(Subject::Users)
 }
 
-/// The rows in requests. The rules stay together.
+/// The rows in requests.
 fn pages(rows: Vec<KvPair>) -> Vec<Adopt> {
-    let is_rule = |key: &Bytes| row_subject(key) == Some(Subject::Rules);
     let mut pages = Vec::<Adopt>::new();
     let mut bytes = 0;
     for row in rows {
         let weight = row.key.len() + row.value.len() + ROW_WEIGHT;
-        let last = pages.last().and_then(|page| page.rows.last());
-        if last.is_none_or(|last| {
-            bytes + weight > PAGE_BYTES && !(is_rule(&last.key) && is_rule(&row.key))
-        }) {
+        if pages.is_empty() || bytes + weight > PAGE_BYTES {
             pages.push(Adopt::default());
             bytes = 0;
         }

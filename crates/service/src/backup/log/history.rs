@@ -235,7 +235,7 @@ mod tests {
     use crate::backup::log::Index;
 
     fn index((after, until): (u64, u64)) -> IndexName {
-        Index::new(1, vec![], IndexTail { after, until, ..<_>::default() }).name()
+        Index::new(1, vec![], IndexTail { after, until, ..<_>::default() }, None).name()
     }
 
     #[test]

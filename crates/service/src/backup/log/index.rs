@@ -17,6 +17,7 @@ use storage::engine::Cf;
 use txn::mvcc::{Write, WriteKind, split_versioned};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::seals::LogKeys;
 use super::segment::LogKey;
 use crate::backup::job::{BackupError, Place};
 
@@ -89,7 +90,12 @@ pub(crate) struct Index {
 }
 
 impl Index {
-    pub(super) fn new(store: u64, file_groups: Vec<DataFileGroup>, tail: IndexTail) -> Self {
+    pub(super) fn new(
+        store: u64,
+        file_groups: Vec<DataFileGroup>,
+        tail: IndexTail,
+        key: Option<&LogKey>,
+    ) -> Self {
         let metadata = Metadata {
             store_id: store as i64,
             resolved_ts: tail.after,
@@ -100,6 +106,7 @@ impl Index {
             ..Metadata::default()
         };
         let mut index = Self { metadata, tail };
+        index.tail.seal = key.map(|key| key.sign(&index.encode())).unwrap_or_default();
         index.tail.checksum = xxh3_64(&index.encode());
         index
     }
@@ -141,18 +148,36 @@ impl Index {
         sound.ok_or_else(|| failed(&"it is damaged"))
     }
 
+    /// Fails if the index has a seal that none of the keys made, or lacks a seal that is required.
+    pub(super) fn check_seal(&self, log: &Place, keys: &LogKeys) -> Result<(), BackupError> {
+        let tail = IndexTail { seal: Bytes::new(), checksum: 0, ..self.tail.clone() };
+        let signed = [self.metadata.encode_to_vec(), tail.encode_to_vec()].concat();
+        let why = match self.tail.seal.is_empty() {
+            true if keys.refuses_plain => {
+                "it has no seal of a key, though a key is given, so it may have been replaced: \
+                 --allow-plain reads it all the same"
+            }
+            false if keys.keys.iter().all(|key| key.sign(&signed) != self.tail.seal) => {
+                "it is encrypted, and no --key-file has its key, or it was changed"
+            }
+            _ => return Ok(()),
+        };
+        Err(log.failed(format_args!("{INDEXES}/{}: {why}", self.name())))
+    }
+
     /// The segment's changes, in the order of their timestamps. Each of `keys` is tried.
     pub(crate) async fn changes(
         &self,
         log: &Place,
-        keys: &[LogKey],
+        keys: &LogKeys,
     ) -> Result<Vec<LoggedChange>, BackupError> {
+        self.check_seal(log, keys)?;
         let mut changes = Vec::new();
         for group in &self.metadata.file_groups {
             let failed = |why: &dyn fmt::Display| log.failed(format_args!("{}: {why}", group.path));
             let object = log.patient().get(&group.path, 0..group.length.max(1)).await;
             let object = object.map_err(|why: StorageError| failed(&why))?.bytes;
-            let (parts, keys) = (group.data_files_info.clone(), keys.to_vec());
+            let (parts, keys) = (group.data_files_info.clone(), keys.keys.clone());
             let read = log.runtime.block(move || changes_of(&object, &parts, &keys)).await;
             changes.extend(read.unwrap_or(Err("the program stops")).map_err(|why| failed(&why))?);
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::history::History;
 use super::index::{Index, IndexName};
 use super::segment::{SCHEMAS, folder_of, until_of};
-use crate::backup::MasterKey;
+use crate::backup::GivenKeys;
 use crate::backup::job::{BackupError, Chain, Places};
 
 impl History {
@@ -14,9 +14,9 @@ impl History {
     pub async fn leave_out_missing(
         &mut self,
         places: &dyn Places,
-        keys: &[MasterKey],
+        keys: &GivenKeys,
     ) -> Result<usize, BackupError> {
-        let mut files = self.indexes.len();
+        let (mut files, keys) = (self.indexes.len(), &keys.clone().allowing_plain(true));
         for full in std::mem::take(&mut self.fulls) {
             // Nothing is known of a backup under another key.
             if let Ok(chain) = Chain::open(places, &[self.root.child(&full.1)], keys).await {

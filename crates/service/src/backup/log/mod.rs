@@ -12,6 +12,7 @@
 //! | `writer`, `doubts` | from a watch to segments; deletions that have overtaken the watch |
 //! | `schedule`, `br` | the cluster's own task, and a task that BR has put into etcd |
 //! | `history`, `missing` | the backups and the log in a place, and the spans they can restore |
+//! | `seals` | the keys of a reader, which vouch for each index |
 //! | `node` | the node as a client of its cluster and of the storage |
 //! | `service` | `logbackup.LogBackup`, for TiDB's advancer |
 //!
@@ -30,6 +31,7 @@ mod index;
 mod missing;
 mod node;
 mod schedule;
+mod seals;
 mod segment;
 mod service;
 mod writer;
@@ -43,7 +45,7 @@ pub use self::history::{History, time_of};
 pub(super) use self::index::{Index, IndexName, LoggedChange};
 pub use self::node::Node;
 pub use self::schedule::prepare;
-pub(super) use self::segment::LogKey;
+pub(super) use self::seals::LogKeys;
 pub use self::service::server;
 use crate::driver::host::LogStatuses;
 use crate::runtime::Task;

@@ -19,9 +19,9 @@ use super::node::{Below, Node};
 use super::segment::LogKey;
 use super::writer::{Ended, Owner, Writer};
 use super::{HOLD_TIME, Pace};
-use crate::backup::MasterKey;
 use crate::backup::format::MANIFEST;
 use crate::backup::job::{BackupError, Job, JobOptions, Keys, Place, Places, TakeOrder};
+use crate::backup::{GivenKeys, MasterKey};
 
 /// The name of the log's hold on garbage collection.
 const HOLD: &str = "pontoon-log";
@@ -204,7 +204,8 @@ impl<'a> Run<'a> {
     /// Finds out about files that were removed. A new full backup then begins the next span.
     async fn survey(&self) -> Result<Survey, BackupError> {
         let mut history = self.history().await?;
-        let files = history.leave_out_missing(&self.places, self.key.as_slice()).await?;
+        let keys = GivenKeys::new(self.key.clone());
+        let files = history.leave_out_missing(&self.places, &keys).await?;
         let History { fulls, indexes, missing, .. } = history;
         let (since, known) = (runs(&indexes).pop().map(|run| *run.start()), *self.whole_since());
         let newest = fulls.last().map_or(TimeStamp(0), |(ts, _)| *ts);

@@ -23,6 +23,7 @@ use txn::raw::Crc64;
 
 use super::index::Index;
 use crate::backup::MasterKey;
+use crate::backup::format::Cipher;
 use crate::backup::table::CtrKey;
 
 /// ZSTD's quickest usual level: the log is written beside the clients' work.
@@ -69,6 +70,11 @@ impl LogKey {
     /// Encrypts or decrypts.
     pub(super) fn apply(&self, iv: &[u8], bytes: &mut [u8]) -> Result<(), String> {
         self.key.apply(iv, 0, bytes)
+    }
+
+    /// The seal of an index.
+    pub(super) fn sign(&self, index: &[u8]) -> Bytes {
+        Cipher(self.given.cipher_key.clone()).sign(index)
     }
 
     /// The iv follows from the key and the bytes, so no key stream meets two different texts.
@@ -227,8 +233,9 @@ impl Segment {
             });
         }
         let Self { after, deletions, doubts, .. } = self;
-        let tail = IndexTail { after: after.0, until: until.0, deletions, doubts, checksum: 0 };
-        (objects, Index::new(store, groups, tail))
+        let tail =
+            IndexTail { after: after.0, until: until.0, deletions, doubts, ..<_>::default() };
+        (objects, Index::new(store, groups, tail, key))
     }
 }
 

@@ -1,5 +1,6 @@
 //! A folder as a storage.
 
+use std::ffi::OsStr;
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -8,11 +9,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use external::{Answer, Entry, Part, Storage, StorageError, check_name};
 use storage::disk::{Disk, DiskFile};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::runtime::Runtime;
 
 /// The end of a file's name while the file is written.
-pub(crate) const UNFINISHED: &str = ".part";
+const UNFINISHED: &str = ".part";
 
 /// A file goes to the disk in such pieces. The folder may share its disk with a raft log, whose
 /// syncs wait behind all that the disk was given.
@@ -64,18 +66,17 @@ impl Storage for Folder {
 
     fn put<'a>(&'a self, name: &'a str, chunks: Vec<Bytes>) -> Answer<'a, ()> {
         self.on_file(name, move |disk, path| {
-            let mut part = path.as_os_str().to_owned();
-            part.push(UNFINISHED);
-            remove(disk, part.as_ref())?;
-            create(disk, part.as_ref(), &chunks)?;
-            disk.rename(part.as_ref(), path)?;
+            let part = write_beside(disk, path, "", &chunks)?;
+            disk.rename(&part, path)?;
             disk.sync_dir(parent(path))
         })
     }
 
     fn put_new<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()> {
         self.on_file(name, move |disk, path| {
-            create(disk, path, &[bytes])?;
+            // Rivals for a name write different bytes.
+            let part = write_beside(disk, path, &format!("~{:016x}", xxh3_64(&bytes)), &[bytes])?;
+            disk.rename_new(&part, path).inspect_err(|_| drop(disk.remove(&part)))?;
             disk.sync_dir(parent(path))
         })
     }
@@ -104,13 +105,23 @@ fn parent(path: &Path) -> &Path {
     path.parent().expect("a name was joined to the folder")
 }
 
-/// Makes a file that is not there yet. A file that cannot be finished is removed.
-fn create(disk: &dyn Disk, path: &Path, chunks: &[Bytes]) -> io::Result<()> {
+/// The name that a half-written file was to get; `None` for any other file.
+pub(in crate::backup) fn meant_name(name: &str) -> Option<&str> {
+    name.strip_suffix(UNFINISHED)?.split('~').next()
+}
+
+/// Writes the file for `path` under a name of its own, with `mark` in that name. A file that cannot
+/// be finished is removed.
+fn write_beside(disk: &dyn Disk, path: &Path, mark: &str, chunks: &[Bytes]) -> io::Result<PathBuf> {
+    let mut part = path.to_owned();
+    part.as_mut_os_string().extend([mark, UNFINISHED].map(OsStr::new));
     // `AlreadyExists` is kept for the file itself.
     let unmade = |why| io::Error::other(format!("cannot make {}: {why}", parent(path).display()));
-    disk.create_dir(parent(path)).map_err(unmade)?;
-    let file = disk.create(path)?;
-    fill(&*file, chunks).inspect_err(|_| drop(disk.remove(path)))
+    disk.create_private_dir(parent(path)).map_err(unmade)?;
+    remove(disk, &part)?;
+    let file = disk.create_private(&part)?;
+    fill(&*file, chunks).inspect_err(|_| drop(disk.remove(&part)))?;
+    Ok(part)
 }
 
 fn fill(file: &dyn DiskFile, chunks: &[Bytes]) -> io::Result<()> {

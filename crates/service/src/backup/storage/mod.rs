@@ -11,7 +11,7 @@ use proto::backup::StorageBackend;
 use proto::backup::storage_backend::Backend;
 
 pub use self::folder::Folder;
-pub(super) use self::folder::UNFINISHED;
+pub(super) use self::folder::meant_name;
 pub use self::patient::{OnWait, Patient};
 use crate::driver::link::PlacementLink;
 

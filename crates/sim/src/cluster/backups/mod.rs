@@ -32,7 +32,7 @@ use bytes::Bytes;
 use client::{Db, DbOptions};
 use service::Runtime;
 use service::backup::log::Pace;
-use service::backup::{BackupError, Job, JobOptions, Kind, MasterKey};
+use service::backup::{BackupError, GivenKeys, Job, JobOptions, Kind, MasterKey};
 use txn::ApiVersion;
 
 use self::link::{ClientMachine, ErrandLink};
@@ -194,9 +194,9 @@ impl BackupPlan {
         self.forms(kind).data_key(key)
     }
 
-    fn keys(&self) -> Vec<MasterKey> {
+    fn keys(&self) -> GivenKeys {
         let key = MasterKey::parse(&[0x80; 32]).expect("32 bytes");
-        self.is_encrypted.then_some(key).into_iter().collect()
+        GivenKeys::new(self.is_encrypted.then_some(key))
     }
 }
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use client::{Db, Pair};
 use proto::etcdserverpb::RangeRequest;
 use proto::mvccpb::KeyValue;
-use service::backup::{Chain, Keys, Kind, RestoreOrder};
+use service::backup::{Chain, Kind, RestoreOrder};
 use tonic::Status;
 use txn::ApiVersion;
 
@@ -26,12 +26,7 @@ pub(super) async fn live(client: Client, mut prng: Prng) {
     let backup = &backups[backups.len() - 1 - back];
     let chain =
         Chain::open(&client, std::slice::from_ref(&backup.place), &client.plan.keys()).await;
-    let order = RestoreOrder {
-        chain: whole(chain),
-        keys: Keys::default(),
-        data_only: false,
-        skip_space_check: false,
-    };
+    let order = RestoreOrder::of(whole(chain));
     // A deletion that was lost may arrive after the restore.
     let mut may_lack = false;
     loop {

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use base::Prng;
 use service::backup::log::History;
-use service::backup::{Keys, Places, Point, RestoreOrder};
+use service::backup::{Places, Point, RestoreOrder};
 
 use super::Client;
 use super::changers::is_doomed;
@@ -24,7 +24,7 @@ pub(super) async fn keep(client: Client, mut prng: Prng) {
     loop {
         client.think(&mut prng, 500).await;
         let Ok(job) = client.job(&mut prng).await else { continue };
-        if Box::pin(job.schedule(&client, &place, times, keys.first())).await.is_ok() {
+        if Box::pin(job.schedule(&client, &place, times, keys.iter().next())).await.is_ok() {
             break;
         }
     }
@@ -60,8 +60,7 @@ pub(super) async fn restore(client: Client, mut prng: Prng) {
         }
     };
     let (point, chain) = whole(Point::plan(&client, history, Some(at), &client.plan.keys()).await);
-    let order =
-        RestoreOrder { chain, keys: Keys::default(), data_only: false, skip_space_check: false };
+    let order = RestoreOrder::of(chain);
     loop {
         client.think(&mut prng, 1_000).await;
         let Ok(job) = client.job(&mut prng).await else { continue };

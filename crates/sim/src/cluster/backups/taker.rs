@@ -49,7 +49,7 @@ async fn take(client: &Client, place: &str, prng: &mut Prng) -> Option<Backup> {
         None => None,
     };
     let place = client.open(place).expect("any name is a place");
-    let order = TakeOrder { place, since, keys: Keys::default(), key: keys.into_iter().next() };
+    let order = TakeOrder { place, since, keys: Keys::default(), key: keys.iter().next().cloned() };
     let job = client.job(prng).await.ok()?;
     let (fate, after) = (if client.is_calm() { 9 } else { prng.below(8) }, ms(prng.below(1_500)));
     let runtime = client.runtime();

@@ -21,6 +21,8 @@ struct Server {
     failures: VecDeque<(u16, &'static str)>,
     /// The same for every request.
     outage: Option<(u16, &'static str)>,
+    /// The same for every read of an object.
+    unreadable: Option<(u16, &'static str)>,
     writes_without_checksum: usize,
 }
 
@@ -83,6 +85,7 @@ async fn answer(
             StatusCode::NO_CONTENT.into_response()
         }
         (_, None) => error(404, "NoSuchKey"),
+        (_, Some(_)) if let Some((status, code)) = server.unreadable => error(status, code),
         // Callers read from the start, and at least the whole of a small object.
         (_, Some(bytes)) => {
             let range = ("content-range", format!("bytes 0-{}/{}", bytes.len() - 1, bytes.len()));
@@ -169,6 +172,10 @@ async fn a_server_that_stores_nothing_fails_the_backup_in_one_line() {
     bucket.server().failures.extend([(403, "AccessDenied"); 2]);
     assert!(refused(&bucket.url("b/x"), &[]).contains("AccessDenied"));
     assert_eq!(bucket.server().objects, BTreeMap::new(), "the run has cleaned up");
+
+    bucket.server().unreadable = Some((403, "InvalidObjectState"));
+    assert!(refused(&bucket.url("b/x"), &[]).contains("InvalidObjectState"));
+    assert_eq!(bucket.server().objects, BTreeMap::new(), "the claim is gone, though unread");
 
     bucket.server().outage = Some((503, "ServiceUnavailable"));
     let began = Instant::now();

@@ -109,6 +109,35 @@ async fn any_time_since_the_schedule_is_restored_also_across_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_plain_log_behind_an_encrypted_backup_is_refused() {
+    let (cluster, target) =
+        (Cluster::start(ApiVersion::V1).await, Cluster::start(ApiVersion::V1).await);
+    let (place, key) = (cluster.backup_folder(), cluster.folder.path().join("key"));
+    fs::write(&key, "0123456789abcdef".repeat(4)).expect("it can be written");
+    let (set, key) = (["backup", "schedule", "--to", text(&place)], ["--key-file", text(&key)]);
+    cluster.must(&[&set[..], &key].concat());
+    cluster.must(&["backup", "schedule", "--stop"]);
+    let encrypted = names(&place);
+    cluster.must(&set);
+    let quiet = cluster.now().await.0.to_string();
+    cluster.until_logged().await;
+    cluster.change(&[("forged", Some("1"))]).await;
+    cluster.must(&["backup", "schedule", "--stop"]);
+    for plain in names(&place).into_iter().filter(|name| !encrypted.contains(name)) {
+        fs::remove_dir_all(place.join(plain)).expect("it is there");
+    }
+    let restore = ["restore", "--from", text(&place)];
+    // A forged blank index would hide changes.
+    let at_quiet = [&restore[..], &["--at", &quiet]].concat();
+    for command in [&["backup", "verify", text(&place)][..], &at_quiet, &restore] {
+        let error = target.refused(&[command, &key].concat());
+        assert!(error.contains("has no seal of a key"), "{command:?}: {error}");
+    }
+    target.must(&[&restore[..], &key, &["--allow-plain"]].concat());
+    assert_eq!(target.pairs().await, "forged=1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn flags_before_the_word_schedule_are_refused_and_set_nothing() {
     let cluster = Cluster::start(ApiVersion::V1).await;
     let place = cluster.backup_folder();

@@ -2,6 +2,7 @@
 
 mod bucket;
 mod continuous;
+mod placement;
 mod places;
 mod state;
 mod tiny_files;

@@ -1,5 +1,8 @@
 //! A place holds one backup, which can be looked at without a cluster.
 
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::ExitStatusExt;
+
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::*;
@@ -65,6 +68,69 @@ async fn the_place_of_a_killed_backup_is_taken_over() {
     let other = folder.with_file_name("other");
     fs::create_dir_all(other.join("photos")).expect("a folder can be made");
     assert!(cluster.refused(&["backup", "--to", text(&other)]).contains("is not empty"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_that_is_killed_within_its_claim_or_manifest_leaves_neither() {
+    let cluster = Cluster::start(ApiVersion::V1).await;
+    cluster.put_raw(kilobytes("k", 10)).await;
+    let whole = cluster.backup();
+    let size = |name: &str| fs::metadata(whole.join(name)).expect("it is there").len();
+    // The system ends the command at the first byte beyond the limit. The store writes the rows.
+    for limit in [0, size("manifest.jsonl") - 50] {
+        assert!(limit == 0 || limit > size(&names(&whole)[0]), "the state's file is smaller");
+        let folder = cluster.folder.path().join(limit.to_string());
+        let backup = ["backup", "--to", text(&folder)];
+        let mut command = Command::new("prlimit");
+        command.args([&format!("--fsize={limit}"), "--core=0", PONTOON, "ctl", "--addr"]);
+        let killed = command.arg(cluster.node.address()).args(backup).output().expect("it runs");
+        assert_eq!(killed.status.signal(), Some(Signal::XFSZ.as_raw()), "{killed:?}");
+        let error = refusal(&[], without_cluster(&["verify", text(&folder)]));
+        assert!(error.contains("is no whole backup"), "{error}");
+        cluster.must(&backup);
+        assert_eq!(names(&folder).len(), 3, "{:?}", names(&folder));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_users_cannot_read_a_backup_or_an_export() {
+    let cluster = Cluster::start(ApiVersion::V1).await;
+    cluster.put_raw(kilobytes("k", 10)).await;
+    let mode = |path: &Path| fs::metadata(path).expect("it is there").permissions().mode() & 0o777;
+    let folder = cluster.backup();
+    assert_eq!(mode(&folder), 0o700);
+    let modes: Vec<_> = names(&folder).iter().map(|name| mode(&folder.join(name))).collect();
+    assert_eq!(modes, [0o600; 3], "the state, the manifest, and the store's file");
+    let file = cluster.folder.path().join("rows.csv");
+    let output = pontoon(&["export", "--addr", cluster.node.address(), text(&file)]);
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(mode(&file), 0o600);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_that_is_given_is_required() {
+    let (old, new) = (Cluster::start(ApiVersion::V1).await, Cluster::start(ApiVersion::V1).await);
+    old.put_raw(kilobytes("k", 1)).await;
+    let path = |name: &str| text(&old.folder.path().join(name)).to_owned();
+    let [key, plain, sealed] = ["key", "all/plain", "all/sealed"].map(path);
+    fs::write(&key, "1a".repeat(32)).expect("it can be written");
+    old.must(&["backup", "--to", &plain]);
+    for (cluster, command) in [
+        (&old, &["backup", "--to", &sealed, "--since", &plain][..]),
+        (&old, &["backup", "verify", &plain]),
+        (&old, &["backup", "verify", &sealed]),
+        (&new, &["restore", "--from", &plain, "--placement-only"]),
+        (&new, &["restore", "--from", &sealed]),
+    ] {
+        let error = cluster.refused(&[command, &["--key-file", &key]].concat());
+        assert!(error.contains("plain: the backup is not encrypted"), "{command:?}: {error}");
+        assert_eq!(new.raw_rows("", "").await, []);
+        cluster.must(&[command, &["--key-file", &key, "--allow-plain"]].concat());
+    }
+    assert_eq!(new.raw_rows("", "").await, old.raw_rows("", "").await);
+    let list = ["list", &path("all"), "--key-file", &key, "--allow-plain"];
+    assert_eq!(looked_at(&list[..4]).matches("finished").count(), 0);
+    assert_eq!(looked_at(&list).matches("finished").count(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]

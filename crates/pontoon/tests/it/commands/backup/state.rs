@@ -178,7 +178,9 @@ async fn rules_settings_and_resource_groups_come_back() {
 
     let new = Cluster::start(ApiVersion::V1).await;
     let notices = new.notices(&["restore", "--from", text(&folder)]);
-    assert!(notices.lines().all(|line| line.contains("keeps old versions longer")), "{notices}");
+    let (first, others) = notices.split_once('\n').expect("lines");
+    assert_eq!(first, "pontoon: max-replicas is now 5, as in the backup");
+    assert!(others.lines().all(|line| line.contains("keeps old versions longer")), "{notices}");
     for path in
         ["/pd/api/v1/config/rules", "/pd/api/v1/config/schedule", "/pd/api/v1/config/replicate"]
     {
