@@ -35,6 +35,7 @@ pub mod rule;
 pub mod text;
 mod time;
 mod timestamp;
+mod waits;
 
 pub use border::{border_between, border_from, is_border};
 pub use entry::{Entry, EntryKind};
@@ -47,3 +48,4 @@ pub use raw_rows::{CHANGES_PLUGIN, DELETED_S, ROWS_PLUGIN, RawRow};
 pub use region::{Cut, Epoch, INIT_EPOCH, Peer, PeerChange, PeerRole, Region};
 pub use time::{Instant, parse_duration};
 pub use timestamp::TimeStamp;
+pub use waits::{guard_waits, may_wait};

@@ -80,7 +80,7 @@ impl Acceptor {
             let _ = tokio::time::timeout(FAREWELL_TIMEOUT, refuse(stream)).await;
             return None;
         }
-        let loaded = certificates.current();
+        let loaded = certificates.current().await;
         let server = if self.is_lenient { &loaded.lenient_server } else { &loaded.server };
         let server = server.clone().expect("a node has a certificate");
         let accepted = TlsAcceptor::from(server).accept(stream).into_fallible();

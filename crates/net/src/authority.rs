@@ -85,6 +85,7 @@ fn not_made(folder: &Path, error: rcgen::Error) -> CertificateError {
 
 /// Writes a whole file at once, as those who read it while it is replaced need it.
 fn write(path: &Path, text: &str, mode: u32) -> Result<(), CertificateError> {
+    base::may_wait();
     let write = || {
         let new = path.with_added_extension("new");
         let mut file =

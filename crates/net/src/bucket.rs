@@ -6,6 +6,7 @@ pub(crate) mod errors;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,7 +20,7 @@ use proto::backup::S3;
 use proto::backup::storage_backend::Backend;
 
 pub use self::backends::Keys;
-use self::errors::{explain, is_broken_off, status_of};
+use self::errors::{explain, is_broken_off, lack_of_role, status_of};
 
 /// Larger objects are sent in parts, so that a slow line gets through within the timeout. An
 /// object with headers of its own is always one request.
@@ -56,6 +57,8 @@ pub struct Bucket {
     /// Has the headers for new objects, such as an ACL. `object_store` would send them with every
     /// request of a client, and S3 refuses them in a listing and with a part.
     creator: Option<Arc<dyn ObjectStore>>,
+    /// The bucket has answered a call, so there are credentials.
+    has_answered: AtomicBool,
     prefix: Path,
     /// The storage class of new objects.
     attributes: Attributes,
@@ -96,7 +99,21 @@ impl Bucket {
     }
 
     fn failed(&self, error: &object_store::Error) -> StorageError {
-        explain(error, &self.server)
+        match lack_of_role(error) {
+            // Most machines have no metadata service, and waiting brings none.
+            Some(why) if !self.has_answered.load(Ordering::Relaxed) => StorageError::Refused(why),
+            Some(why) => StorageError::Passing(why),
+            None => explain(error, &self.server),
+        }
+    }
+
+    fn noting<'a, T>(
+        &'a self,
+        call: impl Future<Output = Result<T, StorageError>> + Send + 'a,
+    ) -> Answer<'a, T> {
+        Box::pin(
+            async move { call.await.inspect(|_| self.has_answered.store(true, Ordering::Relaxed)) },
+        )
     }
 
     async fn get_range(&self, name: &str, range: Range<u64>) -> Result<Part, StorageError> {
@@ -219,19 +236,19 @@ impl Bucket {
 
 impl Storage for Bucket {
     fn get<'a>(&'a self, name: &'a str, range: Range<u64>) -> Answer<'a, Part> {
-        Box::pin(self.get_range(name, range))
+        self.noting(self.get_range(name, range))
     }
 
     fn put<'a>(&'a self, name: &'a str, chunks: Vec<Bytes>) -> Answer<'a, ()> {
-        Box::pin(self.put_chunks(name, chunks))
+        self.noting(self.put_chunks(name, chunks))
     }
 
     fn put_new<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()> {
-        Box::pin(self.put_first(name, bytes))
+        self.noting(self.put_first(name, bytes))
     }
 
     fn list(&self) -> Answer<'_, Vec<Entry>> {
-        Box::pin(self.entries())
+        self.noting(self.entries())
     }
 
     fn delete<'a>(&'a self, name: &'a str) -> Answer<'a, ()> {

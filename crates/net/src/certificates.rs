@@ -8,7 +8,7 @@ mod words;
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
@@ -30,6 +30,9 @@ use crate::{address, kinds};
 /// Files that could not be used are read again after this time: a certificate becomes valid by
 /// waiting, and a folder above a file may become readable.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A new connection waits so long for the look at the files.
+const LOOK_WAIT: Duration = Duration::from_secs(1);
 
 /// The protocols that are spoken within TLS, as ALPN names them. Go's gRPC gives up a connection
 /// for which none was agreed on.
@@ -84,6 +87,8 @@ struct Shared {
     files: CertificateFiles,
     purpose: Use,
     state: Mutex<State>,
+    /// Held by the one thread that looks at the files.
+    turn: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Debug)]
@@ -92,6 +97,8 @@ struct State {
     stamps: Vec<Option<Stamp>>,
     /// The time of the last reading, if it failed.
     failed: Option<Instant>,
+    /// When the look began that is under way.
+    looks_since: Option<Instant>,
     loaded: Arc<Loaded>,
 }
 
@@ -132,46 +139,79 @@ impl Certificates {
     pub fn open(files: CertificateFiles, purpose: Use) -> Result<Self, CertificateError> {
         let stamps = stamps(&files);
         let loaded = Arc::new(Loaded::read(&files, &purpose)?);
-        let state = Mutex::new(State { stamps, failed: None, loaded });
-        Ok(Self(Arc::new(Shared { files, purpose, state })))
+        let state = Mutex::new(State { stamps, failed: None, looks_since: None, loaded });
+        Ok(Self(Arc::new(Shared { files, purpose, state, turn: Arc::default() })))
     }
 
-    /// The certificates for a new connection. Reloads the files if a file has changed, or if they
-    /// could not be used before.
-    pub(crate) fn current(&self) -> Arc<Loaded> {
-        let Shared { files, purpose, state } = &*self.0;
+    /// The certificates for a new connection, after a look at the files. While their file system
+    /// gives no answer, the old certificates serve.
+    pub(crate) async fn current(&self) -> Arc<Loaded> {
+        let is_stuck = self.state().looks_since.is_some_and(|at| at.elapsed() >= LOOK_WAIT);
+        let look = async {
+            let (turn, this) = (self.0.turn.clone().lock_owned().await, self.clone());
+            tokio::task::spawn_blocking(move || (this.look(), turn).0).await
+        };
+        if !is_stuck && tokio::time::timeout(LOOK_WAIT, look).await.is_err() {
+            tracing::warn!("the files of the certificates give no answer, the old ones stay");
+        }
+        self.loaded()
+    }
+
+    /// Reloads the files if a file has changed, or if they could not be used before.
+    fn look(&self) {
+        let Shared { files, purpose, .. } = &*self.0;
+        self.state().looks_since = Some(Instant::now());
         let stamps = stamps(files);
-        let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
-        let has_changed = stamps != state.stamps;
-        if has_changed || state.failed.is_some_and(|at| at.elapsed() >= RETRY_INTERVAL) {
-            state.stamps = stamps;
-            match Loaded::read(files, purpose) {
-                Ok(loaded) => {
-                    tracing::info!("new certificates, for all new connections");
-                    (state.loaded, state.failed) = (Arc::new(loaded), None);
-                }
-                Err(error) => {
-                    state.failed = Some(Instant::now());
-                    if has_changed {
-                        tracing::warn!(%error, "new certificates are no use, the old ones stay");
-                    }
+        let has_changed = stamps != self.state().stamps;
+        let is_due = self.state().failed.is_some_and(|at| at.elapsed() >= RETRY_INTERVAL);
+        let read = (has_changed || is_due).then(|| Loaded::read(files, purpose));
+        let mut state = self.state();
+        (state.stamps, state.looks_since) = (stamps, None);
+        match read {
+            Some(Ok(loaded)) => {
+                tracing::info!("new certificates, for all new connections");
+                (state.loaded, state.failed) = (Arc::new(loaded), None);
+            }
+            Some(Err(error)) => {
+                state.failed = Some(Instant::now());
+                if has_changed {
+                    tracing::warn!(%error, "new certificates are no use, the old ones stay");
                 }
             }
+            None => {}
         }
-        state.loaded.clone()
     }
 
-    /// The state of the certificates that a new connection would use.
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn loaded(&self) -> Arc<Loaded> {
+        self.state().loaded.clone()
+    }
+
+    /// Takes up files that have changed, as each new connection does.
+    pub async fn refresh(&self) {
+        self.current().await;
+    }
+
+    /// The state of the certificates that a new connection would use. May wait for the files.
     pub fn standing(&self) -> Standing {
-        let Loaded { expires, authority_expires, .. } = *self.current();
-        let state = self.0.state.lock().unwrap_or_else(PoisonError::into_inner);
+        self.look();
+        self.last_standing()
+    }
+
+    /// The same as of the last look at the files.
+    pub fn last_standing(&self) -> Standing {
+        let state = self.state();
+        let Loaded { expires, authority_expires, .. } = *state.loaded;
         Standing { expires, authority_expires, files_fail: state.failed.is_some() }
     }
 
     /// Whether clients that connect to this address, `host:port`, find its host in the own
     /// certificate.
     pub fn name(&self, address: &str) -> bool {
-        let loaded = self.current();
+        let loaded = self.loaded();
         let certificate = loaded.own.as_ref().map(ParsedCertificate::try_from);
         match (certificate, ServerName::try_from(address::host(address))) {
             (Some(Ok(certificate)), Ok(name)) => verify_server_name(&certificate, &name).is_ok(),
@@ -182,11 +222,12 @@ impl Certificates {
     /// The names of our own certificate, if a node with the same settings would refuse it.
     pub fn refused_by_own_names(&self) -> Option<String> {
         let Use::Node(allowed) = &self.0.purpose else { return None };
-        allowed.refusal(self.current().own.as_ref()?)
+        allowed.refusal(self.loaded().own.as_ref()?)
     }
 }
 
 fn stamps(files: &CertificateFiles) -> Vec<Option<Stamp>> {
+    base::may_wait();
     let own = files.own.iter().flat_map(|(certificate, key)| [certificate, key]);
     let stamp = |path: &PathBuf| {
         let file = fs::metadata(path).ok()?;

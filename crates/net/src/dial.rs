@@ -92,8 +92,9 @@ impl Dialer {
             Some(certificates) => {
                 // Called again for each new connection of the channel.
                 let connector = tower::service_fn(move |url: Uri| {
-                    let client = certificates.current().client.clone();
+                    let certificates = certificates.clone();
                     async move {
+                        let client = certificates.current().await.client.clone();
                         let address = url.authority().map_or("", |authority| authority.as_str());
                         connect(address, client).await.map(TokioIo::new)
                     }
@@ -109,7 +110,7 @@ impl Dialer {
         let connected = match &self.certificates {
             None => open(address).await.map(Stream::Plain),
             Some(certificates) => {
-                connect(address, certificates.current().http_client.clone()).await
+                connect(address, certificates.current().await.http_client.clone()).await
             }
         };
         connected.map_err(|error| DialError::Connect(error.to_string()))

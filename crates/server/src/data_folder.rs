@@ -77,6 +77,7 @@ pub enum FolderError {
 
 /// Whether nobody has put anything into the folder.
 fn is_empty(path: &Path) -> io::Result<bool> {
+    base::may_wait();
     for item in fs::read_dir(path)? {
         if item?.file_name() != RESCUED {
             return Ok(false);
@@ -111,6 +112,7 @@ fn sync_names(folder: &Path, sync: impl Fn(&Path) -> io::Result<()>) -> io::Resu
 /// Makes a new folder private, and with the folder its files. The owner may have opened a folder
 /// with data on purpose, and a mounted volume may belong to another user: both get a warning.
 fn make_private(path: &Path, is_new: bool) -> io::Result<()> {
+    base::may_wait();
     let mode = fs::metadata(path)?.permissions().mode();
     let close = || fs::set_permissions(path, Permissions::from_mode(mode & !0o077));
     if mode & 0o007 != 0 && !(is_new && close().is_ok()) {
@@ -163,6 +165,7 @@ impl DataFolder {
 
     /// Returns the locked marker, and whether it says that the folder is encrypted.
     fn lock(path: &Path) -> Result<(File, bool), FolderError> {
+        base::may_wait();
         let at = |path: &Path| {
             let path = path.to_owned();
             move |cause| FolderError::Io { path, cause }

@@ -10,7 +10,7 @@ mod reclaimer;
 mod reserve;
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
@@ -38,6 +38,8 @@ pub(crate) struct DiskWatch {
     /// None for a node in memory, which reports no end of space.
     folder: Option<PathBuf>,
     reserve: Reserve,
+    /// The outcome of the last look, for threads that must not wait.
+    space: Arc<Mutex<(u64, u64)>>,
 }
 
 /// The threads that watch a disk. Dropping the value stops them, and waits for them.
@@ -61,7 +63,8 @@ impl DiskWatch {
     /// The watch of a node's data folder.
     pub(crate) fn of(config: &Config, folder: &DataFolder) -> Self {
         if folder.is_in_memory() {
-            return Self { folder: None, reserve: Reserve::default() };
+            let space = Arc::new(Mutex::new((MEMORY_BYTES, MEMORY_BYTES)));
+            return Self { folder: None, reserve: Reserve::default(), space };
         }
         let reserve = u64::from(config.storage.reserve_mib) << 20;
         let write_buffer = u64::from(config.storage.write_buffer_mib) << 20;
@@ -77,27 +80,37 @@ impl DiskWatch {
     }
 
     /// Keeps about `reserve_bytes` free; see [`Reserve::of`].
-    pub(crate) fn new(folder: PathBuf, reserve_bytes: u64, write_buffer_bytes: u64) -> Self {
-        let mut watch = Self { folder: Some(folder), reserve: Reserve::default() };
-        watch.reserve = Reserve::of(watch.space().0, reserve_bytes, write_buffer_bytes);
+    fn new(folder: PathBuf, reserve_bytes: u64, write_buffer_bytes: u64) -> Self {
+        let mut watch =
+            Self { folder: Some(folder), reserve: Reserve::default(), space: Arc::default() };
+        watch.reserve = Reserve::of(watch.look().0, reserve_bytes, write_buffer_bytes);
         watch
     }
 
-    /// Bytes of the file system, and bytes that are free to us. Zeros if the system does not tell.
+    /// Bytes of the file system, and bytes that are free to us, as the "room" thread saw them last.
+    /// Zeros if the system does not tell.
     pub(crate) fn space(&self) -> (u64, u64) {
-        let Some(folder) = &self.folder else { return (MEMORY_BYTES, MEMORY_BYTES) };
-        match rustix::fs::statvfs(folder) {
+        *self.space.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Measures the [`space`](Self::space).
+    fn look(&self) -> (u64, u64) {
+        let Some(folder) = &self.folder else { return self.space() };
+        base::may_wait();
+        let space = match rustix::fs::statvfs(folder) {
             Ok(stat) => (stat.f_blocks * stat.f_frsize, stat.f_bavail * stat.f_frsize),
             Err(error) => {
                 tracing::warn!(folder = %folder.display(), %error, "free space unknown");
                 (0, 0)
             }
-        }
+        };
+        *self.space.lock().unwrap_or_else(PoisonError::into_inner) = space;
+        space
     }
 
     /// Bytes that are free to us; no end of them if the system does not tell.
     fn available(&self) -> u64 {
-        match self.space() {
+        match self.look() {
             (0, _) => MEMORY_BYTES,
             (_, available) => available,
         }

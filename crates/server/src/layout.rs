@@ -13,5 +13,6 @@ pub(crate) const ROOT_PASSWORD: &str = "ROOT-PASSWORD";
 
 /// Whether a node has been started on this data folder.
 pub(crate) fn holds_data(folder: &Path) -> bool {
+    base::may_wait();
     folder.join(ENGINE).exists()
 }

@@ -48,6 +48,7 @@ use self::memory::{Counted, Memory, UNREAD_MAX};
 use self::message::Call;
 use self::stream_tasks::StreamExecutor;
 use crate::config::{ByteSize, Config, Cores, MemoryLimit};
+use crate::disk_watch::DiskWatch;
 use crate::gate::{Gate, Pass, Visit};
 use crate::metrics::calls::Method;
 use crate::open_files::OpenFiles;
@@ -116,12 +117,12 @@ impl Services {
         link: &PlacementLink,
         forwarder: Forwarder,
         etcd: &Etcd,
-        (config, cores, settings): (&Config, Cores, &LiveSettings),
+        (config, cores, settings, disk): (&Config, Cores, &LiveSettings, &DiskWatch),
         closed: watch::Receiver<bool>,
     ) -> Self {
         let store = link.host().store().clone();
         let members = forwarder.members().clone();
-        let process = pages::process(&members, config, cores, settings);
+        let process = pages::process(&members, config, cores, settings, disk.clone());
         let (http, recorder) = web::router(link.host(), Arc::new(forwarder.clone()), process);
         let gate = Gate::new(link.host().access().clone(), &config.data_dir);
         let acceptor = Acceptor::new(members.dialer().certificates().cloned());

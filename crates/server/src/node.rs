@@ -167,7 +167,7 @@ impl Node {
         let etcd = Etcd::new(desk, Arc::new(forwarder.clone()), closed.clone());
         let calls = Calls::new(&store, &link, &txn, members.remote(), &etcd, &closed);
         let backups = calls.keep_backups(&link, &etcd, &closed);
-        let setup = (&config, cores, &settings);
+        let setup = (&config, cores, &settings, &disk);
         let services = Services::new(&calls, &link, forwarder, &etcd, setup, closed);
         let mut node = Self {
             address: reach.listen,

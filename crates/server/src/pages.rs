@@ -18,8 +18,8 @@ pub(crate) fn process(
     config: &Config,
     cores: Cores,
     settings: &LiveSettings,
+    disk: DiskWatch,
 ) -> Process {
-    let disk = DiskWatch::new(config.data_dir.clone(), 0, 0);
     let (for_stores, remote) = (members.clone(), members.remote().clone());
     let encryption = settings.encryption().clone();
     Process {

@@ -9,6 +9,8 @@ pub const EXCEPTIONS: &[(&str, &str)] = &[
     ("dependency-count", "crates/storage/Cargo.toml"),
     // The parts of the simulated world all extend one type.
     ("folder-size", "crates/sim/src/cluster"),
+    // The limits of control groups lie in the kernel's memory.
+    ("undeclared-wait", "crates/server/src/memory/machine.rs"),
 ];
 
 /// The findings without an exception. An exception that is no longer needed is itself a finding.

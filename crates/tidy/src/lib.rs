@@ -26,6 +26,7 @@ pub mod prose;
 pub mod source;
 pub mod text_rules;
 pub mod tree;
+pub mod wait_rules;
 
 use std::fmt;
 

@@ -20,6 +20,9 @@ pub(super) fn routes() -> Router<Arc<ShownNode>> {
 }
 
 async fn metrics(State(node): Node) -> impl IntoResponse {
+    if let Some(certificates) = node.process.dialer.certificates() {
+        certificates.refresh().await;
+    }
     let store = &node.store;
     let engine = node.store.engine().properties();
     let mut text = store.metrics().text(&engine, store.runtime().now());

@@ -4,6 +4,7 @@
 //! for the provider's own servers: another server could not use what the service hands out.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use object_store::aws::{
@@ -27,12 +28,11 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The limit of a request. The default of 30 s would fail 24 MiB on a line below 7 Mbit/s.
 const TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Variables by which ECS and EKS hand a role to a program.
-const ROLE_VARIABLES: [&str; 3] = [
-    "AWS_WEB_IDENTITY_TOKEN_FILE",
-    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
-    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
-];
+/// Variables by which EKS and ECS hand a role to a program.
+const WEB_IDENTITY: &str = "AWS_WEB_IDENTITY_TOKEN_FILE";
+const TASK_PATH: &str = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI";
+const POD_URL: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
+const POD_TOKEN: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE";
 
 /// The canned ACLs that S3 documents for objects.
 const CANNED_ACLS: [&str; 7] = [
@@ -121,6 +121,7 @@ pub(super) fn open(backend: &Backend, mut headers: Headers) -> Result<Bucket, St
     Ok(Bucket {
         store,
         creator,
+        has_answered: AtomicBool::new(false),
         prefix: Path::parse(prefix.trim_matches('/')).map_err(bad)?,
         attributes: Attributes::from_iter(class),
         server: given(endpoint).map_or(&url[..], host_and_port).to_owned(),
@@ -156,6 +157,8 @@ fn url_of(endpoint: &str) -> Result<Option<String>, String> {
 
 /// `has_keys`: no other server is asked for credentials.
 fn options(url: Option<&str>, has_keys: bool) -> ClientOptions {
+    // A client reads the machine's certificate authorities.
+    base::may_wait();
     let is_plain = url.is_some_and(|url| url.starts_with("http://"));
     let options = ClientOptions::new()
         .with_allow_http(is_plain)
@@ -199,14 +202,19 @@ fn s3_keys(s3: &S3) -> Result<Option<Keys>, String> {
         s3.endpoint.is_empty() || host_and_port(&s3.endpoint).ends_with(".amazonaws.com");
     let is_off =
         variable("AWS_EC2_METADATA_DISABLED").is_some_and(|off| off.eq_ignore_ascii_case("true"));
-    let has_role =
-        ROLE_VARIABLES.iter().any(|name| variable(name).is_some()) || is_amazon && !is_off;
+    // Without one of these, `object_store` goes on to the metadata service.
+    let ways: [&[&str]; 3] = [&[WEB_IDENTITY, "AWS_ROLE_ARN"], &[TASK_PATH], &[POD_URL, POD_TOKEN]];
+    let unset = |way: &[&'static str]| way.iter().copied().find(|name| variable(name).is_none());
+    let is_handed = ways.iter().any(|way| unset(way).is_none());
+    let begun = ways.iter().find(|way| variable(way[0]).is_some()).and_then(|way| unset(way));
+    let has_role = is_handed || is_amazon && !is_off && begun.is_none();
     let has_half = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"]
         .into_iter()
         .any(|name| variable(name).is_some());
     if has_role && !has_half {
         return Ok(None);
     }
+    let missing = begun.filter(|_| !has_half).unwrap_or(missing);
     // BR looks for the first words.
     Err(format!("credential info not found: {missing} is not set"))
 }
@@ -263,7 +271,7 @@ fn s3(s3: &S3, headers: Headers) -> Result<AmazonS3, String> {
     if !s3.profile.is_empty() {
         return Err(bad("stores read no profiles of S3"));
     }
-    if !s3.role_arn.is_empty() && variable(ROLE_VARIABLES[0]).is_none() {
+    if !s3.role_arn.is_empty() && variable(WEB_IDENTITY).is_none() {
         return Err(bad("a role of S3 is assumed only with AWS_WEB_IDENTITY_TOKEN_FILE"));
     }
     if !s3.external_id.is_empty() {
@@ -286,7 +294,11 @@ fn s3(s3: &S3, headers: Headers) -> Result<AmazonS3, String> {
                 AmazonS3Builder::new().with_access_key_id(id).with_secret_access_key(secret);
             token.into_iter().fold(builder, AmazonS3Builder::with_token)
         }
-        None => AmazonS3Builder::from_env(),
+        None => {
+            let builder = AmazonS3Builder::from_env();
+            let service = variable("AWS_EC2_METADATA_SERVICE_ENDPOINT");
+            service.into_iter().fold(builder, AmazonS3Builder::with_metadata_endpoint)
+        }
     };
     if let Some(kind) = s3_encryption(s3)? {
         builder = builder.with_config("aws_server_side_encryption".parse().map_err(bad)?, kind);
@@ -301,7 +313,10 @@ fn s3(s3: &S3, headers: Headers) -> Result<AmazonS3, String> {
     if s3.object_lock_enabled || has_amazons_ways(s3) {
         builder = builder.with_checksum_algorithm(Checksum::SHA256);
     }
-    let builder = url.into_iter().fold(builder, AmazonS3Builder::with_endpoint);
+    if let Some(url) = url {
+        // `AWS_ENDPOINT_URL_S3` would count before `with_endpoint`.
+        builder = builder.with_config(AmazonS3ConfigKey::S3Endpoint, url);
+    }
     let builder = builder
         .with_bucket_name(&s3.bucket)
         .with_region(region)
@@ -375,7 +390,10 @@ fn azure(azure: &AzureBlobStorage) -> Result<Arc<dyn ObjectStore>, String> {
         return Err("credential info not found: AZURE_STORAGE_ACCOUNT_KEY is not set".to_owned());
     }
     let builder = builder.with_client_options(options(url.as_deref(), has_keys));
-    let builder = url.into_iter().fold(builder, MicrosoftAzureBuilder::with_endpoint);
+    // `AZURE_STORAGE_USE_EMULATOR` would count before the endpoint.
+    let at =
+        |builder: MicrosoftAzureBuilder, url| builder.with_use_emulator(false).with_endpoint(url);
+    let builder = url.into_iter().fold(builder, at);
     Ok(Arc::new(builder.with_retry(no_retries()).build().map_err(bad)?))
 }
 

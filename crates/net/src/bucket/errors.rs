@@ -21,6 +21,14 @@ const NO_BUCKET: [&str; 2] = ["NoSuchBucket", "ContainerNotFound"];
 /// Codes of a 5xx that waiting does not mend.
 const FULL: [&str; 2] = ["XMinioStorageFull", "QuotaExceeded"];
 
+/// Paths of the metadata services of AWS, Google and Azure, and the variable that spares the call.
+const METADATA: [(&str, &str); 4] = [
+    ("/latest/api/token", "AWS_ACCESS_KEY_ID"),
+    ("/latest/meta-data/iam/", "AWS_ACCESS_KEY_ID"),
+    ("/computeMetadata/v1/", "GOOGLE_APPLICATION_CREDENTIALS"),
+    ("/metadata/identity/oauth2/", "AZURE_STORAGE_ACCOUNT_KEY"),
+];
+
 fn causes(error: &object_store::Error) -> impl Iterator<Item = &(dyn Error + 'static)> {
     std::iter::successors(Some(error as &dyn Error), |cause| (*cause).source())
 }
@@ -48,6 +56,19 @@ fn http_error(error: &object_store::Error) -> Option<&HttpError> {
 pub(super) fn is_broken_off(error: &object_store::Error) -> bool {
     let is_later = |kind| !matches!(kind, HttpErrorKind::Connect | HttpErrorKind::Timeout);
     http_error(error).is_some_and(|error| is_later(error.kind()))
+}
+
+/// The words for a call that got no credentials from the machine, unless the service was busy.
+pub(super) fn lack_of_role(error: &object_store::Error) -> Option<String> {
+    let text = error.to_string();
+    let (_, variable) = METADATA.iter().find(|(path, _)| text.contains(path))?;
+    // BR looks for the first words.
+    (!matches!(status_of(error), Some(429 | 500..))).then(|| {
+        format!(
+            "credential info not found: {variable} is not set, and the machine's metadata service \
+             hands out no role; profiles are not read"
+        )
+    })
 }
 
 pub(super) fn explain(error: &object_store::Error, server: &str) -> StorageError {

@@ -64,6 +64,7 @@ pub(super) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Certifi
 }
 
 fn read(path: &Path) -> Result<Contents, CertificateError> {
+    base::may_wait();
     if secret::is_pem(&path.to_string_lossy()) {
         let why = "the contents of a file are given where its name is needed";
         return Err(unusable(Path::new("a certificate or key"), why));

@@ -1,5 +1,8 @@
 //! The log of a node's process: on standard error, and the latest lines in memory for searches.
 
+use std::io;
+use std::sync::Arc;
+
 use server::{SetLogLevel, Setup, let_log_level_change};
 use tracing::{Event, Subscriber};
 use tracing_subscriber::fmt::FormatFields;
@@ -10,14 +13,15 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
 
 use super::log_filter;
+use super::log_output::Output;
 
 /// Sets the log up, once in a process.
-pub(super) fn init(setup: &Setup) {
+pub(super) fn init(setup: &Setup) -> io::Result<Arc<Output>> {
+    let output = Output::to(io::stderr())?;
     let filter = EnvFilter::new(log_filter::renamed(setup.log_level().unwrap_or("info")));
-    // A line that cannot be written is lost. To say so on standard error, too, would be a panic.
     let log = tracing_subscriber::fmt()
         .log_internal_errors(false)
-        .with_writer(std::io::stderr)
+        .with_writer(output.clone())
         .with_env_filter(filter);
     if setup.logs_json() {
         let log = log.json().with_filter_reloading();
@@ -29,6 +33,7 @@ pub(super) fn init(setup: &Setup) {
         log.finish().with(ForSearches).init();
     }
     server::log_begins(setup);
+    Ok(output)
 }
 
 /// Returns the callback that changes the log filter while the node runs.

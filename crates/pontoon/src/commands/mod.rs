@@ -5,6 +5,7 @@ pub mod config;
 pub mod dev;
 mod log;
 mod log_filter;
+mod log_output;
 pub mod start;
 mod systemd;
 mod version;

@@ -121,6 +121,9 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// a time, and half for snapshots, garbage collection and the like. Tokio would start up to 512.
 const BLOCKING_THREADS: usize = 64;
 
+/// The name of the threads that carry connections.
+const EDGE: &str = "edge";
+
 /// The flags that have a variable, without their dashes.
 pub fn flag_names() -> Vec<String> {
     let command = StartArgs::augment_args(clap::Command::new("start"));
@@ -131,8 +134,10 @@ pub fn flag_names() -> Vec<String> {
 /// Runs the node until SIGTERM or SIGINT, or until it fails. SIGHUP reads the file again.
 pub fn run(args: &StartArgs) -> Result<(), CommandError> {
     let setup = args.setup()?;
-    log::init(&setup);
+    let no_threads = |error| CommandError::new(format!("threads: {error}"));
+    let log = log::init(&setup).map_err(no_threads)?;
     abort_on_panic();
+    base::guard_waits(refuse_wait_at_edge);
     if args.time_locks {
         server::time_locks();
     }
@@ -141,16 +146,24 @@ pub fn run(args: &StartArgs) -> Result<(), CommandError> {
     server::spare_idle_memory(setup.cores());
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
-        .thread_name("edge")
+        .thread_name(EDGE)
         .worker_threads(setup.cores().count())
         .max_blocking_threads(BLOCKING_THREADS)
         .build()
-        .map_err(|error| CommandError::new(format!("threads: {error}")))?;
+        .map_err(no_threads)?;
     let result = runtime.block_on(serve(args, setup));
     // Unfinished calls keep the engine open. A process that exits while the engine is being closed
     // is aborted.
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
+    log.finish();
     result
+}
+
+/// Tokio's threads for tasks and for blocking work have one name, and only the latter may block.
+fn refuse_wait_at_edge() {
+    if std::thread::current().name() == Some(EDGE) {
+        drop(tokio::sync::Mutex::new(()).blocking_lock());
+    }
 }
 
 async fn serve(args: &StartArgs, setup: Setup) -> Result<(), CommandError> {
@@ -245,14 +258,22 @@ impl StartArgs {
         std::future::pending().await
     }
 
-    async fn reload(&self, node: &Node, started: &Setup) -> Result<(), CommandError> {
+    /// The settings as a start would find them now.
+    fn setup_anew(&self) -> Result<Setup, CommandError> {
         let no_file = || CommandError::new("the node was started without --config");
         let file = self.config.as_deref().ok_or_else(no_file)?;
         // A pipe would block, or look like an empty file.
         if file.exists() && !file.is_file() {
             return Err(CommandError::new(format!("{} is no regular file", file.display())));
         }
-        let setup = self.setup()?;
+        self.setup()
+    }
+
+    async fn reload(&self, node: &Node, started: &Setup) -> Result<(), CommandError> {
+        // This thread waits for SIGTERM, which a file on a dead mount must not hold up.
+        let args = self.clone();
+        let setup = tokio::task::spawn_blocking(move || args.setup_anew()).await;
+        let setup = setup.map_err(CommandError::new)??;
         self.tell_ignored(&setup);
         node.reload(started, &setup).await.map_err(CommandError::new)
     }

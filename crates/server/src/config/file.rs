@@ -39,6 +39,7 @@ impl Setup {
     }
 
     fn from_file_with_text(path: &Path) -> Result<(Self, String), ConfigError> {
+        base::may_wait();
         let bytes = std::fs::read(path)
             .map_err(|cause| ConfigError::Read { path: path.to_owned(), cause })?;
         let text = text::decode(&bytes).map_err(|error| error.to_string());

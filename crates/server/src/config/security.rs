@@ -113,6 +113,7 @@ impl SecurityConfig {
 
     /// The user and the password with which the node joins, if a file is named.
     pub(crate) fn join_login(&self) -> Result<Option<(String, String)>, CertificateError> {
+        base::may_wait();
         let path = self.join_login_path.clone();
         if path.as_os_str().is_empty() {
             return Ok(None);

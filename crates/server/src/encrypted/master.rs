@@ -12,10 +12,10 @@ const FILE_BYTES_MAX: u64 = 1 << 10;
 /// The key under which to write a key file.
 pub(super) async fn obtain(config: &MasterKeyConfig) -> Result<MasterKey, String> {
     if config.source != Source::Kms {
-        return from_file(config);
+        return off_the_edge(config, from_file).await?;
     }
     let wrapped = async {
-        let kms = Kms::open(config.kms())?;
+        let kms = kms(config).await?;
         let (secret, wrapped) = kms.generate().await?;
         // Every later start needs this call, and the right to it.
         match kms.decrypt(&wrapped).await? == secret {
@@ -35,8 +35,8 @@ pub(super) async fn open(
     let master = match config.source {
         Source::Plaintext => return Ok(None),
         Source::Kms if wrapped.is_empty() => return Ok(None),
-        Source::File => from_file(config)?,
-        Source::Kms => match async { Kms::open(config.kms())?.decrypt(&wrapped).await }.await {
+        Source::File => off_the_edge(config, from_file).await??,
+        Source::Kms => match async { kms(config).await?.decrypt(&wrapped).await }.await {
             Ok(secret) => MasterKey { secret, wrapped },
             Err(KmsError::WrongKey) => return Ok(None),
             Err(error) => return Err(of_kms(config, &error)),
@@ -47,6 +47,21 @@ pub(super) async fn open(
         Err(KeyFileError::WrongKey) => Ok(None),
         Err(error @ KeyFileError::Damaged) => Err(error.to_string()),
     }
+}
+
+/// A client of a KMS reads the machine's certificate authorities.
+async fn kms(config: &MasterKeyConfig) -> Result<Kms, KmsError> {
+    off_the_edge(config, |config| Kms::open(config.kms())).await.map_err(KmsError::Refused)?
+}
+
+/// Runs `work` on a thread that may wait for the disk.
+async fn off_the_edge<T: Send + 'static>(
+    config: &MasterKeyConfig,
+    work: fn(&MasterKeyConfig) -> T,
+) -> Result<T, String> {
+    let config = config.clone();
+    let done = tokio::task::spawn_blocking(move || work(&config)).await;
+    done.map_err(|_| "the node stops".to_owned())
 }
 
 fn of_kms(config: &MasterKeyConfig, error: &KmsError) -> String {

@@ -99,6 +99,7 @@ impl Unlocked {
 }
 
 fn read(folder: &Path) -> Result<Option<KeyFile>, String> {
+    base::may_wait();
     // The folder's own checks name a path that is no folder.
     if !folder.is_dir() {
         return Ok(None);

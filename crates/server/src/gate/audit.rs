@@ -56,6 +56,7 @@ impl Audit {
 
     /// The latest lines of both files, the oldest first.
     pub(super) fn latest(&self) -> io::Result<Vec<Value>> {
+        base::may_wait();
         let mut lines = Vec::new();
         for name in [ACTS, REFUSALS] {
             let mut file = match File::open(self.folder.join(name)) {
@@ -107,6 +108,7 @@ impl Audit {
     }
 
     fn append(&self, name: &str, text: &str) -> io::Result<()> {
+        base::may_wait();
         if text.is_empty() {
             return Ok(());
         }

@@ -156,7 +156,11 @@ impl Passwords {
     /// The first line of the file, as an editor of any system saves it.
     async fn spare(&self) -> Option<Vec<u8>> {
         let file = self.spare_file.clone();
-        let bytes = tokio::task::spawn_blocking(move || std::fs::read(file)).await.ok()?.ok()?;
+        let read = move || {
+            base::may_wait();
+            std::fs::read(file)
+        };
+        let bytes = tokio::task::spawn_blocking(read).await.ok()?.ok()?;
         let text = String::from_utf8_lossy(&bytes);
         let line = text.trim_start_matches('\u{feff}').lines().next()?;
         (!line.is_empty()).then(|| line.into())

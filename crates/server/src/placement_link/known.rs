@@ -27,6 +27,7 @@ struct Shared {
 impl KnownMembers {
     /// Loads the addresses from the file, and keeps the configured `join` addresses beside them.
     pub(crate) fn open(file: Option<PathBuf>, join: &[String]) -> Self {
+        base::may_wait();
         let read = |file: &PathBuf| {
             fs::read_to_string(file).unwrap_or_else(|error| {
                 if error.kind() != io::ErrorKind::NotFound {
@@ -72,6 +73,7 @@ impl KnownMembers {
     }
 
     fn write(&self, text: &str) -> io::Result<()> {
+        base::may_wait();
         let Some(path) = &self.0.file else { return Ok(()) };
         let new = path.with_extension("new");
         let mut file = File::create(&new)?;

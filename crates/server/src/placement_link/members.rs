@@ -180,7 +180,9 @@ impl LocalMembers {
                 addresses.push(address);
             }
         }
-        known.remember(addresses);
+        let known = known.clone();
+        // An error says that the node stops.
+        let _ = tokio::task::spawn_blocking(move || known.remember(addresses)).await;
     }
 
     fn leaderless(&self) -> MutexGuard<'_, Option<Instant>> {

@@ -58,6 +58,7 @@ impl Brake {
         has_port: bool,
         on_fatal: &OnFatal,
     ) -> Result<Self, FolderError> {
+        base::may_wait();
         let is_fixed = has_port && (config.listen.port() != 0 || config.advertise.is_some());
         let note = is_fixed.then(|| config.data_dir.join(NOTE));
         let cause = match note.as_ref().map(std::fs::read_to_string) {
@@ -87,9 +88,11 @@ impl Strangers<'_> {
                     "cluster {theirs}, of the node at {caller}, has a store on record at {us}"
                 );
                 let note = self.members.brake().note.as_ref();
-                if let Some(note) = note.filter(|note| !note.exists() && self.is_mistake()) {
+                if let Some(note) = note.filter(|_| self.is_mistake())
+                    && on_disk(note, is_absent).await == Some(true)
+                {
                     let store = self.store_at_us(&caller).await.or(store);
-                    return self.stop(note, &fact, &caller, store);
+                    return self.stop(note, &fact, &caller, store).await;
                 }
                 let now = self.host.now();
                 // Another node has the placement driver, and hears of that cluster by itself.
@@ -146,7 +149,7 @@ impl Strangers<'_> {
         serde_json::from_slice(&answer.ok()?.body).ok()
     }
 
-    fn stop(&self, note: &Path, fact: &str, caller: &str, store: Option<u64>) {
+    async fn stop(&self, note: &Path, fact: &str, caller: &str, store: Option<u64>) {
         let store = store.map_or("STORE".to_owned(), |id| id.to_string());
         let text = format!(
             "this node founded a new cluster, but another cluster expects it: {fact}. If the node \
@@ -156,10 +159,30 @@ impl Strangers<'_> {
              the file {} empty",
             note.display()
         );
-        let write = |mut file: std::fs::File| writeln!(file, "{text}").and(file.sync_all());
-        if let Err(error) = std::fs::File::create(note).and_then(write) {
+        let line = format!("{text}\n");
+        if let Some(Err(error)) = on_disk(note, move |note| write_note(note, &line)).await {
             tracing::warn!(%error, "the next start will not know of the other cluster");
         }
         (self.members.brake().on_fatal)(text);
     }
+}
+
+/// `None`: the node stops.
+async fn on_disk<T: Send + 'static>(
+    path: &Path,
+    work: impl FnOnce(&Path) -> T + Send + 'static,
+) -> Option<T> {
+    let path = path.to_owned();
+    tokio::task::spawn_blocking(move || work(&path)).await.ok()
+}
+
+fn is_absent(note: &Path) -> bool {
+    base::may_wait();
+    !note.exists()
+}
+
+fn write_note(note: &Path, text: &str) -> std::io::Result<()> {
+    base::may_wait();
+    let mut file = std::fs::File::create(note)?;
+    file.write_all(text.as_bytes()).and(file.sync_all())
 }

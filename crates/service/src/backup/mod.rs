@@ -53,4 +53,4 @@ pub use self::job::{
 };
 pub use self::node::BackupService;
 pub use self::regions::{Backups, address};
-pub use self::storage::{Folder, OnWait};
+pub use self::storage::{Folder, OnWait, Patience};

@@ -6,9 +6,10 @@
 pub(crate) mod backoff;
 pub mod clock;
 mod cores;
+mod outside;
 
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use base::Instant;
@@ -19,6 +20,9 @@ use tokio::sync::{oneshot, watch};
 
 pub use self::cores::Cores;
 use crate::runtime::clock::{Clock, nanos_since_1970};
+
+/// Read from the machine's files at the start, and not by a request.
+static TIME_ZONE: LazyLock<TimeZone> = LazyLock::new(TimeZone::system);
 
 /// Work for the host to run: it does nothing before, and ends when it is dropped.
 pub type Task = BoxFuture<'static, ()>;
@@ -71,6 +75,7 @@ impl Runtime {
 
     /// The same, for a node that uses so many cores.
     pub fn tokio_on(clock: Clock, cores: Cores) -> Self {
+        LazyLock::force(&TIME_ZONE);
         Self(Kind::Tokio(Handle::current(), clock, cores))
     }
 
@@ -112,7 +117,7 @@ impl Runtime {
     /// The machine's time zone.
     pub(crate) fn time_zone(&self) -> TimeZone {
         match &self.0 {
-            Kind::Tokio(..) => TimeZone::system(),
+            Kind::Tokio(..) => TIME_ZONE.clone(),
             Kind::Simulated(_) => TimeZone::UTC,
         }
     }
@@ -203,6 +208,19 @@ impl Runtime {
                 machine.block(Box::new(move || drop(send.send(work()))));
                 receive.await.ok()
             }
+        }
+    }
+
+    /// Runs `work`, which may wait for ever at a `place` outside of the node. The error says why
+    /// the work was not done, and may pass.
+    pub(crate) async fn outside<T: Send + 'static>(
+        &self,
+        place: &str,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, String> {
+        match &self.0 {
+            Kind::Tokio(..) => outside::run(place, work).await,
+            Kind::Simulated(_) => self.block(work).await.ok_or_else(|| "the node stops".to_owned()),
         }
     }
 }

@@ -32,6 +32,7 @@ impl RealDisk {
 
     /// Makes each missing folder by `make`, and syncs the new name in its parent, from the top down.
     fn make_dirs(&self, dir: &Path, make: fn(&Path) -> io::Result<()>) -> io::Result<()> {
+        base::may_wait();
         if dir.is_dir() {
             return Ok(());
         }
@@ -48,12 +49,14 @@ impl RealDisk {
 
 /// The permissions of the folder in which `path` lies.
 fn mode_around(path: &Path) -> io::Result<u32> {
+    base::may_wait();
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     Ok(fs::metadata(parent.unwrap_or(Path::new(".")))?.permissions().mode())
 }
 
 /// A parent with the setgid bit passes on the rights of its group.
 fn make_private_dir(dir: &Path) -> io::Result<()> {
+    base::may_wait();
     let around = mode_around(dir)?;
     DirBuilder::new().mode(0o700).create(dir)?;
     if around & SETGID != 0 {
@@ -77,6 +80,7 @@ fn private_mode(around: u32) -> u32 {
 
 impl Disk for RealDisk {
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
+        base::may_wait();
         self.make_dirs(dir, |dir| fs::create_dir(dir))
     }
 
@@ -85,6 +89,7 @@ impl Disk for RealDisk {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
+        base::may_wait();
         let mut names = Vec::new();
         for item in fs::read_dir(dir)? {
             let item = item?;
@@ -98,22 +103,26 @@ impl Disk for RealDisk {
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        base::may_wait();
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(path)?;
         Ok(Arc::new(RealFile { file }))
     }
 
     fn create_private(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        base::may_wait();
         let mode = private_mode(mode_around(path)?);
         let file = File::options().read(true).write(true).create_new(true).mode(mode).open(path)?;
         Ok(Arc::new(RealFile { file }))
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        base::may_wait();
         let file = OpenOptions::new().read(true).write(true).open(path)?;
         Ok(Arc::new(RealFile { file }))
     }
 
     fn open_to_read(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        base::may_wait();
         // Opening a pipe would wait for a writer.
         if !fs::metadata(path)?.is_file() {
             return Err(io::Error::other("it is no regular file"));
@@ -122,6 +131,7 @@ impl Disk for RealDisk {
     }
 
     fn entries(&self, dir: &Path) -> io::Result<Vec<(String, Option<u64>)>> {
+        base::may_wait();
         let mut entries = Vec::new();
         for item in fs::read_dir(dir)? {
             let item = item?;
@@ -135,12 +145,14 @@ impl Disk for RealDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        base::may_wait();
         assert_eq!(from.parent(), to.parent(), "a file is renamed within its folder");
         fs::rename(from, to)
     }
 
     /// NFS has links and no such rename, FAT and SMB the other way round, and some FUSE neither.
     fn rename_new(&self, from: &Path, to: &Path) -> io::Result<()> {
+        base::may_wait();
         let is_settled = |error: &io::Error| {
             matches!(error.kind(), io::ErrorKind::AlreadyExists | io::ErrorKind::NotFound)
         };
@@ -157,23 +169,28 @@ impl Disk for RealDisk {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
+        base::may_wait();
         fs::remove_file(path)
     }
 
     fn remove_empty_dir(&self, dir: &Path) -> bool {
+        base::may_wait();
         fs::remove_dir(dir).is_ok()
     }
 
     fn remove_dir(&self, dir: &Path) -> io::Result<()> {
+        base::may_wait();
         fs::remove_dir_all(dir)
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        base::may_wait();
         let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
         File::open(dir)?.sync_all()
     }
 
     fn available(&self, dir: &Path) -> io::Result<u64> {
+        base::may_wait();
         let system = rustix::fs::statvfs(dir)?;
         Ok(system.f_bavail.saturating_mul(system.f_frsize))
     }
@@ -185,10 +202,12 @@ struct RealFile {
 
 impl DiskFile for RealFile {
     fn size(&self) -> io::Result<u64> {
+        base::may_wait();
         Ok(self.file.metadata()?.len())
     }
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
+        base::may_wait();
         self.file.read_exact_at(buf, offset)
     }
 
@@ -209,6 +228,7 @@ impl DiskFile for RealFile {
     }
 
     fn write_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
+        base::may_wait();
         self.file.write_all_at(data, offset)
     }
 
@@ -224,10 +244,12 @@ impl DiskFile for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        base::may_wait();
         self.file.sync_data()
     }
 
     fn leave_cache(&self) {
+        base::may_wait();
         // The advice may fail without harm.
         let _ = rustix::fs::fadvise(&self.file, 0, None, rustix::fs::Advice::DontNeed);
     }

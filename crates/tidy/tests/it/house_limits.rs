@@ -1,7 +1,7 @@
 //! One test a limit. A failure lists every place as `file:line: [rule] why`.
 
 use pontoon_tidy::{
-    Finding, code_rules, crate_rules, exceptions, module_rules, prose, text_rules, tree,
+    Finding, code_rules, crate_rules, exceptions, module_rules, prose, text_rules, tree, wait_rules,
 };
 
 fn expect_none(rule: &'static str, found: Vec<Finding>) {
@@ -64,6 +64,11 @@ fn tests_do_not_sleep() {
 #[test]
 fn ignored_tests_say_why() {
     expect_none("silent-ignore", code_rules::silent_ignores(&code_rules::scan(&tree::read())));
+}
+
+#[test]
+fn waits_for_files_are_declared() {
+    expect_none("undeclared-wait", wait_rules::undeclared_waits(&code_rules::scan(&tree::read())));
 }
 
 #[test]

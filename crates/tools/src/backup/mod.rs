@@ -8,7 +8,7 @@ mod schedule;
 mod show;
 
 use std::io::Read;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,8 +16,8 @@ use base::{KeyRange, codec};
 use service::Runtime;
 use service::backup::log::History;
 use service::backup::{
-    BackupError, Chain, GivenKeys, Job, JobOptions, Keys, MasterKey, Places, Point, Progress,
-    RestoreOrder, TakeOrder,
+    BackupError, Chain, GivenKeys, Job, JobOptions, Keys, MasterKey, Patience, Places, Point,
+    Progress, RestoreOrder, TakeOrder,
 };
 use service::clock::Clock;
 use tokio::signal::unix::{SignalKind, signal};
@@ -33,7 +33,7 @@ use crate::shell::{quote, read_key};
 use crate::{CommandError, TlsArgs, remote};
 
 /// How long a storage may fail, unless `--timeout` says otherwise. TiKV tries about as long.
-const STORAGE_PATIENCE: Duration = Duration::from_secs(300);
+const STORAGE_PATIENCE: Patience = Patience::of(Duration::from_secs(300));
 
 /// More of a key's file is not read: it may be a device.
 const KEY_FILE_BYTES_MAX: u64 = 16 << 10;
@@ -65,7 +65,8 @@ impl<'a> Session<'a> {
     fn new(way: &'a Way<'a>, flags: &'a Shared) -> Self {
         let progress = Arc::new(Progress::default());
         let screen = Screen::new(progress.clone(), way.json);
-        let patience = if flags.timeout.is_given { way.patience } else { STORAGE_PATIENCE };
+        let patience =
+            if flags.timeout.is_given { Patience::strict(way.patience) } else { STORAGE_PATIENCE };
         let runtime = Runtime::tokio(Clock::start());
         let places = RealPlaces { runtime, patience, on_wait: screen.on_wait() };
         Self { way, flags, places, progress, screen }
@@ -86,6 +87,7 @@ impl<'a> Session<'a> {
         let link = remote::link_over(&dialer, &addresses.join(","), 1).await?;
         let options = JobOptions {
             patience,
+            storage_patience: self.places.patience,
             bytes_a_second: limit.map_or(0, |megabytes| megabytes * 1_000_000),
             through_command: self.flags.through_command,
             show_key: quote,
@@ -102,7 +104,7 @@ pub(crate) async fn take(way: &Way<'_>, args: &BackupArgs) -> Result<(), Command
     let Session { places, screen, progress, .. } = &session;
     match &args.look {
         Some(Look::Verify { places: names, key_file, allow_plain }) => {
-            let keys = read_keys(key_file)?.allowing_plain(*allow_plain);
+            let keys = read_keys(places, key_file)?.allowing_plain(*allow_plain);
             match Chain::open(places, names, &keys).await {
                 Ok(chain) => screen.verified(&chain, &chain.verify(progress).await?, None),
                 Err(error) => {
@@ -113,7 +115,7 @@ pub(crate) async fn take(way: &Way<'_>, args: &BackupArgs) -> Result<(), Command
             }
         }
         Some(Look::List { place, key_file, allow_plain }) => {
-            let keys = read_keys(key_file)?.allowing_plain(*allow_plain);
+            let keys = read_keys(places, key_file)?.allowing_plain(*allow_plain);
             let mut history = History::open(places, place).await?;
             if let Some(history) = &mut history {
                 history.leave_out_missing(places, &keys).await?;
@@ -136,7 +138,8 @@ pub(crate) async fn take(way: &Way<'_>, args: &BackupArgs) -> Result<(), Command
             Box::pin(schedule::run(&session, schedule)).await?;
         }
         None => {
-            let keys = read_keys(&args.shared.key_file)?.allowing_plain(args.shared.allow_plain);
+            let keys =
+                read_keys(places, &args.shared.key_file)?.allowing_plain(args.shared.allow_plain);
             let (place, range) = (
                 places.open(&args.to)?,
                 session.keys(args.from_key.as_deref(), args.to_key.as_deref())?,
@@ -198,7 +201,7 @@ async fn source_of(
     places: &RealPlaces,
     args: &RestoreArgs,
 ) -> Result<(Option<Point>, Chain), CommandError> {
-    let keys = read_keys(&args.shared.key_file)?.allowing_plain(args.shared.allow_plain);
+    let keys = read_keys(places, &args.shared.key_file)?.allowing_plain(args.shared.allow_plain);
     let at = args.point.at.as_deref().filter(|at| !at.eq_ignore_ascii_case("latest"));
     let at = at.map(|at| read_moment("--at", at)).transpose()?;
     let history = match &args.from[..] {
@@ -260,15 +263,17 @@ fn read_bound(text: &str) -> Result<Vec<u8>, CommandError> {
     }
 }
 
-fn read_keys(files: &[PathBuf]) -> Result<GivenKeys, CommandError> {
-    let read = |path: &Path| {
+fn read_keys(places: &RealPlaces, files: &[PathBuf]) -> Result<GivenKeys, CommandError> {
+    let read = |path: PathBuf| {
         let mut bytes = Vec::new();
         let file = std::fs::File::open(path);
         let read = file.and_then(|file| file.take(KEY_FILE_BYTES_MAX).read_to_end(&mut bytes));
         read.map_err(|error| error.to_string()).and_then(|_| MasterKey::parse(&bytes))
     };
     let named = |path: &PathBuf| {
-        read(path).map_err(|why| CommandError::new(format!("--key-file {}: {why}", path.display())))
+        let own = path.clone();
+        let key = places.in_time(move || read(own));
+        key.map_err(|why| CommandError::new(format!("--key-file {}: {why}", path.display())))
     };
     files.iter().map(named).collect::<Result<Vec<_>, _>>().map(GivenKeys::new)
 }

@@ -1,15 +1,14 @@
 //! Which folder or bucket a name means. `docs/backup.md` lists the settings.
 
 use std::path::{Component, Path, PathBuf};
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, mpsc};
 
 use net::bucket::{Bucket, Keys};
 use percent_encoding::percent_decode_str;
 use proto::backup::storage_backend::Backend;
 use proto::backup::{AzureBlobStorage, Gcs, Local, S3, StorageBackend};
 use service::Runtime;
-use service::backup::{BackupError, Folder, OnWait, Place, Places};
+use service::backup::{BackupError, Folder, OnWait, Patience, Place, Places};
 use storage::disk::RealDisk;
 
 const SCHEMES: [&str; 5] = ["s3", "gs", "gcs", "azure", "azblob"];
@@ -17,8 +16,22 @@ const SCHEMES: [&str; 5] = ["s3", "gs", "gcs", "azure", "azblob"];
 /// The folders of this machine, and the buckets that its environment has credentials for.
 pub(super) struct RealPlaces {
     pub(super) runtime: Runtime,
-    pub(super) patience: Duration,
+    pub(super) patience: Patience,
     pub(super) on_wait: OnWait,
+}
+
+impl RealPlaces {
+    /// The outcome of `work`, unless a file system keeps it beyond the patience.
+    pub(super) fn in_time<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, String> + Send + 'static,
+    ) -> Result<T, String> {
+        let (limit, (send, receive)) = (self.patience.for_bytes(0), mpsc::channel());
+        let thread = std::thread::Builder::new().spawn(move || drop(send.send(work())));
+        thread.map_err(|why| format!("no thread can be started: {why}"))?;
+        let late = |_| format!("the file system gives no answer (tried for {} s)", limit.as_secs());
+        receive.recv_timeout(limit).map_err(late)?
+    }
 }
 
 impl Places for RealPlaces {
@@ -36,8 +49,9 @@ impl Places for RealPlaces {
         // `s3:/b` is a slip, and no folder named `s3:`.
         let is_url = |(scheme, _): (&str, &str)| SCHEMES.contains(&&scheme.to_lowercase()[..]);
         if !path.is_empty() && !path.contains("://") && !path.split_once(":/").is_some_and(is_url) {
-            let whole =
-                whole_path(Path::new(path)).map_err(|why| BackupError(format!("{path}: {why}")))?;
+            let own = PathBuf::from(path);
+            let whole = self.in_time(move || whole_path(&own));
+            let whole = whole.map_err(|why| BackupError(format!("{path}: {why}")))?;
             let folder = Folder::new(Arc::new(RealDisk), self.runtime.clone(), Path::new(path));
             let backend = Backend::Local(Local { path: whole.clone() });
             return Ok(place(path.to_owned(), whole, Arc::new(folder), backend));

@@ -32,7 +32,7 @@ pub(super) async fn run(session: &Session<'_>, args: &ScheduleArgs) -> Result<()
         job.end_schedule().await?;
     }
     if let Some(to) = &args.to {
-        let key = read_keys(args.key_file.as_slice())?.iter().next().cloned();
+        let key = read_keys(&session.places, args.key_file.as_slice())?.iter().next().cloned();
         // A forgotten --keep must not delete backups.
         let before = job.look_at_log().await?.schedule;
         let [every, keep] =

@@ -68,7 +68,7 @@ fn memory(node: &ShownNode, engine: &EngineProperties) -> Series {
 
 /// Without TLS the series have no values.
 fn certificates(node: &ShownNode) -> [Series; 2] {
-    let standing = node.process.dialer.certificates().map(net::Certificates::standing);
+    let standing = node.process.dialer.certificates().map(net::Certificates::last_standing);
     let files = standing.map(|it| [("cert-path", it.expires), ("ca-path", it.authority_expires)]);
     let expiry =
         |(file, at): (&str, Option<i64>)| Some((vec![("file", file.to_owned())], at? as f64));

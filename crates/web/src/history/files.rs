@@ -65,6 +65,7 @@ impl Files {
 }
 
 fn read(path: &Path) -> Vec<u8> {
+    base::may_wait();
     let mut bytes = Vec::new();
     // Of a missing or damaged file, the part that was read counts.
     let _ = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
@@ -73,6 +74,7 @@ fn read(path: &Path) -> Vec<u8> {
 
 /// Makes the folder and the files anew if somebody has deleted them.
 fn write(folder: &Path, points: &[(usize, Point)], events: Option<String>) -> io::Result<()> {
+    base::may_wait();
     if !folder.is_dir() {
         fs::create_dir(folder)?;
     }

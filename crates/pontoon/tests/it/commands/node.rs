@@ -4,6 +4,8 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use rustix::process::{Pid, Signal, kill_process};
+
 /// The binary under test.
 pub(crate) const PONTOON: &str = env!("CARGO_BIN_EXE_pontoon");
 
@@ -27,7 +29,17 @@ impl Node {
 
     /// Starts a node of any version.
     pub(crate) fn start_program(program: &Path, folder: &Path, flags: &[&str], log: Stdio) -> Node {
-        let mut child = Command::new(program)
+        Self::start_by(Command::new(program), folder, flags, log)
+    }
+
+    /// Starts a node by a command that ends in the program.
+    pub(crate) fn start_by(
+        mut command: Command,
+        folder: &Path,
+        flags: &[&str],
+        log: Stdio,
+    ) -> Node {
+        let mut child = command
             .args(["start", "--listen", "127.0.0.1:0", "--data-dir"])
             .arg(folder)
             .args(flags)
@@ -47,6 +59,12 @@ impl Node {
     /// Where it listens.
     pub(crate) fn address(&self) -> &str {
         &self.address
+    }
+
+    /// Sends SIGTERM, and returns whether the node has ended well.
+    pub(crate) fn stop(&mut self) -> bool {
+        kill_process(Pid::from_child(&self.child), Signal::TERM).expect("it runs");
+        self.child.wait().expect("it is our child").success()
     }
 
     /// The node's folder in `/proc`.

@@ -16,6 +16,7 @@ pub(super) fn item<K: Into<String>>(
 
 /// The text of a file without the space around it; empty if the file cannot be read.
 pub(super) fn read(path: impl AsRef<Path>) -> String {
+    base::may_wait();
     String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).trim().to_owned()
 }
 

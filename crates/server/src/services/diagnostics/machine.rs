@@ -41,12 +41,14 @@ pub(super) fn system() -> Vec<ServerInfoItem> {
 
 /// The entries of a folder by name; none if it cannot be read.
 fn entries(folder: impl AsRef<Path>) -> BTreeMap<String, PathBuf> {
+    base::may_wait();
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     entries.map(|it| (it.file_name().to_string_lossy().into_owned(), it.path())).collect()
 }
 
 /// Leaves out the files that only root may read: some hold keys, and some act when they are read.
 fn kernel_settings(folder: &Path, prefix: &str, found: &mut Vec<(String, String)>) {
+    base::may_wait();
     for (name, path) in entries(folder) {
         match path.symlink_metadata() {
             Ok(it) if it.is_dir() => kernel_settings(&path, &format!("{prefix}{name}."), found),

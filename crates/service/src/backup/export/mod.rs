@@ -61,7 +61,7 @@ impl Backup for ExportService {
         &self,
         request: Request<wire::BackupRequest>,
     ) -> Result<Response<BoxStream<Answer>>, Status> {
-        let order = match Order::of(request.into_inner(), &self.link)? {
+        let order = match Order::of(request.into_inner(), &self.link).await? {
             Ok(order) => Arc::new(order),
             Err(why) => return Ok(Response::new(Box::pin(stream::iter([Ok(failed(text(why)))])))),
         };

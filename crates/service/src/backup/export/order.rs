@@ -11,7 +11,7 @@ use tonic::Status;
 use txn::ApiVersion;
 
 use super::pieces::Form;
-use crate::backup::import::patient;
+use crate::backup::import::STORAGE_PATIENCE;
 use crate::backup::table::{Codec, CtrKey};
 use crate::driver::link::PlacementLink;
 
@@ -45,7 +45,7 @@ pub(super) struct Order {
 
 impl Order {
     /// The order, or why there is none: a text that the client shows.
-    pub(super) fn of(
+    pub(super) async fn of(
         request: wire::BackupRequest,
         link: &PlacementLink,
     ) -> Result<Result<Self, String>, Status> {
@@ -53,13 +53,17 @@ impl Order {
         let cf = if request.is_raw_kv { api.raw_cf(&request.cf) } else { Ok(Cf::Default) };
         let cf =
             cf.map_err(|_| Status::unknown(format!("invalid column family {:?}", request.cf)))?;
-        Ok(Self::checked(request, link, cf))
+        Ok(Self::checked(request, link, cf).await)
     }
 
-    fn checked(request: wire::BackupRequest, link: &PlacementLink, cf: Cf) -> Result<Self, String> {
-        let store = link.host().store();
-        let api = store.api_version();
-        let storage = crate::backup::storage::open(link, request.storage_backend.as_ref())?;
+    async fn checked(
+        request: wire::BackupRequest,
+        link: &PlacementLink,
+        cf: Cf,
+    ) -> Result<Self, String> {
+        let api = link.host().store().api_version();
+        let backend = request.storage_backend.as_ref();
+        let storage = crate::backup::storage::open(link, backend, STORAGE_PATIENCE).await?;
         let ranges = request.sub_ranges.iter().map(|it| (&it.start_key, &it.end_key));
         let whole = request.sub_ranges.is_empty().then_some((&request.start_key, &request.end_key));
         let mut ranges: Vec<_> = ranges
@@ -68,7 +72,7 @@ impl Order {
             .collect();
         ranges.sort_by(|a, b| a.start.cmp(&b.start));
         Ok(Self {
-            storage: storage.map(|storage| patient(storage, store)),
+            storage,
             since: TimeStamp(request.start_version),
             until: TimeStamp(request.end_version),
             form: match (request.is_raw_kv, api) {

@@ -59,7 +59,8 @@ impl ImportService {
         let context = request.context.clone().unwrap_or_default();
         check_cluster(&context, self.store().cluster_id())?;
         let header = RequestHeader::of(&context);
-        let storage = self.storage(request.storage_backend.as_ref()).map_err(Refusal::Text)?;
+        let storage =
+            self.storage(request.storage_backend.as_ref()).await.map_err(Refusal::Text)?;
         let keys = self.given_keys(&request).await?;
         // Older clients send a single file and a single rule.
         let metas: Vec<_> = request.metas.into_iter().chain(request.meta).collect();
@@ -86,8 +87,12 @@ impl ImportService {
 
     async fn given_keys(&self, request: &wire::ApplyRequest) -> Result<GivenKeys, Refusal> {
         let (data_key, master_keys) = (request.cipher_info.clone(), request.master_keys.clone());
-        let disk = self.store().snapshots().shared_disk();
-        self.on_pool(move || Ok(GivenKeys::read(data_key, &master_keys, &*disk))).await
+        let (disk, has_files) = (self.store().snapshots().shared_disk(), !master_keys.is_empty());
+        let read = move || GivenKeys::read(data_key, &master_keys, &*disk);
+        if !has_files {
+            return Ok(read());
+        }
+        self.store().runtime().outside("master keys", read).await.map_err(Refusal::Text)
     }
 
     /// The most bytes of a part, packed or plain.

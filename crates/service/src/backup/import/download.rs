@@ -43,7 +43,7 @@ impl ImportService {
         let unnamed = "the file has no number of 16 bytes, or an unknown family";
         let file = ImportedFile::from_proto(&sst).ok_or(unnamed)?;
         let source = Source {
-            storage: self.storage(request.storage_backend.as_ref())?,
+            storage: self.storage(request.storage_backend.as_ref()).await?,
             runtime: store.runtime().clone(),
             name: request.name.clone(),
             size: sst.length,

@@ -43,7 +43,7 @@ pub(super) use self::form::Content;
 use self::guards::Guards;
 pub(super) use self::ingest::FENCE_IS_DOWN;
 pub(super) use self::staging::{NO_ROOM, RecordEncoder, Staging};
-use super::storage::{self, OnWait, Patient};
+use super::storage::{self, Patience};
 use crate::driver::link::PlacementLink;
 use crate::kv::txn::TxnService;
 use crate::local::handle::StoreHandle;
@@ -53,7 +53,7 @@ use crate::local::handle::StoreHandle;
 pub const DOWNLOADS_MAX: usize = 8;
 
 /// How long a store goes on with a bucket that fails for BR. TiKV tries for about five minutes.
-const STORAGE_PATIENCE: Duration = Duration::from_secs(300);
+pub(super) const STORAGE_PATIENCE: Patience = Patience::of(Duration::from_secs(300));
 
 /// The end of the names of folders that [`Backups::new_folder`](super::Backups::new_folder) makes.
 pub(super) const OUTGOING: &str = "outgoing";
@@ -85,13 +85,6 @@ struct Shared {
 /// The service for a server.
 pub fn server(txn: &TxnService, link: &PlacementLink) -> ImportSstServer<ImportService> {
     ImportService::new(txn, link).server()
-}
-
-/// A storage as BR expects a store to use it.
-pub(super) fn patient(storage: Arc<dyn Storage>, store: &StoreHandle) -> Arc<dyn Storage> {
-    let on_wait: OnWait = Arc::new(|why| tracing::warn!(why, "the storage of a backup fails"));
-    let runtime = store.runtime().clone();
-    Arc::new(Patient { storage, runtime, patience: STORAGE_PATIENCE, on_wait })
 }
 
 /// Removes files that nobody will take in any more, until `closed` turns true.
@@ -154,8 +147,8 @@ impl ImportService {
     }
 
     /// The storage that a request names. An error is a text for the client.
-    fn storage(&self, backend: Option<&StorageBackend>) -> Result<Arc<dyn Storage>, String> {
-        Ok(patient(storage::open_files(&self.shared.link, backend)?, self.store()))
+    async fn storage(&self, backend: Option<&StorageBackend>) -> Result<Arc<dyn Storage>, String> {
+        storage::open_files(&self.shared.link, backend, STORAGE_PATIENCE).await
     }
 
     /// Waits until so many bytes may come in.

@@ -26,6 +26,11 @@ const TRIES_MIN: usize = 6;
 /// A store that could not use the storage, or gave no answer, is asked again after this time.
 const GRUDGE: Duration = Duration::from_secs(60);
 
+/// How long a store waits out failures of the storage before the command takes over. A store that
+/// has never used the storage may have no way there.
+const PATIENCE_AT_FIRST: Duration = Duration::from_secs(10);
+const PATIENCE_LATER: Duration = Duration::from_secs(60);
+
 /// Why a try failed.
 pub(super) enum Failure {
     /// The store cannot use the storage: the next try goes through the command.
@@ -236,6 +241,9 @@ impl<C: Cluster> Job<C> {
         mut request: WorkRequest,
     ) -> Result<WorkResponse, Failure> {
         request.context.get_or_insert_default().cluster_id = self.cluster.cluster_id();
+        let is_able = locked(&self.able).contains(&store);
+        let most = if is_able { PATIENCE_LATER } else { PATIENCE_AT_FIRST };
+        request.patience = Some(self.options.storage_patience.at_most(most).to_wire());
         let had_storage = !request.layers.is_empty()
             || matches!(&request.task, Some(work_request::Task::Read(read)) if read.file.is_some());
         let answer =
@@ -246,9 +254,12 @@ impl<C: Cluster> Job<C> {
             }
             Ok(answer) if !answer.storage_error.is_empty() && had_storage => {
                 locked(&self.blind).insert(store, self.runtime.now());
+                locked(&self.able).remove(&store);
+                *locked(&self.blindness) = answer.storage_error;
                 return Err(Failure::Blind);
             }
             Ok(answer) if answer.refusal.is_empty() && answer.storage_error.is_empty() => {
+                locked(&self.able).extend(had_storage.then_some(store));
                 return Ok(answer);
             }
             Ok(answer) => answer.refusal + &answer.storage_error,

@@ -16,12 +16,12 @@ use serde::{Deserialize, Serialize};
 use super::place::Place;
 use super::{BackupError, Cluster, Job, fail};
 use crate::backup::format::{Kind, Listed, MANIFEST, Manifest};
-use crate::backup::storage::meant_name;
+use crate::backup::storage::{Patience, meant_name};
 
 const CLAIM: &str = "claim-";
 
 /// A clean-up gives up after this time without progress: the place can be taken over.
-const CLEAN_UP_PATIENCE: Duration = Duration::from_secs(2);
+const CLEAN_UP_PATIENCE: Patience = Patience::of(Duration::from_secs(2));
 
 /// The content of a claim.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -32,7 +32,7 @@ mod state;
 mod take;
 mod target;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -58,6 +58,7 @@ pub use self::target::Target;
 use super::format::{MasterKey, Scope};
 use super::log;
 use super::node::PAGES_MAX;
+use super::storage::Patience;
 use crate::runtime::Runtime;
 
 /// Tasks at a time, however many stores there are.
@@ -107,6 +108,8 @@ pub struct Keys {
 pub struct JobOptions {
     /// How long a region or the placement driver may fail.
     pub patience: Duration,
+    /// How long the storage may fail. A store gives up sooner, and the command takes over.
+    pub storage_patience: Patience,
     /// The rate of reading or writing; 0 is no limit.
     pub bytes_a_second: u64,
     /// The stores get neither the storage's credentials nor the backup's key.
@@ -121,6 +124,7 @@ impl Default for JobOptions {
     fn default() -> Self {
         Self {
             patience: Duration::from_secs(30),
+            storage_patience: Patience::of(Duration::from_secs(10)),
             bytes_a_second: 0,
             through_command: false,
             page_bytes: 16 << 20,
@@ -139,6 +143,10 @@ pub struct Job<C> {
     description: wire::Description,
     /// The stores that cannot use the storage, and when they said so last.
     blind: Mutex<BTreeMap<u64, Instant>>,
+    /// Why the last of them could not.
+    blindness: Mutex<String>,
+    /// The stores that have used the storage.
+    able: Mutex<BTreeSet<u64>>,
     /// The stores that gave no answer, and when.
     silent: Mutex<BTreeMap<u64, Instant>>,
     relay: Semaphore,
@@ -167,6 +175,8 @@ impl<C: Cluster> Job<C> {
             api: ApiVersion::V1,
             description: wire::Description::default(),
             blind: Mutex::default(),
+            blindness: Mutex::default(),
+            able: Mutex::default(),
             silent: Mutex::default(),
             relay: Semaphore::new(RELAYED_MAX),
             numbers: AtomicU64::new(1),
@@ -196,9 +206,10 @@ impl<C: Cluster> Job<C> {
     fn take_notices(&self) -> Vec<String> {
         let blind: Vec<String> = locked(&self.blind).keys().map(u64::to_string).collect();
         if !blind.is_empty() {
-            let stores = blind.join(", ");
+            let (stores, why) = (blind.join(", "), locked(&self.blindness).clone());
             self.notice(format!(
-                "rows went through the command for stores that could not use the place: {stores}"
+                "rows went through the command for stores that could not use the place: {stores} \
+                 ({why})"
             ));
         }
         std::mem::take(&mut locked(&self.notices))

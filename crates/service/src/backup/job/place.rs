@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use external::{Entry, Storage, StorageError};
@@ -10,7 +9,7 @@ use proto::backup::StorageBackend;
 
 use super::BackupError;
 use crate::backup::format::{Archive, Cipher, Head, Listed, MANIFEST};
-use crate::backup::storage::{OnWait, Patient};
+use crate::backup::storage::{OnWait, Patience, Patient};
 use crate::runtime::Runtime;
 
 /// The first line of a manifest lies within so many bytes.
@@ -39,14 +38,14 @@ pub struct Place {
     /// The clock.
     pub runtime: Runtime,
     /// How long the storage may fail.
-    pub patience: Duration,
+    pub patience: Patience,
     /// Told while the storage fails.
     pub on_wait: OnWait,
 }
 
 impl Place {
     /// The storage, waiting out failures for so long.
-    pub(super) fn within(&self, patience: Duration) -> Patient {
+    pub(super) fn within(&self, patience: Patience) -> Patient {
         let (storage, runtime) = (self.storage.clone(), self.runtime.clone());
         Patient { storage, runtime, patience, on_wait: self.on_wait.clone() }
     }

@@ -1,12 +1,10 @@
 //! The node of the placement driver as a client of its own cluster, and of a storage.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::{Instant, StoreId, TimeStamp};
 use client::{Link, LinkError, PlacementReply, PlacementRequest, StoreReply, StoreRequest, Task};
-use external::Storage;
 use proto::backup::StorageBackend;
 use proto::backup::storage_backend::Backend;
 use proto::pontoonpb::backups_server::Backups;
@@ -15,8 +13,9 @@ use tonic::{Request, Response};
 
 use super::HOLD_TIME;
 use crate::KvService;
+use crate::backup::BackupService;
 use crate::backup::job::{BackupError, Cluster, Place, Places};
-use crate::backup::{BackupService, Folder};
+use crate::backup::storage::{self, Patience};
 use crate::driver::control::answer as control;
 use crate::driver::host::PlacementHost;
 use crate::driver::link::PlacementLink;
@@ -31,7 +30,7 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 const WORK_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A storage that fails for longer is reported, and tried again from the last index on.
-const STORAGE_PATIENCE: Duration = Duration::from_secs(10);
+const STORAGE_PATIENCE: Patience = Patience::of(Duration::from_secs(10));
 
 /// The services of a node. Cheap to clone.
 #[derive(Clone)]
@@ -169,16 +168,8 @@ impl Places for Below {
             true => path.trim_start_matches('/').to_owned(),
             false => format!("{}{path}", prefix.trim_end_matches('/')),
         };
-        let store = self.link.host().store();
-        let runtime = store.runtime().clone();
-        let storage: Arc<dyn Storage> = match &backend {
-            Backend::Local(local) if Path::new(&local.path).is_absolute() => {
-                let disk = store.snapshots().shared_disk();
-                Arc::new(Folder::new(disk, runtime.clone(), Path::new(&local.path)))
-            }
-            Backend::Local(_) => return Err(failed("a folder needs its whole path")),
-            bucket => self.link.network().storage(bucket).map_err(|why| failed(&why))?,
-        };
+        let runtime = self.link.host().runtime().clone();
+        let storage = storage::at(&self.link, &backend).map_err(|why| failed(&why))?;
         let (backend, address) = (StorageBackend { backend: Some(backend) }, format!("{path}/"));
         let on_wait = Arc::new(|_: &str| {});
         Ok(Place { name, address, storage, backend, runtime, patience: STORAGE_PATIENCE, on_wait })

@@ -173,7 +173,7 @@ impl<'a, O: Owner> Writer<'a, O> {
         self.blank = name.is_blank().then_some(name);
         if let Some(replaced) = replaced {
             // An index that stays does no harm.
-            let _ = self.log.storage.delete(&format!("{INDEXES}/{replaced}")).await;
+            let _ = storage.delete(&format!("{INDEXES}/{replaced}")).await;
         }
         self.node.hold(self.hold, until).await?;
         self.owner.reached(until).await?;

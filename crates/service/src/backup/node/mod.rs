@@ -9,9 +9,11 @@ mod rights;
 
 pub(super) use self::rights::USERS_NEED_ROOT;
 use std::sync::Arc;
+use std::time::Duration;
 
 use base::{Region, RegionId, TimeStamp};
 use proto::backup::backup_server::BackupServer;
+use proto::errorpb;
 use proto::kvrpcpb::Context;
 use proto::pontoonpb::backups_server::{self, BackupsServer};
 use proto::pontoonpb::work_request::Task;
@@ -25,7 +27,7 @@ use super::export::ExportService;
 use super::format::{Archive, Cipher, Kind, Layer, Layers, Listed, Scope, Span, Unread};
 use super::import::ImportService;
 use super::regions::{Backups, key_error_text};
-use super::storage;
+use super::storage::{self, Patience};
 use crate::driver::control;
 use crate::driver::link::PlacementLink;
 use crate::errors::{Refusal, check_cluster};
@@ -41,6 +43,9 @@ const PAGE_WEIGHT: u32 = 3;
 
 /// A request holds the rows of a file, or the ranges of very many tables.
 const REQUEST_BYTES_MAX: usize = 256 << 20;
+
+/// For a command of an earlier release, which names no patience.
+const PATIENCE: Patience = Patience::of(Duration::from_secs(10));
 
 /// The services of a store for backups. Cheap to clone.
 #[derive(Clone)]
@@ -80,12 +85,18 @@ fn refused(why: impl Into<String>) -> Undone {
     Undone::Refused(Refusal::Text(why.into()))
 }
 
+fn busy() -> Undone {
+    let message = "other tasks of backups or restores take all turns".to_owned();
+    Undone::Refused(Refusal::Region(Box::new(errorpb::Error { message, ..<_>::default() })))
+}
+
 /// The parts of a request that all tasks share.
 struct Work {
     context: Context,
     /// With the span of the task.
     layers: Layers,
     horizon_s: u64,
+    patience: Patience,
 }
 
 impl BackupService {
@@ -122,7 +133,7 @@ impl BackupService {
 
     async fn try_work(&self, mut request: WorkRequest) -> Result<WorkResponse, Undone> {
         let task = request.task.take().ok_or_else(|| refused("the task is of a later release"))?;
-        let work = self.understand(request)?;
+        let work = self.understand(request).await?;
         let weight = match &task {
             Task::Ingest(_) | Task::Discard(_) | Task::Fence(_) => 0,
             Task::Read(read) if read.compares => 2 * PAGE_WEIGHT,
@@ -130,7 +141,9 @@ impl BackupService {
             Task::Load(_) => PAGE_WEIGHT + 1,
             _ => PAGE_WEIGHT,
         };
-        let _room = self.pages.acquire_many(weight).await;
+        let room = self.pages.acquire_many(weight);
+        let room = self.store().runtime().timeout(work.patience.wait_max(), room).await;
+        let _room = room.ok_or_else(busy)?;
         if matches!(task, Task::Load(_)) {
             // The page of the task before.
             self.store().memory().freed_much();
@@ -147,8 +160,10 @@ impl BackupService {
         }
     }
 
-    fn understand(&self, request: WorkRequest) -> Result<Work, Undone> {
-        let WorkRequest { context, kind, start, end, layers, prefix, horizon_s, .. } = request;
+    async fn understand(&self, request: WorkRequest) -> Result<Work, Undone> {
+        let WorkRequest { context, kind, start, end, layers, prefix, horizon_s, patience, .. } =
+            request;
+        let patience = patience.map_or(PATIENCE, Patience::from_wire);
         let context = context.unwrap_or_default();
         check_cluster(&context, self.store().cluster_id())?;
         let span = Kind::named(&kind).map(|kind| Span { kind, start, end });
@@ -159,21 +174,25 @@ impl BackupService {
         let span = span.filter(|span| !span.range().is_empty() && is_known(span));
         let span =
             span.ok_or_else(|| refused(format!("the store has no such keys of kind {kind:?}")))?;
-        let layer = |layer: wire::Layer| -> Result<Layer, Undone> {
+        let mut opened = Vec::new();
+        for layer in layers {
             let files: Option<_> = layer.files.iter().map(|line| Listed::parse(line)).collect();
             let files = files.ok_or_else(|| refused("a file is not described as in a manifest"))?;
-            Ok(Layer { archive: self.archive(layer.archive)?, files })
-        };
-        let layers = layers.into_iter().map(layer).collect::<Result<_, _>>()?;
-        let runtime = self.store().runtime().clone();
-        Ok(Work { context, layers: Layers { span, prefix, layers, runtime }, horizon_s })
+            opened.push(Layer { archive: self.archive(layer.archive, patience).await?, files });
+        }
+        let (layers, runtime) = (opened, self.store().runtime().clone());
+        Ok(Work { context, layers: Layers { span, prefix, layers, runtime }, horizon_s, patience })
     }
 
-    /// The store tries a storage once. Patience is the command's.
-    fn archive(&self, archive: Option<wire::Archive>) -> Result<Archive, Undone> {
+    async fn archive(
+        &self,
+        archive: Option<wire::Archive>,
+        patience: Patience,
+    ) -> Result<Archive, Undone> {
         let wire::Archive { backend, key } = archive.unwrap_or_default();
+        let storage = storage::open_files(&self.link, backend.as_ref(), patience).await;
         Ok(Archive {
-            storage: storage::open_files(&self.link, backend.as_ref()).map_err(Undone::Storage)?,
+            storage: storage.map_err(Undone::Storage)?,
             backend: backend.unwrap_or_default(),
             cipher: (!key.is_empty()).then_some(Cipher(key)),
             runtime: self.store().runtime().clone(),

@@ -80,9 +80,12 @@ impl Collector {
 impl BackupService {
     pub(super) async fn read(&self, work: Work, mut read: Read) -> Result<WorkResponse, Undone> {
         let region = self.region_of(&work)?;
-        let Work { context, layers, horizon_s } = work;
+        let Work { context, layers, horizon_s, patience } = work;
         let target = match read.file.take() {
-            Some(file) => Some(Target::claimed(self.archive(file.archive.clone())?, file).await?),
+            Some(file) => {
+                let archive = self.archive(file.archive.clone(), patience).await?;
+                Some(Target::claimed(archive, file).await?)
+            }
             None => None,
         };
         let (api, span) = (self.store().api_version(), layers.span.clone());
@@ -212,7 +215,8 @@ impl Target {
     /// late for that look is deleted here.
     async fn write(self, kind: Kind, rows: Rows) -> Result<Option<Listed>, Undone> {
         let written = self.archive.write(self.file.name.clone(), kind, rows).await;
-        if written != Ok(None) && self.has_claim().await == Ok(false) {
+        // A failed write has used up the patience.
+        if matches!(written, Ok(Some(_))) && self.has_claim().await == Ok(false) {
             // The place is taken for used if the file stays, which loses nothing.
             let _ = self.archive.storage.delete(&self.file.name).await;
             return Err(Undone::Storage("the backup's claim is gone".to_owned()));

@@ -33,6 +33,12 @@ impl Folder {
         Self { disk, runtime, path: path.to_owned() }
     }
 
+    /// Fails unless the folder is there.
+    pub(super) fn look(&self) -> Answer<'_, u64> {
+        let (disk, path) = (self.disk.clone(), self.path.clone());
+        Box::pin(self.block(move || disk.available(&path).map_err(|error| failed(&error))))
+    }
+
     /// Runs `work` on the file of this name, where `work` may wait for the disk.
     fn on_file<T: Send + 'static>(
         &self,
@@ -50,8 +56,8 @@ impl Folder {
         &self,
         work: impl FnOnce() -> Result<T, StorageError> + Send + 'static,
     ) -> Result<T, StorageError> {
-        let stopped = || Err(StorageError::Refused("the program stops".to_owned()));
-        self.runtime.block(work).await.unwrap_or_else(stopped)
+        let place = self.path.to_string_lossy();
+        self.runtime.outside(&place, work).await.map_err(StorageError::Passing)?
     }
 }
 

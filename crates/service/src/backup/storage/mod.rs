@@ -1,46 +1,83 @@
 //! The storages that stores and commands open.
+//!
+//! Invariant: no call to a storage runs on a thread that serves clients, or reads for them.
 
+mod bucket;
 mod folder;
 mod patient;
 
 use std::path::Path;
 use std::sync::Arc;
 
-use external::Storage;
+use external::{Storage, StorageError};
 use proto::backup::StorageBackend;
 use proto::backup::storage_backend::Backend;
 
+use self::bucket::Bucket;
 pub use self::folder::Folder;
 pub(super) use self::folder::meant_name;
-pub use self::patient::{OnWait, Patient};
+pub use self::patient::{OnWait, Patience, Patient};
 use crate::driver::link::PlacementLink;
+
+fn folder(link: &PlacementLink, path: &str) -> Result<Folder, String> {
+    let (store, path) = (link.host().store(), Path::new(path));
+    let folder = || Folder::new(store.snapshots().shared_disk(), store.runtime().clone(), path);
+    path.is_absolute().then(folder).ok_or_else(|| unseen(path))
+}
+
+fn unseen(path: &Path) -> String {
+    format!("{path:?} is no folder that this store sees")
+}
+
+/// The storage at a place that need not be there yet. Each call is tried once.
+pub(super) fn at(link: &PlacementLink, backend: &Backend) -> Result<Arc<dyn Storage>, String> {
+    Ok(match backend {
+        Backend::Local(local) => Arc::new(folder(link, &local.path)?),
+        bucket => Arc::new(Bucket::new(link, bucket)),
+    })
+}
 
 /// The storage that a request to this store names; `None` for `noop://`. An error is a text for the
 /// client, which looks in the text for "io" with "notfound": no word of ours is written so.
-pub(super) fn open(
+pub(super) async fn open(
     link: &PlacementLink,
     backend: Option<&StorageBackend>,
+    patience: Patience,
 ) -> Result<Option<Arc<dyn Storage>>, String> {
-    let store = link.host().store();
-    match backend.and_then(|backend| backend.backend.as_ref()) {
-        Some(Backend::Noop(_)) => Ok(None),
+    let patient = |storage| Patient {
+        storage,
+        runtime: link.host().runtime().clone(),
+        patience,
+        on_wait: Arc::new(|why| tracing::warn!(why, "the storage of a backup fails")),
+    };
+    let patient = match backend.and_then(|backend| backend.backend.as_ref()) {
+        Some(Backend::Noop(_)) => return Ok(None),
         Some(Backend::Local(local)) => {
-            let path = Path::new(&local.path);
-            let disk = store.snapshots().shared_disk();
-            if !path.is_absolute() || disk.available(path).is_err() {
-                return Err(format!("{:?} is no folder that this store sees", local.path));
-            }
-            Ok(Some(Arc::new(Folder::new(disk, store.runtime().clone(), path))))
+            let folder = Arc::new(folder(link, &local.path)?);
+            let patient = patient(folder.clone() as _);
+            patient.again(0, || folder.look()).await.map_err(|why| match why {
+                StorageError::Missing => unseen(local.path.as_ref()),
+                why => format!("{}: {why}", unseen(local.path.as_ref())),
+            })?;
+            patient
         }
-        Some(bucket) => link.network().storage(bucket).map(Some),
-        None => Err("bad storage backend: none is named".to_owned()),
-    }
+        Some(bucket) => {
+            let bucket = Arc::new(Bucket::new(link, bucket));
+            let patient = patient(bucket.clone() as _);
+            patient.again(0, || Box::pin(bucket.opened())).await.map_err(|why| why.to_string())?;
+            patient
+        }
+        None => return Err("bad storage backend: none is named".to_owned()),
+    };
+    Ok(Some(Arc::new(patient)))
 }
 
 /// The same for a request that reads or keeps files.
-pub(super) fn open_files(
+pub(super) async fn open_files(
     link: &PlacementLink,
     backend: Option<&StorageBackend>,
+    patience: Patience,
 ) -> Result<Arc<dyn Storage>, String> {
-    open(link, backend)?.ok_or_else(|| "bad storage backend: noop:// has no files".to_owned())
+    let storage = open(link, backend, patience).await?;
+    storage.ok_or_else(|| "bad storage backend: noop:// has no files".to_owned())
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use external::{Answer, Entry, Part, Storage, StorageError};
+use proto::pontoonpb;
 
 use crate::runtime::Runtime;
 use crate::runtime::backoff::Backoff;
@@ -14,10 +15,61 @@ const FIRST_WAIT: Duration = Duration::from_millis(100);
 const LONGEST_WAIT: Duration = Duration::from_secs(4);
 
 /// A try is not given up while its bytes could still be on their way at this speed.
-const SLOWEST_BYTES_A_SECOND: u64 = 1 << 20;
+const SLOWEST_BYTES_A_SECOND: u64 = 256 << 10;
+
+/// Keeps the sums of times within their type.
+const WAIT_MAX: Duration = Duration::from_hours(24);
 
 /// Told why a call waits.
 pub type OnWait = Arc<dyn Fn(&str) + Send + Sync>;
+
+/// How long a caller waits for a storage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Patience {
+    failures: Duration,
+    wait_max: Option<Duration>,
+}
+
+impl Patience {
+    /// Failures are waited out for so long, and a try gets further time for its bytes.
+    pub const fn of(failures: Duration) -> Self {
+        Self { failures, wait_max: None }
+    }
+
+    /// A user's time-out, which also ends a try that may still be sending.
+    pub const fn strict(timeout: Duration) -> Self {
+        Self { failures: timeout, wait_max: Some(timeout) }
+    }
+
+    /// The same, but failures are waited out for no longer than this.
+    pub(crate) fn at_most(self, failures: Duration) -> Self {
+        Self { failures: self.failures.min(failures), ..self }
+    }
+
+    /// How long a single call may take.
+    pub fn for_bytes(self, bytes: u64) -> Duration {
+        let limit =
+            self.failures.saturating_add(Duration::from_secs(bytes / SLOWEST_BYTES_A_SECOND));
+        limit.min(self.wait_max())
+    }
+
+    /// How long any wait may take.
+    pub(crate) fn wait_max(self) -> Duration {
+        self.wait_max.unwrap_or(WAIT_MAX).min(WAIT_MAX)
+    }
+
+    pub(crate) fn to_wire(self) -> pontoonpb::Patience {
+        let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        pontoonpb::Patience { failures_ms: ms(self.failures), wait_ms: self.wait_max.map_or(0, ms) }
+    }
+
+    pub(crate) fn from_wire(
+        pontoonpb::Patience { failures_ms, wait_ms }: pontoonpb::Patience,
+    ) -> Self {
+        let wait_max = (wait_ms > 0).then(|| Duration::from_millis(wait_ms));
+        Self { failures: Duration::from_millis(failures_ms), wait_max }
+    }
+}
 
 /// Tries each call again until `patience` is over. Never fails with [`StorageError::Passing`].
 ///
@@ -28,20 +80,20 @@ pub struct Patient {
     /// The clock.
     pub runtime: Runtime,
     /// How long a call may fail.
-    pub patience: Duration,
+    pub patience: Patience,
     /// Told of each failed try.
     pub on_wait: OnWait,
 }
 
 impl Patient {
-    fn again<'a, T: Send + 'a>(
+    pub(super) fn again<'a, T: Send + 'a>(
         &'a self,
         bytes: u64,
         call: impl Fn() -> Answer<'a, T> + Send + 'a,
     ) -> Answer<'a, T> {
         Box::pin(async move {
             let began = self.runtime.now();
-            let limit = self.patience + Duration::from_secs(bytes / SLOWEST_BYTES_A_SECOND);
+            let (limit, patience) = (self.patience.for_bytes(bytes), self.patience.failures);
             let mut backoff = Backoff::new(FIRST_WAIT, LONGEST_WAIT, bytes);
             loop {
                 let why = match self.runtime.timeout(limit, call()).await {
@@ -50,12 +102,12 @@ impl Patient {
                     None => "the storage gives no answer".to_owned(),
                 };
                 let waited = self.runtime.now().since(began);
-                if waited >= self.patience {
+                (self.on_wait)(&why);
+                if waited >= patience {
                     let text = format!("{why} (tried for {} s)", waited.as_secs());
                     return Err(StorageError::Refused(text));
                 }
-                (self.on_wait)(&why);
-                self.runtime.sleep(backoff.pause().min(self.patience - waited)).await;
+                self.runtime.sleep(backoff.pause().min(patience - waited)).await;
             }
         })
     }

@@ -143,7 +143,7 @@ impl Places for Client {
             },
             name: prefix,
             runtime: self.runtime(),
-            patience: Duration::from_secs(60),
+            patience: service::backup::Patience::of(Duration::from_secs(60)),
             on_wait: Arc::new(|_| {}),
         })
     }

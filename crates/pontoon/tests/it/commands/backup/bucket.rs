@@ -13,6 +13,9 @@ use super::*;
 /// The server's endpoint has this path.
 const ROOT: &str = "/storage/v1/s3/";
 
+const ROLE: &str = r#"{"AccessKeyId": "id", "SecretAccessKey": "secret", "Token": "token",
+    "Expiration": "2999-01-01T00:00:00Z"}"#;
+
 #[derive(Default)]
 struct Server {
     /// By bucket and name.
@@ -23,6 +26,8 @@ struct Server {
     outage: Option<(u16, &'static str)>,
     /// The same for every read of an object.
     unreadable: Option<(u16, &'static str)>,
+    /// Writes of rows are read, and never answered.
+    swallows_rows: bool,
     writes_without_checksum: usize,
 }
 
@@ -58,7 +63,14 @@ async fn answer(
     (method, uri, headers): (Method, Uri, HeaderMap),
     body: Bytes,
 ) -> Response {
+    let is_swallowed = method == Method::PUT && uri.path().ends_with(".rows");
+    if is_swallowed && server.lock().expect("no holder panics").swallows_rows {
+        return std::future::pending().await;
+    }
     let mut server = server.lock().expect("no holder panics");
+    if uri.path() == "/role" {
+        return ROLE.into_response();
+    }
     let Some(name) = uri.path().strip_prefix(ROOT) else {
         return "<html>Welcome</html>".into_response();
     };
@@ -144,7 +156,8 @@ async fn a_chain_outlasts_passing_failures_and_can_be_copied_to_another_bucket()
     old.put_raw(kilobytes("l", 100)).await;
     let failures = [(503, "SlowDown"), (400, "RequestTimeout"), (408, "x"), (429, "x"), (500, "x")];
     bucket.server().failures.extend(failures);
-    old.must_with_keys(&["backup", "--to", &tuesday, "--since", &monday]);
+    let notices = old.must_with_keys(&["backup", "--to", &tuesday, "--since", &monday]);
+    assert!(!notices.contains("through the command"), "the store tries again: {notices}");
     assert!(bucket.server().failures.is_empty());
     assert_eq!(bucket.server().writes_without_checksum, 0);
     let error = refusal(&[], old.with_keys(&["backup", "--to", &monday]));
@@ -173,6 +186,10 @@ async fn a_server_that_stores_nothing_fails_the_backup_in_one_line() {
     assert!(refused(&bucket.url("b/x"), &[]).contains("AccessDenied"));
     assert_eq!(bucket.server().objects, BTreeMap::new(), "the run has cleaned up");
 
+    bucket.server().swallows_rows = true;
+    let error = refused(&bucket.url("b/x"), &["--timeout", "2"]);
+    assert!(error.contains("gives no answer (tried for 2 s)"), "{error}");
+
     bucket.server().unreadable = Some((403, "InvalidObjectState"));
     assert!(refused(&bucket.url("b/x"), &[]).contains("InvalidObjectState"));
     assert_eq!(bucket.server().objects, BTreeMap::new(), "the claim is gone, though unread");
@@ -184,4 +201,32 @@ async fn a_server_that_stores_nothing_fails_the_backup_in_one_line() {
             .contains("ServiceUnavailable (tried for 2 s)")
     );
     assert!(began.elapsed() < Duration::from_secs(20));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn without_keys_the_role_is_looked_for_where_the_environment_says() {
+    let bucket = Bucket::start().await;
+    let (nobody, own) = ("http://127.0.0.1:1", bucket.url("b/x"));
+    let list = |url: &str, variables: &[(&str, &str)]| {
+        let mut command = Command::new(PONTOON);
+        command.env_clear().envs(variables.iter().copied());
+        // No case may reach the machine's own metadata service.
+        command.envs(
+            ["AWS_EC2_METADATA_SERVICE_ENDPOINT", "AWS_METADATA_ENDPOINT"].map(|it| (it, nobody)),
+        );
+        command.args(["ctl", "--addr", "127.0.0.1:1", "--timeout", "20", "backup", "list", url]);
+        refusal(&[url], command.output().expect("it runs"))
+    };
+    let error = list("s3://b/x", &[]);
+    assert!(error.contains("AWS_ACCESS_KEY_ID is not set") && !error.contains("tried"), "{error}");
+
+    let url = format!("http://{}/role", bucket.address);
+    let pod = ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &url[..]);
+    let error = list(&own, &[pod]);
+    assert!(error.contains("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE is not set"), "{error}");
+
+    let token = tempfile::NamedTempFile::new().expect("a file can be made");
+    let token = ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", text(token.path()));
+    let error = list(&own, &[pod, token, ("AWS_ENDPOINT_URL_S3", nobody)]);
+    assert!(error.contains("holds no backup"), "the URL's endpoint counts: {error}");
 }

@@ -2,6 +2,7 @@
 
 mod bucket;
 mod continuous;
+mod mounts;
 mod placement;
 mod places;
 mod state;

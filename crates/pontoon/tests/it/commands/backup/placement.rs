@@ -84,7 +84,12 @@ async fn rules_that_protect_less_are_left_out() {
             json!({"count": 3, "location_labels": ["zone"], "label_constraints": fast}),
             "no store can be a voter where disk is fast",
         ),
-        ("pd", "default", json!({"count": 3, "label_constraints": fast}), "replace the rule pd/default"),
+        (
+            "pd",
+            "default",
+            json!({"count": 3, "label_constraints": fast}),
+            "replace the rule pd/default",
+        ),
     ]
     .into_iter()
     .enumerate()
