@@ -49,6 +49,7 @@ usage() {
 ./x bench import [ROWS]  rows a processor second and memory of import and export
 ./x bench waiters    what a lock's hand-over costs while 100 to 10,000 transactions wait for it
 ./x bench limits [MIB...]  a node's peak memory and its timestamps beside requests that ask for too much
+./x bench catch-up [MIB]  the time and the memory that a node of three takes for the writes that it has missed
 ./x bench tiny-files what a store spends on the Download of a tiny file of BR
 ./x bench versions   what a million versions or deleted keys cost a reader, before and after GC, on RocksDB
 ./x bench coprocessor [PROGRAM]  what TiDB's plans, lists and functions cost: beside the engine's own iteration,
@@ -201,6 +202,8 @@ bench() {
         bench_coprocessor "${@:2}"
     elif [[ ${1:-} == limits ]]; then
         bench_limits "${@:2}"
+    elif [[ ${1:-} == catch-up ]]; then
+        MIB=${2:-2048} run_tests -P long -p pontoon a_node_catches_up_within --nocapture 2>&1 | grep -E '^[0-9]+ MiB in'
     elif [[ ${1:-} == tiny-files ]]; then
         bench_tiny_files
     else

@@ -1,6 +1,6 @@
 //! Compiles the C++ half against the headers of the RocksDB that is linked.
 
-const SOURCES: [&str; 2] = ["src/file_system.cc", "src/newest_version.cc"];
+const SOURCES: [&str; 3] = ["src/file_system.cc", "src/newest_version.cc", "src/table_files.cc"];
 
 fn main() {
     for source in SOURCES {

@@ -48,6 +48,8 @@ pub(crate) struct Common {
     pub(crate) quiet: bool,
     /// The members that decide after the majority is lost for ever.
     pub(crate) remnant: Option<Box<Remnant>>,
+    /// See [`RawNode::limit_catch_up`](crate::RawNode::limit_catch_up).
+    pub(crate) catch_up_bytes_max: usize,
 }
 
 /// Output that waits for the next `Ready`.
@@ -108,6 +110,7 @@ impl Common {
             needs_snapshot: false,
             quiet: false,
             remnant: None,
+            catch_up_bytes_max: usize::MAX,
         }
     }
 

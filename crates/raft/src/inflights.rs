@@ -17,6 +17,10 @@ impl Inflights {
         self.messages.len()
     }
 
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Whether nothing more may be sent. A single message may be larger than `bytes_max`.
     pub(crate) fn is_full(&self, count_max: u32, bytes_max: usize) -> bool {
         self.messages.len() >= count_max as usize || self.bytes >= bytes_max

@@ -32,6 +32,10 @@ pub(crate) struct Progress {
     pub(crate) round: u64,
     /// Whether it was heard since the last check of the quorum.
     pub(crate) heard: bool,
+    /// The last entry that was read from storage for the member.
+    pub(crate) stored_until: Index,
+    /// The bytes from storage in the last probe, unless that probe repeated an earlier message.
+    pub(crate) probe_bytes: usize,
 }
 
 /// How entries flow to a member.
@@ -61,7 +65,17 @@ impl Flow {
 impl Progress {
     /// A member of which nothing is known but that the leader's log ends before `next`.
     pub(crate) fn new(id: PeerId, next: Index) -> Self {
-        Self { id, matched: 0, next, flow: Flow::PROBE, commit_sent: 0, round: 0, heard: false }
+        Self {
+            id,
+            matched: 0,
+            next,
+            flow: Flow::PROBE,
+            commit_sent: 0,
+            round: 0,
+            heard: false,
+            stored_until: 0,
+            probe_bytes: 0,
+        }
     }
 
     /// A member that is known to have the whole log, which ends at `last`, and was just heard.
@@ -98,6 +112,23 @@ impl Progress {
     pub(crate) fn gathers(&self, last: Index, entries: u64) -> bool {
         let few = last + 1 - self.next < entries;
         few && matches!(&self.flow, Flow::Replicate(inflights) if inflights.count() > 0)
+    }
+
+    /// About the bytes from storage that are on the way. A member that is silent, or drops the same
+    /// probe again and again, must not use up the room of others.
+    pub(crate) fn catch_up_bytes(&self) -> usize {
+        match &self.flow {
+            _ if self.matched >= self.stored_until => 0,
+            Flow::Replicate(inflights) => inflights.bytes(),
+            Flow::Probe { waiting: true, .. } if self.heard => self.probe_bytes,
+            Flow::Probe { .. } | Flow::Snapshot { .. } => 0,
+        }
+    }
+
+    /// The entries from `next` up to `last` were read from storage, and are about to be sent.
+    pub(crate) fn read(&mut self, last: Index, bytes: usize) {
+        self.probe_bytes = if self.next > self.stored_until { bytes } else { 0 };
+        self.stored_until = self.stored_until.max(last);
     }
 
     /// An `Append` was sent with entries up to `last` (`next - 1` if it had none) of `bytes` in

@@ -165,7 +165,15 @@ impl Node {
         let settings = live_settings((&config, &folder), &link, cache, &listener, &mut tasks);
         let forwarder = Forwarder::new(link.host().clone(), members.clone(), &config);
         let etcd = Etcd::new(desk, Arc::new(forwarder.clone()), closed.clone());
-        let calls = Calls::new(&store, &link, &txn, members.remote(), &etcd, &closed);
+        let calls = Calls::new(
+            &store,
+            &link,
+            &txn,
+            members.remote(),
+            &etcd,
+            memory::Queues::of(&config),
+            &closed,
+        );
         let backups = calls.keep_backups(&link, &etcd, &closed);
         let setup = (&config, cores, &settings, &disk);
         let services = Services::new(&calls, &link, forwarder, &etcd, setup, closed);

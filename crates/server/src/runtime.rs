@@ -39,6 +39,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use crate::clock::Clock;
 use crate::gc::Gc;
+use crate::memory::Queues;
 use crate::metrics::Metrics;
 use crate::transport::{Inbox, QueueLimits, Resolver, SnapshotLimits, Transport, TransportParts};
 use apply_thread::ApplyThread;
@@ -132,6 +133,7 @@ pub(crate) struct Parts {
     pub(crate) snapshots: SnapshotFolder,
     pub(crate) gc: Gc,
     pub(crate) peers: Peers,
+    pub(crate) queues: Queues,
     pub(crate) clock: Clock,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) on_report: OnReport,
@@ -190,6 +192,7 @@ impl Threads {
     /// and the keys of the regions found Applying: [`Parts::snapshots`], and the `StoreHandle` from
     /// which the services take it for what arrives.
     pub(crate) fn start(parts: Parts) -> std::io::Result<Self> {
+        parts.taps.limit(parts.queues.tapped);
         let count = parts.shards.len();
         let (mailbox, ends) = Mailbox::of_shards(count);
         let stopping = Arc::new(AtomicBool::new(false));
@@ -255,7 +258,7 @@ fn start_transport(parts: &Parts, mailbox: &Mailbox) -> Transport {
         snapshots: parts.snapshots.clone(),
         metrics: parts.metrics.clone(),
         lanes,
-        queue_limits: QueueLimits::of_lane(lanes),
+        queue_limits: QueueLimits::of_lane(parts.queues.unsent, lanes),
         snapshot_limits: SnapshotLimits::default(),
     };
     Transport::start(parts, Handle::current())

@@ -1,5 +1,6 @@
-//! Gives RocksDB a file system that encrypts, and has table files note their newest version.
-//! RocksDB's C interface can do neither, hence C++, and the only unsafe code of the workspace.
+//! Gives RocksDB a file system that encrypts, a note of the newest version in each table file, and
+//! a manager of those files. RocksDB's C interface can do none of that, hence C++, and the only
+//! unsafe code of the workspace.
 //!
 //! ```text
 //!   RocksDB ──> file_system.cc ── Calls ──> Keyring, KeyStream, header
@@ -11,6 +12,7 @@
 #![allow(unsafe_code, reason = "calls between Rust and C++")]
 
 mod newest_version;
+mod table_files;
 
 use std::slice;
 use std::sync::Arc;
@@ -21,6 +23,7 @@ use rocksdb::Env;
 use rocksdb_sys::rocksdb_env_t;
 
 pub use self::newest_version::{newest_version, note_newest_version};
+pub use self::table_files::TableFiles;
 
 /// `kHeaderBytes` of the C++ half.
 const _: () = assert!(header::BYTES == 64);

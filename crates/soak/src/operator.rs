@@ -32,6 +32,10 @@ pub enum Action {
     Replace,
     /// A large file fills one disk, or every disk
     Fill,
+    /// A large file fills a disk while its node compacts
+    Squeeze,
+    /// A node misses twice its memory limit in writes
+    Lag,
     /// New certificates, or a new authority
     Rotate,
     /// A backup, restored into a new cluster
@@ -95,6 +99,8 @@ impl<'a> Operator<'a> {
             Action::Wipe => self.wipe().await,
             Action::Replace => self.replace().await,
             Action::Fill => self.fill().await,
+            Action::Squeeze => self.squeeze().await,
+            Action::Lag => self.lag().await,
             Action::Rotate => self.rotate().await,
             Action::Backup => self.back_up().await,
             Action::Replay => self.replay().await,
@@ -218,6 +224,41 @@ impl<'a> Operator<'a> {
         self.cluster.heal().await?;
         self.cluster.nodes.iter_mut().for_each(|node| node.may_end = false);
         Ok(())
+    }
+
+    /// The compaction fails, and the node must win room back without a restart.
+    async fn squeeze(&mut self) -> Result<(), Stuck> {
+        let node = self.choose("has its disk filled during a compaction");
+        let (address, clients) = (self.cluster.nodes[node].address.clone(), self.clients);
+        for _ in 0..self.cluster.machines().memory_mib {
+            self.cluster.watching(Box::pin(clients.flood(1))).await?;
+            if self.cluster.gauge(&address, "engine_running_compactions").await > Some(0.0) {
+                self.journal.count("filled compactions");
+                break;
+            }
+        }
+        // A write of the node's log may fail too.
+        self.cluster.nodes[node].may_end = true;
+        self.cluster.nodes[node].disk.fill(self.prng.below(16) << 20)?;
+        self.pause(5).await;
+        let reserve_mib = self.cluster.machines().disk_mib / 10;
+        self.cluster.nodes[node].disk.fill(reserve_mib << 20)?;
+        self.cluster.watching(Box::pin(clients.drain())).await?;
+        self.cluster.nodes[node].disk.free()?;
+        self.cluster.pause(Duration::from_secs(2)).await;
+        self.cluster.heal().await?;
+        self.cluster.nodes[node].may_end = false;
+        Ok(())
+    }
+
+    async fn lag(&mut self) -> Result<(), Stuck> {
+        let (mib, clients) = (2 * self.cluster.machines().memory_mib, self.clients);
+        let node = self.choose(&format!("is killed, and misses {mib} MiB"));
+        self.cluster.nodes[node].kill();
+        self.cluster.watching(Box::pin(clients.flood(mib))).await?;
+        self.cluster.start_all()?;
+        self.cluster.heal().await?;
+        self.cluster.watching(Box::pin(clients.drain())).await
     }
 
     /// The steps of docs/security.md.

@@ -27,6 +27,12 @@ pub struct ShardConfig {
     /// living members have, the largest logs first; beyond it, what is applied here, and whoever
     /// lacks it gets a snapshot. The files take up to twice as much. Default 1 GiB.
     pub log_store_bytes_max: u64,
+    /// Bytes of entries that followers, and leaders that do not serve yet, have handed to the
+    /// appliers; up to twice as much while many regions are behind. Default 64 MiB.
+    pub backlog_bytes_max: usize,
+    /// The same for the entries that leaders have read from the log for members that lag, until
+    /// those answer. Default 16 MiB.
+    pub catch_up_bytes_max: usize,
     /// The engine is synced at least so often while something is applied, so that a restart after a
     /// power loss has little to apply again. Default 5 s.
     pub sync_interval: Duration,
@@ -60,6 +66,8 @@ impl Default for ShardConfig {
             log_entries_max: 200_000,
             log_bytes_max: 32 << 20,
             log_store_bytes_max: 1 << 30,
+            backlog_bytes_max: 64 << 20,
+            catch_up_bytes_max: 16 << 20,
             sync_interval: Duration::from_secs(5),
             snapshots_in_max: 8,
             split: SplitConfig::default(),

@@ -143,6 +143,10 @@ pub(super) fn replicate(
         if has_all || member.gathers(last, common.config.gather_entries) {
             break;
         }
+        let is_stored = common.log.is_only_stored(member.next);
+        if is_stored && member.catch_up_bytes() >= common.catch_up_bytes_max {
+            break;
+        }
         // Zero asks for no entry at all, but one is always sent.
         let append_max = common.config.append_bytes_max.max(1);
         let Some((sent, bytes)) = send_append(common, member.id, member.next - 1, append_max)?
@@ -155,6 +159,9 @@ pub(super) fn replicate(
             }
             break;
         };
+        if is_stored {
+            member.read(sent, bytes);
+        }
         member.sent(sent, bytes, common.log.committed().min(sent));
     }
     Ok(())

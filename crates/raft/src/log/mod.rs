@@ -67,6 +67,8 @@ pub(crate) struct Log {
     restoring: Option<Box<Restoring>>,
     /// The last entry that an installed snapshot covers.
     restored: Index,
+    /// The driver has no room for committed entries.
+    is_held: bool,
     rules: Rules,
 }
 
@@ -123,6 +125,7 @@ impl Log {
             next_ticket: Ticket::FIRST,
             restoring: None,
             restored: 0,
+            is_held: false,
             rules,
         })
     }
@@ -307,9 +310,26 @@ impl Log {
         self.applied == self.last.index && self.is_settled()
     }
 
-    /// Whether committed entries wait to be handed out.
+    /// Whether committed entries can be handed out.
     pub(crate) fn has_committed(&self) -> bool {
-        self.handed < self.presentable()
+        !self.is_held && self.handed < self.presentable()
+    }
+
+    /// Stops handing out entries, or goes on. Returns whether entries wait for the end of the hold;
+    /// then all that storage has leaves the tail.
+    pub(crate) fn hold(&mut self, is_held: bool) -> bool {
+        self.is_held = is_held;
+        let waits = is_held && self.handed < self.presentable();
+        if waits {
+            while self.tail.pop_front_if(|entry| entry.index <= self.stable).is_some() {}
+            self.applied_bytes = 0;
+        }
+        waits
+    }
+
+    /// Whether this entry of the log has to be read from storage.
+    pub(crate) fn is_only_stored(&self, index: Index) -> bool {
+        index < self.tail_first()
     }
 
     /// The last entry that may be handed out.

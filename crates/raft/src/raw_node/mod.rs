@@ -306,6 +306,24 @@ impl RawNode {
         }
     }
 
+    /// While held, the node hands out no committed entries, and keeps no durable entries in memory.
+    /// Returns whether entries wait for the end of the hold.
+    pub fn hold_committed(&mut self, is_held: bool) -> bool {
+        self.common.log.hold(is_held)
+    }
+
+    /// A leader reads entries from storage for a member only while fewer than so many bytes are on
+    /// the way to that member. The member's next answer, also to a heartbeat, has the leader go on.
+    pub fn limit_catch_up(&mut self, bytes: usize) {
+        self.common.catch_up_bytes_max = bytes;
+    }
+
+    /// About the bytes from storage that are on the way to members.
+    pub fn catch_up_bytes(&self) -> usize {
+        let State::Leader(leader) = &self.state else { return 0 };
+        leader.progress.iter().map(|member| member.catch_up_bytes()).sum()
+    }
+
     /// The state machine has applied everything up to `index`, which was handed out. The entries
     /// may leave memory.
     pub fn applied(&mut self, index: Index) {

@@ -9,10 +9,11 @@
 //! The cache takes memory only as it fills, so a high limit costs an idle node nothing. Large
 //! requests and answers claim their memory: see [`service::memory`].
 //!
-//! Files: `machine` reads the system's figures, `shares` and `keeper` decide.
+//! Files: `machine` reads the system's figures, `shares`, `queues` and `keeper` decide.
 
 mod keeper;
 mod machine;
+mod queues;
 mod shares;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,6 +24,7 @@ use service::memory::MemoryBudget;
 use storage::engine::BlockCache;
 
 use self::keeper::{Keeper, is_far_above};
+pub(crate) use self::queues::Queues;
 use crate::config::{ByteSize, Config, Cores, MemoryLimit, StorageConfig};
 
 /// Time between two measurements.

@@ -19,6 +19,7 @@ use super::{Reach, StartError};
 use crate::clock::Clock;
 use crate::config::{Config, Cores};
 use crate::gc::{Gc, Sweeper};
+use crate::memory::Queues;
 use crate::metrics::Metrics;
 use crate::network::GrpcNetwork;
 use crate::placement_host::PlacementHost;
@@ -73,6 +74,7 @@ impl Core {
             snapshots: snapshots.clone(),
             gc: gc.clone(),
             peers,
+            queues: Queues::of(config),
             clock,
             metrics: metrics.clone(),
             on_report,
@@ -192,7 +194,7 @@ fn stop_on(fatal: &watch::Sender<Option<String>>, text: String) {
 
 fn shard_config(config: &Config, clock: &Clock, gc: &Gc) -> ShardConfig {
     let raft = &config.raft;
-    let defaults = ShardConfig::default();
+    let (defaults, queues) = (ShardConfig::default(), Queues::of(config));
     ShardConfig {
         tick: Duration::from_millis(u64::from(raft.tick_ms)),
         election_ticks: raft.election_ticks,
@@ -200,6 +202,8 @@ fn shard_config(config: &Config, clock: &Clock, gc: &Gc) -> ShardConfig {
         log_entries_max: raft.log_entries_max,
         log_bytes_max: raft.log_mib_max << 20,
         log_store_bytes_max: raft.log_store_mib_max << 20,
+        backlog_bytes_max: queues.backlog,
+        catch_up_bytes_max: queues.catch_up,
         split: config.split(),
         sleep_ticks: if config.raftstore.hibernate_regions { defaults.sleep_ticks } else { 0 },
         hand_over_ticks: HAND_OVER_MS.div_ceil(raft.tick_ms),

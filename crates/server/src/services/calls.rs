@@ -13,6 +13,7 @@ use service::txn::TxnService;
 use tokio::sync::watch;
 
 use super::raft::RaftService;
+use crate::memory::Queues;
 use crate::placement_host::PlacementHost;
 use crate::placement_link::{PlacementLink, Remote};
 use crate::store_handle::StoreHandle;
@@ -38,10 +39,11 @@ impl Calls {
         txn: &TxnService,
         remote: &Remote,
         etcd: &Etcd,
+        queues: Queues,
         closed: &watch::Receiver<bool>,
     ) -> Self {
         let txn = txn.clone();
-        let raft = super::replication(store, remote, closed.clone());
+        let raft = super::replication(store, remote, queues, closed.clone());
         let replication = Arc::new(raft.clone());
         let kv =
             KvService::new(store.clone(), link.clone(), txn.clone(), replication, closed.clone());

@@ -61,11 +61,17 @@ use self::judged::StoreServer;
 use self::raft::{RaftLimits, RaftParts, RaftService};
 use crate::config::Config;
 use crate::gate::Gate;
+use crate::memory::Queues;
 use crate::placement_link::{PlacementLink, Remote};
 use crate::store_handle::StoreHandle;
 
 /// Takes the messages of other stores. Streams end when `closed` turns true.
-fn replication(store: &StoreHandle, remote: &Remote, closed: watch::Receiver<bool>) -> RaftService {
+fn replication(
+    store: &StoreHandle,
+    remote: &Remote,
+    queues: Queues,
+    closed: watch::Receiver<bool>,
+) -> RaftService {
     RaftService::new(RaftParts {
         cluster_id: store.cluster_id(),
         store_id: store.store_id(),
@@ -75,7 +81,10 @@ fn replication(store: &StoreHandle, remote: &Remote, closed: watch::Receiver<boo
         memory: store.memory().clone(),
         callers: remote.callers().clone(),
         closed,
-        limits: RaftLimits::default(),
+        limits: RaftLimits {
+            waiting_kib_max: (queues.received >> 10) as u32,
+            ..RaftLimits::default()
+        },
     })
 }
 

@@ -47,7 +47,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use crate::metrics::Metrics;
-use crate::transport::{Callers, Inbox, Offer, weight};
+use crate::transport::{Callers, Frames, GATHERING_TURNS, Inbox, Offer, weight};
 use crate::weights::WEIGHTS;
 
 /// The call whose messages a wire carries.
@@ -108,6 +108,8 @@ pub(crate) struct RaftService {
     parts: Arc<RaftParts>,
     /// In KiB.
     credit: Arc<Semaphore>,
+    /// The turns of large frames that are still arriving, on all wires.
+    gathering: Arc<Semaphore>,
     receiving: Arc<Semaphore>,
 }
 
@@ -115,13 +117,16 @@ impl RaftService {
     pub(crate) fn new(parts: RaftParts) -> Self {
         let credit = Arc::new(Semaphore::new(parts.limits.waiting_kib_max as usize));
         let receiving = Arc::new(Semaphore::new(parts.limits.snapshots_max));
-        Self { parts: Arc::new(parts), credit, receiving }
+        let gathering = Arc::new(Semaphore::new(GATHERING_TURNS));
+        Self { parts: Arc::new(parts), credit, gathering, receiving }
     }
 
     /// Takes the messages of a caller that has asked for a wire.
     pub(crate) async fn serve_wire(&self, offer: Offer) {
         let decode = |frame: Result<Bytes, Status>| self.decode(frame?);
-        offer.serve(async |metadata, frames| self.serve(&metadata, frames.map(decode)).await).await;
+        let take =
+            async |metadata, frames: Frames<'_>| self.serve(&metadata, frames.map(decode)).await;
+        offer.serve(self.parts.memory.request_max(), &self.gathering, take).await;
     }
 
     fn decode(&self, frame: Bytes) -> Result<Messages, Status> {

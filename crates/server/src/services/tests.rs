@@ -86,6 +86,7 @@ impl Node {
         let snapshots = SnapshotFolder::open(disk, Path::new("snap"), &[]).expect("empty");
         let resolver: Resolver = Arc::new(|_| Box::pin(async { None }));
         let parts = Parts {
+            queues: <_>::default(),
             shards: Shard::several(3, config, log.reader(), views.clone()),
             log_writer: LogWriter::new(log),
             feed: views.system_feed().clone(),
@@ -172,7 +173,7 @@ impl Node {
         let link = PlacementLink::new(host, Arc::new(network));
         let txn = TxnService::new(store.clone(), link.clone());
         let closed = self.closing.subscribe();
-        let raft = Arc::new(super::replication(store, &remote, closed.clone()));
+        let raft = Arc::new(super::replication(store, &remote, <_>::default(), closed.clone()));
         let calls = service::KvService::new(store.clone(), link.clone(), txn, raft, closed);
         let service = super::store_server(Arc::new(calls), &link, &Dialer::default());
         let router = Routes::new(service).into_axum_router();

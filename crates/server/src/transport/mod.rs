@@ -53,7 +53,7 @@ pub(crate) use callers::Callers;
 pub(crate) use connect::{channel_at, channel_to, sign};
 pub(crate) use queue::{QueueLimits, weight};
 pub(crate) use snapshot_sender::SnapshotLimits;
-pub(crate) use wire::Offer;
+pub(crate) use wire::{Frames, GATHERING_TURNS, Offer};
 
 pub(crate) use service::network::CLUSTER_ID;
 

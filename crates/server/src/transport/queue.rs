@@ -25,6 +25,9 @@ const ENTRY_WEIGHT: usize = 32;
 /// Words about room for snapshots that may wait; the rest is dropped, and asked for again.
 const CREDITS_MAX: usize = 1 << 10;
 
+/// A lane has room for the entries that one region may have on their way.
+const LANE_BYTES_MIN: usize = 16 << 20;
+
 /// How much may wait, and how much goes into one message of the stream.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct QueueLimits {
@@ -52,9 +55,8 @@ impl Default for QueueLimits {
 impl QueueLimits {
     /// The limits of one of so many lanes. A lane keeps a quarter of the bytes: all load may lie on
     /// one region.
-    pub(crate) fn of_lane(lanes: usize) -> Self {
-        let whole = Self::default();
-        Self { bytes_max: whole.bytes_max / lanes.min(4), ..whole }
+    pub(crate) fn of_lane(bytes: usize, lanes: usize) -> Self {
+        Self { bytes_max: (bytes / lanes.min(4)).max(LANE_BYTES_MIN), ..Self::default() }
     }
 }
 

@@ -18,9 +18,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::body::Body;
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures_util::stream::BoxStream;
-use futures_util::{StreamExt, TryStreamExt, future};
+use futures_util::{StreamExt, TryStreamExt, future, stream};
 use hyper::client::conn::http1;
 use hyper::header::{CONNECTION, HOST, HeaderValue, UPGRADE};
 use hyper::upgrade::{OnUpgrade, Upgraded};
@@ -28,8 +28,9 @@ use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use prost::Message;
 use tokio::io::{AsyncWriteExt, ReadHalf, WriteHalf};
+use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
-use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
+use tokio_util::codec::{Decoder, FramedRead};
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
@@ -52,14 +53,54 @@ const CALLER_SILENT_BEATS_MAX: u32 = 15;
 const FAREWELL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Far above a batch, which ends with the message that takes it past a mebibyte.
-const FRAME_BYTES_MAX: usize = 256 << 20;
+const FRAME_BYTES_MAX: u64 = 256 << 20;
 
-/// A larger buffer is given back after its frame.
+/// The large frames of all wires together may have the bytes of the largest request. A frame takes
+/// its share of so many turns.
+pub(crate) const GATHERING_TURNS: usize = 64;
+
+/// A larger frame waits for its turn, and its buffer is given back afterwards.
 const BUFFER_KEPT: usize = 2 << 20;
 
 type Socket = TokioIo<Upgraded>;
 
-pub(super) type FrameReader = FramedRead<ReadHalf<Socket>, LengthDelimitedCodec>;
+pub(super) type FrameReader = FramedRead<ReadHalf<Socket>, Framing>;
+
+pub(super) enum Piece {
+    Frame(Bytes),
+    /// A large frame of so many bytes follows, and has taken no memory yet.
+    Announced(u64),
+}
+
+/// Cuts bytes into frames.
+#[derive(Default)]
+pub(super) struct Framing {
+    is_announced: bool,
+}
+
+impl Decoder for Framing {
+    type Item = Piece;
+    type Error = io::Error;
+
+    fn decode(&mut self, bytes: &mut BytesMut) -> io::Result<Option<Piece>> {
+        let Some(head) = bytes.first_chunk() else { return Ok(None) };
+        let length = u32::from_be_bytes(*head) as usize;
+        let (is_large, whole) = (length > BUFFER_KEPT, size_of::<u32>() + length);
+        if is_large && !std::mem::replace(&mut self.is_announced, true) {
+            return Ok(Some(Piece::Announced(length as u64)));
+        }
+        if bytes.len() < whole {
+            bytes.reserve(whole - bytes.len());
+            return Ok(None);
+        }
+        bytes.advance(size_of::<u32>());
+        let frame = bytes.split_to(length).freeze();
+        if std::mem::take(&mut self.is_announced) {
+            *bytes = BytesMut::from(&bytes[..]);
+        }
+        Ok(Some(Piece::Frame(frame)))
+    }
+}
 
 pub(super) struct FrameWriter {
     socket: WriteHalf<Socket>,
@@ -105,9 +146,7 @@ impl FrameWriter {
 
 fn halves(upgraded: Upgraded) -> (FrameReader, FrameWriter) {
     let (reading, socket) = tokio::io::split(TokioIo::new(upgraded));
-    let reader =
-        LengthDelimitedCodec::builder().max_frame_length(FRAME_BYTES_MAX).new_read(reading);
-    (reader, FrameWriter { socket, unsent: BytesMut::new() })
+    (FramedRead::new(reading, Framing::default()), FrameWriter { socket, unsent: BytesMut::new() })
 }
 
 /// Makes a wire of a new connection to `host`. `None`: the callee does not agree, as 8e9631b and
@@ -131,8 +170,9 @@ pub(super) async fn await_end(mut reader: FrameReader) -> String {
     let mut silent = 0;
     while silent < CALLEE_SILENT_BEATS_MAX {
         match timeout(BEAT, reader.next()).await {
-            Ok(Some(Ok(frame))) if frame.is_empty() => silent = 0,
-            Ok(Some(Ok(frame))) => return String::from_utf8_lossy(&frame).into_owned(),
+            Ok(Some(Ok(Piece::Frame(frame)))) if frame.is_empty() => silent = 0,
+            Ok(Some(Ok(Piece::Frame(text)))) => return String::from_utf8_lossy(&text).into_owned(),
+            Ok(Some(Ok(Piece::Announced(_)))) => return "the other end is no store".to_owned(),
             Ok(Some(Err(error))) => return error.to_string(),
             Ok(None) => return "the other end closed the connection".to_owned(),
             Err(_) => silent += 1,
@@ -166,14 +206,20 @@ impl Offer {
     }
 
     /// Runs the wire until the caller goes, or until `take` fails: then the caller is told why.
+    /// Frames may have `bytes_max`, and large ones share the [`GATHERING_TURNS`] of `gathering`.
     pub(crate) async fn serve(
         self,
+        bytes_max: u64,
+        gathering: &Semaphore,
         take: impl AsyncFnOnce(MetadataMap, Frames<'_>) -> Result<(), Status>,
     ) {
         let Ok(upgraded) = self.upgrade.await else { return };
         let (mut reader, mut writer) = halves(upgraded);
         let is_heard = AtomicBool::new(false);
-        let frames = (&mut reader).map_ok(BytesMut::freeze).map_err(Status::from);
+        let frames = stream::try_unfold(&mut reader, async |reader| {
+            let frame = next_frame(reader, bytes_max.min(FRAME_BYTES_MAX), gathering).await?;
+            Ok(frame.map(|frame| (frame, reader)))
+        });
         let frames = frames.try_filter(|frame| {
             is_heard.store(true, Ordering::Relaxed);
             future::ready(!frame.is_empty())
@@ -186,6 +232,29 @@ impl Offer {
         };
         if let Some(status) = refusal {
             let _ = timeout(FAREWELL_TIMEOUT, refuse(reader, writer, &status)).await;
+        }
+    }
+}
+
+/// A frame is refused by its length, before it takes memory.
+async fn next_frame(
+    reader: &mut FrameReader,
+    bytes_max: u64,
+    gathering: &Semaphore,
+) -> Result<Option<Bytes>, Status> {
+    let mut _turns = None;
+    loop {
+        match reader.try_next().await? {
+            None => return Ok(None),
+            Some(Piece::Frame(frame)) => return Ok(Some(frame)),
+            Some(Piece::Announced(bytes)) if bytes > bytes_max => {
+                let text = format!("a batch of messages would take more than {bytes_max} bytes");
+                return Err(Status::resource_exhausted(text));
+            }
+            Some(Piece::Announced(bytes)) => {
+                let turns = (bytes * GATHERING_TURNS as u64).div_ceil(bytes_max) as u32;
+                _turns = gathering.acquire_many(turns).await.ok();
+            }
         }
     }
 }

@@ -142,6 +142,11 @@ impl MemoryBudget {
         self.limit() / REQUEST_PARTS
     }
 
+    /// One part in so many of the node's limit, but at most `bytes_max`.
+    pub(crate) fn part(&self, parts: u64, bytes_max: usize) -> usize {
+        usize::try_from(self.limit() / parts).map_or(bytes_max, |part| part.min(bytes_max))
+    }
+
     /// How many threads may read files at a time.
     pub(crate) fn read_threads(&self) -> u64 {
         self.limit() / READ_THREAD_BYTES

@@ -258,6 +258,9 @@ impl Plan {
                 piece_keys: self.region_max_keys / 2,
                 ..SplitConfig::default()
             },
+            // Half of the stores have room for a few entries.
+            backlog_bytes_max: if seed.is_multiple_of(2) { 64 << 20 } else { 1 << 10 },
+            catch_up_bytes_max: if seed.is_multiple_of(2) { 16 << 20 } else { 1 << 10 },
             seed,
             ..ShardConfig::default()
         }

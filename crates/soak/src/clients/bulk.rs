@@ -15,12 +15,16 @@ use crate::journal::{Journal, Stuck};
 /// its disk holds, so room that never comes back ends the run.
 const KEPT_MAX: usize = 100;
 
+/// The keys of a flood hold so many MiB.
+const FLOODED_MIB: u64 = 32;
+
 const EXPIRY_S: u64 = 20;
 
 /// The batches. There is one writer.
 pub struct Bulk {
     raw: Raw<GrpcLink>,
     batches_begun: Cell<u64>,
+    flooded: Cell<u64>,
     /// Acknowledged batches whose deletion has not begun, the oldest first.
     kept: RefCell<VecDeque<u64>>,
     /// Batches that may exist in whole or in part, and are to be deleted.
@@ -70,7 +74,7 @@ fn compare(batch: u64, found: &[Pair]) -> Result<(), Stuck> {
 impl Bulk {
     pub fn new(raw: Raw<GrpcLink>, journal: Journal) -> Self {
         let (kept, doomed) = Default::default();
-        Self { raw, batches_begun: Cell::new(0), kept, doomed, journal }
+        Self { raw, batches_begun: Cell::new(0), flooded: Cell::new(0), kept, doomed, journal }
     }
 
     pub fn kept(&self) -> Vec<u64> {
@@ -114,6 +118,33 @@ impl Bulk {
             }
         }
         Ok(self.raw.delete_range(&start, &end).await?)
+    }
+
+    /// Writes so many MiB beside the batches, over the same few keys.
+    pub async fn flood(&self, mib: u64) -> Result<(), Stuck> {
+        for _ in 0..mib {
+            let turn = self.flooded.replace(self.flooded.get() + 1);
+            let mut prng = Prng::new(turn);
+            let value: Vec<u8> =
+                (0..32 << 10).flat_map(|_| prng.next_u64().to_le_bytes()).collect();
+            let pair = |place: u64| {
+                let key = format!("bulk/{place}/flood/{}", turn % FLOODED_MIB);
+                Pair { key: key.into(), value: value.clone().into() }
+            };
+            let pairs = [0, 1, 2, 3].map(pair);
+            insist(async || Ok(self.raw.batch_put(&pairs).await?)).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the keys of [`flood`](Self::flood).
+    pub async fn drain(&self) -> Result<(), Stuck> {
+        for place in 0..4 {
+            let [start, end] =
+                ['/', '0'].map(|end| format!("bulk/{place}/flood{end}").into_bytes());
+            insist(async || Ok(self.raw.delete_range(&start, &end).await?)).await?;
+        }
+        Ok(())
     }
 
     /// Checks that `raw` has every byte of these batches.

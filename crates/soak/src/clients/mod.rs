@@ -142,6 +142,16 @@ impl Clients {
         }));
     }
 
+    /// Writes so many MiB at once, beside the clients' usual work.
+    pub async fn flood(&self, mib: u64) -> Result<(), Stuck> {
+        self.bulk.flood(mib).await
+    }
+
+    /// Deletes what the floods have left.
+    pub async fn drain(&self) -> Result<(), Stuck> {
+        self.bulk.drain().await
+    }
+
     /// The successful steps of each kind so far.
     pub fn progress(&self) -> Vec<u64> {
         self.kinds.iter().map(|kind| self.journal.counted(kind)).collect()

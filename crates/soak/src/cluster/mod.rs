@@ -173,6 +173,15 @@ impl Cluster {
         }
     }
 
+    /// A metric without labels; `None` if the node does not answer.
+    pub async fn gauge(&self, address: &str, name: &str) -> Option<f64> {
+        let head = format!("GET /metrics HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
+        let wait = Duration::from_secs(5);
+        let page = net::http::exchange(&self.machines.dialer, address, &head, &[], wait).await;
+        let (page, start) = (String::from_utf8(page.ok()?.body).ok()?, format!("pontoon_{name} "));
+        page.lines().find_map(|line| line.strip_prefix(&start)?.parse().ok())
+    }
+
     /// The id of the store of `nodes[node]`, once the node serves.
     pub async fn store_of(&mut self, node: usize) -> Result<u64, Stuck> {
         let address = self.nodes[node].address.clone();

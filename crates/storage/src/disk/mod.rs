@@ -107,6 +107,23 @@ pub trait Disk: Send + Sync {
 
     /// Bytes that can still be written to the file system that holds `dir`.
     fn available(&self, dir: &Path) -> io::Result<u64>;
+
+    /// The file system that holds `dir`, if that tells its size.
+    fn space(&self, _dir: &Path) -> Option<Space> {
+        None
+    }
+}
+
+/// A file system, and its room.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Space {
+    /// Tells the file systems of a machine apart.
+    pub device: u64,
+    /// Its bytes.
+    pub capacity: u64,
+    /// The bytes that can still be written.
+    pub available: u64,
 }
 
 /// An open file. All methods may be called from any thread.

@@ -2,7 +2,7 @@
 
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use rustix::buffer::spare_capacity;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
-use super::{Disk, DiskFile};
+use super::{Disk, DiskFile, Space};
 
 /// Zeros are written in pieces of this many bytes. Linux caches a piece as one folio, and ext4
 /// walks all blocks of a folio for each later write into it, and again for the sync.
@@ -193,6 +193,14 @@ impl Disk for RealDisk {
         base::may_wait();
         let system = rustix::fs::statvfs(dir)?;
         Ok(system.f_bavail.saturating_mul(system.f_frsize))
+    }
+
+    fn space(&self, dir: &Path) -> Option<Space> {
+        base::may_wait();
+        let (device, system) = (fs::metadata(dir).ok()?.dev(), rustix::fs::statvfs(dir).ok()?);
+        let [capacity, available] =
+            [system.f_blocks, system.f_bavail].map(|it| it.saturating_mul(system.f_frsize));
+        (capacity > 0).then_some(Space { device, capacity, available })
     }
 }
 

@@ -98,6 +98,10 @@ impl Disk for EncryptedDisk {
     fn available(&self, dir: &Path) -> io::Result<u64> {
         self.disk.available(dir)
     }
+
+    fn space(&self, dir: &Path) -> Option<crate::disk::Space> {
+        self.disk.space(dir)
+    }
 }
 
 struct EncryptedFile {

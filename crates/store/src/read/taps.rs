@@ -19,7 +19,7 @@ use storage::keys;
 use crate::codec::states::{ApplyState, decode_region_state};
 use crate::command::{self, Command, Write};
 
-/// The bytes of entries that the taps of a store share.
+/// The bytes of entries that the taps of a store share, unless a lower bound is set.
 const BYTES_MAX: usize = 64 << 20;
 
 /// A tap may always hold so many bytes. Taps on one region share the entries' memory.
@@ -101,6 +101,7 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct Inner {
+    bytes_max: Option<usize>,
     last_id: u64,
     queues: BTreeMap<u64, Queue>,
     /// Each followed region, with the id of a tap.
@@ -138,6 +139,11 @@ impl Taps {
         Tap { taps: self.clone(), id }
     }
 
+    /// Sets the bytes of entries that the taps share.
+    pub fn limit(&self, bytes: usize) {
+        self.inner().bytes_max = Some(bytes);
+    }
+
     /// The number of open taps.
     pub fn count(&self) -> usize {
         self.0.count.load(Ordering::SeqCst)
@@ -152,8 +158,8 @@ impl Taps {
         }
         let mut wakers = Vec::new();
         let mut inner = self.inner();
-        let Inner { queues, followed, .. } = &mut *inner;
-        let bytes_max = TAP_BYTES_MIN.max(BYTES_MAX / queues.len().max(1));
+        let Inner { queues, followed, bytes_max, .. } = &mut *inner;
+        let bytes_max = TAP_BYTES_MIN.max(bytes_max.unwrap_or(BYTES_MAX) / queues.len().max(1));
         for entry in entries {
             for (_, id) in followed.range((entry.region, 0)..=(entry.region, u64::MAX)) {
                 let queue = queues.get_mut(id).expect("a closed tap follows nothing");

@@ -6,6 +6,7 @@ use base::{Index, Peer, Prng, Region, StoreId, Term};
 use raft::{HardState, RawNode};
 use storage::log::LogReader;
 
+use super::backlog::Backlog;
 use super::peer_storage::PeerStorage;
 use super::{Compaction, Contacts, GATHER_ENTRIES, Merging, ReadQueue, Replica, Reporting};
 use crate::Fatal;
@@ -15,18 +16,22 @@ use crate::messages::RaftMessage;
 use crate::read::Lease;
 use crate::start::ReplicaStart;
 
+/// Small pages let many regions share the bound of the backlog.
+const PAGES_A_BACKLOG: usize = 16;
+
 /// Makes the replicas of a shard.
 pub(crate) struct Factory {
     config: ShardConfig,
     log: LogReader,
     prng: Prng,
+    backlog: Backlog,
     /// The number of raft nodes made so far, which tells the lives of a region apart.
     lives: u64,
 }
 
 impl Factory {
     pub(crate) fn new(config: ShardConfig, log: LogReader, prng: Prng) -> Self {
-        Self { config, log, prng, lives: 0 }
+        Self { backlog: Backlog::of_store(&config), config, log, prng, lives: 0 }
     }
 
     /// A replica of a region whose states are durable.
@@ -76,6 +81,7 @@ impl Factory {
             ticks: 0,
             led_at: 0,
             proposals: Default::default(),
+            backlog: self.backlog.another(),
             reads: ReadQueue::new(self.prng.next_u64(), &self.config),
             lease: Lease::new(self.config.lease()),
             contacts: Contacts::new(u64::from(self.config.election_ticks) * 2),
@@ -110,6 +116,7 @@ impl Factory {
             election_ticks: self.config.election_ticks,
             heartbeat_ticks: self.config.heartbeat_ticks,
             gather_entries: GATHER_ENTRIES,
+            committed_bytes_max: self.config.backlog_bytes_max / PAGES_A_BACKLOG,
             seed: self.prng.next_u64(),
             applied,
             #[cfg(feature = "mutations")]

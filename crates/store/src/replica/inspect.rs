@@ -132,6 +132,7 @@ impl Replica {
         self.reads.awaits_applied()
             || (self.node.is_leader() && !self.serves_reads())
             || self.is_fenced()
+            || self.backlog.is_held()
             || self.installer.is_busy()
             || self.leaving
     }

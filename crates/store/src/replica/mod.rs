@@ -21,6 +21,7 @@
 //! | --- | --- |
 //! | `factory` | the creation of replicas |
 //! | `proposals`, `reads` | requests of callers |
+//! | `backlog` | the memory of entries for replicas that are behind |
 //! | `leading`, `moving`, `unsafe_recovery` | members; leader transfers and their hand-overs |
 //! | `reporting`, `inspect` | reports to the placement driver; status and view |
 //! | `growing`, `merging` | size and load, for splits; merges |
@@ -28,6 +29,7 @@
 //! | `compaction`, `peer_storage` | shortening the log; reading the log |
 //! | `sleep`, `contacts`, `consistency` | hibernation; the peers heard from; consistency checks |
 
+mod backlog;
 mod compaction;
 mod consistency;
 mod contacts;
@@ -51,6 +53,7 @@ use std::sync::Arc;
 use base::{Index, Instant, Peer, PeerId, Region, Term};
 use raft::{Body, ConfChangeError, Persist, RawNode, Ready};
 
+use self::backlog::Backlog;
 use self::compaction::Compaction;
 use self::consistency::Comparison;
 use self::contacts::Contacts;
@@ -104,6 +107,7 @@ pub(crate) struct Replica {
     ticks: u64,
     led_at: u64,
     proposals: Proposals,
+    backlog: Backlog,
     reads: ReadQueue,
     lease: Lease,
     contacts: Contacts,
@@ -294,11 +298,14 @@ impl Replica {
         }
         self.flush_reads(out);
         let mut is_renewed = false;
+        self.ration();
         while self.node.has_ready() {
             self.node.ready_into(ready);
             self.hand_out(ready, now, out);
+            self.ration();
             is_renewed = true;
         }
+        self.settle_backlog();
         if !is_renewed {
             // Entries applied in this turn may have confirmed a round that raft will not report
             // again.
@@ -358,6 +365,7 @@ impl Replica {
 
     fn hand_out_write(&mut self, persist: &mut Persist, out: &mut Outbox) {
         self.compaction.appended(&persist.entries);
+        self.backlog.logged(&persist.entries);
         if let Some(snapshot) = persist.snapshot.take() {
             let hard_state = persist.hard_state.expect("raft's state changes with a snapshot");
             self.begin_install(&snapshot, &hard_state, out);

@@ -24,9 +24,6 @@ const HELD_BYTES_MAX: usize = 64 << 10;
 /// Writes are refused while more than this waits to be applied: the engine cannot keep up.
 const APPLYING_BYTES_MAX: usize = 64 << 20;
 
-/// A follower of the system region takes no entries while more than this waits to be applied.
-const SYSTEM_APPLYING_BYTES_MAX: usize = 16 << 20;
-
 /// The proposals of a replica, by stage.
 #[derive(Default)]
 pub(super) struct Proposals {
@@ -52,6 +49,10 @@ impl Proposals {
         !self.applying.is_empty()
     }
 
+    pub(super) fn applying_bytes(&self) -> usize {
+        self.applying_bytes
+    }
+
     pub(super) fn is_idle(&self) -> bool {
         self.queue.is_empty() && self.waiting.is_empty() && self.applying.is_empty()
     }
@@ -71,14 +72,6 @@ impl Replica {
             Ok(()) => self.proposals.queue.push(proposal),
             Err(error) => out.replies.push((proposal.reply, Err(error))),
         }
-    }
-
-    /// Whether a message's entries count as lost, so that the leader sends them again. A follower
-    /// of the system region may soon lead, and timestamps would then wait for its backlog.
-    pub(super) fn is_overfed_by(&self, body: &raft::Body) -> bool {
-        self.proposals.applying_bytes > SYSTEM_APPLYING_BYTES_MAX
-            && self.region.id.is_system()
-            && matches!(body, raft::Body::Append { entries, .. } if !entries.is_empty())
     }
 
     fn check(&self, proposal: &Proposal) -> Result<(), RegionError> {
@@ -336,6 +329,7 @@ impl Replica {
         let bytes = entries.iter().map(|entry| entry.data.len()).sum();
         self.proposals.applying.push_back((index, bytes));
         self.proposals.applying_bytes += bytes;
+        self.backlog.handed_out(bytes);
         let task = ApplyTask { region_id: self.region.id, entries, waiting };
         out.apply.push(ApplyInput::Apply(task));
     }

@@ -227,6 +227,13 @@ impl SnapshotFolder {
         *self.all_set_aside()
     }
 
+    /// The bytes that other writers must leave free on this device, if the store's data lie there.
+    pub fn kept_on(&self, device: u64) -> Option<u64> {
+        let own = self.disk().space(self.dir()).filter(|own| own.device == device);
+        let kept = self.kept_free().receiving;
+        own.map(|_| kept + self.set_aside_bytes())
+    }
+
     /// Room for a snapshot of about `bytes` that is to be made here.
     pub(super) fn set_aside(&self, bytes: u64) -> Result<SetAside, SnapshotError> {
         let kept = self.kept_free().making;

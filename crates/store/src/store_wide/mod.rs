@@ -8,6 +8,7 @@ mod disks;
 mod engine_sync;
 mod liveness;
 mod log_budget;
+mod shares;
 
 use std::sync::Arc;
 
@@ -21,6 +22,7 @@ pub(crate) use disks::Disks;
 pub(crate) use engine_sync::{EngineSync, LogCut};
 pub(crate) use liveness::Liveness;
 pub(crate) use log_budget::LogBudget;
+pub(crate) use shares::Share;
 
 pub(crate) struct StoreWide {
     /// Signs of life of other stores, for sleeping groups.

@@ -72,6 +72,8 @@ impl Run {
             sleep_ticks: [0, 3, 20][prng.below(3) as usize],
             report_interval: TICK * 10,
             hand_over_ticks: [0, 4][prng.below(2) as usize],
+            backlog_bytes_max: [64 << 20, 64][seed as usize % 2],
+            catch_up_bytes_max: [16 << 20, 64][seed as usize / 2 % 2],
             ..ShardConfig::default()
         };
         let members = 1 + prng.below(3);

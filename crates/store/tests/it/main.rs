@@ -1,6 +1,7 @@
 //! Whole stores in one thread, and several of them with a network in between: everything that a
 //! test does it does to them as production would.
 
+mod backlog;
 mod bootstrap;
 mod common;
 mod consistency;

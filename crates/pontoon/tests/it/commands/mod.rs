@@ -28,7 +28,7 @@ use crate::refusal::refusal;
 use node::{Node, PONTOON};
 use rustix::process::{Pid, Signal, kill_process};
 
-fn pontoon(args: &[&str]) -> Output {
+pub(crate) fn pontoon(args: &[&str]) -> Output {
     Command::new(PONTOON).args(args).output().expect("the binary was built for this test")
 }
 

@@ -6,6 +6,7 @@
 
 #![cfg(target_os = "linux")]
 
+mod catch_up;
 mod costs;
 mod etcd;
 mod messages;

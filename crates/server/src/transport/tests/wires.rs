@@ -105,3 +105,19 @@ async fn a_silent_callee_is_given_up_and_an_idle_callee_is_not() {
     sites[0].inbox.wait_unreachable(1).await;
     assert_eq!(sites[0].inbox.unreachable(), [StoreId(3)]);
 }
+
+#[tokio::test]
+async fn a_frame_beyond_the_memory_is_refused_by_its_length() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    let site = Site::new(2, &Addresses::default());
+    site.memory.set(128 << 20, 128 << 20);
+    let server = site.serve().await;
+    let mut stream = TcpStream::connect(server.address).await.unwrap();
+    let upgrade = "connection: upgrade\r\nupgrade: pontoon-raft/1";
+    let head = format!("GET /raft HTTP/1.1\r\nhost: a\r\n{upgrade}\r\n{CLUSTER_ID}: 77\r\n\r\n");
+    stream.write_all(&[head.as_bytes(), &(33_u32 << 20).to_be_bytes()].concat()).await.unwrap();
+    let mut answer = Vec::new();
+    while !String::from_utf8_lossy(&answer).contains("would take more than 33554432 bytes") {
+        assert!(stream.read_buf(&mut answer).await.unwrap() > 0, "{}", answer.escape_ascii());
+    }
+}

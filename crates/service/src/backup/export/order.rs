@@ -16,7 +16,10 @@ use crate::backup::table::{Codec, CtrKey};
 use crate::driver::link::PlacementLink;
 
 /// The files of an answer are finished at this size together. They are made in memory.
-const FILE_BYTES: u64 = 32 << 20;
+const FILE_BYTES: usize = 32 << 20;
+
+/// With little memory they are finished at one part in so many of it.
+const FILE_PARTS: u64 = 16;
 
 /// Files are not made smaller for a lower rate.
 const FILE_BYTES_MIN: u64 = 64 << 10;
@@ -41,6 +44,7 @@ pub(super) struct Order {
     pub(super) key: Option<CtrKey>,
     /// 0: no limit.
     pub(super) bytes_a_second: u64,
+    file_bytes_max: u64,
 }
 
 impl Order {
@@ -92,6 +96,7 @@ impl Order {
             },
             key: CtrKey::of(request.cipher_info.as_ref())?,
             bytes_a_second: request.rate_limit,
+            file_bytes_max: link.host().store().memory().part(FILE_PARTS, FILE_BYTES) as u64,
             // Backup reads have low priority and do not evict other reads' data from the cache.
             context: Context {
                 not_fill_cache: true,
@@ -106,8 +111,8 @@ impl Order {
     /// a file holds the bytes of one second.
     pub(super) fn file_bytes(&self) -> u64 {
         match self.bytes_a_second {
-            0 => FILE_BYTES,
-            rate => rate.clamp(FILE_BYTES_MIN, FILE_BYTES),
+            0 => self.file_bytes_max,
+            rate => rate.max(FILE_BYTES_MIN).min(self.file_bytes_max),
         }
     }
 }

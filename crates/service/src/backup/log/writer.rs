@@ -17,6 +17,9 @@ use crate::backup::job::{BackupError, Place};
 /// The changes that wait for their turn in the writer's watch.
 const WATCH_BYTES: usize = 32 << 20;
 
+/// The watch and a segment each take at most one part in so many of the node's memory.
+const MEMORY_PARTS: u64 = 16;
+
 /// The owner of a log.
 pub(super) trait Owner: Sync {
     /// Whether the log has this key.
@@ -88,13 +91,15 @@ impl<'a, O: Owner> Writer<'a, O> {
         }
         // Without keyspaces a client names the keys of all keyspaces.
         let db = Db::new(self.node.clone(), DbOptions::default());
-        let mut watch = db.watch(b"", b"", after).with_memory(WATCH_BYTES);
+        let part = |bytes_max| self.node.host().store().memory().part(MEMORY_PARTS, bytes_max);
+        let (watch_bytes, segment_bytes) = (part(WATCH_BYTES), part(self.pace.segment_bytes));
+        let mut watch = db.watch(b"", b"", after).with_memory(watch_bytes);
         let (mut segment, mut newest) = (Segment::new(after), after);
         self.doubts = Doubts::new(after);
         loop {
             match watch.next().await.map_err(ended)? {
                 WatchEvent::Commit(mut commit) => {
-                    if segment.bytes >= self.pace.segment_bytes && commit.commit_ts > newest {
+                    if segment.bytes >= segment_bytes && commit.commit_ts > newest {
                         segment = self.flush(segment, newest).await?;
                     }
                     commit.changes.retain(|change| self.owner.wants(&change.key));

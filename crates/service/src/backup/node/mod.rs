@@ -37,6 +37,10 @@ use crate::local::handle::StoreHandle;
 /// Pages in memory at a time; other tasks wait.
 pub(super) const PAGES_MAX: usize = 4;
 
+/// The pages take at most one part in so many of the node's memory, and their copies as much again.
+const PAGE_PARTS: u64 = 8;
+const PAGE_BYTES: usize = 16 << 20;
+
 /// The weight of a page. A task that builds tables beside its page weighs a third more, and a task
 /// that merges files twice as much.
 const PAGE_WEIGHT: u32 = 3;
@@ -77,7 +81,11 @@ impl From<RegionError> for Undone {
 
 impl From<Unread> for Undone {
     fn from(unread: Unread) -> Self {
-        Self::Storage(unread.to_string())
+        match unread.to_string() {
+            // The command does not know the store's reserve, and must not write in its place.
+            why if why.contains(storage::NO_ROOM) => refused(why),
+            why => Self::Storage(why),
+        }
     }
 }
 
@@ -141,7 +149,10 @@ impl BackupService {
             Task::Load(_) => PAGE_WEIGHT + 1,
             _ => PAGE_WEIGHT,
         };
-        let room = self.pages.acquire_many(weight);
+        // With little memory a task takes the turns of several.
+        let pages = self.store().memory().part(PAGE_PARTS, PAGES_MAX * PAGE_BYTES) / PAGE_BYTES;
+        let weight = weight * (PAGES_MAX / pages.max(1)) as u32;
+        let room = self.pages.acquire_many(weight.min(PAGES_MAX as u32 * PAGE_WEIGHT));
         let room = self.store().runtime().timeout(work.patience.wait_max(), room).await;
         let _room = room.ok_or_else(busy)?;
         if matches!(task, Task::Load(_)) {

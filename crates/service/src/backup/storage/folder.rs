@@ -9,8 +9,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use external::{Answer, Entry, Part, Storage, StorageError, check_name};
 use storage::disk::{Disk, DiskFile};
+use store::snapshot::SnapshotFolder;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::room;
+use crate::local::handle::StoreHandle;
 use crate::runtime::Runtime;
 
 /// The end of a file's name while the file is written.
@@ -25,12 +28,21 @@ pub struct Folder {
     disk: Arc<dyn Disk>,
     runtime: Runtime,
     path: PathBuf,
+    /// A folder of the store that writes here, whose reserve is kept.
+    own: Option<SnapshotFolder>,
 }
 
 impl Folder {
     /// The folder at `path` of the disk.
     pub fn new(disk: Arc<dyn Disk>, runtime: Runtime, path: &Path) -> Self {
-        Self { disk, runtime, path: path.to_owned() }
+        Self { disk, runtime, path: path.to_owned(), own: None }
+    }
+
+    /// The folder at `path` as a store uses it.
+    pub(super) fn of_store(store: &StoreHandle, path: &Path) -> Self {
+        let own = store.snapshots().clone();
+        let folder = Self::new(own.shared_disk(), store.runtime().clone(), path);
+        Self { own: Some(own), ..folder }
     }
 
     /// Fails unless the folder is there.
@@ -71,17 +83,20 @@ impl Storage for Folder {
     }
 
     fn put<'a>(&'a self, name: &'a str, chunks: Vec<Bytes>) -> Answer<'a, ()> {
+        let own = self.own.clone();
         self.on_file(name, move |disk, path| {
-            let part = write_beside(disk, path, "", &chunks)?;
+            let part = write_beside(disk, path, "", &chunks, own.as_ref())?;
             disk.rename(&part, path)?;
             disk.sync_dir(parent(path))
         })
     }
 
     fn put_new<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()> {
+        let own = self.own.clone();
         self.on_file(name, move |disk, path| {
             // Rivals for a name write different bytes.
-            let part = write_beside(disk, path, &format!("~{:016x}", xxh3_64(&bytes)), &[bytes])?;
+            let mark = format!("~{:016x}", xxh3_64(&bytes));
+            let part = write_beside(disk, path, &mark, &[bytes], own.as_ref())?;
             disk.rename_new(&part, path).inspect_err(|_| drop(disk.remove(&part)))?;
             disk.sync_dir(parent(path))
         })
@@ -118,7 +133,13 @@ pub(in crate::backup) fn meant_name(name: &str) -> Option<&str> {
 
 /// Writes the file for `path` under a name of its own, with `mark` in that name. A file that cannot
 /// be finished is removed.
-fn write_beside(disk: &dyn Disk, path: &Path, mark: &str, chunks: &[Bytes]) -> io::Result<PathBuf> {
+fn write_beside(
+    disk: &dyn Disk,
+    path: &Path,
+    mark: &str,
+    chunks: &[Bytes],
+    own: Option<&SnapshotFolder>,
+) -> io::Result<PathBuf> {
     let mut part = path.to_owned();
     part.as_mut_os_string().extend([mark, UNFINISHED].map(OsStr::new));
     // `AlreadyExists` is kept for the file itself.
@@ -126,16 +147,24 @@ fn write_beside(disk: &dyn Disk, path: &Path, mark: &str, chunks: &[Bytes]) -> i
     disk.create_private_dir(parent(path)).map_err(unmade)?;
     remove(disk, &part)?;
     let file = disk.create_private(&part)?;
-    fill(&*file, chunks).inspect_err(|_| drop(disk.remove(&part)))?;
+    let has_room = |bytes| room::check(disk, parent(path), bytes, own);
+    fill(&*file, chunks, has_room).inspect_err(|_| drop(disk.remove(&part)))?;
     Ok(part)
 }
 
-fn fill(file: &dyn DiskFile, chunks: &[Bytes]) -> io::Result<()> {
+fn fill(
+    file: &dyn DiskFile,
+    chunks: &[Bytes],
+    has_room: impl Fn(u64) -> io::Result<()>,
+) -> io::Result<()> {
     let (mut offset, mut synced) = (0, 0);
+    let bytes: u64 = chunks.iter().map(|chunk| chunk.len() as u64).sum();
+    has_room(bytes)?;
     for piece in chunks.iter().flat_map(|chunk| chunk.chunks(SYNC_BYTES)) {
         if offset - synced >= SYNC_BYTES as u64 {
             file.sync_data()?;
             synced = offset;
+            has_room(bytes - offset)?;
         }
         file.write_at(piece, offset)?;
         offset += piece.len() as u64;

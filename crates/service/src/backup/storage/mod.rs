@@ -5,6 +5,7 @@
 mod bucket;
 mod folder;
 mod patient;
+mod room;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,11 +18,12 @@ use self::bucket::Bucket;
 pub use self::folder::Folder;
 pub(super) use self::folder::meant_name;
 pub use self::patient::{OnWait, Patience, Patient};
+pub(super) use self::room::NO_ROOM;
 use crate::driver::link::PlacementLink;
 
 fn folder(link: &PlacementLink, path: &str) -> Result<Folder, String> {
-    let (store, path) = (link.host().store(), Path::new(path));
-    let folder = || Folder::new(store.snapshots().shared_disk(), store.runtime().clone(), path);
+    let path = Path::new(path);
+    let folder = || Folder::of_store(link.host().store(), path);
     path.is_absolute().then(folder).ok_or_else(|| unseen(path))
 }
 

@@ -39,6 +39,7 @@ const BEGIN_ROWS: usize = 1 << 8;
 /// The locks that a listener tracks, and its raw changes that wait for a timestamp. A larger
 /// transaction is followed once it has ended.
 const HELD_BYTES_MAX: usize = 64 << 20;
+const HELD_PARTS: u64 = 8;
 
 /// The most subscriptions that wait for a scan. TiKV has the same bound.
 const WAITING_MAX: usize = 10_000;
@@ -264,11 +265,15 @@ impl Subscriptions {
                 ended.extend(taken.err().map(|why| (*id, why)));
             }
         }
-        if !entries.is_empty() && self.held_bytes() > HELD_BYTES_MAX {
+        if !entries.is_empty() && self.held_bytes() > self.held_bytes_max() {
             let largest = self.begun.iter().max_by_key(|(_, it)| it.bytes());
             ended.extend(largest.map(|(id, _)| (*id, End::Congested)));
         }
         ended.into_iter().for_each(|(id, why)| self.end(id, why));
+    }
+
+    fn held_bytes_max(&self) -> usize {
+        self.store.memory().part(HELD_PARTS, HELD_BYTES_MAX)
     }
 
     fn held_bytes(&self) -> usize {
@@ -357,10 +362,10 @@ impl Subscriptions {
         let mut locks = OpenLocks::default();
         let too_many = sweep(&*snapshot, Cf::Lock, &range, |key, record| {
             locks.put(key, record);
-            Ok(locks.bytes() <= HELD_BYTES_MAX)
+            Ok(locks.bytes() <= self.held_bytes_max())
         });
         if too_many?.is_some()
-            || locks.bytes() > 0 && locks.bytes() + self.held_bytes() > HELD_BYTES_MAX
+            || locks.bytes() > 0 && locks.bytes() + self.held_bytes() > self.held_bytes_max()
         {
             return Err(End::Congested);
         }

@@ -1,6 +1,6 @@
 //! Admits RocksDB's compactions by the room that they need, and counts those that fail.
 //!
-//! RocksDB looks at the disk only after a write has failed. But it puts off a compaction if
+//! RocksDB does not look at the disk (see [`TableFiles`]). But it puts off a compaction if
 //! `files + inputs of running compactions + own inputs + buffer` exceeds a given maximum
 //! (`SstFileManagerImpl::EnoughRoomForCompaction`), and tries again a second later. Files that
 //! reach the maximum would stop all writes, so the maximum is out of reach, and the buffer varies.
@@ -11,7 +11,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use rocksdb::{LogLevel, Options, SstFileManager, properties};
+use rocksdb::{LogLevel, Options, properties};
+use shim::TableFiles;
 
 use crate::engine::{
     Cf, EngineError, EngineErrorKind, LogSink, RocksEngine, RocksOptions, Severity,
@@ -40,7 +41,7 @@ thread_local! {
 /// The compactions of one open database. Cheap to clone.
 #[derive(Clone)]
 pub(in crate::engine) struct Background {
-    files: SstFileManager,
+    files: Arc<TableFiles>,
     state: Arc<State>,
 }
 
@@ -73,12 +74,11 @@ impl Background {
         dir: &Path,
         options: &RocksOptions,
     ) -> Self {
-        let background = Self { files: SstFileManager::new(), state: Arc::default() };
-        background.files.set_max_allowed_space_usage(SPACE_MAX);
+        let files = Arc::new(TableFiles::of(database, SPACE_MAX));
+        let background = Self { files, state: Arc::default() };
         // Compactions begin while the database is opened, and the manager learns of files then.
         let limit = table_bytes(dir).saturating_add(options.compaction_room_bytes);
         background.change(|jobs| jobs.limit = limit);
-        database.set_sst_file_manager(&background.files);
         let (state, sink) = (background.state.clone(), options.log.clone());
         database.set_callback_logger(LogLevel::Info, move |level, line| {
             log(&state, sink.as_ref(), level, line);
@@ -88,7 +88,7 @@ impl Background {
 
     /// Bytes of all table files.
     pub(in crate::engine) fn file_bytes(&self) -> u64 {
-        self.files.get_total_size()
+        self.files.bytes()
     }
 
     /// Flushes and compactions that have failed. RocksDB's own count includes those put off.
@@ -99,7 +99,7 @@ impl Background {
     /// Lets the next compaction pass that reads `input_bytes`. It will write `output_bytes`.
     pub(super) fn begin_own(&self, input_bytes: u64, output_bytes: u64) {
         IS_OWN.set(true);
-        let files = self.files.get_total_size();
+        let files = self.files.bytes();
         self.change(|jobs| {
             jobs.exception = files + jobs.running.values().sum::<u64>() + input_bytes;
             let other = jobs.running.insert(OWN_JOB, output_bytes);
@@ -124,7 +124,7 @@ impl Background {
         let mut jobs = self.state.jobs();
         change(&mut jobs);
         let limit = jobs.limit.max(jobs.exception);
-        self.files.set_compaction_buffer_size(SPACE_MAX.saturating_sub(limit));
+        self.files.set_compaction_buffer(SPACE_MAX.saturating_sub(limit));
     }
 }
 
@@ -133,7 +133,7 @@ impl RocksEngine {
     /// most `bytes`. Files that are added later count against the same room.
     pub fn limit_compactions(&self, bytes: u64) {
         let background = self.background();
-        let limit = background.files.get_total_size().saturating_add(bytes);
+        let limit = background.files.bytes().saturating_add(bytes);
         background.change(|jobs| jobs.limit = limit);
     }
 
@@ -176,7 +176,7 @@ impl RocksEngine {
         }
         // The manager knows an output file at once, the families when its compaction ends.
         let installed = self.sum_of(properties::TOTAL_SST_FILES_SIZE);
-        inputs.saturating_sub(background.files.get_total_size().saturating_sub(installed))
+        inputs.saturating_sub(background.files.bytes().saturating_sub(installed))
     }
 
     fn sum_of(&self, property: &properties::PropName) -> u64 {

@@ -342,3 +342,49 @@ fn new_files_get_indexes_in_parts_once_the_files_outgrow_the_cache() {
         assert!(bench.engine.block_cache().used() > cached, "the family keeps its cache");
     }
 }
+
+/// Runs a test of this module again, in a namespace whose temporary folder is a disk of 64 MiB.
+/// Returns false in that second run.
+fn has_run_on_small_disk(test: &str) -> bool {
+    if std::env::var_os("ON_SMALL_DISK").is_some() {
+        return false;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let script = r#"mount -t tmpfs -o size=64m disk "$TMPDIR" && exec "$@""#;
+    let mut again = std::process::Command::new("unshare");
+    again.args(["--map-root-user", "--mount", "sh", "-c", script, "sh"]);
+    again.arg(std::env::current_exe().unwrap()).arg(test);
+    let output = again.env("TMPDIR", folder.path()).env("ON_SMALL_DISK", "1").output().unwrap();
+    let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && text.contains("1 passed"), "{text}");
+    true
+}
+
+#[test]
+fn room_comes_back_after_a_compaction_has_met_a_full_disk() {
+    if has_run_on_small_disk("room_comes_back_after_a_compaction_has_met_a_full_disk") {
+        return;
+    }
+    let bench = Bench::new();
+    bench.put(1_000..1_020, |_| 100_000);
+    bench.merge_all(u64::MAX / 4);
+    bench.delete(1_000..1_020);
+    (0..2).for_each(|half| drop(bench.put((half..200).step_by(2), |_| 100_000)));
+    let space = rustix::fs::statvfs(bench.dir.path()).unwrap();
+    let ballast = vec![1; (space.f_bavail * space.f_frsize - 8 * MIB) as usize];
+    std::fs::write(bench.dir.path().join("ballast"), ballast).unwrap();
+    // Another program has taken the room since the last look.
+    bench.engine.limit_compactions(100 * MIB);
+    let all = KeyRange::new(key(0), key(200));
+    assert!(bench.engine.compact_range(CF, &all).is_err());
+    assert!(bench.engine.background().failures() > 0);
+    bench.engine.limit_compactions(0);
+
+    let began = std::time::Instant::now();
+    let is_dead = |tables: &Tables| tables.range().contains(&key(1_010)) && tables.bytes > MIB;
+    while let Some(dead) = bench.tables().into_iter().find(is_dead) {
+        let outcome = bench.rewrite(&dead, 4 * MIB);
+        assert!(began.elapsed().as_secs() < 30, "the file stays: {outcome:?}");
+    }
+    assert_eq!(bench.rows().len(), 200);
+}

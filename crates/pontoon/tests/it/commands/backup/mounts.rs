@@ -1,4 +1,4 @@
-//! A backup on a mount that is dead. The mounts lie in namespaces of the processes under test.
+//! A backup on a mount that is dead or small. The mounts lie in namespaces of the processes under test.
 
 use proto::backup::backup_client::BackupClient;
 use proto::backup::storage_backend::Backend;
@@ -65,4 +65,38 @@ fn a_dead_mount_at_the_command_ends_with_the_time_out() {
         let error = refusal(args, command.output().expect("it runs"));
         assert!(error.contains("gives no answer (tried for 1 s)"), "{args:?}: {error}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_leaves_the_reserve_of_the_disk() {
+    let cluster =
+        Cluster::with_mount("mount -t tmpfs -o size=1000m disk \"$0\"", "mount/data").await;
+    cluster.put_raw(kilobytes("k", 30_000)).await;
+    // The command sees the node's disk.
+    let (mount, pid) = (cluster.folder.path().join("mount"), cluster.node.process());
+    let (seen, place) =
+        (pid.join("root").join(mount.strip_prefix("/").expect("whole")), mount.join("b"));
+    let backup = |left_mib: u64, more: &[&str]| {
+        let ballast = fs::File::create(seen.join("ballast")).expect("a file can be made");
+        let space = rustix::fs::statvfs(&seen).expect("it is mounted");
+        let bytes = space.f_bavail * space.f_frsize - (left_mib << 20);
+        rustix::fs::fallocate(ballast, rustix::fs::FallocateFlags::empty(), 0, bytes)
+            .expect("room");
+        let mut command = Command::new("nsenter");
+        command.args(
+            ["user", "mnt"]
+                .map(|it| format!("--{}={}/ns/{it}", it.replace("mnt", "mount"), pid.display())),
+        );
+        command.args(["--preserve-credentials", PONTOON, "ctl", "--addr", cluster.node.address()]);
+        refusal(
+            more,
+            command.args(["backup", "--to", text(&place)]).args(more).output().expect("it runs"),
+        )
+    };
+    // The node's reserve is four write buffers of 32 MiB.
+    let error = backup(150, &[]);
+    assert!(error.contains("are kept for the store's data"), "{error}");
+    let error = backup(115, &["--through-command"]);
+    assert!(error.contains("the last 100 MiB of the disk are kept"), "{error}");
+    assert_eq!(names(&seen.join("b")), [""; 0]);
 }
