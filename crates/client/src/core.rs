@@ -316,7 +316,9 @@ impl<L: Link> Core<L> {
     async fn ask(&self, mut request: PlacementRequest) -> Result<PlacementReply, ClientError> {
         let call = request.name();
         let cluster_id = self.link.cluster_id();
-        request.set_header(RequestHeader { cluster_id, ..Default::default() });
+        // The placement driver need not fear raw borders for this client.
+        let caller_id = "pontoon".to_owned();
+        request.set_header(RequestHeader { cluster_id, caller_id, ..Default::default() });
         let mut backoff = self.backoff();
         loop {
             let last = match Box::pin(self.link.placement(request.clone())).await {

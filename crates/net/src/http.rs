@@ -6,7 +6,7 @@ use std::time::Duration;
 use httparse::Status::Complete;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::Dialer;
+use crate::{Dialer, Meant};
 
 /// How long opening a connection may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -45,6 +45,8 @@ pub struct RawAnswer {
     pub status: u16,
     /// Where a redirect leads to.
     pub location: Option<String>,
+    /// The answer has the header of [`Meant`]. Earlier releases never send the header.
+    pub is_confirmed: bool,
     /// The body.
     pub body: Vec<u8>,
 }
@@ -111,7 +113,9 @@ fn read(bytes: &[u8]) -> Option<RawAnswer> {
         (_, Some(length)) => rest.get(..length.parse().ok()?)?.to_vec(),
         (_, None) => rest.to_vec(),
     };
-    Some(RawAnswer { status: head.code?, location: header("location").map(str::to_owned), body })
+    let (location, is_confirmed) =
+        (header("location").map(str::to_owned), header(Meant::HEADER).is_some());
+    Some(RawAnswer { status: head.code?, location, is_confirmed, body })
 }
 
 fn unchunk(mut rest: &[u8]) -> Option<Vec<u8>> {

@@ -5,6 +5,9 @@ use proto::pdpb;
 
 use crate::PlacementError;
 
+/// The `caller_id` in the requests of our nodes and of crate `client`.
+pub const OWN_CALLER: &str = "pontoon";
+
 /// The header of an answer that holds no error.
 pub fn success(cluster: ClusterId) -> pdpb::ResponseHeader {
     assert!(cluster.0 != 0, "clients take a cluster id of zero for no cluster");

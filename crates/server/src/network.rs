@@ -1,5 +1,6 @@
 //! Other nodes, as crate `service` calls them: over gRPC. And the buckets of backups.
 
+mod borders;
 mod buckets;
 
 use std::collections::BTreeMap;
@@ -47,6 +48,8 @@ pub(crate) struct GrpcNetwork {
     members: LocalMembers,
     /// Where the addresses of nodes are kept for the next start.
     known: KnownMembers,
+    /// False for a store within another program.
+    has_port: bool,
     /// Connections to other stores.
     stores: Mutex<BTreeMap<StoreId, SignedChannel>>,
     buckets: buckets::Buckets,
@@ -59,6 +62,7 @@ impl GrpcNetwork {
         remote: &Remote,
         members: &LocalMembers,
         known: &KnownMembers,
+        has_port: bool,
     ) -> Self {
         Self {
             cluster_id: remote.cluster_id(),
@@ -66,6 +70,7 @@ impl GrpcNetwork {
             remote: remote.clone(),
             members: members.clone(),
             known: known.clone(),
+            has_port,
             stores: Mutex::default(),
             buckets: buckets::Buckets::default(),
         }
@@ -234,6 +239,13 @@ impl Network for GrpcNetwork {
             };
             matches!(tokio::time::timeout(LOOK_BUDGET, connected).await, Ok(Some(_)))
         })
+    }
+
+    fn allows_raw_borders(&self) -> BoxFuture<'_, Result<Option<bool>, String>> {
+        match self.has_port {
+            true => Box::pin(borders::allows_raw(&self.members, self.cluster_id)),
+            false => Box::pin(std::future::ready(Ok(None))),
+        }
     }
 
     fn remember(&self, stores: Vec<metapb::Store>) -> BoxFuture<'_, ()> {

@@ -36,7 +36,7 @@ use crate::config::{Config, Cores, Setup};
 use crate::data_folder::{self, DataFolder};
 use crate::disk_watch::{DiskThreads, DiskWatch};
 use crate::listener::{self, Services};
-use crate::memory::{self, MemoryWatch};
+use crate::memory::{self, MemoryWatch, Queues};
 use crate::placement_host::EtcdQueue;
 use crate::placement_link::{KnownMembers, LocalMembers, PlacementLink, greet_the_silent};
 use crate::runtime::{OnFatal, SweeperThread, Threads};
@@ -165,15 +165,7 @@ impl Node {
         let settings = live_settings((&config, &folder), &link, cache, &listener, &mut tasks);
         let forwarder = Forwarder::new(link.host().clone(), members.clone(), &config);
         let etcd = Etcd::new(desk, Arc::new(forwarder.clone()), closed.clone());
-        let calls = Calls::new(
-            &store,
-            &link,
-            &txn,
-            members.remote(),
-            &etcd,
-            memory::Queues::of(&config),
-            &closed,
-        );
+        let calls = Calls::new(&link, &txn, members.remote(), &etcd, Queues::of(&config), &closed);
         let backups = calls.keep_backups(&link, &etcd, &closed);
         let setup = (&config, cores, &settings, &disk);
         let services = Services::new(&calls, &link, forwarder, &etcd, setup, closed);
@@ -270,7 +262,7 @@ impl Node {
     pub async fn stop(self) {
         self.stopping.send_replace(true);
         if self.fatal.borrow().is_none() {
-            hand_over(&self.store).await;
+            hand_over(&self.store, self.threads.returns.found_in()).await;
         }
         self.halt().await;
     }

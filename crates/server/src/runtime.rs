@@ -41,7 +41,9 @@ use crate::clock::Clock;
 use crate::gc::Gc;
 use crate::memory::Queues;
 use crate::metrics::Metrics;
-use crate::transport::{Inbox, QueueLimits, Resolver, SnapshotLimits, Transport, TransportParts};
+use crate::transport::{
+    Inbox, QueueLimits, Resolver, Returns, SnapshotLimits, Transport, TransportParts,
+};
 use apply_thread::ApplyThread;
 use crew::Crew;
 use job_threads::JobQueues;
@@ -91,6 +93,7 @@ pub(crate) struct Threads {
     _stop: StopOnDrop,
     _running: Running,
     mailbox: Mailbox,
+    pub(crate) returns: Returns,
 }
 
 /// Threads that end without being stopped. Dropping the value joins the threads, because a process
@@ -204,8 +207,9 @@ impl Threads {
             applier.with_taps(parts.taps.clone()).with_imports(ImportFolder::new(&parts.snapshots))
         };
         let appliers = Arc::new(Crew::new("all appliers", (0..count).map(applier).collect()));
+        let returns = Returns::default();
         let wiring = Arc::new(Wiring {
-            transport: start_transport(&parts, &mailbox),
+            transport: start_transport(&parts, &mailbox, returns.clone()),
             mailbox: mailbox.clone(),
             jobs,
             clock: parts.clock,
@@ -237,7 +241,7 @@ impl Threads {
             let thread = StoreThread::new(at, wiring.clone(), log, to_appliers.clone());
             running.push(spawn(&name("store", at), move || thread.run(&shards))?);
         }
-        Ok(Self { _stop: stop, _running: Running(running), mailbox })
+        Ok(Self { _stop: stop, _running: Running(running), mailbox, returns })
     }
 
     /// The way in.
@@ -246,7 +250,7 @@ impl Threads {
     }
 }
 
-fn start_transport(parts: &Parts, mailbox: &Mailbox) -> Transport {
+fn start_transport(parts: &Parts, mailbox: &Mailbox, returns: Returns) -> Transport {
     let Peers { cluster_id, store_id, advertise, resolver } = &parts.peers;
     let lanes = parts.shards.len().min(LANES_MAX);
     let parts = TransportParts {
@@ -260,6 +264,7 @@ fn start_transport(parts: &Parts, mailbox: &Mailbox) -> Transport {
         lanes,
         queue_limits: QueueLimits::of_lane(parts.queues.unsent, lanes),
         snapshot_limits: SnapshotLimits::default(),
+        returns,
     };
     Transport::start(parts, Handle::current())
 }

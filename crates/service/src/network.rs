@@ -109,6 +109,12 @@ pub trait Network: Send + Sync {
     /// Whether the machine of another store takes connections.
     fn is_there(&self, store: StoreId) -> BoxFuture<'_, bool>;
 
+    /// Asks the placement driver whether raw keys may be borders. `None` if it is of a kind that
+    /// cannot tell; an error if it cannot now.
+    fn allows_raw_borders(&self) -> BoxFuture<'_, Result<Option<bool>, String>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
+
     /// Keeps the addresses of these stores for the next start.
     fn remember(&self, stores: Vec<metapb::Store>) -> BoxFuture<'_, ()>;
 

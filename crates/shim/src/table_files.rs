@@ -21,7 +21,7 @@ pub struct TableFiles(*mut c_void);
 
 // SAFETY: the manager takes its own lock in every call.
 unsafe impl Send for TableFiles {}
-// SAFETY: the same.
+// SAFETY: as for `Send`.
 unsafe impl Sync for TableFiles {}
 
 impl TableFiles {

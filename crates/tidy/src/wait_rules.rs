@@ -1,5 +1,5 @@
-//! A function of a node that touches files says so by `base::may_wait()`, which fails the tests on a
-//! thread that serves clients.
+//! A function of a node that touches files says so by `base::may_wait()`, which fails the tests on
+//! a thread that serves clients.
 
 use crate::Finding;
 use crate::code_rules::Scanned;

@@ -23,6 +23,7 @@ mod keyspaces;
 mod login;
 mod moment;
 mod outage;
+mod pasted;
 pub mod remote;
 pub mod shell;
 mod table;

@@ -40,6 +40,11 @@ impl HttpError {
         Self { status: StatusCode::METHOD_NOT_ALLOWED, text: text.into() }
     }
 
+    /// The request is for another node.
+    pub(super) fn misdirected(text: String) -> Self {
+        Self { status: StatusCode::MISDIRECTED_REQUEST, text }
+    }
+
     /// Not now.
     pub(super) fn unavailable(text: impl Into<String>) -> Self {
         Self { status: StatusCode::SERVICE_UNAVAILABLE, text: text.into() }

@@ -11,7 +11,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, Bytes};
+use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::rejection::BytesRejection;
 use axum::extract::{FromRequest, Request, State};
 use axum::http::header::{
@@ -23,13 +23,13 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use net::Stream;
+use net::{Meant, Stream};
 use service::callers::{self, Caller};
 use tokio::time::{Instant, timeout};
 
 use super::error::HttpError;
 use super::query::Query;
-use super::{Process, ShownNode, pd};
+use super::{ShownNode, pd};
 
 /// A request waits so long for a leader, as at PD.
 const LEADER_WAIT: Duration = Duration::from_secs(3);
@@ -40,6 +40,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// No page takes the leader longer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
+const REFUSAL_BYTES_MAX: usize = 1 << 10;
+
 /// Where the placement driver tells what the page for people shows.
 pub(super) const PAGE_DATA: &str = "/page/cluster";
 pub(super) const PAGE_REGIONS: &str = "/page/regions";
@@ -47,7 +49,8 @@ pub(super) const PAGE_REGIONS: &str = "/page/regions";
 /// The beginnings of the paths that take `?store=ID`. The status port serves none of them.
 const OF_A_STORE: [&str; 3] = ["/history/", "/debug/", "/region/"];
 
-/// Marks a request that was sent to its store's address: another store there refuses it.
+/// Marks a request that was sent to its store's address, for earlier releases: another store there
+/// refuses it.
 const AT_STORE: &str = "pontoon-at-store";
 
 /// Marks a request that was passed on, under PD's name: it is not passed on again.
@@ -85,7 +88,7 @@ pub(super) async fn to_leader(
     let was_passed_on = request.headers().contains_key(PASSED_ON);
     let answer = match way(&node, was_passed_on).await {
         Ok(Way::Here) => return next.run(request).await,
-        Ok(Way::There(leader, stream)) => pass_on(&leader, stream, &node.process, request).await,
+        Ok(Way::There(leader, stream)) => pass_on(&node, (&leader, None), stream, request).await,
         Err(error) => Err(error),
     };
     answer.unwrap_or_else(IntoResponse::into_response)
@@ -124,7 +127,9 @@ pub(super) async fn to_store(
         return Err(HttpError::bad_gateway(format!("store {own} answers in place of {store}")));
     }
     let mut stores = (node.process.known_stores)().into_iter();
-    let address = match stores.find(|known| known.id == store) {
+    let known = stores.find(|known| known.id == store);
+    let meant = known.as_ref().map(|known| known.id);
+    let address = match known {
         Some(known) => {
             request.headers_mut().insert(AT_STORE, store.into());
             Some(known.address)
@@ -145,7 +150,7 @@ pub(super) async fn to_store(
         true => Duration::from_secs((*profile::SECONDS.end()).into()) + ANSWER_TIMEOUT,
         false => ANSWER_TIMEOUT,
     };
-    let sent = send(&address, stream, &node.process, request, patience).await;
+    let sent = send(&node, (&address, meant), stream, request, patience).await;
     sent.map_err(|(Failure::NotSent(cause) | Failure::Lost(cause))| failed(cause))
 }
 
@@ -184,26 +189,26 @@ fn unreachable(leader: &str, cause: &dyn std::fmt::Display) -> HttpError {
     HttpError::unavailable(format!("the leader, {leader}, cannot be reached: {cause}"))
 }
 
-/// Asks another node for a page of its own.
+/// Asks another store for a page of its own.
 pub(super) async fn get(
     node: &ShownNode,
-    address: &str,
+    (address, store): (&str, u64),
     path: &str,
 ) -> Result<Response, HttpError> {
     let stream = node.process.dialer.stream(address).await;
     let stream = stream.map_err(|error| unreachable(address, &error))?;
     let mut request = Request::new(Body::empty());
     *request.uri_mut() = path.parse().map_err(|error| unreachable(address, &error))?;
-    pass_on(address, stream, &node.process, request).await
+    pass_on(node, (address, Some(store)), stream, request).await
 }
 
 async fn pass_on(
-    leader: &str,
+    node: &ShownNode,
+    to @ (leader, _): (&str, Option<u64>),
     stream: Stream,
-    us: &Process,
     request: Request,
 ) -> Result<Response, HttpError> {
-    send(leader, stream, us, request, ANSWER_TIMEOUT).await.map_err(|failure| match failure {
+    send(node, to, stream, request, ANSWER_TIMEOUT).await.map_err(|failure| match failure {
         Failure::NotSent(cause) => unreachable(leader, &cause),
         Failure::Lost(cause) => {
             let text = "it may have done what was asked";
@@ -218,10 +223,11 @@ enum Failure {
     Lost(String),
 }
 
+/// Sends the request to a store, or to any node of the cluster at the address.
 async fn send(
-    address: &str,
+    node: &ShownNode,
+    (address, store): (&str, Option<u64>),
     stream: Stream,
-    us: &Process,
     mut request: Request,
     patience: Duration,
 ) -> Result<Response, Failure> {
@@ -240,9 +246,15 @@ async fn send(
     *request.uri_mut() = path.map_or_else(Uri::default, Uri::from);
     *request.version_mut() = Version::HTTP_11;
     remove_connection(request.headers_mut());
+    let (us, cluster) = (&node.process, node.store.cluster_id().0);
+    let meant = store.map_or(Meant::cluster(cluster), |store| Meant::store(cluster, store));
     let caller = Caller::of(request.extensions()).cloned();
     callers::pass_on(caller.as_ref(), us.dialer.credential(), request.headers_mut());
-    for (name, value) in [(HOST, address), (HeaderName::from_static(PASSED_ON), &us.advertise)] {
+    for (name, value) in [
+        (HOST, address),
+        (HeaderName::from_static(PASSED_ON), &us.advertise),
+        (HeaderName::from_static(Meant::HEADER), &meant.to_string()),
+    ] {
         let value =
             HeaderValue::from_str(value).map_err(|error| Failure::NotSent(error.to_string()))?;
         request.headers_mut().insert(name, value);
@@ -251,7 +263,13 @@ async fn send(
         Ok(answer) => answer.map_err(|error| Failure::Lost(error.to_string()))?,
         Err(_) => return Err(Failure::Lost(format!("{} s have passed", patience.as_secs()))),
     };
+    if answer.status() == Meant::REFUSED {
+        let body = timeout(patience, to_bytes(Body::new(answer.into_body()), REFUSAL_BYTES_MAX));
+        let body = body.await.ok().and_then(Result::ok).unwrap_or_default();
+        return Err(Failure::NotSent(serde_json::from_slice(&body).unwrap_or_default()));
+    }
     remove_connection(answer.headers_mut());
+    answer.headers_mut().remove(Meant::HEADER);
     Ok(answer.map(Body::new))
 }
 

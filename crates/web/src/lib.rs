@@ -35,6 +35,7 @@ mod health;
 mod history;
 mod index;
 mod log_level;
+mod meant;
 mod metrics;
 mod page;
 mod pd;
@@ -126,6 +127,7 @@ pub fn router(
         .method_not_allowed_fallback(no_such_method)
         .layer(middleware::from_fn_with_state(node.clone(), forward::to_leader))
         .layer(middleware::from_fn_with_state(node.clone(), forward::to_store))
+        .layer(middleware::from_fn_with_state(node.clone(), meant::only))
         .with_state(node.clone());
     (router, Recorder(node))
 }

@@ -4,6 +4,7 @@
 //! subject what its rules read; and puts the result into a message of PD's protocol.
 
 mod backup;
+mod borders;
 mod changes;
 mod cluster;
 mod config;

@@ -15,7 +15,7 @@ type Page = Change<ControlResponse>;
 const HAS_OWN: &str = "the cluster has its own";
 
 impl Placement {
-    /// Takes those of the backup's `rows` that weaken nothing, and names the others. `own` are the
+    /// Takes the backup's harmless `rows`, and names the rows that would do harm. `own` are the
     /// cluster's rows of the same kinds.
     pub(super) fn adopt_protection(
         &self,

@@ -204,6 +204,7 @@ impl Placement {
     /// The state of the cluster, by heartbeats and the latest probes.
     pub fn health(&self, now: Instant) -> Health {
         let mut health = self.view(now).health();
+        self.judge_borders(&mut health, now);
         if self.fill_mark().is_some() {
             health.problems.push("etcd-restore has begun and not ended: keys are missing".into());
             if health.status == HealthStatus::Healthy {

@@ -6,6 +6,7 @@
 //! | --- | --- |
 //! | `bootstrap`, `admission`, `removal` | the first store; stores that join; stores that leave |
 //! | `slowness`, `absence` | disks that do not keep up; missing stores, and the remedies |
+//! | `transactions` | signs of clients that need encoded borders |
 //! | `members` | the nodes that may become the placement driver |
 
 pub(crate) mod absence;
@@ -14,6 +15,7 @@ mod bootstrap;
 mod members;
 mod removal;
 mod slowness;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -149,6 +151,7 @@ pub(crate) struct Cluster {
     loaded_at: Instant,
     /// When another cluster last called at the address of a store, and the words for that.
     claim: Option<(Instant, String)>,
+    pub(crate) transactions: transactions::Signs,
 }
 
 impl Cluster {
@@ -162,6 +165,7 @@ impl Cluster {
             stores: BTreeMap::new(),
             loaded_at: now,
             claim: None,
+            transactions: transactions::Signs::default(),
         }
     }
 

@@ -21,6 +21,14 @@ pub struct Scan<'a> {
     is_whole: bool,
 }
 
+impl<'a> Scan<'a> {
+    /// The request's header, and the key with which the scan begins.
+    pub fn start(&self) -> (Option<&'a pdpb::RequestHeader>, &[u8]) {
+        let first = self.ranges.as_ref().ok().and_then(|ranges| ranges.first());
+        (self.header, first.map_or(&[], |range| &range.start))
+    }
+}
+
 impl<'a> From<&'a pdpb::ScanRegionsRequest> for Scan<'a> {
     fn from(request: &'a pdpb::ScanRegionsRequest) -> Self {
         let range = KeyRange::new(request.start_key.clone(), request.end_key.clone());

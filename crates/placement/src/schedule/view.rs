@@ -225,6 +225,11 @@ impl<'a> View<'a> {
         self.demand(region).is_none_or(|demand| demand.stays)
     }
 
+    /// Whether the store has been up for so long that clients have found it.
+    pub(super) fn is_steady(&self, id: StoreId) -> bool {
+        self.stores.get(&id).is_some_and(|store| store.steady)
+    }
+
     /// A store's fitness for regions whose rules do not name the store.
     pub(super) fn plain_fitness(&self, store: StoreId) -> Fitness {
         match self.stores.get(&store) {

@@ -93,3 +93,27 @@ fn a_region_that_breaks_a_rule_has_a_reason() {
     model.rules(&[leader, rule("others", RuleRole::Follower, 2, "", &[])]);
     of_region(&model, "it lacks a replica: ");
 }
+
+#[test]
+fn no_store_is_promised_a_replica_that_only_another_rule_would_allow_there() {
+    let mut model = Model::new(1, 3);
+    for (id, disk) in [(1, "fast"), (2, "fast"), (3, "slow"), (4, "fast")] {
+        model.join(id, 1 << 40, &[("disk", disk)]);
+    }
+    model.spread(1, 3, 96 * MIB);
+    let fast = rule("fast", RuleRole::Voter, 2, "disk", &["fast"]);
+    model.rules(&[fast, rule("slow", RuleRole::Voter, 1, "disk", &["slow"])]);
+    model.set(&[("max-store-down-time", "1m")]);
+    model.silence(3);
+    model.pass(120);
+    of_region(&model, "it lacks a replica: voter where disk is slow");
+    let why = model.host.placement.why_region(FIRST, model.host.now).unwrap();
+    assert!(why.reasons.iter().all(|why| !why.contains("take one")), "{why:?}");
+    of_region(&model, "has labels that do not fit");
+
+    model.set(&[("replica-schedule-limit", "0")]);
+    model.join(5, 1 << 40, &[("disk", "slow")]);
+    model.pass(30);
+    of_region(&model, "store 5 can take one");
+    of_region(&model, "replica-schedule-limit is 0");
+}

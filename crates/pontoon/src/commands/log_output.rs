@@ -1,5 +1,5 @@
-//! Standard error as the log writes to it. A pipe that is not read, or a file on a dead mount, costs
-//! lines of the log and stops no thread of the node.
+//! Standard error as the log writes to it. A pipe that is not read, or a file on a dead mount,
+//! costs lines of the log and stops no thread of the node.
 
 use std::io::{self, Write};
 use std::mem::take;
@@ -23,7 +23,7 @@ struct State {
     dropped: u64,
 }
 
-/// Each write is one line.
+/// A write holds a whole line.
 #[derive(Default)]
 pub(super) struct Output {
     state: Mutex<State>,

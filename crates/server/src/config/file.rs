@@ -18,6 +18,14 @@ use super::{
 /// With API version 1 this key of TiKV's section `storage` says that raw values can expire.
 const ENABLE_TTL: &str = "enable-ttl";
 
+/// Marks of a text that was copied from a page or a terminal, and their names.
+const PASTED: [(&[&str], &str); 4] = [
+    (&["\u{a0}"], "a no-break space"),
+    (&["```"], "a fence of Markdown"),
+    (&["\u{1b}"], "a terminal's colour codes"),
+    (&["“", "”", "„", "‘", "’"], "typographic quotes"),
+];
+
 impl Setup {
     /// Reads a file, which may be written for TiKV or PD. A key that has no effect is
     /// [ignored](Self::ignored), unless it may be meant to protect data or to decide their place:
@@ -150,9 +158,9 @@ fn one_line(text: &str, mut error: Error) -> String {
     // With its text the error is a drawing of several lines, without it names the key.
     error.set_input(None);
     let cause = error.to_string().trim_end().replace('\n', " ");
-    // Copied from a web page; nobody sees the difference.
-    let has_no_break_space = text.lines().nth(line - 1).is_some_and(|l| l.contains('\u{a0}'));
-    let hint = if has_no_break_space { " (the line has a no-break space)" } else { "" };
+    let found = text.lines().nth(line - 1).unwrap_or_default();
+    let mark = PASTED.iter().find(|(marks, _)| marks.iter().any(|mark| found.contains(mark)));
+    let hint = mark.map(|(_, name)| format!(" (the line has {name})")).unwrap_or_default();
     format!("line {line}: {cause}{hint}")
 }
 
@@ -258,6 +266,9 @@ mod tests {
             ("[storage]\nenable-ttl = 'yes'", "", "storage.enable-ttl"),
             ("[raft]\ntick-ms =\nx = 1", "line 2: ", ""),
             ("[raft]\ntick-ms\u{a0}= 50", "line 2: ", "no-break space"),
+            ("```toml\n[raft]\n```", "line 1: ", "a fence of Markdown"),
+            ("\u{1b}[1mcores\u{1b}[0m = 2", "line 1: ", "colour codes"),
+            ("data-dir = “d”", "line 1: ", "typographic quotes"),
         ] {
             let error = error(text);
             assert!(error.contains(line) && error.contains(named), "{text}: {error}");

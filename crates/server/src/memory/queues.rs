@@ -5,12 +5,12 @@ use crate::config::{ByteSize, Config, MemoryLimit};
 /// No queue is of more use with more bytes.
 const BYTES_MAX: u64 = 64 << 20;
 
-/// In bytes. `docs/resources.md` lists them.
+/// The bounds in bytes, as listed in `docs/resources.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Queues {
     /// Messages of other stores that no shard has taken.
     pub(crate) received: usize,
-    /// Messages for one other store that are not sent.
+    /// Unsent messages for a single store.
     pub(crate) unsent: usize,
     /// See [`store::ShardConfig::backlog_bytes_max`].
     pub(crate) backlog: usize,

@@ -1,7 +1,7 @@
 //! Buckets that clients name for backups.
 //!
-//! Their calls have threads of their own. A call hashes and encrypts megabytes, reads a role's token
-//! from a file, and asks a name server that may be away.
+//! Their calls have threads of their own. A call hashes and encrypts megabytes, reads a role's
+//! token from a file, and asks a name server that may be away.
 
 use std::ops::Range;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError, Weak};

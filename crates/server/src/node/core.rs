@@ -61,7 +61,7 @@ impl Core {
         let (metrics, views) = (metrics(config), Arc::new(RegionViews::new(ident.store_id)));
         let remote = remote(ident, &engine, &views, &known, reach);
         let ((on_fatal, fatal), (tell, leading)) = (fatal_channel(), mpsc::unbounded_channel());
-        let brake = Brake::open(config, reach.listen.port() != 0, &on_fatal)?;
+        let brake = Brake::open(config, reach.has_port(), &on_fatal)?;
         let (on_report, reports) = Leaving::begin(&engine, &known, ident, &recovered).reports();
         let peers = peers(ident, &engine, &views, &remote, &reach.advertise);
         let (resolver, of_shards) = (peers.resolver.clone(), shard_config(config, &clock, &gc));
@@ -95,13 +95,12 @@ impl Core {
             runtime: Runtime::tokio_on(clock, cores),
             metrics,
         });
-        let network = Arc::new(GrpcNetwork::new(&resolver, &remote, &members, &known));
-        let link = PlacementLink::new(PlacementHost::new(store.clone(), settings(config)), network);
+        let network = GrpcNetwork::new(&resolver, &remote, &members, &known, reach.has_port());
         Ok(Self {
+            link: link(&store, config, network),
             store,
             threads,
             sweeper,
-            link,
             members,
             reports,
             leading,
@@ -110,6 +109,10 @@ impl Core {
             recovered,
         })
     }
+}
+
+fn link(store: &StoreHandle, config: &Config, network: GrpcNetwork) -> PlacementLink {
+    PlacementLink::new(PlacementHost::new(store.clone(), settings(config)), Arc::new(network))
 }
 
 /// Counters, and what the log tells of requests.

@@ -30,6 +30,10 @@ pub(super) struct Port {
 }
 
 impl Reach {
+    pub(super) fn has_port(&self) -> bool {
+        self.listen.port() != 0
+    }
+
     /// A node without a socket is reached by nobody, and reaches nobody.
     pub(super) fn open(config: &Config, port: Option<&Port>) -> Result<Self, StartError> {
         let Some(Port { socket, gathers, takes_recorded_version, .. }) = port else {

@@ -16,7 +16,6 @@ use super::raft::RaftService;
 use crate::memory::Queues;
 use crate::placement_host::PlacementHost;
 use crate::placement_link::{PlacementLink, Remote};
-use crate::store_handle::StoreHandle;
 
 /// The services that clients call. Cheap to clone. They answer for as long as the node runs; a
 /// clone that is kept longer keeps the engine open.
@@ -34,7 +33,6 @@ pub struct Calls {
 impl Calls {
     /// The services of a node. Their streams end when `closed` turns true.
     pub(crate) fn new(
-        store: &StoreHandle,
         link: &PlacementLink,
         txn: &TxnService,
         remote: &Remote,
@@ -42,7 +40,7 @@ impl Calls {
         queues: Queues,
         closed: &watch::Receiver<bool>,
     ) -> Self {
-        let txn = txn.clone();
+        let (store, txn) = (link.host().store(), txn.clone());
         let raft = super::replication(store, remote, queues, closed.clone());
         let replication = Arc::new(raft.clone());
         let kv =

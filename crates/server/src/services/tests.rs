@@ -169,7 +169,7 @@ impl Node {
             Brake::open(&crate::Config::default(), false, &on_fatal).expect("no file is read");
         let members = LocalMembers::new(store.engine(), &self.views, &remote, "127.0.0.1:1", brake);
         let known = KnownMembers::open(None, &[]);
-        let network = GrpcNetwork::new(&resolver, &remote, &members, &known);
+        let network = GrpcNetwork::new(&resolver, &remote, &members, &known, false);
         let link = PlacementLink::new(host, Arc::new(network));
         let txn = TxnService::new(store.clone(), link.clone());
         let closed = self.closing.subscribe();

@@ -95,6 +95,9 @@ impl Link {
 
     /// Waits for the end of a connection, and notes when the connection has proved itself.
     async fn settling(&mut self, connection: impl Future<Output = LinkError>) -> LinkError {
+        if self.absent().contains(&self.store) {
+            self.parts.returns.note();
+        }
         let mut connection = std::pin::pin!(connection);
         if let Ok(error) = tokio::time::timeout(SETTLED_AFTER, connection.as_mut()).await {
             return error;

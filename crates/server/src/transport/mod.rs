@@ -44,6 +44,7 @@ mod connect;
 mod link;
 mod outlet;
 mod queue;
+mod returns;
 mod snapshot_sender;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -52,6 +53,7 @@ mod wire;
 pub(crate) use callers::Callers;
 pub(crate) use connect::{channel_at, channel_to, sign};
 pub(crate) use queue::{QueueLimits, weight};
+pub(crate) use returns::Returns;
 pub(crate) use snapshot_sender::SnapshotLimits;
 pub(crate) use wire::{Frames, GATHERING_TURNS, Offer};
 
@@ -95,6 +97,7 @@ pub(crate) struct TransportParts {
     /// Limits of a lane's queue.
     pub(crate) queue_limits: QueueLimits,
     pub(crate) snapshot_limits: SnapshotLimits,
+    pub(crate) returns: Returns,
 }
 
 /// The way to the other stores. Its tasks end when it is dropped.

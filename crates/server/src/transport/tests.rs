@@ -277,6 +277,7 @@ impl Site {
         let inbox = Arc::<FakeInbox>::default();
         let metrics = Arc::<Metrics>::default();
         let parts = TransportParts {
+            returns: super::Returns::default(),
             cluster_id: cluster,
             store_id: StoreId(id),
             advertise: format!("store-{id}:1"),

@@ -323,6 +323,34 @@ async fn regions_that_grow_are_cut_where_all_clients_can_read_the_border() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn splits_by_growth_follow_the_declared_kind_of_keys() {
+    for (kind, has_lock, are_encoded) in [("txn", false, true), ("raw", true, false)] {
+        let few = |config: &mut Config| {
+            config.coprocessor.region_max_keys = Some(10);
+            config.coprocessor.region_split_keys = Some(7);
+        };
+        let mut running = start(&format!("declared-{kind}"), few).await;
+        let body = format!(r#"{{"key-type":"{kind}"}}"#);
+        let head = format!("POST /pd/api/v1/config HTTP/1.0\r\ncontent-length: {}", body.len());
+        let mut page = TcpStream::connect(running.node.address()).await.unwrap();
+        page.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await.unwrap();
+        let mut answer = String::new();
+        page.read_to_string(&mut answer).await.unwrap();
+        assert!(answer.contains(" 200 "), "{answer}");
+        if has_lock {
+            running.lock(b"t").await;
+        }
+        for key in (0..120).map(|i| format!("{}/common/{i:03}", i / 30)) {
+            running.put(key.as_bytes(), b"v").await;
+        }
+        let regions = running.regions_once(3).await.into_iter().filter_map(|it| it.region);
+        let all = regions.skip(1).all(|region| base::is_border(&region.start_key));
+        assert_eq!(all, are_encoded, "{kind}");
+        running.node.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_region_that_grows_is_split_and_its_size_is_told() {
     let small = |config: &mut Config| {
         config.coprocessor.region_split_size = Some(ByteSize(1 << 20));

@@ -320,7 +320,8 @@ impl PlacementHost {
 
 /// The header of a request to a cluster.
 pub fn header(cluster_id: ClusterId) -> Option<pdpb::RequestHeader> {
-    Some(pdpb::RequestHeader { cluster_id: cluster_id.0, ..Default::default() })
+    let caller_id = placement::header::OWN_CALLER.to_owned();
+    Some(pdpb::RequestHeader { cluster_id: cluster_id.0, caller_id, ..Default::default() })
 }
 
 /// The safe points of keyspaces with their own GC, and the shared safe point of the rest.

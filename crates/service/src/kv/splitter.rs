@@ -9,11 +9,14 @@
 //!
 //! The region keeps the right-most part under its id; the others are new. Many keys are cut at in
 //! several steps, from left to right.
+//!
+//! Where the store has chosen a raw key, the cluster is asked first whether it has transactions,
+//! whose clients could not read that border.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::{Cut, Peer, PeerId, Region, RegionId, codec};
+use base::{Cut, Peer, PeerId, Region, RegionId, codec, is_border};
 use bytes::Bytes;
 use proto::pdpb;
 use store::split_check::{self, SplitWanted};
@@ -38,6 +41,9 @@ const WAITING_MAX: usize = 1_024;
 /// How long, and how often, the splitter looks whether the store knows the new regions.
 const KNOWN_TIMEOUT: Duration = Duration::from_secs(1);
 const KNOWN_LOOK_INTERVAL: Duration = Duration::from_millis(1);
+
+/// A cluster that has refused raw borders is asked again after so long.
+const ASK_AGAIN: Duration = Duration::from_secs(30);
 
 /// Where the store's wishes go.
 #[derive(Clone)]
@@ -65,20 +71,61 @@ async fn run(link: PlacementLink, mut wanted: mpsc::Receiver<SplitWanted>) {
         let place = places.clone().acquire_owned().await.expect("it is never closed");
         let link = link.clone();
         splits.spawn(async move {
-            split(&link, wanted).await;
+            let (id, region) = (wanted.region.id, wanted.region.clone());
+            let was_refused = split(&link, wanted).await.unwrap_or_else(|error| {
+                tracing::debug!(region = %id, %error, "not split");
+                false
+            });
             drop(place);
+            if was_refused {
+                refrain(&link, &region).await;
+            }
         });
     }
 }
 
-async fn split(link: &PlacementLink, wanted: SplitWanted) {
-    let SplitWanted { region, peer, keys, reason } = wanted;
-    let id = region.id;
-    let parts = keys.len() + 1;
-    match split_region(link, &region, peer, keys).await {
-        Ok(_) => tracing::info!(region = %id, parts, ?reason, "split"),
-        Err(error) => tracing::debug!(region = %id, %error, "not split"),
+/// Returns whether raw keys were refused.
+async fn split(link: &PlacementLink, wanted: SplitWanted) -> Result<bool, LinkError> {
+    let SplitWanted { region, peer, mut keys, reason } = wanted;
+    let has_raw = !keys.iter().all(|key| is_border(key));
+    let is_refused = has_raw && !allows_raw_borders(link, &region).await?;
+    keys.retain(|key| !is_refused || is_border(key));
+    if !keys.is_empty() {
+        let parts = split_region(link, &region, peer, keys).await?.len();
+        tracing::info!(region = %region.id, parts, ?reason, "split");
     }
+    Ok(is_refused)
+}
+
+/// Has the store propose no raw keys for as long as the cluster refuses them.
+async fn refrain(link: &PlacementLink, region: &Arc<Region>) {
+    let store = link.host().store();
+    if !store.views().allow_raw_borders(false) {
+        return;
+    }
+    tracing::info!(
+        region = %region.id,
+        "the cluster has transactions, so raw keys with a common beginning stay in one region"
+    );
+    loop {
+        store.runtime().sleep(ASK_AGAIN).await;
+        if allows_raw_borders(link, region).await.unwrap_or(false) {
+            store.views().allow_raw_borders(true);
+            return;
+        }
+    }
+}
+
+/// Where the cluster cannot tell, the store's own keys decide.
+async fn allows_raw_borders(link: &PlacementLink, region: &Arc<Region>) -> Result<bool, LinkError> {
+    let unanswered = |last| LinkError::Unavailable { call: "the kind of borders", last };
+    if let Some(allows) = link.network().allows_raw_borders().await.map_err(unanswered)? {
+        return Ok(allows);
+    }
+    let (store, region) = (link.host().store(), region.clone());
+    let engine = store.engine().clone();
+    let look = move || split_check::rows::holds_raw_alone(&*engine.snapshot(), &region);
+    Ok(store.runtime().block(look).await.ok_or(RegionError::Undetermined)??)
 }
 
 /// Cuts a region whose replica `peer` leads here at `borders`, which lie inside and ascend. Returns
@@ -141,10 +188,14 @@ pub(crate) async fn halve_region(
     peer: Peer,
 ) -> Result<Vec<Arc<Region>>, LinkError> {
     let store = link.host().store();
-    let of = region.clone();
-    let engine = store.engine().clone();
-    let found = store.runtime().block(move || split_check::half(&*engine, &of)).await;
-    let key = found.ok_or(RegionError::Undetermined)??;
+    let half = |any_key| {
+        let (engine, region) = (store.engine().clone(), region.clone());
+        store.runtime().block(move || split_check::half(&*engine, &region, any_key))
+    };
+    let mut key = half(true).await.ok_or(RegionError::Undetermined)??;
+    if key.as_ref().is_some_and(|key| !is_border(key)) && !allows_raw_borders(link, region).await? {
+        key = half(false).await.ok_or(RegionError::Undetermined)??;
+    }
     split_region(link, region, peer, key.into_iter().collect()).await
 }
 

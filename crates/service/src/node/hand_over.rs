@@ -21,11 +21,22 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 /// Regions that are led here and could be led elsewhere find new leaders while this node still
 /// answers, so that its end costs no client an election timeout. Ends when none is left, when
 /// nothing changes any more, or after a time.
-pub async fn hand_over(store: &StoreHandle) {
+///
+/// The node first serves on for `wait`, in which clients find a store that has just come back.
+/// Meanwhile the placement driver moves leaders to stores that have been up for longer.
+pub async fn hand_over(store: &StoreHandle, wait: Duration) {
     let shared = |view: &&Arc<RegionView>| {
         let votes = |peer: &&base::Peer| peer.role != PeerRole::Learner;
         view.region.peers.iter().filter(votes).count() > 1
     };
+    let (runtime, told_at) = (store.runtime(), store.runtime().now());
+    let leads = || store.views().all().iter().filter(shared).any(|view| view.is_leader());
+    if !wait.is_zero() && leads() {
+        tracing::info!(?wait, "a store has just come back: the stop waits for clients to find it");
+        while runtime.now().since(told_at) < wait && leads() {
+            runtime.sleep(LOOK_INTERVAL).await;
+        }
+    }
     let views = store.views().all();
     let led = views.iter().filter(shared).filter(|view| view.is_leader());
     let led: BTreeSet<RegionId> = led.map(|view| view.region.id).collect();
@@ -34,7 +45,6 @@ pub async fn hand_over(store: &StoreHandle) {
         view.is_leader() || view.leader.is_none() && led.contains(&view.region.id)
     };
     let count = || store.views().all().iter().filter(shared).filter(is_left).count();
-    let runtime = store.runtime();
     let before = led.len();
     if before == 0 || store.tell(ShardInput::HandOver).is_err() {
         return;

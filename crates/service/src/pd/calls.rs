@@ -3,12 +3,13 @@
 
 use base::TimeStamp;
 use placement::{Change, Placement, PlacementError, Scan, Scanned};
+use proto::pdpb::RequestHeader;
 use tonic::{Response, Status};
 
 use super::PdService;
 use super::answer::{Header, answer};
 use super::status;
-use crate::driver::host::HostError;
+use crate::driver::host::{HostError, PlacementHost};
 
 impl PdService {
     /// Answers from memory; `refused` makes the answer that holds nothing but a header.
@@ -49,6 +50,8 @@ impl PdService {
         scan: Scan<'_>,
         refused: impl FnOnce(Header) -> R,
     ) -> Result<Response<R>, Status> {
+        let (header, key) = scan.start();
+        note_key(&self.host, header, key);
         self.host.wait_until_heard(|placement| placement.can_scan(&scan)).await;
         let found = self.host.read(|placement| placement.scan(&scan)).map_err(HostError::from);
         answer(&self.host, found.and_then(|found| Ok(found?.into())), refused)
@@ -77,4 +80,10 @@ impl PdService {
     pub(super) async fn present(&self) -> Result<TimeStamp, Status> {
         self.host.timestamps(1).await.map_err(|error| status(&error))
     }
+}
+
+/// Tells the placement driver which kind of key a client looks for.
+pub(super) fn note_key(host: &PlacementHost, header: Option<&RequestHeader>, key: &[u8]) {
+    // Without a placement driver the call itself fails.
+    let _ = host.update(|placement| placement.asked_for_key(header, key, host.now()));
 }

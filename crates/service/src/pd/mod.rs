@@ -250,6 +250,7 @@ impl Pd for PdService {
     ) -> Result<Response<pdpb::GetRegionResponse>, Status> {
         let request = request.into_inner();
         let refused = |header| pdpb::GetRegionResponse { header, ..Default::default() };
+        calls::note_key(&self.host, request.header.as_ref(), &request.region_key);
         let from_key = KeyRange::new(request.region_key.clone(), "");
         let enough = |placement: &Placement| placement.has_leaders(&from_key, 1);
         self.read_reported(enough, |placement| placement.get_region(&request), refused).await
@@ -261,6 +262,7 @@ impl Pd for PdService {
     ) -> Result<Response<pdpb::GetRegionResponse>, Status> {
         let request = request.into_inner();
         let refused = |header| pdpb::GetRegionResponse { header, ..Default::default() };
+        calls::note_key(&self.host, request.header.as_ref(), &request.region_key);
         let enough = |placement: &Placement| {
             placement.is_led_or_gone(placement.regions().find_before(&request.region_key))
         };

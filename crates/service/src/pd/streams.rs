@@ -176,6 +176,9 @@ pub(super) async fn query_region(
 ) -> impl Stream<Item = Result<pdpb::QueryRegionResponse, Status>> + Send {
     host.wait_until_heard(|placement| placement.has_leaders(&KeyRange::all(), 0)).await;
     follow(requests, move |request| {
+        if let Some(key) = request.keys.first().or(request.prev_keys.first()) {
+            super::calls::note_key(&host, request.header.as_ref(), key);
+        }
         let result = host.read(|placement| placement.query_region(&request));
         match result.map_err(HostError::from).and_then(|reply| Ok(reply?)) {
             Ok(reply) => Then::Answer(reply),

@@ -33,6 +33,7 @@ pub(super) fn serve(
         answers: VecDeque::new(),
         failure: None,
         failed: false,
+        is_new: true,
     };
     stream::unfold(stream, |mut stream| async move {
         let answer = stream.next().await?;
@@ -52,6 +53,8 @@ struct TsoStream {
     failure: Option<Status>,
     /// An error has left: nothing follows.
     failed: bool,
+    /// No request has come yet.
+    is_new: bool,
 }
 
 impl TsoStream {
@@ -79,6 +82,12 @@ impl TsoStream {
 
     /// Reads a request, or learns that the stream must fail.
     fn read(&mut self, request: Result<pdpb::TsoRequest, Status>) {
+        if let Ok(request) = &request
+            && std::mem::take(&mut self.is_new)
+        {
+            // Without a placement driver the stream fails.
+            let _ = self.host.update(|it| it.asked_for_timestamps(request.header.as_ref()));
+        }
         match request.and_then(|request| self.checked_count(&request)) {
             Ok(count) => self.counts.push_back(count),
             Err(failure) => self.failure = Some(failure),

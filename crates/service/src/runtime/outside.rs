@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 /// A place with so many abandoned calls gets no further call until one has returned.
 const ABANDONED_A_PLACE: usize = 8;
 
-/// The same for all places together.
+/// The bound on abandoned calls for all places together.
 const ABANDONED_MAX: usize = 512;
 
 /// The calls whose callers have given up, by their places. A call's thread holds the token.

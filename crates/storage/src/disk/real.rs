@@ -30,7 +30,8 @@ impl RealDisk {
         Self
     }
 
-    /// Makes each missing folder by `make`, and syncs the new name in its parent, from the top down.
+    /// Makes each missing folder by `make`, and syncs the new name in its parent, from the top
+    /// down.
     fn make_dirs(&self, dir: &Path, make: fn(&Path) -> io::Result<()>) -> io::Result<()> {
         base::may_wait();
         if dir.is_dir() {

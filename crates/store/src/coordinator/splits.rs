@@ -25,7 +25,7 @@ impl Coordinator {
     }
 
     fn start_looks(&mut self, now: Instant, out: &mut Outbox) {
-        let config = self.checks.config.clone();
+        let (config, any_key) = (self.checks.config.clone(), self.views.allows_raw_borders());
         for id in std::mem::take(&mut self.checks.waiting) {
             let Some(replica) = self.replicas.get_mut(&id) else { continue };
             if !replica.wants_look(now, &config) {
@@ -33,7 +33,7 @@ impl Coordinator {
             }
             if self.checks.may_start() && replica.is_look_due(now) {
                 self.checks.started();
-                out.jobs.push(Job::CheckSplit(replica.begin_look(now, &config)));
+                out.jobs.push(Job::CheckSplit(replica.begin_look(now, &config, any_key)));
             } else {
                 self.checks.waiting.insert(id);
             }

@@ -29,6 +29,7 @@ pub struct RegionViews {
     inner: RwLock<Published>,
     /// How many regions await their first leader: usually none.
     awaiting_count: AtomicUsize,
+    raw_borders: AtomicBool,
     disk_full: AtomicBool,
     /// Whether `short_stores` has a member: usually not.
     any_disk_full: AtomicBool,
@@ -77,6 +78,7 @@ impl RegionViews {
             slots: std::array::from_fn(|_| Slot::new()),
             inner: RwLock::default(),
             awaiting_count: AtomicUsize::new(0),
+            raw_borders: AtomicBool::new(true),
             disk_full: AtomicBool::new(false),
             any_disk_full: AtomicBool::new(false),
             short_stores: RwLock::default(),
@@ -91,6 +93,16 @@ impl RegionViews {
     /// The id of the store that holds the regions.
     pub fn store_id(&self) -> StoreId {
         self.store_id
+    }
+
+    /// Whether splits by size or load may propose raw keys as borders. True at first.
+    pub fn allows_raw_borders(&self) -> bool {
+        self.raw_borders.load(Ordering::Relaxed)
+    }
+
+    /// Sets that, and returns what held before.
+    pub fn allow_raw_borders(&self, allows: bool) -> bool {
+        self.raw_borders.swap(allows, Ordering::Relaxed)
     }
 
     /// Whether the disk of this store is below its reserve.

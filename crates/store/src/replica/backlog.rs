@@ -33,7 +33,7 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    /// The bounds of a store. Each replica gets [`another`](Self::another).
+    /// The bounds of a store. A replica gets its share from [`Self::another`].
     pub(super) fn of_store(config: &ShardConfig) -> Self {
         Self::with(Share::of(config.backlog_bytes_max), Share::of(config.catch_up_bytes_max))
     }

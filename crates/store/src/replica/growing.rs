@@ -29,9 +29,14 @@ impl Replica {
         self.growth.is_due(now)
     }
 
-    pub(crate) fn begin_look(&mut self, now: Instant, config: &Arc<SplitConfig>) -> CheckSplit {
+    pub(crate) fn begin_look(
+        &mut self,
+        now: Instant,
+        config: &Arc<SplitConfig>,
+        any_key: bool,
+    ) -> CheckSplit {
         let hot_key = self.growth.begin(now, config);
-        CheckSplit { region: self.region.clone(), config: config.clone(), hot_key }
+        CheckSplit { region: self.region.clone(), config: config.clone(), hot_key, any_key }
     }
 
     /// Takes in what a look has found, and returns what is to be done about it.

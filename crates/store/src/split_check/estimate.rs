@@ -16,7 +16,7 @@ use bytes::Bytes;
 use storage::engine::{Cf, Engine, EngineError, IterOptions, Snapshot};
 use storage::keys;
 
-use super::rows::{Rows, holds_raw_alone, user_key};
+use super::rows::{Rows, user_key};
 use super::{Found, Measure, SplitConfig};
 
 /// Rows that are read to learn how large rows are, and so how many there may be.
@@ -54,6 +54,7 @@ pub(super) fn look(
     engine: &dyn Engine,
     region: &Region,
     config: &SplitConfig,
+    any_key: bool,
 ) -> Result<Found, EngineError> {
     let bytes = size(engine, region, &region.range)?;
     let row_bytes = row_bytes(engine, region)?;
@@ -67,7 +68,7 @@ pub(super) fn look(
         true => config.piece_bytes,
         false => config.piece_keys.saturating_mul(row),
     };
-    let keys = cut(engine, region, bytes, piece.max(1), config)?;
+    let keys = cut(engine, region, bytes, piece.max(1), config, any_key)?;
     Ok(Found { measure, keys, ..Found::default() })
 }
 
@@ -98,9 +99,9 @@ fn cut(
     total: u64,
     piece: u64,
     config: &SplitConfig,
+    may_be_raw: bool,
 ) -> Result<Vec<Bytes>, EngineError> {
     let pieces = (total / piece).clamp(2, config.batch as u64 + 1);
-    let raw_alone = holds_raw_alone(&*engine.snapshot(), region)?;
     // From where the first search finds no border near, any key will do: what follows is alike.
     let mut any_key = false;
     let mut keys: Vec<Bytes> = Vec::new();
@@ -111,7 +112,7 @@ fn cut(
         let mut found = None;
         if !any_key {
             found = find(engine, region, below, tolerance, border_from)?;
-            any_key = raw_alone && found.as_ref().is_none_or(|(off, _)| *off > piece / 2);
+            any_key = may_be_raw && found.as_ref().is_none_or(|(off, _)| *off > piece / 2);
         }
         if any_key {
             found = find(engine, region, below, tolerance, Bytes::copy_from_slice)?;

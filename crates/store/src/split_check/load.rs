@@ -59,7 +59,7 @@ impl Default for LoadLimits {
 pub(crate) enum HotKey {
     /// All clients can read it as a border.
     Border(Bytes),
-    /// A raw key, where no such border divides them: only for a store that holds raw keys alone.
+    /// A raw key, where no such border divides them: only for a cluster of raw keys alone.
     Raw(Bytes),
 }
 

@@ -22,7 +22,8 @@
 //! All families are read in one order, and a region is never cut between versions of one user key
 //! ([`rows`]). Borders are such that clients of transactions can read them
 //! ([`border_from`](base::border_from)). Where none lies between much data, that stays together,
-//! unless the store holds raw keys alone: then there is no such client, and any key will do.
+//! unless any key will do. Only the cluster knows that: the receiver of a wish asks, and tells the
+//! store of a refusal ([`RegionViews::allow_raw_borders`](crate::RegionViews::allow_raw_borders)).
 //!
 //! Nothing here decides that a region *is* cut: the leader asks, and if the region has changed by
 //! then, the request is refused and the next look finds out what is left to do.
@@ -146,8 +147,10 @@ pub struct CheckSplit {
     /// When it is too large.
     pub config: Arc<SplitConfig>,
     /// A raw key that divides the requests of a hot region: the region is cut there if it is not
-    /// too large, and the store holds raw keys alone.
+    /// too large, and `any_key` holds.
     pub hot_key: Option<Bytes>,
+    /// Whether a raw key may be named where no border lies near.
+    pub any_key: bool,
 }
 
 impl CheckSplit {
@@ -157,12 +160,10 @@ impl CheckSplit {
         let region = &*self.region;
         let config = &*self.config;
         let mut found = match config.is_exact() {
-            true => scan::look(engine, region, config)?,
-            false => estimate::look(engine, region, config)?,
+            true => scan::look(engine, region, config, self.any_key)?,
+            false => estimate::look(engine, region, config, self.any_key)?,
         };
-        if let Some(key) = self.hot_key.as_ref().filter(|_| found.keys.is_empty())
-            && rows::holds_raw_alone(&*engine.snapshot(), region)?
-        {
+        if let Some(key) = self.hot_key.as_ref().filter(|_| found.keys.is_empty() && self.any_key) {
             found.keys.push(key.clone());
             found.reason = SplitReason::Load;
         }
@@ -210,7 +211,11 @@ pub struct SplitChecked {
 }
 
 /// The border in `region` with about as much below it as above; none if there is nowhere to cut.
-pub fn half(engine: &dyn Engine, region: &Region) -> Result<Option<Bytes>, EngineError> {
+pub fn half(
+    engine: &dyn Engine,
+    region: &Region,
+    any_key: bool,
+) -> Result<Option<Bytes>, EngineError> {
     let bytes = estimate::size(engine, region, &region.range)?;
     let whole = SplitConfig { max_keys: u64::MAX, piece_keys: u64::MAX, ..SplitConfig::default() };
     let halves = |bytes: u64| {
@@ -219,11 +224,11 @@ pub fn half(engine: &dyn Engine, region: &Region) -> Result<Option<Bytes>, Engin
         SplitConfig { max_bytes, piece_bytes, batch: 1, ..whole.clone() }
     };
     let found = if bytes > EXACT_BYTES_MAX {
-        estimate::look(engine, region, &halves(bytes))?
+        estimate::look(engine, region, &halves(bytes), any_key)?
     } else {
-        let all =
-            scan::look(engine, region, &SplitConfig { max_bytes: u64::MAX, ..whole.clone() })?;
-        scan::look(engine, region, &halves(all.measure.bytes))?
+        let uncut = SplitConfig { max_bytes: u64::MAX, ..whole.clone() };
+        let all = scan::look(engine, region, &uncut, any_key)?;
+        scan::look(engine, region, &halves(all.measure.bytes), any_key)?
     };
     Ok(found.keys.into_iter().next())
 }

@@ -37,10 +37,7 @@ pub(crate) fn record_ts(key: &[u8]) -> Option<TimeStamp> {
 }
 
 /// Whether the store holds no data of transactions, neither in `region` nor in others.
-pub(super) fn holds_raw_alone(
-    snapshot: &dyn Snapshot,
-    region: &Region,
-) -> Result<bool, EngineError> {
+pub fn holds_raw_alone(snapshot: &dyn Snapshot, region: &Region) -> Result<bool, EngineError> {
     let (start, end) = keys::data_range(region.id, &KeyRange::all());
     // Few stores of transactions hold locks now, and a search for one passes all that are deleted.
     for cf in [Cf::Write, Cf::Lock] {

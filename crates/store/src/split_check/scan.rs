@@ -4,7 +4,7 @@ use base::{Region, border_between};
 use bytes::Bytes;
 use storage::engine::{Engine, EngineError};
 
-use super::rows::{Rows, holds_raw_alone};
+use super::rows::Rows;
 use super::{Found, Measure, SplitConfig};
 
 /// Collects the keys at which pieces of one measure begin.
@@ -17,12 +17,12 @@ struct Cutter {
     total: u64,
     keys: Vec<Bytes>,
     /// Any key may be a border.
-    raw_alone: bool,
+    any_key: bool,
 }
 
 impl Cutter {
-    fn new(piece: u64, max: u64, batch: usize, raw_alone: bool) -> Self {
-        Self { piece, max, batch, current: 0, total: 0, keys: Vec::new(), raw_alone }
+    fn new(piece: u64, max: u64, batch: usize, any_key: bool) -> Self {
+        Self { piece, max, batch, current: 0, total: 0, keys: Vec::new(), any_key }
     }
 
     /// A new user key begins: perhaps a new piece with it, if there can be a border.
@@ -30,7 +30,7 @@ impl Cutter {
         if self.current >= self.piece
             && self.keys.len() < self.batch
             && let Some(border) = border_between(last, key)
-                .or_else(|| self.raw_alone.then(|| Bytes::copy_from_slice(key)))
+                .or_else(|| self.any_key.then(|| Bytes::copy_from_slice(key)))
         {
             self.keys.push(border);
             self.current = 0;
@@ -64,12 +64,12 @@ pub(super) fn look(
     engine: &dyn Engine,
     region: &Region,
     config: &SplitConfig,
+    any_key: bool,
 ) -> Result<Found, EngineError> {
     let snapshot = engine.snapshot();
     let mut rows = Rows::open(&*snapshot, region, &region.range)?;
-    let raw_alone = holds_raw_alone(&*snapshot, region)?;
-    let mut bytes = Cutter::new(config.piece_bytes, config.max_bytes, config.batch, raw_alone);
-    let mut keys = Cutter::new(config.piece_keys, config.max_keys, config.batch, raw_alone);
+    let mut bytes = Cutter::new(config.piece_bytes, config.max_bytes, config.batch, any_key);
+    let mut keys = Cutter::new(config.piece_keys, config.max_keys, config.batch, any_key);
     let mut last: Option<Vec<u8>> = None;
     rows.each(|key, size| {
         if last.as_deref() != Some(key) {

@@ -10,6 +10,9 @@ const BOUND: usize = 16 << 10;
 const VALUE: [u8; 1_000] = [7; 1_000];
 const PUTS: u8 = 100;
 
+/// Later entries may be in the leader's memory anyway.
+const STORED: u64 = 40;
+
 /// Eight regions, in each of which the third store has missed 100 kB.
 fn behind(config: ShardConfig) -> (Cluster, Vec<RegionId>) {
     let mut cluster = Cluster::with(3, 3, config);
@@ -37,8 +40,8 @@ fn unapplied_bytes(node: &Node) -> usize {
     node.apply_inbox.iter().map(of_task).sum()
 }
 
-/// Ticks without the third store's applier. Returns the most bytes of entries that one turn sent to
-/// that store.
+/// Ticks without the third store's applier. Returns the most bytes that one turn read from the log
+/// for that store.
 fn stall(cluster: &mut Cluster, ticks: u32) -> usize {
     let mut most = 0;
     for turn in 0..ticks * 8 {
@@ -56,7 +59,8 @@ fn stall(cluster: &mut Cluster, ticks: u32) -> usize {
             let (mut bytes, sent) = (0, std::mem::take(&mut node.sent));
             for message in sent {
                 if let Body::Append { entries, .. } = &message.message.body {
-                    bytes += entries.iter().map(|entry| entry.data.len()).sum::<usize>();
+                    let stored = entries.iter().filter(|entry| entry.index <= STORED);
+                    bytes += stored.map(|entry| entry.data.len()).sum::<usize>();
                 }
                 cluster.node(message.to.store_id.0).inbox.push(ShardInput::Message(message));
             }
@@ -89,6 +93,6 @@ fn a_leader_reads_no_more_than_the_bound_for_a_member_that_lags() {
     let (mut cluster, regions) = behind(config);
     // One append may have all that a region lacks.
     let bytes = stall(&mut cluster, 60);
-    assert!((1..2 * usize::from(PUTS) * VALUE.len()).contains(&bytes), "{bytes}");
+    assert!((1..2 * STORED as usize * VALUE.len()).contains(&bytes), "{bytes}");
     check_caught_up(&mut cluster, &regions);
 }

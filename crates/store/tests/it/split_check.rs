@@ -9,9 +9,9 @@ use std::time::Duration;
 use crate::common::{Cluster, REGION, Slot, cut, header_of, learner};
 use base::{KeyRange, Peer, PeerId, Region, RegionId, StoreId, codec};
 use bytes::Bytes;
-use storage::engine::{Cf, Engine, MemoryEngine, WriteBatch};
+use storage::engine::{Cf, Engine, EngineError, MemoryEngine, WriteBatch};
 use storage::keys;
-use store::split_check::{CheckSplit, Found, LoadLimits, Measure, SplitConfig, SplitReason, half};
+use store::split_check::{self, CheckSplit, Found, LoadLimits, Measure, SplitConfig, SplitReason};
 use store::{RegionError, RequestHeader, ShardConfig, ShardInput, SplitRequest};
 
 fn region(start: &str, end: &str) -> Region {
@@ -37,8 +37,17 @@ fn look_at_hot(
     config: SplitConfig,
     hot_key: Option<Bytes>,
 ) -> Found {
-    let check = CheckSplit { region: Arc::new(region.clone()), config: Arc::new(config), hot_key };
-    check.run(engine).expect("readable")
+    let (any_key, region) = (is_raw(engine), Arc::new(region.clone()));
+    CheckSplit { region, config: Arc::new(config), hot_key, any_key }.run(engine).expect("readable")
+}
+
+fn half(engine: &MemoryEngine, region: &Region) -> Result<Option<Bytes>, EngineError> {
+    split_check::half(engine, region, is_raw(engine))
+}
+
+/// The verdict of a cluster of one store.
+fn is_raw(engine: &MemoryEngine) -> bool {
+    split_check::rows::holds_raw_alone(&*engine.snapshot(), &region("", "")).expect("readable")
 }
 
 fn put(engine: &MemoryEngine, cf: Cf, key: &[u8], value: &[u8]) {

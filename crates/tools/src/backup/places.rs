@@ -119,7 +119,8 @@ fn backend(url: &str, of: impl Fn(&str) -> Option<String>) -> Result<Backend, St
     let (scheme, path) = place.split_once("://").unwrap_or_default();
     let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
     let (bucket, prefix) = (bucket.to_owned(), prefix.to_owned());
-    let mut settings = Settings::of(query).map_err(|why| format!("{place}: {why}"))?;
+    let at_place = |why: String| format!("{place}: {why}");
+    let mut settings = Settings::of(query).map_err(at_place)?;
     let or = |given: String, names: &[&str]| {
         let values = [given].into_iter().chain(names.iter().filter_map(|name| of(name)));
         values.into_iter().find(|value| !value.is_empty()).unwrap_or_default()
@@ -139,21 +140,12 @@ fn backend(url: &str, of: impl Fn(&str) -> Option<String>) -> Result<Backend, St
             let endpoint = or(endpoint, &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]);
             let region = or(settings.take("region"), &["AWS_REGION", "AWS_DEFAULT_REGION"]);
             let s3 = S3 { endpoint, region, bucket, prefix, storage_class, ..S3::default() };
-            Backend::S3(
-                with_s3_settings(s3, &mut settings).map_err(|why| format!("{place}: {why}"))?,
-            )
+            Backend::S3(with_s3_settings(s3, &mut settings).map_err(at_place)?)
         }
         "gs" | "gcs" => {
-            let credentials_blob =
-                service_account(&or(String::new(), &["GOOGLE_APPLICATION_CREDENTIALS"]));
-            Backend::Gcs(Gcs {
-                endpoint,
-                bucket,
-                prefix,
-                storage_class,
-                credentials_blob,
-                ..Gcs::default()
-            })
+            let account = or(String::new(), &["GOOGLE_APPLICATION_CREDENTIALS"]);
+            let gcs = Gcs { endpoint, bucket, prefix, storage_class, ..Gcs::default() };
+            Backend::Gcs(Gcs { credentials_blob: service_account(&account), ..gcs })
         }
         "azure" | "azblob" => Backend::AzureBlobStorage(AzureBlobStorage {
             endpoint,
@@ -174,7 +166,7 @@ fn backend(url: &str, of: impl Fn(&str) -> Option<String>) -> Result<Backend, St
             return Err(format!("{place:?} {text}, as are gs:// and azure://"));
         }
     };
-    settings.check_all_taken().map(|()| backend).map_err(|why| format!("{place}: {why}"))
+    settings.check_all_taken().map(|()| backend).map_err(at_place)
 }
 
 /// Whether the service hands out objects of this class only after a request to restore them. GCS

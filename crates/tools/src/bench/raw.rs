@@ -5,14 +5,14 @@ use std::time::Instant;
 
 use base::Prng;
 use bytes::Bytes;
-use client::{Pair, Raw};
+use client::{ApiVersion, Pair, Raw};
 
 use super::keys::key;
 use super::pace::{self, Measured, Pace};
 use super::report::Report;
 use super::{RawArgs, Workload};
-use crate::CommandError;
 use crate::remote::GrpcLink;
+use crate::{CommandError, complain};
 
 /// Connects, runs the clients and sums up what they measured.
 pub(super) async fn run(args: &RawArgs) -> Result<Report, CommandError> {
@@ -22,6 +22,12 @@ pub(super) async fn run(args: &RawArgs) -> Result<Report, CommandError> {
     for _ in 0..common.connections {
         // Connections and regions are looked up before the clock starts.
         connection.explain(db.raw().get(&key(0))).await?;
+    }
+    if connection.version == ApiVersion::V1 {
+        complain(format_args!(
+            "pontoon: unless the cluster has transactions, this may split it at raw keys, which \
+             TiKV's clients of transactions cannot read; pontoon ctl mend-borders undoes that"
+        ));
     }
     let pace = Pace::new(common, args.workload == Workload::Load);
     let client = |prng| {

@@ -135,15 +135,20 @@ pub(super) async fn merge(
     region: u64,
     into: u64,
 ) -> Result<(), CommandError> {
-    let body = json!({
-        "name": "merge-region", "source_region_id": region, "target_region_id": into,
-    });
-    operate(cluster, region, &body).await?;
+    operate(cluster, region, &merging(region, into)).await?;
     show(cluster, into, &format!("region {region} is a part of region {into}")).await
 }
 
+pub(super) fn merging(region: u64, into: u64) -> Value {
+    json!({ "name": "merge-region", "source_region_id": region, "target_region_id": into })
+}
+
 /// Gives the operator and waits for its end.
-async fn operate(cluster: &mut Cluster, region: u64, body: &Value) -> Result<(), CommandError> {
+pub(super) async fn operate(
+    cluster: &mut Cluster,
+    region: u64,
+    body: &Value,
+) -> Result<(), CommandError> {
     // A region that there is not is told better than a refusal would.
     cluster.region(region).await?;
     cluster.ask("POST", OPERATORS, Some(body), Repeat::No).await?;
@@ -225,7 +230,8 @@ pub(super) async fn ask_leader(
         let address = cluster.addresses().await?.remove(&store);
         let last = match address {
             None => "nobody is known to lead it".to_owned(),
-            Some(address) => match cluster.node(&address, "POST", &path).await {
+            Some(address) => match cluster.node(&address, Some(store), ("POST", &path, None)).await
+            {
                 Ok(answer) if answer.status == 200 => return Ok((store, answer.body)),
                 Ok(answer) => refusal(&address, &answer),
                 Err(error @ HttpFailure::Lost { .. }) => {

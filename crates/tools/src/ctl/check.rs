@@ -129,7 +129,7 @@ async fn check(cluster: &mut Cluster, region: u64) -> Result<Checked, CommandErr
     loop {
         for store in waiting.keys().copied().collect::<Vec<_>>() {
             let address = addresses.get(&store).map_or("-", String::as_str);
-            match look(cluster, region, address, index).await {
+            match look(cluster, region, (store, address), index).await {
                 Verdict::Agrees => {
                     waiting.remove(&store);
                     checked.agreed.push(store);
@@ -168,8 +168,14 @@ enum Verdict {
     Never(String),
 }
 
-async fn look(cluster: &Cluster, region: u64, address: &str, index: u64) -> Verdict {
-    let page = match cluster.node(address, "GET", &format!("/region/{region}")).await {
+async fn look(
+    cluster: &Cluster,
+    region: u64,
+    (store, address): (u64, &str),
+    index: u64,
+) -> Verdict {
+    let path = format!("/region/{region}");
+    let page = match cluster.node(address, Some(store), ("GET", &path, None)).await {
         Ok(answer) if answer.status == 200 => answer.body,
         Ok(answer) => return Verdict::NotYet(refusal(address, &answer)),
         Err(error) => {

@@ -4,13 +4,12 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use net::{Dialer, host_and_port};
+use net::{Dialer, Meant, host_and_port};
 use serde_json::Value;
 
 use crate::CommandError;
 use crate::outage::{NoReport, Report, Watch};
-use crate::remote::http::refusal;
-use crate::remote::http::{Answer, HttpFailure, request_over};
+use crate::remote::http::{Answer, Asked, HttpFailure, refusal, request_of, request_over};
 use crate::remote::{clusters_at, one_cluster, store_at};
 
 /// An answer from memory is there in this time.
@@ -85,9 +84,14 @@ impl Cluster {
         (&self.dialer, &self.given)
     }
 
+    /// Takes the cluster's id from a survivor, while no placement driver tells it.
+    pub(super) fn is_that_of(&mut self, report: &Report) {
+        self.cluster_id = number(&report.0["cluster_id"]);
+    }
+
     /// The nodes to ask about an outage.
     pub(super) fn watch(&self) -> Watch {
-        Watch::new(&self.dialer, self.given.clone(), None)
+        Watch::new(&self.dialer, self.given.clone(), Some(self.cluster_id).filter(|id| *id != 0))
     }
 
     /// The cluster's health, with all stores probed just now.
@@ -206,7 +210,7 @@ impl Cluster {
         let mut named_by = None;
         let timeout = ANSWER_TIMEOUT.min(self.time_left().max(Duration::from_millis(100)));
         for _ in 0..REDIRECTS_MAX {
-            let answer = request_over(&self.dialer, &address, method, path, body, timeout).await;
+            let answer = self.send(&address, None, (method, path, body), timeout).await;
             let answer = answer.map_err(|failure| match (failure, &named_by) {
                 (HttpFailure::Unreachable { address, cause }, Some(node)) => {
                     let cause = format!("{cause} ({node} says that it leads)");
@@ -231,30 +235,38 @@ impl Cluster {
         &self.addresses
     }
 
-    /// Asks one node, once.
+    /// Asks a store at its address, or any node of the cluster there, once.
     pub(super) async fn node(
         &self,
         address: &str,
-        method: &str,
-        path: &str,
+        store: Option<u64>,
+        asked: Asked<'_>,
     ) -> Result<Answer, HttpFailure> {
-        self.tell(address, method, path, None).await
-    }
-
-    /// The same with a body.
-    pub(super) async fn tell(
-        &self,
-        address: &str,
-        method: &str,
-        path: &str,
-        body: Option<&Value>,
-    ) -> Result<Answer, HttpFailure> {
-        let timeout = match method {
+        let timeout = match asked.0 {
             "GET" => ANSWER_TIMEOUT.min(self.time_left()),
             _ => self.time_left(),
         };
-        let timeout = timeout.max(Duration::from_millis(100));
-        request_over(&self.dialer, address, method, path, body, timeout).await
+        self.send(address, store, asked, timeout.max(Duration::from_millis(100))).await
+    }
+
+    /// Every request of a command goes this way, so that no other node's answer counts.
+    pub(super) async fn send(
+        &self,
+        address: &str,
+        store: Option<u64>,
+        asked: Asked<'_>,
+        timeout: Duration,
+    ) -> Result<Answer, HttpFailure> {
+        let meant = match (self.cluster_id, store) {
+            // The first answer tells which cluster is meant.
+            (0, _) => {
+                let (method, path, body) = asked;
+                return request_over(&self.dialer, address, method, path, body, timeout).await;
+            }
+            (cluster, Some(store)) => Meant::store(cluster, store),
+            (cluster, None) => Meant::cluster(cluster),
+        };
+        request_of(&self.dialer, (address, meant), asked, timeout).await.map(Answer::of)
     }
 
     /// Where each store is reached: where it says, or where the user knows it.
@@ -300,17 +312,22 @@ impl Cluster {
     /// Whether every key has a region in the placement driver's map, whose leader has reported.
     pub(super) async fn knows_all_regions(&mut self) -> Result<bool, CommandError> {
         let map = self.get("/pd/api/v1/regions").await?;
-        if list(&map["regions"]).iter().any(|region| region["leader"].is_null()) {
-            return Ok(false);
-        }
-        let key = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let bounds = |region: &Value| (key(&region["start_key"]), key(&region["end_key"]));
-        let mut ranges: Vec<_> = list(&map["regions"]).iter().map(bounds).collect();
-        ranges.sort_unstable();
-        let ends = ranges.last().is_some_and(|(_, end)| end.is_empty());
-        let begins = ranges.first().is_some_and(|(start, _)| start.is_empty());
-        Ok(begins && ends && ranges.windows(2).all(|pair| pair[0].1 == pair[1].0))
+        Ok(covers_all_keys(list(&map["regions"])))
     }
+}
+
+/// Whether every key lies in one of the regions, and all have leaders.
+pub(super) fn covers_all_keys(regions: &[Value]) -> bool {
+    if regions.iter().any(|region| region["leader"].is_null()) {
+        return false;
+    }
+    let key = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let bounds = |region: &Value| (key(&region["start_key"]), key(&region["end_key"]));
+    let mut ranges: Vec<_> = regions.iter().map(bounds).collect();
+    ranges.sort_unstable();
+    let ends = ranges.last().is_some_and(|(_, end)| end.is_empty());
+    let begins = ranges.first().is_some_and(|(start, _)| start.is_empty());
+    begins && ends && ranges.windows(2).all(|pair| pair[0].1 == pair[1].0)
 }
 
 /// A region's number, or the name of the placement driver's region.

@@ -12,7 +12,6 @@ use super::set::nodes_among;
 use super::show::{print, print_json};
 use crate::CommandError;
 use crate::backup::megabytes;
-use crate::remote::http::request_over;
 use crate::table::Table;
 
 /// A rewrite is looked at this often.
@@ -81,9 +80,9 @@ struct Stores<'a> {
 
 impl Stores<'_> {
     async fn ask(&self, method: &str, path: &str) -> Reports {
-        let ((dialer, _), timeout) = (self.cluster.entrances(), ANSWER_TIMEOUT.min(self.patience));
+        let (asked, timeout) = ((method, path, None), ANSWER_TIMEOUT.min(self.patience));
         let ask = async |(store, address): (&u64, &String)| {
-            let report = match request_over(dialer, address, method, path, None, timeout).await {
+            let report = match self.cluster.send(address, Some(*store), asked, timeout).await {
                 Ok(answer) if answer.status == 200 => Ok(answer.body),
                 Ok(answer) if answer.status == 404 => Err("its release has no encryption".into()),
                 Ok(answer) => Err(text(&answer.body)),

@@ -38,6 +38,8 @@ pub(super) enum Later {
         #[arg(value_name = "STORE")]
         store: u64,
     },
+    /// Merge the regions at all borders that TiKV's clients of transactions cannot read.
+    MendBorders,
     #[command(flatten)]
     Records(super::records::Command),
     #[command(flatten)]

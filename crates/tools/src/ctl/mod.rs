@@ -12,6 +12,7 @@
 //! for people; for read-only commands, `--json` prints the servers' responses.
 
 mod access;
+mod borders;
 mod bundle;
 mod change;
 mod check;
@@ -309,6 +310,9 @@ async fn judge(flags: &Flags, command: &Later) -> Result<(), CommandError> {
         Later::Access(command) => {
             let run = Box::pin(access::run(cluster, command, flags.json));
             watch.explain(SLOW_AFTER.min(timeout / 4), run).await
+        }
+        Later::MendBorders => {
+            watch.explain(SLOW_AFTER.min(timeout / 4), Box::pin(borders::mend(cluster))).await
         }
         Later::MayStop { store } => health::may_stop(cluster, *store, flags.json).await,
     }

@@ -66,7 +66,7 @@ async fn begin(cluster: &mut Cluster, stores: &[u64], yes: bool) -> Result<bool,
         let mut failed = String::new();
         // Each node that has a replica of the placement driver's data must hear of it.
         for address in cluster.nodes().to_vec() {
-            match cluster.tell(&address, "POST", PATH, Some(&body)).await {
+            match cluster.node(&address, None, ("POST", PATH, Some(&body))).await {
                 Ok(answer) if answer.status == 503 => said = Some(refusal(&address, &answer)),
                 Ok(answer) if answer.status >= 300 => {
                     return Err(CommandError::new(format!("refused: {}", text(&answer.body))));

@@ -41,8 +41,9 @@ pub(super) async fn set_on_nodes(
 ) -> Result<(), CommandError> {
     let nodes = nodes_among(cluster, only).await?;
     let (cluster, body) = (&*cluster, json!({ name: value }));
-    let tell = |address| cluster.tell(address, "POST", "/config", Some(&body));
-    let answers = futures_util::future::join_all(nodes.values().map(|it| tell(&it[..]))).await;
+    let asked = ("POST", "/config", Some(&body));
+    let told = nodes.iter().map(|(store, address)| cluster.node(address, Some(*store), asked));
+    let answers = futures_util::future::join_all(told).await;
     let mut failures = Vec::new();
     for (store, answer) in nodes.keys().zip(answers) {
         match answer {

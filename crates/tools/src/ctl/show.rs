@@ -218,10 +218,10 @@ async fn ask_replicas(
     for peer in list(&region["peers"]) {
         let store = number(&peer["store_id"]);
         let address = addresses.get(&store).cloned().unwrap_or_else(|| "-".to_owned());
-        // A store that stands still would use up the time, and another cluster has other regions.
+        // A store that stands still would use up the time.
         let page = match missing.contains(&StoreId(store)) {
             true => Err(format!("missing at {address}")),
-            false => match cluster.node(&address, "GET", &path).await {
+            false => match cluster.node(&address, Some(store), ("GET", &path, None)).await {
                 Ok(answer) if answer.status == 200 => Ok(answer.body),
                 Ok(answer) => Err(refusal(&address, &answer)),
                 Err(error) => Err(error.to_string()),

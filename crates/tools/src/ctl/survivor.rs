@@ -18,10 +18,11 @@ pub(super) fn looks(command: &CtlCommand) -> bool {
 
 /// Prints the part of the report that answers the command.
 pub(super) async fn show(
-    cluster: &Cluster,
+    cluster: &mut Cluster,
     command: &CtlCommand,
     report: &Report,
 ) -> Result<(), CommandError> {
+    cluster.is_that_of(report);
     let stores = list(&report.0["stores"]);
     let replicas = list(&report.0["replicas"]);
     let missing = report.missing();

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use net::Dialer;
 use net::http::{RawAnswer, exchange};
+use net::{Dialer, Meant};
 use serde_json::Value;
 
 pub use net::http::HttpFailure;
@@ -17,6 +17,12 @@ pub struct Answer {
     pub location: Option<String>,
     /// The body; null if it is no JSON.
     pub body: Value,
+}
+
+impl Answer {
+    pub(crate) fn of(RawAnswer { status, location, body, .. }: RawAnswer) -> Self {
+        Self { status, location, body: serde_json::from_slice(&body).unwrap_or(Value::Null) }
+    }
 }
 
 /// Why a node does not answer now.
@@ -45,15 +51,52 @@ pub async fn request_over(
     body: Option<&Value>,
     timeout: Duration,
 ) -> Result<Answer, HttpFailure> {
+    send(dialer, address, None, (method, path, body), timeout).await.map(Answer::of)
+}
+
+/// A method, a path and a body.
+pub(crate) type Asked<'a> = (&'a str, &'a str, Option<&'a Value>);
+
+/// Sends a request to a cluster or a store. A wrong node at the address counts as unreachable.
+pub(crate) async fn request_of(
+    dialer: &Dialer,
+    (address, meant): (&str, Meant),
+    asked: Asked<'_>,
+    timeout: Duration,
+) -> Result<RawAnswer, HttpFailure> {
+    let absent = |cause| HttpFailure::Unreachable { address: address.to_owned(), cause };
+    let answer = send(dialer, address, Some(meant), asked, timeout).await?;
+    if answer.status == Meant::REFUSED {
+        return Err(absent(serde_json::from_slice(&answer.body).unwrap_or_default()));
+    }
+    if !answer.is_confirmed && answer.status < 300 {
+        // An earlier release takes any request. A placement driver of TiKV tells no identity.
+        let status = request_over(dialer, address, "GET", "/status", None, timeout).await;
+        let status = status.map_err(|error| match error {
+            HttpFailure::Unreachable { address, cause } => HttpFailure::Lost { address, cause },
+            lost => lost,
+        })?;
+        let ids = status.body["cluster_id"].as_u64().zip(status.body["store_id"].as_u64());
+        ids.map_or(Ok(()), |(cluster, store)| meant.check(cluster, store)).map_err(absent)?;
+    }
+    Ok(answer)
+}
+
+async fn send(
+    dialer: &Dialer,
+    address: &str,
+    meant: Option<Meant>,
+    (method, path, body): Asked<'_>,
+    timeout: Duration,
+) -> Result<RawAnswer, HttpFailure> {
     let body = body.map(Value::to_string).unwrap_or_default();
+    let meant = meant.map(|meant| format!("{}: {meant}\r\n", Meant::HEADER)).unwrap_or_default();
     let head = format!(
-        "{method} {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\
+        "{method} {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n{meant}\
          content-type: application/json\r\ncontent-length: {}\r\n\r\n",
         body.len()
     );
-    let answer = exchange(dialer, address, &head, body.as_bytes(), timeout).await?;
-    let RawAnswer { status, location, body } = answer;
-    Ok(Answer { status, location, body: serde_json::from_slice(&body).unwrap_or(Value::Null) })
+    exchange(dialer, address, &head, body.as_bytes(), timeout).await
 }
 
 /// A user's text as one segment of a path.

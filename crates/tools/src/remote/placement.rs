@@ -251,7 +251,7 @@ impl Placement {
     }
 
     pub(crate) fn header(&self) -> Option<pdpb::RequestHeader> {
-        Some(pdpb::RequestHeader { cluster_id: self.cluster_id, ..Default::default() })
+        service::placement_link::header(base::ClusterId(self.cluster_id))
     }
 
     /// The given addresses, then those of the members.

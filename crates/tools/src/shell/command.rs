@@ -7,6 +7,7 @@ use bytes::Bytes;
 use client::{Expected, NewValue};
 
 use super::escape::{Word, parse_hex, prefix_range, split, split_line};
+use crate::{complain, pasted};
 
 /// Rows or regions shown when the line names no limit.
 pub(super) const LIMIT_DEFAULT: usize = 100;
@@ -236,7 +237,15 @@ pub fn read(line: &str, hex: bool) -> Result<Option<Command>, String> {
 
 /// The same for all commands, and with single quotes.
 pub(super) fn read_action(line: &str, hex: bool) -> Result<Option<Action>, String> {
-    read_words(line, hex, split_line)
+    let action = read_words(line, hex, split_line).map_err(|why| pasted::with_cause(&why, line))?;
+    let words = action.as_ref().and_then(|_| split_line(line).ok()).unwrap_or_default();
+    let mut bare = words.iter().filter(|word| !word.quoted);
+    let mark = bare.find_map(|word| pasted::mark_in(std::str::from_utf8(&word.bytes).ok()?));
+    // Escapes are on purpose.
+    if let Some(mark) = mark.filter(|_| pasted::mark_in(line).is_some()) {
+        complain(format_args!("pontoon: a word has {mark}, which count as a part of it"));
+    }
+    Ok(action)
 }
 
 fn read_words(

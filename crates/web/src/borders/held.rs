@@ -44,7 +44,7 @@ pub(super) enum Keys {
     None,
     /// The stores hold raw keys, and no transactions.
     RawSoFar,
-    /// The stores hold transactions; and perhaps raw keys in the range that was asked about.
+    /// The cluster holds or expects transactions; and perhaps raw keys in the range in question.
     OfTransactions { has_raw: bool },
 }
 
@@ -118,12 +118,17 @@ pub(super) async fn in_cluster(
         others.map(|store| (store.meta.id, store.meta.address.clone())).collect()
     })?;
     let asked = stores.into_iter().map(|(id, address)| async move {
-        Some((id, timeout(ASK_TIMEOUT, ask(node, &address, range)).await.ok()??))
+        Some((id, timeout(ASK_TIMEOUT, ask(node, (&address, id), range)).await.ok()??))
     });
     let mut answers: Vec<(u64, Held)> = join_all(asked).await.into_iter().flatten().collect();
     answers.push((node.store.store_id().0, own(node, range.cloned()).await?));
     let any = |has: fn(&Held) -> bool| answers.iter().any(|(_, held)| has(held));
-    if any(|held| held.transactions) {
+    let are_held = any(|held| held.transactions);
+    let are_expected = node.host.update(|placement| {
+        placement.stores_hold_transactions(are_held);
+        placement.expects_transactions(now)
+    })?;
+    if are_held || are_expected {
         return Ok(Keys::OfTransactions { has_raw: any(|held| held.raw_in_range) });
     }
     let heard = answers.iter().map(|(id, _)| *id).collect();
@@ -144,9 +149,9 @@ fn unheard_region(placement: &Placement, heard: &BTreeSet<u64>) -> Option<Region
 }
 
 /// `None` also for a node of an earlier release.
-async fn ask(node: &ShownNode, address: &str, range: Option<&KeyRange>) -> Option<Held> {
+async fn ask(node: &ShownNode, store: (&str, u64), range: Option<&KeyRange>) -> Option<Held> {
     let query = range.map(|it| format!("?from={}&to={}", text::hex(&it.start), text::hex(&it.end)));
     let path = format!("{PATH}{}", query.unwrap_or_default());
-    let answer = forward::get(node, address, &path).await.ok()?;
+    let answer = forward::get(node, store, &path).await.ok()?;
     serde_json::from_slice(&to_bytes(answer.into_body(), ANSWER_BYTES_MAX).await.ok()?).ok()
 }

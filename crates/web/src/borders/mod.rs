@@ -36,6 +36,14 @@ pub(crate) fn is_unreadable(key: &[u8]) -> bool {
     !key.is_empty() && !is_border(key)
 }
 
+/// Lets the placement driver know whether its raw borders stand in the way of stored transactions.
+pub(crate) async fn look_for_transactions(node: &ShownNode) {
+    if node.placement(|p| p.raw_borders().next().is_some()).unwrap_or(false) {
+        // Silent stores are a problem of their own.
+        let _ = held::in_cluster(node, None).await;
+    }
+}
+
 /// Refuses a split that would stop the cluster's transactional clients.
 pub(crate) async fn check_split(node: &ShownNode, keys: &[Bytes]) -> Result<(), HttpError> {
     let Some(key) = keys.iter().find(|key| is_unreadable(key)) else { return Ok(()) };

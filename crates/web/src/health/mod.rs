@@ -26,7 +26,7 @@ use serde_json::{Value, json};
 pub(crate) use self::survivor::recorded_stores;
 use crate::error::HttpError;
 use crate::query::Query;
-use crate::{Node, ShownNode};
+use crate::{Node, ShownNode, borders};
 
 const PATH: &str = "/cluster/health";
 const HERE: &str = "/cluster/health?here";
@@ -68,7 +68,8 @@ async fn of_driver(node: &ShownNode) -> Option<Health> {
     };
     let stores = node.host.read(records).ok()?;
     let sent_at = node.host.now();
-    let probes = probe::all(node, &stores).await;
+    let borders = tokio::time::timeout(probe::TIMEOUT, borders::look_for_transactions(node));
+    let (probes, _) = tokio::join!(probe::all(node, &stores), borders);
     let now = node.host.now();
     let judge = |placement: &mut Placement| {
         for (store, probe) in stores.iter().zip(probes) {

@@ -103,7 +103,7 @@ pub(super) async fn everywhere(node: &ShownNode, others: Vec<(StoreId, String)>)
         return slow.clone();
     }
     let asked = others.into_iter().take(NODES_MAX).map(|(store, address)| async move {
-        let answer = timeout(ASK_TIMEOUT, ask(node, &address)).await;
+        let answer = timeout(ASK_TIMEOUT, ask(node, store, &address)).await;
         let failure = match answer {
             Ok(Ok(slow)) => return slow,
             Ok(Err(error)) => format!("{error:?}"),
@@ -121,8 +121,8 @@ pub(super) async fn everywhere(node: &ShownNode, others: Vec<(StoreId, String)>)
     all
 }
 
-async fn ask(node: &ShownNode, address: &str) -> Result<Vec<Slow>, HttpError> {
-    let answer = forward::get(node, address, HERE).await?;
+async fn ask(node: &ShownNode, store: StoreId, address: &str) -> Result<Vec<Slow>, HttpError> {
+    let answer = forward::get(node, (address, store.0), HERE).await?;
     let wrong = |error: &dyn std::error::Error| HttpError::bad_gateway(error.to_string());
     let body = to_bytes(answer.into_body(), ANSWER_BYTES_MAX).await.map_err(|e| wrong(&e))?;
     serde_json::from_slice(&body).map_err(|error| wrong(&error))

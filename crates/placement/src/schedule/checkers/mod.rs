@@ -4,6 +4,7 @@
 
 pub(super) mod locations;
 mod merges;
+pub(super) mod offers;
 pub(super) mod replicas;
 pub(super) mod ruled;
 

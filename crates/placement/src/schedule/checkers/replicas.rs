@@ -33,12 +33,13 @@ use base::{Peer, PeerId, PeerRole, StoreId};
 use proto::metapb;
 
 use super::locations::others_of;
+use super::offers::Offer;
 use super::ruled;
 use crate::RegionInfo;
 use crate::schedule::level;
 use crate::schedule::order::Step;
 use crate::schedule::site::Site;
-use crate::schedule::stores::{ADDS_PER_STORE_MAX, Fitness, StoreView};
+use crate::schedule::stores::Fitness;
 use crate::schedule::view::{Asked, View, stores_of};
 
 /// The peers of a region by what they are good for.
@@ -145,22 +146,24 @@ fn reachable(view: &View<'_>, region: &RegionInfo, replicas: &Replicas) -> usize
     // Most regions have what they should: then no store need be looked at.
     match view.wanted.saturating_sub(counted) {
         0 => view.wanted,
-        missing => counted + takers(view, region).take(missing).count(),
+        missing => {
+            let takers = offers(view, region).into_iter().filter(|(_, offer)| offer.fits());
+            counted + takers.take(missing).count()
+        }
     }
 }
 
-/// The stores that may get a replica of the region.
-fn takers<'a>(
-    view: &'a View<'_>,
-    region: &'a RegionInfo,
-) -> impl Iterator<Item = (&'a StoreId, &'a StoreView)> {
-    let has = stores_of(region);
+/// How each free store would serve for a replica that the region lacks.
+pub(in crate::schedule) fn offers(view: &View<'_>, region: &RegionInfo) -> Vec<(StoreId, Offer)> {
+    if let Asked::Rules(demand) = view.asked(region) {
+        return ruled::offers(view, region, &demand.asks);
+    }
     let counted = counted(view, region);
-    let takes = move |(id, store): &(&StoreId, &StoreView)| {
-        let takes = store.fitness == Fitness::Takes && !store.exclusive;
-        takes && !has.contains(id) && view.may_join(**id, &counted)
-    };
-    view.stores.iter().filter(takes)
+    Offer::rank(view, region, |id, store| match store.exclusive {
+        true => Err(Offer::Unfit),
+        false if !view.may_join(id, &counted) => Err(Offer::TooNear),
+        false => Ok(view.isolation(&[&counted[..], &[id]].concat())),
+    })
 }
 
 /// The stores of the replicas that count.
@@ -168,19 +171,12 @@ fn counted(view: &View<'_>, region: &RegionInfo) -> Vec<StoreId> {
     stores_of(region).into_iter().filter(|id| view.plain_fitness(*id) != Fitness::Lost).collect()
 }
 
-/// Where the next replica goes: where it is farthest from the others, then to the emptiest store. A
-/// store that is busy just now is waited for: elsewhere the replica would have to move again.
+/// Where the next replica goes: where it is farthest from the others, then to the emptiest store.
 fn missing_replica(view: &View<'_>, region: &RegionInfo, replicas: &Replicas) -> Option<StoreId> {
     if replicas.voters.len() + replicas.learners.len() >= reachable(view, region, replicas) {
         return None;
     }
-    let counted = counted(view, region);
-    let isolation = |id: StoreId| view.isolation(&[&counted[..], &[id]].concat());
-    let best = takers(view, region).map(|(id, _)| isolation(*id)).max()?;
-    let free = takers(view, region).filter(|(_, store)| store.adding < ADDS_PER_STORE_MAX);
-    let free = free.filter(|(id, _)| isolation(**id) == best);
-    let (id, _) = free.min_by_key(|(id, _)| (level::fullness(view, **id), **id))?;
-    Some(*id)
+    Offer::emptiest(view, &offers(view, region))
 }
 
 /// The voters among so many replicas, where `wanted` are asked for. A number of voters that is even
@@ -215,7 +211,8 @@ fn superfluous_voter(view: &View<'_>, region: &RegionInfo, replicas: &Replicas) 
         let other = lost_voters.iter().find(|peer| peer.id != leads.id);
         let down = region.down();
         let is_well = |peer: &&Peer| !pending.contains(&peer.id) && !down.contains(&peer.id);
-        let heir = voters.iter().find(is_well).copied();
+        let heirs = voters.iter().filter(is_well).copied();
+        let heir = heirs.min_by_key(|peer| !view.is_steady(peer.store_id));
         return other
             .map(|peer| Step::remove(region, peer.id))
             .or_else(|| heir.map(Step::TransferLeader));

@@ -13,6 +13,7 @@ use std::cmp::Reverse;
 
 use base::{Peer, PeerId, PeerRole, StoreId};
 
+use super::offers::Offer;
 use crate::RegionInfo;
 use crate::rules::Ask;
 use crate::rules::fit::{Slot, filled};
@@ -20,7 +21,7 @@ use crate::schedule::level;
 use crate::schedule::operator::Operator;
 use crate::schedule::order::Step;
 use crate::schedule::site::{Replica, Site};
-use crate::schedule::stores::{ADDS_PER_STORE_MAX, Fitness};
+use crate::schedule::stores::Fitness;
 use crate::schedule::view::{Asked, View};
 
 /// Keys of one split.
@@ -58,17 +59,10 @@ pub(in crate::schedule) fn next(
     asks: &[Ask],
 ) -> Option<Step> {
     let leader = PeerId(region.leader.as_ref()?.id);
-    let all = region.peers();
-    if all.iter().any(|peer| peer.role.is_joint()) {
+    if region.peers().iter().any(|peer| peer.role.is_joint()) {
         return Some(Step::LEAVE_JOINT);
     }
-    let is_lost = |peer: &Peer| view.fitness(peer.store_id) == Fitness::Lost;
-    let (lost, peers): (Vec<_>, Vec<_>) = all.iter().copied().partition(is_lost);
-    let site = Site::of(view, region);
-    let slots = site.fit(&replicas(&peers), None);
-    let pending = region.pending();
-    let down = region.down();
-    let fitting = Fitting { site, asks, leader, peers, lost, pending, down, slots };
+    let fitting = Fitting::of(view, region, asks, leader);
     fitting
         .missing(view, region)
         .map(Step::add_learner)
@@ -83,33 +77,42 @@ fn replicas(peers: &[Peer]) -> Vec<Replica> {
     peers.iter().map(replica).collect()
 }
 
-impl Fitting<'_> {
+impl<'v> Fitting<'v> {
+    fn of(view: &'v View<'_>, region: &'v RegionInfo, asks: &'v [Ask], leader: PeerId) -> Self {
+        let is_lost = |peer: &Peer| view.fitness(peer.store_id) == Fitness::Lost;
+        let (lost, peers): (Vec<_>, Vec<_>) = region.peers().into_iter().partition(is_lost);
+        let site = Site::of(view, region);
+        let slots = site.fit(&replicas(&peers), None);
+        let (pending, down) = (region.pending(), region.down());
+        Self { site, asks, leader, peers, lost, pending, down, slots }
+    }
+
     fn is_full(&self) -> bool {
         filled(&self.slots) == self.slots.len()
     }
 
-    /// Where the next missing replica goes: where it is farthest from the others, then to the
-    /// emptiest store. A store that is busy just now is waited for.
+    /// Where the next missing replica goes: to the emptiest of the best stores. A store that is
+    /// busy just now is waited for.
     fn missing(&self, view: &View<'_>, region: &RegionInfo) -> Option<StoreId> {
         if self.is_full() || self.peers.len() > self.slots.len() {
             return None;
         }
+        Offer::emptiest(view, &self.offers(view, region))
+    }
+
+    /// A new replica must fill another slot without violating an isolation level, and is best where
+    /// it is farthest from the others.
+    fn offers(&self, view: &View<'_>, region: &RegionInfo) -> Vec<(StoreId, Offer)> {
         let now = replicas(&self.peers);
         let before = self.site.worth(&now);
-        let holds = |id: &StoreId| region.meta.peers.iter().any(|peer| peer.store_id == id.0);
-        let takes = view.stores.iter().filter(|(id, s)| s.fitness == Fitness::Takes && !holds(id));
-        let then = |id: StoreId, learns: bool| {
-            self.site.worth(&[&now[..], &[Replica { store: id, votes: !learns }]].concat())
-        };
-        let fits = takes.map(|(id, store)| (then(*id, store.learns), *id, store));
-        // The new replica must fill another slot without violating an isolation level.
-        let fits = fits.filter(|(then, ..)| then.0 > before.0 && then.1 >= before.1);
-        let fits: Vec<_> = fits.collect();
-        let best = fits.iter().map(|(then, ..)| *then).max()?;
-        let free = fits
-            .iter()
-            .filter(|(then, _, store)| *then == best && store.adding < ADDS_PER_STORE_MAX);
-        free.min_by_key(|(_, id, _)| (level::fullness(view, *id), *id)).map(|(_, id, _)| *id)
+        Offer::rank(view, region, |id, store| {
+            let replica = Replica { store: id, votes: !store.learns };
+            match self.site.worth(&[&now[..], &[replica]].concat()) {
+                then if then.0 <= before.0 => Err(Offer::Unfit),
+                then if then.1 < before.1 => Err(Offer::TooNear),
+                then => Ok(then),
+            }
+        })
     }
 
     /// A replica that has a vote and should not, or the other way round.
@@ -151,7 +154,7 @@ impl Fitting<'_> {
         let now = self.site.led_now();
         let leads = |peer: &&Peer| {
             let store = view.stores.get(&peer.store_id);
-            self.is_well(peer) && store.is_some_and(|store| store.up && !store.evicted)
+            self.is_well(peer) && store.is_some_and(|store| store.steady && !store.evicted)
         };
         let better = self.peers.iter().filter(leads);
         let better = better.map(|peer| (self.site.led_by(peer.store_id), peer));
@@ -189,8 +192,14 @@ impl Fitting<'_> {
             return Some(Step::remove(region, gone.id));
         }
         let heirs = self.peers.iter().filter(|peer| peer.id != gone.id && self.is_well(peer));
-        heirs.max_by_key(|peer| self.site.led_by(peer.store_id)).map(|h| Step::TransferLeader(*h))
+        let worth = |peer: &&Peer| (self.site.led_by(peer.store_id), view.is_steady(peer.store_id));
+        heirs.max_by_key(worth).map(|heir| Step::TransferLeader(*heir))
     }
+}
+
+/// How each free store would serve for a missing replica.
+pub(super) fn offers(view: &View<'_>, region: &RegionInfo, asks: &[Ask]) -> Vec<(StoreId, Offer)> {
+    Fitting::of(view, region, asks, PeerId(0)).offers(view, region)
 }
 
 /// Which replicas a region lacks, for people.
@@ -199,9 +208,7 @@ pub(in crate::schedule) fn lacks(
     region: &RegionInfo,
     asks: &[Ask],
 ) -> Vec<String> {
-    let is_lost = |peer: &Peer| view.fitness(peer.store_id) == Fitness::Lost;
-    let counted: Vec<Peer> = region.peers().into_iter().filter(|peer| !is_lost(peer)).collect();
-    let slots = Site::of(view, region).fit(&replicas(&counted), None);
+    let slots = Fitting::of(view, region, asks, PeerId(0)).slots;
     let missing = slots.iter().filter(|slot| slot.held.is_none());
     missing.map(|slot| asks[slot.ask].text()).collect()
 }

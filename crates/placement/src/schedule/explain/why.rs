@@ -8,13 +8,14 @@ use super::obstacles;
 use crate::config::Checker;
 use crate::config::schedulers::{BALANCE_LEADER, BALANCE_REGION};
 use crate::config::settings::span_text;
-use crate::schedule::checkers::ruled;
+use crate::schedule::checkers::offers::Offer;
+use crate::schedule::checkers::{replicas, ruled};
 use crate::schedule::controller::Running;
 use crate::schedule::level::Levels;
 use crate::schedule::recent::Rest;
 use crate::schedule::schedulers::{hot_regions, leaders, regions};
 use crate::schedule::site::Site;
-use crate::schedule::stores::{ADDS_PER_STORE_MAX, Fitness, StoreView};
+use crate::schedule::stores::{Fitness, StoreView};
 use crate::schedule::view::{Asked, View, stores_of};
 use crate::{PlacementError, RegionInfo, StoreInfo};
 
@@ -122,9 +123,7 @@ impl View<'_> {
 
     /// Why each store that has no replica does not get one.
     fn no_takers(&self, region: &RegionInfo) -> Vec<String> {
-        let counted = stores_of(region);
-        let counted: Vec<StoreId> =
-            counted.into_iter().filter(|id| self.fitness(*id) != Fitness::Lost).collect();
+        let offers = replicas::offers(self, region);
         let has = stores_of(region);
         let others = self.stores.iter().filter(|(id, _)| !has.contains(id));
         let mut reasons = Vec::new();
@@ -132,21 +131,12 @@ impl View<'_> {
             let Some(info) = self.cluster.store(*id).filter(|info| !info.is_tombstone()) else {
                 continue;
             };
-            let why = match store.fitness {
-                Fitness::Lost => state_of(info, self.now.since(info.heard_at)),
-                Fitness::Keeps => self.why_not_taking(info, store),
-                Fitness::Takes if !may_hold(region, *id, self) => {
-                    "has labels that do not fit what is asked for".to_owned()
+            let why = match offers.iter().find(|(offered, _)| offered == id) {
+                Some((_, offer)) => self.offer_text(region, info, store, *offer),
+                None if store.fitness == Fitness::Lost => {
+                    state_of(info, self.now.since(info.heard_at))
                 }
-                Fitness::Takes if !self.may_join(*id, &counted) => {
-                    format!("shares its {} with another replica", self.settings.isolation_level)
-                }
-                Fitness::Takes if store.adding >= ADDS_PER_STORE_MAX => {
-                    format!("is catching up with {} replicas already", store.adding)
-                }
-                Fitness::Takes if !info.absence(self.now).is_empty() => "is missing".to_owned(),
-                Fitness::Takes if !self.paused().is_empty() => "can take one".to_owned(),
-                Fitness::Takes => "can take one, and soon will".to_owned(),
+                None => self.why_not_taking(info, store),
             };
             reasons.push(format!("store {id} {why}"));
         }
@@ -154,6 +144,35 @@ impl View<'_> {
             reasons.push("there is no other store".to_owned());
         }
         reasons
+    }
+
+    fn offer_text(
+        &self,
+        region: &RegionInfo,
+        info: &StoreInfo,
+        store: &StoreView,
+        offer: Offer,
+    ) -> String {
+        let is_ruled = matches!(self.asked(region), Asked::Rules(_));
+        match offer {
+            Offer::Unfit => "has labels that do not fit what is asked for".to_owned(),
+            Offer::TooNear if is_ruled => {
+                "is nearer to another replica than a rule's isolation level allows".to_owned()
+            }
+            Offer::TooNear => {
+                format!("shares its {} with another replica", self.settings.isolation_level)
+            }
+            _ if !info.absence(self.now).is_empty() => "is missing".to_owned(),
+            Offer::Worse => "could take one, but another store is in a better place".to_owned(),
+            Offer::Busy => format!("is catching up with {} replicas already", store.adding),
+            Offer::Best if store.settings.add_limit <= 0.0 => {
+                "can take one, but its add-peer limit is 0".to_owned()
+            }
+            Offer::Best if region.leader.is_none() || !self.paused().is_empty() => {
+                "can take one".to_owned()
+            }
+            Offer::Best => "can take one, and soon will".to_owned(),
+        }
     }
 
     fn why_not_taking(&self, info: &StoreInfo, store: &StoreView) -> String {
@@ -175,6 +194,9 @@ impl View<'_> {
             paused.map(|checker| format!("the {} checker is paused", checker.name())).collect();
         if self.settings.halt {
             reasons.push("halt-scheduling is true".to_owned());
+        }
+        if self.settings.replica_limit == 0 {
+            reasons.push("replica-schedule-limit is 0".to_owned());
         }
         reasons
     }
@@ -330,15 +352,6 @@ fn wanted(view: &View<'_>, region: &RegionInfo) -> usize {
     match view.asked(region) {
         Asked::Rules(demand) => demand.replicas(),
         Asked::Settings | Asked::Divided => view.wanted,
-    }
-}
-
-/// Whether a replica on the store could stand for something that is asked for.
-fn may_hold(region: &RegionInfo, store: StoreId, view: &View<'_>) -> bool {
-    let labels = &view.cluster.records()[&store].meta.labels;
-    match view.asked(region) {
-        Asked::Rules(demand) => demand.asks.iter().any(|ask| ask.allows(labels)),
-        Asked::Settings | Asked::Divided => !view.stores[&store].exclusive,
     }
 }
 

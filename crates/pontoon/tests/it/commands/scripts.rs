@@ -54,6 +54,22 @@ fn a_script_is_read_as_it_was_saved() {
 }
 
 #[test]
+fn marks_of_a_copied_script_are_named() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let node = Node::start(folder.path(), &[]);
+    for (script, code, mark) in [
+        ("```sh\nget a\n", 1, "a fence of Markdown"),
+        ("\u{1b}[32mput\u{1b}[0m a 1\n", 1, "colour codes"),
+        ("put q “a b”\n", 1, "typographic quotes"),
+        ("put q “abc”\n", 0, "typographic quotes"),
+    ] {
+        let (ended, _, errors) = outcome(&node, &[], script);
+        assert!(ended == code && errors.contains(mark) && !errors.contains('\u{1b}'), "{errors}");
+    }
+    assert_eq!(outcome(&node, &[], "put q '“abc”'\nput e \\x1b\n").2, "");
+}
+
+#[test]
 fn an_incomplete_result_does_not_look_like_success() {
     let folder = tempfile::tempdir().expect("a folder can be made");
     let node = Node::start(folder.path(), &["--api-version", "2"]);

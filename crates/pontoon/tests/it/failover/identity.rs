@@ -3,6 +3,9 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use pontoon::remote::http;
+
+use crate::failover::PATIENCE;
 use crate::failover::cluster::{Cluster, PONTOON};
 use crate::failover::disasters::{run, until, until_healthy};
 
@@ -14,7 +17,7 @@ async fn start_until_it_ends(address: &str, folder: &Path) -> String {
     let began = std::time::Instant::now();
     let mut looks = tokio::time::interval(std::time::Duration::from_millis(20));
     while node.try_wait().expect("it is our child").is_none() {
-        if began.elapsed() > crate::failover::PATIENCE {
+        if began.elapsed() > PATIENCE {
             node.kill().expect("it runs");
         }
         looks.tick().await;
@@ -63,6 +66,30 @@ async fn a_member_that_joins_by_the_second_cluster_starts_and_stops_that_cluster
     let errors = young.await.expect("the node stops by itself");
     assert!(errors.contains("remove-store 1 --destroyed"), "{errors}");
     run(&at[1], &["ctl", "--timeout", "20", "health"]).says(1, &["1 of 3 members answer"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_answer_of_a_new_store_counts_for_the_store_that_had_its_address() {
+    let mut cluster = Cluster::start(3);
+    let placed = cluster.wait_until_whole().await;
+    let (at, lost) = (cluster.addresses(), placed.stores[2].to_string());
+    cluster.ctl(0, &["transfer-leader", "system", "1"]);
+    cluster.ctl(0, &["pause", "replica", "600"]);
+    cluster.kill(2);
+    until(&at[0], &["ctl", "remove-store", &lost, "--destroyed"], |ran| ran.code == Some(0));
+    cluster.wipe(2, &at[0]);
+    let status = http::request(&at[2], "GET", "/status", None, PATIENCE).await.expect("it serves");
+    let new = status.body["store_id"].to_string();
+    cluster.ctl(0, &["add-peer", "2", &new]);
+
+    let mistaken = format!("store {new} answers in place of {lost}");
+    run(&at[0], &["ctl", "check", "2"]).says(1, &[&mistaken]);
+    run(&at[0], &["ctl", "--json", "region", "2"]).says(0, &[&mistaken]);
+    let set = ["ctl", "set", "--store", &lost, "log.level", "warn"];
+    run(&at[0], &set).says(1, &[]);
+    let path = format!("/region/2?store={lost}");
+    let page = http::request(&at[0], "GET", &path, None, PATIENCE).await.expect("it serves");
+    assert_ne!(page.status, 200, "{}", page.body);
 }
 
 #[test]

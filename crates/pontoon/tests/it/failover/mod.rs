@@ -6,6 +6,7 @@
 //! without it there are two, as a test.
 
 mod away;
+mod borders;
 mod cluster;
 mod disasters;
 mod identity;

@@ -1,7 +1,7 @@
 //! A node that returns after many writes keeps to its `memory-limit`, and so do its leaders.
 //!
-//! `./x bench catch-up` prints the figures. `MIB` sets the bytes that the node misses, and `PROGRAM`
-//! names another build.
+//! `./x bench catch-up` prints the figures. `MIB` sets the bytes that the node misses, and
+//! `PROGRAM` names another build.
 
 use std::path::Path;
 use std::process::Stdio;

@@ -55,8 +55,8 @@ impl MasterKey {
     }
 }
 
-/// The keys with which backups are read. A key is required once it is given: with the right to write
-/// to a place, anybody could put a plain backup where an encrypted one was.
+/// The keys with which backups are read. A key is required once it is given: with the right to
+/// write to a place, anybody could put a plain backup where an encrypted one was.
 #[derive(Clone, Default)]
 pub struct GivenKeys {
     keys: Vec<MasterKey>,

@@ -44,7 +44,8 @@ pub struct RestoreOrder {
     pub data_only: bool,
     /// Restores even if the rows, uncompressed, are larger than the free space of the stores.
     pub skip_space_check: bool,
-    /// The backup's number of replicas and its rules replace the cluster's, even if they are weaker.
+    /// The backup's number of replicas and its rules replace the cluster's, even if they are
+    /// weaker.
     pub replaces_placement: bool,
 }
 
@@ -159,12 +160,8 @@ impl<C: Cluster> Job<C> {
         let loaded = Box::pin(written).await.map_err(|error| {
             BackupError(format!("{error}; the restore is incomplete, the same command resumes it"))
         })?;
-        Ok(Restored {
-            rows: (loaded.rows, loaded.bytes),
-            files,
-            files_before,
-            notices: self.take_notices(),
-        })
+        let (rows, notices) = ((loaded.rows, loaded.bytes), self.take_notices());
+        Ok(Restored { rows, files, files_before, notices })
     }
 
     async fn plan_restore<'a>(

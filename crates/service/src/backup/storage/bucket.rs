@@ -22,7 +22,7 @@ impl Bucket {
         Self { link: link.clone(), backend: backend.clone(), opened: OnceCell::new() }
     }
 
-    /// Fails if the settings make no request. Nothing is sent.
+    /// Fails if the settings make no request. No request is sent.
     pub(super) async fn opened(&self) -> Result<&Arc<dyn Storage>, StorageError> {
         let open = async || {
             let (link, backend) = (self.link.clone(), self.backend.clone());

@@ -10,7 +10,8 @@ use store::snapshot::SnapshotFolder;
 /// The words by which this refusal is told from those that the command may not meet.
 pub(in crate::backup) const NO_ROOM: &str = "no room for the backup";
 
-/// Any disk keeps the reserve that a node has by default: so many bytes, or a tenth of a small disk.
+/// Any disk keeps the reserve that a node has by default: so many bytes, or a tenth of a small
+/// disk.
 const RESERVE_BYTES: u64 = 256 << 20;
 const RESERVE_PARTS: u64 = 10;
 

@@ -381,6 +381,12 @@ fn room_comes_back_after_a_compaction_has_met_a_full_disk() {
     bench.engine.limit_compactions(0);
 
     let began = std::time::Instant::now();
+    // RocksDB removes the unfinished file a second later.
+    while rustix::fs::statvfs(bench.dir.path()).is_ok_and(|it| it.f_bavail * it.f_frsize < 6 * MIB)
+    {
+        assert!(began.elapsed().as_secs() < 30, "the disk stays full");
+        std::thread::yield_now();
+    }
     let is_dead = |tables: &Tables| tables.range().contains(&key(1_010)) && tables.bytes > MIB;
     while let Some(dead) = bench.tables().into_iter().find(is_dead) {
         let outcome = bench.rewrite(&dead, 4 * MIB);

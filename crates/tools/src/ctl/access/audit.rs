@@ -18,7 +18,9 @@ pub(super) async fn run(
 ) -> Result<(), CommandError> {
     super::table(cluster).await?;
     let nodes = nodes_among(cluster, None).await?;
-    let logs = join_all(nodes.values().map(|address| cluster.node(address, "GET", "/audit"))).await;
+    let asked = ("GET", "/audit", None);
+    let logs =
+        join_all(nodes.iter().map(|(store, at)| cluster.node(at, Some(*store), asked))).await;
     let (mut lines, mut failures) = (Vec::new(), Vec::new());
     for (store, log) in nodes.keys().zip(logs) {
         match log {

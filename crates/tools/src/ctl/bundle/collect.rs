@@ -144,6 +144,13 @@ impl<'a> Collector<'a> {
                 Err(cause) => missing.push(format!("{name}: {cause}")),
             }
         }
+        for store in &stores {
+            let (id, at) = (number(&store["id"]), text(&store["address"]));
+            let heir = nodes.iter().find(|(other, node)| **other != id && node.address == at);
+            if let Some((heir, _)) = heir {
+                missing.push(format!("store-{id}/: store {heir} answers at {at}"));
+            }
+        }
         nodes
     }
 

@@ -88,7 +88,8 @@ fn read_rules(path: &Path) -> Result<Value, CommandError> {
         return Err(bad(&"a file of rules must be below 2 MiB"));
     }
     let text = base::text::decode(&bytes).map_err(|why| bad(&why))?;
-    match serde_json::from_str(&text).map_err(|why| bad(&format!("this is no JSON: {why}")))? {
+    let no_json = |why| bad(&crate::pasted::with_cause(&format!("this is no JSON: {why}"), &text));
+    match serde_json::from_str(&text).map_err(no_json)? {
         rule @ Value::Object(_) => Ok(vec![rule].into()),
         Value::Array(rules) if !rules.is_empty() => Ok(rules.into()),
         _ => Err(bad(&"a rule or a list of rules is needed")),

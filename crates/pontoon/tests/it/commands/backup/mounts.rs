@@ -1,4 +1,5 @@
-//! A backup on a mount that is dead or small. The mounts lie in namespaces of the processes under test.
+//! A backup on a mount that is dead or small. The mounts lie in namespaces of the processes under
+//! test.
 
 use proto::backup::backup_client::BackupClient;
 use proto::backup::storage_backend::Backend;
@@ -93,10 +94,10 @@ async fn a_backup_leaves_the_reserve_of_the_disk() {
             command.args(["backup", "--to", text(&place)]).args(more).output().expect("it runs"),
         )
     };
-    // The node's reserve is four write buffers of 32 MiB.
-    let error = backup(150, &[]);
+    // The backup would fit. A flush may free as much again, which is still below the reserve.
+    let error = backup(50, &[]);
     assert!(error.contains("are kept for the store's data"), "{error}");
-    let error = backup(115, &["--through-command"]);
+    let error = backup(50, &["--through-command"]);
     assert!(error.contains("the last 100 MiB of the disk are kept"), "{error}");
     assert_eq!(names(&seen.join("b")), [""; 0]);
 }

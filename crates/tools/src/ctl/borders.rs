@@ -1,0 +1,71 @@
+//! `ctl mend-borders`: merges regions until every border is an encoded key.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use super::change::{merging, operate};
+use super::cluster::{Cluster, covers_all_keys, list, number};
+use super::show::print;
+use crate::CommandError;
+use crate::shell::parse_hex;
+
+pub(super) async fn mend(cluster: &mut Cluster) -> Result<(), CommandError> {
+    let mut merged = 0;
+    let mut last_failure = String::new();
+    while let Some([source, target]) = next(cluster).await? {
+        let (region, into) = (&source["id"], &target["id"]);
+        cluster.check_time(|| format!("raw borders are left; run it again{last_failure}"))?;
+        // A split or a move may be under way; the next look finds what is left to do.
+        match join(cluster, &source, &target).await {
+            Ok(()) => {
+                merged += 1;
+                print(&format!("region {region} is a part of region {into}\n"))?;
+            }
+            Err(error) => {
+                last_failure = format!(" (region {region}: {error})");
+                cluster.pause().await;
+            }
+        }
+    }
+    print(&format!("{merged} merged: transactional clients can read all borders\n"))
+}
+
+/// Regions merge only where their replicas lie on the same stores.
+async fn join(cluster: &mut Cluster, source: &Value, target: &Value) -> Result<(), CommandError> {
+    let voters = |region: &Value| -> BTreeSet<u64> {
+        let voters = list(&region["peers"]).iter().filter(|peer| peer["role_name"] != "Learner");
+        voters.map(|peer| number(&peer["store_id"])).collect()
+    };
+    let (region, there) = (number(&source["id"]), voters(target));
+    if voters(source) != there {
+        let body = json!({ "name": "transfer-region", "region_id": region, "to_store_ids": there });
+        operate(cluster, region, &body).await?;
+    }
+    operate(cluster, region, &merging(region, number(&target["id"]))).await
+}
+
+/// Two regions that meet at a raw key. The first is the smaller, as its replicas may have to move.
+async fn next(cluster: &mut Cluster) -> Result<Option<[Value; 2]>, CommandError> {
+    loop {
+        let map = cluster.get("/pd/api/v1/regions").await?;
+        let regions = list(&map["regions"]);
+        let is_raw = |region: &&Value| {
+            let end = region["end_key"].as_str().and_then(parse_hex).unwrap_or_default();
+            !end.is_empty() && !base::is_border(&end)
+        };
+        match regions.iter().find(is_raw) {
+            Some(left) => {
+                if let Some(right) = regions.iter().find(|it| it["start_key"] == left["end_key"]) {
+                    let mut pair = [left, right];
+                    pair.sort_by_key(|region| number(&region["approximate_size"]));
+                    return Ok(Some(pair.map(Value::clone)));
+                }
+            }
+            None if covers_all_keys(regions) => return Ok(None),
+            None => {}
+        }
+        cluster.check_time(|| "not all regions have reported".to_owned())?;
+        cluster.pause().await;
+    }
+}
