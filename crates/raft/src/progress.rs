@@ -19,6 +19,12 @@ use base::{Index, PeerId};
 
 use crate::inflights::Inflights;
 
+/// A member that takes no entries for so many checks of the quorum is stuck.
+const STALLS_MAX: u8 = 8;
+
+/// The stalls of a member that was not heard for a whole period.
+const SILENT: u8 = u8::MAX;
+
 pub(crate) struct Progress {
     pub(crate) id: PeerId,
     /// The member's log equals the leader's up to here, durably.
@@ -34,8 +40,10 @@ pub(crate) struct Progress {
     pub(crate) heard: bool,
     /// The last entry that was read from storage for the member.
     pub(crate) stored_until: Index,
-    /// The bytes from storage in the last probe, unless that probe repeated an earlier message.
+    /// The bytes from storage in the last probe.
     pub(crate) probe_bytes: usize,
+    /// Checks of the quorum since the member last took entries from storage, or [`SILENT`].
+    pub(crate) stalls: u8,
 }
 
 /// How entries flow to a member.
@@ -75,6 +83,7 @@ impl Progress {
             heard: false,
             stored_until: 0,
             probe_bytes: 0,
+            stalls: 0,
         }
     }
 
@@ -114,20 +123,40 @@ impl Progress {
         few && matches!(&self.flow, Flow::Replicate(inflights) if inflights.count() > 0)
     }
 
-    /// About the bytes from storage that are on the way. A member that is silent, or drops the same
-    /// probe again and again, must not use up the room of others.
+    /// About the bytes from storage that are on the way.
     pub(crate) fn catch_up_bytes(&self) -> usize {
         match &self.flow {
             _ if self.matched >= self.stored_until => 0,
             Flow::Replicate(inflights) => inflights.bytes(),
-            Flow::Probe { waiting: true, .. } if self.heard => self.probe_bytes,
+            Flow::Probe { waiting: true, .. } => self.probe_bytes,
             Flow::Probe { .. } | Flow::Snapshot { .. } => 0,
+        }
+    }
+
+    /// A member that is silent, or takes no entries, must not use up the room of other members.
+    pub(crate) fn is_stuck(&self) -> bool {
+        self.stalls >= STALLS_MAX
+    }
+
+    /// The quorum was checked, and a new period begins.
+    pub(crate) fn end_period(&mut self) {
+        self.stalls = match std::mem::take(&mut self.heard) {
+            false => SILENT,
+            true if self.matched >= self.stored_until => 0,
+            true => self.stalls.saturating_add(1).min(STALLS_MAX),
+        };
+    }
+
+    pub(crate) fn hear(&mut self) {
+        self.heard = true;
+        if self.stalls == SILENT {
+            self.stalls = 0;
         }
     }
 
     /// The entries from `next` up to `last` were read from storage, and are about to be sent.
     pub(crate) fn read(&mut self, last: Index, bytes: usize) {
-        self.probe_bytes = if self.next > self.stored_until { bytes } else { 0 };
+        self.probe_bytes = bytes;
         self.stored_until = self.stored_until.max(last);
     }
 
@@ -152,7 +181,9 @@ impl Progress {
     /// Returns whether that is news about its log.
     pub(crate) fn matches(&mut self, index: Index, first: Index) -> bool {
         let news = index > self.matched;
-        self.matched = self.matched.max(index);
+        if news {
+            (self.matched, self.stalls) = (index, 0);
+        }
         let late = index + 1 < self.next;
         self.next = self.next.max(index + 1);
         match &mut self.flow {

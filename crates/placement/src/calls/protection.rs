@@ -101,8 +101,9 @@ impl Placement {
     /// Why a value would keep the cluster from repairing its regions.
     fn harm_of_setting(&self, name: &str, value: &str) -> Option<String> {
         match (name, value.trim()) {
-            ("halt-scheduling", "true") | ("replica-schedule-limit", "0" | "0.0") => {
-                Some("no lost replica would be replaced".to_owned())
+            ("halt-scheduling", "true") => Some("no lost replica would be replaced".to_owned()),
+            ("replica-schedule-limit", "0" | "0.0") => {
+                Some("no replica would move to a safer place".to_owned())
             }
             ("isolation-level", level) if !level.is_empty() => {
                 let names = &self.config.settings().location_labels;

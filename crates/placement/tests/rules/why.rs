@@ -111,9 +111,9 @@ fn no_store_is_promised_a_replica_that_only_another_rule_would_allow_there() {
     assert!(why.reasons.iter().all(|why| !why.contains("take one")), "{why:?}");
     of_region(&model, "has labels that do not fit");
 
-    model.set(&[("replica-schedule-limit", "0")]);
+    model.set(&[("halt-scheduling", "true")]);
     model.join(5, 1 << 40, &[("disk", "slow")]);
     model.pass(30);
     of_region(&model, "store 5 can take one");
-    of_region(&model, "replica-schedule-limit is 0");
+    of_region(&model, "store 4 has labels that do not fit");
 }

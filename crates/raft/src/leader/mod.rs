@@ -166,7 +166,7 @@ impl Leader {
     fn hears_quorum(&mut self, common: &Common) -> bool {
         let heard = |id| id == common.id() || self.get(id).is_some_and(|member| member.heard);
         let answer = common.deciding().has_quorum(heard);
-        self.progress.iter_mut().for_each(|member| member.heard = false);
+        self.progress.iter_mut().for_each(Progress::end_period);
         answer
     }
 
@@ -346,7 +346,7 @@ impl Leader {
     /// A member spoke in the present term. `None` if it is not a member.
     fn hear(&mut self, common: &Common, from: PeerId, round: u64) -> Option<&mut Progress> {
         let member = self.get_mut(from)?;
-        member.heard = true;
+        member.hear();
         member.round = member.round.max(round.min(common.round));
         Some(member)
     }

@@ -67,6 +67,8 @@ pub(crate) struct Log {
     restoring: Option<Box<Restoring>>,
     /// The last entry that an installed snapshot covers.
     restored: Index,
+    /// No later entry changes members.
+    changes_until: Index,
     /// The driver has no room for committed entries.
     is_held: bool,
     rules: Rules,
@@ -125,6 +127,7 @@ impl Log {
             next_ticket: Ticket::FIRST,
             restoring: None,
             restored: 0,
+            changes_until: last,
             is_held: false,
             rules,
         })
@@ -171,6 +174,9 @@ impl Log {
         assert_eq!(entry.index, self.last.index + 1, "the log has no gap");
         assert!(entry.term >= self.last.term, "terms in a log only grow");
         self.last = LogPos { index: entry.index, term: entry.term };
+        if entry.kind != base::EntryKind::Normal {
+            self.changes_until = self.changes_until.max(entry.index);
+        }
         self.tail.push_back(entry);
     }
 

@@ -107,9 +107,9 @@ impl Log {
 
     /// Whether an entry that is committed but not applied changes members.
     pub(crate) fn has_unapplied_conf_change(&self) -> Result<bool, Failure> {
-        let mut low = self.applied + 1;
-        while low <= self.committed {
-            let page = self.entries(low, self.committed, SCAN_BYTES)?.ok_or(Failure {
+        let (mut low, high) = (self.applied + 1, self.committed.min(self.changes_until));
+        while low <= high {
+            let page = self.entries(low, high, SCAN_BYTES)?.ok_or(Failure {
                 promise: "what is not applied is not compacted",
                 index: low,
                 term: self.last.term,

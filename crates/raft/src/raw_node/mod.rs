@@ -318,10 +318,11 @@ impl RawNode {
         self.common.catch_up_bytes_max = bytes;
     }
 
-    /// About the bytes from storage that are on the way to members.
+    /// About the bytes from storage that are on the way to members which make progress.
     pub fn catch_up_bytes(&self) -> usize {
         let State::Leader(leader) = &self.state else { return 0 };
-        leader.progress.iter().map(|member| member.catch_up_bytes()).sum()
+        let moving = leader.progress.iter().filter(|member| !member.is_stuck());
+        moving.map(|member| member.catch_up_bytes()).sum()
     }
 
     /// The state machine has applied everything up to `index`, which was handed out. The entries

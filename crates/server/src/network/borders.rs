@@ -36,7 +36,7 @@ pub(super) async fn allows_raw(
     };
     let page: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
     match answer.status {
-        200 => Ok(Some(page["border"] == KEY)),
+        200 => Ok(Some(page["may_be_raw"].as_bool().unwrap_or(page["border"] == KEY))),
         // The cluster holds keys of both kinds.
         400 => Ok(Some(false)),
         // An earlier release.

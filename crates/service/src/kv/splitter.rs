@@ -71,14 +71,14 @@ async fn run(link: PlacementLink, mut wanted: mpsc::Receiver<SplitWanted>) {
         let place = places.clone().acquire_owned().await.expect("it is never closed");
         let link = link.clone();
         splits.spawn(async move {
-            let (id, region) = (wanted.region.id, wanted.region.clone());
+            let id = wanted.region.id;
             let was_refused = split(&link, wanted).await.unwrap_or_else(|error| {
                 tracing::debug!(region = %id, %error, "not split");
                 false
             });
             drop(place);
             if was_refused {
-                refrain(&link, &region).await;
+                refrain(&link, id).await;
             }
         });
     }
@@ -88,44 +88,56 @@ async fn run(link: PlacementLink, mut wanted: mpsc::Receiver<SplitWanted>) {
 async fn split(link: &PlacementLink, wanted: SplitWanted) -> Result<bool, LinkError> {
     let SplitWanted { region, peer, mut keys, reason } = wanted;
     let has_raw = !keys.iter().all(|key| is_border(key));
-    let is_refused = has_raw && !allows_raw_borders(link, &region).await?;
-    keys.retain(|key| !is_refused || is_border(key));
+    let allows = if has_raw { allows_raw_borders(link).await } else { Ok(true) };
+    keys.retain(|key| matches!(allows, Ok(true)) || is_border(key));
     if !keys.is_empty() {
         let parts = split_region(link, &region, peer, keys).await?.len();
         tracing::info!(region = %region.id, parts, ?reason, "split");
     }
-    Ok(is_refused)
+    Ok(!allows?)
 }
 
 /// Has the store propose no raw keys for as long as the cluster refuses them.
-async fn refrain(link: &PlacementLink, region: &Arc<Region>) {
+async fn refrain(link: &PlacementLink, region: RegionId) {
     let store = link.host().store();
     if !store.views().allow_raw_borders(false) {
         return;
     }
     tracing::info!(
-        region = %region.id,
+        %region,
         "the cluster has transactions, so raw keys with a common beginning stay in one region"
     );
     loop {
         store.runtime().sleep(ASK_AGAIN).await;
-        if allows_raw_borders(link, region).await.unwrap_or(false) {
+        if allows_raw_borders(link).await.unwrap_or(false) {
             store.views().allow_raw_borders(true);
             return;
         }
     }
 }
 
-/// Where the cluster cannot tell, the store's own keys decide.
-async fn allows_raw_borders(link: &PlacementLink, region: &Arc<Region>) -> Result<bool, LinkError> {
+/// Whether the cluster is without transactions. Where it cannot tell, this node decides.
+async fn allows_raw_borders(link: &PlacementLink) -> Result<bool, LinkError> {
     let unanswered = |last| LinkError::Unavailable { call: "the kind of borders", last };
     if let Some(allows) = link.network().allows_raw_borders().await.map_err(unanswered)? {
         return Ok(allows);
     }
-    let (store, region) = (link.host().store(), region.clone());
+    let (host, store) = (link.host(), link.host().store());
+    if host.read(|placement| placement.expects_transactions(host.now())).unwrap_or(false) {
+        return Ok(false);
+    }
     let engine = store.engine().clone();
-    let look = move || split_check::rows::holds_raw_alone(&*engine.snapshot(), &region);
+    let look = move || split_check::rows::holds_raw_alone(&*engine.snapshot());
     Ok(store.runtime().block(look).await.ok_or(RegionError::Undetermined)??)
+}
+
+/// Moves the ascending borders of a restore to encoded keys, unless raw borders do no harm.
+pub(crate) async fn round_for_transactions(link: &PlacementLink, borders: &mut Vec<Bytes>) {
+    let has_raw = !borders.iter().all(|key| is_border(key));
+    if has_raw && !allows_raw_borders(link).await.unwrap_or(false) {
+        borders.iter_mut().for_each(|key| *key = base::border_from(key));
+        borders.dedup();
+    }
 }
 
 /// Cuts a region whose replica `peer` leads here at `borders`, which lie inside and ascend. Returns
@@ -193,7 +205,7 @@ pub(crate) async fn halve_region(
         store.runtime().block(move || split_check::half(&*engine, &region, any_key))
     };
     let mut key = half(true).await.ok_or(RegionError::Undetermined)??;
-    if key.as_ref().is_some_and(|key| !is_border(key)) && !allows_raw_borders(link, region).await? {
+    if key.as_ref().is_some_and(|key| !is_border(key)) && !allows_raw_borders(link).await? {
         key = half(false).await.ok_or(RegionError::Undetermined)??;
     }
     split_region(link, region, peer, key.into_iter().collect()).await

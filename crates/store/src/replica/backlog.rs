@@ -6,11 +6,12 @@
 //! ```
 //!
 //! A follower without room hands nothing to the applier, and later reads the entries back from its
-//! log. A follower that is far behind its own log drops appends, which slows its leader. A leader
-//! without room reads nothing from its log for a member that lags.
+//! log. A follower that is far behind its own log, or whose log is behind, drops appends, which
+//! slows its leader. A leader without room reads nothing from its log for a member that lags.
 
-use base::Entry;
-use raft::Body;
+use std::collections::VecDeque;
+
+use raft::{Body, Persist, Ticket};
 
 use super::Replica;
 use crate::config::ShardConfig;
@@ -26,6 +27,9 @@ const SYSTEM_APPLYING_BYTES_MAX: usize = 16 << 20;
 pub(super) struct Backlog {
     applying: Share,
     catching_up: Share,
+    /// A follower's entries that are not durable yet, and their bytes by ticket.
+    writing: Share,
+    writes: VecDeque<(Ticket, usize)>,
     /// About the bytes that were logged and not handed to the applier, since the hold began.
     logged_bytes: usize,
     /// Committed entries wait for room.
@@ -35,24 +39,38 @@ pub(super) struct Backlog {
 impl Backlog {
     /// The bounds of a store. A replica gets its share from [`Self::another`].
     pub(super) fn of_store(config: &ShardConfig) -> Self {
-        Self::with(Share::of(config.backlog_bytes_max), Share::of(config.catch_up_bytes_max))
+        let backlog = config.backlog_bytes_max;
+        Self::with([backlog, config.catch_up_bytes_max, backlog].map(Share::of))
     }
 
     pub(super) fn another(&self) -> Self {
-        Self::with(self.applying.another(), self.catching_up.another())
+        Self::with([&self.applying, &self.catching_up, &self.writing].map(Share::another))
     }
 
-    fn with(applying: Share, catching_up: Share) -> Self {
-        Self { applying, catching_up, logged_bytes: 0, is_held: false }
+    fn with([applying, catching_up, writing]: [Share; 3]) -> Self {
+        let writes = VecDeque::new();
+        Self { applying, catching_up, writing, writes, logged_bytes: 0, is_held: false }
     }
 
     pub(super) fn is_held(&self) -> bool {
         self.is_held
     }
 
-    pub(super) fn logged(&mut self, entries: &[Entry]) {
+    /// A follower hands entries to its log.
+    pub(super) fn logged(&mut self, persist: &Persist) {
+        let bytes = persist.entries.iter().map(|entry| entry.data.len()).sum();
         if self.is_held {
-            self.logged_bytes += entries.iter().map(|entry| entry.data.len()).sum::<usize>();
+            self.logged_bytes += bytes;
+        }
+        if bytes > 0 {
+            self.writes.push_back((persist.ticket, bytes));
+            self.writing.set(self.writing.own() + bytes);
+        }
+    }
+
+    pub(super) fn persisted(&mut self, ticket: Ticket) {
+        while let Some((_, bytes)) = self.writes.pop_front_if(|(written, _)| *written <= ticket) {
+            self.writing.set(self.writing.own() - bytes);
         }
     }
 
@@ -94,7 +112,9 @@ impl Replica {
     pub(super) fn is_overfed_by(&self, body: &Body) -> bool {
         let is_behind = match self.region.id.is_system() {
             true => self.proposals.applying_bytes() > SYSTEM_APPLYING_BYTES_MAX,
-            false => self.backlog.logged_bytes > LOGGED_BYTES_MAX,
+            false => {
+                self.backlog.logged_bytes > LOGGED_BYTES_MAX || self.backlog.writing.room() == 0
+            }
         };
         is_behind && matches!(body, Body::Append { entries, .. } if !entries.is_empty())
     }

@@ -235,6 +235,7 @@ impl Replica {
     pub(crate) fn persisted(&mut self, life: u64, ticket: raft::Ticket) {
         if life == self.life {
             self.node.persisted(ticket);
+            self.backlog.persisted(ticket);
         }
     }
 
@@ -365,7 +366,9 @@ impl Replica {
 
     fn hand_out_write(&mut self, persist: &mut Persist, out: &mut Outbox) {
         self.compaction.appended(&persist.entries);
-        self.backlog.logged(&persist.entries);
+        if !self.node.is_leader() {
+            self.backlog.logged(persist);
+        }
         if let Some(snapshot) = persist.snapshot.take() {
             let hard_state = persist.hard_state.expect("raft's state changes with a snapshot");
             self.begin_install(&snapshot, &hard_state, out);

@@ -84,7 +84,8 @@ impl Replica {
             let region = self.region.id;
             return Err(RegionError::RaftEntryTooLarge { region, size: size as u64 });
         }
-        if self.proposals.applying_bytes > APPLYING_BYTES_MAX
+        let is_held = self.backlog.is_held() && !self.serves_reads();
+        if (is_held || self.proposals.applying_bytes > APPLYING_BYTES_MAX)
             && !proposal.writes.allowed_on_full_disk()
         {
             // Clients hand "server is busy" to their users. After a restart it is over in a moment.

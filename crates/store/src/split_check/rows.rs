@@ -36,9 +36,10 @@ pub(crate) fn record_ts(key: &[u8]) -> Option<TimeStamp> {
     (user_key(key) == encoded).then_some(TimeStamp(!u64::from_be_bytes(*ts)))
 }
 
-/// Whether the store holds no data of transactions, neither in `region` nor in others.
-pub fn holds_raw_alone(snapshot: &dyn Snapshot, region: &Region) -> Result<bool, EngineError> {
-    let (start, end) = keys::data_range(region.id, &KeyRange::all());
+/// Whether the store holds no data of transactions.
+pub fn holds_raw_alone(snapshot: &dyn Snapshot) -> Result<bool, EngineError> {
+    // The regions of clients have a common prefix.
+    let (start, end) = keys::data_range(base::RegionId(1), &KeyRange::all());
     // Few stores of transactions hold locks now, and a search for one passes all that are deleted.
     for cf in [Cf::Write, Cf::Lock] {
         let range = KeyRange::new(start.clone(), end.clone());

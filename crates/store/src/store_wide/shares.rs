@@ -29,6 +29,10 @@ impl Share {
         Self { whole: self.whole.clone(), own: 0 }
     }
 
+    pub(crate) fn own(&self) -> usize {
+        self.own
+    }
+
     /// Notes the bytes that the replica has now.
     pub(crate) fn set(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.own, bytes);

@@ -40,9 +40,10 @@ fn unapplied_bytes(node: &Node) -> usize {
     node.apply_inbox.iter().map(of_task).sum()
 }
 
-/// Ticks without the third store's applier. Returns the most bytes that one turn read from the log
+/// Ticks without the third store's applier, and its log writer unless it `logs`.
+/// Returns the most bytes that one turn read from the log
 /// for that store.
-fn stall(cluster: &mut Cluster, ticks: u32) -> usize {
+fn stall(cluster: &mut Cluster, ticks: u32, logs: bool) -> usize {
     let mut most = 0;
     for turn in 0..ticks * 8 {
         if turn % 8 == 0 {
@@ -52,7 +53,9 @@ fn stall(cluster: &mut Cluster, ticks: u32) -> usize {
         for store in 1..=3 {
             let node = cluster.node(store);
             node.turn_shard(now);
-            node.turn_log();
+            if store < 3 || logs {
+                node.turn_log();
+            }
             if store < 3 {
                 node.turn_applier();
             }
@@ -79,7 +82,7 @@ fn check_caught_up(cluster: &mut Cluster, regions: &[RegionId]) {
 #[test]
 fn a_follower_hands_its_applier_no_more_than_the_bound() {
     let (mut cluster, regions) = behind(ShardConfig { backlog_bytes_max: BOUND, ..<_>::default() });
-    stall(&mut cluster, 60);
+    stall(&mut cluster, 60, true);
     let log = cluster.node(3).machine.open_log_reader();
     assert!(regions.iter().all(|region| log.last_index(*region) > u64::from(PUTS)));
     let bytes = unapplied_bytes(cluster.node(3));
@@ -88,11 +91,22 @@ fn a_follower_hands_its_applier_no_more_than_the_bound() {
 }
 
 #[test]
+fn a_follower_whose_log_stands_still_takes_no_more_than_the_bound() {
+    let (mut cluster, regions) = behind(ShardConfig { backlog_bytes_max: BOUND, ..<_>::default() });
+    stall(&mut cluster, 60, false);
+    cluster.node(3).turn_log();
+    let log = cluster.node(3).machine.open_log_reader();
+    let fed = regions.iter().filter(|region| log.last_index(**region) > STORED / 2).count();
+    assert!((1..regions.len()).contains(&fed), "{fed}");
+    check_caught_up(&mut cluster, &regions);
+}
+
+#[test]
 fn a_leader_reads_no_more_than_the_bound_for_a_member_that_lags() {
     let config = ShardConfig { catch_up_bytes_max: BOUND, ..<_>::default() };
     let (mut cluster, regions) = behind(config);
     // One append may have all that a region lacks.
-    let bytes = stall(&mut cluster, 60);
+    let bytes = stall(&mut cluster, 60, true);
     assert!((1..2 * STORED as usize * VALUE.len()).contains(&bytes), "{bytes}");
     check_caught_up(&mut cluster, &regions);
 }

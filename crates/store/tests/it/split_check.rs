@@ -47,7 +47,7 @@ fn half(engine: &MemoryEngine, region: &Region) -> Result<Option<Bytes>, EngineE
 
 /// The verdict of a cluster of one store.
 fn is_raw(engine: &MemoryEngine) -> bool {
-    split_check::rows::holds_raw_alone(&*engine.snapshot(), &region("", "")).expect("readable")
+    split_check::rows::holds_raw_alone(&*engine.snapshot()).expect("readable")
 }
 
 fn put(engine: &MemoryEngine, cf: Cf, key: &[u8], value: &[u8]) {

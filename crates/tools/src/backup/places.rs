@@ -140,7 +140,7 @@ fn backend(url: &str, of: impl Fn(&str) -> Option<String>) -> Result<Backend, St
             let endpoint = or(endpoint, &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]);
             let region = or(settings.take("region"), &["AWS_REGION", "AWS_DEFAULT_REGION"]);
             let s3 = S3 { endpoint, region, bucket, prefix, storage_class, ..S3::default() };
-            Backend::S3(with_s3_settings(s3, &mut settings).map_err(at_place)?)
+            Backend::S3(with_s3_settings(s3, &mut settings).map_err(|why| at_place(why.into()))?)
         }
         "gs" | "gcs" => {
             let account = or(String::new(), &["GOOGLE_APPLICATION_CREDENTIALS"]);

@@ -6,11 +6,16 @@ use serde_json::{Value, json};
 
 use super::change::{merging, operate};
 use super::cluster::{Cluster, covers_all_keys, list, number};
+use super::set::set;
 use super::show::print;
 use crate::CommandError;
 use crate::shell::parse_hex;
 
 pub(super) async fn mend(cluster: &mut Cluster) -> Result<(), CommandError> {
+    cluster.find_members().await?;
+    if next(cluster).await?.is_some() {
+        declare_transactions(cluster).await?;
+    }
     let mut merged = 0;
     let mut last_failure = String::new();
     while let Some([source, target]) = next(cluster).await? {
@@ -29,6 +34,22 @@ pub(super) async fn mend(cluster: &mut Cluster) -> Result<(), CommandError> {
         }
     }
     print(&format!("{merged} merged: transactional clients can read all borders\n"))
+}
+
+/// Without that, a large or hot region would be split at a raw key again.
+async fn declare_transactions(cluster: &mut Cluster) -> Result<(), CommandError> {
+    if cluster.get("/status").await?["api_version"] == "1ttl" {
+        return Err(CommandError::new(
+            "API version 1ttl has no transactions: its borders are fine",
+        ));
+    }
+    match cluster.get("/pd/api/v1/config").await?["pd-server"]["key-type"].as_str() {
+        Some("txn") => Ok(()),
+        Some("raw") => Err(CommandError::new(
+            "key-type is raw: if the cluster is to take transactions, first ctl set key-type txn",
+        )),
+        _ => set(cluster, "key-type", "txn").await,
+    }
 }
 
 /// Regions merge only where their replicas lie on the same stores.

@@ -87,6 +87,7 @@ async fn nodes(cluster: &mut Cluster) -> Result<BTreeMap<u64, String>, CommandEr
     if let Ok(report) = cluster.health_after(Duration::ZERO).await
         && !report.has_driver()
     {
+        cluster.is_that_of(&report);
         let node = |store: &Value| (number(&store["id"]), text(&store["address"]));
         return Ok(list(&report.0["stores"]).iter().map(node).collect());
     }

@@ -65,19 +65,27 @@ pub(crate) async fn request_of(
     timeout: Duration,
 ) -> Result<RawAnswer, HttpFailure> {
     let absent = |cause| HttpFailure::Unreachable { address: address.to_owned(), cause };
+    // An earlier release takes any request. A placement driver of TiKV tells no identity.
+    let check = async || {
+        let status = match request_over(dialer, address, "GET", "/status", None, timeout).await {
+            Ok(status) => status.body,
+            Err(HttpFailure::Unreachable { cause, .. } | HttpFailure::Lost { cause, .. }) => {
+                return Err(absent(cause));
+            }
+        };
+        let ids = status["cluster_id"].as_u64().zip(status["store_id"].as_u64());
+        ids.map_or(Ok(()), |(cluster, store)| meant.check(cluster, store)).map_err(absent)
+    };
+    let only_looks = asked.0 == "GET";
+    if !only_looks {
+        check().await?;
+    }
     let answer = send(dialer, address, Some(meant), asked, timeout).await?;
     if answer.status == Meant::REFUSED {
         return Err(absent(serde_json::from_slice(&answer.body).unwrap_or_default()));
     }
-    if !answer.is_confirmed && answer.status < 300 {
-        // An earlier release takes any request. A placement driver of TiKV tells no identity.
-        let status = request_over(dialer, address, "GET", "/status", None, timeout).await;
-        let status = status.map_err(|error| match error {
-            HttpFailure::Unreachable { address, cause } => HttpFailure::Lost { address, cause },
-            lost => lost,
-        })?;
-        let ids = status.body["cluster_id"].as_u64().zip(status.body["store_id"].as_u64());
-        ids.map_or(Ok(()), |(cluster, store)| meant.check(cluster, store)).map_err(absent)?;
+    if only_looks && !answer.is_confirmed && answer.status < 300 {
+        check().await?;
     }
     Ok(answer)
 }

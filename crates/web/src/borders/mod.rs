@@ -87,7 +87,9 @@ async fn border(State(node): Node, query: Query) -> Result<Json<Value>, HttpErro
     let key = held::hex_key(&query, "key")?;
     let encoded = Bytes::from(codec::encode_bytes(&key));
     let between = KeyRange::new((&key).min(&encoded).clone(), (&key).max(&encoded).clone());
-    let (border, notice) = match held::in_cluster(&node, Some(&between)).await? {
+    let keys = held::in_cluster(&node, Some(&between)).await?;
+    let may_be_raw = matches!(keys, Keys::Raw | Keys::RawSoFar | Keys::None);
+    let (border, notice) = match keys {
         Keys::Raw => (key, None),
         Keys::RawSoFar => {
             let text = "the cluster holds raw keys alone, so the border is the key itself; \
@@ -106,5 +108,5 @@ async fn border(State(node): Node, query: Query) -> Result<Json<Value>, HttpErro
             )));
         }
     };
-    Ok(Json(json!({ "border": text::hex(&border), "notice": notice })))
+    Ok(Json(json!({ "border": text::hex(&border), "notice": notice, "may_be_raw": may_be_raw })))
 }

@@ -195,9 +195,6 @@ impl View<'_> {
         if self.settings.halt {
             reasons.push("halt-scheduling is true".to_owned());
         }
-        if self.settings.replica_limit == 0 {
-            reasons.push("replica-schedule-limit is 0".to_owned());
-        }
         reasons
     }
 
@@ -414,6 +411,8 @@ fn location(region: &RegionInfo, view: &View<'_>) -> Option<String> {
     let stopped = better.map(|(from, to)| zero_limit(view, from, to)).min();
     let why = if !view.settings.location_replacement {
         "enable-location-replacement is false"
+    } else if view.settings.replica_limit == 0 {
+        "replica-schedule-limit is 0"
     } else if matches!(view.recent.resting.get(&region.id()), Some(Rest::Failed(_))) {
         "a move has failed, and is tried again in two minutes"
     } else if let Some(stopped) = &stopped {

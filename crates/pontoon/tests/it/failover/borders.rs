@@ -41,7 +41,8 @@ async fn a_store_without_transactions_cuts_at_no_raw_key_while_another_store_has
     }
     let halve = json!({ "name": "split-region", "region_id": 2, "policy": "scan" });
     ask(&at[0], "POST", "operators", Some(&halve)).await;
-    let is_cut = |out: &str| serde_json::from_str::<Value>(out).is_ok_and(|it| it["count"] == 3);
+    let is_cut =
+        |out: &str| serde_json::from_str(out).is_ok_and(|it: Value| it["regions"][2].is_object());
     until(&at[0], &["ctl", "--json", "regions"], |ran| is_cut(&ran.out));
     run(&at[0], &["ctl", "mend-borders"]).says(0, &["0 merged"]);
 
@@ -51,8 +52,9 @@ async fn a_store_without_transactions_cuts_at_no_raw_key_while_another_store_has
     cluster.ctl(0, &["split", &first.to_string(), "beginning-alike"]);
     until(&at[0], &["ctl", "transfer-region", &first.to_string(), &new], succeeds);
     run(&at[0], &["ctl", "health"]).says(0, &[]);
+    run(&at[0], &["ctl", "mend-borders"]).says(1, &["key-type is raw"]);
     cluster.ctl(0, &["set", "key-type", "table"]);
     run(&at[0], &["ctl", "health"]).says(1, &["begins at a raw key", "pontoon ctl mend-borders"]);
-    run(&at[0], &["ctl", "mend-borders"]).says(0, &["1 merged"]);
+    run(&at[0], &["ctl", "mend-borders"]).says(0, &["key-type is \"txn\"", "1 merged"]);
     until(&at[0], &["ctl", "health"], succeeds);
 }

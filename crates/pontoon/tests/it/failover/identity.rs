@@ -84,7 +84,7 @@ async fn no_answer_of_a_new_store_counts_for_the_store_that_had_its_address() {
 
     let mistaken = format!("store {new} answers in place of {lost}");
     run(&at[0], &["ctl", "check", "2"]).says(1, &[&mistaken]);
-    run(&at[0], &["ctl", "--json", "region", "2"]).says(0, &[&mistaken]);
+    run(&at[0], &["ctl", "--json", "region", "2"]).says(0, &["missing at"]);
     let set = ["ctl", "set", "--store", &lost, "log.level", "warn"];
     run(&at[0], &set).says(1, &[]);
     let path = format!("/region/2?store={lost}");

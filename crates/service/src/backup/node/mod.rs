@@ -255,6 +255,9 @@ impl backups_server::Backups for BackupService {
     ) -> Result<Response<ControlResponse>, Status> {
         let (_, extensions, mut request) = request.into_parts();
         let notice = rights::check_control(&extensions, &mut request)?;
+        if let Some(proto::pontoonpb::control_request::Task::Split(at)) = &mut request.task {
+            crate::kv::splitter::round_for_transactions(&self.link, &mut at.borders).await;
+        }
         let mut answer = control::answer(self.link.host(), request).await?;
         answer.notices.extend(notice);
         Ok(Response::new(answer))

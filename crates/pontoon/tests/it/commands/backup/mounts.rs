@@ -95,7 +95,7 @@ async fn a_backup_leaves_the_reserve_of_the_disk() {
         )
     };
     // The backup would fit. A flush may free as much again, which is still below the reserve.
-    let error = backup(50, &[]);
+    let error = backup(102, &[]);
     assert!(error.contains("are kept for the store's data"), "{error}");
     let error = backup(50, &["--through-command"]);
     assert!(error.contains("the last 100 MiB of the disk are kept"), "{error}");
