@@ -137,6 +137,7 @@ async fn new_files_are_used_by_the_next_connection() {
     // Everything new, the authority included, and for another name at first.
     let authority = Authority::create(folder.path()).unwrap();
     authority.sign(&holder("node", &["localhost".to_owned()])).unwrap();
+    certificates.refresh().await;
     assert!(!certificates.name("127.0.0.1:1") && certificates.name("localhost:1"));
     let error = try_out(&dialer, address).await.expect_err("that is another name");
     assert!(error.contains("localhost"), "{error}");

@@ -92,12 +92,14 @@ fn a_follower_hands_its_applier_no_more_than_the_bound() {
 
 #[test]
 fn a_follower_whose_log_stands_still_takes_no_more_than_the_bound() {
-    let (mut cluster, regions) = behind(ShardConfig { backlog_bytes_max: BOUND, ..<_>::default() });
-    stall(&mut cluster, 60, false);
+    let config = ShardConfig { backlog_bytes_max: BOUND, ..<_>::default() };
+    // The leader feeds one region, and turns to the next when that one is stuck.
+    let (mut cluster, regions) = behind(ShardConfig { catch_up_bytes_max: BOUND, ..config });
+    stall(&mut cluster, 600, false);
     cluster.node(3).turn_log();
     let log = cluster.node(3).machine.open_log_reader();
     let fed = regions.iter().filter(|region| log.last_index(**region) > STORED / 2).count();
-    assert!((1..regions.len()).contains(&fed), "{fed}");
+    assert!((1..=2).contains(&fed), "{fed}");
     check_caught_up(&mut cluster, &regions);
 }
 

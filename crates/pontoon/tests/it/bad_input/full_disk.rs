@@ -309,7 +309,7 @@ async fn a_backup_without_room_leaves_no_file() {
     let server = server_with_noise(folder.path(), 26).await;
     let backup = disk.path().join("backup");
     let error = refused(&["ctl", "--addr", server.address(), "backup", "--to", text(&backup)]);
-    assert!(error.contains(".rows: No space left on device"), "{error}");
+    assert!(error.contains(".rows: no room for the backup"), "{error}");
     assert_eq!(std::fs::read_dir(&backup).expect("the folder stays").count(), 0);
     disk.grow("64m");
     ctl(&server, &["backup", "--to", text(&backup)]);
