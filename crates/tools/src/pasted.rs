@@ -4,7 +4,7 @@
 /// Names the first such mark in `text`.
 pub(crate) fn mark_in(text: &str) -> Option<&'static str> {
     let begins_quoted = |word: &str| word.starts_with(['“', '„', '‘', '‚']);
-    if text.lines().any(|line| line.trim_start().starts_with("```")) {
+    if text.lines().any(|line| ["```", "~~~"].iter().any(|it| line.trim_start().starts_with(it))) {
         Some("a fence of Markdown")
     } else if text.contains('\u{1b}') {
         Some("a terminal's colour codes")

@@ -21,7 +21,7 @@ const ENABLE_TTL: &str = "enable-ttl";
 /// Marks of a text that was copied from a page or a terminal, and their names.
 const PASTED: [(&[&str], &str); 4] = [
     (&["\u{a0}"], "a no-break space"),
-    (&["```"], "a fence of Markdown"),
+    (&["```", "~~~"], "a fence of Markdown"),
     (&["\u{1b}"], "a terminal's colour codes"),
     (&["“", "”", "„", "‘", "’"], "typographic quotes"),
 ];

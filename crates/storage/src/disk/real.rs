@@ -71,8 +71,8 @@ fn make_private_dir(dir: &Path) -> io::Result<()> {
 /// share it on purpose, as a command and the stores do, and must read each other's files.
 fn private_mode(around: u32) -> u32 {
     let is_shared = around & 0o022 != 0 && around & STICKY == 0;
-    let has_onlookers = around & 0o003 == 0o001;
-    match (is_shared, has_onlookers) {
+    let is_for_group = around & 0o003 == 0o001 || around & (SETGID | 0o002) == SETGID;
+    match (is_shared, is_for_group) {
         (false, _) => 0o600,
         (true, true) => 0o640,
         (true, false) => 0o644,
@@ -113,6 +113,8 @@ impl Disk for RealDisk {
         base::may_wait();
         let mode = private_mode(mode_around(path)?);
         let file = File::options().read(true).write(true).create_new(true).mode(mode).open(path)?;
+        // A strict umask must not lock other writers out. Some file systems have no permissions.
+        let _ = file.set_permissions(Permissions::from_mode(mode));
         Ok(Arc::new(RealFile { file }))
     }
 

@@ -68,7 +68,7 @@ fn both_disks_conform() {
 #[test]
 fn private_files_are_open_only_to_those_who_share_the_folder() {
     use std::os::unix::fs::PermissionsExt;
-    rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
+    rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
     let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o7777;
     for (around, of_file, of_folder) in [
         (0o755, 0o600, 0o700),
@@ -76,6 +76,7 @@ fn private_files_are_open_only_to_those_who_share_the_folder() {
         (0o777, 0o644, 0o700),
         (0o770, 0o644, 0o700),
         (0o2775, 0o640, 0o2770),
+        (0o2770, 0o640, 0o2770),
     ] {
         let folder = tempfile::tempdir().unwrap();
         let [file, below] = ["file", "one/two"].map(|name| folder.path().join(name));

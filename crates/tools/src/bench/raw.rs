@@ -26,7 +26,8 @@ pub(super) async fn run(args: &RawArgs) -> Result<Report, CommandError> {
     if connection.version == ApiVersion::V1 {
         complain(format_args!(
             "pontoon: unless the cluster has transactions, this may split it at raw keys, which \
-             TiKV's clients of transactions cannot read; pontoon ctl mend-borders undoes that"
+             TiKV's clients of transactions cannot read; pontoon ctl mend-borders makes \
+             it fit for them again"
         ));
     }
     let pace = Pace::new(common, args.workload == Workload::Load);

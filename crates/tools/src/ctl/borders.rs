@@ -48,7 +48,10 @@ async fn declare_transactions(cluster: &mut Cluster) -> Result<(), CommandError>
         Some("raw") => Err(CommandError::new(
             "key-type is raw: if the cluster is to take transactions, first ctl set key-type txn",
         )),
-        _ => set(cluster, "key-type", "txn").await,
+        _ => {
+            set(cluster, "key-type", "txn").await?;
+            print("raw keys that begin alike now stay in one region; key-type table undoes that\n")
+        }
     }
 }
 

@@ -240,10 +240,13 @@ pub(super) fn read_action(line: &str, hex: bool) -> Result<Option<Action>, Strin
     let action = read_words(line, hex, split_line).map_err(|why| pasted::with_cause(&why, line))?;
     let words = action.as_ref().and_then(|_| split_line(line).ok()).unwrap_or_default();
     let mut bare = words.iter().filter(|word| !word.quoted);
-    let mark = bare.find_map(|word| pasted::mark_in(std::str::from_utf8(&word.bytes).ok()?));
+    let found = bare.find_map(|word| {
+        let word = std::str::from_utf8(&word.bytes).ok()?;
+        Some((word, pasted::mark_in(word)?))
+    });
     // Escapes are on purpose.
-    if let Some(mark) = mark.filter(|_| pasted::mark_in(line).is_some()) {
-        complain(format_args!("pontoon: a word has {mark}, which count as a part of it"));
+    if let Some((word, mark)) = found.filter(|_| pasted::mark_in(line).is_some()) {
+        complain(format_args!("pontoon: {word:?} has {mark}, which count as a part of it"));
     }
     Ok(action)
 }

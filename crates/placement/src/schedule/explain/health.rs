@@ -192,6 +192,9 @@ impl View<'_> {
         if missing.is_empty() && short.count() > 0 {
             advice.push("pontoon ctl why REGION says how far the repair is".to_owned());
         }
+        if short.count() > 0 {
+            advice.extend(self.paused().iter().map(|why| format!("repairs may wait, as {why}")));
+        }
         if stores.len() < self.wanted {
             let (count, wanted) = (stores.len(), self.wanted);
             advice.push(format!("{wanted} replicas need {wanted} stores; the cluster has {count}"));

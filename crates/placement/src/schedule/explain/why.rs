@@ -188,7 +188,7 @@ impl View<'_> {
         format!("is {full:.0} % full: more than {limit:.0} %")
     }
 
-    fn paused(&self) -> Vec<String> {
+    pub(super) fn paused(&self) -> Vec<String> {
         let paused = Checker::ALL.into_iter().filter(|c| self.config.is_paused(c.name(), self.now));
         let mut reasons: Vec<String> =
             paused.map(|checker| format!("the {} checker is paused", checker.name())).collect();

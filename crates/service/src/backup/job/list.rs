@@ -59,7 +59,8 @@ fn pass_faults_on(oldest_first: &mut [Found]) {
     for Found { head, fault, .. } in oldest_first {
         let Some(head) = head else { continue };
         if head.since.as_ref().is_some_and(|since| is_sound.get(&since.id) == Some(&false)) {
-            fault.get_or_insert_with(|| "an earlier backup of its chain is damaged".to_owned());
+            let text = "an earlier backup of its chain is damaged or refused";
+            fault.get_or_insert_with(|| text.to_owned());
         }
         is_sound.insert(head.id.clone(), fault.is_none());
     }
