@@ -153,6 +153,8 @@ impl Replica {
         match self.moving.closed {
             true if self.is_under_way() => return,
             false if same => return,
+            // A step from before the leader served has had no hand-over: no state may be kept yet.
+            false if known.is_none() && self.has_unfinished_step() => return,
             _ => self.moving.closed = false,
         }
         let region = self.region.clone();
@@ -170,7 +172,11 @@ impl Replica {
 
     /// Whether a step that was taken is not over.
     fn is_under_way(&self) -> bool {
-        self.is_fenced() || self.node.status().transferring_to.is_some()
+        self.has_unfinished_step() || self.is_merging()
+    }
+
+    fn has_unfinished_step(&self) -> bool {
+        self.awaits_fence() || self.node.status().transferring_to.is_some()
     }
 
     /// It leads no longer. Steps that waited are refused.

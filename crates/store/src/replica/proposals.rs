@@ -337,6 +337,10 @@ impl Replica {
 
     /// Whether a split or a flashback is on its way, or a merge that is not rolled back.
     pub(super) fn is_fenced(&self) -> bool {
-        self.is_pending(self.proposals.fence) || self.is_merging()
+        self.awaits_fence() || self.is_merging()
+    }
+
+    pub(super) fn awaits_fence(&self) -> bool {
+        self.is_pending(self.proposals.fence)
     }
 }

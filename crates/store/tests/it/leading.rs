@@ -289,3 +289,37 @@ fn a_lead_that_ends_while_the_region_changes_is_told_to_be_over() {
     node.turn_shard(now);
     assert!(!node.led.contains_key(&REGION));
 }
+
+#[test]
+fn a_split_from_before_the_leader_served_ends_before_any_state_is_kept() {
+    let config = ShardConfig { hand_over_ticks: PATIENCE, ..ShardConfig::default() };
+    let mut cluster = Cluster::with(3, 3, config);
+    lead_from_first(&mut cluster, REGION, PeerId(101));
+    let (slot, now) = (Slot::default(), cluster.now);
+    let header = header_of(&cluster.view(0, REGION));
+    let request = TransferRequest { header, to: PeerId(102), reply: slot.reply() };
+    cluster.nodes[0].inbox.push(ShardInput::TransferLeader(request));
+    // The second store is elected, and applies nothing.
+    for at in (0..3).cycle().take(60) {
+        cluster.nodes[at].turn_shard(now);
+        cluster.nodes[at].turn_log();
+        if at != 1 {
+            cluster.nodes[at].turn_applier();
+        }
+        for message in std::mem::take(&mut cluster.nodes[at].sent) {
+            cluster.node(message.to.store_id.0).inbox.push(ShardInput::Message(message));
+        }
+    }
+    let (slot, view) = (Slot::default(), cluster.view(1, REGION));
+    let cuts = vec![cut(&view.region, b"j", LEFT.0)];
+    let request = SplitRequest { header: header_of(&view), cuts, reply: slot.reply() };
+    let node = &mut cluster.nodes[1];
+    node.inbox.push(ShardInput::Split(request));
+    node.turn_shard(now);
+    node.turn_applier();
+    node.turn_shard(now);
+    assert!(!node.keeper.led.contains_key(&REGION), "locks would outlive the split");
+    cluster.deliver();
+    assert!(slot.is_ok(), "{:?}", slot.answer());
+    assert!(cluster.nodes[1].keeper.led.contains_key(&REGION));
+}
