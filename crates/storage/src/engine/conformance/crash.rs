@@ -135,7 +135,8 @@ fn a_torn_log_with_several_logs_and_flushed_families() {
     let bench = Bench::new(Kind::Rocks);
     for number in 0..4000 {
         write_numbered(&*bench.engine, number);
-        if number % 1000 == 999 {
+        // Not after the last batch: the last log could then hold the filler alone.
+        if number % 1000 == 499 {
             // One family at a time reaches files, as it happens when memtables fill up.
             let mut batch = WriteBatch::new();
             batch.put(Cf::Lock, b"\xff", &vec![0; 1 << 20]);
