@@ -11,12 +11,19 @@ use crate::disk::{Disk, MemoryDisk};
 /// Copies a folder while its engine is open: what the disk would hold if the process ended now.
 /// Nothing else may be at work in it.
 pub(in super::super) fn copy_folder(from: &Path) -> TempDir {
-    let to = tempfile::tempdir().expect("a folder");
-    for entry in std::fs::read_dir(from).expect("a folder") {
-        let entry = entry.expect("an entry");
-        std::fs::copy(entry.path(), to.path().join(entry.file_name())).expect("a copy");
+    let files = || -> BTreeMap<_, _> {
+        let entries = std::fs::read_dir(from).expect("a folder").map(|e| e.expect("an entry"));
+        entries.map(|it| (it.file_name(), it.metadata().ok().map(|file| file.len()))).collect()
+    };
+    // A copy is of a single moment only if no flush has changed the folder meanwhile.
+    for _ in 0..1_000 {
+        let (to, before) = (tempfile::tempdir().expect("a folder"), files());
+        let copy = |name| std::fs::copy(from.join(name), to.path().join(name)).is_ok();
+        if before.keys().all(copy) && files() == before {
+            return to;
+        }
     }
-    to
+    panic!("{} cannot be copied", from.display());
 }
 
 /// Writes batch `number`: one key in each family, all in one batch.
@@ -144,6 +151,7 @@ fn a_torn_log_with_several_logs_and_flushed_families() {
             bench.engine.write(&batch).expect("write");
         }
     }
+    bench.engine.sync().expect("sync");
     let copy = copy_folder(&bench.place);
     let log = std::fs::read(last_log(copy.path())).expect("the log");
     let mut counts = Vec::new();
