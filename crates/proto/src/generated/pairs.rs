@@ -116,7 +116,12 @@ impl PairWriter {
     }
 
     /// The pairs in the order in which they were pushed.
-    pub fn finish(self) -> EncodedPairs {
+    pub fn finish(mut self) -> EncodedPairs {
+        // An answer counts by its length, and in this process each of its keys keeps the whole
+        // buffer alive: room for pairs that did not come is given back.
+        if self.encoded.capacity() > 2 * self.encoded.len() {
+            self.encoded.shrink_to_fit();
+        }
         EncodedPairs(self.encoded.into())
     }
 }
@@ -302,6 +307,17 @@ mod tests {
         writer.push_value(&values[4]);
         assert_eq!((writer.len(), writer.byte_size()), (5, 2 + 5 + 4 + 300 + 1));
         (values, writer.finish())
+    }
+
+    #[test]
+    fn a_scan_that_ends_long_before_its_limit_keeps_no_room_for_it() {
+        let mut writer = PairWriter::default();
+        for _ in 0..SAMPLE_PAIRS + 1 {
+            writer.push(b"key", &[0; 100]);
+            writer.expect(10_000);
+        }
+        let kept = writer.finish().0.try_into_mut().expect("it has one owner");
+        assert!(kept.capacity() <= 2 * kept.len(), "{} for {}", kept.capacity(), kept.len());
     }
 
     #[test]
