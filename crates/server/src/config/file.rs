@@ -160,8 +160,22 @@ fn one_line(text: &str, mut error: Error) -> String {
     let cause = error.to_string().trim_end().replace('\n', " ");
     let found = text.lines().nth(line - 1).unwrap_or_default();
     let mark = PASTED.iter().find(|(marks, _)| marks.iter().any(|mark| found.contains(mark)));
-    let hint = mark.map(|(_, name)| format!(" (the line has {name})")).unwrap_or_default();
-    format!("line {line}: {cause}{hint}")
+    match (mark, key_of_value(before.rsplit('\n').next().unwrap_or_default())) {
+        (Some((_, name)), _) => format!("line {line}: {cause} (the line has {name})"),
+        // A fault of syntax has no key, and the parser takes a bare `two` for a misspelt `true`.
+        (None, Some(key)) if !cause.contains(" in `") => {
+            format!(
+                "line {line}: the value of `{key}` cannot be read (a text needs quotes): {cause}"
+            )
+        }
+        (None, _) => format!("line {line}: {cause}"),
+    }
+}
+
+/// The key of a line, if its value begins right behind `start_of_line`.
+fn key_of_value(start_of_line: &str) -> Option<&str> {
+    let key = start_of_line.trim_end().strip_suffix('=')?.trim();
+    key.chars().all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it)).then_some(key)
 }
 
 /// The text with its numbers and switches out of quotes. They are as long as before, so that all
@@ -264,7 +278,9 @@ mod tests {
             ("server = { labels = { rack = 1 } }", "line 1: ", "server.labels.rack"),
             ("[raft]\nsafe-ts-interval = 20", "line 2: ", "raft.safe-ts-interval"),
             ("[storage]\nenable-ttl = 'yes'", "", "storage.enable-ttl"),
-            ("[raft]\ntick-ms =\nx = 1", "line 2: ", ""),
+            ("[raft]\ntick-ms =\nx = 1", "line 2: ", "`tick-ms`"),
+            ("cores = two", "line 1: the value of `cores`", "a text needs quotes"),
+            ("[log]\n level=info # more", "line 2: the value of `level`", "a text needs quotes"),
             ("[raft]\ntick-ms\u{a0}= 50", "line 2: ", "no-break space"),
             ("```toml\n[raft]\n```", "line 1: ", "a fence of Markdown"),
             ("\u{1b}[1mcores\u{1b}[0m = 2", "line 1: ", "colour codes"),
