@@ -67,6 +67,10 @@ impl StoreInfo {
     pub(crate) fn absence(&self, now: Instant) -> Vec<String> {
         let health = self.health(now);
         let Some(line) = health.line().filter(|_| !self.is_tombstone()) else { return Vec::new() };
+        // The remedy for a store that is being removed points to this very answer.
+        if health.is_leaving && !health.is_foreign {
+            return vec![line];
+        }
         [vec![line], remedies(&[health], &[])].concat()
     }
 

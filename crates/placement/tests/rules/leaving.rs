@@ -48,3 +48,17 @@ fn a_store_being_removed_explains_its_remaining_replicas() {
     model.settle(4_000);
     assert_eq!(model.copies()[3], 0);
 }
+
+#[test]
+fn a_missing_store_being_removed_does_not_point_to_its_own_explanation() {
+    let mut model = Model::new(3, 4);
+    model.spread(40, 4, SIZE);
+    model.settle(600);
+    (3..=4).for_each(|store| model.silence(store));
+    model.pass(30);
+    model.host.write(|placement| placement.remove_store(StoreId(4), true)).unwrap();
+    model.pass(120);
+    let why = model.host.placement.why_store(StoreId(4), model.host.now).unwrap();
+    assert!(why.reasons.iter().any(|it| it.contains("is being removed")), "{why:?}");
+    assert!(!why.reasons.iter().any(|it| it.contains("ctl why 4")), "{why:?}");
+}
