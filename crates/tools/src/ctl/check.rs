@@ -65,7 +65,10 @@ pub(super) async fn run(
         false => print(&(table.text() + &notes))?,
     }
     if bad > 0 {
-        return Err(CommandError::new(format!("{bad} of {} regions are not sound", regions.len())));
+        let all = regions.len();
+        let why =
+            format!("{bad} of {all} regions are not sound: a copy differs or has not answered");
+        return Err(CommandError::new(why));
     }
     if !json {
         print(&format!("{} regions: all copies agree\n", regions.len()))?;
