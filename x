@@ -22,7 +22,7 @@ usage() {
     cat <<'HELP'
 ./x run [ARGS]       build Pontoon and start it: `pontoon start ARGS`
 ./x test [ARGS]      all tests: our crates', the real clients', the kill loop. ARGS go to nextest, and then
-                     only that runs: `./x test -p pontoon-raft election`; -P long lifts the limits of a test
+                     only that runs: `./x test -p pontoon-raft snapshot`; -P long lifts the limits of a test
 ./x hunt [--minutes M] [--seed S]  looks for new faults, for about M minutes (10): new seeds of the simulators, the
                      soak, drawn requests, limits of latency
 ./x package [FOLDER] what people install: .tar.gz, .deb, a Python wheel, and a folder for a container image

@@ -7,9 +7,9 @@ hunt() {
         case $1 in
             --minutes) minutes=${2:-} ;;
             --seed) seed=${2:-} ;;
-            *) fail "./x hunt takes --minutes M and --seed S, and no '$1'" ;;
+            *) fail "./x hunt takes --minutes M and --seed S, not '$1'" ;;
         esac
-        [[ ${2:-} =~ ^[1-9][0-9]{0,9}$ ]] || fail "$1 takes a whole number above 0, and no '${2:-}'"
+        [[ ${2:-} =~ ^[1-9][0-9]{0,9}$ ]] || fail "$1 takes a whole number above 0, not '${2:-}'"
         shift 2
     done
     need_test_tools
