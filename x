@@ -218,7 +218,7 @@ sim_placement() {
     case ${1:-} in
         --large) name=a_thousand_stores_and_a_million_regions ;;
         '') ;;
-        *[!0-9]*) fail "./x sim placement takes the number of a situation, or --large, and no '$1'" ;;
+        *[!0-9]*) fail "./x sim placement takes the number of a situation, or --large, not '$1'" ;;
         *) export SCENARIO=$1 ;;
     esac
     cargo_release test --package pontoon-placement --test rules -- --ignored --nocapture "$name"

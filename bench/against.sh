@@ -15,7 +15,7 @@ against() {
         case $part in
             quick) quick_loads "$program" ;;
             1 | 3) all_kinds "$part" other "$program" ;;
-            *) fail "./x bench against has the parts quick, 1 and 3, and no '$part'" ;;
+            *) fail "./x bench against has the parts quick, 1 and 3, not '$part'" ;;
         esac
     done
 }

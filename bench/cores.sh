@@ -13,7 +13,7 @@ cores() {
     printf '%-20s %15s %24s %26s %7s\n' work "network thread" "other thread (<= 10 %)" "lock (<= 4 %)" bound
     (($#)) || set -- 1 3
     for nodes in "$@"; do
-        [[ $nodes == [13] ]] || fail "./x bench cores takes 1 or 3, and no '$nodes'"
+        [[ $nodes == [13] ]] || fail "./x bench cores takes 1 or 3, not '$nodes'"
         for kind in ${KINDS:-raw txn}; do
             with_regions "$nodes" "$kind" "$cores_sized" shares_row
         done

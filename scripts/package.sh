@@ -33,7 +33,7 @@ package() {
             program="$CARGO_TARGET_DIR/aarch64-unknown-linux-gnu/release/pontoon"
             shift
             ;;
-        -*) fail "./x package takes --arm64 or --program FILE, and no '$1'" ;;
+        -*) fail "./x package takes --arm64 or --program FILE, not '$1'" ;;
         *)
             need_build_tools
             build_binary
