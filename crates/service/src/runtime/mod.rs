@@ -211,6 +211,14 @@ impl Runtime {
         }
     }
 
+    /// Leaves `work` to a thread that may wait for the disk. May be called on any thread.
+    pub(crate) fn block_later(&self, work: impl FnOnce() + Send + 'static) {
+        match &self.0 {
+            Kind::Tokio(handle, ..) => drop(handle.spawn_blocking(work)),
+            Kind::Simulated(machine) => machine.block(Box::new(work)),
+        }
+    }
+
     /// Runs `work`, which may wait for ever at a `place` outside of the node. The error says why
     /// the work was not done, and may pass.
     pub(crate) async fn outside<T: Send + 'static>(

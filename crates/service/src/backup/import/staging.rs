@@ -22,7 +22,7 @@ struct Table {
     keys: u64,
 }
 
-/// Unfinished tables are removed on drop. Errors are texts for clients.
+/// Unfinished tables are removed soon after a drop. Errors are texts for clients.
 pub(crate) struct Staging {
     store: StoreHandle,
     folder: ImportFolder,
@@ -72,24 +72,31 @@ impl Staging {
                 self.folder.keep(&path, &file, newest).map_err(|error| disk_failed(&error))?;
                 Ok(file)
             });
-            files.push(kept.inspect_err(|_| self.give_up(&path))?);
+            files.push(kept.inspect_err(|_| give_up(&self.folder, &path))?);
         }
         Ok(files)
     }
+}
 
-    fn give_up(&self, path: &Path) {
-        if let Err(error) = self.folder.give_up(path) {
-            tracing::warn!(%error, "a file of an import stays until the next start");
+/// A call that fails or is given up between two steps drops this on a thread that serves clients.
+impl Drop for Staging {
+    fn drop(&mut self) {
+        if self.tables.is_empty() {
+            return;
         }
+        let (tables, folder) = (std::mem::take(&mut self.tables), self.folder.clone());
+        self.store.runtime().block_later(move || {
+            for Table { path, writer, .. } in tables {
+                drop(writer);
+                give_up(&folder, &path);
+            }
+        });
     }
 }
 
-impl Drop for Staging {
-    fn drop(&mut self) {
-        for Table { path, writer, .. } in std::mem::take(&mut self.tables) {
-            drop(writer);
-            self.give_up(&path);
-        }
+fn give_up(folder: &ImportFolder, path: &Path) {
+    if let Err(error) = folder.give_up(path) {
+        tracing::warn!(%error, "a file of an import stays until the next start");
     }
 }
 

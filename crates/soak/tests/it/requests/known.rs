@@ -15,6 +15,7 @@ use proto::resource_manager::resource_manager_client::ResourceManagerClient;
 use proto::tikvpb::tikv_client::TikvClient;
 use proto::{import_sstpb, kvrpcpb, metapb, pdpb};
 use tokio::time::timeout;
+use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::transport::Channel;
 
 use crate::requests::calls::{Answer, Page};
@@ -74,6 +75,31 @@ async fn a_download_that_was_given_up_leaves_no_debt() {
         let answer = timeout(PATIENCE, download(1000)).await.expect("no debt is left");
         assert_eq!(answer, "missing: it is missing");
     }
+}
+
+#[tokio::test]
+async fn a_stream_of_pairs_that_goes_wrong_leaves_no_file() {
+    use import_sstpb::write_request::Chunk;
+
+    let mut setting = Setting::new().await;
+    let kvrpcpb::Context { region_id, region_epoch, .. } =
+        setting.facts.context(b"a").expect("a region");
+    let uuid = vec![1; 16].into();
+    let meta = import_sstpb::SstMeta { uuid, region_id, region_epoch, ..<_>::default() };
+    let pair = import_sstpb::Pair { key: "a".into(), value: vec![0; 2 << 20].into(), op: 0 };
+    let batch = import_sstpb::WriteBatch { commit_ts: 7, pairs: vec![pair] };
+    let (send, chunks) = tokio::sync::mpsc::unbounded_channel();
+    let send = |chunk| send.send(import_sstpb::WriteRequest { chunk, context: None });
+    let mut import = ImportSstClient::new(setting.channel.clone());
+    let go_wrong = async {
+        send(Some(Chunk::Meta(meta))).expect("the stream is open");
+        send(Some(Chunk::Batch(batch))).expect("the stream is open");
+        setting.node.until_unfinished_imports(2).await;
+        send(None).expect("the stream is open");
+    };
+    let (answer, ()) = tokio::join!(import.write(UnboundedReceiverStream::new(chunks)), go_wrong);
+    assert_eq!(answer.expect_err("a refusal").message(), "a message without pairs");
+    setting.node.until_unfinished_imports(0).await;
 }
 
 #[tokio::test]

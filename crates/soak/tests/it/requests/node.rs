@@ -87,6 +87,23 @@ impl Node {
         lines[lines.len().saturating_sub(40)..].join("\n")
     }
 
+    /// Waits until so many files of imports are begun and not finished.
+    pub async fn until_unfinished_imports(&mut self, wanted: usize) {
+        let began = Instant::now();
+        let mut looks = tokio::time::interval(Duration::from_millis(10));
+        loop {
+            self.check().expect("the node lives");
+            let files = std::fs::read_dir(self.folder.path().join("data/snap")).expect("a folder");
+            let names = files.map(|file| file.expect("a file").file_name());
+            let count = names.filter(|name| name.to_string_lossy().ends_with(".sst.part")).count();
+            if count == wanted {
+                return;
+            }
+            assert!(began.elapsed() < PATIENCE, "{count} unfinished files, not {wanted}");
+            looks.tick().await;
+        }
+    }
+
     fn read(&self, name: &str) -> String {
         let bytes = std::fs::read(self.folder.path().join(name)).expect("the file was made");
         String::from_utf8_lossy(&bytes).into_owned()
