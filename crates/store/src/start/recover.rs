@@ -114,7 +114,30 @@ pub fn recover(
     if found.prepared.is_none() {
         clear_gaps(engine, &found.starts)?;
     }
+    forget_replaced(engine, &mut found.starts)?;
     Ok(found)
+}
+
+/// A removed replica's keys are free once its data are gone, and its apply state is deleted a
+/// moment later. Another applier may have given the keys to another region in between: the data
+/// there are then that region's, and must stay.
+fn forget_replaced(engine: &dyn Engine, starts: &mut [ReplicaStart]) -> Result<(), RecoverError> {
+    let count = starts.partition_point(|start| start.local != LocalState::Tombstone);
+    let (live, removed) = starts.split_at_mut(count);
+    let shares_keys = |a: &Region, b: &Region| {
+        !a.id.is_system() && !b.id.is_system() && a.range.overlaps(&b.range)
+    };
+    let mut batch = WriteBatch::new();
+    for start in removed.iter_mut().filter(|start| start.apply != ApplyState::default()) {
+        if live.iter().any(|other| shares_keys(&other.region, &start.region)) {
+            start.apply = ApplyState::default();
+            batch.delete(Cf::Raft, &keys::apply_state_key(start.region.id));
+        }
+    }
+    if !batch.is_empty() {
+        engine.write(&batch)?;
+    }
+    Ok(())
 }
 
 /// Removes data of no region: left behind by a snapshot that was being installed, of fewer keys

@@ -72,6 +72,35 @@ fn a_start_reads_states_and_no_entries() {
     assert_eq!((start.region.id, start.apply.applied), (REGION, last));
 }
 
+/// A removed replica's data go, then its keys are free, and only then its applier deletes the apply
+/// state. Another applier may be faster with the state of a region that takes those keys.
+#[test]
+fn a_removed_replica_whose_keys_are_taken_again_has_no_data_to_delete() {
+    let machine = founded();
+    let mut node = machine.start(ShardConfig::default());
+    node.settle(Instant(1));
+    node.put(b"x", b"stays");
+    node.settle(Instant(2));
+    machine.engine.sync().expect("it works");
+    drop(node);
+    machine.kill();
+
+    let (gone, mut state) = (RegionId(30), record(&machine));
+    state.state = proto::raft_serverpb::PeerState::Tombstone.into();
+    let region = state.region.as_mut().expect("a region");
+    (region.id, region.start_key) = (gone.0, "m".into());
+    let get = |cf, key: &[u8]| machine.engine.get(cf, key).expect("readable");
+    let applied = get(Cf::Raft, &keys::apply_state_key(REGION)).expect("there");
+    let mut batch = WriteBatch::new();
+    batch.put(Cf::Raft, &keys::region_state_key(gone), &state.encode_to_vec());
+    batch.put(Cf::Raft, &keys::apply_state_key(gone), &applied);
+    machine.engine.write(&batch).expect("it works");
+
+    machine.start(ShardConfig::default()).settle(Instant(1));
+    assert_eq!(get(Cf::Default, &keys::data_key(b"x")).as_deref(), Some(&b"stays"[..]));
+    assert_eq!(get(Cf::Raft, &keys::apply_state_key(gone)), None);
+}
+
 /// The engine fails when a split is applied: nobody is told of it or answered, the region on the
 /// disk is what it was, the store says why it stops. Started anew it splits, whether what failed
 /// had come to the disk or not.
