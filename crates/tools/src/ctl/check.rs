@@ -16,8 +16,8 @@ use crate::CommandError;
 use crate::remote::http::refusal;
 use crate::table::Table;
 
-/// A replica that says nothing so long may have nothing to say: it was just started, or collects
-/// garbage just now. Then there is another comparison.
+/// A replica that says nothing so long may have nothing to say: it was just started, got a
+/// snapshot, or collects garbage just now. Then there is another comparison.
 const SILENCE: Duration = Duration::from_secs(3);
 
 pub(super) async fn run(
@@ -178,13 +178,15 @@ async fn look(
     index: u64,
 ) -> Verdict {
     let path = format!("/region/{region}");
-    let page = match cluster.node(address, Some(store), ("GET", &path, None)).await {
-        Ok(answer) if answer.status == 200 => answer.body,
-        Ok(answer) => return Verdict::NotYet(refusal(address, &answer)),
-        Err(error) => {
-            return Verdict::Never(format!("{error}: if its replica differs, its log says so"));
-        }
-    };
+    match cluster.node(address, Some(store), ("GET", &path, None)).await {
+        Ok(answer) if answer.status == 200 => judge(&answer.body, index),
+        Ok(answer) => Verdict::NotYet(refusal(address, &answer)),
+        Err(error) => Verdict::Never(format!("{error}: if its replica differs, its log says so")),
+    }
+}
+
+/// What a replica's page says of the comparison at entry `index`.
+fn judge(page: &Value, index: u64) -> Verdict {
     let check = &page["check"];
     let at = number(&check["index"]);
     let applied = number(&page["applied"]);
@@ -195,8 +197,19 @@ async fn look(
             "its replica differs, perhaps because UnsafeDestroyRange has missed a store".to_owned(),
         ),
         0 if applied > index && number(&page["truncated"]["index"]) >= index => {
-            Verdict::Never("a snapshot carried it beyond the entry: check it again".to_owned())
+            Verdict::NotYet("a snapshot carried it beyond the entry: check it again".to_owned())
         }
         _ => Verdict::NotYet(format!("applied up to {applied}, not compared yet")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_that_a_snapshot_carried_past_the_entry_is_compared_again() {
+        let page = json!({ "applied": 160, "truncated": { "index": 155 } });
+        assert!(matches!(judge(&page, 149), Verdict::NotYet(why) if why.contains("a snapshot")));
     }
 }
