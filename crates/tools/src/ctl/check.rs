@@ -185,7 +185,7 @@ async fn look(
     }
 }
 
-/// What a replica's page says of the comparison at entry `index`.
+/// The verdict of a replica's page on the comparison at entry `index`.
 fn judge(page: &Value, index: u64) -> Verdict {
     let check = &page["check"];
     let at = number(&check["index"]);

@@ -89,13 +89,15 @@ async fn a_stream_of_pairs_that_goes_wrong_leaves_no_file() {
     let pair = import_sstpb::Pair { key: "a".into(), value: vec![0; 2 << 20].into(), op: 0 };
     let batch = import_sstpb::WriteBatch { commit_ts: 7, pairs: vec![pair] };
     let (send, chunks) = tokio::sync::mpsc::unbounded_channel();
-    let send = |chunk| send.send(import_sstpb::WriteRequest { chunk, context: None });
+    let send = |chunk| {
+        send.send(import_sstpb::WriteRequest { chunk, context: None }).expect("the stream is open");
+    };
     let mut import = ImportSstClient::new(setting.channel.clone());
     let go_wrong = async {
-        send(Some(Chunk::Meta(meta))).expect("the stream is open");
-        send(Some(Chunk::Batch(batch))).expect("the stream is open");
+        send(Some(Chunk::Meta(meta)));
+        send(Some(Chunk::Batch(batch)));
         setting.node.until_unfinished_imports(2).await;
-        send(None).expect("the stream is open");
+        send(None);
     };
     let (answer, ()) = tokio::join!(import.write(UnboundedReceiverStream::new(chunks)), go_wrong);
     assert_eq!(answer.expect_err("a refusal").message(), "a message without pairs");
