@@ -12,8 +12,8 @@ const WAITING_BYTES_MAX: usize = 1 << 20;
 /// While the output keeps up, a line is written before its thread goes on, so a crash loses none.
 const LINE_WAIT: Duration = Duration::from_millis(20);
 
-/// The end of the process waits so long for the last lines.
-const LAST_WAIT: Duration = Duration::from_secs(1);
+/// The end of a start, and of the process, waits so long for the lines before it.
+const DRAIN_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 struct State {
@@ -40,8 +40,8 @@ impl Output {
     }
 
     /// Gives the output a moment for the lines that wait.
-    pub(super) fn finish(&self) {
-        drop(self.changed.wait_timeout_while(self.state(), LAST_WAIT, |state| state.is_busy));
+    pub(super) fn drain(&self) {
+        drop(self.changed.wait_timeout_while(self.state(), DRAIN_WAIT, |state| state.is_busy));
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -15,6 +15,7 @@ use server::config::{Cores, Setup, Variables, listen_address};
 use server::{ApiVersionName, MemoryLimit, Node};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use super::log_output::Output;
 use super::{CommandError, TlsArgs, log, log_filter, say, systemd};
 
 const AFTER_HELP: &str = "\
@@ -151,11 +152,11 @@ pub fn run(args: &StartArgs) -> Result<(), CommandError> {
         .max_blocking_threads(BLOCKING_THREADS)
         .build()
         .map_err(no_threads)?;
-    let result = runtime.block_on(serve(args, setup));
+    let result = runtime.block_on(serve(args, setup, &log));
     // Unfinished calls keep the engine open. A process that exits while the engine is being closed
     // is aborted.
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
-    log.finish();
+    log.drain();
     result
 }
 
@@ -166,7 +167,7 @@ fn refuse_wait_at_edge() {
     }
 }
 
-async fn serve(args: &StartArgs, setup: Setup) -> Result<(), CommandError> {
+async fn serve(args: &StartArgs, setup: Setup, log: &Output) -> Result<(), CommandError> {
     let stop = |kind| signal(kind).map_err(|error| CommandError::new(format!("signals: {error}")));
     let mut terminate = stop(SignalKind::terminate())?;
     let mut interrupt = stop(SignalKind::interrupt())?;
@@ -185,6 +186,9 @@ async fn serve(args: &StartArgs, setup: Setup) -> Result<(), CommandError> {
         std::mem::forget(opening);
         return Ok(());
     };
+    // A script that reads this line finds the start's warnings in the log. No client waits for
+    // this thread.
+    log.drain();
     say(format_args!(
         "ready listen={} store={} cluster={}",
         node.address(),

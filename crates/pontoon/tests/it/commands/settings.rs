@@ -64,7 +64,8 @@ fn the_files_of_pd_and_tikv_make_one_cluster() {
     drop(start_with_log(first.path(), &["--config", &of_pd(5), "--api-version", "2"]));
     let (pd, log) = start_with_log(first.path(), &["--config", &of_pd(7), "--api-version", "2"]);
     let differs: Vec<_> = log.lines().filter(|line| line.contains("another value")).collect();
-    assert!(matches!(differs[..], [line] if line.contains(r#""key":"replication.max-replicas""#)));
+    let key = r#""key":"replication.max-replicas""#;
+    assert!(matches!(differs[..], [line] if line.contains(key)), "{log}");
     let config = get(&pd, "/pd/api/v1/config");
     assert_eq!(config["replication"]["max-replicas"], 5, "{config}");
     assert_eq!(config["replication"]["location-labels"], "zone");
