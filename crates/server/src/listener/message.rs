@@ -60,9 +60,12 @@ impl Message {
         call.slot.replace(None);
         // A quarter of a request's memory is left for the weight of a batch.
         let room = usize::try_from(call.memory.budget.request_max() / 4 * 3).unwrap_or(usize::MAX);
-        let is_thinned = length > room && !is_packed && call.uri.path() == BATCH_COMMANDS;
-        let thinning = is_thinned.then(|| Thinning::new(room));
-        let kept = if is_thinned { room + SPARE_BYTES } else { length };
+        // Writes lie in memory four times until they are applied, and all commands of a batch may
+        // be writes: together they get an eighth of the node's limit.
+        let together = room / 3 * 2;
+        let is_thinned = length > together && !is_packed && call.uri.path() == BATCH_COMMANDS;
+        let thinning = is_thinned.then(|| Thinning::new(room, together));
+        let kept = if is_thinned { length.min(room + SPARE_BYTES) } else { length };
         let (bytes, missing) = (Vec::new(), length);
         let mut message = Box::new(Self {
             call,

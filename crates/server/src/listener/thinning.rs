@@ -17,8 +17,10 @@ pub(super) const SPARE_BYTES: usize = 1 << 20;
 const HEAD_BYTES_MAX: usize = 20;
 
 pub(super) struct Thinning {
-    /// Commands are kept while the message stays below so many bytes.
+    /// The first command is kept if the message stays below so many bytes ...
     room: usize,
+    /// ... and further commands while it stays below so many.
+    together: usize,
     /// The beginning of the current field.
     head: Vec<u8>,
     /// The bytes that the current field lacks behind its head, and whether they are kept.
@@ -30,9 +32,18 @@ pub(super) struct Thinning {
 }
 
 impl Thinning {
-    pub(super) fn new(room: usize) -> Self {
+    pub(super) fn new(room: usize, together: usize) -> Self {
         let (head, left_out) = (Vec::new(), Vec::new());
-        Self { room, head, missing: 0, keeps: true, commands: 0, left_out, has_failed: false }
+        Self {
+            room,
+            together,
+            head,
+            missing: 0,
+            keeps: true,
+            commands: 0,
+            left_out,
+            has_failed: false,
+        }
     }
 
     /// Appends what is kept of the next `piece` of the message.
@@ -69,7 +80,9 @@ impl Thinning {
             WireType::ThirtyTwoBit => 4,
             WireType::StartGroup | WireType::EndGroup => 0,
         };
-        self.keeps = field != COMMANDS || length <= self.room.saturating_sub(kept.len());
+        let is_first = self.left_out.len() == self.commands;
+        let room = if is_first { self.room } else { self.together };
+        self.keeps = field != COMMANDS || length <= room.saturating_sub(kept.len());
         if self.keeps {
             kept.extend_from_slice(&self.head);
             self.missing = length;
@@ -117,7 +130,7 @@ mod tests {
     fn commands_that_do_not_fit_keep_only_their_kind() {
         let message = puts([600, 2_000, 600, 0, 100]).encode_to_vec();
         for piece_bytes in [1, 7, message.len()] {
-            let (mut thinning, mut kept) = (Thinning::new(1_000), Vec::new());
+            let (mut thinning, mut kept) = (Thinning::new(1_000, 1_000), Vec::new());
             message.chunks(piece_bytes).for_each(|piece| thinning.take(piece, &mut kept));
             assert_eq!(BatchCommandsRequest::decode(&kept[..]), Ok(puts([600, 0, 0, 0, 100])));
             let left_out = thinning.finish().expect("the message is whole");
@@ -128,11 +141,23 @@ mod tests {
     }
 
     #[test]
+    fn only_the_first_command_may_take_more_than_all_together() {
+        for (sent, wanted) in [
+            ([300, 300, 300, 100, 0], [300, 300, 0, 0, 0]),
+            ([2_000, 900, 50, 0, 0], [0, 900, 0, 0, 0]),
+        ] {
+            let (mut thinning, mut kept) = (Thinning::new(1_000, 700), Vec::new());
+            thinning.take(&puts(sent).encode_to_vec(), &mut kept);
+            assert_eq!(BatchCommandsRequest::decode(&kept[..]), Ok(puts(wanted)));
+        }
+    }
+
+    #[test]
     fn a_message_that_is_damaged_or_large_beside_its_commands_fails() {
         let request_ids = vec![1; 2 * SPARE_BYTES];
         let ids = BatchCommandsRequest { request_ids, ..Default::default() }.encode_to_vec();
         for message in [&ids[..], &[0xff; 100], &puts([600; 5]).encode_to_vec()[..900]] {
-            let (mut thinning, mut kept) = (Thinning::new(1_000), Vec::new());
+            let (mut thinning, mut kept) = (Thinning::new(1_000, 1_000), Vec::new());
             thinning.take(message, &mut kept);
             assert!(thinning.finish().is_none() && kept.len() < 1_000);
         }
