@@ -4,6 +4,7 @@ use proto::kvrpcpb::{self, Context};
 
 use super::bench::{Client, metric};
 use super::gc::{ROWS, collecting, load};
+use crate::patience::until;
 
 /// Rows of one answer: more would be more than a client takes.
 const PAGE: u32 = 20;
@@ -57,8 +58,10 @@ async fn reads_that_are_not_to_fill_the_cache_leave_it_as_it_is() {
     let mut aside = client.clone();
     aside.context = Context { not_fill_cache: true, ..aside.context };
     read_all(&mut aside).await;
+    // The cache also counts the blocks that readers in the background hold at the moment. Those go
+    // with their readers; blocks that were put into the cache stay.
+    until("the cache is as small as before", async || cached().await < before + (1 << 20)).await;
     let after = cached().await;
-    assert!(after < before + (1 << 20), "{before} bytes before, {after} after");
     read_all(&mut client).await;
     let filled = cached().await;
     assert!(filled > after + (10 << 20), "{after} bytes before, {filled} after");
