@@ -25,19 +25,13 @@ use proto::kvrpcpb::KvPair;
 use proto::pontoonpb::fill::Step;
 use proto::pontoonpb::{AccessTable, Adopt, ControlResponse, Fill};
 
-use crate::config::{MAINTENANCE, RECOVERY};
+use crate::config::{CHANGES, MAINTENANCE, MARKS, RECOVERY};
 use crate::gc::signs::{REGISTRATIONS, SAVED_SAFE_POINT};
 use crate::rows::RowKey;
 use crate::{Change, PlacementError, RowChanges};
 
-/// Settings of this prefix mark restores that are under way.
-pub(crate) const MARKS: &str = "restore/";
-
 /// The marks of restores from etcd's snapshots. There is at most one.
 pub(crate) const FILL_MARKS: &str = "restore/etcd-";
-
-/// Settings of this prefix are the rows of the change feed and of the continuous backup.
-pub(crate) const CHANGES: &str = "changes/";
 
 /// The name of a backup's hold is this and the backup's id.
 pub const HOLDS: &str = "pontoon-backup-";

@@ -10,9 +10,10 @@ use proto::pontoonpb::{self, Adopt, ControlResponse, Export};
 
 use super::{Answer, Plan};
 use crate::backup::{
-    FILL_MARKS, MARKS, REPLICAS, Subject, is_local, is_of_placement, is_portable,
-    keyspaces_of_rows, row_of_users, row_subject,
+    FILL_MARKS, REPLICAS, Subject, is_local, is_of_placement, is_portable, keyspaces_of_rows,
+    row_of_users, row_subject,
 };
+use crate::config::MARKS;
 use crate::gc::{life_time, signs};
 use crate::keyspaces::new_keyspace;
 use crate::rows::{self, RowKey};

@@ -6,7 +6,7 @@ use base::TimeStamp;
 use prost::Message;
 use proto::pontoonpb::{ControlResponse, Rewrite, Schedule};
 
-use crate::backup::CHANGES;
+use crate::config::CHANGES;
 use crate::rows::RowKey;
 use crate::{Change, Placement, RowChanges};
 

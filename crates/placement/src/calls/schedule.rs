@@ -7,7 +7,7 @@ use proto::pdpb;
 use proto::pdpb::ErrorType;
 
 use super::{Answer, Plan};
-use crate::backup::MARKS;
+use crate::config::MARKS;
 use crate::schedule::{
     self, Diagnosis, Facts, Health, HealthStatus, Operator, OperatorCounts, Order, Planned,
     Progress, Reasons, Record, RecordStatus, Replication, Scheduling, View,

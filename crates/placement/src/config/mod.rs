@@ -8,8 +8,8 @@
 //!
 //! Names of rows: a setting's own name; `store/<id>/<what>` for weights and limits of a store;
 //! `scheduler/<name>` for a scheduler that somebody removed; `evict-leader/<id>` for a store that
-//! shall lead nothing; `gc/`, `restore/`, `recovery/` and `scheduler-config/` are read where their
-//! names say. Rows that a newer version wrote are kept and have no effect.
+//! shall lead nothing; `gc/`, `restore/`, `changes/`, `recovery/` and `scheduler-config/` are read
+//! where their names say. Rows that a newer version wrote are kept and have no effect.
 //!
 //! Rows outlive a placement driver. Pauses and temporary settings are kept in memory only.
 //!
@@ -248,13 +248,18 @@ impl Config {
                 if let (Ok(id), Ok(since_ms)) = (id.parse(), value.parse()) {
                     self.evicted.insert(StoreId(id), since_ms);
                 }
-            } else if kept(name).is_none() && !OTHERS.iter().any(|of| name.starts_with(of)) {
-                tracing::warn!(name, value, "a setting that is not known here");
+            } else if !is_read_elsewhere(name) {
+                // Without the value, which a later release may have filled with keys or secrets.
+                tracing::warn!(name, "a setting that is not known here");
             }
         }
     }
 }
 
+/// Name prefix of the rows that mark restores that are under way.
+pub(crate) const MARKS: &str = "restore/";
+/// Name prefix of the rows of the change feed and of the continuous backup.
+pub(crate) const CHANGES: &str = "changes/";
 /// Name prefix of the rows about the restore of a whole cluster.
 pub(crate) const RECOVERY: &str = "recovery/";
 /// Name prefix of the rows of `scheduler_settings`; the scheduler and setting names follow.
@@ -269,9 +274,11 @@ const GRANTED: &str = "grant-leader";
 /// The row of the maintenance task that is under way.
 pub(crate) const MAINTENANCE: &str = "maintenance/task";
 
-/// Rows of these names are read elsewhere.
-const OTHERS: [&str; 7] =
-    [MAINTENANCE, "store/", "gc/", "restore/", RECOVERY, SCHEDULER_SETTINGS, SCATTERED_RANGES];
+fn is_read_elsewhere(name: &str) -> bool {
+    let others = ["store/", "gc/", MAINTENANCE, MARKS, CHANGES, RECOVERY];
+    let of_schedulers = [SCHEDULER_SETTINGS, SCATTERED_RANGES];
+    kept(name).is_some() || others.iter().chain(&of_schedulers).any(|of| name.starts_with(of))
+}
 
 /// A reserved store id, whose rows hold the defaults for stores without their own settings.
 const ALL_STORES: StoreId = StoreId(0);

@@ -38,6 +38,24 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn neither_a_schedule_nor_a_deleted_range_shows_in_the_log_of_a_node() {
+    let mut cluster = Cluster::start(ApiVersion::V1).await;
+    let [key, log] = ["key", "node.log"].map(|name| cluster.folder.path().join(name));
+    let digits = "0123456789abcdef".repeat(4);
+    fs::write(&key, &digits).expect("it can be written");
+    let place = cluster.backup_folder();
+    cluster.must(&["backup", "schedule", "--to", text(&place), "--key-file", text(&key)]);
+    cluster.delete_range("t", "u").await;
+    drop(cluster.node);
+    let to = fs::File::create(&log).expect("it can be written").into();
+    cluster.node = Node::start_with_log(&cluster.folder.path().join("data"), &[], to);
+    cluster.must(&["backup", "schedule", "--stop"]);
+    assert!(cluster.node.stop());
+    let log = fs::read_to_string(log).expect("it can be read");
+    assert!(!log.is_empty() && !log.contains(&digits) && !log.contains("not known here"), "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn any_time_since_the_schedule_is_restored_also_across_a_restart() {
     let mut cluster = Cluster::start(ApiVersion::V1).await;
     let (place, key) = (cluster.backup_folder(), cluster.folder.path().join("key"));
