@@ -13,6 +13,18 @@ pub fn encoded_len(len: usize) -> usize {
     (len / GROUP + 1) * (GROUP + 1)
 }
 
+/// `a == b` without its call of `memcmp`, which costs more than a few dozen bytes do.
+#[inline]
+pub fn same_bytes(a: &[u8], b: &[u8]) -> bool {
+    match (a.last_chunk::<GROUP>(), b.last_chunk::<GROUP>()) {
+        (Some(end_of_a), Some(end_of_b)) if a.len() == b.len() => {
+            let (a, b) = (a.as_chunks::<GROUP>().0, b.as_chunks::<GROUP>().0);
+            end_of_a == end_of_b && (0..a.len()).all(|group| a[group] == b[group])
+        }
+        _ => a == b,
+    }
+}
+
 /// Appends the encoding of `key` to `out`.
 pub fn encode_bytes_to(key: &[u8], out: &mut Vec<u8>) {
     out.reserve(encoded_len(key.len()));
@@ -112,6 +124,19 @@ mod tests {
         assert_eq!(decode_bytes(&[0, 0, 0, 0, 0, 0, 0, 1, 0xf7]), None);
         assert_eq!(decode_bytes(&[0, 0, 0, 0, 0, 0, 0, 0, 0xf6]), None);
         assert_eq!(decode_bytes(&[1, 2, 3, 4, 5, 6, 7, 8, 0xff]), None);
+    }
+
+    #[test]
+    fn a_difference_is_found_at_every_place() {
+        for length in 0..40 {
+            let a = vec![7; length];
+            assert!(same_bytes(&a, &a.clone()) && !same_bytes(&a, &vec![7; length + 1]));
+            for place in 0..length {
+                let mut b = a.clone();
+                b[place] = 8;
+                assert!(!same_bytes(&a, &b), "{place} of {length}");
+            }
+        }
     }
 
     #[test]

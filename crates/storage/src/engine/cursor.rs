@@ -50,6 +50,9 @@ impl IterOptions {
     }
 }
 
+/// A key and its value, where they lie in the engine.
+pub type KeyValue<'a> = (&'a [u8], &'a [u8]);
+
 /// A place in the sequence of keys of one family of a [`Snapshot`](super::Snapshot).
 ///
 /// A cursor is either positioned on a key (valid) or invalid. Every method that moves the cursor
@@ -70,6 +73,11 @@ pub trait Cursor: Send {
 
     /// Goes to the next key.
     fn next(&mut self) -> Result<bool, EngineError>;
+
+    /// The same, and returns the key and its value. A long scan is faster this way.
+    fn next_pair(&mut self) -> Result<Option<KeyValue<'_>>, EngineError> {
+        Ok(self.next()?.then(|| (self.key(), self.value())))
+    }
 
     /// Goes to the previous key.
     fn prev(&mut self) -> Result<bool, EngineError>;

@@ -56,7 +56,7 @@ use base::KeyRange;
 use bytes::Bytes;
 
 pub use batch::{Op, Ops, WriteBatch};
-pub use cursor::{Cursor, IterOptions};
+pub use cursor::{Cursor, IterOptions, KeyValue};
 pub use error::{EngineError, EngineErrorKind};
 pub use garbage::{Doubt, Fate, GarbageRule, GarbageWalk, Gone, KeepAll, Removed};
 pub use memory::MemoryEngine;

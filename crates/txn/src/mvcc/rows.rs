@@ -118,18 +118,13 @@ impl Rows<'_, '_> {
     /// Returns whether it did. Else [`Rows::next_row`] finds the next row, or that there is none.
     pub fn each_near(&mut self, take: &mut impl FnMut(Pair<'_>) -> bool) -> Result<bool, TxnError> {
         let Some(walk) = &mut self.walk else { return Ok(false) };
-        loop {
+        walk.each_near(self.read, &mut self.place, |pair| {
             self.seen += 1;
             if self.seen.is_multiple_of(256) {
                 self.reader.check_interrupt()?;
             }
-            let Some(value) = walk.near(self.read, &mut self.place)? else { return Ok(false) };
-            let key = self.place.user();
-            let commit_ts = self.place.commit_ts;
-            if take(Pair { key, value, commit_ts }) {
-                return Ok(true);
-            }
-        }
+            Ok(take(pair))
+        })
     }
 
     /// The key of the last row, if it was read where it lies.

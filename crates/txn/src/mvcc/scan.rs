@@ -136,21 +136,19 @@ impl Reader<'_> {
         let mut place = Place::default();
         let mut seen = 0;
         loop {
-            seen += 1;
-            if seen >= ROWS_PER_QUESTION {
-                self.check_interrupt()?;
-                seen = 0;
-            }
-            if let Some(value) = walk.near(read, &mut place)? {
-                let value = if scan.key_only { &[] } else { value };
-                let pair = Pair { key: place.user(), value, commit_ts: place.commit_ts };
-                found.add(place.user().len() + value.len(), |rows| rows.take_pair(pair));
+            let is_full = walk.each_near(read, &mut place, |pair| {
+                self.count_row(&mut seen)?;
+                let value = if scan.key_only { &[] } else { pair.value };
+                found.add(pair.key.len() + value.len(), |rows| {
+                    rows.take_pair(Pair { value, ..pair })
+                });
                 (self.room)(found.bytes)?;
-                if found.is_full() {
-                    return Ok(seen_part(range, &Key::new(place.user().to_vec()), scan.reverse));
-                }
-                continue;
+                Ok(found.is_full())
+            })?;
+            if is_full {
+                return Ok(seen_part(range, &Key::new(place.user().to_vec()), scan.reverse));
             }
+            self.count_row(&mut seen)?;
             let Some(key) = walk.nearest()? else { break };
             let outcome = match walk.row(self, &key, read, scan.key_only) {
                 Ok(None) => None,
@@ -172,6 +170,17 @@ impl Reader<'_> {
             walk.pass(&key)?;
         }
         Ok(range.clone())
+    }
+
+    /// Counts a row, and asks now and then whether the caller still waits.
+    #[inline]
+    fn count_row(&self, seen: &mut usize) -> Result<(), TxnError> {
+        *seen += 1;
+        if *seen < ROWS_PER_QUESTION {
+            return Ok(());
+        }
+        *seen = 0;
+        self.check_interrupt()
     }
 
     /// The keys of the region, in region form, that a scan covers.

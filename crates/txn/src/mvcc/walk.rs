@@ -6,7 +6,7 @@ use storage::engine::{Cf, Cursor};
 
 use super::reader::{NEAR_STEPS, damaged, decode_key, decode_lock, decode_write};
 use super::{
-    BadRecord, Isolation, Key, ReadOptions, Reader, Value, Write, WriteKind, split_versioned,
+    BadRecord, Isolation, Key, Pair, ReadOptions, Reader, Value, Write, WriteKind, split_versioned,
 };
 use crate::TxnError;
 
@@ -18,7 +18,6 @@ pub(super) struct Place {
     length: usize,
     /// Engine form.
     data: Vec<u8>,
-    pub(super) commit_ts: TimeStamp,
     /// The walk still stands there.
     pub(super) is_on: bool,
 }
@@ -38,7 +37,7 @@ impl Place {
             && let Some((own_head, [own @ .., own_marker])) = self.data.split_last_chunk_mut::<9>()
             && marker == own_marker
             && u64::from_le_bytes(*group) >> (self.length % 8 * 8) == 0
-            && head == own_head
+            && codec::same_bytes(head, own_head)
         {
             *self.groups.last_chunk_mut()? = *group;
             return Some(std::mem::replace(own, *group) != *group);
@@ -94,47 +93,51 @@ impl<'a> Walk<'a> {
         Ok(if self.reverse { self.versions.prev()? } else { self.versions.next()? })
     }
 
-    #[inline]
     pub(super) fn lock_key(&self) -> Option<&[u8]> {
-        self.locks.as_ref().filter(|cursor| cursor.valid()).map(|cursor| cursor.key())
+        key_of(self.locks.as_deref())
     }
 
-    /// The value of the next row, if it can be read where it lies: its key has no lock, and its
-    /// newest version is a short value that the read sees. The row's key goes into `place`, and the
-    /// row that was there before is left behind.
+    /// Gives `take` the next rows that can be read where they lie, until that has enough and says
+    /// so; returns whether it did. Such a row has no lock, and its newest version is a short value
+    /// that the read sees. Its key goes into `place`, and the row before is left behind.
     #[inline]
-    pub(super) fn near(
+    pub(super) fn each_near(
         &mut self,
         read: &ReadOptions,
         place: &mut Place,
-    ) -> Result<Option<&[u8]>, TxnError> {
-        let was_on = std::mem::take(&mut place.is_on);
-        let is_there = if was_on { self.step()? } else { self.versions.valid() };
-        if self.reverse || read.isolation == Isolation::RcCheckTs || !is_there {
-            return Ok(None);
+        mut take: impl FnMut(Pair<'_>) -> Result<bool, TxnError>,
+    ) -> Result<bool, TxnError> {
+        if self.reverse || read.isolation == Isolation::RcCheckTs {
+            return Ok(false);
         }
         loop {
-            let version = self.versions.key();
+            let was_on = std::mem::take(&mut place.is_on);
+            self.steps += u64::from(was_on);
+            let versions = &mut self.versions;
+            let pair = match was_on {
+                true => versions.next_pair()?,
+                false => versions.valid().then(|| (versions.key(), versions.value())),
+            };
+            let Some((version, record)) = pair else { return Ok(false) };
             let bad = |cause| damaged(Cf::Write, version, cause);
             let (data, commit_ts) = split_versioned(version).map_err(bad)?;
             if !place.go_to(data).ok_or_else(|| bad(BadRecord::Key))? && was_on {
                 self.pass(&decode_key(Cf::Write, &place.data)?)?;
-                if self.versions.valid() {
-                    continue;
-                }
-                return Ok(None);
+                continue;
             }
-            let is_locked = self.lock_key().is_some_and(|lock| lock <= data);
+            let is_locked = key_of(self.locks.as_deref()).is_some_and(|lock| lock <= data);
             if is_locked || commit_ts > read.ts {
-                return Ok(None);
+                return Ok(false);
             }
-            let Some(value) = Write::plain_value(self.versions.value()) else { return Ok(None) };
-            (place.commit_ts, place.is_on) = (commit_ts, true);
-            return Ok(Some(value));
+            let Some(value) = Write::plain_value(record) else { return Ok(false) };
+            place.is_on = true;
+            if take(Pair { key: place.user(), value, commit_ts })? {
+                return Ok(true);
+            }
         }
     }
 
-    /// Leaves the row behind that [`near`](Self::near) has found, if it stands on one.
+    /// Leaves the row behind that [`each_near`](Self::each_near) has found, if it stands on one.
     pub(super) fn leave(&mut self, place: &mut Place) -> Result<(), TxnError> {
         let is_same = std::mem::take(&mut place.is_on)
             && self.step()?
@@ -271,6 +274,12 @@ impl<'a> Walk<'a> {
         }
         Ok(())
     }
+}
+
+/// The key that a cursor stands on.
+#[inline]
+fn key_of<'c>(cursor: Option<&'c (dyn Cursor + '_)>) -> Option<&'c [u8]> {
+    cursor.filter(|cursor| cursor.valid()).map(|cursor| cursor.key())
 }
 
 /// The result of checking the nearest few versions.

@@ -34,6 +34,7 @@ pub enum WriteKind {
 }
 
 impl WriteKind {
+    #[inline]
     fn byte(self) -> u8 {
         match self {
             Self::Put => b'P',

@@ -99,7 +99,7 @@ fn check_walk(snapshot: &dyn Snapshot, model: &Model, prng: &mut Prng) {
     let mut at: Option<usize> = None;
     for _ in 0..prng.below(20) {
         let key = random_key(prng);
-        let (valid, expected) = match prng.below(6) {
+        let (valid, expected) = match prng.below(7) {
             0 => (cursor.seek_to_first(), Some(0)),
             1 => (cursor.seek_to_last(), pairs.len().checked_sub(1)),
             2 => (cursor.seek(&key), Some(pairs.partition_point(|(k, _)| *k < key))),
@@ -108,6 +108,12 @@ fn check_walk(snapshot: &dyn Snapshot, model: &Model, prng: &mut Prng) {
                 (cursor.seek_for_prev(&key), behind.checked_sub(1))
             }
             4 => (cursor.next(), at.map(|at| at + 1)),
+            5 => {
+                let next = at.map(|at| at + 1);
+                let pair = next.and_then(|at| pairs.get(at)).map(|(k, v)| (&k[..], &v[..]));
+                assert_eq!(cursor.next_pair().expect("a step"), pair);
+                (Ok(pair.is_some()), next)
+            }
             _ => (cursor.prev(), at.and_then(|at| at.checked_sub(1))),
         };
         at = expected.filter(|at| *at < pairs.len());

@@ -3,7 +3,7 @@
 use rocksdb::DBRawIterator;
 
 use super::Shared;
-use crate::engine::{Cursor, EngineError};
+use crate::engine::{Cursor, EngineError, KeyValue};
 
 pub(super) struct RocksCursor<'a> {
     pub(super) iter: DBRawIterator<'a>,
@@ -45,6 +45,14 @@ impl Cursor for RocksCursor<'_> {
     fn next(&mut self) -> Result<bool, EngineError> {
         self.iter.next();
         self.arrived()
+    }
+
+    fn next_pair(&mut self) -> Result<Option<KeyValue<'_>>, EngineError> {
+        self.iter.next();
+        match self.iter.item() {
+            None => self.arrived().map(|_| None),
+            pair => Ok(pair),
+        }
     }
 
     fn prev(&mut self) -> Result<bool, EngineError> {
