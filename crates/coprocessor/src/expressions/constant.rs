@@ -14,6 +14,10 @@ pub(super) fn constant(
     field: &mut FieldType,
     context: &Context,
 ) -> Result<Column> {
+    if expr.tp() != ExprType::Null && value_kind(expr.tp()).is_none() {
+        let name = expr.tp().as_str_name();
+        return Err(Error::plan(format!("{name} is not served within an expression")));
+    }
     let value = read(expr, field, context)
         .ok_or_else(|| Error::plan(format!("a bad constant of type {:?}", expr.tp())))??;
     let is_right = value.is_null(0) || value_kind(expr.tp()) == Some(field.kind());
@@ -49,7 +53,7 @@ fn value_kind(tp: ExprType) -> Option<Kind> {
     })
 }
 
-/// `None`: the bytes are too short, or the type of constant is not served.
+/// `None`: the bytes are too short.
 fn read(expr: &tipb::Expr, field: &FieldType, context: &Context) -> Option<Result<Column>> {
     let value = &expr.val;
     let unsigned = || value.first_chunk().map(|bytes| u64::from_be_bytes(*bytes));

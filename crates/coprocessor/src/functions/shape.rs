@@ -141,6 +141,7 @@ pub fn check_result(bytes: usize) -> Result<()> {
 }
 
 /// Appends the result of a row.
+#[inline]
 fn put<O: Output>(call: &Call<'_>, result: &mut Column, value: O) -> Result<()> {
     value.put(result)?;
     match &result.slots {

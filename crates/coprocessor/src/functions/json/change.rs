@@ -62,7 +62,7 @@ fn change(call: &Call<'_>, row: Row<'_>, paths: &Paths, change: Change) -> Resul
         call.context.allowance.spend(bytes)?;
         let Some(path) = paths.get(row, argument)? else { return Ok(None) };
         path.single()?;
-        change_at(&mut tree, &path.0, value(row, argument + 1)?, change);
+        change_at(&mut tree, &path.0, || value(row, argument + 1), change)?;
         // Each pair may add the depth of its value, and a call may have any number of pairs.
         if tree.depth() > DEPTH_MAX {
             let text = format!("The JSON document exceeds the maximum depth of {DEPTH_MAX}.");
@@ -72,38 +72,44 @@ fn change(call: &Call<'_>, row: Row<'_>, paths: &Paths, change: Change) -> Resul
     Ok(Some(tree.to_json()))
 }
 
-fn change_at(tree: &mut Tree, legs: &[Leg], value: Tree, change: Change) {
+/// The value is read only if it goes into the document.
+fn change_at(
+    tree: &mut Tree,
+    legs: &[Leg],
+    value: impl FnOnce() -> Result<Tree>,
+    change: Change,
+) -> Result<()> {
     let Some((leg, rest)) = legs.split_first() else {
-        match change {
-            Change::Set | Change::Replace => *tree = value,
-            Change::Insert => {}
-            Change::Append => match tree {
-                Tree::Array(items) => items.push(value),
-                other => *other = Tree::Array(vec![std::mem::replace(other, Tree::Null), value]),
-            },
+        match (change, tree) {
+            (Change::Set | Change::Replace, tree) => *tree = value()?,
+            (Change::Insert, _) => {}
+            (Change::Append, Tree::Array(items)) => items.push(value()?),
+            (Change::Append, other) => {
+                *other = Tree::Array(vec![std::mem::replace(other, Tree::Null), value()?]);
+            }
         }
-        return;
+        return Ok(());
     };
     let adds = rest.is_empty() && matches!(change, Change::Set | Change::Insert);
     match (leg, tree) {
         (Leg::Member(name), Tree::Object(members)) => match members.get_mut(name) {
-            Some(member) => change_at(member, rest, value, change),
-            None if adds => drop(members.insert(name.clone(), value)),
+            Some(member) => change_at(member, rest, value, change)?,
+            None if adds => drop(members.insert(name.clone(), value()?)),
             None => {}
         },
         (Leg::Item(place), Tree::Array(items)) => {
             let index = place.index(items.len());
             match index.and_then(|index| items.get_mut(index)) {
-                Some(item) => change_at(item, rest, value, change),
-                None if adds && index.is_none() => items.insert(0, value),
-                None if adds => items.push(value),
+                Some(item) => change_at(item, rest, value, change)?,
+                None if adds && index.is_none() => items.insert(0, value()?),
+                None if adds => items.push(value()?),
                 None => {}
             }
         }
         (Leg::Item(place), other) => match place.index(1) {
-            Some(0) => change_at(other, rest, value, change),
+            Some(0) => change_at(other, rest, value, change)?,
             index if adds => {
-                let own = std::mem::replace(other, Tree::Null);
+                let (own, value) = (std::mem::replace(other, Tree::Null), value()?);
                 *other =
                     Tree::Array(if index.is_none() { vec![value, own] } else { vec![own, value] });
             }
@@ -111,6 +117,7 @@ fn change_at(tree: &mut Tree, legs: &[Leg], value: Tree, change: Change) {
         },
         _ => {}
     }
+    Ok(())
 }
 
 fn remove(call: &Call<'_>, row: Row<'_>, paths: &Paths) -> Result<Option<Json>> {

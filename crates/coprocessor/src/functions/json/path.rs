@@ -43,6 +43,15 @@ impl Place {
             Self::Last(back) => count.checked_sub(1 + back),
         }
     }
+
+    /// Whether it lies behind `other` in every array.
+    fn follows(self, other: Self) -> bool {
+        match (self, other) {
+            (Self::First(own), Self::First(other)) => own > other,
+            (Self::Last(own), Self::Last(other)) => own < other,
+            _ => false,
+        }
+    }
 }
 
 /// The unparsed rest of a path.
@@ -113,7 +122,10 @@ impl Text<'_> {
             Leg::AnyItem
         } else {
             let first = self.place()?;
-            if self.skip("to ") { Leg::Items(first, self.place()?) } else { Leg::Item(first) }
+            match self.skip("to ") {
+                true => Leg::Items(first, self.place().filter(|last| !first.follows(*last))?),
+                false => Leg::Item(first),
+            }
         };
         self.skip("]").then_some(leg)
     }
@@ -258,7 +270,10 @@ mod tests {
         assert_eq!(find("[1, null, null]", "$**[0]"), ["1", "null", "null"]);
         assert_eq!(find(r#"{"ชื่อ": 1}"#, "$.ชื่อ"), ["1"]);
         assert!(find("[]", "$[0 to 1]").is_empty() && find(json, "$.x").is_empty());
-        for bad in ["", "a", "$.", "$[", "$**", "$.1", "$[1", "$x"] {
+        assert!(find("[1, 2]", "$[last to 0]").is_empty() && find("[1, 2]", "$[1 to 1]") == ["2"]);
+        for bad in
+            ["", "a", "$.", "$[", "$**", "$.1", "$[1", "$x", "$[2 to 1]", "$[last to last-1]"]
+        {
             assert!(Path::parse(bad.as_bytes()).is_err(), "{bad}");
         }
     }

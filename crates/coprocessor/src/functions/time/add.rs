@@ -80,7 +80,7 @@ fn with<A: Value, N: Value, O: Output + 'static>(
         let arguments = (row.get::<A>(0), row.get::<N>(1), row.get::<Text>(2));
         let (Some(time), Some(number), Some(unit)) = arguments else { return Ok(None) };
         let amount = memo.of(row, &[1, 2], || {
-            let (unit, number) = (Unit::new(unit), text(number));
+            let (unit, number) = (Unit::new(unit)?, text(number));
             let cut = match N::KIND {
                 // TiDB rounds DECIMALs without a word, doubles with one.
                 Kind::Real if !unit.has_decimals() && number.contains(&b'.') => Some("datetime"),

@@ -1,5 +1,6 @@
 //! Intervals: `INTERVAL 1 DAY`, `INTERVAL '1:30' HOUR_MINUTE`.
 
+use crate::error::{Error, Result, quote};
 use crate::values::time::{DAY, MICROS};
 use crate::values::time_text::days_in_month;
 use crate::values::{Decimal, Parts, Rounding, Time, TimeKind};
@@ -25,8 +26,12 @@ const UNITS: [(&str, i64); 5] = [
 ];
 
 impl Unit {
-    pub fn new(name: &[u8]) -> Self {
-        Self(String::from_utf8_lossy(name).to_ascii_uppercase())
+    pub fn new(name: &[u8]) -> Result<Self> {
+        let unit = Self(String::from_utf8_lossy(name).to_ascii_uppercase());
+        match unit.interval(b"0", true) {
+            Some(_) => Ok(unit),
+            None => Err(Error::plan(format!("unknown unit '{}' of an interval", quote(name)))),
+        }
     }
 
     /// Whether it is smaller than a day, or has such a part.
@@ -53,7 +58,7 @@ impl Unit {
     }
 
     /// So many of it. Numbers are rounded, of texts the first digits count; but seconds have
-    /// decimals. `None`: no such number, or no such unit.
+    /// decimals. `None`: no such number.
     pub fn interval(&self, text: &[u8], is_number: bool) -> Option<Interval> {
         let text = text.trim_ascii();
         if let Some((first, last)) = self.0.split_once('_') {
@@ -105,7 +110,7 @@ fn several(first: &str, last: &str, text: &[u8]) -> Option<Interval> {
         return Some(Interval { months: sign * months, micros: 0 });
     }
     let place = |name| UNITS.iter().position(|(known, _)| *known == name);
-    let units = &UNITS[place(first)?..=place(last)?];
+    let units = UNITS.get(place(first)?..=place(last)?)?;
     let missing = units.len().checked_sub(digits.len())?;
     let mut micros = 0i64;
     for (digits, (name, unit)) in digits.iter().zip(&units[missing..]) {
@@ -149,7 +154,7 @@ mod tests {
     #[test]
     fn numbers_of_units() {
         let micros = |unit: &str, text: &str, is_number| {
-            Unit::new(unit.as_bytes()).interval(text.as_bytes(), is_number).unwrap().micros
+            Unit::new(unit.as_bytes()).unwrap().interval(text.as_bytes(), is_number).unwrap().micros
         };
         assert_eq!(micros("DAY", "1.5", true), 2 * DAY * MICROS);
         assert_eq!(micros("DAY", "1.5", false), DAY * MICROS);
@@ -157,6 +162,9 @@ mod tests {
         assert_eq!(micros("MINUTE_SECOND", "1:1", false), 61 * MICROS);
         assert_eq!(micros("DAY_SECOND", "1 2:3:4", false), (DAY + 7384) * MICROS);
         assert_eq!(micros("MINUTE_MICROSECOND", "-1.5", false), -1_500_000);
-        assert!(Unit::new(b"FORTNIGHT").interval(b"1", true).is_none());
+        for name in ["FORTNIGHT", "SECOND_DAY", "SECOND_MINUTE", "_", ""] {
+            let refusal = Error::plan(format!("unknown unit '{name}' of an interval"));
+            assert_eq!(Unit::new(name.as_bytes()), Err(refusal));
+        }
     }
 }
