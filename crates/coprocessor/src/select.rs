@@ -77,9 +77,7 @@ impl Plans {
         let context = Context::new(&plan, surroundings)?.within(limits);
         context.allowance.keep(request.data.len() * PLAN_SWELL)?;
         let mut built = built.map_or_else(|| Built::new(&plan, &context), Ok)?;
-        let Planned { reverse, points, .. } = built.executors;
-        // A look-up may stop between the rows of a batch of entries, so it has no pages.
-        let has_pages = built.entries.is_empty();
+        let Planned { reverse, points, has_pages, .. } = built.executors;
         let keys_max = request.keys_max.filter(|_| has_pages);
         let scanner = Scanner::new(source, &request.ranges, reverse, keys_max);
         let is_streamed = plan.executors.iter().all(gives_as_it_reads);

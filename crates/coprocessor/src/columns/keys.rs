@@ -2,7 +2,9 @@
 //!
 //! No key is the beginning of another one, so keys of several columns can be joined.
 
-use super::{Column, Text, Value};
+use std::cmp::Ordering;
+
+use super::{Column, Slots, Text, Value};
 use crate::codec::{comparable_int, comparable_real};
 use crate::error::Result;
 use crate::types::{FieldType, Kind};
@@ -53,8 +55,30 @@ impl Column {
         Ok(())
     }
 
+    /// The order of the keys of two rows, where it is known sooner than the keys.
+    #[inline]
+    pub fn order(&self, field: &FieldType, a: usize, b: usize) -> Option<Ordering> {
+        if self.is_null(a) || self.is_null(b) {
+            return Some(self.is_null(b).cmp(&self.is_null(a)));
+        }
+        Some(match (&self.slots, field.kind()) {
+            (Slots::Ints(ints), Kind::Time) => (ints[a] as u64 >> 4).cmp(&(ints[b] as u64 >> 4)),
+            (Slots::Ints(ints), Kind::Int) if field.is_unsigned() || field.is_named() => {
+                (ints[a] as u64).cmp(&(ints[b] as u64))
+            }
+            (Slots::Ints(ints), _) => ints[a].cmp(&ints[b]),
+            (Slots::Reals(reals), _) => reals[a].partial_cmp(&reals[b])?,
+            (Slots::Decimals(decimals), _) => decimals[a].cmp(&decimals[b]),
+            (Slots::Texts(texts), Kind::Text) => {
+                field.collate().ok()?.compare(texts.get(a), texts.get(b))
+            }
+            (Slots::Texts(_), _) => return None,
+        })
+    }
+
     /// Appends a key that tells equal values from others, and has no order. That spares a text the
     /// second copy.
+    #[inline]
     pub fn write_identity(&self, field: &FieldType, row: usize, out: &mut Vec<u8>) -> Result<()> {
         if field.kind() != Kind::Text || self.is_null(row) {
             return self.write_key(field, row, out);
@@ -111,21 +135,39 @@ fn write_number(number: f64, whole: i128, out: &mut Vec<u8>) {
 mod tests {
     use super::*;
     use crate::columns::Output;
-    use crate::types::tp;
+    use crate::types::{flag, tp};
+    use crate::values::{Parts, TimeKind};
 
     fn sorted<O: Output>(tp: i32, values: impl IntoIterator<Item = O>) -> bool {
         let field = FieldType { collation: -45, ..FieldType::new(tp) };
-        let keys = values.into_iter().map(|value| {
+        sorted_as(&field, values)
+    }
+
+    /// Behind a NULL, by their keys and by the order of rows.
+    fn sorted_as<O: Output>(field: &FieldType, values: impl IntoIterator<Item = O>) -> bool {
+        let mut column = Column::new(field.kind(), 0);
+        column.push_null();
+        values.into_iter().for_each(|value| column.push_from(&Column::of(value), 0));
+        let key = |row| {
             let mut key = Vec::new();
-            Column::of(value).write_key(&field, 0, &mut key).unwrap();
+            column.write_key(field, row, &mut key).unwrap();
             key
-        });
-        keys.collect::<Vec<_>>().windows(2).all(|pair| pair[0] < pair[1])
+        };
+        let mut pairs = (0..column.len()).flat_map(|a| (0..column.len()).map(move |b| (a, b)));
+        pairs.all(|(a, b)| {
+            let known = column.order(field, a, b);
+            key(a).cmp(&key(b)) == a.cmp(&b)
+                && (known == Some(a.cmp(&b)) || known.is_none() && field.kind() == Kind::Json)
+        })
     }
 
     #[test]
     fn keys_have_the_order_of_the_values() {
         assert!(sorted(tp::LONG_LONG, [i64::MIN, -1, 0, 1]));
+        let unsigned = FieldType { flag: flag::UNSIGNED, ..FieldType::new(tp::LONG_LONG) };
+        assert!(sorted_as(&unsigned, [0, 1, i64::MIN, -1]));
+        let year = |year| Time::new(Parts { year, ..Parts::default() }, TimeKind::DateTime, 0);
+        assert!(sorted(tp::DATETIME, [0, 2024, 9999].map(year)));
         assert!(sorted(tp::DOUBLE, [f64::MIN, -0.5, 0.0, 0.5]));
         let decimals = ["-10000000000", "-1.5", "-0.000000000001", "0", "0.5", "1", "9999999999.1"];
         assert!(sorted(tp::DECIMAL, decimals.map(|text| Decimal::parse(text.as_bytes()).0)));

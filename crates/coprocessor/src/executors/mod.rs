@@ -15,12 +15,17 @@ pub use scan::{Scan, Scanner};
 
 use crate::columns::Batch;
 use crate::context::Context;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::types::FieldType;
 
 /// Bytes that an executor holds back. Above the limit rows go out early: clients sort, cut and
 /// merge the rows of all answers anyway.
 const HELD_BYTES_MAX: usize = 4 << 20;
+
+/// The end of a plan whose `rows` would have to go out early, though its next step needs them all.
+fn too_much_held(rows: &str) -> Error {
+    Error::plan(format!("{rows} are too many for another executor to follow"))
+}
 
 /// State shared by the executors of a running request.
 pub struct Run<'a> {

@@ -26,6 +26,8 @@ pub struct Planned {
     pub points: Points,
     /// The types of the entries that an index look-up leaves to the client.
     pub entries: Option<Vec<FieldType>>,
+    /// Whether the answer may end after any batch.
+    pub has_pages: bool,
 }
 
 /// Builds the executors of a plan, each over the one before.
@@ -36,10 +38,6 @@ pub fn plan(plan: &tipb::DagRequest, context: &Context) -> Result<Planned> {
     let steps = &plan.executors;
     let (first, rest) =
         steps.split_first().ok_or_else(|| Error::plan("a plan without executors"))?;
-    let takes_all = |step: &tipb::Executor| {
-        use ExecType::{TypeAggregation, TypeStreamAgg, TypeTopN};
-        matches!(step.tp(), TypeAggregation | TypeStreamAgg | TypeTopN)
-    };
     let (scan, reverse, points) = scan(first)?;
     let measured = |executor, index| match plan.collect_execution_summaries {
         true => Box::new(Measured::new(executor, index)) as Box<dyn Executor>,
@@ -56,11 +54,25 @@ pub fn plan(plan: &tipb::DagRequest, context: &Context) -> Result<Planned> {
                 Box::new(LookUp::new(last, &look_up, table)?)
             }
             (Some(at), _) if index == at && entries.is_some() => last,
-            _ => step(executor, last, context)?,
+            _ => step(executor, last, needs_all(&steps[index + 1..]), context)?,
         };
         last = measured(own, index);
     }
-    Ok(Planned { last, reverse, points, entries })
+    let is_whole = steps.iter().position(takes_all).is_some_and(|at| needs_all(&steps[at + 1..]));
+    // A look-up may stop between the rows of a batch of entries.
+    let has_pages = entries.is_none() && !is_whole;
+    Ok(Planned { last, reverse, points, entries, has_pages })
+}
+
+fn takes_all(step: &tipb::Executor) -> bool {
+    use ExecType::{TypeAggregation, TypeStreamAgg, TypeTopN};
+    matches!(step.tp(), TypeAggregation | TypeStreamAgg | TypeTopN)
+}
+
+/// Whether these steps would go wrong with the parts of a result, which only a client can merge.
+fn needs_all(steps: &[tipb::Executor]) -> bool {
+    use ExecType::{TypeIndexLookUp, TypeProjection, TypeTableScan};
+    steps.iter().any(|step| !matches!(step.tp(), TypeProjection | TypeTableScan | TypeIndexLookUp))
 }
 
 /// The first executor, whether it goes from the end, and which of its ranges are single keys.
@@ -81,10 +93,11 @@ fn scan(executor: &tipb::Executor) -> Result<(Scan, bool, Points)> {
     }
 }
 
-/// An executor over the one before.
+/// An executor over the one before. With `is_whole` it gives no row out early.
 fn step(
     executor: &tipb::Executor,
     child: Box<dyn Executor>,
+    is_whole: bool,
     context: &Context,
 ) -> Result<Box<dyn Executor>> {
     let name = executor.tp().as_str_name();
@@ -112,13 +125,13 @@ fn step(
         ExecType::TypeAggregation | ExecType::TypeStreamAgg => {
             let aggregation = executor.aggregation.as_ref().ok_or_else(empty)?;
             let is_sorted = executor.tp() == ExecType::TypeStreamAgg || aggregation.streamed;
-            Box::new(Aggregation::new(child, aggregation, is_sorted, context)?)
+            Box::new(Aggregation::new(child, aggregation, is_sorted, context)?.whole(is_whole))
         }
         ExecType::TypeTopN => {
             let top = executor.top_n.as_ref().ok_or_else(empty)?;
             let partition_by = order_by(&top.partition_by, child.schema(), context)?;
             let order_by = order_by(&top.order_by, child.schema(), context)?;
-            Box::new(Top::new(child, partition_by, order_by, top.limit))
+            Box::new(Top::new(child, partition_by, order_by, top.limit).whole(is_whole))
         }
         _ => return Err(Error::plan(format!("executor {name} is not served"))),
     })

@@ -1,8 +1,9 @@
 //! ORDER BY … LIMIT: the first rows of an order.
 
+use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
-use super::{Executor, HELD_BYTES_MAX, Run};
+use super::{Executor, HELD_BYTES_MAX, Run, too_much_held};
 use crate::columns::{Batch, Column};
 use crate::context::Context;
 use crate::error::Result;
@@ -29,6 +30,18 @@ pub(super) fn write_key(items: &[(Column, &OrderBy)], row: usize, out: &mut Vec<
     Ok(())
 }
 
+/// Whether it is known without their keys that `row` does not come before `other`.
+fn is_behind(items: &[(Column, &OrderBy)], row: usize, other: usize) -> bool {
+    for (column, item) in items {
+        match column.order(&item.expression.field, row, other) {
+            Some(Ordering::Equal) => {}
+            Some(order) => return order.is_gt() != item.descending,
+            None => return false,
+        }
+    }
+    true
+}
+
 /// The values that rows of a batch are sorted by.
 pub(super) fn evaluate<'a>(
     items: &'a [OrderBy],
@@ -49,6 +62,7 @@ pub struct Top {
     /// Of the partition at hand.
     partition: Vec<u8>,
     kept: Kept,
+    is_whole: bool,
     is_done: bool,
 }
 
@@ -64,7 +78,13 @@ impl Top {
         let partition = Vec::new();
         let kept = Kept::default();
         let is_done = limit == 0;
-        Self { child, partition_by, order_by, limit, partition, kept, is_done }
+        Self { child, partition_by, order_by, limit, partition, kept, is_whole: false, is_done }
+    }
+
+    /// Fails rather than giving rows out early.
+    #[must_use]
+    pub fn whole(self, is_whole: bool) -> Self {
+        Self { is_whole, ..self }
     }
 
     /// A page that is smaller than what would be kept gets rows as they are: the client sorts
@@ -81,16 +101,26 @@ impl Top {
         let items = evaluate(&self.order_by, context, batch)?;
         let mut key = Vec::new();
         let mut complete = None;
+        // The best row that was refused. Most rows lie behind it, and need no key.
+        let mut refused = None;
         for row in 0..batch.rows {
-            key.clear();
-            write_key(&partitions, row, &mut key)?;
-            if !partitions.is_empty() && key != self.partition {
-                self.partition.clone_from(&key);
-                append(&mut complete, self.kept.take());
+            if !partitions.is_empty() {
+                key.clear();
+                write_key(&partitions, row, &mut key)?;
+                if key != self.partition {
+                    self.partition.clone_from(&key);
+                    append(&mut complete, self.kept.take());
+                    refused = None;
+                }
+            }
+            if refused.is_some_and(|refused| is_behind(&items, row, refused)) {
+                continue;
             }
             key.clear();
             write_key(&items, row, &mut key)?;
-            self.kept.offer(&key, batch, row, self.limit);
+            if !self.kept.offer(&key, batch, row, self.limit) {
+                refused = Some(row);
+            }
             context.allowance.need(self.kept.key_bytes + key.len())?;
         }
         Ok(complete)
@@ -129,6 +159,9 @@ impl Executor for Top {
             // A page may end here, and rows that are held back would be lost with it.
             let is_page_of_partitions = run.page > 0 && !self.partition_by.is_empty();
             let is_full = self.kept.is_full();
+            if is_full && self.is_whole {
+                return Err(too_much_held("the rows of an order"));
+            }
             if is_page_of_partitions || is_full || run.scanner.is_exhausted() {
                 append(&mut complete, self.kept.take());
             }
@@ -154,12 +187,13 @@ struct Kept {
 }
 
 impl Kept {
-    fn offer(&mut self, key: &[u8], batch: &Batch, row: usize, limit: usize) {
+    /// Returns whether the row is kept.
+    fn offer(&mut self, key: &[u8], batch: &Batch, row: usize, limit: usize) -> bool {
         self.offered += 1;
         if self.heap.len() == limit {
             let is_worse = self.heap.peek().is_none_or(|(worst, ..)| worst.as_slice() <= key);
             if is_worse {
-                return;
+                return false;
             }
             self.key_bytes -= self.heap.pop().map_or(0, |(worst, ..)| worst.len());
         }
@@ -171,6 +205,7 @@ impl Kept {
         if self.rows.rows > 2 * self.heap.len() + IDLE {
             self.drop_idle_rows();
         }
+        true
     }
 
     fn drop_idle_rows(&mut self) {

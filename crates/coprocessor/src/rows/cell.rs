@@ -30,9 +30,14 @@ impl Cell {
     }
 
     /// Appends a value as rows of format 2 have it: without a flag.
+    #[inline]
     pub fn read_value(&self, data: &[u8], context: &Context, to: &mut Column) -> Result<()> {
-        self.value(data, context, to)
-            .ok_or_else(|| Error::corrupt(format!("a value of kind {:?}", self.kind)))
+        self.value(data, context, to).ok_or_else(|| self.corrupt())
+    }
+
+    #[cold]
+    fn corrupt(&self) -> Error {
+        Error::corrupt(format!("a value of kind {:?}", self.kind))
     }
 
     fn value(&self, data: &[u8], context: &Context, to: &mut Column) -> Option<()> {
@@ -41,7 +46,10 @@ impl Cell {
             Kind::Int | Kind::Duration => to.push_int(signed(data)?),
             Kind::Time => self.push_time(unsigned(data)?, context, to)?,
             Kind::Real => to.push_real(codec::read_comparable_real(data)?),
-            Kind::Decimal => to.push_decimal(Decimal::read_datum(data)?.0),
+            Kind::Decimal => match Decimal::read_short_datum(data) {
+                Some(number) => to.push_decimal(number),
+                None => to.push_decimal(Decimal::read_datum(data)?.0),
+            },
             Kind::Text => to.push_bytes(data),
             Kind::Json => to.push_bytes(data.get(..JsonRef::length(data)?)?),
             Kind::Vector => to.push_bytes(VectorRef::read(data)?.bytes()),

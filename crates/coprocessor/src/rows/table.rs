@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use base::codec::same_bytes;
+
 use super::record::{Found, Record, Spot, Values};
 use super::{Cell, split_key, take_datum};
 use crate::codec::read_comparable_int;
@@ -97,13 +99,22 @@ impl TableRows {
 
     /// Returns the values of a record of format 2 and caches the positions of the columns. `None`
     /// for a record of the older format.
+    #[inline]
     fn look_at<'a>(&mut self, record: &'a [u8]) -> Result<Option<Values<'a>>> {
-        let Known { head, form, spots } = &mut self.known;
+        let Known { head, form, spots } = &self.known;
         if !spots.is_empty()
-            && let Some(rest) = record.strip_prefix(&head[..])
+            && let Some((own, rest)) = record.split_at_checked(head.len())
+            && same_bytes(own, head)
         {
             return Values::read(rest, form.0, form.1).map(Some).ok_or_else(cut);
         }
+        self.look_at_other(record)
+    }
+
+    /// The same for a record that does not begin as the last one did.
+    #[inline(never)]
+    fn look_at_other<'a>(&mut self, record: &'a [u8]) -> Result<Option<Values<'a>>> {
+        let Known { head, form, spots } = &mut self.known;
         let Record::New(columns) = Record::read(record)? else { return Ok(None) };
         columns.head().clone_into(head);
         *form = columns.values().form();
@@ -181,6 +192,7 @@ impl TableColumn {
     }
 }
 
+#[cold]
 fn cut() -> Error {
     Error::corrupt("a row whose offsets are wrong")
 }

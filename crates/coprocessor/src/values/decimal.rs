@@ -431,11 +431,7 @@ impl Decimal {
     }
 
     fn compare_size(&self, other: &Self) -> Ordering {
-        let top = i32::from(self.whole.max(other.whole));
-        let bottom = -(self.fraction_words().max(other.fraction_words()) as i32);
-        let mut places = (bottom..top).rev();
-        let different = places.find(|place| self.word(*place) != other.word(*place));
-        different.map_or(Ordering::Equal, |place| self.word(place).cmp(&other.word(place)))
+        (self.whole, &self.words).cmp(&(other.whole, &other.words))
     }
 
     /// Appends a key whose byte order matches the numeric order. 1.5 and 1.50 have equal keys.
@@ -515,6 +511,7 @@ impl PartialOrd for Decimal {
 
 impl Ord for Decimal {
     /// By value: 1.5 equals 1.50.
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         match (self.negative, other.negative) {
             (false, true) => Ordering::Greater,

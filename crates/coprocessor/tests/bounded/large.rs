@@ -3,7 +3,7 @@
 use base::KeyRange;
 use pontoon_coprocessor::tipb::{self, EncodeType, ExecType, ExprType};
 use pontoon_coprocessor::types::tp;
-use pontoon_coprocessor::{Pair, Request, Result, Source, requests, serve};
+use pontoon_coprocessor::{Error, Pair, Request, Result, Source, requests, serve};
 use prost::Message;
 
 use super::{MIB_MAX, Meter, surroundings};
@@ -132,4 +132,49 @@ fn wide_rows_that_an_order_has_dropped_do_not_go_out() {
     let mut table = Generated::new(2_000, 16_000);
     let answer = serve(requests::SELECT, &request, &mut table, &surroundings());
     assert_eq!(answer.expect("the plan is a right one").data.len() / 16_000, 10);
+}
+
+#[test]
+fn an_executor_behind_an_order_or_groups_gets_all_rows_or_the_plan_fails() {
+    let _turn = Meter::take_turn();
+    let limit = Some(tipb::Limit { limit: 3, ..<_>::default() });
+    let limit = tipb::Executor { tp: ExecType::TypeLimit.into(), limit, ..<_>::default() };
+    let serve = |step: &tipb::Executor, text_bytes| {
+        // The page is smaller than the order, which would let its rows pass unsorted.
+        let request = request(vec![scan(0), step.clone(), limit.clone()], 1, 100);
+        serve(requests::SELECT, &request, &mut Generated::new(4_000, text_bytes), &surroundings())
+    };
+    let first = serve(&top(1, 500), 8).expect("the rows are few");
+    let chunks = tipb::SelectResponse::decode(&first.data[..]).expect("an answer").chunks;
+    let handles = [3_999i64, 3_998, 3_997].map(i64::to_le_bytes);
+    assert!(first.covered.is_none() && chunks[0].rows_data.ends_with(handles.as_flattened()));
+    for (step, rows) in
+        [(top(1, 500), "the rows of an order"), (groups(1), "the groups of an aggregation")]
+    {
+        let text = format!("{rows} are too many for another executor to follow");
+        assert_eq!(serve(&step, 16_000).map(drop), Err(Error::Plan(text)));
+    }
+}
+
+#[test]
+fn an_aggregate_that_merges_or_stands_in_an_expression_is_refused_by_name() {
+    let count = tipb::Expr {
+        tp: ExprType::Count.into(),
+        children: vec![reference(0).encode_to_vec().into()],
+        ..<_>::default()
+    };
+    let mut merging = groups(0);
+    let agg_func_mode = tipb::AggFunctionMode::FinalMode.into();
+    merging.aggregation.as_mut().expect("it has groups").agg_func =
+        vec![tipb::Expr { agg_func_mode, ..count.clone() }];
+    let selection = Some(tipb::Selection { conditions: vec![count] });
+    let filter = tipb::Executor { tp: ExecType::TypeSelection.into(), selection, ..<_>::default() };
+    for (step, text) in [
+        (merging, "Count in FinalMode is not served"),
+        (filter, "Count is not served within an expression"),
+    ] {
+        let request = request(vec![scan(0), step], 1, 0);
+        let answer = serve(requests::SELECT, &request, &mut Generated::new(1, 8), &surroundings());
+        assert_eq!(answer.map(drop), Err(Error::plan(text)));
+    }
 }

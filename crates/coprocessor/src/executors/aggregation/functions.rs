@@ -5,7 +5,7 @@ use crate::columns::{Column, Value};
 use crate::context::Context;
 use crate::error::{Error, Result, known};
 use crate::expressions::{Expression, Operand};
-use crate::tipb::{self, ExprType};
+use crate::tipb::{self, AggFunctionMode, ExprType};
 use crate::types::{FieldType, Kind, tp};
 use crate::values::{Decimal, Overflow};
 
@@ -32,6 +32,11 @@ pub(super) fn argument(
     let name = known::<ExprType>("aggregate", expr.tp)?.as_str_name();
     if expr.has_distinct {
         return Err(Error::plan(format!("{name} of distinct values is not served")));
+    }
+    // The other modes merge results, which is the client's part.
+    let mode = known::<AggFunctionMode>("mode of an aggregate", expr.agg_func_mode)?;
+    if !matches!(mode, AggFunctionMode::CompleteMode | AggFunctionMode::Partial1Mode) {
+        return Err(Error::plan(format!("{name} in {} is not served", mode.as_str_name())));
     }
     let [argument] = &expr.children[..] else {
         let count = expr.children.len();

@@ -1,8 +1,12 @@
 //! Which group a row belongs to.
 
-use foldhash::HashMap;
+use std::hash::{BuildHasher, Hasher};
 
-use crate::columns::{Column, Slots};
+use base::codec::same_bytes;
+use foldhash::fast::RandomState;
+use hashbrown::HashTable;
+
+use crate::columns::{Column, Slots, Texts};
 use crate::error::Result;
 use crate::types::FieldType;
 
@@ -34,7 +38,38 @@ enum Finder {
     /// Rows of a group are neighbours: the key of the last one is enough.
     Last(Vec<u8>),
     /// By the key.
-    Map(HashMap<Vec<u8>, u32>),
+    Map(Keys),
+}
+
+/// The key of each group, one behind the other: a search touches little memory.
+#[derive(Default)]
+struct Keys {
+    keys: Texts,
+    groups: HashTable<u32>,
+    seed: RandomState,
+}
+
+impl Keys {
+    #[inline]
+    fn find(&self, key: &[u8]) -> Option<u32> {
+        let is_it = |group: &u32| same_bytes(self.keys.get(*group as usize), key);
+        self.groups.find(hash(&self.seed, key), is_it).copied()
+    }
+
+    /// Adds the key of the next group.
+    fn push(&mut self, key: &[u8]) {
+        let Self { keys, groups, seed } = self;
+        keys.push(key);
+        let hash_of = |group: &u32| hash(seed, keys.get(*group as usize));
+        groups.insert_unique(hash(seed, key), groups.len() as u32, hash_of);
+    }
+}
+
+#[inline]
+fn hash(seed: &RandomState, key: &[u8]) -> u64 {
+    let mut hasher = seed.build_hasher();
+    hasher.write(key);
+    hasher.finish()
 }
 
 impl Groups {
@@ -43,7 +78,7 @@ impl Groups {
         let finder = match (values, is_sorted) {
             (0, _) => Finder::One,
             (_, true) => Finder::Last(Vec::new()),
-            (_, false) => Finder::Map(HashMap::default()),
+            (_, false) => Finder::Map(Keys::default()),
         };
         Self { columns: Vec::new(), finder, recent: Vec::new(), count: 0 }
     }
@@ -96,7 +131,7 @@ impl Groups {
             }
             let known = match &self.finder {
                 Finder::Last(last) if self.count > 0 && *last == key => Some(self.count as u32 - 1),
-                Finder::Map(map) => map.get(&key).copied(),
+                Finder::Map(keys) => keys.find(&key),
                 _ => None,
             };
             let place = known.unwrap_or_else(|| self.add(&key, by, row));
@@ -111,9 +146,7 @@ impl Groups {
     fn add(&mut self, key: &[u8], by: &[Column], row: usize) -> u32 {
         let place = self.count as u32;
         match &mut self.finder {
-            Finder::Map(map) => {
-                map.insert(key.to_vec(), place);
-            }
+            Finder::Map(keys) => keys.push(key),
             Finder::Last(last) => *last = key.to_vec(),
             Finder::One => {}
         }
@@ -134,9 +167,10 @@ impl Groups {
         let taken = taken.collect();
         self.recent.clear();
         self.count = left.len();
-        if let Finder::Map(map) = &mut self.finder {
+        if let Finder::Map(keys) = &mut self.finder {
             assert!(left.is_empty(), "groups of a map are taken all at once");
-            map.clear();
+            keys.keys.truncate(0);
+            keys.groups.clear();
         }
         taken
     }

@@ -8,7 +8,7 @@ mod groups;
 use functions::Aggregate;
 use groups::Groups;
 
-use super::{Executor, HELD_BYTES_MAX, Run};
+use super::{Executor, HELD_BYTES_MAX, Run, too_much_held};
 use crate::columns::Batch;
 use crate::context::Context;
 use crate::error::Result;
@@ -32,6 +32,7 @@ pub struct Aggregation {
     items: Vec<Item>,
     groups: Groups,
     schema: Vec<FieldType>,
+    is_whole: bool,
     is_done: bool,
 }
 
@@ -54,7 +55,13 @@ impl Aggregation {
         }
         schema.extend(group_by.iter().map(|expression| expression.field.clone()));
         let groups = Groups::new(group_by.len(), is_sorted);
-        Ok(Self { child, group_by, items, groups, schema, is_done: false })
+        Ok(Self { child, group_by, items, groups, schema, is_whole: false, is_done: false })
+    }
+
+    /// Fails rather than giving groups out early.
+    #[must_use]
+    pub fn whole(self, is_whole: bool) -> Self {
+        Self { is_whole, ..self }
     }
 
     fn add(&mut self, context: &Context, batch: &Batch) -> Result<()> {
@@ -108,6 +115,9 @@ impl Executor for Aggregation {
             }
             let complete = self.groups.complete();
             let is_full = self.groups.len() >= GROUPS_MAX || self.memory() > HELD_BYTES_MAX;
+            if is_full && self.is_whole {
+                return Err(too_much_held("the groups of an aggregation"));
+            }
             // A page may end here, and groups that are held back would be lost with it.
             let is_page = run.page > 0 && (complete > 0 || self.groups.len() >= run.page);
             if is_full || is_page && !self.group_by.is_empty() || run.scanner.is_exhausted() {

@@ -57,8 +57,27 @@ impl Decimal {
         out[start] ^= 0x80;
     }
 
-    /// Reads what [`Decimal::write_datum`] writes; returns how many bytes it took.
+    /// Reads a datum of up to 18 digits before the point and nine behind it, as most columns have,
+    /// in registers. A wider or damaged datum gives `None`, and is left to
+    /// [`Decimal::read_datum`].
     #[inline]
+    pub fn read_short_datum(data: &[u8]) -> Option<Self> {
+        let [precision @ 1..=27, scale @ 0..=9, ref digits @ ..] = *data else { return None };
+        let whole = usize::from(precision.checked_sub(scale).filter(|whole| *whole <= 18)?);
+        let mut digits = Digits::new(digits)?;
+        let high = digits.take(whole.saturating_sub(DIGITS))?;
+        let low = digits.take(whole.min(DIGITS))?;
+        let fraction = digits.take(scale.into())? * POWERS[DIGITS - usize::from(scale)];
+        let ([a, b, c], whole) = match (high, low) {
+            (0, 0) => ([fraction, 0, 0], 0),
+            (0, _) => ([low, fraction, 0], 1),
+            _ => ([high, low, fraction], 2),
+        };
+        let negative = digits.is_negative && a != 0;
+        Some(Self { words: [a, b, c, 0, 0, 0, 0, 0, 0], whole, scale, shown: scale, negative })
+    }
+
+    /// Reads what [`Decimal::write_datum`] writes; returns how many bytes it took.
     pub fn read_datum(data: &[u8]) -> Option<(Self, usize)> {
         let precision = usize::from(*data.first()?);
         let scale = usize::from(*data.get(1)?);
@@ -104,15 +123,19 @@ impl<'a> Digits<'a> {
     }
 
     /// The number that the next so many digits make.
+    #[inline(always)]
     fn take(&mut self, digits: usize) -> Option<u32> {
         let (bytes, rest) = self.rest.split_at_checked(BYTES[digits])?;
-        self.rest = rest;
-        let mut word = 0;
-        for byte in bytes {
-            word = word << 8 | u32::from(byte ^ self.flipped);
-            self.flipped = if self.is_negative { 0xff } else { 0 };
-        }
-        (word < POWERS[digits]).then_some(word)
+        let others = if self.is_negative { 0xff } else { 0 };
+        let word = match *bytes {
+            [] => return Some(0),
+            [a] => [0, 0, 0, a ^ self.flipped],
+            [a, b] => [0, 0, a ^ self.flipped, b ^ others],
+            [a, b, c] => [0, a ^ self.flipped, b ^ others, c ^ others],
+            [a, b, c, d, ..] => [a ^ self.flipped, b ^ others, c ^ others, d ^ others],
+        };
+        (self.rest, self.flipped) = (rest, others);
+        Some(u32::from_be_bytes(word)).filter(|word| *word < POWERS[digits])
     }
 }
 

@@ -100,3 +100,23 @@ fn bytes_are_those_of_the_format() {
     number("12.34").write_chunk(&mut out);
     assert_eq!(hex(&out[..12]), "020202000c00000000fd4314");
 }
+
+#[test]
+fn short_datums_are_read_as_all_others() {
+    let mut random = base::Prng::new(5);
+    let mut short = 0;
+    for _ in 0..50_000 {
+        let mut datum = vec![random.below(30) as u8, random.below(11) as u8];
+        // Mostly small bytes, as few others are digits; with one of both signs.
+        let flip = if random.one_in(2) { 0xff } else { 0 };
+        let length = random.below(15);
+        datum
+            .extend((0..length).map(|_| flip ^ [0, 0, 0, 1, 2, 9, 0x3b][random.below(7) as usize]));
+        datum.get_mut(2).into_iter().for_each(|first| *first ^= 0x80);
+        let Some(number) = Decimal::read_short_datum(&datum) else { continue };
+        let whole = Decimal::read_datum(&datum).map(|(number, _)| format!("{number:?}"));
+        assert_eq!(Some(format!("{number:?}")), whole, "{datum:02x?}");
+        short += 1;
+    }
+    assert!(short > 5_000, "{short}");
+}

@@ -15,7 +15,7 @@ use crate::limits::node::{Node, READ_TS};
 
 const ROWS: i64 = 300_000;
 const WIDE_ROWS: i64 = 5_000;
-const ROUNDS: usize = 7;
+const ROUNDS: usize = 15;
 
 /// The tables: of short values, of texts of 8 kB, and of documents of 500 members.
 const SHORT: i64 = 1;
