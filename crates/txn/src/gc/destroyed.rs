@@ -76,6 +76,10 @@ impl Destroyed {
         assert!(self.recent.len() + self.older.len() > 0, "the range is remembered");
     }
 
+    pub(super) fn has_recent(&self, range: &KeyRange) -> bool {
+        self.recent.iter().any(|gone| gone.overlaps(range))
+    }
+
     /// The horizon of a leader with the encoded safe points `points`, for a region's `range`.
     pub(super) fn horizon(&self, points: Bytes, range: &KeyRange) -> Bytes {
         let left_out = encode_ranges(self.recent.iter().filter(|gone| gone.overlaps(range)));

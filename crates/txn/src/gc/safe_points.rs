@@ -319,6 +319,11 @@ impl GcState {
         engine.sync()
     }
 
+    /// Whether a part of `range` (engine form) is among the ranges that were destroyed last.
+    pub fn was_destroyed(&self, range: &KeyRange) -> bool {
+        self.destroyed(|destroyed| destroyed.has_recent(range))
+    }
+
     /// Looks at the destroyed ranges.
     pub(super) fn destroyed<T>(&self, look: impl FnOnce(&Destroyed) -> T) -> T {
         look(&self.inner().destroyed)

@@ -286,8 +286,8 @@ async fn collects_garbage(client: &mut Client) {
 }
 
 /// A request whose answer the client keeps. It has one of this version.
-async fn sum_of_table(client: &mut Client, start_ts: u64, version: u64) -> cop::Response {
-    let request = cop::Request {
+fn sum_request(client: &Client, start_ts: u64, version: u64) -> cop::Request {
+    cop::Request {
         context: client.context(),
         tp: CHECKSUM,
         ranges: vec![cop::KeyRange { start: "t-table-1".into(), end: "t-table-2".into() }],
@@ -295,7 +295,11 @@ async fn sum_of_table(client: &mut Client, start_ts: u64, version: u64) -> cop::
         is_cache_enabled: true,
         cache_if_match_version: version,
         ..Default::default()
-    };
+    }
+}
+
+async fn sum_of_table(client: &mut Client, start_ts: u64, version: u64) -> cop::Response {
+    let request = sum_request(client, start_ts, version);
     let answer = client.kv.coprocessor(request).await.unwrap().into_inner();
     assert_eq!((&answer.region_error, &answer.other_error[..]), (&None, ""));
     assert!(answer.cache_last_version > 0 && answer.is_cache_hit == answer.data.is_empty());
@@ -326,5 +330,25 @@ async fn an_answer_is_right_until_something_is_written() {
     let request = prewrite(client.ts().await, &[("t-table-1-row-3", "c")]);
     assert!(client.prewrite(request).await.errors.is_empty());
     assert!(!sum_of_table(&mut client, later, 0).await.can_be_cached);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_answer_is_right_until_its_range_is_destroyed() {
+    let (node, mut client) = one_node("tidb-destroyed").await;
+    client.put("t-table-1-row-1", "a").await;
+    let ts = client.ts().await;
+    let version = sum_of_table(&mut client, ts, 0).await.cache_last_version;
+    for (start, end, is_hit) in
+        [("t-table-2", "t-table-3", true), ("t-table-1", "t-table-2", false)]
+    {
+        let (context, start_key, end_key) = (client.context(), start.into(), end.into());
+        let request = kvrpcpb::UnsafeDestroyRangeRequest { context, start_key, end_key };
+        let done = client.kv.unsafe_destroy_range(request).await.unwrap().into_inner();
+        assert_eq!(done, kvrpcpb::UnsafeDestroyRangeResponse::default());
+        let request = sum_request(&client, ts, version);
+        let answer = client.kv.coprocessor(request).await.unwrap().into_inner();
+        assert_eq!((answer.cache_last_version, answer.is_cache_hit), (version, is_hit), "{start}");
+    }
     node.stop().await;
 }

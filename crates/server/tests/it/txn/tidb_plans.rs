@@ -105,6 +105,13 @@ async fn a_plan_tells_the_bytes_and_the_versions_that_it_read() {
     let pair = row(0).len() as u64 + 17;
     assert_eq!(seen(rows(0..100)).await, (100, 100 * pair, 500));
     assert_eq!(seen(rows(7..8)).await, (1, pair, 1));
+
+    lock_row(&mut client, 99).await;
+    let ts = client.ts().await;
+    let locked = send(&client, request(&client, &scan(false), rows(0..100), ts)).await;
+    let seen = locked.exec_details_v2.unwrap().scan_detail_v2.unwrap();
+    assert!(locked.locked.is_some() && locked.data.is_empty());
+    assert_eq!(seen.processed_versions_size, 100 * pair);
     node.stop().await;
 }
 
@@ -183,8 +190,10 @@ async fn a_plan_ends_at_its_deadline() {
     assert_eq!(handles(&send(&client, patient.clone()).await.data).len(), 20_000);
     client.context.max_execution_duration_ms = 1;
     let hasty = cop::Request { context: client.context(), ..patient };
-    let late = eventually("the scan takes more than a millisecond", async || {
-        send(&client, hasty.clone()).await.region_error
+    let late = eventually("the scan ends after a millisecond, and tells its rows", async || {
+        let answer = send(&client, hasty.clone()).await;
+        let rows = answer.exec_details_v2?.scan_detail_v2?.processed_versions;
+        answer.region_error.filter(|_| rows > 0)
     });
     assert_eq!(late.await.server_is_busy.unwrap().reason, "deadline is exceeded");
     node.stop().await;
@@ -205,6 +214,9 @@ async fn a_bad_plan_is_refused_with_a_text_and_the_node_serves_on() {
         let answer = send(&client, request(&client, &plan, rows(0..3), ts)).await;
         assert_eq!((&answer.other_error[..], answer.data.len()), (text, 0));
     }
+    let reversed = cop::KeyRange { start: row(3).into(), end: row(0).into() };
+    let answer = send(&client, request(&client, &scan(false), reversed, ts)).await;
+    assert_eq!(answer.other_error, "range 1 of a request does not end behind its start");
     let answer = send(&client, request(&client, &scan(false), rows(0..3), ts)).await;
     assert_eq!(handles(&answer.data), [0, 1, 2]);
     node.stop().await;

@@ -22,10 +22,11 @@ use std::time::Duration;
 
 use base::{Instant, KeyRange, Region, TimeStamp, codec};
 use bytes::Bytes;
-use coprocessor::{Answer, Error, Plans, Surroundings};
+use coprocessor::{Answer, Plans, Surroundings};
 use futures_util::future::{join, join_all};
 use proto::coprocessor as wire;
 use proto::kvrpcpb::{Context, ScanDetailV2};
+use storage::keys;
 use store::{Purpose, last_applied};
 use tonic::Status;
 use txn::mvcc::{Isolation, ReadOptions, Reader};
@@ -39,7 +40,8 @@ pub(super) use self::turns::Turns;
 use super::reads::{INLINE_KEYS_MAX, ReadKeys};
 use super::source::Source;
 use super::{Target, TxnService, context_of, details};
-use crate::errors::Refusal;
+use crate::errors::{Refusal, deadline_exceeded};
+use crate::local::handle::ReadGuard;
 use crate::memory::LARGE_BYTES;
 
 /// A plan runs no longer, if its client does not say how long it waits.
@@ -145,7 +147,7 @@ impl TxnService {
         // Looked up before the data are taken, which may be newer but not older.
         let version =
             plan.kept_version.and_then(|_| last_applied(guard.engine(), guard.region().id));
-        if version.is_some() && version == plan.kept_version {
+        if version.is_some() && version == plan.kept_version && !is_destroyed(&guard, &ranges) {
             return Ok(still_right(version.unwrap_or_default(), &target, (started, self.now())));
         }
         let prefix = plan.prefix.clone();
@@ -154,7 +156,10 @@ impl TxnService {
         let times = (started, self.now());
         self.count_plan(kind, &target, times, &outcome);
         self.check_safe_point(&kept, &ReadKeys::Ranges(&ranges))?;
-        let answer = outcome.answer.map_err(|error| Refusal::Text(error.to_string()))?;
+        let answer = match outcome.answer {
+            Ok(answer) => answer,
+            Err(refusal) => return failed(refusal, outcome.seen, &target, times),
+        };
         let can_be_cached = version.is_some() && outcome.is_steady && answer.can_be_kept;
         let response = answered(answer, outcome.seen, &prefix, &target, times);
         let cache_last_version = version.unwrap_or_default();
@@ -209,6 +214,9 @@ impl TxnService {
     fn plan(&self, request: &wire::Request, ranges: &[wire::KeyRange]) -> Result<Plan, String> {
         coprocessor::check_type(request.tp).map_err(|error| error.to_string())?;
         let is_little = reads_few_keys(ranges);
+        if let Some(at) = ranges.iter().position(|r| !r.end.is_empty() && r.start >= r.end) {
+            return Err(format!("range {} of a request does not end behind its start", at + 1));
+        }
         let (prefix, ranges) =
             table_ranges(ranges).ok_or("a range of a request is not one of a table")?;
         let start_ts = match request.start_ts {
@@ -251,8 +259,7 @@ fn table_ranges(ranges: &[wire::KeyRange]) -> Option<(Bytes, Vec<KeyRange>)> {
         own.filter(|own| own.len() >= TABLE && own[0] == b't')
     };
     let own = |range: &wire::KeyRange| {
-        let range = KeyRange { start: bound(&range.start)?, end: bound(&range.end)? };
-        (!range.is_empty()).then_some(range)
+        Some(KeyRange { start: bound(&range.start)?, end: bound(&range.end)? })
     };
     Some((Bytes::copy_from_slice(prefix), ranges.iter().map(own).collect::<Option<_>>()?))
 }
@@ -279,6 +286,17 @@ fn check_ranges(ranges: &[KeyRange], region: &Region) -> Result<(), Refusal> {
     }
 }
 
+/// A destroyed range loses its rows without an entry of the log, so the version misses that.
+fn is_destroyed(guard: &ReadGuard, ranges: &[KeyRange]) -> bool {
+    let start = ranges.iter().map(|range| &range.start).min();
+    let end = ranges.iter().map(|range| &range.end).max();
+    start.zip(end).is_some_and(|(start, end)| {
+        let span = KeyRange::new(start.clone(), end.clone());
+        let (start, end) = keys::data_range(guard.region().id, &span);
+        guard.store().gc().state().was_destroyed(&KeyRange::new(start, end))
+    })
+}
+
 /// Whether the ranges are a few single keys, or look so: the plan knows whether an index is unique.
 fn reads_few_keys(ranges: &[wire::KeyRange]) -> bool {
     let is_key = |wire::KeyRange { start, end }: &wire::KeyRange| {
@@ -289,16 +307,16 @@ fn reads_few_keys(ranges: &[wire::KeyRange]) -> bool {
 
 /// The result of a plan.
 struct Outcome {
-    answer: Result<Answer, Error>,
+    answer: Result<Answer, Refusal>,
     seen: ScanDetailV2,
     /// There was no lock and no version above the read: later reads of the same data see the same.
     is_steady: bool,
 }
 
-/// Runs a plan. Locks in its ranges are looked for when it is known how far it read: one that is in
-/// the way ends it, and for a value that is still in a lock it is run again.
-fn run(
-    reader: &mut Reader<'_>,
+/// Runs a plan. A plan that a lock or its deadline ends has an outcome too, as its reading counts.
+/// After an error the caller may run it again.
+fn run<'a>(
+    reader: &mut Reader<'a>,
     read: &ReadOptions,
     plan: &Plan,
     thread: &Thread,
@@ -306,15 +324,44 @@ fn run(
     neighbours: Option<Neighbours<'_>>,
 ) -> Result<Outcome, TxnError> {
     let limits = &PlanLimits::new(reader, thread, plan)?;
-    let pairs = Pairs::new(
-        reader.rows(read, read.isolation == Isolation::RcCheckTs),
-        plan,
-        limits,
-        neighbours,
-    );
-    let (answer, Reading { passed, seen, meets_newer }) = attempt(pairs, plan, limits, plans)?;
+    let mut seen = ScanDetailV2::default();
+    let attempt = |reader: &mut Reader<'a>, with_locks| {
+        let mut pairs = Pairs::new(reader.rows(read, with_locks), plan, limits, neighbours);
+        let Plan { tp, request, surroundings, .. } = plan;
+        let answer = match *tp {
+            coprocessor::requests::SELECT => {
+                plans.select(request, &mut pairs, surroundings, limits)
+            }
+            tp => coprocessor::serve_within(tp, request, &mut pairs, surroundings, limits),
+        };
+        let reading = pairs.finish(&mut seen);
+        limits.take_reason().map_or(Ok((answer, reading)), Err)
+    };
+    let (answer, is_steady) = match (mind_locks(reader, read, attempt), thread) {
+        (Ok((answer, is_steady)), _) => {
+            (answer.map_err(|error| Refusal::Text(error.to_string())), is_steady)
+        }
+        (Err(TxnError::Key(error)), _) => (Err((*error).into()), false),
+        (Err(TxnError::Interrupted), Thread::Pool(_)) => {
+            (Err(Refusal::Region(Box::new(deadline_exceeded()))), false)
+        }
+        (Err(error), _) => return Err(error),
+    };
+    Ok(Outcome { answer, seen, is_steady })
+}
+
+/// Locks in the ranges of a plan are looked for when it is known how far it read: one that is in
+/// the way ends it, and for a value that is still in a lock it is run again. Returns the answer,
+/// and whether it [is steady](Outcome::is_steady).
+fn mind_locks<'a, T>(
+    reader: &mut Reader<'a>,
+    read: &ReadOptions,
+    mut attempt: impl FnMut(&mut Reader<'a>, bool) -> Result<(T, Reading), TxnError>,
+) -> Result<(T, bool), TxnError> {
+    let with_locks = read.isolation == Isolation::RcCheckTs;
+    let (answer, Reading { passed, meets_newer }) = attempt(reader, with_locks)?;
     if read.isolation != Isolation::Snapshot {
-        return Ok(Outcome { answer, seen, is_steady: false });
+        return Ok((answer, false));
     }
     let mut is_steady = !meets_newer;
     for range in &passed {
@@ -323,27 +370,10 @@ fn run(
         }
         is_steady = false;
         if reader.takes_from_locks(range, read)? {
-            let pairs = Pairs::new(reader.rows(read, true), plan, limits, neighbours);
-            let (answer, Reading { seen, .. }) = attempt(pairs, plan, limits, plans)?;
-            return Ok(Outcome { answer, seen, is_steady });
+            return Ok((attempt(reader, true)?.0, false));
         }
     }
-    Ok(Outcome { answer, seen, is_steady })
-}
-
-/// Runs a plan once.
-fn attempt(
-    mut pairs: Pairs<'_, '_>,
-    Plan { tp, request, surroundings, .. }: &Plan,
-    limits: &PlanLimits<'_>,
-    plans: &mut Plans,
-) -> Result<(Result<Answer, Error>, Reading), TxnError> {
-    let answer = match *tp {
-        coprocessor::requests::SELECT => plans.select(request, &mut pairs, surroundings, limits),
-        tp => coprocessor::serve_within(tp, request, &mut pairs, surroundings, limits),
-    };
-    let reading = pairs.finish();
-    limits.take_reason().map_or(Ok((answer, reading)), Err)
+    Ok((answer, is_steady))
 }
 
 fn answered(
@@ -364,6 +394,17 @@ fn answered(
         exec_details_v2: Some(details),
         ..wire::Response::default()
     }
+}
+
+/// A refusal with the figures of what the plan has read until then.
+fn failed(
+    refusal: Refusal,
+    seen: ScanDetailV2,
+    target: &Target,
+    times: (Instant, Instant),
+) -> Result<wire::Response, Refusal> {
+    let exec_details_v2 = Some(details::of_read(target.began, times.0, times.1, seen));
+    Ok(wire::Response { exec_details_v2, ..response(Err(refusal)).map_err(Refusal::Call)? })
 }
 
 /// The answer that the client has is that of today's data.
@@ -391,10 +432,9 @@ fn response(outcome: Result<wire::Response, Refusal>) -> Result<wire::Response, 
         Err(Refusal::Text(text)) => response.other_error = text,
         Err(Refusal::Key(error)) => match error.locked {
             Some(locked) => response.locked = Some(locked),
-            // Clients look for the words, and ask again with a newer timestamp.
-            None if error.conflict.is_some() => {
-                response.other_error = format!("write conflict: {:?}", error.conflict);
-            }
+            // Clients look for the words "write conflict", and ask again with a newer timestamp.
+            None if error.conflict.is_some() => response.other_error = error.retryable,
+            None if !error.abort.is_empty() => response.other_error = error.abort,
             None => response.other_error = format!("{error:?}"),
         },
     }

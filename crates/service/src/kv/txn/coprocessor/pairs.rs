@@ -29,8 +29,6 @@ pub(super) struct Pairs<'r, 'a> {
 pub(super) struct Reading {
     /// The ranges whose locks are still to be looked at, in region form.
     pub(super) passed: Vec<KeyRange>,
-    /// Clients charge a resource group for the bytes, and show the versions.
-    pub(super) seen: ScanDetailV2,
     /// A key had a version above the read, or may have had one.
     pub(super) meets_newer: bool,
 }
@@ -46,8 +44,9 @@ impl<'r, 'a> Pairs<'r, 'a> {
         Self { rows, plan, begun: Vec::new(), current: None, limits, neighbours, seen }
     }
 
-    /// The last range is cut at the last row read.
-    pub(super) fn finish(mut self) -> Reading {
+    /// The last range is cut at the last row read. Clients charge a resource group for the bytes
+    /// that are `seen`, and show the versions.
+    pub(super) fn finish(mut self, seen: &mut ScanDetailV2) -> Reading {
         let last = self.rows.near_key().or(self.current.as_ref().map(|(key, _)| &key[..]));
         if let (Some(key), Some((range, reverse))) = (last, self.begun.last_mut()) {
             match reverse {
@@ -58,7 +57,8 @@ impl<'r, 'a> Pairs<'r, 'a> {
         let passed = self.begun.iter().map(|(range, _)| region_range(&range.start, &range.end));
         let meets_newer = self.rows.meets_newer();
         self.seen.total_versions += self.rows.into_versions();
-        Reading { passed: passed.collect(), seen: self.seen, meets_newer }
+        *seen = self.seen;
+        Reading { passed: passed.collect(), meets_newer }
     }
 }
 
