@@ -160,6 +160,7 @@ impl Client {
                     Some(taken) => messages::vary(taken, &mut dice),
                     None => messages::Maker::new(method, dice, facts, places).request(),
                 };
+                trees.iter_mut().for_each(messages::shorten_delays);
                 let shown: Vec<String> = trees.iter().map(Tree::to_string).collect();
                 let messages: Vec<Bytes> = trees.iter().map(Tree::encode).collect();
                 let size = (messages.iter().map(Bytes::len).sum(), target.name());

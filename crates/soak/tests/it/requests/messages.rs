@@ -62,6 +62,17 @@ pub fn vary(taken: &[Tree], dice: &mut Dice<'_>) -> Vec<Tree> {
     messages
 }
 
+/// The empty command of a batch is answered as late as it asks, which may be never.
+pub fn shorten_delays(tree: &mut Tree) {
+    for field in &mut tree.0 {
+        match &mut field.value {
+            Value::Varint(millis) if field.name == "delay_time" => *millis = (*millis).min(1_000),
+            Value::Message(inner) => shorten_delays(inner),
+            _ => {}
+        }
+    }
+}
+
 /// The source of one request.
 pub struct Maker<'a> {
     method: &'a Method,
