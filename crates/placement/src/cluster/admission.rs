@@ -132,7 +132,15 @@ impl Cluster {
                 !store.peer_address.is_empty() && other.peer_address == store.peer_address;
             if other.address == store.address || same_peer_address {
                 let address = if same_peer_address { &store.peer_address } else { &store.address };
-                let text = format!("duplicated store address {address}, store {} has it", other.id);
+                let mut text =
+                    format!("duplicated store address {address}, store {} has it", other.id);
+                if store.physically_destroyed {
+                    text += &format!(
+                        ": store {} was removed as destroyed, and cannot come back. Start the node \
+                         with the folder of store {}, or with an empty folder",
+                        store.id, other.id
+                    );
+                }
                 return Err(PlacementError::refused(text));
             }
         }

@@ -106,6 +106,12 @@ impl Step {
         (peer.id == PeerId::NONE).then_some(&mut peer.id)
     }
 
+    /// The number of learners that get a vote.
+    pub(super) fn promoted(&self) -> usize {
+        let Self::ChangePeers(changes) = self else { return 0 };
+        changes.iter().filter(|change| matches!(change, PeerChange::AddVoter(_))).count()
+    }
+
     /// Whether the step takes a replica or a vote away.
     pub(super) fn takes_away(&self) -> bool {
         let Self::ChangePeers(changes) = self else { return false };

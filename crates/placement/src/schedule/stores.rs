@@ -48,6 +48,8 @@ pub(super) struct StoreView {
     pub(super) fitness: Fitness,
     /// The store is reporting.
     pub(super) up: bool,
+    /// A user has said that the store's disk is gone.
+    pub(super) destroyed: bool,
     /// The store has been up for a while, and takes part in balancing.
     pub(super) steady: bool,
     /// The store must not lead: a user said so, the store is about to stop, or its disk is slow.
@@ -98,6 +100,7 @@ impl StoreView {
         Self {
             fitness: facts.fitness(store, now),
             up: is_up,
+            destroyed: store.meta.physically_destroyed,
             steady: stats.is_some() && is_up && now.since(store.up_since) >= STEADY_AFTER,
             evicted: config.evicted().contains_key(&id)
                 || stats.is_some_and(|stats| stats.is_stopping)

@@ -315,11 +315,32 @@ fn replicas_on_a_lost_store_are_replaced_once_a_spare_store_joins() {
     let replaced = "\
         2 add-learner: 1v 4v 5v -> 1v 4v 5v 6l\n\
         system add-learner: 1v 4v 5v -> 1v 4v 5v 6l\n\
-        2 promote-learner: 1v 4v 5v 6l -> 1v 4v 5v 6v\n\
-        system promote-learner: 1v 4v 5v 6l -> 1v 4v 5v 6v\n\
-        2 remove-peer: 1v 4v 5v 6v -> 1v 4v 6v\n\
-        system remove-peer: 1v 4v 5v 6v -> 1v 4v 6v\n";
+        2 remove-peer: 1v 4v 5v 6l -> 1v 4v 6l\n\
+        system remove-peer: 1v 4v 5v 6l -> 1v 4v 6l\n\
+        2 promote-learner: 1v 4v 6l -> 1v 4v 6v\n\
+        system promote-learner: 1v 4v 6l -> 1v 4v 6v\n";
     assert_eq!(fake.settle(), replaced);
+}
+
+#[test]
+fn the_successor_of_a_destroyed_store_may_fail_at_any_step() {
+    for steps in 1..=4 {
+        let mut fake = Fake::new();
+        fake.join(4);
+        fake.join(5);
+        fake.settle();
+        // The store has reported a moment ago, so only its removal says that it is dead.
+        fake.silent.insert(5);
+        fake.host.write(|placement| placement.remove_store(StoreId(5), true)).unwrap();
+        fake.join(6);
+        for _ in 0..steps {
+            fake.round();
+            fake.groups.values_mut().for_each(|group| group.pending.clear());
+        }
+        assert_eq!(members(&fake.groups[&2]) == "1v 4v 6v", steps >= 3, "{}", fake.trace);
+        fake.silent.insert(6);
+        [2, SYSTEM].into_iter().for_each(|region| fake.check_quorum(region));
+    }
 }
 
 #[test]
@@ -341,7 +362,7 @@ fn a_silent_store_keeps_its_copies_for_a_while_and_gets_no_new_ones() {
     fake.host.pass(Duration::from_secs(60));
     assert_eq!(fake.settle(), "");
     fake.host.pass(Duration::from_secs(30));
-    assert!(fake.settle().contains("2 remove-peer: 1v 4v 5v 6v -> 1v 4v 6v\n"));
+    assert!(fake.settle().contains("2 promote-learner: 1v 4v 6l -> 1v 4v 6v\n"));
     // It comes back when it is no longer needed.
     fake.silent.remove(&5);
     assert_eq!(fake.settle(), "");

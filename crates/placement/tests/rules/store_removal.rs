@@ -83,6 +83,8 @@ fn a_wiped_machine_comes_back_as_another_store() {
     assert!(error.to_string().contains("duplicated store address"), "{error}");
     fake.host.write(|p| p.remove_store(StoreId(4), true)).unwrap();
     fake.host.put_store(wiped).unwrap();
+    let error = fake.host.put_store(store(4)).unwrap_err();
+    assert!(error.to_string().contains("store 4 was removed as destroyed"), "{error}");
     fake.join(77);
     fake.settle();
     assert_eq!(fake.host.placement.replicas_on(StoreId(4)), 0, "its copies are elsewhere");

@@ -3,7 +3,8 @@
 //! ```text
 //!   [v1]        + stores 2, 3     add learner on 2 ─> add learner on 3 ─> both have caught up:
 //!   [v1 l2 l3]                    promote both in a joint change
-//!   [v1 v2 x3]  + store 4         add learner on 4 ─> caught up: promote ─> remove the peer on 3
+//!   [v1 v2 v3]  3 leaves, + 4     add learner on 4 ─> caught up: promote ─> remove the peer on 3
+//!   [v1 v2 x3]  3 is dead, + 4    add learner on 4 ─> caught up: remove the peer on 3 ─> promote
 //! ```
 //!
 //! It remembers nothing: each step is told from the region's last heartbeat, so a placement driver
@@ -21,7 +22,9 @@
 //! 5. A voter too many goes, and one on a lost or leaving store once `wanted` others are there. A
 //!    voter is never taken away without replacement: a region of three with one store lost stays
 //!    as it is until there is a fourth store.
-//! 6. The leader is never removed: another voter leads first.
+//! 6. A dead voter goes just before its replacement is promoted, if the majority would else rest on
+//!    the replacement. Both are often on one machine, whose next fault must not stop the region.
+//! 7. The leader is never removed: another voter leads first.
 //!
 //! Where placement rules ask for something else, `ruled` has the steps.
 //!
@@ -83,13 +86,29 @@ impl Replicas {
 /// The next step for `region`; `None` if it has what it should, if nothing can be done now, or if
 /// nobody is known to lead it.
 pub(in crate::schedule) fn mend(view: &View<'_>, region: &RegionInfo) -> Option<Step> {
-    match view.asked(region) {
+    let step = match view.asked(region) {
         Asked::Settings if is_right(view, region) => None,
         Asked::Settings => next(view, region),
         Asked::Rules(demand) => ruled::next(view, region, &demand.asks),
         // Once it is split, one part may ask for what the other has too much.
         Asked::Divided => next(view, region).filter(|step| !step.takes_away()),
-    }
+    }?;
+    Some(dead_voter_before(view, region, &step).map_or(step, |dead| Step::remove(region, dead)))
+}
+
+/// The dead voter that goes before `step`, by rule 6.
+fn dead_voter_before(view: &View<'_>, region: &RegionInfo, step: &Step) -> Option<PeerId> {
+    let promoted = Some(step.promoted()).filter(|promoted| *promoted > 0)?;
+    let is_dead = |peer: &Peer| {
+        let store = view.stores.get(&peer.store_id);
+        region.leader.is_some_and(|leader| leader.id != peer.id.0)
+            && store.is_none_or(|it| it.fitness == Fitness::Lost && (it.destroyed || !it.up))
+    };
+    let voters = region.peers().into_iter().filter(|peer| peer.role == PeerRole::Voter);
+    let (dead, alive): (Vec<_>, Vec<_>) = voters.partition(is_dead);
+    let then_alive = alive.len() + promoted;
+    let survives_a_loss = 2 * (then_alive - 1) > then_alive + dead.len();
+    dead.first().filter(|_| !survives_a_loss).map(|peer| peer.id)
 }
 
 /// Whether the region has all that it asks for, on stores that are not lost.
