@@ -41,7 +41,8 @@ const HEADERS: u8 = 1;
 const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
 
 /// The answer to a plain-text client on a TLS port. JSON, like all refusals.
-const TLS_ONLY: &str = "\"this port speaks TLS: https:// and a client certificate are needed\"";
+const TLS_ONLY: &str = "\"this port speaks TLS: https:// and a client certificate are needed, \
+                        or --ca, --cert and --key\"";
 
 /// Accepts the connections to a node's port.
 #[derive(Debug, Default)]

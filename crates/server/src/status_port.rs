@@ -22,7 +22,7 @@ use crate::{listener, side_port};
 /// Connections that may wait.
 const BACKLOG: u32 = 128;
 
-const STARTS: &str = "not ready: the node starts, or waits for other nodes";
+const STARTS: &str = "not ready: the node of this status port starts, or waits for other nodes";
 const PATHS: &str = "the status port has /live, /ready, /status and /metrics";
 
 /// The parts of a running node that the port shows.

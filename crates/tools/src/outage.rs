@@ -12,7 +12,7 @@ use proto::metapb;
 use serde_json::Value;
 
 use crate::remote::get_all;
-use crate::remote::http::refusal;
+use crate::remote::http::{Answer, refusal};
 use crate::{CommandError, complain};
 
 const PATH: &str = "/cluster/health";
@@ -35,6 +35,8 @@ pub(crate) struct Report(pub(crate) Value);
 pub(crate) enum NoReport {
     /// The cluster runs a release without the page.
     Older,
+    /// Something answers, and says why it has no report.
+    Refused(String),
     /// No node answers, for this reason.
     Silent(String),
 }
@@ -83,6 +85,15 @@ pub(crate) fn decides_without(region: &Value, stores: &[StoreId]) -> bool {
     service::members::decides_without(&metapb::Region { peers, ..Default::default() }, stores)
 }
 
+/// An earlier release lacks the page, and so does a status port, which says so.
+fn report_of(address: &str, answer: Answer) -> Result<Report, NoReport> {
+    let is_status_port = answer.body.as_str().is_some_and(|text| text.contains("status port"));
+    match answer.status {
+        200 | 404 if !is_status_port => Ok(Report(answer.body)),
+        _ => Err(NoReport::Refused(refusal(address, &answer))),
+    }
+}
+
 /// The nodes to ask when a command is slow.
 #[derive(Clone, Debug)]
 pub(crate) struct Watch {
@@ -107,19 +118,15 @@ impl Watch {
             let patience = if best.is_ok() { Duration::from_millis(500) } else { PAUSE_MAX };
             let next = tokio::time::timeout(patience, asked.join_next()).await;
             let Ok(Some(Ok((address, answer)))) = next else { return best };
-            // An earlier release lacks the page; any other refusal has a cause of its own.
-            let answer =
-                answer.map_err(|error| error.to_string()).and_then(|answer| match answer.status {
-                    200 | 404 => Ok(Report(answer.body)),
-                    _ => Err(refusal(&address, &answer)),
-                });
-            match (answer, &best) {
+            let answer = answer.map_err(|error| NoReport::Silent(error.to_string()));
+            match (answer.and_then(|answer| report_of(&address, answer)), &best) {
                 (Ok(report), _) if self.is_foreign(&report) => {}
                 (Ok(report), _) if report.has_driver() => return Ok(report),
                 (_, Ok(_)) | (Err(_), Err(NoReport::Older)) => {}
                 (Ok(report), _) if report.0["status"].is_string() => best = Ok(report),
                 (Ok(_), _) => best = Err(NoReport::Older),
-                (Err(error), _) => best = Err(NoReport::Silent(error)),
+                (Err(NoReport::Silent(_)), Err(NoReport::Refused(_))) => {}
+                (Err(none), _) => best = Err(none),
             }
         }
     }
@@ -150,12 +157,14 @@ impl Watch {
         })
     }
 
-    /// The error, and the outage if there is one now.
+    /// The error of a connection, and the outage if there is one now.
     pub(crate) async fn with_outage(&self, error: CommandError) -> CommandError {
         match self.ask(ANSWER_TIMEOUT).await {
             Ok(report) if report.is_outage() => {
                 CommandError::new(format!("{error}; {}", report.line()))
             }
+            // A port without gRPC only breaks the connection, and explains itself over HTTP.
+            Err(NoReport::Refused(why)) => CommandError::new(why),
             _ => error,
         }
     }

@@ -152,8 +152,10 @@ impl EncryptionConfig {
     pub(crate) fn hide_secrets(&mut self) {
         for key in [&mut self.master_key, &mut self.previous_master_key] {
             key.endpoint = net::secret::hide(&key.endpoint);
-            if !key.aws.secret_access_key.is_empty() {
-                key.aws.secret_access_key = "***".to_owned();
+            for half in [&mut key.aws.access_key, &mut key.aws.secret_access_key] {
+                if !half.is_empty() {
+                    *half = "***".to_owned();
+                }
             }
         }
     }
@@ -209,7 +211,7 @@ mod tests {
              enable-file-dictionary-log = true\n\
              previous-master-key = { type = 'File', path = '/old' }\n\
              [security.encryption.master-key]\ntype = 'kms'\nkey-id = 'k'\nvendor = 'AWS'\n\
-             aws = { access-key = 'a', secret-access-key = 'hush' }",
+             aws = { access-key = 'AKIA', secret-access-key = 'hush' }",
         )
         .unwrap();
         assert_eq!(config.data_encryption_method, Method::Aes256Ctr);
@@ -217,7 +219,8 @@ mod tests {
         assert_eq!(config.master_key.kms().secret_access_key, "hush");
         assert!(!format!("{config:?}").contains("hush"));
         config.hide_secrets();
-        assert!(!serde_json::json!(config).to_string().contains("hush"));
+        let shown = serde_json::json!(config).to_string();
+        assert!(!shown.contains("hush") && !shown.contains("AKIA"), "{shown}");
     }
 
     #[test]

@@ -19,8 +19,17 @@ const NOT_FOR_NODES: &str = "ADDR COMMIT NODES OLD PASSWORD RELEASED SMALL_DISK 
 /// An unknown name of several words, among them one of these, asks for protection.
 const PROTECTING_WORDS: &str = "SECURITY TLS SSL CA CERT CERTS CERTIFICATE ENCRYPTION";
 
+const TLS_HINT: &str = "TLS is set by PONTOON_CA, PONTOON_CERT and PONTOON_KEY";
+
 /// Names that other programs have for a flag.
-const SYNONYMS: [(&str, &str); 8] = [
+const SYNONYMS: [(&str, &str); 15] = [
+    ("BOOTSTRAP", "BOOTSTRAP_EXPECT"),
+    ("DATA", "DATA_DIR"),
+    ("DATA_PATH", "DATA_DIR"),
+    ("INITIAL_CLUSTER", "JOIN"),
+    ("PEERS", "JOIN"),
+    ("SEEDS", "JOIN"),
+    ("PD_ENDPOINTS", "JOIN"),
     ("ADDRESS", "ADDR"),
     ("ENDPOINTS", "ADDR"),
     ("CACERT", "CA"),
@@ -72,7 +81,12 @@ impl Variables {
     /// A line for each variable that seems to be meant for one of the `flags`, and is misspelt.
     pub fn misspelt(&self, flags: &[&str]) -> Vec<String> {
         let known: Vec<_> = flags.iter().map(|flag| Self::name(flag)).collect();
-        self.unknown(&known).filter_map(|name| misspelling(name, &known)).collect()
+        let of_tls = |name: &str| {
+            let asks = ["TLS_", "SSL_"].iter().any(|it| name[PREFIX.len()..].starts_with(it));
+            asks.then(|| format!("{name} is no setting: {TLS_HINT}"))
+        };
+        let lines = self.unknown(&known).map(|name| misspelling(name, &known).or(of_tls(name)));
+        lines.flatten().collect()
     }
 
     fn unknown<'a>(&'a self, known: &'a [String]) -> impl Iterator<Item = &'a String> {
@@ -130,9 +144,13 @@ fn stray(name: &str, known: &[String]) -> Result<Option<Ignored>, String> {
     if let Some(line) = misspelling(name, known) {
         return Err(line);
     }
+    // Without its list, a node would found a cluster of its own.
+    if short.split('_').any(|word| word == "JOIN") {
+        return Err(format!("{name} is no setting: did you mean {PREFIX}JOIN?"));
+    }
     let protects = short.split('_').any(|word| PROTECTING_WORDS.split(' ').any(|it| it == word));
     let hint = match protects {
-        true => "TLS is set by PONTOON_CA, PONTOON_CERT and PONTOON_KEY",
+        true => TLS_HINT,
         false => "no flag or setting has this variable",
     };
     if protects && short.contains('_') {
@@ -211,6 +229,9 @@ mod tests {
     fn a_wrong_name_or_value_is_named() {
         for (pair, said) in [
             ("PONTOON_JION=a:1", "did you mean PONTOON_JOIN?"),
+            ("PONTOON_JOIN_ADDR=a:1", "did you mean PONTOON_JOIN?"),
+            ("PONTOON_PEERS=a:1", "did you mean PONTOON_JOIN?"),
+            ("PONTOON_DATA=d", "did you mean PONTOON_DATA_DIR?"),
             ("pontoon_join=a:1", "did you mean PONTOON_JOIN?"),
             ("PONTOON_DATADIR=d", "did you mean PONTOON_DATA_DIR?"),
             ("PONTOON_GC_LIFETIME=1h", "did you mean PONTOON_GC_LIFE_TIME?"),

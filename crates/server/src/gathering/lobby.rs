@@ -19,10 +19,10 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 const WAITS: &str = "this node is empty, and waits for the nodes of --join: its log says why";
 
-/// The pages of an empty node. They stop saying so when the sender of `own` is dropped.
-pub(super) fn pages(own: watch::Receiver<Empty>) -> Router {
+/// The pages of a node without an identity. They call it empty only while `own` has a ticket.
+pub(super) fn pages(own: watch::Receiver<Option<Empty>>) -> Router {
     let status = move || {
-        let empty = own.has_changed().is_ok().then(|| own.borrow().clone());
+        let empty = own.borrow().clone();
         // Without a store id, a cluster would take the answer for that of the store it expects.
         let page = json!({ "store_id": 0, "empty": empty });
         std::future::ready((StatusCode::SERVICE_UNAVAILABLE, Json(page)))
@@ -40,6 +40,9 @@ pub(super) async fn ask(dialer: &Dialer, address: &str) -> Answer {
     };
     if let Some(cluster) = page["cluster_id"].as_u64() {
         return Answer::Member(ClusterId(cluster));
+    }
+    if page["store_id"] == 0 && page["empty"].is_null() {
+        return Answer::Silent("that node is joining a cluster".to_owned());
     }
     match serde_json::from_value(page["empty"].take()) {
         Ok(empty) => Answer::Empty(empty),

@@ -36,7 +36,8 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(200);
 /// The pause after a cluster has not taken the node. Each try makes the cluster probe all stores.
 const JOIN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often a node that waits says why.
+/// When a node that waits first says why, and how often. A quick founding logs no warning.
+const FIRST_LOG: Duration = Duration::from_secs(1);
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Connections that may wait for an empty node.
@@ -45,7 +46,7 @@ const BACKLOG: u32 = 128;
 /// An empty node among the nodes that its joiner names.
 pub(crate) struct Gathering<'a> {
     joiner: &'a Joiner<'a>,
-    logged: Option<Instant>,
+    next_log: Instant,
 }
 
 /// Why a node stops waiting.
@@ -56,16 +57,9 @@ pub(crate) enum Failure {
     Join(JoinError),
 }
 
-/// A cluster to join.
-struct Sighting {
-    member: String,
-    /// The advertised address led to this process, so no other store runs there.
-    has_own_address: bool,
-}
-
 impl<'a> Gathering<'a> {
     pub(crate) fn new(joiner: &'a Joiner<'a>) -> Self {
-        Self { joiner, logged: None }
+        Self { joiner, next_log: Instant::now() + FIRST_LOG }
     }
 
     /// The identity in the cluster that the node has joined, or `None` if the node is to found.
@@ -73,76 +67,105 @@ impl<'a> Gathering<'a> {
         mut self,
         random: impl Fn() -> u64,
     ) -> Result<Option<StoreIdent>, Failure> {
+        let Joiner { listen: address, dialer, .. } = *self.joiner;
+        // The node's own socket is bound and does not listen yet, so this one can stand beside it.
+        let port = listener::bind(address).and_then(|socket| socket.listen(BACKLOG));
+        let port = port.map_err(Failure::Listen)?;
+        let (own, shown) = watch::channel(None);
+        let acceptor = Acceptor::new(dialer.certificates().cloned());
+        tokio::select! {
+            biased;
+            decided = self.decide(random, &own) => decided.map_err(Failure::Join),
+            never = side_port::serve(port, acceptor, lobby::pages(shown)) => match never {},
+        }
+    }
+
+    async fn decide(
+        &mut self,
+        random: impl Fn() -> u64,
+        own: &watch::Sender<Option<Empty>>,
+    ) -> Result<Option<StoreIdent>, JoinError> {
+        let joiner = Joiner { timeout: LOG_INTERVAL, ..*self.joiner };
         loop {
-            let Some(sighting) = self.wait_in_lobby(Ticket(random())).await? else {
+            let (member, has_own_address) = self.call_roll(Ticket(random()), own).await;
+            own.send_replace(None);
+            let Some(member) = member else {
                 tracing::info!("all named nodes are empty: this node founds the cluster");
+                self.tell_of_address(has_own_address);
                 return Ok(None);
             };
-            let reason = match self.joiner.run().await {
-                Ok(ident) => return Ok(Some(ident)),
-                Err(JoinError::Address { store, .. }) => match self.succeed(&sighting, store).await
-                {
-                    Ok(()) => continue,
-                    Err(why) => format!("store {store} is on record at this address, and {why}"),
-                },
-                Err(error @ JoinError::Nobody { .. }) => error.to_string(),
-                Err(error) => return Err(Failure::Join(error)),
+            let reason = match joiner.run().await {
+                Ok(ident) => {
+                    tracing::info!(cluster = %ident.cluster_id, "joining the cluster of {member}");
+                    self.tell_of_address(has_own_address);
+                    return Ok(Some(ident));
+                }
+                Err(JoinError::Address { store, .. }) => {
+                    let Err(why) = self.succeed(&member, has_own_address, store).await else {
+                        continue;
+                    };
+                    format!("store {store} is on record at this address, and {why}")
+                }
+                Err(JoinError::Nobody { last, .. }) => format!(
+                    "the cluster of {member} takes no node ({last}). If it has lost its majority, \
+                     bring a disk back, or see pontoon ctl --addr {member} health"
+                ),
+                Err(error) => return Err(error),
             };
             self.tell(&reason);
             tokio::time::sleep(JOIN_INTERVAL).await;
         }
     }
 
-    /// Takes the node's port for one ticket. `None`: the node is to found.
-    async fn wait_in_lobby(&mut self, ticket: Ticket) -> Result<Option<Sighting>, Failure> {
-        let Joiner { listen: address, dialer, targets, .. } = *self.joiner;
-        // The node's own socket is bound and does not listen yet, so this one can stand beside it.
-        let port = listener::bind(address).and_then(|socket| socket.listen(BACKLOG));
-        let port = port.map_err(Failure::Listen)?;
-        let call = RollCall::new(ticket, targets);
-        let (own, shown) = watch::channel(call.own().clone());
-        let acceptor = Acceptor::new(dialer.certificates().cloned());
-        tokio::select! {
-            sighting = self.call_roll(call, own) => Ok(sighting),
-            never = side_port::serve(port, acceptor, lobby::pages(shown)) => match never {},
-        }
-    }
-
+    /// The rounds of one ticket. Returns a member of the cluster to join, or `None` if the node is
+    /// to found; and whether the advertised address led to this process.
     async fn call_roll(
         &mut self,
-        mut call: RollCall,
-        own: watch::Sender<Empty>,
-    ) -> Option<Sighting> {
-        let Joiner { dialer, advertise, .. } = *self.joiner;
+        ticket: Ticket,
+        own: &watch::Sender<Option<Empty>>,
+    ) -> (Option<String>, bool) {
+        let Joiner { dialer, advertise, targets, api_version, .. } = *self.joiner;
+        let mut call = RollCall::new(ticket, targets, api_version.name());
+        own.send_replace(Some(call.own().clone()));
         loop {
             let round = join_all(call.own().join.iter().map(|at| lobby::ask(dialer, at)));
             let (answers, echo) = join(round, lobby::ask(dialer, advertise)).await;
-            let has_own_address =
-                matches!(echo, Answer::Empty(it) if it.ticket == call.own().ticket);
+            let has_own_address = matches!(echo, Answer::Empty(it) if it.ticket == ticket);
             match call.judge(&answers) {
-                Verdict::Found => return None,
-                Verdict::Join(member) => return Some(Sighting { member, has_own_address }),
+                Verdict::Found => return (None, has_own_address),
+                Verdict::Join(member) => return (Some(member), has_own_address),
                 Verdict::Wait(reason) => self.tell(&reason),
             }
-            own.send_replace(call.own().clone());
+            own.send_replace(Some(call.own().clone()));
             tokio::time::sleep(ROUND_INTERVAL).await;
         }
     }
 
-    async fn succeed(&self, sighting: &Sighting, store: u64) -> Result<(), String> {
-        if !sighting.has_own_address {
+    /// Only a warning: behind some gateways a node cannot reach its own public address.
+    fn tell_of_address(&self, leads_here: bool) {
+        if !leads_here {
+            let address = self.joiner.advertise;
+            tracing::warn!(
+                "--advertise {address} does not lead here: other nodes may miss this one"
+            );
+        }
+    }
+
+    /// With `has_own_address`, no other store runs at the advertised address.
+    async fn succeed(&self, member: &str, has_own_address: bool, store: u64) -> Result<(), String> {
+        if !has_own_address {
             return Err(format!("--advertise {} does not lead here", self.joiner.advertise));
         }
-        let removed = succession::remove(self.joiner.dialer, &sighting.member, store).await;
+        let removed = succession::remove(self.joiner.dialer, member, store).await;
         removed.map_err(|why| format!("stays for now: {why}"))?;
         tracing::warn!(store, "the data folder is empty: the old store at this address is removed");
         Ok(())
     }
 
     fn tell(&mut self, reason: &str) {
-        if self.logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+        if Instant::now() >= self.next_log {
             tracing::warn!(reason, "waiting to found or join a cluster");
-            self.logged = Some(Instant::now());
+            self.next_log = Instant::now() + LOG_INTERVAL;
         }
     }
 }

@@ -5,6 +5,7 @@
 //!
 //! 1. Every named node answers as empty, and no two names lead to one process.
 //! 2. All nodes have the same list, and so agree on the first address, whose node is the founder.
+//!    They have the same API version too, which the founder fixes for good.
 //! 3. All find this process at the first address. So a second process that takes the address for
 //!    its own does not found too, and the others can reach the founder.
 //!
@@ -26,6 +27,7 @@ pub(super) struct Empty {
     pub(super) ticket: Ticket,
     /// The named nodes, sorted.
     pub(super) join: Vec<String>,
+    pub(super) api_version: String,
     /// The ticket that the node last found at the first address.
     pub(super) first: Option<Ticket>,
 }
@@ -57,9 +59,10 @@ pub(super) struct RollCall {
 }
 
 impl RollCall {
-    pub(super) fn new(ticket: Ticket, join: &[String]) -> Self {
+    pub(super) fn new(ticket: Ticket, join: &[String], api_version: &str) -> Self {
         assert!(!join.is_empty(), "a roll call needs names");
-        Self { own: Empty { ticket, join: named_nodes(join), first: None }, agreed: None }
+        let (join, api_version) = (named_nodes(join), api_version.to_owned());
+        Self { own: Empty { ticket, join, api_version, first: None }, agreed: None }
     }
 
     /// The answer that the node gives in the roll calls of other nodes.
@@ -105,7 +108,7 @@ impl RollCall {
 
     /// The tickets of all named nodes if this node may found, or else the obstacle.
     fn agreement(&self, answers: &[Answer]) -> Result<Vec<Ticket>, String> {
-        let Empty { ticket, join, first } = &self.own;
+        let Empty { ticket, join, api_version, first } = &self.own;
         let mut empty: Vec<(&String, &Empty)> = Vec::new();
         let mut obstacles = Vec::new();
         for (address, answer) in join.iter().zip(answers) {
@@ -114,6 +117,13 @@ impl RollCall {
                     "{address} has --join {}, and all nodes need the same list",
                     other.join.join(",")
                 )),
+                Answer::Empty(other) if other.api_version != *api_version => {
+                    obstacles.push(format!(
+                        "{address} has API version {} and this node {api_version}: give all nodes \
+                         the same --api-version",
+                        other.api_version
+                    ));
+                }
                 Answer::Empty(other) => {
                     let twin = empty.iter().find(|(_, known)| known.ticket == other.ticket);
                     obstacles
@@ -125,6 +135,8 @@ impl RollCall {
             }
         }
         if !obstacles.is_empty() {
+            let is_named = empty.iter().any(|(_, other)| other.ticket == *ticket);
+            obstacles.extend((!is_named).then(|| "no address of --join leads here".to_owned()));
             return Err(obstacles.join("; "));
         }
         if *first != Some(*ticket) {

@@ -71,7 +71,7 @@ impl World {
 
     fn start(&mut self, number: usize) -> Process {
         let node = &self.nodes[number];
-        let call = RollCall::new(Ticket(self.random.next_u64()), &node.join);
+        let call = RollCall::new(Ticket(self.random.next_u64()), &node.join, "V1");
         match node.disk {
             Some(_) => Process::Serving,
             None => Process::Calling(call, vec![None; node.join.len()]),
@@ -171,13 +171,14 @@ fn nodes_that_keep_their_disks_end_in_one_cluster() {
 #[test]
 fn a_node_that_waits_names_the_obstacle() {
     let empty = |ticket, names| {
-        let mut own = RollCall::new(Ticket(ticket), &list(names)).own().clone();
+        let mut own = RollCall::new(Ticket(ticket), &list(names), "V1").own().clone();
         own.first = Some(Ticket(1));
         Answer::Empty(own)
     };
+    let of_version_2 = Answer::Empty(RollCall::new(Ticket(2), &list("ab"), "V2").own().clone());
     let member = |cluster| Answer::Member(ClusterId(cluster));
     let judge = |ticket, rounds: &[[Answer; 2]]| {
-        let mut call = RollCall::new(Ticket(ticket), &list("Ba"));
+        let mut call = RollCall::new(Ticket(ticket), &list("Ba"), "V1");
         rounds.iter().map(|round| call.judge(round)).collect::<Vec<_>>().pop().unwrap()
     };
     let both = [empty(1, "ab"), empty(2, "ab")];
@@ -187,6 +188,8 @@ fn a_node_that_waits_names_the_obstacle() {
         (2, both.clone(), "a is to found"),
         (1, [empty(1, "ab"), Answer::Silent("refused".to_owned())], "b: refused"),
         (1, [empty(1, "ab"), empty(2, "abc")], "b has --join a,b,c"),
+        (1, [empty(1, "ab"), of_version_2], "b has API version V2 and this node V1"),
+        (3, [empty(1, "ab"), Answer::Silent(String::new())], "no address of --join leads here"),
         (1, [empty(1, "ab"), empty(1, "ab")], "a and b are one node"),
         (3, [empty(3, "ab"), empty(2, "ab")], "has not found this node at a"),
         (1, [member(7), member(8)], "a is of cluster 7, but b of cluster 8"),

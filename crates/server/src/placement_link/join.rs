@@ -275,7 +275,9 @@ impl Patience {
             let seconds = self.timeout.as_secs();
             return Err(JoinError::Nobody { targets, seconds, last });
         }
-        if self.logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+        // The error of a short wait comes as soon as a second line would.
+        if self.timeout > LOG_INTERVAL && self.logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL)
+        {
             let left = (self.timeout.saturating_sub(self.started.elapsed())).as_secs();
             tracing::warn!(join = self.targets, cause = last, left_s = left, "waiting to join");
             self.logged = Some(Instant::now());

@@ -40,7 +40,7 @@ async fn ask(cluster: &Cluster) -> Result<Report, CommandError> {
             "this node or the placement driver runs an earlier release, which does not tell its \
              health: ctl stores and ctl may-stop work",
         ),
-        NoReport::Silent(cause) => CommandError::new(cause),
+        NoReport::Refused(cause) | NoReport::Silent(cause) => CommandError::new(cause),
     })
 }
 

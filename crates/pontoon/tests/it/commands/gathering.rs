@@ -124,6 +124,12 @@ async fn nodes_found_once_and_a_wiped_founder_rejoins() {
     nodes.start(0);
     until("a reason", || nodes.has_logged(0, &format!("{}: ", nodes.addresses[1]))).await;
     assert_eq!([nodes.probe(0, "GET /live").0, nodes.probe(0, "GET /ready").0], [200, 503]);
+    for (at, said) in [(0, "this node is empty, and waits"), (3, "the status port has")] {
+        for tool in [&["shell", "-e", "get a"][..], &["ctl", "health"]] {
+            let output = pontoon(&[tool, &["--addr", &nodes.addresses[at]]].concat());
+            assert!(String::from_utf8_lossy(&output.stderr).contains(said), "{output:?}");
+        }
+    }
     // A kill during the wait leaves an engine without an identity.
     nodes.kill(0);
     nodes.start(0);
@@ -156,8 +162,14 @@ async fn nodes_found_once_and_a_wiped_founder_rejoins() {
     (1..3).for_each(|node| nodes.start(node));
     let (rejoined, store) = nodes.identity(0).await;
     assert!(rejoined == cluster && store != founder, "store {store} of cluster {rejoined}");
+    assert!(nodes.has_logged(0, "joining the cluster of"));
     nodes.until_whole().await;
     assert_eq!(nodes.tool(0, &["shell", "-e", "get secret"]).as_deref(), Some("\"1\"\n"));
+
+    (0..2).for_each(|node| nodes.wipe(node));
+    nodes.start(0);
+    until("the remedy", || nodes.has_logged(0, "bring a disk back")).await;
+    assert!(ask(&nodes.addresses[0], "GET /").1.contains("this node is empty"));
 }
 
 #[tokio::test]
