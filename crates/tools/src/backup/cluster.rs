@@ -33,12 +33,14 @@ const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 
 pub(crate) struct GrpcCluster {
     link: GrpcLink,
+    /// The longest wait for the placement driver.
+    ask_timeout: Duration,
     stores: Mutex<BTreeMap<u64, BackupsClient<Channel>>>,
 }
 
 impl GrpcCluster {
-    pub(crate) fn new(link: GrpcLink) -> Self {
-        Self { link, stores: Mutex::default() }
+    pub(crate) fn new(link: GrpcLink, patience: Duration) -> Self {
+        Self { link, ask_timeout: patience.max(CONNECT_TIMEOUT), stores: Mutex::default() }
     }
 
     pub(crate) fn link(&self) -> &GrpcLink {
@@ -193,7 +195,12 @@ impl Link for GrpcCluster {
     }
 
     async fn placement(&self, request: PlacementRequest) -> Result<PlacementReply, LinkError> {
-        Link::placement(&self.link, request).await
+        let answer = Link::placement(&self.link, request);
+        let Ok(answer) = tokio::time::timeout(self.ask_timeout, answer).await else {
+            self.link.placement().find_leader().await;
+            return Err(LinkError::Lost("no answer in time".to_owned()));
+        };
+        answer
     }
 
     fn now(&self) -> base::Instant {

@@ -20,7 +20,7 @@ use service::backup::{
     Progress, RestoreOrder, TakeOrder,
 };
 use service::clock::Clock;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 pub(crate) use self::cluster::GrpcCluster;
 pub use self::flags::{BackupArgs, RestoreArgs};
@@ -93,7 +93,8 @@ impl<'a> Session<'a> {
             show_key: quote,
             ..JobOptions::default()
         };
-        let (cluster, runtime) = (Arc::new(GrpcCluster::new(link)), self.places.runtime.clone());
+        let cluster = Arc::new(GrpcCluster::new(link, patience));
+        let runtime = self.places.runtime.clone();
         Ok(Job::begin(cluster, runtime, options, self.progress.clone()).await?)
     }
 }
@@ -235,16 +236,27 @@ async fn history_instead(
 
 /// Returns at Ctrl-C or SIGTERM, which no longer end the program.
 pub(crate) fn interruption() -> Result<impl Future<Output = ()>, CommandError> {
-    let listen =
-        |kind| signal(kind).map_err(|why| CommandError::new(format!("cannot start: {why}")));
-    let (mut interrupt, mut end) =
-        (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
-    Ok(async move {
+    let mut signals = Interruptions::listen()?;
+    Ok(async move { signals.next().await })
+}
+
+/// SIGINT and SIGTERM, for a command that tells the first from the second.
+pub(crate) struct Interruptions([Signal; 2]);
+
+impl Interruptions {
+    pub(crate) fn listen() -> Result<Self, CommandError> {
+        let listen =
+            |kind| signal(kind).map_err(|why| CommandError::new(format!("cannot start: {why}")));
+        Ok(Self([listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?]))
+    }
+
+    pub(crate) async fn next(&mut self) {
+        let [interrupt, end] = &mut self.0;
         tokio::select! {
             _ = interrupt.recv() => {}
             _ = end.recv() => {}
         }
-    })
+    }
 }
 
 /// A key of `--from-key` or `--to-key`. PD's pages and the plan of a recovery show borders in hex;

@@ -123,7 +123,7 @@ pub(super) struct Shared {
     pub(super) txn: bool,
     /// Raw keys, which is the default
     #[arg(long, conflicts_with = "txn")]
-    raw: bool,
+    pub(super) raw: bool,
     /// Keyspace of the rows, in API version 2 [default: DEFAULT]
     #[arg(long, value_name = "NAME")]
     pub(super) keyspace: Option<String>,

@@ -90,11 +90,7 @@ impl Intake<'_> {
             return Ok(());
         }
         self.target.check(&key, &value, expiry_s != 0)?;
-        // Written, the row would take a key away that has been renewed since.
-        if expiry_s != 0 && expiry_s <= self.now_s {
-            self.expired += 1;
-            return Ok(());
-        }
+        self.expired += u64::from((1..=self.now_s).contains(&expiry_s));
         self.key.truncate(self.target.prefix().len());
         self.key.extend_from_slice(&key);
         keep(&Row { key: &self.key, value: &value, expiry_s })
@@ -152,6 +148,8 @@ fn check(
     }
     notices.extend(intake.notices());
     let (merge, borders) = sorter.finish().map_err(unsorted)?;
+    // Written, an expired row would take a key away that has been renewed since.
+    let merge = merge.unexpired_at(now_s);
     Ok(Checked { merge, borders, rows: intake.rows - intake.outside - intake.expired, notices })
 }
 

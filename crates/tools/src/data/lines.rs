@@ -9,6 +9,9 @@ use flate2::read::MultiGzDecoder;
 /// Room for the largest row in hex.
 pub(super) const LINE_BYTES_MAX: usize = 17 << 20;
 
+/// Ends the stream of a failed export. The open quote makes other readers of CSV or JSON stumble.
+pub(super) const FAILED: &[u8] = b"\"the export failed here, so the rows above are not all\n";
+
 const BUFFER_BYTES: usize = 64 << 10;
 
 const GZIP: &[u8] = b"\x1f\x8b";
@@ -117,6 +120,9 @@ impl<'a> Lines<'a> {
                 return Err(BadLine::new(number, "the row is above the limit of 8 MiB"));
             }
             _ => self.number = number,
+        }
+        if bytes == FAILED && self.input.fill_buf().is_ok_and(<[u8]>::is_empty) {
+            return Err(self.bad("the export that wrote this file has failed: export again"));
         }
         self.line = String::from_utf8(bytes).map_err(|error| {
             let why = match error.utf8_error().error_len() {

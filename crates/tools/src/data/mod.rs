@@ -53,12 +53,11 @@ struct Session {
 impl Session {
     async fn open(flags: &Shared) -> Result<Self, CommandError> {
         let dialer = flags.tls.dialer(flags.addr.split(','))?;
-        let cluster = Arc::new(GrpcCluster::new(remote::link_over(&dialer, &flags.addr, 1).await?));
-        let options = JobOptions {
-            patience: Duration::from_secs(flags.timeout.into()),
-            page_bytes: flags.page_bytes() as u64,
-            ..JobOptions::default()
-        };
+        let patience = Duration::from_secs(flags.timeout.into());
+        let link = remote::link_over(&dialer, &flags.addr, 1).await?;
+        let cluster = Arc::new(GrpcCluster::new(link, patience));
+        let options =
+            JobOptions { patience, page_bytes: flags.page_bytes() as u64, ..JobOptions::default() };
         let (runtime, progress) = (Runtime::tokio(Clock::start()), Arc::new(Progress::default()));
         let job = Job::begin(cluster.clone(), runtime, options, progress.clone()).await?;
         let kind = if flags.txn { Kind::Txn } else { Kind::Raw };

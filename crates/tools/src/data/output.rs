@@ -10,7 +10,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use tempfile::TempPath;
 
-use super::write::FAILED;
+use super::lines::FAILED;
 
 /// How the name of a file begins until the export is whole.
 const BEGUN: &str = ".pontoon-export-";
@@ -25,6 +25,7 @@ pub(super) struct Output {
     sink: Sink,
     /// For a regular file: its name so far, which is removed on drop, and its final name.
     names: Option<(TempPath, PathBuf)>,
+    is_within_line: bool,
 }
 
 /// Whether the path names an open stream, such as `/dev/stdout`, which is never replaced.
@@ -74,7 +75,7 @@ impl Output {
             true => Sink::Gzip(Box::new(GzEncoder::new(file, Compression::fast()))),
             false => Sink::Plain(file),
         };
-        Ok(Self { sink, names })
+        Ok(Self { sink, names, is_within_line: false })
     }
 
     /// Whether the export goes into a regular file, and not into a pipe or a device.
@@ -83,6 +84,7 @@ impl Output {
     }
 
     pub(super) fn write(&mut self, text: &[u8]) -> io::Result<()> {
+        self.is_within_line = !text.ends_with(b"\n");
         match &mut self.sink {
             Sink::Plain(file) => file.write_all(text),
             Sink::Gzip(packer) => packer.write_all(text),
@@ -104,8 +106,9 @@ impl Output {
     pub(super) fn give_up(mut self) {
         // A person at a terminal reads the error itself.
         if !matches!(&self.sink, Sink::Plain(file) if file.is_terminal()) {
+            let end: &[u8] = if self.is_within_line { b"\n" } else { b"" };
             // The stream may be the cause of the failure.
-            let _ = self.write(FAILED);
+            let _ = self.write(&[end, FAILED].concat());
         }
     }
 }

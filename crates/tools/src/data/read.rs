@@ -27,6 +27,9 @@ const NAMED_MAX: usize = 8;
 /// After so many rows a last value without a line end, shorter than all others, counts as cut off.
 const ROWS_TO_COMPARE: u64 = 100;
 
+const SPANS_ROWS: &str = "quotes make one cell of lines that look like rows: give --no-quotes if \
+                          the file does not quote its cells";
+
 /// A row as the file writes it.
 #[derive(Debug)]
 pub(super) struct Record<'a> {
@@ -135,6 +138,18 @@ fn no_object(line: &str, error: &serde_json::Error) -> String {
         text if !text.starts_with('{') => format!("{} is no JSON object", excerpt(text)),
         _ if error.is_eof() => "the JSON object is cut off".to_owned(),
         _ => format!("the JSON object is broken at column {}", error.column()),
+    }
+}
+
+/// Rows that may not be meant as they are read: the first line for each cause.
+#[derive(Default)]
+struct Doubts(Vec<(u64, &'static str)>);
+
+impl Doubts {
+    fn note(&mut self, line: u64, why: &'static str) {
+        if self.0.iter().all(|(_, known)| *known != why) {
+            self.0.push((line, why));
+        }
     }
 }
 
@@ -264,37 +279,60 @@ impl Table {
         let mut cells = Cells::default();
         let (mut rows, mut shortest) = (0, usize::MAX);
         let header = self.has_header.then(|| lines.line().to_owned());
-        let (mut with_blanks, mut like_header) = (None, None);
+        let mut doubts = Doubts::default();
+        if !self.has_header && self.is_like_header(lines.line()) {
+            doubts.note(lines.number(), "this looks like a header, and is taken for a row");
+        }
         let mut has_line = !self.has_header || lines.advance()?;
         while has_line {
             let first = lines.number();
             let bad = |why| BadLine::new(first, why);
-            while !cells.take(lines.line(), self.dialect).map_err(|why| bad(why.to_owned()))? {
-                if !lines.advance()? {
-                    return Err(bad("a quote is not closed: is the file cut off?".to_owned()));
-                }
-            }
-            if !cells.is_blank() {
+            let spans_rows = self.take_row(lines, &mut cells)?;
+            // Only the start of a file has the mark, so two files were joined here.
+            let is_next_header =
+                header.is_some() && lines.line().strip_prefix('\u{feff}') == header.as_deref();
+            if !cells.is_blank() && !is_next_header {
                 let record = self.record(&cells).map_err(bad)?;
                 if !lines.line().ends_with(['\n', '\r', '"']) {
                     let is_short = rows >= ROWS_TO_COMPARE && record.value.len() < shortest;
                     self.notices.push(without_line_end(first, is_short).map_err(bad)?);
                 }
-                with_blanks = with_blanks.or(cells.has_loose_blanks().then_some(first));
-                like_header =
-                    like_header.or((header.as_deref() == Some(lines.line())).then_some(first));
+                if cells.has_loose_blanks() {
+                    doubts.note(first, "blanks around a cell are kept as a part of it");
+                }
+                if header.as_deref() == Some(lines.line()) {
+                    doubts.note(first, "this repeats the header, and is taken for a row");
+                }
+                if spans_rows {
+                    doubts.note(first, SPANS_ROWS);
+                }
                 (rows, shortest) = (rows + 1, shortest.min(record.value.len()));
                 sink(&record).map_err(bad)?;
             }
             has_line = lines.advance()?;
         }
-        let doubts = [
-            (with_blanks, "blanks around a cell are kept as a part of it"),
-            (like_header, "this repeats the header, and is taken for a row"),
-        ];
-        let told =
-            doubts.iter().filter_map(|(line, why)| Some(format!("line {}: {why}", (*line)?)));
+        let told = doubts.0.iter().map(|(line, why)| format!("line {line}: {why}"));
         Ok(self.notices.into_iter().chain(told).collect())
+    }
+
+    /// Takes the row that begins in the present line. Returns whether quotes make it go on through
+    /// lines that all look like rows.
+    fn take_row(&self, lines: &mut Lines<'_>, cells: &mut Cells) -> Result<bool, BadLine> {
+        let first = lines.number();
+        let bad = |why: &str| BadLine::new(first, why);
+        let mut are_like_rows = true;
+        while !cells.take(lines.line(), self.dialect).map_err(bad)? {
+            if !lines.advance()? {
+                return Err(bad("a quote is not closed: is the file cut off?"));
+            }
+            are_like_rows &= lines.line().split(self.dialect.separator).count() == self.width;
+        }
+        Ok(are_like_rows && lines.number() > first)
+    }
+
+    fn is_like_header(&self, line: &str) -> bool {
+        let names = line.trim_end().split(self.dialect.separator).take(2);
+        names.map(|name| name.trim_matches('"').to_lowercase()).eq(["key", "value"])
     }
 
     fn record<'a>(&self, cells: &'a Cells) -> Result<Record<'a>, String> {

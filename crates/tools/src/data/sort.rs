@@ -132,7 +132,8 @@ impl Sorter {
         }
         self.samples.sort_unstable();
         let borders = self.samples.into_iter().step_by(SAMPLES_A_RUN).skip(1).collect();
-        Ok((Merge { runs, page_bytes: self.page_bytes, last_key: Vec::new(), rows: 0 }, borders))
+        let page_bytes = self.page_bytes;
+        Ok((Merge { runs, page_bytes, last_key: None, now_s: 0, rows: 0 }, borders))
     }
 }
 
@@ -209,11 +210,17 @@ impl Eq for Run {}
 pub(crate) struct Merge {
     runs: BinaryHeap<Run>,
     page_bytes: usize,
-    last_key: Vec<u8>,
+    last_key: Option<Vec<u8>>,
+    now_s: u64,
     rows: u64,
 }
 
 impl Merge {
+    /// Leaves out the keys whose last row has expired at this time.
+    pub(crate) fn unexpired_at(self, now_s: u64) -> Self {
+        Self { now_s, ..self }
+    }
+
     /// The rows of all pages so far.
     pub(crate) fn rows(&self) -> u64 {
         self.rows
@@ -227,12 +234,13 @@ impl Merge {
         {
             let start = page.len();
             run.copy_row(&mut page)?;
-            if self.rows > 0 && run.key == self.last_key {
+            let is_replaced = self.last_key.as_ref() == Some(&run.key);
+            if is_replaced || (1..=self.now_s).contains(&(&run.head[8..]).get_u64_le()) {
                 page.truncate(start);
             } else {
-                std::mem::swap(&mut self.last_key, &mut run.key);
                 self.rows += 1;
             }
+            std::mem::swap(self.last_key.get_or_insert_default(), &mut run.key);
             if !run.advance()? {
                 PeekMut::pop(run);
             }

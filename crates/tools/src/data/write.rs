@@ -10,9 +10,6 @@ use super::form::Form;
 use super::read::{APOSTROPHE, EXPIRES};
 use crate::shell::{HEX_MARK, quote};
 
-/// Ends the stream of a failed export. The open quote makes every reader of CSV or JSON stumble.
-pub(super) const FAILED: &[u8] = b"\"the export failed here, so the rows above are not all\n";
-
 const MONTHS: [&str; 12] =
     ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use std::time::Duration;
 use base::{Prng, TimeStamp};
 use bytes::Bytes;
 use client::{ApiVersion, Db, Pair, TxnOptions};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use tempfile::TempDir;
 use tools::remote::{self, GrpcLink, http};
@@ -160,6 +161,11 @@ async fn an_import_overwrites_and_may_run_again() {
         let other = if kind == "--raw" { "--txn" } else { "--raw" };
         let (printed, notices) = cluster.must(&format!("export {other}"), "");
         assert!(printed == "key,value\n" && notices.contains(hint), "{printed} {notices}");
+        if kind == "--txn" {
+            fs::write(cluster.path("old.csv"), "old").expect("it can be written");
+            assert!(cluster.refused("export old.csv", "").contains(hint));
+            assert_eq!(fs::read_to_string(cluster.path("old.csv")).expect("it stays"), "old");
+        }
     }
 }
 
@@ -185,8 +191,10 @@ async fn ranges_and_expiry_times_are_kept_and_a_bad_file_writes_nothing() {
     let file = "key,value,expires\n\\x,0,\na,1,\nb:1,\\xff,2100-01-01T00:00:00Z\nb:2,3,\nc,4,\n";
     cluster.must("import --expiry", file);
     assert_eq!(cluster.must("export --expiry", "").0, file);
-    let (_, notices) = cluster.must("import --expiry", "key,value,expires\na,old,1600000000\n");
+    let (_, notices) =
+        cluster.must("import --expiry", "key,value,expires\na,older,\na,old,1600000000\n");
     assert!(notices.contains("expired, and left out: 1 row"), "{notices}");
+    assert!(notices.contains("replaced by a later row of the same key: 1 row"), "{notices}");
     assert_eq!(cluster.must("export --expiry", "").0, file);
     let (printed, notices) = cluster.must("export --prefix b: --to-key b:2", "");
     assert!(printed == "key,value\nb:1,\\xff\n" && notices.contains("--expiry"), "{notices}");
@@ -198,7 +206,7 @@ async fn ranges_and_expiry_times_are_kept_and_a_bad_file_writes_nothing() {
     assert!(error.contains("\"b:1\" is no text") && error.contains("no file was"), "{error}");
     assert_eq!(fs::read_to_string(cluster.path("old.csv")).expect("it stays"), "old");
     let cut = String::from_utf8(cluster.run("export --bytes text", "").stdout).expect("text");
-    assert!(cluster.refused("import", &cut).contains("is the file cut off?"), "{cut}");
+    assert!(cluster.refused("import", &cut).contains("has failed"), "{cut}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -213,7 +221,7 @@ async fn a_disabled_keyspace_is_refused_and_a_failed_export_leaves_nothing_that_
         assert!(cluster.refused(line, "key,value\n").contains("is DISABLED"), "{line}");
     }
     let stream = String::from_utf8(cluster.run("export --keyspace shop", "").stdout).expect("text");
-    assert!(cluster.refused("import --no-header", &stream).contains("cut off"), "{stream}");
+    assert!(cluster.refused("import --no-header", &stream).contains("has failed"), "{stream}");
     assert!(cluster.refused("export a.xlsx", "").contains("cannot write .xlsx"));
 
     let [killed, running] = [".pontoon-export-a", ".pontoon-export-b"].map(|it| cluster.path(it));
@@ -297,4 +305,25 @@ async fn a_slow_export_has_the_rows_of_one_moment() {
     exported.extend(lines);
     assert!(exported.into_iter().map(|line| line.expect("text")).eq(old.lines()));
     assert!(export.wait().expect("it is our child").success() && !is_held());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_that_is_interrupted_at_a_full_pipe_still_ends_with_its_failure() {
+    let cluster = Cluster::start(ApiVersion::V1).await;
+    cluster.must("import --page-kib 4096", &numbered(&"long".repeat(300)));
+    // Each page is larger than the pipe. Of one page all rows are read when the signal comes.
+    for line in ["export --page-kib 4096", "export --page-kib 128"] {
+        let mut export = cluster.command(line).spawn().expect("the binary is there");
+        let mut output = export.stdout.take().expect("a pipe");
+        let mut stream = vec![0; 100];
+        output.read_exact(&mut stream).expect("the rows have begun");
+        kill_process(Pid::from_child(&export), Signal::TERM).expect("it runs");
+        let mut errors = BufReader::new(export.stderr.take().expect("a pipe")).lines();
+        let told = errors.next().expect("a line").expect("text");
+        assert!(told.contains("waiting for the reader"), "{told}");
+        output.read_to_end(&mut stream).expect("the pipe ends");
+        assert_eq!(export.wait().expect("it is our child").code(), Some(1));
+        let error = cluster.refused("import", str::from_utf8(&stream).expect("text"));
+        assert!(error.contains("the export that wrote this file has failed"), "{error}");
+    }
 }

@@ -38,6 +38,8 @@ pub(super) enum Failure {
     /// The store runs a release without tasks.
     Older(u64),
     Passing(String),
+    /// A node gave no answer, and no storage can have held it up.
+    Silent(String),
     /// The store names another replica as the leader.
     Elsewhere(metapb::Peer),
     ForGood(BackupError),
@@ -59,8 +61,26 @@ impl From<ClientError> for Failure {
 pub(super) struct Tries {
     pub(super) failures: usize,
     first_failure: Option<Instant>,
+    /// The first of the silences that have ended all tries since.
+    first_silence: Option<Instant>,
     backoff: Backoff,
     leader: Option<metapb::Peer>,
+}
+
+impl Tries {
+    fn new(seed: u64) -> Self {
+        let backoff = Backoff::new(FIRST_WAIT, LONGEST_WAIT, seed);
+        Self { failures: 0, first_failure: None, first_silence: None, backoff, leader: None }
+    }
+
+    /// Counts a failure. Returns the time since the first, if the patience is used up.
+    fn count(&mut self, is_silence: bool, now: Instant, patience: Duration) -> Option<Duration> {
+        self.failures += 1;
+        self.first_silence = is_silence.then(|| self.first_silence.unwrap_or(now));
+        let waited = now.since(*self.first_failure.get_or_insert(now));
+        let is_silent = self.first_silence.is_some_and(|first| now.since(first) > patience);
+        (is_silent || waited > patience && self.failures >= TRIES_MIN).then_some(waited)
+    }
 }
 
 /// A region, and the replica to ask.
@@ -107,8 +127,7 @@ pub(super) fn next_key(whole: &Span, part: &Span, page: &Page) -> Option<Bytes> 
 
 impl<C: Cluster> Job<C> {
     pub(super) fn tries(&self) -> Tries {
-        let backoff = Backoff::new(FIRST_WAIT, LONGEST_WAIT, self.runtime.wall_ms());
-        Tries { failures: 0, first_failure: None, backoff, leader: None }
+        Tries::new(self.runtime.wall_ms())
     }
 
     /// Waits before the next try, or gives up.
@@ -117,22 +136,20 @@ impl<C: Cluster> Job<C> {
         failure: Failure,
         tries: &mut Tries,
     ) -> Result<(), BackupError> {
+        let is_silence = matches!(failure, Failure::Silent(_));
         let why = match failure {
             Failure::Blind => return Ok(()),
             Failure::ForGood(error) => return Err(error),
             Failure::Older(store) => {
                 return fail(format!("store {store} runs an earlier release: upgrade it first"));
             }
-            Failure::Passing(why) => why,
+            Failure::Passing(why) | Failure::Silent(why) => why,
             Failure::Elsewhere(leader) => {
                 tries.leader = Some(leader);
                 "a region's leader keeps changing".to_owned()
             }
         };
-        let now = self.runtime.now();
-        let waited = now.since(*tries.first_failure.get_or_insert(now));
-        tries.failures += 1;
-        if waited > self.options.patience && tries.failures >= TRIES_MIN {
+        if let Some(waited) = tries.count(is_silence, self.runtime.now(), self.options.patience) {
             return fail(format!(
                 "the cluster has made no progress for {} s: {why}",
                 waited.as_secs()
@@ -266,7 +283,8 @@ impl<C: Cluster> Job<C> {
             Err(LinkError::Refused(why)) => why,
             Err(error) => {
                 locked(&self.silent).insert(store, self.runtime.now());
-                return Err(Failure::Passing(format!("store {store}: {error}")));
+                let why = format!("store {store}: {error}");
+                return Err(if had_storage { Failure::Passing(why) } else { Failure::Silent(why) });
             }
         };
         Err(Failure::ForGood(BackupError(format!("store {store} refuses: {refusal}"))))
@@ -274,7 +292,7 @@ impl<C: Cluster> Job<C> {
 }
 
 fn no_placement(error: &LinkError) -> Failure {
-    Failure::Passing(format!("the placement driver, which needs a majority of its nodes: {error}"))
+    Failure::Silent(format!("the placement driver, which needs a majority of its nodes: {error}"))
 }
 
 fn of_region(store: u64, error: errorpb::Error) -> Failure {
@@ -287,5 +305,30 @@ fn of_region(store: u64, error: errorpb::Error) -> Failure {
         Some(leader) => Failure::Elsewhere(leader),
         None if error.raft_entry_too_large.is_some() => Failure::ForGood(BackupError(text)),
         None => Failure::Passing(text),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The number of the failure that ends a task, with one failure in each 20 s.
+    fn given_up_at(silences: [bool; 8]) -> Option<usize> {
+        let (mut tries, mut now) = (Tries::new(0), Instant::default());
+        let last = silences.into_iter().position(|is_silence| {
+            now = now + Duration::from_secs(20);
+            tries.count(is_silence, now, Duration::from_secs(30)).is_some()
+        });
+        last.map(|at| at + 1)
+    }
+
+    #[test]
+    fn silence_uses_up_the_patience_and_a_slow_storage_does_not() {
+        assert_eq!(given_up_at([true; 8]), Some(3));
+        assert_eq!(given_up_at([false; 8]), Some(TRIES_MIN));
+        assert_eq!(
+            given_up_at([true, true, false, true, true, false, true, true]),
+            Some(TRIES_MIN)
+        );
     }
 }

@@ -16,6 +16,8 @@ use crate::backup::format::Kind;
 pub struct Exported {
     /// The timestamp of the snapshot. Raw keys have no versions, so each is as it was when read.
     pub timestamp: Option<TimeStamp>,
+    /// The range has no rows of the target's kind, raw or of transactions, and some of the other.
+    pub has_other_kind_only: bool,
     /// For people.
     pub notices: Vec<String>,
 }
@@ -53,13 +55,9 @@ impl<C: Cluster> Job<C> {
             self.release(&id).await;
         }
         let timestamp = timestamp?;
-        if self.progress.rows().0 == 0 && self.has_other_kind(target, range).await {
-            self.notice(match has_versions {
-                true => "there are raw keys only: leave --txn out to export those",
-                false => "there are keys of transactions only: --txn exports those",
-            });
-        }
-        Ok(Exported { timestamp, notices: self.take_notices() })
+        let has_other_kind_only =
+            self.progress.rows().0 == 0 && self.has_other_kind(target, range).await;
+        Ok(Exported { timestamp, has_other_kind_only, notices: self.take_notices() })
     }
 
     async fn send_pages(

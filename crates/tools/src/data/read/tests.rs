@@ -8,6 +8,7 @@ use flate2::write::GzEncoder;
 
 use super::*;
 use crate::data::ImportArgs;
+use crate::data::lines::FAILED;
 
 #[derive(Parser)]
 struct Line {
@@ -54,6 +55,7 @@ fn files_as_people_save_them_have_the_rows_of_the_clean_file() {
         ("", "n\tvalue\tkey\n1\ta, \"b\"\t007\n2\t\tü\n".into()),
         ("", "key , value\n007 , \"a, \"\"b\"\"\"\nü,  \n".into()),
         ("", "'key,'value\n'007,\"a, \"\"b\"\"\"\nü,\n".into()),
+        ("", "\u{feff}key,value\n007,\"a, \"\"b\"\"\"\n\u{feff}key,value\nü,\n".into()),
         ("", json.into()),
         ("--no-header", CLEAN[10..].into()),
         ("--key-column id", CLEAN.replace("key", "Id").into()),
@@ -80,10 +82,39 @@ fn parts_that_are_left_out_are_named() {
         "columns left out: 'expires' (--expiry reads the expiry times)",
         "lines above the header in line 2 are left out",
         "line 4 has no line end: check that the file is not cut off",
-        "line 4: blanks around a cell are kept as a part of it",
         "line 3: this repeats the header, and is taken for a row",
+        "line 4: blanks around a cell are kept as a part of it",
     ];
     assert_eq!(notices, expected);
+}
+
+#[test]
+fn rows_that_may_be_misread_are_named() {
+    for (flags, file, notice) in [
+        ("", "key\tvalue\na\t\"5 inch\nb\tfoo\nc\t7\"\n", "line 2: quotes make one cell"),
+        ("--no-header", "Key,Value\na,1\n", "line 1: this looks like a header"),
+        ("", "key,value\na,\"[\n1,\n2]\"\n", ""),
+    ] {
+        let told = outcome(flags, file.as_bytes()).expect(file).1.concat();
+        assert!(told.starts_with(notice) && told.is_empty() == notice.is_empty(), "{told}");
+    }
+}
+
+#[test]
+fn a_failed_export_is_refused_however_it_is_read() {
+    for (flags, rows) in [
+        ("", ""),
+        ("", "key,value\na,1\n"),
+        ("", "key,value\na,\"1\n"),
+        ("", "{\"key\":1,\"value\":2}\n"),
+        ("--no-quotes", "key,value\na,1\n"),
+        ("--no-quotes --no-header", ""),
+    ] {
+        let error = outcome(flags, &[rows.as_bytes(), FAILED].concat()).expect_err(rows);
+        assert!(error.contains("the export that wrote this file has failed"), "{error}");
+    }
+    let as_a_key = [b"key,value\n", FAILED, b"\",1\n"].concat();
+    assert_eq!(outcome("", &as_a_key).expect("it is a row").0.len(), 1);
 }
 
 #[test]
