@@ -124,10 +124,9 @@ async fn check(cluster: &mut Cluster, region: u64) -> Result<Checked, CommandErr
     let hash = page["check"].clone();
     let mut index = number(&hash["index"]);
     let mut asked = Instant::now();
-    let addresses = cluster.addresses().await?;
-    let peers = list(&page["peers"]).iter().map(|peer| number(&peer["store_id"]));
-    let mut waiting: BTreeMap<u64, String> =
-        peers.map(|store| (store, "no word yet".to_owned())).collect();
+    let mut addresses = cluster.addresses().await?;
+    let (mut waiting, mut seen) = (BTreeMap::new(), BTreeSet::new());
+    follow_members(&page, &mut waiting, &mut seen);
     let mut checked = Checked { hash, agreed: Vec::new(), otherwise: Vec::new() };
     loop {
         for store in waiting.keys().copied().collect::<Vec<_>>() {
@@ -155,6 +154,8 @@ async fn check(cluster: &mut Cluster, region: u64) -> Result<Checked, CommandErr
         if asked.elapsed() > SILENCE {
             let page = ask_leader(cluster, region, "check").await?.1;
             checked.hash = page["check"].clone();
+            follow_members(&page, &mut waiting, &mut seen);
+            addresses = cluster.addresses().await?;
             (index, asked) = (number(&checked.hash["index"]), Instant::now());
         }
         cluster.pause().await;
@@ -162,6 +163,16 @@ async fn check(cluster: &mut Cluster, region: u64) -> Result<Checked, CommandErr
     checked.agreed.sort_unstable();
     assert!(leader != 0, "somebody answered as the leader");
     Ok(checked)
+}
+
+/// Waits for the members of the leader's `page`: a replica may move while it is checked. `seen` has
+/// the members of the page before.
+fn follow_members(page: &Value, waiting: &mut BTreeMap<u64, String>, seen: &mut BTreeSet<u64>) {
+    let members: BTreeSet<u64> =
+        list(&page["peers"]).iter().map(|peer| number(&peer["store_id"])).collect();
+    waiting.retain(|store, _| members.contains(store));
+    waiting.extend(members.difference(seen).map(|store| (*store, "no word yet".to_owned())));
+    *seen = members;
 }
 
 enum Verdict {
@@ -206,6 +217,17 @@ fn judge(page: &Value, index: u64) -> Verdict {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_replica_that_moves_is_waited_for_at_its_new_store() {
+        let page =
+            |stores: [u64; 3]| json!({ "peers": stores.map(|it| json!({ "store_id": it })) });
+        let (mut waiting, mut seen) = (BTreeMap::new(), BTreeSet::new());
+        follow_members(&page([1, 2, 3]), &mut waiting, &mut seen);
+        assert!(waiting.remove(&2).is_some());
+        follow_members(&page([2, 3, 4]), &mut waiting, &mut seen);
+        assert_eq!(waiting.into_keys().collect::<Vec<_>>(), [3, 4]);
+    }
 
     #[test]
     fn a_replica_that_a_snapshot_carried_past_the_entry_is_compared_again() {
