@@ -24,7 +24,8 @@ pub(crate) fn fill(
         Some("start" | "config") => start::flag_names(),
         Some("dev") | None => return Ok(plain),
         Some(_) => {
-            for line in variables.misspelt(&OF_TOOLS) {
+            let unread = unread(&command, &plain, &variables);
+            for line in variables.misspelt(&OF_TOOLS).into_iter().chain(unread) {
                 complain(format_args!("pontoon: warning: {line}"));
             }
             OF_TOOLS.map(str::to_owned).into()
@@ -40,6 +41,19 @@ pub(crate) fn fill(
             parsed.map_err(|it| format!("{}: {}", Variables::name(&flag), flag_error(&it)))?;
     }
     Ok(matches)
+}
+
+/// A line for each variable that is named like a flag of the chosen tool, and is not for a node.
+fn unread(command: &Command, matches: &ArgMatches, variables: &Variables) -> Vec<String> {
+    let of_node = start::flag_names();
+    let is_read = |flag: &str| OF_TOOLS.contains(&flag) || of_node.iter().any(|it| it == flag);
+    let flags = command.get_arguments().filter_map(Arg::get_long);
+    let unread_here = flags.filter(|flag| variables.get(flag).is_some() && !is_read(flag));
+    let line = |flag| format!("{} is not read: give --{flag}", Variables::name(flag));
+    let inner = matches.subcommand().and_then(|(name, matches)| {
+        Some(unread(command.find_subcommand(name)?, matches, variables))
+    });
+    unread_here.map(line).chain(inner.into_iter().flatten()).collect()
 }
 
 fn with_default(command: Command, flag: &str, value: &'static OsStr) -> Command {

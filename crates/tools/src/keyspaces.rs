@@ -54,6 +54,9 @@ pub(crate) async fn usable_id(placement: &Placement, name: &str) -> Result<u32, 
     let id = page["id"].as_u64().and_then(|id| id.try_into().ok()).ok_or_else(|| unknown(name))?;
     match page["state"].as_str() {
         Some("ENABLED") | None => Ok(id),
+        Some("DISABLED") => Err(CommandError::new(format!(
+            "the keyspace {name:?} is DISABLED: `pontoon ctl keyspaces enable` opens it again"
+        ))),
         Some(state) => Err(CommandError::new(format!("the keyspace {name:?} is {state}"))),
     }
 }

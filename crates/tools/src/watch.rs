@@ -219,7 +219,7 @@ impl Printer<'_> {
                 if told_at.is_none_or(|at| at.elapsed() >= IDLE_CHECKPOINTS) =>
             {
                 self.told_at = Some(Instant::now());
-                let json = || json!({ "type": "checkpoint", "ts": ts.0, "time": time_of(ts) });
+                let json = || json!({ "type": "checkpoint", "ts": exact(ts), "time": time_of(ts) });
                 self.line(|| format!("checkpoint {}", ts.0), json)?;
                 self.out.flush()
             }
@@ -275,7 +275,7 @@ impl Printer<'_> {
                 change
             };
             json!({
-                "type": "commit", "ts": commit_ts.0, "start_ts": start_ts.0,
+                "type": "commit", "ts": exact(*commit_ts), "start_ts": exact(*start_ts),
                 "time": time_of(*commit_ts),
                 "changes": changes.iter().map(change).collect::<Value>(),
             })
@@ -286,9 +286,15 @@ impl Printer<'_> {
     fn range(&mut self, what: &str, start: &Bytes, end: &Bytes, ts: TimeStamp) -> io::Result<()> {
         let text = || format!("{what} {} {}  {}  {}", ts.0, time_of(ts), quote(start), quote(end));
         let (start, end) = (text_or_hex(start), text_or_hex(end));
-        self.line(
-            text,
-            || json!({ "type": what, "ts": ts.0, "time": time_of(ts), "start": start, "end": end }),
-        )
+        let time = time_of(ts);
+        let json =
+            || json!({ "type": what, "ts": exact(ts), "time": time, "start": start, "end": end });
+        self.line(text, json)
     }
+}
+
+/// A timestamp for JSON. As a number it would be rounded by jq and JavaScript, and a watch that
+/// resumes from there could skip changes.
+fn exact(ts: TimeStamp) -> String {
+    ts.0.to_string()
 }

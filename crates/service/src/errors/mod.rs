@@ -110,7 +110,7 @@ pub(crate) fn txn_refusal(error: TxnError, region: &Arc<Region>) -> Refusal {
         TxnError::Engine(error) => error.into(),
         TxnError::Damaged { ref key, .. } | TxnError::ValueMissing { ref key, .. } => {
             tracing::error!(region = %region.id, key = %LoggedKey(key), "{error}");
-            Refusal::Text(error.to_string())
+            Refusal::Text(format!("{error}, at the stored key {}", LoggedKey(key)))
         }
     }
 }

@@ -193,7 +193,9 @@ pub fn read_key(key: &str, hex: bool) -> Result<Vec<u8>, CommandError> {
         parse_hex(key).ok_or_else(|| bad("not hex digits"))?
     } else {
         let words = split(key).map_err(|why| bad(&why))?;
-        let [word] = &words[..] else { return Err(bad("one word is a key; blanks need quotes")) };
+        let [word] = &words[..] else {
+            return Err(bad("one word is a key; blanks need quotes within the quotes: '\"a b\"'"));
+        };
         word.bytes.clone()
     };
     Ok(bytes)

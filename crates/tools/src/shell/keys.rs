@@ -4,22 +4,29 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use base::KeyRange;
 use base::limits::RAFT_ENTRY_SIZE_MAX;
+use base::{KeyRange, codec};
 use bytes::Bytes;
-use client::{Expected, NewValue, Pair};
+use client::{ApiVersion, Expected, NewValue, Pair};
 use serde_json::json;
 
 use super::escape::quote;
 use super::execute::{Next, Session};
 use super::output::shorten;
-use crate::CommandError;
+use crate::{CommandError, complain};
 
 /// Keys that a count reads at once.
 const COUNTED_A_PAGE: usize = 1024;
 
 fn file_error(path: &Path, why: impl std::fmt::Display) -> CommandError {
     CommandError::new(format!("{}: {why}", path.display()))
+}
+
+/// A second word is TO, also if it was meant for a LIMIT.
+fn tell_if_empty(start: &[u8], end: &[u8]) {
+    if !end.is_empty() && start > end {
+        complain("pontoon: TO lies below FROM, so the range is empty; \"\" stands for no TO");
+    }
 }
 
 impl Session<'_> {
@@ -62,6 +69,7 @@ impl Session<'_> {
             (None, false) => raw.scan(start, end, asked).await?,
             (None, true) => raw.scan_reverse(start, end, asked).await?,
         };
+        tell_if_empty(start, end);
         let more = shorten(&mut pairs, limit);
         pairs.iter().try_for_each(|Pair { key, value }| self.out.pair(key, Some(value)))?;
         self.out.tell_of(more, "rows")
@@ -69,6 +77,7 @@ impl Session<'_> {
 
     pub(super) async fn count(&mut self, range: KeyRange) -> Result<(), CommandError> {
         let (KeyRange { mut start, end }, mut count) = (range, 0);
+        tell_if_empty(&start, &end);
         loop {
             let keys: Vec<Bytes> = match &self.txn {
                 Some(txn) => {
@@ -135,8 +144,30 @@ impl Session<'_> {
         end: &[u8],
     ) -> Result<(), CommandError> {
         self.refuse_in_txn("delete-range")?;
+        if let Some(key) = self.key_with_value_in(start, end).await {
+            return Err(CommandError::new(format!(
+                "nothing is deleted: the range holds the value of the transactional key {}, as API \
+                 version 1 keeps long values among the raw keys. Delete such keys in a transaction",
+                self.out.show(&key)
+            )));
+        }
         self.db().raw().delete_range(start, end).await?;
+        tell_if_empty(start, end);
         self.out.ok()
+    }
+
+    /// A key of transactions whose long value lies among the first raw keys of a range.
+    async fn key_with_value_in(&self, start: &[u8], end: &[u8]) -> Option<Vec<u8>> {
+        if self.connection.version != ApiVersion::V1 {
+            return None;
+        }
+        let stored = self.db().raw().scan_keys(start, end, COUNTED_A_PAGE).await.ok()?;
+        let key = stored.iter().find_map(|stored| {
+            let (key, taken) = codec::decode_bytes(stored)?;
+            (stored.len() == taken + size_of::<u64>()).then_some(key)
+        })?;
+        let versions = self.db().versions(&key).await.ok()?;
+        (versions.lock.is_some() || !versions.writes.is_empty()).then_some(key)
     }
 
     pub(super) async fn cas(

@@ -212,9 +212,10 @@ fn run_script(
         number += 1;
         let action = command::read_action(&line, flags.args.hex);
         // The later lines would run outside of the transaction or the keyspace that they are for.
-        // That holds for a misspelt name too.
+        // That holds for a misspelt name too, and for the names of SQL and Redis.
         let name = line.split_whitespace().next().unwrap_or_default().to_ascii_lowercase();
-        let opens = ["begin", "use"].iter().any(|it| strsim::damerau_levenshtein(it, &name) <= 1);
+        let is_meant = |meant: &&str| strsim::damerau_levenshtein(meant, &name) <= 1;
+        let opens = ["begin", "start", "multi", "use"].iter().any(is_meant);
         match one_line(runtime, session, action) {
             Ok(Next::NotSwapped) if flags.strict => {
                 return Err(CommandError::unmet(format_args!("line {number}: {NOT_SWAPPED}")));

@@ -17,7 +17,8 @@ pub(super) enum Style {
     Quoted,
     /// The keys and values of reads are written as they are.
     Plain,
-    /// Every line is an object. Keys and values are written as by `pontoon export`.
+    /// Every line is an object. Keys and values are written as by `pontoon export`. Timestamps are
+    /// strings, as many readers round numbers above 2^53.
     Json,
 }
 

@@ -2,7 +2,7 @@
 
 use base::TimeStamp;
 use bytes::Bytes;
-use client::TxnOptions;
+use client::{ApiVersion, TxnOptions};
 use proto::kvrpcpb::{LockInfo, MvccInfo, Op};
 use serde_json::json;
 
@@ -35,12 +35,18 @@ impl Session<'_> {
         if self.txn.is_some() {
             return Err(CommandError::new("a transaction is in progress: commit or rollback"));
         }
+        if self.connection.version == ApiVersion::V1Ttl {
+            return Err(CommandError::new(
+                "a cluster of API version 1ttl has no transactions: use a cluster that was founded \
+                 with --api-version 2",
+            ));
+        }
         let options = match pessimistic {
             true => TxnOptions::pessimistic(),
             false => TxnOptions::optimistic(),
         };
         let txn = self.db().begin(options).await?;
-        let start_ts = txn.start_ts().0;
+        let start_ts = txn.start_ts().0.to_string();
         (self.txn, self.has_writes) = (Some(txn), false);
         self.out.answer(&format!("began at {start_ts}"), &json!({ "start_ts": start_ts }))
     }
@@ -51,7 +57,7 @@ impl Session<'_> {
             Some(at) => format!("committed at {}", at.0),
             None => "committed: nothing was written".to_owned(),
         };
-        self.out.answer(&text, &json!({ "commit_ts": committed.map(|at| at.0) }))
+        self.out.answer(&text, &json!({ "commit_ts": committed.map(|at| at.0.to_string()) }))
     }
 
     pub(super) async fn rollback(&mut self) -> Result<(), CommandError> {

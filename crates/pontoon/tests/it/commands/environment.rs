@@ -64,8 +64,15 @@ fn tools_take_the_address_and_certificates_and_no_flag_of_a_node() {
     assert_eq!(printed(&run(&[at, ("PONTOON_API_VERSION", "2")], &put)), "ok\n");
     assert!(printed(&run(&[at], &["ctl", "stores"])).contains(node.address()));
     printed(&run(&[("PONTOON_ADDR", "nonsense")], &["ctl", "stores", "--addr", node.address()]));
-    let warned = run(&[at, ("PONTOON_CACERT", "ca.pem")], &put);
-    assert!(String::from_utf8_lossy(&warned.stderr).contains("did you mean PONTOON_CA?"));
+    for (name, warning) in [
+        ("PONTOON_CACERT", "did you mean PONTOON_CA?"),
+        ("PONTOON_TLS_CA", "TLS is set by PONTOON_CA"),
+        ("PONTOON_KEYSPACE", "is not read: give --keyspace"),
+        ("PONTOON_API_VERSION", ""),
+    ] {
+        let warned = String::from_utf8(run(&[at, (name, "2")], &put).stderr).expect("text");
+        assert!(warned.contains(warning) && warned.is_empty() == warning.is_empty(), "{warned}");
+    }
     for words in [&put[..], &["ctl", "health"], &["bench", "raw", "put", "--ops", "1"]] {
         let error = refusal(words, run(&[at, ("PONTOON_CA", "/none/ca.pem")], words));
         assert!(error.contains("/none/ca.pem"), "{error}");

@@ -82,6 +82,7 @@ fn an_incomplete_result_does_not_look_like_success() {
     assert!(code == 1 && printed == "ok\n" && errors.contains("line 2: too few"), "{errors}");
     assert_eq!(outcome(&node, &["--strict"], "put c\nput c 3\n").1, "");
     assert_eq!(outcome(&node, &[], "begni\nput c 3\nrollback\n").1, "");
+    assert_eq!(outcome(&node, &[], "start transaction\nput c 3\nrollback\n").1, "");
     assert_eq!(outcome(&node, &[], "use none\nput c 3\n").1, "");
     assert_eq!(outcome(&node, &["--strict"], "cas a 0 1\nput c 3\n").0, 2);
     assert_eq!(outcome(&node, &["--strict", "-e", "cas a 0 1"], "").0, 2);
@@ -89,6 +90,29 @@ fn an_incomplete_result_does_not_look_like_success() {
     let (_, printed, errors) = outcome(&node, &[], "scan a z 1");
     assert!(printed.lines().count() == 1 && errors.contains("more rows follow"), "{errors}");
     assert_eq!(outcome(&node, &[], "scan a z 2").2, "", "there are two rows");
+    for line in ["scan a 5", "count b a", "delete-range b a"] {
+        assert!(outcome(&node, &[], line).2.contains("the range is empty"), "{line}");
+    }
+}
+
+#[test]
+fn a_raw_deletion_leaves_the_long_values_of_transactions_alone() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let node = Node::start(folder.path(), &[]);
+    let long = "v".repeat(300);
+    shell(&node, &[], &["put a 1", "begin", &format!("put long {long}"), "commit"]);
+    let (code, _, errors) = outcome(&node, &[], "delete-range '' ''");
+    assert!(code == 1 && errors.contains("transactional key \"long\""), "{errors}");
+    assert!(shell(&node, &[], &["begin", "get long", "commit"]).contains(&long));
+    assert_eq!(shell(&node, &[], &["delete-range a b", "get a"]), "ok\n(not found)\n");
+}
+
+#[test]
+fn a_cluster_without_transactions_says_so_at_their_begin() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let node = Node::start(folder.path(), &["--api-version", "1ttl"]);
+    let (code, printed, errors) = outcome(&node, &[], "begin\nput a 1\ncommit\n");
+    assert!(code == 1 && printed.is_empty() && errors.contains("--api-version 2"), "{errors}");
 }
 
 #[test]

@@ -43,6 +43,7 @@ pub(super) enum Command {
         change: Option<keyspaces::Change>,
     },
     /// Show up to when old versions are collected, and the services that hold this back.
+    #[command(after_help = safe_points::EXAMPLES)]
     SafePoints {
         #[command(subcommand)]
         change: Option<safe_points::Change>,

@@ -13,6 +13,10 @@ const PATH: &str = "/pd/api/v1/gc/safepoint";
 
 const SERVICES: &str = "service_gc_safe_points";
 
+pub(super) const EXAMPLES: &str = "Examples:
+  pontoon ctl safe-points
+  pontoon ctl safe-points remove ticdc";
+
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(in crate::ctl) enum Change {
     /// Stop keeping old versions for a service that is gone for good.

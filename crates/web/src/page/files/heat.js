@@ -12,7 +12,7 @@ const LABEL_GAP = 26;
 let cursor = null;
 
 const measured = () => Number(document.querySelector('[name=measure]:checked').value);
-const amount = (value) => (measured() < 2 ? `${value < 10 ? value.toFixed(1) : short(value)} ${MEASURES[measured()]}` : `${bytes(value)} ${MEASURES[measured()].slice(6)}`);
+const amount = (value) => (measured() < 2 ? `${value < 10 ? Number(value.toPrecision(2)) : short(value)} ${MEASURES[measured()]}` : `${bytes(value)} ${MEASURES[measured()].slice(6)}`);
 const bandCount = () => Math.max(known.heat.borders.length, 1);
 
 // The rounds as columns: those without traffic are not told.

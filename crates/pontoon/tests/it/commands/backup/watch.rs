@@ -53,7 +53,10 @@ impl Cluster {
         let lines = String::from_utf8(output.stdout).expect("text");
         let mut events: Vec<Value> =
             lines.lines().map(|line| line.parse().expect("JSON")).collect();
-        assert!(events.is_sorted_by_key(|event| event["ts"].as_u64()), "{lines}");
+        let ts = |event: &Value| event["ts"].as_str().expect("jq rounds a number").parse().ok();
+        assert!(
+            events.iter().map(ts).collect::<Option<Vec<u64>>>().is_some_and(|it| it.is_sorted())
+        );
         assert_eq!(events.last().map(|event| &event["type"]), Some(&json!("checkpoint")));
         events.retain(|event| event["type"] != "checkpoint");
         let content = |event: Value| match event.get("changes") {
