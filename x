@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # The repository's one command: build, run, test, check, measure. `./x help` lists what it can do.
 #
-# Everything is built with the release profile into one folder that outlives this clone. RocksDB is compiled once
-# a machine (scripts/rocksdb.sh). Tests compile our own crates a second time, and no others (scripts/testing.sh).
+# Everything is built into one folder that outlives this clone, and all but packages with the release profile. RocksDB
+# is compiled once a machine (scripts/rocksdb.sh). Tests compile our own crates a second time, and no others
+# (scripts/testing.sh).
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 
@@ -85,13 +86,12 @@ HELP
 # Where `build_binary` leaves the program.
 readonly binary="$CARGO_TARGET_DIR/release/pontoon"
 
+# Where `build_packaged` leaves it.
+readonly packaged="$CARGO_TARGET_DIR/dist/pontoon"
+
 # Changes to the profile of Cargo.toml. After an edit the compiler makes anew only the few of these units that
 # changed.
 profile=(--config profile.release.incremental=true --config profile.release.codegen-units=256)
-
-# For packages, and for benchmarks of the program: requests cost a little less, and all libraries are compiled a
-# second time.
-optimise_across_crates() { profile=(--config 'profile.release.lto="thin"'); }
 
 # Cargo with the one profile. In CI the versions are those of Cargo.lock; nothing is resolved anew. Wherever it
 # is for all crates, also where one program is wanted: features of other crates, and so their builds, are then
@@ -207,8 +207,8 @@ bench() {
     elif [[ ${1:-} == tiny-files ]]; then
         bench_tiny_files
     else
-        optimise_across_crates
-        with_binary scripts/bench.sh "$@"
+        build_packaged
+        PONTOON=$packaged exec scripts/bench.sh "$@"
     fi
 }
 
@@ -296,7 +296,7 @@ command=${1:-help}
 case $command in
     run) run "$@" ;;
     test) run_tests "$@" ;;
-    package) optimise_across_crates && package "$@" ;;
+    package) package "$@" ;;
     check) check "$@" ;;
     hunt) hunt "$@" ;;
     bench) bench "$@" ;;

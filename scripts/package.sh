@@ -19,7 +19,7 @@ readonly arm64=aarch64-linux-gnu
 
 # `package [--arm64 | --program FILE] [FOLDER]`
 package() {
-    local program=$binary
+    local program=${packaged:?}
     need_debian_packages binutils dpkg-dev
     case ${1:-} in
         --program)
@@ -29,29 +29,24 @@ package() {
             ;;
         --arm64)
             need_build_tools
-            cross_cargo build --package pontoon --bin pontoon || fail "the build for arm64 failed (see above)"
-            program="$CARGO_TARGET_DIR/aarch64-unknown-linux-gnu/release/pontoon"
+            build_for_arm64 || fail "the build for arm64 failed (see above)"
+            program="$CARGO_TARGET_DIR/aarch64-unknown-linux-gnu/dist/pontoon"
             shift
             ;;
         -*) fail "./x package takes --arm64 or --program FILE, not '$1'" ;;
-        *)
-            need_build_tools
-            build_binary
-            link_for_old_systems
-            ;;
+        *) build_packaged ;;
     esac
     package_program "$(realpath "$program")" "${1:-$CARGO_TARGET_DIR/packages}"
 }
 
-# Cargo for arm64, with Debian's cross compiler. RocksDB's package compiles itself: the units of scripts/rocksdb.sh
-# are for x86-64.
-cross_cargo() (
+# With Debian's cross compiler. RocksDB's package compiles itself: the units of scripts/rocksdb.sh are for x86-64.
+build_for_arm64() (
     need_debian_packages "g++-$arm64"
     rustup target add aarch64-unknown-linux-gnu || exit
     unset ROCKSDB_LIB_DIR ROCKSDB_INCLUDE_DIR
     export CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=$arm64-gcc
     export BINDGEN_EXTRA_CLANG_ARGS_aarch64_unknown_linux_gnu=-I/usr/$arm64/include
-    cargo_release "$@" --target aarch64-unknown-linux-gnu
+    cargo_dist aarch64-unknown-linux-gnu
 )
 
 # `machine_of PROGRAM`: as `uname -m` names it.
@@ -197,18 +192,29 @@ needs_cxx_library() {
     [[ $(readelf --dynamic "$1") == *'[libstdc++'* ]]
 }
 
-# Links the program once more. Without the old libraries it stays as it is, and runs where the system is not older
-# than this one.
-link_for_old_systems() {
-    local old="$cache_folder/$oldest_debian-libraries" flags
-    [[ $(dpkg --print-architecture 2>/dev/null) == amd64 ]] || return 0
-    if [[ ! -d $old ]] && ! fetch_old_libraries "$old"; then
-        say "the libraries of Debian $oldest_debian cannot be had: the program runs on systems like this one"
-        return
+# `cargo_dist TARGET [FLAG OF RUSTC...]`; an empty TARGET is this machine. Each crate inlines its own calls as
+# usual. Across crates only small functions are inlined: larger ones add a tenth to the size, for about 2 % of speed.
+cargo_dist() {
+    cargo rustc --profile dist ${CI:+--locked} --package pontoon --bin pontoon ${1:+--target "$1"} -- \
+        -Cllvm-args=-inlinedefault-threshold=20 -Cllvm-args=-inlinehint-threshold=60 "${@:2}"
+}
+
+# Without the old libraries, the program runs where the system is not older than this one.
+build_packaged() {
+    local old="$cache_folder/$oldest_debian-libraries" flags=()
+    need_build_tools
+    need_rocksdb
+    if [[ $(dpkg --print-architecture 2>/dev/null) == amd64 ]]; then
+        if [[ -d $old ]] || fetch_old_libraries "$old"; then
+            mapfile -t flags < <(old_link_flags "$old")
+        else
+            say "the libraries of Debian $oldest_debian cannot be had: the program runs on systems like this one"
+        fi
+        # Rust's linker for this machine keeps one copy of equal functions and texts.
+        flags+=("-Clink-arg=-Wl,--icf=all,-O2")
     fi
-    mapfile -t flags < <(old_link_flags "$old")
-    cargo_release rustc --package pontoon --bin pontoon -- "${flags[@]}" ||
-        fail "the program cannot be linked with the libraries of Debian $oldest_debian: see scripts/old-glibc.c"
+    cargo_dist "" "${flags[@]}" ||
+        fail "the build failed (see above); if the linker misses a function of glibc, see scripts/old-glibc.c"
 }
 
 # `old_link_flags FOLDER`: flags of rustc, one a line. GCC searches this machine's libraries and start files before

@@ -38,6 +38,8 @@ begin_rocksdb() {
         fi
     fi
     export ROCKSDB_INCLUDE_DIR="$sources/rocksdb/include" ROCKSDB_LIB_DIR=$folder
+    # Elsewhere Rust uses GNU's linker, which finds LZ4 only if RocksDB comes first, as a part of its crate.
+    units_fit_here || export ROCKSDB_STATIC=1
 }
 
 rocksdb_is_compiling() { [[ -n ${rocksdb_compiling:-} ]]; }
@@ -58,11 +60,17 @@ units_fit_here() {
 # Elsewhere the package compiles RocksDB in its own way, and the library is kept: Cargo would compile it again
 # for each set of packages that is built.
 take_rocksdb_from_cargo() {
-    local folder=$1 built
+    local folder=$1 built checksums
     cargo build --release --package pontoon-storage || fail "RocksDB could not be compiled (see above)"
     mapfile -t built < <(ls -t "$CARGO_TARGET_DIR"/release/build/rust-librocksdb-sys-*/out/librocksdb.a)
     mkdir -p "$folder"
     cp "${built[0]}" "$folder/librocksdb.a.new"
+    # For arm64 the package compiles CRC-32C into a library of its own.
+    checksums=${built[0]%.a}_crc32c_arm.a
+    if [[ -f $checksums ]]; then
+        env -C "$folder" ar x "$checksums"
+        ar rs "$folder/librocksdb.a.new" "$folder"/*.o
+    fi
     mv "$folder/librocksdb.a.new" "$folder/librocksdb.a"
 }
 
