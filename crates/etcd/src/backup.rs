@@ -31,6 +31,14 @@ const PAGE_BYTES: usize = 2 << 20;
 /// Restored events count from here within their revision, far above the events of any write.
 pub(crate) const RESTORED_SUB: u32 = 1 << 31;
 
+const NEW_REVISIONS: &str =
+    "etcd's keys get new revisions and version 1, as the cluster has or had keys of its own";
+
+/// Whether a row of a backup holds a key.
+pub fn is_key(row: &[u8]) -> bool {
+    row.starts_with(VALUE)
+}
+
 /// Whether a key has a meaning only in its own cluster. Such a key is left out of backups.
 pub type IsLocal = fn(&[u8]) -> bool;
 
@@ -127,7 +135,7 @@ impl EtcdKeys {
         }
         let is_fresh = !rows.is_empty() && self.has_only_restored_keys(is_local);
         let (draft, places) = (Draft::new(self), Places::default());
-        let mut adoption = Adoption { draft, is_fresh, places, plan };
+        let mut adoption = Adoption { draft, is_fresh, has_renumbered: false, places, plan };
         for row in rows {
             if row.key == CURRENT {
                 adoption.revision(row)?;
@@ -137,7 +145,8 @@ impl EtcdKeys {
                 adoption.key(row)?;
             }
         }
-        let Adoption { mut draft, plan, .. } = adoption;
+        let Adoption { mut draft, has_renumbered, plan, .. } = adoption;
+        plan.reply.notices.extend(has_renumbered.then(|| NEW_REVISIONS.to_owned()));
         draft.end_write();
         if !rows.is_empty() && self.space().is_full() {
             return Err(PageError::Refused(format!("{}: {}", EtcdError::NoSpace, self.space())));
@@ -150,6 +159,8 @@ impl EtcdKeys {
 struct Adoption<'a> {
     draft: Draft<'a>,
     is_fresh: bool,
+    /// Whether a key has not kept its revisions.
+    has_renumbered: bool,
     places: Places,
     plan: &'a mut Change<ControlResponse>,
 }
@@ -160,13 +171,7 @@ impl Adoption<'_> {
         if !(1..i64::MAX / 2).contains(&revision) || self.draft.bytes() > 0 {
             return Err(bad_row(&row.key, "not a revision before the keys"));
         }
-        if revision == 1 {
-            return Ok(());
-        }
-        if !self.is_fresh {
-            let text = "etcd's keys get new revisions, as the cluster has keys of its own";
-            self.plan.reply.notices.push(text.to_owned());
-        } else if revision > self.draft.compacted() {
+        if self.is_fresh && revision > self.draft.compacted().max(1) {
             self.draft.skip_to(revision);
             self.draft.compact(self.draft.revision());
         }
@@ -182,7 +187,8 @@ impl Adoption<'_> {
         if self.draft.lease(id).is_none() {
             self.draft.put_lease(id, Terms::new(ttl));
         } else {
-            let text = format!("the cluster has etcd's lease {id}: restored keys end with that");
+            let text =
+                format!("the cluster has etcd's lease {id:016x}: restored keys end with that");
             self.plan.reply.notices.push(text);
         }
         Ok(())
@@ -213,6 +219,7 @@ impl Adoption<'_> {
             self.plan.rows.put(RowKey::Event(revision), Event::put(kv, revision.sub).row());
         } else {
             self.draft.put(&kv.key, &kv.value, kv.lease);
+            self.has_renumbered = true;
         }
         Ok(())
     }

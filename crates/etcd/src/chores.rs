@@ -159,8 +159,10 @@ impl EtcdKeys {
             }
             let history =
                 store.keys.get(&event.kv.key).expect("each event is in its key's history");
-            let garbage =
-                history.before(*at).into_iter().chain(event.is_deletion().then_some(&**event));
+            let garbage = history
+                .before(*at, &store.events)
+                .into_iter()
+                .chain(event.is_deletion().then_some(&**event));
             for garbage in garbage.filter(|event| event.kv.mod_revision < end) {
                 rows.delete(RowKey::Event(garbage.revision()));
             }

@@ -42,7 +42,8 @@ impl EtcdKeys {
         let is_given_up = move |revision: Revision, event: &Event| {
             let history = || store.keys.get(&event.kv.key).expect("each event is in a history");
             revision.main < store.compacted
-                && (event.is_deletion() || history().is_superseded(revision, store.compacted))
+                && (event.is_deletion()
+                    || history().is_superseded(revision, store.compacted, &store.events))
         };
         let events = store.events.from(&after);
         events.filter(move |(at, event)| **at > after && !is_given_up(**at, event)).map(

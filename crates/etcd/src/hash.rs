@@ -32,7 +32,9 @@ impl EtcdKeys {
             }
         };
         for (key, history) in self.store.keys.from(&[][..]) {
-            let Some(put) = history.at(revision).and_then(Event::live) else { continue };
+            let Some(put) = history.at(revision, &self.store.events).and_then(Event::live) else {
+                continue;
+            };
             let kv = Values::one(self, put)?;
             add(key);
             add(&kv.value);

@@ -82,6 +82,11 @@ impl EtcdKeys {
         }
     }
 
+    /// Whether nobody else has this state, so that a change need not copy parts of the index.
+    pub fn is_only_copy(&self) -> bool {
+        Arc::strong_count(&self.store) == 1
+    }
+
     /// Takes the index of a replica, and keeps what only a leader knows. Returns the keys as they
     /// were: drop them after releasing the lock, since that takes time for every change.
     #[must_use]

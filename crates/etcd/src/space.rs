@@ -3,7 +3,7 @@
 //! | what | may take | counts |
 //! | --- | --- | --- |
 //! | live keys | the quota | keys, values, and an overhead for each key and lease |
-//! | keys and history | twice the quota | so a deletion makes room at once, and history stays |
+//! | keys and history | twice the quota | deletions too, until they are compacted |
 //! | the index of live keys | 2/5 of the node's memory | the same, without the values on the disk |
 //! | the index with history | half of the memory | |
 //!
@@ -67,6 +67,11 @@ impl Space {
         self.used >= self.limit
     }
 
+    /// Whether the bound counts history, which a deletion only makes longer.
+    pub fn counts_history(&self) -> bool {
+        matches!(self.bound, Bound::History | Bound::IndexOfHistory)
+    }
+
     /// The part that is used; 1 or more when puts are refused.
     pub fn share(&self) -> f64 {
         self.used as f64 / self.limit.max(1) as f64
@@ -76,10 +81,10 @@ impl Space {
 impl fmt::Display for Space {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (what, remedy) = match self.bound {
-            Bound::Keys => ("etcd's keys take", "delete keys, or raise etcd.quota"),
+            Bound::Keys => ("etcd's keys take", "delete keys and compact, or raise etcd.quota"),
             Bound::History => ("etcd's keys and history take", "compact, or raise etcd.quota"),
             Bound::Index => {
-                ("the index of etcd's keys takes", "delete keys, or raise memory-limit")
+                ("the index of etcd's keys takes", "delete keys and compact, or raise memory-limit")
             }
             Bound::IndexOfHistory => {
                 ("the index of etcd's keys and history takes", "compact, or raise memory-limit")

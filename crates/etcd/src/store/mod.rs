@@ -59,9 +59,13 @@ pub(crate) struct History {
     event: Arc<Event>,
     /// Whether the newest event is a put.
     is_live: bool,
-    /// All events but the newest.
-    older: Tree<Revision, Arc<Event>>,
+    /// The places of all events but the newest. Each put copies a part of them, which would take
+    /// far longer with a count of references for each.
+    older: Tree<Revision, ()>,
 }
+
+/// All events, by revision.
+pub(crate) type Events = Tree<Revision, Arc<Event>>;
 
 impl History {
     fn new(revision: Revision, event: Arc<Event>) -> Self {
@@ -70,25 +74,30 @@ impl History {
 
     fn add(&mut self, revision: Revision, event: Arc<Event>) {
         if revision < self.newest {
-            self.older.insert(revision, event);
+            self.older.insert(revision, ());
             return;
         }
-        self.is_live = !event.is_deletion();
-        let event = std::mem::replace(&mut self.event, event);
-        self.older.insert(std::mem::replace(&mut self.newest, revision), event);
+        (self.is_live, self.event) = (!event.is_deletion(), event);
+        self.older.insert(std::mem::replace(&mut self.newest, revision), ());
     }
 
     /// Returns whether another event is left.
-    fn remove(&mut self, revision: Revision) -> bool {
+    fn remove(&mut self, revision: Revision, events: &Events) -> bool {
         if revision != self.newest {
             self.older.remove(&revision);
             return true;
         }
-        let Some((newest, event)) = self.older.last_to(&revision) else { return false };
-        (self.newest, self.event) = (*newest, event.clone());
+        let Some(event) = self.older_to(revision, events) else { return false };
+        (self.newest, self.event) = (event.revision(), event.clone());
         self.is_live = !self.event.is_deletion();
-        self.older.remove(&self.newest.clone());
+        self.older.remove(&self.newest);
         true
+    }
+
+    /// The last of the older events up to a place.
+    fn older_to<'a>(&self, place: Revision, events: &'a Events) -> Option<&'a Arc<Event>> {
+        let (found, ()) = self.older.last_to(&place)?;
+        Some(events.get(found).expect("an event leaves its history when it goes"))
     }
 
     /// The newest event if it is a put.
@@ -97,16 +106,19 @@ impl History {
     }
 
     /// The last event up to the end of a revision.
-    pub(crate) fn at(&self, revision: i64) -> Option<&Event> {
+    pub(crate) fn at<'a>(&'a self, revision: i64, events: &'a Events) -> Option<&'a Event> {
         if self.newest.main <= revision {
             return Some(&self.event);
         }
-        let (_, event) = self.older.last_to(&Revision { main: revision, sub: u32::MAX })?;
-        Some(event)
+        Some(self.older_to(Revision { main: revision, sub: u32::MAX }, events)?)
     }
 
     /// The last event before a revision.
-    pub(crate) fn before(&self, revision: Revision) -> Option<&Event> {
+    pub(crate) fn before<'a>(
+        &'a self,
+        revision: Revision,
+        events: &'a Events,
+    ) -> Option<&'a Event> {
         if self.newest < revision {
             return Some(&self.event);
         }
@@ -115,13 +127,12 @@ impl History {
             Some(sub) => Revision { sub, ..revision },
             None => Revision { main: revision.main - 1, sub: u32::MAX },
         };
-        let (_, event) = self.older.last_to(&before)?;
-        Some(event)
+        Some(self.older_to(before, events)?)
     }
 
     /// Whether a later event than this one happened up to a revision.
-    pub(crate) fn is_superseded(&self, revision: Revision, by: i64) -> bool {
-        self.at(by).is_some_and(|event| event.revision() > revision)
+    pub(crate) fn is_superseded(&self, revision: Revision, by: i64, events: &Events) -> bool {
+        self.at(by, events).is_some_and(|event| event.revision() > revision)
     }
 }
 
@@ -140,7 +151,7 @@ impl Weigh for () {}
 /// See the module's text. A copy costs next to nothing.
 #[derive(Clone, Debug)]
 pub(crate) struct EtcdStore {
-    pub(crate) events: Tree<Revision, Arc<Event>>,
+    pub(crate) events: Events,
     pub(crate) keys: Tree<Bytes, History>,
     /// The keys of each lease. The lease itself may not be read yet.
     attached: Tree<(i64, Bytes), ()>,
@@ -255,7 +266,7 @@ impl EtcdStore {
         let (mut before, mut now) = (None, None);
         self.keys.update(key, |history| {
             before = Some(history.event.clone());
-            now = history.remove(revision).then(|| history.event.clone());
+            now = history.remove(revision, &self.events).then(|| history.event.clone());
         });
         if now.is_none() {
             self.keys.remove(key);
@@ -303,13 +314,13 @@ impl EtcdStore {
 
     /// The put that a key had at the end of a revision.
     pub(crate) fn at(&self, key: &[u8], revision: i64) -> Option<&Event> {
-        self.keys.get(key)?.at(revision)?.live()
+        self.keys.get(key)?.at(revision, &self.events)?.live()
     }
 
     /// The keys of a span as of the end of a revision, in their order.
     pub(crate) fn in_span(&self, span: &Span, revision: i64) -> impl Iterator<Item = &Event> {
         let keys = self.keys.from(span.start()).take_while(|(key, _)| span.contains(key));
-        keys.filter_map(move |(_, history)| history.at(revision)?.live())
+        keys.filter_map(move |(_, history)| history.at(revision, &self.events)?.live())
     }
 
     /// The keys from one on, in their order.

@@ -63,7 +63,7 @@ impl EtcdStore {
         };
         let is_meant = |put: &Event| lease.is_none_or(|lease| put.kv.lease == lease);
         let keys = self.keys.from(span.start()).take_while(|(key, _)| span.contains(key));
-        let puts = keys.filter_map(|(_, history)| history.before(first)?.live());
+        let puts = keys.filter_map(|(_, history)| history.before(first, &self.events)?.live());
         let keys: Vec<Bytes> =
             puts.filter(|put| is_meant(put)).map(|put| put.kv.key.clone()).collect();
         let mut next = first;

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! A watch stands at a revision: all events before it were told or are not its own. It is told the
-//! events of a revision in one answer (in pieces, if it takes pieces), so whoever comes back later
+//! events of a revision in one answer (in fragments, if it takes them), so whoever comes back later
 //! with the revision after the last answer misses nothing and hears nothing twice.
 //!
 //! Only watches that are *behind* are looked at. All others stand behind the newest revision: see
@@ -66,6 +66,10 @@ const CROWD: usize = 8;
 /// ... a stream with steady events gathers them for at most so long.
 const GATHER_TIME: Duration = Duration::from_millis(10);
 
+/// The reason for the end of a watch whose next answer the node's memory cannot hold.
+const TOO_LARGE: &str =
+    "etcdserver: the events of one revision are too large: watch with fragment, or fewer keys";
+
 /// In an answer that is about no watch.
 const NO_WATCH: i64 = -1;
 
@@ -83,6 +87,9 @@ pub struct Watches {
     next_id: i64,
     /// The id of the watch served last; the other watches are served first.
     last_told: i64,
+    /// The watch whose last answer was a fragment. Clients join only consecutive fragments, so
+    /// the rest of the stream waits.
+    fragmented: Option<i64>,
     answers: VecDeque<WatchResponse>,
     /// The client asked how far all of its watches are.
     progress_asked: bool,
@@ -104,6 +111,8 @@ struct Watch {
     /// All events before this revision have been delivered. Unless the watch is behind, so have
     /// all later events.
     stands_at: i64,
+    /// Above 0 between two fragments: the next event within that revision.
+    sub: u32,
     /// The watch has caught up, and has not fallen far behind since.
     keeps_up: bool,
     pace: Pace,
@@ -170,6 +179,7 @@ impl Watches {
     pub fn close(&mut self, watchers: &mut Watchers) {
         self.ended.extend(take(&mut self.watches).into_values());
         self.behind.clear();
+        self.fragmented = None;
         self.hear(watchers);
     }
 
@@ -230,6 +240,7 @@ impl Watches {
     /// Returns whether there was such a watch.
     fn end(&mut self, id: i64) -> bool {
         self.behind.remove(&id);
+        self.fragmented.take_if(|fragmented| *fragmented == id);
         self.watches.remove(&id).map(|watch| self.ended.push(watch)).is_some()
     }
 
@@ -263,6 +274,7 @@ impl Watches {
             number: watchers.add(&span, (self.stream, id)),
             span,
             stands_at,
+            sub: 0,
             keeps_up: stands_at > keys.store.revision,
             pace: Pace { since: now, events: 0, was_fast: false },
             filters: request.filters().collect(),
@@ -296,19 +308,20 @@ impl Watches {
         keys: &EtcdKeys,
         now: Instant,
     ) -> Result<Option<WatchResponse>, EtcdError> {
-        while self.answers.is_empty()
-            && let Some(id) = self.next_behind()
-        {
-            self.look(keys, id, now)?;
+        while let Some(id) = self.fragmented.or_else(|| self.next_behind()) {
+            let answer = self.look(keys, id, now)?;
             self.last_told = id;
+            if answer.is_some() {
+                return Ok(answer);
+            }
         }
         Ok(self.answers.pop_front().or_else(|| self.progress(keys, now)))
     }
 
-    /// A watch that is behind; by turns, so that none waits for ever.
+    /// A watch that is behind, once requests are answered; by turns, so that none waits for ever.
     fn next_behind(&self) -> Option<i64> {
         let later = self.behind.range(self.last_told.saturating_add(1)..).next();
-        later.or(self.behind.first()).copied()
+        later.or(self.behind.first()).copied().filter(|_| self.answers.is_empty())
     }
 
     /// Word of progress, when no watch is behind.
@@ -331,63 +344,68 @@ impl Watches {
         self.progress_asked
     }
 
-    /// Lets a watch see what comes next, and tells it what is its own.
-    fn look(&mut self, keys: &EtcdKeys, id: i64, now: Instant) -> Result<(), EtcdError> {
-        let store = &*keys.store;
+    /// Lets a watch see what comes next. Returns the answer, if there is anything to tell.
+    fn look(
+        &mut self,
+        keys: &EtcdKeys,
+        id: i64,
+        now: Instant,
+    ) -> Result<Option<WatchResponse>, EtcdError> {
+        let (store, mut answer) = (&*keys.store, about(keys, id));
         let watch = self.watches.get_mut(&id).expect("the caller found it");
         // Clients take 0 for "not compacted". etcd says -1 when nothing was given up yet.
-        let compacted = if store.compacted == 0 { -1 } else { store.compacted };
-        if watch.stands_at < compacted && keep(Rule::WatchesMeetCompactions) {
-            let compact_revision = compacted;
-            let canceled = true;
-            let answer = about(keys, id);
-            self.answers.push_back(WatchResponse { compact_revision, canceled, ..answer });
+        let compact_revision = if store.compacted == 0 { -1 } else { store.compacted };
+        if watch.stands_at < compact_revision && keep(Rule::WatchesMeetCompactions) {
             self.end(id);
-            return Ok(());
+            return Ok(Some(WatchResponse { compact_revision, canceled: true, ..answer }));
         }
-        let events = watch.see(keys, self.has_gathered || watch.pace.is_busy(now))?;
+        let events = match watch.see(keys, self.has_gathered || watch.pace.is_busy(now)) {
+            // Go's client hides a reason, and would come back for ever. All clients know to read
+            // the keys again after a compaction.
+            Err(EtcdError::AnswerTooLarge) => {
+                self.end(id);
+                (answer.canceled, answer.cancel_reason) = (true, TOO_LARGE.to_owned());
+                return Ok(Some(WatchResponse { compact_revision: store.revision, ..answer }));
+            }
+            events => events?,
+        };
         watch.pace.count(events.len(), now);
         if watch.stands_at > store.revision {
             self.behind.remove(&id);
         }
-        if events.is_empty() {
-            return Ok(());
-        }
-        let newest = events.last().and_then(|event| event.kv.as_ref()).expect("there are events");
+        let fragment = watch.sub > 0;
+        self.fragmented = fragment.then_some(id);
+        let Some(newest) = events.last().and_then(|event| event.kv.as_ref()) else {
+            return Ok(None);
+        };
         (watch.told_at, watch.told) = (now, newest.mod_revision);
-        let mut answer = about(keys, id);
         if watch.stands_at <= store.revision {
             // More is to come: the client has not heard all up to the store's revision.
             let header = answer.header.as_mut().expect("it was just made");
-            header.revision = watch.stands_at - 1;
+            header.revision = watch.stands_at - i64::from(!fragment);
         }
-        let pieces = if watch.fragment { in_pieces(events) } else { vec![events] };
-        let last = pieces.len() - 1;
-        for (number, events) in pieces.into_iter().enumerate() {
-            let fragment = number < last;
-            self.answers.push_back(WatchResponse { events, fragment, ..answer.clone() });
-        }
-        Ok(())
+        Ok(Some(WatchResponse { events, fragment, ..answer }))
     }
 }
 
 impl Watch {
-    /// Collects the watch's matching events from the next whole revisions, and advances the watch
-    /// past those revisions. A watch that keeps up gets one revision, unless it `merges`.
+    /// Collects the watch's matching events from the next whole revisions, or a fragment of them,
+    /// and advances the watch. A watch that keeps up gets one revision, unless it `merges`.
     fn see(&mut self, keys: &EtcdKeys, merges: bool) -> Result<Vec<mvccpb::Event>, EtcdError> {
         let (store, values) = (&*keys.store, Values::of(keys));
         let mut found = Vec::new();
-        let (mut bytes, mut revision) = (0, 0);
-        let mut end = self.stands_at.max(store.revision + 1);
+        let (mut bytes, mut revision, mut found_in) = (0, 0, 0);
+        let mut end = Revision::first(self.stands_at.max(store.revision + 1));
         let keeps_up = self.keeps_up && store.revision - self.stands_at < KEEPS_UP_REVISIONS;
-        let is_one_by_one = keeps_up && !merges;
-        let events = store.events.from(&Revision::first(self.stands_at));
+        // Clients keep the header of the first fragment, so the last one ends with its revision.
+        let is_one_by_one = keeps_up && !merges || self.sub > 0;
+        let events = store.events.from(&Revision { main: self.stands_at, sub: self.sub });
         for (looked_at, (at, event)) in events.enumerate() {
             let is_full = bytes >= ANSWER_BYTES_MAX
                 || looked_at >= LOOK_EVENTS_MAX
                 || is_one_by_one && !found.is_empty();
             if is_full && at.main > revision {
-                end = at.main;
+                end = Revision::first(at.main);
                 break;
             }
             if looked_at > 2 * LOOK_EVENTS_MAX && !keys.may_wait {
@@ -401,11 +419,17 @@ impl Watch {
             let wants_previous = self.prev_kv && at.main > store.compacted;
             let previous = wants_previous.then(|| store.at(&event.kv.key, at.main - 1)).flatten();
             bytes += wire_bytes(event) + previous.map_or(0, wire_bytes);
+            if self.fragment && bytes > ANSWER_BYTES_MAX && !found.is_empty() {
+                end = if found_in == at.main { *at } else { Revision::first(at.main) };
+                break;
+            }
             let prev_kv = previous.map(|put| values.whole(put));
             found.push(mvccpb::Event { prev_kv, ..event.to_wire(values.whole(event)) });
+            found_in = at.main;
         }
         values.check()?;
-        (self.stands_at, self.keeps_up) = (end, keeps_up || end > store.revision);
+        (self.stands_at, self.sub) = (end.main, end.sub);
+        self.keeps_up = keeps_up || end.main > store.revision;
         Ok(found)
     }
 
@@ -434,22 +458,6 @@ impl Watch {
 /// The size of an event in an answer, about.
 fn wire_bytes(event: &Event) -> usize {
     event.kv.key.len() + event.value_len() + 32
-}
-
-/// Pieces of about the size of an answer.
-fn in_pieces(events: Vec<mvccpb::Event>) -> Vec<Vec<mvccpb::Event>> {
-    let mut pieces = vec![Vec::new()];
-    let mut bytes = 0;
-    for event in events {
-        let more = prost::Message::encoded_len(&event);
-        if bytes > 0 && bytes + more > ANSWER_BYTES_MAX {
-            pieces.push(Vec::new());
-            bytes = 0;
-        }
-        bytes += more;
-        pieces.last_mut().expect("there is one from the start").push(event);
-    }
-    pieces
 }
 
 fn about(keys: &EtcdKeys, watch_id: i64) -> WatchResponse {

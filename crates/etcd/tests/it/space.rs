@@ -26,7 +26,7 @@ fn small() -> Host {
 fn a_full_store_takes_deletions_leases_and_the_owners_keys() {
     let mut host = small();
     assert_eq!(host.fill(|i| format!("k{i:03}"), 10_000), 102);
-    assert!(host.keys.space().to_string().ends_with("delete keys, or raise etcd.quota"));
+    assert!(host.keys.space().to_string().ends_with("keys and compact, or raise etcd.quota"));
     host.grant(0, 60).unwrap();
     host.put("own/a", "1");
     host.delete("k000", "k010");

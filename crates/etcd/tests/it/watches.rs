@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pontoon_etcd::{EtcdWrite, HISTORY_TIME, PROGRESS_INTERVAL, Watches, Woken};
+use pontoon_etcd::{EtcdWrite, HISTORY_TIME, Limits, PROGRESS_INTERVAL, Watches, Woken};
 use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
@@ -365,6 +365,60 @@ fn a_large_response_is_fragmented_if_the_client_allows() {
             if fragment { &[(2, true), (2, true), (1, false)] } else { &[(5, false)] };
         assert_eq!(pieces, expected);
     }
+}
+
+/// A stream at a node whose memory holds two of the five values that one revision deletes.
+fn before_a_large_deletion(fragment: bool) -> (Stream, [i64; 2]) {
+    let host = Host::within(Limits { memory: 4 << 20, ..Limits::default() });
+    let mut stream = Stream { host, watches: Watches::default() };
+    let value = "x".repeat(400_000);
+    ["a", "b", "c", "d", "e"].into_iter().for_each(|key| _ = stream.host.put(key, &value));
+    let small = stream.create(watch("a", ""));
+    let large = stream.create(WatchCreateRequest { fragment, prev_kv: true, ..watch("a", "z") });
+    assert_eq!(stream.next(), None);
+    stream.host.delete("a", "z");
+    (stream, [large, small])
+}
+
+#[test]
+fn a_revision_that_memory_cannot_hold_ends_only_its_own_watch() {
+    let (mut stream, [large, _]) = before_a_large_deletion(false);
+    let end = stream.next().unwrap();
+    assert!(end.canceled && end.watch_id == large && end.cancel_reason.contains("fragment"));
+    assert_eq!(end.compact_revision, 7, "the client reads the keys again");
+    assert_eq!(stream.told(), ["-7:a"]);
+}
+
+#[test]
+fn fragments_are_read_one_by_one_and_nothing_comes_between_them() {
+    let (mut stream, [large, small]) = before_a_large_deletion(true);
+    stream.host.put("f", "later");
+    let mut answers = vec![stream.next().unwrap()];
+    stream.send(RequestUnion::CreateRequest(watch("y", "")));
+    answers.extend(std::iter::from_fn(|| stream.next()));
+    let told = |it: &WatchResponse| {
+        (it.watch_id, it.events.len(), it.fragment, it.header.unwrap().revision)
+    };
+    let wanted = [
+        (large, 2, true, 7),
+        (large, 2, true, 7),
+        (large, 1, false, 7),
+        (large + 1, 0, false, 8),
+        (small, 1, false, 7),
+        (large, 1, false, 8),
+    ];
+    assert_eq!(answers.iter().map(told).collect::<Vec<_>>(), wanted);
+}
+
+#[test]
+fn a_compaction_between_two_fragments_ends_the_watch() {
+    let (mut stream, [large, _]) = before_a_large_deletion(true);
+    assert!(stream.next().unwrap().fragment);
+    let revision = stream.host.put("f", "later");
+    stream.host.compact(revision).unwrap();
+    stream.host.sweep();
+    let end = stream.next().unwrap();
+    assert_eq!((end.watch_id, end.canceled, end.compact_revision), (large, true, revision));
 }
 
 #[test]

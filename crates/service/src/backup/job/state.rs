@@ -7,6 +7,7 @@ use crate::backup::node::USERS_NEED_ROOT;
 use placement::backup::{
     Subject, is_of_placement, keyspace_of_row, keyspaces_of_rows, row_subject,
 };
+use placement::etcd::backup::is_key;
 use proto::kvrpcpb::KvPair;
 use proto::pontoonpb::control_request::Task;
 use proto::pontoonpb::{Adopt, Export};
@@ -78,12 +79,13 @@ impl<C: Cluster> Job<C> {
         let is_wanted = |row: &&KvPair| {
             is_whole || keyspace_of_row(&row.key).is_some_and(|id| scope.touches_keyspace(id))
         };
-        let (mut files, mut request) = (Vec::new(), Export::default());
+        let (mut files, mut request, mut keys) = (Vec::new(), Export::default(), 0);
         loop {
             let page = self.control(Task::Export(request)).await?;
             let mut bytes = Vec::new();
             for KvPair { key, value, .. } in page.rows.iter().filter(is_wanted) {
                 Row { key, value, expiry_s: 0 }.append_to(&mut bytes);
+                keys += usize::from(is_key(key));
             }
             let name = claim.file_name(Kind::Cluster, files.len() as u64 + 1);
             let file = archive.write(name, Kind::Cluster, Rows::appended(bytes)).await;
@@ -94,6 +96,7 @@ impl<C: Cluster> Job<C> {
             }
             request = Export { start: page.next, revision: page.revision };
         }
+        self.tell_of_etcd(keys);
         let more = if is_whole { String::new() } else { format!("other keys, {OF_WHOLE}, ") };
         self.notice(format!("not in the backup: {more}{NEVER_HELD}"));
         Ok(files)
@@ -130,9 +133,10 @@ impl<C: Cluster> Job<C> {
         moves_keys: bool,
         replaces_placement: bool,
     ) -> Result<(), BackupError> {
-        let mut notices = Vec::new();
+        let (mut notices, mut keys) = (Vec::new(), 0);
         for file in chain.state_files() {
             let mut rows = chain.state_rows(file).await?;
+            keys += rows.iter().filter(|row| is_key(&row.key)).count();
             rows.retain(|row| keyspace_of_row(&row.key).is_none());
             let count = rows.len();
             rows.retain(|row| {
@@ -160,7 +164,15 @@ impl<C: Cluster> Job<C> {
             }
         }
         self.pass_on(notices);
+        self.tell_of_etcd(keys);
         Ok(())
+    }
+
+    /// The counts of rows and files leave etcd's keys out.
+    fn tell_of_etcd(&self, keys: usize) {
+        if keys > 0 {
+            self.notice(format!("etcd's keys in the backup, beside its rows: {keys}"));
+        }
     }
 
     /// Gives the cluster the backup's users and roles, and nothing else. Returns the notices.
@@ -202,7 +214,9 @@ impl<C: Cluster> Job<C> {
         Ok(self.take_notices())
     }
 
-    fn pass_on(&self, notices: Vec<String>) {
+    fn pass_on(&self, mut notices: Vec<String>) {
+        let mut told = BTreeSet::new();
+        notices.retain(|notice| told.insert(notice.clone()));
         let more = notices.len().saturating_sub(NOTICES_MAX);
         notices.into_iter().take(NOTICES_MAX).for_each(|text| self.notice(text));
         if more > 0 {

@@ -16,6 +16,9 @@ use super::{EtcdReplica, NoKeys};
 /// More rows are applied on a thread of their own. So many take some milliseconds.
 const ROWS_AT_ONCE: usize = 1_024;
 
+/// So many rows are applied while readers wait, for a fraction of a millisecond.
+const ROWS_IN_PLACE: usize = 128;
+
 /// The log warns when this part of a bound is used, and again after the use fell below ...
 const WARNING_SHARE: f64 = 0.8;
 
@@ -30,6 +33,8 @@ enum Warned {
     Not,
     Short,
     Full,
+    /// Deleting keys was not enough.
+    FullOfHistory,
 }
 
 /// When the task ends, nobody is left waiting for it.
@@ -77,10 +82,8 @@ impl Indexer {
             rows.clear();
             self.publish(keys, true);
         }
-        if !rows.is_empty()
-            && let Ok(keys) = self.replica.keys()
-        {
-            self.apply(keys, rows).await;
+        if !rows.is_empty() {
+            self.apply(rows).await;
         }
     }
 
@@ -91,13 +94,20 @@ impl Indexer {
         store.runtime().block(move || load(keys, &*snapshot)).await.ok_or(NoKeys::Absent)?
     }
 
-    async fn apply(&mut self, mut keys: EtcdKeys, rows: Vec<Row>) {
+    async fn apply(&mut self, rows: Vec<Row>) {
         let is_long = rows.len() > ROWS_AT_ONCE || rows.iter().any(|row| rows::is_removal(&row.0));
+        let is_short = !is_long && rows.len() <= ROWS_IN_PLACE;
+        let apply_all = move |keys: &mut EtcdKeys| {
+            rows.iter().try_for_each(|(key, value)| apply(keys, key, value.as_ref()))
+        };
+        if is_short && self.replica.change_in_place(&apply_all) {
+            return self.report(self.replica.keys());
+        }
+        let Ok(mut keys) = self.replica.keys() else { return };
         let replica = self.replica.clone();
         // Also the watchers and the drop of the old keys take time for each event.
         let work = move || {
-            let apply = |(key, value): &Row| apply(&mut keys, key, value.as_ref());
-            let keys = rows.iter().try_for_each(apply).map(|()| keys);
+            let keys = apply_all(&mut keys).map(|()| keys);
             replica.publish(keys.clone(), false);
             keys
         };
@@ -126,9 +136,10 @@ impl Indexer {
         };
         keys.limits = self.replica.limits();
         let space = keys.space();
-        if space.is_full() && self.warned < Warned::Full {
+        let full = if space.counts_history() { Warned::FullOfHistory } else { Warned::Full };
+        if space.is_full() && self.warned < full {
             tracing::error!("puts are refused, since {space}");
-            self.warned = Warned::Full;
+            self.warned = full;
         } else if space.share() >= WARNING_SHARE && self.warned < Warned::Short {
             tracing::warn!("{space}");
             self.warned = Warned::Short;

@@ -191,23 +191,45 @@ impl EtcdReplica {
         look(Moment { keys, watchers, round: *round })
     }
 
-    /// Shows the next state, and wakes the streams that it concerns. See [`Watchers::tell`].
+    /// Shows the next state.
     fn publish(&self, mut keys: Result<EtcdKeys, NoKeys>, is_anew: bool) {
         let mut published = self.0.published.lock();
         keys.iter_mut().for_each(|keys| keys.limits = published.limits);
-        let woken = keys.as_ref().map_or(Woken::All, |keys| published.watchers.tell(keys, is_anew));
         let before = std::mem::replace(&mut published.keys, keys);
-        let woken: Vec<_> = match woken {
-            Woken::Some(streams) if !is_anew => {
-                streams.iter().filter_map(|stream| published.streams.get(stream).cloned()).collect()
-            }
-            _ => {
-                published.round += 1;
-                published.streams.values().cloned().collect()
-            }
-        };
+        let woken = published.concerned(is_anew);
         drop(published);
         woken.iter().for_each(|stream| stream.notify_one());
         drop(before);
+    }
+
+    /// Makes the next state of the present one, while readers wait. That copies no node of the
+    /// index. Returns `false`, and does nothing, if somebody has the present state.
+    fn change_in_place(&self, change: impl FnOnce(&mut EtcdKeys) -> Result<(), NoKeys>) -> bool {
+        let mut published = self.0.published.lock();
+        let Some(keys) = published.keys.as_mut().ok().filter(|keys| keys.is_only_copy()) else {
+            return false;
+        };
+        if let Err(broken) = change(keys) {
+            published.keys = Err(broken);
+        }
+        let woken = published.concerned(false);
+        drop(published);
+        woken.iter().for_each(|stream| stream.notify_one());
+        true
+    }
+}
+
+impl Published {
+    /// The streams that the new keys concern. See [`Watchers::tell`].
+    fn concerned(&mut self, is_anew: bool) -> Vec<Arc<Notify>> {
+        match self.keys.as_ref().map_or(Woken::All, |keys| self.watchers.tell(keys, is_anew)) {
+            Woken::Some(streams) if !is_anew => {
+                streams.iter().filter_map(|stream| self.streams.get(stream).cloned()).collect()
+            }
+            _ => {
+                self.round += 1;
+                self.streams.values().cloned().collect()
+            }
+        }
     }
 }

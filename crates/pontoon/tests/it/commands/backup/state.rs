@@ -2,7 +2,9 @@
 
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
-use proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest};
+use proto::etcdserverpb::{
+    DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest,
+};
 use proto::mvccpb::KeyValue;
 use proto::resource_manager as groups;
 use proto::resource_manager::resource_manager_client::ResourceManagerClient;
@@ -121,12 +123,19 @@ async fn etcds_keys_keep_their_revisions_and_leases() {
     let from = ["restore", "--from", text(&folder)];
 
     let new = Cluster::start(ApiVersion::V1).await;
-    new.must(&from);
+    let notices = new.notices(&from);
+    assert!(
+        notices.contains("beside its rows: 4\n") && !notices.contains("revisions"),
+        "{notices}"
+    );
     assert!(new.etcd_keys().await == old.etcd_keys().await);
     assert_eq!(new.put_etcd("/later", "", 0).await, revision + 1);
     let mut leases = LeaseClient::connect(new.url()).await.expect("it serves");
     leases.lease_revoke(LeaseRevokeRequest { id: 77 }).await.expect("the lease is there");
     assert_eq!(new.etcd_keys().await.len(), 3, "its key goes with the lease");
+    let all = DeleteRangeRequest { key: "/".into(), range_end: "0".into(), prev_kv: false };
+    KvClient::connect(new.url()).await.expect("it serves").delete_range(all).await.expect("done");
+    assert_eq!(new.notices(&from).matches("new revisions").count(), 1, "it has had the keys");
 
     let used = Cluster::start(ApiVersion::V1).await;
     used.put_etcd("/app/a", "own", 0).await;
@@ -137,7 +146,7 @@ async fn etcds_keys_keep_their_revisions_and_leases() {
     let mut leases = LeaseClient::connect(used.url()).await.expect("it serves");
     leases.lease_grant(LeaseGrantRequest { ttl: 500, id: 77 }).await.expect("granted");
     let notices = used.notices(&from);
-    assert!(notices.contains("the cluster has etcd's lease 77"), "{notices}");
+    assert!(notices.contains("the cluster has etcd's lease 000000000000004d"), "{notices}");
     assert!(
         notices.contains("new revisions") && notices.contains("its own: etcd's key \"/app/a\""),
         "{notices}"
@@ -180,6 +189,8 @@ async fn rules_settings_and_resource_groups_come_back() {
     let notices = new.notices(&["restore", "--from", text(&folder)]);
     let (first, others) = notices.split_once('\n').expect("lines");
     assert_eq!(first, "pontoon: max-replicas is now 5, as in the backup");
+    let (others, last) = others.trim_end().rsplit_once('\n').expect("lines");
+    assert_eq!(last, "pontoon: etcd's keys in the backup, beside its rows: 1");
     assert!(others.lines().all(|line| line.contains("keeps old versions longer")), "{notices}");
     for path in
         ["/pd/api/v1/config/rules", "/pd/api/v1/config/schedule", "/pd/api/v1/config/replicate"]
