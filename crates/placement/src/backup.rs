@@ -33,6 +33,9 @@ use crate::{Change, PlacementError, RowChanges};
 /// The marks of restores from etcd's snapshots. There is at most one.
 pub(crate) const FILL_MARKS: &str = "restore/etcd-";
 
+/// The start and the end of the rows of these marks.
+pub const FILL_ROWS: (&[u8], &[u8]) = (b"setting/restore/etcd-", b"setting/restore/etcd.");
+
 /// The name of a backup's hold is this and the backup's id.
 pub const HOLDS: &str = "pontoon-backup-";
 
@@ -149,7 +152,7 @@ pub fn plan_fill(
             plan = keys.begin_fill(is_local, begin).map_err(|error| {
                 match marked.filter(|_| !is_ours) {
                     Some(_) => PlacementError::refused(format!(
-                        "{error}; a restore of another file, or to another revision, is unfinished"
+                        "{error}; a restore of another file or --bump-revision is unfinished"
                     )),
                     None => error.into(),
                 }
@@ -170,6 +173,11 @@ pub fn plan_fill(
         None => return Err(PlacementError::refused("the step is of a later release")),
     }
     Ok(plan)
+}
+
+/// The [name of the restore](Fill::name) behind a described mark, if it is of etcd's snapshot.
+pub fn fill_of_mark(mark: &str) -> Option<&str> {
+    mark.strip_prefix(FILL_MARKS.strip_prefix(MARKS)?)
 }
 
 /// Whether a setting has a meaning in a cluster of other stores.

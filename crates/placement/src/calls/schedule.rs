@@ -7,6 +7,7 @@ use proto::pdpb;
 use proto::pdpb::ErrorType;
 
 use super::{Answer, Plan};
+use crate::backup::fill_of_mark;
 use crate::config::MARKS;
 use crate::schedule::{
     self, Diagnosis, Facts, Health, HealthStatus, Operator, OperatorCounts, Order, Planned,
@@ -207,12 +208,13 @@ impl Placement {
         self.judge_borders(&mut health, now);
         if self.fill_mark().is_some() {
             health.problems.push("etcd-restore has begun and not ended: keys are missing".into());
+            health.advice.push("run etcd-restore again, or `etcd-restore --give-up`".into());
             if health.status == HealthStatus::Healthy {
                 health.status = HealthStatus::Degraded;
             }
         }
         // Only advice: the owner may have given up the restore, and nothing ends its mark then.
-        if self.config.names(MARKS).next().is_some() {
+        if self.config.names(MARKS).any(|mark| fill_of_mark(mark).is_none()) {
             health.advice.push("a restore has begun and not ended: its command resumes it".into());
         }
         health

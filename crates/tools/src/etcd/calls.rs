@@ -6,13 +6,12 @@ use bytes::Bytes;
 use client::LinkError;
 use proto::SignedChannel;
 use proto::etcdserverpb::kv_client::KvClient;
-use proto::etcdserverpb::lease_client::LeaseClient;
-use proto::etcdserverpb::{CompactionRequest, LeaseGrantRequest, RangeRequest, RangeResponse};
+use proto::etcdserverpb::{CompactionRequest, RangeRequest, RangeResponse};
 use proto::pontoonpb::backups_client::BackupsClient;
 use proto::pontoonpb::control_request::Task;
 use proto::pontoonpb::fill::Step;
-use proto::pontoonpb::{AccessTable, Adopt, ControlRequest, ControlResponse, Fill};
-use service::etcd::snapshot::row_of_users;
+use proto::pontoonpb::{AccessTable, Adopt, ControlRequest, ControlResponse, Describe, Fill};
+use service::etcd::snapshot::{fill_of_mark, row_of_users};
 use tonic::{Code, Response, Status};
 
 use crate::remote::{CALL_TIMEOUT, Placement};
@@ -38,7 +37,7 @@ pub(super) struct Calls {
 }
 
 impl Calls {
-    async fn patiently<T, F: Future<Output = Result<Response<T>, Status>>>(
+    pub(super) async fn patiently<T, F: Future<Output = Result<Response<T>, Status>>>(
         &self,
         call: impl Fn(SignedChannel) -> F,
     ) -> Result<T, Stop> {
@@ -48,7 +47,7 @@ impl Calls {
             let why = match tokio::time::timeout(CALL_TIMEOUT.min(self.patience), answer).await {
                 Ok(Ok(answer)) => return Ok(answer.into_inner()),
                 Ok(Err(status)) if status.code() == Code::Unimplemented => {
-                    let text = "the cluster is no Pontoon, or runs an earlier release";
+                    let text = "the cluster is no Pontoon, or its leader runs an earlier release";
                     return Err(Stop::Refused(text.to_owned()));
                 }
                 Ok(Err(status)) if client::is_denied(&status) => {
@@ -71,13 +70,25 @@ impl Calls {
         self.control(Task::Fill(Fill { name: self.name.clone(), step: Some(step) })).await
     }
 
-    /// Adds the users and roles whose names are free. Returns lines for people.
-    pub(super) async fn adopt(&self, users: &AccessTable) -> Result<Vec<String>, Stop> {
+    /// Adds the users and roles whose names are free. Returns lines for people. A trial only looks
+    /// for a reason to refuse.
+    pub(super) async fn adopt(
+        &self,
+        users: &AccessTable,
+        is_trial: bool,
+    ) -> Result<Vec<String>, Stop> {
         if users.users.is_empty() && users.roles.is_empty() {
             return Ok(Vec::new());
         }
-        let page = Adopt { rows: vec![row_of_users(users)], ..Adopt::default() };
+        let page = Adopt { rows: vec![row_of_users(users)], is_trial, ..Adopt::default() };
         Ok(self.control(Task::Adopt(page)).await?.notices)
+    }
+
+    /// The name of the unfinished restore, if there is one.
+    pub(super) async fn unfinished(&self) -> Result<Option<String>, Stop> {
+        let cluster = self.control(Task::Describe(Describe {})).await?.description;
+        let marks = cluster.unwrap_or_default().marks;
+        Ok(marks.iter().find_map(|mark| fill_of_mark(mark)).map(str::to_owned))
     }
 
     async fn control(&self, task: Task) -> Result<ControlResponse, Stop> {
@@ -102,17 +113,6 @@ impl Calls {
         let request = &RangeRequest { key, range_end, limit: RANGE_KEYS, ..<_>::default() };
         let call = |leader| async move {
             KvClient::new(leader).max_decoding_message_size(usize::MAX).range(request.clone()).await
-        };
-        self.patiently(call).await
-    }
-
-    pub(super) async fn grant(&self, id: i64, ttl: i64) -> Result<(), Stop> {
-        let call = |leader| async move {
-            match LeaseClient::new(leader).lease_grant(LeaseGrantRequest { id, ttl }).await {
-                // The lease exists.
-                Err(status) if status.code() == Code::FailedPrecondition => Ok(Response::new(())),
-                answer => answer.map(|_| Response::new(())),
-            }
         };
         self.patiently(call).await
     }

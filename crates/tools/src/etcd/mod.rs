@@ -10,12 +10,12 @@
 
 mod calls;
 mod keys;
+mod leases;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt, stream};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use net::Dialer;
 use proto::mvccpb::KeyValue;
@@ -31,9 +31,6 @@ use crate::outage::{SLOW_AFTER, Watch};
 use crate::remote::Placement;
 use crate::{CommandError, complain, say};
 
-/// Leases that are granted at a time.
-const GRANTS_MAX: usize = 256;
-
 /// As the first key of a range the least of all keys; as its end, no end.
 const ALL: Bytes = Bytes::from_static(b"\0");
 
@@ -46,8 +43,11 @@ const NO_HASH: &str = "the file has no hash, so only its structure was checked; 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct EtcdRestoreArgs {
     /// A file of `etcdctl snapshot save`, or member/snap/db of a cleanly stopped etcd.
-    #[arg(value_name = "FILE")]
-    file: PathBuf,
+    #[arg(value_name = "FILE", required_unless_present = "give_up")]
+    file: Option<PathBuf>,
+    /// Forget an unfinished restore. The keys that it has written stay.
+    #[arg(long, conflicts_with_all = ["file", "bump_revision", "temp_dir"])]
+    give_up: bool,
     /// Go on so many revisions later, for clients that have seen writes after the snapshot.
     #[arg(long, value_name = "N", default_value_t = 0,
           value_parser = clap::value_parser!(i64).range(0..=1 << 60))]
@@ -66,11 +66,11 @@ impl From<CommandError> for Stop {
 /// Runs the command.
 pub(crate) async fn restore(way: &Way<'_>, args: &EtcdRestoreArgs) -> Result<(), CommandError> {
     let dialer = way.tls.dialer(way.addresses.iter().map(String::as_str))?;
+    let Some(file) = &args.file else { return give_up(&dialer, way).await };
     if let Some(folder) = args.temp_dir.as_ref().filter(|folder| !folder.is_dir()) {
         return Err(CommandError::new(format!("--temp-dir {}: no such folder", folder.display())));
     }
-    let mut keys =
-        Keys::read(&args.file, args.temp_dir.clone().unwrap_or_else(std::env::temp_dir))?;
+    let mut keys = Keys::read(file, args.temp_dir.clone().unwrap_or_else(std::env::temp_dir))?;
     let wanted = keys.contents().revision + args.bump_revision;
     let watch = Watch::new(&dialer, way.addresses.to_vec(), None);
     let run = Box::pin(run(&dialer, way.addresses, way.patience, &mut keys, wanted));
@@ -94,9 +94,8 @@ async fn run(
     let (bytes, resident_bytes) = (keys.counts.bytes, keys.counts.resident_bytes);
     let begin = Step::Begin(FillBegin { revision: wanted, count, bytes, resident_bytes });
     let fail = |text: String| CommandError::new(one_line(&text));
-    let begun = calls.step(begin).await.map_err(|stop| match stop {
-        Stop::Refused(why) | Stop::Failed(why) => fail(why),
-    })?;
+    calls.adopt(&keys.contents().access, true).await.map_err(untouched)?;
+    let begun = calls.step(begin).await.map_err(untouched)?;
     let filled = tokio::select! {
         filled = Box::pin(fill(&calls, keys)) => filled,
         () = interruption()? => Err(Stop::Failed("interrupted".to_owned())),
@@ -111,7 +110,29 @@ async fn run(
     }
 }
 
+/// The error of a run that has changed nothing.
+fn untouched(stop: Stop) -> CommandError {
+    let (Stop::Refused(why) | Stop::Failed(why)) = stop;
+    CommandError::new(one_line(&why))
+}
+
+async fn give_up(dialer: &Dialer, way: &Way<'_>) -> Result<(), CommandError> {
+    let placement = Placement::connect_over(dialer, &way.addresses.join(",")).await?;
+    let calls = Calls { placement, patience: way.patience, name: String::new() };
+    let unfinished = calls.unfinished().await.map_err(untouched)?;
+    if let Some(name) = unfinished.clone() {
+        Calls { name, ..calls }.step(Step::End(FillEnd {})).await.map_err(untouched)?;
+    }
+    match unfinished {
+        _ if way.json => say(json!({ "given_up": unfinished.is_some() })),
+        Some(_) => say("the restore is given up; its keys stay, also those whose lease is missing"),
+        None => say("no restore is unfinished"),
+    }
+    Ok(())
+}
+
 async fn fill(calls: &Calls, keys: &mut Keys) -> Result<Vec<String>, Stop> {
+    let kept = leases::clear(calls, &keys.contents().leases).await?;
     let pages = keys.rewind()?;
     let style = ProgressStyle::with_template("{prefix} {bar:30} {percent} %");
     let bar = ProgressBar::new(2 * pages).with_style(style.expect("the template is right"));
@@ -128,9 +149,8 @@ async fn fill(calls: &Calls, keys: &mut Keys) -> Result<Vec<String>, Stop> {
         compare(calls, std::mem::replace(&mut start, end.clone()), end, &page).await?;
         bar.inc(1);
     }
-    let grants = stream::iter(&keys.contents().leases).map(|(id, ttl)| calls.grant(*id, *ttl));
-    grants.buffer_unordered(GRANTS_MAX).try_collect::<()>().await?;
-    let notices = calls.adopt(&keys.contents().access).await?;
+    leases::begin(calls, &keys.contents().leases, &kept).await?;
+    let notices = calls.adopt(&keys.contents().access, false).await?;
     calls.step(Step::End(FillEnd {})).await.map(|_| notices)
 }
 

@@ -14,8 +14,8 @@ use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::watch_client::WatchClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
-    DeleteRangeRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest, RangeResponse,
-    SnapshotRequest, WatchCreateRequest, WatchRequest,
+    DeleteRangeRequest, LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest,
+    RangeResponse, SnapshotRequest, WatchCreateRequest, WatchRequest,
 };
 use proto::kvrpcpb::KvPair;
 use proto::mvccpb::KeyValue;
@@ -94,6 +94,11 @@ impl Cluster {
     async fn delete_all(&self) {
         let all = DeleteRangeRequest { key: "\0".into(), range_end: "\0".into(), prev_kv: false };
         self.kv().delete_range(all).await.expect("a deletion");
+    }
+
+    async fn grant(&self, ttl: i64) {
+        let grant = LeaseGrantRequest { id: LEASE, ttl };
+        LeaseClient::new(self.channel.clone()).lease_grant(grant).await.expect("a lease");
     }
 
     /// Sends a step as a run would, and returns the refusal.
@@ -209,6 +214,44 @@ async fn a_run_that_broke_off_is_resumed_and_keeps_other_files_out() {
     assert!(cluster.restore(FILE, &[]).ends_with("at revision 11\n"));
     assert!(health().starts_with("healthy"), "{}", health());
     cluster.has_the_file().await;
+}
+
+#[tokio::test]
+async fn a_lease_of_the_cluster_never_stands_in_for_another_one_of_the_file() {
+    let cluster = Cluster::start().await;
+    cluster.break_off().await;
+    cluster.grant(300).await;
+    let said = cluster.refusal(FILE);
+    assert!(said.contains("lasts 300 s in the cluster, and 600 s in the file"), "{said}");
+    cluster.delete_all().await;
+    cluster.restore(FILE, &[]);
+    cluster.has_the_file().await;
+
+    // A run that broke off behind its grants.
+    let cluster = Cluster::start().await;
+    cluster.break_off().await;
+    cluster.grant(600).await;
+    cluster.restore(FILE, &[]);
+    cluster.has_the_file().await;
+}
+
+#[tokio::test]
+async fn half_a_restore_gives_no_snapshot_until_it_is_given_up() {
+    let cluster = Cluster::start().await;
+    cluster.break_off().await;
+    let mut maintenance = MaintenanceClient::new(cluster.channel.clone());
+    let refused = maintenance.snapshot(SnapshotRequest {}).await.expect_err("keys are missing");
+    assert!(refused.message().contains("--give-up"), "{refused}");
+    let ctl = |words: &[&str]| {
+        let output = pontoon(&[&["ctl", "--addr", cluster.node.address()], words].concat());
+        String::from_utf8(output.stdout).expect("text")
+    };
+    assert!(ctl(&["health"]).contains("--give-up"));
+    assert!(ctl(&["etcd-restore", "--give-up"]).starts_with("the restore is given up"));
+    assert_eq!(ctl(&["etcd-restore", "--give-up"]), "no restore is unfinished\n");
+    assert!(ctl(&["health"]).starts_with("healthy"));
+    assert_eq!(cluster.all().await.count, 1);
+    maintenance.snapshot(SnapshotRequest {}).await.expect("a snapshot");
 }
 
 #[tokio::test]

@@ -24,8 +24,8 @@ use bytes::BufMut;
 
 pub use self::read::{Contents, Entry, SnapshotFile};
 pub(super) use self::serve::SNAPSHOTS_MAX;
-pub use placement::backup::{is_local, row_of_users};
-pub use placement::etcd::RESIDENT_BYTES_MAX;
+pub use placement::backup::{fill_of_mark, is_local, row_of_users};
+pub use placement::etcd::{LEASE_TTL_MIN, RESIDENT_BYTES_MAX};
 
 const AUTH: &[u8] = b"auth";
 const ROLES: &[u8] = b"authRoles";

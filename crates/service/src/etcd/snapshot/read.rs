@@ -117,7 +117,8 @@ impl<R: Read + Seek> SnapshotFile<R> {
                 let (key, limit) =
                     (kv.key[..kv.key.len().min(200)].escape_ascii(), WRITE_BYTES_MAX);
                 return Err(FileError::TooLarge(format!(
-                    "key \"{key}\" has {} bytes at revision {main}, and the limit is {limit}",
+                    "key \"{key}\" has {} bytes at revision {main}, and the limit is {limit}: \
+                     delete or shorten the key in etcd, compact, and save again",
                     row.value.len()
                 )));
             }

@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::Table;
+use base::KeyRange;
 use bytes::Bytes;
 use futures_util::stream;
+use placement::backup::FILL_ROWS;
 use placement::etcd::EtcdKeys;
 use proto::etcdserverpb::SnapshotResponse;
 use tokio::sync::{mpsc, oneshot};
@@ -13,6 +15,7 @@ use tonic::Status;
 use tonic::codegen::BoxStream;
 
 use super::write::SnapshotWriter;
+use crate::driver::host::rows;
 use crate::etcd::status::{refused, stopped};
 use crate::etcd::{Etcd, LOOK_INTERVAL};
 use crate::runtime::Runtime;
@@ -27,6 +30,9 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
 const BEHIND: &str = "this member has not caught up with the leader: ask another member";
+
+const HALF_RESTORED: &str =
+    "`pontoon ctl etcd-restore` has begun and not ended: run it again, or with --give-up";
 
 /// As in etcd.
 const MESSAGE_BYTES: usize = 32 << 10;
@@ -51,7 +57,10 @@ impl Etcd {
             }
             self.runtime().sleep(LOOK_INTERVAL).await;
         }
+        // A restore may end, or begin, between a look and the keys.
+        self.check_whole().await?;
         let keys = self.pinned_keys().await?;
+        self.check_whole().await?;
         let table = self.queue.host().access().table();
         let (sender, messages) = mpsc::channel(1);
         let (tell_end, end) = oneshot::channel();
@@ -74,6 +83,22 @@ impl Etcd {
                 None => end.await.unwrap_or(Err(stopped())).err().map(|why| (Err(why), None)),
             }
         })))
+    }
+
+    /// Refuses while a restore is unfinished: nothing in the file could say that keys are missing.
+    async fn check_whole(&self) -> Result<(), Status> {
+        let engine = self.queue.host().store().engine().clone();
+        let look = move || rows(&*engine, &KeyRange::new(FILL_ROWS.0, FILL_ROWS.1));
+        match self.runtime().block(look).await.ok_or_else(stopped)? {
+            Ok(marks) if marks.is_empty() => Ok(()),
+            // This may be the last copy, and nobody could end the restore.
+            Ok(_) if !self.knows_leader() => {
+                tracing::warn!("etcd's snapshot lacks the keys of an unfinished restore");
+                Ok(())
+            }
+            Ok(_) => Err(Status::failed_precondition(HALF_RESTORED)),
+            Err(error) => Err(Status::unknown(error.to_string())),
+        }
     }
 }
 
