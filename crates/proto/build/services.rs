@@ -6,7 +6,7 @@ use crate::calls::{self, Messages};
 
 /// The services that Pontoon has. The others have a trait and a client, but no server: that would
 /// cost everybody the time to compile it.
-const SERVED: [&str; 23] = [
+const SERVED: [&str; 24] = [
     "backup.Backup",
     "cdcpb.ChangeData",
     "deadlock.Deadlock",
@@ -25,6 +25,7 @@ const SERVED: [&str; 23] = [
     "pdpb.PD",
     "pontoonpb.Access",
     "pontoonpb.Backups",
+    "pontoonpb.EtcdBundles",
     "resource_manager.ResourceManager",
     "resource_usage_agent.ResourceMeteringPubSub",
     "tikvpb.Tikv",

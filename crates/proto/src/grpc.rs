@@ -20,12 +20,14 @@ mod codec;
 mod credential;
 mod parcel;
 mod replies;
+mod routes;
 mod server;
 
 pub use client::Client;
 pub use codec::HeavyReply;
 pub use credential::{Credential, SignedChannel};
 pub use parcel::Parcel;
+pub use routes::Routes;
 pub use server::{Answer, Call, Serve, Server};
 
 /// The head of a gRPC message: a flag for compression, and the length in four bytes.

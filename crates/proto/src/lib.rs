@@ -56,7 +56,7 @@ pub use generated::{
     raft_serverpb, recover_data, replication_modepb, resource_manager, resource_usage_agent,
     routerpb, schedulingpb, tikvpb, tracepb, tsopb, v3electionpb, v3lockpb,
 };
-pub use grpc::{Credential, HEAD_BYTES, HeavyReply, Parcel, SignedChannel};
+pub use grpc::{Credential, HEAD_BYTES, HeavyReply, Parcel, Routes, SignedChannel};
 pub use nouns::{
     epoch_from_proto, epoch_to_proto, peer_from_proto, peer_to_proto, region_from_proto,
     region_to_proto,

@@ -8,6 +8,7 @@ mod intake;
 mod memory;
 mod message;
 mod origin;
+mod rest;
 mod stream_tasks;
 mod thinning;
 
@@ -28,7 +29,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use net::Acceptor;
-use proto::{HeavyReply, Parcel};
+use proto::{HeavyReply, Parcel, Routes};
 use service::callers::Caller;
 use service::etcd::Etcd;
 use service::memory::{AdmissionSlot, CONNECTION_BYTES};
@@ -87,9 +88,8 @@ const ELLIPSIS: &[u8] = b"...";
 const CALL_NAME_MAX: usize = 256;
 
 /// The services offered on every connection.
-#[derive(Clone)]
 pub(crate) struct Services {
-    grpc: axum::Router,
+    grpc: Routes,
     gate: Gate,
     raft: RaftService,
     forwarder: Forwarder,
@@ -147,7 +147,7 @@ impl Services {
     }
 
     async fn call(
-        self,
+        self: Arc<Self>,
         request: hyper::Request<hyper::body::Incoming>,
         connection: Arc<Connection>,
     ) -> Result<hyper::Response<Counted>, Infallible> {
@@ -158,7 +158,7 @@ impl Services {
     }
 
     async fn answer(
-        self,
+        self: &Arc<Self>,
         mut request: hyper::Request<hyper::body::Incoming>,
         connection: &Arc<Connection>,
     ) -> Response {
@@ -179,7 +179,7 @@ impl Services {
     }
 
     async fn answer_page(
-        self,
+        self: &Arc<Self>,
         mut request: hyper::Request<Body>,
         on: &Arc<Connection>,
     ) -> Response {
@@ -188,7 +188,7 @@ impl Services {
             // The gateway's calls pass the gate. A probe shows no keys, and needs no login.
             let caller = gateway::is_probe(path).then(|| on.visit.node());
             let loopback = self.loopback(request.headers(), on, caller);
-            return gateway::answer(request, loopback, self.store).await;
+            return gateway::answer(request, loopback, self.store.clone()).await;
         }
         let admitted = match Offer::is_in(&request) {
             true => on.visit.admit_wire(&mut request).await,
@@ -201,7 +201,7 @@ impl Services {
                 acceptance
             }
             Ok((None, pass)) => {
-                pass.around(pin!(self.http.oneshot(request).map(|Ok(page)| page))).await
+                pass.around(pin!(self.http.clone().oneshot(request).map(|Ok(page)| page))).await
             }
         }
     }
@@ -209,7 +209,7 @@ impl Services {
     /// The way to [`Self::answer_call`] for the calls that a request with these headers leads to.
     /// Without a `caller` the gate finds the caller by the headers.
     fn loopback(
-        &self,
+        self: &Arc<Self>,
         headers: &HeaderMap,
         on: &Arc<Connection>,
         caller: Option<Caller>,
@@ -226,7 +226,11 @@ impl Services {
     }
 
     /// Every call of gRPC passes here: from a socket, from the gateway, and from locks.
-    async fn answer_call<B>(self, mut request: hyper::Request<B>, on: &Arc<Connection>) -> Response
+    async fn answer_call<B>(
+        self: &Arc<Self>,
+        mut request: hyper::Request<B>,
+        on: &Arc<Connection>,
+    ) -> Response
     where
         B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + Unpin + 'static,
     {
@@ -245,7 +249,7 @@ impl Services {
     }
 
     async fn answer_admitted<B>(
-        self,
+        self: &Arc<Self>,
         mut request: hyper::Request<B>,
         on: &Arc<Connection>,
     ) -> Response
@@ -277,12 +281,14 @@ impl Services {
         });
         match self.forwarder.route(&mut request).await {
             Route::Here => {}
-            Route::There(leader) => return self.forwarder.pass_on(leader, request).await,
+            // A box, so that the calls that are answered here do not have that size.
+            Route::There(leader) => return Box::pin(self.forwarder.pass_on(leader, request)).await,
             Route::Nowhere(status) => return status.into_http(),
         }
         let clock = self.store.runtime();
         let began = clock.now();
-        let Ok(mut response) = self.grpc.oneshot(request).await;
+        let Ok(response) = self.grpc.call(request.map(tonic::body::Body::new)).await;
+        let mut response = response.map(Body::new);
         let failed = response.headers().get(Status::GRPC_STATUS).is_some_and(|s| s != "0");
         if let Some(method) = method {
             let long = self.store.metrics().call(method, began, clock.now(), failed, begun.get());
@@ -366,11 +372,11 @@ pub(crate) async fn serve(listener: TcpListener, mut services: Services) {
     if let Some(recorder) = services.recorder.take() {
         connections.spawn(recorder.run(services.closed.clone()));
     }
-    accept(listener, services, &mut connections).await;
+    accept(listener, Arc::new(services), &mut connections).await;
     while connections.join_next().await.is_some() {}
 }
 
-async fn accept(listener: TcpListener, services: Services, connections: &mut JoinSet<()>) {
+async fn accept(listener: TcpListener, services: Arc<Services>, connections: &mut JoinSet<()>) {
     let mut closed = services.closed.clone();
     loop {
         let accepted = tokio::select! {
@@ -390,7 +396,12 @@ async fn accept(listener: TcpListener, services: Services, connections: &mut Joi
     }
 }
 
-fn take(stream: TcpStream, peer: SocketAddr, services: &Services, connections: &mut JoinSet<()>) {
+fn take(
+    stream: TcpStream,
+    peer: SocketAddr,
+    services: &Arc<Services>,
+    connections: &mut JoinSet<()>,
+) {
     let Ok(permit) = services.connections.clone().try_acquire_owned() else {
         tracing::warn!(%peer, "too many connections, closed");
         return;
@@ -411,7 +422,7 @@ fn take(stream: TcpStream, peer: SocketAddr, services: &Services, connections: &
 async fn serve_connection(
     stream: TcpStream,
     peer: SocketAddr,
-    services: Services,
+    services: Arc<Services>,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let mut builder = auto::Builder::new(StreamExecutor);
     builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);

@@ -62,6 +62,7 @@ const CALLS: &[(&str, Need, &str)] = &[
     ("meta_storagepb.MetaStorage", Keys, "Get Put Delete Watch*"),
     ("etcdserverpb.KV", Keys, "Range Put DeleteRange Txn"),
     ("etcdserverpb.KV", RESTORE, "Compact!"),
+    ("pontoonpb.EtcdBundles", Keys, "Write"),
     ("etcdserverpb.Watch", Keys, "Watch*"),
     ("etcdserverpb.Lease", User, "LeaseGrant"),
     ("etcdserverpb.Lease", Keys, "LeaseRevoke LeaseKeepAlive* LeaseTimeToLive LeaseLeases"),

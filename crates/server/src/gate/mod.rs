@@ -184,7 +184,8 @@ impl Refusal {
     /// etcd's calls get etcd's words, which clients compare.
     fn status(self, path: &str, need: Need) -> Status {
         let is_contest = path.starts_with("/v3lockpb.") || path.starts_with("/v3electionpb.");
-        let is_of_etcd = is_contest || path.starts_with("/etcdserverpb.");
+        let is_of_etcd =
+            is_contest || path.starts_with("/etcdserverpb.") || path.starts_with("/pontoonpb.Etcd");
         let status = match self {
             Self::NoCertificate => Status::permission_denied(NEEDS_CERTIFICATE),
             Self::Login(bad) if is_of_etcd => bad.for_etcd(),

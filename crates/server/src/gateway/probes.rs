@@ -20,7 +20,15 @@ use service::etcd::COMPATIBLE_ETCD;
 use crate::services::loopback::Loopback;
 use crate::store_handle::StoreHandle;
 
-pub(super) const PATHS: [&str; 4] = ["/version", "/health", "/livez", "/readyz"];
+pub(super) const PATHS: [&str; 7] = [
+    "/version",
+    "/health",
+    "/livez",
+    "/readyz",
+    "/livez/serializable_read",
+    "/readyz/serializable_read",
+    "/readyz/linearizable_read",
+];
 
 /// A call that takes longer has failed its check. An election is over sooner.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
@@ -37,8 +45,9 @@ pub(super) async fn answer(request: &Parts, loopback: &Loopback, store: &StoreHa
     match request.uri.path() {
         "/version" => version(),
         "/health" => probe.health().await,
-        "/livez" => probe.checks(local.into_iter().collect()).await,
-        _ => probe.checks(local.into_iter().chain([Read::Linearizable]).collect()).await,
+        "/readyz" => probe.checks(local.into_iter().chain([Read::Linearizable]).collect()).await,
+        "/readyz/linearizable_read" => probe.checks(vec![Read::Linearizable]).await,
+        _ => probe.checks(local.into_iter().collect()).await,
     }
 }
 

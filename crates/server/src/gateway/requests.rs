@@ -4,8 +4,8 @@ use axum::body::{Body, BodyDataStream};
 use bytes::{Buf, Bytes};
 use futures_util::{Stream, StreamExt, stream};
 use placement::etcd::EtcdError;
-use prost_reflect::{DynamicMessage, Kind, MessageDescriptor};
-use serde_json::Value;
+use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor};
+use serde_json::{Value, json};
 use service::etcd::MESSAGE_BYTES_MAX;
 use service::memory::{ADMITTED_BYTES, Admission};
 use tokio::sync::oneshot;
@@ -119,30 +119,52 @@ impl Requests {
 /// The library's switch that ignores unknown fields would also read a misspelt name of an enum as
 /// the default, and so turn `NOTEQUAL` into `EQUAL`.
 fn parse(text: &[u8], kind: MessageDescriptor) -> Result<Bytes, Status> {
-    let without_unknown_fields = |_| {
-        let mut object = serde_json::from_slice(text)?;
-        drop_unknown_fields(&mut object, &kind);
-        DynamicMessage::deserialize(kind.clone(), object)
-    };
     let mut json = serde_json::Deserializer::from_slice(text);
-    let message = DynamicMessage::deserialize(kind.clone(), &mut json);
-    let message = message.or_else(without_unknown_fields);
-    Ok(framed(&message.map_err(|error| malformed(&error.to_string()))?))
+    if let Ok(message) = DynamicMessage::deserialize(kind.clone(), &mut json) {
+        return Ok(framed(&message));
+    }
+    let mut object = serde_json::from_slice(text).map_err(|error| malformed(&error.to_string()))?;
+    tidy(&mut object, &kind);
+    match DynamicMessage::deserialize(kind.clone(), &object) {
+        Ok(message) => Ok(framed(&message)),
+        Err(error) => Err(malformed(&bad_field(&object, &kind).unwrap_or(error.to_string()))),
+    }
 }
 
-/// The parser has limited the depth to 128.
-fn drop_unknown_fields(json: &mut Value, kind: &MessageDescriptor) {
+fn field_of(kind: &MessageDescriptor, name: &str) -> Option<FieldDescriptor> {
+    kind.get_field_by_json_name(name).or_else(|| kind.get_field_by_name(name))
+}
+
+/// Drops unknown fields, and the line breaks that `base64` writes. The parser has limited the depth
+/// to 128.
+fn tidy(json: &mut Value, kind: &MessageDescriptor) {
     match json {
-        Value::Array(items) => items.iter_mut().for_each(|item| drop_unknown_fields(item, kind)),
+        Value::Array(items) => items.iter_mut().for_each(|item| tidy(item, kind)),
         Value::Object(fields) => fields.retain(|name, value| {
-            let field = kind.get_field_by_json_name(name).or_else(|| kind.get_field_by_name(name));
-            if let Some(Kind::Message(inner)) = field.as_ref().map(|field| field.kind()) {
-                drop_unknown_fields(value, &inner);
+            let field = field_of(kind, name);
+            match (field.as_ref().map(FieldDescriptor::kind), value) {
+                (Some(Kind::Message(inner)), value) => tidy(value, &inner),
+                (Some(Kind::Bytes), Value::String(text)) => text.retain(|it| !"\r\n".contains(it)),
+                _ => {}
             }
             field.is_some()
         }),
         _ => {}
     }
+}
+
+/// The first field whose plain value cannot be read, and why.
+fn bad_field(json: &Value, kind: &MessageDescriptor) -> Option<String> {
+    if let Value::Array(items) = json {
+        return items.iter().find_map(|item| bad_field(item, kind));
+    }
+    json.as_object()?.iter().find_map(|(name, value)| match field_of(kind, name)?.kind() {
+        Kind::Message(inner) => bad_field(value, &inner),
+        _ => {
+            let error = DynamicMessage::deserialize(kind.clone(), json!({ name: value })).err()?;
+            Some(format!("field {name}: {error}"))
+        }
+    })
 }
 
 /// The parser's words may quote a value of any length.

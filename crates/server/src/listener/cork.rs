@@ -14,6 +14,8 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::rest::Rest;
+
 /// A larger write is worth its own system call, and is not copied.
 const SMALL_BYTES_MAX: usize = 4 << 10;
 
@@ -58,10 +60,16 @@ impl<S: AsyncWrite + Unpin> Cork<S> {
         &self,
         mut connection: Pin<&mut F>,
     ) -> io::Result<F::Output> {
+        let rest = Rest::new();
         poll_fn(|context| {
+            ready!(rest.poll_end(context));
             self.lock().is_in_turn = true;
             let ended = connection.as_mut().poll(context);
-            match self.lock().poll_end_turn(context) {
+            let mut corked = self.lock();
+            if !corked.held.is_empty() {
+                rest.begin();
+            }
+            match corked.poll_end_turn(context) {
                 Poll::Ready(Err(error)) if ended.is_pending() => Poll::Ready(Err(error)),
                 _ => ended.map(Ok),
             }

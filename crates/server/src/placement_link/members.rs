@@ -31,6 +31,9 @@ const OTHERS_WAIT: Duration = Duration::from_secs(1);
 /// Interval at which a waiting call checks for a leader.
 const LEADER_LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
+/// The leader's address is looked up again after so long. That reads the rows of all stores.
+const ADDRESS_LIFE: Duration = Duration::from_millis(100);
+
 /// The node's view of the cluster's members. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct LocalMembers(Arc<Shared>);
@@ -43,7 +46,15 @@ struct Shared {
     advertise: String,
     /// Since when no leader is known, as far as anybody asked.
     leaderless: Mutex<Option<Instant>>,
+    last_leader: Mutex<Option<LastLeader>>,
     brake: Brake,
+}
+
+/// The other node that was found to lead, its `host:port`, and the time of the finding.
+struct LastLeader {
+    store: StoreId,
+    address: String,
+    found: Instant,
 }
 
 impl LocalMembers {
@@ -58,8 +69,8 @@ impl LocalMembers {
         let views = views.clone();
         let remote = remote.clone();
         let advertise = advertise.to_owned();
-        let leaderless = Mutex::default();
-        Self(Arc::new(Shared { engine, views, remote, advertise, leaderless, brake }))
+        let (leaderless, last_leader) = Default::default();
+        Self(Arc::new(Shared { engine, views, remote, advertise, leaderless, last_leader, brake }))
     }
 
     /// How this node opens connections to others.
@@ -163,10 +174,27 @@ impl LocalMembers {
 
     /// Where the leader is reached, `host:port`, if it is another node.
     pub(crate) async fn leader_elsewhere(&self) -> Option<String> {
+        if let Some(address) = self.last_leader_if_current() {
+            return Some(address);
+        }
         let members = self.now().await?;
         let leader = members.members.iter().find(|member| Some(member.store) == members.leader)?;
-        let address = host_and_port(&leader.client_url);
-        (address != self.0.advertise).then(|| address.to_owned())
+        let address =
+            Some(host_and_port(&leader.client_url)).filter(|at| *at != self.0.advertise)?;
+        let (store, found) = (leader.store, Instant::now());
+        *self.last_leader() = Some(LastLeader { store, address: address.to_owned(), found });
+        Some(address.to_owned())
+    }
+
+    fn last_leader_if_current(&self) -> Option<String> {
+        let leader = self.0.views.get(RegionId::SYSTEM)?.leader?.store_id;
+        let is_current =
+            |last: &&LastLeader| last.store == leader && last.found.elapsed() < ADDRESS_LIFE;
+        self.last_leader().as_ref().filter(is_current).map(|last| last.address.clone())
+    }
+
+    fn last_leader(&self) -> MutexGuard<'_, Option<LastLeader>> {
+        self.0.last_leader.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Keeps for the next start where the members are, and the other `stores`, which can say who

@@ -13,6 +13,7 @@
 //!   keyspacepb.Keyspace    service::keyspace   names of keyspaces
 //!   etcdserverpb.*         service::etcd       etcd's keys, leases and watches, as rows of the
 //!   meta_storagepb.*                           placement driver; the same in other messages
+//!   pontoonpb.EtcdBundles  service::etcd       writes to those keys, from other nodes
 //!   etcdserverpb.Auth, pontoonpb.Access   users   users and roles; their way to each node
 //!   v3lockpb.*, v3electionpb.*   contest       etcd's locks and elections, made of those keys
 //!   resource_manager.*     service::resource_manager   what groups of requests may spend
@@ -48,13 +49,12 @@ pub(crate) use users::AUTHENTICATE;
 
 use std::sync::Arc;
 
-use axum::Router;
 use net::Dialer;
+use proto::Routes;
 use service::kv::feed;
 use service::{KvService, backup, deadlock, etcd, keyspace, pd, resource_manager};
 use tokio::sync::watch;
 use tonic::codec::CompressionEncoding;
-use tonic::service::Routes;
 
 use self::forward::Forwarding;
 use self::judged::StoreServer;
@@ -107,12 +107,13 @@ pub(crate) fn router(
     gate: &Gate,
     config: &Config,
     closed: &watch::Receiver<bool>,
-) -> Router {
+) -> Routes {
     // It says "serving" for the empty name, which means the whole server, from the start.
     let (_, health) = tonic_health::server::health_reporter();
     let health = health.accept_compressed(CompressionEncoding::Gzip);
     let backups = &calls.backups;
-    let routes = Routes::new(store_server(calls.kv.clone(), link, dialer))
+    let routes = Routes::default()
+        .add_service(store_server(calls.kv.clone(), link, dialer))
         .add_service(deadlock::server(calls.txn.clone(), link.cluster_id(), closed.clone()))
         .add_service(pd::server(calls.pd.clone()))
         .add_service(keyspace::server(calls.pd.clone(), closed.clone()))
@@ -127,5 +128,5 @@ pub(crate) fn router(
         .add_service(backup::log::server(link.clone(), closed.clone()))
         .add_service(health);
     let routes = users::add(etcd::add(routes, etcd), link.host(), etcd, gate);
-    contest::add(routes, closed).into_axum_router()
+    contest::add(routes, closed)
 }

@@ -1,12 +1,15 @@
-//! Calls at a node where the placement driver does not run: passed on to the node where it does,
-//! without being read.
+//! Calls at a node where the placement driver does not run: passed on to the node where it does.
+//! Small writes go in `bundles`, and all other calls without being read.
 //!
 //! As at an etcd member, a call waits while there is no leader, and is then sent once. A call is
-//! never resent, because it may have been carried out. A response that breaks off ends with a
-//! status on which clients retry.
+//! never resent, because it may have been carried out. If the leader is lost meanwhile, a read
+//! ends with a status on which clients retry, and a write with one that leaves its outcome open.
 //!
 //! A node with a replica of the system region answers reads and watches itself. Renewals of leases
 //! are another matter: see `service::etcd`.
+
+mod bundles;
+mod peek;
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -15,6 +18,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
+use axum::response::Response;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream;
@@ -22,16 +26,20 @@ use hyper::body::Frame;
 use hyper::header::{HeaderMap, HeaderValue};
 use net::Dialer;
 use placement::Members;
+use placement::etcd::only_reads;
 use proto::etcdserverpb::lease_client::LeaseClient;
+use proto::etcdserverpb::request_op::Request as Op;
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use service::callers::{self, Caller};
-use service::etcd::{LEADER_TIMEOUT, LOOK_INTERVAL, leader_changed, unled};
+use service::etcd::{
+    LEADER_TIMEOUT, LOOK_INTERVAL, fits_bundle, leader_changed, lost_with_leader, unled,
+};
 use service::members::Membership;
-use tonic::metadata::MetadataValue;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, IntoStreamingRequest, Status};
 use tower::ServiceExt;
 
+use self::bundles::{BUNDLE, Bundles, Fate};
 use crate::config::Config;
 use crate::placement_host::PlacementHost;
 use crate::placement_link::LocalMembers;
@@ -46,6 +54,10 @@ const STREAM_WINDOW_BYTES: u32 = 64 << 10;
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// A call without an answer looks so often whether another node leads. A leader that stands still
+/// would keep the call until the connection ends, which is longer than short leases last.
+const SUCCESSOR_LOOK: Duration = Duration::from_millis(500);
+
 /// Marks a call that was passed on: it is not passed on again.
 const PASSED_ON: &str = "pontoon-passed-on";
 
@@ -58,6 +70,7 @@ const PLACEMENT: [&str; 4] =
 /// Every member answers this call locally.
 const GET_MEMBERS: &str = "/pdpb.PD/GetMembers";
 
+const TXN: &str = "/etcdserverpb.KV/Txn";
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
@@ -73,14 +86,21 @@ pub(crate) struct Forwarder {
     streams_max: usize,
 }
 
-/// Where the leader was last, `host:port`, and a connection to it.
+/// The connection to the node that was the leader last.
 #[derive(Clone, Default)]
-struct Link(Arc<Mutex<Option<(String, Channel)>>>);
+struct Link(Arc<Mutex<Option<Arc<Connection>>>>);
+
+struct Connection {
+    /// `host:port`.
+    address: String,
+    channel: Channel,
+    bundles: Bundles,
+}
 
 /// A connection to the leader, and the link that counts the call.
 pub(crate) struct Way {
     link: Link,
-    channel: Channel,
+    leader: Arc<Connection>,
 }
 
 /// Where a call is answered.
@@ -118,15 +138,19 @@ impl Forwarder {
         if !needs_leader(path) || path == KEEP_ALIVE && !was_passed_on {
             return Route::Here;
         }
-        if is_for_replica(path) && self.host.etcd().is_ready() {
+        if is_for_replica(path) && self.host.etcd().is_ready() || *self.host.leads().borrow() {
             return Route::Here;
         }
-        let (link, path) = (self.link(path), &path.to_owned());
+        let (link, mut is_read) = (self.link(path), is_for_replica(path));
         let mut leads = self.host.leads();
+        if path == TXN {
+            let txn = peek::operation(request).await;
+            is_read = matches!(txn, Some(Op::RequestTxn(txn)) if only_reads(&txn));
+        }
         let started = Instant::now();
         loop {
             leads.mark_unchanged();
-            if is_for_replica(path) && self.host.etcd().is_ready() {
+            if is_read && self.host.etcd().is_ready() {
                 return Route::Here;
             }
             match self.look(&link).await {
@@ -172,38 +196,68 @@ impl Forwarder {
         let address = self.members.leader_elsewhere().await?;
         link.connect(self.members.dialer(), address)
             .await
-            .map(|channel| Route::There(Way { link: link.clone(), channel }))
+            .map(|leader| Route::There(Way { link: link.clone(), leader }))
     }
 
     fn sign(&self, caller: Option<&Caller>, headers: &mut HeaderMap) {
+        headers.insert(PASSED_ON, HeaderValue::from_static("1"));
         callers::pass_on(caller, self.members.dialer().credential(), headers);
     }
 
     /// Sends the call and returns what comes back.
-    pub(crate) async fn pass_on(
-        &self,
-        Way { link, channel }: Way,
-        request: hyper::Request<Body>,
-    ) -> axum::response::Response {
-        let mut request = request.map(tonic::body::Body::new);
-        request.headers_mut().insert(PASSED_ON, HeaderValue::from_static("1"));
-        let caller = Caller::of(request.extensions()).cloned();
-        self.sign(caller.as_ref(), request.headers_mut());
-        let response = channel.oneshot(request).await;
+    pub(crate) async fn pass_on(&self, way: Way, request: hyper::Request<Body>) -> Response {
+        let lost = if may_write(request.uri().path()) { lost_with_leader } else { leader_changed };
+        let response = tokio::select! {
+            biased;
+            response = self.send(&way, request, lost) => response,
+            () = self.successor_of(&way.leader) => Some(lost().into_http()),
+        };
         self.host.etcd().passed_on();
-        match response {
-            // A refusal is all in the head, and must leave as such: an empty body after it would be
-            // an answer without its trailers.
-            Ok(response) if response.headers().contains_key(Status::GRPC_STATUS) => {
-                response.map(|_| Body::empty())
+        response.unwrap_or_else(|| {
+            // The next call makes a new connection.
+            way.link.lock().take();
+            lost().into_http()
+        })
+    }
+
+    /// `None`: the connection is lost. An answer that breaks off later ends with `lost`.
+    async fn send(
+        &self,
+        Way { link, leader }: &Way,
+        mut request: hyper::Request<Body>,
+        lost: fn() -> Status,
+    ) -> Option<Response> {
+        let caller = Caller::of(request.extensions()).cloned();
+        if let Some(write) = peek::operation(&mut request).await.filter(fits_bundle) {
+            let mut signed = HeaderMap::new();
+            self.sign(caller.as_ref(), &mut signed);
+            match leader.bundles.send(write, signed).await {
+                Fate::Answered(outcome) => return Some(bundles::answer(outcome)),
+                Fate::Alone => {}
+                Fate::Lost => return None,
             }
-            Ok(response) => {
-                response.map(|body| Body::new(Passed { body, has_ended: false, _link: link }))
-            }
-            Err(error) => {
-                tracing::debug!(%error, "a call of etcd was not passed on");
-                link.lock().take();
-                leader_changed().into_http()
+        }
+        self.sign(caller.as_ref(), request.headers_mut());
+        let response = leader.channel.clone().oneshot(request.map(tonic::body::Body::new)).await;
+        let report = |error: &_| tracing::debug!(%error, "a call of etcd was not passed on");
+        let response = response.inspect_err(report).ok()?;
+        // A refusal is all in the head, and must leave as such: an empty body after it would be an
+        // answer without its trailers.
+        if response.headers().contains_key(Status::GRPC_STATUS) {
+            return Some(response.map(|_| Body::empty()));
+        }
+        let _link = link.clone();
+        Some(response.map(|body| Body::new(Passed { body, lost, has_ended: false, _link })))
+    }
+
+    /// Returns when another node is known to lead.
+    async fn successor_of(&self, leader: &Connection) {
+        loop {
+            tokio::time::sleep(SUCCESSOR_LOOK).await;
+            // A box, so that calls do not have the size of a search for the members.
+            let elsewhere = Box::pin(self.members.leader_elsewhere()).await;
+            if *self.host.leads().borrow() || elsewhere.is_some_and(|it| it != leader.address) {
+                return;
             }
         }
     }
@@ -232,21 +286,27 @@ impl Membership for Forwarder {
         caller: Option<Caller>,
     ) -> BoxFuture<'_, Result<LeaseKeepAliveResponse, Status>> {
         Box::pin(async move {
-            let Some(Route::There(leader)) = self.leader().await else {
+            let Some(Route::There(Way { leader, .. })) = self.leader().await else {
                 return Err(leader_changed());
             };
             let mut requests = tonic::Request::new(stream::iter([request]));
-            requests.metadata_mut().insert(PASSED_ON, MetadataValue::from_static("1"));
             self.sign(caller.as_ref(), requests.metadata_mut().as_mut());
-            keep_alive(leader.channel, requests).await.map_err(|status| match status.code() {
-                // tonic's codes for a connection that breaks. A client that hears any but
-                // UNAVAILABLE takes its lease for lost.
-                Code::Unavailable | Code::Unknown | Code::Internal | Code::Cancelled => {
-                    // The next call makes a new connection.
-                    self.calls.lock().take();
-                    leader_changed()
+            let answer = tokio::select! {
+                biased;
+                answer = keep_alive(leader.channel.clone(), requests) => answer,
+                () = self.successor_of(&leader) => return Err(leader_changed()),
+            };
+            answer.map_err(|status| {
+                match status.code() {
+                    // tonic's codes for a connection that breaks. A client that hears any but
+                    // UNAVAILABLE takes its lease for lost.
+                    Code::Unavailable | Code::Unknown | Code::Internal | Code::Cancelled => {
+                        // The next call makes a new connection.
+                        self.calls.lock().take();
+                        leader_changed()
+                    }
+                    _ => status,
                 }
-                _ => status,
             })
         })
     }
@@ -262,11 +322,9 @@ async fn keep_alive(
 
 impl Link {
     /// A connection to the node at an address, if it answers.
-    async fn connect(&self, dialer: &Dialer, address: String) -> Option<Channel> {
-        if let Some((last, channel)) = &*self.lock()
-            && *last == address
-        {
-            return Some(channel.clone());
+    async fn connect(&self, dialer: &Dialer, address: String) -> Option<Arc<Connection>> {
+        if let Some(last) = self.lock().as_ref().filter(|last| last.address == address) {
+            return Some(last.clone());
         }
         let settle = |endpoint: Endpoint| {
             endpoint
@@ -277,20 +335,26 @@ impl Link {
                 .keep_alive_while_idle(true)
         };
         let channel = dialer.channel(&address, settle).await.ok()?;
-        *self.lock() = Some((address, channel.clone()));
-        Some(channel)
+        let bundles = Bundles::new(channel.clone());
+        Some(self.lock().insert(Arc::new(Connection { address, channel, bundles })).clone())
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Option<(String, Channel)>> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, Option<Arc<Connection>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 fn needs_leader(path: &str) -> bool {
-    let Some(call) = path.strip_prefix("/etcdserverpb.") else { return false };
+    let Some(call) = path.strip_prefix("/etcdserverpb.") else { return path == BUNDLE };
     let reads = ["Get", "List", "Status", "Authenticate"];
     let edits_users = call.starts_with("Auth/") && !reads.iter().any(|end| call.ends_with(end));
     edits_users || call.starts_with("KV/") || call.starts_with("Lease/") || is_for_replica(path)
+}
+
+/// Whether a call may change etcd's keys, leases or users.
+fn may_write(path: &str) -> bool {
+    let reads = ["/LeaseTimeToLive", "/LeaseLeases"];
+    needs_leader(path) && !is_for_replica(path) && !reads.iter().any(|end| path.ends_with(end))
 }
 
 /// Whether any replica of the system region answers the call.
@@ -303,6 +367,8 @@ fn is_for_replica(path: &str) -> bool {
 /// An answer on its way back.
 struct Passed {
     body: tonic::body::Body,
+    /// The status if the answer breaks off.
+    lost: fn() -> Status,
     has_ended: bool,
     _link: Link,
 }
@@ -325,7 +391,7 @@ impl hyper::body::Body for Passed {
                 self.has_ended = true;
                 let mut trailers = HeaderMap::new();
                 // A status of fixed words has nothing in it that a header cannot carry.
-                let _ = leader_changed().add_header(&mut trailers);
+                let _ = (self.lost)().add_header(&mut trailers);
                 Poll::Ready(Some(Ok(Frame::trailers(trailers))))
             }
             None => Poll::Ready(None),

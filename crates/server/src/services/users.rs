@@ -10,15 +10,15 @@ use access::{AccessError, Edit, Need, Right, Table};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use proto::Routes;
 use proto::etcdserverpb::auth_server::{Auth, AuthServer};
 use proto::etcdserverpb::{self as wire, ResponseHeader};
 use proto::pontoonpb::access_server::{Access, AccessServer};
 use proto::pontoonpb::{FollowRequest, FollowResponse};
 use service::callers::Caller;
-use service::etcd::{Etcd, denied, of_host};
-use service::placement_host::{EditError, PlacementHost};
+use service::etcd::{Etcd, denied, lost_with_leader, of_host};
+use service::placement_host::{EditError, HostError, PlacementHost};
 use tonic::codec::CompressionEncoding;
-use tonic::service::Routes;
 use tonic::{Extensions, Request, Response, Status};
 
 use crate::gate::{Gate, Visit, random_bytes};
@@ -70,6 +70,8 @@ impl Users {
         let done = tokio::spawn(async move {
             let done = work.await.map_err(|error| match error {
                 EditError::Refused(refusal) => refused(&refusal),
+                // The leadership may have ended behind the commit.
+                EditError::Host(HostError::NotLeader(_)) => lost_with_leader(),
                 EditError::Host(error) => of_host(&error),
             });
             if let Some(caller) = caller {

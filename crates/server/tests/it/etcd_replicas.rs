@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use proto::etcdserverpb::request_op::Request as Op;
+use proto::etcdserverpb::response_op::Response as Done;
 use proto::etcdserverpb::{
     AlarmRequest, AlarmType, DeleteRangeRequest, HashKvRequest, PutRequest, RangeRequest,
     RequestOp, StatusRequest, TxnRequest,
 };
+use proto::pontoonpb::EtcdBundle;
+use proto::pontoonpb::etcd_bundles_client::EtcdBundlesClient;
 use tonic::Code;
 
 use crate::etcd::{Client, Cluster};
@@ -126,5 +130,80 @@ async fn a_deletion_larger_than_an_entry_is_one_write_at_all_replicas() {
         assert_eq!(found.into_inner().count, 0);
         assert_eq!(client.watch(&watched, 42).await.unwrap().events(100).await.len(), 100);
     }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_of_many_writes_through_a_follower_gets_its_own_answer() {
+    const WRITERS: usize = 48;
+    let cluster = Cluster::start("bundles", 3).await;
+    let client = cluster.client(cluster.followers().await[0]).await;
+    let write = async |number: usize| {
+        let (mut client, key) = (client.clone(), format!("k{number}"));
+        // Some are too large for a bundle.
+        let value = key.repeat(if number.is_multiple_of(8) { 20_000 } else { 1 });
+        let refusal = client.put(&key, "", 99).await.unwrap_err();
+        assert_eq!(refusal.message(), "etcdserver: requested lease not found");
+        assert_eq!(refusal.code(), Code::NotFound);
+        let first = client.put(&key, &value, 0).await.unwrap();
+        let put = PutRequest { key: key.clone().into(), prev_kv: true, ..Default::default() };
+        let success = vec![RequestOp { request: Some(Op::RequestPut(put)) }];
+        let txn = client.kv().txn(TxnRequest { success, ..Default::default() }).await.unwrap();
+        let Some(Done::ResponsePut(put)) = &txn.get_ref().responses[0].response else { panic!() };
+        assert!(
+            put.prev_kv.as_ref().is_some_and(|it| it.mod_revision == first && it.value == value)
+        );
+        let delete = DeleteRangeRequest { key: key.into(), prev_kv: true, ..Default::default() };
+        let deleted = client.kv().delete_range(delete).await.unwrap().into_inner();
+        let second = txn.get_ref().header.unwrap().revision;
+        assert_eq!(deleted.prev_kvs[0].mod_revision, second);
+        [first, second, deleted.header.unwrap().revision]
+    };
+    let mut revisions = join_all((0..WRITERS).map(write)).await.concat();
+    revisions.sort_unstable();
+    assert_eq!(revisions, Vec::from_iter(2..2 + 3 * WRITERS as i64));
+
+    let all = DeleteRangeRequest { key: "a".into(), range_end: "z".into(), prev_kv: true };
+    let writes = vec![RequestOp { request: Some(Op::RequestDeleteRange(all)) }];
+    let long = EtcdBundlesClient::new(client.channel.clone()).write(EtcdBundle { writes }).await;
+    assert_eq!(long.unwrap_err().code(), Code::InvalidArgument);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_of_serializable_reads_needs_no_leader() {
+    let mut cluster = Cluster::start("lone-txn", 3).await;
+    let left = cluster.followers().await[0];
+    let id = cluster.nodes[left].as_ref().unwrap().store_id().0;
+    let mut client = cluster.client(left).await;
+    client.put("k", "1", 0).await.unwrap();
+    let txn = |serializable| {
+        let get = RangeRequest { key: "k".into(), serializable, ..Default::default() };
+        let success = vec![RequestOp { request: Some(Op::RequestRange(get)) }];
+        TxnRequest { success, ..Default::default() }
+    };
+    until("an answer of the follower", async || {
+        let header = client.kv().txn(txn(false)).await.unwrap().into_inner().header.unwrap();
+        assert_eq!(header.revision, 2);
+        header.member_id == id
+    })
+    .await;
+    for number in (0..3).filter(|number| *number != left) {
+        cluster.nodes[number].take().unwrap().stop().await;
+    }
+    until("no leader", async || client.kv().txn(txn(false)).await.is_err()).await;
+    let found = client.kv().txn(txn(true)).await.unwrap().into_inner().responses.remove(0).response;
+    assert!(matches!(found, Some(Done::ResponseRange(range)) if range.kvs[0].value == "1"));
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_without_keys_has_a_size_and_no_compaction() {
+    let cluster = Cluster::start("empty", 1).await;
+    let mut maintenance = cluster.client(0).await.maintenance();
+    let status = maintenance.status(StatusRequest {}).await.unwrap().into_inner();
+    assert!(status.db_size > 0, "etcdctl divides by the size");
+    let hash = maintenance.hash_kv(HashKvRequest::default()).await.unwrap();
+    assert_eq!(hash.get_ref().compact_revision, -1);
     cluster.stop().await;
 }

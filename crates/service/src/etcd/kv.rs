@@ -9,6 +9,7 @@ use proto::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
     PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
 };
+use tonic::codegen::http::HeaderMap;
 use tonic::{Request, Response, Status};
 
 use super::Etcd;
@@ -28,6 +29,70 @@ impl Etcd {
             return Err(refused(EtcdError::NoSpace));
         }
         self.queue.write(write).await.map_err(of_queue)
+    }
+
+    pub(super) async fn put_for(
+        &self,
+        caller: Option<&Caller>,
+        request: PutRequest,
+    ) -> Result<PutResponse, Status> {
+        self.judge_with_leases(caller, "KV/Put", |grant, leases| {
+            judge_put(grant, &request, leases)
+        })?;
+        let EtcdReply::Put(mut response) = self.write(EtcdWrite::Put(request)).await? else {
+            return Err(another_kind());
+        };
+        self.complete(&mut response.header);
+        Ok(response)
+    }
+
+    pub(super) async fn delete_for(
+        &self,
+        caller: Option<&Caller>,
+        request: DeleteRangeRequest,
+    ) -> Result<DeleteRangeResponse, Status> {
+        judge(caller, "KV/DeleteRange", |grant| judge_delete(grant, &request))?;
+        let write = EtcdWrite::DeleteRange(request);
+        let EtcdReply::DeleteRange(mut response) = self.write(write).await? else {
+            return Err(another_kind());
+        };
+        self.complete(&mut response.header);
+        Ok(response)
+    }
+
+    pub(super) async fn txn_for(
+        &self,
+        caller: Option<&Caller>,
+        headers: &HeaderMap,
+        request: TxnRequest,
+    ) -> Result<TxnResponse, Status> {
+        self.judge_with_leases(caller, "KV/Txn", |grant, leases| {
+            judge_txn(grant, &request, leases)
+        })?;
+        let mut response = if only_reads(&request) {
+            // A box, so that writes do not have the size of a read.
+            Box::pin(self.read_txn(headers, request)).await?
+        } else {
+            let EtcdReply::Txn(response) = self.write(EtcdWrite::Txn(request)).await? else {
+                return Err(another_kind());
+            };
+            response
+        };
+        self.complete(&mut response.header);
+        Ok(response)
+    }
+
+    async fn read_txn(
+        &self,
+        headers: &HeaderMap,
+        request: TxnRequest,
+    ) -> Result<TxnResponse, Status> {
+        let keys = match is_serializable(&request) {
+            true => self.local_keys().await?,
+            false => self.newest_keys(headers).await?,
+        };
+        let looked_at = keys.looked_at_by_txn(&request);
+        self.read(keys, looked_at, move |keys| keys.read_txn(&request)).await.map_err(refused)
     }
 }
 
@@ -50,50 +115,21 @@ impl Kv for Etcd {
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
-        self.judge_with_leases(Caller::of(request.extensions()), "KV/Put", |grant, leases| {
-            judge_put(grant, request.get_ref(), leases)
-        })?;
-        let write = EtcdWrite::Put(request.into_inner());
-        let EtcdReply::Put(mut response) = self.write(write).await? else {
-            return Err(another_kind());
-        };
-        self.complete(&mut response.header);
-        Ok(Response::new(response))
+        let (_, extensions, request) = request.into_parts();
+        self.put_for(Caller::of(&extensions), request).await.map(Response::new)
     }
 
     async fn delete_range(
         &self,
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
-        let caller = Caller::of(request.extensions());
-        judge(caller, "KV/DeleteRange", |grant| judge_delete(grant, request.get_ref()))?;
-        let write = EtcdWrite::DeleteRange(request.into_inner());
-        let EtcdReply::DeleteRange(mut response) = self.write(write).await? else {
-            return Err(another_kind());
-        };
-        self.complete(&mut response.header);
-        Ok(Response::new(response))
+        let (_, extensions, request) = request.into_parts();
+        self.delete_for(Caller::of(&extensions), request).await.map(Response::new)
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         let (metadata, extensions, request) = request.into_parts();
-        self.judge_with_leases(Caller::of(&extensions), "KV/Txn", |grant, leases| {
-            judge_txn(grant, &request, leases)
-        })?;
-        let mut response = if only_reads(&request) {
-            let keys = self.newest_keys(metadata.as_ref()).await?;
-            let looked_at = keys.looked_at_by_txn(&request);
-            self.read(keys, looked_at, move |keys| keys.read_txn(&request))
-                .await
-                .map_err(refused)?
-        } else {
-            let EtcdReply::Txn(response) = self.write(EtcdWrite::Txn(request)).await? else {
-                return Err(another_kind());
-            };
-            response
-        };
-        self.complete(&mut response.header);
-        Ok(Response::new(response))
+        self.txn_for(Caller::of(&extensions), metadata.as_ref(), request).await.map(Response::new)
     }
 
     async fn compact(
@@ -123,6 +159,14 @@ fn needs_room(write: &EtcdWrite) -> bool {
         EtcdWrite::Txn(txn) => has_put(txn),
         _ => false,
     }
+}
+
+/// Whether a transaction has reads, and all of them may lag.
+fn is_serializable(txn: &TxnRequest) -> bool {
+    let mut ops = txn.success.iter().chain(&txn.failure).map(|op| &op.request).peekable();
+    ops.peek().is_some()
+        && ops
+            .all(|op| matches!(op, Some(request_op::Request::RequestRange(it)) if it.serializable))
 }
 
 /// The planner answers each request in kind, so nobody sees this.

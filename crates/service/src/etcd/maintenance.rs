@@ -20,6 +20,9 @@ use super::status::{denied, no_leader, refused, stopped};
 use super::{COMPATIBLE_ETCD, Etcd};
 use crate::callers::Caller;
 
+/// The least size that Status tells. etcd's file is never empty, and `etcdctl` divides by its size.
+const PAGE_BYTES: usize = 4 << 10;
+
 impl Etcd {
     /// The keys of this replica, with values that stay readable for as long as the keys live.
     /// For a thread that may wait.
@@ -33,7 +36,8 @@ impl Etcd {
         if revision > keys.revision() && self.newest_keys(&<_>::default()).await.is_ok() {
             keys = self.pinned_keys().await?;
         }
-        let compact_revision = keys.compacted();
+        // As in etcd, -1 before the first compaction.
+        let compact_revision = Some(keys.compacted()).filter(|it| *it > 0).unwrap_or(-1);
         let newest = keys.revision();
         let _permit = self.long_reads.acquire().await;
         let hash = self.runtime().block(move || keys.hash(revision)).await;
@@ -73,8 +77,8 @@ impl Maintenance for Etcd {
         Ok(Response::new(StatusResponse {
             header,
             version: COMPATIBLE_ETCD.to_owned(),
-            db_size: size.bytes as i64,
-            db_size_in_use: size.live_bytes as i64,
+            db_size: size.bytes.max(PAGE_BYTES) as i64,
+            db_size_in_use: size.live_bytes.max(PAGE_BYTES) as i64,
             leader,
             raft_index: applied,
             raft_applied_index: applied,

@@ -6,9 +6,10 @@
 //!   Lease.LeaseKeepAlive                  each node, which passes on message by message
 //!   Cluster, Maintenance                  each node for itself
 //!   meta_storagepb.MetaStorage            the same keys, where the placement driver runs
+//!   pontoonpb.EtcdBundles                 small writes of KV, as others pass them on
 //!
 //!   call ──> the host ──┬─ it runs here ──> queue ──> rows of the system region, or memory
-//!                       └─ it does not ──> the node where it does, byte for byte, and back
+//!                       └─ it does not ──> the node where it does, and back
 //! ```
 //!
 //! Unlike the calls of [`crate::pd`], these are passed on: a client of etcd takes any member for as
@@ -17,6 +18,7 @@
 //! Crate `etcd` has the rules; this module adds threads, headers and gRPC status codes. Where to
 //! start: [`add`], then `kv`, `read` and `queue`; `driver::etcd_replica` has the index.
 
+mod bundles;
 mod cluster;
 mod judge;
 mod kv;
@@ -33,6 +35,7 @@ mod watch;
 use std::sync::Arc;
 
 use base::RegionId;
+use proto::Routes;
 use proto::etcdserverpb::ResponseHeader;
 use proto::etcdserverpb::cluster_server::ClusterServer;
 use proto::etcdserverpb::kv_server::KvServer;
@@ -40,13 +43,14 @@ use proto::etcdserverpb::lease_server::LeaseServer;
 use proto::etcdserverpb::maintenance_server::MaintenanceServer;
 use proto::etcdserverpb::watch_server::WatchServer;
 use proto::meta_storagepb::meta_storage_server::MetaStorageServer;
+use proto::pontoonpb::etcd_bundles_server::EtcdBundlesServer;
 use tokio::sync::{Semaphore, watch as channel};
 use tonic::codec::CompressionEncoding;
-use tonic::service::Routes;
 
+pub use bundles::{BUNDLE_WRITES_MAX, fits_bundle, refused_outcome};
 pub use lease::{LEADER_TIMEOUT, LOOK_INTERVAL};
 pub use queue::{EtcdQueue, QueueError};
-pub use status::{denied, leader_changed, no_leader, of_host, stopped, unled};
+pub use status::{denied, leader_changed, lost_with_leader, no_leader, of_host, stopped, unled};
 pub(crate) use status::{for_clients_of_pd, status_of};
 
 use crate::driver::members::Membership;
@@ -131,6 +135,7 @@ pub fn add(routes: Routes, etcd: &Etcd) -> Routes {
                 .accept_compressed(CompressionEncoding::Gzip)
                 .max_decoding_message_size(MESSAGE_BYTES_MAX),
         )
+        .add_service(EtcdBundlesServer::new(etcd.clone()))
         .add_service(WatchServer::new(etcd.clone()).accept_compressed(CompressionEncoding::Gzip))
         .add_service(LeaseServer::new(etcd.clone()).accept_compressed(CompressionEncoding::Gzip))
         .add_service(ClusterServer::new(etcd.clone()).accept_compressed(CompressionEncoding::Gzip))

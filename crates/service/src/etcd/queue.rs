@@ -17,6 +17,7 @@ use base::Instant;
 use base::rule::{Rule, keep};
 use placement::etcd::{EtcdBatch, EtcdChores, EtcdError, EtcdKeys, EtcdReply, EtcdWrite};
 use placement::{Change, Placement};
+use store::RegionError;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::driver::host::{HostError, NotPlacementLeader, PlacementHost};
@@ -42,8 +43,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 pub enum QueueError {
     /// The rules say no; nothing was written.
     Refused(EtcdError),
-    /// The placement driver does not run here, or does so no longer: whether something was written
-    /// is not known in the latter case.
+    /// The placement driver does not run here, or does so no longer. With
+    /// [`HostError::NotLeader`] nothing was written.
     Host(HostError),
     /// The batch failed, and the first of its requests was told why. The rows may be written all
     /// the same.
@@ -200,6 +201,10 @@ impl EtcdWriter {
                         let _ = answer.send(reply.map_err(QueueError::Refused));
                     }
                 }
+                Err(HostError::NotLeader(_)) => {
+                    let refusal = || Err(QueueError::Host(NotPlacementLeader.into()));
+                    return answers.into_iter().for_each(|answer| drop(answer.send(refusal())));
+                }
                 Err(error) => {
                     tracing::debug!(%error, "a batch of writes to etcd's keys");
                     let mut error = Some(QueueError::Host(error));
@@ -214,18 +219,26 @@ impl EtcdWriter {
 
     async fn write(&self, writes: &[EtcdWrite]) -> Result<EtcdBatch, HostError> {
         let (term, ()) = self.host.read_in_term(|_| ())?;
-        let plan = |keys| async {
-            let Change { rows, reply } = self.plan(keys, writes).await?;
-            Ok(Change { reply: (reply, !rows.is_empty()), rows })
+        let mut has_rows = false;
+        let plan = async |keys| {
+            let change = self.plan(keys, writes).await?;
+            has_rows = !change.rows.is_empty();
+            Ok(change)
         };
-        let (batch, wrote) = self.host.write_keys(plan).await?;
-        if !wrote && keep(Rule::EtcdAnswersOfLeader) {
+        let written = self.host.write_keys(plan).await;
+        // The leadership may end behind the commit.
+        let in_doubt = |error| match error {
+            HostError::NotLeader(_) if has_rows => RegionError::Undetermined.into(),
+            error => error,
+        };
+        let batch = written.map_err(in_doubt)?;
+        if !has_rows && keep(Rule::EtcdAnswersOfLeader) {
             self.host.confirm_term(term).await?;
         }
         // The time that the write took is not the leases'.
         let now = self.host.now();
-        self.host.update(|placement| placement.etcd_settle(&batch, now))?;
-        Ok(batch)
+        let settled = self.host.update(|placement| placement.etcd_settle(&batch, now));
+        settled.map(|()| batch).map_err(|error| in_doubt(error.into()))
     }
 
     /// Plans on this thread, unless the first request needs the disk or much time.

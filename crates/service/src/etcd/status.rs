@@ -12,7 +12,7 @@ use crate::etcd::QueueError;
 /// A client that rather gives up than waits for a leader says `true` here.
 const REQUIRES_LEADER: &str = "hasleader";
 
-/// The placement driver has left this node. Clients come again.
+/// The placement driver has left this node, and nothing was written. Clients come again.
 pub fn leader_changed() -> Status {
     Status::unavailable("etcdserver: leader changed")
 }
@@ -49,6 +49,12 @@ pub fn denied(denied: &Denied) -> Status {
 /// Whether it was written is not known.
 fn timed_out() -> Status {
     Status::unavailable("etcdserver: request timed out")
+}
+
+/// A write was sent to a leader that is gone. Programs repeat a write after `leader changed`, which
+/// would make this one twice.
+pub fn lost_with_leader() -> Status {
+    Status::unavailable("etcdserver: request timed out, possibly due to previous leader failure")
 }
 
 pub(super) fn refused(error: EtcdError) -> Status {

@@ -168,6 +168,9 @@ impl Watching {
     async fn next(&mut self) -> Result<Option<WatchResponse>, Status> {
         loop {
             if let Some(mut answer) = self.answer().await? {
+                if answer.compact_revision > 0 && !answer.cancel_reason.is_empty() {
+                    tracing::warn!(reason = answer.cancel_reason, "a watch ends as compacted");
+                }
                 self.etcd.complete(&mut answer.header);
                 return Ok(Some(answer));
             }

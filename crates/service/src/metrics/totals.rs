@@ -43,6 +43,12 @@ impl Metrics {
         add(&self.etcd.failed, u64::from(failed));
     }
 
+    /// A write to etcd's keys that came in a bundle has ended.
+    pub(crate) fn bundled_write(&self, took: Duration, failed: bool) {
+        self.etcd.writes.add(took);
+        add(&self.etcd.failed, u64::from(failed));
+    }
+
     /// The sums at this moment.
     pub fn totals(&self) -> Totals {
         let (reads, writes, failed) = self.calls.totals();

@@ -108,6 +108,11 @@ impl Cluster {
         child.wait().expect("it is our child");
     }
 
+    /// SIGSTOP: the node keeps its connections, and answers nothing.
+    pub(crate) fn freeze(&self, node: usize) {
+        kill_process(Pid::from_child(&self.nodes[node].child), Signal::STOP).expect("it runs");
+    }
+
     /// Another node joins, with the program of the first node.
     pub(crate) fn join(&mut self) {
         let first = &self.nodes[0];

@@ -9,6 +9,7 @@ mod away;
 mod borders;
 mod cluster;
 mod disasters;
+mod etcd;
 mod identity;
 mod probe;
 mod recover;

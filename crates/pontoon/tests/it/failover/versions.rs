@@ -7,8 +7,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use base::codec;
+use bytes::Bytes;
 use client::{ApiVersion, Db, TxnOptions};
+use futures_util::future::join_all;
 use pontoon::remote::{self, GrpcLink};
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::{PutRequest, RangeRequest};
 use tokio::task::JoinHandle;
 
 use crate::failover::PATIENCE;
@@ -80,6 +84,19 @@ async fn split(db: &Db<GrpcLink>, key: &str) {
     assert_eq!(db.link().placement().split(&[border]).await.expect("the region splits"), 1);
 }
 
+/// Puts etcd's keys through all nodes at once. Each must be written once.
+async fn put_etcd_keys(cluster: &Cluster, prefix: &str) {
+    let put = async |address: String, number: usize| {
+        let mut kv = KvClient::connect(format!("http://{address}")).await.expect("it serves");
+        let key = Bytes::from(format!("{prefix}/{address}/{number}"));
+        kv.put(PutRequest { key: key.clone(), ..<_>::default() }).await.expect("a put");
+        let found = kv.range(RangeRequest { key, ..<_>::default() }).await.expect("a get");
+        assert_eq!(found.get_ref().kvs[0].version, 1);
+    };
+    let addresses = cluster.addresses().into_iter().cycle();
+    join_all(addresses.zip(0..8 * NODES).map(|(address, number)| put(address, number))).await;
+}
+
 /// Lets each node in turn lead all regions, and split a region, while the other nodes follow.
 async fn each_leads(cluster: &Cluster, db: &Db<GrpcLink>, writer: &Writer, stage: usize) {
     let stores = cluster.wait_until_whole().await.stores;
@@ -90,6 +107,7 @@ async fn each_leads(cluster: &Cluster, db: &Db<GrpcLink>, writer: &Writer, stage
         }
         split(db, &format!("m/{stage}/{leader}")).await;
         writer.go_on().await;
+        put_etcd_keys(cluster, &format!("{stage}/{leader}")).await;
         for store in others() {
             cluster.ctl(0, &["evict-leaders", &store, "--end"]);
         }

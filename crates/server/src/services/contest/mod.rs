@@ -16,12 +16,12 @@ mod keys;
 mod line;
 mod lock;
 
+use proto::Routes;
 use proto::v3electionpb::election_server::ElectionServer;
 use proto::v3lockpb::lock_server::LockServer;
 use service::etcd::MESSAGE_BYTES_MAX;
 use tokio::sync::watch;
 use tonic::codec::CompressionEncoding;
-use tonic::service::Routes;
 use tonic::{Request, Status};
 
 use self::keys::Keys;

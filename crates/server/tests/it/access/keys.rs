@@ -1,9 +1,12 @@
 //! The keys of a store's requests, and the locks of others.
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use futures_util::stream;
 use proto::authpb::permission::Type;
 use proto::calls::{StoreReply, StoreRequest};
+use proto::etcdserverpb::PutRequest;
+use proto::etcdserverpb::kv_client::KvClient;
 use proto::kvrpcpb::{self as kv, Context};
 use proto::pdpb::pd_client::PdClient;
 use proto::tikvpb::tikv_client::TikvClient;
@@ -217,5 +220,27 @@ async fn a_reader_ends_locks_as_their_primary_says_and_never_as_it_claims() {
     root.call(prewrite(ts, &["b", "s"])).await;
     Client::of(&cluster, "shop").await.call(resolve(ts, 0)).await;
     assert_eq!(root.locks(ts).await, ["b", "z"]);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn etcd_writes_that_are_passed_on_together_are_judged_each_in_its_callers_name() {
+    let cluster = Cluster::start(2, false).await;
+    cluster.close().await;
+    for node in 0..2 {
+        let mut puts = Vec::new();
+        for user in ["shop", "root"] {
+            let client = KvClient::new(cluster.channel(user, node).await);
+            for key in ["s", "x"].repeat(10) {
+                let (mut client, put) =
+                    (client.clone(), PutRequest { key: key.into(), ..<_>::default() });
+                puts.push(async move { (user, key, client.put(put).await.err()) });
+            }
+        }
+        for (user, key, refusal) in join_all(puts).await {
+            let wanted = (user == "shop" && key == "x").then_some("etcdserver: permission denied");
+            assert_eq!(refusal.as_ref().map(|it| it.message()), wanted, "{user} puts {key}");
+        }
+    }
     cluster.stop().await;
 }

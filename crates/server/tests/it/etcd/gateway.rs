@@ -78,7 +78,8 @@ async fn any_node_takes_json_and_tells_when_the_majority_is_gone() {
 
     // Many frames of HTTP/2 long, and converted on another thread.
     let value = "/+/+".repeat(300_000);
-    let put = json!({ "key": "Yg", "value": value }).to_string();
+    let in_lines = value.replacen("/+/+", "/+\r\n/+\n", 3);
+    let put = json!({ "key": "Yg", "value": in_lines }).to_string();
     assert_eq!(ask(at, "POST /v3beta/kv/put", &put).await.1["header"]["revision"], "2");
     let kv = json!({
         "key": "Yg==", "create_revision": "2", "mod_revision": "2", "version": "1", "value": value,
@@ -95,9 +96,18 @@ async fn any_node_takes_json_and_tells_when_the_majority_is_gone() {
     }
     let unled = (503, json!({ "health": "false", "reason": "RAFT NO LEADER" }));
     until("no leader", async || ask(at, "GET /health", "").await == unled).await;
-    let probes = ["GET /readyz", "GET /livez", "GET /health?serializable=true"];
+    let probes = [
+        "GET /readyz",
+        "GET /livez",
+        "GET /health?serializable=true",
+        "GET /readyz/linearizable_read",
+        "GET /readyz/serializable_read",
+    ];
     let answers = futures_util::future::join_all(probes.map(|line| ask(at, line, ""))).await;
-    assert_eq!(answers.iter().map(|answer| answer.0).collect::<Vec<_>>(), [503, 200, 200]);
+    assert_eq!(
+        answers.iter().map(|answer| answer.0).collect::<Vec<_>>(),
+        [503, 200, 200, 503, 200]
+    );
 
     cluster.stop().await;
     assert_eq!(watch.chunk().await["error"]["code"], 14);
@@ -113,7 +123,7 @@ async fn bad_requests_are_refused_and_change_nothing() {
     for (body, words) in [
         (r#"{"key": "YQ==""#, "malformed JSON: the body ends within an object"),
         (r#"{"key": "YQ=="} {}"#, "malformed JSON: there is text behind the object"),
-        (r#"{"key": "YQ==", "lease": "x"}"#, "malformed JSON: invalid digit"),
+        (r#"{"key": "YQ==", "lease": "x"}"#, "malformed JSON: field lease: invalid digit"),
         ("key=YQ==", "malformed JSON: an object must begin with {"),
         ("\u{feff}{}\r\n", "etcdserver: key is not provided"),
         (&endless, "etcdserver: request is too large"),

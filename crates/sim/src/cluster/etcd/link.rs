@@ -13,7 +13,7 @@ use proto::etcdserverpb::response_op::Response as Done;
 use proto::etcdserverpb::{
     CompactionRequest, RangeRequest, RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
 };
-use service::etcd::Etcd;
+use service::etcd::{Etcd, leader_changed};
 use tonic::{Code, Request, Status};
 
 use super::history::{Answered, History};
@@ -39,7 +39,7 @@ pub(super) struct Client {
 /// Why a call has no answer.
 #[derive(Debug)]
 pub(super) enum Failure {
-    /// The call had no effect: no node took it, or the disk was full.
+    /// The call had no effect: no leader took it, or the disk was full.
     NotTaken,
     /// The call may take effect, now or later.
     Unknown,
@@ -57,6 +57,7 @@ impl From<Status> for Failure {
         match (status.code(), REFUSALS.into_iter().find(is)) {
             (_, Some(refusal)) => Self::Refused(refusal),
             (Code::ResourceExhausted, _) => Self::NotTaken,
+            _ if status.message() == leader_changed().message() => Self::NotTaken,
             (Code::Unavailable | Code::Unknown, _) => Self::Unknown,
             _ => panic!("etcd refuses for a reason: {status}"),
         }
