@@ -138,7 +138,7 @@ func TestJSONAsPeopleWriteIt(t *testing.T) {
 		`POST /v3/kv/put {"key": "YQ", "value": "-_8", "retry": null, "unknown": {"a": [1, "}"]}}`,
 		`POST /v3beta/kv/put {"key": "Yg==", "value": "+/8=", "prevKv": true, "lease": null}`,
 		`POST /v3/kv/range {"key": "AA==", "rangeEnd": "AA==", "limit": 1, "sort_order": "DESCEND"}`,
-		`POST /v3/kv/range {"key": "AA==", "range_end": "AA==", "limit": "2", "sort_order": "SIDEWAYS"}`,
+		`POST /v3/kv/range {"key": "AA==", "range_end": "AA==", "limit": "2"}`,
 		`POST /v3/kv/range {"key": "YQ==", "revision": 99}`,
 		`POST /v3/kv/txn {"compare": [{"key": "Yw==", "target": "CREATE", "create_revision": "0"}]}`,
 		`POST /v3/kv/txn {"compare": [{"key": "Yw==", "version": 0, "mod_revision": 0}]}`,
@@ -163,11 +163,18 @@ func TestJSONAsPeopleWriteIt(t *testing.T) {
 		`GET /livez `,
 		`GET /livez?verbose `,
 		`GET /readyz `,
+		`GET /readyz/linearizable_read `,
+		`GET /livez/serializable_read `,
 	} {
 		words := strings.SplitN(line, " ", 3)
 		wanted, got := etcd.send(words[0], words[1], words[2]), pontoon.send(words[0], words[1], words[2])
 		if parsed(wanted) != parsed(got) {
 			t.Errorf("%s\netcd:    %s\nPontoon: %s", line, wanted, got)
 		}
+	}
+	// etcd takes a misspelt name for the default.
+	got := pontoon.send("POST", "/v3/kv/range", `{"key": "YQ==", "sort_order": "SIDEWAYS"}`)
+	if !strings.HasPrefix(got, "400 ") || !strings.Contains(got, "sort_order") {
+		t.Errorf("a misspelt order is not refused: %s", got)
 	}
 }
