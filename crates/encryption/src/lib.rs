@@ -12,11 +12,13 @@
 //!
 //! Counter mode hides bytes, and detects no change of them: the files have checksums of their own.
 
+mod cipher;
 pub mod header;
 mod key;
 mod key_file;
 mod keyring;
 
+pub use cipher::Cipher;
 pub use key::{KeyId, KeyStream, Method, Seal};
 pub use key_file::{KeyFile, KeyFileError, MasterKey};
 pub use keyring::{CurrentKey, KeyList, Keyring, UnknownKey};

@@ -32,6 +32,7 @@ const MAY_USE: [(&str, &[&str]); 25] = [
         "service",
         &[
             "base",
+            "encryption",
             "proto",
             "access",
             "coprocessor",
