@@ -1,6 +1,6 @@
-# The cost of encryption at rest: one program with and without it, in turns. Sourced by scripts/bench.sh.
+# The cost of encryption at rest: one program with and without it. Sourced by scripts/bench.sh.
 
-readonly encryption_rounds=${ROUNDS:-5}
+readonly encryption_rounds=${ROUNDS:-7}
 
 encryption() {
     printf '%-58s %12s %12s\n' "more processor time a call; median of $encryption_rounds rounds" target here
@@ -10,9 +10,9 @@ encryption() {
 
 # `cost_of_encryption VALUE_BYTES KEYS OPERATIONS TARGET`. The cache is small, so most gets read a file.
 cost_of_encryption() {
-    local method op round ratios
-    local -A pid_of address_of rate
-    local load=(-kind raw -size "$1" -keys "$2" -random -tsv)
+    local method op round ratio ratios
+    local -A pid_of address_of
+    local load=(-kind raw -size "$1" -keys "$2" -random)
     od -An -N32 -tx1 /dev/urandom | tr -d ' \n' >"$work/master.key"
     for method in plaintext aes256-ctr; do
         printf '%s\n' "storage.block-cache-mib = 16" "[security.encryption]" "data-encryption-method = '$method'" \
@@ -26,11 +26,9 @@ cost_of_encryption() {
     for op in put get; do
         ratios=()
         for ((round = 0; round < encryption_rounds; round++)); do
-            for method in $( ((round % 2)) && echo aes256-ctr plaintext || echo plaintext aes256-ctr); do
-                rate[$method]=$("$kvbench" "${load[@]}" -addr "${address_of[$method]}" -pids "${pid_of[$method]}" \
-                    -op "$op" -clients 64 -ops "$3" | cut -f10)
-            done
-            ratios+=("$(calculate "100 * ${rate[plaintext]} / ${rate[aes256-ctr]} - 100" 1)")
+            ratio=$(cost_ratio "${address_of[plaintext]}" "${pid_of[plaintext]}" "${address_of[aes256-ctr]}" \
+                "${pid_of[aes256-ctr]}" "${load[@]}" -op "$op" -clients 64 -ops "$3")
+            ratios+=("$(calculate "100 * $ratio - 100" 1)")
         done
         figure "$op of $1 bytes, 64 clients" at-most "$4" " %" "$(median "${ratios[@]}")"
         printf '  rounds: %s\n' "${ratios[*]}"

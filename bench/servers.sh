@@ -97,6 +97,17 @@ server_ticks() {
     printf '%s\n' "$((fields[11] + fields[12]))"
 }
 
+# `cost_ratio ADDRESS PID ADDRESS PID KVBENCH-FLAGS...`: the second server's processor time for a call, over the first's.
+# Both get the load at the same time, so a change in the machine's speed hits both alike.
+cost_ratio() {
+    local other
+    "$kvbench" "${@:5}" -tsv -addr "$1" -pids "$2" >"$work/first.tsv" &
+    other=$!
+    "$kvbench" "${@:5}" -tsv -addr "$3" -pids "$4" >"$work/second.tsv" || fail "the load at $3 failed"
+    wait "$other" || fail "the load at $1 failed"
+    calculate "$(cut -f10 "$work/first.tsv") / $(cut -f10 "$work/second.tsv")" 4
+}
+
 # Resident memory of the server in MiB.
 server_memory() { awk '/^VmRSS:/ { printf "%.0f\n", $2 / 1024 }' "/proc/$server_pid/status"; }
 
