@@ -181,6 +181,12 @@ pub enum Rule {
     RescanAfterIngest,
     /// A listener hears of the deleted ranges since its checkpoint.
     ReportRewrites,
+    /// Logins go on only when every store has the nodes' secret.
+    SecretBeforeLogins,
+    /// A node goes by a copy of the users only when the copy is synced.
+    SyncCopyOfUsers,
+    /// A data key is used only when the name of its key file is synced.
+    SyncKeyFile,
 }
 
 #[cfg(feature = "mutations")]
@@ -217,6 +223,9 @@ impl Rule {
         Self::ResolveAsLeader,
         Self::RescanAfterIngest,
         Self::ReportRewrites,
+        Self::SecretBeforeLogins,
+        Self::SyncCopyOfUsers,
+        Self::SyncKeyFile,
     ];
 
     /// Whether this build has the switch of the rule.
@@ -297,6 +306,10 @@ impl Rule {
         Self::RescanAfterIngest,
         Self::ReportRewrites,
     ];
+
+    /// The rules of users and of encryption at rest.
+    pub const OF_SECURITY: &[Self] =
+        &[Self::SecretBeforeLogins, Self::SyncCopyOfUsers, Self::SyncKeyFile];
 
     /// The rules of crate `txn`.
     pub const OF_TXN: &[Self] = &[

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::Table;
+use base::rule::{Rule, keep};
 use prost::Message;
 use proto::pontoonpb::{AccessTable, FollowRequest};
 use storage::engine::{Cf, Engine, EngineError, WriteBatch};
@@ -134,5 +135,5 @@ fn save(engine: &dyn Engine, row: &[u8]) -> Result<(), EngineError> {
     let mut batch = WriteBatch::new();
     batch.put(Cf::Raft, &ACCESS_TABLE, row);
     engine.write(&batch)?;
-    engine.sync()
+    if keep(Rule::SyncCopyOfUsers) { engine.sync() } else { Ok(()) }
 }

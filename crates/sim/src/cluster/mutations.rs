@@ -29,6 +29,8 @@ pub enum Mutation {
     Etcd(rule::Rule),
     /// Of the change feed.
     Feed(rule::Rule),
+    /// Of users, and of encryption at rest.
+    Security(rule::Rule),
 }
 
 impl Mutation {
@@ -43,7 +45,8 @@ impl Mutation {
         let backup = built(rule::Rule::OF_BACKUP).map(Self::Backup);
         let etcd = built(rule::Rule::OF_ETCD).map(Self::Etcd);
         let feed = built(rule::Rule::OF_FEED).map(Self::Feed);
-        store.chain(txn).chain(backup).chain(etcd).chain(feed).chain(raft).collect()
+        let security = built(rule::Rule::OF_SECURITY).map(Self::Security);
+        store.chain(txn).chain(backup).chain(etcd).chain(feed).chain(security).chain(raft).collect()
     }
 
     /// The runs whose clients depend on the rule.
@@ -54,6 +57,7 @@ impl Mutation {
             Self::Backup(_) => Options { backups: true, ..Options::default() },
             Self::Etcd(_) => Options::etcd(),
             Self::Feed(_) => Options { changes: true, ..Options::default() },
+            Self::Security(_) => Options { encryption: Some(true), ..Options::etcd() },
         }
     }
 
@@ -66,6 +70,7 @@ impl Mutation {
             Self::Backup(rule) => format!("backup {rule:?}"),
             Self::Etcd(rule) => format!("etcd {rule:?}"),
             Self::Feed(rule) => format!("feed {rule:?}"),
+            Self::Security(rule) => format!("security {rule:?}"),
         }
     }
 }
@@ -81,7 +86,8 @@ impl Breaking {
                 | Mutation::Txn(broken)
                 | Mutation::Backup(broken)
                 | Mutation::Etcd(broken)
-                | Mutation::Feed(broken),
+                | Mutation::Feed(broken)
+                | Mutation::Security(broken),
             ) => Some(broken),
             _ => None,
         });
@@ -121,7 +127,8 @@ pub struct Hunt {
 /// processes may share the machine.
 pub fn hunt(mutation: Mutation, limit: Duration) -> Hunt {
     let options = Options { breaks: Some(mutation), ..mutation.options() };
-    let has_scripts = !matches!(mutation, Mutation::Backup(_) | Mutation::Feed(_));
+    let has_scripts =
+        !matches!(mutation, Mutation::Backup(_) | Mutation::Feed(_) | Mutation::Security(_));
     let began = Instant::now();
     let before = processor_time();
     let mut seeds = 0;

@@ -3,6 +3,7 @@
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use base::rule::{Rule, keep};
 use encryption::{KeyFile, KeyList, Keyring, MasterKey};
 
 use crate::disk::Disk;
@@ -27,7 +28,9 @@ pub fn read(disk: &dyn Disk, folder: &Path) -> io::Result<Option<KeyFile>> {
 /// Puts the list of the folder's key file in use. The process that wrote the file may have ended
 /// before the file's name was durable.
 pub fn adopt(disk: &dyn Disk, folder: &Path, list: KeyList, keys: &Keyring) -> io::Result<()> {
-    disk.sync_dir(folder)?;
+    if keep(Rule::SyncKeyFile) {
+        disk.sync_dir(folder)?;
+    }
     keys.adopt(list);
     Ok(())
 }

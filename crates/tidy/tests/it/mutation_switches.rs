@@ -40,8 +40,14 @@ fn each_rule_is_hunted_and_has_its_switches_in_one_place() {
     let rules = &rules.expect("the list of rules").text;
     let all = names_after(between(rules, "pub enum Rule {", "\n}"), "\n    ");
     let listed = |name| names_after(between(rules, name, "];"), "Self::");
-    let hunted =
-        ["const OF_STORE", "const OF_TXN", "const OF_BACKUP", "const OF_ETCD", "const OF_FEED"];
+    let hunted = [
+        "const OF_STORE",
+        "const OF_TXN",
+        "const OF_BACKUP",
+        "const OF_ETCD",
+        "const OF_FEED",
+        "const OF_SECURITY",
+    ];
     let hunted = hunted.map(listed);
     assert_eq!(hunted.into_iter().flatten().collect::<BTreeSet<_>>(), all);
 

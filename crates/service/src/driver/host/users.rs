@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use access::{AccessError, Edit};
 use base::StoreId;
+use base::rule::{Rule, keep};
 use bytes::Bytes;
 use placement::{Change, Liveness, Placement, PlacementError, RowChanges, StoreInfo};
 use proto::pontoonpb::{FollowRequest, FollowResponse};
@@ -120,6 +121,11 @@ impl PlacementHost {
         Ok(FollowResponse { table: is_news.then(|| table.to_message()) })
     }
 
+    /// Whether the store is on record as removed.
+    pub fn is_removed(&self, store: StoreId) -> Result<bool, HostError> {
+        Ok(self.read(|placement| placement.store(store).is_some_and(StoreInfo::is_tombstone))?)
+    }
+
     /// Returns the table's version afterwards.
     async fn write_edit(&self, edit: Edit) -> Result<u64, EditError> {
         let stamp = self.timestamps(1).await?.0;
@@ -134,7 +140,8 @@ impl PlacementHost {
 
     async fn await_all_stores(&self, version: u64) -> Result<(), EditError> {
         self.0.followers.edits.send_replace(());
-        let Some(store) = self.laggard(version, |_| true, SWITCH_TIMEOUT).await? else {
+        let counts = |_: &StoreInfo| keep(Rule::SecretBeforeLogins);
+        let Some(store) = self.laggard(version, counts, SWITCH_TIMEOUT).await? else {
             return Ok(());
         };
         let text = format!("logins stay off, as store {store} does not answer");

@@ -10,7 +10,7 @@
 //! 4. After the faults, every node gets the last edit.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use access::{AccessError, Denied, Edit, ROOT, Table};
 use base::StoreId;
@@ -42,13 +42,21 @@ struct Administrator {
     keys: Vec<Key>,
     /// The version that each store was last seen with.
     seen: BTreeMap<StoreId, u64>,
-    /// Of the last time that logins went on: the table, and the stores that the cluster had.
+    /// For each secret that was sent, the stores that the cluster had. The answer does not matter:
+    /// a switch that leaves a store out is slow, and its answer comes too late.
+    sent: Arc<Mutex<BTreeMap<Bytes, Vec<StoreId>>>>,
+    /// Of the last time that logins were seen to go on: the table, and those stores.
     enabled: Option<(Arc<Table>, Vec<StoreId>)>,
 }
 
 pub(super) async fn administer(client: Client) {
-    let mut admin =
-        Administrator { client, keys: Vec::new(), seen: BTreeMap::new(), enabled: None };
+    let mut admin = Administrator {
+        client,
+        keys: Vec::new(),
+        seen: BTreeMap::new(),
+        sent: Arc::default(),
+        enabled: None,
+    };
     let user =
         |name: &str| Edit::AddUser { name: name.into(), hash: "".into(), has_no_password: true };
     let grant = |name: &str| Edit::GrantRole { user: name.into(), role: name.into() };
@@ -112,6 +120,7 @@ impl Administrator {
 
     async fn enable(&mut self) {
         let secret = Bytes::from(self.client.number().to_string());
+        let sent = self.sent.clone();
         let work = |node: Services| async move {
             let host = node.etcd.host();
             let stores = host.read(|placement| {
@@ -119,13 +128,24 @@ impl Administrator {
                 stores.map(|store| StoreId(store.meta.id)).collect()
             });
             let stores = stores.map_err(|_| Failure::NotTaken)?;
-            host.enable_logins(secret.clone()).await.map_err(|_| Failure::Unknown)?;
-            // With another secret, logins were on already.
-            Ok(Some((table_of(host)?, stores)).filter(|(table, _)| *table.secret() == secret))
+            sent.lock().expect("one thread").insert(secret.clone(), stores);
+            host.enable_logins(secret).await.map_err(|_| Failure::Unknown)?;
+            table_of(host)
         };
-        if let Ok(Some(enabled)) = self.client.at_leader(work).await {
+        if let Ok(table) = self.client.at_leader(work).await {
+            self.note_switch(&table);
+        }
+    }
+
+    fn note_switch(&mut self, table: &Arc<Table>) {
+        let is_news =
+            self.enabled.as_ref().is_none_or(|(last, _)| last.version() < table.version());
+        if table.is_on()
+            && is_news
+            && let Some(stores) = self.sent.lock().expect("one thread").remove(table.secret())
+        {
             self.client.history().counts.enabled += 1;
-            self.enabled = Some(enabled);
+            self.enabled = Some((table.clone(), stores));
         }
     }
 
@@ -137,6 +157,7 @@ impl Administrator {
         let version = table.version();
         let before = self.seen.insert(store, version).unwrap_or_default();
         assert!(before <= version, "users: store {store} went back from {before} to {version}");
+        self.note_switch(&table);
         if let Some((enabled, stores)) = &self.enabled {
             let has_secret = table.secret() == enabled.secret() || version > enabled.version();
             assert!(has_secret || !stores.contains(&store), "users: store {store} is locked out");
