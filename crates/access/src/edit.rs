@@ -7,8 +7,14 @@ use prost::Message;
 use proto::authpb::Permission;
 
 use crate::error::AccessError;
-use crate::roles::{RESERVED, ROOT, ready_made};
+use crate::roles::{ANONYMOUS, RESERVED, ROOT, ready_made};
 use crate::table::{NAME_BYTES_MAX, TABLE_BYTES_MAX, Table, User, is_valid};
+
+/// The notice of a restore that names the new users begins so.
+pub const ADDED_USERS: &str = "users added: ";
+
+/// That notice names so many users.
+const NAMED_USERS_MAX: usize = 20;
 
 /// A change of the table. Passwords are hashed before they come here.
 #[derive(Clone)]
@@ -106,6 +112,9 @@ impl Table {
                 }
             }
         }
+        if let Some(added) = next.users_beyond(self) {
+            notices.insert(0, added);
+        }
         if backup.is_on && !self.is_on {
             let remedy = "pontoon ctl auth enable switches them on";
             notices.push(format!("logins were on in the backup, and are off here: {remedy}"));
@@ -115,6 +124,28 @@ impl Table {
         }
         next.edits += 1;
         Ok((Some(next.stamped(self, stamp)?), notices))
+    }
+
+    /// A backup brings back users that were removed for a reason, so the mightiest come first.
+    fn users_beyond(&self, before: &Self) -> Option<String> {
+        let mut added =
+            Vec::from_iter(self.users.iter().filter(|(name, _)| !before.users.contains_key(*name)));
+        let is_mighty = |user: &User| user.roles.iter().any(|role| ready_made(role).is_some());
+        added.sort_by_key(|(name, user)| (*name != ANONYMOUS, !is_mighty(user)));
+        let named = |(name, user): &(&String, &User)| {
+            let roles =
+                Vec::from_iter(user.roles.iter().filter_map(|it| Some(ready_made(it)?.name)));
+            if roles.is_empty() {
+                format!("{name:?}")
+            } else {
+                format!("{name:?} ({})", roles.join(", "))
+            }
+        };
+        let mut names = Vec::from_iter(added.iter().take(NAMED_USERS_MAX).map(named));
+        if added.len() > names.len() {
+            names.push(format!("and {} more", added.len() - names.len()));
+        }
+        (!names.is_empty()).then(|| format!("{ADDED_USERS}{}", names.join(", ")))
     }
 
     /// Checks that logins can be switched on without locking everybody out.

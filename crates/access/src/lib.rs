@@ -20,12 +20,13 @@ mod edit;
 mod error;
 pub mod etcd;
 mod grant;
+pub mod keyspaces;
 mod ranges;
 mod roles;
 mod table;
 pub mod tikv;
 
-pub use edit::Edit;
+pub use edit::{ADDED_USERS, Edit};
 pub use error::{AccessError, Denied, Lack};
 pub use grant::{Grant, Need, Use};
 pub use roles::{ANONYMOUS, READY_MADE, ROOT, ReadyMade, Right};

@@ -11,12 +11,10 @@ use proto::tikvpb::batch_commands_request::request::Cmd as Command;
 use crate::error::Denied;
 use crate::grant::Use::{Read, Write};
 use crate::grant::{Grant, Need, Use};
+use crate::keyspaces;
 use crate::roles::Right;
 
 type R = StoreRequest;
-
-/// The mode of transactions and a keyspace's id, before TiDB's keys in API V2.
-const KEYSPACE_PREFIX_BYTES: usize = 4;
 
 /// How a request that is not refused goes on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,7 +132,7 @@ fn scan(
     let Err(denied) = check(end) else { return Ok(()) };
     let has_keyspaces = context.as_ref().is_some_and(|it| it.api_version() == ApiVersion::V2);
     // In a keyspace, clients send its border for "no end".
-    let is_open = end.is_empty() || has_keyspaces && end.len() == KEYSPACE_PREFIX_BYTES;
+    let is_open = end.is_empty() || has_keyspaces && end.len() == keyspaces::PREFIX_BYTES;
     let far_end = match is_reverse {
         true => grant.ranges(Read).below(start).map(|range| &range.start),
         false => grant.ranges(Read).around(start).map(|range| &range.end),
@@ -148,7 +146,7 @@ fn plan(grant: &Grant, plan: &coprocessor::Request) -> Result<(), Denied> {
     let of_tasks = plan.tasks.iter().flat_map(|task| &task.ranges);
     for coprocessor::KeyRange { start, end } in plan.ranges.iter().chain(of_tasks) {
         grant.range(Read, start, end)?;
-        let keyspace = start.get(..KEYSPACE_PREFIX_BYTES).filter(|prefix| prefix[0] == b'x');
+        let keyspace = start.get(..keyspaces::PREFIX_BYTES).filter(|prefix| prefix[0] == b'x');
         let table = |letter: &[u8]| [keyspace.unwrap_or_default(), letter].concat().into();
         grant.range(Read, &table(b"t"), &table(b"u"))?;
     }

@@ -5,7 +5,7 @@
 use base::Prng;
 use bytes::Bytes;
 use pontoon_access::tikv::{Verdict, judge};
-use pontoon_access::{AccessError, Edit, Grant, Need, ROOT, Right, Table, Use, etcd};
+use pontoon_access::{AccessError, Edit, Grant, Need, ROOT, Right, Table, Use, etcd, keyspaces};
 use proto::authpb::Permission;
 use proto::calls::StoreRequest;
 use proto::{coprocessor, kvrpcpb};
@@ -169,9 +169,55 @@ fn a_restore_adds_free_names_and_leaves_the_switch_and_the_secret() {
     let holders =
         |table: &Table| table.users().values().filter(|it| it.roles.contains("r")).count();
     assert_eq!((holders(&source), holders(&next)), (1, 0), "the cluster's r is another role");
-    assert!(notices[0].ends_with(r#"role "r""#) && notices[1].contains("without the role"));
-    assert!(notices[2].contains("auth enable"));
+    assert_eq!(notices[0], r#"users added: "root" (root), "u""#);
+    assert!(notices[1].ends_with(r#"role "r""#) && notices[2].contains("without the role"));
+    assert!(notices[3].contains("auth enable"));
     assert_eq!(next.adopted(&backup, 10).unwrap().0, None);
+}
+
+#[test]
+fn a_restore_names_the_mightiest_of_many_users_first() {
+    let many = (0..30).flat_map(|number| user(&format!("a{number:02}"), "r"));
+    let source =
+        edited(&table(), many.chain(user("z", ROOT)).chain(user("pontoon:anonymous", "r")));
+    let notice = table().adopted(&source, 9).unwrap().1.remove(0);
+    let first = r#"users added: "pontoon:anonymous", "z" (root), "a00", "#;
+    assert!(notice.starts_with(first) && notice.ends_with(r#""a17", and 12 more"#), "{notice}");
+}
+
+#[test]
+fn a_permission_reaches_no_keyspace_or_one_or_many() {
+    let cases: [(&[u8], &[u8], _, _); 15] = [
+        (b"a", b"b", None, false),
+        (b"reports/", b"reports0", Some(0x65_706f), false),
+        (b"s", b"x", None, false),
+        (b"r", b"", None, false),
+        (b"y", b"\0", None, false),
+        (b"r\0\0\x01", b"r\0\0\x02", Some(1), true),
+        (b"x\0\0\xff", b"x\0\x01", Some(255), true),
+        (b"x\xff\xff\xff", b"y", Some(0xff_ffff), false),
+        (b"x\0\0\x07key", b"", Some(7), true),
+        (b"r\0\0\x01", b"r\0\0\x02a", None, true),
+        (b"x\0\0\x01", b"\0", None, true),
+        (b"r", b"s", None, true),
+        (b"reports/", b"y", None, true),
+        (b"m", b"\0", None, true),
+        (b"\0", b"\0", None, true),
+    ];
+    for (key, end, id, reaches_any) in cases {
+        let permission = Permission { perm_type: 0, key: key.into(), range_end: end.into() };
+        let found = (keyspaces::holding(&permission), keyspaces::reaches_any(&permission));
+        assert_eq!(found, (id, reaches_any), "{permission:?}");
+    }
+}
+
+#[test]
+fn a_keyspace_with_an_id_like_text_is_told_from_a_prefix_by_its_two_modes() {
+    let only = |key: &'static str| Permission { key: key.into(), ..Permission::default() };
+    let mut permissions = ["rabc", "reports/", "x\0\0\x01", "xabc"].map(only).to_vec();
+    assert!(keyspaces::take_out(&mut permissions));
+    assert_eq!(permissions, [only("reports/")]);
+    assert!(!keyspaces::take_out(&mut permissions));
 }
 
 #[test]

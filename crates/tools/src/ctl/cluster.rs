@@ -2,6 +2,7 @@
 //! nodes are discovered.
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use net::{Dialer, Meant, host_and_port};
@@ -34,6 +35,8 @@ pub(super) struct Cluster {
     cluster_id: u64,
     deadline: Instant,
     timeout: Duration,
+    /// The first refusal of the caller's login or rights.
+    denial: OnceLock<String>,
 }
 
 /// Whether a request may be sent again when its answer is lost.
@@ -56,7 +59,15 @@ impl Cluster {
         let answering = one_cluster(&dialer, &given).await?;
         let mut addresses = given.clone();
         addresses.sort_by_key(|address| !answering.contains(address));
-        Ok(Self { addresses, given, dialer, cluster_id: 0, deadline, timeout })
+        Ok(Self {
+            addresses,
+            given,
+            dialer,
+            cluster_id: 0,
+            deadline,
+            timeout,
+            denial: OnceLock::new(),
+        })
     }
 
     /// Finds the members by a node that answers. Another cluster may answer at a member's address.
@@ -118,8 +129,11 @@ impl Cluster {
         store_at(&self.dialer, address, self.cluster_id).await
     }
 
-    /// Time that is left; an error if none is. `what` was waited for.
+    /// Fails if waiting for `what` is of no use: the time is over, or the caller lacks a right.
     pub(super) fn check_time(&self, what: impl FnOnce() -> String) -> Result<(), CommandError> {
+        if let Some(denial) = self.denial.get() {
+            return Err(CommandError::new(format!("refused: {denial}")));
+        }
         if Instant::now() < self.deadline {
             return Ok(());
         }
@@ -257,16 +271,18 @@ impl Cluster {
         asked: Asked<'_>,
         timeout: Duration,
     ) -> Result<Answer, HttpFailure> {
-        let meant = match (self.cluster_id, store) {
+        let meant =
+            store.map_or(Meant::cluster(self.cluster_id), |it| Meant::store(self.cluster_id, it));
+        let (method, path, body) = asked;
+        let answer = match self.cluster_id {
             // The first answer tells which cluster is meant.
-            (0, _) => {
-                let (method, path, body) = asked;
-                return request_over(&self.dialer, address, method, path, body, timeout).await;
-            }
-            (cluster, Some(store)) => Meant::store(cluster, store),
-            (cluster, None) => Meant::cluster(cluster),
+            0 => request_over(&self.dialer, address, method, path, body, timeout).await?,
+            _ => Answer::of(request_of(&self.dialer, (address, meant), asked, timeout).await?),
         };
-        request_of(&self.dialer, (address, meant), asked, timeout).await.map(Answer::of)
+        if [401, 403].contains(&answer.status) {
+            self.denial.get_or_init(|| text(&answer.body));
+        }
+        Ok(answer)
     }
 
     /// Where each store is reached: where it says, or where the user knows it.

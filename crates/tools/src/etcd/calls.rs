@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use access::keyspaces;
 use bytes::Bytes;
 use client::LinkError;
 use proto::SignedChannel;
@@ -80,8 +81,14 @@ impl Calls {
         if users.users.is_empty() && users.roles.is_empty() {
             return Ok(Vec::new());
         }
-        let page = Adopt { rows: vec![row_of_users(users)], is_trial, ..Adopt::default() };
-        Ok(self.control(Task::Adopt(page)).await?.notices)
+        let cluster = self.control(Task::Describe(Describe {})).await?.description;
+        let (mut users, mut notices) = (users.clone(), Vec::new());
+        if cluster.unwrap_or_default().api_version == 2 {
+            notices.extend(leave_out_keyspaces(&mut users));
+        }
+        let page = Adopt { rows: vec![row_of_users(&users)], is_trial, ..Adopt::default() };
+        notices.extend(self.control(Task::Adopt(page)).await?.notices);
+        Ok(notices)
     }
 
     /// The name of the unfinished restore, if there is one.
@@ -116,4 +123,21 @@ impl Calls {
         };
         self.patiently(call).await
     }
+}
+
+/// A snapshot has no names of keyspaces, and here an id may be that of anybody's keyspace. Returns
+/// lines for people.
+fn leave_out_keyspaces(users: &mut AccessTable) -> Vec<String> {
+    let mut notices = Vec::new();
+    for role in &mut users.roles {
+        let name = String::from_utf8_lossy(&role.name);
+        if keyspaces::take_out(&mut role.key_permission) {
+            let text = "is restored without its permissions on keyspaces: grant them again";
+            notices.push(format!("role {name:?} {text}"));
+        }
+        if role.key_permission.iter().any(keyspaces::reaches_any) {
+            notices.push(format!("role {name:?} has a range that also holds keys of keyspaces"));
+        }
+    }
+    notices
 }

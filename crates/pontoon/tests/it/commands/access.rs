@@ -3,6 +3,9 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 
+use proto::etcdserverpb::SnapshotRequest;
+use proto::etcdserverpb::maintenance_client::MaintenanceClient;
+
 use crate::commands::node::{Node, PONTOON};
 
 /// Runs a command as a user whose password is its name. An underscore stands for a blank, and
@@ -41,11 +44,25 @@ fn closed(node: &Node, keys: &str) {
     }
 }
 
+/// As `etcdctl snapshot save` writes it.
+#[tokio::main(flavor = "current_thread")]
+async fn snapshot(node: &Node) -> Vec<u8> {
+    let channel = net::Dialer::default().signed_channel(node.address(), |it| it).await;
+    let mut client = MaintenanceClient::new(channel.expect("the node serves"));
+    let mut stream = client.snapshot(SnapshotRequest {}).await.expect("a stream").into_inner();
+    let mut file = Vec::new();
+    while let Some(message) = stream.message().await.expect("a piece") {
+        file.extend_from_slice(&message.blob);
+    }
+    file
+}
+
 #[test]
 fn the_tools_work_within_a_role_and_name_what_it_lacks() {
     let folder = tempfile::tempdir().expect("a folder can be made");
     let node = Node::start(folder.path(), &[]);
     closed(&node, "--prefix shop/");
+    run(&node, "root", "ctl users add looker --role pontoon:monitor").expect("root may");
     assert_eq!(run(&node, "shop", "shell -e put_shop/a_1 -e get_shop/a"), Ok("ok\n\"1\"\n".into()));
     for (user, line, said) in [
         ("shop", "shell -e put_a_1", r#"user "shop" may not write the key "a""#),
@@ -60,6 +77,10 @@ fn the_tools_work_within_a_role_and_name_what_it_lacks() {
         ("shop", "import /dev/null", "needs the role pontoon:restore"),
         ("root", "ctl roles grant pontoon:monitor read --all", "is ready-made"),
         ("root", "ctl roles grant shop read --prefix \"\"", "a key is empty"),
+        ("root", "ctl roles grant shop read --prefix=", "a key is empty"),
+        ("root", "ctl roles grant root read --all", "is ready-made"),
+        ("looker", "ctl compact 2", r#"refused: permission denied: user "looker" needs the role"#),
+        ("looker", "ctl check 2", r#"refused: permission denied: user "looker" needs the role"#),
     ] {
         let error = run(&node, user, line).expect_err(line);
         assert!(error.contains(said) && error.lines().count() == 1, "{user}: {line}: {error}");
@@ -71,6 +92,8 @@ fn the_tools_work_within_a_role_and_name_what_it_lacks() {
         roles.contains(r#"readwrite --prefix "shop/""#) && roles.contains("pontoon:tidb"),
         "{roles}"
     );
+    let added = run(&node, "root", "ctl users add a:b_").expect("root may");
+    assert!(added.contains(r#""a:b ""#) && added.contains("with a colon"), "{added}");
     let audit = run(&node, "root", "ctl audit").expect("root may");
     assert!(audit.contains(r#"add user "shop""#) && audit.contains("RawPut"), "{audit}");
     assert!(run(&node, "root", "ctl users remove root").is_err_and(|it| it.contains("root stays")));
@@ -101,6 +124,66 @@ fn a_backup_brings_users_with_their_passwords_and_keyspaces() {
 }
 
 #[test]
+fn a_restored_role_never_gets_the_keyspace_of_another_name() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let start = |name| Node::start(&folder.path().join(name), &["--api-version", "2"]);
+    let (source, place, file) =
+        (start("source"), folder.path().join("backup"), folder.path().join("etcd.db"));
+    run(&source, "", "ctl keyspaces create shop").expect("logins are off");
+    closed(&source, "--keyspace shop");
+    run(&source, "root", "ctl roles grant shop read --prefix etcd/").expect("root may");
+    run(&source, "root", "ctl roles add wide").expect("root may");
+    run(&source, "root", "ctl roles grant wide read --from m").expect("root may");
+    run(&source, "root", &format!("ctl backup --to {}", place.display())).expect("root may");
+    run(&source, "root", "ctl auth disable").expect("root may");
+    std::fs::write(&file, snapshot(&source)).expect("the folder is there");
+    let users_only = format!("ctl restore --from {} --users-only", place.display());
+
+    let taken = start("taken");
+    run(&taken, "", "ctl keyspaces create mine").expect("logins are off");
+    let refusal = run(&taken, "", &users_only).expect_err("the id is taken");
+    assert!(refusal.contains(r#"that id belongs to "mine""#), "{refusal}");
+    assert!(!run(&taken, "", "ctl users").expect("logins are off").contains("shop"));
+    let said = run(&taken, "", &format!("ctl etcd-restore {}", file.display())).expect("no keys");
+    assert!(said.contains("without its permissions on keyspaces"), "{said}");
+    assert!(said.contains(r#""wide" has a range that also holds keys of keyspaces"#), "{said}");
+    let roles = run(&taken, "", "ctl roles").expect("logins are off");
+    assert!(roles.contains(r#"read --prefix "etcd/""#) && !roles.contains("readwrite"), "{roles}");
+
+    let free = start("free");
+    run(&free, "", &users_only).expect("the id is free");
+    run(&free, "", "ctl keyspaces create later").expect("logins are off");
+    run(&free, "", "ctl auth enable").expect("root is there");
+    run(&free, "shop", "shell --keyspace shop -e put_a_1").expect("its own keyspace");
+    run(&free, "shop", "shell --keyspace later -e get_a").expect_err("another id");
+}
+
+#[test]
+fn grants_among_keyspaces_are_shown_as_given_and_say_how_far_they_reach() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let node = Node::start(folder.path(), &["--api-version", "2"]);
+    run(&node, "", "ctl keyspaces create shop").expect("logins are off");
+    run(&node, "", "ctl roles add a").expect("logins are off");
+    for (keys, notice) in [
+        ("--keyspace shop", ""),
+        (r#"--keyspace shop --prefix "a/""#, ""),
+        (r#"--keyspace shop --only "a""#, ""),
+        (r#"--keyspace shop --from "a""#, ""),
+        (r#"--keyspace shop --to "a""#, ""),
+        (r#"--keyspace DEFAULT --from "a" --to "c""#, ""),
+        (r#"--prefix "reports/""#, "is for etcd's keys"),
+        (r#"--prefix "r\x00\x00\x01""#, "reaches into keyspaces"),
+        (r#"--from "m""#, "reaches into keyspaces"),
+    ] {
+        let said = run(&node, "", &format!("ctl roles grant a read {keys}")).expect(keys);
+        let rows: Vec<_> = said.lines().filter(|line| line.starts_with("a ")).collect();
+        assert!(rows.len() == 1 && rows[0].trim_end().ends_with(&format!("read {keys}")), "{said}");
+        assert!(said.contains(notice) && said.contains("pontoon: ") != notice.is_empty(), "{said}");
+        run(&node, "", &format!("ctl roles revoke a {keys}")).expect(keys);
+    }
+}
+
+#[test]
 fn root_adds_the_users_that_another_users_restore_left_out() {
     let folder = tempfile::tempdir().expect("a folder can be made");
     let start = |name| Node::start(&folder.path().join(name), &[]);
@@ -118,6 +201,9 @@ fn root_adds_the_users_that_another_users_restore_left_out() {
     assert!(run(&target, "loader", &restore).expect_err("not root").contains("only root"));
     let said = run(&target, "root", &restore).expect("root may");
     assert!(said.contains(r#"user "ann" is restored without the role "shop""#), "{said}");
+    let audit = run(&target, "root", "ctl audit").expect("root may");
+    assert!(said.contains(r#"users added: "ann""#), "{said}");
+    assert_eq!(audit.matches(r#"add users of a backup: "ann""#).count(), 1, "{audit}");
     let refusal = run(&target, "ann", "shell -e get_secret").expect_err("another role's key");
     assert!(refusal.contains("may not read"), "{refusal}");
 }

@@ -3,20 +3,21 @@
 
 use std::collections::BTreeSet;
 
-use crate::backup::node::USERS_NEED_ROOT;
 use placement::backup::{
     Subject, is_of_placement, keyspace_of_row, keyspaces_of_rows, row_subject,
 };
 use placement::etcd::backup::is_key;
+use prost::Message;
 use proto::kvrpcpb::KvPair;
 use proto::pontoonpb::control_request::Task;
-use proto::pontoonpb::{Adopt, Export};
+use proto::pontoonpb::{AccessTable, Adopt, Export};
 use txn::ApiVersion;
 
 use super::chain::Chain;
 use super::claim::Claim;
 use super::{BackupError, Cluster, Job};
 use crate::backup::format::{Archive, Kind, Listed, Row, Rows, Scope};
+use crate::backup::node::USERS_NEED_ROOT;
 
 /// The weight of rows in one request; a row weighs some bytes more than it has.
 const PAGE_BYTES: usize = 1 << 20;
@@ -28,6 +29,9 @@ const NOTICES_MAX: usize = 20;
 /// The things that no backup holds, and those that a part of a cluster comes without.
 const NEVER_HELD: &str = "old versions, GC safe points, stores with their labels and limits";
 pub(super) const OF_WHOLE: &str = "settings, placement rules, resource groups, etcd's keys, users";
+
+const OF_OTHER_VERSION: &str = "the permissions of roles name keys of another API version, and may \
+                                reach into keyspaces: revoke them, and grant them with --keyspace";
 
 fn pairs(rows: &Rows) -> Vec<KvPair> {
     let own = |part| rows.bytes().slice_ref(part);
@@ -150,10 +154,7 @@ impl<C: Cluster> Job<C> {
                 );
             }
             if moves_keys && rows.iter().any(is_of_users) {
-                self.notice(
-                    "the permissions of roles name keys of another API version: grant them again \
-                     with --keyspace",
-                );
+                self.notice(OF_OTHER_VERSION);
             }
             // The first file has all rows of placement.
             let (placement, rows): (Vec<_>, _) =
@@ -175,20 +176,38 @@ impl<C: Cluster> Job<C> {
         }
     }
 
-    /// Gives the cluster the backup's users and roles, and nothing else. Returns the notices.
+    /// Gives the cluster the backup's users and roles, and the keyspaces that the roles name: their
+    /// ids must not be, or become, those of other keyspaces. Returns the notices.
     pub async fn restore_users(&self, chain: &Chain) -> Result<Vec<String>, BackupError> {
+        let mut found = None;
         for file in chain.state_files() {
-            if let Some(row) = chain.state_rows(file).await?.into_iter().find(is_of_users) {
-                let page = Adopt { rows: vec![row], ..Adopt::default() };
-                let notices = self.control(Task::Adopt(page)).await?.notices;
-                if notices.iter().any(|notice| notice == USERS_NEED_ROOT) {
-                    return Err(BackupError("only root restores users and roles".to_owned()));
-                }
-                self.pass_on(notices);
-                return Ok(self.take_notices());
+            found = chain.state_rows(file).await?.into_iter().find(is_of_users);
+            if found.is_some() {
+                break;
             }
         }
-        Err(BackupError(format!("{} has no users or roles", chain.place())))
+        let none = || BackupError(format!("{} has no users or roles", chain.place()));
+        let mut rows = vec![found.ok_or_else(none)?];
+        if self.api == ApiVersion::V2 {
+            let named = keyspaces_of_roles(&rows[0]);
+            // The row of the name alone: a keyspace's config stays as it is.
+            let is_named = |row: &KvPair| {
+                keyspaces_of_rows(std::slice::from_ref(row))
+                    .iter()
+                    .any(|(id, _)| named.contains(id))
+            };
+            rows.extend(chain.keyspace_rows().await?.into_iter().filter(is_named));
+            if chain.head().api() != self.api {
+                self.notice(OF_OTHER_VERSION);
+            }
+        }
+        let page =
+            |is_trial| Task::Adopt(Adopt { rows: rows.clone(), is_trial, ..Adopt::default() });
+        if self.control(page(true)).await?.notices.iter().any(|it| it == USERS_NEED_ROOT) {
+            return Err(BackupError("only root restores users and roles".to_owned()));
+        }
+        self.pass_on(self.control(page(false)).await?.notices);
+        Ok(self.take_notices())
     }
 
     /// Fails unless the backup's placement can take the place of the cluster's.
@@ -227,6 +246,13 @@ impl<C: Cluster> Job<C> {
 
 fn is_of_users(row: &KvPair) -> bool {
     row_subject(&row.key) == Some(Subject::Users)
+}
+
+/// The placement driver refuses a row that cannot be read.
+fn keyspaces_of_roles(users: &KvPair) -> BTreeSet<u32> {
+    let roles = AccessTable::decode(users.value.clone()).unwrap_or_default().roles;
+    let permissions = roles.iter().flat_map(|role| &role.key_permission);
+    permissions.filter_map(access::keyspaces::holding).collect()
 }
 
 /// The rows in requests.

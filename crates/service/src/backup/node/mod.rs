@@ -17,7 +17,9 @@ use proto::errorpb;
 use proto::kvrpcpb::Context;
 use proto::pontoonpb::backups_server::{self, BackupsServer};
 use proto::pontoonpb::work_request::Task;
-use proto::pontoonpb::{self as wire, ControlRequest, ControlResponse, WorkRequest, WorkResponse};
+use proto::pontoonpb::{
+    self as wire, ControlRequest, ControlResponse, WorkRequest, WorkResponse, control_request,
+};
 use store::RegionError;
 use tokio::sync::Semaphore;
 use tonic::codec::CompressionEncoding;
@@ -255,10 +257,15 @@ impl backups_server::Backups for BackupService {
     ) -> Result<Response<ControlResponse>, Status> {
         let (_, extensions, mut request) = request.into_parts();
         let notice = rights::check_control(&extensions, &mut request)?;
-        if let Some(proto::pontoonpb::control_request::Task::Split(at)) = &mut request.task {
+        let adopts =
+            matches!(&request.task, Some(control_request::Task::Adopt(page)) if !page.is_trial);
+        if let Some(control_request::Task::Split(at)) = &mut request.task {
             crate::kv::splitter::round_for_transactions(&self.link, &mut at.borders).await;
         }
         let mut answer = control::answer(self.link.host(), request).await?;
+        if adopts {
+            rights::note_added_users(&extensions, &answer.notices);
+        }
         answer.notices.extend(notice);
         Ok(Response::new(answer))
     }

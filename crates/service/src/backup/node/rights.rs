@@ -30,7 +30,7 @@ pub(super) fn check_control(
     use control_request::Task;
     match &request.task {
         Some(Task::Describe(_)) => {
-            note(extensions, "begin a backup, restore, import or export");
+            note(extensions, "begin a command of backups, imports or exports");
             return Ok(None);
         }
         Some(Task::Schedule(_)) => {
@@ -62,8 +62,17 @@ pub(super) fn check_control(
         page.rows.retain(|row| !is_of_users(&row.key));
         return Ok(Some(USERS_NEED_ROOT.to_owned()));
     }
-    note(extensions, "restore users and roles");
+    if !page.is_trial {
+        note(extensions, "restore users and roles");
+    }
     Ok(None)
+}
+
+/// Puts the users that a restore has added into the audit log.
+pub(super) fn note_added_users(extensions: &Extensions, notices: &[String]) {
+    for users in notices.iter().filter_map(|notice| notice.strip_prefix(access::ADDED_USERS)) {
+        note(extensions, &format!("add users of a backup: {users}"));
+    }
 }
 
 fn note(extensions: &Extensions, act: &str) {

@@ -116,7 +116,8 @@ fn among<'a>(all: &'a Value, name: Option<&str>) -> Vec<&'a Value> {
     list(all).iter().filter(|it| name.is_none_or(|name| it["name"] == name)).collect()
 }
 
-/// Names are any client's text.
+/// Names are any client's text. Quotes show blanks at their ends, and commas that divide no list.
 fn cell(value: &Value) -> String {
-    one_line(&super::cluster::text(value))
+    let name = super::cluster::text(value);
+    if name.trim() == name && !name.contains(',') { one_line(&name) } else { format!("{name:?}") }
 }

@@ -1,8 +1,12 @@
 //! `ctl roles`.
 
+use std::collections::BTreeMap;
+
+use access::keyspaces::{MODES, PREFIX_BYTES, holding, reaches_any};
 use base::KeyRange;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use proto::authpb::Permission;
 use serde_json::{Value, json};
 
 use super::{Shown, among, cell, edit, table};
@@ -21,9 +25,6 @@ pub(super) const EXAMPLES: &str = "Examples:
 
 /// In etcd's messages: as a key, the first of all keys; as an end, no end.
 const ZERO: &[u8] = &[0];
-
-/// The first bytes of raw keys and of the keys of transactions in API V2.
-const MODES: [u8; 2] = *b"rx";
 
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(in crate::ctl) enum Change {
@@ -100,7 +101,10 @@ impl Keys {
 
     /// The bounds among the keys that begin with `space`.
     fn within(&self, space: &[u8]) -> Result<(String, String), CommandError> {
-        let key = |text: &Option<String>| match text.as_deref().map(|text| read_key(text, false)) {
+        let read = |text: &str| {
+            if text.trim().is_empty() { Ok(Vec::new()) } else { read_key(text, false) }
+        };
+        let key = |text: &Option<String>| match text.as_deref().map(read) {
             // An unset variable of a script must not grant all keys.
             Some(Ok(key)) if key.is_empty() => Err(CommandError::new("a key is empty: see --all")),
             read => Ok(read.transpose()?.map(|key| [space, &key].concat())),
@@ -129,9 +133,10 @@ pub(super) async fn run(cluster: &mut Cluster, change: Option<&Change>) -> Shown
     if let Some(name) = name.filter(|_| roles.is_empty()) {
         return Ok((format!("role {name:?} is removed\n"), json!([])));
     }
+    let keyspaces = keyspace_names(cluster).await?;
     let mut shown = Table::new(&["role", "may"]);
     for role in roles.iter().filter(|role| name.is_some() || role["name"] != access::ROOT) {
-        let permissions: Vec<_> = list(&role["permissions"]).iter().map(in_words).collect();
+        let permissions = in_words(list(&role["permissions"]), &keyspaces);
         let nothing = permissions.is_empty().then(|| "nothing".to_owned());
         for permission in permissions.into_iter().chain(nothing) {
             shown.row(vec![cell(&role["name"]), permission]);
@@ -161,30 +166,85 @@ async fn make<'a>(cluster: &mut Cluster, change: &'a Change) -> Result<&'a str, 
             (name, "role/revoke", keys.bounds(cluster).await?.into_iter().map(request).collect())
         }
     };
-    if access::READY_MADE.iter().any(|role| role.name == name && name != access::ROOT) {
+    // etcd's clients add the role root before they grant it.
+    let is_like_etcd = name == access::ROOT && !matches!(change, Change::Grant { .. });
+    if access::READY_MADE.iter().any(|role| role.name == name) && !is_like_etcd {
         return Err(CommandError::new(format!("role {name:?} is ready-made, and cannot change")));
     }
-    for request in requests {
-        edit(cluster, call, request).await?;
+    for request in &requests {
+        edit(cluster, call, request.clone()).await?;
     }
     if let Change::Grant { keys: Keys { keyspace: None, all: false, .. }, .. } = change
         && is_v2(cluster).await?
     {
-        complain("pontoon: in API version 2 a grant without --keyspace is for etcd's keys");
+        complain(match reaches_any(&permission(&requests[0]["perm"])) {
+            false => "pontoon: in API version 2 a grant without --keyspace is for etcd's keys",
+            true => {
+                "pontoon: warning: this grant is not for etcd's keys alone: it reaches into \
+                 keyspaces, whose keys begin with r or x"
+            }
+        });
     }
     Ok(name)
 }
 
-/// A permission with the flags that name its keys.
-fn in_words(permission: &Value) -> String {
-    let bytes = |field| STANDARD.decode(permission[field].as_str().unwrap_or_default());
-    let (key, end) = (bytes("key").unwrap_or_default(), bytes("range_end").unwrap_or_default());
-    let keys = match &end[..] {
-        [] => format!("--only {}", quote(&key)),
-        ZERO if key == ZERO => "--all".to_owned(),
-        ZERO => format!("--from {}", quote(&key)),
-        _ if prefix_range(&key).end == end => format!("--prefix {}", quote(&key)),
-        _ => format!("--from {} --to {}", quote(&key), quote(&end)),
+/// By id; empty for a cluster without keyspaces.
+async fn keyspace_names(cluster: &mut Cluster) -> Result<BTreeMap<u32, String>, CommandError> {
+    if !is_v2(cluster).await? {
+        return Ok(BTreeMap::new());
+    }
+    let page = cluster.get(PATH).await?;
+    let named = |keyspace: &Value| (number(&keyspace["id"]) as u32, cell(&keyspace["name"]));
+    Ok(list(&page["keyspaces"]).iter().map(named).collect())
+}
+
+/// The keys of a permission in JSON.
+fn permission(shown: &Value) -> Permission {
+    let bytes =
+        |field| STANDARD.decode(shown[field].as_str().unwrap_or_default()).unwrap_or_default();
+    Permission { key: bytes("key").into(), range_end: bytes("range_end").into(), perm_type: 0 }
+}
+
+/// Permissions with the flags that name their keys. `--keyspace` stands for one in each mode.
+fn in_words(permissions: &[Value], keyspaces: &BTreeMap<u32, String>) -> Vec<String> {
+    let line =
+        |shown: &Value, keys: String| format!("{} {keys}", cell(&shown["type"]).to_lowercase());
+    let in_keyspace = |shown: &Value| {
+        let keys = permission(shown);
+        let name = keyspaces.get(&holding(&keys)?)?;
+        Some(line(shown, format!("--keyspace {name}{}", flags_in_keyspace(&keys))))
     };
-    format!("{} {keys}", cell(&permission["type"]).to_lowercase())
+    let named: Vec<_> = permissions.iter().map(in_keyspace).collect();
+    let mut counts = BTreeMap::<_, usize>::new();
+    named.iter().flatten().for_each(|line| *counts.entry(line).or_default() += 1);
+    let words = |(shown, named): (&Value, &Option<String>)| {
+        let keys = permission(shown);
+        match named.as_ref().filter(|named| counts[named] == MODES.len()) {
+            Some(named) => (keys.key[0] == MODES[0]).then(|| named.clone()),
+            None => Some(line(shown, flags(&keys.key, &keys.range_end))),
+        }
+    };
+    permissions.iter().zip(&named).filter_map(words).collect()
+}
+
+/// For a permission that lies in one keyspace. Begins with a blank, unless it is empty.
+fn flags_in_keyspace(Permission { key, range_end, .. }: &Permission) -> String {
+    let (space, start) = key.split_at(PREFIX_BYTES);
+    match range_end.strip_prefix(space) {
+        _ if range_end.is_empty() => format!(" --only {}", quote(start)),
+        None if start.is_empty() => String::new(),
+        None => format!(" --from {}", quote(start)),
+        Some(end) if start.is_empty() => format!(" --to {}", quote(end)),
+        Some(end) => format!(" {}", flags(start, end)),
+    }
+}
+
+fn flags(key: &[u8], end: &[u8]) -> String {
+    match end {
+        [] => format!("--only {}", quote(key)),
+        ZERO if key == ZERO => "--all".to_owned(),
+        ZERO => format!("--from {}", quote(key)),
+        _ if prefix_range(key).end == end => format!("--prefix {}", quote(key)),
+        _ => format!("--from {} --to {}", quote(key), quote(end)),
+    }
 }

@@ -3,10 +3,10 @@
 use serde_json::json;
 
 use super::{Shown, among, cell, edit, table};
-use crate::CommandError;
 use crate::ctl::cluster::{Cluster, list};
 use crate::login::new_password;
 use crate::table::Table;
+use crate::{CommandError, complain};
 
 pub(super) const EXAMPLES: &str = "Examples:
   pontoon ctl users add alice --role pontoon:operator
@@ -121,6 +121,9 @@ async fn add(
     let options = json!({ "no_password": no_password });
     let request = json!({ "name": name, "password": password, "options": options });
     edit(cluster, "user/add", request).await?;
+    if name.contains(':') && !no_password {
+        complain("pontoon: the tools and the web page cannot log in under a name with a colon");
+    }
     for role in roles {
         edit(cluster, "user/grant", json!({ "user": name, "role": role })).await?;
     }
