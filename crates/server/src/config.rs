@@ -44,6 +44,7 @@ pub use life_time::GcLifeTime;
 pub(crate) use live::Setting;
 pub use memory::MemoryLimit;
 pub use security::SecurityConfig;
+pub(crate) use security::join_login_warning;
 pub use service::runtime::Cores;
 pub use setup::{Ignored, Setup};
 pub use split::{ByteSize, CoprocessorConfig, Interval, LoadConfig, RaftstoreConfig};

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use placement::PlacementError;
 use proto::pdpb::ErrorType;
 
+use crate::config::join_login_warning;
 use crate::config::{ConfigError, Setup};
 use crate::data_folder::unusable;
 use crate::encrypted::check_master_key;
@@ -46,7 +47,8 @@ impl Node {
         let ignored = setup.ignored().iter().map(ToString::to_string);
         let sizes = config.memory_warnings().into_iter().chain(setup.cores_warning());
         let of_keys = config.security.encryption.warning(&config.data_dir).map(str::to_owned);
-        Ok(ignored.chain(sizes).chain(of_names).chain(of_keys).collect())
+        let of_login = config.security.join_login().err().map(|error| join_login_warning(&error));
+        Ok(ignored.chain(sizes).chain(of_names).chain(of_keys).chain(of_login).collect())
     }
 
     /// Gives the settings that can change the values that a start with `now` would give them, all

@@ -51,6 +51,7 @@ pub fn run(args: &ConfigArgs) -> Result<(), CommandError> {
         ("advertise", config.advertise.unwrap_or_else(|| config.listen.to_string())),
         ("join", join),
         ("tls", if is_tls { "on" } else { "off: plain text" }.to_owned()),
+        ("encryption", config.security.encryption_in_words().unwrap_or("off: plain files".into())),
     ] {
         say(format_args!("{name:10} {value}"));
     }

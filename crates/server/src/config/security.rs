@@ -111,6 +111,13 @@ impl SecurityConfig {
         Ok((Some(certificates), warnings))
     }
 
+    /// The cipher of new files and the master key, for people; `None` if new files are plain.
+    pub fn encryption_in_words(&self) -> Option<String> {
+        let EncryptionConfig { data_encryption_method: method, master_key, .. } = &self.encryption;
+        (*method != encryption::Method::Plaintext)
+            .then(|| format!("{}, master key: {master_key}", method.name()))
+    }
+
     /// The user and the password with which the node joins, if a file is named.
     pub(crate) fn join_login(&self) -> Result<Option<(String, String)>, CertificateError> {
         base::may_wait();
@@ -118,11 +125,15 @@ impl SecurityConfig {
         if path.as_os_str().is_empty() {
             return Ok(None);
         }
-        let text = match std::fs::read_to_string(&path) {
-            Ok(text) => text,
+        let bytes = match std::fs::read(&path) {
+            Ok(bytes) => bytes,
             Err(cause) => return Err(CertificateError::File { path, cause }),
         };
-        let line = text.trim_start_matches('\u{feff}').lines().next().unwrap_or_default();
+        let text = match base::text::decode(&bytes) {
+            Ok(text) => text,
+            Err(why) => return Err(CertificateError::Unusable { path, why: why.to_string() }),
+        };
+        let line = text.lines().next().unwrap_or_default();
         let why = "the first line is not USER:PASSWORD".to_owned();
         let (user, password) =
             line.split_once(':').ok_or(CertificateError::Unusable { path, why })?;
@@ -137,6 +148,11 @@ impl SecurityConfig {
             alternative: names(&self.cert_allowed_san),
         }
     }
+}
+
+/// Only an empty node needs the file, so no other start fails for it.
+pub(crate) fn join_login_warning(error: &CertificateError) -> String {
+    format!("an empty node could not join with security.join-login-path: {error}")
 }
 
 impl Config {

@@ -117,7 +117,7 @@ impl Visit {
         let shared = &self.gate.0;
         shared.copy.settled().await;
         let table = shared.copy.table();
-        let checked = self.check_password(&table, name, password).await;
+        let checked = self.check_password(&table, name, password, false).await;
         checked
             .inspect_err(|bad| self.trail.failed_login("/etcdserverpb.Auth/Authenticate", bad))?;
         Ok(shared.tokens.issue(&table, name))
@@ -148,11 +148,19 @@ impl Visit {
         let login = STANDARD.decode(rest).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"));
         let login = login.and_then(|login| String::from_utf8(login).ok()).ok_or(BadLogin::Token)?;
         let (name, password) = login.split_once(':').ok_or(BadLogin::Token)?;
-        self.check_password(table, name, password).await.map(|()| name.to_owned())
+        let is_repeated = self.proven.lock().as_ref().is_some_and(|last| last.shown == shown);
+        self.check_password(table, name, password, is_repeated).await.map(|()| name.to_owned())
     }
 
-    async fn check_password(&self, table: &Table, name: &str, word: &str) -> Result<(), BadLogin> {
-        let is_spare = self.gate.0.passwords.check(table, name, word, self.address.ip()).await?;
+    async fn check_password(
+        &self,
+        table: &Table,
+        name: &str,
+        word: &str,
+        is_repeated: bool,
+    ) -> Result<(), BadLogin> {
+        let (passwords, from) = (&self.gate.0.passwords, self.address.ip());
+        let is_spare = passwords.check(table, name, word, from, is_repeated).await?;
         if is_spare {
             let root = Identity::Named(name.into());
             self.own.witness().acted(&root, "log in with the password in the data folder", "ok");

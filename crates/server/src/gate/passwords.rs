@@ -3,7 +3,8 @@
 //! A hash takes a twentieth of a second, on one thread at most. A right password is remembered as a
 //! keyed digest, so clients that log in often cost nothing. Each new guess at a user makes further
 //! guesses from that address wait, *before* the guess is looked at: a caller that gives up early,
-//! or sends many guesses at once, learns no faster.
+//! or sends many guesses at once, learns no faster. A connection that repeats the login that it has
+//! proved is not guessing, and does not wait.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -103,6 +104,7 @@ impl Passwords {
         name: &str,
         password: &str,
         from: IpAddr,
+        is_repeated: bool,
     ) -> Result<bool, BadLogin> {
         let user = table.users().get(name);
         let hash = user.map(|user| user.hash.clone()).unwrap_or_default();
@@ -114,6 +116,9 @@ impl Passwords {
             Some(user) if user.has_no_password => BadLogin::NoPassword(name.to_owned()),
             _ => BadLogin::Password(name[..name.floor_char_boundary(NAME_BYTES_MAX)].to_owned()),
         };
+        if is_repeated && (is_spare || self.state().right.get(name) == Some(&digest)) {
+            return Ok(is_spare);
+        }
         let source = (from, user.map(|_| name.to_owned()));
         let until = loop {
             let turn = self.state().turn(&source, digest, is_spare);
@@ -161,8 +166,8 @@ impl Passwords {
             std::fs::read(file)
         };
         let bytes = tokio::task::spawn_blocking(read).await.ok()?.ok()?;
-        let text = String::from_utf8_lossy(&bytes);
-        let line = text.trim_start_matches('\u{feff}').lines().next()?;
+        let text = base::text::decode(&bytes).ok()?;
+        let line = text.lines().next()?;
         (!line.is_empty()).then(|| line.into())
     }
 

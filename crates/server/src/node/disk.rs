@@ -14,6 +14,7 @@ use store::{LocalState, Recovered, ReplicaStart, StoreIdent, bootstrap};
 
 use super::{Reach, StartError, listen_error};
 use crate::clock::Clock;
+use crate::config::join_login_warning;
 use crate::config::{ApiVersionName, Config, Cores};
 use crate::data_folder::DataFolder;
 use crate::disk_watch::DiskWatch;
@@ -137,7 +138,14 @@ impl Disk {
             dialer: &reach.dialer,
             api_version,
         };
-        if let Some(ident) = founding::identity(&*self.engine, api_version)? {
+        let ident = founding::identity(&*self.engine, api_version)?;
+        match config.security.join_login() {
+            Ok(None) => {}
+            Ok(Some((user, password))) => reach.dialer.log_in(&user, &password),
+            Err(error) if ident.is_none() && !config.join.is_empty() => return Err(error.into()),
+            Err(error) => tracing::warn!("{}", join_login_warning(&error)),
+        }
+        if let Some(ident) = ident {
             let known = KnownMembers::open(folder.members(), &[]).addresses();
             joiner.check_cluster(&ident, &known).await?;
             return Ok((ident, false));

@@ -53,14 +53,10 @@ impl Reach {
         for warning in warnings {
             tracing::warn!("{warning}");
         }
-        let dialer = Dialer::new(certificates);
-        if let Some((user, password)) = config.security.join_login()? {
-            dialer.log_in(&user, &password);
-        }
         Ok(Self {
             listen,
             advertise,
-            dialer,
+            dialer: Dialer::new(certificates),
             gathers: *gathers,
             takes_recorded_version: *takes_recorded_version,
         })

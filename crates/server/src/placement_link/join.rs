@@ -248,11 +248,30 @@ where
             Err(Failure::Refused(cause @ PlacementError::NotBootstrapped)) => cause.to_string(),
             Err(Failure::Refused(cause)) => {
                 let target = patience.targets.clone();
-                return Err(JoinError::Refused { target, cause });
+                return Err(JoinError::Refused { target, cause: with_remedy(cause) });
             }
             Err(Failure::Passing(cause)) => cause,
         };
         patience.wait(cause).await?;
+    }
+}
+
+/// The first calls of a join need less than the later calls, and their refusal names a wrong role.
+fn with_remedy(cause: PlacementError) -> PlacementError {
+    match cause {
+        PlacementError::Invalid { message } if message.starts_with("permission denied") => {
+            let role = access::Right::Node.role();
+            let lack = match message.rsplit_once(" needs the role ") {
+                Some((user, _)) => format!("{user} may not join"),
+                None => message,
+            };
+            let message = format!(
+                "{lack}; a node needs a user with the role {role}, by its certificate or by \
+                 security.join-login-path"
+            );
+            PlacementError::Invalid { message }
+        }
+        cause => cause,
     }
 }
 

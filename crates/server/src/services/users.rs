@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use access::{AccessError, Edit, Need, Right, Table};
+use base::StoreId;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -15,7 +16,7 @@ use proto::etcdserverpb::auth_server::{Auth, AuthServer};
 use proto::etcdserverpb::{self as wire, ResponseHeader};
 use proto::pontoonpb::access_server::{Access, AccessServer};
 use proto::pontoonpb::{FollowRequest, FollowResponse};
-use service::callers::Caller;
+use service::callers::{Caller, Identity};
 use service::etcd::{Etcd, denied, lost_with_leader, of_host};
 use service::placement_host::{EditError, HostError, PlacementHost};
 use tonic::codec::CompressionEncoding;
@@ -114,9 +115,20 @@ fn keys(key: &[u8], range_end: &[u8]) -> String {
 
 #[tonic::async_trait]
 impl Access for Users {
+    /// A removed store learns no new secret, though the gate admits everybody while logins are off.
     async fn follow(&self, request: Request<FollowRequest>) -> Answer<FollowResponse> {
-        let answer = self.host.answer_follower(request.into_inner()).await;
-        answer.map(Response::new).map_err(|error| Status::unavailable(error.to_string()))
+        let (_, extensions, request) = request.into_parts();
+        let unavailable = |error: HostError| Status::unavailable(error.to_string());
+        let answer = self.host.answer_follower(request).await.map_err(unavailable)?;
+        let secret = answer.table.as_ref().map(|table| table.secret.clone()).unwrap_or_default();
+        let proven = Caller::of(&extensions).map(Caller::identity);
+        if !secret.is_empty()
+            && proven != Some(&Identity::Node(secret))
+            && self.host.is_removed(StoreId(request.store_id)).map_err(unavailable)?
+        {
+            return Err(Status::permission_denied("the store is removed"));
+        }
+        Ok(Response::new(answer))
     }
 }
 

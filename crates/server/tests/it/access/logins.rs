@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt, stream};
 use net::{CertificateFiles, Certificates, Dialer, Use};
 use pontoon_server::Node;
@@ -30,6 +31,10 @@ async fn put(cluster: &Cluster, node: usize, token: &str, key: &'static str) -> 
     KvClient::new(cluster.channel("", node).await).put(request).await.map(drop)
 }
 
+fn utf16(text: &str) -> Vec<u8> {
+    text.encode_utf16().flat_map(u16::to_le_bytes).collect()
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_in_plain_text_stays_closed_through_restarts_and_takes_only_nodes_with_a_login() {
     let mut cluster = Cluster::start(3, false).await;
@@ -48,18 +53,25 @@ async fn a_cluster_in_plain_text_stays_closed_through_restarts_and_takes_only_no
     check(&cluster).await;
 
     let refusal = Node::open(cluster.config(3, "")).await.err().unwrap().to_string();
-    assert!(refusal.contains("permission denied"), "{refusal}");
+    assert!(refusal.contains("names no user") && refusal.contains("join-login-path"), "{refusal}");
     cluster.add_user("node", "pontoon:node").await;
     let login = cluster.folder.path().join("login");
-    std::fs::write(&login, "\u{feff}node:node\r\n").unwrap();
-    let joined = Node::open(cluster.config(3, &format!("join-login-path = {login:?}"))).await;
-    cluster.nodes.push(joined.unwrap());
+    let setting = format!("join-login-path = {login:?}");
+    let refusal = Node::open(cluster.config(3, &setting)).await.err().unwrap().to_string();
+    assert!(refusal.contains("login: No such file"), "{refusal}");
+    std::fs::write(&login, "\u{feff}shop:shop\r\n").unwrap();
+    let refusal = Node::open(cluster.config(3, &setting)).await.err().unwrap().to_string();
+    let lack = r#""shop" may not join; a node needs a user with the role pontoon:node"#;
+    assert!(refusal.contains(lack), "{refusal}");
+    std::fs::write(&login, utf16("\u{feff}node:node\r\n")).unwrap();
+    cluster.nodes.push(Node::open(cluster.config(3, &setting)).await.unwrap());
     check(&cluster).await;
+    std::fs::remove_file(login).unwrap();
 
     let listens: Vec<_> = cluster.nodes.iter().map(Node::address).collect();
     join_all(cluster.nodes.drain(..).map(Node::halt)).await;
     let start = |(number, listen)| {
-        Node::open(pontoon_server::Config { listen, ..cluster.config(number, "") })
+        Node::open(pontoon_server::Config { listen, ..cluster.config(number, &setting) })
     };
     let nodes = join_all(listens.into_iter().enumerate().map(start)).await;
     cluster.nodes = nodes.into_iter().map(Result::unwrap).collect();
@@ -82,6 +94,58 @@ async fn logins_stay_off_while_a_store_cannot_learn_the_secret() {
     assert!(refusal.await.message().contains("does not answer: start or remove the store"));
     cluster.nodes.push(Node::open(config).await.unwrap());
     until("logins go on", async || enable(&cluster).await.is_ok()).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_node_that_runs_on_does_not_learn_the_next_secret() {
+    let cluster = Cluster::start(4, false).await;
+    cluster.close().await;
+    let (root, store) = (cluster.dialer("root"), cluster.nodes[3].store_id());
+    until("the store is a tombstone", async || {
+        for node in 0..3 {
+            cluster.page(&root, node, &format!("DELETE /pd/api/v1/store/{store}")).await;
+            let (_, page) =
+                cluster.page(&root, node, &format!("GET /pd/api/v1/store/{store}")).await;
+            if page.contains("Tombstone") {
+                return true;
+            }
+        }
+        false
+    })
+    .await;
+    let put = async |node| {
+        let request = etcd::PutRequest { key: "s".into(), ..<_>::default() };
+        KvClient::new(cluster.channel("shop", node).await).put(request).await
+    };
+    until("the removed node passes a put on", async || put(3).await.is_ok()).await;
+    let mut auth = AuthClient::new(cluster.channel("root", 0).await);
+    until("logins go off", async || auth.auth_disable(etcd::AuthDisableRequest {}).await.is_ok())
+        .await;
+    until("logins go on", async || auth.auth_enable(etcd::AuthEnableRequest {}).await.is_ok())
+        .await;
+    until("a put at a member", async || put(1).await.is_ok()).await;
+    put(3).await.unwrap_err();
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn guesses_do_not_hold_up_a_connection_that_has_proved_the_password() {
+    let cluster = Cluster::start(1, false).await;
+    cluster.close().await;
+    let mut kv = KvClient::new(cluster.channel("shop", 0).await);
+    let request = etcd::PutRequest { key: "s".into(), ..<_>::default() };
+    kv.put(request.clone()).await.unwrap();
+    // A connection proves its login again after each edit.
+    cluster.add_user("other", "shop").await;
+    let guesses = ["a", "b", "c", "d"].map(|guess| log_in(&cluster, "shop", guess).boxed());
+    let mut guesses: FuturesUnordered<_> = guesses.into_iter().collect();
+    for _ in 0..3 {
+        guesses.next().await.unwrap().unwrap_err();
+    }
+    // The last guess is answered two seconds from now.
+    tokio::time::timeout(Duration::from_secs(1), kv.put(request)).await.unwrap().unwrap();
+    drop(guesses);
     cluster.stop().await;
 }
 
@@ -140,7 +204,7 @@ async fn guesses_take_turns_and_hold_up_no_other_user() {
     );
 
     let spare = cluster.data_dir(0).join("ROOT-PASSWORD");
-    std::fs::write(&spare, "spare\r\n").unwrap();
+    std::fs::write(&spare, utf16("\u{feff}spare\r\n")).unwrap();
     let token = log_in(&cluster, "root", "spare").await.unwrap();
     put(&cluster, 0, &token, "a").await.unwrap();
     std::fs::remove_file(spare).unwrap();
