@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Backups to a server that speaks as S3 does: moto from PyPI, found by its path, on this machine. One subject is
-# one function. Run by interop/run, which counts the lines `ok` and `FAILED`.
+# Backups to a server that speaks as S3 does, and a master key in its KMS: moto from PyPI, found by its path, on this
+# machine. One subject is one function. Run by interop/run, which counts the lines `ok` and `FAILED`.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/../subjects.sh"
 
@@ -52,6 +52,59 @@ refusals() {
     refused_with 'InvalidAccessKeyId' "$PONTOON" ctl --addr "$address" backup --to s3://backups/two
 }
 
+# `kms CALL JSON`: moto finds its service in the signature's scope, and checks no signature.
+kms() {
+    curl --silent --fail "$AWS_ENDPOINT_URL/" --data "$2" --header "x-amz-target: TrentService.$1" \
+        --header 'content-type: application/x-amz-json-1.1' \
+        --header 'authorization: AWS4-HMAC-SHA256 Credential=id/20260101/eu-west-1/kms/aws4_request'
+}
+
+new_key() {
+    kms CreateKey '{}' | python3 -c 'import json, sys; print(json.load(sys.stdin)["KeyMetadata"]["KeyId"])'
+}
+
+# `name_keys MASTER-KEY [PREVIOUS-MASTER-KEY]`
+name_keys() {
+    local place="type = 'kms', region = 'eu-west-1', endpoint = '$AWS_ENDPOINT_URL'"
+    local lines=('[security.encryption]' "data-encryption-method = 'aes256-ctr'" "master-key = { $place, key-id = '$1' }")
+    if (($# > 1)); then
+        lines+=("previous-master-key = { $place, key-id = '$2' }")
+    fi
+    printf '%s\n' "${lines[@]}" >"$folder/keys.toml"
+}
+
+# `under MASTER-KEY [PREVIOUS-MASTER-KEY]`: starts the node anew, which must have its row.
+under() {
+    kill "$server"
+    wait "$server" || true
+    rm "$folder/ready"
+    name_keys "$@"
+    start
+    expect 'the row' "$("$PONTOON" shell --addr "$address" -e 'get a')" '"hidden"'
+}
+
+master_keys() {
+    local first second
+    folder=$(mktemp -d)
+    server='' flags=(--config "$folder/keys.toml")
+    trap stop EXIT
+    first=$(new_key) second=$(new_key)
+    kms CreateAlias "{\"AliasName\": \"alias/node\", \"TargetKeyId\": \"$first\"}" >/dev/null
+    name_keys alias/node
+    start
+    "$PONTOON" shell --addr "$address" -e 'put a hidden' >/dev/null
+    expect 'files with the value' "$(grep --recursive --files-with-matches hidden "$folder/data" || true)" ''
+    under "$second" "$first"
+    under alias/node
+    kms UpdateAlias "{\"AliasName\": \"alias/node\", \"TargetKeyId\": \"$second\"}" >/dev/null
+    kill -HUP "$server"
+    until_holds grep 'read again' "$folder/log"
+    grep --quiet "wraps the new master key.*$second" "$folder/log"
+    under "$second"
+    name_keys "$first"
+    refused_with 'cannot be used' "$PONTOON" start --listen 127.0.0.1:0 "${flags[@]}" --data-dir "$folder/data"
+}
+
 start
 start_buckets
-run there_and_back changes refusals
+run there_and_back changes refusals master_keys

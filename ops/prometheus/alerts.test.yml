@@ -70,6 +70,20 @@ tests:
           - {labels: '{alertname="PontoonCertificateExpires", job="a"}', value: 1}
           - {labels: '{alertname="PontoonCertificateNotLoaded", job="a"}', value: 1}
 
+  - name: a plain node joins encrypted nodes
+    interval: 1m
+    input_series:
+      - {series: 'pontoon_slow_score{job="a", instance="n1"}', values: 1x10}
+      - {series: 'pontoon_slow_score{job="b", instance="n3"}', values: 1x10}
+      - {series: 'tikv_encryption_is_initialized{job="a", instance="n1"}', values: 0+0x10}
+      - {series: 'tikv_encryption_is_initialized{job="a", instance="n2"}', values: 1x10}
+      - {series: 'tikv_encryption_is_initialized{job="b", instance="n3"}', values: 0+0x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="PontoonNodeNotEncrypted", job="a"}', value: 1}
+
   - name: etcd's keys fill their space
     interval: 1m
     input_series:

@@ -186,6 +186,16 @@ groups:
           summary: "{{ $labels.instance }} cannot use its new certificates, and keeps the old ones"
           description: The node's log names the file and the cause, as `pontoon config check` does; a restart would fail.
 
+      - alert: PontoonNodeNotEncrypted
+        expr: >-
+          (tikv_encryption_is_initialized == 0 and on (job, instance) pontoon_slow_score)
+          and on (job) tikv_encryption_is_initialized == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} writes plain files, while other nodes of its cluster encrypt"
+          description: Give the node [security.encryption], restart it, and run `pontoon ctl encryption rewrite` (docs/encryption.md).
+
       - alert: PontoonBackupLags
         expr: max by (job) (pontoon_backup_lag_seconds) > 300
         for: 1m

@@ -95,6 +95,11 @@ impl Keyring {
         self.read().keys.len()
     }
 
+    /// The names of all keys.
+    pub fn ids(&self) -> Vec<KeyId> {
+        self.read().keys.iter().map(|key| key.id).collect()
+    }
+
     /// `None`: new files are plain.
     pub fn current(&self) -> Option<CurrentKey> {
         let list = self.read();

@@ -83,12 +83,19 @@ impl Kms {
     pub async fn generate(&self) -> Result<([u8; 32], Vec<u8>), KmsError> {
         let request = json!({ "KeyId": self.key_id, "KeySpec": "AES_256" });
         let answer = self.call("GenerateDataKey", &request).await?;
+        // An alias does not tell which key has to be kept.
+        let key = one_line(answer["KeyId"].as_str().unwrap_or(&self.key_id));
+        tracing::info!(key, "this key of the KMS wraps the new master key");
         Ok((self.field(&answer, "Plaintext")?, self.field(&answer, "CiphertextBlob")?))
     }
 
-    /// The key that [`generate`](Self::generate) has wrapped.
+    /// The key that [`generate`](Self::generate) has wrapped. Without a key's id the KMS takes the
+    /// key that the ciphertext names.
     pub async fn decrypt(&self, wrapped: &[u8]) -> Result<[u8; 32], KmsError> {
-        let request = json!({ "KeyId": self.key_id, "CiphertextBlob": STANDARD.encode(wrapped) });
+        let mut request = json!({ "CiphertextBlob": STANDARD.encode(wrapped) });
+        if !self.key_id.is_empty() {
+            request["KeyId"] = json!(self.key_id);
+        }
         self.field(&self.call("Decrypt", &request).await?, "Plaintext")
     }
 

@@ -251,6 +251,11 @@ impl ImportFolder {
         Ok(over.len())
     }
 
+    /// The region that a finished file waits for, if `path` is such a file.
+    pub fn region_of(path: &Path) -> Option<RegionId> {
+        Some(owner(path.file_name()?.to_str()?)?.0)
+    }
+
     fn names(&self) -> Result<Vec<String>, SnapshotError> {
         let dir = self.folder.dir();
         let names = self.folder.disk().list(dir);

@@ -10,9 +10,6 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::{ConfigError, Interval, in_range};
 
-/// The section.
-pub(super) const SECTION: &str = "security.encryption";
-
 const DAY: Duration = Duration::from_secs(86_400);
 
 /// Encryption at rest.
@@ -114,6 +111,17 @@ impl fmt::Display for MasterKeyConfig {
 }
 
 impl MasterKeyConfig {
+    /// Whether the name may stand for another key of the KMS tomorrow.
+    pub(crate) fn is_alias(&self) -> bool {
+        let name = self.key_id.rsplit(':').next().unwrap_or_default();
+        self.source == Source::Kms && name.starts_with("alias/")
+    }
+
+    /// Whichever key of the same KMS has wrapped a ciphertext.
+    pub(crate) fn any_key(&self) -> Self {
+        Self { key_id: String::new(), ..self.clone() }
+    }
+
     pub(crate) fn kms(&self) -> KmsSettings {
         let Self { key_id, region, endpoint, aws, .. } = self.clone();
         let AwsKeys { access_key, secret_access_key } = aws;

@@ -4,7 +4,7 @@
 
 use toml::Value;
 
-use super::{encryption, keys};
+use super::keys;
 
 /// The section that holds only protection settings, in both TiKV's and PD's files.
 const SECTION: &str = "security";
@@ -32,10 +32,11 @@ pub(super) fn check(given: &toml::Table, known: &[String]) -> Result<(), String>
     let section = given.get(SECTION);
     let asked = section.and_then(|section| first_in_use(SECTION, section, known));
     if let Some(name) = asked {
-        let rest = match name.starts_with(encryption::SECTION) {
+        let rest = match ["encr", "master-key", "data-key"].iter().any(|part| name.contains(part)) {
             true => {
-                "encryption by a name that is unknown here: there are data-encryption-method, \
-                 data-key-rotation-period, and master keys from a file or from the KMS of AWS"
+                "encryption by a name that is unknown here: [security.encryption] has \
+                 data-encryption-method, data-key-rotation-period, and master keys from a file or \
+                 from the KMS of AWS"
             }
             false => {
                 "protection by a name that is unknown here: TLS has security.ca-path, cert-path, \
@@ -113,6 +114,8 @@ mod tests {
             ("client-urls = 'HTTPS://pd:2379'", "client-urls", "TLS"),
             ("[pd]\nendpoints = ['x:1', 'https://pd:2379']", "pd.endpoints", "TLS"),
             ("[security.encryption]\nmethod = 'aes256-ctr'", "encryption.method", "encryption"),
+            ("[security]\nmaster-key.type = 'file'", "master-key.type", "encryption"),
+            ("[security.encrytion]\nperiod = '7d'", "encrytion.period", "encryption"),
         ] {
             let error = Config::from_text(text).expect_err(text);
             let says = format!("{named} asks for {missing}");

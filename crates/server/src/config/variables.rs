@@ -21,6 +21,8 @@ const PROTECTING_WORDS: &str = "SECURITY TLS SSL CA CERT CERTS CERTIFICATE ENCRY
 
 const TLS_HINT: &str = "TLS is set by PONTOON_CA, PONTOON_CERT and PONTOON_KEY";
 
+const ENCRYPTION_HINT: &str = "encryption is set in [security.encryption] of the configuration";
+
 /// Names that other programs have for a flag.
 const SYNONYMS: [(&str, &str); 15] = [
     ("BOOTSTRAP", "BOOTSTRAP_EXPECT"),
@@ -150,6 +152,7 @@ fn stray(name: &str, known: &[String]) -> Result<Option<Ignored>, String> {
     }
     let protects = short.split('_').any(|word| PROTECTING_WORDS.split(' ').any(|it| it == word));
     let hint = match protects {
+        _ if short.contains("ENCRYPT") || short.contains("MASTER_KEY") => ENCRYPTION_HINT,
         true => TLS_HINT,
         false => "no flag or setting has this variable",
     };
@@ -237,6 +240,7 @@ mod tests {
             ("PONTOON_GC_LIFETIME=1h", "did you mean PONTOON_GC_LIFE_TIME?"),
             ("PONTOON_CACERT=f", "did you mean PONTOON_CA?"),
             ("PONTOON_TLS_CERT=f", "TLS is set by"),
+            ("PONTOON_DATA_ENCRYPTION_METHOD=aes256-ctr", "[security.encryption]"),
             ("PONTOON_RAFT_TICK_MS=soon", "raft.tick-ms"),
         ] {
             let error = over("", pair).expect_err(pair);

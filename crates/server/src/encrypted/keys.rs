@@ -25,6 +25,12 @@ pub(super) fn of_key_file(error: io::Error) -> String {
     format!("{}: {error}", key_file::NAME)
 }
 
+/// Operators wait for this line before they destroy the old master key.
+pub(super) fn tell_of_new_master(settings: &EncryptionConfig) {
+    let master_key = settings.master_key.to_string();
+    tracing::info!(master_key, "the key file lies under the new master key");
+}
+
 fn now_ms() -> u64 {
     SystemTime::UNIX_EPOCH.elapsed().map_or(0, |time| time.as_millis() as u64)
 }
@@ -89,11 +95,15 @@ impl Keys {
     ) -> Result<(), String> {
         let master = master.filter(|master| *master != self.master);
         let method = settings.data_encryption_method;
-        if master.is_some() || method != self.method() {
+        let is_new_method = method != self.method();
+        if master.is_some() || is_new_method {
             self.write(self.wanted_list(&settings), master.as_ref().unwrap_or(&self.master))?;
-            let (method, is_new) = (method.name(), master.is_some());
-            let master_key = settings.master_key.to_string();
-            tracing::info!(method, master_key, is_new, "the key file was written again");
+        }
+        if master.is_some() {
+            tell_of_new_master(&settings);
+        }
+        if is_new_method {
+            tracing::info!(method = method.name(), "new files get another method");
         }
         if let Some(warning) = settings.warning(&self.folder) {
             tracing::warn!("{warning}");

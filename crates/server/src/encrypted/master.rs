@@ -26,25 +26,30 @@ pub(super) async fn obtain(config: &MasterKeyConfig) -> Result<MasterKey, String
     wrapped.await.map_err(|error| of_kms(config, &error))
 }
 
-/// The master key and the data keys, if this master key opens the file.
-pub(super) async fn open(
-    config: &MasterKeyConfig,
-    file: &KeyFile,
-) -> Result<Option<(MasterKey, KeyList)>, String> {
+/// The outcome of trying a master key on the key file.
+pub(super) enum Tried {
+    Opens(MasterKey, KeyList),
+    Wrong,
+    /// The KMS says no, with this line. Some say so of a ciphertext of another key too.
+    Refused(String),
+}
+
+pub(super) async fn open(config: &MasterKeyConfig, file: &KeyFile) -> Result<Tried, String> {
     let wrapped = file.wrapped_master_key().to_vec();
     let master = match config.source {
-        Source::Plaintext => return Ok(None),
-        Source::Kms if wrapped.is_empty() => return Ok(None),
+        Source::Plaintext => return Ok(Tried::Wrong),
+        Source::Kms if wrapped.is_empty() => return Ok(Tried::Wrong),
         Source::File => off_the_edge(config, from_file).await??,
         Source::Kms => match async { kms(config).await?.decrypt(&wrapped).await }.await {
             Ok(secret) => MasterKey { secret, wrapped },
-            Err(KmsError::WrongKey) => return Ok(None),
+            Err(KmsError::WrongKey) => return Ok(Tried::Wrong),
+            Err(error @ KmsError::Refused(_)) => return Ok(Tried::Refused(of_kms(config, &error))),
             Err(error) => return Err(of_kms(config, &error)),
         },
     };
     match file.open(&master) {
-        Ok(list) => Ok(Some((master, list))),
-        Err(KeyFileError::WrongKey) => Ok(None),
+        Ok(list) => Ok(Tried::Opens(master, list)),
+        Err(KeyFileError::WrongKey) => Ok(Tried::Wrong),
         Err(error @ KeyFileError::Damaged) => Err(error.to_string()),
     }
 }

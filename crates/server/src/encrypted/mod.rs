@@ -21,9 +21,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use base::RegionId;
 use encryption::{Keyring, MasterKey};
 use storage::disk::RealDisk;
 use storage::encrypted::{Census, CountedFile};
+use store::import::ImportFolder;
 
 use self::keys::Keys;
 pub(crate) use self::start::Unlocked;
@@ -60,6 +62,8 @@ struct Counted {
     /// Files that are not as a new file would be, and their bytes.
     left_files: u64,
     left_bytes: u64,
+    /// A region that keeps such a file for an import.
+    importing: Option<RegionId>,
 }
 
 /// New settings, with their master key at hand.
@@ -162,8 +166,9 @@ impl Encryption {
             return Ok(None);
         }
         let in_force = self.block(|this| Ok(this.keys()?.settings.master_key.clone())).await?;
-        // A file may have got a new content, and a KMS has the same key.
-        let master = match settings.master_key == in_force && in_force.source == Source::Kms {
+        // A file may have got a new content, and an alias another key.
+        let is_fixed = in_force.source == Source::Kms && !in_force.is_alias();
+        let master = match settings.master_key == in_force && is_fixed {
             true => None,
             false => Some(master::obtain(&settings.master_key).await?),
         };
@@ -200,6 +205,7 @@ impl Encryption {
         files.retain(|file| file.key != current);
         counted.left_files = files.len() as u64;
         counted.left_bytes = files.iter().map(|file| file.bytes).sum();
+        counted.importing = files.iter().find_map(|file| ImportFolder::region_of(&file.path));
         *lock(&self.0.counted) = counted;
         Ok(files)
     }

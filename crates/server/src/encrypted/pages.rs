@@ -37,6 +37,7 @@ impl Encryption {
             "plain_bytes": counted.plain_bytes,
             "files_to_rewrite": counted.left_files,
             "bytes_to_rewrite": counted.left_bytes,
+            "region_with_import": counted.importing.map(|region| region.0),
             "is_rewriting": self.is_rewriting(),
         }))
     }

@@ -1,6 +1,7 @@
 //! The keys at a start. [`Unlocked::get`] reaches the master key and writes nothing, so a start
 //! that fails there leaves no trace. [`Unlocked::settle`] runs under the folder's lock.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -8,8 +9,8 @@ use encryption::{KeyFile, KeyList, Keyring, MasterKey, Method};
 use storage::disk::RealDisk;
 use storage::encrypted::{Census, key_file};
 
-use super::keys::{Keys, of_key_file};
-use super::master;
+use super::keys::{Keys, of_key_file, tell_of_new_master};
+use super::master::{self, Tried};
 use crate::config::{EncryptionConfig, Source};
 
 /// The findings of a start before the folder is locked.
@@ -36,12 +37,16 @@ impl Unlocked {
                 _ => found(Some((master::obtain(current).await?, KeyList::default())), true),
             };
         };
-        if let Some(keys) = master::open(current, file).await? {
-            return found(Some(keys), false);
-        }
-        let opened = master::open(previous, file).await;
-        let opened = opened.map_err(|error| error.replacen("master key", "previous master key", 1));
-        match (opened?, current.source, previous.source) {
+        let refusal = match master::open(current, file).await? {
+            Tried::Opens(master, list) => return found(Some((master, list)), false),
+            Tried::Wrong => None,
+            Tried::Refused(why) => Some(why),
+        };
+        let opened = match (open_as_before(settings, file).await, refusal) {
+            (Ok(None) | Err(_), Some(why)) => return Err(why),
+            (opened, _) => opened?,
+        };
+        match (opened, current.source, previous.source) {
             (Some(keys), Source::Plaintext, _) => found(Some(keys), false),
             (Some((_, list)), ..) => found(Some((master::obtain(current).await?, list)), true),
             (None, Source::Plaintext, Source::Plaintext) => found(None, false),
@@ -90,11 +95,50 @@ impl Unlocked {
         let keyring = Arc::new(Keyring::default());
         // Nothing else uses the keyring before the key file is under this master key.
         key_file::adopt(&RealDisk, folder, list, &keyring).map_err(of_key_file)?;
+        check_has_all(&keyring, census)?;
         let keys = Keys { folder: folder.to_owned(), keyring, settings, master };
         if is_new_master || keys.method() != keys.settings.data_encryption_method {
             keys.write(keys.wanted_list(&keys.settings), &keys.master)?;
         }
+        if is_new_master && file.is_some() {
+            tell_of_new_master(&keys.settings);
+        }
         Ok(Some(keys))
+    }
+}
+
+/// Tries the previous master key, and the key that an alias stood for when the file was written.
+async fn open_as_before(
+    settings: &EncryptionConfig,
+    file: &KeyFile,
+) -> Result<Option<(MasterKey, KeyList)>, String> {
+    let previous = master::open(&settings.previous_master_key, file).await;
+    if !matches!(previous, Ok(Tried::Opens(..)))
+        && settings.master_key.is_alias()
+        && let Ok(Tried::Opens(master, list)) =
+            master::open(&settings.master_key.any_key(), file).await
+    {
+        return Ok(Some((master, list)));
+    }
+    match previous {
+        Ok(Tried::Opens(master, list)) => Ok(Some((master, list))),
+        Ok(Tried::Wrong) => Ok(None),
+        Ok(Tried::Refused(why)) | Err(why) => {
+            Err(why.replacen("master key", "previous master key", 1))
+        }
+    }
+}
+
+/// An old copy of the key file must stop the start before a key is added: files under that key
+/// would be lost when the right key file is put back.
+fn check_has_all(keyring: &Keyring, census: &Census) -> Result<(), String> {
+    match census.with_unknown_key(&RealDisk, &BTreeSet::from_iter(keyring.ids())) {
+        None => Ok(()),
+        Some(file) => Err(format!(
+            "its key file {} is too old or another node's: it lacks the data key of {}",
+            key_file::NAME,
+            file.display()
+        )),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Finds the key of each file that can hold data. Needs no key itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
@@ -63,6 +63,22 @@ impl Census {
         }
         self.tables = tables;
         Ok(files)
+    }
+
+    /// A file whose key is not `known`. A file that cannot be read may be obsolete, and is skipped.
+    pub fn with_unknown_key(&self, disk: &dyn Disk, known: &BTreeSet<KeyId>) -> Option<PathBuf> {
+        for folder in &self.folders {
+            for (name, size) in disk.entries(folder).unwrap_or_default() {
+                let path = folder.join(&name);
+                if size.is_some_and(|size| size > 0 && holds_data(&name))
+                    && let Ok(Some(Some(key))) = key_of(disk, &path)
+                    && !known.contains(&key)
+                {
+                    return Some(path);
+                }
+            }
+        }
+        None
     }
 
     /// Makes the removals of files durable.

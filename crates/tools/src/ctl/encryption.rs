@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 use super::cluster::{Cluster, number, text};
 use super::set::nodes_among;
 use super::show::{print, print_json};
-use crate::CommandError;
 use crate::backup::megabytes;
 use crate::table::Table;
+use crate::{CommandError, complain};
 
 /// A rewrite is looked at this often.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
@@ -56,19 +56,47 @@ pub(super) async fn run(
         Some(Action::Rewrite) => stores.rewrite().await,
     };
     show(&reports, json)?;
+    warn_of_plain_stores(&reports);
     let failure = |(store, report): (&u64, &Result<Value, String>)| match (report, args.action) {
         (Err(why), _) => Some(format!("store {store}: {why}")),
         (Ok(report), Some(Action::Rewrite)) if report["files_to_rewrite"] != 0 => Some(format!(
             "store {store}: {} files are left after {} s without progress, and the store goes on; \
-             a full disk, a long read or an unfinished import keeps such files",
+             {}",
             report["files_to_rewrite"],
-            patience.as_secs()
+            patience.as_secs(),
+            obstacle(report)
         )),
         (Ok(report), _) => Some(format!("store {store}: {}", report["master_key_fault"].as_str()?)),
     };
     match &reports.iter().filter_map(failure).collect::<Vec<_>>()[..] {
         [] => Ok(()),
         failures => Err(CommandError::new(failures.join("; "))),
+    }
+}
+
+/// Only a region that has left the file's epoch is sure never to need the file.
+fn obstacle(report: &Value) -> String {
+    match report["region_with_import"].as_u64() {
+        Some(region) => format!(
+            "an import has left a file for region {region}: if no import runs, `ctl split {region} \
+             KEY` makes the store drop the file"
+        ),
+        None => "a full disk or a long read keeps such files".to_owned(),
+    }
+}
+
+/// Regions move to any store, so a single plain store can show all data.
+fn warn_of_plain_stores(reports: &Reports) {
+    let method = |(store, report): (&u64, &Result<Value, String>)| {
+        Some((store.to_string(), report.as_ref().ok()?["method"] == "plaintext"))
+    };
+    let (plain, encrypted): (Vec<_>, Vec<_>) =
+        reports.iter().filter_map(method).partition(|it| it.1);
+    if !plain.is_empty() && !encrypted.is_empty() {
+        let plain = Vec::from_iter(plain.into_iter().map(|(store, _)| store)).join(", ");
+        complain(format_args!(
+            "pontoon: warning: these stores do not encrypt, and others do: {plain}"
+        ));
     }
 }
 

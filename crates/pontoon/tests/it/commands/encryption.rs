@@ -60,6 +60,11 @@ impl Machine {
         line
     }
 
+    /// Of the last start.
+    fn log(&self) -> String {
+        fs::read_to_string(self.path().join("log")).expect("it is text")
+    }
+
     fn files(&self) -> BTreeMap<PathBuf, Vec<u8>> {
         let (mut files, mut paths) = (BTreeMap::new(), vec![self.path().join("data")]);
         while let Some(path) = paths.pop() {
@@ -135,6 +140,7 @@ fn a_folder_is_switched_on_and_gets_new_keys_and_is_switched_off() {
 
     let previous = format!("previous-master-key = {}", machine.key("b"));
     drop(machine.start(&(machine.settings("sm4-ctr", "a") + &previous), &[]));
+    assert_eq!(machine.log().matches("under the new master key").count(), 1);
     let node = machine.start(&machine.settings("plaintext", "a"), &[]);
     assert_eq!(report(&node, &["rewrite"])["old_key_bytes"], 0);
     drop(node);
@@ -167,6 +173,60 @@ fn a_start_names_the_fault_of_its_keys_and_writes_nothing() {
     assert!(machine.refusal(&on("a")).contains("KEYS is missing"));
     fs::write(&path, keys).expect("it can be written");
     assert_eq!(count(&machine.start(&on("a"), &[])), 1);
+}
+
+#[test]
+fn an_old_key_file_stops_the_start_before_a_key_is_added() {
+    let machine = Machine::new();
+    let (path, later) = (machine.path().join("data/KEYS"), machine.settings("aes256-ctr", "a"));
+    let node = machine.start(&machine.settings("aes128-ctr", "a"), &[]);
+    put(&node, 1);
+    let old = fs::read(&path).expect("there is a key file");
+    machine.configure(&later);
+    hang_up(&node, machine.path(), "read again");
+    put(&node, 2);
+    drop(node);
+    let new = fs::read(&path).expect("there is a key file");
+    fs::write(&path, old).expect("it can be written");
+    assert!(machine.refusal(&later).contains("KEYS is too old or another node's"));
+    let is_manifest = |path: &&PathBuf| path.to_string_lossy().contains("MANIFEST");
+    let files = machine.files();
+    let mut damaged = files[files.keys().find(is_manifest).expect("there is a manifest")].clone();
+    damaged[20] ^= 1;
+    let obsolete = machine.path().join("data/snap/damaged");
+    fs::write(&obsolete, damaged).expect("it can be written");
+    assert!(machine.refusal(&later).contains("KEYS is too old"), "a damaged header hides nothing");
+    fs::remove_file(obsolete).expect("it is there");
+    fs::write(&path, new).expect("it can be written");
+    assert_eq!(count(&machine.start(&later, &[])), 2);
+}
+
+#[test]
+fn a_plain_store_and_the_file_of_a_broken_import_are_named() {
+    let (machine, plain) = (Machine::new(), Machine::new());
+    let settings = machine.settings("aes256-ctr", "a");
+    let checked = pontoon(&["config", "check", &machine.configure(&settings)]).stdout;
+    assert!(
+        String::from_utf8_lossy(&checked).contains("\nencryption aes256-ctr, master key: file")
+    );
+    let node = machine.start(&settings, &[]);
+    put(&node, 1);
+    let region = get(&node, "/pd/api/v1/regions")["regions"][0].take();
+    let (id, epoch) = (region["id"].to_string(), &region["epoch"]);
+    let name = format!("import-{id}-{}-{}-0-0-default.sst", epoch["conf_ver"], epoch["version"]);
+    write(&machine.path().join("data/snap"), &name, &SECRET.repeat(10));
+    let said = |words: &[&str]| {
+        let output = pontoon(&[&["ctl", "--addr", node.address()], words].concat());
+        String::from_utf8_lossy(&output.stderr).into_owned()
+    };
+    let stuck = said(&["--timeout", "2", "encryption", "rewrite"]);
+    assert!(stuck.contains(&format!("`ctl split {id} KEY`")), "{stuck}");
+    ctl(&node, &["split", &id, "m"]);
+    assert_eq!(report(&node, &["rewrite"])["plain_bytes"], 0);
+
+    assert_eq!(said(&["encryption"]), "");
+    let _joined = plain.start("", &["--join", node.address()]);
+    assert!(said(&["encryption"]).contains("do not encrypt, and others do"));
 }
 
 #[test]
@@ -233,16 +293,21 @@ fn splits_and_snapshots_and_imports_and_kills_leave_nothing_in_the_open() {
 }
 
 /// Wraps a key by the name of the key of the KMS. 44 letters of base64 are 32 bytes.
+///
+/// The key `mute` refuses the ciphertexts of others as moto does, and `alias/NAME` is the key NAME.
 async fn kms(headers: HeaderMap, body: String) -> (StatusCode, Json<Value>) {
     let request: Value = serde_json::from_str(&body).expect("it is JSON");
     let signature = headers["authorization"].to_str().expect("text");
     assert!(signature.contains("=id/") && signature.contains("/moon-1/kms/"), "{signature}");
-    let name = request["KeyId"].as_str().expect("text");
+    let name = request["KeyId"].as_str().or(request["CiphertextBlob"].as_str()).expect("text");
+    let name = name.trim_start_matches("alias/");
     let refused = |kind| (StatusCode::BAD_REQUEST, Json(json!({ "__type": kind })));
     let is_decrypt = headers["x-amz-target"] == "TrentService.Decrypt";
+    let is_of_another = is_decrypt && request["CiphertextBlob"] != name;
     match name {
         "deny" => refused("AccessDeniedException"),
-        _ if is_decrypt && request["CiphertextBlob"] != name => refused("IncorrectKeyException"),
+        "mute" if is_of_another => refused("AccessDeniedException"),
+        _ if is_of_another => refused("IncorrectKeyException"),
         _ => {
             let key = format!("{name}{}=", "A".repeat(39));
             (StatusCode::OK, Json(json!({ "Plaintext": key, "CiphertextBlob": name })))
@@ -275,7 +340,14 @@ async fn a_kms_keeps_the_master_key() {
     drop(node);
     assert!(machine.refusal(&on(key("east", &endpoint))).contains("(KMS key east) is wrong"));
 
-    let previous = format!("previous-master-key = {}", key("west", &endpoint));
-    drop(machine.start(&(machine.settings("aes256-ctr", "a") + &previous), &[]));
+    let previous = |name| format!("previous-master-key = {}", key(name, &endpoint));
+    let line = machine.refusal(&(on(key("deny", &endpoint)) + &previous("east")));
+    assert!(line.contains("(KMS key deny) cannot be used"), "{line}");
+    drop(machine.start(&(on(key("mute", &endpoint)) + &previous("west")), &[]));
+    // The alias stands for another key than the key file is under.
+    drop(machine.start(&on(key("alias/east", &endpoint)), &[]));
+    assert!(machine.log().contains("under the new master key"));
+
+    drop(machine.start(&(machine.settings("aes256-ctr", "a") + &previous("east")), &[]));
     assert_eq!(count(&machine.start(&machine.settings("aes256-ctr", "a"), &[])), 1);
 }

@@ -8,6 +8,7 @@ use std::time::Instant;
 use storage::engine::Cf;
 use storage::log::LogBatch;
 use store::ShardInput;
+use store::import::ImportFolder;
 
 use super::{Break, FLUSH_ROOM_MIN, MERGE_TIME, Reclaimer, TICK};
 
@@ -29,6 +30,11 @@ impl Reclaimer {
                 return Ok(());
             }
         };
+        if left.iter().any(|file| ImportFolder::region_of(&file.path).is_some()) {
+            let store = &self.gauge.store;
+            // The regular sweep tries again, and logs a failure.
+            let _ = ImportFolder::new(store.snapshots()).sweep(&**store.engine());
+        }
         let names = left.iter().filter_map(|file| file.path.file_name()?.to_str());
         let names: BTreeSet<&str> = names.collect();
         if names.iter().any(|name| name.ends_with(".raftlog")) {
