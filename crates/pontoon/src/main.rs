@@ -12,6 +12,7 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use mimalloc::sys::mi_option_arena_purge_min_size;
 use pontoon::commands::{self, CommandError, bench, config, ctl, data, dev, shell, start, watch};
 
 #[global_allocator]
@@ -75,9 +76,7 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(code) => return code,
     };
-    // By itself mimalloc waits a second (`purge_delay`), in which a node can allocate its limit
-    // again.
-    server::let_memory_go_back(|| mimalloc::collect(true));
+    server::let_memory_go_back(give_memory_back);
     match run(&cli.command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -85,6 +84,16 @@ fn main() -> ExitCode {
             error.exit_code().into()
         }
     }
+}
+
+/// By itself mimalloc waits a second (`purge_delay`), in which a node can allocate its limit again.
+/// It also gives back whole huge pages only, so that each block in use would keep 2 MiB.
+fn give_memory_back() {
+    const SLICE_KIB: std::ffi::c_long = 64;
+    const DEFAULT: std::ffi::c_long = 0;
+    mimalloc::option_set(mi_option_arena_purge_min_size, SLICE_KIB);
+    mimalloc::collect(true);
+    mimalloc::option_set(mi_option_arena_purge_min_size, DEFAULT);
 }
 
 /// The command line with the flags of the environment, or the exit code if there is nothing to run.

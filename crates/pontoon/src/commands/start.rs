@@ -88,7 +88,8 @@ pub(super) struct NodeFlags {
     /// 75%]
     #[arg(long, value_name = "SIZE|PERCENT")]
     memory_limit: Option<MemoryLimit>,
-    /// Cores that the node sizes its threads for [default: those of the machine or container]
+    /// Cores that the node sizes its threads for [default: those of the machine or container, as
+    /// far as memory allows]
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     cores: Option<Cores>,
     /// Certificates of the node: all three, or none for plain text

@@ -31,7 +31,7 @@ pub struct Setup {
     pub(crate) bootstrap_expect: Option<NonZeroUsize>,
     pub(crate) status_listen: Option<SocketAddr>,
     pub(crate) cluster: ClusterSettings,
-    /// `None`: those of the machine.
+    /// `None`: those of the machine that fit into the memory limit.
     cores: Option<Cores>,
     /// The file gives `storage.background-jobs`, which otherwise follows the cores.
     pub(super) names_background_jobs: bool,
@@ -87,7 +87,7 @@ impl Setup {
 
     /// The cores that the node is sized for.
     pub fn cores(&self) -> Cores {
-        self.cores.unwrap_or_default()
+        self.cores.unwrap_or_else(|| self.config.fitting_cores())
     }
 
     pub(crate) fn etcd_quota(&self) -> EtcdQuota {
@@ -170,8 +170,10 @@ impl Setup {
     /// and changes nothing there.
     pub fn settled(&self) -> Result<Config, ConfigError> {
         let mut config = self.without_own_endpoints();
-        if let Some(cores) = self.cores.filter(|_| !self.names_background_jobs) {
-            config.storage.background_jobs = background_jobs(cores);
+        // A program that names no cores may have chosen the jobs in its `Config`.
+        let is_default = config.storage.background_jobs == background_jobs(Cores::of_machine());
+        if !self.names_background_jobs && (self.cores.is_some() || is_default) {
+            config.storage.background_jobs = background_jobs(self.cores());
         }
         config.check()?;
         self.check_beside(&config)?;

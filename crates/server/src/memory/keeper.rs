@@ -3,6 +3,10 @@
 /// The cache never gets smaller: without the filters and indexes of its files a store stands still.
 const CACHE_MIN: u64 = 8 << 20;
 
+/// Calls in progress end within so many ticks. Memory that a longer refusal has not freed is kept
+/// by the allocator, which has it ready for the next calls.
+const TICKS_REFUSED_MAX: u32 = 20;
+
 /// The latest decision: the cache size, and whether to refuse work.
 #[derive(Debug)]
 pub(super) struct Keeper {
@@ -10,13 +14,24 @@ pub(super) struct Keeper {
     wanted: u64,
     cache: u64,
     refuses: bool,
+    /// The age of the present refusal.
+    ticks_refused: u32,
+    /// A refusal has ended above the limit, and the node is still there.
+    stays_above: bool,
     /// Bytes that the cache and the claims of calls share, by the latest look.
     shared: u64,
 }
 
 impl Keeper {
     pub(super) fn new(cache: u64) -> Self {
-        Self { wanted: cache, cache, refuses: false, shared: u64::MAX }
+        Self {
+            wanted: cache,
+            cache,
+            refuses: false,
+            ticks_refused: 0,
+            stays_above: false,
+            shared: u64::MAX,
+        }
     }
 
     /// Another size for the cache while there is room. The cache grows to it look by look.
@@ -59,11 +74,20 @@ impl Keeper {
         } else if in_use < calm && self.cache < self.wanted {
             self.cache = (self.cache + (calm - in_use) / 2).min(self.wanted);
         }
+        let is_near_end = in_use > limit + limit / 8;
         let has_given_all = self.cache == least;
-        self.refuses = match self.refuses {
-            true => in_use > limit,
+        let refused = self.refuses;
+        self.refuses = match refused {
+            true => is_near_end || in_use > limit && self.ticks_refused < TICKS_REFUSED_MAX,
+            false if self.stays_above => is_near_end,
             false => is_far_above(in_use, limit) && has_given_all,
         };
+        self.stays_above = in_use > limit && (self.stays_above || refused);
+    }
+
+    /// To be called ten times a second. Claims cause further looks, which tell no time.
+    pub(super) fn tick(&mut self) {
+        self.ticks_refused = if self.refuses { self.ticks_refused.saturating_add(1) } else { 0 };
     }
 }
 
@@ -126,5 +150,24 @@ mod tests {
         keeper.look(990 * MIB, CACHE_MIN, 1_000 * MIB);
         assert!(!keeper.refuses());
         assert_eq!(keeper.headroom(990 * MIB, CACHE_MIN, 1_000 * MIB), 14 * MIB);
+    }
+
+    #[test]
+    fn a_refusal_that_frees_nothing_ends_within_an_eighth_above_the_limit() {
+        let mut keeper = Keeper::new(CACHE_MIN);
+        let mut refusals = |mib: u64, ticks: usize| {
+            let look = |_: &usize| {
+                keeper.tick();
+                (0..3).for_each(|_| keeper.look(mib * MIB, CACHE_MIN, 1_000 * MIB));
+                keeper.refuses()
+            };
+            (0..ticks).filter(look).count()
+        };
+        assert_eq!(refusals(1_070, 100), 20);
+        assert_eq!(refusals(1_125, 100), 0);
+        assert_eq!(refusals(1_126, 100), 100, "the system would end the process soon");
+        assert_eq!(refusals(1_100, 100), 0);
+        assert_eq!(refusals(1_000, 1), 0);
+        assert_eq!(refusals(1_070, 100), 20, "the next excess may come from calls");
     }
 }

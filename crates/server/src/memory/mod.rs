@@ -133,6 +133,10 @@ impl Cache {
             (false, true) => {
                 tracing::warn!(in_use_mib, limit_mib, "memory full, calls are refused")
             }
+            (true, false) if in_use > self.limit => {
+                let advice = "raise memory-limit, or lower cores";
+                tracing::warn!(in_use_mib, limit_mib, advice, "calls are taken above the limit");
+            }
             (true, false) => tracing::info!(in_use_mib, limit_mib, "memory is free again"),
             _ => {}
         }
@@ -205,6 +209,7 @@ impl MemoryWatch {
             // A claim is making room; a thread of the network does not wait for that.
             let Ok(mut cache) = self.cache.try_lock() else { continue };
             cache.limit = shares::limit(self.limit, available);
+            cache.keeper.tick();
             let Some(headroom) = cache.look(self.budget.claimed()) else { return };
             self.budget.set(cache.limit, headroom);
         }

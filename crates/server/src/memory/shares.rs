@@ -1,7 +1,7 @@
 //! How much memory a node may use, and how it is divided.
 
 use super::machine;
-use crate::config::{ByteSize, Config, MemoryLimit, StorageConfig};
+use crate::config::{ByteSize, Config, Cores, MemoryLimit, StorageConfig};
 
 const MIB: u64 = 1 << 20;
 
@@ -14,6 +14,16 @@ const WRITE_BUFFER_MIB_MAX: u32 = 32;
 
 /// So many write buffers are in memory while files are written.
 const BUFFERS_HELD: u64 = 5;
+
+/// The allocator keeps about 10 MiB for the threads of a core, which is to be a sixth of the limit
+/// at most.
+const BYTES_A_CORE: u64 = 64 * MIB;
+
+/// So many of the machine's cores fit into the limit.
+fn cores(of_machine: Cores, limit: u64) -> Cores {
+    let fitting = usize::try_from(limit / BYTES_A_CORE).ok().and_then(Cores::new);
+    fitting.map_or(of_machine, |fitting| fitting.min(of_machine))
+}
 
 /// Bytes that a node may use where the machine or the container has `available`.
 pub(super) fn limit(given: MemoryLimit, available: u64) -> u64 {
@@ -30,6 +40,12 @@ fn wanted(given: MemoryLimit, available: u64) -> u64 {
 }
 
 impl Config {
+    /// The cores of the machine, as far as the node has memory for their threads.
+    pub(crate) fn fitting_cores(&self) -> Cores {
+        let all = Cores::of_machine();
+        machine::available().map_or(all, |bytes| cores(all, limit(self.memory_limit, bytes)))
+    }
+
     /// The sizes that a node on this machine cannot have, each as a warning.
     pub(crate) fn memory_warnings(&self) -> Vec<String> {
         machine::available().map_or_else(Vec::new, |available| adjustments(self, available))
@@ -85,6 +101,13 @@ mod tests {
             assert_eq!(limit(too_much, 100 * GIB), 75 * GIB);
         }
         assert_eq!(limit(MemoryLimit::Percent(75), 100 * MIB), MemoryLimit::BYTES_MIN);
+    }
+
+    #[test]
+    fn a_small_limit_on_a_large_machine_takes_few_cores() {
+        let machine = Cores::new(64).expect("in range");
+        let limits = [MemoryLimit::BYTES_MIN, 512 * MIB, 4 * GIB, 1_000 * GIB];
+        assert_eq!(limits.map(|limit| cores(machine, limit).count()), [2, 8, 64, 64]);
     }
 
     #[test]
