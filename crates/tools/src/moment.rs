@@ -24,7 +24,9 @@ fn read_in(text: &str, zone: TimeZone) -> Result<TimeStamp, &'static str> {
     if let Ok(number) = text.parse::<u64>() {
         return (number == 0 || number > UNIX_TIME_MAX).then_some(TimeStamp(number)).ok_or(FORMS);
     }
-    let time = match text.parse::<jiff::Timestamp>() {
+    // `ctl` and `date` set the zone apart.
+    let joined = text.replace(" UTC", "Z").replace(" +", "+").replace(" -", "-");
+    let time = match joined.parse::<jiff::Timestamp>() {
         Ok(time) => time,
         Err(_) => {
             let local = zone.to_ambiguous_timestamp(text.parse().map_err(|_| FORMS)?);
@@ -43,7 +45,13 @@ mod tests {
     fn a_moment_is_a_timestamp_or_a_time_in_some_zone() {
         let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
         let read = |text| read_in(text, zone.clone()).map(TimeStamp::physical_ms);
-        for text in ["2026-05-04 14:03:59", "2026-05-04T12:03:59Z", "2026-05-04 13:03:59+01:00"] {
+        for text in [
+            "2026-05-04 14:03:59",
+            "2026-05-04T12:03:59Z",
+            "2026-05-04 13:03:59+01:00",
+            "2026-05-04 12:03:59 UTC",
+            "2026-05-04 11:03:59 -0100",
+        ] {
             assert_eq!(read(text), Ok(1_777_896_239_000), "{text}");
         }
         assert_eq!(read("466064831676416000"), Ok(1_777_896_239_000));

@@ -16,6 +16,7 @@ pub const REWRITES_MAX: usize = 1_024;
 const REWRITES: &str = "changes/rewrite/";
 const FORGOTTEN: &str = "changes/forgotten";
 const SCHEDULE: &str = "changes/schedule";
+const LOGGED: &str = "changes/logged/";
 
 fn rewrite_row(ts: u64) -> String {
     format!("{REWRITES}{ts:020}")
@@ -62,6 +63,24 @@ impl Placement {
     /// The schedule of backups, with its secrets.
     pub fn backup_schedule(&self) -> Option<Schedule> {
         self.config.text(SCHEDULE).and_then(read)
+    }
+
+    /// How far this cluster has written the log that was begun at `begun`, at most.
+    pub fn logged(&self, begun: u64) -> Option<TimeStamp> {
+        self.config.text(&format!("{LOGGED}{begun}")).and_then(read).map(TimeStamp)
+    }
+
+    /// How far this cluster has written any log of a schedule, at most.
+    pub fn logged_anywhere(&self) -> Option<TimeStamp> {
+        self.config.names(LOGGED).flat_map(str::parse).filter_map(|begun| self.logged(begun)).max()
+    }
+
+    /// Records that the log that was begun at `begun` is about to be written up to `until`.
+    pub fn note_logged(&self, begun: u64, until: TimeStamp) -> Change<()> {
+        let (mut rows, until) =
+            (RowChanges::default(), self.logged(begun).unwrap_or(until).max(until));
+        put(&mut rows, format!("{LOGGED}{begun}"), &until.0);
+        Change { rows, reply: () }
     }
 
     /// Replaces the schedule of backups. A schedule without a place ends the backups, and only

@@ -5,7 +5,7 @@ use std::time::Duration;
 use base::TimeStamp;
 use proto::pontoonpb::{ControlResponse, LogStatus, Schedule};
 use serde_json::{Value, json};
-use service::backup::log::time_of;
+use service::backup::log::{History, time_of};
 use service::backup::{Job, Places};
 
 use super::flags::ScheduleArgs;
@@ -33,13 +33,28 @@ pub(super) async fn run(session: &Session<'_>, args: &ScheduleArgs) -> Result<()
     }
     if let Some(to) = &args.to {
         let key = read_keys(&session.places, args.key_file.as_slice())?.iter().next().cloned();
+        let (places, before) = (&session.places, job.look_at_log().await?.schedule);
+        let place = places.open(to)?;
+        let goes_on =
+            before.as_ref().is_some_and(|it| path_of(&it.name) == path_of(&place.address));
+        if !goes_on && let Some(history) = job.own_history(places, &place).await? {
+            check_against(&history, args, before.as_ref())?;
+        }
+        let left = before.as_ref().filter(|_| !goes_on).map(|before| before.name.clone());
+        if left.is_some() {
+            await_last_changes(&job).await?;
+        }
         // A forgotten --keep must not delete backups.
-        let before = job.look_at_log().await?.schedule;
         let [every, keep] =
             before.map_or([EVERY, KEEP], |it| [it.every_ms, it.keep_ms].map(Duration::from_millis));
         let times = (args.every.unwrap_or(every), args.keep.unwrap_or(keep));
-        let places = &session.places;
-        let set_at = job.schedule(places, &places.open(to)?, times, key.as_ref()).await?;
+        let set_at = job.schedule(places, &place, times, key.as_ref()).await?;
+        if let Some(left) = left {
+            complain(format_args!(
+                "pontoon: the log in {} ends here; the new place begins with its first full backup",
+                one_line(&left)
+            ));
+        }
         await_start(&job, set_at, session.way.patience).await?;
         complain(
             "pontoon: the log has transactional keys; raw keys and etcd's keys are in the full \
@@ -50,6 +65,31 @@ pub(super) async fn run(session: &Session<'_>, args: &ScheduleArgs) -> Result<()
     match session.way.json {
         true => say(format_args!("{:#}", as_json(&answer))),
         false => say(as_text(&answer)),
+    }
+    Ok(())
+}
+
+/// An address without its settings.
+fn path_of(address: &str) -> &str {
+    address.split('?').next().unwrap_or_default().trim_end_matches('/')
+}
+
+/// The cluster has forgotten the key and the times of an earlier schedule in this place. Defaults
+/// would end its encryption, and delete its backups.
+fn check_against(
+    history: &History,
+    args: &ScheduleArgs,
+    before: Option<&Schedule>,
+) -> Result<(), CommandError> {
+    let has_key = args.key_file.is_some() || before.is_some_and(|it| it.is_encrypted);
+    let refused = |why| Err(CommandError::new(format!("the place has {why}")));
+    if history.is_encrypted() && !has_key {
+        return refused("encrypted backups: give --key-file, or name another place");
+    }
+    if !history.spans().is_empty() && args.keep.is_none() {
+        return refused(
+            "backups of an earlier schedule: give --keep, as older backups are deleted",
+        );
     }
     Ok(())
 }
@@ -65,7 +105,7 @@ async fn await_last_changes(job: &Job<GrpcCluster>) -> Result<(), CommandError> 
         }
         if began.elapsed() > LAST_CHANGES_WAIT {
             let end = time_of(TimeStamp(status.checkpoint));
-            complain(format_args!("pontoon: the log lags, and lacks the changes after {end}"));
+            complain(format_args!("pontoon: the log lags, and may lack the changes after {end}"));
             return Ok(());
         }
         tokio::time::sleep(LOOK_INTERVAL).await;
@@ -102,7 +142,8 @@ fn judge_start(
             one_line(why)
         )))
     };
-    if status.checkpoint <= set_at.0 {
+    // The log of the schedule before may have passed `set_at`.
+    if status.checkpoint <= set_at.0 || !status.trouble.is_empty() {
         (waited > patience).then(|| failure("the log does not move", &status.trouble))
     } else if status.full_backup > set_at.0 {
         Some(Ok(()))
@@ -148,7 +189,7 @@ fn as_text(
     }];
     if let Some(status) = scheduled_log.as_ref().filter(|_| schedule.is_some()) {
         lines.push(match status.full_backup {
-            0 => "no full backup leads into the log yet".to_owned(),
+            0 => "no full backup is known to lead into the log".to_owned(),
             ts => format!("last full backup: {}", time_of(TimeStamp(ts))),
         });
         lines.extend(
@@ -203,6 +244,9 @@ mod tests {
         assert_eq!(judge(6, 6, "", 0), Some(Ok(())));
         assert_eq!(judge(6, 0, "", 11), Some(Ok(())), "a large backup takes longer");
         assert_eq!([judge(6, 0, "no room", 9), judge(5, 6, "", 29)], [None, None]);
+        let stalled = LogStatus { checkpoint: 6, trouble: "away".to_owned(), ..<_>::default() };
+        let verdict = judge_start(&stalled, TimeStamp(5), Duration::MAX, Duration::ZERO);
+        assert!(verdict.is_some_and(|verdict| verdict.is_err()));
         for (verdict, wanted) in [
             (judge(6, 0, "no room", 11), "its first full backup has failed: no room;"),
             (judge(5, 6, "", 31), "the log does not move: no cause is known;"),

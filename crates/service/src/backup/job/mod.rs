@@ -242,6 +242,16 @@ impl<C: Cluster> Job<C> {
         Ok(TimeStamp(self.control(Task::Schedule(schedule)).await?.timestamp))
     }
 
+    /// The backups and the log in a place, if a schedule of this cluster has written there.
+    pub async fn own_history(
+        &self,
+        places: &dyn Places,
+        place: &Place,
+    ) -> Result<Option<log::History>, BackupError> {
+        let history = log::History::open(places, &place.address).await?;
+        Ok(history.filter(|history| history.cluster_id == self.cluster.cluster_id()))
+    }
+
     /// Ends the cluster's own backups, and deletes no file.
     pub async fn end_schedule(&self) -> Result<(), BackupError> {
         self.control(Task::Schedule(wire::Schedule::default())).await.map(drop)

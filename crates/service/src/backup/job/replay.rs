@@ -17,7 +17,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use super::chain::Chain;
 use super::place::Places;
 use super::read::Wanted;
-use super::restore::{RestoreOrder, Restored};
+use super::restore::{RestoreOrder, Restored, check_keyspace};
 use super::{BackupError, Cluster, Job, Keys, Progress, Verified, fail, for_all};
 use crate::backup::format::{GivenKeys, Kind, Row, Scope, Span, Sum, version_name};
 use crate::backup::log::{History, Index, IndexName, LogKeys, LoggedChange, time_of};
@@ -62,6 +62,21 @@ impl Point {
     /// The time that is restored.
     pub fn at(&self) -> TimeStamp {
         *self.span.end()
+    }
+
+    /// Adds the way around damaged files of the full backup, if an earlier backup leads here too.
+    fn with_detour(&self, error: BackupError) -> BackupError {
+        let (base, spans) = (*self.span.start(), self.history.spans());
+        let has_earlier = spans.iter().any(|span| *span.start() < base && span.contains(&base));
+        match self.history.base_of(base) {
+            Ok((_, folder)) if has_earlier && error.0.contains("files are damaged") => {
+                BackupError(format!(
+                    "{error}; move {folder} out of the place, and the restore begins with the full \
+                     backup before"
+                ))
+            }
+            _ => error,
+        }
     }
 
     /// The indexes with changes, each with the part of the way that only this index is read for.
@@ -149,6 +164,14 @@ enum Step {
     Deletion(KeyRange),
 }
 
+/// The keyspaces that have changes in a log.
+#[derive(Default)]
+struct Keyspaces {
+    all: BTreeSet<u32>,
+    /// With changes of the keys that are restored.
+    wanted: BTreeSet<u32>,
+}
+
 /// Keys and their values; none for a deletion.
 type Rows = Vec<(Bytes, Option<Bytes>)>;
 
@@ -201,12 +224,11 @@ impl<C: Cluster> Job<C> {
             let version = version_name(chain.head().api());
             return fail(format!("a point in time needs a cluster of its API version, {version}"));
         }
-        let scope = self.scope_to_restore(order).await?;
+        let scope = self.scope_to_restore(order).await.map_err(|why| point.with_detour(why))?;
         if !raw_as_of_backup {
             refuse_raw_keys(chain, &scope)?;
         }
-        let keyspaces = self.check_log(point, &scope).await?;
-        let younger = self.younger_keyspaces(chain, keyspaces).await?;
+        let younger = self.younger_keyspaces(order, self.check_log(point, &scope).await?).await?;
         let doubt = point.doubt().await?;
         let wanted = format!("{range:?} {keyspace:?}");
         let name = format!("{}/log-{:016x}", chain.head().id, xxh3_64(wanted.as_bytes()));
@@ -214,7 +236,8 @@ impl<C: Cluster> Job<C> {
         let mut restored =
             Restored { rows: (0, 0), files: 0, files_before: 0, notices: Vec::new() };
         if !self.mark_as(&begun, None).await? {
-            restored = self.restore_before(order, &[reached.clone(), begun.clone()]).await?;
+            let full = self.restore_before(order, &[reached.clone(), begun.clone()]).await;
+            restored = full.map_err(|why| point.with_detour(why))?;
         } else if !self.mark_as(&reached, None).await? {
             let mut marks = self.description.marks.iter();
             let at = marks.find_map(|mark| mark.strip_prefix(&name)?.strip_prefix('/'));
@@ -259,11 +282,12 @@ impl<C: Cluster> Job<C> {
     /// only shares the id.
     async fn younger_keyspaces(
         &self,
-        chain: &Chain,
-        mut ids: BTreeSet<u32>,
+        order: &RestoreOrder,
+        Keyspaces { all, wanted: mut ids }: Keyspaces,
     ) -> Result<BTreeSet<u32>, BackupError> {
+        check_keyspace(order, &all).await?;
         ids.remove(&placement::DEFAULT_KEYSPACE_ID);
-        for (id, _) in keyspaces_of_rows(&chain.keyspace_rows().await?) {
+        for (id, _) in keyspaces_of_rows(&order.chain.keyspace_rows().await?) {
             ids.remove(&id);
         }
         let mut here = self.description.keyspaces.iter().filter(|it| ids.contains(&it.id));
@@ -277,8 +301,8 @@ impl<C: Cluster> Job<C> {
     }
 
     /// Reads all of the log that the point needs. Returns the keyspaces of its changes.
-    async fn check_log(&self, point: &Point, scope: &Scope) -> Result<BTreeSet<u32>, BackupError> {
-        let (legs, mut keyspaces) = (point.legs(), BTreeSet::new());
+    async fn check_log(&self, point: &Point, scope: &Scope) -> Result<Keyspaces, BackupError> {
+        let (legs, mut keyspaces) = (point.legs(), Keyspaces::default());
         self.progress.begin("check the log", legs.len());
         for leg in &legs {
             let steps = point.steps(leg).await;
@@ -286,9 +310,11 @@ impl<C: Cluster> Job<C> {
                 steps.map_err(|why| BackupError(format!("nothing is restored, as {why}")))?
             {
                 if let Step::Change(LoggedChange { key, .. }) = step
-                    && ranges_of(scope).any(|range| range.contains(&key))
+                    && let Some(id) = keyspace_of(self.api, &key)
                 {
-                    keyspaces.extend(keyspace_of(self.api, &key));
+                    keyspaces.all.insert(id);
+                    let is_wanted = ranges_of(scope).any(|range| range.contains(&key));
+                    keyspaces.wanted.extend(is_wanted.then_some(id));
                 }
             }
             self.progress.step();

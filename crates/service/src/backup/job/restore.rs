@@ -90,9 +90,32 @@ struct Run<'a, C> {
     keyspaces: Vec<KvPair>,
 }
 
+/// The id in the name that a restore gives to a keyspace that its backup does not name.
+fn younger_id(name: &str) -> Option<u32> {
+    name.strip_prefix("restored-")?.parse().ok().filter(|id| *id <= placement::KEYSPACE_ID_MAX)
+}
+
+/// Fails if the order names a keyspace by a guessed id that neither the backup nor its log has.
+pub(super) async fn check_keyspace(
+    order: &RestoreOrder,
+    in_log: &BTreeSet<u32>,
+) -> Result<(), BackupError> {
+    let Some(name) = order.keys.keyspace.as_deref() else { return Ok(()) };
+    let Some(id) = younger_id(name).filter(|id| !in_log.contains(id)) else { return Ok(()) };
+    let known = keyspaces_of_rows(&order.chain.keyspace_rows().await?);
+    if known.is_empty() || known.iter().any(|it| it.0 == id || it.1 == name) {
+        return Ok(());
+    }
+    let younger = in_log.iter().filter(|id| known.iter().all(|it| it.0 != **id));
+    let mut names: Vec<_> = younger.map(|id| format!("restored-{id}")).collect();
+    names.extend(known.into_iter().map(|(_, name)| name));
+    fail(format!("the backup has no keyspace {name:?}, only {}", names.join(", ")))
+}
+
 impl<C: Cluster> Job<C> {
     /// Restores a backup. A run may be dropped at any time; the same order resumes it.
     pub async fn restore(&self, order: &RestoreOrder) -> Result<Restored, BackupError> {
+        check_keyspace(order, &BTreeSet::new()).await?;
         self.restore_before(order, &[]).await
     }
 
@@ -187,8 +210,7 @@ impl<C: Cluster> Job<C> {
             {
                 Some((id, _)) if from == ApiVersion::V2 => Ok(id),
                 None if from == ApiVersion::V2 && !keyspaces.is_empty() => {
-                    let id = name.strip_prefix("restored-").and_then(|id| id.parse().ok());
-                    let id = id.filter(|id| *id <= placement::KEYSPACE_ID_MAX);
+                    let id = younger_id(name);
                     let hint = "a keyspace that is younger than the backup is called restored-ID";
                     id.ok_or(BackupError(format!("the backup has no keyspace {name:?}: {hint}")))
                 }

@@ -28,6 +28,9 @@ pub struct History {
     pub(crate) root: Place,
     pub(crate) log: Place,
     pub(crate) cluster_id: u64,
+    /// Without the log's note, the newest backup names the cluster.
+    pub(super) has_note: bool,
+    is_encrypted: bool,
     /// The timestamps and folders of the whole backups, the oldest first.
     pub(crate) fulls: Vec<(TimeStamp, String)>,
     /// The folders of backups without a manifest.
@@ -59,7 +62,10 @@ pub(super) async fn indexes_in(
 }
 
 /// The newest checkpoint that a store has noted in the log at `log`.
-async fn checkpoint_in(places: &dyn Places, log: &Place) -> Result<TimeStamp, BackupError> {
+pub(super) async fn checkpoint_in(
+    places: &dyn Places,
+    log: &Place,
+) -> Result<TimeStamp, BackupError> {
     let (folder, mut newest) = (places.open(&log.child(CHECKPOINTS))?, 0);
     for entry in folder.entries().await?.iter().filter(|entry| entry.name.ends_with(".ts")) {
         let bytes = folder.peek(&entry.name).await?.and_then(|it| it.bytes[..].try_into().ok());
@@ -70,10 +76,12 @@ async fn checkpoint_in(places: &dyn Places, log: &Place) -> Result<TimeStamp, Ba
 
 /// The cluster that the log's note names, if there is a note.
 pub(super) async fn owner_of(log: &Place) -> Result<Option<u64>, BackupError> {
-    let Some(note) = log.peek(NOTE).await? else { return Ok(None) };
-    let note = BackupMeta::decode(note.bytes)
-        .map_err(|_| log.failed(format_args!("{NOTE} is damaged")))?;
-    Ok(Some(note.cluster_id))
+    Ok(note_of(log).await?.map(|note| note.cluster_id))
+}
+
+pub(super) async fn note_of(log: &Place) -> Result<Option<BackupMeta>, BackupError> {
+    let note = log.peek(NOTE).await?.map(|note| BackupMeta::decode(note.bytes));
+    note.transpose().map_err(|_| log.failed(format_args!("{NOTE} is damaged")))
 }
 
 impl History {
@@ -85,20 +93,20 @@ impl History {
             return Ok(None);
         }
         let log = places.open(&root.child(LOG))?;
-        let Some(cluster_id) = owner_of(&log).await? else { return Ok(None) };
-        let (mut fulls, mut unfinished) = (Vec::new(), Vec::new());
+        let (mut heads, mut unfinished) = (Vec::new(), Vec::new());
         for entry in entries.into_iter().filter(|it| it.size.is_none() && it.name.starts_with(FULL))
         {
             match places.open(&root.child(&entry.name))?.peek(MANIFEST).await? {
                 None => unfinished.push(entry.name),
-                Some(first) => {
-                    let head =
-                        Head::decode(&first.bytes).ok().filter(|it| it.cluster_id == cluster_id);
-                    fulls.extend(head.map(|head| (TimeStamp(head.timestamp), entry.name)));
-                }
+                Some(first) => heads.extend(Head::decode(&first.bytes).map(|it| (it, entry.name))),
             }
         }
-        fulls.sort();
+        heads.sort_by_key(|(head, _)| head.timestamp);
+        let (owner, newest) = (owner_of(&log).await?, heads.last().map(|it| it.0.cluster_id));
+        let Some(cluster_id) = owner.or(newest) else { return Ok(None) };
+        heads.retain(|(head, _)| head.cluster_id == cluster_id);
+        let is_encrypted = heads.last().is_some_and(|(head, _)| head.key_check.is_some());
+        let fulls = heads.into_iter().map(|(head, name)| (TimeStamp(head.timestamp), name));
         // Before the indexes, because the log may be growing.
         let checkpoint = checkpoint_in(places, &log).await?;
         let mut indexes = indexes_in(places, &log).await?;
@@ -107,7 +115,23 @@ impl History {
             indexes = indexes_in(places, &log).await?;
         }
         let written = indexes.iter().map(|index| index.until).fold(checkpoint, TimeStamp::max);
-        Ok(Some(Self { root, log, cluster_id, fulls, unfinished, indexes, written, missing: None }))
+        Ok(Some(Self {
+            root,
+            log,
+            cluster_id,
+            has_note: owner.is_some(),
+            is_encrypted,
+            fulls: fulls.collect(),
+            unfinished,
+            indexes,
+            written,
+            missing: None,
+        }))
+    }
+
+    /// Whether the newest full backup is encrypted.
+    pub fn is_encrypted(&self) -> bool {
+        self.is_encrypted
     }
 
     /// The spans that can be restored, the earliest first. Between two spans the log has a gap.
@@ -121,7 +145,9 @@ impl History {
     }
 
     fn causes(&self) -> String {
-        self.missing.as_ref().map_or(GAP_CAUSES.into(), |file| format!("{GAP_CAUSES} ({file})"))
+        self.missing
+            .as_ref()
+            .map_or(GAP_CAUSES.into(), |file| format!("{GAP_CAUSES} (for one, {file})"))
     }
 
     fn without_span(&self) -> BackupError {
@@ -183,11 +209,11 @@ impl History {
                 time_of(*before.end()),
                 time_of(*behind.start())
             ),
-            _ => format!(
-                "lies outside the span from {} to {}",
-                time_of(*first.start()),
-                time_of(*last.end())
-            ),
+            _ => {
+                let nearest = if at < *first.start() { first } else { last };
+                let [from, to] = [*nearest.start(), *nearest.end()].map(time_of);
+                format!("lies outside the span from {from} to {to}")
+            }
         };
         Err(self.root.failed(format_args!("{} {why}", time_of(at))))
     }

@@ -21,6 +21,8 @@
 //! 2. A time can be restored only if indexes cover all time since a full backup. An import ends a
 //!    span just below its timestamp, and the next span begins above that timestamp.
 //! 3. Garbage collection is held at the last index, for at most a day.
+//! 4. The cluster records how far it will write before it writes. A log that reaches further is
+//!    that of a copy of the cluster, and is left alone.
 //!
 //! Two writers at once, as after a change of the leader, write equal changes for equal times.
 

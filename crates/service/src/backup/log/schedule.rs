@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::future::pending;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -13,7 +14,9 @@ use prost::Message;
 use proto::backup::BackupMeta;
 use proto::pontoonpb::{LogStatus, Schedule};
 
-use super::history::{FULL, History, LOG, NOTE, indexes_in, outdated, owner_of, runs, time_of};
+use super::history::{
+    FULL, History, LOG, NOTE, checkpoint_in, indexes_in, note_of, outdated, owner_of, runs, time_of,
+};
 use super::index::{INDEXES, Index};
 use super::node::{Below, Node};
 use super::segment::LogKey;
@@ -58,6 +61,7 @@ pub async fn prepare(
     let note = BackupMeta { cluster_id, start_version: now.0, ..BackupMeta::default() };
     match log.patient().put_new(NOTE, note.encode_to_vec().into()).await {
         Err(StorageError::Exists) if owner_of(&log).await? == Some(cluster_id) => Ok(()),
+        Err(StorageError::Exists) => Err(root.failed("another cluster has just taken it")),
         put => put.map_err(|why| log.failed(format_args!("{NOTE}: {why}"))),
     }
 }
@@ -109,13 +113,16 @@ struct Run<'a> {
     key: Option<MasterKey>,
     /// Since when the log has no gap, once the log is being written.
     whole_since: Mutex<Option<TimeStamp>>,
+    /// From then on, the timestamp in the log's note, which tells this log from others.
+    begun: AtomicU64,
 }
 
 impl<'a> Run<'a> {
     fn new(node: &'a Node, pace: Pace, schedule: &'a Schedule) -> Self {
         let places = node.places(&schedule.name, schedule.backend.clone());
         let key = (!schedule.key.is_empty()).then(|| MasterKey::of_secret(&schedule.key));
-        Self { node, pace, schedule, places, key, whole_since: Mutex::default() }
+        let (whole_since, begun) = Default::default();
+        Self { node, pace, schedule, places, key, whole_since, begun }
     }
 
     fn whole_since(&self) -> MutexGuard<'_, Option<TimeStamp>> {
@@ -148,12 +155,15 @@ impl<'a> Run<'a> {
     /// Goes on from the last index, unless the changes since then are lost.
     async fn write_log(&self, is_lost: bool) -> Result<Infallible, Ended> {
         let log = self.places.open(&format!("/{LOG}"))?;
-        if owner_of(&log).await? != Some(self.node.cluster_id()) {
+        let is_ours = |note: &BackupMeta| note.cluster_id == self.node.cluster_id();
+        let Some(note) = note_of(&log).await?.filter(is_ours) else {
             let store = self.node.store_id();
             let why =
                 format!("store {store} does not find {NOTE}: all nodes must see the same place");
             return Err(log.failed(why).into());
-        }
+        };
+        self.begun.store(note.start_version, Ordering::Relaxed);
+        self.check_alone().await?;
         let now = self.node.timestamp().await?;
         let is_recent = |ts: &TimeStamp| {
             ts.physical_ms() + HOLD_TIME.as_millis() as u64 > now.physical_ms() && *ts < now
@@ -165,6 +175,27 @@ impl<'a> Run<'a> {
         *self.whole_since() = Some(*run.start());
         let key = self.key.as_ref().map(|key| LogKey::of_schedule(key, self.node.cluster_id()));
         Writer::new(self.node, self.pace, log, key, self, HOLD).run(*run.end()).await
+    }
+
+    /// Fails if the log has changes that this cluster has not written. A copy of the data folders
+    /// has the cluster's id and its schedule, and would mix two histories.
+    async fn check_alone(&self) -> Result<(), BackupError> {
+        let log = self.places.open(&format!("/{LOG}"))?;
+        let written = checkpoint_in(&self.places, &log).await?;
+        let (begun, time_ms) =
+            (self.begun.load(Ordering::Relaxed), self.node.host().time_ms().await);
+        // A place that was emptied gets a new note, while the log goes on.
+        let logged = self.node.host().read(|it| {
+            it.logged(begun).or_else(|| it.logged_anywhere()).or_else(|| it.held(HOLD, time_ms))
+        });
+        if written <= logged.map_err(|why| BackupError(why.to_string()))?.unwrap_or_default() {
+            return Ok(());
+        }
+        Err(log.failed(format_args!(
+            "a copy of this cluster has written there up to {}, or this cluster is such a copy, \
+             or was set back: name another place",
+            time_of(written)
+        )))
     }
 
     async fn keep_full_backups(&self) -> Infallible {
@@ -194,8 +225,10 @@ impl<'a> Run<'a> {
         let is_first = last.0 < self.schedule.timestamp;
         let is_behind_gap = last < whole_since && age(whole_since) >= self.pace.quiet;
         if is_first || is_behind_gap || age(last) >= Duration::from_millis(self.schedule.every_ms) {
+            self.check_alone().await?;
             survey.newest = self.take().await?;
             self.show(|status| status.full_backup = survey.newest.0);
+            self.check_alone().await?;
             self.prune(TimeStamp::compose(now_ms.saturating_sub(self.schedule.keep_ms), 0)).await?;
         }
         Ok(())
@@ -230,7 +263,7 @@ impl<'a> Run<'a> {
                 self.schedule.name
             ))
         };
-        History::open(&self.places, "/").await?.ok_or_else(missing)
+        History::open(&self.places, "/").await?.filter(|it| it.has_note).ok_or_else(missing)
     }
 
     async fn take(&self) -> Result<TimeStamp, BackupError> {
@@ -284,6 +317,13 @@ async fn delete(place: &Place, name: &str) -> Result<(), BackupError> {
 impl Owner for Run<'_> {
     fn wants(&self, _: &[u8]) -> bool {
         true
+    }
+
+    async fn intends(&self, until: TimeStamp) -> Result<(), BackupError> {
+        self.check_alone().await?;
+        let begun = self.begun.load(Ordering::Relaxed);
+        let noted = self.node.host().write(|it| Ok(it.note_logged(begun, until))).await;
+        noted.map_err(|why| BackupError(why.to_string()))
     }
 
     async fn reached(&self, checkpoint: TimeStamp) -> Result<(), BackupError> {

@@ -25,6 +25,11 @@ pub(super) trait Owner: Sync {
     /// Whether the log has this key.
     fn wants(&self, key: &[u8]) -> bool;
 
+    /// The log is about to be written up to `until`.
+    fn intends(&self, _until: TimeStamp) -> impl Future<Output = Result<(), BackupError>> + Send {
+        async { Ok(()) }
+    }
+
     /// All changes up to `checkpoint` are in the storage.
     fn reached(
         &self,
@@ -167,6 +172,7 @@ impl<'a, O: Owner> Writer<'a, O> {
             self.node.runtime().block(move || segment.finish(until, ids, key.as_ref())).await;
         let (mut objects, index) =
             packed.ok_or_else(|| BackupError("the node stops".to_owned()))?;
+        self.owner.intends(until).await?;
         let (name, storage) = (index.name(), self.log.patient());
         objects.push((format!("{INDEXES}/{name}"), index.encode()));
         objects

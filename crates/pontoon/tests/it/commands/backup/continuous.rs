@@ -37,6 +37,17 @@ fn files(folder: &Path) -> Vec<PathBuf> {
     names(folder).into_iter().flat_map(below).collect()
 }
 
+/// Copies the files below `from` that `to` lacks.
+fn copy_new_files(from: &Path, to: &Path) {
+    for file in files(from) {
+        let copy = to.join(file.strip_prefix(from).expect("it lies below"));
+        fs::create_dir_all(copy.parent().expect("a folder")).expect("it can be made");
+        if !copy.exists() {
+            fs::copy(&file, copy).expect("it can be copied");
+        }
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn neither_a_schedule_nor_a_deleted_range_shows_in_the_log_of_a_node() {
     let mut cluster = Cluster::start(ApiVersion::V1).await;
@@ -135,7 +146,12 @@ async fn a_plain_log_behind_an_encrypted_backup_is_refused() {
     let (set, key) = (["backup", "schedule", "--to", text(&place)], ["--key-file", text(&key)]);
     cluster.must(&[&set[..], &key].concat());
     cluster.must(&["backup", "schedule", "--stop"]);
-    let encrypted = names(&place);
+    let (encrypted, keep) = (names(&place), [&set[..], &["--keep", "1d"]].concat());
+    assert!(cluster.refused(&keep).contains("has encrypted backups: give --key-file"));
+    assert!(cluster.refused(&[&set[..], &key].concat()).contains("give --keep"));
+    let aside = cluster.folder.path().join("aside");
+    copy_new_files(&place, &aside);
+    fs::remove_dir_all(place.join(&encrypted[0])).expect("it is there");
     cluster.must(&set);
     let quiet = cluster.now().await.0.to_string();
     cluster.until_logged().await;
@@ -144,6 +160,7 @@ async fn a_plain_log_behind_an_encrypted_backup_is_refused() {
     for plain in names(&place).into_iter().filter(|name| !encrypted.contains(name)) {
         fs::remove_dir_all(place.join(plain)).expect("it is there");
     }
+    copy_new_files(&aside, &place);
     let restore = ["restore", "--from", text(&place)];
     // A forged blank index would hide changes.
     let at_quiet = [&restore[..], &["--at", &quiet]].concat();
@@ -153,6 +170,65 @@ async fn a_plain_log_behind_an_encrypted_backup_is_refused() {
     }
     target.must(&[&restore[..], &key, &["--allow-plain"]].concat());
     assert_eq!(target.pairs().await, "forged=1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_of_the_data_folder_writes_nothing_into_the_place_of_the_original() {
+    let mut cluster = Cluster::start(ApiVersion::V1).await;
+    let (place, data) = (cluster.backup_folder(), cluster.folder.path().join("data"));
+    cluster.must(&["backup", "schedule", "--to", text(&place), "--every", "1s"]);
+    drop(cluster.node);
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    copy_new_files(&data, &folder.path().join("data"));
+    let start = async |data: &Path| {
+        let node = Node::start(data, &[]);
+        (remote::connect(node.address(), ApiVersion::V1, 1).await.expect("it serves"), node)
+    };
+    (cluster.db, cluster.node) = start(&data).await;
+    cluster.change(&[("original", Some("1"))]).await;
+    cluster.until_logged().await;
+    let (db, node) = start(&folder.path().join("data")).await;
+    let copy = Cluster { node, db, folder };
+    copy.change(&[("copy", Some("1"))]).await;
+    until("the copy gives up", async || {
+        copy.status()["log"]["trouble"].as_str().is_some_and(|why| why.contains("such a copy"))
+    })
+    .await;
+    cluster.change(&[("later", Some("1"))]).await;
+    cluster.must(&["backup", "schedule", "--stop"]);
+    drop(cluster.node);
+    let set = ["backup", "schedule", "--keep", "1d", "--to"];
+    copy.must(&[&set[..], &[text(&copy.backup_folder())]].concat());
+    let back = copy.ctl(&[&["--timeout", "3"], &set[..], &[text(&place)]].concat());
+    let error = String::from_utf8_lossy(&back.stderr);
+    assert!(!back.status.success() && error.contains("such a copy"), "{error}");
+    let target = Cluster::start(ApiVersion::V1).await;
+    target.must(&["restore", "--from", text(&place)]);
+    assert_eq!(target.pairs().await, "later=1 original=1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_place_that_the_schedule_has_left_is_whole_and_survives_the_loss_of_some_files() {
+    let cluster = Cluster::start(ApiVersion::V1).await;
+    let [place, next] = ["first", "next"].map(|name| cluster.folder.path().join(name));
+    for key in ["a", "b"] {
+        cluster.must(&["backup", "schedule", "--to", text(&place)]);
+        cluster.change(&[(key, Some("1"))]).await;
+    }
+    assert!(cluster.notices(&["backup", "schedule", "--to", text(&next)]).contains("ends here"));
+    fs::remove_file(place.join("log/backupmeta")).expect("it is there");
+    let newest = &names(&place)[1];
+    for rows in files(&place.join(newest)).iter().filter(|file| text(file).ends_with(".rows")) {
+        let bytes = fs::read(rows).expect("it can be read");
+        fs::write(rows, vec![0; bytes.len()]).expect("it can be written");
+    }
+    let (target, restore) =
+        (Cluster::start(ApiVersion::V1).await, ["restore", "--from", text(&place)]);
+    let error = target.refused(&restore);
+    assert!(error.contains(&format!("move {newest} out of the place")), "{error}");
+    fs::remove_dir_all(place.join(newest)).expect("it is there");
+    target.must(&restore);
+    assert_eq!(target.pairs().await, "a=1 b=1");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -223,6 +299,8 @@ async fn the_rows_of_a_younger_keyspace_go_to_no_other_keyspace() {
     taken.must(&["keyspaces", "create", "other"]);
     assert!(taken.refused(&restore[..3]).contains("that id is \"other\""));
     let mut target = Cluster::start(ApiVersion::V2).await;
+    let guess = target.refused(&[&restore[..4], &["restored-7"]].concat());
+    assert!(guess.contains("no keyspace \"restored-7\", only restored-1, DEFAULT"), "{guess}");
     target.must(&restore);
     target.db = target.db.in_keyspace(1);
     assert_eq!(target.pairs().await, "k=1");
@@ -232,7 +310,7 @@ async fn the_rows_of_a_younger_keyspace_go_to_no_other_keyspace() {
 async fn a_restore_tells_of_a_deletion_that_has_overtaken_the_log() {
     let cluster = Cluster::start(ApiVersion::V1).await;
     let place = cluster.backup_folder();
-    let set = ["backup", "schedule", "--to", text(&place)];
+    let set = ["backup", "schedule", "--to", text(&place), "--keep", "1d"];
     cluster.must(&set);
     let logged = cluster.change(&[("t1", Some("1"))]).await;
     let is_held = || cluster.must(&["safe-points"]).contains("pontoon-log");
