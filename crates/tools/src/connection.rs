@@ -50,13 +50,22 @@ impl Connection {
         &self,
         calls: impl Future<Output = Result<T, E>>,
     ) -> Result<T, CommandError> {
-        let placement = self.db.link().placement();
-        let watch = Watch::new(placement.dialer(), placement.known(), Some(placement.cluster_id()));
-        let done = watch.explain(SLOW_AFTER, Box::pin(calls)).await;
+        let done = self.watch().explain(SLOW_AFTER, Box::pin(calls)).await;
         done.map_err(|error| match &self.contradiction {
             Some(contradiction) => CommandError::new(format_args!("{error} ({contradiction})")),
             None => error,
         })
+    }
+
+    /// The description of the present outage, if there is one.
+    pub(crate) async fn outage(&self) -> Option<String> {
+        let report = self.watch().ask(SLOW_AFTER).await.ok()?;
+        report.is_outage().then(|| report.line())
+    }
+
+    fn watch(&self) -> Watch {
+        let placement = self.db.link().placement();
+        Watch::new(placement.dialer(), placement.known(), Some(placement.cluster_id()))
     }
 }
 

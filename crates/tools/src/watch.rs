@@ -8,8 +8,9 @@ use bytes::Bytes;
 use client::{ApiVersion, Change, Commit, Db, Watch, WatchEvent};
 use serde_json::{Value, json};
 use service::backup::log::time_of;
+use tokio::runtime::Handle;
 
-use crate::backup::{interruption, one_line};
+use crate::backup::{Interruptions, interruption, one_line};
 use crate::connection::Connection;
 use crate::moment::read_moment;
 use crate::remote::GrpcLink;
@@ -20,7 +21,8 @@ const EXAMPLES: &str = "\
 Examples:
   pontoon watch user:                        the changes of keys that begin so, from now on
   pontoon watch '' --from '2026-05-04 14:00' --json
-  pontoon watch order: --name search-index   goes on where the last run of this name ended
+  pontoon watch order: --name index --from now
+  pontoon watch order: --name index          goes on where the last run of this name ended
 
 Only the keys of transactions are watched, as the shell writes them after `begin`.";
 
@@ -30,13 +32,17 @@ const IDLE_CHECKPOINTS: Duration = Duration::from_secs(10);
 /// A named watch that ends has so long to move its hold.
 const SAVE_TIME: Duration = Duration::from_secs(3);
 
+/// An interrupted watch has so long to end by itself.
+const END_TIME: Duration = Duration::from_secs(5);
+
 /// Flags of `pontoon watch`.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub struct WatchArgs {
     /// The keys that begin like this; written as in the shell [default: all keys]
     prefix: Option<String>,
-    /// The changes after this timestamp or time, such as a checkpoint [default: now]
+    /// The changes after this timestamp or time, such as a checkpoint [default: now, or the
+    /// checkpoint of --name]
     #[arg(long, value_name = "TS|TIME")]
     from: Option<String>,
     /// End after the changes up to this timestamp or time; `now` is the command's start
@@ -99,13 +105,50 @@ async fn watch(args: &WatchArgs) -> Result<(), CommandError> {
         from.0,
         time_of(from)
     ));
-    let mut printer = Printer { out: BufWriter::new(io::stdout()), args, told_at: None };
+    // A reader that does not read blocks the thread that prints, which then takes no signal.
+    let (mut signals, runtime, args) = (Interruptions::listen()?, Handle::current(), args.clone());
+    let printing = print_until(connection, watch, until, args, interruption()?);
+    let printing = tokio::task::spawn_blocking(move || runtime.block_on(Box::pin(printing)));
+    let is_blocked = async {
+        signals.next().await;
+        let _ = tokio::time::timeout(END_TIME, signals.next()).await;
+    };
+    tokio::select! {
+        printed = printing => printed.expect("printing does not panic"),
+        () = is_blocked => Err(CommandError::new("interrupted; the output is incomplete")),
+    }
+}
+
+async fn print_until(
+    connection: Connection,
+    mut watch: Watch<GrpcLink>,
+    until: TimeStamp,
+    args: WatchArgs,
+    interruption: impl Future<Output = ()>,
+) -> Result<(), CommandError> {
+    let mut printer = Printer { out: BufWriter::new(io::stdout()), args: &args, told_at: None };
     let reached = tokio::select! {
-        has_reader = printer.follow(&mut watch, until) => has_reader?.then_some(until),
-        () = interruption()? => Some(watch.checkpoint()),
+        has_reader = printer.follow(&connection, &mut watch, until) => has_reader?.then_some(until),
+        () = interruption => Some(watch.checkpoint()),
     };
     // The hold moves only past changes that have left this program.
     let Some(reached) = reached.filter(|_| printer.out.flush().is_ok()) else { return Ok(()) };
+    if let Some(deleted_at) = watch.last_deletion().filter(|ts| *ts > reached) {
+        complain(format_args!(
+            "pontoon: warning: a range was deleted with its history at {}, so earlier changes of \
+             its keys may be missing",
+            time_of(deleted_at)
+        ));
+    }
+    save(&mut watch, reached).await?;
+    if args.until.is_some() && reached < until {
+        let text = format!("interrupted before --until; the output is whole up to {}", reached.0);
+        return Err(CommandError::new(text));
+    }
+    Ok(())
+}
+
+async fn save(watch: &mut Watch<GrpcLink>, reached: TimeStamp) -> Result<(), CommandError> {
     let why = match tokio::time::timeout(SAVE_TIME, watch.save(reached)).await {
         Ok(Ok(())) => return Ok(()),
         Ok(Err(error)) => error.to_string(),
@@ -144,12 +187,13 @@ async fn span_of(
     let read = |flag, text: &str| if text == "now" { Ok(now) } else { read_moment(flag, text) };
     let from = match (&args.from, &args.name) {
         (Some(from), _) => read("--from", from)?,
-        (None, Some(name)) => db.checkpoint_of(name).await?.unwrap_or_else(|| {
-            complain(format_args!(
-                "pontoon: the cluster has no checkpoint of {name:?}, so it begins now"
-            ));
-            now
-        }),
+        // A checkpoint that has expired must not pass for a first run.
+        (None, Some(name)) => db.checkpoint_of(name).await?.ok_or_else(|| {
+            CommandError::new(format!(
+                "the cluster has no checkpoint of {name:?}, or no longer: a first run needs a \
+                 start, such as --from now"
+            ))
+        })?,
         (None, None) => now,
     };
     if from.physical_ms() > now.physical_ms() {
@@ -176,11 +220,19 @@ impl Printer<'_> {
     /// Returns false if the reader has gone.
     async fn follow(
         &mut self,
+        connection: &Connection,
         watch: &mut Watch<GrpcLink>,
         until: TimeStamp,
     ) -> Result<bool, CommandError> {
         loop {
             let event = Box::pin(watch.next()).await?;
+            if let WatchEvent::Stalled(why) = &event {
+                let outage = Box::pin(connection.outage()).await;
+                complain(format_args!(
+                    "pontoon: waiting: {}",
+                    one_line(outage.as_ref().unwrap_or(why))
+                ));
+            }
             let is_last = match &event {
                 WatchEvent::Commit(Commit { commit_ts: ts, .. })
                 | WatchEvent::RangeDeleted { ts, .. }
@@ -223,10 +275,7 @@ impl Printer<'_> {
                 self.line(|| format!("checkpoint {}", ts.0), json)?;
                 self.out.flush()
             }
-            other => {
-                if let WatchEvent::Stalled(why) = other {
-                    complain(format_args!("pontoon: waiting: {}", one_line(&why)));
-                }
+            _ => {
                 self.told_at = told_at;
                 Ok(())
             }

@@ -21,6 +21,7 @@ use std::time::Duration;
 use base::{Instant, KeyRange, TimeStamp};
 use bytes::Bytes;
 
+use self::hold::Hold;
 use self::pending::Pending;
 use self::pieces::Pieces;
 use crate::core::Core;
@@ -31,9 +32,6 @@ use crate::link::Link;
 
 /// A watch that has not moved for so long says why, and again after the same time.
 const STALL: Duration = Duration::from_secs(5);
-
-/// A named watch moves its hold so often.
-const HOLD_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The default of [`Watch::with_memory`].
 const BYTES_MAX: usize = 256 << 20;
@@ -103,8 +101,7 @@ pub struct Watch<L> {
     checkpoint: TimeStamp,
     /// When the watch last moved, or said why not.
     moved_at: Instant,
-    /// The name, and when its hold was last moved.
-    hold: Option<(String, Option<Instant>)>,
+    hold: Option<Hold<L>>,
 }
 
 impl<L: Link> Db<L> {
@@ -144,16 +141,23 @@ impl<L: Link> Watch<L> {
     }
 
     /// The cluster keeps the versions since the watch's checkpoint, until a day after the watch was
-    /// last read. [`Db::checkpoint_of`] finds the checkpoint by the name.
+    /// last read. [`Db::checkpoint_of`] finds the checkpoint by the name. For so long a watch of
+    /// another range cannot have the name.
     #[must_use]
     pub fn named(mut self, name: &str) -> Self {
-        self.hold = Some((name.to_owned(), None));
+        self.hold = Some(Hold::new(self.core.clone(), self.keys, name, self.range.clone()));
         self
     }
 
     /// The last checkpoint that was handed out; at first the watch's start.
     pub fn checkpoint(&self) -> TimeStamp {
         self.checkpoint
+    }
+
+    /// The timestamp of the last [deleted range](WatchEvent::RangeDeleted) that the watch knows of.
+    /// If that lies above the checkpoint, events below the checkpoint may have been missing.
+    pub fn last_deletion(&self) -> Option<TimeStamp> {
+        self.pending.last_deletion()
     }
 
     /// Waits for the next event, through splits, elections and outages. The call may be dropped at
@@ -164,7 +168,11 @@ impl<L: Link> Watch<L> {
             return Err(ClientError::Refused { call: "Watch", message });
         }
         loop {
-            Box::pin(self.keep_hold()).await?;
+            if let Some(hold) = &mut self.hold
+                && !hold.keep(self.checkpoint, STALL).await?
+            {
+                return Ok(WatchEvent::Stalled("the cluster has not taken the name".to_owned()));
+            }
             if let Some(event) = self.pending.pop(self.keys) {
                 return Ok(event);
             }
@@ -188,24 +196,7 @@ impl<L: Link> Watch<L> {
     /// Moves a named watch's hold to `checkpoint`, up to which the caller has taken all events.
     /// [`next`](Self::next) does that every few seconds, with the last checkpoint.
     pub async fn save(&mut self, checkpoint: TimeStamp) -> Result<(), ClientError> {
-        let Some((name, moved_at)) = &mut self.hold else { return Ok(()) };
-        *moved_at = Some(self.core.link.now());
-        hold::set(&self.core, self.keys, name, checkpoint).await
-    }
-
-    async fn keep_hold(&mut self) -> Result<(), ClientError> {
-        let now = self.core.link.now();
-        let is_due = |at: &Option<Instant>| at.is_none_or(|at| now.since(at) >= HOLD_INTERVAL);
-        if !self.hold.as_ref().is_some_and(|(_, at)| is_due(at)) {
-            return Ok(());
-        }
-        match self.save(self.checkpoint).await {
-            // The hold lasts a day, and the watch tells of an outage by itself.
-            Err(ClientError::GaveUp { .. }) => {
-                self.hold.iter_mut().for_each(|(_, at)| *at = Some(self.core.link.now()));
-                Ok(())
-            }
-            saved => saved,
-        }
+        let Some(hold) = &mut self.hold else { return Ok(()) };
+        hold.save(checkpoint).await
     }
 }

@@ -1,9 +1,10 @@
 //! Changes that wait until the whole range is complete up to their timestamps.
 //!
-//! If they outgrow their memory, the later half goes, and the pass gets an end: the watch then
+//! If they outgrow their memory, the latest go, and the pass gets an end: the watch then
 //! reads the range once more, from that end on.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::Ordering;
+use std::collections::BTreeSet;
 
 use base::TimeStamp;
 use bytes::Bytes;
@@ -13,16 +14,72 @@ use super::{Change, Commit, WatchEvent};
 use crate::keys::Keys;
 
 /// The memory of a change, beside its key and values.
-const CHANGE_BYTES: usize = 200;
+const CHANGE_BYTES: usize = 100;
 
-/// The commit timestamp, the start timestamp and the key.
-type Place = (u64, u64, Bytes);
+/// A change that waits. Changes with one place are equal.
+struct Held {
+    commit_ts: u64,
+    start_ts: u64,
+    /// The key, the value and the old value. A copy: slices would keep the whole answer.
+    bytes: Box<[u8]>,
+    key_end: u32,
+    value_end: u32,
+    has_value: bool,
+    has_old_value: bool,
+}
 
-/// The new value and the old value.
-type Values = [Option<Bytes>; 2];
+impl Held {
+    fn new(Committed { key, start_ts, commit_ts, value, old_value }: Committed) -> Self {
+        let (has_value, has_old_value) = (value.is_some(), old_value.is_some());
+        let [value, old_value] = [&value, &old_value].map(|it| it.as_deref().unwrap_or_default());
+        let [key_end, value_end] = [key.len(), key.len() + value.len()]
+            .map(|end| u32::try_from(end).expect("a message is below 4 GiB"));
+        let bytes = [&key, value, old_value].concat().into();
+        Self { commit_ts, start_ts, bytes, key_end, value_end, has_value, has_old_value }
+    }
+
+    fn place(&self) -> (u64, u64, &[u8]) {
+        (self.commit_ts, self.start_ts, &self.bytes[..self.key_end as usize])
+    }
+
+    fn memory(&self) -> usize {
+        CHANGE_BYTES + self.bytes.len()
+    }
+
+    fn into_change(self, keys: Keys) -> Change {
+        let mut bytes = Bytes::from(self.bytes);
+        let old_value = bytes.split_off(self.value_end as usize);
+        let value = bytes.split_off(self.key_end as usize);
+        Change {
+            key: keys.user_key(&bytes),
+            value: self.has_value.then_some(value),
+            old_value: self.has_old_value.then_some(old_value),
+        }
+    }
+}
+
+impl Ord for Held {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.place().cmp(&other.place())
+    }
+}
+
+impl PartialOrd for Held {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Held {
+    fn eq(&self, other: &Self) -> bool {
+        self.place() == other.place()
+    }
+}
+
+impl Eq for Held {}
 
 pub(super) struct Pending {
-    changes: BTreeMap<Place, Values>,
+    changes: BTreeSet<Held>,
     /// The timestamp, the bounds, and whether the range was deleted.
     rewrites: BTreeSet<(u64, Bytes, Bytes, bool)>,
     bytes: usize,
@@ -31,16 +88,13 @@ pub(super) struct Pending {
     complete: u64,
     /// The end of the current pass. Later changes are dropped.
     until: Option<u64>,
-}
-
-fn bytes_of((.., key): &Place, values: &Values) -> usize {
-    CHANGE_BYTES + key.len() + values.iter().flatten().map(Bytes::len).sum::<usize>()
+    last_deletion: Option<TimeStamp>,
 }
 
 impl Pending {
     pub(super) fn new(from: TimeStamp, bytes_max: usize) -> Self {
-        let (changes, rewrites) = Default::default();
-        Self { changes, rewrites, bytes: 0, bytes_max, complete: from.0, until: None }
+        let (changes, rewrites, until, last_deletion) = Default::default();
+        Self { changes, rewrites, bytes: 0, bytes_max, complete: from.0, until, last_deletion }
     }
 
     pub(super) fn complete(&self) -> TimeStamp {
@@ -51,22 +105,25 @@ impl Pending {
         self.until
     }
 
+    pub(super) fn last_deletion(&self) -> Option<TimeStamp> {
+        self.last_deletion
+    }
+
     fn wants(&self, ts: u64) -> bool {
         ts > self.complete && self.until.is_none_or(|until| ts <= until)
     }
 
     pub(super) fn add(&mut self, changes: Vec<Committed>, rewrites: Vec<Rewrite>) {
-        for Committed { key, start_ts, commit_ts, value, old_value } in changes {
-            if self.wants(commit_ts) {
-                // Copies: a slice would keep the whole answer.
-                let copy = |bytes: Bytes| Bytes::copy_from_slice(&bytes);
-                let place = (commit_ts, start_ts, copy(key));
-                let values = [value, old_value].map(|value| value.map(copy));
-                let bytes = bytes_of(&place, &values);
-                self.bytes += if self.changes.insert(place, values).is_none() { bytes } else { 0 };
+        for change in changes {
+            if self.wants(change.commit_ts) {
+                let held = Held::new(change);
+                let bytes = held.memory();
+                self.bytes += if self.changes.insert(held) { bytes } else { 0 };
             }
         }
         for Rewrite { start, end, timestamp, is_deletion } in rewrites {
+            let deleted_at = is_deletion.then_some(TimeStamp(timestamp));
+            self.last_deletion = self.last_deletion.max(deleted_at);
             if self.wants(timestamp) {
                 self.rewrites.insert((timestamp, start, end, is_deletion));
             }
@@ -76,17 +133,18 @@ impl Pending {
         }
     }
 
+    /// Keeps the first open timestamp however large its changes are, so that each pass gets on.
     fn shorten_pass(&mut self) {
-        let (mut kept, mut until) = (0, self.complete);
-        for (place, values) in &self.changes {
-            if kept > self.bytes_max / 2 && place.0 > until && until > self.complete {
-                break;
-            }
-            (kept, until) = (kept + bytes_of(place, values), until.max(place.0));
+        let mut open = self.changes.iter().map(|it| it.commit_ts).filter(|ts| *ts > self.complete);
+        let Some(first) = open.next() else { return };
+        while let Some(last) = self.changes.last().map(|it| it.commit_ts)
+            && (!self.wants(last) || self.bytes > self.bytes_max)
+            && last > first
+        {
+            self.bytes -= self.changes.pop_last().map_or(0, |held| held.memory());
+            self.until = Some(last - 1);
         }
-        self.changes.split_off(&(until.saturating_add(1), 0, Bytes::new()));
-        self.rewrites.retain(|(ts, ..)| *ts <= until);
-        (self.bytes, self.until) = (kept, Some(until));
+        self.rewrites.retain(|(ts, ..)| self.until.is_none_or(|until| *ts <= until));
     }
 
     /// All pieces of the range are complete up to `ts`.
@@ -101,8 +159,7 @@ impl Pending {
 
     /// The next event that is complete.
     pub(super) fn pop(&mut self, keys: Keys) -> Option<WatchEvent> {
-        let first =
-            self.changes.keys().next().map(|(commit_ts, start_ts, _)| (*commit_ts, *start_ts));
+        let first = self.changes.first().map(|it| (it.commit_ts, it.start_ts));
         let first = first.filter(|(commit_ts, _)| *commit_ts <= self.complete);
         let limit = first.map_or(self.complete, |(commit_ts, _)| commit_ts - 1);
         if self.rewrites.first().is_some_and(|(ts, ..)| *ts <= limit) {
@@ -115,13 +172,10 @@ impl Pending {
             });
         }
         let (txn, mut changes) = (first?, Vec::new());
-        while let Some(next) =
-            self.changes.first_entry().filter(|it| (it.key().0, it.key().1) == txn)
-        {
-            let (place, values) = next.remove_entry();
-            self.bytes = self.bytes.saturating_sub(bytes_of(&place, &values));
-            let [value, old_value] = values;
-            changes.push(Change { key: keys.user_key(&place.2), value, old_value });
+        while self.changes.first().is_some_and(|it| (it.commit_ts, it.start_ts) == txn) {
+            let held = self.changes.pop_first()?;
+            self.bytes -= held.memory();
+            changes.push(held.into_change(keys));
         }
         let (commit_ts, start_ts) = (TimeStamp(txn.0), TimeStamp(txn.1));
         Some(WatchEvent::Commit(Commit { start_ts, commit_ts, changes }))
@@ -177,5 +231,16 @@ mod tests {
         let handed_out = events(&mut pending);
         assert_eq!((handed_out, pending.complete().0), (vec![(5, 1), (6, 1)], 6));
         assert!(pending.end_pass());
+    }
+
+    #[test]
+    fn a_pass_ends_between_two_timestamps_and_has_one_at_least() {
+        for (changes_max, wanted) in [(0, &[(5, 2)][..]), (3, &[(5, 2)]), (4, &[(5, 2), (7, 2)])] {
+            let mut pending = Pending::new(TimeStamp(0), changes_max * (CHANGE_BYTES + 1));
+            let changes = [("a", 9), ("a", 7), ("b", 7), ("a", 5), ("b", 5)];
+            pending.add(changes.map(|(key, ts)| change(key, ts)).into(), vec![]);
+            pending.resolve(TimeStamp(20));
+            assert_eq!(events(&mut pending), wanted, "with room for {changes_max}");
+        }
     }
 }

@@ -28,6 +28,11 @@ const LOCATED_MAX: usize = 512;
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
+/// A store that stands still keeps its connections, so a poll is given up after this time. The time
+/// then doubles, until all pieces at that store have moved.
+const POLL_PATIENCE: Duration = Duration::from_secs(2);
+const POLL_PATIENCE_MAX: Duration = Duration::from_secs(64);
+
 /// Keys as region borders have them, complete up to a timestamp.
 #[derive(Clone)]
 struct Piece {
@@ -61,7 +66,8 @@ struct Listener {
 enum Heard {
     /// Pieces with their regions, the pieces that are left, and why if a look-up failed.
     Located(Vec<(Piece, Arc<CachedRegion>)>, Vec<Piece>, Option<ClientError>),
-    Polled(u64, Result<WatchNews, LinkError>),
+    /// A store, and its answer unless that is overdue.
+    Polled(u64, Option<Result<WatchNews, LinkError>>),
 }
 
 pub(super) struct Pieces<L> {
@@ -76,6 +82,8 @@ pub(super) struct Pieces<L> {
     locating: Option<TimeStamp>,
     listeners: BTreeMap<u64, Listener>,
     calls: FuturesUnordered<BoxFuture<'static, Heard>>,
+    /// For the polls of stores whose answers were overdue.
+    patience: BTreeMap<u64, Duration>,
     last_id: u64,
     pause: Duration,
     last_failure: String,
@@ -96,6 +104,7 @@ impl<L: Link> Pieces<L> {
             locating: None,
             listeners: BTreeMap::new(),
             calls: FuturesUnordered::new(),
+            patience: BTreeMap::new(),
             last_id: 0,
             pause: Duration::ZERO,
             last_failure: "the placement driver does not answer".to_owned(),
@@ -125,8 +134,13 @@ impl<L: Link> Pieces<L> {
         };
         let outcome = match heard {
             Heard::Located(located, left, error) => self.subscribe(located, left, error),
-            Heard::Polled(store, Ok(news)) => self.take(store, news, pending),
-            Heard::Polled(store, Err(error)) => self.lose(store, error),
+            Heard::Polled(store, Some(Ok(news))) => self.take(store, news, pending),
+            Heard::Polled(store, Some(Err(error))) => self.lose(store, error),
+            Heard::Polled(store, None) => {
+                let patience = self.patience.entry(store).or_insert(POLL_PATIENCE);
+                let waited = std::mem::replace(patience, POLL_PATIENCE_MAX.min(2 * *patience));
+                self.lose(store, LinkError::Lost(format!("no answer within {waited:?}")))
+            }
         };
         let resolved = self.unsubscribed().into_iter();
         let resolved = resolved.chain(self.subscriptions().map(|it| it.piece.resolved)).min();
@@ -154,7 +168,7 @@ impl<L: Link> Pieces<L> {
         let (id, store) = (region.id, region.leader.store_id);
         match state {
             State::Scanning => format!("store {store} has not yet read the past of region {id}"),
-            State::Locked => format!("a transaction or an import in region {id} is still open"),
+            State::Locked => format!("a transaction, import or flashback is open in region {id}"),
             State::Live => {
                 format!("store {store} has no majority for region {id}, or no timestamps")
             }
@@ -178,7 +192,18 @@ impl<L: Link> Pieces<L> {
             };
             (listener.polls, listener.is_polling) = (listener.polls + 1, true);
             let (core, store, range) = (self.core.clone(), *store, self.range.clone());
-            let call = async move { Heard::Polled(store, poll(&core, store, range, asked).await) };
+            let patience = self.patience.get(&store).copied().unwrap_or(POLL_PATIENCE);
+            let call = async move {
+                // In halves: a caller's pause between two events uses up one of them at most.
+                let overdue = async {
+                    core.link.wait(patience / 2).await;
+                    core.link.wait(patience / 2).await;
+                };
+                match select(pin!(poll(&core, store, range, asked)), pin!(overdue)).await {
+                    Either::Left((answer, _)) => Heard::Polled(store, Some(answer)),
+                    Either::Right(_) => Heard::Polled(store, None),
+                }
+            };
             self.calls.push(Box::pin(call));
         }
     }
@@ -214,6 +239,9 @@ impl<L: Link> Pieces<L> {
         }
         match error {
             Some(ClientError::Refused { message, .. }) => return Err(refused(message)),
+            Some(ClientError::GaveUp { last, .. }) => {
+                self.failed(format!("the placement driver: {last}"));
+            }
             Some(passing) => self.failed(passing.to_string()),
             None => {}
         }
@@ -258,7 +286,9 @@ impl<L: Link> Pieces<L> {
                 continue;
             };
             self.core.learn(&region, &error);
-            failure = Some(format!("region {}: {}", region.id, region_error::describe(&error)));
+            let (subject, why) = (format!("region {}", region.id), region_error::describe(&error));
+            failure =
+                Some(if why.starts_with(&subject) { why } else { format!("{subject}: {why}") });
         }
         for id in &news.caught_up {
             subscriptions.entry(*id).and_modify(|it| it.state = State::Live);
@@ -272,6 +302,9 @@ impl<L: Link> Pieces<L> {
             piece.resolved = piece.resolved.max(resolved);
             *state =
                 if behind.is_some_and(|it| it.is_locked) { State::Locked } else { State::Live };
+        }
+        if news.resolved > 0 && subscriptions.values().all(|it| it.state == State::Live) {
+            self.patience.remove(&store);
         }
         failure.into_iter().for_each(|why| self.failed(why));
         refusal.map_or(Ok(()), |why| Err(refused(why)))

@@ -14,7 +14,7 @@ use crate::backup::{
     row_of_users, row_subject,
 };
 use crate::config::MARKS;
-use crate::gc::{life_time, signs};
+use crate::gc::{Barrier, life_time, signs};
 use crate::keyspaces::new_keyspace;
 use crate::rows::{self, RowKey};
 use crate::{Change, KEYSPACE_ID_MAX, Placement, PlacementError, RowChanges};
@@ -42,28 +42,46 @@ impl Placement {
         }
     }
 
+    /// The barrier of a hold, with its id. A name may end in `@` and a subject, and has one subject
+    /// at a time.
+    fn barrier_of(&self, name: &str, time_ms: u64) -> Option<(&str, Barrier)> {
+        let is_named = |id: &str| id.split('@').next() == name.split('@').next();
+        self.gc.global_barriers(time_ms).find(|(id, _)| is_named(id))
+    }
+
     /// When the hold of this name ends, in ms since 1970; 0 if there is none.
     pub fn hold_ends_ms(&self, name: &str, time_ms: u64) -> u64 {
-        let found = self.gc.global_barriers(time_ms).find(|(id, _)| *id == name);
-        found.map_or(0, |(_, barrier)| barrier.ends_at_ms)
+        self.barrier_of(name, time_ms).map_or(0, |(_, barrier)| barrier.ends_at_ms)
     }
 
     /// The timestamp that the hold of this name keeps.
     pub fn held(&self, name: &str, time_ms: u64) -> Option<TimeStamp> {
-        let found = self.gc.global_barriers(time_ms).find(|(id, _)| *id == name);
-        found.map(|(_, barrier)| TimeStamp(barrier.ts))
+        self.barrier_of(name, time_ms).map(|(_, barrier)| TimeStamp(barrier.ts))
     }
 
-    /// Sets or ends a hold: a global GC barrier with the name of one backup.
+    /// Sets or ends a hold: a global GC barrier with the name of one backup or watch. A hold that
+    /// comes too late is answered with the safe point, and without an end.
     pub fn hold(&self, hold: &pontoonpb::Hold, time_ms: u64) -> Plan<ControlResponse> {
         let mut change = Change { rows: RowChanges::default(), reply: ControlResponse::default() };
+        let id = self.barrier_of(&hold.name, time_ms).map_or(&hold.name[..], |(id, _)| id);
+        let safe_point = self.gc.highest_txn_safe_point();
         if hold.seconds == 0 {
-            self.gc.plan_global_removal(&hold.name, &mut change.rows);
-        } else if hold.timestamp >= self.gc.highest_txn_safe_point() {
+            self.gc.plan_global_removal(id, &mut change.rows);
+        } else if id != hold.name && id.contains('@') {
+            return Err(PlacementError::refused(
+                "the name belongs to a watch of other keys or of another keyspace: take another \
+                 name, or forget that watch",
+            ));
+        } else if hold.timestamp >= safe_point {
             let (ts, ttl_s) = (hold.timestamp, hold.seconds.into());
             change.rows = self.gc().plan_barrier(None, &hold.name, ts, ttl_s, time_ms)?.rows;
             assert!(!change.rows.is_empty(), "a barrier is a row");
+            if id != hold.name {
+                self.gc.plan_global_removal(id, &mut change.rows);
+            }
             change.reply.hold_ends_ms = time_ms + 1_000 * u64::from(hold.seconds);
+        } else {
+            change.reply.timestamp = safe_point;
         }
         Ok(change)
     }

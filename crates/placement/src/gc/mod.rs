@@ -32,7 +32,7 @@ pub(crate) use self::of_keyspaces::Scope;
 pub(crate) use self::rounds::plan_founded;
 pub use self::rounds::{GcReport, GcRound};
 pub(crate) use self::services::Service;
-pub(crate) use self::states::GcStates;
+pub(crate) use self::states::{Barrier, GcStates};
 pub use self::states::{GC_WORKER, NATIVE_BR};
 use crate::PlacementError;
 use crate::cluster::Cluster;

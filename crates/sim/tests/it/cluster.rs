@@ -54,6 +54,8 @@ fn watches_and_logs_keep_their_promises() {
             && totals.merges > 5
     });
     assert_one_history(&options);
+    // A replica is removed while its listener has changes without their values.
+    assert_eq!(run_caught(171, &options).err(), None);
 }
 
 /// The same with backups: each restore equals the model, and promised history stays.

@@ -164,6 +164,8 @@ struct Stream {
     subscribed: BTreeMap<u64, Subscribed>,
     ids: BTreeMap<Name, u64>,
     last_id: u64,
+    /// The batches of the last round, if no subscription was behind, and none has come or gone.
+    in_step: Option<Vec<ResolvedTs>>,
     /// Answers to requests, which go before the news of the next step.
     answers: Vec<Event>,
 }
@@ -257,6 +259,7 @@ impl Stream {
     fn forget(&mut self, id: u64) -> Option<Name> {
         let name = self.subscribed.remove(&id)?.name;
         self.ids.remove(&name);
+        self.in_step = None;
         Some(name)
     }
 
@@ -272,6 +275,7 @@ impl Stream {
         let ended: BTreeSet<u64> = news.ended.iter().map(|(id, _)| *id).collect();
         for id in news.caught_up.iter().filter(|id| !ended.contains(id)) {
             self.subscribed.entry(*id).and_modify(|it| it.is_initialized = true);
+            self.in_step = None;
             let initialized = Row { r#type: LogType::Initialized.into(), ..Row::default() };
             rows.entry(*id).or_default().push(initialized);
         }
@@ -291,8 +295,12 @@ impl Stream {
     }
 
     /// The batches of resolved timestamps. An old client gets an event for each region instead.
-    fn resolved(&self, news: &News, events: &mut Vec<Event>) -> Vec<ResolvedTs> {
+    fn resolved(&mut self, news: &News, events: &mut Vec<Event>) -> Vec<ResolvedTs> {
         let Some(common) = news.resolved else { return Vec::new() };
+        let is_in_step = news.behind.is_empty() && common.0 > 0;
+        if let Some(batches) = self.in_step.as_ref().filter(|_| is_in_step) {
+            return batches.iter().map(|it| ResolvedTs { ts: common.0, ..it.clone() }).collect();
+        }
         let behind: BTreeMap<u64, u64> =
             news.behind.iter().map(|it| (it.id, it.resolved)).collect();
         let live = self.subscribed.iter().filter(|(_, it)| it.is_initialized);
@@ -322,7 +330,9 @@ impl Stream {
                 .for_each(|(region, ts)| batches.entry((0, ts)).or_default().push(region));
         }
         let batch = |((request_id, ts), regions)| ResolvedTs { regions, ts, request_id };
-        batches.into_iter().map(batch).collect()
+        let batches: Vec<_> = batches.into_iter().map(batch).collect();
+        self.in_step = is_in_step.then(|| batches.clone());
+        batches
     }
 }
 

@@ -99,22 +99,25 @@ impl Leaders {
     }
 
     fn confirmed_by(&mut self, stores: &BTreeSet<StoreId>) -> Arc<Led> {
-        let confirm = || {
-            let has_quorum = |open: &&OpenClaim| {
-                let id = open.claim.region_id.0;
-                let agrees = |store: &StoreId| self.agreements[store].regions.contains(&id);
-                let by =
-                    open.stores.iter().filter(|it| stores.contains(it)).copied().filter(agrees);
-                open.has_quorum(&by.collect()) || !keep(Rule::ResolveAsLeader)
-            };
-            let led = self.claims.iter().filter(has_quorum).map(|open| open.claim);
-            Arc::new(led.map(|it| (it.region_id, (it.term, it.epoch.version))).collect())
+        if let Some(led) = self.confirmed.get(stores) {
+            return led.clone();
+        }
+        let has_quorum = |open: &&OpenClaim| {
+            let id = open.claim.region_id.0;
+            let agrees = |store: &StoreId| self.agreements[store].regions.contains(&id);
+            let by = open.stores.iter().filter(|it| stores.contains(it)).copied().filter(agrees);
+            open.has_quorum(&by.collect()) || !keep(Rule::ResolveAsLeader)
         };
+        let led = self.claims.iter().filter(has_quorum).map(|open| open.claim);
+        let led = Arc::new(led.map(|it| (it.region_id, (it.term, it.epoch.version))).collect());
+        // Listeners tell by the pointer that nothing has changed.
+        let led = self.confirmed.values().find(|known| **known == led).cloned().unwrap_or(led);
         // Answers come in any order, so many stores make many sets.
         if self.confirmed.len() > 4 * (self.others.len() + 1) {
             self.confirmed.clear();
         }
-        self.confirmed.entry(stores.clone()).or_insert_with(confirm).clone()
+        self.confirmed.insert(stores.clone(), led.clone());
+        led
     }
 }
 

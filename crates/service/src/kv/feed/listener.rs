@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use super::ChangeFeed;
 use super::overdue::Overdue;
 use super::rounds::Round;
-use super::subscriptions::{Subscriptions, Wishes};
+use super::subscriptions::{News, Subscriptions, Wishes};
 
 /// Listeners of a store. Each has a tap, and may have a snapshot.
 const LISTENERS_MAX: usize = 1_024;
@@ -65,6 +65,14 @@ impl Listener {
 
     /// Adds to the news of the subscriptions. `None`: the node stops.
     pub(super) async fn step(self) -> Option<Self> {
+        Some(self.step_and(|_| ()).await?.0)
+    }
+
+    /// The same, and shows the news to `then` on the step's thread, which frees them fastest.
+    pub(super) async fn step_and<T: Send + 'static>(
+        self,
+        then: impl FnOnce(&mut News) -> T + Send + 'static,
+    ) -> Option<(Self, T)> {
         let Self { feed, mut rounds, mut overdue, mut subscriptions } = self;
         let is_new = subscriptions.takes_round() && rounds.has_changed().unwrap_or(false);
         let round = is_new.then(|| rounds.borrow_and_update().clone());
@@ -73,9 +81,9 @@ impl Listener {
         }
         let step = move || {
             subscriptions.step(round);
-            subscriptions
+            (then(&mut subscriptions.news), subscriptions)
         };
-        let subscriptions = feed.store().runtime().block(step).await?;
-        Some(Self { feed, rounds, overdue, subscriptions })
+        let (outcome, subscriptions) = feed.store().runtime().block(step).await?;
+        Some((Self { feed, rounds, overdue, subscriptions }, outcome))
     }
 }

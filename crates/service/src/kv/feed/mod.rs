@@ -8,7 +8,7 @@
 //!
 //! | file | subject |
 //! | --- | --- |
-//! | `listener`, `subscriptions` | a client's wishes at this store, and the client's news |
+//! | `listener`, `subscriptions`, `subscription` | a client's wishes at this store, and its news |
 //! | `rounds`, `leaders` | timestamps up to which the regions led here are complete |
 //! | `overdue` | locks of dead clients, which would hold a listener back |
 //! | `polls`, `cdc` | the two protocols |
@@ -29,6 +29,7 @@ mod listener;
 mod overdue;
 mod polls;
 mod rounds;
+mod subscription;
 mod subscriptions;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

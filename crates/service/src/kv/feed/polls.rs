@@ -6,15 +6,17 @@ use std::time::Duration;
 use base::{HOLD_PLUGIN, Instant, KeyRange, RegionId, TimeStamp, codec};
 use bytes::Bytes;
 use prost::Message;
+use prost::encoding::{self, WireType, encode_key, encode_varint, uint64};
 use proto::kvrpcpb::{RawCoprocessorRequest, RawCoprocessorResponse};
 use proto::pontoonpb::control_request::Task;
-use proto::pontoonpb::{Committed, Ended, Hold, Subscribe, WatchHold, WatchNews, WatchPoll};
+use proto::pontoonpb::{Ended, Hold, Subscribe, WatchHold, WatchNews, WatchPoll};
 use store::RegionError;
 use tonic::Status;
 use txn::changes::Commit;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::listener::Listener;
-use super::subscriptions::{End, News, STEP_BYTES, Wanted, Wishes};
+use super::subscriptions::{End, News, STEP_BYTES, Wanted, Wishes, collected};
 use super::{ChangeFeed, locked};
 use crate::driver::link::LinkError;
 use crate::errors::{Refusal, check_cluster, region_error, to_response};
@@ -66,25 +68,23 @@ impl ChangeFeed {
         let data = async {
             check_cluster(&request.context.unwrap_or_default(), self.store().cluster_id())?;
             let unreadable = |_| Refusal::Text(format!("{} is unreadable", request.copr_name));
+            let range = request.ranges.into_iter().next();
+            let range = range.map(|range| KeyRange::new(range.start_key, range.end_key));
             if request.copr_name == HOLD_PLUGIN {
                 let hold = WatchHold::decode(request.data).map_err(unreadable)?;
-                return Ok(self.hold(hold).await?.encode_to_vec());
+                return Ok(self.hold(hold, range).await?.encode_to_vec());
             }
             let poll = WatchPoll::decode(request.data).map_err(unreadable)?;
-            let range = request.ranges.into_iter().next();
             let range = range.ok_or_else(|| Refusal::Text("a watch needs a range".to_owned()))?;
-            Ok(self
-                .poll(KeyRange::new(range.start_key, range.end_key), poll)
-                .await?
-                .encode_to_vec())
+            self.poll(range, poll).await
         };
         to_response(
             data.await.map(|data| RawCoprocessorResponse { data: data.into(), ..<_>::default() }),
         )
     }
 
-    /// The caller may read `range` (user form).
-    async fn poll(&self, range: KeyRange, poll: WatchPoll) -> Result<WatchNews, Refusal> {
+    /// Returns encoded [`WatchNews`]. The caller may read `range` (user form).
+    async fn poll(&self, range: KeyRange, poll: WatchPoll) -> Result<Vec<u8>, Refusal> {
         let ticket = |number| (poll.listener, range.start.clone(), range.end.clone(), number);
         let until = if poll.until == 0 { TimeStamp::MAX } else { TimeStamp(poll.until) };
         let wishes = Wishes { old_values: poll.old_values, rewrites: true, until };
@@ -112,35 +112,47 @@ impl ChangeFeed {
         }
         let runtime = self.store().runtime();
         let began = runtime.now();
-        // A watch hands out changes only up to a resolved timestamp, so entries wake nobody.
-        while !is_worth_telling(&listener.subscriptions.news)
-            && runtime.now().since(began) < POLL_TIME
-        {
+        let news = loop {
+            // A watch hands out changes only up to a resolved timestamp, so entries wake nobody.
             listener.wait(false).await;
-            listener = listener.step().await.ok_or_else(|| busy("the node stops"))?;
-        }
-        let news = std::mem::take(&mut listener.subscriptions.news);
+            let is_late = runtime.now().since(began) >= POLL_TIME;
+            let tell = move |news: &mut News| {
+                let is_due = is_late || is_worth_telling(news);
+                is_due.then(|| encode(std::mem::take(news)))
+            };
+            let (stepped, told) =
+                listener.step_and(tell).await.ok_or_else(|| busy("the node stops"))?;
+            listener = stepped;
+            if let Some(news) = told {
+                break news;
+            }
+        };
         let mut parked = locked(&self.0.parked);
         // A listener that was parked after the last round would keep the engine open.
         if !*self.0.closed.borrow() && self.0.closed.has_changed().is_ok() {
             parked.0.insert(ticket(poll.number.wrapping_add(1)), (listener, runtime.now()));
         }
-        Ok(to_wire(news))
+        Ok(news)
     }
 
+    /// A checkpoint says nothing of other keys, so the hold's name has a hash of the `range`.
     async fn hold(
         &self,
         WatchHold { name, timestamp, ends }: WatchHold,
+        range: Option<KeyRange>,
     ) -> Result<WatchHold, Refusal> {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.chars().all(is_plain) {
             let rule = format!("1 to {NAME_BYTES_MAX} ASCII letters, digits, '-', '_' and '.'");
             return Err(Refusal::Text(format!("the name of a watch has {rule}")));
         }
-        let barrier = format!("{HOLDS}{name}");
+        let hash = |range: KeyRange| xxh3_64_with_seed(&range.start, xxh3_64(&range.end)) as u32;
+        let subject = range.map(|range| format!("@{:08x}", hash(range))).unwrap_or_default();
+        let barrier = format!("{HOLDS}{name}{subject}");
         let task = match timestamp {
             _ if ends => Task::Hold(Hold { name: barrier, timestamp: 0, seconds: 0 }),
-            Some(timestamp) => Task::Hold(Hold { name: barrier, timestamp, seconds: HOLD_S }),
+            // No barrier lies at 0, and no commit at 1.
+            Some(ts) => Task::Hold(Hold { name: barrier, timestamp: ts.max(1), seconds: HOLD_S }),
             None => Task::LookAtHold(barrier),
         };
         let answer = self.0.link.control(task, HOLD_BUDGET).await.map_err(|error| match error {
@@ -150,7 +162,7 @@ impl ChangeFeed {
         let held = (answer.hold_ends_ms > 0).then_some(timestamp.unwrap_or(answer.timestamp));
         match timestamp {
             Some(ts) if held.is_none() && !ends => {
-                Err(Refusal::Text(format!("the versions since timestamp {ts} are collected")))
+                Err(Refusal::Text(collected(TimeStamp(ts), TimeStamp(answer.timestamp))))
             }
             _ => Ok(WatchHold { name, timestamp: held, ends }),
         }
@@ -161,14 +173,29 @@ fn is_worth_telling(news: &News) -> bool {
     news.resolved.is_some() || !news.ended.is_empty() || news.bytes >= STEP_BYTES
 }
 
-fn to_wire(News { commits, rewrites, ended, caught_up, resolved, behind, .. }: News) -> WatchNews {
-    let change = |(_, Commit { key, start_ts, commit_ts, value, old_value, .. })| Committed {
-        key,
-        start_ts: start_ts.0,
-        commit_ts: commit_ts.0,
-        value,
-        old_value,
+/// Appends one of the changes of [`WatchNews`]. Prost would allocate for each key and value.
+fn append_change(commit: &Commit, out: &mut Vec<u8>) {
+    let Commit { key, start_ts, commit_ts, value, old_value, .. } = commit;
+    let numbers = [(2, start_ts.0), (3, commit_ts.0)];
+    let texts = [(1, Some(key)), (4, value.as_ref()), (5, old_value.as_ref())];
+    let texts = texts.into_iter().filter_map(|(tag, text)| Some((tag, text?)));
+    let length = numbers.iter().map(|(tag, it)| uint64::encoded_len(*tag, it)).sum::<usize>()
+        + texts.clone().map(|(tag, it)| encoding::bytes::encoded_len(tag, it)).sum::<usize>();
+    let begin = |tag, length: usize, out: &mut Vec<u8>| {
+        encode_key(tag, WireType::LengthDelimited, out);
+        encode_varint(length as u64, out);
     };
+    begin(1, length, out);
+    numbers.iter().for_each(|(tag, number)| uint64::encode(*tag, number, out));
+    for (tag, text) in texts {
+        begin(tag, text.len(), out);
+        out.extend_from_slice(text);
+    }
+}
+
+fn encode(News { commits, rewrites, ended, caught_up, resolved, behind, bytes }: News) -> Vec<u8> {
+    let mut out = Vec::with_capacity(bytes);
+    commits.into_iter().for_each(|(_, commit)| append_change(&commit, &mut out));
     let end = |(id, why)| match why {
         End::Region(error) => Ended { id, region_error: Some(*error), ..Ended::default() },
         End::Congested => {
@@ -179,12 +206,39 @@ fn to_wire(News { commits, rewrites, ended, caught_up, resolved, behind, .. }: N
         }
         End::TooOld(refusal) => Ended { id, region_error: None, refusal },
     };
-    WatchNews {
-        changes: commits.into_iter().map(change).collect(),
+    let rest = WatchNews {
+        changes: Vec::new(),
         ended: ended.into_iter().map(end).collect(),
         resolved: resolved.map_or(0, |ts| ts.0),
         rewrites,
         caught_up,
         behind,
+    };
+    rest.encode(&mut out).expect("a vector grows");
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::pontoonpb::Committed;
+
+    use super::*;
+
+    #[test]
+    fn changes_are_encoded_as_their_message_says() {
+        let (key, long) = (Bytes::from("k"), Some(Bytes::from(vec![7; 300])));
+        for (value, old_value) in [(long.clone(), None), (None, long), (Some(Bytes::new()), None)] {
+            let (start_ts, commit_ts) = (5, u64::MAX);
+            let change = Committed { key: key.clone(), start_ts, commit_ts, value, old_value };
+            let Committed { key, value, old_value, .. } = change.clone();
+            let [start_ts, commit_ts] = [start_ts, commit_ts].map(TimeStamp);
+            let commit =
+                Commit { key, start_ts, commit_ts, value, old_value, source: 0, expiry_s: 0 };
+            let commits = vec![(1, commit); 2];
+            let news = encode(News { commits, caught_up: vec![9], ..News::default() });
+            let wanted =
+                WatchNews { changes: vec![change; 2], caught_up: vec![9], ..<_>::default() };
+            assert_eq!(WatchNews::decode(&news[..]), Ok(wanted));
+        }
     }
 }

@@ -43,6 +43,13 @@ impl Round {
         &self.rewrites[up_to(after)..up_to(until)]
     }
 
+    /// Whether only time has passed since the `last` round.
+    pub(super) fn only_follows(&self, last: &Self) -> bool {
+        Arc::ptr_eq(&self.led, &last.led)
+            && (self.forgotten..=self.ts).contains(&last.ts)
+            && self.rewrites(last.ts, self.ts).is_empty()
+    }
+
     fn learn(&mut self, tick: ControlResponse) {
         self.forgotten = TimeStamp(tick.forgotten);
         if !tick.rewrites.is_empty() {

@@ -12,20 +12,20 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use base::rule::{Rule, keep};
-use base::{Epoch, Index, KeyRange, Region, RegionId, Term, TimeStamp, codec};
-use bytes::Bytes;
+use base::{Epoch, KeyRange, Region, RegionId, Term, TimeStamp};
 use proto::errorpb;
 use proto::pontoonpb::{Behind, Rewrite};
-use storage::engine::{Cf, Snapshot};
+use storage::engine::Cf;
 use storage::keys;
-use store::taps::{Cut, Deed, EntryWrites, Tap, Tapped};
-use store::{Purpose, RegionError, RequestHeader, Write};
+use store::taps::{Cut, Deed, Tap, Tapped};
+use store::{Purpose, RegionError, RequestHeader};
 use txn::TxnError;
 use txn::changes::raw::RawChanges;
-use txn::changes::{Commit, OpenLocks, Record, sweep, sweep_newer};
+use txn::changes::{Commit, OpenLocks, Record, sweep};
 use txn::mvcc::Reader;
 
 use super::rounds::Round;
+use super::subscription::{Scan, Subscription};
 use crate::errors::region_error;
 use crate::local::handle::StoreHandle;
 
@@ -106,31 +106,6 @@ impl News {
     }
 }
 
-struct Subscription {
-    /// As at the cut. Its flashback is kept current.
-    region: Region,
-    term: Term,
-    range: KeyRange,
-    /// The last entry in the scan's snapshot.
-    cut: Index,
-    after: TimeStamp,
-    resolved: TimeStamp,
-    locks: OpenLocks,
-    is_caught_up: bool,
-    /// Keys that got records at or below the resolved timestamp, as by a restore.
-    late: Option<KeyRange>,
-    raw: Option<RawChanges>,
-}
-
-/// The one scan that is under way.
-struct Scan {
-    id: u64,
-    snapshot: Arc<dyn Snapshot>,
-    /// `write`, and for raw keys `default` afterwards.
-    cf: Cf,
-    rest: KeyRange,
-}
-
 /// The choices of a listener's client.
 #[derive(Clone, Copy)]
 pub(super) struct Wishes {
@@ -148,6 +123,11 @@ pub(super) struct Subscriptions {
     waiting: VecDeque<Wanted>,
     begun: BTreeMap<u64, Subscription>,
     by_region: BTreeSet<(RegionId, u64)>,
+    /// The subscriptions that a round looks at. The others are idle, and resolved up to `last`
+    /// whatever their own field says, so that ten thousand of them cost a round nothing.
+    stirred: BTreeSet<u64>,
+    /// The last round that was told.
+    last: Arc<Round>,
     scan: Option<Scan>,
     /// Live changes whose values are not read yet.
     unloaded: VecDeque<(u64, Record)>,
@@ -161,7 +141,7 @@ pub(super) struct Subscriptions {
 
 impl Subscriptions {
     pub(super) fn new(store: StoreHandle, wishes: Wishes) -> Self {
-        let (waiting, begun, by_region, unloaded, news) = Default::default();
+        let (waiting, begun, by_region, stirred, last, unloaded, news) = Default::default();
         let (tap, scan, due) = (store.views().taps().open(), None, None);
         Self {
             store,
@@ -170,6 +150,8 @@ impl Subscriptions {
             waiting,
             begun,
             by_region,
+            stirred,
+            last,
             scan,
             unloaded,
             due,
@@ -191,6 +173,7 @@ impl Subscriptions {
         self.scan.take_if(|scan| scan.id == id);
         let Some(Subscription { region, .. }) = self.begun.remove(&id) else { return };
         self.by_region.remove(&(region.id, id));
+        self.stirred.remove(&id);
         self.leave_if_unwanted(region.id);
     }
 
@@ -218,11 +201,11 @@ impl Subscriptions {
     /// The parts of regions whose oldest lock began below `ts`.
     pub(super) fn locked_before(&self, ts: TimeStamp) -> Vec<(Region, KeyRange)> {
         let is_locked = |it: &&Subscription| it.locks.oldest().is_some_and(|oldest| oldest < ts);
-        self.begun
-            .values()
-            .filter(is_locked)
-            .map(|it| (it.region.clone(), it.range.clone()))
-            .collect()
+        self.stirred().filter(is_locked).map(|it| (it.region.clone(), it.range.clone())).collect()
+    }
+
+    fn stirred(&self) -> impl Iterator<Item = &Subscription> {
+        self.stirred.iter().map(|id| &self.begun[id])
     }
 
     /// Adds to the news. `round` must have ended before this call.
@@ -237,8 +220,12 @@ impl Subscriptions {
         let (bytes_max, mut rows) = (self.news.bytes + STEP_BYTES, STEP_ROWS);
         while rows > 0 && self.news.bytes < bytes_max && self.scan_some(&mut rows, bytes_max) {}
         self.look_at_leaders();
+        // The last values of a subscription that has ended, for whichever reason, may have been
+        // read from a replica that is being removed.
+        let ended: BTreeSet<u64> = self.news.ended.iter().map(|(id, _)| *id).collect();
+        self.news.commits.retain(|(id, _)| !ended.contains(id));
         if let Some(round) = self.due.take_if(|_| self.unloaded.is_empty()) {
-            self.resolve(&round);
+            self.resolve(round);
         }
     }
 
@@ -251,6 +238,9 @@ impl Subscriptions {
         for Tapped { region, index, deed } in &entries {
             for (_, id) in self.by_region.range((*region, 0)..=(*region, u64::MAX)) {
                 let subscription = self.begun.get_mut(id).expect("both tables have it");
+                if self.stirred.insert(*id) {
+                    subscription.resolved = self.last.ts;
+                }
                 let found = |record| self.unloaded.push_back((*id, record));
                 let taken = match deed {
                     _ if *index <= subscription.cut => Ok(()),
@@ -277,7 +267,7 @@ impl Subscriptions {
     }
 
     fn held_bytes(&self) -> usize {
-        self.begun.values().map(Subscription::bytes).sum()
+        self.stirred().map(Subscription::bytes).sum()
     }
 
     /// Gives live changes their values.
@@ -336,10 +326,7 @@ impl Subscriptions {
                 subscription.is_caught_up = true;
                 self.news.caught_up.push(id);
             }
-            Err(why) => {
-                self.news.commits.retain(|(of, _)| *of != id);
-                self.end(id, why);
-            }
+            Err(why) => self.end(id, why),
         }
         true
     }
@@ -385,11 +372,11 @@ impl Subscriptions {
             raw,
         };
         self.begun.insert(id, begun);
+        self.stirred.insert(id);
         Ok(())
     }
 
-    /// Ends the subscriptions whose region is no longer led here as it was. Their last values may
-    /// have been read from a replica that is being removed, and are not told.
+    /// Ends the subscriptions whose region is no longer led here as it was.
     fn look_at_leaders(&mut self) {
         let turnovers = self.store.views().turnovers();
         if std::mem::replace(&mut self.turnovers, turnovers) == turnovers {
@@ -402,16 +389,20 @@ impl Subscriptions {
             };
         let ended: BTreeMap<_, _> =
             self.begun.iter().filter_map(|(id, it)| Some((*id, why(it)?))).collect();
-        if !ended.is_empty() {
-            self.news.commits.retain(|(id, _)| !ended.contains_key(id));
-        }
         ended.into_iter().for_each(|(id, why)| self.end(id, why));
     }
 
-    fn resolve(&mut self, round: &Round) {
+    fn resolve(&mut self, round: Arc<Round>) {
+        let last = std::mem::replace(&mut self.last, round.clone());
+        if !round.only_follows(&last) {
+            let idle = self.begun.iter_mut().filter(|(id, _)| self.stirred.insert(**id));
+            idle.for_each(|(_, it)| it.resolved = last.ts);
+        }
         let (news, mut too_old) = (&mut self.news, Vec::new());
         (news.resolved, news.behind) = (Some(round.ts), Vec::new());
-        for (id, it) in &mut self.begun {
+        let mut idle = Vec::new();
+        for id in &self.stirred {
+            let it = self.begun.get_mut(id).expect("both tables have it");
             it.raw.iter_mut().flat_map(|raw| raw.stamp(round.ts)).for_each(|it| news.add(*id, it));
             if !it.is_caught_up {
                 continue;
@@ -433,7 +424,12 @@ impl Subscriptions {
             }
             if it.resolved != round.ts {
                 news.behind.push(Behind { id: *id, resolved: it.resolved.0, is_locked: is_led });
+            } else if is_led && it.is_idle() {
+                idle.push(*id);
             }
+        }
+        for id in idle {
+            self.stirred.remove(&id);
         }
         for (id, ts) in too_old {
             let most = placement::REWRITES_MAX;
@@ -442,105 +438,6 @@ impl Subscriptions {
                 ts.0
             );
             self.end(id, End::TooOld(why));
-        }
-    }
-}
-
-impl Subscription {
-    fn bytes(&self) -> usize {
-        self.locks.bytes() + self.raw.as_ref().map_or(0, RawChanges::bytes)
-    }
-
-    /// Shows `found` the change of each row, if any, until `found` declines more. Returns the key
-    /// of the next row.
-    fn scan(
-        &mut self,
-        Scan { snapshot, cf, rest, .. }: &Scan,
-        Wishes { old_values, until, .. }: Wishes,
-        mut found: impl FnMut(Option<Commit>) -> bool,
-    ) -> Result<Option<Bytes>, TxnError> {
-        let (mut reader, mut has_room) = (Reader::new(&**snapshot, &self.region), true);
-        let (after, is_raw) = (self.after, self.raw.is_some());
-        let visit = |key: &[u8], value: &[u8]| {
-            if !has_room {
-                return Ok(false);
-            }
-            has_room = found(match &mut self.raw {
-                Some(raw) => raw.of_row(&**snapshot, *cf, key, value)?,
-                None => {
-                    let record =
-                        Record::of(key, value, after)?.filter(|it| it.commit_ts() <= until);
-                    record.map(|record| record.load(&mut reader, old_values)).transpose()?
-                }
-            });
-            Ok(true)
-        };
-        match is_raw {
-            true => sweep(&**snapshot, *cf, rest, visit),
-            false => sweep_newer(&**snapshot, rest, after, visit),
-        }
-    }
-
-    /// Follows the locks of an entry, and shows `found` its commits.
-    fn take(
-        &mut self,
-        writes: &EntryWrites,
-        mut found: impl FnMut(Record),
-    ) -> Result<(), TxnError> {
-        for write in writes.iter() {
-            match write {
-                Write::Put { cf: Cf::Lock, key, value } if self.range.contains(key) => {
-                    self.locks.put(key, value);
-                }
-                Write::Delete { cf: Cf::Lock, key } => self.locks.delete(key),
-                Write::DeleteRange { cf: Cf::Lock, start, end } => {
-                    self.locks.delete_range(start, end)
-                }
-                Write::Put { cf: Cf::Default, key, value } => self.take_raw(key, Some(value)),
-                Write::Delete { cf: Cf::Default, key } => self.take_raw(key, None),
-                Write::Put { cf: Cf::Write, key, value } if self.range.contains(key) => {
-                    match Record::of(key, value, self.after)? {
-                        Some(record) if record.commit_ts() > self.resolved => found(record),
-                        Some(record) if !record.may_be_repeated() => self.note_late(record.key()),
-                        _ => {}
-                    }
-                }
-                _ => {}
-            }
-        }
-        Ok(())
-    }
-
-    fn take_raw(&mut self, key: &[u8], stored: Option<&[u8]>) {
-        if let Some(raw) = self.raw.as_mut().filter(|_| self.range.contains(key)) {
-            raw.push(key, stored);
-        }
-    }
-
-    fn note_late(&mut self, key: &[u8]) {
-        let [start, end] =
-            [key, &[key, &[0]].concat()].map(|key| Bytes::from(codec::encode_bytes(key)));
-        self.late = Some(match self.late.take() {
-            Some(late) => KeyRange::new(late.start.min(start), late.end.max(end)),
-            None => KeyRange::new(start, end),
-        });
-    }
-
-    /// Reports the parts of `rewrites` that lie in the range, and the late records.
-    fn report_rewrites(&mut self, rewrites: &[Rewrite], out: &mut Vec<Rewrite>) {
-        let timestamp = self.resolved.0 + 1;
-        let late = self.late.take().map(|KeyRange { start, end }| Rewrite {
-            start,
-            end,
-            timestamp,
-            is_deletion: false,
-        });
-        for rewrite in late.iter().chain(rewrites) {
-            let range =
-                KeyRange::new(rewrite.start.clone(), rewrite.end.clone()).intersect(&self.range);
-            if !range.is_empty() {
-                out.push(Rewrite { start: range.start, end: range.end, ..*rewrite });
-            }
         }
     }
 }
@@ -558,10 +455,11 @@ fn term_of(store: &StoreHandle, region: RegionId, version: u64) -> Result<Term, 
 /// Whether all versions above `ts`, and the versions before them, are still there.
 fn check_history(store: &StoreHandle, range: &KeyRange, ts: TimeStamp) -> Result<(), End> {
     match store.gc().state().check(&keys::data_key(&range.start), ts) {
-        Err(txn::Abort::Timestamps { other_ts, .. }) => Err(End::TooOld(format!(
-            "the versions since timestamp {} are collected: the GC safe point is {}",
-            ts.0, other_ts.0
-        ))),
+        Err(txn::Abort::Timestamps { other_ts, .. }) => Err(End::TooOld(collected(ts, other_ts))),
         _ => Ok(()),
     }
+}
+
+pub(super) fn collected(TimeStamp(since): TimeStamp, TimeStamp(safe_point): TimeStamp) -> String {
+    format!("the versions since timestamp {since} are collected: the GC safe point is {safe_point}")
 }

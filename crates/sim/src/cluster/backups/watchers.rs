@@ -168,7 +168,8 @@ impl Watcher {
             let key = &change.key;
             assert!(
                 is_doomed(key) || before == change.old_value,
-                "old values are exact: {key:?} at {commit_ts}"
+                "old values are exact: {key:?} at {commit_ts} had {before:?}, not {:?}",
+                change.old_value
             );
             model.counts.changes_heard += 1;
         }

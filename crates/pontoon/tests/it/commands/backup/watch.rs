@@ -1,5 +1,6 @@
 //! `pontoon watch`, and the feed behind it.
 
+use std::io::Read;
 use std::process::{Command, Stdio};
 
 use proto::kvrpcpb::{DeleteRangeRequest, Mutation, PrewriteRequest};
@@ -44,6 +45,12 @@ impl Cluster {
 
     fn watch(&self, args: &[&str]) -> Output {
         pontoon(&[&["watch", "--addr", self.node.address(), "--until", "now"], args].concat())
+    }
+
+    fn begin_watch(&self, args: &[&str]) -> Child {
+        let mut watch = Command::new(PONTOON);
+        watch.args(["watch", "--addr", self.node.address()]).args(args);
+        watch.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it is built")
     }
 
     /// The events up to now, without checkpoints and times.
@@ -100,9 +107,20 @@ async fn a_watch_has_transactions_in_order_and_the_ranges_deleted_in_its_absence
 async fn a_named_watch_goes_on_where_it_ended_and_holds_collection_back() {
     let cluster = Cluster::start_with(ApiVersion::V2, "[gc]\npoll-interval = '100ms'").await;
     let start = cluster.now().await.0.to_string();
-    assert_eq!(cluster.events(&["--name", "index"]), [Value::Null; 0]);
+    let refused = |args: &[&str]| {
+        let output = cluster.watch(args);
+        assert_eq!((output.status.code(), &output.stdout[..]), (Some(1), &b""[..]), "{args:?}");
+        String::from_utf8(output.stderr).expect("text")
+    };
+    assert!(refused(&["--name", "index"]).contains("a first run needs a start"));
+    assert_eq!(cluster.events(&["--name", "index", "--from", "0"]), [Value::Null; 0]);
+    cluster.must(&["keyspaces", "create", "shop"]);
     for value in ["1", "2"] {
         cluster.change(&[("k", Some(value))]).await;
+        for others in [&["j"][..], &["--keyspace", "shop"]] {
+            let error = refused(&[others, &["--name", "index"]].concat());
+            assert!(error.contains("belongs to a watch of other keys"), "{error}");
+        }
         assert_eq!(cluster.events(&["--name", "index"]), [json!([{ "key": "k", "value": value }])]);
     }
     let held = cluster.db.checkpoint_of("index").await.expect("an answer").expect("a hold");
@@ -117,7 +135,7 @@ async fn a_named_watch_goes_on_where_it_ended_and_holds_collection_back() {
         !cluster.watch(&["--from", &start]).status.success()
     })
     .await;
-    let error = String::from_utf8(cluster.watch(&["--from", &start]).stderr).expect("text");
+    let error = refused(&["--from", &start]);
     assert!(error.contains(&format!("are collected: the GC safe point is {}", held.0)), "{error}");
     cluster.db.forget_watch("index").await.expect("an answer");
     assert_eq!(cluster.db.checkpoint_of("index").await, Ok(None));
@@ -131,19 +149,48 @@ async fn a_named_watch_goes_on_where_it_ended_and_holds_collection_back() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_named_watch_that_cannot_save_its_checkpoint_fails() {
     let cluster = Cluster::start(ApiVersion::V1).await;
-    let mut watch = Command::new(PONTOON);
-    watch.args(["watch", "--addr", cluster.node.address(), "--name", "index"]);
-    let watch = watch.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it is built");
+    let watch = cluster.begin_watch(&["--name", "index", "--from", "now"]);
     until("the watch has a hold", async || {
         cluster.db.checkpoint_of("index").await.expect("an answer").is_some()
     })
     .await;
     drop(cluster.node);
+    let error = failure_at_signal(watch).await;
+    assert!(error.contains("the checkpoint is not saved"), "{error}");
+}
+
+/// The standard error of a watch that SIGTERM ends with 1. Its output is not read.
+async fn failure_at_signal(mut watch: Child) -> String {
     kill_process(Pid::from_child(&watch), Signal::TERM).expect("it is our child");
-    let output = watch.wait_with_output().expect("it ends");
+    until("the watch ends", async || watch.try_wait().expect("it is our child").is_some()).await;
+    let output = watch.wait_with_output().expect("it has ended");
     let error = String::from_utf8(output.stderr).expect("text");
     assert_eq!(output.status.code(), Some(1), "{error}");
-    assert!(error.contains("the checkpoint is not saved"), "{error}");
+    error
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_that_is_interrupted_before_its_end_fails_also_if_nobody_reads() {
+    let cluster = Cluster::start(ApiVersion::V1).await;
+    cluster.put_txn(kilobytes("long", 2_000)).await;
+    for (from, cause) in [("now", "interrupted before --until"), ("0", "output is incomplete")] {
+        let mut watch = cluster.begin_watch(&["--from", from, "--until", "2999-01-01"]);
+        watch.stdout.as_mut().expect("a pipe").read_exact(&mut [0]).expect("the watch prints");
+        let error = failure_at_signal(watch).await;
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_that_ends_before_a_range_was_deleted_warns_of_the_lost_history() {
+    let cluster = Cluster::start(ApiVersion::V1).await;
+    let until = cluster.change(&[("k", Some("v"))]).await.0.to_string();
+    cluster.delete_range("k", "l").await;
+    for (prefix, is_lost) in [("k", true), ("m", false)] {
+        let watch = cluster.begin_watch(&[prefix, "--from", "0", "--until", &until]);
+        let told = String::from_utf8(watch.wait_with_output().expect("it ends").stderr);
+        assert_eq!(told.expect("text").contains("deleted with its history"), is_lost, "{prefix}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
