@@ -1,7 +1,7 @@
 # The change feed and the continuous backup on three nodes. Sourced by scripts/bench.sh, after bench/etcd.sh.
 
-readonly change_rounds=${ROUNDS:-3}
-readonly change_puts=${OPS:-30000}
+readonly change_rounds=${ROUNDS:-6}
+readonly change_puts=${OPS:-40000}
 readonly change_rows=${ROWS:-1000000}
 readonly change_regions=${REGIONS:-10000}
 
@@ -42,34 +42,47 @@ changes_delay() {
     figure "lag of the resolved timestamp beside 8 writers, p99" at-most 300 " ms" "$lag"
 }
 
-put_rate() { on_nodes -op put -clients 64 -ops "$change_puts" -tsv | cut -f10 || fail "the puts failed"; }
+# `dearer ADDRESS PIDS ADDRESS PIDS`: the percent that a put costs the second cluster more than the first.
+dearer() {
+    local ratio
+    ratio=$(cost_ratio "$@" -kind txn -op put -clients 64 -ops "$change_puts")
+    calculate "100 * $ratio - 100" 1
+}
 
-# Returns when no store has a listener any more.
+# `until_nobody_listens NAME...`
 until_nobody_listens() {
     local name
-    for name in 1 2 3; do
+    for name in "$@"; do
         until curl -s "http://${addresses[$name]}/metrics" | grep '^pontoon_change_listeners 0' >/dev/null; do
             sleep 0.5
         done
     done
 }
 
+# Two clusters get the same puts at the same time, and take turns at being followed.
 changes_puts() {
-    local round plain listener watch=() log=() lags=()
-    put_rate >/dev/null
+    local round listener watch=() log=() lags=()
+    start_node 1b ""
+    start_node 2b "${addresses[1b]}"
+    start_node 3b "${addresses[1b]}"
+    wait_for_replicas "${addresses[1b]}"
+    local plain=("${addresses[1]}" "${processes[pontoon]}")
+    local followed=("${addresses[1b]}" "${pids[1b]},${pids[2b]},${pids[3b]}")
+    dearer "${plain[@]}" "${followed[@]}" >/dev/null
     for ((round = 0; round < change_rounds; round++)); do
-        until_nobody_listens
-        plain=$(put_rate)
-        "$PONTOON" watch --addr "${endpoints[pontoon]}" >/dev/null 2>&1 &
+        "$PONTOON" watch --addr "${followed[0]}" >/dev/null 2>&1 &
         listener=$!
-        watch+=("$(calculate "100 * $plain / $(put_rate) - 100" 1)")
+        watch+=("$(dearer "${plain[@]}" "${followed[@]}")")
         kill "$listener"
-        until_nobody_listens
-        ctl "${addresses[1]}" backup schedule --to "$work/backups-$round" >/dev/null 2>&1
-        log+=("$(calculate "100 * $plain / $(put_rate) - 100" 1)")
-        lags+=("$(ctl "${addresses[1]}" --json backup schedule |
+        until_nobody_listens {1,2,3}{,b}
+        ctl "${followed[0]}" backup schedule --to "$work/backups-$round" >/dev/null 2>&1
+        log+=("$(dearer "${plain[@]}" "${followed[@]}")")
+        lags+=("$(ctl "${followed[0]}" --json backup schedule |
             python3 -c 'import json, sys; print(json.load(sys.stdin)["log"]["lag_seconds"])')")
-        ctl "${addresses[1]}" backup schedule --stop >/dev/null
+        ctl "${followed[0]}" backup schedule --stop >/dev/null
+        until_nobody_listens {1,2,3}{,b}
+        set -- "${plain[@]}"
+        plain=("${followed[@]}") followed=("$@")
     done
     figure "more processor time a put, with a watch of all keys" at-most 15 " %" "$(median "${watch[@]}")"
     figure "more processor time a put, with the log" at-most 15 " %" "$(median "${log[@]}")"
