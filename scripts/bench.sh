@@ -6,9 +6,9 @@
 #     ./x bench txn [--quick]   transactions beside etcd's and beside raw calls
 #     ./x bench etcd [1|3|idle|large...]  etcd's API beside etcd: calls on one node and on three, idle watches,
 #                            and LARGE_MIB (2048) of values on three nodes. OPS (40000) scales the loads
-#     ./x bench against PROGRAM [quick|1|3...]  in turns with another build of Pontoon: the quick loads of both,
-#                            and ten kinds of work on one node and on three
-#     ./x bench tikv PD-ADDRESS PIDS  these kinds in turns with an empty TiKV of API version 1 on this machine; PIDS
+#     ./x bench against PROGRAM [quick|1|3...]  beside another build of Pontoon: ten kinds of work on one node and on
+#                            three, and further calls; ROUNDS (12), KEYS (400000), KINDS (txn raw)
+#     ./x bench tikv PD-ADDRESS PIDS  these kinds beside an empty TiKV of API version 1 on this machine; PIDS
 #                            are all its processes, with commas. The keys that are written stay
 #     ./x bench cores [1|3]  the busiest thread and lock of a node that is sized for CORES (16); LIST=1 lists all
 #     ./x bench start        how long starts and stops take, bulk load, memory, idle processor time, disk

@@ -70,7 +70,11 @@ func measure(ctx context.Context, s server, o options) result {
 		}(i)
 	}
 	all.Wait()
-	return collect(workers, stop(), share*o.clients)
+	times := stop()
+	if o.settle {
+		times.server += untilIdle(o.pids)
+	}
+	return collect(workers, times, share*o.clients)
 }
 
 // load writes the keys from first to end in order, in batches.

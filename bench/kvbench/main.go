@@ -37,6 +37,7 @@ type options struct {
 	deletion  string
 	streams   int
 	random    bool
+	settle    bool
 	tls       string
 }
 
@@ -61,6 +62,7 @@ func parse() options {
 	flag.StringVar(&o.deletion, "deletion", "range", "full-disk: range, oldest, scattered or txn")
 	flag.IntVar(&o.streams, "streams", 0, "etcd's watch streams: with watch they hear of each put, else they are idle")
 	flag.BoolVar(&o.random, "random", false, "load: random bytes in each value, so that nothing compresses")
+	flag.BoolVar(&o.settle, "settle", false, "count the server's processor time until the server is idle again")
 	flag.StringVar(&o.tls, "tls", "", "raw and etcd: a folder with ca.pem, client.pem and client.key, for TLS")
 	flag.Parse()
 	return o

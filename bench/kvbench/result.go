@@ -26,6 +26,23 @@ func startTimes(pids string) func() times {
 	}
 }
 
+// untilIdle waits until the processes take less than a tenth of a processor, and returns the
+// processor time that they took before. It gives up after ten minutes.
+func untilIdle(pids string) float64 {
+	const look = 250 * time.Millisecond
+	first := serverCPU(pids)
+	last := first
+	for begin := time.Now(); time.Since(begin) < 10*time.Minute; {
+		time.Sleep(look)
+		now := serverCPU(pids)
+		if now-last < look.Seconds()/10 {
+			break
+		}
+		last = now
+	}
+	return last - first
+}
+
 type result struct {
 	times
 	ops       int
