@@ -94,6 +94,11 @@ impl Writes {
         self.body().len()
     }
 
+    /// Whether writes of so many bytes stay alone: joining them would copy them, and save nothing.
+    pub fn is_long(bytes: usize) -> bool {
+        bytes >= LONG_BYTES
+    }
+
     fn body(&self) -> &[u8] {
         self.encoded.get(HEADER_SIZE_MAX..).unwrap_or_default()
     }

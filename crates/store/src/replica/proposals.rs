@@ -13,9 +13,9 @@ use crate::apply::{ApplyInput, ApplyTask, Waiting};
 use crate::outbox::Outbox;
 use crate::read::{RequestHeader, check_flashback};
 use crate::request::{FlashbackRequest, ImportRequest, Proposal, ReplyTo, SplitRequest};
-use crate::{RegionError, command, import};
+use crate::{RegionError, Writes, command, import};
 
-/// Proposals are joined into one entry up to this size; a single larger one is an entry of its own.
+/// Proposals are joined into one entry up to this size; a long one is an entry of its own.
 const ENTRY_BYTES_MAX: usize = 1 << 20;
 
 /// Proposals that wait for each other have at most so many bytes together.
@@ -210,7 +210,12 @@ impl Replica {
         while let Some(first) = queue.next() {
             let mut size = first.writes.byte_size();
             let mut together = vec![first];
-            while let Some(next) = queue.next_if(|p| size + p.writes.byte_size() <= ENTRY_BYTES_MAX)
+            let is_long = |proposal: &Proposal| Writes::is_long(proposal.writes.byte_size());
+            let joins = |size, next: &Proposal| {
+                !is_long(next) && size + next.writes.byte_size() <= ENTRY_BYTES_MAX
+            };
+            while !is_long(&together[0])
+                && let Some(next) = queue.next_if(|next| joins(size, next))
             {
                 size += next.writes.byte_size();
                 together.push(next);

@@ -68,6 +68,17 @@ fn puts_of_one_turn_share_one_entry_and_one_sync() {
 }
 
 #[test]
+fn a_long_put_is_an_entry_of_its_own_and_shares_the_sync() {
+    let mut node = running();
+    let (before, applied) = (node.writer.stats(), node.view().applied);
+    let slots = [1, 1, 64 << 10, 64 << 10, 1, 1].map(|bytes| node.put(b"k", &vec![0; bytes]));
+    node.settle(Instant(2));
+    assert!(slots.iter().all(Slot::is_ok));
+    assert_eq!(node.writer.stats().syncs - before.syncs, 1);
+    assert_eq!(node.view().applied - applied, 4);
+}
+
+#[test]
 fn requests_that_do_not_fit_are_refused_in_the_order_of_the_protocol() {
     let mut node = running();
     let good = node.header();

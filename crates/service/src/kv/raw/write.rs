@@ -353,11 +353,12 @@ impl WriteGroup {
     /// Whether `write` may join: it goes to the same region, and all together are not too much for
     /// one proposal.
     pub(crate) fn takes(&self, write: &Write) -> bool {
-        let size = self.writes.byte_size() + self.marks.1 + encoded_size(&write.mutations);
+        let (own, added) = (self.writes.byte_size(), encoded_size(&write.mutations));
+        let is_long = Writes::is_long(own.max(added));
         self.header == write.target.header
             && self.writes.allowed_on_full_disk() == write.target.allowed_on_full_disk
             && (!self.is_disk_full || self.writes.only_delete() == write.only_deletes())
-            && (self.writes.is_empty() || size <= GROUP_BYTES_MAX)
+            && (self.writes.is_empty() || !is_long && own + self.marks.1 + added <= GROUP_BYTES_MAX)
     }
 
     /// Adds the write of request `id`. Refused if a key lies outside; then the others are not
