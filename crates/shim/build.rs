@@ -1,6 +1,7 @@
 //! Compiles the C++ half against the headers of the RocksDB that is linked.
 
-const SOURCES: [&str; 3] = ["src/file_system.cc", "src/newest_version.cc", "src/table_files.cc"];
+const SOURCES: [&str; 4] =
+    ["src/blobs.cc", "src/file_system.cc", "src/newest_version.cc", "src/table_files.cc"];
 
 fn main() {
     for source in SOURCES {

@@ -1,6 +1,6 @@
-//! Gives RocksDB a file system that encrypts, a note of the newest version in each table file, and
-//! a manager of those files. RocksDB's C interface can do none of that, hence C++, and the only
-//! unsafe code of the workspace.
+//! Gives RocksDB a file system that encrypts, a note of the newest version in each table file, a
+//! manager of those files, and the means to collect blob files. RocksDB's C interface can do none
+//! of that, hence C++, and the only unsafe code of the workspace.
 //!
 //! ```text
 //!   RocksDB ──> file_system.cc ── Calls ──> Keyring, KeyStream, header
@@ -11,6 +11,7 @@
 
 #![allow(unsafe_code, reason = "calls between Rust and C++")]
 
+pub mod blobs;
 mod newest_version;
 mod table_files;
 
@@ -52,10 +53,23 @@ struct Calls {
 #[allow(improper_ctypes, reason = "the C++ half only passes keyrings and streams back")]
 unsafe extern "C" {
     fn pontoon_new_env(calls: &Calls, keys: *const Keyring) -> *mut rocksdb_env_t;
+    fn pontoon_new_plain_env() -> *mut rocksdb_env_t;
+    safe fn pontoon_last_blob_file() -> u64;
 }
 
-/// RocksDB's default environment, in which new files get the current key of `keys`, and old files
-/// are read by their headers.
+/// RocksDB's default environment. It keeps [`last_blob_file`], and removes unfinished blob files.
+pub fn plain_env() -> Env {
+    // SAFETY: the C++ half returns a new environment that has no other owner.
+    unsafe { Env::from_raw(pontoon_new_plain_env()) }
+}
+
+/// The number of the blob file that this thread has read last, through an environment from here.
+pub fn last_blob_file() -> Option<u64> {
+    Some(pontoon_last_blob_file()).filter(|number| *number != 0)
+}
+
+/// The [`plain_env`], in which new files get the current key of `keys`, and old files are read by
+/// their headers.
 pub fn env(keys: Arc<Keyring>) -> Env {
     let calls = Calls { new_stream, open_stream, apply, drop_stream, drop_keys };
     // SAFETY: the C++ half copies `calls`, and returns a new environment that has no other owner.

@@ -50,6 +50,14 @@ extern "C" uint64_t pontoon_table_bytes(const pontoon::Manager* manager) {
     return (*manager)->GetTotalSize();
 }
 
+extern "C" uint64_t pontoon_removed_blob_bytes(const pontoon::Manager* manager) {
+    uint64_t sum = 0;
+    for (const auto& [name, bytes] : (*manager)->GetTrackedFiles()) {
+        sum += name.ends_with(".blob") && Env::Default()->FileExists(name).IsNotFound() ? bytes : 0;
+    }
+    return sum;
+}
+
 extern "C" void pontoon_set_compaction_buffer(const pontoon::Manager* manager, uint64_t bytes) {
     (*manager)->SetCompactionBufferSize(bytes);
 }

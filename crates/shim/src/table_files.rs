@@ -12,6 +12,7 @@ use rocksdb_sys::rocksdb_options_t;
 unsafe extern "C" {
     fn pontoon_manage_tables(options: *mut rocksdb_options_t, space_max: u64) -> *mut c_void;
     fn pontoon_table_bytes(manager: *const c_void) -> u64;
+    fn pontoon_removed_blob_bytes(manager: *const c_void) -> u64;
     fn pontoon_set_compaction_buffer(manager: *const c_void, bytes: u64);
     fn pontoon_drop_manager(manager: *mut c_void);
 }
@@ -32,10 +33,17 @@ impl TableFiles {
         Self(unsafe { pontoon_manage_tables(options.as_raw_ptr(), space_max) })
     }
 
-    /// Bytes of all table files.
+    /// Bytes of all table files and blob files.
     pub fn bytes(&self) -> u64 {
         // SAFETY: the pointer is valid until the drop.
         unsafe { pontoon_table_bytes(self.0) }
+    }
+
+    /// Of these, the bytes of blob files that were removed behind RocksDB's back. Looks for each
+    /// blob file.
+    pub fn removed_bytes(&self) -> u64 {
+        // SAFETY: the pointer is valid until the drop.
+        unsafe { pontoon_removed_blob_bytes(self.0) }
     }
 
     /// A compaction begins only if so many bytes stay below the maximum.

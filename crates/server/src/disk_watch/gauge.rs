@@ -70,6 +70,7 @@ impl Gauge {
         let mut known = DiskRoom::Enough;
         let mut logged = (known, None::<Instant>);
         loop {
+            self.engine.close_idle_cursors();
             let free = self.free();
             self.store.gc().set_out_of_room(free < reserve.floor);
             let room = reserve.room(free, known);
@@ -85,7 +86,7 @@ impl Gauge {
             let time =
                 Duration::from_millis(free.saturating_sub(reserve.writes) / BYTES_PER_MS_MAX);
             if stop.comes_within(time.clamp(LOOK_INTERVAL_MIN, LOOK_INTERVAL_MAX)) {
-                return;
+                return self.engine.hurry_rewrites();
             }
         }
     }

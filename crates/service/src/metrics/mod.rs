@@ -267,7 +267,7 @@ impl Metrics {
         let bytes = [
             ("engine_memtables", "Size of the memtables", engine.memtable_bytes),
             ("engine_block_cache", "Size of the block cache", engine.block_cache_bytes),
-            ("engine_table_files", "Size of all table files", engine.file_bytes),
+            ("engine_table_files", "Size of all table files and blob files", engine.file_bytes),
             ("engine_pending_compaction", "Estimate of bytes to compact", pending),
         ];
         for (name, help, value) in bytes {

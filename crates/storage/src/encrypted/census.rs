@@ -28,7 +28,8 @@ pub struct CountedFile {
 /// The folders of a store.
 pub struct Census {
     folders: Vec<PathBuf>,
-    /// The keys of the engine's tables. No such name is used twice, so a table is opened once.
+    /// The keys of the engine's tables and blob files. No such name is used twice, so such a file
+    /// is opened once.
     tables: BTreeMap<PathBuf, Option<KeyId>>,
 }
 
@@ -55,7 +56,8 @@ impl Census {
                         None => continue,
                     },
                 };
-                if name.strip_suffix(".sst").is_some_and(|stem| stem.parse::<u64>().is_ok()) {
+                let stem = name.strip_suffix(".sst").or(name.strip_suffix(".blob"));
+                if stem.is_some_and(|stem| stem.parse::<u64>().is_ok()) {
                     tables.insert(path.clone(), key);
                 }
                 files.push(CountedFile { path, bytes, key });

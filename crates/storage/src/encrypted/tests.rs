@@ -120,6 +120,10 @@ impl Store {
     fn rewrite(&self, engine: RocksEngine) {
         let left = self.files_left();
         let is_left = |name: &String| left.iter().any(|left| name.ends_with(left));
+        let names = left.iter().map(String::as_str).collect();
+        while let Some(mut collection) = engine.blobs().named(&names, u64::MAX) {
+            while engine.collect(&mut collection, u64::MAX).unwrap().is_some() {}
+        }
         let deadline = std::time::Instant::now() + std::time::Duration::from_secs(20);
         for cf in Cf::ALL {
             let next =
@@ -153,6 +157,9 @@ fn a_plain_engine_moves_to_a_key_and_to_another_key_and_back() {
     let store = Store::new();
     let plain = store.try_open(None).unwrap();
     Cf::ALL.into_iter().for_each(|cf| put(&plain, cf, 1));
+    let (mut batch, large) = (WriteBatch::new(), SECRET.repeat(4_000));
+    batch.put(Cf::Default, b"large", &large);
+    plain.write(&batch).unwrap();
     plain.flush().unwrap();
     put(&plain, Cf::Default, 2);
     drop(plain);
@@ -161,7 +168,9 @@ fn a_plain_engine_moves_to_a_key_and_to_another_key_and_back() {
         let engine = store.open();
         store.keys.adopt(store.keys.rotated(method, 0));
         assert!(Cf::ALL.into_iter().all(|cf| has(&engine, cf, 1)) && has(&engine, Cf::Default, 2));
+        assert_eq!(engine.get(Cf::Default, b"large").unwrap().unwrap(), large);
         assert!(store.files_left().iter().any(|name| name.starts_with("MANIFEST")));
+        assert!(store.files_left().iter().any(|name| name.ends_with(".blob")));
         store.rewrite(engine);
         assert_eq!(store.files_left(), Vec::<String>::new(), "{method:?}");
         assert_eq!(store.shows_secret(), method == Method::Plaintext);

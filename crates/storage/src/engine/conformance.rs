@@ -122,7 +122,9 @@ pub(super) fn rocks(dir: &Path) -> RocksEngine {
 pub(super) fn rocks_with(dir: &Path, write_buffer_bytes: usize) -> RocksEngine {
     let options =
         RocksOptions { write_buffer_bytes, garbage: Arc::new(OldGoes), ..RocksOptions::default() };
-    RocksEngine::open(dir, &options).expect("the folder can be opened")
+    let engine = RocksEngine::open(dir, &options).expect("the folder can be opened");
+    engine.fit_lock_filter().expect("the locks can be read");
+    engine
 }
 
 struct Script {

@@ -69,8 +69,26 @@ impl EngineError {
         error: rocksdb::Error,
     ) -> Self {
         let kind = EngineErrorKind::of_rocksdb(error.kind(), error.as_ref());
-        Self::new(kind, operation, path, error.into_string())
+        let text = error.into_string();
+        let is_of_blob = kind == EngineErrorKind::Corrupt && is_of_blob_file(&text);
+        match shim::last_blob_file().filter(|_| is_of_blob) {
+            Some(file) => Self::new(kind, operation, &path.join(format!("{file:06}.blob")), text),
+            None => Self::new(kind, operation, path, text),
+        }
     }
+
+    /// A table that could not be read for its blobs.
+    pub(super) fn of_table(path: &Path, failure: shim::blobs::Failure) -> Self {
+        let kind = if failure.is_damage { EngineErrorKind::Corrupt } else { EngineErrorKind::Io };
+        Self::new(kind, "read a file of", path, failure.text)
+    }
+}
+
+/// Whether these are RocksDB's words for a damaged blob file (`db/blob/blob_file_reader.cc`,
+/// `blob_log_format.cc`). Words for other damage name their file, in a folder of any name.
+fn is_of_blob_file(text: &str) -> bool {
+    let says = |phrases: &[&str]| phrases.iter().any(|phrase| text.contains(phrase));
+    says(&["blob", "Blob", "Column family ID mismatch"]) && !says(&[".sst", ".blob", "MANIFEST"])
 }
 
 impl EngineErrorKind {

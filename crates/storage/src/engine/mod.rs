@@ -62,7 +62,10 @@ pub use garbage::{Doubt, Fate, GarbageRule, GarbageWalk, Gone, KeepAll, Removed}
 pub use memory::MemoryEngine;
 pub use rocks::RocksEngine;
 pub use rocks_options::{BlockCache, LogSink, RocksOptions, Severity};
-pub use room::{Compacted, Merge, Survey, Tables, Witness, next_merge};
+pub use room::{
+    Blobs, Collection, Compacted, Merge, Survey, Tables, Walk, Witness, next_merge,
+    next_merge_of_blobs,
+};
 
 /// A column family: a key space of its own. A batch may write to several.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -243,9 +246,9 @@ pub struct EngineProperties {
     pub block_cache_pinned_bytes: u64,
     /// Bytes of indexes and filters outside the block cache.
     pub table_readers_bytes: u64,
-    /// Table files.
+    /// Table files and blob files.
     pub files: u64,
-    /// Bytes of table files.
+    /// Bytes of table files and blob files.
     pub file_bytes: u64,
     /// Table files on the first level, where each costs every read of a key.
     pub level0_files: u64,

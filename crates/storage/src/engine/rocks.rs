@@ -3,6 +3,7 @@
 //! ```text
 //!   write ──► write-ahead log (in memory) ──sync: write + fdatasync──► NNN.log
 //!         └─► memtable per family ──full: flush──► level 0 ──compaction──► levels below
+//!                                             └──► NNN.blob: large values, which stay there
 //! ```
 //!
 //! Crash recovery. The log is flushed by [`sync`](Engine::sync) alone, and by RocksDB itself when
@@ -24,6 +25,10 @@
 //! until the last snapshot is dropped.
 
 mod cursor;
+mod locks;
+mod snapshot;
+#[cfg(test)]
+mod tests;
 
 use std::fs::File;
 use std::io;
@@ -41,13 +46,14 @@ use rocksdb::{
 };
 use self_cell::self_cell;
 
-use self::cursor::RocksCursor;
+use self::cursor::IdleCursors;
+use self::locks::Locks;
+use self::snapshot::RocksSnapshot;
 use super::rocks_options::Indexes;
-use super::room::{Background, table_bytes};
+use super::room::{Background, BlobNotes, Pace, blob_files_in, folder_bytes};
 use super::{
-    BlockCache, Cached, Cf, Cursor, Engine, EngineError, EngineErrorKind, EngineProperties,
-    GarbageRule, IterOptions, RocksOptions, Snapshot, SstWriter, WriteBatch, rocks_properties,
-    rocks_writer,
+    BlockCache, Cached, Cf, Engine, EngineError, EngineErrorKind, EngineProperties, GarbageRule,
+    RocksOptions, Snapshot, SstWriter, WriteBatch, rocks_properties, rocks_writer,
 };
 use crate::disk::{Disk, RealDisk};
 
@@ -67,10 +73,6 @@ const OPEN: &str = "open the engine in";
 /// Above every key of ours: keys begin with 01, 's' or 'z'.
 const BEHIND_ALL_KEYS: [u8; 8] = [0xff; 8];
 
-/// A cursor that must not wait gives up after so many deleted or older records in a row: about a
-/// millisecond. RocksDB then reports `Incomplete`, as for a block that is not cached.
-const IN_MEMORY_SKIPS_MAX: u64 = 4_096;
-
 /// A file with this name says that the engine failed there, perhaps to sync a log. The system may
 /// then show records that the disk does not have, and take them for synced, so that no later sync
 /// helps: the next start writes what it replays into files.
@@ -84,7 +86,7 @@ pub struct RocksEngine {
 }
 
 struct Shared {
-    opened: Opened,
+    opened: Arc<Opened>,
     dir: PathBuf,
     reads: ReadOptions,
     cached_reads: ReadOptions,
@@ -92,8 +94,11 @@ struct Shared {
     cache: BlockCache,
     background: Background,
     has_whole_indexes: AtomicBool,
-    /// `None`: all files are plain.
-    env: Option<Env>,
+    blob_notes: BlobNotes,
+    pace: Pace,
+    locks: Locks,
+    idle_cursors: IdleCursors,
+    env: Env,
 }
 
 impl RocksEngine {
@@ -124,10 +129,12 @@ impl RocksEngine {
         options: &RocksOptions,
         keys: Option<Arc<Keyring>>,
     ) -> Result<Self, EngineError> {
-        let (indexes, env) = (options.indexes(table_bytes(dir)), keys.map(shim::env));
+        let (indexes, env) =
+            (options.indexes(folder_bytes(dir)), keys.map_or_else(shim::plain_env, shim::env));
         let open = |cache: &_, database| {
-            open_database(dir, options, (cache, indexes), within(env.as_ref(), database))
+            open_database(dir, options, (cache, indexes), within(&env, database))
         };
+        let blob_files = blob_files_in(dir);
         let logs = sync_logs(&RealDisk::new(), dir)
             .map_err(|error| EngineError::from_io("sync the logs of", dir, &error))?;
         if logs == 0 && dir.join("CURRENT").exists() {
@@ -146,7 +153,7 @@ impl RocksEngine {
             // If it stays, the next start writes files once more.
             let _ = std::fs::remove_file(doubt);
         }
-        let opened = Opened::try_new(db, |db| family_handles(db, dir))?;
+        let opened = Arc::new(Opened::try_new(db, |db| family_handles(db, dir))?);
         let mut cached_reads = ReadOptions::default();
         cached_reads.set_read_tier(ReadTier::BlockCache);
         let shared = Arc::new(Shared {
@@ -158,9 +165,15 @@ impl RocksEngine {
             cache,
             background,
             has_whole_indexes: AtomicBool::new(indexes == Indexes::Whole),
+            blob_notes: BlobNotes::default(),
+            pace: Pace::default(),
+            locks: Locks::default(),
+            idle_cursors: IdleCursors::default(),
             env,
         });
-        Ok(Self { shared, options: options.clone() })
+        let engine = Self { shared, options: options.clone() };
+        engine.check_blob_files(OPEN, blob_files)?;
+        Ok(engine)
     }
 
     /// Its memory for blocks.
@@ -196,20 +209,34 @@ impl RocksEngine {
         &self.shared.background
     }
 
-    /// A snapshot, and RocksDB's number of the last write that it sees.
-    pub(super) fn numbered_snapshot(&self) -> (Arc<dyn Snapshot>, u64) {
-        let pinned = self.pin();
-        let sequence = pinned.borrow_dependent().snapshot.sequence_number();
-        (Arc::new(RocksSnapshot(pinned)), sequence.expect("a plain database has snapshots"))
+    pub(super) fn blob_notes(&self) -> &BlobNotes {
+        &self.shared.blob_notes
     }
 
-    fn pin(&self) -> Pinned {
-        Pinned::new(self.shared.clone(), |shared| {
-            let snapshot = shared.db().snapshot();
-            let mut reads = ReadOptions::default();
-            reads.set_snapshot(&snapshot);
-            View { reads, snapshot }
-        })
+    pub(super) fn pace(&self) -> &Pace {
+        &self.shared.pace
+    }
+
+    pub(super) fn options(&self) -> &RocksOptions {
+        &self.options
+    }
+
+    /// A snapshot, and RocksDB's number of the last write that it sees.
+    pub(super) fn numbered_snapshot(&self) -> (Arc<dyn Snapshot>, u64) {
+        let snapshot = RocksSnapshot::of(&self.shared);
+        let sequence = snapshot.sequence();
+        (Arc::new(snapshot), sequence)
+    }
+
+    /// About the bytes of `range` in table files and in memory, which is without blobs.
+    pub(super) fn table_bytes_in(&self, cf: Cf, range: &KeyRange) -> Result<u64, EngineError> {
+        let flags =
+            SizeApproximationFlags::INCLUDE_FILES | SizeApproximationFlags::INCLUDE_MEMTABLE;
+        let range = Range::new(&range.start, bounded(&range.end));
+        self.db()
+            .get_approximate_sizes_cf_with_flags(self.shared.family(cf), flags, &[range])
+            .map(|sizes| sizes.iter().sum())
+            .map_err(|error| self.fail("measure", error))
     }
 
     pub(super) fn fail(&self, operation: &'static str, error: rocksdb::Error) -> EngineError {
@@ -229,8 +256,8 @@ pub(super) fn sync_logs(disk: &dyn Disk, dir: &Path) -> io::Result<usize> {
     Ok(logs.len())
 }
 
-fn within(env: Option<&Env>, mut options: Options) -> Options {
-    env.into_iter().for_each(|env| options.set_env(env));
+fn within(env: &Env, mut options: Options) -> Options {
+    options.set_env(env);
     options
 }
 
@@ -289,16 +316,6 @@ impl Shared {
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
-    /// With options that name a snapshot.
-    fn get_at(
-        &self,
-        cf: Cf,
-        key: &[u8],
-        options: &ReadOptions,
-    ) -> Result<Option<Bytes>, EngineError> {
-        self.get(cf, key, options).map_err(|error| self.fail("read a snapshot of", error))
-    }
-
     fn multi_get(
         &self,
         cf: Cf,
@@ -310,7 +327,12 @@ impl Shared {
         self.db()
             .batched_multi_get_cf_slice_opt(self.family(cf), keys.iter().copied(), sorted, options)
             .into_iter()
-            .map(|value| value.map(|value| value.map(copy)))
+            .zip(keys)
+            .map(|(value, key)| match value {
+                // Only a single read tells which blob file is damaged.
+                Err(error) if error.kind() == ErrorKind::Corruption => self.get(cf, key, options),
+                value => value.map(|value| value.map(copy)),
+            })
             .collect::<Result<_, _>>()
             .map_err(|error| self.fail("read from", error))
     }
@@ -331,10 +353,12 @@ impl Engine for RocksEngine {
     }
 
     fn snapshot(&self) -> Arc<dyn Snapshot> {
-        Arc::new(RocksSnapshot(self.pin()))
+        Arc::new(RocksSnapshot::of(&self.shared))
     }
 
     fn write(&self, batch: &WriteBatch) -> Result<(), EngineError> {
+        self.pace().admit(batch);
+        let _marked = self.shared.locks.mark(batch);
         let batch = rocksdb::WriteBatch::from_data(batch.as_rocksdb());
         self.db()
             .write_opt(&batch, &self.shared.writes)
@@ -352,13 +376,14 @@ impl Engine for RocksEngine {
     }
 
     fn delete_files_in_range(&self, cf: Cf, range: &KeyRange) -> Result<(), EngineError> {
-        let Some(last) = last_before(&range.end) else { return Ok(()) };
-        if range.is_empty() {
-            return Ok(());
+        // RocksDB would go on counting the blobs of a dropped table as alive.
+        for part in self.without_blobs(cf, range)? {
+            let Some(last) = last_before(&part.end).filter(|_| !part.is_empty()) else { continue };
+            self.db()
+                .delete_file_in_range_cf(self.shared.family(cf), &part.start[..], &last)
+                .map_err(|error| self.fail("delete files of", error))?;
         }
-        self.db()
-            .delete_file_in_range_cf(self.shared.family(cf), &range.start[..], &last)
-            .map_err(|error| self.fail("delete files of", error))
+        Ok(())
     }
 
     fn compact_range(&self, cf: Cf, range: &KeyRange) -> Result<(), EngineError> {
@@ -377,6 +402,7 @@ impl Engine for RocksEngine {
         if files.is_empty() {
             return Ok(());
         }
+        let _marked = (cf == Cf::Lock).then(|| self.shared.locks.mark_all());
         let mut options = IngestExternalFileOptions::default();
         options.set_verify_checksums_before_ingest(true);
         // A second name in the place of a second file. The first one stays, unlike with
@@ -402,7 +428,7 @@ impl Engine for RocksEngine {
     }
 
     fn sst_writer(&self, cf: Cf, path: &Path) -> Result<Box<dyn SstWriter>, EngineError> {
-        rocks_writer::create(within(self.shared.env.as_ref(), self.options.outgoing(cf)), path)
+        rocks_writer::create(within(&self.shared.env, self.options.outgoing(cf)), path)
     }
 
     fn garbage(&self) -> Arc<dyn GarbageRule> {
@@ -413,14 +439,8 @@ impl Engine for RocksEngine {
         if range.is_empty() {
             return Ok(0);
         }
-        let end = if range.end.is_empty() { &BEHIND_ALL_KEYS[..] } else { &range.end[..] };
-        let flags =
-            SizeApproximationFlags::INCLUDE_FILES | SizeApproximationFlags::INCLUDE_MEMTABLE;
-        let range = Range::new(&range.start, end);
-        self.db()
-            .get_approximate_sizes_cf_with_flags(self.shared.family(cf), flags, &[range])
-            .map(|sizes| sizes.iter().sum())
-            .map_err(|error| self.fail("measure", error))
+        let blob_bytes = self.blob_bytes_in(cf, &range.start, bounded(&range.end))?;
+        Ok(self.table_bytes_in(cf, range)? + blob_bytes)
     }
 
     fn properties(&self) -> EngineProperties {
@@ -431,6 +451,11 @@ impl Engine for RocksEngine {
     fn compacted_bytes(&self) -> [u64; 2] {
         rocks_properties::compacted(self.db(), self.shared.opened.borrow_dependent())
     }
+}
+
+/// The end of a range for RocksDB, which has no word for "unbounded".
+fn bounded(end: &[u8]) -> &[u8] {
+    if end.is_empty() { &BEHIND_ALL_KEYS } else { end }
 }
 
 /// A key before `end` that as few keys as possible lie between: RocksDB's ranges of files include
@@ -444,105 +469,4 @@ fn last_before(end: &[u8]) -> Option<Vec<u8>> {
         return Some(last);
     }
     Some(last).filter(|last| !last.is_empty())
-}
-
-type DbSnapshot<'db> = rocksdb::Snapshot<'db>;
-
-/// A snapshot, and the options that make a read see it. The options name the snapshot without
-/// borrowing it, so they come first: fields are dropped in order.
-struct View<'db> {
-    reads: ReadOptions,
-    snapshot: DbSnapshot<'db>,
-}
-
-self_cell! {
-    struct Pinned {
-        owner: Arc<Shared>,
-        #[covariant]
-        dependent: View,
-    }
-}
-
-struct RocksSnapshot(Pinned);
-
-impl Snapshot for RocksSnapshot {
-    fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        self.0.borrow_owner().get_at(cf, key, &self.0.borrow_dependent().reads)
-    }
-
-    fn get_aside(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        let mut reads = ReadOptions::default();
-        reads.set_snapshot(&self.0.borrow_dependent().snapshot);
-        reads.fill_cache(false);
-        self.0.borrow_owner().get_at(cf, key, &reads)
-    }
-
-    fn multi_get(&self, cf: Cf, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>, EngineError> {
-        self.0.borrow_owner().multi_get(cf, keys, &self.0.borrow_dependent().reads)
-    }
-
-    fn iter(&self, cf: Cf, options: IterOptions) -> Result<Box<dyn Cursor + '_>, EngineError> {
-        Ok(self.cursor(cf, options, ReadOptions::default()))
-    }
-
-    fn iter_newer(
-        &self,
-        options: IterOptions,
-        after: u64,
-    ) -> Result<Box<dyn Cursor + '_>, EngineError> {
-        let mut reads = ReadOptions::default();
-        reads.set_table_filter(move |table| {
-            table.num_range_deletions() > 0
-                || shim::newest_version(table).is_none_or(|newest| newest > after)
-        });
-        Ok(self.cursor(Cf::Write, options, reads))
-    }
-
-    fn in_memory(&self) -> Option<Box<dyn Snapshot + '_>> {
-        let mut reads = ReadOptions::default();
-        reads.set_snapshot(&self.0.borrow_dependent().snapshot);
-        reads.set_read_tier(ReadTier::BlockCache);
-        Some(Box::new(InMemory { of: self, reads }))
-    }
-}
-
-impl RocksSnapshot {
-    fn cursor(&self, cf: Cf, options: IterOptions, mut reads: ReadOptions) -> Box<dyn Cursor + '_> {
-        let shared = self.0.borrow_owner();
-        reads.set_iterate_lower_bound(options.range.start);
-        if !options.range.end.is_empty() {
-            reads.set_iterate_upper_bound(options.range.end);
-        }
-        reads.fill_cache(options.fill_cache);
-        reads.set_prefix_same_as_start(options.only_versions);
-        if options.readahead_bytes > 0 {
-            reads.set_readahead_size(options.readahead_bytes);
-        }
-        let view = self.0.borrow_dependent();
-        let iter = view.snapshot.raw_iterator_cf_opt(shared.family(cf), reads);
-        Box::new(RocksCursor { iter, shared })
-    }
-}
-
-/// A snapshot that reads no files.
-struct InMemory<'a> {
-    of: &'a RocksSnapshot,
-    reads: ReadOptions,
-}
-
-impl Snapshot for InMemory<'_> {
-    fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        self.of.0.borrow_owner().get_at(cf, key, &self.reads)
-    }
-
-    fn multi_get(&self, cf: Cf, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>, EngineError> {
-        self.of.0.borrow_owner().multi_get(cf, keys, &self.reads)
-    }
-
-    fn iter(&self, cf: Cf, options: IterOptions) -> Result<Box<dyn Cursor + '_>, EngineError> {
-        let mut reads = ReadOptions::default();
-        reads.set_read_tier(ReadTier::BlockCache);
-        reads.set_max_skippable_internal_keys(IN_MEMORY_SKIPS_MAX);
-        Ok(self.of.cursor(cf, options, reads))
-    }
 }

@@ -57,6 +57,13 @@ const UNCACHE_AGGRESSIVENESS: u32 = 300;
 /// RocksDB begins a new manifest at this size, or at six times the size at which it began the last.
 pub(super) const MANIFEST_BYTES: usize = 4 * MIB;
 
+/// Values of family `default` lie in blob files from this size on, as in TiKV's Titan. A scan of
+/// smaller values would pay a read of the disk for each.
+pub(super) const BLOB_BYTES_MIN: u64 = 32 << 10;
+
+/// A table ends when its blobs would fill so many files, which bounds the time of its rewrite.
+const BLOB_FILES_OF_TABLE: u64 = 32;
+
 /// Files for other stores have a form that TiKV's RocksDB reads too: newer ones begin with 6.
 const OUTGOING_FORMAT: i32 = 5;
 
@@ -245,6 +252,14 @@ impl RocksOptions {
             // is there a seventh dearer. A missing key costs a block of that level instead.
             options.set_optimize_filters_for_hits(true);
             shim::note_newest_version(&mut options);
+        }
+        if cf == Cf::Default {
+            // RocksDB's own collection stays off: `room::collect` says why, and does that work.
+            options.set_enable_blob_files(true);
+            options.set_min_blob_size(BLOB_BYTES_MIN);
+            options.set_blob_file_size(self.file_bytes);
+            options.set_blob_cache(cache);
+            shim::blobs::tend(&mut options, BLOB_FILES_OF_TABLE * self.file_bytes);
         }
         options
     }

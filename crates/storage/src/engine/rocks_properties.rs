@@ -7,6 +7,16 @@ use super::EngineProperties;
 /// The levels of a family: RocksDB's default.
 const LEVELS: u32 = 7;
 
+/// The blob files of a family, and their bytes. The crate has no names for these properties.
+pub(super) const BLOB_FILES: &str = "rocksdb.num-blob-files";
+pub(super) const BLOB_BYTES: &str = "rocksdb.live-blob-file-size";
+
+/// The bytes of blobs to which no table points.
+pub(super) const DEAD_BLOB_BYTES: &str = "rocksdb.live-blob-file-garbage-size";
+
+/// With the files that cursors and compactions still hold.
+pub(super) const HELD_BLOB_BYTES: &str = "rocksdb.total-blob-file-size";
+
 /// The state of the database, whose first family is `default`.
 pub(super) fn of(db: &DB, families: &[&ColumnFamily], background_errors: u64) -> EngineProperties {
     let number = |family: &ColumnFamily, property: &properties::PropName| {
@@ -16,6 +26,7 @@ pub(super) fn of(db: &DB, families: &[&ColumnFamily], background_errors: u64) ->
         families.iter().map(|family| number(family, property)).sum::<u64>()
     };
     let once = |property| number(families[0], property);
+    let of_blobs = |property: &str| db.property_int_value(property).ok().flatten().unwrap_or(0);
     let files_at = |level: u32| sum(&properties::num_files_at_level(level as usize));
     let level0 = families.iter().map(|family| number(family, &properties::num_files_at_level(0)));
     let level0: Vec<u64> = level0.collect();
@@ -26,8 +37,8 @@ pub(super) fn of(db: &DB, families: &[&ColumnFamily], background_errors: u64) ->
         block_cache_bytes: once(properties::BLOCK_CACHE_USAGE),
         block_cache_pinned_bytes: once(properties::BLOCK_CACHE_PINNED_USAGE),
         table_readers_bytes: sum(properties::ESTIMATE_TABLE_READERS_MEM),
-        files: level0_files + (1..LEVELS).map(files_at).sum::<u64>(),
-        file_bytes: sum(properties::TOTAL_SST_FILES_SIZE),
+        files: level0_files + (1..LEVELS).map(files_at).sum::<u64>() + of_blobs(BLOB_FILES),
+        file_bytes: sum(properties::TOTAL_SST_FILES_SIZE) + of_blobs(BLOB_BYTES),
         level0_files,
         level0_files_of_family: level0.into_iter().max().unwrap_or(0),
         keys: sum(properties::ESTIMATE_NUM_KEYS),

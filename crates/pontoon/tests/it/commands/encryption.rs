@@ -124,11 +124,16 @@ fn a_folder_is_switched_on_and_gets_new_keys_and_is_switched_off() {
     assert_eq!(report(&node, &["rewrite"])["plain_bytes"], 0);
     assert_eq!(machine.files_with_the_secret(), [] as [PathBuf; 0]);
     put(&node, 2);
-    assert_ne!(report(&node, &["rotate"])["old_key_bytes"], 0);
-    assert_eq!(report(&node, &["rewrite"])["old_key_bytes"], 0);
+    // The first rewrite brings this value into a blob file, and the second out of it.
+    assert_eq!(shell(&node, &[], &[&format!("put {SECRET} {}", SECRET.repeat(4_000))]), "ok\n");
+    for _ in 0..2 {
+        assert_ne!(report(&node, &["rotate"])["old_key_bytes"], 0);
+        assert_eq!(report(&node, &["rewrite"])["old_key_bytes"], 0);
+    }
+    assert!(machine.files().keys().any(|path| path.extension() == Some("blob".as_ref())));
     assert!(ctl(&node, &["encryption"]).contains("aes256-ctr"));
     let metrics = ask(&node, "GET /metrics HTTP/1.1\r\nHost: node", "");
-    assert!(metrics.contains("\ntikv_encryption_data_key_storage_total 2"), "{metrics}");
+    assert!(metrics.contains("\ntikv_encryption_data_key_storage_total 3"), "{metrics}");
 
     machine.configure(&machine.settings("sm4-ctr", "b"));
     assert!(hang_up(&node, machine.path(), "read again").contains("need_restart=0"));
@@ -144,7 +149,7 @@ fn a_folder_is_switched_on_and_gets_new_keys_and_is_switched_off() {
     let node = machine.start(&machine.settings("plaintext", "a"), &[]);
     assert_eq!(report(&node, &["rewrite"])["old_key_bytes"], 0);
     drop(node);
-    assert_eq!(count(&machine.start("", &[])), 2_003);
+    assert_eq!(count(&machine.start("", &[])), 2_004);
     let marker = fs::read_to_string(machine.path().join("data/PONTOON")).expect("it is text");
     assert_eq!(marker, "pontoon data format 1\n");
 }

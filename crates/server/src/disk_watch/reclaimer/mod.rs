@@ -7,15 +7,17 @@
 //! | --- | --- | --- |
 //! | is short of room | every 2 s while data change, else every 30 s | 1/32 |
 //! | was short within the last minute | the same | 1/5 |
-//! | is written to | every minute | 1/2 |
+//! | is written to | every minute | 1/2; 1/5 of large values |
 //! | was written to, or has just started | after a minute | 1/5 |
 //! | is left alone | every minute for files with expiring values, else every hour | 1/5 |
 //!
 //! In the last three cases the thread rests for most of the time.
 //!
 //! Between passes the thread merges files while the disk is short, or while RocksDB puts off its
-//! own compactions. `renewal` writes files again under the current data key.
+//! own compactions. `blobs` frees the files of large values, and `renewal` writes files again under
+//! the current data key.
 
+mod blobs;
 mod renewal;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +25,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use base::KeyRange;
-use storage::engine::{Cf, Compacted, EngineError, Tables, Witness, next_merge};
+use storage::engine::{Cf, Compacted, EngineError, Tables, Walk, Witness, next_merge};
 use store::ShardInput;
 
 use super::Stop;
@@ -39,7 +41,8 @@ const URGENT_PAUSE_UNCHANGED: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_secs(60);
 const ALL_FILES_PAUSE: Duration = Duration::from_secs(3_600);
 
-/// The shares of the table above. Under writes RocksDB's own compactions come by soon.
+/// The shares of the table above. Under writes RocksDB's own compactions come by soon, but they
+/// read no large values, and so find none that has expired.
 const DEAD_SHARE: f64 = 0.2;
 const DEAD_SHARE_WRITTEN: f64 = 0.5;
 const DEAD_SHARE_SHORT: f64 = 1.0 / 32.0;
@@ -111,10 +114,14 @@ pub(super) struct Reclaimer {
     surveyed: BTreeMap<String, Option<KeyRange>>,
     /// Files that a cut has not made smaller.
     whole: BTreeSet<String>,
+    /// The blob files that were collected since the last pass began. Most of them are gone.
+    collected: BTreeSet<u64>,
+    /// The totals of the blob files when they last left nothing to do, and the time of that look.
+    tended: ([u64; 2], Instant),
     put_off: u64,
     has_merges: bool,
     compresses: bool,
-    witness: Option<(Cf, Witness, Instant)>,
+    witness: Option<(Witness, Instant)>,
 }
 
 impl Reclaimer {
@@ -132,6 +139,8 @@ impl Reclaimer {
             is_unfinished: true,
             surveyed: BTreeMap::new(),
             whole: BTreeSet::new(),
+            collected: BTreeSet::new(),
+            tended: ([0, 0], Instant::now()),
             put_off: 0,
             has_merges: false,
             compresses: false,
@@ -146,7 +155,7 @@ impl Reclaimer {
             let turn = self.turn().and_then(|()| self.renew());
             self.witness = None;
             pause = match turn {
-                Ok(()) | Err(Break::Stop) => TICK,
+                Ok(()) | Err(Break::Stop) => self.tick(),
                 Err(Break::Snapshot) => {
                     tracing::info!("dead records keep their room while a long read goes on");
                     TICK
@@ -184,9 +193,16 @@ impl Reclaimer {
             self.witness = None;
             self.hold_compactions(false);
             // Merges need no witness, and the disk may depend on them.
-            return self.merge().and(passed);
+            return self.tend().and(passed);
         }
-        self.merge()
+        self.tend()
+    }
+
+    /// The work that does not wait for a pass.
+    fn tend(&mut self) -> Result<(), Break> {
+        self.merge()?;
+        self.tend_blobs()?;
+        Ok(self.gauge.engine.fit_lock_filter()?)
     }
 
     fn note_shortage(&mut self) {
@@ -213,6 +229,9 @@ impl Reclaimer {
     }
 
     fn pass(&mut self) -> Result<(), Break> {
+        if !std::mem::take(&mut self.collected).is_empty() {
+            self.tended.0 = [0, 0];
+        }
         let changes = self.changes();
         let is_written = std::mem::replace(&mut self.changes, changes) != changes;
         let is_due = self.flush()? || self.all_files_at.elapsed() >= ALL_FILES_PAUSE;
@@ -223,25 +242,47 @@ impl Reclaimer {
         }
         let share = if is_written && !self.is_urgent() { DEAD_SHARE_WRITTEN } else { DEAD_SHARE };
         let mut later = Vec::new();
-        for tables in self.list()? {
-            let is_steady = self.surveyed.get(&tables.names[0]) == Some(&None);
-            if is_steady && !takes_all || (tables.bytes as f64) < DEAD_BYTES_MIN {
-                continue;
-            }
-            let dead = self.survey(&tables)?;
-            let is_worth = dead >= DEAD_SHARE_SHORT && dead * tables.bytes as f64 >= DEAD_BYTES_MIN;
-            if is_worth && (dead < share || !self.rewrite(&tables)?) {
-                later.push((dead, tables));
-            }
+        for tables in self.list()?.into_iter().filter(|tables| tables.blob_bytes() == 0) {
+            later.extend(self.look_at(tables, share, takes_all)?);
+        }
+        let mut walk = Walk::default();
+        while let Some(tables) = walk.tables(&self.gauge.engine)? {
+            later.extend(self.look_at(tables, DEAD_SHARE, takes_all)?);
+            walk.pass();
         }
         // The files that had no room may have some now.
         later.sort_by(|a, b| b.0.total_cmp(&a.0));
         for (dead, tables) in later {
+            let share = if tables.blob_bytes() > 0 { DEAD_SHARE } else { share };
             if (dead >= share || self.is_short()) && !self.rewrite(&tables)? {
                 self.is_unfinished = true;
             }
         }
-        Ok(())
+        self.collect_dead(share)
+    }
+
+    /// Surveys the files, and rewrites them if `share` is dead. Returns them with their dead share
+    /// if they may be worth a rewrite later.
+    fn look_at(
+        &mut self,
+        tables: Tables,
+        share: f64,
+        takes_all: bool,
+    ) -> Result<Option<(f64, Tables)>, Break> {
+        let is_steady = self.surveyed.get(&tables.names[0]) == Some(&None);
+        let bytes = (tables.bytes + tables.blob_bytes()) as f64;
+        if is_steady && !takes_all || bytes < DEAD_BYTES_MIN {
+            return Ok(None);
+        }
+        let began = Instant::now();
+        let dead = self.survey(&tables)?;
+        let took = began.elapsed();
+        self.surveys_took += took;
+        let is_worth = dead >= DEAD_SHARE_SHORT && dead * bytes >= DEAD_BYTES_MIN;
+        // The rewrite comes before the rest, in which a compaction may replace the files.
+        let is_left = is_worth && (dead < share || !self.rewrite(&tables)?);
+        self.rest(took * SURVEY_REST_FACTOR)?;
+        Ok(is_left.then_some((dead, tables)))
     }
 
     /// Flushes if deletions in memory would hide from the pass, or if the room of the write-ahead
@@ -279,7 +320,6 @@ impl Reclaimer {
 
     /// The share of dead bytes.
     fn survey(&mut self, tables: &Tables) -> Result<f64, Break> {
-        let began = Instant::now();
         if !self.is_tight(tables.bytes) {
             self.hold_compactions(false);
         }
@@ -289,19 +329,17 @@ impl Reclaimer {
         let is_blind = store.api_version().has_ttl() && !store.gc().state().knows_time();
         let may_expire = survey.expires || is_blind;
         self.surveyed.insert(tables.names[0].clone(), may_expire.then(|| tables.range()));
-        self.surveys_took += began.elapsed();
-        self.rest(began.elapsed() * SURVEY_REST_FACTOR)?;
         Ok(survey.dead)
     }
 
     /// False if the files must wait for room or for another compaction.
     fn rewrite(&mut self, tables: &Tables) -> Result<bool, Break> {
         self.await_compactions(tables.bytes)?;
-        let (cf, witness, taken_at) = self.witness(tables.cf)?;
+        let (witness, taken_at) = self.witness(tables)?;
         let began = Instant::now();
         let room = self.gauge.disk.reserve.for_rewrites(self.gauge.free());
         let outcome = self.gauge.engine.rewrite(tables, &witness, room)?;
-        self.witness = Some((cf, witness, taken_at));
+        self.witness = Some((witness, taken_at));
         tracing::debug!(?tables.names, tables.bytes, room, ?outcome, "files are rewritten");
         let is_done = matches!(outcome, Compacted::Into(_));
         if is_done {
@@ -338,21 +376,23 @@ impl Reclaimer {
         self.gauge.signals.holds_compactions.store(holds, Ordering::Relaxed);
     }
 
-    /// A recent witness, once no older snapshot is open.
-    fn witness(&mut self, cf: Cf) -> Result<(Cf, Witness, Instant), Break> {
-        let serves = |(of, _, at): &(Cf, _, Instant)| *of == cf && at.elapsed() < WITNESS_AGE_MAX;
+    /// A recent witness for the files, once no older snapshot is open.
+    fn witness(&mut self, tables: &Tables) -> Result<(Witness, Instant), Break> {
+        let serves = |(witness, at): &(Witness, Instant)| {
+            witness.knows(tables) && at.elapsed() < WITNESS_AGE_MAX
+        };
         if let Some(recent) = self.witness.take().filter(serves) {
             return Ok(recent);
         }
         let began = Instant::now();
-        let witness = self.gauge.engine.witness(cf)?;
+        let witness = self.gauge.engine.witness(tables.cf)?;
         while !self.gauge.engine.is_oldest(&witness) {
             if began.elapsed() >= SNAPSHOT_PATIENCE {
                 return Err(Break::Snapshot);
             }
             self.wait(LOOK_INTERVAL)?;
         }
-        Ok((cf, witness, Instant::now()))
+        Ok((witness, Instant::now()))
     }
 
     /// Has the regions in `range` measured anew, so that empty regions merge.
@@ -408,9 +448,9 @@ impl Reclaimer {
         self.note_shortage();
         while !self.is_urgent() && began.elapsed() < time {
             self.hold_compactions(false);
-            self.witness.take_if(|(.., at)| at.elapsed() >= WITNESS_AGE_MAX);
-            self.wait(time.saturating_sub(began.elapsed()).min(TICK))?;
-            self.merge()?;
+            self.witness.take_if(|(_, at)| at.elapsed() >= WITNESS_AGE_MAX);
+            self.wait(time.saturating_sub(began.elapsed()).min(self.tick()))?;
+            self.tend()?;
         }
         Ok(())
     }

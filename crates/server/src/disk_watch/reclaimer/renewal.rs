@@ -45,9 +45,19 @@ impl Reclaimer {
         if has_room && names.iter().any(is_log) {
             self.gauge.engine.begin_new_logs()?;
         }
-        let rewritten = self.renew_tables(&names);
+        let rewritten = self.renew_blobs(&names).and_then(|()| self.renew_tables(&names));
         self.hold_compactions(false);
         rewritten
+    }
+
+    fn renew_blobs(&mut self, names: &BTreeSet<&str>) -> Result<(), Break> {
+        let began = Instant::now();
+        while began.elapsed() < MERGE_TIME
+            && let Some(room) = self.room_for_collection()?
+            && let Some(collection) = self.blobs().named(names, room)
+            && self.collect(collection)?
+        {}
+        Ok(())
     }
 
     fn renew_tables(&mut self, names: &BTreeSet<&str>) -> Result<(), Break> {

@@ -19,7 +19,7 @@ fn random_cf(prng: &mut Prng) -> Cf {
 }
 
 fn random_value(prng: &mut Prng) -> Vec<u8> {
-    let len = if prng.one_in(50) { 20_000 } else { prng.below(20) };
+    let len = if prng.one_in(25) { 20_000 << prng.below(2) } else { prng.below(20) };
     let byte = prng.next_u64() as u8;
     vec![byte; len as usize]
 }

@@ -8,12 +8,13 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rocksdb::{LogLevel, Options, properties};
 use shim::TableFiles;
 
+use crate::engine::rocks_properties::HELD_BLOB_BYTES;
 use crate::engine::{
     Cf, EngineError, EngineErrorKind, LogSink, RocksEngine, RocksOptions, Severity,
 };
@@ -49,6 +50,9 @@ pub(in crate::engine) struct Background {
 struct State {
     jobs: Mutex<Jobs>,
     failed: AtomicU64,
+    /// [`TableFiles::removed_bytes`], as of so many failures.
+    removed: Mutex<Option<(u64, u64)>>,
+    is_hurried: AtomicBool,
 }
 
 #[derive(Default)]
@@ -77,7 +81,7 @@ impl Background {
         let files = Arc::new(TableFiles::of(database, SPACE_MAX));
         let background = Self { files, state: Arc::default() };
         // Compactions begin while the database is opened, and the manager learns of files then.
-        let limit = table_bytes(dir).saturating_add(options.compaction_room_bytes);
+        let limit = folder_bytes(dir).saturating_add(options.compaction_room_bytes);
         background.change(|jobs| jobs.limit = limit);
         let (state, sink) = (background.state.clone(), options.log.clone());
         database.set_callback_logger(LogLevel::Info, move |level, line| {
@@ -86,7 +90,7 @@ impl Background {
         background
     }
 
-    /// Bytes of all table files.
+    /// Bytes of all table files and blob files.
     pub(in crate::engine) fn file_bytes(&self) -> u64 {
         self.files.bytes()
     }
@@ -94,6 +98,18 @@ impl Background {
     /// Flushes and compactions that have failed. RocksDB's own count includes those put off.
     pub(in crate::engine) fn failures(&self) -> u64 {
         self.state.failed.load(Ordering::Relaxed)
+    }
+
+    /// The manager goes on counting unfinished blob files, which a start or a failure removes.
+    fn removed_bytes(&self) -> u64 {
+        let mut removed = self.state.removed.lock().unwrap_or_else(PoisonError::into_inner);
+        let failures = self.failures();
+        removed.take_if(|(as_of, _)| *as_of != failures);
+        removed.get_or_insert_with(|| (failures, self.files.removed_bytes())).1
+    }
+
+    pub(super) fn is_hurried(&self) -> bool {
+        self.state.is_hurried.load(Ordering::Relaxed)
     }
 
     /// Lets the next compaction pass that reads `input_bytes`. It will write `output_bytes`.
@@ -137,6 +153,11 @@ impl RocksEngine {
         background.change(|jobs| jobs.limit = limit);
     }
 
+    /// From now on rewrites read no blobs, of which a table may have a GiB. For a node that stops.
+    pub fn hurry_rewrites(&self) {
+        self.background().state.is_hurried.store(true, Ordering::Relaxed);
+    }
+
     /// How often RocksDB has put off a compaction for lack of room, or after a failure.
     pub fn compactions_put_off(&self) -> u64 {
         self.db().property_int_value(properties::BACKGROUND_ERRORS).ok().flatten().unwrap_or(0)
@@ -175,8 +196,11 @@ impl RocksEngine {
             return 0;
         }
         // The manager knows an output file at once, the families when its compaction ends.
-        let installed = self.sum_of(properties::TOTAL_SST_FILES_SIZE);
-        inputs.saturating_sub(background.files.bytes().saturating_sub(installed))
+        let blobs = self.db().property_int_value(HELD_BLOB_BYTES).ok().flatten().unwrap_or(0);
+        let installed = self.sum_of(properties::TOTAL_SST_FILES_SIZE) + blobs;
+        inputs.saturating_sub(
+            background.files.bytes().saturating_sub(installed + background.removed_bytes()),
+        )
     }
 
     fn sum_of(&self, property: &properties::PropName) -> u64 {
@@ -185,11 +209,11 @@ impl RocksEngine {
     }
 }
 
-/// Bytes of the table files in `dir`; zero if there is no such folder yet.
-pub(in crate::engine) fn table_bytes(dir: &Path) -> u64 {
+/// Bytes of the table files and blob files in `dir`; zero if there is no such folder yet.
+pub(in crate::engine) fn folder_bytes(dir: &Path) -> u64 {
     let paths = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
-    let tables = paths.filter(|path| path.extension() == Some("sst".as_ref()));
-    tables.filter_map(|path| path.metadata().ok()).map(|file| file.len()).sum()
+    let files = paths.filter(|path| path.extension().is_some_and(|it| it == "sst" || it == "blob"));
+    files.filter_map(|path| path.metadata().ok()).map(|file| file.len()).sum()
 }
 
 fn log(state: &State, sink: Option<&LogSink>, level: LogLevel, line: &str) {

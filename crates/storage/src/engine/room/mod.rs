@@ -12,11 +12,18 @@
 //!             level m  [ a b c d ] ──► [ a d ]      drops the deletions too
 //! ```
 //!
-//! `background` admits and counts RocksDB's compactions, `tables` lists files, `survey` estimates
-//! the dead records of a file, `plan` chooses merges, and `rewrite` runs both kinds. The caller
-//! looks at the disk and decides when.
+//! A large value lies in a blob file, and its table holds a pointer. Rewrites and merges drop the
+//! pointers of dead values, and a *collection* then moves the live values out of the blob files.
+//!
+//! `background` admits and counts RocksDB's compactions, `tables` lists files, `blobs` measures
+//! large values, `survey` estimates the dead records of a file, `plan` chooses merges, `rewrite`
+//! runs both kinds, `collect` chooses and empties blob files, and `pace` holds writes back
+//! meanwhile. The caller looks at the disk and decides when.
 
 mod background;
+mod blobs;
+mod collect;
+mod pace;
 mod plan;
 mod rewrite;
 mod survey;
@@ -24,9 +31,12 @@ mod tables;
 #[cfg(test)]
 mod tests;
 
-pub(super) use background::{Background, table_bytes};
-pub use plan::{Merge, next_merge};
+pub(super) use background::{Background, folder_bytes};
+pub(super) use blobs::{BlobNotes, blob_files_in};
+pub use collect::{Blobs, Collection};
+pub(super) use pace::Pace;
+pub use plan::{Merge, next_merge, next_merge_of_blobs};
 pub use rewrite::{Compacted, Witness};
 pub(super) use rewrite::{Visible, own_compaction};
 pub use survey::Survey;
-pub use tables::Tables;
+pub use tables::{Tables, Walk};

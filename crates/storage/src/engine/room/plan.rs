@@ -16,6 +16,11 @@ const LEVEL0_FILES: usize = 4;
 /// Smaller files are not cut: a file ends only where a block ends.
 const CUT_BYTES_MIN: u64 = 16 << 10;
 
+/// Tables are merged down once their blobs have so many times the bytes of that merge. Level 0 has
+/// the higher bar, because RocksDB empties it after four flushes in any case.
+const BLOB_WEIGHT: u64 = 4;
+const BLOB_WEIGHT_OF_LEVEL0: u64 = 32;
+
 /// The bounds of the size of an output file. A merge writes files of a quarter of the room, so that
 /// the next merge fits too.
 const FILE_BYTES_MIN: u64 = 1 << 20;
@@ -35,6 +40,14 @@ pub struct Merge {
     pub is_cut: bool,
 }
 
+impl Merge {
+    /// Writes `tables` again in their level.
+    pub(super) fn in_place(tables: &Tables, file_bytes: u64) -> Self {
+        let Tables { cf, level, bytes, names, .. } = tables.clone();
+        Self { cf, names, level, bytes, file_bytes, is_cut: false }
+    }
+}
+
 /// The next merge of a family whose inputs have at most `room` bytes. `all` is ordered as
 /// [`tables`](crate::engine::RocksEngine::tables) returns it. Files named in `whole` cannot be cut.
 ///
@@ -42,11 +55,9 @@ pub struct Merge {
 /// merges.
 pub fn next_merge(all: &[Tables], room: u64, whole: &BTreeSet<String>) -> Option<Merge> {
     assert!(all.is_sorted_by_key(|tables| tables.level), "the files are listed by level");
-    let file_bytes = (room / 4).clamp(FILE_BYTES_MIN, FILE_BYTES_MAX);
-    let level0 = level(all, 0);
-    let middle = &all[level0.len()..all.len() - level(all, BOTTOM).len()];
+    let file_bytes = file_bytes(room);
     let pushes = || {
-        let pushes = middle.iter().map(|upper| (upper, push(all, upper, file_bytes)));
+        let pushes = middle(all).iter().map(|upper| (upper, push(all, upper, file_bytes)));
         pushes.filter(|(upper, merge)| is_worth(upper.bytes, merge))
     };
     let fitting = || pushes().map(|(_, merge)| merge).find(|merge| merge.bytes <= room);
@@ -57,6 +68,32 @@ pub fn next_merge(all: &[Tables], room: u64, whole: &BTreeSet<String>) -> Option
     let merge = out_of_level0(all, room, file_bytes).or_else(fitting).or_else(cut)?;
     assert!(merge.bytes <= room && merge.level > 0, "{merge:?} with {room} bytes of room");
     Some(merge)
+}
+
+/// The next merge of tables that are small beside their blobs. RocksDB weighs levels by their
+/// tables alone, so the values that those blobs have overwritten would keep their room.
+pub fn next_merge_of_blobs(all: &[Tables], room: u64) -> Option<Merge> {
+    let (level0, file_bytes) = (level(all, 0), file_bytes(room));
+    let is_worth = |upper: &[Tables], weight: u64, merge: &Merge| {
+        merge.bytes <= room && merge.bytes * weight <= upper.iter().map(Tables::blob_bytes).sum()
+    };
+    let top = all.get(level0.len()).map_or(BOTTOM, |tables| tables.level);
+    let out_of_level0 = (!level0.is_empty()).then(|| merge(all, level0, top, file_bytes));
+    out_of_level0.filter(|merge| is_worth(level0, BLOB_WEIGHT_OF_LEVEL0, merge)).or_else(|| {
+        let mut uppers = middle(all).chunks(1).filter(|upper| upper[0].blobs.is_some());
+        uppers.find_map(|upper| {
+            Some(push(all, &upper[0], file_bytes)).filter(|it| is_worth(upper, BLOB_WEIGHT, it))
+        })
+    })
+}
+
+fn file_bytes(room: u64) -> u64 {
+    (room / 4).clamp(FILE_BYTES_MIN, FILE_BYTES_MAX)
+}
+
+/// The files between level 0 and the last level.
+fn middle(all: &[Tables]) -> &[Tables] {
+    &all[level(all, 0).len()..all.len() - level(all, BOTTOM).len()]
 }
 
 /// Takes as many of the oldest files as fit into the first level with data, or else into the empty
@@ -97,8 +134,7 @@ fn merge(all: &[Tables], upper: &[Tables], to: usize, file_bytes: u64) -> Merge 
 }
 
 fn cut(tables: &Tables) -> Merge {
-    let Tables { cf, level, bytes, names, .. } = tables.clone();
-    Merge { cf, names, level, bytes, file_bytes: bytes / 4, is_cut: true }
+    Merge { is_cut: true, ..Merge::in_place(tables, tables.bytes / 4) }
 }
 
 fn is_worth(upper_bytes: u64, merge: &Merge) -> bool {

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use base::KeyRange;
 use rocksdb::{CompactionOptions, ErrorKind, FlushOptions, properties};
 use self_cell::self_cell;
+use shim::blobs::{self, Fate};
 
 use super::background::PUT_OFF;
 use super::plan::FILE_BYTES_MAX;
@@ -22,7 +23,7 @@ use super::survey::size;
 use super::tables::BOTTOM;
 use super::{Merge, Tables};
 use crate::engine::garbage::goes;
-use crate::engine::rocks_options::MANIFEST_BYTES;
+use crate::engine::rocks_options::{BLOB_BYTES_MIN, MANIFEST_BYTES};
 use crate::engine::{
     Cf, Cursor, Engine, EngineError, IterOptions, RocksEngine, Snapshot, WriteBatch,
 };
@@ -38,7 +39,7 @@ const ERROR_PARTS: u64 = 32;
 const NO_KEY: &[u8] = &[0];
 
 /// Called when RocksDB has admitted a compaction and fixed its inputs.
-type OnAdmission = Box<dyn FnOnce() -> Option<Visible>>;
+pub(super) type OnAdmission = Box<dyn FnOnce() -> Option<Visible>>;
 
 thread_local! {
     /// Set while this thread asks for a compaction. `CompactFiles` runs on the calling thread, and
@@ -58,6 +59,13 @@ pub struct Witness {
     snapshot: Arc<dyn Snapshot>,
     /// No snapshot with a lower sequence number may be open.
     sequence: u64,
+}
+
+impl Witness {
+    /// Whether the files are older than the witness.
+    pub fn knows(&self, tables: &Tables) -> bool {
+        self.older.contains(tables)
+    }
 }
 
 /// The outcome of a rewrite or a merge.
@@ -138,7 +146,7 @@ impl RocksEngine {
         witness: &Witness,
         room: u64,
     ) -> Result<Compacted, EngineError> {
-        if !witness.older.contains(tables) || !self.is_oldest(witness) {
+        if !witness.knows(tables) || !self.is_oldest(witness) {
             return Ok(Compacted::Busy);
         }
         let output_bytes = match tables.bytes <= room {
@@ -155,9 +163,11 @@ impl RocksEngine {
             let is_alone = engine.tables(wanted.cf).ok()?.contains(&wanted);
             is_alone.then(|| Visible::open(snapshot, wanted.cf, wanted.range()).ok())?
         };
-        let Tables { cf, level, names, bytes, .. } = tables.clone();
-        let merge = Merge { cf, names, level, bytes, file_bytes: FILE_BYTES_MAX, is_cut: false };
-        self.compact_files(&merge, output_bytes, Box::new(visible))
+        let merge = Merge::in_place(tables, FILE_BYTES_MAX);
+        let compact = || self.compact_files(&merge, output_bytes, Box::new(visible));
+        let fate =
+            |_: &[u8]| if self.background().is_hurried() { Fate::Stays } else { Fate::IsJudged };
+        blobs::deciding(&fate, compact)
     }
 
     /// Runs a merge of [`next_merge`](super::next_merge).
@@ -219,8 +229,10 @@ impl RocksEngine {
         let (mut all, mut live) = (0, 0);
         while let Some((key, value)) = records.item() {
             let is_garbage = walk.as_mut().is_some_and(|walk| goes(&mut **walk, cf, key, value));
-            all += size(key, value);
-            live += if !is_garbage && visible.has(key, value) { size(key, value) } else { 0 };
+            let is_blob = tables.blobs.is_some() && value.len() as u64 >= BLOB_BYTES_MIN;
+            let bytes = size(key, if is_blob { &[] } else { value });
+            all += bytes;
+            live += if !is_garbage && visible.has(key, value) { bytes } else { 0 };
             // Above the last level a deletion takes the place of a dead record.
             live += if tables.level < BOTTOM { key.len() as u64 } else { 0 };
             records.next();
@@ -230,7 +242,7 @@ impl RocksEngine {
         Ok((tables.bytes as f64 * share) as u64 + tables.bytes / ERROR_PARTS)
     }
 
-    fn compact_files(
+    pub(super) fn compact_files(
         &self,
         merge: &Merge,
         output_bytes: u64,
@@ -251,8 +263,9 @@ impl RocksEngine {
         let result = self.db().compact_files_cf(self.family(merge.cf), &options, names, level);
         OWN.set(None);
         self.background().end_own();
+        let is_table = |path: &&String| !path.ends_with(".blob");
         match result {
-            Ok(result) => Ok(Compacted::Into(result.output_files.len())),
+            Ok(result) => Ok(Compacted::Into(result.output_files.iter().filter(is_table).count())),
             Err(error) if is_busy(&error) => Ok(Compacted::Busy),
             Err(error) => Err(self.fail("compact files of", error)),
         }

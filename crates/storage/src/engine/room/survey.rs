@@ -2,12 +2,14 @@
 //!
 //! The estimate reads the file at a few places, evenly spaced by bytes and not by keys, so that
 //! a few large values count as much as many small values. It needs no memory of deletions, and so
-//! finds those from before a restart too.
+//! finds those from before a restart too. The blobs of a file are drawn from its pointers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use base::Prng;
 use rocksdb::{DBRawIterator, Range, ReadOptions, SizeApproximationFlags};
+use shim::blobs::Pointer;
 
 use super::Tables;
 use super::tables::behind;
@@ -23,6 +25,14 @@ const PLACE_RECORDS: usize = 16;
 const PLACE_BYTES: u64 = 8 << 10;
 const PLACE_LARGE_RECORDS: u64 = 4;
 
+/// Blobs are drawn until they have about so many bytes, within these bounds of their number.
+const BLOB_SAMPLE_BYTES: u64 = 8 << 20;
+const BLOB_SAMPLES_MIN: u64 = 16;
+const BLOB_SAMPLES_MAX: u64 = 128;
+
+/// A file or its blobs are not read if the other has so many times the bytes.
+const NEGLECT_FACTOR: u64 = 16;
+
 /// Halvings on the way to a place, for keys that halve badly.
 const HALVINGS_MAX: u32 = 48;
 
@@ -37,7 +47,7 @@ const INGESTED: &[u8] = b"SST Writer";
 /// The estimate for some files.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Survey {
-    /// The share of dead bytes, from 0 to 1.
+    /// The share of dead bytes, of the files and their blobs, from 0 to 1.
     pub dead: f64,
     /// Whether records were seen that will be garbage later without any write.
     pub expires: bool,
@@ -60,20 +70,27 @@ impl RocksEngine {
     /// Samples the files. Records whose deletion is still in memory are not found.
     pub fn survey(&self, tables: &Tables) -> Result<Survey, EngineError> {
         let cf = tables.cf;
-        if self.approximate_size(cf, &tables.range())? > SPAN_BYTES_MAX {
+        if tables.blobs.is_some_and(|blobs| !blobs.is_noted) {
+            // Only a rewrite makes the blobs count in the sizes of regions.
+            return Ok(Survey { dead: 1.0, expires: false });
+        }
+        if self.table_bytes_in(cf, &tables.range())? > SPAN_BYTES_MAX {
             return Ok(Survey::default());
         }
         let records = self.records_of(tables);
-        let (now, walk) = (self.snapshot(), self.garbage_walk(cf));
+        let ((now, sequence), walk) = (self.numbered_snapshot(), self.garbage_walk(cf));
         let found = Survey::default();
         let mut surveyor = Surveyor { engine: self, cf, records, now, walk, found };
-        let first = surveyor.mark()?;
-        surveyor.records.seek_to_last();
-        if let (Some(first), Some(last)) = (first, surveyor.mark()?) {
-            let bytes = surveyor.bytes(&first.0, &behind(&last.0));
-            let place = |number| (f64::from(number) + 0.5) / f64::from(PLACES);
-            let places: Vec<_> = (0..PLACES).map(place).collect();
-            surveyor.visit([first, last], bytes, &places, HALVINGS_MAX)?;
+        let (own, blobs) = (tables.bytes, tables.blob_bytes());
+        let blob_share = blobs as f64 / (own + blobs) as f64;
+        if own * NEGLECT_FACTOR >= blobs {
+            surveyor.read_files()?;
+            surveyor.found.dead *= 1.0 - blob_share;
+        }
+        if blobs * NEGLECT_FACTOR >= own {
+            let pointers = self.pointers_of(tables)?.unwrap_or_default();
+            let dead = surveyor.read_blobs(&pointers, Prng::new(sequence))?;
+            surveyor.found.dead += dead * blob_share;
         }
         assert!((0.0..1.001).contains(&surveyor.found.dead), "a share: {:?}", surveyor.found);
         Ok(surveyor.found)
@@ -117,6 +134,54 @@ impl RocksEngine {
 }
 
 impl Surveyor<'_> {
+    fn read_files(&mut self) -> Result<(), EngineError> {
+        let first = self.mark()?;
+        self.records.seek_to_last();
+        let (Some(first), Some(last)) = (first, self.mark()?) else { return Ok(()) };
+        let bytes = self.bytes(&first.0, &behind(&last.0));
+        let place = |number| (f64::from(number) + 0.5) / f64::from(PLACES);
+        let places: Vec<_> = (0..PLACES).map(place).collect();
+        self.visit([first, last], bytes, &places, HALVINGS_MAX)
+    }
+
+    /// The share of dead bytes. The blobs are divided into stretches of equal bytes, and one of
+    /// each is drawn: even steps could miss that every third key was deleted.
+    fn read_blobs(&mut self, pointers: &[Pointer], mut prng: Prng) -> Result<f64, EngineError> {
+        let bytes: u64 = pointers.iter().map(|pointer| pointer.bytes).sum();
+        let samples = BLOB_SAMPLE_BYTES * pointers.len() as u64 / bytes.max(1);
+        let samples = samples.clamp(BLOB_SAMPLES_MIN, BLOB_SAMPLES_MAX);
+        let stretch = (bytes / samples).max(1);
+        let mut places = (0..samples).map(|at| at * stretch + prng.below(stretch)).peekable();
+        let (mut end, mut dead) = (0, 0);
+        for pointer in pointers {
+            end += pointer.bytes;
+            let hits = std::iter::from_fn(|| places.next_if(|place| *place < end)).count();
+            if hits > 0 && (pointer.is_overwritten || self.is_gone_or_dead(&pointer.key)?) {
+                dead += hits;
+            }
+        }
+        Ok(dead as f64 / samples as f64)
+    }
+
+    fn is_gone_or_dead(&mut self, key: &[u8]) -> Result<bool, EngineError> {
+        self.records.seek(key);
+        Ok(self.mark()?.is_none_or(|mark| mark.0 != key) || self.is_dead()?)
+    }
+
+    /// Whether the record under the cursor is dead. Notes a live record that will expire.
+    fn is_dead(&mut self) -> Result<bool, EngineError> {
+        let (key, value) = self.records.item().expect("the cursor stands on a record");
+        let is_garbage =
+            self.walk.as_mut().is_some_and(|walk| goes(&mut **walk, self.cf, key, value));
+        if is_garbage || self.now.get_aside(self.cf, key)?.as_deref() != Some(value) {
+            return Ok(true);
+        }
+        if self.cf == Cf::Default {
+            self.found.expires |= self.walk.as_ref().is_some_and(|it| it.expires(key, value));
+        }
+        Ok(false)
+    }
+
     /// The record under the cursor; `None` at the end.
     fn mark(&self) -> Result<Option<Mark>, EngineError> {
         self.records.status().map_err(|error| self.engine.fail("read a file of", error))?;
@@ -164,15 +229,10 @@ impl Surveyor<'_> {
         self.records.seek(first);
         for _ in 0..PLACE_RECORDS * places {
             let Some((key, value)) = self.records.item() else { break };
-            let is_garbage =
-                self.walk.as_mut().is_some_and(|walk| goes(&mut **walk, self.cf, key, value));
-            all += size(key, value);
-            if is_garbage || self.now.get_aside(self.cf, key)?.as_deref() != Some(value) {
-                dead += size(key, value);
-            } else if self.cf == Cf::Default {
-                self.found.expires |= self.walk.as_ref().is_some_and(|it| it.expires(key, value));
-            }
-            if key >= last {
+            let (bytes, is_last) = (size(key, value), key >= last);
+            all += bytes;
+            dead += if self.is_dead()? { bytes } else { 0 };
+            if is_last {
                 break;
             }
             self.records.next();

@@ -1,9 +1,11 @@
+mod blobs;
+
 use std::collections::BTreeSet;
 use std::sync::{Arc, Barrier, Mutex};
 
 use base::{KeyRange, Prng};
 
-use super::{Compacted, Tables, next_merge};
+use super::{Compacted, Merge, Tables, next_merge};
 use crate::engine::{
     Cf, Engine, EngineErrorKind, Fate, GarbageRule, GarbageWalk, IterOptions, RocksEngine,
     RocksOptions, Severity, WriteBatch,
@@ -99,11 +101,11 @@ impl Bench {
 #[test]
 fn a_survey_weighs_records_by_their_bytes() {
     let bench = Bench::new();
-    let is_large = |n: &u64| n % 500 == 250;
-    let file = bench.put(0..10_000, |n| if is_large(&n) { 200_000 } else { 32 });
+    let is_large = |n: &u64| n % 100 == 50;
+    let file = bench.put(0..10_000, |n| if is_large(&n) { 30_000 } else { 32 });
     assert_eq!(bench.dead(&file), 0.0);
     bench.delete((0..10_000).filter(is_large));
-    assert!(bench.dead(&file) > 0.7, "20 of 10,000 keys are {}", bench.dead(&file));
+    assert!(bench.dead(&file) > 0.7, "100 of 10,000 keys are {}", bench.dead(&file));
 }
 
 #[test]
@@ -111,10 +113,10 @@ fn a_survey_finds_values_behind_a_long_row_of_deletions() {
     let bench = Bench::new();
     bench.flushed(|batch| {
         (0..20_000).for_each(|n| batch.delete(CF, &key(n)));
-        (20_000..20_020).for_each(|n| batch.put(CF, &key(n), &noise(n, 100_000)));
+        (20_000..20_080).for_each(|n| batch.put(CF, &key(n), &noise(n, 25_000)));
     });
     let file = bench.tables().remove(0);
-    bench.delete(20_000..20_020);
+    bench.delete(20_000..20_080);
     assert!(bench.dead(&file) > 0.9, "{}", bench.dead(&file));
 }
 
@@ -182,7 +184,9 @@ fn ingested_files_take_no_room_in_the_cache() {
     assert_eq!(bench.engine.get(CF, &key(7)).unwrap(), Some(noise(7, 80).into()));
 }
 
-/// Values of 800 bytes have expired, and all others will.
+const EXPIRED_LARGE: u64 = 48_000;
+
+/// Values of 800 bytes and of [`EXPIRED_LARGE`] have expired, and all others will.
 #[derive(Debug)]
 struct Expiring;
 
@@ -206,7 +210,7 @@ impl GarbageWalk for Expiring {
     }
 
     fn drops_value(&self, _: &[u8], value: &[u8]) -> bool {
-        value.len() == 800
+        [800, EXPIRED_LARGE].contains(&(value.len() as u64))
     }
 
     fn expires(&self, _: &[u8], _: &[u8]) -> bool {
@@ -366,16 +370,16 @@ fn room_comes_back_after_a_compaction_has_met_a_full_disk() {
         return;
     }
     let bench = Bench::new();
-    bench.put(1_000..1_020, |_| 100_000);
+    bench.put(1_000..1_080, |_| 25_000);
     bench.merge_all(u64::MAX / 4);
-    bench.delete(1_000..1_020);
-    (0..2).for_each(|half| drop(bench.put((half..200).step_by(2), |_| 100_000)));
+    bench.delete(1_000..1_080);
+    (0..2).for_each(|half| drop(bench.put((half..800).step_by(2), |_| 25_000)));
     let space = rustix::fs::statvfs(bench.dir.path()).unwrap();
     let ballast = vec![1; (space.f_bavail * space.f_frsize - 8 * MIB) as usize];
     std::fs::write(bench.dir.path().join("ballast"), ballast).unwrap();
     // Another program has taken the room since the last look.
     bench.engine.limit_compactions(100 * MIB);
-    let all = KeyRange::new(key(0), key(200));
+    let all = KeyRange::new(key(0), key(800));
     assert!(bench.engine.compact_range(CF, &all).is_err());
     assert!(bench.engine.background().failures() > 0);
     bench.engine.limit_compactions(0);
@@ -392,5 +396,5 @@ fn room_comes_back_after_a_compaction_has_met_a_full_disk() {
         let outcome = bench.rewrite(&dead, 4 * MIB);
         assert!(began.elapsed().as_secs() < 30, "the file stays: {outcome:?}");
     }
-    assert_eq!(bench.rows().len(), 200);
+    assert_eq!(bench.rows().len(), 800);
 }

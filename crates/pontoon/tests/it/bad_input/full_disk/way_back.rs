@@ -15,10 +15,12 @@ use crate::bad_input::server::{PONTOON, Server, Store};
 use crate::metrics::counter;
 use crate::patience::{eventually, until};
 
-const VALUE_BYTES: usize = 128 << 10;
+/// A value that lies in a blob file, and one that lies in its table.
+const LARGE_BYTES: usize = 128 << 10;
+const SMALL_BYTES: usize = 24 << 10;
 
-/// More keys than fit on the disk.
-const KEYS: usize = 1_500;
+/// More bytes than fit on the disk.
+const ALL_BYTES: usize = 1_500 * LARGE_BYTES;
 
 /// A node on a small disk, and the keys that it holds.
 struct Filled {
@@ -33,14 +35,14 @@ struct Filled {
 }
 
 impl Filled {
-    async fn start(is_raw: bool) -> Option<Self> {
+    async fn start(is_raw: bool, value_bytes: usize) -> Option<Self> {
         let disk = SmallDisk::mount("160m")?;
         let config = config(&disk);
         let mut file = std::fs::File::options().append(true).open(&config).expect("just written");
         file.write_all(b"[gc]\npoll-interval = \"200ms\"\n").expect("there is space for it");
         let server = Server::start(&disk.path().join("data"), &["--config", &config]);
         let store = server.connect().await;
-        let value = Bytes::from(noise(1)).slice(..VALUE_BYTES);
+        let value = Bytes::from(noise(1)).slice(..value_bytes);
         Some(Self { store, server, disk, is_raw, value, keys: Vec::new(), written: 0 })
     }
 
@@ -51,7 +53,8 @@ impl Filled {
 
     /// Writes a new key; returns the refusal of a full disk.
     async fn put(&mut self) -> Option<errorpb::DiskFull> {
-        let key = Bytes::from(format!("{:04}-{}", self.written * 617 % KEYS, self.written / KEYS));
+        let keys = ALL_BYTES / self.value.len();
+        let key = Bytes::from(format!("{:04}-{}", self.written * 617 % keys, self.written / keys));
         let error = match self.is_raw {
             true => self.store.put(&key, &self.value).await.region_error,
             false => self.commit(Op::Put, std::slice::from_ref(&key), false).await,
@@ -77,20 +80,23 @@ impl Filled {
     /// Waits until the files have lost two thirds of the `deleted` keys, and new keys have replaced
     /// half of them.
     async fn expect_room(&mut self, what: &str, deleted: usize) {
-        assert!(deleted * VALUE_BYTES > 10 << 20, "{what}: only {deleted} keys");
-        let most = (self.keys.len() * VALUE_BYTES + deleted * VALUE_BYTES / 3) as u64;
+        let value_bytes = self.value.len();
+        assert!(deleted * value_bytes > 10 << 20, "{what}: only {deleted} keys");
+        let most = (self.keys.len() * value_bytes + deleted * value_bytes / 3) as u64;
         let address = self.server.address().to_owned();
-        until(what, async || self.table_bytes() < most).await;
+        until(what, async || self.file_bytes() < most).await;
         for _ in 0..deleted / 2 {
             until(what, async || self.put().await.is_none()).await;
         }
         assert_eq!(counter(&address, "pontoon_engine_background_errors").await, 0);
     }
 
-    fn table_bytes(&self) -> u64 {
+    fn file_bytes(&self) -> u64 {
         let files = std::fs::read_dir(self.engine_folder()).expect("a folder").flatten();
-        let tables = files.filter(|file| file.path().extension() == Some("sst".as_ref()));
-        tables.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum()
+        let has_data =
+            |path: PathBuf| path.extension().is_some_and(|it| it == "sst" || it == "blob");
+        let files = files.filter(|file| has_data(file.path()));
+        files.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum()
     }
 
     fn engine_folder(&self) -> PathBuf {
@@ -160,7 +166,16 @@ impl Filled {
 
 #[tokio::test]
 async fn raw_deletions_are_taken_on_a_full_disk_and_their_room_comes_back() {
-    let Some(mut node) = Filled::start(true).await else { return };
+    delete_raw_values_of(SMALL_BYTES).await;
+}
+
+#[tokio::test]
+async fn the_room_of_large_raw_values_comes_back() {
+    delete_raw_values_of(LARGE_BYTES).await;
+}
+
+async fn delete_raw_values_of(bytes: usize) {
+    let Some(mut node) = Filled::start(true, bytes).await else { return };
     node.fill().await;
     let context = Some(node.store.context());
     let mut keys = node.take_every_third();
@@ -189,8 +204,26 @@ async fn raw_deletions_are_taken_on_a_full_disk_and_their_room_comes_back() {
 }
 
 #[tokio::test]
+async fn large_values_that_are_overwritten_without_end_do_not_fill_the_disk() {
+    const KEYS: u64 = 240;
+    let Some(mut node) = Filled::start(true, LARGE_BYTES).await else { return };
+    let mut prng = base::Prng::new(1);
+    for round in 0..60 {
+        for at in 0..KEYS / 12 {
+            let key = if round < 12 { round * KEYS / 12 + at } else { prng.below(KEYS) };
+            node.store.must_put(&key.to_be_bytes(), &node.value).await;
+        }
+        let most = KEYS * LARGE_BYTES as u64 * 3 / 2;
+        until("dead values are collected", async || node.file_bytes() < most).await;
+    }
+    for key in 0..KEYS {
+        assert!(node.store.must_get(&key.to_be_bytes()).await == node.value, "key {key}");
+    }
+}
+
+#[tokio::test]
 async fn transactions_delete_on_a_full_disk_and_the_room_comes_back_after_the_life_time() {
-    let Some(mut node) = Filled::start(false).await else { return };
+    let Some(mut node) = Filled::start(false, LARGE_BYTES).await else { return };
     node.fill().await;
     let keys = node.take_every_third();
     let (optimistic, pessimistic) = keys.split_at(keys.len() / 2);

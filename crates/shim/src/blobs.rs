@@ -1,0 +1,223 @@
+//! Blob files of the family `default`: their bytes by keys and by tables, and control over which
+//! blobs a compaction reads and moves.
+
+use std::collections::BTreeMap;
+use std::ffi::c_void;
+use std::marker::PhantomData;
+use std::{ptr, slice};
+
+use rocksdb::{AsRawPtr, DB, Options};
+use rocksdb_sys::{rocksdb_options_t, rocksdb_t};
+
+/// The way in which a compaction treats a blob.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fate {
+    /// The blob is not read.
+    Stays,
+    /// The family's filter sees the value.
+    IsJudged,
+    /// If the filter keeps the value, it is written into a new blob file.
+    Moves,
+}
+
+/// A blob file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct File {
+    /// The name in the database's folder.
+    pub name: String,
+    /// A later file has a higher number.
+    pub number: u64,
+    /// Bytes of its blobs.
+    pub bytes: u64,
+    /// Bytes of the blobs to which no table points any more.
+    pub dead_bytes: u64,
+}
+
+/// The blob files, and the tables that point into them, at one moment.
+#[derive(Clone, Debug, Default)]
+pub struct Listing {
+    /// The files, oldest first.
+    pub files: Vec<File>,
+    /// By the name of a table, the lowest number of its blob files.
+    pub oldest_of: BTreeMap<String, u64>,
+    /// Bytes of these tables.
+    pub table_bytes: u64,
+}
+
+/// A record of a table whose value is a blob.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pointer {
+    /// The key.
+    pub key: Vec<u8>,
+    /// The number of the blob file.
+    pub file: u64,
+    /// Bytes of the blob in that file.
+    pub bytes: u64,
+    /// The table has a newer record of the key.
+    pub is_overwritten: bool,
+}
+
+/// A table could not be read.
+#[derive(Clone, Debug)]
+pub struct Failure {
+    /// RocksDB's words.
+    pub text: String,
+    /// The table is damaged.
+    pub is_damage: bool,
+    /// There is no such file.
+    pub is_gone: bool,
+}
+
+#[repr(C)]
+struct Asker {
+    state: *const c_void,
+    ask: unsafe extern "C" fn(*const c_void, *const u8, usize) -> Fate,
+}
+
+/// A closure that the C++ half calls with a text and three numbers.
+#[repr(C)]
+struct Sink<'a> {
+    state: *mut c_void,
+    take: unsafe extern "C" fn(*mut c_void, *const u8, usize, u64, u64, u64),
+    closure: PhantomData<&'a mut ()>,
+}
+
+#[allow(improper_ctypes, reason = "the marker of a sink's lifetime has no size")]
+unsafe extern "C" {
+    fn pontoon_tend_blobs(options: *mut rocksdb_options_t, table_bytes_max: u64);
+    fn pontoon_set_blob_asker(asker: *const Asker);
+    fn pontoon_list_blobs(db: *mut rocksdb_t, files: Sink<'_>, tables: Sink<'_>);
+    fn pontoon_blob_bytes(
+        db: *mut rocksdb_t,
+        start: *const u8,
+        start_length: usize,
+        end: *const u8,
+        end_length: usize,
+        failure: Sink<'_>,
+    ) -> u64;
+    fn pontoon_read_table(
+        db: *mut rocksdb_t,
+        name: *const u8,
+        length: usize,
+        pointers: Option<&Sink<'_>>,
+        failure: Sink<'_>,
+    ) -> u64;
+}
+
+/// Sets up a family that has its compaction filter: blobs are compressed, a table notes where its
+/// blobs lie and ends after `table_bytes_max` of them, and compactions read no blob.
+pub fn tend(options: &mut Options, table_bytes_max: u64) {
+    // SAFETY: the options are borrowed for the call, and own what the C++ half adds.
+    unsafe { pontoon_tend_blobs(options.as_raw_ptr(), table_bytes_max) }
+}
+
+/// Runs `compact`. Its compactions on this thread ask `fate` about the key of each blob.
+pub fn deciding<F: Fn(&[u8]) -> Fate, T>(fate: &F, compact: impl FnOnce() -> T) -> T {
+    /// # Safety
+    /// `state` is an `F`, and `key` is not null and has `length` bytes.
+    unsafe extern "C" fn ask<F: Fn(&[u8]) -> Fate>(
+        state: *const c_void,
+        key: *const u8,
+        length: usize,
+    ) -> Fate {
+        // SAFETY: the caller's promise.
+        unsafe { (*state.cast::<F>())(slice::from_raw_parts(key, length)) }
+    }
+
+    struct Unset;
+
+    impl Drop for Unset {
+        fn drop(&mut self) {
+            // SAFETY: null stands for no asker.
+            unsafe { pontoon_set_blob_asker(ptr::null()) }
+        }
+    }
+
+    let asker = Asker { state: ptr::from_ref(fate).cast(), ask: ask::<F> };
+    let _unset = Unset;
+    // SAFETY: only this thread sees the asker, and forgets it before it is dropped.
+    unsafe { pontoon_set_blob_asker(&raw const asker) };
+    compact()
+}
+
+/// Lists the blob files.
+pub fn list(db: &DB) -> Listing {
+    let mut listing = Listing::default();
+    let mut file = |name: &[u8], [number, bytes, dead_bytes]: [u64; 3]| {
+        let name = text(name).trim_start_matches('/').to_owned();
+        listing.files.push(File { name, number, bytes, dead_bytes });
+    };
+    let mut table = |name: &[u8], [oldest, bytes, _]: [u64; 3]| {
+        listing.oldest_of.insert(text(name), oldest);
+        listing.table_bytes += bytes;
+    };
+    // SAFETY: the database and the sinks are borrowed for the call.
+    unsafe { pontoon_list_blobs(db.as_raw_ptr(), Sink::of(&mut file), Sink::of(&mut table)) };
+    listing
+}
+
+/// About the bytes of the blobs whose keys are in `[start, end)`, by the notes of the tables.
+pub fn bytes_in(db: &DB, start: &[u8], end: &[u8]) -> Result<u64, Failure> {
+    let (from, to) = (start.as_ptr(), end.as_ptr());
+    // SAFETY: the database, the keys and the sink are borrowed for the call.
+    checked(|failure| unsafe {
+        pontoon_blob_bytes(db.as_raw_ptr(), from, start.len(), to, end.len(), failure)
+    })
+}
+
+/// The bytes of blobs in the note of a table; zero without a note.
+pub fn noted_bytes(db: &DB, table: &str) -> Result<u64, Failure> {
+    read_table(db, table, None)
+}
+
+/// The records of a table that point to blobs, in the order of their keys. Reads no blob.
+pub fn pointers(db: &DB, table: &str) -> Result<Vec<Pointer>, Failure> {
+    let mut all = Vec::new();
+    let mut add = |key: &[u8], [file, bytes, is_overwritten]: [u64; 3]| {
+        all.push(Pointer { key: key.to_vec(), file, bytes, is_overwritten: is_overwritten != 0 });
+    };
+    read_table(db, table, Some(&Sink::of(&mut add)))?;
+    Ok(all)
+}
+
+fn read_table(db: &DB, table: &str, pointers: Option<&Sink<'_>>) -> Result<u64, Failure> {
+    // SAFETY: the database, the name and the sinks are borrowed for the call.
+    checked(|failure| unsafe {
+        pontoon_read_table(db.as_raw_ptr(), table.as_ptr(), table.len(), pointers, failure)
+    })
+}
+
+/// The result of `call`, unless it has told its sink of a failure.
+fn checked(call: impl FnOnce(Sink<'_>) -> u64) -> Result<u64, Failure> {
+    let mut failure = None;
+    let result = call(Sink::of(&mut |words: &[u8], [is_damage, is_gone, _]: [u64; 3]| {
+        let (is_damage, is_gone) = (is_damage != 0, is_gone != 0);
+        failure = Some(Failure { text: text(words), is_damage, is_gone });
+    }));
+    failure.map_or(Ok(result), Err)
+}
+
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}
+
+impl<'a> Sink<'a> {
+    fn of<F: FnMut(&[u8], [u64; 3])>(closure: &'a mut F) -> Self {
+        /// # Safety
+        /// `state` is an `F` that nothing else uses, and `text` is not null and has `length` bytes.
+        unsafe extern "C" fn take<F: FnMut(&[u8], [u64; 3])>(
+            state: *mut c_void,
+            text: *const u8,
+            length: usize,
+            a: u64,
+            b: u64,
+            c: u64,
+        ) {
+            // SAFETY: the caller's promise.
+            unsafe { (*state.cast::<F>())(slice::from_raw_parts(text, length), [a, b, c]) }
+        }
+
+        Self { state: ptr::from_mut(closure).cast(), take: take::<F>, closure: PhantomData }
+    }
+}
