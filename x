@@ -33,8 +33,8 @@ usage() {
 ./x bench [ARGS]     this machine's figures beside etcd's, on the same disk, in one run (scripts/bench.sh)
 ./x bench txn        transactions beside etcd's, and beside raw calls
 ./x bench etcd [1|3|idle|large...]  etcd's API beside etcd: puts, gets, watches, and 2 GiB of values
-./x bench against PROGRAM [quick|1|3...]  this build beside another build of Pontoon: ten kinds of work on one
-                     node and on three, and further calls; each share with its interval
+./x bench against PROGRAM [quick|large|1|3...]  this build beside another build of Pontoon: ten kinds of work on
+                     one node and on three, further calls, and large values; each share with its interval
 ./x bench tikv PD-ADDRESS PIDS  these kinds beside an empty TiKV that runs on this machine, and is written to
 ./x bench cores [1|3]  the busiest thread and lock of a node with --cores 16, and the bound that follows
 ./x bench start|regions|cluster   starts, stops, load and memory; 10,000 regions on one node; three nodes

@@ -1,6 +1,9 @@
 # This build beside another program of Pontoon. Sourced by scripts/bench.sh, after bench/kinds.sh.
 
-# `against PROGRAM [PART...]`: the kinds of work on `1` node and on `3`, and with `quick` further calls on one node.
+readonly large_keys=16000
+
+# `against PROGRAM [PART...]`: the kinds of work on `1` node and on `3`, with `quick` further calls on one node, and
+# with `large` a GiB of large values on NODES (1).
 against() {
     local program=${1:-} part
     [[ -x $program ]] || fail "./x bench against needs the path of another program of Pontoon"
@@ -10,7 +13,8 @@ against() {
         case $part in
             quick) all_kinds 1 "$keys" "more_txn more_raw" other "$program" ;;
             1 | 3) all_kinds "$part" "$((${KEYS:-400000} / part))" "${KINDS:-txn raw}" other "$program" ;;
-            *) fail "./x bench against has the parts quick, 1 and 3, not '$part'" ;;
+            large) kinds_rounds=${ROUNDS:-3} all_kinds "${NODES:-1}" "$large_keys" large other "$program" ;;
+            *) fail "./x bench against has the parts quick, large, 1 and 3, not '$part'" ;;
         esac
     done
 }
@@ -28,4 +32,13 @@ kinds_of_more_raw() {
     kind_row "raw get, 16 clients" raw get 16 24000
     kind_row "raw put, 16 clients" raw put 16 12000
     kind_row "raw gets and puts, half and half" raw mix 64 32000
+}
+
+# The first overwriting only brings the dead values to their steady share.
+kinds_of_large() {
+    local large=(-size 65536)
+    kind_row "load of 64 KiB" raw load 8 "$((key_count * nodes))" -batch 4 "${large[@]}"
+    kind_row "put of 64 KiB, first overwriting" raw put 16 "$((key_count * nodes / 2))" "${large[@]}"
+    kind_row "put of 64 KiB, steady overwriting" raw put 16 "$((key_count * nodes))" "${large[@]}"
+    kind_row "get of 64 KiB" raw get 16 "$key_count" "${large[@]}"
 }

@@ -5,7 +5,7 @@
 # the flushes and compactions that follow. Both clusters work at the same time, because the machine's speed varies more
 # than the programs do. Another build begins anew in each round, because a process keeps its luck with memory and leaders.
 
-readonly kinds_rounds=${ROUNDS:-12}
+kinds_rounds=${ROUNDS:-12}
 
 # The placement driver's address and the processes of each cluster, `other` and `this`.
 declare -A driver_of processes_of

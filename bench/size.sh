@@ -214,11 +214,11 @@ delete_all() {
     note 'all keys deleted: %d MiB are left after %d s' "$(store_mib)" "$((SECONDS - began))"
 }
 
-# `large_values`: a GiB of each size is loaded, and a GiB overwritten at random.
+# `large_values`: a GiB of each size is loaded, and three GiB overwritten at random.
 large_values() {
-    local kib count ticks report get
+    local kib count ticks report get peak putter
     printf '%9s %12s %8s %8s %8s %18s %18s %9s %9s\n' \
-        "value KiB" "MiB a second" "p50 ms" "p99 ms" "max ms" "put, cpu ms a MiB" "get, cpu ms a MiB" "peak MiB" "disk MiB"
+        "value KiB" "MiB a second" "p50 ms" "p99 ms" "max ms" "put, cpu ms a MiB" "get, cpu ms a MiB" "peak MiB" "files MiB"
     for kib in 64 1024 4096 8100; do
         local bench_value=$((kib * 1024)) bench_clients=16
         count=$((1048576 / kib))
@@ -227,16 +227,29 @@ large_values() {
         store_bench raw load --batch 1 >/dev/null
         await_rest
         ticks=$(server_ticks)
-        report=$(store_bench raw put --ops "$count")
+        store_bench raw put --ops "$((3 * count))" >"$work/report" &
+        putter=$! peak=0
+        while kill -0 "$putter" 2>/dev/null; do
+            peak=$({ echo "$peak" && data_file_mib; } | sort -n | tail -n 1)
+            sleep 0.2
+        done
+        wait "$putter"
+        report=$(<"$work/report")
         await_rest
         get=$(server_ticks)
         store_bench raw get --ops "$count" >/dev/null
-        printf '%9d %12.0f %8.0f %8.0f %8.0f %18s %18s %9d %9d\n' "$kib" "$(quotient 1024 "$(number seconds "$report")")" \
+        printf '%9d %12.0f %8.0f %8.0f %8.0f %18s %18s %9d %9d\n' "$kib" "$(quotient 3072 "$(number seconds "$report")")" \
             "$(number p50_ms "$report")" "$(number p99_ms "$report")" "$(number max_ms "$report")" \
-            "$(quotient "$((10 * (get - ticks)))" 1024)" "$(quotient "$((10 * ($(server_ticks) - get)))" 1024)" \
-            "$(awk '/^VmHWM:/ { print int($2 / 1024) }' "/proc/$server_pid/status")" "$(store_mib)"
+            "$(quotient "$((10 * (get - ticks)))" 3072)" "$(quotient "$((10 * ($(server_ticks) - get)))" 1024)" \
+            "$(awk '/^VmHWM:/ { print int($2 / 1024) }' "/proc/$server_pid/status")" "$peak"
         remove_store large
     done
+}
+
+# MiB of the store's tables and blob files. Files may go while they are counted.
+data_file_mib() {
+    { find "$work/$store/engine" \( -name '*.sst' -o -name '*.blob' \) -printf '%s\n' 2>/dev/null || true; } |
+        awk '{ bytes += $1 } END { print int(bytes / 1048576) }'
 }
 
 # `many_versions [KEYS]`: transactions on keys with ten versions each, beside 100,000 keys with a single version.

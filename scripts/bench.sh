@@ -6,8 +6,9 @@
 #     ./x bench txn [--quick]   transactions beside etcd's and beside raw calls
 #     ./x bench etcd [1|3|idle|large...]  etcd's API beside etcd: calls on one node and on three, idle watches,
 #                            and LARGE_MIB (2048) of values on three nodes. OPS (40000) scales the loads
-#     ./x bench against PROGRAM [quick|1|3...]  beside another build of Pontoon: ten kinds of work on one node and on
-#                            three, and further calls; ROUNDS (12), KEYS (400000), KINDS (txn raw)
+#     ./x bench against PROGRAM [quick|large|1|3...]  beside another build of Pontoon: ten kinds of work on one node and
+#                            on three, further calls, and a GiB of large values on NODES (1);
+#                            ROUNDS (12), KEYS (400000), KINDS (txn raw)
 #     ./x bench tikv PD-ADDRESS PIDS  these kinds beside an empty TiKV of API version 1 on this machine; PIDS
 #                            are all its processes, with commas. The keys that are written stay
 #     ./x bench cores [1|3]  the busiest thread and lock of a node that is sized for CORES (16); LIST=1 lists all

@@ -43,6 +43,7 @@ fn pairs(batch: u64) -> Vec<Pair> {
     let (count, bytes) = match prng.below(16) {
         0 => (1, 1 << 20),
         1..4 => (200, 1 << 10),
+        4..10 => (4, 64 << 10),
         _ => (16, 16 << 10),
     };
     let [prefix, _] = bounds(batch);

@@ -150,10 +150,10 @@ pub fn head(writer: usize) -> Vec<u8> {
     format!("head/{writer:02}").into_bytes()
 }
 
-/// The value of a number: 16 to about 2,000 bytes.
+/// The value of a number: 16 to about 2,000 bytes, and now and then enough for a blob file.
 pub fn value(seed: u64, writer: usize, number: u64) -> Vec<u8> {
     let mut random = Random::new(seed ^ ((writer as u64) << 48) ^ number);
-    let words = 2 + random.below(250);
+    let words = if random.below(100) == 0 { 5_000 } else { 2 + random.below(250) };
     (0..words).flat_map(|_| random.next().to_le_bytes()).collect()
 }
 
