@@ -25,6 +25,10 @@ const UNIT: u64 = 4096;
 /// Length of a new log's first segment: short, because the start of a new store waits for it.
 const FIRST_BYTES: u64 = 1 << 20;
 
+/// A new file's zeros are synced in parts of this size, because the log's own syncs wait behind
+/// them at the disk.
+const ZEROS_AT_ONCE: usize = 512 << 10;
+
 /// A file of the right length that belongs to no segment.
 pub(super) struct Spare {
     pub(super) path: PathBuf,
@@ -184,6 +188,10 @@ impl Pool {
         let Spare { path, file, .. } = spare;
         let io = |what, source| LogError::io(what, path, source);
         if is_new {
+            for size in (0..self.segment_bytes).step_by(ZEROS_AT_ONCE).skip(1) {
+                let written = file.preallocate(size).and_then(|()| file.sync_data());
+                written.map_err(|error| io("preallocate", error))?;
+            }
             file.preallocate(self.segment_bytes).map_err(|error| io("preallocate", error))?;
         }
         file.write_at(&head.encode(), 0).map_err(|error| io("write", error))?;
@@ -297,8 +305,8 @@ impl Preparer {
         self.pool.stock().ready.is_none()
     }
 
-    /// Makes the next segment ready if none is: some megabytes of zeros and a sync, or only a sync
-    /// if a purged file can be used again. The log goes on meanwhile.
+    /// Makes the next segment ready if none is: some megabytes of zeros, or only a sync if a purged
+    /// file can be used again. The log goes on meanwhile.
     ///
     /// Errors: `Full`, `Io`; nothing is lost by them, the writer will try for itself when it needs
     /// the segment.
