@@ -11,31 +11,45 @@ use super::{
 };
 
 /// The time between two turns while large values are written, at hundreds of MiB a second.
-const QUICK_TICK: Duration = Duration::from_millis(100);
+const QUICK_TICK: Duration = Duration::from_millis(50);
 
 impl Reclaimer {
     /// The time until the next turn.
     pub(super) fn tick(&self) -> Duration {
-        let (totals, changed_at) = self.tended;
-        if totals != [0, 0] && changed_at.elapsed() < 2 * TICK { QUICK_TICK } else { TICK }
+        match self.blobs_changed_at {
+            Some(at) if at.elapsed() < 2 * TICK => QUICK_TICK,
+            _ => TICK,
+        }
     }
 
     /// Never rests, because it must keep up with the clients' writes. Goes on for about as long as
     /// merges do.
     pub(super) fn tend_blobs(&mut self) -> Result<(), Break> {
+        let outcome = self.catch_up();
+        self.gauge.engine.end_pacing();
+        outcome
+    }
+
+    /// Writes stay paced between two collections: during a merge, clients at full speed would make
+    /// much of a collection's gain dead again.
+    fn catch_up(&mut self) -> Result<(), Break> {
         let began = Instant::now();
         while let totals = self.gauge.engine.blob_totals()
-            && totals != self.tended.0
+            && totals != self.tended
             && began.elapsed() < MERGE_TIME
         {
             let has_merged = self.merge_blobs()?;
             let Some(room) = self.room_for_collection()? else { break };
             let has_collected = match self.blobs().excess(room) {
                 Some(collection) => self.collect(collection)?,
-                None => false,
+                None => {
+                    self.gauge.engine.end_pacing();
+                    false
+                }
             };
+            self.blobs_changed_at = Some(Instant::now());
             if !has_merged && !has_collected {
-                self.tended = (totals, Instant::now());
+                self.tended = totals;
             }
         }
         Ok(())

@@ -116,8 +116,10 @@ pub(super) struct Reclaimer {
     whole: BTreeSet<String>,
     /// The blob files that were collected since the last pass began. Most of them are gone.
     collected: BTreeSet<u64>,
-    /// The totals of the blob files when they last left nothing to do, and the time of that look.
-    tended: ([u64; 2], Instant),
+    /// The totals of the blob files when they last left nothing to do.
+    tended: [u64; 2],
+    /// The last look that found other totals.
+    blobs_changed_at: Option<Instant>,
     put_off: u64,
     has_merges: bool,
     compresses: bool,
@@ -140,7 +142,8 @@ impl Reclaimer {
             surveyed: BTreeMap::new(),
             whole: BTreeSet::new(),
             collected: BTreeSet::new(),
-            tended: ([0, 0], Instant::now()),
+            tended: [0, 0],
+            blobs_changed_at: None,
             put_off: 0,
             has_merges: false,
             compresses: false,
@@ -230,7 +233,7 @@ impl Reclaimer {
 
     fn pass(&mut self) -> Result<(), Break> {
         if !std::mem::take(&mut self.collected).is_empty() {
-            self.tended.0 = [0, 0];
+            self.tended = [0, 0];
         }
         let changes = self.changes();
         let is_written = std::mem::replace(&mut self.changes, changes) != changes;

@@ -57,7 +57,7 @@ pub struct Blobs {
 pub struct Collection {
     files: BTreeSet<u64>,
     walk: Walk,
-    /// The bytes of large values that clients may write meanwhile; `None`: any.
+    /// The bytes of large values that clients may write at first, if their writes are to be paced.
     credit: Option<i64>,
     /// Freed bytes for each moved byte.
     gain: f64,
@@ -144,21 +144,29 @@ impl RocksEngine {
     }
 
     /// Takes the next step of a collection, if it writes at most `room` bytes. `None`: the
-    /// collection has ended.
+    /// collection has ended. After a collection of [`excess`](Blobs::excess), large writes stay
+    /// paced until [`end_pacing`](Self::end_pacing).
     pub fn collect(
         &self,
         collection: &mut Collection,
         room: u64,
     ) -> Result<Option<Compacted>, EngineError> {
         let Collection { files, walk, credit, gain } = collection;
+        if let Some(credit) = credit.take() {
+            self.pace().begin(credit);
+        }
         let Some(tables) = walk.tables(self)? else { return Ok(None) };
-        let step = || self.move_blobs(&tables, files, *gain, room);
-        let outcome = self.pace().during(credit.as_mut(), step)?;
+        let outcome = self.move_blobs(&tables, files, *gain, room)?;
         match outcome {
             Compacted::Into(_) => walk.pass(),
             Compacted::Busy | Compacted::NoRoom => walk.list_again(),
         }
         Ok(Some(outcome))
+    }
+
+    /// Lets large values be written at full speed again.
+    pub fn end_pacing(&self) {
+        self.pace().end();
     }
 
     /// Moves the values of `tables` out of these `files`.

@@ -14,7 +14,7 @@ use crate::engine::{Cf, Op, WriteBatch};
 const WAIT_NS_PER_BYTE: u64 = 50;
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// The credit of the step of a collection that runs now.
+/// The credit of the last collection.
 #[derive(Default)]
 pub(in crate::engine) struct Pace {
     is_on: AtomicBool,
@@ -40,16 +40,18 @@ impl Pace {
         *waited.unwrap_or_else(PoisonError::into_inner).0 -= bytes as i64;
     }
 
-    /// Runs `step`. Writes meanwhile draw on `credit`; `None` leaves them alone.
-    pub(super) fn during<T>(&self, credit: Option<&mut i64>, step: impl FnOnce() -> T) -> T {
-        let Some(credit) = credit else { return step() };
-        *self.credit() = *credit;
+    /// From now on writes draw on `credit`.
+    pub(super) fn begin(&self, credit: i64) {
+        *self.credit() = credit;
         self.is_on.store(true, Ordering::Relaxed);
-        let outcome = step();
-        self.is_on.store(false, Ordering::Relaxed);
-        *credit = *self.credit();
         self.changed.notify_all();
-        outcome
+    }
+
+    pub(super) fn end(&self) {
+        // Under the lock, so that no write misses the notice.
+        let _credit = self.credit();
+        self.is_on.store(false, Ordering::Relaxed);
+        self.changed.notify_all();
     }
 
     pub(super) fn grant(&self, bytes: u64) {
@@ -75,17 +77,17 @@ mod tests {
     #[test]
     fn only_large_values_draw_on_the_credit_and_wait_without_it() {
         const LARGE: usize = 1_000_000;
-        let (pace, mut batch, mut credit) = (Pace::default(), WriteBatch::new(), 1);
+        let (pace, mut batch) = (Pace::default(), WriteBatch::new());
         batch.put(Cf::Default, b"small", &[0; 1_000]);
         batch.put(Cf::Default, b"large", &vec![0; LARGE]);
-        pace.during(Some(&mut credit), || {
-            pace.admit(&batch);
-            let began = Instant::now();
-            pace.admit(&batch);
-            assert!(began.elapsed() >= Duration::from_millis(50));
-            pace.grant(5 * LARGE as u64);
-        });
+        pace.begin(1);
         pace.admit(&batch);
-        assert_eq!(credit, 1 + 3 * LARGE as i64);
+        let began = Instant::now();
+        pace.admit(&batch);
+        assert!(began.elapsed() >= Duration::from_millis(50));
+        pace.grant(5 * LARGE as u64);
+        pace.end();
+        pace.admit(&batch);
+        assert_eq!(*pace.credit(), 1 + 3 * LARGE as i64);
     }
 }
