@@ -10,6 +10,7 @@ figures() {
     idle
     bulk_load
     loaded
+    killed_under_load
 }
 
 # `figure WHAT at-most|at-least TARGET UNIT HERE`
@@ -89,4 +90,32 @@ loaded() {
     figure "clean restart to first read, median of 3" at-most 700 " ms" "$(median "${clean[@]}")"
     figure "restart after SIGKILL to first read, median of 3" at-most 700 " ms" \
         "$(median "${killed[@]}")"
+}
+
+# The kill comes while the load goes on, so the raft log is applied again from the engine's last flush.
+killed_under_load() {
+    local folder="$work/killed" load times since client i port
+    # At a new port, a client may first wait five seconds for the old address.
+    port=$(free_port)
+    for load in "raw -batch 250" "txn -batch 250" "raw -batch 4 -size 65536 -ops 400000"; do
+        times=()
+        launch_pontoon "$folder" "$port"
+        await_ready "$folder"
+        for i in {1..4}; do
+            # shellcheck disable=SC2086 # flags without blanks
+            "$kvbench" -addr "$server_address" -op load -clients 16 -ops 40000000 -kind $load &>/dev/null &
+            client=$!
+            sleep "4.$((2 * i))"
+            stop_server KILL
+            kill "$client" || fail "the load has ended before the kill"
+            wait "$client" || true
+            since=$(now)
+            launch_pontoon "$folder" "$port"
+            times+=("$(first_answer "${load%% *}" "$since")")
+        done
+        stop_server TERM
+        rm -rf "$folder"
+        figure "SIGKILL to put, worst of 4: ${load% -ops *}" at-most 5000 " ms" \
+            "$(printf '%s\n' "${times[@]}" | sort -n | tail -n 1)"
+    done
 }
