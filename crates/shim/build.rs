@@ -1,7 +1,12 @@
 //! Compiles the C++ half against the headers of the RocksDB that is linked.
 
-const SOURCES: [&str; 4] =
-    ["src/blobs.cc", "src/file_system.cc", "src/newest_version.cc", "src/table_files.cc"];
+const SOURCES: [&str; 5] = [
+    "src/blobs.cc",
+    "src/file_system.cc",
+    "src/flushes.cc",
+    "src/newest_version.cc",
+    "src/table_files.cc",
+];
 
 fn main() {
     for source in SOURCES {

@@ -15,6 +15,8 @@ pub enum Rule {
     SyncBeforeAcknowledging,
     /// Nothing leaves the log before the engine was synced past it (W1).
     SyncBeforeLogShrinks,
+    /// While the engine's own log is off, the raft log shrinks only behind a flush (W1).
+    FlushBeforeLogShrinks,
     /// Steps of a replica's life are synced before the next one (W3).
     SyncLifeSteps,
     /// An entry's data and the applied index are in one batch.
@@ -194,6 +196,7 @@ impl Rule {
     /// The rules whose switches are in the product.
     const IN_PRODUCT: &[Self] = &[
         Self::SyncBeforeLogShrinks,
+        Self::FlushBeforeLogShrinks,
         Self::SyncLifeSteps,
         Self::ClearBeforeIngest,
         Self::SnapshotBetweenBatches,
@@ -237,6 +240,7 @@ impl Rule {
     pub const OF_STORE: &[Self] = &[
         Self::SyncBeforeAcknowledging,
         Self::SyncBeforeLogShrinks,
+        Self::FlushBeforeLogShrinks,
         Self::SyncLifeSteps,
         Self::StateWithData,
         Self::ClearBeforeIngest,

@@ -1,6 +1,6 @@
 //! Gives RocksDB a file system that encrypts, a note of the newest version in each table file, a
-//! manager of those files, and the means to collect blob files. RocksDB's C interface can do none
-//! of that, hence C++, and the only unsafe code of the workspace.
+//! manager of those files, a listener to flushes, and the means to collect blob files. RocksDB's C
+//! interface can do none of that here, hence C++, and the only unsafe code of the workspace.
 //!
 //! ```text
 //!   RocksDB ──> file_system.cc ── Calls ──> Keyring, KeyStream, header
@@ -12,6 +12,7 @@
 #![allow(unsafe_code, reason = "calls between Rust and C++")]
 
 pub mod blobs;
+mod flushes;
 mod newest_version;
 mod table_files;
 
@@ -23,6 +24,7 @@ use encryption::{KeyStream, Keyring};
 use rocksdb::Env;
 use rocksdb_sys::rocksdb_env_t;
 
+pub use self::flushes::Flushes;
 pub use self::newest_version::{newest_version, note_newest_version};
 pub use self::table_files::TableFiles;
 

@@ -69,6 +69,7 @@ impl Command {
                 "--backups" => command.options.backups = true,
                 "--changes" => command.options.changes = true,
                 "--encryption" => command.options.encryption = Some(true),
+                "--unlogged" => command.options.unlogged = Some(true),
                 "--etcd" => command.options.etcd = Some(true),
                 "--no-etcd" => command.options.etcd = Some(false),
                 "--transactions" => command.options.transactions = Some(true),
@@ -339,6 +340,9 @@ fn flags(command: &Command) -> String {
     }
     if options.encryption != usual.encryption {
         flags += " --encryption";
+    }
+    if options.unlogged != usual.unlogged {
+        flags += " --unlogged";
     }
     flags
 }

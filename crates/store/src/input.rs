@@ -72,9 +72,11 @@ pub enum ShardInput {
     Persisted(Vec<(RegionId, LogStep)>),
     /// The applier got this far.
     Applied(Vec<Applied>),
-    /// The last `Job::SyncEngine` is done: the engine lost nothing of what was applied when it
-    /// was asked for.
+    /// The running sync is done: the engine can lose nothing that was applied when the sync was
+    /// first asked for.
     EngineSynced,
+    /// The running sync waits for the engine to flush the write of this number.
+    SyncPutOff(u64),
     /// Messages to this store were dropped.
     Unreachable(StoreId),
     /// This store's machine takes connections, though nothing is heard of the store: the answer to
@@ -181,6 +183,7 @@ impl ShardInput {
             | Self::Persisted(_)
             | Self::Applied(_)
             | Self::EngineSynced
+            | Self::SyncPutOff(_)
             | Self::Unreachable(_)
             | Self::StandsStill(_)
             | Self::SnapshotBuilt { .. }

@@ -20,6 +20,9 @@ pub const RECLAIM_BYTES_MIN: u64 = 4 << 20;
 pub enum Job {
     /// Sync the engine, then tell [`ShardInput::EngineSynced`].
     SyncEngine,
+    /// Sync the engine up to the write of this number, or else its last write. If that would need
+    /// a flush, tell [`ShardInput::SyncPutOff`] instead.
+    TrySyncEngine(Option<u64>),
     /// Make a snapshot, then tell [`ShardInput::SnapshotBuilt`].
     BuildSnapshot(BuildSnapshot),
     /// Install a snapshot, then tell [`ShardInput::SnapshotInstalled`].
@@ -54,7 +57,7 @@ pub enum Lane {
 impl Job {
     pub(crate) fn lane(&self) -> Lane {
         match self {
-            Self::SyncEngine => Lane::Disk,
+            Self::SyncEngine | Self::TrySyncEngine(_) => Lane::Disk,
             Self::BuildSnapshot(_) | Self::ComputeHash(_) => Lane::Build,
             Self::CheckSplit(_) => Lane::Check,
             Self::InstallSnapshot(_)
@@ -72,12 +75,14 @@ impl Job {
         folder: &SnapshotFolder,
     ) -> Result<Option<ShardInput>, Fatal> {
         match self {
-            Self::SyncEngine => {
-                if keep(Rule::SyncBeforeLogShrinks) {
-                    engine.sync().map_err(|cause| Fatal::engine(&cause))?;
-                }
+            Self::SyncEngine | Self::TrySyncEngine(_) if !keep(Rule::SyncBeforeLogShrinks) => {
                 Ok(Some(ShardInput::EngineSynced))
             }
+            Self::SyncEngine => {
+                engine.sync().map_err(|cause| Fatal::engine(&cause))?;
+                Ok(Some(ShardInput::EngineSynced))
+            }
+            Self::TrySyncEngine(write) => try_sync(engine, write).map(Some),
             Self::BuildSnapshot(build) => {
                 let region_id = build.region.id;
                 let to = build.to;
@@ -127,4 +132,13 @@ impl Job {
             }
         }
     }
+}
+
+fn try_sync(engine: &dyn Engine, write: Option<u64>) -> Result<ShardInput, Fatal> {
+    let write = write.unwrap_or_else(|| engine.last_write());
+    let is_synced = engine.try_sync(write).map_err(|cause| Fatal::engine(&cause))?;
+    Ok(match is_synced || !keep(Rule::FlushBeforeLogShrinks) {
+        true => ShardInput::EngineSynced,
+        false => ShardInput::SyncPutOff(write),
+    })
 }

@@ -195,6 +195,7 @@ impl ShardInput {
             | Self::Persisted(_)
             | Self::Applied(_)
             | Self::EngineSynced
+            | Self::SyncPutOff(_)
             | Self::Unreachable(_)
             | Self::StandsStill(_)
             | Self::Reclaimed(_)

@@ -69,12 +69,14 @@ impl Gauge {
         let reserve = self.disk.reserve;
         let mut known = DiskRoom::Enough;
         let mut logged = (known, None::<Instant>);
+        let began = Instant::now();
         loop {
             self.engine.close_idle_cursors();
             let free = self.free();
             self.store.gc().set_out_of_room(free < reserve.floor);
             let room = reserve.room(free, known);
             self.signals.was_short.fetch_or(room != DiskRoom::Enough, Ordering::Relaxed);
+            self.engine.fit_log(base::Instant::ZERO + began.elapsed(), room == DiskRoom::Enough);
             if room != known {
                 self.tell(room);
                 known = room;

@@ -129,7 +129,8 @@ impl JobThread {
                     continue;
                 }
             };
-            if self.stopping.load(Ordering::Relaxed) && !matches!(job, Job::SyncEngine) {
+            let is_sync = matches!(job, Job::SyncEngine | Job::TrySyncEngine(_));
+            if self.stopping.load(Ordering::Relaxed) && !is_sync {
                 continue;
             }
             let removed = match &job {

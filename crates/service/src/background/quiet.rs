@@ -1,8 +1,8 @@
 //! Flushes the engine's in-memory data to files while the store receives no writes.
 //!
-//! Written data stay in up to a dozen lists in memory until there is enough for a file. Reads have
-//! to look into each list, and a scan goes through all of them at once: in a file, 100 rows cost
-//! less than half as much. The memory is free for others then, and a restart has nothing to replay.
+//! Written data stay in lists in memory until there is enough for a file. A scan of a file costs
+//! less than a scan of such a list. After the flush the memory is free for others, a restart has
+//! nothing to replay, and the engine's log is on again.
 
 use std::time::Duration;
 

@@ -263,16 +263,7 @@ impl Metrics {
         for (name, help, value) in gauges {
             registry.register(name, help, ConstGauge::new(value));
         }
-        let pending = engine.pending_compaction_bytes;
-        let bytes = [
-            ("engine_memtables", "Size of the memtables", engine.memtable_bytes),
-            ("engine_block_cache", "Size of the block cache", engine.block_cache_bytes),
-            ("engine_table_files", "Size of all table files and blob files", engine.file_bytes),
-            ("engine_pending_compaction", "Estimate of bytes to compact", pending),
-        ];
-        for (name, help, value) in bytes {
-            registry.register_with_unit(name, help, Unit::Bytes, ConstGauge::new(value));
-        }
+        register_engine_bytes(&mut registry, engine);
         let mut text = String::new();
         encode_registry(&mut text, &registry).expect("a string takes all that is written to it");
         series::write(&mut text, self.series());
@@ -345,4 +336,19 @@ impl Drop for OpenConnection {
     fn drop(&mut self) {
         self.0.connections.fetch_sub(1, Ordering::Relaxed);
     }
+}
+
+fn register_engine_bytes(registry: &mut Registry, engine: &EngineProperties) {
+    let pending = engine.pending_compaction_bytes;
+    let bytes = [
+        ("engine_memtables", "Size of the memtables", engine.memtable_bytes),
+        ("engine_block_cache", "Size of the block cache", engine.block_cache_bytes),
+        ("engine_table_files", "Size of all table files and blob files", engine.file_bytes),
+        ("engine_pending_compaction", "Estimate of bytes to compact", pending),
+    ];
+    for (name, help, value) in bytes {
+        registry.register_with_unit(name, help, Unit::Bytes, ConstGauge::new(value));
+    }
+    let help = "Bytes that the engine has written without its write-ahead log";
+    registry.register("engine_unlogged_bytes", help, ConstCounter::new(engine.unlogged_bytes));
 }

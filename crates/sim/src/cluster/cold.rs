@@ -46,8 +46,16 @@ impl Engine for ColdEngine {
         self.inner.write(batch)
     }
 
+    fn last_write(&self) -> u64 {
+        self.inner.last_write()
+    }
+
     fn sync(&self) -> Result<(), EngineError> {
         self.inner.sync()
+    }
+
+    fn try_sync(&self, write: u64) -> Result<bool, EngineError> {
+        self.inner.try_sync(write)
     }
 
     fn flush(&self) -> Result<(), EngineError> {

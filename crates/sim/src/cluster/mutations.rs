@@ -52,6 +52,9 @@ impl Mutation {
     /// The runs whose clients depend on the rule.
     fn options(self) -> Options {
         match self {
+            Self::Store(rule::Rule::FlushBeforeLogShrinks) => {
+                Options { unlogged: Some(true), ..Options::default() }
+            }
             Self::Store(_) | Self::Raft(_) => Options::default(),
             Self::Txn(_) => Options { transactions: Some(true), ..Options::default() },
             Self::Backup(_) => Options { backups: true, ..Options::default() },

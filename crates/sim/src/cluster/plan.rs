@@ -42,6 +42,8 @@ pub struct Options {
     pub etcd: Option<bool>,
     /// Whether the disks are encrypted; `None`: the seed decides.
     pub encryption: Option<bool>,
+    /// Whether the engines' write-ahead logs go off now and then; `None`: the seed decides.
+    pub unlogged: Option<bool>,
     /// The clients are those of backups, and a second cluster is restored.
     pub backups: bool,
     /// The clients watch changes, and a second cluster is restored to a point in time.
@@ -72,6 +74,7 @@ impl Default for Options {
             transactions: None,
             etcd: None,
             encryption: None,
+            unlogged: None,
             backups: false,
             changes: false,
             thorough: true,

@@ -28,6 +28,8 @@ pub struct Totals {
     pub installed: u64,
     /// Replicas whose data was removed.
     pub destroyed: u64,
+    /// Times that a sync of an engine was put off until a flush.
+    pub syncs_put_off: u64,
     /// Times that the placement driver began somewhere.
     pub placement_terms: u64,
     /// Orders of the placement driver.
@@ -194,6 +196,7 @@ impl Totals {
         match result {
             ShardInput::SnapshotInstalled { .. } => self.installed += 1,
             ShardInput::DataDestroyed(_) => self.destroyed += 1,
+            ShardInput::SyncPutOff(_) => self.syncs_put_off += 1,
             _ => {}
         }
     }
@@ -211,6 +214,7 @@ impl Totals {
         self.duplicates += other.duplicates;
         self.snapshots += other.snapshots;
         self.installed += other.installed;
+        self.syncs_put_off += other.syncs_put_off;
         self.destroyed += other.destroyed;
         self.placement_terms += other.placement_terms;
         self.orders += other.orders;

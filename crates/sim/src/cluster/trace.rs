@@ -173,6 +173,8 @@ fn region_of_job(job: &Job) -> Option<RegionId> {
         Job::DestroyData(destroy) => Some(destroy.region),
         Job::CheckSplit(check) => Some(check.region.id),
         Job::ComputeHash(compute) => Some(compute.region.id),
-        Job::SyncEngine | Job::DiscardSnapshot(_) | Job::Reclaim(..) => None,
+        Job::SyncEngine | Job::TrySyncEngine(_) | Job::DiscardSnapshot(_) | Job::Reclaim(..) => {
+            None
+        }
     }
 }

@@ -62,6 +62,8 @@ pub(crate) struct World {
     pub(crate) etcd: Option<EtcdClients>,
     /// `None`: the disks are plain.
     pub(crate) key_prng: Option<Prng>,
+    /// `None`: the engines' write-ahead logs stay on.
+    pub(crate) unlogged_prng: Option<Prng>,
     pub(crate) history: History,
     pub(crate) checks: Checks,
     pub(crate) faults: Faults,
@@ -108,6 +110,7 @@ impl World {
             clients,
             etcd: EtcdClients::draw(seed, options),
             key_prng: super::drive::keys::draw(seed, options),
+            unlogged_prng: super::drive::unlogged::draw(seed, options),
             history: History::default(),
             checks: Checks::new(options.thorough, plan.collects()),
             faults: Faults::new(prng.fork()),

@@ -41,6 +41,14 @@ fn clusters_keep_their_promises() {
     assert_eq!(totals.tangled, 0, "histories that nobody can tell: {totals}");
 }
 
+/// Crashes lose all that the engines have not flushed.
+#[test]
+fn clusters_keep_their_promises_without_the_engines_logs() {
+    let options = Options { unlogged: Some(true), ..Options::default() };
+    explore(&options, "--unlogged", 12, |it| it.syncs_put_off > 1_000 && it.snapshots > 20);
+    assert_one_history(&options);
+}
+
 /// The same with listeners: events give the state at each checkpoint, and so does a restore.
 #[test]
 fn watches_and_logs_keep_their_promises() {

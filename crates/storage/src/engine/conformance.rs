@@ -1,9 +1,9 @@
 //! One suite for every engine.
 //!
 //! The scripts in `testscripts/` run on both engines and must print the same; `mirror` runs random
-//! operations on both and on a plain map; `crash` cuts and damages what is on disk;
-//! `versions` seeks through the filters of family `write`. Scripts are regenerated with
-//! `UPDATE_GOLDENFILES=1`.
+//! operations on both and on a plain map; `crash` cuts and damages what is on disk, and `unlogged`
+//! crashes without the write-ahead log; `versions` seeks through the filters of family `write`.
+//! Scripts are regenerated with `UPDATE_GOLDENFILES=1`.
 //!
 //! Verbs of the scripts. A place is a key of family `default`, or `family/key`.
 //!
@@ -23,6 +23,7 @@
 
 mod crash;
 mod mirror;
+mod unlogged;
 mod versions;
 
 use std::collections::BTreeMap;

@@ -16,6 +16,9 @@
 //! added stay, they were durable at once. Either way, snapshots of the time before answer
 //! [`Gone`](EngineErrorKind::Gone): they belonged to a process that no longer exists.
 //!
+//! After [`MemoryEngine::skip_log`] both kinds of crash lose all later writes, except those that a
+//! flush has taken.
+//!
 //! Failures. After [`MemoryEngine::fail_after`] nothing can be written any more, as with a real
 //! engine whose disk failed, until the process has ended.
 //!
@@ -47,7 +50,7 @@ use super::{
 };
 use crate::disk::{Disk, RealDisk};
 
-use self::crashes::Failure;
+use self::crashes::{Failure, Unlogged};
 
 /// An engine that keeps everything in memory. Clones share it: the simulator holds one and gives
 /// the node another.
@@ -89,6 +92,8 @@ struct State {
     bytes: u64,
     /// If writes are to fail.
     failure: Option<Failure>,
+    /// If the write-ahead log is off.
+    unlogged: Option<Unlogged>,
 }
 
 #[derive(Clone, Debug)]
@@ -179,16 +184,30 @@ impl Engine for MemoryEngine {
                 }
             }
         }
+        state.flush_if_full();
         state.collect();
         Ok(())
+    }
+
+    fn last_write(&self) -> u64 {
+        self.read().last
     }
 
     fn sync(&self) -> Result<(), EngineError> {
         let mut state = self.lock();
         state.try_to("sync", None)?;
-        state.synced = state.last;
+        (state.synced, state.unlogged) = (state.last, None);
         state.collect();
         Ok(())
+    }
+
+    fn try_sync(&self, write: u64) -> Result<bool, EngineError> {
+        let state = self.read();
+        if state.unlogged.is_some() {
+            return Ok(write <= state.synced);
+        }
+        drop(state);
+        self.sync().map(|()| true)
     }
 
     fn flush(&self) -> Result<(), EngineError> {

@@ -144,11 +144,20 @@ pub trait Engine: Send + Sync {
     /// is gone: the caller must not go on as if the batch could be skipped.
     fn write(&self, batch: &WriteBatch) -> Result<(), EngineError>;
 
-    /// Makes every write of before the call survive a power loss, in all families. One fdatasync.
+    /// The number of the last write. Later writes have higher numbers.
+    fn last_write(&self) -> u64;
+
+    /// Makes every write of before the call survive a power loss, in all families. One fdatasync,
+    /// or a flush if heavy writes have switched the write-ahead log off.
     fn sync(&self) -> Result<(), EngineError>;
 
+    /// A [`sync`](Self::sync) of the writes up to the number `write`, which never flushes. False:
+    /// these writes are not durable before the next flush, which further writes will bring.
+    fn try_sync(&self, write: u64) -> Result<bool, EngineError>;
+
     /// Writes what only memory and the write-ahead log hold into table files, and waits for it.
-    /// Makes the next start faster; durability needs [`sync`](Self::sync) alone.
+    /// The log is on afterwards. Makes the next start faster; durability needs
+    /// [`sync`](Self::sync) alone.
     fn flush(&self) -> Result<(), EngineError>;
 
     /// Drops those table files whose keys all lie in `range`, at once and durably: the cheap first
@@ -268,6 +277,8 @@ pub struct EngineProperties {
     pub write_stopped: bool,
     /// Microseconds for which writes were held back since the start.
     pub stalled_us: u64,
+    /// Bytes that were written without the write-ahead log since the start.
+    pub unlogged_bytes: u64,
     /// Flushes and compactions that failed since the start.
     pub background_errors: u64,
     /// Snapshots that are open.

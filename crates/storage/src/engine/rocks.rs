@@ -2,16 +2,17 @@
 //!
 //! ```text
 //!   write ──► write-ahead log (in memory) ──sync: write + fdatasync──► NNN.log
-//!         └─► memtable per family ──full: flush──► level 0 ──compaction──► levels below
-//!                                             └──► NNN.blob: large values, which stay there
+//!         └─► memtable per family ──one is full: flush all──► level 0 ──compaction──► levels below
+//!                                                         └──► NNN.blob: large values
 //! ```
 //!
-//! Crash recovery. The log is flushed by [`sync`](Engine::sync) alone, and by RocksDB itself when
-//! its buffer is full or a memtable is full: a write saves a system call, and a process that is
-//! killed loses the tail of the log, as in a power loss. When the database is opened, the log is
+//! Crash recovery. Under heavy writes the log is off (`write_ahead`), and a crash leaves the state
+//! of the last flush. Else the log is written out by [`sync`](Engine::sync), and by RocksDB itself
+//! when its buffer is full or a memtable is full: a write saves a system call, and a process that
+//! is killed loses the tail of the log, as in a power loss. When the database is opened, the log is
 //! replayed up to the first record that is missing or torn; later records are dropped in all
 //! families alike, because a batch is one record of one log. An orderly drop of the engine writes
-//! the buffer out, so a clean stop loses nothing even without a sync.
+//! the buffer out, so without a sync it loses only the unlogged writes.
 //!
 //! There are several logs if a memtable filled up since the last flush, and the disk may hold a
 //! later log without the end of its predecessor. So each log records the length of its predecessor,
@@ -29,6 +30,7 @@ mod locks;
 mod snapshot;
 #[cfg(test)]
 mod tests;
+mod write_ahead;
 
 use std::fs::File;
 use std::io;
@@ -42,13 +44,15 @@ use encryption::Keyring;
 use rocksdb::{
     AsColumnFamilyRef, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, DBPinnableSlice,
     Env, ErrorKind, FlushOptions, IngestExternalFileOptions, Options, Range, ReadOptions, ReadTier,
-    SizeApproximationFlags, WriteOptions,
+    SizeApproximationFlags,
 };
 use self_cell::self_cell;
+use shim::Flushes;
 
 use self::cursor::IdleCursors;
 use self::locks::Locks;
 use self::snapshot::RocksSnapshot;
+use self::write_ahead::WriteAhead;
 use super::rocks_options::Indexes;
 use super::room::{Background, BlobNotes, Pace, blob_files_in, folder_bytes};
 use super::{
@@ -90,7 +94,7 @@ struct Shared {
     dir: PathBuf,
     reads: ReadOptions,
     cached_reads: ReadOptions,
-    writes: WriteOptions,
+    write_ahead: WriteAhead,
     cache: BlockCache,
     background: Background,
     has_whole_indexes: AtomicBool,
@@ -147,7 +151,7 @@ impl RocksEngine {
         let doubt = dir.join(IN_DOUBT);
         let in_doubt = doubt.exists();
         database.set_avoid_flush_during_recovery(!in_doubt);
-        let cache = options.cache(writers);
+        let (cache, flushes) = (options.cache(writers), Flushes::of(&mut database));
         let (db, background) = open(&cache, database)?;
         if in_doubt {
             // If it stays, the next start writes files once more.
@@ -161,7 +165,7 @@ impl RocksEngine {
             dir: dir.to_path_buf(),
             reads: ReadOptions::default(),
             cached_reads,
-            writes: WriteOptions::default(),
+            write_ahead: WriteAhead::new(flushes, options.write_buffer_bytes),
             cache,
             background,
             has_whole_indexes: AtomicBool::new(indexes == Indexes::Whole),
@@ -359,20 +363,26 @@ impl Engine for RocksEngine {
     fn write(&self, batch: &WriteBatch) -> Result<(), EngineError> {
         self.pace().admit(batch);
         let _marked = self.shared.locks.mark(batch);
-        let batch = rocksdb::WriteBatch::from_data(batch.as_rocksdb());
-        self.db()
-            .write_opt(&batch, &self.shared.writes)
-            .map_err(|error| self.fail("write to", error))
+        self.write_batch(batch)
+    }
+
+    fn last_write(&self) -> u64 {
+        self.db().latest_sequence_number()
     }
 
     fn sync(&self) -> Result<(), EngineError> {
-        self.db().flush_wal(true).map_err(|error| self.fail("sync the log of", error))
+        self.sync_with_log()
+    }
+
+    fn try_sync(&self, write: u64) -> Result<bool, EngineError> {
+        self.sync_without_flush(write)
     }
 
     fn flush(&self) -> Result<(), EngineError> {
         self.db()
             .flush_cfs_opt(self.shared.opened.borrow_dependent(), &FlushOptions::default())
-            .map_err(|error| self.fail("flush", error))
+            .map_err(|error| self.fail("flush", error))?;
+        self.switch_log_on()
     }
 
     fn delete_files_in_range(&self, cf: Cf, range: &KeyRange) -> Result<(), EngineError> {
@@ -444,8 +454,13 @@ impl Engine for RocksEngine {
     }
 
     fn properties(&self) -> EngineProperties {
-        let failures = self.background().failures();
-        rocks_properties::of(self.db(), self.shared.opened.borrow_dependent(), failures)
+        let families = self.shared.opened.borrow_dependent();
+        rocks_properties::of(
+            self.db(),
+            families,
+            self.background().failures(),
+            self.unlogged_bytes(),
+        )
     }
 
     fn compacted_bytes(&self) -> [u64; 2] {

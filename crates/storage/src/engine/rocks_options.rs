@@ -6,8 +6,8 @@
 //!   no coordination;
 //! - little memory and disk at rest: small arena blocks, no file is allocated ahead of its
 //!   contents, no info log, few threads, and caches that have one bound for all families together;
-//! - a write-ahead log that costs nothing on the write path: it is buffered and reaches the disk
-//!   with [`Engine::sync`](super::Engine::sync). See `rocks.rs` for what a crash leaves of it;
+//! - a write-ahead log that costs little: it is off under heavy writes, and else buffered until
+//!   [`Engine::sync`](super::Engine::sync). See `rocks.rs` for what a crash leaves of it;
 //! - fast starts: what has to be replayed is bounded, and no file is opened or measured before it
 //!   is needed;
 //! - cheap point reads: bloom filters, so that a file without the key costs no block read, and
@@ -28,13 +28,8 @@ use super::{Cf, GarbageRule, KeepAll};
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 
-/// A write buffer is up to so many memtables, which become one file. Each write searches its place
-/// in the current memtable, and a small memtable mostly lies in the processor's caches.
-const MEMTABLES_MERGED_MAX: usize = 4;
-
-/// A write buffer is not divided further than this. A memtable grows by a whole batch beyond its
-/// size, so many small memtables would hold far more than the buffer when values are large.
-const MEMTABLE_BYTES_MIN: usize = 8 * MIB;
+/// Writes stop while so many memtables of a family wait for their flush.
+const MEMTABLES_MAX: i32 = 3;
 
 /// Bytes of one part of a filter or an index. A read that finds nothing in memory reads one part of
 /// each; with smaller parts a read that finds all in memory takes up to half as long again.
@@ -121,10 +116,10 @@ impl BlockCache {
 pub struct RocksOptions {
     /// Bytes of blocks, filters and indexes that all families together keep in memory.
     pub block_cache_bytes: usize,
-    /// Bytes that the families with values collect in memory before they write a file. Up to twice
-    /// of it is in memory, and is replayed after a crash.
+    /// Bytes that a family collects in memory before all families write a file. Together they
+    /// collect up to twice as much. A start after a crash replays what was in memory.
     pub write_buffer_bytes: usize,
-    /// Compactions at once. Flushes have threads of their own.
+    /// Compactions at once. Flushes have a thread of their own.
     pub background_jobs: usize,
     /// Table files that are kept open.
     pub open_files_max: usize,
@@ -177,10 +172,16 @@ impl RocksOptions {
         options.create_missing_column_families(true);
 
         // Of several writers one appends to the log for all, and then each fills the memtables with
-        // its own batch, while the next group appends. A writer that waits sleeps at once.
+        // its own batch. A writer that waits sleeps at once.
         options.set_allow_concurrent_memtable_write(writers > 1);
-        options.set_enable_pipelined_write(writers > 1);
         options.set_enable_write_thread_adaptive_yield(false);
+
+        // Without the log, only a flush of all families at one point keeps them in step. RocksDB
+        // then neither merges memtables nor pipelines writes.
+        options.set_atomic_flush(true);
+        options.set_db_write_buffer_size(2 * self.write_buffer_bytes);
+        // A flush at the close would wait for a compaction, for which there may be no room.
+        options.set_avoid_flush_during_shutdown(true);
 
         // The log: buffered, cut at the first damage, replayed into memtables.
         options.set_manual_wal_flush(true);
@@ -204,10 +205,13 @@ impl RocksOptions {
         options.set_max_file_opening_threads(2);
         options.set_avoid_unnecessary_blocking_io(true);
 
-        // RocksDB gives a quarter of these threads, and at least one, to flushes. More than one
-        // compaction runs only while there is a backlog.
-        let flushes = (self.background_jobs / 3).max(1);
-        options.set_max_background_jobs(bounded(self.background_jobs + flushes));
+        // A second flush could end before the first, and leave a gap: RocksDB orders only flushes
+        // that share a family. More than one compaction runs only while there is a backlog.
+        #[allow(deprecated, reason = "`max_background_jobs` has a second flush from eight jobs on")]
+        {
+            options.set_max_background_flushes(1);
+            options.set_max_background_compactions(bounded(self.background_jobs));
+        }
         options.set_delayed_write_rate(DELAYED_BYTES_PER_SECOND);
 
         // Written files go to the disk a MiB at a time, so that a sync of the raft log has little
@@ -267,22 +271,15 @@ impl RocksOptions {
     /// The options of a family whose filters hold whole keys.
     fn with_whole_keys(&self, cf: Cf, table: &BlockBasedOptions) -> Options {
         let mut options = Options::default();
-        let write_buffer = match cf {
-            Cf::Default | Cf::Write => self.write_buffer_bytes,
-            // Locks come and go, and the store's own records are few and overwritten again and
-            // again.
-            Cf::Lock | Cf::Raft => self.write_buffer_bytes / 4,
-        };
-        let merged = (self.write_buffer_bytes / MEMTABLE_BYTES_MIN).clamp(1, MEMTABLES_MERGED_MAX);
-        options.set_write_buffer_size(write_buffer / merged);
-        options.set_min_write_buffer_number_to_merge(bounded(merged));
-        options.set_max_write_buffer_number(bounded(3 * merged));
+        options.set_write_buffer_size(self.write_buffer_bytes);
+        options.set_max_write_buffer_number(MEMTABLES_MAX);
         options.set_arena_block_size(64 * KIB);
         // A filter for the memtable too: most reads are of keys that lie in files.
         options.set_memtable_prefix_bloom_ratio(0.02);
         options.set_memtable_whole_key_filtering(true);
 
-        options.set_level_zero_file_num_compaction_trigger(4);
+        // A file of locks has little but deletions, which every scan would have to pass.
+        options.set_level_zero_file_num_compaction_trigger(if cf == Cf::Lock { 1 } else { 4 });
         // From 20 files in level 0, or 64 GiB of pending compactions, RocksDB slows writes down:
         // by a fifth more with each flush for as long as the backlog grows. By default it stops
         // them altogether at 36 files or 256 GiB, until a whole compaction is done.
@@ -290,7 +287,7 @@ impl RocksOptions {
         options.set_hard_pending_compaction_bytes_limit(0);
         options.set_level_compaction_dynamic_level_bytes(true);
         options.set_target_file_size_base(self.file_bytes);
-        options.set_max_bytes_for_level_base(4 * write_buffer as u64);
+        options.set_max_bytes_for_level_base(4 * self.write_buffer_bytes as u64);
         // Level 0, the level it is merged into, and all further down, where nine tenths of much
         // data lie.
         let none = DBCompressionType::None;

@@ -18,7 +18,12 @@ pub(super) const DEAD_BLOB_BYTES: &str = "rocksdb.live-blob-file-garbage-size";
 pub(super) const HELD_BLOB_BYTES: &str = "rocksdb.total-blob-file-size";
 
 /// The state of the database, whose first family is `default`.
-pub(super) fn of(db: &DB, families: &[&ColumnFamily], background_errors: u64) -> EngineProperties {
+pub(super) fn of(
+    db: &DB,
+    families: &[&ColumnFamily],
+    background_errors: u64,
+    unlogged_bytes: u64,
+) -> EngineProperties {
     let number = |family: &ColumnFamily, property: &properties::PropName| {
         db.property_int_value_cf(family, property).ok().flatten().unwrap_or(0)
     };
@@ -48,6 +53,7 @@ pub(super) fn of(db: &DB, families: &[&ColumnFamily], background_errors: u64) ->
         delayed_write_rate: once(properties::ACTUAL_DELAYED_WRITE_RATE),
         write_stopped: once(properties::IS_WRITE_STOPPED) != 0,
         stalled_us: stats.and_then(|stats| stalled_us(&stats)).unwrap_or(0),
+        unlogged_bytes,
         background_errors,
         snapshots: once(properties::NUM_SNAPSHOTS),
     }

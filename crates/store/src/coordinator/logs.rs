@@ -72,7 +72,13 @@ impl Coordinator {
         };
         let cuts = self.awake.take_cuts().into_iter().filter_map(cut).collect();
         self.wide.engine_sync.begin(now, cuts);
-        out.jobs.push(Job::SyncEngine);
+        out.jobs.push(Job::TrySyncEngine(None));
+    }
+
+    /// Goes on with a sync that was put off. It may cost a flush if the logs' room is needed.
+    pub(super) fn sync_again(&mut self, now: Instant, out: &mut Outbox) {
+        let is_urgent = self.wide.disks.is_short() || self.wide.log_budget.is_exceeded_without(0);
+        out.jobs.extend(self.wide.engine_sync.again(now, is_urgent));
     }
 
     pub(super) fn engine_synced(&mut self, out: &mut Outbox) {

@@ -241,6 +241,7 @@ impl Coordinator {
                 applied.iter().for_each(|applied| self.applied(applied, out));
             }
             ShardInput::EngineSynced => self.engine_synced(out),
+            ShardInput::SyncPutOff(write) => self.wide.engine_sync.put_off(write),
             ShardInput::Alive(alive) => {
                 self.wide.disks.hear(&alive, self.awake.ticks());
                 self.wide.liveness.heard(alive.from, self.awake.ticks());
@@ -347,6 +348,7 @@ impl Coordinator {
         self.tick_merges(out);
         self.tick_replicas(now, out);
         self.keep_log_budget(out);
+        self.sync_again(now, out);
         if let Some(short) = self.wide.disks.tick(self.awake.ticks()) {
             self.shorten_logs(&short, out);
         }

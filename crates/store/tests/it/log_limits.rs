@@ -4,17 +4,18 @@ use pontoon_store as store;
 
 use std::io::ErrorKind;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::common::{Cluster, Machine, Node, REGION, TICK, header_of, learner, region_on};
 use base::{Entry, EntryKind, Epoch, Instant, Region, RegionId};
 use bytes::Bytes;
 use prost::Message;
 use proto::raft_cmdpb;
-use storage::engine::Cf;
+use storage::engine::{Cf, Engine};
 use storage::log::LogBatch;
 use store::{
-    Applier, ApplyInput, ApplyOutbox, ApplyState, ApplyTask, LogOutbox, LogWriter, RegionError,
-    ShardConfig, Writes,
+    Applier, ApplyInput, ApplyOutbox, ApplyState, ApplyTask, DiskRoom, LogOutbox, LogWriter,
+    RegionError, ShardConfig, ShardInput, Writes,
 };
 
 fn running(config: ShardConfig) -> Node {
@@ -238,4 +239,61 @@ fn an_idle_log_needs_no_room() {
         writer.idle(&mut out);
         assert_eq!(out.fatal.is_some(), stops, "{kind:?}");
     }
+}
+
+/// A store with a log that is due for a cut, and an engine that has not flushed since its own log
+/// went off. A flush comes with the hundredth write.
+fn waiting_for_a_flush(config: ShardConfig) -> (Node, Instant) {
+    let mut node = running(ShardConfig { log_entries_max: 10, ..config });
+    node.machine.engine.sync().expect("it syncs");
+    node.machine.engine.skip_log(100);
+    let now = put_with_ticks(&mut node, Instant(1), 30);
+    (node, now)
+}
+
+fn put_with_ticks(node: &mut Node, mut now: Instant, puts: u8) -> Instant {
+    for i in 0..puts {
+        now = now + TICK;
+        node.put(&[i], &[i; 100]);
+        node.settle(now);
+    }
+    now
+}
+
+fn is_cut(node: &Node) -> bool {
+    node.machine.open_log_reader().first_index(REGION) > 6
+}
+
+#[test]
+fn a_cut_waits_for_the_flush_that_further_writes_bring() {
+    let (mut node, now) = waiting_for_a_flush(ShardConfig::default());
+    assert!(!is_cut(&node));
+    let now = put_with_ticks(&mut node, now, 90);
+    let (last, durable) = node.machine.engine.progress();
+    assert!(is_cut(&node) && durable < last, "{durable} of {last} writes");
+
+    let (machine, rows) = (node.machine.clone(), node.contents(REGION, &base::KeyRange::all()));
+    drop(node);
+    machine.kill();
+    let mut node = machine.start(ShardConfig::default());
+    assert_ne!(node.contents(REGION, &base::KeyRange::all()), rows, "the engine has lost writes");
+    node.settle(now + TICK);
+    assert_eq!(node.contents(REGION, &base::KeyRange::all()), rows);
+}
+
+#[test]
+fn a_cut_gets_a_flush_of_its_own_when_it_is_overdue_or_the_room_is_needed() {
+    let (mut node, now) = waiting_for_a_flush(ShardConfig::default());
+    node.settle(now + Duration::from_secs(25));
+    assert!(!is_cut(&node));
+    node.settle(now + Duration::from_secs(30));
+    assert!(is_cut(&node), "overdue");
+
+    let (mut node, now) = waiting_for_a_flush(ShardConfig::default());
+    node.inbox.push(ShardInput::DiskRoom(DiskRoom::Short));
+    node.settle(now + TICK);
+    assert!(is_cut(&node), "the disk is short");
+
+    let small_budget = ShardConfig { log_store_bytes_max: 2 << 10, ..ShardConfig::default() };
+    assert!(is_cut(&waiting_for_a_flush(small_budget).0), "the logs exceed their budget");
 }

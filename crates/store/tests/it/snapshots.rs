@@ -450,7 +450,7 @@ fn hang(cluster: &mut Cluster) {
     for _ in 0..60 {
         cluster.now = cluster.now + crate::common::TICK;
         round(cluster, |node| {
-            if matches!(node.jobs.front(), Some(store::Job::SyncEngine)) {
+            if matches!(node.jobs.front(), Some(store::Job::TrySyncEngine(_))) {
                 node.run_job();
             }
         });

@@ -1,4 +1,4 @@
-//! Clients that write and read more large values than the node has memory for.
+//! Clients that flood a node with large values.
 
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -10,6 +10,7 @@ use proto::tikvpb::batch_commands_request::request::Cmd;
 use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
 
 use crate::bad_input::server::{Server, Store};
+use crate::metrics::counter;
 use crate::patience::until;
 
 const LIMIT_MIB: u64 = 192;
@@ -97,4 +98,35 @@ async fn large_values_of_many_clients_stay_within_the_memory_limit() {
     let peak = server.peak_memory_mib();
     println!("{peak} MiB at most, with a limit of {LIMIT_MIB}");
     assert!(peak < LIMIT_MIB * 4 / 3, "{peak} MiB");
+}
+
+#[tokio::test]
+async fn a_kill_loses_no_write_that_only_the_raft_log_holds() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let server = Server::start(folder.path(), &[]);
+    let mut store = server.connect().await;
+    let unlogged = async || counter(server.address(), "pontoon_engine_unlogged_bytes_total").await;
+    store.must_put(b"k", b"logged").await;
+    assert_eq!(unlogged().await, 0);
+
+    // More than a write buffer, and than a region's log: a flush and a cut of the log lie between.
+    let value = |round: usize| vec![round as u8; VALUE_BYTES];
+    let mut rounds = 0;
+    until("the engine's log stays off", async || {
+        for client in 0..8 {
+            store.must_put(&key(client), &value(rounds + client)).await;
+        }
+        rounds += 1;
+        unlogged().await > 80 << 20
+    })
+    .await;
+    store.must_put(b"k", b"unlogged").await;
+    drop(server);
+
+    let server = Server::start(folder.path(), &[]);
+    let mut store = server.connect().await;
+    assert_eq!(store.must_get(b"k").await, b"unlogged");
+    for client in 0..8 {
+        assert!(store.must_get(&key(client)).await == value(rounds - 1 + client), "{client}");
+    }
 }

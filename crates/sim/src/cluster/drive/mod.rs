@@ -3,6 +3,7 @@
 
 pub(super) mod crew;
 pub(super) mod keys;
+pub(super) mod unlogged;
 
 use std::path::Path;
 use std::time::Duration;
@@ -304,6 +305,7 @@ impl World {
     /// How much room there is: writes are refused before there is none.
     pub(crate) fn disk_watch(&mut self, slot: Slot) {
         self.look_at_key(slot);
+        self.look_at_engine_log(slot);
         let life = self.nodes[slot].life;
         let disk = self.nodes[slot].machine.disk.clone();
         let available = disk.available(Path::new("log")).unwrap_or(u64::MAX);

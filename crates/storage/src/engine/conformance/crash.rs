@@ -27,7 +27,7 @@ pub(in super::super) fn copy_folder(from: &Path) -> TempDir {
 }
 
 /// Writes batch `number`: one key in each family, all in one batch.
-fn write_numbered(engine: &dyn Engine, number: u32) {
+pub(super) fn write_numbered(engine: &dyn Engine, number: u32) {
     let mut batch = WriteBatch::new();
     for cf in Cf::ALL {
         batch.put(cf, &number.to_be_bytes(), &vec![number as u8; 20 + cf as usize * 10]);
@@ -37,7 +37,7 @@ fn write_numbered(engine: &dyn Engine, number: u32) {
 
 /// How many of the numbered batches are there. They must be a prefix, the same in all families, and
 /// whole.
-fn count_numbered(engine: &dyn Engine) -> u32 {
+pub(super) fn count_numbered(engine: &dyn Engine) -> u32 {
     let snapshot = engine.snapshot();
     let counts = Cf::ALL.map(|cf| {
         let mut cursor = snapshot.iter(cf, IterOptions::default()).expect("a cursor");
@@ -144,7 +144,7 @@ fn a_torn_log_with_several_logs_and_flushed_families() {
         write_numbered(&*bench.engine, number);
         // Not after the last batch: the last log could then hold the filler alone.
         if number % 1000 == 499 {
-            // One family at a time reaches files, as it happens when memtables fill up.
+            // One family fills its memtable, and all reach files.
             let mut batch = WriteBatch::new();
             batch.put(Cf::Lock, b"\xff", &vec![0; 1 << 20]);
             batch.delete(Cf::Lock, b"\xff");
@@ -163,9 +163,15 @@ fn a_torn_log_with_several_logs_and_flushed_families() {
     assert!(counts.is_sorted() && counts[0] < counts[8], "{counts:?}");
 }
 
-/// An engine whose full memtables wait for others before they are flushed, and so keep their logs.
+/// An engine whose full memtables wait for their flush, and so keep their logs.
 fn with_several_logs(dir: &Path) -> RocksEngine {
-    rocks_with(dir, RocksOptions::default().write_buffer_bytes)
+    let engine = rocks_with(dir, 2 << 20);
+    for cf in Cf::ALL {
+        let many = [("max_write_buffer_number", "12")];
+        engine.db().set_options_cf(engine.family(cf), &many).expect("an option");
+    }
+    engine.db().pause_background_work().expect("flushes can wait");
+    engine
 }
 
 /// Fills the memtable of one family, so that the next write begins a new log. None of it stays.
@@ -177,7 +183,7 @@ fn begin_log(engine: &dyn Engine) {
 }
 
 /// The logs of a folder with their lengths. One that is not needed any more may go meanwhile.
-fn logs(dir: &Path) -> BTreeMap<PathBuf, u64> {
+pub(super) fn logs(dir: &Path) -> BTreeMap<PathBuf, u64> {
     let files = std::fs::read_dir(dir).expect("a folder").map(|e| e.expect("an entry"));
     let logs = files.filter(|entry| entry.path().extension().is_some_and(|end| end == "log"));
     logs.filter_map(|log| Some((log.file_name().into(), log.metadata().ok()?.len()))).collect()
@@ -228,7 +234,7 @@ fn power_losses_leave_a_prefix_of_several_logs() {
             assert!((durable..=count).contains(&found), "seed {seed}: {durable} {found} {count}");
             (count, durable) = (found, found);
             let mut synced = logs(folder.path());
-            // Few enough logs that no memtable is written into a file meanwhile.
+            // Few enough logs that no write waits for a flush.
             for _ in 0..prng.below(4) {
                 for _ in 0..prng.below(100) {
                     write_numbered(&engine, count);

@@ -129,7 +129,7 @@ impl RocksEngine {
     pub fn witness(&self, cf: Cf) -> Result<Witness, EngineError> {
         let older = self.tables(cf)?;
         let (snapshot, sequence) = self.numbered_snapshot();
-        self.sync()?;
+        self.sync_aside()?;
         Ok(Witness { older, snapshot, sequence })
     }
 
