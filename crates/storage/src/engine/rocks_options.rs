@@ -49,6 +49,11 @@ const LEVEL0_FILES_MAX: i32 = 200;
 /// By default they stay until the cache is full: gigabytes, for a small store with many updates.
 const UNCACHE_AGGRESSIVENESS: u32 = 300;
 
+/// RocksDB writes each file with no other beneath it a second time, to drop what a snapshot may
+/// have kept (`ComputeBottommostFilesMarkedForCompaction`). All files of a load in key order are of
+/// that kind. After so many seconds an ordinary compaction has taken most of them.
+const LOWEST_FILES_REST: u32 = 600;
+
 /// RocksDB begins a new manifest at this size, or at six times the size at which it began the last.
 pub(super) const MANIFEST_BYTES: usize = 4 * MIB;
 
@@ -244,6 +249,9 @@ impl RocksOptions {
     /// The options of one family.
     pub(super) fn family(&self, cf: Cf, cache: &Cache, indexes: Indexes) -> Options {
         let mut options = self.with_whole_keys(cf, &table(cache, indexes));
+        if cf != Cf::Lock {
+            options.set_bottommost_file_compaction_delay(LOWEST_FILES_REST);
+        }
         if cf == Cf::Write {
             // A read knows the key and not the version, so filters hold keys without versions.
             let rule = SliceTransform::create(VERSIONS_FILTER, without_version, Some(has_version));

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Barrier, Mutex};
 
 use base::{KeyRange, Prng};
+use rocksdb::properties::{COMPACTION_PENDING, NUM_RUNNING_COMPACTIONS};
 
 use super::{Compacted, Merge, Tables, next_merge};
 use crate::engine::{
@@ -243,6 +244,22 @@ fn merges_bring_deletions_down_through_levels_that_are_larger_than_the_room() {
     bench.merge_all(room);
     assert!(bench.bytes() < before / 5, "{} of {before} bytes", bench.bytes());
     assert!(bench.rows() == rows);
+}
+
+#[test]
+fn the_file_of_a_load_is_not_written_again_when_a_snapshot_ends() {
+    let bench = Bench::new();
+    let engine = &bench.engine;
+    engine.limit_compactions(u64::MAX);
+    let loaded = bench.put(0..100, |_| 64);
+    // A snapshot that is younger than the file.
+    bench.flushed(|batch| batch.put(Cf::Raft, b"later", b""));
+    drop(engine.snapshot());
+    // In the order of a compaction's life, so that none passes between two looks.
+    for state in [COMPACTION_PENDING, NUM_RUNNING_COMPACTIONS] {
+        assert_eq!(engine.db().property_int_value_cf(engine.family(CF), state), Ok(Some(0)));
+    }
+    assert_eq!(bench.tables(), [loaded]);
 }
 
 #[test]
