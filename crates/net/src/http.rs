@@ -85,7 +85,15 @@ pub async fn exchange(
         ErrorKind::InvalidData => unreachable(error.to_string()),
         _ => lost(error.to_string()),
     })?;
-    read(&bytes).ok_or_else(|| lost("what came is no HTTP".to_owned()))
+    read(&bytes).ok_or_else(|| lost(why_unread(&bytes).to_owned()))
+}
+
+fn why_unread(bytes: &[u8]) -> &'static str {
+    match bytes {
+        [] => "the connection was closed, as by a node that stops",
+        _ if bytes.starts_with(b"HTTP/") => "the answer is cut off",
+        _ => "what came is no HTTP",
+    }
 }
 
 fn signed(dialer: &Dialer, head: &str) -> Vec<u8> {
@@ -145,6 +153,13 @@ mod tests {
         assert_eq!(read(chunked).expect("it is HTTP").body, b"{\"a\":1}");
         let moved = b"HTTP/1.1 307 Temporary Redirect\r\nlocation: http://x:1/pd\r\n\r\n";
         assert_eq!(read(moved).expect("it is HTTP").location.as_deref(), Some("http://x:1/pd"));
+    }
+
+    #[test]
+    fn a_lost_connection_is_not_taken_for_another_protocol() {
+        assert!(why_unread(b"").contains("closed"));
+        assert!(why_unread(b"HTTP/1.1 200 OK\r\nContent-Le").contains("cut off"));
+        assert!(why_unread(b"SSH-2.0-OpenSSH").contains("no HTTP"));
     }
 
     #[test]
