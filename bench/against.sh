@@ -24,6 +24,9 @@ kinds_of_more_txn() {
     kind_row "read at a known timestamp" txn getat 64 24000
     kind_row "transaction that writes two keys" txn put2 64 8000
     kind_row "transaction that reads and writes two keys" txn swap 64 6000
+    kind_row "pessimistic transaction that writes a key" txn lock 64 6000
+    kind_row "transactional scan of 200 rows" txn scan 16 2000 -batch 200
+    kind_row "the same, backward" txn rscan 16 2000 -batch 200
 }
 
 kinds_of_more_raw() {
@@ -32,6 +35,8 @@ kinds_of_more_raw() {
     kind_row "raw get, 16 clients" raw get 16 24000
     kind_row "raw put, 16 clients" raw put 16 12000
     kind_row "raw gets and puts, half and half" raw mix 64 32000
+    kind_row "raw scan of 200 rows" raw scan 16 2000 -batch 200
+    kind_row "the same raw scan, backward" raw rscan 16 2000 -batch 200
 }
 
 # The first overwriting only brings the dead values to their steady share.

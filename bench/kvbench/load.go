@@ -65,7 +65,7 @@ func measure(ctx context.Context, s server, o options) result {
 			if o.op == "load" {
 				workers[i].load(ctx, i*share, (i+1)*share, o.batch, o.random)
 			} else {
-				workers[i].call(ctx, o.op, share, o.keys, int64(i))
+				workers[i].call(ctx, o.op, share, o.keys, o.batch, int64(i))
 			}
 		}(i)
 	}
@@ -95,7 +95,7 @@ func (w *worker) load(ctx context.Context, first, end, batch int, random bool) {
 }
 
 // call puts or gets keys drawn evenly, or swaps two of them.
-func (w *worker) call(ctx context.Context, op string, ops, keys int, seed int64) {
+func (w *worker) call(ctx context.Context, op string, ops, keys, batch int, seed int64) {
 	random := rand.New(rand.NewSource(seed + time.Now().UnixNano()))
 	for i := 0; i < ops; i++ {
 		drawn := random.Intn(keys)
@@ -107,7 +107,11 @@ func (w *worker) call(ctx context.Context, op string, ops, keys int, seed int64)
 			w.ended(begin, w.two(ctx, op, k, other, i))
 			continue
 		}
-		if op == "getat" || op == "commit" {
+		if op == "scan" || op == "rscan" {
+			w.scan(ctx, k, batch, op == "rscan")
+			continue
+		}
+		if op == "getat" || op == "commit" || op == "lock" {
 			w.timed(ctx, op, k, i)
 			continue
 		}
@@ -132,11 +136,16 @@ func (w *worker) two(ctx context.Context, op string, first, second []byte, i int
 	return w.server.batch(ctx, [][]byte{first, second}, [][]byte{value, value})
 }
 
-// timed reads at the timestamp of the start, or writes and counts the time of the commit only.
+// timed reads at the timestamp of the start, writes under a lock, or writes and counts the time of the commit only.
 func (w *worker) timed(ctx context.Context, op string, key []byte, i int) {
 	server, ok := w.server.(transactional)
 	if !ok {
 		w.ended(time.Now(), fmt.Errorf("%s needs transactions", op))
+		return
+	}
+	if op == "lock" {
+		begin := time.Now()
+		w.ended(begin, server.putLocked(ctx, key, append([]byte(nil), w.numbered(i)...)))
 		return
 	}
 	if op == "getat" {

@@ -45,14 +45,14 @@ func parse() options {
 	var o options
 	flag.StringVar(&o.kind, "kind", "raw", "raw, txn (async commit and 1PC), txnasync, txn2pc or etcd")
 	flag.StringVar(&o.addr, "addr", "127.0.0.1:2379", "placement driver or etcd, comma separated")
-	flag.StringVar(&o.op, "op", "put", "put, get, mix (half and half), put2, swap (read two, write two), getat, commit, load (in order), watch, listen, probe, failover or full-disk")
+	flag.StringVar(&o.op, "op", "put", "put, get, mix (half and half), put2, swap (read two, write two), getat, commit, lock, scan, rscan, load (in order), watch, listen, probe, failover or full-disk")
 	flag.IntVar(&o.clients, "clients", 16, "callers at once")
 	flag.IntVar(&o.ops, "ops", 100000, "operations in all")
 	flag.IntVar(&o.valueSize, "size", 100, "bytes of a value")
 	flag.IntVar(&o.keys, "keys", 100000, "how many keys there are")
 	flag.StringVar(&keyPrefix, "prefix", "kvbench:", "what every key begins with")
 	flag.UintVar(&o.conns, "conns", 4, "connections")
-	flag.IntVar(&o.batch, "batch", 1000, "records in a batch of load")
+	flag.IntVar(&o.batch, "batch", 1000, "records in a batch of load, or in a scan")
 	flag.StringVar(&o.pids, "pids", "", "processes of the server, comma separated")
 	flag.BoolVar(&o.header, "header", false, "print the names of the columns first")
 	flag.BoolVar(&o.tsv, "tsv", false, "print tab separated fields and no table row")
@@ -94,7 +94,7 @@ func run(o options) error {
 		if o.streams < 1 {
 			return fmt.Errorf("watch needs -streams")
 		}
-	case "load", "put", "get", "mix", "put2", "swap", "getat", "commit":
+	case "load", "put", "get", "mix", "put2", "swap", "getat", "commit", "lock", "scan", "rscan":
 	default:
 		return fmt.Errorf("unknown operation %q", o.op)
 	}

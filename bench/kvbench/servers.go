@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv/client-go/v2/config"
 	tikverr "github.com/tikv/client-go/v2/error"
+	"github.com/tikv/client-go/v2/kv"
 	"github.com/tikv/client-go/v2/rawkv"
 	"github.com/tikv/client-go/v2/txnkv"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -31,6 +32,8 @@ type transactional interface {
 	getAt(ctx context.Context, key []byte) (bool, error)
 	// prepare begins a transaction that writes a key, and returns what commits it.
 	prepare(key, value []byte) (commit func(context.Context) error, err error)
+	// putLocked locks a key and then writes it, as a pessimistic transaction does.
+	putLocked(ctx context.Context, key, value []byte) error
 }
 
 func open(o options) (server, error) {
@@ -158,6 +161,24 @@ func (t txn) prepare(key, value []byte) (func(context.Context) error, error) {
 		return nil, err
 	}
 	return transaction.Commit, transaction.Set(key, value)
+}
+
+func (t txn) putLocked(ctx context.Context, key, value []byte) error {
+	return again(func() error {
+		transaction, err := t.begin()
+		if err != nil {
+			return err
+		}
+		defer func() { _ = transaction.Rollback() }()
+		transaction.SetPessimistic(true)
+		if err := transaction.LockKeysWithWaitTime(ctx, kv.LockAlwaysWait, key); err != nil {
+			return err
+		}
+		if err := transaction.Set(key, value); err != nil {
+			return err
+		}
+		return transaction.Commit(ctx)
+	})
 }
 
 func (t txn) swap(ctx context.Context, keys, values [2][]byte) error {
