@@ -11,6 +11,7 @@ source scripts/setup.sh
 source scripts/progress.sh
 source scripts/lint.sh
 source scripts/package.sh
+source scripts/tuned.sh
 source scripts/steps.sh
 
 CARGO_TARGET_DIR=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-$cache_folder/target}")
@@ -27,10 +28,12 @@ usage() {
 ./x hunt [--minutes M] [--seed S]  looks for new faults, for about M minutes (10): new seeds of the simulators, the
                      soak, drawn requests, limits of latency
 ./x package [FOLDER] what people install: .tar.gz, .deb, a Python wheel, and a folder for a container image
+./x package --tuned [FOLDER]  the same, compiled twice: the second time by a profile of the first program's work
 ./x package --arm64|--program FILE [FOLDER]  the same, cross-compiled; or of a program that is built already
 ./x check [NAME...]  what must be clean before a commit: rustfmt, tidy, features, shellcheck, ruff, mypy, promtool,
                      clippy, doc
-./x bench [ARGS]     this machine's figures beside etcd's, on the same disk, in one run (scripts/bench.sh)
+./x bench [ARGS]     this machine's figures beside etcd's, on the same disk, in one run (scripts/bench.sh); of the
+                     program that ./x package builds, or of $PONTOON, if that is set
 ./x bench txn        transactions beside etcd's, and beside raw calls
 ./x bench etcd [1|3|idle|large...]  etcd's API beside etcd: puts, gets, watches, and 2 GiB of values
 ./x bench against PROGRAM [quick|large|1|3...]  this build beside another build of Pontoon: ten kinds of work on
@@ -88,6 +91,9 @@ readonly binary="$CARGO_TARGET_DIR/release/pontoon"
 
 # Where `build_packaged` leaves it.
 readonly packaged="$CARGO_TARGET_DIR/dist/pontoon"
+
+# Where `build_tuned` leaves it.
+readonly tuned="$CARGO_TARGET_DIR/tuned/pontoon"
 
 # Changes to the profile of Cargo.toml. After an edit the compiler makes anew only the few of these units that
 # changed.
@@ -207,8 +213,8 @@ bench() {
     elif [[ ${1:-} == tiny-files ]]; then
         bench_tiny_files
     else
-        build_packaged
-        PONTOON=$packaged exec scripts/bench.sh "$@"
+        [[ -n ${PONTOON:-} ]] || build_packaged
+        PONTOON=${PONTOON:-$packaged} exec scripts/bench.sh "$@"
     fi
 }
 

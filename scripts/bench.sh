@@ -12,6 +12,7 @@
 #     ./x bench tikv PD-ADDRESS PIDS  these kinds beside an empty TiKV of API version 1 on this machine; PIDS
 #                            are all its processes, with commas. The keys that are written stay
 #     ./x bench cores [1|3]  the busiest thread and lock of a node that is sized for CORES (16); LIST=1 lists all
+#     ./x bench train        the work that trains `./x package --tuned`; measures nothing
 #     ./x bench start        how long starts and stops take, bulk load, memory, idle processor time, disk
 #     ./x bench regions      what 10,000 regions on one node cost
 #     ./x bench cluster      three nodes beside one, and what it takes to move a large region
@@ -122,6 +123,13 @@ case "${1:-}" in
         source bench/kinds.sh
         source bench/against.sh
         "$@"
+        ;;
+    train)
+        source bench/compare.sh
+        source bench/nodes.sh
+        source bench/kinds.sh
+        source bench/train.sh
+        train
         ;;
     cores)
         hash curl 2>/dev/null || need_debian_packages curl

@@ -17,7 +17,7 @@ readonly wheel_version=0.48.0
 
 readonly arm64=aarch64-linux-gnu
 
-# `package [--arm64 | --program FILE] [FOLDER]`
+# `package [--tuned | --arm64 | --program FILE] [FOLDER]`
 package() {
     local program=${packaged:?}
     need_debian_packages binutils dpkg-dev
@@ -27,13 +27,18 @@ package() {
             [[ -f $program && -x $program ]] || fail "--program needs a built program, and '$program' is none"
             shift 2
             ;;
+        --tuned)
+            build_tuned
+            program=${tuned:?}
+            shift
+            ;;
         --arm64)
             need_build_tools
             build_for_arm64 || fail "the build for arm64 failed (see above)"
             program="$CARGO_TARGET_DIR/aarch64-unknown-linux-gnu/dist/pontoon"
             shift
             ;;
-        -*) fail "./x package takes --arm64 or --program FILE, not '$1'" ;;
+        -*) fail "./x package takes --tuned, --arm64 or --program FILE, not '$1'" ;;
         *) build_packaged ;;
     esac
     package_program "$(realpath "$program")" "${1:-$CARGO_TARGET_DIR/packages}"
@@ -199,11 +204,15 @@ cargo_dist() {
         -Cllvm-args=-inlinedefault-threshold=20 -Cllvm-args=-inlinehint-threshold=60 "${@:2}"
 }
 
-# Without the old libraries, the program runs where the system is not older than this one.
 build_packaged() {
-    local old="$cache_folder/$oldest_debian-libraries" flags=()
     need_build_tools
     need_rocksdb
+    build_for_old_systems ""
+}
+
+# `build_for_old_systems TARGET`. Without the old libraries, the program runs where the system is not older than this one.
+build_for_old_systems() {
+    local old="$cache_folder/$oldest_debian-libraries" flags=()
     if [[ $(dpkg --print-architecture 2>/dev/null) == amd64 ]]; then
         if [[ -d $old ]] || fetch_old_libraries "$old"; then
             mapfile -t flags < <(old_link_flags "$old")
@@ -213,7 +222,7 @@ build_packaged() {
         # Rust's linker for this machine keeps one copy of equal functions and texts.
         flags+=("-Clink-arg=-Wl,--icf=all,-O2")
     fi
-    cargo_dist "" "${flags[@]}" ||
+    cargo_dist "$1" "${flags[@]}" ||
         fail "the build failed (see above); if the linker misses a function of glibc, see scripts/old-glibc.c"
 }
 

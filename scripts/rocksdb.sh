@@ -21,10 +21,9 @@ need_rocksdb() {
 # background, and `wait_for_rocksdb` comes before the first program is linked.
 begin_rocksdb() {
     [[ -z ${ROCKSDB_LIB_DIR:-} ]] || return 0
-    local version sources folder
-    version=$(locked_version rust-librocksdb-sys)
-    sources=$(package_folder "rust-librocksdb-sys-$version")
-    folder="${cache_folder:?}/rocksdb/$version-$(rocksdb_recipe | cksum | cut -d' ' -f1)"
+    local sources folder
+    sources=$(rocksdb_sources)
+    folder="${cache_folder:?}/rocksdb/$(rocksdb_version)"
     if [[ ! -f $folder/librocksdb.a ]]; then
         if units_fit_here; then
             # A process group of its own, so that all its compilers end with this script.
@@ -41,6 +40,11 @@ begin_rocksdb() {
     # Elsewhere Rust uses GNU's linker, which finds LZ4 only if RocksDB comes first, as a part of its crate.
     units_fit_here || export ROCKSDB_STATIC=1
 }
+
+rocksdb_sources() { package_folder "rust-librocksdb-sys-$(locked_version rust-librocksdb-sys)"; }
+
+# The package's version and a checksum of the recipe.
+rocksdb_version() { echo "$(locked_version rust-librocksdb-sys)-$(rocksdb_recipe | cksum | cut -d' ' -f1)"; }
 
 rocksdb_is_compiling() { [[ -n ${rocksdb_compiling:-} ]]; }
 
@@ -108,7 +112,7 @@ rocksdb_flags() {
         -DROCKSDB_PTHREAD_ADAPTIVE_MUTEX -DROCKSDB_BACKTRACE
 }
 
-# `compile_rocksdb SOURCES FOLDER`. A unit that is done stays, so an interrupted build goes on where it was.
+# `compile_rocksdb SOURCES FOLDER [FLAG...]`. A unit that is done stays, so an interrupted build goes on where it was.
 compile_rocksdb() {
     local sources=$1 folder=$2 units="$2/units" unit running=0 jobs
     write_rocksdb_units "$sources" "$units"
@@ -120,7 +124,7 @@ compile_rocksdb() {
             wait -n || return 1
             running=$((running - 1))
         fi
-        compile_rocksdb_unit "$sources" "$unit" &
+        compile_rocksdb_unit "$sources" "$unit" "${@:3}" &
         running=$((running + 1))
     done
     while ((running > 0)); do
@@ -137,7 +141,7 @@ compile_rocksdb_unit() {
     local sources=$1 unit=$2 lz4
     lz4=$(package_folder "lz4-sys-$(locked_version lz4-sys)")/liblz4/lib
     # shellcheck disable=SC2046 # flags without blanks
-    env -C "$sources" c++ $(rocksdb_flags) -Irocksdb/include -Irocksdb -I. -I"$lz4" \
+    env -C "$sources" c++ $(rocksdb_flags) "${@:3}" -Irocksdb/include -Irocksdb -I. -I"$lz4" \
         -c "$unit.cc" -o "$unit.o.new" >&2 || return 1
     mv "$unit.o.new" "$unit.o"
 }
