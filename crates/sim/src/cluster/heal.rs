@@ -1,11 +1,12 @@
 //! The end of a run: everything works again, and within a stated time all is well.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::{KeyRange, PeerRole, RegionId};
+use base::{Index, KeyRange, PeerRole, RegionId};
 use bytes::Bytes;
 use storage::disk::Disk;
 use storage::engine::{Cf, Engine, IterOptions};
@@ -28,6 +29,9 @@ const LOOK_MS: u64 = 500;
 
 /// Time for what has no one waiting: files are thrown away, logs shrink.
 const REST_MS: u64 = 4_000;
+
+/// A log is cut within this time: a sync of the engine waits six seconds for a flush.
+const LOG_CUT_MS: u64 = 8_000;
 
 impl World {
     /// The last fault is over. Clients finish, everything is checked.
@@ -71,6 +75,7 @@ impl World {
         self.until_well(end + HEAL_LIMIT);
         self.stays_well();
         self.check_leftovers();
+        self.until_logs_are_short();
     }
 
     /// Where messages are to be lost all the time, they were.
@@ -264,7 +269,7 @@ impl World {
         }
     }
 
-    /// No store holds data of no region, or files that nobody waits for, or a log that is too long.
+    /// No store holds data of no region, or files that nobody waits for.
     fn check_leftovers(&mut self) {
         for (slot, node) in self.nodes.iter().enumerate() {
             let views = node.views().expect("it runs").all();
@@ -284,22 +289,36 @@ impl World {
             let left: BTreeSet<&String> =
                 files.iter().filter(|name| name.starts_with("received")).collect();
             assert!(left.is_empty(), "no leftovers: {left:?} on node {slot}");
-            self.check_logs(slot, &views);
         }
     }
 
-    fn check_logs(&self, slot: Slot, views: &[Arc<RegionView>]) {
-        let machine = self.nodes[slot].machine.with_copied_disk();
-        let log = machine.open_log(0).expect("a copy of a log opens").reader();
-        for view in views {
-            let id = view.region.id;
-            let first = log.first_index(id);
-            let last = log.last_index(id);
-            let most = 2 * self.plan.log_entries_max;
-            let held = last + 1 - first;
-            assert!(held <= most, "log budget: region {id} on node {slot}: {first}..={last}");
-            assert!(view.applied <= last, "applied <= last: region {id} on node {slot}");
+    /// The system region is written to even now, so its log may just wait for a sync of the engine.
+    fn until_logs_are_short(&mut self) {
+        let (limit, mut long) = (self.now() + ms(LOG_CUT_MS), self.long_logs());
+        while let Some(((slot, id), held)) = long.first_key_value() {
+            assert!(self.now() < limit, "log budget: region {id} on node {slot}: {held:?}");
+            self.run_until(self.now() + ms(LOOK_MS));
+            let still = self.long_logs();
+            long.retain(|replica, _| still.contains_key(replica));
         }
+    }
+
+    /// The entries of the logs that have more than twice their limit.
+    fn long_logs(&self) -> BTreeMap<(Slot, RegionId), RangeInclusive<Index>> {
+        let mut long = BTreeMap::new();
+        for (slot, node) in self.nodes.iter().enumerate() {
+            let machine = node.machine.with_copied_disk();
+            let log = machine.open_log(0).expect("a copy of a log opens").reader();
+            for view in node.views().expect("it runs").all() {
+                let id = view.region.id;
+                let (first, last) = (log.first_index(id), log.last_index(id));
+                assert!(view.applied <= last, "applied <= last: region {id} on node {slot}");
+                if last + 1 - first > 2 * self.plan.log_entries_max {
+                    long.insert((slot, id), first..=last);
+                }
+            }
+        }
+        long
     }
 }
 

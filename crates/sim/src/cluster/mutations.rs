@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use base::rule;
 use store::ShardConfig;
 
+use super::faults::Fault;
 use super::plan::Plan;
 use super::{Options, run_caught, scenarios};
 use crate::Broken;
@@ -59,6 +60,11 @@ impl Mutation {
             Self::Txn(_) => Options { transactions: Some(true), ..Options::default() },
             Self::Backup(_) => Options { backups: true, ..Options::default() },
             Self::Etcd(_) => Options::etcd(),
+            // Only a leader whose store's thread stands still outlives its term.
+            Self::Feed(rule::Rule::ResolveAsLeader) => {
+                let faults = [Fault::Stall].into();
+                Options { changes: true, nodes: Some(3), faults, ..Options::default() }
+            }
             Self::Feed(_) => Options { changes: true, ..Options::default() },
             Self::Security(_) => Options { encryption: Some(true), ..Options::etcd() },
         }
