@@ -10,6 +10,7 @@
 
 #include "rocksdb/compaction_filter.h"
 #include "rocksdb/db.h"
+#include "rocksdb/listener.h"
 #include "rocksdb/options.h"
 #include "rocksdb/sst_file_reader.h"
 #include "rocksdb/sst_partitioner.h"
@@ -247,6 +248,17 @@ class Filters final : public CompactionFilterFactory {
     const std::shared_ptr<CompactionFilterFactory> inner_;
 };
 
+// After a compaction that has met damage, RocksDB takes no more writes, unless a listener clears the error
+// (`ErrorHandler::HandleKnownErrors`). The compaction has changed nothing, and its caller gets the error still.
+class Lenience final : public EventListener {
+  public:
+    void OnBackgroundError(BackgroundErrorReason reason, Status* error) override {
+        if (asker != nullptr && reason == BackgroundErrorReason::kCompaction && error->IsCorruption()) {
+            *error = Status::OK();
+        }
+    }
+};
+
 // The sum of the marks of a table for whose keys `counts` holds.
 template <typename Counts>
 uint64_t NotedBytes(const TableProperties& table, Counts counts) {
@@ -258,7 +270,7 @@ uint64_t NotedBytes(const TableProperties& table, Counts counts) {
     return sum;
 }
 
-Status ReadTable(DB* db, const std::string& name, uint64_t* noted_bytes, const Sink* pointers) {
+Status ReadTable(DB* db, const std::string& name, const Sink& sums, const Sink* pointers) {
     Options options;
     BlockBasedTableOptions table;
     table.no_block_cache = true;
@@ -269,7 +281,9 @@ Status ReadTable(DB* db, const std::string& name, uint64_t* noted_bytes, const S
     if (!status.ok()) {
         return status;
     }
-    *noted_bytes = NotedBytes(*reader.GetTableProperties(), [](std::string_view) { return true; });
+    auto properties = reader.GetTableProperties();
+    uint64_t noted_bytes = NotedBytes(*properties, [](std::string_view) { return true; });
+    sums("", noted_bytes, properties->raw_value_size, properties->num_entries);
     if (pointers == nullptr) {
         return status;
     }
@@ -309,6 +323,10 @@ extern "C" void pontoon_tend_blobs(rocksdb_options_t* options, uint64_t table_by
     }
 }
 
+extern "C" void pontoon_outlive_damage(rocksdb_options_t* options) {
+    options->rep.listeners.push_back(std::make_shared<pontoon::Lenience>());
+}
+
 extern "C" void pontoon_set_blob_asker(const pontoon::Asker* asker) {
     pontoon::asker = asker;
 }
@@ -341,9 +359,7 @@ extern "C" uint64_t pontoon_blob_bytes(rocksdb_t* db, const char* start, size_t 
     return sum;
 }
 
-extern "C" uint64_t pontoon_read_table(rocksdb_t* db, const char* name, size_t length, const Sink* pointers,
-                                       Sink failure) {
-    uint64_t noted_bytes = 0;
-    pontoon::Report(pontoon::ReadTable(db->rep, std::string(name, length), &noted_bytes, pointers), failure);
-    return noted_bytes;
+extern "C" void pontoon_read_table(rocksdb_t* db, const char* name, size_t length, Sink sums, const Sink* pointers,
+                                   Sink failure) {
+    pontoon::Report(pontoon::ReadTable(db->rep, std::string(name, length), sums, pointers), failure);
 }

@@ -58,6 +58,17 @@ pub struct Pointer {
     pub is_overwritten: bool,
 }
 
+/// The figures that a table has about itself.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Sums {
+    /// Bytes of blobs in its note; zero without a note.
+    pub noted_bytes: u64,
+    /// Bytes of the values that lie in the table itself, before compression.
+    pub value_bytes: u64,
+    /// The number of its records.
+    pub records: u64,
+}
+
 /// A table could not be read.
 #[derive(Clone, Debug)]
 pub struct Failure {
@@ -86,6 +97,7 @@ struct Sink<'a> {
 #[allow(improper_ctypes, reason = "the marker of a sink's lifetime has no size")]
 unsafe extern "C" {
     fn pontoon_tend_blobs(options: *mut rocksdb_options_t, table_bytes_max: u64);
+    fn pontoon_outlive_damage(options: *mut rocksdb_options_t);
     fn pontoon_set_blob_asker(asker: *const Asker);
     fn pontoon_list_blobs(db: *mut rocksdb_t, files: Sink<'_>, tables: Sink<'_>);
     fn pontoon_blob_bytes(
@@ -100,9 +112,10 @@ unsafe extern "C" {
         db: *mut rocksdb_t,
         name: *const u8,
         length: usize,
+        sums: Sink<'_>,
         pointers: Option<&Sink<'_>>,
         failure: Sink<'_>,
-    ) -> u64;
+    );
 }
 
 /// Sets up a family that has its compaction filter: blobs are compressed, a table notes where its
@@ -110,6 +123,13 @@ unsafe extern "C" {
 pub fn tend(options: &mut Options, table_bytes_max: u64) {
     // SAFETY: the options are borrowed for the call, and own what the C++ half adds.
     unsafe { pontoon_tend_blobs(options.as_raw_ptr(), table_bytes_max) }
+}
+
+/// Sets up a database so that it goes on taking writes after a compaction within [`deciding`] has
+/// met a damaged file.
+pub fn outlive_damage(options: &mut Options) {
+    // SAFETY: the options are borrowed for the call, and own the listener.
+    unsafe { pontoon_outlive_damage(options.as_raw_ptr()) }
 }
 
 /// Runs `compact`. Its compactions on this thread ask `fate` about the key of each blob.
@@ -166,8 +186,8 @@ pub fn bytes_in(db: &DB, start: &[u8], end: &[u8]) -> Result<u64, Failure> {
     })
 }
 
-/// The bytes of blobs in the note of a table; zero without a note.
-pub fn noted_bytes(db: &DB, table: &str) -> Result<u64, Failure> {
+/// Reads no record of the table.
+pub fn sums(db: &DB, table: &str) -> Result<Sums, Failure> {
     read_table(db, table, None)
 }
 
@@ -181,15 +201,21 @@ pub fn pointers(db: &DB, table: &str) -> Result<Vec<Pointer>, Failure> {
     Ok(all)
 }
 
-fn read_table(db: &DB, table: &str, pointers: Option<&Sink<'_>>) -> Result<u64, Failure> {
+fn read_table(db: &DB, table: &str, pointers: Option<&Sink<'_>>) -> Result<Sums, Failure> {
+    let mut sums = Sums::default();
+    let mut take = |_: &[u8], [noted_bytes, value_bytes, records]: [u64; 3]| {
+        sums = Sums { noted_bytes, value_bytes, records };
+    };
+    let (name, length) = (table.as_ptr(), table.len());
     // SAFETY: the database, the name and the sinks are borrowed for the call.
     checked(|failure| unsafe {
-        pontoon_read_table(db.as_raw_ptr(), table.as_ptr(), table.len(), pointers, failure)
-    })
+        pontoon_read_table(db.as_raw_ptr(), name, length, Sink::of(&mut take), pointers, failure);
+    })?;
+    Ok(sums)
 }
 
 /// The result of `call`, unless it has told its sink of a failure.
-fn checked(call: impl FnOnce(Sink<'_>) -> u64) -> Result<u64, Failure> {
+fn checked<T>(call: impl FnOnce(Sink<'_>) -> T) -> Result<T, Failure> {
     let mut failure = None;
     let result = call(Sink::of(&mut |words: &[u8], [is_damage, is_gone, _]: [u64; 3]| {
         let (is_damage, is_gone) = (is_damage != 0, is_gone != 0);

@@ -65,6 +65,15 @@ impl fmt::Display for RegionHash {
     }
 }
 
+/// The reason why a replica has no hash at an entry: a damaged file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unreadable {
+    /// The entry (`ComputeHash`).
+    pub index: Index,
+    /// The engine's error, which names the file.
+    pub cause: String,
+}
+
 /// Makes the hash of a region.
 ///
 /// The applier fills it in between two batches, so that `snapshot` sees what the entry left and

@@ -6,7 +6,7 @@ use storage::log::LogBatch;
 
 use crate::RegionError;
 use crate::applied::Applied;
-use crate::consistency::RegionHash;
+use crate::consistency::{RegionHash, Unreadable};
 use crate::log_writer::{Done, LogStep};
 use crate::messages::{RaftMessage, SnapshotCredit, StoreAlive};
 use crate::request::{
@@ -121,6 +121,8 @@ pub enum ShardInput {
         /// The hash; `None` if this store has collected garbage beyond the horizon.
         hash: Option<(RegionHash, Removed)>,
     },
+    /// A `Job::ComputeHash` has met a damaged file.
+    HashFailed(RegionId, Unreadable),
     /// Placement's descriptor of a region, the answer to `Report::Orphan`.
     OrphanKnown(Region),
     /// The other answer to `Report::Orphan`: placement does not know the region, and lists all
@@ -193,6 +195,7 @@ impl ShardInput {
             | Self::Reclaimed(_)
             | Self::DataDestroyed(_)
             | Self::HashComputed { .. }
+            | Self::HashFailed(..)
             | Self::OrphanKnown(_)
             | Self::OrphanUnknown(..)
             | Self::DiskRoom(_) => false,

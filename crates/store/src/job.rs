@@ -2,10 +2,10 @@
 
 use base::KeyRange;
 use base::rule::{Rule, keep};
-use storage::engine::{Cf, Engine};
+use storage::engine::{Cf, Engine, EngineErrorKind};
 
 use crate::Fatal;
-use crate::consistency::ComputeHash;
+use crate::consistency::{ComputeHash, Unreadable};
 use crate::input::ShardInput;
 use crate::snapshot::{
     BuildSnapshot, DestroyData, DiscardSnapshot, InstallSnapshot, SnapshotError, SnapshotFolder,
@@ -33,7 +33,7 @@ pub enum Job {
     DestroyData(DestroyData),
     /// See how large a region is and where to cut it, then tell [`ShardInput::SplitChecked`].
     CheckSplit(CheckSplit),
-    /// Read a region through and tell [`ShardInput::HashComputed`].
+    /// Read a region through and tell [`ShardInput::HashComputed`] or [`ShardInput::HashFailed`].
     ComputeHash(ComputeHash),
     /// Give back the space of a deleted range, then tell [`ShardInput::Reclaimed`] if there was
     /// any.
@@ -126,11 +126,22 @@ impl Job {
                 let is_less = run().map_err(|cause| Fatal::engine(&cause))?;
                 Ok(is_less.then_some(ShardInput::Reclaimed(range)))
             }
-            Self::ComputeHash(compute) => {
-                let hash = compute.run(engine).map_err(|cause| Fatal::engine(&cause))?;
-                Ok(Some(ShardInput::HashComputed { region_id: compute.region.id, hash }))
-            }
+            Self::ComputeHash(compute) => compute_hash(&compute, engine).map(Some),
         }
+    }
+}
+
+fn compute_hash(compute: &ComputeHash, engine: &dyn Engine) -> Result<ShardInput, Fatal> {
+    let region_id = compute.region.id;
+    match compute.run(engine) {
+        Ok(hash) => Ok(ShardInput::HashComputed { region_id, hash }),
+        // Unlike a replica that differs, a damaged replica gives no wrong answer.
+        Err(error) if error.kind == EngineErrorKind::Corrupt => {
+            tracing::error!(region = %region_id, %error, "the replica is damaged");
+            let found = Unreadable { index: compute.index, cause: error.to_string() };
+            Ok(ShardInput::HashFailed(region_id, found))
+        }
+        Err(error) => Err(Fatal::engine(&error)),
     }
 }
 

@@ -101,7 +101,7 @@ pub use codec::wire::{
 };
 pub use command::{CommandError, Write, Writes};
 pub use config::ShardConfig;
-pub use consistency::{ComputeHash, RegionHash};
+pub use consistency::{ComputeHash, RegionHash, Unreadable};
 pub use error::RegionError;
 pub use fatal::Fatal;
 pub use input::{DiskRoom, ShardInput};

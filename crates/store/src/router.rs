@@ -186,6 +186,7 @@ impl ShardInput {
             | Self::SnapshotSent { region_id, .. }
             | Self::SnapshotInstalled { region_id, .. }
             | Self::HashComputed { region_id, .. }
+            | Self::HashFailed(region_id, _)
             | Self::DataDestroyed(region_id)
             | Self::OrphanUnknown(region_id, _) => *region_id,
             Self::Alive(_)

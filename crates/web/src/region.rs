@@ -16,7 +16,7 @@ use base::{Instant, Peer, RegionId};
 use serde_json::{Value, json};
 use store::{
     InspectReply, Inspection, MemberProgress, RegionError, RegionRequest, RegionView,
-    ReplicaStatus, RequestHeader, ShardInput,
+    ReplicaStatus, RequestHeader, ShardInput, Unreadable,
 };
 use tokio::sync::oneshot;
 
@@ -130,8 +130,13 @@ fn page(status: &ReplicaStatus, view: Option<&RegionView>) -> Value {
         "lease_is_endless": view.is_some_and(|view| view.lease_until == Instant::MAX),
         "quiet": status.quiet,
         "check": check,
+        "unreadable": status.unreadable.as_ref().map(unreadable),
         "members": status.members.iter().map(member).collect::<Vec<_>>(),
     })
+}
+
+fn unreadable(found: &Unreadable) -> Value {
+    json!({ "index": found.index, "cause": found.cause })
 }
 
 fn peer(peer: &Peer) -> Value {

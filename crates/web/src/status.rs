@@ -34,8 +34,18 @@ async fn status(State(node): Node) -> Json<Value> {
         "regions": regions.len(),
         "leaders": leaders,
         "disk_is_full": node.store.views().is_disk_full(),
+        "damage": damage(&node),
         "leads_placement": node.host.read(|_| ()).is_ok(),
     }))
+}
+
+/// The error of a damaged file of the engine, with the number of further such files.
+pub(super) fn damage(node: &ShownNode) -> Option<String> {
+    match &node.store.engine().damage()[..] {
+        [] => None,
+        [only] => Some(only.to_string()),
+        [first, rest @ ..] => Some(format!("{first} (and {} more)", rest.len())),
+    }
 }
 
 /// Every group with a replica here has a leader, or the first that has none.

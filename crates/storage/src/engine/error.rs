@@ -24,7 +24,8 @@ pub enum EngineErrorKind {
     Full,
     /// The disk or the file system failed: the node stops.
     Io,
-    /// Data on disk is damaged: the node stops, and gets its data from other replicas or a backup.
+    /// Data on disk is damaged: a read fails, and a write stops the node. The data come back from
+    /// other replicas or a backup.
     Corrupt,
     /// Another process has the folder open: the operator finds out which.
     Locked,

@@ -63,7 +63,7 @@ pub use memory::MemoryEngine;
 pub use rocks::RocksEngine;
 pub use rocks_options::{BlockCache, LogSink, RocksOptions, Severity};
 pub use room::{
-    Blobs, Collection, Compacted, Merge, Survey, Tables, Walk, Witness, next_merge,
+    Blobs, Collection, Compacted, InlineValues, Merge, Survey, Tables, Walk, Witness, next_merge,
     next_merge_of_blobs,
 };
 
@@ -188,6 +188,11 @@ pub trait Engine: Send + Sync {
 
     /// Numbers about the engine's state, for metrics and for throttling.
     fn properties(&self) -> EngineProperties;
+
+    /// The damaged files that were met since the start, each by its first error.
+    fn damage(&self) -> Vec<EngineError> {
+        Vec::new()
+    }
 
     /// About how many bytes compactions and flushes have read and written since the start.
     fn compacted_bytes(&self) -> [u64; 2] {

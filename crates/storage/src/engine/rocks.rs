@@ -26,6 +26,7 @@
 //! until the last snapshot is dropped.
 
 mod cursor;
+mod damage;
 mod locks;
 mod snapshot;
 #[cfg(test)]
@@ -50,6 +51,7 @@ use self_cell::self_cell;
 use shim::Flushes;
 
 use self::cursor::IdleCursors;
+use self::damage::Damage;
 use self::locks::Locks;
 use self::snapshot::RocksSnapshot;
 use self::write_ahead::WriteAhead;
@@ -99,6 +101,7 @@ struct Shared {
     background: Background,
     has_whole_indexes: AtomicBool,
     blob_notes: BlobNotes,
+    damage: Damage,
     pace: Pace,
     locks: Locks,
     idle_cursors: IdleCursors,
@@ -148,6 +151,7 @@ impl RocksEngine {
         }
         let mut database = options.database(writers);
         database.set_track_and_verify_wals(true);
+        shim::blobs::outlive_damage(&mut database);
         let doubt = dir.join(IN_DOUBT);
         let in_doubt = doubt.exists();
         database.set_avoid_flush_during_recovery(!in_doubt);
@@ -170,6 +174,7 @@ impl RocksEngine {
             background,
             has_whole_indexes: AtomicBool::new(indexes == Indexes::Whole),
             blob_notes: BlobNotes::default(),
+            damage: Damage::default(),
             pace: Pace::default(),
             locks: Locks::default(),
             idle_cursors: IdleCursors::default(),
@@ -215,6 +220,10 @@ impl RocksEngine {
 
     pub(super) fn blob_notes(&self) -> &BlobNotes {
         &self.shared.blob_notes
+    }
+
+    pub(super) fn known_damage(&self) -> &Damage {
+        &self.shared.damage
     }
 
     pub(super) fn pace(&self) -> &Pace {
@@ -302,6 +311,11 @@ impl Shared {
     }
 
     fn fail(&self, operation: &'static str, error: rocksdb::Error) -> EngineError {
+        self.damage.note(self.fail_on_other_files(operation, error))
+    }
+
+    /// For an operation whose damaged files are not the engine's.
+    fn fail_on_other_files(&self, operation: &'static str, error: rocksdb::Error) -> EngineError {
         let error = EngineError::from_rocksdb(operation, &self.dir, error);
         if matches!(error.kind, EngineErrorKind::Io | EngineErrorKind::Full) {
             // Need not be durable: with the system's memory goes what is in doubt.
@@ -434,7 +448,7 @@ impl Engine for RocksEngine {
             }
             _ => Err(error),
         });
-        taken.map_err(|error| self.fail("ingest files into", error))
+        taken.map_err(|error| self.shared.fail_on_other_files("ingest files into", error))
     }
 
     fn sst_writer(&self, cf: Cf, path: &Path) -> Result<Box<dyn SstWriter>, EngineError> {
@@ -461,6 +475,10 @@ impl Engine for RocksEngine {
             self.background().failures(),
             self.unlogged_bytes(),
         )
+    }
+
+    fn damage(&self) -> Vec<EngineError> {
+        self.shared.damage.remaining()
     }
 
     fn compacted_bytes(&self) -> [u64; 2] {

@@ -274,6 +274,11 @@ impl Coordinator {
                     replica.hash_computed(hash, out);
                 }
             }
+            ShardInput::HashFailed(region, found) => {
+                if let Some(replica) = self.replica(region) {
+                    replica.hash_failed(found, out);
+                }
+            }
             ShardInput::Inspect(Inspection { region_id, reply }) => {
                 self.inspections.push((region_id, reply));
             }

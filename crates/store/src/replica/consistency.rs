@@ -8,7 +8,7 @@ use storage::keys;
 
 use super::Replica;
 use crate::apply::Waiting;
-use crate::consistency::RegionHash;
+use crate::consistency::{RegionHash, Unreadable};
 use crate::outbox::Outbox;
 use crate::request::{CheckStatus, RegionRequest, ReplyTo};
 use crate::{Fatal, RegionError, command};
@@ -24,6 +24,8 @@ pub(super) struct Comparison {
     differs: Option<RegionHash>,
     /// Belongs to `ours`.
     removed: Removed,
+    /// Boxed, because few replicas ever have one.
+    unreadable: Option<Box<Unreadable>>,
     /// The local caller, and the term in which the hash was requested.
     asked: Option<(Term, ReplyTo)>,
 }
@@ -96,6 +98,14 @@ impl Replica {
         self.propose_entry(command::encode_verify_hash(self.region.epoch, &hash), replies, out);
     }
 
+    /// The check ends here for a leader, whose caller finds the cause in the replica's status.
+    pub(crate) fn hash_failed(&mut self, found: Unreadable, out: &mut Outbox) {
+        self.comparison.unreadable = Some(Box::new(found));
+        if let Some((_, reply)) = self.comparison.asked.take() {
+            out.replies.push((reply, Ok(())));
+        }
+    }
+
     /// The leader's hash came by the log.
     pub(super) fn verify(&mut self, leaders: Option<RegionHash>, out: &mut Outbox) {
         if leaders.is_some() {
@@ -133,8 +143,14 @@ impl Replica {
         }
     }
 
+    pub(super) fn unreadable(&self) -> Option<Unreadable> {
+        let hashed = self.comparison.ours.map_or(0, |ours| ours.index);
+        self.comparison.unreadable.as_deref().filter(|found| found.index > hashed).cloned()
+    }
+
     pub(super) fn check_status(&self) -> Option<CheckStatus> {
-        let hash = self.comparison.ours?;
+        // An older `ctl` would take the comparison before for the one that has failed.
+        let hash = self.comparison.ours.filter(|_| self.unreadable().is_none())?;
         Some(CheckStatus {
             hash,
             agreed: self.comparison.agreed == Some(hash),

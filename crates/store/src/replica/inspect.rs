@@ -70,6 +70,7 @@ impl Replica {
             lease_left: view.map_or(Duration::ZERO, |view| view.lease_until.since(now)),
             quiet: status.quiet,
             check: self.check_status(),
+            unreadable: self.unreadable(),
             members: match self.is_quiet() && self.node.is_leader() {
                 true => self.level_members(status.last),
                 false => status.members.iter().map(progress).collect(),

@@ -10,7 +10,7 @@ use std::time::Duration;
 use base::{Index, KeyRange, Peer, PeerId, Region, RegionId, Term};
 use raft::FlowStatus;
 
-use crate::consistency::RegionHash;
+use crate::consistency::{RegionHash, Unreadable};
 
 /// Somebody wants to look at the replica of a region here.
 #[derive(Debug)]
@@ -71,6 +71,8 @@ pub struct ReplicaStatus {
     pub quiet: bool,
     /// The last comparison with the other replicas, if there was one since the start.
     pub check: Option<CheckStatus>,
+    /// In the place of `check`, if the last comparison has met a damaged file.
+    pub unreadable: Option<Unreadable>,
     /// The progress of the members; empty unless this replica leads.
     pub members: Vec<MemberProgress>,
 }

@@ -2,7 +2,7 @@
 //! its own, and this waits until each has said that it agrees.
 //!
 //! A replica that differs stops its node. So silence is the bad news here; the node's own log has
-//! the region, the entry and both hashes.
+//! the region, the entry and both hashes. A replica with a damaged file says so, and runs on.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
@@ -19,6 +19,8 @@ use crate::table::Table;
 /// A replica that says nothing so long may have nothing to say: it was just started, got a
 /// snapshot, or collects garbage just now. Then there is another comparison.
 const SILENCE: Duration = Duration::from_secs(3);
+
+const DAMAGED: &str = "its replica is damaged";
 
 pub(super) async fn run(
     cluster: &mut Cluster,
@@ -66,8 +68,12 @@ pub(super) async fn run(
     }
     if bad > 0 {
         let all = regions.len();
-        let why =
-            format!("{bad} of {all} regions are not sound: a copy differs or has not answered");
+        let mut notes = regions.iter().flat_map(|(_, checked)| &checked.otherwise);
+        let cause = match notes.all(|note| note.contains(DAMAGED)) {
+            true => "a copy is damaged",
+            false => "a copy differs or has not answered",
+        };
+        let why = format!("{bad} of {all} regions are not sound: {cause}");
         return Err(CommandError::new(why));
     }
     if !json {
@@ -121,6 +127,9 @@ struct Checked {
 
 async fn check(cluster: &mut Cluster, region: u64) -> Result<Checked, CommandError> {
     let (leader, page) = ask_leader(cluster, region, "check").await?;
+    if let Some(checked) = of_damaged_leader(leader, &page) {
+        return Ok(checked);
+    }
     let hash = page["check"].clone();
     let mut index = number(&hash["index"]);
     let mut asked = Instant::now();
@@ -152,7 +161,11 @@ async fn check(cluster: &mut Cluster, region: u64) -> Result<Checked, CommandErr
             break;
         }
         if asked.elapsed() > SILENCE {
-            let page = ask_leader(cluster, region, "check").await?.1;
+            let (leader, page) = ask_leader(cluster, region, "check").await?;
+            if let Some(damaged) = of_damaged_leader(leader, &page) {
+                checked.otherwise.extend(damaged.otherwise);
+                break;
+            }
             checked.hash = page["check"].clone();
             follow_members(&page, &mut waiting, &mut seen);
             addresses = cluster.addresses().await?;
@@ -163,6 +176,20 @@ async fn check(cluster: &mut Cluster, region: u64) -> Result<Checked, CommandErr
     checked.agreed.sort_unstable();
     assert!(leader != 0, "somebody answered as the leader");
     Ok(checked)
+}
+
+/// A leader that cannot read its replica has no hash, so no other replica is compared.
+fn of_damaged_leader(leader: u64, page: &Value) -> Option<Checked> {
+    let otherwise = vec![format!("store {leader}: {}", damage(page, 0)?)];
+    let hash = json!({ "index": page["unreadable"]["index"] });
+    Some(Checked { hash, agreed: Vec::new(), otherwise })
+}
+
+/// The damage that a replica has met at entry `index` or later.
+fn damage(page: &Value, index: u64) -> Option<String> {
+    let found = &page["unreadable"];
+    let cause = found["cause"].as_str().filter(|_| number(&found["index"]) >= index)?;
+    Some(format!("{DAMAGED}: {cause}"))
 }
 
 /// Waits for the members of the leader's `page`: a replica may move while it is checked. `seen` has
@@ -198,6 +225,9 @@ async fn look(
 
 /// The verdict of a replica's page on the comparison at entry `index`.
 fn judge(page: &Value, index: u64) -> Verdict {
+    if let Some(why) = damage(page, index) {
+        return Verdict::Never(why);
+    }
     let check = &page["check"];
     let at = number(&check["index"]);
     let applied = number(&page["applied"]);
@@ -227,6 +257,13 @@ mod tests {
         assert!(waiting.remove(&2).is_some());
         follow_members(&page([2, 3, 4]), &mut waiting, &mut seen);
         assert_eq!(waiting.into_keys().collect::<Vec<_>>(), [3, 4]);
+    }
+
+    #[test]
+    fn only_damage_that_this_comparison_has_met_counts() {
+        let page = json!({ "applied": 160, "unreadable": { "index": 150, "cause": "7.blob" } });
+        assert!(matches!(judge(&page, 150), Verdict::Never(why) if why.contains("7.blob")));
+        assert!(matches!(judge(&page, 151), Verdict::NotYet(_)));
     }
 
     #[test]

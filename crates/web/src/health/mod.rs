@@ -70,6 +70,7 @@ async fn of_driver(node: &ShownNode) -> Option<Health> {
     let sent_at = node.host.now();
     let borders = tokio::time::timeout(probe::TIMEOUT, borders::look_for_transactions(node));
     let (probes, _) = tokio::join!(probe::all(node, &stores), borders);
+    let (probes, damages): (Vec<_>, Vec<_>) = probes.into_iter().unzip();
     let now = node.host.now();
     let judge = |placement: &mut Placement| {
         for (store, probe) in stores.iter().zip(probes) {
@@ -78,6 +79,11 @@ async fn of_driver(node: &ShownNode) -> Option<Health> {
         placement.health(now)
     };
     let mut health = node.host.update(judge).ok()?;
+    for (store, damage) in stores.iter().zip(damages) {
+        if let Some(damage) = damage {
+            health.add_damage(StoreId(store.id), &damage);
+        }
+    }
     health.advice.extend(beside_regions(node));
     Some(health)
 }

@@ -10,34 +10,41 @@ use placement::Probe;
 use proto::metapb;
 use serde_json::Value;
 
-use crate::ShownNode;
+use crate::{ShownNode, status};
 
 /// A node serves `/status` from memory, and is of no use to its regions if that takes longer.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The result of a probe, and the store's damaged file if it has told of one.
+pub(super) type Found = (Probe, Option<String>);
+
 /// Probes the stores at once. The results are in the order of `stores`.
-pub(super) async fn all(node: &ShownNode, stores: &[metapb::Store]) -> Vec<Probe> {
+pub(super) async fn all(node: &ShownNode, stores: &[metapb::Store]) -> Vec<Found> {
     join_all(stores.iter().map(|store| one(node, store))).await
 }
 
-async fn one(node: &ShownNode, store: &metapb::Store) -> Probe {
+async fn one(node: &ShownNode, store: &metapb::Store) -> Found {
     let answers = |is_full| if is_full { Probe::DiskFull } else { Probe::Answers };
     if store.id == node.store.store_id().0 {
-        return answers(node.store.views().is_disk_full());
+        return (answers(node.store.views().is_disk_full()), status::damage(node));
     }
     let address =
         if store.status_address.is_empty() { &store.address } else { &store.status_address };
     let status = match get(node, address, "/status", TIMEOUT).await {
         Ok((_, status)) => status,
-        Err(cause) => return Probe::Fails(cause),
+        Err(cause) => return (Probe::Fails(cause), None),
     };
-    match (status["cluster_id"].as_u64(), status["store_id"].as_u64()) {
+    let other = match (status["cluster_id"].as_u64(), status["store_id"].as_u64()) {
         (Some(id), _) if id != node.host.cluster_id().0 => Probe::Stranger(ClusterId(id)),
         (_, Some(0)) => Probe::Fails("a node with an empty data folder answers there".to_owned()),
         (_, Some(id)) if id != store.id => Probe::Fails(format!("store {id} answers there")),
         // A store of another make (TiFlash) tells no identity: its heartbeats decide.
-        _ => answers(status["disk_is_full"] == true),
-    }
+        _ => {
+            let damage = status["damage"].as_str().map(str::to_owned);
+            return (answers(status["disk_is_full"] == true), damage);
+        }
+    };
+    (other, None)
 }
 
 /// The status and the JSON of another node's page, or why there is no answer.

@@ -66,7 +66,11 @@ pub(crate) async fn recorded_stores(node: &ShownNode) -> Vec<StoreHealth> {
     let mut stores = (node.process.known_stores)();
     stores.retain(|store| store.state() != metapb::StoreState::Tombstone);
     let probes = probe::all(node, &stores).await;
-    stores.iter().zip(&probes).map(|(store, probe)| StoreHealth::probed(store, probe)).collect()
+    stores
+        .iter()
+        .zip(&probes)
+        .map(|(store, (probe, _))| StoreHealth::probed(store, probe))
+        .collect()
 }
 
 /// The stores that answer or have a replica of a local region, and the addresses that are silent.

@@ -120,6 +120,19 @@ impl Health {
         let regions = RegionCounts { all: regions.len(), unavailable, under_replicated: 0 };
         Self { status: HealthStatus::Unavailable, problems, advice, stores, regions, is_early }
     }
+
+    /// The store has met a damaged file, so some of its values cannot be read.
+    pub fn add_damage(&mut self, store: StoreId, error: &str) {
+        if self.status == HealthStatus::Healthy {
+            self.status = HealthStatus::Degraded;
+        }
+        self.problems.push(format!("store {store} has a damaged file: {error}"));
+        self.advice.push(format!(
+            "if all regions have three voters, stop store {store} and replace it (`pontoon ctl \
+             remove-store {store} --destroyed`). Else write or delete the keys that cannot be \
+             read, and restart the node once `pontoon ctl check` passes; or restore a backup"
+        ));
+    }
 }
 
 /// Regions with the same trouble.

@@ -6,6 +6,7 @@
 //! `full_disk` needs the right to mount.
 
 mod connections;
+mod damage;
 mod full_disk;
 mod large;
 pub(crate) mod server;

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use storage::engine::{Blobs, Cf, Collection, Compacted, next_merge_of_blobs};
+use storage::engine::{Blobs, Cf, Collection, Compacted, Engine, Walk, next_merge_of_blobs};
 
 use super::{
     Break, COMPACTION_PATIENCE, DEAD_SHARE_SHORT, LOOK_INTERVAL, MERGE_TIME, PAUSE,
@@ -38,6 +38,10 @@ impl Reclaimer {
             && totals != self.tended
             && began.elapsed() < MERGE_TIME
         {
+            if self.move_inline_values()? {
+                self.blobs_changed_at = Some(Instant::now());
+                continue;
+            }
             let has_merged = self.merge_blobs()?;
             let Some(room) = self.room_for_collection()? else { break };
             let has_collected = match self.blobs().excess(room) {
@@ -70,6 +74,19 @@ impl Reclaimer {
             self.rest(chosen_at.elapsed() * REWRITE_REST_FACTOR)?;
         }
         self.is_unfinished = true;
+        Ok(())
+    }
+
+    /// Once after a start, which finds the files that are cut short.
+    pub(super) fn free_damaged_blobs(&self) -> Result<(), Break> {
+        let (engine, mut walk) = (&self.gauge.engine, Walk::default());
+        while !engine.damage().is_empty()
+            && let Some(tables) = walk.tables(engine)?
+        {
+            self.wait(Duration::ZERO)?;
+            engine.merge_over_damage(&tables)?;
+            walk.pass();
+        }
         Ok(())
     }
 
@@ -118,6 +135,12 @@ impl Reclaimer {
         tracing::debug!(files = ?collection.files(), is_done, "blob files are collected");
         self.collected.extend(collection.files());
         Ok(is_done)
+    }
+
+    fn move_inline_values(&mut self) -> Result<bool, Break> {
+        self.wait(Duration::ZERO)?;
+        let room = self.gauge.free().saturating_sub(self.gauge.disk.reserve.writes);
+        Ok(self.inline_values.step(&self.gauge.engine, room)?)
     }
 
     fn merge_blobs(&mut self) -> Result<bool, Break> {

@@ -25,7 +25,9 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use base::KeyRange;
-use storage::engine::{Cf, Compacted, EngineError, Tables, Walk, Witness, next_merge};
+use storage::engine::{
+    Cf, Compacted, EngineError, EngineErrorKind, InlineValues, Tables, Walk, Witness, next_merge,
+};
 use store::ShardInput;
 
 use super::Stop;
@@ -95,6 +97,17 @@ impl From<EngineError> for Break {
     }
 }
 
+/// A damaged file must not keep the room of all files behind it.
+fn past_damage<T: Default>(step: Result<T, Break>) -> Result<T, Break> {
+    match step {
+        Err(Break::Failed(error)) if error.kind == EngineErrorKind::Corrupt => {
+            tracing::warn!(%error, "dead records keep their room in a damaged file");
+            Ok(T::default())
+        }
+        step => step,
+    }
+}
+
 /// The state of the thread.
 pub(super) struct Reclaimer {
     gauge: Gauge,
@@ -120,6 +133,7 @@ pub(super) struct Reclaimer {
     tended: [u64; 2],
     /// The last look that found other totals.
     blobs_changed_at: Option<Instant>,
+    inline_values: InlineValues,
     put_off: u64,
     has_merges: bool,
     compresses: bool,
@@ -144,6 +158,7 @@ impl Reclaimer {
             collected: BTreeSet::new(),
             tended: [0, 0],
             blobs_changed_at: None,
+            inline_values: InlineValues::default(),
             put_off: 0,
             has_merges: false,
             compresses: false,
@@ -153,6 +168,9 @@ impl Reclaimer {
 
     /// Runs until the node stops.
     pub(super) fn run(mut self) {
+        if let Err(Break::Failed(error)) = self.free_damaged_blobs() {
+            tracing::warn!(%error, "a damaged file stays, even if its keys are gone");
+        }
         let mut pause = Duration::ZERO;
         while !self.stop.comes_within(pause) {
             let turn = self.turn().and_then(|()| self.renew());
@@ -246,18 +264,18 @@ impl Reclaimer {
         let share = if is_written && !self.is_urgent() { DEAD_SHARE_WRITTEN } else { DEAD_SHARE };
         let mut later = Vec::new();
         for tables in self.list()?.into_iter().filter(|tables| tables.blob_bytes() == 0) {
-            later.extend(self.look_at(tables, share, takes_all)?);
+            later.extend(past_damage(self.look_at(tables, share, takes_all))?);
         }
         let mut walk = Walk::default();
         while let Some(tables) = walk.tables(&self.gauge.engine)? {
-            later.extend(self.look_at(tables, DEAD_SHARE, takes_all)?);
+            later.extend(past_damage(self.look_at(tables, DEAD_SHARE, takes_all))?);
             walk.pass();
         }
         // The files that had no room may have some now.
         later.sort_by(|a, b| b.0.total_cmp(&a.0));
         for (dead, tables) in later {
             let share = if tables.blob_bytes() > 0 { DEAD_SHARE } else { share };
-            if (dead >= share || self.is_short()) && !self.rewrite(&tables)? {
+            if (dead >= share || self.is_short()) && !past_damage(self.rewrite(&tables))? {
                 self.is_unfinished = true;
             }
         }

@@ -112,7 +112,7 @@ impl<'a> RocksCursor<'a> {
         if self.iter().valid() {
             return Ok(true);
         }
-        self.iter().status().map_err(|error| self.shared.fail("read a snapshot of", error))?;
+        self.iter().status().map_err(|error| self.shared.fail("read from", error))?;
         Ok(false)
     }
 }

@@ -72,7 +72,7 @@ impl RocksSnapshot {
             return Ok(None);
         }
         let shared = self.shared();
-        shared.get(cf, key, reads).map_err(|error| shared.fail("read a snapshot of", error))
+        shared.get(cf, key, reads).map_err(|error| shared.fail("read from", error))
     }
 
     fn cursor(&self, cf: Cf, options: IterOptions, reads: ReadOptions) -> Box<dyn Cursor + '_> {

@@ -232,8 +232,8 @@ fn log(state: &State, sink: Option<&LogSink>, level: LogLevel, line: &str) {
     }
 }
 
-/// Follows compactions by their events in the log (`CompactionJob::LogCompaction`, `Install`). An
-/// `EventListener` cannot be linked against a RocksDB that was compiled without run-time types.
+/// Follows compactions by their events in the log (`CompactionJob::LogCompaction`, `Install`). The
+/// crate's `EventListener` cannot be linked against a RocksDB without run-time types.
 fn note_event(state: &State, line: &str) {
     let number = |name: &str| {
         let (_, rest) = line.split_once(name)?;

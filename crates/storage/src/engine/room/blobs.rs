@@ -8,10 +8,13 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use rocksdb::properties;
-use shim::blobs::{self, Failure, Listing, Pointer};
+use shim::blobs::{self, Failure, Listing, Pointer, Sums};
 
 use crate::engine::rocks_properties::{BLOB_BYTES, BLOB_FILES, DEAD_BLOB_BYTES, HELD_BLOB_BYTES};
 use crate::engine::{Cf, EngineError, EngineErrorKind, RocksEngine};
+
+/// The header and the footer of a blob file (`db/blob/blob_log_format.h`).
+const BLOB_FRAME_BYTES: u64 = 30 + 32;
 
 /// The blobs of one or more tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,7 +77,7 @@ impl RocksEngine {
             return Ok(0);
         }
         let bytes = blobs::bytes_in(self.db(), start, end);
-        bytes.map_err(|failure| EngineError::of_table(self.db().path(), failure))
+        bytes.map_err(|failure| self.fail_of_table(failure))
     }
 
     /// Bytes of blob files that are done with, and that a cursor or a compaction still holds.
@@ -83,7 +86,8 @@ impl RocksEngine {
     }
 
     /// Compares the blob files that were `found` before the start with those that the tables need.
-    /// RocksDB neither misses a blob file nor removes one that a crash has left unfinished.
+    /// RocksDB neither misses a blob file nor removes one that a crash has left unfinished. A file
+    /// that is cut short counts as damage, and the values of all other files are served.
     pub(in crate::engine) fn check_blob_files(
         &self,
         operation: &'static str,
@@ -97,6 +101,10 @@ impl RocksEngine {
             if !found.remove(&path) && !path.exists() && is_needed(file.number) {
                 let cause = format!("the blob file {} is missing", file.name);
                 return Err(EngineError::new(EngineErrorKind::Corrupt, operation, dir, cause));
+            }
+            if path.metadata().is_ok_and(|found| found.len() < file.bytes + BLOB_FRAME_BYTES) {
+                let (kind, cause) = (EngineErrorKind::Corrupt, "the file is cut short");
+                self.known_damage().note(EngineError::new(kind, "read", &path, cause));
             }
         }
         // RocksDB may have removed a file first. Else the next start tries again.
@@ -113,7 +121,7 @@ impl RocksEngine {
             if known.contains_key(&name) {
                 continue;
             }
-            let noted = self.unless_gone(blobs::noted_bytes(self.db(), &name))?.unwrap_or(0);
+            let noted = self.sums_of(&name)?.noted_bytes;
             let bytes = match noted {
                 0 => self.pointers_in(&name)?.iter().flatten().map(|pointer| pointer.bytes).sum(),
                 _ => noted,
@@ -121,6 +129,11 @@ impl RocksEngine {
             known.insert(name, TableBlobs { bytes, oldest_file, is_noted: noted > 0 });
         }
         Ok(known.clone())
+    }
+
+    /// Zeros if a compaction has removed the table.
+    pub(super) fn sums_of(&self, table: &str) -> Result<Sums, EngineError> {
+        Ok(self.unless_gone(blobs::sums(self.db(), table))?.unwrap_or_default())
     }
 
     /// The pointers of a table; `None` if a compaction has removed the table.
@@ -132,7 +145,11 @@ impl RocksEngine {
         match read {
             Ok(found) => Ok(Some(found)),
             Err(failure) if failure.is_gone => Ok(None),
-            Err(failure) => Err(EngineError::of_table(self.db().path(), failure)),
+            Err(failure) => Err(self.fail_of_table(failure)),
         }
+    }
+
+    fn fail_of_table(&self, failure: Failure) -> EngineError {
+        self.known_damage().note(EngineError::of_table(self.db().path(), failure))
     }
 }

@@ -13,9 +13,11 @@
 
 use std::collections::BTreeSet;
 
+use base::KeyRange;
 use shim::blobs::{self, Fate, File, Pointer};
 
 use super::plan::FILE_BYTES_MAX;
+use super::tables::behind;
 use super::{Compacted, Merge, Tables, Walk};
 use crate::engine::{Cf, Engine, EngineError, RocksEngine};
 
@@ -40,6 +42,9 @@ const MOVED_PARTS_OF_TABLES: u64 = 4;
 
 /// Fewer dead bytes are not worth a collection.
 const DEAD_BYTES_MIN: u64 = 128 << 10;
+
+/// More bytes of tables are not merged for the sake of a damaged file.
+const DAMAGE_MERGE_BYTES_MAX: u64 = 256 << 20;
 
 /// The blob files at one moment.
 #[derive(Clone, Debug)]
@@ -136,9 +141,10 @@ impl Collection {
 }
 
 impl RocksEngine {
-    /// Lists the blob files.
+    /// Lists the blob files, without the damaged files: their collection would fail.
     pub fn blobs(&self) -> Blobs {
         let blobs::Listing { mut files, table_bytes, .. } = self.list_blobs();
+        files.retain(|file| !self.is_damaged(file));
         files.sort_by(|a, b| dead_share(b).total_cmp(&dead_share(a)));
         Blobs { files, table_bytes, flush_bytes: self.options().write_buffer_bytes as u64 }
     }
@@ -162,6 +168,25 @@ impl RocksEngine {
             Compacted::Busy | Compacted::NoRoom => walk.list_again(),
         }
         Ok(Some(outcome))
+    }
+
+    /// Merges the pointers of `tables` into damaged files with the records above them. Rewrites and
+    /// collections would read the blobs, so only such a merge lets a file go whose keys are gone.
+    pub fn merge_over_damage(&self, tables: &Tables) -> Result<(), EngineError> {
+        let damaged = self.list_blobs().files.into_iter().filter(|file| self.is_damaged(file));
+        let damaged: BTreeSet<_> = damaged.map(|file| file.number).collect();
+        let mut pointers = self.pointers_of(tables)?.unwrap_or_default();
+        pointers.retain(|pointer| damaged.contains(&pointer.file));
+        let (Some(first), Some(last)) = (pointers.first(), pointers.last()) else { return Ok(()) };
+        let range = KeyRange::new(first.key.clone(), behind(&last.key));
+        match self.table_bytes_in(Cf::Default, &range)? {
+            ..=DAMAGE_MERGE_BYTES_MAX => self.compact_range(Cf::Default, &range),
+            _ => Ok(()),
+        }
+    }
+
+    fn is_damaged(&self, file: &File) -> bool {
+        self.known_damage().is_in(&self.db().path().join(&file.name))
     }
 
     /// Lets large values be written at full speed again.

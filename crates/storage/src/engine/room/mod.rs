@@ -17,12 +17,13 @@
 //!
 //! `background` admits and counts RocksDB's compactions, `tables` lists files, `blobs` measures
 //! large values, `survey` estimates the dead records of a file, `plan` chooses merges, `rewrite`
-//! runs both kinds, `collect` chooses and empties blob files, and `pace` holds writes back
-//! meanwhile. The caller looks at the disk and decides when.
+//! runs both kinds, `collect` chooses and empties blob files, `inline` moves large values out of
+//! tables, and `pace` holds writes back meanwhile. The caller looks at the disk and decides when.
 
 mod background;
 mod blobs;
 mod collect;
+mod inline;
 mod pace;
 mod plan;
 mod rewrite;
@@ -34,6 +35,7 @@ mod tests;
 pub(super) use background::{Background, folder_bytes};
 pub(super) use blobs::{BlobNotes, blob_files_in};
 pub use collect::{Blobs, Collection};
+pub use inline::InlineValues;
 pub(super) use pace::Pace;
 pub use plan::{Merge, next_merge, next_merge_of_blobs};
 pub use rewrite::{Compacted, Witness};

@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use super::*;
-use crate::engine::{Collection, EngineError, next_merge_of_blobs};
+use crate::engine::{Collection, EngineError, InlineValues, next_merge_of_blobs};
 
 const LARGE: u64 = 40_000;
 const PLENTY: u64 = u64::MAX / 4;
@@ -54,6 +54,23 @@ impl Bench {
         while let Some(step) = self.engine.collect(&mut collection, room).unwrap() {
             assert_ne!(step, Compacted::NoRoom);
         }
+    }
+
+    /// Takes in a table with these values, as from a snapshot.
+    fn ingest(&self, numbers: std::ops::Range<u64>, bytes: u64) {
+        let path = self.dir.path().join(format!("{}.table", numbers.start));
+        let mut writer = self.engine.sst_writer(CF, &path).unwrap();
+        numbers.for_each(|n| writer.put(&key(n), &noise(n, bytes)).unwrap());
+        writer.finish().unwrap();
+        self.engine.ingest(CF, &[path]).unwrap();
+    }
+
+    /// Moves the values of all tables that are due, and returns the number of these tables.
+    fn move_inline_values(&self, room: u64) -> usize {
+        let mut inline = InlineValues::default();
+        let count = (0..100).take_while(|_| inline.step(&self.engine, room).unwrap()).count();
+        self.engine.end_pacing();
+        count
     }
 
     /// Collects until no file has a dead share of a tenth.
@@ -184,16 +201,13 @@ fn a_small_table_with_many_blobs_is_merged_down() {
     assert!(bench.file_bytes() < 210 * LARGE, "{}", bench.file_bytes());
 }
 
-#[test]
-fn endless_overwriting_takes_at_most_half_as_much_again() {
-    const KEYS: u64 = 800;
-    let (bench, mut prng) = (Bench::small(), Prng::new(1));
-    let value = noise(1, LARGE);
-    let mut peak = 0;
-    for round in 0..4 * KEYS / 20 {
-        let number = |at| if round < KEYS / 20 { round * 20 + at } else { prng.below(KEYS) };
-        bench.flushed(|batch| (0..20).map(number).for_each(|n| batch.put(CF, &key(n), &value)));
+/// The peak of the files while all `keys` are overwritten three times, at random.
+fn peak_of_overwriting(bench: &Bench, keys: u64) -> u64 {
+    let (value, mut prng, mut peak) = (noise(1, LARGE), Prng::new(1), 0);
+    for _ in 0..3 * keys / 20 {
+        bench.flushed(|batch| (0..20).for_each(|_| batch.put(CF, &key(prng.below(keys)), &value)));
         peak = peak.max(bench.file_bytes());
+        bench.move_inline_values(PLENTY);
         if let Some(merge) = next_merge_of_blobs(&bench.tables(), PLENTY) {
             bench.engine.merge(&merge).unwrap();
         }
@@ -201,7 +215,53 @@ fn endless_overwriting_takes_at_most_half_as_much_again() {
             bench.collect(collection, PLENTY);
         }
     }
-    assert!((KEYS * LARGE * 9 / 8..KEYS * LARGE * 3 / 2).contains(&peak), "{peak}");
+    peak
+}
+
+#[test]
+fn endless_overwriting_takes_at_most_half_as_much_again() {
+    const KEYS: u64 = 800;
+    let [written, ingested] = [Bench::small(), Bench::small()];
+    for start in (0..KEYS).step_by(20) {
+        written.put(start..start + 20, |_| LARGE);
+        written.merge_all(PLENTY);
+        ingested.ingest(start..start + 20, LARGE);
+    }
+    for bench in [written, ingested] {
+        let peak = peak_of_overwriting(&bench, KEYS);
+        assert!((KEYS * LARGE * 9 / 8..KEYS * LARGE * 3 / 2).contains(&peak), "{peak}");
+    }
+}
+
+#[test]
+fn only_large_values_that_are_being_overwritten_leave_their_tables() {
+    let bench = Bench::new();
+    bench.ingest(0..40, LARGE);
+    bench.ingest(40..80, LARGE / 2);
+    bench.ingest(100..140, LARGE);
+    bench.put([0, 79].into_iter(), |_| LARGE);
+    assert_eq!(bench.move_inline_values(PLENTY), 0, "few values are overwritten");
+    bench.put((0..80).step_by(10), |_| LARGE);
+    let rows = bench.rows();
+    assert_eq!(bench.move_inline_values(39 * LARGE), 0, "there is no room");
+    assert_eq!(bench.move_inline_values(PLENTY), 1);
+    let has_blobs: Vec<_> = bench.tables().iter().map(|it| it.blobs.is_some()).collect();
+    assert_eq!(has_blobs, [true, true, true, false, false]);
+    assert!(bench.rows() == rows);
+}
+
+#[test]
+fn a_damaged_table_keeps_its_large_values_and_stops_nothing() {
+    let bench = Bench::new();
+    [0..20, 20..40].into_iter().for_each(|numbers| bench.ingest(numbers, LARGE));
+    let path = bench.dir.path().join(&bench.tables()[0].names[0][1..]);
+    let file = std::fs::File::options().write(true).open(path).unwrap();
+    file.write_all_at(&[0; 8], 10 * LARGE + LARGE / 2).unwrap();
+    bench.put((0..40).step_by(10), |_| LARGE);
+    let mut inline = InlineValues::default();
+    let mut step = || inline.step(&bench.engine, PLENTY).map_err(|error| error.kind);
+    assert_eq!([step(), step(), step()], [Err(EngineErrorKind::Corrupt), Ok(true), Ok(false)]);
+    bench.put(100..101, |_| 8);
 }
 
 /// Steps of collections take turns with writes, compactions, rewrites and restarts.
@@ -352,4 +412,41 @@ fn a_damaged_blob_file_is_named_by_every_read() {
         }
         assert_eq!(snapshot.get(CF, &key(1)).unwrap().unwrap(), noise(1, LARGE));
     }
+}
+
+#[test]
+fn a_file_that_is_cut_short_is_known_from_the_start_until_its_values_are_deleted() {
+    let bench = Bench::new();
+    bench.put(0..2, |_| LARGE);
+    let bench = bench.reopened(|_| ()).unwrap();
+    assert_eq!(bench.engine.damage(), []);
+    let path = bench.blob_path();
+    let file = std::fs::File::options().write(true).open(&path).unwrap();
+    let bench = bench.reopened(|_| file.set_len(file.metadata().unwrap().len() - 1).unwrap());
+    let bench = bench.unwrap();
+    assert_eq!(Vec::from_iter(bench.engine.damage().into_iter().map(|it| it.path)), [path]);
+    bench.delete(0..2);
+    bench.engine.limit_compactions(PLENTY);
+    bench.engine.merge_over_damage(&bench.tables()[1]).unwrap();
+    // The file is removed in the background, but before the engine closes.
+    assert_eq!(bench.reopened(|_| ()).unwrap().engine.damage(), []);
+}
+
+#[test]
+fn a_damaged_value_stops_neither_writes_nor_the_collection_of_other_files() {
+    let bench = Bench::new();
+    (0..2).for_each(|half| drop(bench.put((half..40).step_by(2), |_| LARGE)));
+    bench.delete(0..20);
+    bench.compact();
+    let path = bench.blob_path();
+    let file = std::fs::File::options().write(true).open(&path).unwrap();
+    file.write_all_at(&[0; 8], 15 * LARGE + LARGE / 2).unwrap();
+    let mut collection = bench.engine.blobs().dead(0.1, PLENTY).unwrap();
+    let error = bench.engine.collect(&mut collection, PLENTY).unwrap_err();
+    assert_eq!((error.kind, &error.path), (EngineErrorKind::Corrupt, &path), "{error}");
+    assert_eq!(bench.engine.damage(), [error]);
+    assert_eq!(bench.engine.properties().background_errors, 1);
+    bench.put(100..101, |_| 8);
+    bench.collect_all(PLENTY);
+    assert!(path.exists() && bench.file_bytes() < 32 * LARGE, "{}", bench.file_bytes());
 }
