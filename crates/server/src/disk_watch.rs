@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
 use storage::engine::{RocksEngine, RocksOptions};
+use storage::log::LogOptions;
 
 use self::gauge::Gauge;
 use self::reclaimer::Reclaimer;
@@ -31,6 +32,9 @@ const MEMORY_BYTES: u64 = 1 << 40;
 /// into the reserve.
 const FILE_PARTS: u64 = 128;
 const FILE_BYTES_MIN: u64 = 2 << 20;
+
+/// The raft log's spare files take one part in so many of a small disk: they stay when it is full.
+const SPARE_PARTS: u64 = 64;
 
 /// Looks at the file system of one folder.
 #[derive(Clone, Debug)]
@@ -127,6 +131,15 @@ impl DiskWatch {
         RocksOptions { file_bytes, compaction_room_bytes, log, ..options }
     }
 
+    /// Fits a raft log to this disk. With one spare file the log goes on without any free space.
+    pub(crate) fn fit_log(&self, options: LogOptions) -> LogOptions {
+        let spares = match self.space() {
+            (0, _) => return options,
+            (capacity, _) => (capacity / SPARE_PARTS / options.segment_bytes).max(1) as usize,
+        };
+        LogOptions { spare_segments_max: spares.min(options.spare_segments_max), ..options }
+    }
+
     /// Begins to watch the disk of `engine`, and to reclaim its room. Data in memory need no watch.
     pub(crate) fn start(
         &self,
@@ -147,5 +160,20 @@ impl DiskWatch {
             thread("reclaim").spawn(move || reclaimer.run())?,
         ];
         Ok(Some(DiskThreads { _stop: stop, _running: Running(threads) }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_small_disk_has_fewer_spare_files_of_the_log() {
+        let spares = |mib: u64| {
+            let space = Arc::new(Mutex::new((mib << 20, 0)));
+            let disk = DiskWatch { folder: None, reserve: Reserve::default(), space };
+            disk.fit_log(LogOptions::default()).spare_segments_max
+        };
+        assert_eq!([160, 1_000, 1_024, 100_000, 0].map(spares), [1, 1, 2, 4, 4]);
     }
 }

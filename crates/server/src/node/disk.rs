@@ -72,6 +72,7 @@ impl Disk {
         let (disk, engine, rocks) = Self::media(config, cores, folder, &gc)?;
         gc.state().recall(&*engine)?;
         let log_options = LogOptions { salt: random(clock), ..LogOptions::default() };
+        let log_options = DiskWatch::of(config, folder).fit_log(log_options);
         let keys = folder.encryption.keyring().unwrap_or_default();
         let log = RaftLog::open_with_keys(disk.clone(), keys, &folder.log(), log_options)?;
         Ok(Self { engine, rocks, gc, disk, log })
