@@ -27,6 +27,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         // Their pairs are encoded while they are found.
         .extern_path(".kvrpcpb.RawScanResponse", "crate::kvrpcpb::RawScanResponse")
         .extern_path(".kvrpcpb.ScanResponse", "crate::kvrpcpb::ScanResponse")
+        // Its pairs are decoded in their place.
+        .extern_path(".kvrpcpb.RawBatchPutRequest", "crate::kvrpcpb::RawBatchPutRequest")
         .service_generator(Box::new(services))
         .compile_fds(descriptors.clone())?;
 

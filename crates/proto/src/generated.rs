@@ -1,7 +1,8 @@
 //! The code that the build script generates from `proto/*.proto`. All modules are siblings, because
-//! the generated code reaches from one package into another by `super`. `pairs` has the messages of
-//! `kvrpcpb` that are written by hand.
+//! the generated code reaches from one package into another by `super`. `batch_put` and `pairs`
+//! have the messages of `kvrpcpb` that are written by hand.
 
+mod batch_put;
 pub(crate) mod pairs;
 
 /// How a keyspace is named where namespaces exist.
@@ -91,6 +92,7 @@ pub mod keyspacepb {
 
 /// Transactional and raw requests, their context, and errors about keys.
 pub mod kvrpcpb {
+    pub use super::batch_put::RawBatchPutRequest;
     pub use super::pairs::{RawScanResponse, ScanResponse};
 
     tonic::include_proto!("kvrpcpb");

@@ -265,17 +265,17 @@ impl Message for ScanResponse {
     }
 }
 
-fn encode_option<M: Message>(tag: u32, field: Option<&M>, buffer: &mut impl BufMut) {
+pub(super) fn encode_option<M: Message>(tag: u32, field: Option<&M>, buffer: &mut impl BufMut) {
     if let Some(field) = field {
         message::encode(tag, field, buffer);
     }
 }
 
-fn option_len<M: Message>(tag: u32, field: Option<&M>) -> usize {
+pub(super) fn option_len<M: Message>(tag: u32, field: Option<&M>) -> usize {
     field.map_or(0, |field| message::encoded_len(tag, field))
 }
 
-fn merge_option<M: Message + Default>(
+pub(super) fn merge_option<M: Message + Default>(
     field: &mut Option<M>,
     wire_type: WireType,
     buffer: &mut impl Buf,

@@ -1,5 +1,6 @@
 //! The writing half of the raw commands.
 
+use std::mem::take;
 use std::sync::Arc;
 
 use base::limits::RAFT_ENTRY_SIZE_MAX;
@@ -70,11 +71,12 @@ impl RawService {
     /// The write for a `RawBatchPut`. The request's old single-ttl field is ignored.
     pub(crate) fn batch_put_write(
         &self,
-        request: kvrpcpb::RawBatchPutRequest,
+        mut request: kvrpcpb::RawBatchPutRequest,
     ) -> Result<Write, Refusal> {
         let target = self.target(request.context.as_ref())?;
         let cf = self.api().raw_cf(&request.cf)?;
-        let pairs = request.pairs.into_iter().map(|pair| (pair.key, pair.value));
+        // A pair is large, and is not moved.
+        let pairs = request.pairs.iter_mut().map(|it| (take(&mut it.key), take(&mut it.value)));
         let mutations = self.writer().batch_put(cf, pairs, &request.ttls)?;
         Ok(Write { target, mutations })
     }
