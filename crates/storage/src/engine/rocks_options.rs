@@ -282,8 +282,9 @@ impl RocksOptions {
         options.set_write_buffer_size(self.write_buffer_bytes);
         options.set_max_write_buffer_number(MEMTABLES_MAX);
         options.set_arena_block_size(64 * KIB);
-        // A filter for the memtable too: most reads are of keys that lie in files.
-        options.set_memtable_prefix_bloom_ratio(0.02);
+        // A filter for the memtable too: most reads are of keys that lie in files. It costs each
+        // write a miss of the processor's cache, and locks have their own (`rocks/locks.rs`).
+        options.set_memtable_prefix_bloom_ratio(if cf == Cf::Lock { 0.0 } else { 0.02 });
         options.set_memtable_whole_key_filtering(true);
 
         // A file of locks has little but deletions, which every scan would have to pass.
