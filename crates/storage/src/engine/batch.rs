@@ -15,8 +15,12 @@
 //! what RocksDB writes into its log, so it cannot change under our feet: older logs must stay
 //! readable.
 //!
+//! A long value may lie apart, in the buffer that it came in. Its put then has an empty value here.
+//!
 //! Invariant: the buffer is empty, or a whole header followed by exactly `count` whole operations.
 //! Only code in this file builds the buffer.
+
+use bytes::Bytes;
 
 use super::Cf;
 
@@ -36,6 +40,9 @@ const DELETE_RANGE: u8 = 0x0f;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WriteBatch {
     data: Vec<u8>,
+    /// The values that lie apart, in order, each with the number of its operation.
+    apart: Vec<(usize, Bytes)>,
+    apart_bytes: usize,
 }
 
 /// One operation of a batch.
@@ -69,6 +76,9 @@ pub enum Op<'a> {
 }
 
 impl WriteBatch {
+    /// From this length on, a value is better [shared](Self::put_shared) than copied.
+    pub const LONG_VALUE: usize = 32 << 10;
+
     /// A batch without operations. Does not allocate.
     pub fn new() -> Self {
         Self::default()
@@ -76,7 +86,7 @@ impl WriteBatch {
 
     /// A batch without operations and room for `bytes` of them.
     pub fn with_capacity(bytes: usize) -> Self {
-        Self { data: Vec::with_capacity(HEADER + bytes) }
+        Self { data: Vec::with_capacity(HEADER + bytes), ..Self::default() }
     }
 
     /// `key` gets `value`.
@@ -98,6 +108,13 @@ impl WriteBatch {
                 self.data.extend_from_slice(part);
             }
         }
+    }
+
+    /// As [`put_parts`](Self::put_parts), but the batch holds on to `value` and makes no copy.
+    pub fn put_shared(&mut self, cf: Cf, key: &[&[u8]], value: Bytes) {
+        self.apart_bytes += value.len();
+        self.apart.push((self.len(), value));
+        self.put_parts(cf, key, &[]);
     }
 
     /// `key` goes. It need not exist.
@@ -143,12 +160,14 @@ impl WriteBatch {
 
     /// Bytes of the whole batch, so what the engine's log grows by.
     pub fn byte_size(&self) -> usize {
-        self.data.len().max(HEADER)
+        self.data.len().max(HEADER) + self.apart_bytes
     }
 
     /// Removes all operations; the room they took stays for new ones.
     pub fn clear(&mut self) {
         self.data.clear();
+        self.apart.clear();
+        self.apart_bytes = 0;
     }
 
     /// Moves the operations of `other` to the end of this batch.
@@ -156,21 +175,23 @@ impl WriteBatch {
         if self.is_empty() {
             std::mem::swap(self, other);
         } else if !other.is_empty() {
-            let count = self.len() + other.len();
+            let before = self.len();
             self.data.extend_from_slice(&other.data[HEADER..]);
-            self.set_count(count);
+            self.apart.extend(other.apart.drain(..).map(|(op, value)| (before + op, value)));
+            self.apart_bytes += other.apart_bytes;
+            self.set_count(before + other.len());
         }
         other.clear();
     }
 
     /// The operations in order.
     pub fn iter(&self) -> Ops<'_> {
-        Ops { rest: self.data.get(HEADER..).unwrap_or_default() }
+        Ops { rest: self.data.get(HEADER..).unwrap_or_default(), apart: &self.apart, passed: 0 }
     }
 
-    /// The batch in RocksDB's layout.
-    pub(super) fn as_rocksdb(&self) -> &[u8] {
-        if self.data.is_empty() { &EMPTY } else { &self.data }
+    /// The batch in RocksDB's layout, unless values lie apart.
+    pub(super) fn as_rocksdb(&self) -> Option<&[u8]> {
+        self.apart.is_empty().then_some(if self.data.is_empty() { &EMPTY } else { &self.data })
     }
 
     /// Writes the tag of an operation with `payload` bytes of strings.
@@ -212,6 +233,8 @@ impl<'a> IntoIterator for &'a WriteBatch {
 #[derive(Clone, Debug)]
 pub struct Ops<'a> {
     rest: &'a [u8],
+    apart: &'a [(usize, Bytes)],
+    passed: usize,
 }
 
 impl<'a> Iterator for Ops<'a> {
@@ -224,14 +247,16 @@ impl<'a> Iterator for Ops<'a> {
             DELETE | PUT | DELETE_RANGE => Cf::Default,
             _ => Cf::from_id(self.number() as u32).expect("a batch names only our families"),
         };
-        Some(match tag {
-            PUT | CF_PUT => Op::Put { cf, key: self.string(), value: self.string() },
+        let op = match tag {
+            PUT | CF_PUT => Op::Put { cf, key: self.string(), value: self.value() },
             DELETE | CF_DELETE => Op::Delete { cf, key: self.string() },
             DELETE_RANGE | CF_DELETE_RANGE => {
                 Op::DeleteRange { cf, start: self.string(), end: self.string() }
             }
             _ => unreachable!("a batch has only the tags that this file writes"),
-        })
+        };
+        self.passed += 1;
+        Some(op)
     }
 }
 
@@ -255,6 +280,17 @@ impl<'a> Ops<'a> {
         self.rest = rest;
         string
     }
+
+    fn value(&mut self) -> &'a [u8] {
+        let inline = self.string();
+        match self.apart {
+            [(op, value), later @ ..] if *op == self.passed => {
+                self.apart = later;
+                value
+            }
+            _ => inline,
+        }
+    }
 }
 
 /// Appends a LEB128 number. Lengths have 32 bits in this layout.
@@ -274,7 +310,7 @@ mod tests {
     #[test]
     fn golden_bytes() {
         let mut batch = WriteBatch::new();
-        assert_eq!(batch.as_rocksdb(), [0; 12]);
+        assert_eq!(batch.as_rocksdb(), Some(&[0; 12][..]));
         batch.put(Cf::Default, b"k", b"vv");
         batch.delete(Cf::Lock, b"k");
         batch.delete_range(Cf::Raft, b"a", b"b");
@@ -285,7 +321,7 @@ mod tests {
         expected.extend_from_slice(b"\x0e\x03\x01a\x01b");
         expected.extend_from_slice(b"\x05\x02\x02xy\xc8\x01");
         expected.extend_from_slice(&[7; 200]);
-        assert_eq!(batch.as_rocksdb(), expected);
+        assert_eq!(batch.as_rocksdb(), Some(&expected[..]));
         assert_eq!(batch.byte_size(), expected.len());
     }
 
@@ -327,6 +363,31 @@ mod tests {
         let mut whole = one(b"1");
         whole.put(Cf::Lock, b"2", b"v");
         assert_eq!(a, whole);
+    }
+
+    #[test]
+    fn a_shared_value_is_not_copied_and_keeps_its_place_among_empty_values() {
+        let value = Bytes::from(vec![7; 1000]);
+        let [mut batch, mut later] = [b"a", b"b"].map(|key| {
+            let mut batch = WriteBatch::new();
+            batch.put(Cf::Default, b"before", b"");
+            batch.put_shared(Cf::Write, &[b"z", key], value.clone());
+            batch.put(Cf::Default, b"after", b"");
+            batch
+        });
+        batch.append(&mut later);
+        let put = |op| match op {
+            Op::Put { key, value, .. } => (key, value),
+            _ => unreachable!("there are only puts"),
+        };
+        let puts: Vec<_> = batch.iter().map(put).collect();
+        let of = |key: &'static [u8]| [(&b"before"[..], &[][..]), (key, &value), (b"after", &[])];
+        assert_eq!(puts, [of(b"za"), of(b"zb")].concat());
+        assert_eq!(puts[4].1.as_ptr(), value.as_ptr());
+        assert!((2000..2100).contains(&batch.byte_size()), "{}", batch.byte_size());
+        assert_eq!(batch.as_rocksdb(), None);
+        batch.clear();
+        assert_eq!([batch, later], [WriteBatch::new(), WriteBatch::new()]);
     }
 
     #[test]

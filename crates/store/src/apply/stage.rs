@@ -48,7 +48,7 @@ impl ApplyRegion {
                 let purpose = if flashback { Purpose::Flashback } else { Purpose::Any };
                 Ok(check_flashback(&self.region, purpose))
             }
-            Command::Writes { writes, .. } => self.stage_writes(writes, batch).map(Ok),
+            Command::Writes { writes, .. } => self.stage_writes(entry, writes, batch).map(Ok),
             Command::Admin { epoch, admin } => Ok(self.admin(entry, epoch, admin, engine, batch)),
         }
     }
@@ -88,6 +88,7 @@ impl ApplyRegion {
 
     fn stage_writes(
         &mut self,
+        entry: &Entry,
         writes: WriteIter<'_>,
         batch: &mut WriteBatch,
     ) -> Result<(), CommandError> {
@@ -103,6 +104,9 @@ impl ApplyRegion {
             self.note_record(&write);
             debug_assert!(self.is_inside(&write), "{:?}: {write:?}", self.region);
             match write {
+                Write::Put { cf, key, value } if value.len() >= WriteBatch::LONG_VALUE => {
+                    batch.put_shared(cf, &[&prefix, key], entry.data.slice_ref(value));
+                }
                 Write::Put { cf, key, value } => batch.put_parts(cf, &[&prefix, key], &[value]),
                 Write::Delete { cf, key } => batch.delete_parts(cf, &[&prefix, key]),
                 Write::DeleteRange { cf, start, end } => {

@@ -44,7 +44,10 @@ fn random_batch(prng: &mut Prng, model: &mut Model) -> WriteBatch {
             }
             _ => {
                 let value = random_value(prng);
-                batch.put(cf, &key, &value);
+                match value.first().is_some_and(|byte| byte % 8 == 0) {
+                    true => batch.put_shared(cf, &[&key], value.clone().into()),
+                    false => batch.put(cf, &key, &value),
+                }
                 family.insert(key, value);
             }
         }

@@ -23,7 +23,7 @@ use rocksdb::WriteOptions;
 use shim::Flushes;
 
 use super::RocksEngine;
-use crate::engine::{EngineError, WriteBatch};
+use crate::engine::{EngineError, Op, WriteBatch};
 
 /// Writes are heavy if they fill one part in so many of a write buffer within this time.
 const HEAVY_PARTS: u64 = 8;
@@ -148,7 +148,7 @@ impl RocksEngine {
 
     pub(super) fn write_batch(&self, batch: &WriteBatch) -> Result<(), EngineError> {
         let (log, bytes) = (&self.shared.write_ahead, batch.byte_size() as u64);
-        let batch = rocksdb::WriteBatch::from_data(batch.as_rocksdb());
+        let batch = self.for_rocksdb(batch);
         if log.goes_off.load(Ordering::Relaxed) && log.goes_off.swap(false, Ordering::Relaxed) {
             *log.switch() = true;
         }
@@ -159,6 +159,25 @@ impl RocksEngine {
         }
         let options = if *is_off { &log.unlogged } else { &log.logged };
         self.db().write_opt(&batch, options).map_err(|error| self.fail("write to", error))
+    }
+
+    /// RocksDB reads a batch only from a buffer of its own.
+    fn for_rocksdb(&self, batch: &WriteBatch) -> rocksdb::WriteBatch {
+        if let Some(flat) = batch.as_rocksdb() {
+            return rocksdb::WriteBatch::from_data(flat);
+        }
+        // The length of a value that lies apart takes up to four bytes more.
+        let mut own = rocksdb::WriteBatch::with_capacity_bytes(batch.byte_size() + 4 * batch.len());
+        for op in batch {
+            match op {
+                Op::Put { cf, key, value } => own.put_cf(self.family(cf), key, value),
+                Op::Delete { cf, key } => own.delete_cf(self.family(cf), key),
+                Op::DeleteRange { cf, start, end } => {
+                    own.delete_range_cf(self.family(cf), start, end);
+                }
+            }
+        }
+        own
     }
 
     /// Syncs, and leaves the log on for the syncs that may follow.
