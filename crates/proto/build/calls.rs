@@ -12,6 +12,23 @@ use crate::services::{from_service_module, lines};
 /// The service whose calls are listed.
 pub const SERVICE: &str = "Tikv";
 
+/// The calls whose reply has a field for errors that some client never reads.
+const ERROR_IS_IGNORED: [&str; 7] = [
+    // client-go and client-java return the pair with the error as data, or leave it out.
+    "RawBatchGet",
+    "RawBatchScan",
+    // The same, and client-rust too.
+    "RawScan",
+    // client-go returns the checksum of no keys.
+    "RawChecksum",
+    // client-go sees no locks, and rolls back a transaction that may have committed.
+    "KvCheckSecondaryLocks",
+    // client-go takes its own locks for released.
+    "KVPessimisticRollback",
+    // client-go and client-java report a split into no regions.
+    "SplitRegion",
+];
+
 /// All messages by name, `.package.Message`.
 pub type Messages = BTreeMap<String, DescriptorProto>;
 
@@ -285,6 +302,9 @@ fn fields(call: &Call<'_>, reply: &DescriptorProto) -> String {
         Some(_) => "Some(&mut self.exec_details_v2)",
         None => "None",
     };
+    let has_no_place = error == "ErrorField::None" || error.starts_with("ErrorField::Locked");
+    let is_ignored = ERROR_IS_IGNORED.contains(&call.method.proto_name.as_str());
+    let needs_region_error = has_no_place || is_ignored;
     let reply = &call.reply;
     format!(
         r#"
@@ -299,6 +319,10 @@ fn fields(call: &Call<'_>, reply: &DescriptorProto) -> String {
 
         fn exec_details(&mut self) -> Option<&mut Option<ExecDetailsV2>> {{
             {details}
+        }}
+
+        fn needs_region_error(&self) -> bool {{
+            {needs_region_error}
         }}
     }}
 "#

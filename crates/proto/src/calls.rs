@@ -62,27 +62,25 @@ pub trait ReplyFields {
     /// The field for the execution details.
     fn exec_details(&mut self) -> Option<&mut Option<ExecDetailsV2>>;
 
-    /// Says `text`, unless it is empty. A reply without a place for it has it as a region error.
+    /// Whether some client takes the reply for a success unless it has a region error.
+    fn needs_region_error(&self) -> bool;
+
+    /// Says `text`, unless it is empty, in each field in which some client looks for a failure.
     fn set_error_text(&mut self, text: String) {
-        if text.is_empty() {
-            return;
+        if !text.is_empty() {
+            self.set_key_error(KeyError { abort: text, ..Default::default() });
         }
-        if let ErrorField::Text(error) = self.error() {
-            *error = text;
-            return;
-        }
-        if matches!(self.error(), ErrorField::Locked(_) | ErrorField::None) {
-            let message = text;
-            *self.region_error() = Some(errorpb::Error { message, ..Default::default() });
-            return;
-        }
-        self.set_key_error(KeyError { abort: text, ..Default::default() });
     }
 
     /// Says what a transaction met at a key. A reply without a place for it has it as a text.
     fn set_key_error(&mut self, error: KeyError) {
+        let is_lock = error.locked.is_some() && matches!(self.error(), ErrorField::Locked(_));
+        if self.needs_region_error() && !is_lock {
+            *self.region_error() = Some(final_error(words(&error)));
+        }
         let pair = |error| KvPair { error: Some(error), ..Default::default() };
         match self.error() {
+            ErrorField::Text(text) => *text = words(&error),
             ErrorField::Key(slot) => *slot = Some(error),
             ErrorField::Keys(errors) => errors.push(error),
             ErrorField::Pairs(pairs) => pairs.push(pair(error)),
@@ -91,12 +89,20 @@ pub trait ReplyFields {
                 *slot = Some(error);
             }
             ErrorField::Locked(lock) => *lock = error.locked,
-            ErrorField::Text(_) | ErrorField::None => {
-                let is_text = !error.abort.is_empty();
-                self.set_error_text(if is_text { error.abort } else { format!("{error:?}") });
-            }
+            ErrorField::None => {}
         }
     }
+}
+
+/// A region error that ends a call. `RaftEntryTooLarge` is the only kind that the clients in Go,
+/// Rust, Java and Python all return at once, with the message. Here its fields are zero.
+pub fn final_error(message: String) -> errorpb::Error {
+    let raft_entry_too_large = Some(errorpb::RaftEntryTooLarge::default());
+    errorpb::Error { message, raft_entry_too_large, ..Default::default() }
+}
+
+fn words(error: &KeyError) -> String {
+    if error.abort.is_empty() { format!("{error:?}") } else { error.abort.clone() }
 }
 
 /// Where a reply has room for an error that is not the region's.
@@ -110,7 +116,7 @@ pub enum ErrorField<'a> {
     Keys(&'a mut Vec<KeyError>),
     /// The error of a pair that stands alone.
     Pairs(&'a mut Vec<KvPair>),
-    /// Both. Older clients look at the pair.
+    /// Both. client-rust and client-java look at the pair.
     KeyAndPairs(&'a mut Option<KeyError>, &'a mut Vec<KvPair>),
     /// A lock, and no other error.
     Locked(&'a mut Option<LockInfo>),

@@ -59,10 +59,79 @@ fn a_text_goes_where_clients_look_for_it() {
     let mut scan = kv::RawScanResponse::default();
     text(&mut scan);
     assert_eq!(scan.kvs, [pair()]);
+    assert_eq!(scan.region_error, Some(final_error("no".to_owned())));
 
     let mut index = kv::ReadIndexResponse::default();
     text(&mut index);
     assert_eq!(index.region_error.map(|error| error.message).as_deref(), Some("no"));
+}
+
+/// The name of each call, with an empty reply.
+fn all_replies() -> Vec<(&'static str, StoreReply)> {
+    macro_rules! requests {
+        ($($variant:ident)*) => { vec![$(StoreRequest::$variant(Default::default())),*] };
+    }
+    let requests = requests!(
+        KvGet KvBatchGet KvScan KvBufferBatchGet KvScanLock KvPrewrite KvCommit KvPessimisticLock
+        KvPessimisticRollback KvTxnHeartBeat KvFlush KvCheckTxnStatus KvCheckSecondaryLocks
+        KvResolveLock KvCleanup KvBatchRollback RawGet RawBatchGet RawPut RawBatchPut RawDelete
+        RawBatchDelete RawDeleteRange RawScan RawBatchScan RawGetKeyTtl RawCompareAndSwap
+        RawChecksum RawCoprocessor KvDeleteRange UnsafeDestroyRange SplitRegion
+        KvPrepareFlashbackToVersion KvFlashbackToVersion KvGc ReadIndex GetHealthFeedback
+        GetLockWaitInfo GetLockWaitHistory MvccGetByKey MvccGetByStartTs Coprocessor
+        DelegateCoprocessor
+    );
+    let mut all = Vec::from_iter(requests.iter().map(|it| (it.name(), it.empty_reply())));
+    all.sort_by_key(|(name, _)| *name);
+    let names: Vec<_> = all.iter().map(|(name, _)| *name).collect();
+    let wanted: Vec<_> = NAMES.iter().map(|(name, _)| *name).collect();
+    assert_eq!(names, wanted, "a new call needs a look at the fields that clients read");
+    all
+}
+
+#[test]
+fn every_reply_has_a_failure_in_a_field_that_all_clients_read() {
+    const ONLY_REGION_ERROR_IS_READ: [&str; 9] = [
+        "GetHealthFeedback",
+        "KVPessimisticRollback",
+        "KvCheckSecondaryLocks",
+        "RawBatchGet",
+        "RawBatchScan",
+        "RawChecksum",
+        "RawScan",
+        "ReadIndex",
+        "SplitRegion",
+    ];
+    let later = KeyError { retryable: "later".to_owned(), ..Default::default() };
+    for (name, empty) in all_replies() {
+        let (mut with_text, mut with_key_error) = (empty.clone(), empty);
+        with_text.fields().set_error_text("later".to_owned());
+        with_key_error.fields().set_key_error(later.clone());
+        for mut reply in [with_text, with_key_error] {
+            let of_region = reply.region_error().take();
+            assert_eq!(of_region.is_some(), ONLY_REGION_ERROR_IS_READ.contains(&name), "{name}");
+            let field = reply.fields().error();
+            if matches!(field, ErrorField::Pairs(_) | ErrorField::Locked(_) | ErrorField::None) {
+                assert!(of_region.is_some(), "{name}");
+            }
+            // Programs that read the reply's own field still find the failure there.
+            if !matches!(field, ErrorField::Locked(_) | ErrorField::None) {
+                assert!(format!("{field:?}").contains("later"), "{name}");
+            }
+            if let Some(error) = of_region {
+                assert!(error.message.contains("later"), "{name}");
+                assert!(error.raft_entry_too_large.is_some(), "{name}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_lock_is_no_failure_of_a_read_index() {
+    let locked = Some(LockInfo::default());
+    let mut index = kv::ReadIndexResponse::default();
+    index.set_key_error(KeyError { locked: locked.clone(), ..Default::default() });
+    assert_eq!((index.region_error, index.locked), (None, locked));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use proto::calls::{ByValue, NAMES};
 use proto::tikvpb::tikv_server::{SERVICE_NAME, TikvServer};
 use service::KvService;
 use service::callers::Caller;
-use service::kv::JavaClient;
+use service::kv::{JavaClient, OldRustClient};
 use tonic::body::Body;
 use tonic::codec::CompressionEncoding;
 use tonic::server::NamedService;
@@ -45,6 +45,14 @@ fn goes_to_region(path: &str) -> bool {
     NAMES.binary_search_by_key(&name, |(name, _)| name).is_ok()
 }
 
+fn is_scan_of_old_rust_client(request: &Request<Body>) -> bool {
+    let headers = request.headers();
+    request.uri().path() == "/tikvpb.Tikv/RawScan"
+        && headers.get(USER_AGENT).is_some_and(|agent| {
+            OldRustClient::is_caller(agent.as_bytes(), headers.contains_key("grpc-accept-encoding"))
+        })
+}
+
 impl NamedService for StoreServer {
     const NAME: &'static str = SERVICE_NAME;
 }
@@ -59,6 +67,9 @@ impl Service<Request<Body>> for StoreServer {
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        if is_scan_of_old_rust_client(&request) {
+            request.extensions_mut().insert(OldRustClient);
+        }
         let restriction = Caller::of(request.extensions()).and_then(Caller::restriction);
         if restriction.is_none() || !goes_to_region(request.uri().path()) {
             return self.free.call(request);

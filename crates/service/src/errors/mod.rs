@@ -10,6 +10,9 @@
 //! | [`Refusal::Text`] | `error`, a text | returns the text to the application |
 //! | [`Refusal::Call`] | a gRPC status | drops the connection |
 //!
+//! Some clients never read the `error` of some replies, and would take the reply for a success.
+//! Such a reply has the text in a region error too: see [`proto::calls::final_error`].
+//!
 //! Every `errorpb.Error` has a message, because old clients print that, and at most one detail.
 
 use std::sync::Arc;

@@ -9,6 +9,7 @@
 //! | `request`, `pool` | what all calls share: target, deadline, mutations; threads for reads |
 //! | `raw`, `txn`, `batch` | raw calls; transactions and TiDB's plans; many calls in one message |
 //! | `judge`, `node_link` | callers that may not use all keys; the node as a client |
+//! | `old_rust` | raw scans of clients that read no error in the reply |
 //! | `feed` | committed changes, for watches and TiCDC |
 //! | `split`, `splitter` | splits of regions |
 //! | `deadlock`, `safe_ts` | calls between stores: cycles of waits; timestamps for stale reads |
@@ -18,6 +19,7 @@ pub mod deadlock;
 pub mod feed;
 mod judge;
 pub(crate) mod node_link;
+mod old_rust;
 pub(crate) mod pool;
 pub(crate) mod raw;
 pub(crate) mod request;
@@ -40,6 +42,7 @@ use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
 pub use self::judge::JavaClient;
+pub use self::old_rust::OldRustClient;
 use crate::callers::Caller;
 use crate::driver::link::PlacementLink;
 use crate::kv::batch::{Batch, Health, Inbound};
@@ -331,7 +334,8 @@ impl Tikv for KvService {
         &self,
         request: Request<kvrpcpb::RawScanRequest>,
     ) -> Result<Response<kvrpcpb::RawScanResponse>, Status> {
-        self.raw.scan(request.into_inner()).await.map(Response::new)
+        let (_, extensions, request) = request.into_parts();
+        old_rust::scan_reply(&extensions, self.raw.scan(request).await?).map(Response::new)
     }
 
     async fn raw_batch_scan(

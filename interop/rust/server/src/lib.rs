@@ -102,6 +102,11 @@ impl Server {
         &self.address
     }
 
+    /// The data directory.
+    pub fn data_dir(&self) -> PathBuf {
+        self.folder.path().join("data")
+    }
+
     /// Process id.
     pub fn pid(&self) -> u32 {
         self.child.id()

@@ -156,15 +156,18 @@ async fn requests_that_make_no_sense_get_a_text() {
     let order = client.raw_delete_range(range).await.expect("answered").into_inner();
     assert!(order.error.contains("invalid delete range"), "{}", order.error);
 
-    // Responses of pairs have no text of their own.
+    // Clients read only the region error of a scan and of a checksum.
     let scan = kvrpcpb::RawScanRequest { cf: "raft".into(), ..node.scan("a", "b", 9) };
-    let pairs = client.raw_scan(scan).await.expect("answered").into_inner().kvs;
-    assert!(pairs[0].error.as_ref().expect("set").abort.contains("`raft`"));
+    let scan = client.raw_scan(scan).await.expect("answered").into_inner();
+    let text = &scan.kvs[0].error.as_ref().expect("set").abort;
+    assert!(text.contains("`raft`"));
+    assert_eq!(scan.region_error, Some(proto::calls::final_error(text.clone())));
 
     let sum =
         kvrpcpb::RawChecksumRequest { context: node.context(), algorithm: 7, ..Default::default() };
     let sum = client.raw_checksum(sum).await.expect("answered").into_inner();
     assert!(sum.error.contains("unknown checksum algorithm 7"));
+    assert_eq!(sum.region_error, Some(proto::calls::final_error(sum.error.clone())));
     let request = kvrpcpb::RawCoprocessorRequest::default();
     let response = client.raw_coprocessor(request).await.expect("answered").into_inner();
     assert!(response.error.contains("disabled"));

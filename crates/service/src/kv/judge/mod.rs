@@ -12,13 +12,13 @@ use std::sync::Arc;
 
 use access::tikv::{Verdict, judge};
 use access::{Denied, Grant};
-use proto::calls::{AnswersValues, ByValue, Called, ErrorField, StoreReply, StoreRequest};
-use proto::errorpb;
+use proto::calls::{AnswersValues, ByValue, Called, StoreReply, StoreRequest, final_error};
 use proto::tikvpb::tikv_server::Tikv;
 use tonic::{Extensions, Status};
 
 pub(super) use self::locks::Doubter;
 use crate::callers::Caller;
+use crate::kv::old_rust::{OldRustClient, scan_reply};
 
 /// Marks a call of TiKV's client in Java, which repeats a call for up to 40 s after an error of a
 /// key (`KVClient`, `TxnKVClient` and `RetryPolicy` of 3.3.5).
@@ -46,14 +46,7 @@ pub(super) fn judged(caller: &Caller, grant: &Grant, mut request: StoreRequest) 
 
 pub(super) fn refusal(request: &StoreRequest, denied: &Denied) -> StoreReply {
     let mut reply = request.empty_reply();
-    let fields = reply.fields();
-    match fields.error() {
-        // Clients do not look for an error in raw pairs.
-        ErrorField::Pairs(_) | ErrorField::Locked(_) | ErrorField::None => {
-            *fields.region_error() = Some(final_error(denied));
-        }
-        _ => fields.set_error_text(denied.to_string()),
-    }
+    reply.fields().set_error_text(denied.to_string());
     reply
 }
 
@@ -64,15 +57,8 @@ fn refusal_for_java(request: &StoreRequest, denied: &Denied) -> Result<StoreRepl
         return Err(Status::permission_denied(denied.to_string()));
     }
     let mut reply = request.empty_reply();
-    *reply.region_error() = Some(final_error(denied));
+    *reply.region_error() = Some(final_error(denied.to_string()));
     Ok(reply)
-}
-
-/// Of all errors of regions, the clients in Go, Rust and Java hand only this kind to the program at
-/// once.
-fn final_error(denied: &Denied) -> errorpb::Error {
-    let raft_entry_too_large = Some(errorpb::RaftEntryTooLarge::default());
-    errorpb::Error { message: denied.to_string(), raft_entry_too_large, ..Default::default() }
 }
 
 /// Judges single calls, and hands the allowed calls to the store.
@@ -89,13 +75,24 @@ impl AnswersValues for Judge {
     fn answer(&self, extensions: Extensions, request: StoreRequest) -> Called<'_> {
         let caller = Caller::of(&extensions).expect("the host sends only restricted callers here");
         let grant = caller.grant();
-        match judged(caller, &grant, request) {
+        let called: Called<'_> = match judged(caller, &grant, request) {
             Judged::Allowed(request) => request.call_for_the_wire(&*self.store),
             Judged::Doubted(request) => Box::pin(self.doubter.clone().answer(grant, request)),
             Judged::Refused(request, denied) => Box::pin(ready(match extensions.get() {
                 Some(JavaClient) => refusal_for_java(&request, &denied),
                 None => Ok(refusal(&request, &denied)),
             })),
+        };
+        if extensions.get::<OldRustClient>().is_none() {
+            return called;
         }
+        Box::pin(async move {
+            match called.await? {
+                StoreReply::RawScan(reply) => {
+                    scan_reply(&extensions, reply).map(StoreReply::RawScan)
+                }
+                other => Ok(other),
+            }
+        })
     }
 }

@@ -92,6 +92,20 @@ final class Server implements AutoCloseable {
     process.waitFor();
   }
 
+  /** Restarts it on the damaged files that interop/damage.sh makes. */
+  void damage() throws Exception {
+    kill();
+    Process script =
+        new ProcessBuilder("../damage.sh", folder.resolve("data").toString(), address, apiVersion)
+            .redirectErrorStream(true)
+            .start();
+    String output = new String(script.getInputStream().readAllBytes());
+    if (script.waitFor() != 0) {
+      throw new IllegalStateException(output);
+    }
+    launch();
+  }
+
   @Override
   public void close() throws Exception {
     kill();
