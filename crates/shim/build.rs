@@ -1,11 +1,12 @@
 //! Compiles the C++ half against the headers of the RocksDB that is linked.
 
-const SOURCES: [&str; 5] = [
+const SOURCES: [&str; 6] = [
     "src/blobs.cc",
     "src/file_system.cc",
     "src/flushes.cc",
     "src/newest_version.cc",
     "src/table_files.cc",
+    "src/watched_files.cc",
 ];
 
 fn main() {

@@ -94,8 +94,15 @@ impl KeyFile {
         bytes
     }
 
-    /// Reads the bytes of a file.
+    /// Reads the bytes of a file, behind which a power loss may have left zeros.
     pub fn decode(bytes: &[u8]) -> Result<Self, KeyFileError> {
+        let written = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+        // The checksum itself may end in zeros.
+        let mut ends = (written..=bytes.len()).take(8);
+        ends.find_map(|end| Self::decode_exact(&bytes[..end]).ok()).ok_or(KeyFileError::Damaged)
+    }
+
+    fn decode_exact(bytes: &[u8]) -> Result<Self, KeyFileError> {
         let parts = || {
             let (checked, crc) = bytes.split_last_chunk()?;
             let is_whole = crc32fast::hash(checked) == u32::from_le_bytes(*crc);
@@ -152,6 +159,7 @@ mod tests {
         let file = KeyFile::close(&keyring.rotated(Method::Aes128Ctr, 0), &master(1), &keyring);
         assert_eq!(file.open(&master(2)).err(), Some(KeyFileError::WrongKey));
         let bytes = file.encode();
+        assert_eq!(KeyFile::decode(&[&bytes[..], &[0; 4096]].concat()), Ok(file));
         for at in 0..bytes.len() {
             let mut damaged = bytes.clone();
             damaged[at] ^= 1;

@@ -253,7 +253,8 @@ class Filters final : public CompactionFilterFactory {
 class Lenience final : public EventListener {
   public:
     void OnBackgroundError(BackgroundErrorReason reason, Status* error) override {
-        if (asker != nullptr && reason == BackgroundErrorReason::kCompaction && error->IsCorruption()) {
+        bool has_read = reason == BackgroundErrorReason::kCompaction || reason == BackgroundErrorReason::kAsyncFileOpen;
+        if (has_read && (error->IsCorruption() || error->IsPathNotFound())) {
             *error = Status::OK();
         }
     }
@@ -270,13 +271,39 @@ uint64_t NotedBytes(const TableProperties& table, Counts counts) {
     return sum;
 }
 
-Status ReadTable(DB* db, const std::string& name, const Sink& sums, const Sink* pointers) {
+// Options with which a table is read from the disk, past the cache.
+Options Uncached(DB* db) {
     Options options;
     BlockBasedTableOptions table;
     table.no_block_cache = true;
     options.table_factory.reset(NewBlockBasedTableFactory(table));
     options.env = db->GetEnv();
-    SstFileReader reader(options);
+    return options;
+}
+
+// Tells `border` the last key before the first damaged block, and the first key behind the last one.
+Status VerifyTable(DB* db, const std::string& name, const Sink& border) {
+    SstFileReader reader(Uncached(db));
+    Status status = reader.Open(db->GetName() + name);
+    if (!status.ok() || (status = reader.VerifyChecksum()).ok()) {
+        return status;
+    }
+    for (bool is_end : {false, true}) {
+        std::unique_ptr<Iterator> records = reader.NewTableIterator();
+        std::string last;
+        is_end ? records->SeekToLast() : records->SeekToFirst();
+        for (; records->Valid(); is_end ? records->Prev() : records->Next()) {
+            last.assign(records->key().data(), records->key().size() - kTrailerBytes);
+        }
+        if (!records->status().ok() && !last.empty()) {
+            border(last, is_end);
+        }
+    }
+    return status;
+}
+
+Status ReadTable(DB* db, const std::string& name, const Sink& sums, const Sink* pointers) {
+    SstFileReader reader(Uncached(db));
     Status status = reader.Open(db->GetName() + name);
     if (!status.ok()) {
         return status;
@@ -325,6 +352,14 @@ extern "C" void pontoon_tend_blobs(rocksdb_options_t* options, uint64_t table_by
 
 extern "C" void pontoon_outlive_damage(rocksdb_options_t* options) {
     options->rep.listeners.push_back(std::make_shared<pontoon::Lenience>());
+}
+
+extern "C" void pontoon_open_tables_later(rocksdb_options_t* options) {
+    options->rep.open_files_async = true;
+}
+
+extern "C" void pontoon_verify_table(rocksdb_t* db, const char* name, size_t length, Sink border, Sink failure) {
+    pontoon::Report(pontoon::VerifyTable(db->rep, std::string(name, length), border), failure);
 }
 
 extern "C" void pontoon_set_blob_asker(const pontoon::Asker* asker) {

@@ -98,6 +98,14 @@ struct Sink<'a> {
 unsafe extern "C" {
     fn pontoon_tend_blobs(options: *mut rocksdb_options_t, table_bytes_max: u64);
     fn pontoon_outlive_damage(options: *mut rocksdb_options_t);
+    fn pontoon_open_tables_later(options: *mut rocksdb_options_t);
+    fn pontoon_verify_table(
+        db: *mut rocksdb_t,
+        name: *const u8,
+        length: usize,
+        border: Sink<'_>,
+        failure: Sink<'_>,
+    );
     fn pontoon_set_blob_asker(asker: *const Asker);
     fn pontoon_list_blobs(db: *mut rocksdb_t, files: Sink<'_>, tables: Sink<'_>);
     fn pontoon_blob_bytes(
@@ -125,11 +133,29 @@ pub fn tend(options: &mut Options, table_bytes_max: u64) {
     unsafe { pontoon_tend_blobs(options.as_raw_ptr(), table_bytes_max) }
 }
 
-/// Sets up a database so that it goes on taking writes after a compaction within [`deciding`] has
-/// met a damaged file.
+/// Sets up a database so that it goes on taking writes after a compaction has met a damaged file.
 pub fn outlive_damage(options: &mut Options) {
     // SAFETY: the options are borrowed for the call, and own the listener.
     unsafe { pontoon_outlive_damage(options.as_raw_ptr()) }
+}
+
+/// Sets up a database so that it opens although one of its tables does not.
+pub fn open_tables_later(options: &mut Options) {
+    // SAFETY: the options are borrowed for the call.
+    unsafe { pontoon_open_tables_later(options.as_raw_ptr()) }
+}
+
+/// Reads a whole table from the disk. If it is damaged, `borders` gets the readable keys before and
+/// behind the damage, as far as there are any.
+pub fn verify(db: &DB, table: &str, borders: &mut [Option<Vec<u8>>; 2]) -> Result<(), Failure> {
+    let mut border = |key: &[u8], [is_end, ..]: [u64; 3]| {
+        borders[usize::from(is_end != 0)] = Some(key.to_vec());
+    };
+    let (name, length) = (table.as_ptr(), table.len());
+    // SAFETY: the database, the name and the sinks are borrowed for the call.
+    checked(|failure| unsafe {
+        pontoon_verify_table(db.as_raw_ptr(), name, length, Sink::of(&mut border), failure);
+    })
 }
 
 /// Runs `compact`. Its compactions on this thread ask `fate` about the key of each blob.

@@ -1,14 +1,9 @@
 // A file system for RocksDB that reads plain and encrypted files side by side. RocksDB's own
 // `EncryptedFileSystem` takes every file for encrypted, so only its file classes are used.
 // Keys, headers and ciphers are in Rust: see lib.rs.
-//
-// Below it, and also where nothing is encrypted, lies a file system for blob files. It remembers
-// which one a thread has read last, because RocksDB's words for a damaged blob do not name the
-// file. And it removes unfinished ones, which RocksDB would keep (`ShouldKeepFooterlessBlobFile`).
+// Below it, and also where nothing is encrypted, lies the file system of watched_files.cc.
 
 #include <cstdint>
-#include <cstdio>
-#include <cstdlib>
 #include <memory>
 #include <string>
 
@@ -26,6 +21,9 @@ struct rocksdb_env_t {
 
 namespace pontoon {
 
+// Defined in watched_files.cc.
+std::shared_ptr<FileSystem> NewWatchedFileSystem();
+
 // These three are declared in lib.rs too.
 constexpr size_t kHeaderBytes = 64;
 
@@ -40,91 +38,6 @@ struct Calls {
 };
 
 namespace {
-
-// Zero: none.
-thread_local uint64_t last_blob_file = 0;
-
-// The number in the name of a blob file; zero for other files.
-uint64_t BlobNumber(const std::string& name) {
-    return name.ends_with(".blob") ? std::strtoull(name.c_str() + name.rfind('/') + 1, nullptr, 10) : 0;
-}
-
-class BlobFile final : public FSRandomAccessFileOwnerWrapper {
-  public:
-    BlobFile(std::unique_ptr<FSRandomAccessFile> file, uint64_t number)
-        : FSRandomAccessFileOwnerWrapper(std::move(file)), number_(number) {}
-
-    IOStatus Read(uint64_t offset, size_t length, const IOOptions& options, Slice* read, char* scratch,
-                  IODebugContext* debug) const override {
-        last_blob_file = number_;
-        return target()->Read(offset, length, options, read, scratch, debug);
-    }
-
-  private:
-    const uint64_t number_;
-};
-
-// RocksDB syncs a blob file once: after its footer, and before any table points into it.
-class NewBlobFile final : public FSWritableFileOwnerWrapper {
-  public:
-    NewBlobFile(std::unique_ptr<FSWritableFile> file, std::string name)
-        : FSWritableFileOwnerWrapper(std::move(file)), name_(std::move(name)) {}
-
-    ~NewBlobFile() override {
-        if (!is_finished_) {
-            std::remove(name_.c_str());
-        }
-    }
-
-    IOStatus Sync(const IOOptions& options, IODebugContext* debug) override {
-        is_finished_ = true;
-        return target()->Sync(options, debug);
-    }
-
-    IOStatus Fsync(const IOOptions& options, IODebugContext* debug) override {
-        is_finished_ = true;
-        return target()->Fsync(options, debug);
-    }
-
-  private:
-    const std::string name_;
-    bool is_finished_ = false;
-};
-
-class BlobFileSystem final : public FileSystemWrapper {
-  public:
-    BlobFileSystem() : FileSystemWrapper(FileSystem::Default()) {}
-
-    const char* Name() const override { return "PontoonBlobFileSystem"; }
-
-    IOStatus NewRandomAccessFile(const std::string& name, const FileOptions& options,
-                                 std::unique_ptr<FSRandomAccessFile>* file, IODebugContext* debug) override {
-        IOStatus status = target()->NewRandomAccessFile(name, options, file, debug);
-        if (uint64_t number = BlobNumber(name); number != 0 && status.ok()) {
-            last_blob_file = number;
-            *file = std::make_unique<BlobFile>(std::move(*file), number);
-        }
-        return status;
-    }
-
-    IOStatus NewWritableFile(const std::string& name, const FileOptions& options,
-                             std::unique_ptr<FSWritableFile>* file, IODebugContext* debug) override {
-        IOStatus status = target()->NewWritableFile(name, options, file, debug);
-        if (BlobNumber(name) != 0 && status.ok()) {
-            *file = std::make_unique<NewBlobFile>(std::move(*file), name);
-        }
-        return status;
-    }
-
-    // A file that is too short may be refused before it is opened.
-    IOStatus GetFileSize(const std::string& name, const IOOptions& options, uint64_t* size,
-                         IODebugContext* debug) override {
-        if (uint64_t number = BlobNumber(name); number != 0) {
-            last_blob_file = number;
-        }
-        return target()->GetFileSize(name, options, size, debug);
-    }
-};
 
 class Stream final : public BlockAccessCipherStream {
   public:
@@ -165,7 +78,7 @@ struct Opened {
 class MixedFileSystem final : public FileSystemWrapper {
   public:
     MixedFileSystem(const Calls& calls, const void* keys)
-        : FileSystemWrapper(std::make_shared<BlobFileSystem>()), calls_(calls), keys_(keys) {}
+        : FileSystemWrapper(NewWatchedFileSystem()), calls_(calls), keys_(keys) {}
     ~MixedFileSystem() override { calls_.drop_keys(keys_); }
 
     const char* Name() const override { return "PontoonFileSystem"; }
@@ -285,9 +198,11 @@ class MixedFileSystem final : public FileSystemWrapper {
             case Kind::kSealed:
                 *opened = {kHeaderBytes, std::make_unique<Stream>(calls_, raw)};
                 break;
-            // Not `Corruption`: for that RocksDB may skip a log.
-            case Kind::kDamaged:
-                return IOStatus::IOError("the header of the encrypted file is damaged", name);
+            case Kind::kDamaged: {
+                constexpr char kText[] = "the header of the encrypted file is damaged";
+                // For `Corruption` RocksDB may skip a WAL.
+                return name.ends_with(".log") ? IOStatus::IOError(kText, name) : IOStatus::Corruption(kText, name);
+            }
             case Kind::kUnknownKey:
                 return IOStatus::IOError("the key file lacks the data key of this file", name);
         }
@@ -308,9 +223,5 @@ extern "C" rocksdb_env_t* pontoon_new_env(const pontoon::Calls* calls, const voi
 }
 
 extern "C" rocksdb_env_t* pontoon_new_plain_env() {
-    return new rocksdb_env_t{NewCompositeEnv(std::make_shared<pontoon::BlobFileSystem>()).release(), false};
-}
-
-extern "C" uint64_t pontoon_last_blob_file() {
-    return pontoon::last_blob_file;
+    return new rocksdb_env_t{NewCompositeEnv(pontoon::NewWatchedFileSystem()).release(), false};
 }

@@ -57,9 +57,10 @@ unsafe extern "C" {
     fn pontoon_new_env(calls: &Calls, keys: *const Keyring) -> *mut rocksdb_env_t;
     fn pontoon_new_plain_env() -> *mut rocksdb_env_t;
     safe fn pontoon_last_blob_file() -> u64;
+    fn pontoon_last_write_failure(text: *mut u8, capacity: usize) -> usize;
 }
 
-/// RocksDB's default environment. It keeps [`last_blob_file`], and removes unfinished blob files.
+/// RocksDB's default environment, with the additions that `watched_files.cc` lists.
 pub fn plain_env() -> Env {
     // SAFETY: the C++ half returns a new environment that has no other owner.
     unsafe { Env::from_raw(pontoon_new_plain_env()) }
@@ -68,6 +69,14 @@ pub fn plain_env() -> Env {
 /// The number of the blob file that this thread has read last, through an environment from here.
 pub fn last_blob_file() -> Option<u64> {
     Some(pontoon_last_blob_file()).filter(|number| *number != 0)
+}
+
+/// RocksDB's text of the last failed write to a WAL or a MANIFEST in this process; empty if none.
+pub fn last_write_failure() -> String {
+    let mut text = vec![0; 8 << 10];
+    // SAFETY: the C++ half writes at most so many bytes.
+    let length = unsafe { pontoon_last_write_failure(text.as_mut_ptr(), text.len()) };
+    String::from_utf8_lossy(&text[..length]).into_owned()
 }
 
 /// The [`plain_env`], in which new files get the current key of `keys`, and old files are read by

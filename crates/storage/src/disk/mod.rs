@@ -158,3 +158,11 @@ pub trait DiskFile: Send + Sync {
         Ok(bytes)
     }
 }
+
+/// Whether a failed read tells of damage: a bad sector, or a checksum of the file system or ours.
+pub fn is_damage(error: &io::Error) -> bool {
+    use rustix::io::Errno;
+    let errno = Errno::from_io_error(error);
+    error.kind() == io::ErrorKind::InvalidData
+        || matches!(errno, Some(Errno::IO | Errno::BADMSG | Errno::UCLEAN))
+}

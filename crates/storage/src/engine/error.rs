@@ -24,8 +24,8 @@ pub enum EngineErrorKind {
     Full,
     /// The disk or the file system failed: the node stops.
     Io,
-    /// Data on disk is damaged: a read fails, and a write stops the node. The data come back from
-    /// other replicas or a backup.
+    /// Data on disk are damaged, missing or unreadable. They come back from other replicas or a
+    /// backup.
     Corrupt,
     /// Another process has the folder open: the operator finds out which.
     Locked,
@@ -70,19 +70,57 @@ impl EngineError {
         error: rocksdb::Error,
     ) -> Self {
         let kind = EngineErrorKind::of_rocksdb(error.kind(), error.as_ref());
-        let text = error.into_string();
-        let is_of_blob = kind == EngineErrorKind::Corrupt && is_of_blob_file(&text);
-        match shim::last_blob_file().filter(|_| is_of_blob) {
-            Some(file) => Self::new(kind, operation, &path.join(format!("{file:06}.blob")), text),
-            None => Self::new(kind, operation, path, text),
+        Self::with_file(kind, operation, path, error.into_string())
+    }
+
+    /// An error in RocksDB's words about the database in `dir`. Damage gets the path of its file.
+    pub(super) fn with_file(
+        kind: EngineErrorKind,
+        operation: &'static str,
+        dir: &Path,
+        text: String,
+    ) -> Self {
+        let last_blob = || shim::last_blob_file().map(|file| dir.join(format!("{file:06}.blob")));
+        let file = match kind {
+            EngineErrorKind::Corrupt if is_of_blob_file(&text) => last_blob(),
+            EngineErrorKind::Corrupt => file_named(dir, &text),
+            EngineErrorKind::Io if is_unreadable(&text) => file_named(dir, &text),
+            _ => None,
+        };
+        match file {
+            Some(file) => Self::new(EngineErrorKind::Corrupt, operation, &file, text),
+            None => Self::new(kind, operation, dir, text),
         }
     }
 
-    /// A table that could not be read for its blobs.
-    pub(super) fn of_table(path: &Path, failure: shim::blobs::Failure) -> Self {
+    /// A table of the database in `dir` that could not be read.
+    pub(super) fn of_table(dir: &Path, failure: shim::blobs::Failure) -> Self {
         let kind = if failure.is_damage { EngineErrorKind::Corrupt } else { EngineErrorKind::Io };
-        Self::new(kind, "read a file of", path, failure.text)
+        Self::with_file(kind, "read", dir, failure.text)
     }
+}
+
+/// The first numbered file of `dir` that the text names.
+fn file_named(dir: &Path, text: &str) -> Option<PathBuf> {
+    let prefix = dir.to_string_lossy();
+    let is_of_name = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
+    text.split(&*prefix).skip(1).find_map(|rest| {
+        let name = rest.strip_prefix('/')?.trim_start_matches('/');
+        let name = name.split(|c| !is_of_name(c)).next()?.trim_end_matches('.');
+        // RocksDB also looks for a missing SST file under LevelDB's name.
+        let name = name.replace(".ldb", ".sst");
+        let kinds = [".sst", ".blob", ".log"];
+        (kinds.iter().any(|kind| name.ends_with(kind)) || name.starts_with("MANIFEST-"))
+            .then(|| dir.join(name))
+    })
+}
+
+/// Whether a file that should be there is missing, or the disk cannot read it (`env/fs_posix.cc`,
+/// `env/io_posix.cc`). A lack of memory or of descriptors is no damage.
+fn is_unreadable(text: &str) -> bool {
+    let says = |phrases: &[&str]| phrases.iter().any(|phrase| text.contains(phrase));
+    says(&["for random read", "for sequentially reading", "reading file", "While stat a file"])
+        && says(&["No such file", "Input/output error", "Structure needs cleaning", "Bad message"])
 }
 
 /// Whether these are RocksDB's words for a damaged blob file (`db/blob/blob_file_reader.cc`,
@@ -112,6 +150,24 @@ impl EngineErrorKind {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn damage_has_the_path_of_its_file() {
+        use EngineErrorKind::{Corrupt, Io};
+        let open = "IO error: While open a file for random read: /d/e/000007.sst: ";
+        for (kind, text, expected) in [
+            (Corrupt, "mismatch in /d/e/000007.sst offset 0".to_owned(), (Corrupt, "000007.sst")),
+            (Corrupt, "The file /d/e/MANIFEST-000005.".to_owned(), (Corrupt, "MANIFEST-000005")),
+            (Corrupt, "mismatch in /d/e2/000007.sst".to_owned(), (Corrupt, "")),
+            (Io, format!("{open}Input/output error"), (Corrupt, "000007.sst")),
+            (Io, format!("{open}No such file or directory"), (Corrupt, "000007.sst")),
+            (Io, format!("{open}Too many open files"), (Io, "")),
+            (Io, "While fdatasync: /d/e/000009.log: Input/output error".to_owned(), (Io, "")),
+        ] {
+            let error = EngineError::with_file(kind, "read", Path::new("/d/e"), text);
+            assert_eq!((error.kind, error.path), (expected.0, Path::new("/d/e").join(expected.1)));
+        }
+    }
 
     #[test]
     fn a_folder_name_does_not_change_the_error_kind() {

@@ -14,13 +14,14 @@
 //! draws a sequence number between the last sync and the last write and removes all versions above
 //! it, in all families: the prefix of writes that the disk happens to hold. Versions that an ingest
 //! added stay, they were durable at once. Either way, snapshots of the time before answer
-//! [`Gone`](EngineErrorKind::Gone): they belonged to a process that no longer exists.
+//! [`Gone`](super::EngineErrorKind::Gone): their process no longer exists.
 //!
 //! After [`MemoryEngine::skip_log`] both kinds of crash lose all later writes, except those that a
 //! flush has taken.
 //!
 //! Failures. After [`MemoryEngine::fail_after`] nothing can be written any more, as with a real
-//! engine whose disk failed, until the process has ended.
+//! engine whose disk failed, until the process has ended. After [`MemoryEngine::damage_file`] some
+//! keys cannot be read.
 //!
 //! Cleaning up. Below the *horizon*, which is the smaller of the last sync and the oldest snapshot,
 //! only the newest version of a key can still be seen. The journal lists which key got a version
@@ -32,6 +33,8 @@
 //! deletion as its only one, is in the journal.
 
 mod crashes;
+mod damage;
+mod snapshot;
 mod table;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -43,14 +46,15 @@ use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use base::KeyRange;
 use bytes::Bytes;
 
-use super::cursor::without_version;
 use super::{
-    Cached, Cf, Cursor, Engine, EngineError, EngineErrorKind, EngineProperties, GarbageRule,
-    GarbageWalk, IterOptions, KeepAll, Op, Snapshot, SstWriter, WriteBatch, garbage,
+    Cached, Cf, DamagedFile, Engine, EngineError, EngineProperties, GarbageRule, GarbageWalk,
+    KeepAll, Op, Snapshot, SstWriter, WriteBatch, garbage,
 };
 use crate::disk::{Disk, RealDisk};
 
 use self::crashes::{Failure, Unlogged};
+use self::damage::Damage;
+use self::snapshot::MemorySnapshot;
 
 /// An engine that keeps everything in memory. Clones share it: the simulator holds one and gives
 /// the node another.
@@ -94,6 +98,7 @@ struct State {
     failure: Option<Failure>,
     /// If the write-ahead log is off.
     unlogged: Option<Unlogged>,
+    damage: Damage,
 }
 
 #[derive(Clone, Debug)]
@@ -132,6 +137,12 @@ impl MemoryEngine {
         (state.last, state.synced)
     }
 
+    /// The value of `key` as of the last sync, which a power loss may go back to: for checkers.
+    pub fn get_synced(&self, cf: Cf, key: &[u8]) -> Option<Bytes> {
+        let state = self.read();
+        state.get(cf, key, state.synced)
+    }
+
     /// Shows each pair of a range in order, in one go: for checkers, who read all of it again and
     /// again. `see` must not use the engine.
     pub fn for_each(&self, cf: Cf, range: &KeyRange, mut see: impl FnMut(&[u8], &[u8])) {
@@ -151,11 +162,15 @@ impl MemoryEngine {
 impl Engine for MemoryEngine {
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         let state = self.read();
-        Ok(state.get(cf, key, state.last))
+        state.read(cf, key, state.last)
     }
 
     fn get_if_cached(&self, cf: Cf, key: &[u8]) -> Result<Cached, EngineError> {
-        self.get(cf, key).map(Cached::Known)
+        let state = self.read();
+        Ok(match state.is_unreadable(cf, key) {
+            true => Cached::Unknown,
+            false => Cached::Known(state.get(cf, key, state.last)),
+        })
     }
 
     fn snapshot(&self) -> Arc<dyn Snapshot> {
@@ -217,6 +232,7 @@ impl Engine for MemoryEngine {
     fn delete_files_in_range(&self, cf: Cf, range: &KeyRange) -> Result<(), EngineError> {
         let mut state = self.lock();
         state.try_to("delete files of", None)?;
+        state.drop_files_within(cf, range);
         // Files end anywhere, so some keys are left: nobody may count on either.
         let gone = state.keys_in(cf, range).into_iter().step_by(2);
         state.add(cf, gone.map(|key| (key, None)));
@@ -224,6 +240,7 @@ impl Engine for MemoryEngine {
     }
 
     fn compact_range(&self, cf: Cf, range: &KeyRange) -> Result<(), EngineError> {
+        self.read().pass(cf, u64::MAX, || range.clone())?;
         if matches!(cf, Cf::Default | Cf::Write)
             && let Some(mut walk) = self.garbage.compaction()
         {
@@ -267,6 +284,18 @@ impl Engine for MemoryEngine {
             ..EngineProperties::default()
         }
     }
+
+    fn damage(&self) -> Vec<EngineError> {
+        self.read().damage.met()
+    }
+
+    fn examine(&self, file: &Path) -> Result<Option<DamagedFile>, EngineError> {
+        Ok(self.read().examine(file))
+    }
+
+    fn remove_damaged(&self, file: &DamagedFile) -> Result<bool, EngineError> {
+        self.lock().remove_damaged(&file.error.path)
+    }
 }
 
 impl State {
@@ -303,6 +332,12 @@ impl State {
 
     fn get(&self, cf: Cf, key: &[u8], seq: u64) -> Option<Bytes> {
         visible(self.families[cf as usize].get(key)?, seq).cloned()
+    }
+
+    /// The same for a reader, which meets damage.
+    fn read(&self, cf: Cf, key: &[u8], seq: u64) -> Result<Option<Bytes>, EngineError> {
+        self.pass(cf, seq, || damage::only(key))?;
+        Ok(self.get(cf, key, seq))
     }
 
     fn versions_in(
@@ -400,6 +435,7 @@ impl State {
     fn end_generation(&mut self) {
         self.generation += 1;
         self.snapshots.clear();
+        self.damage.forget();
         self.collect();
     }
 
@@ -422,157 +458,4 @@ impl Version {
 fn visible(versions: &[Version], seq: u64) -> Option<&Bytes> {
     let newer = versions.partition_point(|version| version.seq <= seq);
     versions[..newer].last()?.value.as_ref()
-}
-
-#[derive(Debug)]
-struct MemorySnapshot {
-    engine: MemoryEngine,
-    seq: u64,
-    generation: u64,
-}
-
-impl MemorySnapshot {
-    fn state(&self) -> Result<RwLockReadGuard<'_, State>, EngineError> {
-        let state = self.engine.read();
-        if state.generation != self.generation {
-            let path = Path::new("memory");
-            let cause = "the process that took it is gone";
-            return Err(EngineError::new(EngineErrorKind::Gone, "read a snapshot of", path, cause));
-        }
-        Ok(state)
-    }
-}
-
-impl Snapshot for MemorySnapshot {
-    fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        Ok(self.state()?.get(cf, key, self.seq))
-    }
-
-    fn multi_get(&self, cf: Cf, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>, EngineError> {
-        let state = self.state()?;
-        Ok(keys.iter().map(|key| state.get(cf, key, self.seq)).collect())
-    }
-
-    fn iter(&self, cf: Cf, options: IterOptions) -> Result<Box<dyn Cursor + '_>, EngineError> {
-        let IterOptions { range, only_versions, .. } = options;
-        Ok(Box::new(MemoryCursor { snapshot: self, cf, range, only_versions, current: None }))
-    }
-}
-
-impl Drop for MemorySnapshot {
-    fn drop(&mut self) {
-        let mut state = self.engine.lock();
-        if state.generation != self.generation {
-            return;
-        }
-        let open = state.snapshots.get_mut(&self.seq).expect("an open snapshot is counted");
-        *open -= 1;
-        if *open == 0 {
-            state.snapshots.remove(&self.seq);
-            state.collect();
-        }
-    }
-}
-
-/// A cursor holds the pair it stands on, and finds its neighbour anew at each step.
-#[derive(Debug)]
-struct MemoryCursor<'a> {
-    snapshot: &'a MemorySnapshot,
-    cf: Cf,
-    range: KeyRange,
-    only_versions: bool,
-    current: Option<(Bytes, Bytes)>,
-}
-
-impl MemoryCursor<'_> {
-    /// Stands on the first key from a bound on that lies in the range.
-    fn first_from(&mut self, start: Bound<&[u8]>) -> Result<bool, EngineError> {
-        let state = self.snapshot.state()?;
-        let seq = self.snapshot.seq;
-        self.current = state
-            .versions_from(self.cf, start)
-            .take_while(|(key, _)| self.range.is_before_end(key))
-            .find_map(|(key, versions)| Some((key.clone(), visible(versions, seq)?.clone())));
-        Ok(self.current.is_some())
-    }
-
-    /// The same. A cursor that sees only versions stops behind the versions of `key`.
-    fn forward(&mut self, start: Bound<&[u8]>, key: &[u8]) -> Result<bool, EngineError> {
-        if self.first_from(start)? && self.only_versions {
-            self.current.take_if(|(found, _)| without_version(found) != without_version(key));
-        }
-        Ok(self.valid())
-    }
-
-    fn last_in(&mut self, range: KeyRange) -> Result<bool, EngineError> {
-        let state = self.snapshot.state()?;
-        let seq = self.snapshot.seq;
-        self.current = state
-            .versions_in(self.cf, &range)
-            .rev()
-            .find_map(|(key, versions)| Some((key.clone(), visible(versions, seq)?.clone())));
-        Ok(self.current.is_some())
-    }
-
-    /// The range before `end`, which must not be empty.
-    fn before(&self, end: &[u8]) -> KeyRange {
-        let start = self.range.start.clone();
-        let within = self.range.is_before_end(end);
-        let end = if within { Bytes::copy_from_slice(end) } else { self.range.end.clone() };
-        KeyRange { start, end }
-    }
-}
-
-impl Cursor for MemoryCursor<'_> {
-    fn seek(&mut self, key: &[u8]) -> Result<bool, EngineError> {
-        let start = self.range.start.clone();
-        self.forward(Bound::Included(key.max(&start)), key)
-    }
-
-    fn seek_for_prev(&mut self, key: &[u8]) -> Result<bool, EngineError> {
-        self.last_in(self.before(&successor(key)))
-    }
-
-    fn seek_to_first(&mut self) -> Result<bool, EngineError> {
-        let start = self.range.start.clone();
-        self.first_from(Bound::Included(&start))
-    }
-
-    fn seek_to_last(&mut self) -> Result<bool, EngineError> {
-        self.last_in(self.range.clone())
-    }
-
-    fn next(&mut self) -> Result<bool, EngineError> {
-        match self.current.take() {
-            Some((key, _)) => self.forward(Bound::Excluded(&key), &key),
-            None => Ok(false),
-        }
-    }
-
-    fn prev(&mut self) -> Result<bool, EngineError> {
-        match self.current.take() {
-            Some((key, _)) if !key.is_empty() => self.last_in(self.before(&key)),
-            _ => Ok(false),
-        }
-    }
-
-    fn valid(&self) -> bool {
-        self.current.is_some()
-    }
-
-    fn key(&self) -> &[u8] {
-        &self.current.as_ref().expect("the cursor stands on a key").0
-    }
-
-    fn value(&self) -> &[u8] {
-        &self.current.as_ref().expect("the cursor stands on a key").1
-    }
-}
-
-/// The first key after `key`.
-fn successor(key: &[u8]) -> Vec<u8> {
-    let mut next = Vec::with_capacity(key.len() + 1);
-    next.extend_from_slice(key);
-    next.push(0);
-    next
 }

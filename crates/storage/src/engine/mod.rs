@@ -34,6 +34,7 @@
 
 mod batch;
 mod cursor;
+mod damage;
 mod error;
 mod garbage;
 mod memory;
@@ -57,6 +58,7 @@ use bytes::Bytes;
 
 pub use batch::{Op, Ops, WriteBatch};
 pub use cursor::{Cursor, IterOptions, KeyValue};
+pub use damage::{DamagedFile, Removal};
 pub use error::{EngineError, EngineErrorKind};
 pub use garbage::{Doubt, Fate, GarbageRule, GarbageWalk, Gone, KeepAll, Removed};
 pub use memory::MemoryEngine;
@@ -189,9 +191,22 @@ pub trait Engine: Send + Sync {
     /// Numbers about the engine's state, for metrics and for throttling.
     fn properties(&self) -> EngineProperties;
 
-    /// The damaged files that were met since the start, each by its first error.
+    /// The damaged files that reads and compactions have met since the start, each by its first
+    /// error. Never waits for the disk.
     fn damage(&self) -> Vec<EngineError> {
         Vec::new()
+    }
+
+    /// Reads a file of [`damage`](Self::damage). `None`: the file is whole or gone, and forgotten.
+    fn examine(&self, _file: &Path) -> Result<Option<DamagedFile>, EngineError> {
+        Ok(None)
+    }
+
+    /// Ends the damage in the way of the file's [`Removal`], at once and durably. A drop leaves
+    /// arbitrary older values in `covers`, so nothing may read these keys before they are replaced.
+    /// False: not yet, and the call may be repeated.
+    fn remove_damaged(&self, _file: &DamagedFile) -> Result<bool, EngineError> {
+        Ok(false)
     }
 
     /// About how many bytes compactions and flushes have read and written since the start.

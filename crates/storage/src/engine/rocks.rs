@@ -28,7 +28,10 @@
 mod cursor;
 mod damage;
 mod locks;
+mod log_file;
 mod snapshot;
+mod synced;
+mod tails;
 #[cfg(test)]
 mod tests;
 mod write_ahead;
@@ -51,15 +54,15 @@ use self_cell::self_cell;
 use shim::Flushes;
 
 use self::cursor::IdleCursors;
-use self::damage::Damage;
+pub(super) use self::damage::Damage;
 use self::locks::Locks;
 use self::snapshot::RocksSnapshot;
 use self::write_ahead::WriteAhead;
 use super::rocks_options::Indexes;
 use super::room::{Background, BlobNotes, Pace, blob_files_in, folder_bytes};
 use super::{
-    BlockCache, Cached, Cf, Engine, EngineError, EngineErrorKind, EngineProperties, GarbageRule,
-    RocksOptions, Snapshot, SstWriter, WriteBatch, rocks_properties, rocks_writer,
+    BlockCache, Cached, Cf, DamagedFile, Engine, EngineError, EngineErrorKind, EngineProperties,
+    GarbageRule, RocksOptions, Snapshot, SstWriter, WriteBatch, rocks_properties, rocks_writer,
 };
 use crate::disk::{Disk, RealDisk};
 
@@ -102,6 +105,7 @@ struct Shared {
     has_whole_indexes: AtomicBool,
     blob_notes: BlobNotes,
     damage: Damage,
+    wal_damage: Option<EngineError>,
     pace: Pace,
     locks: Locks,
     idle_cursors: IdleCursors,
@@ -136,10 +140,12 @@ impl RocksEngine {
         options: &RocksOptions,
         keys: Option<Arc<Keyring>>,
     ) -> Result<Self, EngineError> {
+        let wal_damage = tails::prepare(dir, keys.as_deref())?;
         let (indexes, env) =
             (options.indexes(folder_bytes(dir)), keys.map_or_else(shim::plain_env, shim::env));
+        let damage = Damage::default();
         let open = |cache: &_, database| {
-            open_database(dir, options, (cache, indexes), within(&env, database))
+            open_database((dir, &damage), options, (cache, indexes), within(&env, database))
         };
         let blob_files = blob_files_in(dir);
         let logs = sync_logs(&RealDisk::new(), dir)
@@ -151,7 +157,6 @@ impl RocksEngine {
         }
         let mut database = options.database(writers);
         database.set_track_and_verify_wals(true);
-        shim::blobs::outlive_damage(&mut database);
         let doubt = dir.join(IN_DOUBT);
         let in_doubt = doubt.exists();
         database.set_avoid_flush_during_recovery(!in_doubt);
@@ -174,7 +179,8 @@ impl RocksEngine {
             background,
             has_whole_indexes: AtomicBool::new(indexes == Indexes::Whole),
             blob_notes: BlobNotes::default(),
-            damage: Damage::default(),
+            damage,
+            wal_damage,
             pace: Pace::default(),
             locks: Locks::default(),
             idle_cursors: IdleCursors::default(),
@@ -183,6 +189,12 @@ impl RocksEngine {
         let engine = Self { shared, options: options.clone() };
         engine.check_blob_files(OPEN, blob_files)?;
         Ok(engine)
+    }
+
+    /// The WAL that had lost synced records when the engine was opened. The engine then holds an
+    /// earlier state than its last sync promised.
+    pub fn wal_damage(&self) -> Option<&EngineError> {
+        self.shared.wal_damage.as_ref()
     }
 
     /// Its memory for blocks.
@@ -274,18 +286,31 @@ fn within(env: &Env, mut options: Options) -> Options {
     options
 }
 
+/// An SST file that does not open costs only its own keys. A missing file may be the sign of a
+/// damaged MANIFEST, by which RocksDB would delete others.
 fn open_database(
-    dir: &Path,
+    (dir, damage): (&Path, &Damage),
     options: &RocksOptions,
     (cache, indexes): (&BlockCache, Indexes),
     mut database: Options,
 ) -> Result<(DB, Background), EngineError> {
-    let background = Background::of(&mut database, dir, options);
-    let family = |cf: Cf| options.family(cf, &cache.0, indexes);
-    let families = Cf::ALL.map(|cf| ColumnFamilyDescriptor::new(cf.name(), family(cf)));
-    DB::open_cf_descriptors(&database, dir, families)
-        .map(|db| (db, background))
-        .map_err(|error| EngineError::from_rocksdb(OPEN, dir, error))
+    shim::blobs::outlive_damage(&mut database);
+    let open = |mut database: Options| {
+        let background = Background::of(&mut database, (dir, damage), options);
+        let family = |cf: Cf| options.family(cf, &cache.0, indexes);
+        let families = Cf::ALL.map(|cf| ColumnFamilyDescriptor::new(cf.name(), family(cf)));
+        DB::open_cf_descriptors(&database, dir, families)
+            .map(|db| (db, background))
+            .map_err(|error| EngineError::from_rocksdb(OPEN, dir, error))
+    };
+    match open(database.clone()) {
+        Err(error) if error.path.extension() == Some("sst".as_ref()) && error.path.is_file() => {
+            damage.note(EngineError { operation: "read", ..error });
+            shim::blobs::open_tables_later(&mut database);
+            open(database)
+        }
+        opened => opened,
+    }
 }
 
 /// The handles of the families, by their ids. Batches name families by id, so the ids must be ours.
@@ -316,12 +341,24 @@ impl Shared {
 
     /// For an operation whose damaged files are not the engine's.
     fn fail_on_other_files(&self, operation: &'static str, error: rocksdb::Error) -> EngineError {
-        let error = EngineError::from_rocksdb(operation, &self.dir, error);
+        let error = self.with_first_cause(EngineError::from_rocksdb(operation, &self.dir, error));
         if matches!(error.kind, EngineErrorKind::Io | EngineErrorKind::Full) {
             // Need not be durable: with the system's memory goes what is in doubt.
             let _ = File::create(self.dir.join(IN_DOUBT));
         }
         error
+    }
+
+    /// After a failed write to a WAL or the MANIFEST, RocksDB tells other writers only that there
+    /// was one (`file/writable_file_writer.h`, `db/log_writer.cc`).
+    fn with_first_cause(&self, error: EngineError) -> EngineError {
+        if !["Seen error", "previous error"].iter().any(|words| error.cause.contains(words)) {
+            return error;
+        }
+        match shim::last_write_failure() {
+            cause if cause.contains(&*self.dir.to_string_lossy()) => EngineError { cause, ..error },
+            _ => error,
+        }
     }
 
     fn get(
@@ -448,7 +485,11 @@ impl Engine for RocksEngine {
             }
             _ => Err(error),
         });
-        taken.map_err(|error| self.shared.fail_on_other_files("ingest files into", error))
+        // RocksDB reads its own files too, to find the level of the new ones.
+        taken.map_err(|error| match self.shared.fail_on_other_files("ingest files into", error) {
+            error if error.path == self.shared.dir || files.contains(&error.path) => error,
+            error => self.shared.damage.note(error),
+        })
     }
 
     fn sst_writer(&self, cf: Cf, path: &Path) -> Result<Box<dyn SstWriter>, EngineError> {
@@ -478,7 +519,15 @@ impl Engine for RocksEngine {
     }
 
     fn damage(&self) -> Vec<EngineError> {
-        self.shared.damage.remaining()
+        self.shared.damage.errors()
+    }
+
+    fn examine(&self, file: &Path) -> Result<Option<DamagedFile>, EngineError> {
+        self.examine_file(file)
+    }
+
+    fn remove_damaged(&self, file: &DamagedFile) -> Result<bool, EngineError> {
+        self.remove_file(file)
     }
 
     fn compacted_bytes(&self) -> [u64; 2] {

@@ -80,6 +80,15 @@ pub enum LogError {
 }
 
 impl LogError {
+    /// Whether a file of the log is damaged or cannot be read.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            LogError::Damaged(_) => true,
+            LogError::Io { what: "read" | "open", source, .. } => crate::disk::is_damage(source),
+            _ => false,
+        }
+    }
+
     pub(super) fn io(what: &'static str, path: &Path, source: io::Error) -> Self {
         match source.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {

@@ -54,10 +54,9 @@
 //!   left. It never panics, and never leaves out something in the middle.
 //!
 //! Damage that the evidence cannot reveal:
-//! - Damage to what the very last sync made durable, if the process ended before it wrote anything
-//!   more. It looks like a write that never ended. [`RaftLog::vouch`] closes this window: call it
-//!   when the writer has nothing to do, and before a clean shutdown. Opening a log vouches for what
-//!   it found.
+//! - Damage that reaches the log's end, to records since the last [`RaftLog::vouch`]. It looks like
+//!   a write that never ended. So call that when the writer has nothing to do, and before a clean
+//!   shutdown. Opening a log vouches for what it found.
 //! - The loss of the newest segment's file as a whole, or of the folder: as if it had never been
 //!   written. (If a prepared segment is left, its head at least remembers what was durable when it
 //!   was prepared.)

@@ -106,6 +106,11 @@ impl Pool {
         self.stock.lock().expect("nobody panics while holding the stock")
     }
 
+    /// The salt of the log.
+    pub(super) fn salt(&self) -> u64 {
+        self.salt
+    }
+
     /// All records before `position` are durable.
     pub(super) fn set_synced(&self, position: u64) {
         self.synced.store(position, Ordering::Release);

@@ -16,7 +16,7 @@ use super::pool::{Pool, Preparer};
 use super::reader::LogReader;
 use super::record::{self, Encoded, HEAD_LEN, Head, RECORD_MAX};
 use super::recover;
-use super::segment::{FIRST_RECORD, MARKER_LEN, Segment};
+use super::segment::{FIRST_RECORD, FileHead, MARKER_LEN, Segment};
 use super::{LogOptions, LogStats};
 
 /// A write buffer larger than this is given back after the write.
@@ -126,8 +126,8 @@ impl RaftLog {
     }
 
     /// Writes down that everything synced so far was synced, if no record says so yet: then damage
-    /// to the very last records, too, is told from a write that never finished. One small write, no
-    /// sync. For when the writer goes idle, and for the end of a clean shutdown (then sync once
+    /// to the very last records, too, is told from a write that never finished. Two small writes,
+    /// no sync. For when the writer goes idle, and for the end of a clean shutdown (then sync once
     /// more).
     ///
     /// Errors: as [`RaftLog::write`].
@@ -139,7 +139,17 @@ impl RaftLog {
         if due && fits {
             self.write_record(&LogBatch::new(), &[])?;
         }
-        Ok(())
+        if due { self.vouch_in_head() } else { Ok(()) }
+    }
+
+    /// A tail that turns to zeros takes the word of its records with it, but not the head's.
+    fn vouch_in_head(&mut self) -> Result<(), LogError> {
+        let (Segment { seq, file, path, .. }, synced) = (&*self.active, self.synced);
+        let head = FileHead { salt: self.pool.salt(), seq: *seq, synced, seal: self.active.seal() };
+        match file.write_at(&head.encode(), 0).map_err(|error| LogError::io("write", path, error)) {
+            Err(LogError::Io { source, .. }) => Err(self.fail("write", source)),
+            written => written.map(|()| self.vouched = synced),
+        }
     }
 
     /// A handle to read the log with, for any thread. The reader sees later writes, too.

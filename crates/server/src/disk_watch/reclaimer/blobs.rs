@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use storage::engine::{Blobs, Cf, Collection, Compacted, Engine, Walk, next_merge_of_blobs};
+use storage::engine::{Blobs, Cf, Collection, Compacted, next_merge_of_blobs};
 
 use super::{
     Break, COMPACTION_PATIENCE, DEAD_SHARE_SHORT, LOOK_INTERVAL, MERGE_TIME, PAUSE,
@@ -74,19 +74,6 @@ impl Reclaimer {
             self.rest(chosen_at.elapsed() * REWRITE_REST_FACTOR)?;
         }
         self.is_unfinished = true;
-        Ok(())
-    }
-
-    /// Once after a start, which finds the files that are cut short.
-    pub(super) fn free_damaged_blobs(&self) -> Result<(), Break> {
-        let (engine, mut walk) = (&self.gauge.engine, Walk::default());
-        while !engine.damage().is_empty()
-            && let Some(tables) = walk.tables(engine)?
-        {
-            self.wait(Duration::ZERO)?;
-            engine.merge_over_damage(&tables)?;
-            walk.pass();
-        }
         Ok(())
     }
 

@@ -1,5 +1,7 @@
 //! The filter of locks and the reuse of cursors never change what a snapshot sees.
 
+mod damage;
+
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::*;

@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use rocksdb::{LogLevel, Options, properties};
 use shim::TableFiles;
 
+use crate::engine::rocks::Damage;
 use crate::engine::rocks_properties::HELD_BLOB_BYTES;
 use crate::engine::{
     Cf, EngineError, EngineErrorKind, LogSink, RocksEngine, RocksOptions, Severity,
@@ -75,7 +76,7 @@ impl Background {
     /// Makes `database`, which is about to be opened in `dir`, report to the result.
     pub(in crate::engine) fn of(
         database: &mut Options,
-        dir: &Path,
+        (dir, damage): (&Path, &Damage),
         options: &RocksOptions,
     ) -> Self {
         let files = Arc::new(TableFiles::of(database, SPACE_MAX));
@@ -84,7 +85,9 @@ impl Background {
         let limit = folder_bytes(dir).saturating_add(options.compaction_room_bytes);
         background.change(|jobs| jobs.limit = limit);
         let (state, sink) = (background.state.clone(), options.log.clone());
+        let (dir, damage) = (dir.to_owned(), damage.clone());
         database.set_callback_logger(LogLevel::Info, move |level, line| {
+            note_damage(&damage, &dir, line);
             log(&state, sink.as_ref(), level, line);
         });
         background
@@ -230,6 +233,17 @@ fn log(state: &State, sink: Option<&LogSink>, level: LogLevel, line: &str) {
     if let Some(sink) = sink.filter(|_| !HARMLESS.iter().any(|words| line.contains(words))) {
         sink(severity, line.trim_end());
     }
+}
+
+/// RocksDB tells of the failure of its own compaction only in the log, on the thread that has read
+/// the file. It tries again each second. The caller of a rewrite gets the error itself.
+fn note_damage(damage: &Damage, dir: &Path, line: &str) {
+    let Some((_, text)) = line.split_once(FAILURES[0]).filter(|_| !IS_OWN.get()) else { return };
+    let kind = match text.starts_with("Corruption") {
+        true => EngineErrorKind::Corrupt,
+        false => EngineErrorKind::Io,
+    };
+    damage.note(EngineError::with_file(kind, "compact", dir, text.trim_end().to_owned()));
 }
 
 /// Follows compactions by their events in the log (`CompactionJob::LogCompaction`, `Install`). The

@@ -62,7 +62,7 @@ impl RocksEngine {
         self.db().property_int_value(property).ok().flatten().unwrap_or(0)
     }
 
-    pub(super) fn list_blobs(&self) -> Listing {
+    pub(in crate::engine) fn list_blobs(&self) -> Listing {
         self.blob_version().map(|_| blobs::list(self.db())).unwrap_or_default()
     }
 
@@ -137,7 +137,10 @@ impl RocksEngine {
     }
 
     /// The pointers of a table; `None` if a compaction has removed the table.
-    pub(super) fn pointers_in(&self, table: &str) -> Result<Option<Vec<Pointer>>, EngineError> {
+    pub(in crate::engine) fn pointers_in(
+        &self,
+        table: &str,
+    ) -> Result<Option<Vec<Pointer>>, EngineError> {
         self.unless_gone(blobs::pointers(self.db(), table))
     }
 

@@ -359,3 +359,21 @@ fn random_damage() {
         }
     }
 }
+
+#[test]
+fn a_zeroed_tail_of_a_log_that_vouched_is_refused() {
+    let disk = MemoryDisk::new();
+    let mut log = open(&disk, small()).unwrap();
+    let (path, first) = (log.active.path.clone(), log.offset);
+    log.write(&batch(&[Change::Append(R1, entries(1, 2, 3, 60))])).unwrap();
+    let last = log.offset;
+    log.write(&batch(&[Change::Append(R1, entries(3, 4, 3, 60))])).unwrap();
+    log.sync().and_then(|()| log.vouch()).unwrap();
+    let end = log.offset;
+    disk.kill();
+    for from in [first, last, last + 50] {
+        let disk = disk.image();
+        disk.open(&path).unwrap().write_at(&vec![0; (end - from) as usize], from).unwrap();
+        assert!(matches!(open(&disk, small()), Err(LogError::Damaged(_))), "from {from}");
+    }
+}
