@@ -21,6 +21,8 @@ pub enum Rule {
     SyncLifeSteps,
     /// An entry's data and the applied index are in one batch.
     StateWithData,
+    /// A damaged file is dropped only when all its replicas are durably lost.
+    MarkBeforeDrop,
     /// A snapshot replaces what was there.
     ClearBeforeIngest,
     /// Files that arrive have the checksum that was promised.
@@ -198,6 +200,7 @@ impl Rule {
         Self::SyncBeforeLogShrinks,
         Self::FlushBeforeLogShrinks,
         Self::SyncLifeSteps,
+        Self::MarkBeforeDrop,
         Self::ClearBeforeIngest,
         Self::SnapshotBetweenBatches,
         Self::SecondLook,
@@ -243,6 +246,7 @@ impl Rule {
         Self::FlushBeforeLogShrinks,
         Self::SyncLifeSteps,
         Self::StateWithData,
+        Self::MarkBeforeDrop,
         Self::ClearBeforeIngest,
         Self::CheckReceivedFiles,
         Self::RoundBeginsOnce,

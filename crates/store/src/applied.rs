@@ -16,6 +16,8 @@ pub enum Milestone {
     Applying,
     /// The snapshot is installed.
     Installed,
+    /// The replica's data are of no use, and will not be used after a restart.
+    Lost,
     /// The states of an empty region are written. The region is the only child.
     Founded,
     /// The region is a Tombstone of this peer: its log may go, and its data.

@@ -3,10 +3,13 @@
 use std::fmt;
 
 use base::{Index, RegionId};
-use storage::engine::EngineError;
+use storage::engine::{EngineError, EngineErrorKind};
 use storage::log::LogError;
 
 use crate::snapshot::SnapshotError;
+
+/// The words with which a [`Fatal`] begins if a restart would meet the same damage again.
+pub const DAMAGED: &str = "the store's data are damaged";
 
 /// A failed write or sync, or an entry that cannot be read: what is in memory may be ahead of the
 /// disk for good. The driver stops the node with this text; nothing is tried again.
@@ -23,12 +26,23 @@ impl fmt::Display for Fatal {
 }
 
 impl Fatal {
+    /// Whether the cause is a damaged file, so that only another replica can help.
+    pub fn is_damage(&self) -> bool {
+        self.what.starts_with(DAMAGED)
+    }
+
+    pub(crate) fn of_damage(self, is_damage: bool) -> Self {
+        if is_damage { Self { what: format!("{DAMAGED}: {}", self.what), ..self } } else { self }
+    }
+
     pub(crate) fn engine(cause: &EngineError) -> Self {
-        Self { what: "the engine failed".to_owned(), cause: cause.to_string() }
+        let fatal = Self { what: "the engine failed".to_owned(), cause: cause.to_string() };
+        fatal.of_damage(cause.kind == EngineErrorKind::Corrupt)
     }
 
     pub(crate) fn log(cause: &LogError) -> Self {
-        Self { what: "the raft log failed".to_owned(), cause: cause.to_string() }
+        let fatal = Self { what: "the raft log failed".to_owned(), cause: cause.to_string() };
+        fatal.of_damage(cause.is_damage())
     }
 
     pub(crate) fn snapshot(cause: &SnapshotError) -> Self {

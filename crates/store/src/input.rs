@@ -1,7 +1,7 @@
 //! Input of a shard. With `outbox`, the only way into or out of the deciding code.
 
 use base::{KeyRange, PeerId, Region, RegionId, StoreId, Term};
-use storage::engine::Removed;
+use storage::engine::{DamagedFile, Removed};
 use storage::log::LogBatch;
 
 use crate::RegionError;
@@ -130,6 +130,10 @@ pub enum ShardInput {
     OrphanUnknown(RegionId, Vec<StoreId>),
     /// The disk has more room than it had, or less.
     DiskRoom(DiskRoom),
+    /// All damaged files of the engine, whenever that list changes.
+    Damage(Vec<DamagedFile>),
+    /// A `Job::RemoveDamaged` is done, and whether the damage is gone.
+    DamageRemoved(Box<DamagedFile>, bool),
 }
 
 /// How much room there is on the disk of a store.
@@ -198,6 +202,8 @@ impl ShardInput {
             | Self::HashFailed(..)
             | Self::OrphanKnown(_)
             | Self::OrphanUnknown(..)
+            | Self::Damage(_)
+            | Self::DamageRemoved(..)
             | Self::DiskRoom(_) => false,
         }
     }

@@ -2,7 +2,7 @@
 
 use base::KeyRange;
 use base::rule::{Rule, keep};
-use storage::engine::{Cf, Engine, EngineErrorKind};
+use storage::engine::{Cf, DamagedFile, Engine, EngineErrorKind};
 
 use crate::Fatal;
 use crate::consistency::{ComputeHash, Unreadable};
@@ -38,6 +38,8 @@ pub enum Job {
     /// Give back the space of a deleted range, then tell [`ShardInput::Reclaimed`] if there was
     /// any.
     Reclaim(Cf, KeyRange),
+    /// Remove a damaged file that no replica needs, then tell [`ShardInput::DamageRemoved`].
+    RemoveDamaged(DamagedFile),
 }
 
 /// A queue of jobs with its own threads, so that a long job delays only jobs of its kind.
@@ -63,6 +65,7 @@ impl Job {
             Self::InstallSnapshot(_)
             | Self::DiscardSnapshot(_)
             | Self::DestroyData(_)
+            | Self::RemoveDamaged(_)
             | Self::Reclaim(..) => Lane::Range,
         }
     }
@@ -93,7 +96,9 @@ impl Job {
                 let region_id = install.region.id;
                 let result = install.run(engine, folder);
                 match &result {
-                    Err(error) if !error.is_damage() => Err(Fatal::snapshot(error)),
+                    Err(error) if !error.is_damage() && !error.is_of_damaged_engine() => {
+                        Err(Fatal::snapshot(error))
+                    }
                     _ => Ok(Some(ShardInput::SnapshotInstalled { region_id, result })),
                 }
             }
@@ -125,6 +130,12 @@ impl Job {
                 };
                 let is_less = run().map_err(|cause| Fatal::engine(&cause))?;
                 Ok(is_less.then_some(ShardInput::Reclaimed(range)))
+            }
+            Self::RemoveDamaged(file) => {
+                let removed = engine.remove_damaged(&file).inspect_err(|error| {
+                    tracing::debug!(%error, "a damaged file stays for now");
+                });
+                Ok(Some(ShardInput::DamageRemoved(Box::new(file), removed == Ok(true))))
             }
             Self::ComputeHash(compute) => compute_hash(&compute, engine).map(Some),
         }

@@ -53,6 +53,7 @@
 //! | replicas are compared | `replica/consistency.rs` | `apply/mod.rs`, then [`ComputeHash`] |
 //! | a region splits by itself | [`split_check`], `coordinator/splits.rs` | `apply/stage.rs` |
 //! | regions merge | `replica/merging.rs`, `coordinator/merge.rs` | `apply/merge.rs` |
+//! | a damaged file is repaired | `coordinator/repair.rs`, `replica/repair.rs` | `apply/life.rs` |
 //! | a snapshot comes | `replica/install.rs` | `apply/life.rs`, then [`snapshot`] |
 //!
 //! Where to start: `own_turn.rs`, then `replica/`, then `apply/`. The first start of a store is
@@ -103,19 +104,19 @@ pub use command::{CommandError, Write, Writes};
 pub use config::ShardConfig;
 pub use consistency::{ComputeHash, RegionHash, Unreadable};
 pub use error::RegionError;
-pub use fatal::Fatal;
+pub use fatal::{DAMAGED, Fatal};
 pub use input::{DiskRoom, ShardInput};
 pub use job::{Job, Lane, RECLAIM_BYTES_MIN};
 pub use layout::{parts, place_of};
 pub use leading::LeaderEvent;
 pub use log_writer::{Done, LogOutbox, LogStep, LogWrite, LogWriter};
 pub use merge::{Absorbed, MergeState};
-pub use messages::{RaftMessage, SnapshotCredit, StoreAlive};
+pub use messages::{RaftMessage, Repair, SnapshotCredit, StoreAlive};
 pub use outbox::Outbox;
 pub use read::taps;
 pub use read::{
-    LeaderClaim, OpenClaim, Purpose, ReadFrom, ReadPermit, ReadRefusal, RegionView, RegionViews,
-    RequestHeader, SafePoint, SafeTimes,
+    Condition, LeaderClaim, OpenClaim, Purpose, ReadFrom, ReadPermit, ReadRefusal, RegionView,
+    RegionViews, RequestHeader, SafePoint, SafeTimes,
 };
 pub use report::{RegionReport, Report};
 pub use request::{

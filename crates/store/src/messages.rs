@@ -25,6 +25,25 @@ pub struct RaftMessage {
     /// With `tombstone`: the whole region is no more, it became a part of this one, which was then
     /// as it says here.
     pub merged_into: Option<Box<Region>>,
+    /// The sender's word on the repair of a replica.
+    pub repair: Repair,
+}
+
+/// What a member's answers say of its own data, and a leader's heartbeats of the member's.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Repair {
+    /// Nothing is to be repaired. Releases without repairs always say so.
+    #[default]
+    Sound,
+    /// The sender is damaged, and cannot be repaired in place.
+    Damaged,
+    /// The sender is damaged, and wants to give its data up.
+    Asks,
+    /// The sender waits for a snapshot.
+    Lost,
+    /// The receiver may give its data up.
+    Permit,
 }
 
 impl RaftMessage {
@@ -47,6 +66,7 @@ impl RaftMessage {
             range: None,
             tombstone: false,
             merged_into: None,
+            repair: Repair::Sound,
         }
     }
 }

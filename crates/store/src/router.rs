@@ -200,6 +200,8 @@ impl ShardInput {
             | Self::Unreachable(_)
             | Self::StandsStill(_)
             | Self::Reclaimed(_)
+            | Self::Damage(_)
+            | Self::DamageRemoved(..)
             | Self::DiskRoom(_) => return 0,
         };
         place_of(region, count)
@@ -215,7 +217,9 @@ impl ApplyInput {
                 region.id
             }
             Self::BeginInstall(step) | Self::FinishInstall(step) => step.region.id,
-            Self::Snapshot { region_id, .. } | Self::Forget(region_id) => *region_id,
+            Self::Snapshot { region_id, .. } | Self::Forget(region_id) | Self::Lose(region_id) => {
+                *region_id
+            }
             Self::SnapshotBuilt => return 0,
         };
         place_of(region, count)

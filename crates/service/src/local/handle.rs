@@ -20,6 +20,7 @@ use store::{
 use tokio::sync::oneshot;
 use txn::ApiVersion;
 
+use crate::local::damage::DamageState;
 use crate::local::gc_handle::Gc;
 use crate::local::latches::{LatchGuard, LatchTable};
 use crate::local::mailbox::Mailbox;
@@ -47,6 +48,7 @@ struct Shared {
     reads: ReadQueue,
     memory: MemoryBudget,
     metering: Metering,
+    damage: DamageState,
 }
 
 /// The parts of a store handle.
@@ -76,8 +78,8 @@ impl StoreHandle {
     pub fn new(parts: StoreParts) -> Self {
         let reads = ReadQueue::new(parts.runtime.clone());
         let metering = Metering::new(parts.runtime.clone());
-        let (latches, memory) = Default::default();
-        Self(Arc::new(Shared { parts, latches, reads, memory, metering }))
+        let (latches, memory, damage) = Default::default();
+        Self(Arc::new(Shared { parts, latches, reads, memory, metering, damage }))
     }
 
     /// This store.
@@ -113,6 +115,11 @@ impl StoreHandle {
     /// The engine, for its properties and sizes; data is read through a [`ReadGuard`].
     pub fn engine(&self) -> &Arc<dyn Engine> {
         &self.0.parts.engine
+    }
+
+    /// The damaged files of the engine, and their repairs.
+    pub fn damage(&self) -> &DamageState {
+        &self.0.damage
     }
 
     /// The known safe points and the garbage collector.

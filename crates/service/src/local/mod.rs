@@ -2,6 +2,7 @@
 //! and may hold `latches`; a read of files waits in the `read_queue`; `gc_handle` has the safe
 //! points.
 
+pub(crate) mod damage;
 pub(crate) mod gc_handle;
 pub mod handle;
 pub(crate) mod latches;

@@ -1,6 +1,7 @@
 //! Files that come in beside the log. [`crate::import`] says why in this order.
 
 use base::RegionId;
+use storage::engine::EngineErrorKind;
 
 use super::{Applier, ApplyOutbox, ApplyRegion};
 use crate::import::{self, ImportFolder, ImportedFile};
@@ -44,7 +45,8 @@ impl Applier {
                 return Err(Fatal::files(id, &"this store has no folder for them"));
             };
             let taken = folder.take_in(&*self.engine, &files);
-            taken.map_err(|cause| Fatal::files(id, &cause))?;
+            let is_damage = taken.as_ref().is_err_and(|it| it.kind == EngineErrorKind::Corrupt);
+            taken.map_err(|cause| Fatal::files(id, &cause).of_damage(is_damage))?;
             let newest = match folder.newest(&files) {
                 Some(newest) => newest,
                 None => import::newest_record(&*self.engine, &files)

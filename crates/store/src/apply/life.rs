@@ -149,6 +149,21 @@ impl Applier {
         self.write(out)
     }
 
+    /// Without its region here, a lost replica cannot be absorbed by a merge either. A region that
+    /// is not here is Applying, lost or gone already.
+    pub(super) fn lose(&mut self, id: RegionId, out: &mut ApplyOutbox) -> Result<(), Fatal> {
+        self.write(out)?;
+        if let Some(mut old) = self.regions.remove(&id) {
+            self.forget_paused(&mut old);
+            let state =
+                states::encode_region_state(&old.region, LocalState::Lost, None, &old.absorbed);
+            self.batch.put(Cf::Raft, &keys::region_state_key(id), &state);
+            self.feed(id, |_| SystemChange::Replacing);
+        }
+        self.unsynced.push(Applied::milestone(id, Milestone::Lost));
+        self.write(out)
+    }
+
     /// Writes the states of an empty region. No log could repeat this step, so the region's log
     /// begins only after a sync. An interrupted snapshot may have left data in the range.
     pub(super) fn found(
@@ -178,7 +193,7 @@ impl Applier {
             merged_into.map(|target| MergeState { min_index: 0, commit: 0, target: *target });
         let merge = merge.as_ref();
         match self.regions.remove(&region.id) {
-            None => self.destroy_again(region, peer, merge),
+            None => self.destroy_again(region, peer, merge)?,
             Some(mut old) => {
                 self.forget_paused(&mut old);
                 assert_eq!(old.peer, peer, "region {}: another replica is here", region.id);
@@ -195,8 +210,13 @@ impl Applier {
     }
 
     /// Nothing of the replica is here; there may be the record of one that left, which knows more.
-    fn destroy_again(&mut self, region: &Region, peer: PeerId, merge: Option<&MergeState>) {
-        match self.tombstone(region.id) {
+    fn destroy_again(
+        &mut self,
+        region: &Region,
+        peer: PeerId,
+        merge: Option<&MergeState>,
+    ) -> Result<(), Fatal> {
+        match self.tombstone(region.id)? {
             // It was taken over before this could be known.
             Some(left) if left.merge.is_some() => {}
             // An entry removed it before this could be known.
@@ -206,6 +226,7 @@ impl Applier {
             }
             _ => put_tombstone(&mut self.batch, region, peer, merge, &Absorbed::default()),
         }
+        Ok(())
     }
 
     /// Makes durable what must be before anybody goes on with it. One sync serves all steps of a

@@ -163,11 +163,11 @@ impl Applier {
         self.replies.extend(replies.map(|reply| (reply, Err(RegionError::Undetermined))));
     }
 
-    /// The tombstone of a removed replica. A read error is ignored: a broken engine fails the next
-    /// write.
-    pub(super) fn tombstone(&self, region: RegionId) -> Option<RegionRecord> {
-        let record = self.engine.get(Cf::Raft, &keys::region_state_key(region)).ok().flatten()?;
-        let record = states::decode_region_state(region, &record).ok()?;
-        (record.local == LocalState::Tombstone).then_some(record)
+    /// The tombstone of a removed replica.
+    pub(super) fn tombstone(&self, region: RegionId) -> Result<Option<RegionRecord>, Fatal> {
+        let record = self.engine.get(Cf::Raft, &keys::region_state_key(region));
+        let record = record.map_err(|cause| Fatal::engine(&cause))?;
+        let record = record.and_then(|record| states::decode_region_state(region, &record).ok());
+        Ok(record.filter(|record| record.local == LocalState::Tombstone))
     }
 }

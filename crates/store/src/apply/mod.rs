@@ -121,6 +121,8 @@ pub enum ApplyInput {
     BeginInstall(Installation),
     /// The snapshot's data are in the engine: the region is Normal again.
     FinishInstall(Installation),
+    /// The replica gives its data up: nothing of it is applied until a snapshot is installed.
+    Lose(RegionId),
     /// Removes the replica for good. The descriptor has the epoch as of which the replica is no
     /// longer a member, or at which the region was merged into a neighbour.
     Destroy(Arc<Region>, PeerId, Option<Box<Region>>),
@@ -356,6 +358,7 @@ impl Applier {
             ApplyInput::Destroy(region, peer, merged_into) => {
                 self.destroy(&region, peer, merged_into, out)
             }
+            ApplyInput::Lose(region) => self.lose(region, out),
             ApplyInput::Found(region) => self.found(region, out),
             ApplyInput::Forget(region) => {
                 self.batch.delete(Cf::Raft, &keys::apply_state_key(region));
@@ -388,7 +391,7 @@ impl Applier {
             assert_eq!(entry.index, next, "region {id}: entries are applied in order");
             let mut result = region
                 .stage(entry, &*self.engine, &mut self.batch)
-                .map_err(|cause| Fatal::entry(id, entry.index, &cause))?;
+                .map_err(|failure| failure.into_fatal(id, entry.index))?;
             if let Some(takes) = region.takes_over.take() {
                 let Some(taken) = self.take_over(id, &takes.0, &takes.1, out)? else {
                     let entries = task.entries[at..].to_vec();

@@ -7,11 +7,10 @@ use base::{
     TimeStamp,
 };
 use bytes::Bytes;
-use storage::engine::{Cf, Engine, WriteBatch};
+use storage::engine::{Cf, Engine, EngineError, WriteBatch};
 use storage::keys;
 
 use super::ApplyRegion;
-use crate::RegionError;
 use crate::codec::states::{self, LocalState};
 use crate::command::{self, Admin, Command, CommandError, Write, WriteIter, members};
 use crate::merge::{Absorbed, MergeState};
@@ -19,6 +18,25 @@ use crate::read::{Purpose, check_flashback};
 use crate::split_check::load::SAMPLE_EVERY;
 use crate::split_check::rows::record_ts;
 use crate::start::bootstrap;
+use crate::{Fatal, RegionError};
+
+/// Why this store cannot apply an entry.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Failure {
+    #[error(transparent)]
+    Command(#[from] CommandError),
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+}
+
+impl Failure {
+    pub(super) fn into_fatal(self, region: RegionId, index: Index) -> Fatal {
+        match self {
+            Self::Command(cause) => Fatal::entry(region, index, &cause),
+            Self::Engine(cause) => Fatal::engine(&cause),
+        }
+    }
+}
 
 impl ApplyRegion {
     /// Stages what `entry` says. `Ok(Err(_))`: the entry takes effect as nothing, on every replica
@@ -28,13 +46,13 @@ impl ApplyRegion {
         entry: &Entry,
         engine: &dyn Engine,
         batch: &mut WriteBatch,
-    ) -> Result<Result<(), RegionError>, CommandError> {
+    ) -> Result<Result<(), RegionError>, Failure> {
         match entry.kind {
             EntryKind::Normal if entry.data.is_empty() => return Ok(Ok(())),
             EntryKind::Normal => {}
-            EntryKind::ConfChangeV2 => return self.change_peers(entry, batch),
+            EntryKind::ConfChangeV2 => return Ok(self.change_peers(entry, batch)?),
             EntryKind::ConfChange => {
-                return Err(CommandError { what: "a change of members", offset: 0 });
+                return Err(CommandError { what: "a change of members", offset: 0 }.into());
             }
         }
         match command::decode(&entry.data)? {
@@ -48,8 +66,14 @@ impl ApplyRegion {
                 let purpose = if flashback { Purpose::Flashback } else { Purpose::Any };
                 Ok(check_flashback(&self.region, purpose))
             }
-            Command::Writes { writes, .. } => self.stage_writes(entry, writes, batch).map(Ok),
-            Command::Admin { epoch, admin } => Ok(self.admin(entry, epoch, admin, engine, batch)),
+            Command::Writes { writes, .. } => Ok(Ok(self.stage_writes(entry, writes, batch)?)),
+            Command::Admin { epoch, admin } => {
+                let left = match &admin {
+                    Admin::Split(cuts) => were_here(engine, cuts)?,
+                    _ => Vec::new(),
+                };
+                Ok(self.admin(entry, epoch, admin, &left, batch))
+            }
         }
     }
 
@@ -58,7 +82,7 @@ impl ApplyRegion {
         entry: &Entry,
         epoch: Epoch,
         admin: Admin,
-        engine: &dyn Engine,
+        left: &[RegionId],
         batch: &mut WriteBatch,
     ) -> Result<(), RegionError> {
         match admin {
@@ -81,7 +105,7 @@ impl ApplyRegion {
             Admin::CompactLog { index, term } => self.compact_log(entry, index, term),
             Admin::ComputeHash { horizon } => self.hash_asked = Some(horizon),
             Admin::VerifyHash(hash) => self.notice.verify = Some(hash),
-            Admin::Split(cuts) => return self.split(epoch, &cuts, engine, batch),
+            Admin::Split(cuts) => return self.split(epoch, &cuts, left, batch),
         }
         Ok(())
     }
@@ -172,14 +196,14 @@ impl ApplyRegion {
         &mut self,
         epoch: Epoch,
         cuts: &[Cut],
-        engine: &dyn Engine,
+        left: &[RegionId],
         batch: &mut WriteBatch,
     ) -> Result<(), RegionError> {
         let fits = epoch == self.region.epoch;
         let parts = fits.then(|| self.region.split(cuts)).flatten();
         let Some((region, children)) = parts else { return Err(self.epoch_not_match()) };
         for child in children {
-            if was_here(engine, child.id) {
+            if left.contains(&child.id) {
                 // This split is an old one, and the replica that it makes has left since.
                 let (start, end) = keys::data_range(child.id, &child.range);
                 Cf::DATA.iter().for_each(|cf| batch.delete_range(*cf, &start, &end));
@@ -256,10 +280,12 @@ impl ApplyRegion {
     }
 }
 
-/// Whether the region had a replica here that left.
-fn was_here(engine: &dyn Engine, region: RegionId) -> bool {
-    // An engine that cannot be read fails the write that follows.
-    matches!(engine.get(Cf::Raft, &keys::region_state_key(region)), Ok(Some(_)))
+/// The new regions of a split that had a replica here, which has left.
+fn were_here(engine: &dyn Engine, cuts: &[Cut]) -> Result<Vec<RegionId>, EngineError> {
+    let record = |id| engine.get(Cf::Raft, &keys::region_state_key(id));
+    cuts.iter()
+        .filter_map(|cut| record(cut.region_id).map(|it| it.map(|_| cut.region_id)).transpose())
+        .collect()
 }
 
 /// The record that `peer` left, as of the region's epoch, and that no message may bring it back.

@@ -91,6 +91,9 @@ pub enum LocalState {
     Applying,
     /// The region waits to be absorbed by a neighbour.
     Merging,
+    /// The replica has given its damaged data up, and waits for a snapshot. Releases without
+    /// repairs refuse to start on this state, rather than serve what a dropped file has uncovered.
+    Lost,
     /// It left for ever; the record stays so that it never comes back.
     Tombstone,
 }
@@ -138,6 +141,7 @@ pub(crate) fn encode_region_state(
         LocalState::Normal => raft_serverpb::PeerState::Normal,
         LocalState::Applying => raft_serverpb::PeerState::Applying,
         LocalState::Merging => raft_serverpb::PeerState::Merging,
+        LocalState::Lost => raft_serverpb::PeerState::Unavailable,
         LocalState::Tombstone => raft_serverpb::PeerState::Tombstone,
     };
     assert!(local != LocalState::Merging || merge.is_some(), "into what?");
@@ -160,7 +164,7 @@ pub(crate) fn decode_region_state(id: RegionId, data: &[u8]) -> Result<RegionRec
         raft_serverpb::PeerState::Applying => LocalState::Applying,
         raft_serverpb::PeerState::Merging => LocalState::Merging,
         raft_serverpb::PeerState::Tombstone => LocalState::Tombstone,
-        other => return Err(damaged(what(), format!("{} is unknown here", other.as_str_name()))),
+        raft_serverpb::PeerState::Unavailable => LocalState::Lost,
     };
     let region = state.region.ok_or_else(|| damaged(what(), "it has no region"))?;
     if region.id != id.0 {

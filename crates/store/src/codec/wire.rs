@@ -29,7 +29,8 @@
 //!
 //! The last five are kinds that etcd's raft keeps to itself; here they are sent, in a meaning near
 //! to theirs. Around the message: [`RaftMessage::range`] is `start_key` and `end_key`, and since
-//! both are empty for all keys, `extra_ctx` is one byte if there is a range.
+//! both are empty for all keys, `extra_ctx` is one byte if there is a range. A second byte is
+//! [`RaftMessage::repair`], which never goes with a range to a store that does not know that byte.
 //!
 //! Reading refuses what no store of ours sends ([`WireError`]). Whether the numbers make sense to
 //! the group is raft's business.
@@ -45,10 +46,14 @@ use proto::{
 };
 use raft::{AppendOutcome, Body, ConfState, Joint, Leave, LogPos, Message, Snapshot};
 
-use crate::messages::{RaftMessage, SnapshotCredit, StoreAlive};
+use crate::messages::{RaftMessage, Repair, SnapshotCredit, StoreAlive};
 
 /// `extra_ctx` of a message with a range.
 const HAS_RANGE: &[u8] = &[1];
+
+/// The second byte of `extra_ctx` is the place in this list.
+const REPAIRS: [Repair; 5] =
+    [Repair::Sound, Repair::Damaged, Repair::Asks, Repair::Lost, Repair::Permit];
 
 /// Why a message is not one of ours. Its sender runs another program, or is broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -79,7 +84,11 @@ pub enum WireError {
 
 /// The message as it is sent.
 pub fn raft_message_to_proto(message: RaftMessage) -> raft_serverpb::RaftMessage {
-    let extra_ctx = Bytes::from_static(if message.range.is_some() { HAS_RANGE } else { &[] });
+    let has_range = message.range.is_some();
+    let extra_ctx = match REPAIRS.iter().position(|repair| *repair == message.repair) {
+        Some(number @ 1..) => vec![u8::from(has_range), number as u8].into(),
+        _ => Bytes::from_static(if has_range { HAS_RANGE } else { &[] }),
+    };
     let range = message.range.unwrap_or_default();
     raft_serverpb::RaftMessage {
         region_id: message.region_id.0,
@@ -118,7 +127,11 @@ pub fn raft_message_from_proto(
         to,
         epoch: epoch_from_proto(epoch),
         message: raft,
-        range: (message.extra_ctx == HAS_RANGE).then_some(range),
+        range: message.extra_ctx.starts_with(HAS_RANGE).then_some(range),
+        repair: message.extra_ctx.get(1).map_or(Repair::Sound, |number| {
+            // A later release knows more ways of not being sound.
+            REPAIRS.get(usize::from(*number)).copied().unwrap_or(Repair::Damaged)
+        }),
         tombstone: message.is_tombstone,
         merged_into: message
             .merge_target

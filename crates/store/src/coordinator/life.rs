@@ -253,6 +253,7 @@ impl Coordinator {
         };
         match start.local {
             LocalState::Applying => replica.resume_install(out),
+            LocalState::Lost => replica.resume_lost(),
             _ => {
                 let ReplicaStart { region, apply: state, merge, absorbed, .. } = start.clone();
                 let peer = replica.peer().id;
@@ -354,8 +355,10 @@ impl Coordinator {
             Some(Milestone::Applying) => self.replica(id).expect(LIVES).engine_is_ready(out),
             Some(Milestone::Installed) => {
                 self.replica(id).expect(LIVES).installed(out);
+                self.repairs.replaced(self.replicas[&id].region());
                 self.publish(id);
             }
+            Some(Milestone::Lost) => self.replica(id).into_iter().for_each(Replica::marked),
             Some(Milestone::Founded) => self.parted(applied, false, out),
             Some(Milestone::Destroyed(peer)) => {
                 // It may have taken others over just before it was removed.

@@ -8,6 +8,7 @@
 //! | `awake` | which replicas tick; signs of life |
 //! | `splits`, `merge` | split checks; merges |
 //! | `snapshots` | snapshots that arrive or were built, and their credits |
+//! | `repair` | damaged files, and the replicas that they cover |
 //! | `logs` | compactions for the store's sake, and truncations |
 
 mod awake;
@@ -16,6 +17,7 @@ mod life;
 mod logs;
 mod merge;
 mod orphans;
+mod repair;
 mod snapshots;
 mod splits;
 
@@ -30,6 +32,7 @@ use storage::log::LogReader;
 use self::awake::Awake;
 use self::early::Early;
 use self::life::RemovedReplica;
+use self::repair::Repairs;
 use crate::RegionError;
 use crate::applied::Applied;
 use crate::config::ShardConfig;
@@ -75,6 +78,7 @@ pub(crate) struct Coordinator {
     views: Arc<RegionViews>,
     checks: Checks,
     early: Early,
+    repairs: Repairs,
     /// Buffer for raft's output, reused for each replica.
     ready: Ready,
     next_tick: Instant,
@@ -95,6 +99,7 @@ impl Coordinator {
             awake: Awake::default(),
             checks: Checks::new(config.split.clone()),
             early: Early::default(),
+            repairs: Repairs::default(),
             signs: Vec::new(),
             asks: Vec::new(),
             config,
@@ -288,6 +293,8 @@ impl Coordinator {
                     replica.handed_over(term, ticket, out);
                 }
             }
+            ShardInput::Damage(files) => self.take_damage(files, out),
+            ShardInput::DamageRemoved(file, is_gone) => self.damage_removed(&file, is_gone, out),
             ShardInput::DiskRoom(room) => self.wide.disks.set_room(room),
         }
     }
@@ -352,6 +359,7 @@ impl Coordinator {
         self.next_tick = now + self.config.tick;
         self.tick_merges(out);
         self.tick_replicas(now, out);
+        self.repair(out);
         self.keep_log_budget(out);
         self.sync_again(now, out);
         if let Some(short) = self.wide.disks.tick(self.awake.ticks()) {

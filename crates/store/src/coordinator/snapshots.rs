@@ -151,6 +151,7 @@ impl Coordinator {
                 tracing::warn!(%region, %to, %error, "a snapshot is not made");
                 match replica {
                     Some(replica) if error.is_full() => replica.make_snapshot_later(to),
+                    Some(replica) if error.is_of_damaged_engine() => replica.pause_snapshot(to),
                     Some(replica) => replica.snapshot_sent(to, false),
                     None => {}
                 }
@@ -190,6 +191,7 @@ impl Coordinator {
         let replica = self.replicas.get(&ask.region_id);
         replica.is_some_and(|replica| {
             replica.peer().id == ask.to.id
+                && !self.repairs.holds(ask.region_id)
                 && !replica.is_leaving()
                 && replica.coming_range().is_none()
                 && replica.term() <= ask.term

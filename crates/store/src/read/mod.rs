@@ -22,5 +22,5 @@ pub(crate) use lease::Lease;
 pub use permit::{ReadFrom, ReadPermit, ReadRefusal};
 pub use safe_time::{SafePoint, SafeTimes};
 pub(crate) use view::check_flashback;
-pub use view::{Purpose, RegionView, RequestHeader};
+pub use view::{Condition, Purpose, RegionView, RequestHeader};
 pub use views::RegionViews;

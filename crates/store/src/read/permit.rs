@@ -16,7 +16,7 @@ use base::rule::{Rule, keep};
 use base::{Instant, TimeStamp};
 use proto::kvrpcpb;
 
-use super::view::{RegionView, RequestHeader};
+use super::view::{Condition, RegionView, RequestHeader};
 use super::views::RegionViews;
 use crate::RegionError;
 
@@ -89,6 +89,11 @@ impl RegionViews {
         let view = self.route_to(header, any_replica).map_err(ReadRefusal::Region)?;
         if view.has_lease(now) {
             return Ok(ReadPermit { view, ground: Ground::Lease });
+        }
+        // Followers read the system region's rows from memory.
+        if view.condition != Condition::Sound && !view.is_leader() && !view.region.id.is_system() {
+            let (region, leader) = (view.region.id, view.leader);
+            return Err(ReadRefusal::Region(RegionError::NotLeader { region, leader }));
         }
         match from {
             ReadFrom::Past(ts) if !view.is_leader() => {

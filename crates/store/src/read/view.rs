@@ -76,6 +76,19 @@ impl RequestHeader {
     }
 }
 
+/// Whether a replica's data can be trusted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Condition {
+    /// No damage is known.
+    #[default]
+    Sound,
+    /// A damaged file covers the replica: reads are right, or fail. It leads only if no sound voter
+    /// can.
+    Damaged,
+    /// The replica serves nothing, and waits for a snapshot.
+    Lost,
+}
+
 /// A region as of the end of its shard's last turn.
 #[derive(Clone, Debug)]
 pub struct RegionView {
@@ -104,6 +117,8 @@ pub struct RegionView {
     pub generation: (u64, u32),
     /// Whether the data here are whole. Not while a snapshot is taken in.
     pub has_data: bool,
+    /// Whether the data are damaged.
+    pub condition: Condition,
 }
 
 impl RegionView {

@@ -92,6 +92,7 @@ impl Factory {
             comparison: Default::default(),
             idle: Default::default(),
             installer: Default::default(),
+            repairing: Default::default(),
             wants: Vec::new(),
             merging: Merging::default(),
             moving: Default::default(),

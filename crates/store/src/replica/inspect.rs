@@ -200,7 +200,7 @@ impl Replica {
             && *leader == self.leader()
             && *peer == self.peer
             && *generation == (self.life, self.installer.count())
-            && *has_data == self.has_data()
+            && (*has_data, view.condition) == (self.has_data(), self.condition())
             && Arc::ptr_eq(traffic, &self.traffic)
     }
 
@@ -217,6 +217,7 @@ impl Replica {
             lease_until: self.lease_until(),
             generation: (self.life, self.installer.count()),
             has_data: self.has_data(),
+            condition: self.condition(),
             traffic: self.traffic.clone(),
         })
     }

@@ -195,7 +195,7 @@ impl Replica {
         out.apply.push(ApplyInput::FinishInstall(what));
     }
 
-    /// The files were damaged, and the data is untouched. The held writes and messages refer to a
+    /// The files, or those of the engine, were damaged. The held writes and messages refer to a
     /// log without an initial state, so they are dropped: raft restarts from its durable state, as
     /// after a crash, and asks for another snapshot.
     pub(crate) fn files_are_damaged(
@@ -228,6 +228,7 @@ impl Replica {
         // Entries that waited for a merge's source are never applied: the snapshot has them.
         self.proposals.applied(index);
         self.installer.lost = false;
+        self.repaired();
         self.merging.replaced(what.absorbed);
         self.set_region(what.region);
         for mut held in std::mem::take(&mut self.installer.held) {

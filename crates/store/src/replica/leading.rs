@@ -26,7 +26,10 @@ impl Replica {
         let data = members::encode(&self.region, &changes);
         let kind = base::EntryKind::ConfChangeV2;
         match self.node.propose_conf_change(kind, data, &change) {
-            Ok((term, index)) => self.wait(Waiting { index, term, replies: vec![reply] }, out),
+            Ok((term, index)) => {
+                self.repairing.change = (term, index);
+                self.wait(Waiting { index, term, replies: vec![reply] }, out);
+            }
             Err(error) => self.refuse(vec![reply], &error, out),
         }
     }
@@ -79,7 +82,9 @@ impl Replica {
         let status = self.node.status();
         let voters = next.peers.iter().filter(|peer| keeps_vote(peer));
         // A member that asked for a snapshot may have its log but no data.
-        let lacks = |id| status.members.iter().any(|m| m.id == id && lacks_snapshot(m));
+        let lacks = |id| {
+            self.may_lack_data(id) || status.members.iter().any(|m| m.id == id && lacks_snapshot(m))
+        };
         let sound = voters.clone().filter(|peer| self.is_alive(peer.id) && !lacks(peer.id));
         sound.count() * 2 > voters.count()
     }
@@ -94,12 +99,19 @@ impl Replica {
         !self.is_alive(id) || member.is_none_or(|member| self.is_behind(member, status.last))
     }
 
-    /// The store is about to stop: transfers the leadership to the voter with the longest log.
+    /// The store is about to stop, or the replica is damaged: transfers the leadership.
     pub(crate) fn hand_over(&mut self) {
         self.wake();
+        if let Some(Err(error)) = self.heir().map(|heir| self.node.transfer_leader(heir)) {
+            tracing::debug!(region = %self.region.id, %error, "not handed over");
+        }
+    }
+
+    /// The sound voter with the longest log, unless the leadership is elsewhere or on its way.
+    pub(super) fn heir(&self) -> Option<PeerId> {
         let status = self.node.status();
         if !self.node.is_leader() || status.transferring_to.is_some() {
-            return;
+            return None;
         }
         let fits =
             |peer: &&Peer| keeps_vote(peer) && peer.id != self.peer.id && !self.lags(peer.id);
@@ -107,14 +119,12 @@ impl Replica {
             let member = status.members.iter().find(|member| member.id == peer.id);
             member.map_or(0, |member| member.matched)
         };
-        let Some(heir) = self.region.peers.iter().filter(fits).max_by_key(matched) else { return };
-        if let Err(error) = self.node.transfer_leader(heir.id) {
-            tracing::debug!(region = %self.region.id, %error, "not handed over");
-        }
+        self.region.peers.iter().filter(fits).max_by_key(matched).map(|peer| peer.id)
     }
 
     pub(super) fn is_behind(&self, member: &MemberStatus, last: Index) -> bool {
         lacks_snapshot(member)
+            || self.is_unsound(member.id)
             || member.matched < self.compaction.truncated().0
             || member.matched + LAG_ENTRIES_MAX < last
     }

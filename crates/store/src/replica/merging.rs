@@ -117,6 +117,9 @@ impl Replica {
         }
         let status = self.node.status();
         let members = status.members.iter().filter(|member| member.id != self.peer.id);
+        if members.clone().any(|member| self.is_unsound(member.id)) {
+            return Err(self.busy("a member is damaged"));
+        }
         // The followers may hold entries that the leader would lose in a power loss.
         let min_index = members.map(|member| member.matched).fold(status.stable, Index::min);
         assert!(min_index <= status.last, "region {}: {min_index} is durable", self.region.id);

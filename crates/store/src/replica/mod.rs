@@ -12,8 +12,8 @@
 //! or before.
 //!
 //! A replica is *uninitialised* until it has a snapshot (or a split that makes it): it knows the
-//! region's id and its own, votes and answers, and has no keys. A *lost* replica (the files of a
-//! snapshot were damaged) does the same, and asks for another snapshot.
+//! region's id and its own, votes and answers, and has no keys. A *lost* replica (its files, or
+//! those of a snapshot, were damaged) does the same, and asks for another snapshot.
 //!
 //! Each part of the state is private to its module:
 //!
@@ -26,6 +26,7 @@
 //! | `reporting`, `inspect` | reports to the placement driver; status and view |
 //! | `growing`, `merging` | size and load, for splits; merges |
 //! | `wanting`, `install` | snapshots for other members; a snapshot for this replica |
+//! | `repair` | damage here, and permits for damaged members |
 //! | `compaction`, `peer_storage` | shortening the log; reading the log |
 //! | `sleep`, `contacts`, `consistency` | hibernation; the peers heard from; consistency checks |
 
@@ -43,6 +44,7 @@ mod moving;
 mod peer_storage;
 mod proposals;
 mod reads;
+mod repair;
 mod reporting;
 mod sleep;
 mod unsafe_recovery;
@@ -62,6 +64,7 @@ use self::merging::Merging;
 use self::moving::Moving;
 use self::proposals::Proposals;
 use self::reads::ReadQueue;
+use self::repair::Repairing;
 use self::reporting::Reporting;
 use self::sleep::Idle;
 use self::wanting::SnapshotRequest;
@@ -120,6 +123,7 @@ pub(crate) struct Replica {
     comparison: Comparison,
     idle: Idle,
     installer: Installer,
+    repairing: Repairing,
     /// Members that wait for a snapshot.
     wants: Vec<SnapshotRequest>,
     merging: Merging,
@@ -155,6 +159,7 @@ impl Replica {
             return;
         }
         self.ticks += 1;
+        self.permit_repair(config);
         self.node.tick();
         self.give_up_reads(config, out);
         self.ask_for_credits(out);
@@ -194,6 +199,7 @@ impl Replica {
             return;
         }
         self.contacts.heard(message.from, self.ticks);
+        self.hear_repair(&message);
         let as_member = message.range.is_some();
         if !self.is_initialised() && as_member && self.region.epoch.is_behind(&message.epoch) {
             let epoch = message.epoch;
@@ -328,7 +334,7 @@ impl Replica {
     fn hand_out(&mut self, ready: &mut Ready, now: Instant, out: &mut Outbox) {
         let id = self.region.id;
         if let Some(failure) = &ready.failure {
-            out.fatal = Some(Fatal::raft(id, failure));
+            out.fatal = Some(Fatal::raft(id, failure).of_damage(peer_storage::is_damage(failure)));
             return;
         }
         self.renew_lease(ready.confirmed_round, now);
@@ -413,6 +419,7 @@ impl Replica {
             from: self.peer,
             to: *to?,
             epoch: self.region.epoch,
+            repair: self.repair_with(&message),
             message,
             range: (may_be_first && member.is_some()).then(|| self.region.range.clone()),
             tombstone: false,

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use base::{Entry, Index, RegionId, Term};
-use raft::{ConfState, HardState, InitialState, Storage, StorageError};
+use raft::{ConfState, Failure, HardState, InitialState, Storage, StorageError};
 use storage::log::{LogReader, ReadError};
 
 /// The log of one region, read only.
@@ -59,4 +59,9 @@ fn storage_error(error: ReadError) -> StorageError {
         ReadError::Unavailable { .. } => StorageError::Unavailable,
         other => StorageError::Io(Arc::new(other)),
     }
+}
+
+/// Whether raft has stopped because the log's files could not be read.
+pub(super) fn is_damage(failure: &Failure) -> bool {
+    matches!(failure.cause, StorageError::Io(_))
 }

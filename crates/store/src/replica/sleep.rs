@@ -59,7 +59,8 @@ impl Replica {
         let answer = Body::HeartbeatResponse { round: 1 };
         let term = self.node.term();
         let notice = RaftMessage::notice(self.region.id, self.peer, leader, term, answer);
-        Some(RaftMessage { epoch: self.region.epoch, ..notice })
+        let repair = self.repair_with(&notice.message);
+        Some(RaftMessage { epoch: self.region.epoch, repair, ..notice })
     }
 
     /// Counts the ticks of the store that have passed during the sleep, up to `now`: promises to

@@ -30,7 +30,7 @@ impl Replica {
     }
 
     fn go_on_without(&mut self, lost: &[StoreId]) -> Result<(), RegionError> {
-        if self.takes_no_part() || !self.is_initialised() {
+        if self.takes_no_part() || !self.is_initialised() || self.is_lost() {
             return Err(self.busy("the replica here has no data"));
         }
         // A replica forgets its leader after a period of silence.

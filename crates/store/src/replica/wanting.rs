@@ -14,13 +14,16 @@ use crate::outbox::Outbox;
 use crate::snapshot::CancelOnDrop;
 use crate::store_wide::CREDIT_ASK_TICKS;
 
+/// A snapshot that has met a damaged file is tried again after so many ticks.
+const PAUSE_TICKS: u64 = 300;
+
 /// A member that waits.
 pub(super) struct SnapshotRequest {
     to: Peer,
     /// The lowest index that the snapshot must cover.
     at_least: Index,
-    /// When the credit was last asked for.
-    asked: u64,
+    /// When the credit is asked for next.
+    ask_at: u64,
     granted: bool,
     /// Dropped with this struct, which cancels the job that builds the snapshot.
     cancel: CancelOnDrop,
@@ -39,7 +42,7 @@ impl Replica {
         self.wants.push(SnapshotRequest {
             to,
             at_least,
-            asked: self.ticks,
+            ask_at: self.ticks + CREDIT_ASK_TICKS,
             granted: false,
             cancel,
         });
@@ -54,8 +57,8 @@ impl Replica {
         self.forget_unwanted();
         let now = self.ticks;
         let mut due = Vec::new();
-        for want in self.wants.iter_mut().filter(|want| now - want.asked >= CREDIT_ASK_TICKS) {
-            want.asked = now;
+        for want in self.wants.iter_mut().filter(|want| now >= want.ask_at) {
+            want.ask_at = now + CREDIT_ASK_TICKS;
             due.push(want.to);
         }
         due.into_iter().for_each(|to| self.ask_for_credit(to, out));
@@ -81,6 +84,13 @@ impl Replica {
     pub(crate) fn make_snapshot_later(&mut self, to: PeerId) {
         let wants = self.wants.iter_mut().filter(|want| want.to.id == to);
         wants.for_each(|want| want.granted = false);
+    }
+
+    /// The data here could not be read, and the next try will most likely fail too.
+    pub(crate) fn pause_snapshot(&mut self, to: PeerId) {
+        for want in self.wants.iter_mut().filter(|want| want.to.id == to) {
+            (want.granted, want.ask_at) = (false, self.ticks + PAUSE_TICKS);
+        }
     }
 
     /// Whether nothing is made for the member as yet: its store has no room.

@@ -86,7 +86,8 @@ impl SnapshotError {
         if error.kind() == io::ErrorKind::NotFound {
             return Self::Missing(path.to_owned());
         }
-        if error.kind() == io::ErrorKind::InvalidData {
+        let is_unreadable = operation == "read" && storage::disk::is_damage(error);
+        if error.kind() == io::ErrorKind::InvalidData || is_unreadable {
             return Self::Data { what: path.display().to_string(), cause: error.to_string() };
         }
         let full = matches!(
@@ -107,6 +108,11 @@ impl SnapshotError {
             | Self::Data { .. } => true,
             Self::Engine(_) | Self::Disk { .. } | Self::Taken { .. } | Self::Unwanted(_) => false,
         }
+    }
+
+    /// Whether the engine has met a damaged file.
+    pub(crate) fn is_of_damaged_engine(&self) -> bool {
+        matches!(self, Self::Engine(error) if error.kind == EngineErrorKind::Corrupt)
     }
 
     /// Whether there was no room on the disk: the same may work later.

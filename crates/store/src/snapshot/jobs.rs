@@ -12,7 +12,9 @@ use std::sync::{Arc, Weak};
 use base::rule::{Rule, keep};
 use base::{KeyRange, PeerId, Region, RegionId};
 use raft::{ConfState, LogPos};
-use storage::engine::{Cf, Engine, IterOptions, Snapshot, WriteBatch};
+use storage::engine::{
+    Cf, Engine, EngineError, EngineErrorKind, IterOptions, Snapshot, WriteBatch,
+};
 use storage::keys;
 
 use super::{
@@ -301,7 +303,7 @@ fn clear<'a>(
         let bounds = KeyRange::new(start, end);
         for cf in Cf::DATA {
             if unread {
-                engine.delete_files_in_range(cf, &bounds)?;
+                past_damage(engine.delete_files_in_range(cf, &bounds), ())?;
             }
             // A new replica finds nothing. Without a deletion above it a file that is taken in
             // goes straight to the lowest level, and costs no compaction.
@@ -316,9 +318,21 @@ fn clear<'a>(
     Ok(())
 }
 
-fn holds_keys(engine: &dyn Engine, cf: Cf, bounds: &KeyRange) -> Result<bool, SnapshotError> {
+/// Whether the range has keys, or may have: a damaged file does not tell.
+pub(crate) fn holds_keys(
+    engine: &dyn Engine,
+    cf: Cf,
+    bounds: &KeyRange,
+) -> Result<bool, EngineError> {
     let snapshot = engine.snapshot();
     let options = IterOptions { fill_cache: false, ..IterOptions::within(bounds.clone()) };
-    let mut cursor = snapshot.iter(cf, options)?;
-    Ok(cursor.seek_to_first()?)
+    past_damage(snapshot.iter(cf, options).and_then(|mut cursor| cursor.seek_to_first()), true)
+}
+
+/// Keys must be removable where they cannot be read. The engine has noted the damage.
+fn past_damage<T>(read: Result<T, EngineError>, unread: T) -> Result<T, EngineError> {
+    match read {
+        Err(error) if error.kind == EngineErrorKind::Corrupt => Ok(unread),
+        read => read,
+    }
 }

@@ -57,8 +57,8 @@ pub use data::{SnapshotData, SnapshotFile};
 pub use error::SnapshotError;
 pub(crate) use folder::KeptImport;
 pub use folder::{KeptFree, SnapshotFolder, SnapshotName};
-pub(crate) use jobs::Doomed;
 pub use jobs::{BuildSnapshot, DestroyData, DiscardSnapshot, InstallSnapshot, SnapshotFiles};
+pub(crate) use jobs::{Doomed, holds_keys};
 pub use pace::Pace;
 pub use stream::{SnapshotReader, SnapshotWriter};
 

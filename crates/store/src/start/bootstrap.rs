@@ -60,6 +60,14 @@ pub fn store_ident(engine: &dyn Engine) -> Result<Option<StoreIdent>, BootstrapE
     Ok(Some(states::decode_store_ident(&data)?))
 }
 
+/// Whether the store has the record of any region but the system region, be it a tombstone.
+pub fn has_data_region(engine: &dyn Engine) -> Result<bool, BootstrapError> {
+    let snapshot = engine.snapshot();
+    let mut cursor = snapshot.iter(Cf::Raft, IterOptions::within(keys::region_state_range()))?;
+    let system = keys::region_state_key(RegionId::SYSTEM);
+    Ok(cursor.seek_to_first()? && (cursor.key() != system || cursor.next()?))
+}
+
 /// Durably writes the identity of an empty store. Fails if the store has an identity or other data.
 pub fn bootstrap_store(engine: &dyn Engine, ident: &StoreIdent) -> Result<(), BootstrapError> {
     if let Some(ident) = store_ident(engine)? {

@@ -18,7 +18,7 @@ use storage::keys;
 use storage::log::{LogBatch, LogError, LogReader, RaftLog};
 
 use crate::codec::states::{self, ApplyState, LocalState, RegionRecord, StateError, raft_state};
-use crate::snapshot::SnapshotKey;
+use crate::snapshot::{SnapshotKey, holds_keys};
 use crate::start::ReplicaStart;
 use crate::start::bootstrap::{self, BootstrapError, begin_log};
 
@@ -155,7 +155,7 @@ fn clear_gaps(engine: &dyn Engine, starts: &[ReplicaStart]) -> Result<(), Recove
         assert!(start <= from, "two regions of this store share keys before {from:?}");
         for cf in Cf::DATA {
             let gap = KeyRange::new(start.clone(), from.clone());
-            if !gap.is_empty() && holds_any(engine, cf, gap)? {
+            if !gap.is_empty() && holds_keys(engine, cf, &gap)? {
                 batch.delete_range(cf, &start, &from);
             }
         }
@@ -165,12 +165,6 @@ fn clear_gaps(engine: &dyn Engine, starts: &[ReplicaStart]) -> Result<(), Recove
         engine.write(&batch)?;
     }
     Ok(())
-}
-
-fn holds_any(engine: &dyn Engine, cf: Cf, range: KeyRange) -> Result<bool, RecoverError> {
-    let snapshot = engine.snapshot();
-    let mut cursor = snapshot.iter(cf, IterOptions::within(range))?;
-    Ok(cursor.seek_to_first()?)
 }
 
 impl Recovered {

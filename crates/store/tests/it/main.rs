@@ -19,6 +19,7 @@ mod merges;
 mod one_store;
 mod reads;
 mod recovery;
+mod repair;
 mod rescue;
 mod router;
 mod snapshots;

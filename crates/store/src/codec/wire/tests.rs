@@ -105,6 +105,7 @@ fn message(body: Body, prng: &mut Prng) -> RaftMessage {
         range,
         tombstone: prng.one_in(4),
         merged_into: None,
+        repair: REPAIRS[prng.below(REPAIRS.len() as u64) as usize],
     }
 }
 

@@ -531,5 +531,6 @@ pub(crate) fn word(
         range: Some(range),
         tombstone: false,
         merged_into: None,
+        repair: Default::default(),
     }
 }
