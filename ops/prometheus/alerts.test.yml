@@ -110,3 +110,35 @@ tests:
         exp_samples:
           - {labels: '{alertname="PontoonBackupFails", job="a"}', value: 1}
           - {labels: '{alertname="PontoonBackupLags", job="a"}', value: 1}
+
+  - name: damage that is repaired between two scrapes, and damage that stays
+    interval: 1m
+    input_series:
+      - {series: 'pontoon_slow_score{job="a", instance="n1"}', values: 1x20}
+      - {series: 'pontoon_damaged_files{job="a", instance="n1"}', values: 0x20}
+      - {series: 'pontoon_damage_repairs_total{job="a", instance="n1"}', values: 0 0 1x18}
+      - {series: 'pontoon_damaged_files{job="b", instance="n2"}', values: 0 0 1x18}
+      - {series: 'pontoon_damaged_replicas{job="b", instance="n2", state="damaged"}', values: 0 0 2x8 0x9}
+      - {series: 'pontoon_damaged_replicas{job="b", instance="n2", state="lost"}', values: 0x10 2x9}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m, exp_samples: []}
+      - expr: *firing
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="PontoonDamageFound", job="a"}', value: 1}
+          - {labels: '{alertname="PontoonDamageFound", job="b"}', value: 1}
+          - {labels: '{alertname="PontoonDamageNotRepaired", job="b"}', value: 1}
+
+  - name: a disk and a background job keep failing, and another job recovers
+    interval: 1m
+    input_series:
+      - {series: 'pontoon_slow_score{job="a", instance="n1"}', values: 1x10}
+      - {series: 'pontoon_disk_failing{job="a", instance="n1"}', values: 1x10}
+      - {series: 'pontoon_failing_jobs{job="a", instance="n1", task="flush"}', values: 1x10}
+      - {series: 'pontoon_failing_jobs{job="a", instance="n1", task="gc-round"}', values: 1 1 0x8}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="PontoonDiskFailing", job="a"}', value: 1}
+          - {labels: '{alertname="PontoonJobFails", job="a"}', value: 1}

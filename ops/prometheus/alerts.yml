@@ -83,6 +83,37 @@ groups:
           summary: "{{ $labels.instance }}: the engine could not write its files"
           description: Read the node's log for the cause, which is a full or a broken disk, and replace the store if the disk is broken.
 
+      - alert: PontoonDamageFound
+        # A repair may be over between two scrapes.
+        expr: pontoon_damaged_files > 0 or increase(pontoon_damage_repairs_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found a damaged file"
+          description: "`pontoon ctl damage` lists what is not repaired yet. Check the disk; the node's log names the file (docs/damage.md)."
+
+      - alert: PontoonDamageNotRepaired
+        expr: sum by (job, instance) (pontoon_damaged_replicas) > 0 or sum by (job, instance) (pontoon_damaged_files) > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "The damage on {{ $labels.instance }} has not been repaired for 15 minutes"
+          description: "`pontoon ctl health` says what the repair waits for, and `pontoon ctl damage` lists the keys that cannot be read."
+
+      - alert: PontoonDiskFailing
+        expr: pontoon_disk_failing > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} keeps failing, and its store is drained"
+          description: Add a node if the other stores cannot take its replicas, remove the store, and replace the disk (docs/damage.md).
+
+      - alert: PontoonJobFails
+        expr: pontoon_failing_jobs > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The background job {{ $labels.task }} keeps failing on {{ $labels.instance }}"
+          description: "`pontoon ctl health` has its last error, and the node's log all errors."
+
       - alert: PontoonDiskSlow
         expr: pontoon_slow_score >= 80
         for: 2m

@@ -69,6 +69,7 @@ mod tso;
 
 pub use calls::{Borders, REWRITES_MAX, no_etcd_keys};
 pub use cluster::absence::{StoreHealth, decides_without};
+pub use cluster::damage::{StoreTroubles, report_failing_disk};
 pub use cluster::{Liveness, Member, Members, Probe, StoreInfo, cluster_info};
 pub use config::schedulers::SchedulerState;
 pub use config::settings::{Section, SettingValue, Settings};
@@ -95,7 +96,8 @@ pub use rules::{
 };
 pub use schedule::{
     Diagnosis, Health, HealthStatus, Operator, OperatorCounts, Order, Origin, Planned, Progress,
-    Reasons, Record, RecordStatus, RegionCounts, Replication, Step, TroubledRegions,
+    Reasons, Record, RecordStatus, RegionCounts, Repair, RepairState, Replication, Step,
+    TroubledRegions,
 };
 pub use tso::{BATCH_MAX, TsoWait, WINDOW_MS};
 

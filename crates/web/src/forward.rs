@@ -47,7 +47,7 @@ pub(super) const PAGE_DATA: &str = "/page/cluster";
 pub(super) const PAGE_REGIONS: &str = "/page/regions";
 
 /// The beginnings of the paths that take `?store=ID`. The status port serves none of them.
-const OF_A_STORE: [&str; 3] = ["/history/", "/debug/", "/region/"];
+const OF_A_STORE: [&str; 4] = ["/history/", "/debug/", "/region/", "/store/damage"];
 
 /// Marks a request that was sent to its store's address, for earlier releases: another store there
 /// refuses it.

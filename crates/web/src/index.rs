@@ -29,6 +29,7 @@ const PATHS: &[(&str, &str)] = &[
     ("/engine_type", "how data is stored"),
     ("/region/{id}", "a region as this node sees it; POST .../check, .../compact: see pontoon ctl"),
     ("/store/keys", "whether this store holds raw keys or transactions"),
+    ("/store/damage", "its damaged files and their keys, and background jobs that keep failing"),
     ("/pd/api/v1/cluster", "the cluster's id and number of replicas"),
     ("/pd/api/v1/cluster/status", "since when it exists"),
     ("/pd/api/v1/members", "the nodes that can lead it"),

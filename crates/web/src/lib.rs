@@ -7,6 +7,7 @@
 //!   /cluster/health                        the cluster      health, even without a majority
 //!   /history/...                           this node        history: its curves and events
 //!   /debug/...                             this node        debug: profiles, memory, the log
+//!   /store/damage                          this node        damage: files, keys, failing jobs
 //!   /region/{id}                           a replica here   region
 //!   /pd/api/v1, /pd/api/v2                 the cluster      pd; where the placement driver is not:
 //!                                                           forward
@@ -27,6 +28,7 @@
 
 mod borders;
 mod config;
+mod damage;
 mod dashboards;
 mod debug;
 mod error;
@@ -115,6 +117,7 @@ pub fn router(
         .merge(index::routes())
         .merge(status::routes())
         .merge(health::routes())
+        .merge(damage::routes())
         .merge(region::routes())
         .merge(borders::routes())
         .merge(config::routes())

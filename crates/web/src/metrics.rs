@@ -30,6 +30,7 @@ async fn metrics(State(node): Node) -> impl IntoResponse {
     known.extend(dashboards::pd::series(&node));
     known.extend(dashboards::etcd::series(&node));
     known.extend(dashboards::changes::series(&node));
+    known.extend(crate::damage::series(&node));
     known.extend((node.process.series)());
     series::write(&mut text, known);
     series::end(&mut text);

@@ -125,6 +125,7 @@ fn page(status: &ReplicaStatus, view: Option<&RegionView>) -> Value {
         "applied": status.applied,
         "truncated": { "index": status.truncated.0, "term": status.truncated.1 },
         "log_bytes": status.log_bytes,
+        "condition": view.map(|view| format!("{:?}", view.condition)),
         "serves_reads": view.is_some_and(|view| view.serves_reads),
         "lease_left_ms": status.lease_left.as_millis() as u64,
         "lease_is_endless": view.is_some_and(|view| view.lease_until == Instant::MAX),

@@ -35,12 +35,13 @@ async fn status(State(node): Node) -> Json<Value> {
         "leaders": leaders,
         "disk_is_full": node.store.views().is_disk_full(),
         "damage": damage(&node),
+        "has_troubles": crate::damage::has_troubles(&node),
         "leads_placement": node.host.read(|_| ()).is_ok(),
     }))
 }
 
 /// The error of a damaged file of the engine, with the number of further such files.
-pub(super) fn damage(node: &ShownNode) -> Option<String> {
+fn damage(node: &ShownNode) -> Option<String> {
     match &node.store.engine().damage()[..] {
         [] => None,
         [only] => Some(only.to_string()),

@@ -225,6 +225,16 @@ impl Placement {
         self.view(now).troubled_regions()
     }
 
+    /// How the repairs of all damaged and lost replicas stand.
+    pub fn repairs(&self, now: Instant) -> Vec<crate::Repair> {
+        self.view(now).repairs()
+    }
+
+    /// Records the details with which a store has answered a probe.
+    pub fn note_troubles(&mut self, id: StoreId, troubles: crate::StoreTroubles, now: Instant) {
+        self.cluster.note_troubles(id, troubles, now);
+    }
+
     /// How a region is, and what keeps it from being as it should.
     pub fn why_region(&self, id: RegionId, now: Instant) -> Answer<Reasons> {
         self.view(now).why_region(id)

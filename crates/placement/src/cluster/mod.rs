@@ -6,12 +6,14 @@
 //! | --- | --- |
 //! | `bootstrap`, `admission`, `removal` | the first store; stores that join; stores that leave |
 //! | `slowness`, `absence` | disks that do not keep up; missing stores, and the remedies |
+//! | `damage` | damaged replicas, failing disks and failing background jobs |
 //! | `transactions` | signs of clients that need encoded borders |
 //! | `members` | the nodes that may become the placement driver |
 
 pub(crate) mod absence;
 mod admission;
 mod bootstrap;
+pub(crate) mod damage;
 mod members;
 mod removal;
 mod slowness;
@@ -84,6 +86,8 @@ pub struct StoreInfo {
     slowness: Slowness,
     /// The last probe, and when it was sent.
     probe: Option<(Instant, Probe)>,
+    /// The details in the last answer to a probe, and their time.
+    troubles: Option<(Instant, damage::StoreTroubles)>,
 }
 
 impl StoreInfo {
@@ -237,8 +241,8 @@ impl Cluster {
         Ok(store)
     }
 
-    /// Takes the heartbeat of a live store. Returns whether the store has turned slow or is about
-    /// to stop, or the reverse.
+    /// Takes the heartbeat of a live store. Returns whether the store has turned slow, is about to
+    /// stop or has a failing disk, or the reverse.
     pub(crate) fn heartbeat(
         &mut self,
         stats: &pdpb::StoreStats,
@@ -254,11 +258,12 @@ impl Cluster {
         }
         let before = (store.is_slow(), known.is_some_and(|known| known.is_stopping));
         store.slowness.hear(stats.slow_score, are_others_well, now);
-        store.stats = Some(stats.clone());
+        let was_failing = store.is_disk_failing();
+        store.stats.insert(stats.clone()).damaged_regions_id.sort_unstable();
         store.heard_at = store.heard_at.max(now);
         let nanos = i64::try_from(wall_ms.saturating_mul(1_000_000));
         store.meta.last_heartbeat = nanos.unwrap_or(i64::MAX);
-        before != (store.is_slow(), stats.is_stopping)
+        before != (store.is_slow(), stats.is_stopping) || was_failing != store.is_disk_failing()
     }
 
     /// A live store has no unresolved locks below `ts`.
@@ -326,6 +331,7 @@ impl Cluster {
                     min_resolved_ts: 0,
                     slowness: Slowness::default(),
                     probe: None,
+                    troubles: None,
                 };
                 self.stores.insert(id, store);
             }

@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use base::{Instant, RegionId, StoreId};
 use bytes::Bytes;
+use proto::raft_serverpb::PeerState;
 use proto::{metapb, pdpb};
 
 use self::plan::Plan;
@@ -49,7 +50,7 @@ pub struct UnsafeRecoveryState {
     pub regions: Vec<Stranded>,
     /// Keys of which no store that lives has a replica.
     pub gone: Vec<(Bytes, Bytes)>,
-    /// Replicas that newer regions have replaced, and that are dropped.
+    /// Replicas that newer regions have replaced or that have lost their data, and are dropped.
     pub outdated: Vec<(StoreId, RegionId)>,
     /// Keys that cannot become an empty region yet, with the reason.
     pub obstacles: Vec<(Bytes, Bytes, String)>,
@@ -91,6 +92,8 @@ pub(crate) struct UnsafeRecovery {
     is_finished: bool,
     /// The replicas reported in this round, by store.
     reports: BTreeMap<StoreId, Vec<metapb::Region>>,
+    /// The reported replicas that are lost: they have a log and no data, and cannot go on.
+    without_data: BTreeSet<(StoreId, u64)>,
     /// Stores of an earlier release, which report only their replicas without a majority.
     partial: BTreeSet<StoreId>,
     /// Unused ids for empty regions and their peers.
@@ -131,6 +134,7 @@ impl UnsafeRecovery {
             until: now + patience,
             is_finished: false,
             reports: BTreeMap::new(),
+            without_data: BTreeSet::new(),
             partial: BTreeSet::new(),
             ids: 0..0,
             plan: None,
@@ -191,6 +195,9 @@ impl UnsafeRecovery {
         let store = StoreId(stats.store_id);
         if let Some(report) = report.filter(|report| report.step == self.step) {
             let states = report.peer_reports.iter().filter_map(|peer| peer.region_state.as_ref());
+            let lost = states.clone().filter(|it| it.state() == PeerState::Unavailable);
+            self.without_data.retain(|(at, _)| *at != store);
+            self.without_data.extend(lost.filter_map(|it| Some((store, it.region.as_ref()?.id))));
             let regions = states.filter_map(|state| state.region.clone());
             self.reports.insert(store, regions.collect());
             if report.peer_reports.len() < stats.region_count as usize {
@@ -202,6 +209,7 @@ impl UnsafeRecovery {
             self.is_finished = self.is_confirmed && self.serves_all_keys(map);
             self.step += 1;
             self.reports.clear();
+            self.without_data.clear();
             self.partial.clear();
         }
         self.concerns(store, now).then(|| self.orders(map, store))

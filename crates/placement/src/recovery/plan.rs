@@ -7,6 +7,8 @@
 //!        keys of no present region                are a hole, and become an empty region
 //! ```
 //!
+//! A replica that has lost its data to a damaged file is no survivor, and counts as overlapped.
+//!
 //! An empty region hides the keys' data for good, and rests on an absence. So a hole is filled only
 //! if two rounds in a row show the hole, all stores that may hold its keys have listed all their
 //! replicas, and no listed replica overlaps the hole.
@@ -125,7 +127,15 @@ impl<'a> Present<'a> {
         let is_held = |region: &metapb::Region| {
             region.id != replica.id && recovery.reports[&store].iter().any(|it| it.id == region.id)
         };
+        // A silent member may have the data, and then needs this replica's vote and log.
+        let is_silent = |peer: &metapb::Peer| {
+            let store = StoreId(peer.store_id);
+            !recovery.lost.contains(&store) && !recovery.reports.contains_key(&store)
+        };
+        let may_be_refilled = recovery.without_data.contains(&(store, replica.id))
+            && replica.peers.iter().any(is_silent);
         !decides_without(replica, &recovery.lost)
+            && !may_be_refilled
             && !self.by_id.get(&replica.id).is_some_and(is_member)
             && !self.overlapping(&range_of(replica)).any(is_held)
     }
@@ -146,7 +156,11 @@ impl UnsafeRecovery {
         let reported = reported.filter(|(_, region)| !range_of(region).is_empty());
         let led = map.iter().filter(|it| it.leader.is_some()).map(|it| &it.meta);
         let led = led.filter(|region| decides_without(region, &self.lost));
-        let present = Present::of(reported.chain(led.map(|region| (None, region))).collect());
+        let (without_data, whole): (Vec<_>, Vec<_>) = reported.partition(|(store, region)| {
+            store.is_some_and(|store| self.without_data.contains(&(store, region.id)))
+        });
+        let mut present = Present::of(whole.into_iter().chain(led.map(|it| (None, it))).collect());
+        present.older.extend(without_data.into_iter().filter_map(|(at, it)| Some((at?, it))));
 
         let stranded = present.by_start.values().filter(|it| !decides_without(it.0, &self.lost));
         let stranded = stranded.map(|(region, left)| Stranded {
@@ -203,10 +217,11 @@ impl UnsafeRecovery {
     ) -> Option<String> {
         if let Some((store, region)) = present.older.iter().find(|it| range_of(it.1).overlaps(hole))
         {
-            return Some(format!(
-                "store {store} has an older replica of them, of region {}",
-                region.id
-            ));
+            let what = match self.without_data.contains(&(*store, region.id)) {
+                true => "a replica of them that has lost its data",
+                false => "an older replica of them",
+            };
+            return Some(format!("store {store} has {what}, of region {}", region.id));
         }
         if let Some(store) = self.partial.first() {
             return Some(format!("store {store} does not list all its replicas: upgrade its node"));

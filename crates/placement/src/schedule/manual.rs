@@ -38,6 +38,10 @@ impl Scheduling {
                 let text = format!("store {store} is being removed");
                 return Err(PlacementError::refused(text));
             }
+            let is_new = !stores_of(region).contains(&store);
+            if known.is_disk_failing() && (is_new || operator == Operator::TransferLeader(store)) {
+                return Err(PlacementError::refused(format!("store {store} has a failing disk")));
+            }
         }
         let mut involved = vec![id];
         involved.extend(operator.target());

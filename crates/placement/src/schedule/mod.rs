@@ -12,12 +12,13 @@
 //! | `view`, `stores`, `site`, `level` | the value from which everything is decided |
 //! | `checkers`, `schedulers` | the decisions |
 //! | `operator`, `order`, `controller` | carrying a decision out, step by step |
-//! | `recent`, `store_limit` | brakes |
+//! | `recent`, `store_limit`, `damage` | brakes |
 //! | `manual`, `scatter` | operators on request |
 //! | `explain`, `removals` | health, and why something is not as it should be |
 
 mod checkers;
 mod controller;
+mod damage;
 mod explain;
 mod level;
 mod manual;
@@ -39,7 +40,8 @@ use base::{Instant, RegionId};
 use self::controller::OperatorController;
 pub use self::controller::{OperatorCounts, Origin, Record, RecordStatus};
 pub use self::explain::{
-    Diagnosis, Health, HealthStatus, Reasons, RegionCounts, Replication, TroubledRegions,
+    Diagnosis, Health, HealthStatus, Reasons, RegionCounts, Repair, RepairState, Replication,
+    TroubledRegions,
 };
 pub(crate) use self::manual::driver_heir;
 pub use self::operator::Operator;

@@ -12,11 +12,11 @@ use std::time::Duration;
 use base::{Instant, RegionId, StoreId};
 
 use super::controller::{RecordStatus, Running};
-use super::operator::Next;
+use super::operator::{Next, Operator};
 use super::order::{Order, Planned};
 use super::stores::Fitness;
 use super::view::View;
-use super::{Facts, Scheduling, checkers, schedulers};
+use super::{Facts, Scheduling, checkers, damage, schedulers};
 use crate::config::Config;
 use crate::config::schedulers::BALANCE_REGION;
 use crate::ids::Ids;
@@ -171,6 +171,7 @@ impl Scheduling {
                 let target = running.operator().target();
                 if target.is_none_or(|target| self.controller.order(target).is_none())
                     && let Next::Step(step) = running.next(regions)
+                    && view.allows(region, &step)
                 {
                     planned.extend(Planned::step(region, step));
                 }
@@ -239,12 +240,40 @@ fn progress(running: &Running, facts: Facts<'_>, now: Instant) -> Next {
         facts.cluster.store(*id).is_none_or(|store| facts.fitness(store, now) == Fitness::Lost)
     };
     let lost = running.operator().stores().into_iter().find(is_lost);
+    if let Some(why) = damage_in_the_way(running, &next, facts, now) {
+        return if running.is_manual() { Next::Wait(why) } else { Next::Failed(why) };
+    }
     match (lost.filter(|_| !running.is_manual()), next) {
+        (Some(store), _) if facts.cluster.is_disk_failing(store) => {
+            Next::Failed(format!("store {store} has a failing disk"))
+        }
         (Some(store), _) => Next::Failed(format!("store {store} is lost")),
         (None, next @ (Next::Done | Next::Failed(_))) => next,
         (None, next) => {
             facts.cluster.lost_majority(region, now).map_or(next, |why| Next::Wait(why.join("; ")))
         }
+    }
+}
+
+/// The damaged replica for which an operator cannot go on. A scheduler's move of replicas ends at
+/// once, so that its membership changes do not hold up the repair.
+fn damage_in_the_way(
+    running: &Running,
+    next: &Next,
+    facts: Facts<'_>,
+    now: Instant,
+) -> Option<String> {
+    let region = facts.regions.known(running.record.region_id)?;
+    let is_light = matches!(running.operator(), Operator::TransferLeader(_) | Operator::Split(_));
+    match next {
+        Next::Step(_) | Next::Wait(_) if !running.is_manual() && !is_light => {
+            let target = running.operator().target().and_then(|id| facts.regions.known(id));
+            let of_target = || facts.cluster.damage_in(target?);
+            let store = facts.cluster.damage_in(region).or_else(of_target)?;
+            Some(format!("a replica on store {store} is damaged"))
+        }
+        Next::Step(step) => damage::objection(facts.cluster, region, step, now),
+        Next::Wait(_) | Next::Done | Next::Failed(_) => None,
     }
 }
 

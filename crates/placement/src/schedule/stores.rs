@@ -38,7 +38,8 @@ pub(super) enum Fitness {
     /// The store's replicas count, but the store gets no more: it is silent, new, or short of
     /// space.
     Keeps,
-    /// The store's replicas do not count and are replaced.
+    /// The store's replicas do not count and are replaced: it is down, is being removed, or has a
+    /// failing disk.
     Lost,
 }
 
@@ -52,7 +53,8 @@ pub(super) struct StoreView {
     pub(super) destroyed: bool,
     /// The store has been up for a while, and takes part in balancing.
     pub(super) steady: bool,
-    /// The store must not lead: a user said so, the store is about to stop, or its disk is slow.
+    /// The store must not lead: a user said so, the store is about to stop, or its disk is slow
+    /// or failing.
     pub(super) evicted: bool,
     /// A label reserves the store for rules that name the label.
     pub(super) exclusive: bool,
@@ -104,7 +106,8 @@ impl StoreView {
             steady: stats.is_some() && is_up && now.since(store.up_since) >= STEADY_AFTER,
             evicted: config.evicted().contains_key(&id)
                 || stats.is_some_and(|stats| stats.is_stopping)
-                || is_slow,
+                || is_slow
+                || store.is_disk_failing(),
             exclusive: labels.iter().any(is_exclusive),
             learns: only_learns(labels),
             replicas: load.regions,
@@ -126,7 +129,7 @@ impl Facts<'_> {
         let regions = self.regions.by_store().load(StoreId(store.meta.id)).regions;
         let silent = now.since(store.heard_at);
         let settings = self.config.settings();
-        if !store.is_serving() || silent >= settings.max_store_down {
+        if !store.is_serving() || store.is_disk_failing() || silent >= settings.max_store_down {
             return Fitness::Lost;
         }
         let Some(stats) = &store.stats else { return Fitness::Keeps };

@@ -192,7 +192,8 @@ impl<'a> View<'a> {
     pub(super) fn is_calm(&self, region: &RegionInfo) -> bool {
         let id = region.id();
         let is_free = !self.busy.contains(&id) && !self.recent.resting.contains_key(&id);
-        is_free && region.pending_peers.is_empty() && region.down_peers.is_empty()
+        let is_well = region.pending_peers.is_empty() && region.down_peers.is_empty();
+        is_free && is_well && self.cluster.damage_in(region).is_none()
     }
 
     /// The region's replica requirements.

@@ -41,6 +41,9 @@ pub(crate) struct Disk {
     pub(crate) other: u64,
     pub(crate) silent: bool,
     pub(crate) stopping: bool,
+    pub(crate) failing: bool,
+    /// The regions whose replicas here are damaged.
+    pub(crate) damaged: Vec<u64>,
     pub(crate) started: u32,
     /// From 1 (well) to 100.
     pub(crate) slow_score: u64,
@@ -130,6 +133,8 @@ impl Model {
             other: 0,
             silent: false,
             stopping: false,
+            failing: false,
+            damaged: Vec::new(),
             started: 1,
             slow_score: 1,
             data: 0,
@@ -361,7 +366,7 @@ impl Model {
             if disk.silent {
                 continue;
             }
-            let stats = pdpb::StoreStats {
+            let mut stats = pdpb::StoreStats {
                 store_id: id,
                 capacity: disk.capacity,
                 available: disk.capacity.saturating_sub(used_size + disk.other),
@@ -369,8 +374,12 @@ impl Model {
                 start_time: disk.started,
                 is_stopping: disk.stopping,
                 slow_score: disk.slow_score,
+                damaged_regions_id: disk.damaged.clone(),
                 ..Default::default()
             };
+            if disk.failing {
+                pontoon_placement::report_failing_disk(&mut stats);
+            }
             let header = header();
             let stats = Some(stats);
             let request = pdpb::StoreHeartbeatRequest { header, stats, ..Default::default() };

@@ -185,6 +185,54 @@ fn keys_that_a_store_may_still_hold_are_never_emptied() {
     assert!(state(&host).obstacles[0].2.contains("store 3 does not list all"));
 }
 
+/// A round in which store 3 reports a replica that has lost its data, and store 4 the `others`.
+fn round_without_data(
+    host: &mut Host,
+    lost: &metapb::Region,
+    others: &[metapb::Region],
+) -> pdpb::RecoveryPlan {
+    let step = answer(host, 3, 0, &[], 0).expect("the rescue goes on").step;
+    answer(host, 4, step, others, 0);
+    let state = raft_serverpb::RegionLocalState {
+        state: raft_serverpb::PeerState::Unavailable.into(),
+        region: Some(lost.clone()),
+        ..Default::default()
+    };
+    let peer_reports = vec![pdpb::PeerReport { region_state: Some(state), ..Default::default() }];
+    let request = pdpb::StoreHeartbeatRequest {
+        header: header(),
+        stats: Some(pdpb::StoreStats { store_id: 3, ..Default::default() }),
+        store_report: Some(pdpb::StoreReport { peer_reports, step }),
+        ..Default::default()
+    };
+    let answer = host.placement.store_heartbeat(&request, host.now, host.wall_ms).unwrap();
+    answer.recovery_plan.unwrap()
+}
+
+#[test]
+fn a_replica_that_has_lost_its_data_is_no_survivor() {
+    let shared = on(5, ("", ""), 2, &[1, 2, 3, 4]);
+    let mut host = bereft();
+    begin(&mut host);
+    let orders = round_without_data(&mut host, &shared, std::slice::from_ref(&shared));
+    assert_eq!(state(&host).regions[0].left, [StoreId(4)]);
+    assert_eq!(orders.tombstones, [0; 0], "the survivor refills it");
+
+    let mut host = bereft();
+    begin(&mut host);
+    let orders = round_without_data(&mut host, &on(5, ("", ""), 2, &[1, 2, 3]), &[]);
+    assert_eq!((state(&host).regions, orders.tombstones), (vec![], vec![5]));
+    assert_eq!(state(&host).gone, [(Bytes::new(), Bytes::new())]);
+    assert_eq!(orders.creates, [], "the replica goes first");
+    round(&mut host, [&[], &[]]);
+    assert_eq!(round(&mut host, [&[], &[]]).creates.len(), 1);
+
+    let mut host = bereft();
+    begin(&mut host);
+    let orders = round_without_data(&mut host, &on(5, ("", ""), 2, &[1, 2, 3, 9]), &[]);
+    assert_eq!(orders.tombstones, [0; 0], "silent store 9 may have the data");
+}
+
 #[test]
 fn a_survivor_that_missed_a_split_is_believed_unless_a_part_lives() {
     let whole = on(5, ("", ""), 2, &[1, 2, 3]);

@@ -7,16 +7,20 @@
 //!   apply thread ─┘             └─ Lane::Range ─> "range" thread; Reclaim: "gc" thread (crate::gc)
 //! ```
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
-use base::KeyRange;
+use base::{KeyRange, RegionId};
 use crossbeam_channel::{Receiver, Sender, unbounded};
+use service::clock::Clock;
+use service::metrics::Metrics;
+use service::metrics::jobs::BackgroundJob;
 use storage::engine::{Cf, Engine};
 use storage::keys;
 use storage::log::Preparer;
-use store::snapshot::{BUILDS_MAX, DestroyData, SnapshotFolder};
+use store::snapshot::{BUILDS_MAX, DestroyData, SnapshotError, SnapshotFolder};
 use store::{Fatal, Job, Lane, ShardInput};
 
 use super::{Mailbox, OnFatal, Parts, spawn, spawn_aside};
@@ -56,6 +60,8 @@ impl JobQueues {
                     engine: parts.engine.clone(),
                     snapshots: parts.snapshots.clone(),
                     gc: parts.gc.clone(),
+                    metrics: parts.metrics.clone(),
+                    clock: parts.clock,
                     inbox: inbox.clone(),
                     store: store.clone(),
                     stopping: stopping.clone(),
@@ -107,6 +113,8 @@ struct JobThread {
     engine: Arc<dyn Engine>,
     snapshots: SnapshotFolder,
     gc: Gc,
+    metrics: Arc<Metrics>,
+    clock: Clock,
     inbox: Receiver<Chore>,
     store: Mailbox,
     /// The node stops: jobs that have not begun are skipped, except for syncs of the engine.
@@ -121,7 +129,9 @@ impl JobThread {
             let job = match chore {
                 Chore::Job(job) => job,
                 Chore::PrepareSegment(preparer, asked) => {
-                    if let Err(error) = preparer.prepare() {
+                    let error = preparer.prepare().err();
+                    self.tried(BackgroundJob::LogPreparation, None, error.as_ref());
+                    if let Some(error) = error {
                         // The writer will try itself, and fail for good if it cannot either.
                         tracing::warn!(%error, "the log's next segment is not prepared");
                     }
@@ -154,6 +164,34 @@ impl JobThread {
     fn run_job(&self, job: Job) -> Result<Option<ShardInput>, Fatal> {
         let replaces = matches!(job, Job::InstallSnapshot(_) | Job::DestroyData(_));
         let _replacing = replaces.then(|| self.gc.replacing());
-        job.run(&*self.engine, &self.snapshots)
+        let result = job.run(&*self.engine, &self.snapshots)?;
+        result.iter().for_each(|result| self.note(result));
+        Ok(result)
+    }
+
+    /// Records the outcome of a job that the store tries again after a failure.
+    fn note(&self, result: &ShardInput) {
+        match result {
+            ShardInput::SplitChecked(checked) => {
+                let cause = "the region cannot be read; the log has the cause";
+                let error = checked.found.is_none().then_some(cause);
+                self.tried(BackgroundJob::SizeCheck, Some(checked.region_id), error);
+            }
+            ShardInput::SnapshotBuilt { region_id, result, .. } => match result {
+                Err(SnapshotError::Unwanted(_) | SnapshotError::Taken { .. }) => {}
+                // A full disk has its own report.
+                _ => {
+                    let error = result.as_ref().err().filter(|error| !error.is_full());
+                    self.tried(BackgroundJob::SnapshotBuild, Some(*region_id), error);
+                }
+            },
+            ShardInput::SnapshotInstalled { region_id, result: Ok(_) }
+            | ShardInput::DataDestroyed(region_id) => self.metrics.jobs().forget_region(*region_id),
+            _ => {}
+        }
+    }
+
+    fn tried(&self, job: BackgroundJob, region: Option<RegionId>, error: Option<impl Display>) {
+        self.metrics.jobs().tried(job, region, error, self.clock.now());
     }
 }

@@ -3,10 +3,15 @@
 //! Written data stay in lists in memory until there is enough for a file. A scan of a file costs
 //! less than a scan of such a list. After the flush the memory is free for others, a restart has
 //! nothing to replay, and the engine's log is on again.
+//!
+//! The same looks notice RocksDB's own flushes and compactions that fail.
 
 use std::time::Duration;
 
+use storage::engine::EngineErrorKind;
+
 use crate::local::handle::StoreHandle;
+use crate::metrics::jobs::BackgroundJob;
 use crate::runtime::Task;
 
 /// Time between two looks.
@@ -18,23 +23,56 @@ const FILE_BYTES_MIN: u64 = 3 << 20;
 /// A store that is left alone writes less than this between two looks.
 const QUIET_BYTES: u64 = 256 << 10;
 
+/// RocksDB tries a failed compaction again within seconds: after so many looks without an error it
+/// has succeeded.
+const CALM_LOOKS: u32 = 6;
+
 /// The task that flushes an idle store.
 pub fn task(store: StoreHandle) -> Task {
     Box::pin(async move {
         let mut written = Written::default();
+        let mut errors = BackgroundErrors::default();
+        let (jobs, now) = (store.metrics().jobs(), || store.runtime().now());
         loop {
             store.runtime().sleep(LOOK_INTERVAL).await;
-            if written.is_quiet(store.engine().properties().memtable_bytes) {
+            let properties = store.engine().properties();
+            // A full disk has its own report.
+            if let Some(has_failed) = errors.look(properties.background_errors) {
+                let cause = "a flush or compaction of RocksDB has failed; the log has the cause";
+                let error = (has_failed && !store.views().is_disk_full()).then_some(cause);
+                jobs.tried(BackgroundJob::Compaction, None, error, now());
+            }
+            if written.is_quiet(properties.memtable_bytes) {
                 let engine = store.engine().clone();
-                match store.runtime().block(move || engine.flush()).await {
-                    Some(Ok(())) => written.empty = store.engine().properties().memtable_bytes,
+                let Some(flushed) = store.runtime().block(move || engine.flush()).await else {
+                    return;
+                };
+                match &flushed {
+                    Ok(()) => written.empty = store.engine().properties().memtable_bytes,
                     // The next look tries again.
-                    Some(Err(error)) => tracing::debug!(%error, "the engine was not flushed"),
-                    None => return,
+                    Err(error) => tracing::debug!(%error, "the engine was not flushed"),
                 }
+                let error = flushed.err().filter(|error| error.kind != EngineErrorKind::Full);
+                jobs.tried(BackgroundJob::Flush, None, error, now());
             }
         }
     })
+}
+
+/// RocksDB's count of failed flushes and compactions, as of the last look.
+#[derive(Default)]
+struct BackgroundErrors {
+    count: u64,
+    calm_looks: u32,
+}
+
+impl BackgroundErrors {
+    /// Whether background work has failed since the last look; `None` if it is too early to say no.
+    fn look(&mut self, count: u64) -> Option<bool> {
+        let has_failed = count > std::mem::replace(&mut self.count, count);
+        self.calm_looks = if has_failed { 0 } else { self.calm_looks.saturating_add(1) };
+        (has_failed || self.calm_looks >= CALM_LOOKS).then_some(has_failed)
+    }
 }
 
 /// The sizes of the engine's lists at earlier looks.
@@ -64,6 +102,14 @@ mod tests {
         let mut written = Written::default();
         let looks = [1, 1, 9, 20, 7, 7, 1, 1].map(|mib| written.is_quiet(mib * MIB));
         assert_eq!(looks, [false, false, false, false, false, true, false, false]);
+    }
+
+    #[test]
+    fn a_short_pause_between_failed_compactions_is_no_success() {
+        let mut errors = BackgroundErrors::default();
+        let looks = [1, 1, 3, 3, 3, 3, 3, 3, 3].map(|count| errors.look(count));
+        assert_eq!(looks[..3], [Some(true), None, Some(true)]);
+        assert_eq!(looks[7..], [None, Some(false)]);
     }
 
     #[test]

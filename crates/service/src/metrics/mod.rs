@@ -18,6 +18,7 @@ use storage::engine::EngineProperties;
 use storage::log::LogStats;
 
 use self::calls::CallTimes;
+use self::jobs::Jobs;
 use self::remembered::Remembered;
 use self::rounds::Rounds;
 use self::series::{Durations, Series};
@@ -29,6 +30,7 @@ use self::work::Work;
 use crate::admission::WriteWatch;
 
 pub mod calls;
+pub mod jobs;
 mod remembered;
 pub mod rounds;
 pub mod series;
@@ -66,6 +68,7 @@ pub struct Metrics {
     slowest: Slowest,
     work: Work,
     rounds: Rounds,
+    jobs: Jobs,
     slow_writes: Remembered,
     slow_reads: Remembered,
     /// Hears of each write together with the histograms.

@@ -1,5 +1,7 @@
 //! `ctl health` and `ctl may-stop`: verdicts for scripts, with their reasons for people.
 
+use std::collections::BTreeSet;
+
 use base::{RegionId, StoreId};
 use serde_json::{Value, json};
 
@@ -62,6 +64,9 @@ fn summary(report: &Report) -> String {
     lines
 }
 
+/// The damaged and lost replicas, by store and region.
+type Damaged = BTreeSet<(u64, u64)>;
+
 /// The consequences of stopping a store now.
 pub(super) struct Stop {
     store: u64,
@@ -85,22 +90,23 @@ impl Stop {
             }
             cluster.pause().await;
         }
-        let missing = missing_stores(cluster).await?;
+        let (missing, damaged) = troubles(cluster).await?;
         let system = cluster.region(RegionId::SYSTEM.0).await?;
         let held = cluster.get(&format!("/pd/api/v1/regions/store/{store}")).await?;
         let regions = [&system].into_iter().chain(list(&held["regions"]));
-        Ok(Self { is_certain, ..Self::of(store, regions, &missing) })
+        Ok(Self { is_certain, ..Self::of(store, regions, &missing, &damaged) })
     }
 
     fn of<'a>(
         store: u64,
         regions: impl Iterator<Item = &'a Value>,
         missing: &[(StoreId, String)],
+        damaged: &Damaged,
     ) -> Self {
         let mut stop = Self { store, at_risk: Vec::new(), causes: Vec::new(), is_certain: true };
         let votes_here = |peer: &Value| peer["store_id"] == store && peer["role_name"] != "Learner";
         for region in regions.filter(|region| list(&region["peers"]).iter().any(votes_here)) {
-            let unsound = unsound(region, missing);
+            let unsound = unsound(region, missing, damaged);
             let without: Vec<_> =
                 unsound.iter().map(|(id, _)| *id).chain([StoreId(store)]).collect();
             if decides_without(region, &without) {
@@ -139,25 +145,41 @@ impl Stop {
     }
 }
 
-/// The stores whose replicas of the region could not vote now, each with the reason.
-fn unsound(region: &Value, missing: &[(StoreId, String)]) -> Vec<(StoreId, String)> {
+/// The stores whose replicas of the region could not serve now, each with the reason.
+fn unsound(
+    region: &Value,
+    missing: &[(StoreId, String)],
+    damaged: &Damaged,
+) -> Vec<(StoreId, String)> {
     let silent = list(&region["down_peers"]).iter().map(|down| &down["peer"]);
     let weak: Vec<&Value> = silent.chain(list(&region["pending_peers"])).collect();
     let judge = |peer: &Value| {
         let id = StoreId(number(&peer["store_id"]));
         let lags = || (id, format!("replicas on store {id} have not caught up"));
         let is_weak = weak.iter().any(|weak| weak["id"] == peer["id"]);
-        missing.iter().find(|(store, _)| *store == id).cloned().or_else(|| is_weak.then(lags))
+        let is_damaged = damaged.contains(&(id.0, number(&region["id"])));
+        let damage = is_damaged.then(|| (id, format!("replicas on store {id} are damaged")));
+        let absence = missing.iter().find(|(store, _)| *store == id).cloned();
+        absence.or(damage).or_else(|| is_weak.then(lags))
     };
     list(&region["peers"]).iter().filter_map(judge).collect()
 }
 
-/// The stores that do not answer now, each with a sentence that says so. Heartbeats alone would
-/// hide a store that died in the last 20 seconds.
-async fn missing_stores(cluster: &mut Cluster) -> Result<Vec<(StoreId, String)>, CommandError> {
+/// The stores that do not answer now, each with a sentence that says so, and the damaged replicas.
+/// Heartbeats alone would hide a store that died in the last 20 seconds.
+async fn troubles(
+    cluster: &mut Cluster,
+) -> Result<(Vec<(StoreId, String)>, Damaged), CommandError> {
+    let mut damaged = Damaged::new();
     let addresses = cluster.addresses().await?;
     let missing = match cluster.health().await {
-        Ok(report) => report.missing(),
+        Ok(report) => {
+            for repair in list(&report.0["repairs"]) {
+                let store = number(&repair["store_id"]);
+                damaged.extend(list(&repair["regions"]).iter().map(|id| (store, number(id))));
+            }
+            report.missing()
+        }
         // An earlier release probes no stores.
         Err(_) => {
             let mut missing = Vec::new();
@@ -173,7 +195,7 @@ async fn missing_stores(cluster: &mut Cluster) -> Result<Vec<(StoreId, String)>,
         let address = addresses.get(&id.0).map_or("-", String::as_str);
         (id, format!("store {id} at {address} is missing"))
     };
-    Ok(missing.into_iter().map(told).collect())
+    Ok((missing.into_iter().map(told).collect(), damaged))
 }
 
 /// Fails unless every region keeps a majority without the store.
@@ -226,10 +248,23 @@ mod tests {
     }
 
     #[test]
+    fn the_damaged_store_may_stop_and_its_peers_may_not() {
+        let objection = |store, damaged: (u64, u64)| {
+            Stop::of(store, [&region(&[0, 0, 0], &[])].into_iter(), &[], &[damaged].into())
+                .objection()
+        };
+        assert_eq!(objection(3, (3, 7)), None);
+        assert_eq!(objection(1, (3, 8)), None, "the damage is in another region");
+        let refusal = objection(1, (3, 7)).expect("one sound voter would be left");
+        assert!(refusal.ends_with("replicas on store 3 are damaged"), "{refusal}");
+    }
+
+    #[test]
     fn a_stop_is_safe_if_sound_voters_keep_the_majority_of_each_region() {
         let objection = |region: Value, store, missing: &[u64]| {
             let missing = missing.iter().map(|id| (StoreId(*id), format!("{id} is missing")));
-            Stop::of(store, [&region].into_iter(), &missing.collect::<Vec<_>>()).objection()
+            let missing: Vec<_> = missing.collect();
+            Stop::of(store, [&region].into_iter(), &missing, &Damaged::new()).objection()
         };
         assert_eq!(objection(region(&[0, 0, 0], &[]), 1, &[]), None);
         assert_eq!(objection(region(&[0, 0, 0], &[1]), 1, &[1]), None, "it is down already");

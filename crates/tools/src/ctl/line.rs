@@ -38,6 +38,8 @@ pub(super) enum Later {
         #[arg(value_name = "STORE")]
         store: u64,
     },
+    /// List damaged files and the keys that cannot be read; the exit code is 0 only without any.
+    Damage,
     /// Merge the regions at all borders that TiKV's clients of transactions cannot read.
     MendBorders,
     #[command(flatten)]

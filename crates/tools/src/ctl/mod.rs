@@ -17,6 +17,7 @@ mod bundle;
 mod change;
 mod check;
 mod cluster;
+mod damage;
 mod encryption;
 mod health;
 mod line;
@@ -299,6 +300,7 @@ async fn judge(flags: &Flags, command: &Later) -> Result<(), CommandError> {
             crate::etcd::restore(&way, args).await.map_err(CommandError::of_writer)
         }
         Later::Encryption(args) => encryption::run(cluster, args, timeout, flags.json).await,
+        Later::Damage => damage::run(cluster, flags.json).await,
         Later::Health => health::health(cluster, flags.json).await,
         Later::SetOnStore { store, name, value } => {
             set::set_on_nodes(cluster, Some(*store), name, value).await

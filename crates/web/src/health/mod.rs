@@ -19,10 +19,11 @@ use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
 use base::StoreId;
-use placement::{Health, Placement, StoreHealth};
+use placement::{Health, Placement, Repair, StoreHealth};
 use proto::metapb;
 use serde_json::{Value, json};
 
+use self::probe::Told;
 pub(crate) use self::survivor::recorded_stores;
 use crate::error::HttpError;
 use crate::query::Query;
@@ -42,8 +43,10 @@ pub(super) fn routes() -> Router<Arc<ShownNode>> {
 }
 
 async fn health(State(node): Node, query: Query) -> Result<Json<Value>, HttpError> {
-    if let Some(health) = of_driver(&node).await {
-        return Ok(Json(page(&node, &health, true)));
+    if let Some((health, repairs)) = of_driver(&node).await {
+        let mut page = page(&node, &health, true);
+        page["repairs"] = repairs.iter().map(repair).collect();
+        return Ok(Json(page));
     }
     let passes_on = !query.flag("here");
     let leader = tokio::time::timeout(LEADER_TIMEOUT, node.members.leader_elsewhere());
@@ -61,7 +64,7 @@ async fn health(State(node): Node, query: Query) -> Result<Json<Value>, HttpErro
 }
 
 /// `None` if the placement driver does not run here.
-async fn of_driver(node: &ShownNode) -> Option<Health> {
+async fn of_driver(node: &ShownNode) -> Option<(Health, Vec<Repair>)> {
     let records = |placement: &Placement| -> Vec<metapb::Store> {
         let stores = placement.stores().filter(|store| !store.is_tombstone());
         stores.map(|store| store.meta.clone()).collect()
@@ -70,22 +73,36 @@ async fn of_driver(node: &ShownNode) -> Option<Health> {
     let sent_at = node.host.now();
     let borders = tokio::time::timeout(probe::TIMEOUT, borders::look_for_transactions(node));
     let (probes, _) = tokio::join!(probe::all(node, &stores), borders);
-    let (probes, damages): (Vec<_>, Vec<_>) = probes.into_iter().unzip();
     let now = node.host.now();
+    let mut damages = Vec::new();
     let judge = |placement: &mut Placement| {
-        for (store, probe) in stores.iter().zip(probes) {
-            placement.probed(StoreId(store.id), probe, sent_at);
+        for (store, (probe, told)) in stores.iter().zip(probes) {
+            let id = StoreId(store.id);
+            placement.probed(id, probe, sent_at);
+            match told {
+                Told::Troubles(troubles) => placement.note_troubles(id, troubles, now),
+                Told::Damage(error) => damages.push((id, error)),
+                Told::Nothing => {}
+            }
         }
-        placement.health(now)
+        (placement.health(now), placement.repairs(now))
     };
-    let mut health = node.host.update(judge).ok()?;
-    for (store, damage) in stores.iter().zip(damages) {
-        if let Some(damage) = damage {
-            health.add_damage(StoreId(store.id), &damage);
-        }
+    let (mut health, repairs) = node.host.update(judge).ok()?;
+    for (store, error) in damages {
+        health.add_damage(store, &error);
     }
     health.advice.extend(beside_regions(node));
-    Some(health)
+    Some((health, repairs))
+}
+
+fn repair(repair: &Repair) -> Value {
+    json!({
+        "store_id": repair.store.0,
+        "regions": repair.regions.iter().map(|region| region.0).collect::<Vec<_>>(),
+        "state": repair.state.name(),
+        "has_sound_copy": repair.has_sound_copy,
+        "text": repair.text,
+    })
 }
 
 /// Troubles that change no status, because a restart of a node must not wait for their end.

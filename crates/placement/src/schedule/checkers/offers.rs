@@ -44,7 +44,7 @@ impl Offer {
     }
 
     /// Whether the store can hold the replica at all.
-    pub(super) fn fits(self) -> bool {
+    pub(in crate::schedule) fn fits(self) -> bool {
         !matches!(self, Self::Unfit | Self::TooNear)
     }
 

@@ -25,12 +25,13 @@
 //! 6. A dead voter goes just before its replacement is promoted, if the majority would else rest on
 //!    the replacement. Both are often on one machine, whose next fault must not stop the region.
 //! 7. The leader is never removed: another voter leads first.
+//! 8. A damaged replica keeps its slot, and no sound voter goes before its repair (`damage`).
 //!
 //! Where placement rules ask for something else, `ruled` has the steps.
 //!
 //! A store is *lost* after being silent for longer than `max_store_down`, and *leaving* when a user
-//! removes it from the cluster. A store that is merely silent keeps its replicas and gets no new
-//! replicas.
+//! removes it from the cluster or its disk keeps failing. A store that is merely silent keeps its
+//! replicas and gets no new replicas.
 
 use base::{Peer, PeerId, PeerRole, StoreId};
 use proto::metapb;
@@ -38,12 +39,12 @@ use proto::metapb;
 use super::locations::others_of;
 use super::offers::Offer;
 use super::ruled;
-use crate::RegionInfo;
 use crate::schedule::level;
 use crate::schedule::order::Step;
 use crate::schedule::site::Site;
 use crate::schedule::stores::Fitness;
 use crate::schedule::view::{Asked, View, stores_of};
+use crate::{RegionInfo, StoreInfo};
 
 /// The peers of a region by what they are good for.
 struct Replicas {
@@ -60,8 +61,10 @@ struct Replicas {
 
 impl Replicas {
     fn of(view: &View<'_>, region: &RegionInfo, leader: PeerId) -> Self {
-        let pending = region.pending();
-        let peers = region.peers();
+        let pending = view.unready(region);
+        let mut peers = region.peers();
+        // Of the replicas that have to go, the damaged go first.
+        peers.sort_by_key(|peer| !view.cluster.is_damaged(region.id(), peer.store_id));
         let in_joint_state = peers.iter().any(|peer| peer.role.is_joint());
         let lost = |peer: &Peer| view.plain_fitness(peer.store_id) == Fitness::Lost;
         let (learners, voters): (Vec<_>, Vec<_>) =
@@ -93,7 +96,8 @@ pub(in crate::schedule) fn mend(view: &View<'_>, region: &RegionInfo) -> Option<
         // Once it is split, one part may ask for what the other has too much.
         Asked::Divided => next(view, region).filter(|step| !step.takes_away()),
     }?;
-    Some(dead_voter_before(view, region, &step).map_or(step, |dead| Step::remove(region, dead)))
+    let step = dead_voter_before(view, region, &step).map_or(step, |it| Step::remove(region, it));
+    view.allows(region, &step).then_some(step)
 }
 
 /// The dead voter that goes before `step`, by rule 6.
@@ -152,8 +156,15 @@ fn next(view: &View<'_>, region: &RegionInfo) -> Option<Step> {
 /// A leader that was demoted leads until it notices, and is left alone until then.
 fn useless_learner(view: &View<'_>, replicas: &Replicas) -> Option<PeerId> {
     let follows = |peer: &&Peer| peer.id != replicas.leader;
-    let lost = replicas.lost_learners.iter().find(follows);
-    let too_many = replicas.voters.len() + replicas.learners.len() > view.wanted;
+    let counted = replicas.voters.len() + replicas.learners.len();
+    // A copy on a failing disk is better than none.
+    let stays = |store: StoreId| {
+        let is_there = view.stores.get(&store).is_some_and(|store| store.up);
+        let is_drained = |store: &StoreInfo| store.is_serving() && store.is_disk_failing();
+        counted < view.wanted && is_there && view.cluster.store(store).is_some_and(is_drained)
+    };
+    let lost = replicas.lost_learners.iter().filter(|peer| !stays(peer.store_id)).find(follows);
+    let too_many = counted > view.wanted;
     let extra = replicas.learners.iter().rfind(follows).filter(|_| too_many);
     lost.or(extra).map(|peer| peer.id)
 }

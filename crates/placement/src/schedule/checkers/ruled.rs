@@ -80,10 +80,11 @@ fn replicas(peers: &[Peer]) -> Vec<Replica> {
 impl<'v> Fitting<'v> {
     fn of(view: &'v View<'_>, region: &'v RegionInfo, asks: &'v [Ask], leader: PeerId) -> Self {
         let is_lost = |peer: &Peer| view.fitness(peer.store_id) == Fitness::Lost;
-        let (lost, peers): (Vec<_>, Vec<_>) = region.peers().into_iter().partition(is_lost);
+        let (mut lost, peers): (Vec<_>, Vec<_>) = region.peers().into_iter().partition(is_lost);
+        lost.sort_by_key(|peer| !view.cluster.is_damaged(region.id(), peer.store_id));
         let site = Site::of(view, region);
         let slots = site.fit(&replicas(&peers), None);
-        let (pending, down) = (region.pending(), region.down());
+        let (pending, down) = (view.unready(region), region.down());
         Self { site, asks, leader, peers, lost, pending, down, slots }
     }
 

@@ -121,7 +121,7 @@ impl Health {
         Self { status: HealthStatus::Unavailable, problems, advice, stores, regions, is_early }
     }
 
-    /// The store has met a damaged file, so some of its values cannot be read.
+    /// A store that gives no details, as one of an earlier release, has met a damaged file.
     pub fn add_damage(&mut self, store: StoreId, error: &str) {
         if self.status == HealthStatus::Healthy {
             self.status = HealthStatus::Degraded;
@@ -191,6 +191,8 @@ impl View<'_> {
         let is_unavailable = !problems.is_empty();
         problems.extend(stores.iter().filter_map(StoreHealth::line));
         problems.extend(self.cluster.stores().filter_map(|store| self.burden(store, &missing)));
+        let findings = self.findings(None);
+        problems.extend(findings.problems);
         problems.extend(self.cluster.claim(self.now));
         problems.extend(short.line("too few voters that are up to date"));
         let status = match (is_unavailable, problems.is_empty()) {
@@ -199,6 +201,7 @@ impl View<'_> {
             (false, true) => HealthStatus::Healthy,
         };
         let mut advice = remedies(&stores, &needed);
+        advice.extend(findings.advice);
         if self.cluster.stores().any(|store| store.is_serving() && store.is_full()) {
             advice.push("delete data, or make the disk larger (docs/full-disk.md)".to_owned());
         }
@@ -280,6 +283,7 @@ fn sound_voters(view: &View<'_>, region: &RegionInfo, missing: &[StoreId]) -> us
         peer.role() != metapb::PeerRole::Learner
             && !missing.contains(&store)
             && view.fitness(store) != Fitness::Lost
+            && !view.cluster.is_damaged(region.id(), store)
             && !region.pending_peers.iter().any(is_it)
             && !region.down_peers.iter().any(|down| down.peer.as_ref().is_some_and(is_it))
     };

@@ -3,11 +3,13 @@
 
 mod health;
 mod obstacles;
+mod repairs;
 mod why;
 
 use std::sync::Arc;
 
 pub use self::health::{Health, HealthStatus, RegionCounts, TroubledRegions};
+pub use self::repairs::{Repair, RepairState};
 pub use self::why::Reasons;
 use super::checkers;
 use super::schedulers::{leaders, regions};
@@ -87,7 +89,7 @@ impl View<'_> {
     }
 
     fn replication_of(&self, region: &RegionInfo) -> Replication {
-        let is_well = region.pending_peers.is_empty() && region.down_peers.is_empty();
+        let is_well = self.unready(region).is_empty() && region.down_peers.is_empty();
         if is_well && Site::of(self, region).is_whole() {
             return Replication::Replicated;
         }

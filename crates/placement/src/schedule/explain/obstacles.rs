@@ -118,6 +118,8 @@ fn common(view: &View<'_>, region: &RegionInfo) -> Verdict {
         Err("are left alone for a while: a move has failed, or somebody moved them by hand")
     } else if view.is_pinned(region) {
         Err("are kept where they are by the label schedule=deny")
+    } else if view.cluster.damage_in(region).is_some() {
+        Err("have a damaged replica")
     } else if view.movable(id).is_none() {
         Err("lack a replica, or have one that lags")
     } else {

@@ -55,6 +55,7 @@ impl View<'_> {
             reasons.push("no leader has reported it: most of its replicas may be down".to_owned());
         }
         reasons.extend(self.being_done(id));
+        reasons.extend(self.damaged_replicas(region));
         reasons.extend(self.weak_replicas(region));
         let lacks = lacks(self, region);
         if !lacks.is_empty() {
@@ -110,6 +111,9 @@ impl View<'_> {
             |id| self.cluster.store(id).is_some_and(|store| store.absence(self.now).is_empty());
         for peer in region.pending_peers.iter().filter(|peer| is_there(StoreId(peer.store_id))) {
             let (region, id) = (region.id(), StoreId(peer.store_id));
+            if self.cluster.is_damaged(region, id) {
+                continue;
+            }
             reasons.push(match self.cluster.store(id).is_some_and(StoreInfo::is_full) {
                 true => format!(
                     "the replica on store {id} cannot catch up, as the disk is full: make room, or \
@@ -211,6 +215,7 @@ impl View<'_> {
             share_text(&leaders, id)
         );
         let mut reasons = info.absence(self.now);
+        reasons.extend(self.findings(Some(id)).problems);
         if store.fitness == Fitness::Lost {
             let why = state_of(info, self.now.since(info.heard_at));
             reasons.push(format!("it {why}"));
@@ -338,6 +343,7 @@ fn share_text(levels: &Levels, id: StoreId) -> String {
 /// Why the replicas of a store count as lost.
 fn state_of(store: &StoreInfo, silent: Duration) -> String {
     match store.meta.state() {
+        proto::metapb::StoreState::Up if store.is_disk_failing() => "has a failing disk".to_owned(),
         proto::metapb::StoreState::Up => format!("is silent for {}", span_text(silent)),
         proto::metapb::StoreState::Offline => "is being removed".to_owned(),
         proto::metapb::StoreState::Tombstone => "was removed".to_owned(),

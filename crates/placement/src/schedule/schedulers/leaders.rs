@@ -115,7 +115,8 @@ fn pull(view: &View<'_>, levels: &Levels) -> Option<Move> {
 fn may_go(view: &View<'_>, id: RegionId, from: StoreId, to: StoreId) -> bool {
     let Some(region) = view.regions.get(id) else { return false };
     let is_free = !view.recent.resting.contains_key(&id) && !view.is_pinned(region);
-    is_free && !view.overheats(from, to, region.load.leading())
+    let is_sound = view.cluster.damage_in(region).is_none();
+    is_free && is_sound && !view.overheats(from, to, region.load.leading())
 }
 
 /// The store of the lowest level that may lead the region next, if nothing is being done to that.
@@ -132,7 +133,7 @@ fn heir(
     let heirs = region.meta.peers.iter().filter(|peer| is_well(region, peer));
     let heirs = heirs.map(|peer| StoreId(peer.store_id));
     let heirs = heirs.filter(|to| view.stores.get(to).is_some_and(takes_part) && fits(*to));
-    let heirs: Vec<StoreId> = heirs.collect();
+    let heirs: Vec<StoreId> = heirs.filter(|to| !view.cluster.is_damaged(id, *to)).collect();
     if heirs.is_empty() {
         return None;
     }
@@ -206,6 +207,7 @@ pub(in crate::schedule) fn prefer(view: &View<'_>) -> Vec<(RegionId, Operator)> 
     let heirs = region.meta.peers.iter().filter(|peer| is_well(region, peer));
     let heirs = heirs.map(|peer| StoreId(peer.store_id));
     let heirs = heirs.filter(|to| view.stores.get(to).is_some_and(takes_part));
+    let heirs = heirs.filter(|to| !view.cluster.is_damaged(id, *to));
     let best = heirs.max_by(|a, b| priority(a).total_cmp(&priority(b)));
     let now = region.leader_store().map_or(f64::INFINITY, |store| priority(&store));
     let to = best.filter(|to| priority(to) > now);

@@ -6,6 +6,7 @@
 //! short, and prints a line for each. `./x sim placement 26` plays one of them with ten seeds in
 //! full.
 
+mod damage;
 mod failures;
 mod leaders;
 mod load;

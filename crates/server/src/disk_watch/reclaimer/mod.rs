@@ -25,6 +25,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use base::KeyRange;
+use service::metrics::jobs::BackgroundJob;
 use storage::engine::{
     Cf, Compacted, EngineError, EngineErrorKind, InlineValues, Tables, Walk, Witness, next_merge,
 };
@@ -168,12 +169,10 @@ impl Reclaimer {
 
     /// Runs until the node stops.
     pub(super) fn run(mut self) {
-        if let Err(Break::Failed(error)) = self.free_damaged_blobs() {
-            tracing::warn!(%error, "a damaged file stays, even if its keys are gone");
-        }
         let mut pause = Duration::ZERO;
         while !self.stop.comes_within(pause) {
             let turn = self.turn().and_then(|()| self.renew());
+            self.note(BackgroundJob::FileRewrite, &turn);
             self.witness = None;
             pause = match turn {
                 Ok(()) | Err(Break::Stop) => self.tick(),
@@ -187,6 +186,17 @@ impl Reclaimer {
                 }
             };
         }
+    }
+
+    /// Tells health of a job that keeps failing. A full disk has its own report.
+    fn note(&self, job: BackgroundJob, outcome: &Result<(), Break>) {
+        let error = match outcome {
+            Ok(()) => None,
+            Err(Break::Failed(error)) if error.kind != EngineErrorKind::Full => Some(error),
+            Err(_) => return,
+        };
+        let store = &self.gauge.store;
+        store.metrics().jobs().tried(job, None, error, store.runtime().now());
     }
 
     fn turn(&mut self) -> Result<(), Break> {
@@ -209,6 +219,7 @@ impl Reclaimer {
         if self.passed_at.elapsed() >= pause.max(self.surveys_took) {
             self.surveys_took = Duration::ZERO;
             let passed = self.pass();
+            self.note(BackgroundJob::SpaceReclamation, &passed);
             self.passed_at = Instant::now();
             self.is_unfinished |= passed.is_err();
             self.witness = None;

@@ -21,6 +21,7 @@ use crate::driver::host::{HostError, PlacementHost};
 use crate::driver::link::PlacementLink;
 use crate::kv::node_link::NodeLink;
 use crate::kv::txn::TxnService;
+use crate::metrics::jobs::BackgroundJob;
 
 /// How often it is looked whether a round is due: that costs microseconds.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -76,6 +77,7 @@ impl Rounds {
                 () = Box::pin(self.collect(db, &mut told)) => {}
                 _ = leads.wait_for(|leads| !*leads) => {}
             }
+            self.host.store().metrics().jobs().forget(BackgroundJob::GcRound);
         }
     }
 
@@ -86,7 +88,12 @@ impl Rounds {
             let mut pause = LOOK_INTERVAL;
             if is_founded {
                 self.tell(told);
-                if let Err(error) = self.round(db).await {
+                let round = self.round(db).await;
+                // The error may hold a user's key.
+                let cause = round.is_err().then_some("old versions stay; the log has the cause");
+                let jobs = self.host.store().metrics().jobs();
+                jobs.tried(BackgroundJob::GcRound, None, cause, self.host.store().runtime().now());
+                if let Err(error) = round {
                     tracing::warn!(%error, "old versions stay for now");
                     pause = RETRY_PAUSE;
                 }

@@ -20,6 +20,8 @@ use txn::gc::{Outlook, SafePoints, Sweep};
 use super::reclaims::Reclaims;
 use super::{Gc, GcTask};
 use crate::local::mailbox::Mailbox;
+use crate::metrics::Metrics;
+use crate::metrics::jobs::BackgroundJob;
 use crate::runtime::OnFatal;
 use crate::runtime::clock::Clock;
 
@@ -59,6 +61,8 @@ pub struct Sweeper {
     pub views: Arc<RegionViews>,
     /// The node's clock.
     pub clock: Clock,
+    /// Told of sweeps and compactions that fail.
+    pub metrics: Arc<Metrics>,
     /// Told where much is gone.
     pub mailbox: Mailbox,
     /// Processor time used by the calling thread, excluding time spent waiting for a processor.
@@ -117,6 +121,8 @@ impl Sweeper {
             match self.take_next(&mut memory) {
                 Ok(Then::GoOn) if !self.gc.is_stopping() => {}
                 Ok(_) => return,
+                // The engine has noted the file, and the store repairs it.
+                Err(error) if error.kind == EngineErrorKind::Corrupt => {}
                 Err(error) => return (self.on_fatal)(error.to_string()),
             }
         }
@@ -195,7 +201,10 @@ impl Sweeper {
     /// False if the compaction has to be tried again. The data are intact then, and an engine that
     /// cannot go on fails the next write.
     fn compact(&self, cf: Cf, range: &KeyRange) -> bool {
-        let Err(error) = self.engine.compact_range(cf, range) else { return true };
+        let error = self.engine.compact_range(cf, range).err();
+        let lasting = error.as_ref().filter(|error| error.kind != EngineErrorKind::Full);
+        self.metrics.jobs().tried(BackgroundJob::GcSweep, None, lasting, self.clock.now());
+        let Some(error) = error else { return true };
         match error.kind {
             EngineErrorKind::Full => tracing::info!(%error, "a compaction waits for room"),
             _ => tracing::warn!(%error, "a compaction has failed, and will be tried again"),
@@ -226,27 +235,49 @@ impl Sweeper {
             if id.is_system() || !view.has_data {
                 continue;
             }
-            let before = memory.regions.remove(&id).filter(|swept| swept.is_of(&view));
-            let mut swept = match before {
-                Some(swept) if !self.is_due(&swept, &view, points.latest())? => swept,
-                before => match self.sweep_region(&view, &points, memory)? {
-                    Some(swept) => {
-                        let dead = before.map_or(0, |before| before.dead);
-                        Swept { dead: swept.dead + dead, ..swept }
-                    }
-                    None => return Ok(Then::Stop),
-                },
-            };
-            let written = self.views.get(id).map_or(view.written, |view| view.written);
-            if swept.is_littered(written) {
-                if self.compact_littered(&data_range(&view), memory)? {
-                    return Ok(Then::Stop);
+            let visited = self.visit(&view, &points, memory);
+            let error = visited.as_ref().err();
+            self.metrics.jobs().tried(BackgroundJob::GcSweep, Some(id), error, self.clock.now());
+            match visited {
+                Ok(Then::GoOn) => {}
+                // A damaged region must not keep the garbage of all regions behind it.
+                Err(error) if error.kind == EngineErrorKind::Corrupt => {
+                    tracing::debug!(region = %id, %error, "not swept");
                 }
-                swept.dead = 0;
+                ended => return ended,
             }
-            memory.regions.insert(id, swept);
         }
         self.gc.sweeps.fetch_add(1, Ordering::Relaxed);
+        Ok(Then::GoOn)
+    }
+
+    /// Sweeps and compacts a region, as far as that is due.
+    fn visit(
+        &self,
+        view: &RegionView,
+        points: &Arc<SafePoints>,
+        memory: &mut Memory,
+    ) -> Result<Then, EngineError> {
+        let id = view.region.id;
+        let before = memory.regions.remove(&id).filter(|swept| swept.is_of(view));
+        let mut swept = match before {
+            Some(swept) if !self.is_due(&swept, view, points.latest())? => swept,
+            before => match self.sweep_region(view, points, memory)? {
+                Some(swept) => {
+                    let dead = before.map_or(0, |before| before.dead);
+                    Swept { dead: swept.dead + dead, ..swept }
+                }
+                None => return Ok(Then::Stop),
+            },
+        };
+        let written = self.views.get(id).map_or(view.written, |view| view.written);
+        if swept.is_littered(written) {
+            if self.compact_littered(&data_range(view), memory)? {
+                return Ok(Then::Stop);
+            }
+            swept.dead = 0;
+        }
+        memory.regions.insert(id, swept);
         Ok(Then::GoOn)
     }
 

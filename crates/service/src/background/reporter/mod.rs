@@ -19,21 +19,25 @@
 //! led here are reported to it at once.
 //!
 //! `regions` has the heartbeats of regions and the orders, `flow` how much was read and written,
-//! `rescue` what a store does for regions whose majority is lost for ever.
+//! `damage` the damaged replicas, whose changes are reported within a second, and `recovery` what a
+//! store does for regions whose majority is lost for ever.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::{RegionId, StoreId};
+use base::{Peer, PeerRole, RegionId, StoreId};
 use proto::{metapb, pdpb};
+use storage::engine::EngineError;
 use store::{Report, ShardInput};
 use tokio::sync::{Notify, mpsc, watch};
 
+mod damage;
 mod flow;
 mod recovery;
 mod regions;
 
+use self::damage::Damage;
 use self::flow::Unreported;
 use self::regions::Regions;
 use crate::driver::host::HostError;
@@ -168,11 +172,29 @@ async fn pass_on(
             _ => Ok(()),
         };
         if let Err(error) = taken {
-            on_fatal(format!("the placement driver cannot start: {error}"));
+            give_up_placement(&link, &error, &on_fatal);
         }
         if regions.send(report).is_err() {
             return;
         }
+    }
+}
+
+/// The placement driver's rows cannot be read. If a damaged file is the cause, the store hands the
+/// system region to a sound voter. A node that has the only voter can serve nothing.
+fn give_up_placement(link: &PlacementLink, error: &HostError, on_fatal: &OnFatal) {
+    let (store, text) =
+        (link.host().store(), format!("the placement driver cannot start: {error}"));
+    let is_named = |file: &EngineError| text.contains(&*file.path.to_string_lossy());
+    if !store.engine().damage().iter().any(is_named) {
+        return on_fatal(text);
+    }
+    let is_other = |it: &Peer| it.store_id != store.store_id() && it.role != PeerRole::Learner;
+    match store.views().get(RegionId::SYSTEM) {
+        Some(view) if !view.region.peers.iter().any(is_other) => {
+            on_fatal(format!("{}: {text}", store::DAMAGED));
+        }
+        _ => tracing::warn!("{text}"),
     }
 }
 
@@ -189,6 +211,8 @@ struct Stores {
     hurry: Arc<Notify>,
     /// The recovery plan in the last response, for regions without a quorum.
     rescue: Option<pdpb::RecoveryPlan>,
+    /// As in the last heartbeat.
+    damage: Damage,
 }
 
 impl Stores {
@@ -208,6 +232,7 @@ impl Stores {
             again,
             hurry,
             rescue: None,
+            damage: Damage::default(),
         }
     }
 
@@ -243,6 +268,7 @@ impl Stores {
                 () = self.reporter.link.host().store().runtime().sleep(wait) => {}
                 () = self.hurry.notified() => {}
                 Ok(()) = stopping.changed() => {}
+                () = self.damage.changed(self.reporter.link.host().store()) => {}
             }
         }
     }
@@ -266,6 +292,8 @@ impl Stores {
             ..Default::default()
         };
         flow.tell(&mut stats, self.told_unix_seconds, now);
+        self.damage = Damage::of(handle);
+        self.damage.tell(&mut stats);
         let report = self.rescue.as_ref().and_then(|plan| recovery::report(handle, plan));
         if let Some(report) = &report {
             // The equal numbers tell the placement driver that the report is complete.

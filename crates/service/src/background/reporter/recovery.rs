@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use base::{RegionId, StoreId};
 use proto::{pdpb, raft_serverpb, region_from_proto, region_to_proto};
-use store::{RegionView, ReplicaStart, RescueRequest, ShardInput};
+use store::{Condition, RegionView, ReplicaStart, RescueRequest, ShardInput};
 
 use crate::local::handle::{StoreHandle, reply_into};
 
@@ -27,6 +27,11 @@ pub(super) fn report(store: &StoreHandle, plan: &pdpb::RecoveryPlan) -> Option<p
     let report = |view: &Arc<RegionView>| pdpb::PeerReport {
         region_state: (!view.region.id.is_system()).then(|| raft_serverpb::RegionLocalState {
             region: Some(region_to_proto(&view.region)),
+            // A lost replica has a log and no data, so its region cannot go on from it.
+            state: match view.condition == Condition::Lost {
+                true => raft_serverpb::PeerState::Unavailable.into(),
+                false => raft_serverpb::PeerState::Normal.into(),
+            },
             ..Default::default()
         }),
         applied_index: view.applied,

@@ -18,7 +18,8 @@ const isDiskSlow = (store) => store.slow_score >= 80;
 function troubleOf(store) {
   if (absence(store)) return 'bad';
   if (store.state !== 'Up') return store.state === 'Offline' ? 'warn' : 'bad';
-  return isLow(store) || isDiskSlow(store) ? 'warn' : 'good';
+  const isDamaged = known.health?.repairs?.some((repair) => repair.store_id === store.id);
+  return isLow(store) || isDiskSlow(store) || isDamaged ? 'warn' : 'good';
 }
 
 function verdict() {
