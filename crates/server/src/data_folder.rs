@@ -11,6 +11,10 @@
 //!     history/     curves and events for the web page; may be deleted
 //!     audit/       administrative acts and refusals
 //!     other-cluster   why the node stopped for another cluster at its address; rare
+//!     identity     cluster, store and API version, for a start that cannot read the engine
+//!     disk-history the repairs and rejoins of the last day; rare
+//!     rejoin       the damage, while the node replaces its store; rare
+//!     damaged-4/   the data of store 4, set aside; may be deleted
 //! ```
 //!
 //! A node in memory has the same folders on a disk in memory, and no marker and no members: it
@@ -27,7 +31,9 @@ use storage::encrypted::Census;
 
 use crate::config::Config;
 use crate::encrypted::{Encryption, Unlocked};
-use crate::layout::{ENGINE, LOG, SNAPSHOTS};
+use crate::layout::{ENGINE, LOG, MEMBERS, SNAPSHOTS, holds_data};
+
+pub(crate) mod aside;
 
 /// The format this program writes.
 const FORMAT: u32 = 1;
@@ -39,6 +45,8 @@ const RESCUED: &str = "lost+found";
 const MARKER_TEXT: &str = "pontoon data format ";
 /// A second line of the marker. Releases without encryption refuse such a marker, and quote it.
 const ENCRYPTED: &str = "encrypted";
+/// More is not read of the marker: a damaged file may have grown to any size.
+const MARKER_BYTES_MAX: u64 = 128;
 
 /// The reason for which a folder cannot be used. Its files are unchanged.
 #[derive(Debug, thiserror::Error)]
@@ -66,7 +74,10 @@ pub enum FolderError {
         found: u32,
     },
     /// The marker file is damaged.
-    #[error("data folder {path}: the {MARKER} file says {text:?}")]
+    #[error(
+        "data folder {path}: the {MARKER} file is damaged, and says {text:?}: if no later release \
+         has used the directory, make the file empty and start again"
+    )]
     Marker {
         /// The folder.
         path: PathBuf,
@@ -143,6 +154,8 @@ impl DataFolder {
         let unlocked = Box::pin(Unlocked::get(&config.security.encryption, path)).await;
         let unlocked = unlocked.map_err(|why| unusable(path, why))?;
         let (lock, is_marked) = Self::lock(path)?;
+        let moved = aside::finish(path);
+        moved.map_err(|why| unusable(path, format!("damaged data cannot be set aside: {why}")))?;
         let census = Census::new([SNAPSHOTS, ENGINE, LOG].map(|name| path.join(name)));
         let encryption = Encryption::open(unlocked, path, is_marked, census);
         let encryption = encryption.map_err(|why| unusable(path, why))?;
@@ -215,13 +228,18 @@ impl DataFolder {
     /// Returns whether the marker has its second line.
     fn check_format(path: &Path, marker: &mut File) -> Result<bool, FolderError> {
         let io = |cause| FolderError::Io { path: path.join(MARKER), cause };
-        let mut text = String::new();
-        marker.read_to_string(&mut text).map_err(io)?;
-        if text.is_empty() {
+        let unreadable = |cause: io::Error| {
+            let remedy = "replace the file by an empty file, and start again";
+            io(io::Error::new(cause.kind(), format!("{cause}: {remedy}")))
+        };
+        let mut bytes = Vec::new();
+        Read::take(&*marker, MARKER_BYTES_MAX).read_to_end(&mut bytes).map_err(unreadable)?;
+        // A power loss may leave zeros in the place of either line.
+        let text = String::from_utf8_lossy(&bytes).trim_end_matches('\0').to_owned();
+        if bytes.is_empty() || text.is_empty() && !holds_data(path) {
             return Self::mark(marker, false).map(|()| false).map_err(io);
         }
-        // A power loss may leave zeros in the place of the second line.
-        let lines = text.trim_end_matches('\0').trim_end();
+        let lines = text.trim_end();
         let first = lines.strip_suffix(ENCRYPTED).map_or(lines, str::trim_end);
         let found = first.strip_prefix(MARKER_TEXT).and_then(|n| n.parse::<u32>().ok());
         match found {
@@ -250,7 +268,7 @@ impl DataFolder {
 
     /// Where the members' addresses are kept for the next start, if there will be one.
     pub(crate) fn members(&self) -> Option<PathBuf> {
-        self.lock.as_ref().map(|_| self.path.join("members"))
+        self.lock.as_ref().map(|_| self.path.join(MEMBERS))
     }
 
     /// The path of the folder.

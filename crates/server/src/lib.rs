@@ -10,6 +10,7 @@
 //! | files | what |
 //! | --- | --- |
 //! | `node`, `set_up`, `data_folder`, `layout`, `config`, `gathering` | start and stop |
+//! | `rejoin` | a damaged store is replaced by a new store |
 //! | `settings`, `log` | settings that change meanwhile; the latest lines of the log |
 //! | `runtime` | the store's threads |
 //! | `disk_watch`, `memory`, `open_files` | what it may use of the machine |
@@ -38,6 +39,7 @@ mod node;
 mod open_files;
 mod pages;
 mod placement_link;
+mod rejoin;
 mod runtime;
 mod services;
 mod set_up;
@@ -55,6 +57,7 @@ pub use log::{keep_log_line, log_begins};
 pub use memory::{let_memory_go_back, spare_idle_memory};
 pub use node::{Node, StartError};
 pub use placement_link::{JoinError, LinkError};
+pub use rejoin::Damage;
 pub use runtime::time_locks;
 pub use services::Calls;
 pub use web::{SetLogLevel, let_log_level_change};

@@ -25,7 +25,8 @@ use service::runtime::Task;
 use service::start_up::StartUp;
 use service::txn::{LockWaits, TxnService};
 use service::{access_follower, import, quiet, safe_ts};
-use storage::engine::BlockCache;
+use storage::engine::{BlockCache, Cf};
+use storage::keys::ACCESS_TABLE;
 use store::{Recovered, ReplicaStart, ShardInput, StoreIdent};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::watch;
@@ -33,12 +34,13 @@ use tokio::task::JoinSet;
 
 use crate::clock::Clock;
 use crate::config::{Config, Cores, Setup};
-use crate::data_folder::{self, DataFolder};
+use crate::data_folder::DataFolder;
 use crate::disk_watch::{DiskThreads, DiskWatch};
 use crate::listener::{self, Services};
 use crate::memory::{self, MemoryWatch, Queues};
 use crate::placement_host::EtcdQueue;
 use crate::placement_link::{KnownMembers, LocalMembers, PlacementLink, greet_the_silent};
+use crate::rejoin::{self, Damage, Watch};
 use crate::runtime::{OnFatal, SweeperThread, Threads};
 use crate::services::{Calls, Forwarder};
 use crate::settings::LiveSettings;
@@ -48,11 +50,13 @@ use crate::{COMPATIBLE_VERSION, gate, gc};
 
 mod core;
 mod disk;
+mod identity;
 mod reach;
 mod start_error;
 
 use self::core::Core;
 use self::disk::Disk;
+use self::identity::{damaged, identify};
 use self::reach::{Port, Reach};
 pub use self::start_error::StartError;
 
@@ -78,8 +82,9 @@ pub struct Node {
     stopping: watch::Sender<bool>,
     closing: watch::Sender<bool>,
     fatal: watch::Receiver<Option<String>>,
+    rejoin: Watch,
     /// Locked until the node is gone.
-    _folder: DataFolder,
+    folder: DataFolder,
 }
 
 /// A node that is on its way to serve.
@@ -99,6 +104,7 @@ impl Node {
         memory::size_caches(&mut config);
         let socket = listener::bind(config.listen);
         let socket = socket.map_err(|cause| listen_error(config.listen, cause))?;
+        rejoin::resume(&config).await;
         let folder = DataFolder::open(&config).await?;
         let takes_recorded_version = setup.takes_recorded_version();
         let etcd_quota = setup.etcd_quota();
@@ -143,7 +149,7 @@ impl Node {
     ) -> Result<Self, StartError> {
         let (clock, reach) = (Clock::start(), Reach::open(&config, port.as_ref())?);
         let disk = Disk::open(&config, cores, &folder, &clock)?;
-        let (ident, joins) = disk.identity(&mut config, &folder, &clock, &reach).await?;
+        let (ident, joins) = identify(&disk, &mut config, &folder, (&clock, &reach)).await?;
         let (rocks, cache) = (disk.rocks.clone(), disk.cache());
         let opened = disk.recover(&folder, &ident)?.reachable(port.is_some())?;
         let limits = port.as_ref().map(|port| port.etcd_quota).unwrap_or_default().limits(&config);
@@ -160,7 +166,8 @@ impl Node {
         let (txn_tasks, lock_waits) = txn.start(core.leading);
         link.host().limit_etcd(limits);
         let (desk, clerk) = EtcdQueue::open(link.host().clone());
-        let own = own_tasks((&link, joins), &txn, &config, &members, core.on_fatal)?;
+        let rejoin = Watch::new(&folder, &store, members.remote());
+        let own = own_tasks((&link, joins), &txn, &config, (&members, &rejoin), core.on_fatal)?;
         let mut tasks = reporting.into_iter().chain(txn_tasks).chain(own).chain([clerk]).collect();
         let settings = live_settings((&config, &folder), &link, cache, &listener, &mut tasks);
         let forwarder = Forwarder::new(link.host().clone(), members.clone(), &config);
@@ -169,7 +176,7 @@ impl Node {
         let backups = calls.keep_backups(&link, &etcd, &closed);
         let setup = (&config, cores, &settings, &disk);
         let services = Services::new(&calls, &link, forwarder, &etcd, setup, closed);
-        let mut node = Self {
+        let node = Self {
             address: reach.listen,
             calls,
             settings,
@@ -184,16 +191,31 @@ impl Node {
             stopping,
             closing,
             fatal: core.fatal,
-            _folder: folder,
+            rejoin,
+            folder,
         };
         let later = [gc::rounds(link.clone(), txn), backups];
         let start = StartUp { link, record, joins, accepted, timeout: join_timeout(&config) };
-        if let Err(error) = node.begin(start, listener, services, &core.recovered).await {
-            node.stop().await;
-            return Err(error);
-        }
+        let mut node = node.begin_or_stop(start, listener, services, &core.recovered).await?;
         node.tasks.extend(later);
         Ok(node)
+    }
+
+    /// Damage that fails the store meanwhile is the cause of a failed start.
+    async fn begin_or_stop(
+        mut self,
+        start: StartUp,
+        listener: Option<TcpListener>,
+        services: Services,
+        recovered: &Recovered,
+    ) -> Result<Self, StartError> {
+        let Err(error) = self.begin(start, listener, services, recovered).await else {
+            return Ok(self);
+        };
+        let (fatal, path) = (self.fatal.clone(), self.folder.path().to_owned());
+        self.stop().await;
+        let failure = fatal.borrow().clone().filter(|text| text.contains(store::DAMAGED));
+        Err(failure.map_or(error, |text| damaged(&path, text)))
     }
 
     /// From the replicas' first turn on until the node is ready.
@@ -258,6 +280,18 @@ impl Node {
         }
     }
 
+    /// Waits until the store has a damaged file that it cannot drop, and the cluster can do without
+    /// the store. The node serves meanwhile. To replace the store, stop the node and call
+    /// [`Damage::leave`].
+    pub async fn replaceable(&self) -> Damage {
+        Box::pin(self.rejoin.until_replaceable()).await
+    }
+
+    /// The damage behind a text of [`failed`](Self::failed), if a new store is the remedy.
+    pub fn damage_in(&self, failure: &str) -> Option<Damage> {
+        self.rejoin.damage_in(failure)
+    }
+
     /// Hands over what is led here, then [halts](Self::halt).
     pub async fn stop(self) {
         self.stopping.send_replace(true);
@@ -270,7 +304,7 @@ impl Node {
     /// Takes no more calls, gives those in progress a moment, writes and applies what was taken,
     /// syncs.
     pub async fn halt(mut self) {
-        drop((self.calls, self.pages, self.settings));
+        drop((self.calls, self.pages, self.settings, self.rejoin));
         self.closing.send_replace(true);
         let drain = async {
             while self.closing.receiver_count() > 0 {
@@ -363,20 +397,24 @@ fn own_tasks(
     (link, joins): (&PlacementLink, bool),
     txn: &TxnService,
     config: &Config,
-    members: &LocalMembers,
+    (members, rejoin): (&LocalMembers, &Watch),
     on_fatal: OnFatal,
-) -> Result<[Task; 6], StartError> {
+) -> Result<Vec<Task>, StartError> {
+    // The follower's error does not tell a damaged file from other failures of the read.
+    link.host().store().engine().get(Cf::Raft, &ACCESS_TABLE)?;
     let credential = members.dialer().credential().clone();
     let on_table = Arc::new(move |table: &_| gate::show_proof(&credential, table));
     let follower = access_follower::start(link.clone(), joins, on_table, on_fatal.clone());
-    let unreadable = |why| data_folder::unusable(&config.data_dir, why);
-    Ok([
+    let unreadable = |why| damaged(&config.data_dir, why);
+    Ok(vec![
         follower.map_err(unreadable)?,
         link.host().scheduler(),
         Box::pin(greet_the_silent(link.host().clone(), members.clone())),
         safe_ts::task(link.clone(), txn.clone(), config.raft.safe_ts_interval.0),
         gc::poll(link.clone(), config.gc.poll_interval.0, on_fatal),
         quiet::task(link.host().store().clone()),
+        service::repair::task(link.host().store().clone()),
+        Box::pin(rejoin.start()),
     ])
 }
 
@@ -393,7 +431,7 @@ fn live_settings(
     let watch = port.is_some().then(|| MemoryWatch::new(config, cache, memory.clone()));
     let cache = watch.as_ref().map(MemoryWatch::cache_size);
     let settings = LiveSettings::new(config, link, cache, folder.encryption.clone());
-    tasks.spawn(folder.encryption.clone().look_after());
+    tasks.spawn(folder.encryption.clone().look_after(link.host().store().clone()));
     tasks.extend(watch.map(MemoryWatch::run));
     settings
 }

@@ -6,6 +6,7 @@ pub mod dev;
 mod log;
 mod log_filter;
 mod log_output;
+mod signals;
 pub mod start;
 mod systemd;
 mod version;

@@ -5,6 +5,7 @@
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::time::Duration;
@@ -12,10 +13,11 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use net::host_and_port;
 use server::config::{Cores, Setup, Variables, listen_address};
-use server::{ApiVersionName, MemoryLimit, Node};
+use server::{ApiVersionName, Damage, MemoryLimit, Node, StartError};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::log_output::Output;
+use super::signals::Signals;
 use super::{CommandError, TlsArgs, log, log_filter, say, systemd};
 
 const AFTER_HELP: &str = "\
@@ -133,8 +135,17 @@ pub fn flag_names() -> Vec<String> {
     shown.filter_map(|flag| flag.get_long()).map(str::to_owned).collect()
 }
 
-/// Runs the node until SIGTERM or SIGINT, or until it fails. SIGHUP reads the file again.
+/// How a node has ended, unless by an error.
+enum End {
+    Stopped,
+    /// Its store is being replaced.
+    StartsAnew,
+}
+
+/// Runs the node until SIGTERM or SIGINT, or until it fails. SIGHUP reads the file again. To rejoin
+/// as a new store after damage, the process executes its own command line again.
 pub fn run(args: &StartArgs) -> Result<(), CommandError> {
+    let signals = Signals::exit_at_once().map_err(no_signals)?;
     let setup = args.setup()?;
     let no_threads = |error| CommandError::new(format!("threads: {error}"));
     let log = log::init(&setup).map_err(no_threads)?;
@@ -153,12 +164,38 @@ pub fn run(args: &StartArgs) -> Result<(), CommandError> {
         .max_blocking_threads(BLOCKING_THREADS)
         .build()
         .map_err(no_threads)?;
-    let result = runtime.block_on(serve(args, setup, &log));
+    let result = runtime.block_on(serve(args, setup, &log, &signals));
     // Unfinished calls keep the engine open. A process that exits while the engine is being closed
     // is aborted.
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     log.drain();
-    result
+    match result? {
+        End::Stopped => Ok(()),
+        End::StartsAnew => Err(CommandError::new(format!(
+            "start the node again to finish its repair: {}",
+            start_anew(args)
+        ))),
+    }
+}
+
+/// Replaces the process, so that no thread or file of the damaged engine is left. Returns only with
+/// the reason for a failure.
+fn start_anew(args: &StartArgs) -> String {
+    // A pipe would now look like an empty file, with the default data directory.
+    if let Some(file) = args.config.as_deref().filter(|file| !file.is_file()) {
+        return format!("{} is no regular file, and cannot be read again", file.display());
+    }
+    // The link also leads to a binary that an upgrade has replaced.
+    let program = std::env::current_exe().ok().filter(|path| path.exists());
+    let program = program.unwrap_or_else(|| "/proc/self/exe".into());
+    let mut words = std::env::args_os();
+    let name = words.next().unwrap_or_default();
+    let error = std::process::Command::new(&program).arg0(name).args(words).exec();
+    format!("{}: {error}", program.display())
+}
+
+fn no_signals(error: std::io::Error) -> CommandError {
+    CommandError::new(format!("signals: {error}"))
 }
 
 /// Tokio's threads for tasks and for blocking work have one name, and only the latter may block.
@@ -168,25 +205,33 @@ fn refuse_wait_at_edge() {
     }
 }
 
-async fn serve(args: &StartArgs, setup: Setup, log: &Output) -> Result<(), CommandError> {
-    let stop = |kind| signal(kind).map_err(|error| CommandError::new(format!("signals: {error}")));
+async fn serve(
+    args: &StartArgs,
+    setup: Setup,
+    log: &Output,
+    signals: &Signals,
+) -> Result<End, CommandError> {
+    let stop = |kind| signal(kind).map_err(no_signals);
     let mut terminate = stop(SignalKind::terminate())?;
     let mut interrupt = stop(SignalKind::interrupt())?;
     let mut hangup = stop(SignalKind::hangup())?;
     let mut orphaned = watch_stdin(args.until_stdin_closes);
     let mut opening = Box::pin(Node::open_with(setup.clone()));
     let opened = tokio::select! {
-        node = &mut opening => Some(node.map_err(CommandError::new)?),
-        _ = terminate.recv() => None,
-        _ = interrupt.recv() => None,
+        opened = &mut opening => Some(opened),
         () = &mut orphaned => None,
     };
-    let Some(node) = opened else {
-        // Leak the future: dropping it would close its engine while the process exits, which aborts
-        // the process.
-        std::mem::forget(opening);
-        return Ok(());
+    let node = match opened {
+        Some(Ok(node)) => node,
+        Some(Err(error)) => return leave(damage_in(&error)?, &setup, orphaned).await,
+        None => {
+            // Leak the future: dropping it would close its engine while the process exits, which
+            // aborts the process.
+            std::mem::forget(opening);
+            return Ok(End::Stopped);
+        }
     };
+    signals.node_serves();
     // A script that reads this line finds the start's warnings in the log. No client waits for
     // this thread.
     log.drain();
@@ -197,20 +242,45 @@ async fn serve(args: &StartArgs, setup: Setup, log: &Output) -> Result<(), Comma
         node.cluster_id()
     ));
     systemd::notify("READY=1");
-    let failure = tokio::select! {
-        _ = terminate.recv() => None,
-        _ = interrupt.recv() => None,
+    let cause = tokio::select! {
+        _ = terminate.recv() => Ok(None),
+        _ = interrupt.recv() => Ok(None),
         // The others end, too: there is nobody to hand over to.
         () = &mut orphaned => {
             node.halt().await;
-            return Ok(());
+            return Ok(End::Stopped);
         }
-        failure = node.failed() => Some(failure),
+        failure = node.failed() => node.damage_in(&failure).map(Some).ok_or(failure),
+        damage = node.replaceable() => Ok(Some(damage)),
         never = args.reload_at(&mut hangup, &node, &setup) => match never {},
     };
-    systemd::notify("STOPPING=1");
+    // The service manager would kill a process that stays after this notice.
+    if !matches!(cause, Ok(Some(_))) {
+        systemd::notify("STOPPING=1");
+    }
     node.stop().await;
-    failure.map_or(Ok(()), |failure| Err(CommandError::new(failure)))
+    match cause.map_err(CommandError::new)? {
+        Some(damage) if !signals.node_has_stopped() => leave(damage, &setup, orphaned).await,
+        _ => Ok(End::Stopped),
+    }
+}
+
+/// The damage that has failed a start, or else the error itself. Errors of the directory's own
+/// files name their remedies.
+fn damage_in(error: &StartError) -> Result<Damage, CommandError> {
+    let text = error.damage().filter(|_| !matches!(error, StartError::Folder(_)));
+    text.map(Damage::at_start).ok_or_else(|| CommandError::new(error))
+}
+
+async fn leave(
+    damage: Damage,
+    setup: &Setup,
+    orphaned: impl Future<Output = ()>,
+) -> Result<End, CommandError> {
+    tokio::select! {
+        left = damage.leave(setup) => left.map(|()| End::StartsAnew).map_err(CommandError::new),
+        () = orphaned => Ok(End::Stopped),
+    }
 }
 
 /// Ends when standard input does, or never.

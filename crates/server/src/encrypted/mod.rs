@@ -23,6 +23,8 @@ use std::time::Duration;
 
 use base::RegionId;
 use encryption::{Keyring, MasterKey};
+use service::metrics::jobs::BackgroundJob;
+use service::store_handle::StoreHandle;
 use storage::disk::RealDisk;
 use storage::encrypted::{Census, CountedFile};
 use store::import::ImportFolder;
@@ -138,13 +140,16 @@ impl Encryption {
     }
 
     /// Rotates the data key and counts the files, for as long as the future is polled.
-    pub(crate) async fn look_after(self) {
+    pub(crate) async fn look_after(self, store: StoreHandle) {
         if self.0.keys.is_none() {
             return;
         }
         let period = |this: &Self| Ok(this.keys()?.settings.data_key_rotation_period.0);
         while let Ok(period) = self.block(period).await {
-            if let Err(error) = self.block(|this| this.keys()?.rotate_if_old()).await {
+            let error = self.block(|this| this.keys()?.rotate_if_old()).await.err();
+            let now = store.runtime().now();
+            store.metrics().jobs().tried(BackgroundJob::KeyRotation, None, error.as_ref(), now);
+            if let Some(error) = error {
                 tracing::warn!(error, "the data key stays, and its rotation will be tried again");
             }
             if let Err(fault) = self.block(|this| this.keys()?.check_master()).await {

@@ -2,6 +2,7 @@
 //! that fails there leaves no trace. [`Unlocked::settle`] runs under the folder's lock.
 
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -12,6 +13,10 @@ use storage::encrypted::{Census, key_file};
 use super::keys::{Keys, of_key_file, tell_of_new_master};
 use super::master::{self, Tried};
 use crate::config::{EncryptionConfig, Source};
+
+const KEY_FILE_REMEDY: &str = "put back a copy of the file. Without a copy, run `pontoon ctl \
+    remove-store STORE --destroyed` and start the node with --join on an empty directory, or \
+    restore a backup into an empty directory";
 
 /// The findings of a start before the folder is locked.
 pub(crate) struct Unlocked {
@@ -77,7 +82,9 @@ impl Unlocked {
         let name = key_file::NAME;
         let lack = match (&file, &keys) {
             (Some(_), None) => Some("[security.encryption.master-key] is not set".to_owned()),
-            (None, _) if is_marked => Some(format!("its key file {name} is missing")),
+            (None, _) if is_marked => {
+                Some(format!("its key file {name} is missing: {KEY_FILE_REMEDY}"))
+            }
             _ => None,
         };
         if let Some(lack) = lack {
@@ -148,5 +155,11 @@ fn read(folder: &Path) -> Result<Option<KeyFile>, String> {
     if !folder.is_dir() {
         return Ok(None);
     }
-    key_file::read(&RealDisk, folder).map_err(of_key_file)
+    key_file::read(&RealDisk, folder).map_err(|error| {
+        let is_eio = error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error());
+        match is_eio || error.kind() == ErrorKind::InvalidData {
+            true => format!("{}: {KEY_FILE_REMEDY}", of_key_file(error)),
+            false => of_key_file(error),
+        }
+    })
 }

@@ -77,6 +77,11 @@ pub(crate) fn show_proof(credential: &Credential, table: &Table) {
     }
 }
 
+/// Whether a node's credential is its proof, and not a user's password.
+pub(crate) fn is_shown_proof(credential: &HeaderValue) -> bool {
+    credential.as_bytes().starts_with(NODE_SCHEME.as_bytes())
+}
+
 pub(super) fn key_of(table: &Table) -> Option<hmac::Key> {
     (!table.secret().is_empty()).then(|| hmac::Key::new(hmac::HMAC_SHA256, table.secret()))
 }

@@ -37,7 +37,7 @@ use tonic::{Code, Status};
 use self::audit::{Audit, Trail};
 use self::calls::Rule;
 use self::logins::Proven;
-pub(crate) use self::logins::{BadLogin, show_proof};
+pub(crate) use self::logins::{BadLogin, is_shown_proof, show_proof};
 pub(crate) use self::pass::Pass;
 use self::passwords::Passwords;
 pub(crate) use self::passwords::random_bytes;

@@ -38,7 +38,7 @@ const PAGES: &[(&str, Need, Need)] = &[
     // The log and the profiles may hold keys.
     ("/debug/*", OPERATE, OPERATE),
     ("/ /page/* /history/* /region/* /store/keys /engine_type /encryption*", MONITOR, OPERATE),
-    ("/pd/* /resource-manager/*", MONITOR, OPERATE),
+    ("/store/damage /pd/* /resource-manager/*", MONITOR, OPERATE),
     ("/access /audit", ROOT, ROOT),
 ];
 

@@ -51,7 +51,7 @@ pub(super) async fn ask(dialer: &Dialer, address: &str) -> Answer {
 }
 
 /// The status and the JSON of an answer. `line` is a method and a path.
-pub(super) async fn request(
+pub(crate) async fn request(
     dialer: &Dialer,
     address: &str,
     line: &str,
@@ -65,6 +65,6 @@ pub(super) async fn request(
 }
 
 /// A node refuses with a JSON string.
-pub(super) fn refusal(status: u16, page: &Value) -> String {
+pub(crate) fn refusal(status: u16, page: &Value) -> String {
     page.as_str().map_or_else(|| format!("an answer with HTTP status {status}"), str::to_owned)
 }

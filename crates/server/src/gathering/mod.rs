@@ -26,6 +26,7 @@ use net::Acceptor;
 use store::StoreIdent;
 use tokio::sync::watch;
 
+pub(crate) use self::lobby::{refusal, request};
 use self::roll_call::{Answer, Empty, RollCall, Ticket, Verdict};
 use crate::placement_link::{JoinError, Joiner};
 use crate::{listener, side_port};

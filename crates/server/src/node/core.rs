@@ -82,7 +82,7 @@ impl Core {
             on_fatal: on_fatal.clone(),
         };
         let threads = Threads::start(parts).map_err(StartError::Threads)?;
-        let sweeper = sweeper(&gc, &engine, &views, clock, threads.mailbox(), &on_fatal)?;
+        let sweeper = sweeper(&gc, &engine, &views, clock, &metrics, threads.mailbox(), &on_fatal)?;
         let members = LocalMembers::new(&engine, &views, &remote, &reach.advertise, brake);
         let store = StoreHandle::new(StoreParts {
             cluster_id: ident.cluster_id,
@@ -173,6 +173,7 @@ fn sweeper(
     engine: &Arc<dyn Engine>,
     views: &Arc<RegionViews>,
     clock: Clock,
+    metrics: &Arc<Metrics>,
     mailbox: &Mailbox,
     on_fatal: &OnFatal,
 ) -> Result<SweeperThread, StartError> {
@@ -181,7 +182,8 @@ fn sweeper(
     let views = views.clone();
     let mailbox = mailbox.clone();
     let on_fatal = on_fatal.clone();
-    let sweeper = Sweeper { gc, engine, views, clock, mailbox, processor_time, on_fatal };
+    let metrics = metrics.clone();
+    let sweeper = Sweeper { gc, engine, views, clock, metrics, mailbox, processor_time, on_fatal };
     SweeperThread::start(sweeper).map_err(StartError::Threads)
 }
 

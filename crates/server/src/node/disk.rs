@@ -1,16 +1,20 @@
 //! Opens a node's on-disk state and reconciles its parts.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::{ClusterId, Prng};
+use base::limits::RAFT_INIT_LOG_INDEX;
+use base::{ClusterId, Prng, RegionId, StoreId};
 use service::founding;
 use storage::disk::{Disk as Medium, MemoryDisk, RealDisk};
 use storage::encrypted::EncryptedDisk;
-use storage::engine::{BlockCache, Engine, MemoryEngine, RocksEngine, RocksOptions};
+use storage::engine::{
+    BlockCache, Engine, EngineError, EngineErrorKind, MemoryEngine, RocksEngine, RocksOptions,
+};
 use storage::log::{LogOptions, RaftLog};
 use store::snapshot::SnapshotFolder;
-use store::{LocalState, Recovered, ReplicaStart, StoreIdent, bootstrap};
+use store::{LocalState, RecoverError, Recovered, ReplicaStart, StoreIdent, bootstrap};
 
 use super::{Reach, StartError, listen_error};
 use crate::clock::Clock;
@@ -75,7 +79,47 @@ impl Disk {
         let log_options = DiskWatch::of(config, folder).fit_log(log_options);
         let keys = folder.encryption.keyring().unwrap_or_default();
         let log = RaftLog::open_with_keys(disk.clone(), keys, &folder.log(), log_options)?;
-        Ok(Self { engine, rocks, gc, disk, log })
+        let disk = Self { engine, rocks, gc, disk, log };
+        if let Some(missing) = disk.missing_first_records()? {
+            return Err(disk.blame(&folder.engine(), &format!("the engine lacks {missing}")));
+        }
+        Ok(disk)
+    }
+
+    /// The records of a store's first start are in no log. A store without them would bootstrap
+    /// again, over its own data.
+    fn missing_first_records(&self) -> Result<Option<&'static str>, StartError> {
+        let (engine, log) = (&*self.engine, self.log.reader());
+        let Some(ident) = bootstrap::store_ident(engine)? else {
+            return Ok((!log.regions().is_empty()).then_some("the store's identity"));
+        };
+        let is_used = |id: &RegionId| log.last_index(*id) > RAFT_INIT_LOG_INDEX;
+        if ident.store_id != StoreId::FOUNDER {
+            return Ok(None);
+        }
+        if is_used(&RegionId::SYSTEM) && !bootstrap::has_system_region(engine)? {
+            return Ok(Some("the system region"));
+        }
+        let mut used = log.regions().into_iter().filter(|id| !id.is_system() && is_used(id));
+        let lacks_first = used.next().is_some() && !bootstrap::has_data_region(engine)?;
+        Ok(lacks_first.then_some("the first region"))
+    }
+
+    /// Names the cause of a contradiction between the engine and the raft log: the damaged WAL if
+    /// there is one, else the directory that has lost synced writes.
+    fn blame(&self, behind: &Path, contradiction: &str) -> StartError {
+        let error = match self.rocks.as_ref().and_then(RocksEngine::wal_damage) {
+            Some(wal) => {
+                EngineError { cause: format!("{}; {contradiction}", wal.cause), ..wal.clone() }
+            }
+            None => EngineError {
+                kind: EngineErrorKind::Corrupt,
+                operation: "use",
+                path: behind.to_owned(),
+                cause: format!("files are missing or have lost their ends; {contradiction}"),
+            },
+        };
+        error.into()
     }
 
     /// The engine's memory for blocks. None for data in memory.
@@ -170,13 +214,25 @@ impl Disk {
 
     /// Brings engine and log together.
     pub(super) fn recover(
-        self,
+        mut self,
         folder: &DataFolder,
         ident: &StoreIdent,
     ) -> Result<Opened, StartError> {
+        founding::system_region(&*self.engine, &mut self.log, ident)?;
+        let recovered = store::recover(&*self.engine, &self.log.reader(), ident.store_id);
+        let recovered = recovered.map_err(|error| match error {
+            RecoverError::LostEntry { index, first, .. } if index < first => {
+                self.blame(&folder.engine(), &error.to_string())
+            }
+            RecoverError::LostEntry { .. } | RecoverError::Missing { .. } => {
+                self.blame(&folder.log(), &error.to_string())
+            }
+            error => error.into(),
+        })?;
+        if let Some(error) = self.rocks.as_ref().and_then(RocksEngine::wal_damage) {
+            tracing::warn!(%error, "the raft log replaces the writes of a damaged WAL");
+        }
         let Self { engine, gc, disk, mut log, .. } = self;
-        founding::system_region(&*engine, &mut log, ident)?;
-        let recovered = store::recover(&*engine, &log.reader(), ident.store_id)?;
         recovered.repair(&mut log)?;
         let snapshots = SnapshotFolder::open(disk, &folder.snapshots(), &recovered.installing())?;
         Ok(Opened { engine, gc, log, recovered, snapshots })

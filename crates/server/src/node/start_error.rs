@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use storage::engine::EngineError;
+use storage::engine::{EngineError, EngineErrorKind};
 use storage::log::LogError;
 use store::RecoverError;
 use store::bootstrap::BootstrapError;
@@ -14,6 +14,9 @@ use service::start_up::StartUpError;
 use crate::config::ConfigError;
 use crate::data_folder::FolderError;
 use crate::placement_link::{JoinError, LinkError};
+
+const DAMAGE_REMEDY: &str = ": restore a backup into an empty directory, or, if other nodes have \
+                             the data, run `pontoon start`, which rejoins as a new store";
 
 /// Why a node does not start. Data is untouched.
 #[derive(Debug, thiserror::Error)]
@@ -36,13 +39,13 @@ pub enum StartError {
     #[error(transparent)]
     Folder(#[from] FolderError),
     /// The engine cannot be opened.
-    #[error(transparent)]
+    #[error("{0}{remedy}", remedy = self.remedy())]
     Engine(#[from] EngineError),
     /// The raft log cannot be opened.
-    #[error(transparent)]
+    #[error("{0}{remedy}", remedy = self.remedy())]
     Log(#[from] LogError),
     /// The store's first records cannot be written or read.
-    #[error(transparent)]
+    #[error("{0}{remedy}", remedy = self.remedy())]
     Identity(#[from] BootstrapError),
     /// The folder's data is of another API version.
     #[error(
@@ -66,7 +69,7 @@ pub enum StartError {
     )]
     Shared,
     /// Engine and log do not go together.
-    #[error(transparent)]
+    #[error("{0}{remedy}", remedy = self.remedy())]
     Recover(#[from] RecoverError),
     /// The folder of snapshots cannot be used.
     #[error(transparent)]
@@ -86,6 +89,31 @@ pub enum StartError {
     /// The store stopped while the node was starting.
     #[error("the store stopped")]
     Stopped,
+}
+
+impl StartError {
+    /// If a damaged file is the cause: one line that names the file.
+    pub fn damage(&self) -> Option<String> {
+        self.is_damage().then(|| self.to_string().replace(DAMAGE_REMEDY, ""))
+    }
+
+    fn remedy(&self) -> &'static str {
+        if self.is_damage() { DAMAGE_REMEDY } else { "" }
+    }
+
+    fn is_damage(&self) -> bool {
+        match self {
+            Self::Engine(error)
+            | Self::Identity(BootstrapError::Engine(error))
+            | Self::Recover(RecoverError::Engine(error)) => error.kind == EngineErrorKind::Corrupt,
+            Self::Log(error) | Self::Recover(RecoverError::Log(error)) => error.is_damage(),
+            Self::Recover(RecoverError::LostEntry { .. } | RecoverError::Missing { .. }) => true,
+            Self::Recover(RecoverError::State(_)) | Self::Identity(BootstrapError::State(_)) => {
+                true
+            }
+            _ => false,
+        }
+    }
 }
 
 impl From<StartUpError> for StartError {

@@ -5,12 +5,17 @@
 //! written at the next change.
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use crate::config::is_host_and_port;
+
 /// More are not kept: one of them that is still there is enough.
 const ADDRESSES_MAX: usize = 32;
+
+/// A damaged file may have grown to any size.
+const BYTES_MAX: u64 = 64 << 10;
 
 /// Addresses, `host:port`. Cheap to clone.
 #[derive(Clone)]
@@ -29,15 +34,18 @@ impl KnownMembers {
     pub(crate) fn open(file: Option<PathBuf>, join: &[String]) -> Self {
         base::may_wait();
         let read = |file: &PathBuf| {
-            fs::read_to_string(file).unwrap_or_else(|error| {
-                if error.kind() != io::ErrorKind::NotFound {
-                    tracing::warn!(file = %file.display(), %error, "known members not read");
-                }
-                String::new()
-            })
+            let mut bytes = Vec::new();
+            let read = File::open(file).and_then(|it| it.take(BYTES_MAX).read_to_end(&mut bytes));
+            if let Some(error) = read.err().filter(|it| it.kind() != io::ErrorKind::NotFound) {
+                tracing::warn!(file = %file.display(), %error, "known members not read");
+            }
+            String::from_utf8_lossy(&bytes).into_owned()
         };
         let text = file.as_ref().map_or_else(String::new, read);
-        let addresses = text.lines().filter(|line| !line.is_empty()).map(str::to_owned).collect();
+        let is_address =
+            |line: &&str| line.bytes().all(|it| it.is_ascii_graphic()) && is_host_and_port(line);
+        let addresses = text.lines().map(|line| line.trim_end_matches('\0')).filter(is_address);
+        let addresses = addresses.take(ADDRESSES_MAX).map(str::to_owned).collect();
         Self(Arc::new(Shared { file, addresses: Mutex::new(addresses), join: join.to_vec() }))
     }
 
@@ -100,5 +108,13 @@ mod tests {
         open().remember(vec!["a:1".to_owned(), "b:1".to_owned()]);
         open().add(vec!["b:1".to_owned(), "c:1".to_owned()]);
         assert_eq!(open().addresses(), ["c:1", "a:1", "b:1"]);
+    }
+
+    #[test]
+    fn damaged_lines_are_skipped() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("members");
+        fs::write(&file, b"a:1\n\xffb:1\n\0\0:1\nc\nd:1\n\0\0\0").unwrap();
+        assert_eq!(KnownMembers::open(Some(file), &[]).addresses(), ["a:1", "d:1"]);
     }
 }

@@ -13,7 +13,7 @@
 //! The reason for the stop is kept in a file, because a service manager starts the node again. An
 //! operator who wants the new cluster empties the file.
 
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -30,6 +30,8 @@ use crate::runtime::OnFatal;
 
 /// The file in the data folder.
 const NOTE: &str = "other-cluster";
+const NOTE_BEGINS: &str = "this node founded a new cluster";
+const NOTE_BYTES_MAX: u64 = 16 << 10;
 
 /// A cluster is young for so long. The other cluster may have been down when the node started.
 const YOUNG_FOR: Duration = Duration::from_secs(24 * 3_600);
@@ -61,8 +63,8 @@ impl Brake {
         base::may_wait();
         let is_fixed = has_port && (config.listen.port() != 0 || config.advertise.is_some());
         let note = is_fixed.then(|| config.data_dir.join(NOTE));
-        let cause = match note.as_ref().map(std::fs::read_to_string) {
-            Some(Ok(text)) if !text.trim().is_empty() => io::Error::other(text.trim().to_owned()),
+        let cause = match note.as_deref().map(read_note) {
+            Some(Ok(text)) if !text.is_empty() => io::Error::other(text),
             Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => error,
             _ => return Ok(Self { note, on_fatal: on_fatal.clone() }),
         };
@@ -152,7 +154,7 @@ impl Strangers<'_> {
     async fn stop(&self, note: &Path, fact: &str, caller: &str, store: Option<u64>) {
         let store = store.map_or("STORE".to_owned(), |id| id.to_string());
         let text = format!(
-            "this node founded a new cluster, but another cluster expects it: {fact}. If the node \
+            "{NOTE_BEGINS}, but another cluster expects it: {fact}. If the node \
              lost its disk: run pontoon ctl --addr {caller} remove-store {store} --destroyed, \
              empty the data folder, and start the node with --join {caller}. Writes that the new \
              cluster took are only in this folder. To serve the new cluster all the same, make \
@@ -181,8 +183,50 @@ fn is_absent(note: &Path) -> bool {
     !note.exists()
 }
 
+/// The reason in the file. A damaged file is removed, because an empty file would say that the
+/// operator wants this cluster. The node then stops anew when the other cluster calls.
+fn read_note(note: &Path) -> io::Result<String> {
+    base::may_wait();
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(note)?.take(NOTE_BYTES_MAX).read_to_end(&mut bytes);
+    let text = std::str::from_utf8(&bytes).ok().filter(|_| read.is_ok());
+    let is_whole = |line: &&str| line.starts_with(NOTE_BEGINS) && !line.contains(char::is_control);
+    let line = text.and_then(|text| text.trim_end_matches('\0').strip_suffix('\n'));
+    match (text, line.filter(is_whole)) {
+        (_, Some(line)) => Ok(line.to_owned()),
+        (Some(text), None) if text.trim().is_empty() => Ok(String::new()),
+        _ => {
+            tracing::warn!(file = %note.display(), "a damaged file is removed");
+            std::fs::remove_file(note).map(|()| String::new())
+        }
+    }
+}
+
 fn write_note(note: &Path, text: &str) -> std::io::Result<()> {
     base::may_wait();
     let mut file = std::fs::File::create(note)?;
     file.write_all(text.as_bytes()).and(file.sync_all())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_damaged_note_neither_stops_a_start_nor_counts_as_emptied() {
+        let folder = tempfile::tempdir().unwrap();
+        let note = folder.path().join(NOTE);
+        let read = |bytes: &[u8]| {
+            std::fs::write(&note, bytes).unwrap();
+            (read_note(&note).unwrap(), note.exists())
+        };
+        let whole = format!("{NOTE_BEGINS}, but\n");
+        assert_eq!(read(format!("{whole}\0\0").as_bytes()), (whole.trim().to_owned(), true));
+        for emptied in [&b""[..], b"\n"] {
+            assert_eq!(read(emptied), (String::new(), true));
+        }
+        for damaged in [&b"\0\0\0"[..], b"\xff\n", b"other words\n", NOTE_BEGINS.as_bytes()] {
+            assert_eq!(read(damaged), (String::new(), false));
+        }
+    }
 }

@@ -7,6 +7,7 @@
 
 mod connections;
 mod damage;
+mod files;
 mod full_disk;
 mod large;
 pub(crate) mod server;

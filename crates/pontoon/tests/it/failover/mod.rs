@@ -11,8 +11,11 @@ mod cluster;
 mod disasters;
 mod etcd;
 mod identity;
+mod machine;
 mod probe;
 mod recover;
+mod rejoin;
+mod repair;
 mod rolling;
 mod versions;
 
