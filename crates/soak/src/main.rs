@@ -1,7 +1,7 @@
 //! The soak test: real nodes with small disks and memory limits, for minutes or hours.
 //!
 //! ```text
-//!   operator ── kills, freezes, wipes, adds, removes, fills, rotates, backs up ──▶ cluster
+//!   operator ── kills, freezes, wipes, damages, fills, cuts power, backs up ─────▶ cluster
 //!                                                                                   ▲  │
 //!   clients ─── raw keys, transactions, plans, etcd's keys ─────────────────────────┘  │
 //!      └──▶ histories ──▶ checkers ──▶ journal ◀── memory, exits, health ──────────────┘
@@ -32,7 +32,7 @@ use base::Prng;
 use clap::Parser;
 
 use crate::clients::Clients;
-use crate::cluster::{Cluster, Machines};
+use crate::cluster::{Cluster, Machines, succeed};
 use crate::journal::{Journal, Stuck};
 use crate::operator::{Action, Operator};
 
@@ -86,7 +86,11 @@ fn run(args: &Args) -> Result<bool, Stuck> {
     let program = program.ok_or(Stuck("$PONTOON must name the program to test".to_owned()))?;
     if std::env::var_os(ISOLATED).is_none() {
         let mut again = Command::new("unshare");
-        again.args(["--map-root-user", "--mount"]).arg(std::env::current_exe()?);
+        // A user namespace cannot mount ext4, so root does without one.
+        if succeed(Command::new("unshare").args(["--mount", "true"])).is_err() {
+            again.arg("--map-root-user");
+        }
+        again.arg("--mount").arg(std::env::current_exe()?);
         let error = again.args(std::env::args_os().skip(1)).env(ISOLATED, "1").exec();
         return Err(Stuck(format!("cannot run unshare, of util-linux: {error}")));
     }

@@ -5,6 +5,9 @@
 //! meet a second fault half of the time. A disk is lost only in a healthy cluster, so no
 //! acknowledged write may ever be missing.
 
+mod disks;
+mod files;
+
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -13,8 +16,9 @@ use clap::ValueEnum;
 use rustix::process::Signal;
 use serde_json::Value;
 
+use self::files::FileType;
 use crate::clients::{Clients, State};
-use crate::cluster::{Cluster, MACHINES, Node, Shelf, list, succeed};
+use crate::cluster::{Cluster, FileSystem, MACHINES, Node, Shelf, list, succeed};
 use crate::journal::{Journal, Stuck};
 
 /// An action of the operator.
@@ -28,6 +32,10 @@ pub enum Action {
     Freeze,
     /// A node loses its disk and joins as a new store
     Wipe,
+    /// A file of a node is damaged, and the cluster repairs the node
+    Damage,
+    /// One node, two, or all lose what they have not synced; needs root and loop devices
+    PowerCut,
     /// A sixth node joins, and another node is removed
     Replace,
     /// A large file fills one disk, or every disk
@@ -51,19 +59,30 @@ pub struct Operator<'a> {
     cluster: &'a mut Cluster,
     clients: &'a Clients,
     prng: Prng,
+    /// The types of files that are still to be damaged in this round.
+    file_types: Vec<FileType>,
     journal: Journal,
 }
 
 impl<'a> Operator<'a> {
     pub fn new(cluster: &'a mut Cluster, clients: &'a Clients, prng: Prng) -> Self {
         let journal = cluster.machines().journal.clone();
-        Self { cluster, clients, prng, journal }
+        Self { cluster, clients, prng, file_types: Vec::new(), journal }
     }
 
     /// Begins actions for `length`, and leaves a healthy cluster.
     pub async fn work(mut self, only: &[Action], length: Duration) -> Result<(), Stuck> {
-        let is_usual = |one: &Action| {
-            *one != Action::Rewind && (*one != Action::Replay || self.cluster.shelf.is_some())
+        let has_power = self.cluster.machines().file_system == FileSystem::Ext4;
+        if only.contains(&Action::PowerCut) && !has_power {
+            return Err(Stuck("this machine allows no power cuts".to_owned()));
+        }
+        let is_usual = |one: &Action| match one {
+            Action::Rewind => false,
+            Action::Replay => self.cluster.shelf.is_some(),
+            // Earlier releases repair nothing.
+            Action::Damage => self.cluster.has_command("damage"),
+            Action::PowerCut => has_power,
+            _ => true,
         };
         let all = Action::value_variants().iter().copied().filter(is_usual);
         let actions: Vec<Action> = if only.is_empty() { all.collect() } else { only.to_vec() };
@@ -97,6 +116,8 @@ impl<'a> Operator<'a> {
             Action::Stop => self.stop().await,
             Action::Freeze => self.freeze().await,
             Action::Wipe => self.wipe().await,
+            Action::Damage => self.damage().await,
+            Action::PowerCut => self.cut_power().await,
             Action::Replace => self.replace().await,
             Action::Fill => self.fill().await,
             Action::Squeeze => self.squeeze().await,
@@ -164,16 +185,21 @@ impl<'a> Operator<'a> {
         Ok(())
     }
 
-    /// The steps of docs/ctl.md for a machine that lost its disk.
     async fn wipe(&mut self) -> Result<(), Stuck> {
         let node = self.choose("loses its disk");
+        self.wipe_node(node).await?;
+        self.disturb().await
+    }
+
+    /// The steps of docs/ctl.md for a machine that lost its disk.
+    async fn wipe_node(&mut self, node: usize) -> Result<(), Stuck> {
         let store = self.cluster.store_of(node).await?.to_string();
         self.cluster.nodes[node].kill();
         std::fs::remove_dir_all(self.cluster.nodes[node].data())?;
+        self.cluster.nodes[node].damages = 0;
         self.cluster.ctl(&["--timeout", "240", "remove-store", &store, "--destroyed"]).await?;
         self.cluster.start_all()?;
-        self.cluster.store_of(node).await?;
-        self.disturb().await
+        self.cluster.store_of(node).await.map(drop)
     }
 
     async fn replace(&mut self) -> Result<(), Stuck> {

@@ -420,7 +420,7 @@ impl World {
 impl Fault {
     /// Whether a store may be gone for good after it.
     pub(crate) fn loses_stores(self) -> bool {
-        matches!(self, Self::Wipe | Self::BitFlip)
+        matches!(self, Self::Wipe | Self::BitFlip | Self::FileDamage)
     }
 }
 

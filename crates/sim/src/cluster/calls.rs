@@ -29,7 +29,7 @@ use service::start_up::StartUp;
 use service::store_handle::{StoreHandle, StoreParts};
 use service::testing::NoMembers;
 use service::txn::{LockWaits, TxnService};
-use service::{KvService, Runtime, access_follower, safe_ts};
+use service::{KvService, Runtime, access_follower, repair, safe_ts};
 use store::snapshot::SnapshotFolder;
 use store::{
     LeaderEvent, Proposal, ReadFrom, RegionViews, Report, RequestHeader, ShardInput, Write,
@@ -150,7 +150,11 @@ impl Calls {
         let (open, closed) = watch::channel(false);
         let (reports, accepted, reporting) = start_reports(&link, record, on_fatal.clone());
         let (pd, etcd, clerk) = start_pd(&host, &closed);
-        tasks.extend(reporting.into_iter().chain([host.scheduler(), clerk]));
+        tasks.extend(reporting.into_iter().chain([
+            host.scheduler(),
+            clerk,
+            repair::task(store.clone()),
+        ]));
         tasks.extend(chores(&link, &txn, plan, backups.is_some(), on_fatal));
         let service =
             KvService::new(store.clone(), link.clone(), txn.clone(), Arc::new(Nobody), closed);
@@ -190,6 +194,11 @@ impl Calls {
         let link = self.link.clone();
         let task = access_follower::start(link, false, Arc::new(|_| ()), on_fatal.clone());
         task.map_err(|reason| on_fatal(reason)).ok()
+    }
+
+    /// The store, as its services see it.
+    pub(crate) fn store(&self) -> &StoreHandle {
+        &self.store
     }
 
     /// The views of all regions.
@@ -376,12 +385,15 @@ impl World {
     pub(crate) fn send_served(&mut self) {
         for (slot, life, (id, caller), request, mut reply) in self.served.take() {
             if self.nodes[slot].life == life {
+                let has_failed = self.fails_for_damage(slot, id, &mut reply);
                 if let Some(request) = request {
                     let now = self.now();
                     let region = self.region_asked(id);
                     let answer = || format!("answer {id}: {reply:?}");
                     self.trace.line(now, Some(slot), region, "txn", answer);
-                    self.observe(slot, *request, &mut reply);
+                    if !has_failed {
+                        self.observe(slot, *request, &mut reply);
+                    }
                 }
                 self.answer(slot, caller, id, Reply::Store(Box::new(reply)));
             }
@@ -492,36 +504,6 @@ impl World {
             }
             _ => proposal,
         }
-    }
-
-    /// Work that may wait for the disk takes a while: up to about a second, for which a client
-    /// waits, and now and then much longer.
-    pub(crate) fn work_later(&mut self, slot: Slot, work: Work) {
-        let delay = self.interruption();
-        let life = self.nodes[slot].life;
-        self.queue.after(delay, Event::Work(slot, life, work));
-    }
-
-    /// Runs blocking work of a node, or postpones the work while the node is paused.
-    pub(crate) fn work(&mut self, slot: Slot, work: Work) {
-        let paused = self.nodes[slot].paused_until;
-        if paused > self.now() {
-            let life = self.nodes[slot].life;
-            return self.queue.at(paused, Event::Work(slot, life, work));
-        }
-        work();
-        self.take_requests(slot);
-    }
-
-    /// For how long a thread of a node may stand still.
-    pub(crate) fn interruption(&mut self) -> Duration {
-        let times = match self.prng.below(256) {
-            0 => 400_000,
-            1..4 => 60_000,
-            4..16 => 10_000,
-            _ => 1,
-        };
-        self.network.inside() * times
     }
 }
 

@@ -400,6 +400,11 @@ impl Checks {
         self.model.merges
     }
 
+    /// All regions that ever committed an entry.
+    pub(crate) fn regions(&self) -> impl Iterator<Item = RegionId> {
+        self.entries.keys().copied()
+    }
+
     /// The largest index that any store applied of a region.
     pub(crate) fn last_committed(&self, region: RegionId) -> Index {
         let entries = self.entries.get(&region).and_then(|entries| entries.last_key_value());
@@ -448,7 +453,7 @@ fn is_whole(machine: &Machine, id: RegionId) -> bool {
 }
 
 /// States of regions that take part.
-const PARTICIPANTS: [raft_serverpb::PeerState; 2] =
+pub(crate) const PARTICIPANTS: [raft_serverpb::PeerState; 2] =
     [raft_serverpb::PeerState::Normal, raft_serverpb::PeerState::Merging];
 
 /// The descriptor and the applied index of a region that takes part.

@@ -11,6 +11,7 @@ use proto::{errorpb, pdpb};
 use store::{ReadFrom, RequestHeader};
 
 use super::boot::{header, known_region};
+use super::damage;
 use super::event::{Caller, Event, KvAnswer, Purpose, Reply, Request, Slot};
 use super::history::{Done, Op, OpId};
 use super::plan::Plan;
@@ -241,19 +242,22 @@ impl World {
                 self.refused(id, 30);
             }
             (State::Sent, _) => {
-                let client = &mut self.clients[id];
-                client.ask = (from + 1) % self.nodes.len();
-                let current = client.current.as_ref().expect("it was sent");
-                if !matches!(current.task.op, Op::Timestamps(_)) {
-                    client.forget(&KeyRange::all());
-                }
-                match client.current.as_ref().is_some_and(|current| current.unsure) {
-                    true => self.give_up(id),
-                    false => self.again(id, 30),
-                }
+                self.clients[id].ask = (from + 1) % self.nodes.len();
+                self.failed(id);
             }
             _ => {}
         }
+    }
+
+    /// The last try may have had an effect. A read is repeated, and a write is not.
+    fn failed(&mut self, id: usize) {
+        let client = &mut self.clients[id];
+        let current = client.current.as_ref().expect("it was sent");
+        let unsure = current.unsure;
+        if !matches!(current.task.op, Op::Timestamps(_)) {
+            client.forget(&KeyRange::all());
+        }
+        if unsure { self.give_up(id) } else { self.again(id, 30) }
     }
 
     /// The placement driver answered.
@@ -319,9 +323,12 @@ impl World {
         self.refused(id, if waits { 60 } else { 20 });
     }
 
-    fn raw_reply(&mut self, id: usize, reply: StoreReply) {
+    fn raw_reply(&mut self, id: usize, mut reply: StoreReply) {
         let sent = self.clients[id].current.as_mut().and_then(|current| current.sent.take());
         let (op, region) = sent.expect("it was sent");
+        if damage::failure(&mut reply).is_some() {
+            return self.failed(id);
+        }
         let answer = match raw_calls::answer(reply, &op, &region) {
             Ok(answer) => answer,
             Err(error) => return self.region_refused(id, *error),

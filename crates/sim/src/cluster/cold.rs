@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use base::KeyRange;
 use bytes::Bytes;
 use storage::engine::{
-    Cached, Cf, Engine, EngineError, EngineProperties, GarbageRule, MemoryEngine, Snapshot,
-    SstWriter, WriteBatch,
+    Cached, Cf, DamagedFile, Engine, EngineError, EngineProperties, GarbageRule, MemoryEngine,
+    Snapshot, SstWriter, WriteBatch,
 };
 
 /// One look into the cache in so many finds nothing.
@@ -88,5 +88,17 @@ impl Engine for ColdEngine {
 
     fn properties(&self) -> EngineProperties {
         self.inner.properties()
+    }
+
+    fn damage(&self) -> Vec<EngineError> {
+        self.inner.damage()
+    }
+
+    fn examine(&self, file: &Path) -> Result<Option<DamagedFile>, EngineError> {
+        self.inner.examine(file)
+    }
+
+    fn remove_damaged(&self, file: &DamagedFile) -> Result<bool, EngineError> {
+        self.inner.remove_damaged(file)
     }
 }

@@ -8,7 +8,8 @@
 //!   process ends. Bits flip at rest, or a machine is lost,
 //!   on one node at a time: the next one when every region has three voters on other stores again.
 //!   A bit flips on a log whose end is vouched for, so that the damage can be told from a torn end.
-//!   One flips in a snapshot that has arrived where two other voters are left.
+//!   One flips in a snapshot that has arrived where two other voters are left. Files of the
+//!   engine are damaged within the bounds of `damage`.
 //! - Clocks: monotonic ones run up to two per cent fast or slow and may jump ahead, but never stop
 //!   or go back: leases rest on that. Wall clocks may do anything.
 
@@ -16,9 +17,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use base::{PeerRole, Prng, RegionId, StoreId};
+use base::Prng;
 use storage::disk::Disk;
 
+use super::damage::names_damage;
 use super::event::{Actor, Event, Slot};
 use super::network::{Damage, Kind};
 use super::process::Machine;
@@ -69,8 +71,10 @@ pub enum Fault {
     FailedEngine,
     /// A disk is full: there is no room for the log, or for the engine.
     FullDisk,
-    /// A bit flips on a disk while its node does not run.
+    /// A bit flips in the raft log while its node does not run, or a segment's tail is zeroed.
     BitFlip,
+    /// A part of a file of the engine cannot be read: a bit has flipped, or the disk returns EIO.
+    FileDamage,
     /// A machine is lost with its data, and a new machine takes its place.
     Wipe,
     /// A monotonic clock jumps ahead.
@@ -83,7 +87,7 @@ pub enum Fault {
 
 impl Fault {
     /// Every kind of fault.
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 26] = [
         Self::Loss,
         Self::Duplicates,
         Self::Stragglers,
@@ -105,6 +109,7 @@ impl Fault {
         Self::FailedEngine,
         Self::FullDisk,
         Self::BitFlip,
+        Self::FileDamage,
         Self::Wipe,
         Self::ClockJump,
         Self::WallJump,
@@ -145,11 +150,11 @@ pub(crate) enum Mend {
 }
 
 pub(crate) struct Faults {
-    prng: Prng,
+    pub(super) prng: Prng,
     /// A sync was told to fail, or the disk is full, so the process may end by itself.
     expected: BTreeSet<Slot>,
     /// A bit was flipped.
-    flipped: BTreeSet<Slot>,
+    pub(super) flipped: BTreeSet<Slot>,
 }
 
 impl Faults {
@@ -241,7 +246,9 @@ impl World {
             Fault::SlowDisk | Fault::FailedSync | Fault::FailedEngine | Fault::FullDisk => {
                 runs && self.bad_disk(fault, slot)
             }
-            Fault::BitFlip => runs && self.may_lose(slot) && self.flip_bit(slot),
+            Fault::FileDamage => self.damage_some_file(slot),
+            Fault::BitFlip | Fault::Wipe if self.damage.lasts() => false,
+            Fault::BitFlip => runs && self.may_lose(slot) && self.damage_log(slot),
             Fault::Wipe => {
                 runs && self.may_lose(slot) && {
                     self.crash(slot, true);
@@ -416,64 +423,6 @@ impl World {
         self.nodes[slot].machine.engine.fail_after(writes);
     }
 
-    /// Whether the node's data may go: every region has three voters, none of them on a store that
-    /// is lost, everybody agrees on that, and nothing is going on.
-    fn may_lose(&mut self, slot: Slot) -> bool {
-        let others_run =
-            self.nodes.iter().all(|node| node.process.is_some() && node.views().is_some());
-        if !others_run || !self.network.cut.is_empty() || self.nodes[slot].store_id.is_none() {
-            return false;
-        }
-        let mut led = BTreeSet::new();
-        let views: Vec<_> =
-            self.nodes.iter().filter_map(|node| node.views()).flat_map(|v| v.all()).collect();
-        for view in &views {
-            let peers = &view.region.peers;
-            let voters = peers.iter().filter(|peer| peer.role == PeerRole::Voter).count();
-            let lost = |id: &StoreId| self.lost_stores.contains(id);
-            if voters < 3 || peers.iter().any(|p| lost(&p.store_id) || p.role != PeerRole::Voter) {
-                return false;
-            }
-            if !view.has_data {
-                return false;
-            }
-            let same = views.iter().filter(|other| other.region == view.region).count();
-            if same != peers.len() || view.applied != self.checks.last_committed(view.region.id) {
-                return false;
-            }
-            if view.is_leader() {
-                led.insert(view.region.id);
-            }
-        }
-        // While a node starts, what it alone has is not seen yet; the placement driver's region is
-        // everywhere.
-        led.contains(&RegionId::SYSTEM) && views.iter().all(|view| led.contains(&view.region.id))
-    }
-
-    /// Stops the node in order, then flips a bit of its log.
-    fn flip_bit(&mut self, slot: Slot) -> bool {
-        let Some(core) = self.nodes[slot].core() else { return false };
-        let mut out = store::LogOutbox::default();
-        core.writer.turn(&mut core.log_inbox, &mut out);
-        core.writer.idle(&mut out);
-        if out.fatal.is_some() {
-            return false;
-        }
-        self.crash(slot, false);
-        let disk = &self.nodes[slot].machine.disk;
-        let names = disk.list(Path::new("log")).expect("the folder is there");
-        let name = &names[self.faults.prng.below(names.len() as u64) as usize];
-        let path = Path::new("log").join(name);
-        let size = disk.contents(&path).map_or(0, |bytes| bytes.len() as u64);
-        if size > 0 {
-            // Most of a file is still empty: nearer to its begin there is more.
-            let within = 1 + self.faults.prng.below(size);
-            disk.flip_bit(&path, 8 * self.faults.prng.below(within) + self.faults.prng.below(8));
-            self.faults.flipped.insert(slot);
-        }
-        true
-    }
-
     /// Nodes like to end right after they promised something, or where something is half done: one
     /// time in so many.
     pub(crate) fn tempted(&mut self, slot: Slot, times: u64) {
@@ -534,6 +483,7 @@ impl World {
     pub(crate) fn stop_on(&mut self, slot: Slot, text: &str) {
         let now = self.now();
         self.trace.line(now, Some(slot), None, "stop", || text.to_owned());
+        assert!(!names_damage(text), "no node stops for a damaged file: node {slot}: {text}");
         let room = self.nodes[slot].machine.disk.available(Path::new("log"));
         let expected = self.faults.expected.contains(&slot)
             || self.faults.flipped.contains(&slot)
@@ -584,6 +534,7 @@ impl World {
         node.damaged = false;
         node.machine = Machine::new();
         node.disk_factor = 1;
+        self.damage.wiped(slot);
         if let Some(store) = node.store_id.take() {
             self.stores.remove(&store);
             self.lost_stores.insert(store);

@@ -110,12 +110,14 @@ impl World {
             let Err(reason) = self.is_well() else { return };
             assert!(self.now() < limit, "liveness: {reason}");
             self.open_regions();
+            self.read_all_files();
             let end = self.now() + ms(LOOK_MS);
             self.run_until(end);
         }
     }
 
-    /// Whether every client is done, every region led, complete and the same everywhere.
+    /// Whether every client is done, no damage is left, and every region is led, complete and the
+    /// same everywhere.
     pub(crate) fn is_well(&self) -> Result<(), String> {
         for (slot, node) in self.nodes.iter().enumerate() {
             let ready = node.process.as_ref().is_some_and(|p| matches!(p.boot, Boot::Ready));
@@ -124,6 +126,7 @@ impl World {
                 return Err(format!("node {slot} is not ready: {boot:?}"));
             }
         }
+        self.is_repaired()?;
         let hosts = self.nodes.iter().filter_map(|node| node.process.as_ref()?.core.as_ref());
         if hosts.filter(|core| core.calls.placement().term().is_some()).count() != 1 {
             return Err("the placement driver does not run on one node".to_owned());

@@ -26,7 +26,7 @@
 //! | backups, restores and imports | `backups` |
 //! | etcd's clients | `etcd` |
 //! | admin traffic | `admin`, `bursts` |
-//! | faults and their bounds | `faults`, `network`, `clock` |
+//! | faults and their bounds | `faults`, `damage`, `network`, `clock` |
 //! | promises of each step | `checks`, `promises`, `read_checks` |
 //! | of clients, and of the end | `history`, `heal` |
 
@@ -39,6 +39,7 @@ mod checks;
 mod client;
 mod clock;
 mod cold;
+mod damage;
 mod drive;
 mod etcd;
 mod event;

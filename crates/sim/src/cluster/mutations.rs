@@ -56,6 +56,10 @@ impl Mutation {
             Self::Store(rule::Rule::FlushBeforeLogShrinks) => {
                 Options { unlogged: Some(true), ..Options::default() }
             }
+            Self::Store(rule::Rule::MarkBeforeDrop) => {
+                let faults = [Fault::FileDamage, Fault::PowerLossMidTurn].into();
+                Options { faults, ..Options::default() }
+            }
             Self::Store(_) | Self::Raft(_) => Options::default(),
             Self::Txn(_) => Options { transactions: Some(true), ..Options::default() },
             Self::Backup(_) => Options { backups: true, ..Options::default() },

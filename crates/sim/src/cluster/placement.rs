@@ -51,7 +51,10 @@ impl World {
     /// The rows of the placement driver go from here: where the others are is written down before.
     pub(super) fn has_left_placement(&mut self, slot: Slot, members: &[StoreId]) {
         let node = &mut self.nodes[slot];
-        let rows = rows(&node.machine.engine, &KeyRange::all()).expect("readable");
+        let Ok(rows) = rows(&node.machine.engine, &KeyRange::all()) else {
+            // The rows are damaged.
+            return node.known.extend(members);
+        };
         let stores = known_stores(rows.iter().map(|(key, value)| (key, value)));
         let mut known: Vec<_> = stores.iter().map(|store| StoreId(store.id)).collect();
         known.retain(|store| Some(*store) != node.store_id);

@@ -177,6 +177,17 @@ fn draws_transactions(options: &Options, prng: &mut Prng) -> bool {
     options.transactions.unwrap_or_else(|| prng.one_in(4))
 }
 
+/// One kind of fault in `chance`. Damaged files are drawn only beside another loss of stores, so
+/// that enough runs are left in which admin traffic may remove voters.
+fn draw_faults(options: &Options, chance: u64, prng: &mut Prng) -> Vec<Fault> {
+    let mut faults: Vec<_> =
+        options.faults.iter().copied().filter(|_| prng.one_in(chance)).collect();
+    if chance > 1 && faults.iter().filter(|fault| fault.loses_stores()).count() == 1 {
+        faults.retain(|fault| *fault != Fault::FileDamage);
+    }
+    faults
+}
+
 impl Plan {
     pub(crate) fn api(&self) -> ApiVersion {
         self.backups.as_ref().map_or(ApiVersion::V1, |plan| plan.api)
@@ -192,7 +203,7 @@ impl Plan {
         let ms = Duration::from_millis;
         // A run of all kinds at once hides what a few of them would show.
         let chance = if options.faults.len() > 12 { pick(prng, &[1, 2, 2, 4]) } else { 1 };
-        let faults = options.faults.iter().copied().filter(|_| prng.one_in(chance)).collect();
+        let faults = draw_faults(options, chance, prng);
         let drawn = Self {
             nodes: pick(prng, &[3, 3, 4, 5, 5]) as usize,
             clients: 3 + prng.below(12) as usize,

@@ -28,6 +28,8 @@ pub struct Totals {
     pub installed: u64,
     /// Replicas whose data was removed.
     pub destroyed: u64,
+    /// Damaged files that were removed.
+    pub files_removed: u64,
     /// Times that a sync of an engine was put off until a flush.
     pub syncs_put_off: u64,
     /// Times that the placement driver began somewhere.
@@ -216,6 +218,7 @@ impl Totals {
         self.installed += other.installed;
         self.syncs_put_off += other.syncs_put_off;
         self.destroyed += other.destroyed;
+        self.files_removed += other.files_removed;
         self.placement_terms += other.placement_terms;
         self.orders += other.orders;
         self.operations += other.operations;
@@ -325,12 +328,13 @@ impl fmt::Display for Totals {
         writeln!(
             f,
             "starts {}, placement terms {}, orders {}; states compared {}, leases compared {}; \
-             longest healing {:.1} s",
+             damaged files removed {}; longest healing {:.1} s",
             self.starts,
             self.placement_terms,
             self.orders,
             self.states_compared,
             self.leases_compared,
+            self.files_removed,
             self.heal_ms as f64 / 1e3
         )?;
         self.fmt_transactions(f)?;

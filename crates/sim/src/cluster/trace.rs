@@ -149,7 +149,9 @@ fn region_of_input(input: &ApplyInput) -> Option<RegionId> {
         | ApplyInput::Found(region)
         | ApplyInput::Destroy(region, ..) => Some(region.id),
         ApplyInput::Apply(task) => Some(task.region_id),
-        ApplyInput::Snapshot { region_id, .. } | ApplyInput::Forget(region_id) => Some(*region_id),
+        ApplyInput::Snapshot { region_id, .. }
+        | ApplyInput::Lose(region_id)
+        | ApplyInput::Forget(region_id) => Some(*region_id),
         ApplyInput::BeginInstall(install) | ApplyInput::FinishInstall(install) => {
             Some(install.region.id)
         }
@@ -173,8 +175,10 @@ fn region_of_job(job: &Job) -> Option<RegionId> {
         Job::DestroyData(destroy) => Some(destroy.region),
         Job::CheckSplit(check) => Some(check.region.id),
         Job::ComputeHash(compute) => Some(compute.region.id),
-        Job::SyncEngine | Job::TrySyncEngine(_) | Job::DiscardSnapshot(_) | Job::Reclaim(..) => {
-            None
-        }
+        Job::SyncEngine
+        | Job::TrySyncEngine(_)
+        | Job::DiscardSnapshot(_)
+        | Job::Reclaim(..)
+        | Job::RemoveDamaged(_) => None,
     }
 }

@@ -10,6 +10,7 @@ use super::admin::AdminKind;
 use super::calls::Served;
 use super::checks::Checks;
 use super::client::Client;
+use super::damage::FileDamage;
 use super::etcd::EtcdClients;
 use super::event::{Actor, CallId, Caller, Event, Purpose, Reply, Request, Slot, Timer};
 use super::faults::Faults;
@@ -67,6 +68,7 @@ pub(crate) struct World {
     pub(crate) history: History,
     pub(crate) checks: Checks,
     pub(crate) faults: Faults,
+    pub(crate) damage: FileDamage,
     pub(crate) trace: Trace,
     pub(crate) totals: Totals,
     pub(crate) results: Results,
@@ -114,6 +116,7 @@ impl World {
             history: History::default(),
             checks: Checks::new(options.thorough, plan.collects()),
             faults: Faults::new(prng.fork()),
+            damage: FileDamage::default(),
             trace: Trace::new(options.trace.clone()),
             queue: Queue::default(),
             stores: BTreeMap::new(),

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use pontoon_sim::cluster::{Options, Totals, TraceFilter, run_caught};
+use pontoon_sim::cluster::{Fault, Options, Totals, TraceFilter, run_caught};
 
 /// Within so many seeds each case has to be reached, the rare ones too.
 const SEEDS_MAX: u64 = 300;
@@ -47,6 +47,15 @@ fn clusters_keep_their_promises_without_the_engines_logs() {
     let options = Options { unlogged: Some(true), ..Options::default() };
     explore(&options, "--unlogged", 12, |it| it.syncs_put_off > 1_000 && it.snapshots > 20);
     assert_one_history(&options);
+}
+
+/// Little else fails, so that most of a run is damage and its repair.
+#[test]
+fn damaged_files_are_repaired() {
+    let faults = [Fault::FileDamage, Fault::PowerLossMidTurn].into();
+    let options = Options { faults, ..Options::default() };
+    let flags = "--faults power-loss-mid-turn,file-damage";
+    explore(&options, flags, 4, |totals| totals.files_removed > 10 && totals.merges > 0);
 }
 
 /// The same with listeners: events give the state at each checkpoint, and so does a restore.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use pontoon_sim::Broken;
 use pontoon_sim::cluster::{self, Mutation};
 use pontoon_sim::raft::{Rule, hunt};
 
@@ -20,6 +21,13 @@ fn every_broken_rule_is_found() {
         }
     }
     assert_eq!(missed, [], "broken, and not found");
+}
+
+#[test]
+fn a_file_that_is_dropped_before_its_marks_is_found() {
+    let hunt = cluster::hunt(Mutation::Store(base::rule::Rule::MarkBeforeDrop), LIMIT);
+    let is_found = |broken: &Broken| broken.what.contains("dropped behind durable marks");
+    assert!(hunt.found.as_ref().is_some_and(is_found), "{hunt}");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The surroundings of the nodes: ports, disks, certificates, and the program with its flags.
+//! The surroundings of the nodes: ports, certificates, and the program with its flags.
 
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -8,6 +8,7 @@ use std::process::{Command, Stdio};
 use net::authority::{self, Authority, Holder};
 use net::{Certificates, Dialer, Use};
 
+use super::disk::{Disk, FileSystem};
 use crate::journal::{Journal, Stuck};
 
 /// Small regions and short times, so that splits, merges, snapshots and garbage collection happen
@@ -45,6 +46,7 @@ pub struct Machines {
     pub folder: PathBuf,
     pub memory_mib: u64,
     pub disk_mib: u64,
+    pub file_system: FileSystem,
     pub dialer: Dialer,
     pub journal: Journal,
     pub is_encrypted: bool,
@@ -68,12 +70,21 @@ impl Machines {
         let certificates = Certificates::open(authority::files(folder, HOLDER), Use::Client)?;
         let dialer = Dialer::new(Some(certificates));
         let block = free_block().ok_or(Stuck("no block of ports is free".to_owned()))?;
+        let file_system = match Disk::try_power_cut(folder) {
+            Ok(()) => FileSystem::Ext4,
+            Err(Stuck(why)) => {
+                journal.note("power cuts are left out: they need root, loop devices and python3");
+                journal.detail(why);
+                FileSystem::Tmpfs
+            }
+        };
         let folder = folder.to_owned();
         Ok(Self {
             program,
             folder,
             memory_mib,
             disk_mib,
+            file_system,
             dialer,
             journal,
             is_encrypted: false,
@@ -148,51 +159,16 @@ fn free_block() -> Option<(u16, TcpListener)> {
     })
 }
 
-/// A file system in memory, until it is dropped.
-pub struct Disk(PathBuf);
-
-impl Disk {
-    pub fn mount(path: PathBuf, mib: u64) -> Result<Self, Stuck> {
-        fs::create_dir_all(&path)?;
-        let size = format!("size={mib}m");
-        succeed(Command::new("mount").args(["-t", "tmpfs", "-o", &size, "soak"]).arg(&path))?;
-        Ok(Self(path))
-    }
-
-    pub fn path(&self) -> &Path {
-        &self.0
-    }
-
-    /// Takes all room but `left_bytes`, as another program on the machine might.
-    pub fn fill(&self, left_bytes: u64) -> Result<(), Stuck> {
-        let ballast = File::create(self.0.join("ballast"))?;
-        // The node writes meanwhile, so room that was free may be gone: the next turn takes less.
-        for _ in 0..10 {
-            let space = rustix::fs::statvfs(&self.0)?;
-            let excess = (space.f_bavail * space.f_frsize).saturating_sub(left_bytes);
-            let flags = rustix::fs::FallocateFlags::empty();
-            if excess == 0 || rustix::fs::fallocate(&ballast, flags, 0, excess).is_ok() {
-                break;
-            }
-        }
-        Ok(())
-    }
-
-    pub fn free(&self) -> Result<(), Stuck> {
-        Ok(fs::remove_file(self.0.join("ballast"))?)
-    }
-}
-
-impl Drop for Disk {
-    fn drop(&mut self) {
-        // At the latest the mount ends with the namespace.
-        let _ = succeed(Command::new("umount").arg("--lazy").arg(&self.0));
-    }
-}
-
 /// Runs a command of the system.
 pub fn succeed(command: &mut Command) -> Result<(), Stuck> {
+    output_of(command).map(drop)
+}
+
+/// The same, and returns its output.
+pub(super) fn output_of(command: &mut Command) -> Result<String, Stuck> {
     let output = command.output().map_err(|error| Stuck(format!("{command:?}: {error}")))?;
-    let errors = String::from_utf8_lossy(&output.stderr);
-    if output.status.success() { Ok(()) } else { Err(Stuck(format!("{command:?}: {errors}"))) }
+    match output.status.success() {
+        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+        false => Err(Stuck(format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr)))),
+    }
 }

@@ -2,6 +2,7 @@
 //!
 //! Every wait goes through [`Cluster::watching`], so the nodes are watched all the time.
 
+mod disk;
 mod encryption;
 mod health;
 mod machines;
@@ -18,6 +19,7 @@ use serde_json::Value;
 use tokio::time::{sleep, timeout};
 use tools::remote::{self, GrpcLink, http};
 
+pub use self::disk::FileSystem;
 pub use self::health::list;
 pub use self::machines::{Machines, succeed};
 pub use self::node::Node;
@@ -217,9 +219,14 @@ impl Cluster {
         health::judge(&running, &stores, &regions, &self.get(address, &system).await?)
     }
 
+    /// Whether `ctl` of this release has the command.
+    pub fn has_command(&self, name: &str) -> bool {
+        self.ctl_help.lines().any(|line| line.split_whitespace().next() == Some(name))
+    }
+
     /// Whether a command that judges the cluster exits with 0, or is unknown to this release.
     pub async fn consents(&mut self, words: &[&str]) -> Result<(), String> {
-        if !self.ctl_help.lines().any(|line| line.split_whitespace().next() == Some(words[0])) {
+        if !self.has_command(words[0]) {
             return Ok(());
         }
         self.try_ctl(words).await.map_err(|Stuck(why)| why)?.map(drop)

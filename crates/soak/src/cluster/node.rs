@@ -5,7 +5,8 @@ use std::process::Child;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::machines::{Disk, Machines};
+use super::disk::Disk;
+use super::machines::Machines;
 use crate::journal::Stuck;
 
 /// Resident memory may reach so many percent of `memory-limit`.
@@ -18,6 +19,8 @@ pub struct Node {
     pub disk: Disk,
     /// The operator has given the process a reason to end.
     pub may_end: bool,
+    /// Files that the operator has damaged on this disk.
+    pub damages: u32,
     process: Option<Child>,
     /// A process is reported for its memory once.
     is_over_limit: bool,
@@ -28,11 +31,13 @@ pub struct Node {
 impl Node {
     /// A node with an empty disk, not started yet.
     pub fn new(machines: &Machines, machine: usize) -> Result<Self, Stuck> {
+        let path = machines.folder.join(format!("disk-{machine}"));
         Ok(Self {
             machine,
             address: machines.address(machine),
-            disk: Disk::mount(machines.folder.join(format!("disk-{machine}")), machines.disk_mib)?,
+            disk: Disk::mount(path, machines.disk_mib, machines.file_system)?,
             may_end: false,
+            damages: 0,
             process: None,
             is_over_limit: false,
             starts: 0,

@@ -123,6 +123,7 @@ impl World {
             self.wake_after(slot, Actor::Shard, at.since(now).max(Duration::from_nanos(1)));
             self.trace.shard(now, slot, &out);
             self.checks.after_shard(now, slot, &self.nodes, &out);
+            self.check_permits();
         }
         if out.is_empty() || Router::new(&mut self.host(slot)).after_shard(&mut out).is_ok() {
             self.outbox = Some(out);
@@ -196,7 +197,11 @@ impl World {
         let core = self.core_of(slot);
         core.clears(&job);
         let folder = core.folder.clone();
-        match job.run(&self.nodes[slot].machine.engine, &folder) {
+        let engine = &self.nodes[slot].machine.engine;
+        let damaged = engine.damaged_files();
+        let outcome = job.run(engine, &folder);
+        self.check_removals(slot, damaged);
+        match outcome {
             Ok(Some(result)) => {
                 if self.effect(slot) {
                     self.totals.job(&result);
@@ -276,7 +281,8 @@ impl World {
             }
         }
         let arrived = writer.finish().is_ok();
-        if arrived && damage == Some(Damage::Rot) && self.prng.one_in(2) {
+        let may_rot = damage == Some(Damage::Rot) && !self.damage.lasts();
+        if arrived && may_rot && self.prng.one_in(2) {
             let data = SnapshotData::decode(message.region_id, &snapshot.data);
             if has_whole_majority(&data.expect("it was just read").region, message.to.id) {
                 self.rot(slot, message.region_id);
@@ -306,6 +312,7 @@ impl World {
     pub(crate) fn disk_watch(&mut self, slot: Slot) {
         self.look_at_key(slot);
         self.look_at_engine_log(slot);
+        self.look_at_damage(slot);
         let life = self.nodes[slot].life;
         let disk = self.nodes[slot].machine.disk.clone();
         let available = disk.available(Path::new("log")).unwrap_or(u64::MAX);
@@ -336,7 +343,9 @@ impl Host for NodeHost<'_> {
         let Self { world, slot, .. } = self;
         let slot = *slot;
         let is_halfway = match &effect {
-            Effect::Applier(input) => matches!(input, ApplyInput::BeginInstall(_)),
+            Effect::Applier(input) => {
+                matches!(input, ApplyInput::BeginInstall(_) | ApplyInput::Lose(_))
+            }
             Effect::AllShards(ShardInput::Applied(all)) => {
                 all.iter().any(|a| !a.children.is_empty())
             }

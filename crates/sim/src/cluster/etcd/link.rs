@@ -19,6 +19,7 @@ use tonic::{Code, Request, Status};
 use super::history::{Answered, History};
 use super::model::Answer;
 use crate::cluster::backups::{Errand, Services};
+use crate::cluster::damage::names_damage;
 use crate::cluster::event::Slot;
 use crate::cluster::txn::Port;
 use crate::cluster::world::ms;
@@ -59,6 +60,7 @@ impl From<Status> for Failure {
             (Code::ResourceExhausted, _) => Self::NotTaken,
             _ if status.message() == leader_changed().message() => Self::NotTaken,
             (Code::Unavailable | Code::Unknown, _) => Self::Unknown,
+            _ if names_damage(status.message()) => Self::Unknown,
             _ => panic!("etcd refuses for a reason: {status}"),
         }
     }

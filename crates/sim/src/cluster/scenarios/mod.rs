@@ -7,9 +7,11 @@
 //! | single stories (a partition, a snapshot, members, a split) | `stories` |
 //! | a node stops after each effect of the bootstrap, with its power or alone | `founding` |
 //! | an unsafe recovery, growth from one voter | `disasters` |
+//! | damaged files, and their repair | `damage` |
 //! | known bugs, under the faults that exposed them | `known_bugs`, `known_txn_bugs` |
 //! | known bugs of merges and of sleep, step by step | `merges` |
 
+mod damage;
 mod disasters;
 mod founding;
 mod generic;
@@ -113,7 +115,7 @@ fn told(stories: &[Told]) -> Vec<Scenario> {
 /// The scenarios that follow a script.
 #[cfg(feature = "mutations")]
 pub(super) fn scripted() -> Vec<Scenario> {
-    [stories::all(), merges::all()].concat()
+    [stories::all(), merges::all(), damage::all()].concat()
 }
 
 /// Every scenario.
@@ -121,6 +123,7 @@ pub fn all() -> Vec<Scenario> {
     let mut all = generic::all();
     all.extend(stories::all());
     all.extend(disasters::all());
+    all.extend(damage::all());
     all.extend(founding::all());
     all.extend(known_bugs::all());
     all.extend(merges::all());

@@ -135,6 +135,11 @@ impl Script {
         panic!("liveness: nobody reads {key}");
     }
 
+    /// Whether one read, with all its tries, gets an answer.
+    pub(crate) fn is_readable(&mut self, key: &str) -> bool {
+        self.op(0, Op::Get(Bytes::from(key.to_owned()))).is_some()
+    }
+
     /// Asks for a timestamp. Returns whether the request succeeded.
     pub(crate) fn stamp(&mut self) -> bool {
         self.op(0, Op::Timestamps(1)) == Some(Done::Written)
@@ -344,6 +349,11 @@ fn has_any(world: &World, slot: Slot, region: &Region) -> bool {
         node.machine.engine.for_each(cf, &range, |_, _| left += 1);
     }
     left > 0 || node.views().is_none_or(|views| views.get(region.id).is_some())
+}
+
+/// The view of the replica that holds `key` on a node.
+pub(crate) fn view_on(world: &World, slot: Slot, key: &str) -> Option<Arc<RegionView>> {
+    world.nodes[slot].views()?.get(region_on(world, slot, key)?)
 }
 
 /// The region that holds `key` on a node, if it has a replica.

@@ -17,6 +17,7 @@ use storage::keys;
 use txn::gc::{SafePoints, Sweep, Walk};
 
 use crate::cluster::checks::mix;
+use crate::cluster::damage::names_damage;
 use crate::cluster::event::{Event, Slot, Timer};
 use crate::cluster::process::Machine;
 use crate::cluster::world::{World, ms};
@@ -79,19 +80,31 @@ impl World {
             let range = view.map(|view| keys::data_range(region, &view.region.range));
             let Some((start, end)) = range else { return self.sweep_later(slot) };
             let range = KeyRange::new(start, end);
-            if compacts {
-                engine.compact_range(Cf::Write, &range).expect("the engine works");
+            if compacts && let Err(error) = engine.compact_range(Cf::Write, &range) {
+                return self.sweep_failed(slot, &error.to_string());
             }
             collecting.sweep = Some(Sweep::new(range, core.calls.gc().state().used()));
         }
         let sweep = collecting.sweep.as_mut().expect("just put there");
-        let step = sweep.step(&*engine.snapshot(), STEP_RECORDS).expect("the engine works");
+        let step = match sweep.step(&*engine.snapshot(), STEP_RECORDS) {
+            Ok(step) => step,
+            Err(error) => return self.sweep_failed(slot, &error.to_string()),
+        };
         if !step.batch.is_empty()
             && let Err(error) = engine.write(&step.batch)
         {
             return self.stop_on(slot, &error.to_string());
         }
         self.totals.collected += step.gone;
+        self.sweep_later(slot);
+    }
+
+    /// The sweep leaves out a region with a damaged file.
+    fn sweep_failed(&mut self, slot: Slot, error: &str) {
+        assert!(names_damage(error), "the engine works: node {slot}: {error}");
+        if let Some(core) = self.nodes[slot].core() {
+            core.collecting.sweep = None;
+        }
         self.sweep_later(slot);
     }
 
