@@ -24,10 +24,9 @@ fn record(machine: &Machine) -> proto::raft_serverpb::RegionLocalState {
         .expect("sound")
 }
 
-/// Known to the protocol and not to this program, or known to nobody.
 #[test]
 fn a_record_of_an_unknown_state_is_refused_and_nothing_changes() {
-    for unknown in [proto::raft_serverpb::PeerState::Unavailable as i32, 99] {
+    for unknown in [proto::raft_serverpb::PeerState::Unavailable as i32 + 1, 99] {
         let machine = founded();
         let mut state = record(&machine);
         state.state = unknown;

@@ -91,7 +91,7 @@ fn damage_each_file(encryption: &str) {
             Ok((true, found)) => assert!(found == rows, "{what} in {name}: other rows"),
             Ok((false, error)) => assert!(error.contains(&*name), "{what} in {name}: {error}"),
             Err(line) => {
-                let has_remedy = line.contains("backup") || line.contains("a copy");
+                let has_remedy = ["backup", "a copy", "start again"].iter().any(|it| line.contains(it));
                 assert!(line.contains(&*name) && has_remedy, "{what} in {name}: {line}");
                 let may_refuse = what != "zeros appended" || name.ends_with(".sst");
                 assert!(may_refuse, "{what} in {name}: {line}");

@@ -52,22 +52,23 @@ async fn the_first_node_rejoins_after_a_damaged_manifest_with_encryption_and_aut
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_meets_a_damaged_file_of_level_0_rejoins_while_all_keys_stay_readable() {
-    let ([first, _second, mut third], ids) = three_nodes(false, "").await;
+    let settings = "[storage]\nwrite-buffer-mib = 1\n";
+    let ([first, _second, mut third], ids) = three_nodes(false, settings).await;
     let db = remote::connect(&first.address, ApiVersion::V1, 1).await.expect("it runs");
     let (client, mut prng) = (db.raw(), Prng::new(1));
     let pair = |number: u32| {
-        let value: Vec<u8> = (0..16).flat_map(|_| prng.next_u64().to_le_bytes()).collect();
+        let value: Vec<u8> = (0..80).flat_map(|_| prng.next_u64().to_le_bytes()).collect();
         Pair { key: format!("k{number:04}").into(), value: value.into() }
     };
     let pairs: Vec<Pair> = (0..2_000).map(pair).collect();
-    client.batch_put(&pairs).await.expect("the cluster is whole");
-    // A leader has applied all writes, and a start writes the WAL's content to level 0.
-    let lead = ["ctl", "transfer-leader", "2", &ids[2]];
-    until("the third node leads", || first.run("", &lead).is_some()).await;
+    for batch in pairs.chunks(100) {
+        client.batch_put(batch).await.expect("the cluster is whole");
+    }
+    // One flush, and so no compaction.
+    let size = |path: &PathBuf| fs::metadata(path).map_or(0, |file| file.len());
+    let has_flushed = || third.engine_files(".sst").iter().any(|path| size(path) > 500_000);
+    until("the third node flushes", has_flushed).await;
     third.stop().await;
-    third.start().await;
-    third.stop().await;
-    let size = |path: &PathBuf| fs::metadata(path).expect("the file is there").len();
     let largest = third.engine_files(".sst").into_iter().max_by_key(size).expect("a file");
     flip(&largest, size(&largest) / 3);
     assert_eq!(third.start().await, ids[2]);

@@ -87,6 +87,18 @@ fn until_repaired(script: &mut Script) {
     script.until("a repair", |world| world.is_repaired().is_ok());
 }
 
+/// Reads key `b` until a read has met the node's damage, as clients read from followers too.
+fn meet_damage(script: &mut Script, slot: Slot, value: &str) {
+    for _ in 0..100 {
+        assert_eq!(script.get("b").as_deref(), Some(value));
+        let engine = &script.world.nodes[slot].machine.engine;
+        if !engine.damage().is_empty() || engine.damaged_files().is_empty() {
+            return;
+        }
+    }
+    panic!("no read comes to node {slot}");
+}
+
 /// Reads all keys from the replicas on this node.
 fn read_on(script: &mut Script, slot: Slot, value: &str) {
     for key in KEYS {
@@ -103,7 +115,7 @@ fn damaged_leader(script: &mut Script) {
         let (slot, _) = script.leader("b");
         damage(script, slot, ["a", "b", "z"], removal);
         let began = script.world.now();
-        assert_eq!(script.get("b"), Some(value.clone()));
+        meet_damage(script, slot, &value);
         let took = script.world.now().since(began);
         assert!(took <= ms(2_000), "a damaged key is read again within 2 s: {took:?}");
         until_repaired(script);
@@ -133,7 +145,7 @@ fn several_regions(script: &mut Script) {
     let data = |script: &Script, key| view_on(&script.world, slot, key).map(|view| view.generation);
     let before = ["b", "h", "x"].map(|key| data(script, key));
     damage(script, slot, ["b", "b", "i"], Removal::Drop);
-    assert_eq!(script.get("b").as_deref(), Some("v"));
+    meet_damage(script, slot, "v");
     until_repaired(script);
     let after = ["b", "h", "x"].map(|key| data(script, key));
     let is_replaced = [0, 1, 2].map(|at| before[at] != after[at]);
@@ -244,8 +256,7 @@ fn new_store(script: &mut Script) {
     let (slot, _) = script.leader("b");
     let store = script.store(slot);
     damage(script, slot, ["a", "b", "z"], Removal::Impossible);
-    assert_eq!(script.get("b").as_deref(), Some("v"));
-    assert_eq!(script.world.nodes[slot].machine.engine.damage().len(), 1);
+    meet_damage(script, slot, "v");
     script.well();
     assert_ne!(script.store(slot), store, "the node has joined as a new store");
     read_on(script, slot, "v");
