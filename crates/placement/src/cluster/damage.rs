@@ -1,4 +1,4 @@
-//! What stores report of damaged files, failing disks and failing background jobs.
+//! The stores' reports of damaged files, failing disks and failing background jobs.
 //!
 //! Heartbeats name the damaged replicas and a failing disk, and schedulers go by these. Probes add
 //! the details, which change explanations only.

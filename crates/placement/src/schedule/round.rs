@@ -240,6 +240,13 @@ fn progress(running: &Running, facts: Facts<'_>, now: Instant) -> Next {
         facts.cluster.store(*id).is_none_or(|store| facts.fitness(store, now) == Fitness::Lost)
     };
     let lost = running.operator().stores().into_iter().find(is_lost);
+    // A user's operator waits for a store that may return. Its wait holds up the region's repair.
+    let is_destroyed = |id: &StoreId| {
+        facts.cluster.store(*id).is_some_and(|store| store.meta.physically_destroyed)
+    };
+    if let Some(store) = running.operator().stores().into_iter().find(is_destroyed) {
+        return Next::Failed(format!("store {store} is lost"));
+    }
     if let Some(why) = damage_in_the_way(running, &next, facts, now) {
         return if running.is_manual() { Next::Wait(why) } else { Next::Failed(why) };
     }

@@ -96,6 +96,19 @@ fn a_damaged_replica_is_never_made_the_leader() {
 }
 
 #[test]
+fn an_operator_that_waits_for_a_destroyed_store_ends_and_the_region_is_mended() {
+    let mut model = cluster(4, &[&[1, 2, 3]], SIZE);
+    damage(&mut model, 2, &[FIRST]);
+    model.pass(20);
+    let by_hand = Operator::TransferLeader(StoreId(2));
+    model.host.placement.add_operator(RegionId(FIRST), by_hand, model.host.now).unwrap();
+    model.pass(5);
+    model.checks.begin();
+    model.host.write(|placement| placement.remove_store(StoreId(2), true)).unwrap();
+    model.until(60, |model| stores(model, FIRST) == [1, 3, 4]);
+}
+
+#[test]
 fn no_sound_replica_goes_in_favour_of_a_damaged_replica() {
     for damaged in 2..=4 {
         let mut model = cluster(4, &[&[1, 2, 3, 4]], SIZE);
