@@ -24,7 +24,7 @@ use service::reporter::Reporter;
 use service::runtime::Task;
 use service::start_up::StartUp;
 use service::txn::{LockWaits, TxnService};
-use service::{access_follower, import, quiet, safe_ts};
+use service::{access_follower, import, quiet, safe_ts, scrub};
 use storage::engine::{BlockCache, Cf};
 use storage::keys::ACCESS_TABLE;
 use store::{Recovered, ReplicaStart, ShardInput, StoreIdent};
@@ -114,7 +114,8 @@ impl Node {
             takes_recorded_version,
             etcd_quota,
         };
-        Self::start(config, setup.cores(), Some(port), folder).await
+        let node = Self::start(config, setup.cores(), Some(port), folder).await?;
+        Ok(node.scrubbed_within(setup.scrub_interval()))
     }
 
     /// Opens a node without a port, which only this process can call, through its [`Calls`]. The
@@ -127,7 +128,13 @@ impl Node {
             true => DataFolder::in_memory(),
             false => DataFolder::open(&config).await?,
         };
-        Self::start(config, Cores::of_machine(), None, folder).await
+        let node = Self::start(config, Cores::of_machine(), None, folder).await?;
+        Ok(node.scrubbed_within(scrub::INTERVAL_DEFAULT))
+    }
+
+    fn scrubbed_within(mut self, interval: Duration) -> Self {
+        self.tasks.spawn(scrub::task(self.store.clone(), interval));
+        self
     }
 
     /// A box, so that the threads' work is compiled in this crate, not in each program that starts

@@ -53,7 +53,7 @@ mod priority;
 pub mod runtime;
 pub mod testing;
 
-pub use background::{access_follower, gc, quiet, repair, reporter};
+pub use background::{access_follower, gc, quiet, repair, reporter, scrub};
 pub use backup::import;
 pub use driver::{link as placement_link, members};
 pub use kv::{KvService, deadlock, safe_ts, txn};

@@ -50,6 +50,8 @@ pub const COLLECTED_BELOW: [u8; 2] = [LOCAL_PREFIX, 0x21];
 pub const GC_RATIO_THRESHOLD: [u8; 2] = [LOCAL_PREFIX, 0x22];
 /// The store's copy of the table of users and roles. Also specific to Pontoon.
 pub const ACCESS_TABLE: [u8; 2] = [LOCAL_PREFIX, 0x24];
+/// The time up to which the store's scrub has come. Also specific to Pontoon.
+pub const SCRUBBED_UNTIL: [u8; 2] = [LOCAL_PREFIX, 0x25];
 
 const REGION_RAFT_PREFIX: u8 = 0x02;
 const REGION_META_PREFIX: u8 = 0x03;

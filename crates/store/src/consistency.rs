@@ -3,7 +3,8 @@
 //! ```text
 //!   leader: ComputeHash ──log──> every applier, at this entry: a snapshot of the engine ──> Job
 //!           VerifyHash  <── the leader's own hash ── HashComputed <─────────────────────────┘
-//!              └──log──> every replica: the leader's hash beside its own; another one is Fatal
+//!              └──log──> every replica: the leader's hash beside its own, for the caller
+//!   every voter ── its hash ──> all members: one that a majority contradicts is repaired
 //! ```
 //!
 //! The hash is computed off the apply thread, so both entries may be applied before a replica has

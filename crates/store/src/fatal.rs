@@ -53,17 +53,6 @@ impl Fatal {
         Self { what: format!("the raft group of region {region} failed"), cause: cause.to_string() }
     }
 
-    /// The replicas of a region differ, and nobody can tell which of them are right.
-    pub(crate) fn diverged(
-        region: RegionId,
-        index: Index,
-        ours: &dyn fmt::Display,
-        leaders: &dyn fmt::Display,
-    ) -> Self {
-        let what = format!("region {region} differs from its leader's replica at entry {index}");
-        Self { what, cause: format!("the hash here is {ours}, the leader's is {leaders}") }
-    }
-
     /// Files that an entry names are missing or damaged: only this store lacks what they hold.
     pub(crate) fn files(region: RegionId, cause: &dyn fmt::Display) -> Self {
         let what = format!("files cannot be taken into region {region}");

@@ -41,7 +41,7 @@ pub enum ShardInput {
     /// The leadership of a region is to be handed over.
     TransferLeader(TransferRequest),
     /// Compares the replicas of a region. Answered once the leader's hash is established as the
-    /// reference; a replica whose hash differs stops its store.
+    /// reference; a replica whose hash differs from the majority's is repaired.
     Check(RegionRequest),
     /// Compacts a region's log up to the entries that all living members have applied.
     CompactLog(RegionRequest),

@@ -137,22 +137,25 @@ impl Job {
                 });
                 Ok(Some(ShardInput::DamageRemoved(Box::new(file), removed == Ok(true))))
             }
-            Self::ComputeHash(compute) => compute_hash(&compute, engine).map(Some),
+            Self::ComputeHash(compute) => Ok(Some(compute_hash(&compute, engine))),
         }
     }
 }
 
-fn compute_hash(compute: &ComputeHash, engine: &dyn Engine) -> Result<ShardInput, Fatal> {
+/// The job only reads, so no failure of it stops the node.
+fn compute_hash(compute: &ComputeHash, engine: &dyn Engine) -> ShardInput {
     let region_id = compute.region.id;
     match compute.run(engine) {
-        Ok(hash) => Ok(ShardInput::HashComputed { region_id, hash }),
-        // Unlike a replica that differs, a damaged replica gives no wrong answer.
+        Ok(hash) => ShardInput::HashComputed { region_id, hash },
         Err(error) if error.kind == EngineErrorKind::Corrupt => {
             tracing::error!(region = %region_id, %error, "the replica is damaged");
             let found = Unreadable { index: compute.index, cause: error.to_string() };
-            Ok(ShardInput::HashFailed(region_id, found))
+            ShardInput::HashFailed(region_id, found)
         }
-        Err(error) => Err(Fatal::engine(&error)),
+        Err(error) => {
+            tracing::warn!(region = %region_id, %error, "the replica is not compared");
+            ShardInput::HashComputed { region_id, hash: None }
+        }
     }
 }
 

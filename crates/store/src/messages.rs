@@ -3,6 +3,8 @@
 use base::{Epoch, KeyRange, Peer, Region, RegionId, StoreId, Term};
 use raft::Body;
 
+use crate::consistency::RegionHash;
+
 /// A raft message between two stores.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RaftMessage {
@@ -27,9 +29,11 @@ pub struct RaftMessage {
     pub merged_into: Option<Box<Region>>,
     /// The sender's word on the repair of a replica.
     pub repair: Repair,
+    /// The sender's hash in a comparison of the replicas. `message` says nothing then.
+    pub hash: Option<Box<RegionHash>>,
 }
 
-/// What a member's answers say of its own data, and a leader's heartbeats of the member's.
+/// The condition of a member's data, in the member's answers and in the leader's heartbeats.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Repair {
@@ -67,6 +71,7 @@ impl RaftMessage {
             tombstone: false,
             merged_into: None,
             repair: Repair::Sound,
+            hash: None,
         }
     }
 }

@@ -24,6 +24,8 @@ pub enum Report {
     /// Groups sleep together with this store, and less is heard of it than usual. The node finds
     /// out whether its process lives, and answers with `ShardInput::StandsStill` if so.
     Silent(StoreId),
+    /// The replica's data differ from its leader's, and no UnsafeDestroyRange explains that.
+    Differs(RegionId),
     /// The replica of the system region here was removed; these stores had the others. Its rows are
     /// still here, and go as soon as this was taken.
     LeftPlacement(Vec<StoreId>),

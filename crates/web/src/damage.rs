@@ -17,7 +17,6 @@ use storage::engine::{DamagedFile, EngineError, Removal};
 use storage::keys;
 use store::Condition;
 
-use crate::dashboards::tikv::one;
 use crate::{Node, ShownNode, text};
 
 pub(crate) const PATH: &str = "/store/damage";
@@ -181,6 +180,7 @@ pub(crate) fn troubles(page: &Value) -> StoreTroubles {
 }
 
 pub(crate) fn series(node: &ShownNode) -> Vec<Series> {
+    let one = |value: f64| [(vec![], value)];
     let damage = node.store.damage();
     let examined = damage.files();
     let files = examined.len() + unexamined(node, &examined).len();

@@ -107,6 +107,7 @@ fn page(status: &ReplicaStatus, view: Option<&RegionView>) -> Value {
             "bytes": check.hash.bytes(),
             "agreed": check.agreed,
             "differs": check.differs,
+            "in_doubt": check.is_in_doubt,
             "left_out": check.left_out.iter().map(left_out).collect::<Vec<_>>(),
         })
     });

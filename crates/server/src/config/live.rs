@@ -4,6 +4,7 @@ use serde_json::json;
 use toml::{Table, Value};
 
 use super::aliases::{self, ALIASES};
+use super::setup::SCRUB_INTERVAL;
 use super::{Config, EtcdQuota, GcLifeTime, Interval, SecurityConfig, Setup, keys};
 use crate::gc::RATIO_THRESHOLD;
 use crate::metrics::slow::KeysInLog;
@@ -164,6 +165,7 @@ impl Setup {
             self.bootstrap_expect.map(|it| ("bootstrap-expect".into(), it.to_string().into())),
         );
         table.extend(self.status_listen.map(|it| ("status-listen".into(), it.to_string().into())));
+        table.insert(SCRUB_INTERVAL.to_owned(), format!("{:?}", self.scrub_interval()).into());
         let log = Table::from_iter([("format".to_owned(), Value::from(self.logs_json()))]);
         table.insert("log".to_owned(), log.into());
         table

@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use service::runtime::Cores;
 use toml::Table;
@@ -20,6 +21,7 @@ const LOG_FORMAT: [&str; 2] = ["log.format", "log-format"];
 const BOOTSTRAP_EXPECT: &str = "bootstrap-expect";
 const STATUS_LISTEN: &str = "status-listen";
 const CORES: &str = "cores";
+pub(super) const SCRUB_INTERVAL: &str = "storage.scrub-interval";
 const GC_RATIO: &str = "gc.ratio-threshold";
 
 /// A [`Config`], and the settings that have no field there. Programs build a `Config` from its
@@ -39,6 +41,7 @@ pub struct Setup {
     pub(super) names_api_version: bool,
     pub(crate) gc_ratio: Option<f64>,
     etcd_quota: EtcdQuota,
+    scrub_interval: Option<Duration>,
     log_level: Option<String>,
     logs_json: bool,
     pub(super) ignored: Vec<Ignored>,
@@ -92,6 +95,10 @@ impl Setup {
 
     pub(crate) fn etcd_quota(&self) -> EtcdQuota {
         self.etcd_quota
+    }
+
+    pub(crate) fn scrub_interval(&self) -> Duration {
+        self.scrub_interval.unwrap_or(service::scrub::INTERVAL_DEFAULT)
     }
 
     /// Sizes the node for so many cores.
@@ -246,7 +253,7 @@ impl Setup {
     pub(super) fn keys() -> Vec<String> {
         let own =
             LOG_LEVEL.into_iter().chain(LOG_FORMAT).chain([CORES, GC_RATIO]).map(str::to_owned);
-        let own = own.chain([BOOTSTRAP_EXPECT, STATUS_LISTEN].map(str::to_owned));
+        let own = own.chain([BOOTSTRAP_EXPECT, STATUS_LISTEN, SCRUB_INTERVAL].map(str::to_owned));
         let own = own.chain(etcd::KEYS.map(str::to_owned));
         own.chain(ClusterSettings::keys()).collect()
     }
@@ -267,6 +274,11 @@ impl Setup {
             .map(|(key, text)| text.parse().map_err(|why| format!("{key} = {text}: {why}")));
         let etcd_quota = take(&etcd::KEYS)
             .map(|(key, text)| text.parse().map_err(|why| format!("{key}: {why}")));
+        let scrub_interval = take(&[SCRUB_INTERVAL]).map(|(key, text)| {
+            let interval = base::parse_duration(&text).map_err(|why| format!("{key}: {why}"))?;
+            let is_usable = interval.is_zero() || interval >= Duration::from_secs(1);
+            is_usable.then_some(interval).ok_or(format!("{key}: at least 1s, or 0s for no scrub"))
+        });
         let bootstrap_expect = take(&[BOOTSTRAP_EXPECT]).map(|(key, text)| {
             text.parse().map_err(|_| format!("{key}: a number of nodes is needed"))
         });
@@ -292,6 +304,7 @@ impl Setup {
             cores: cores.transpose()?,
             gc_ratio: gc_ratio.transpose()?,
             etcd_quota: etcd_quota.transpose()?.unwrap_or_default(),
+            scrub_interval: scrub_interval.transpose()?,
             log_level: log_level.transpose()?.map(str::to_owned),
             logs_json: logs_json.transpose()?.unwrap_or(false),
             ..Self::from(config)

@@ -16,7 +16,7 @@ pub(super) fn read(folder: &Path, name: &str) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// After a crash the file is the old or the new file. Only its owner may read it.
+/// After a crash the file is the old or the new file. Only the owner may read the file.
 pub(super) fn replace(folder: &Path, name: &str, text: &str) -> io::Result<()> {
     base::may_wait();
     let new = folder.join(name).with_extension("new");

@@ -71,6 +71,7 @@ fn message(from: u64, to: u64, body: Body) -> RaftMessage {
         range: None,
         tombstone: false,
         merged_into: None,
+        hash: None,
         repair: Default::default(),
     }
 }

@@ -17,8 +17,8 @@ use crate::runtime::Task;
 /// Time between two looks at the engine's list, which reads no file.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A blob file is examined again so often, as clients may have replaced its unreadable values.
-/// Other files are tried again after that time if their examination has failed.
+/// A file is examined again so often: clients may have replaced the unreadable values of a blob
+/// file, and an SST file may have left level 0.
 const EXAMINE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Examinations of a file take at most one part in so many of the time.
@@ -90,9 +90,6 @@ impl Watch {
             Ok(Some(found)) => {
                 if file.found.is_none() {
                     tracing::error!(%error, "a file is damaged");
-                }
-                if found.removal != Removal::Overwrite {
-                    file.examine_at = Instant::MAX;
                 }
                 file.has_cost_keys |= !found.covers.is_empty();
                 file.found = Some(found);

@@ -40,6 +40,8 @@ pub enum BackgroundJob {
     KeyRotation,
     /// Preparing the next file of the Raft log.
     LogPreparation,
+    /// Verifying the checksums of the files.
+    Scrub,
 }
 
 impl BackgroundJob {
@@ -55,6 +57,7 @@ impl BackgroundJob {
         Self::GcRound,
         Self::KeyRotation,
         Self::LogPreparation,
+        Self::Scrub,
     ];
 
     /// As metrics and pages name the job.
@@ -70,6 +73,7 @@ impl BackgroundJob {
             Self::GcRound => "gc-round",
             Self::KeyRotation => "key-rotation",
             Self::LogPreparation => "raft-log-preparation",
+            Self::Scrub => "scrub",
         }
     }
 }

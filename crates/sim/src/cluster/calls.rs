@@ -122,8 +122,7 @@ impl Calls {
         ServicePlan { txn: plan, backups, settings }: ServicePlan,
     ) -> (Self, Vec<Task>) {
         let (mailbox, next) = Mailbox::with_taker();
-        let port = node.port.clone();
-        let broken = node.port.clone();
+        let (port, broken) = (node.port.clone(), node.port.clone());
         let store = StoreHandle::new(StoreParts {
             cluster_id: CLUSTER,
             api_version: backups.as_ref().map_or(ApiVersion::V1, |plan| plan.api),
@@ -150,11 +149,8 @@ impl Calls {
         let (open, closed) = watch::channel(false);
         let (reports, accepted, reporting) = start_reports(&link, record, on_fatal.clone());
         let (pd, etcd, clerk) = start_pd(&host, &closed);
-        tasks.extend(reporting.into_iter().chain([
-            host.scheduler(),
-            clerk,
-            repair::task(store.clone()),
-        ]));
+        let repairs = repair::task(store.clone());
+        tasks.extend(reporting.into_iter().chain([host.scheduler(), clerk, repairs]));
         tasks.extend(chores(&link, &txn, plan, backups.is_some(), on_fatal));
         let service =
             KvService::new(store.clone(), link.clone(), txn.clone(), Arc::new(Nobody), closed);

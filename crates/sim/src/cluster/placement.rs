@@ -36,6 +36,9 @@ impl World {
     /// The shard has something to tell: the node's reporter passes it on.
     pub(crate) fn report(&mut self, slot: Slot, report: Report) {
         let report = match report {
+            Report::Differs(region) => {
+                panic!("replicas agree: region {region} differs from its leader's")
+            }
             Report::LeftPlacement(members) => return self.has_left_placement(slot, &members),
             Report::WantsSplit(wanted) => match self.may_split(slot, wanted) {
                 Some(wanted) => Report::WantsSplit(wanted),

@@ -164,6 +164,7 @@ fn region_of_report(report: &Report) -> RegionId {
         Report::Leads(report) => report.region.id,
         Report::WantsSplit(wanted) => wanted.region.id,
         Report::Lost(region) | Report::Orphan(region) => *region,
+        Report::Differs(region) => *region,
         Report::LeftPlacement(_) | Report::Silent(_) => RegionId::SYSTEM,
     }
 }

@@ -65,7 +65,7 @@ impl Disk {
         &self.mount.0
     }
 
-    /// Loses all that was not synced. The disk then refuses everything until it is
+    /// Loses the unsynced writes. The disk then refuses everything until it is
     /// [mounted again](Self::mount_again).
     pub fn cut_power(&self) -> Result<(), Stuck> {
         let list = ["--list", "--noheadings", "--output", "NAME", "--associated"];

@@ -164,7 +164,7 @@ pub fn succeed(command: &mut Command) -> Result<(), Stuck> {
     output_of(command).map(drop)
 }
 
-/// The same, and returns its output.
+/// Runs the command, and returns the output.
 pub(super) fn output_of(command: &mut Command) -> Result<String, Stuck> {
     let output = command.output().map_err(|error| Stuck(format!("{command:?}: {error}")))?;
     match output.status.success() {

@@ -1,4 +1,4 @@
-//! Disks that damage files, and disks that lose their power. The cluster must get over both with no
+//! Damaged files and power cuts. The cluster must get over both with no
 //! command of the operator but the `ctl check` that reads all replicas.
 
 use std::fs;
@@ -128,7 +128,7 @@ impl Operator<'_> {
         self.cluster.heal().await
     }
 
-    /// One node, two, or all lose what they have not synced.
+    /// One node, two nodes or the whole cluster loses the unsynced writes.
     pub(super) async fn cut_power(&mut self) -> Result<(), Stuck> {
         let nodes = self.cluster.nodes.len();
         let count = [1, 2, nodes, nodes][self.prng.below(4) as usize];

@@ -27,7 +27,8 @@ pub struct DamagedFile {
 pub enum Removal {
     /// An SST file below level 0 can be dropped. That uncovers older values of its keys.
     Drop,
-    /// The damage of a blob file ends once its unreadable keys are replaced or deleted.
+    /// The damage of a blob file ends once its unreadable keys are replaced or deleted. An
+    /// open engine writes its MANIFEST anew.
     Overwrite,
     /// RocksDB drops no file of level 0, and nothing replaces the store's own records.
     Impossible,

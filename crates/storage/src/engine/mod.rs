@@ -50,6 +50,7 @@ mod conformance;
 #[cfg(test)]
 mod figures;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -195,6 +196,17 @@ pub trait Engine: Send + Sync {
     /// error. Never waits for the disk.
     fn damage(&self) -> Vec<EngineError> {
         Vec::new()
+    }
+
+    /// The files that [`verify`](Self::verify) can read, by their numbers.
+    fn files(&self) -> Result<BTreeMap<u64, PathBuf>, EngineError> {
+        Ok(BTreeMap::new())
+    }
+
+    /// Reads a file from the disk, past all caches, and adds it to [`damage`](Self::damage) if a
+    /// checksum is wrong. A file that is gone is no error.
+    fn verify(&self, _file: &Path) -> Result<(), EngineError> {
+        Ok(())
     }
 
     /// Reads a file of [`damage`](Self::damage). `None`: the file is whole or gone, and forgotten.

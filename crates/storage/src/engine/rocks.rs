@@ -30,12 +30,15 @@ mod damage;
 mod locks;
 mod log_file;
 mod snapshot;
+mod stored;
 mod synced;
 mod tails;
 #[cfg(test)]
 mod tests;
+mod verify;
 mod write_ahead;
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -110,6 +113,7 @@ struct Shared {
     locks: Locks,
     idle_cursors: IdleCursors,
     env: Env,
+    keys: Option<Arc<Keyring>>,
 }
 
 impl RocksEngine {
@@ -141,8 +145,10 @@ impl RocksEngine {
         keys: Option<Arc<Keyring>>,
     ) -> Result<Self, EngineError> {
         let wal_damage = tails::prepare(dir, keys.as_deref())?;
-        let (indexes, env) =
-            (options.indexes(folder_bytes(dir)), keys.map_or_else(shim::plain_env, shim::env));
+        let (indexes, env) = (
+            options.indexes(folder_bytes(dir)),
+            keys.clone().map_or_else(shim::plain_env, shim::env),
+        );
         let damage = Damage::default();
         let open = |cache: &_, database| {
             open_database((dir, &damage), options, (cache, indexes), within(&env, database))
@@ -185,6 +191,7 @@ impl RocksEngine {
             locks: Locks::default(),
             idle_cursors: IdleCursors::default(),
             env,
+            keys,
         });
         let engine = Self { shared, options: options.clone() };
         engine.check_blob_files(OPEN, blob_files)?;
@@ -520,6 +527,14 @@ impl Engine for RocksEngine {
 
     fn damage(&self) -> Vec<EngineError> {
         self.shared.damage.errors()
+    }
+
+    fn files(&self) -> Result<BTreeMap<u64, PathBuf>, EngineError> {
+        self.lasting_files()
+    }
+
+    fn verify(&self, file: &Path) -> Result<(), EngineError> {
+        self.verify_file(file)
     }
 
     fn examine(&self, file: &Path) -> Result<Option<DamagedFile>, EngineError> {

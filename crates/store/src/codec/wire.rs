@@ -31,6 +31,7 @@
 //! to theirs. Around the message: [`RaftMessage::range`] is `start_key` and `end_key`, and since
 //! both are empty for all keys, `extra_ctx` is one byte if there is a range. A second byte is
 //! [`RaftMessage::repair`], which never goes with a range to a store that does not know that byte.
+//! Index and digest of [`RaftMessage::hash`] may follow.
 //!
 //! Reading refuses what no store of ours sends ([`WireError`]). Whether the numbers make sense to
 //! the group is raft's business.
@@ -46,6 +47,7 @@ use proto::{
 };
 use raft::{AppendOutcome, Body, ConfState, Joint, Leave, LogPos, Message, Snapshot};
 
+use crate::consistency::RegionHash;
 use crate::messages::{RaftMessage, Repair, SnapshotCredit, StoreAlive};
 
 /// `extra_ctx` of a message with a range.
@@ -84,11 +86,7 @@ pub enum WireError {
 
 /// The message as it is sent.
 pub fn raft_message_to_proto(message: RaftMessage) -> raft_serverpb::RaftMessage {
-    let has_range = message.range.is_some();
-    let extra_ctx = match REPAIRS.iter().position(|repair| *repair == message.repair) {
-        Some(number @ 1..) => vec![u8::from(has_range), number as u8].into(),
-        _ => Bytes::from_static(if has_range { HAS_RANGE } else { &[] }),
-    };
+    let extra_ctx = extra_ctx(&message);
     let range = message.range.unwrap_or_default();
     raft_serverpb::RaftMessage {
         region_id: message.region_id.0,
@@ -103,6 +101,22 @@ pub fn raft_message_to_proto(message: RaftMessage) -> raft_serverpb::RaftMessage
         extra_ctx,
         ..Default::default()
     }
+}
+
+fn extra_ctx(message: &RaftMessage) -> Bytes {
+    let has_range = message.range.is_some();
+    let repair = REPAIRS.iter().position(|repair| *repair == message.repair).unwrap_or(0) as u8;
+    let flags = [u8::from(has_range), repair];
+    match &message.hash {
+        Some(hash) => [&flags[..], &hash.index.to_be_bytes(), &hash.digest].concat().into(),
+        None if repair != 0 => Bytes::copy_from_slice(&flags),
+        None => Bytes::from_static(if has_range { HAS_RANGE } else { &[] }),
+    }
+}
+
+fn hash_in(extra_ctx: &[u8]) -> Option<Box<RegionHash>> {
+    let (index, rest) = extra_ctx.get(2..)?.split_first_chunk()?;
+    Some(Box::new(RegionHash { index: u64::from_be_bytes(*index), digest: *rest.first_chunk()? }))
 }
 
 /// The message as it was meant.
@@ -132,6 +146,7 @@ pub fn raft_message_from_proto(
             // A later release knows more ways of not being sound.
             REPAIRS.get(usize::from(*number)).copied().unwrap_or(Repair::Damaged)
         }),
+        hash: hash_in(&message.extra_ctx),
         tombstone: message.is_tombstone,
         merged_into: message
             .merge_target

@@ -71,6 +71,10 @@ impl Coordinator {
         if let Some(target) = message.merged_into.clone().filter(|_| message.tombstone) {
             return self.hear_merged(id, target, out);
         }
+        if let Some(hash) = &message.hash {
+            self.replica(id).into_iter().for_each(|it| it.hear_hash(message.from.id, **hash));
+            return self.repair_if_outvoted(id, out);
+        }
         if is_hint(&message) {
             if let Some(replica) = self.replica(id) {
                 replica.contact(message.from);

@@ -278,6 +278,7 @@ impl Coordinator {
                 if let Some(replica) = self.replica(region_id) {
                     replica.hash_computed(hash, out);
                 }
+                self.repair_if_outvoted(region_id, out);
             }
             ShardInput::HashFailed(region, found) => {
                 if let Some(replica) = self.replica(region) {

@@ -11,6 +11,7 @@
 //! A drop uncovers older values in all replicas of the file. Hence the invariant: it runs only
 //! while they are all durably lost, and before their snapshots, whose jobs are in the same lane.
 //! A blob file uncovers nothing, so its replicas go through the steps one by one, without step 4.
+//! So does a replica whose hash a majority has contradicted.
 //!
 //! Each tick judges the replicas anew, so splits, merges and moves need no care here.
 
@@ -25,6 +26,7 @@ use super::Coordinator;
 use crate::job::Job;
 use crate::messages::Repair;
 use crate::outbox::Outbox;
+use crate::replica::Replica;
 
 /// A removal is asked for again after so many ticks.
 const RETRY_TICKS: u64 = 5;
@@ -33,7 +35,9 @@ const RETRY_TICKS: u64 = 5;
 #[derive(Default)]
 pub(super) struct Repairs {
     files: Vec<File>,
-    /// The replicas that were told that they are damaged.
+    /// The engine keys of the outvoted replicas.
+    wrong: Vec<KeyRange>,
+    /// The replicas that know of their damage.
     damaged: BTreeSet<RegionId>,
     /// The replicas that get no snapshot before a file is dropped.
     held: BTreeSet<RegionId>,
@@ -62,8 +66,8 @@ impl File {
         let first = covers.partition_point(|range| range.end <= keys.start);
         let mut within = covers[first..].iter().take_while(|range| range.start < keys.end);
         // A snapshot lies above a damaged SST file, but compactions still read that file.
-        let is_replaced = |range| {
-            let mut replaced = self.replaced.iter();
+        let is_replaced = |range: &KeyRange| {
+            let (range, mut replaced) = (&range.intersect(&keys), self.replaced.iter());
             self.found.removal == Removal::Overwrite && replaced.any(|it| it.covers(range))
         };
         within.any(|range| !is_replaced(range))
@@ -78,7 +82,15 @@ impl Repairs {
 
     /// A snapshot of the region is installed.
     pub(super) fn replaced(&mut self, region: &Region) {
-        self.files.iter_mut().for_each(|file| file.replaced.push(engine_keys(region)));
+        let keys = engine_keys(region);
+        self.files.iter_mut().for_each(|file| file.replaced.push(keys.clone()));
+        let rests = |range: KeyRange| {
+            let before =
+                KeyRange::new(range.start.clone(), range.end.clone().min(keys.start.clone()));
+            [before, KeyRange::new(range.start.max(keys.end.clone()), range.end)]
+        };
+        let rests = std::mem::take(&mut self.wrong).into_iter().flat_map(rests);
+        self.wrong = rests.filter(|range| !range.is_empty()).collect();
     }
 }
 
@@ -98,6 +110,14 @@ impl Coordinator {
         self.repair(out);
     }
 
+    /// The repair is of keys and not of a region, which may split or merge before it is lost.
+    pub(super) fn repair_if_outvoted(&mut self, id: RegionId, out: &mut Outbox) {
+        if self.replica(id).is_some_and(Replica::take_outvoted) {
+            self.repairs.wrong.push(engine_keys(self.replicas[&id].region()));
+            self.repair(out);
+        }
+    }
+
     /// A `Job::RemoveDamaged` is done.
     pub(super) fn damage_removed(&mut self, file: &DamagedFile, is_gone: bool, out: &mut Outbox) {
         let later = Progress::Waits(self.awake.ticks() + RETRY_TICKS);
@@ -109,7 +129,8 @@ impl Coordinator {
 
     /// Takes the steps that are possible now.
     pub(super) fn repair(&mut self, out: &mut Outbox) {
-        if self.repairs.files.is_empty() && self.repairs.damaged.is_empty() {
+        let Repairs { files, wrong, damaged, .. } = &self.repairs;
+        if files.is_empty() && wrong.is_empty() && damaged.is_empty() {
             return self.repairs.held.clear();
         }
         let mut files = std::mem::take(&mut self.repairs.files);
@@ -123,12 +144,35 @@ impl Coordinator {
             }
         }
         self.repairs.files = files;
+        judged.extend(self.repair_wrong(out).into_iter().map(|id| (id, Repair::Asks)));
         let patience = self.config.hand_over_ticks;
         for (id, repair) in judged {
             let Some(replica) = self.replica(id) else { continue };
             replica.set_damage(repair, patience, out);
             self.repairs.damaged.extend((repair != Repair::Sound).then_some(id));
         }
+    }
+
+    /// Returns the replicas with wrong keys.
+    fn repair_wrong(&mut self, out: &mut Outbox) -> BTreeSet<RegionId> {
+        let mut ids = BTreeSet::new();
+        self.repairs.wrong.retain(|range| {
+            let here = self.replicas.values().filter(|it| it.is_initialised() && !it.is_leaving());
+            let holders = here.filter(|replica| engine_keys(replica.region()).overlaps(range));
+            holders.map(|replica| ids.insert(replica.region().id)).count() > 0
+        });
+        for id in &ids {
+            if self.replicas[id].may_be_lost(&self.config) {
+                self.lose(*id, out);
+            }
+        }
+        ids
+    }
+
+    fn lose(&mut self, id: RegionId, out: &mut Outbox) {
+        self.replica(id).expect("it was just there").lose_data(out);
+        // Readers must know before the mark is written.
+        self.publish(id);
     }
 
     /// Returns the replicas of the file, each with what it shall tell its leader.
@@ -145,7 +189,10 @@ impl Coordinator {
                 (covered.iter().copied().filter(is_dispensable).collect(), covered.is_empty())
             }
             Removal::Drop if covered.iter().all(is_dispensable) => {
-                self.repairs.held.extend(covered.iter().chain(&empty));
+                // Until then a snapshot may be what a replica needs to get its permit.
+                if covered.iter().all(may_be_lost) {
+                    self.repairs.held.extend(covered.iter().chain(&empty));
+                }
                 let is_lost = |id| self.replicas[id].is_durably_lost();
                 let are_lost = covered.iter().all(is_lost) || !keep(Rule::MarkBeforeDrop);
                 (covered.clone(), are_lost && !self.has_keys_on_their_way(file))
@@ -157,11 +204,7 @@ impl Coordinator {
         if file.found.removal == Removal::Drop && losing.len() < asking.len() {
             losing.clear();
         }
-        for id in losing {
-            self.replica(id).expect("it was just there").lose_data(out);
-            // Readers must know before the mark is written.
-            self.publish(id);
-        }
+        losing.into_iter().for_each(|id| self.lose(id, out));
         let is_due = matches!(file.removal, Progress::Waits(tick) if tick <= self.awake.ticks());
         if is_removable && is_due {
             file.removal = Progress::Runs;

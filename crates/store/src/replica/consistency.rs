@@ -2,16 +2,19 @@
 //!
 //! [`ComputeHash`]: crate::ComputeHash
 
-use base::{KeyRange, Term};
+use base::{KeyRange, PeerId, PeerRole, Term};
+use raft::Body;
 use storage::engine::{Doubt, GarbageRule, Removed};
 use storage::keys;
 
 use super::Replica;
 use crate::apply::Waiting;
 use crate::consistency::{RegionHash, Unreadable};
+use crate::messages::RaftMessage;
 use crate::outbox::Outbox;
+use crate::report::Report;
 use crate::request::{CheckStatus, RegionRequest, ReplyTo};
-use crate::{Fatal, RegionError, command};
+use crate::{RegionError, command};
 
 /// The state of the last consistency check.
 #[derive(Debug, Default)]
@@ -20,8 +23,12 @@ pub(super) struct Comparison {
     ours: Option<RegionHash>,
     leaders: Option<RegionHash>,
     agreed: Option<RegionHash>,
-    /// Our hash, if it differs from the leader's and removed data may be the cause.
+    /// Our hash, if it differs from the leader's.
     differs: Option<RegionHash>,
+    /// The last hash of each other voter.
+    told: Vec<(PeerId, RegionHash)>,
+    /// Our hash, if a majority of the voters shares another one.
+    outvoted: Option<RegionHash>,
     /// Belongs to `ours`.
     removed: Removed,
     /// Boxed, because few replicas ever have one.
@@ -87,6 +94,7 @@ impl Replica {
         self.comparison.ours = Some(hash);
         self.comparison.removed = removed;
         self.compare(out);
+        self.tell_hash(hash, out);
         if !self.node.is_leader() {
             return;
         }
@@ -96,6 +104,46 @@ impl Replica {
         let asked = self.comparison.asked.take();
         let replies: Vec<ReplyTo> = asked.into_iter().map(|(_, reply)| reply).collect();
         self.propose_entry(command::encode_verify_hash(self.region.epoch, &hash), replies, out);
+    }
+
+    /// A message that gets lost costs only this comparison. Earlier releases take it for a hint.
+    fn tell_hash(&self, hash: RegionHash, out: &mut Outbox) {
+        if self.comparison.removed.doubt == Doubt::Own || self.peer.role == PeerRole::Learner {
+            return;
+        }
+        for to in self.region.peers.iter().filter(|peer| peer.id != self.peer.id) {
+            let notice = RaftMessage::notice(self.region.id, self.peer, *to, 1, Body::TermOver);
+            out.send.push(RaftMessage { hash: Some(Box::new(hash)), ..notice });
+        }
+    }
+
+    /// Takes the hash of another member.
+    pub(crate) fn hear_hash(&mut self, from: PeerId, hash: RegionHash) {
+        let is_other = |id: PeerId| id != from && self.region.peer(id).is_some();
+        self.comparison.told.retain(|(id, _)| is_other(*id));
+        self.comparison.told.push((from, hash));
+    }
+
+    /// True once for each comparison in which a majority of the voters shares a hash that is not
+    /// ours. After an UnsafeDestroyRange that has missed a store, no side need be right.
+    pub(crate) fn take_outvoted(&mut self) -> bool {
+        let Comparison { ours: Some(ours), told, removed, outvoted, .. } = &self.comparison else {
+            return false;
+        };
+        let voters = self.region.peers.iter().filter(|peer| peer.role != PeerRole::Learner);
+        let has_majority = |hash: &RegionHash| {
+            let share = voters.clone().filter(|peer| told.contains(&(peer.id, *hash)));
+            share.count() * 2 > voters.clone().count()
+        };
+        let mut others = told.iter().map(|(_, hash)| hash).filter(|it| it.index == ours.index);
+        let is_new = removed.doubt == Doubt::None && *outvoted != Some(*ours);
+        let Some(right) = others.find(|hash| is_new && *hash != ours && has_majority(hash)) else {
+            return false;
+        };
+        let (region, index) = (self.region.id, ours.index);
+        tracing::error!(%region, index, %ours, majority = %right, "the replica is wrong");
+        self.comparison.outvoted = Some(*ours);
+        true
     }
 
     /// The check ends here for a leader, whose caller finds the cause in the replica's status.
@@ -122,14 +170,16 @@ impl Replica {
         if ours.index != leaders.index {
             return;
         }
-        if ours != leaders && self.comparison.removed.doubt != Doubt::None {
-            let why = "the replica differs from the leader's, perhaps by UnsafeDestroyRange";
-            tracing::warn!(region = %id, index = ours.index, %ours, %leaders, "{why}");
-            self.comparison.differs = Some(ours);
-            return;
-        }
         if ours != leaders {
-            out.fatal = Some(Fatal::diverged(id, ours.index, &ours, &leaders));
+            let is_in_doubt = self.comparison.removed.doubt != Doubt::None;
+            let why = if is_in_doubt { ", perhaps by UnsafeDestroyRange" } else { "" };
+            let index = ours.index;
+            tracing::warn!(
+                region = %id, index, %ours, %leaders,
+                "the replica differs from the leader's{why}"
+            );
+            out.reports.extend((!is_in_doubt).then_some(Report::Differs(id)));
+            self.comparison.differs = Some(ours);
             return;
         }
         tracing::info!(region = %id, index = ours.index, hash = %ours, "as the leader's replica");
@@ -155,6 +205,7 @@ impl Replica {
             hash,
             agreed: self.comparison.agreed == Some(hash),
             differs: self.comparison.differs == Some(hash),
+            is_in_doubt: self.comparison.removed.doubt != Doubt::None,
             left_out: self.comparison.removed.left_out.clone(),
         })
     }

@@ -424,6 +424,7 @@ impl Replica {
             range: (may_be_first && member.is_some()).then(|| self.region.range.clone()),
             tombstone: false,
             merged_into: None,
+            hash: None,
         })
     }
 }

@@ -11,7 +11,7 @@ use raft::ProposeError;
 use super::{GATHER_ENTRIES, Replica};
 use crate::apply::{ApplyInput, ApplyTask, Waiting};
 use crate::outbox::Outbox;
-use crate::read::{RequestHeader, check_flashback};
+use crate::read::{Condition, RequestHeader, check_flashback};
 use crate::request::{FlashbackRequest, ImportRequest, Proposal, ReplyTo, SplitRequest};
 use crate::{RegionError, Writes, command, import};
 
@@ -160,6 +160,8 @@ impl Replica {
         self.flush_proposals(out);
         let checked =
             self.check_header(&header).and_then(|()| match only_in_term == self.node.term() {
+                // The engine reads its own files to take others in, and a failure stops the node.
+                true if self.condition() != Condition::Sound => Err(self.busy("it is damaged")),
                 true => import::check(&self.region, &files),
                 false => Err(RegionError::StaleCommand(self.region.id)),
             });

@@ -6,11 +6,11 @@
 //! ```
 //!
 //! A lost replica's log stops growing until the snapshot comes. So a leader permits one member at a
-//! time, and only beside a majority that answers. Members tell their condition in each answer to the
-//! leader, and a permit comes with each heartbeat: no message needs to arrive.
+//! time, and only beside a majority that answers. Members tell their condition in each answer to
+//! the leader, and a permit comes with each heartbeat: no message needs to arrive.
 
 use base::{Index, PeerId, PeerRole, Term};
-use raft::{Body, Message};
+use raft::{Body, MemberStatus, Message};
 
 use super::leading::lacks_snapshot;
 use super::{Replica, Step};
@@ -26,7 +26,7 @@ const PERMIT_GAP_TIMEOUTS: u32 = 3;
 /// The state of repairs in a group, as one replica knows it.
 #[derive(Default)]
 pub(super) struct Repairing {
-    /// What this replica says of itself until it is lost: `Sound`, `Damaged` or `Asks`.
+    /// The condition of this replica until it is lost: `Sound`, `Damaged` or `Asks`.
     own: Repair,
     /// The term and the tick of the leader's last permit.
     permit: Option<(Term, u64)>,
@@ -127,7 +127,7 @@ impl Replica {
 
 /// The messages.
 impl Replica {
-    /// What goes with a message of this replica.
+    /// The condition or permit that goes with a message of this replica.
     pub(super) fn repair_with(&self, message: &Message) -> Repair {
         match message.body {
             Body::Heartbeat { .. }
@@ -159,6 +159,11 @@ impl Replica {
     /// Whether the member is damaged or lost.
     pub(super) fn is_unsound(&self, id: PeerId) -> bool {
         self.said_by(id) != Repair::Sound
+    }
+
+    /// Whether any replica is damaged or lost. The group stays awake: permits go with heartbeats.
+    pub(super) fn has_damage_in_group(&self) -> bool {
+        self.condition() != Condition::Sound || !self.repairing.unsound.is_empty()
     }
 
     /// Whether the member is without data, or may be at any moment.
@@ -195,20 +200,19 @@ impl Replica {
             return None;
         }
         let progress = |id| status.members.iter().find(|member| member.id == id);
-        // A member that has matched has told its condition in this term.
         let answers = |id| {
             let silence = self.contacts.silence(id, self.ticks);
             silence.is_some_and(|ticks| ticks <= u64::from(config.election_ticks))
-                && progress(id).is_some_and(|member| member.matched > 0)
         };
         let peers = self.region.peers.iter();
         let asks = peers.clone().filter(|it| self.said_by(it.id) == Repair::Asks && answers(it.id));
         let next = asks.min_by_key(|peer| peer.store_id)?.id;
         let voters = peers.filter(|peer| peer.role != PeerRole::Learner);
         let mut others = voters.clone().map(|peer| peer.id).filter(|id| *id != next);
-        let has_log = |id: &PeerId| {
-            *id == self.peer.id || answers(*id) && !progress(*id).is_some_and(lacks_snapshot)
-        };
+        // A member that has matched has told its condition in this term.
+        let follows = |member: &MemberStatus| member.matched > 0 && !lacks_snapshot(member);
+        let has_log =
+            |id: &PeerId| *id == self.peer.id || answers(*id) && progress(*id).is_some_and(follows);
         let has_majority = others.clone().filter(has_log).count() * 2 > voters.count();
         (has_majority && others.all(|id| self.said_by(id) != Repair::Lost)).then_some(next)
     }

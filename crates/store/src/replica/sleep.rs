@@ -119,7 +119,7 @@ impl Replica {
             || !self.reads.is_idle()
             || self.installer.holds_writes()
             || self.takes_no_part()
-            || self.is_lost()
+            || self.has_damage_in_group()
             || !self.serves_reads()
             || self.is_fenced()
             || self.moving.is_busy()

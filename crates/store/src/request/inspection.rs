@@ -114,9 +114,10 @@ pub struct CheckStatus {
     pub hash: RegionHash,
     /// Whether the leader's hash was found equal.
     pub agreed: bool,
-    /// Whether the leader's hash differs, and UnsafeDestroyRange may be the cause. Without
-    /// such a cause a difference stops the store.
+    /// Whether the leader's hash differs.
     pub differs: bool,
+    /// Whether UnsafeDestroyRange may cause a difference, which is then not repaired.
+    pub is_in_doubt: bool,
     /// The destroyed ranges that the hash leaves out, engine form.
     pub left_out: Vec<KeyRange>,
 }

@@ -70,57 +70,47 @@ fn equal_replicas_agree_and_say_so() {
     assert_ne!(second.hash.digest, first.hash.digest);
 }
 
+/// Changes the data of one store behind its log.
+fn falsify(cluster: &Cluster, at: usize, kind: usize) {
+    let mut batch = WriteBatch::new();
+    match kind {
+        0 => batch.put(Cf::Default, &keys::data_key(b"key"), b"valuf"),
+        1 => batch.delete(Cf::Default, &keys::data_key(b"key")),
+        _ => batch.put(Cf::Write, &keys::data_key(b"key"), b"value"),
+    }
+    cluster.nodes[at].machine.engine.write(&batch).expect("the engine works");
+}
+
 #[test]
-fn a_replica_that_differs_stops_its_store_and_no_other() {
-    for damage in 0..3 {
+fn the_replica_that_the_majority_contradicts_is_repaired_also_if_it_leads() {
+    for (kind, behind_leader) in (0..3).flat_map(|kind| [(kind, 0), (kind, 1)]) {
         let mut cluster = Cluster::new(3);
         cluster.put(REGION, b"key", b"value");
-        let leader = cluster.leader();
-        cluster.ticks(6);
-        let victim = (leader + 1) % 3;
-        let mut batch = WriteBatch::new();
-        match damage {
-            0 => batch.put(Cf::Default, &keys::data_key(b"key"), b"valuf"),
-            1 => batch.delete(Cf::Default, &keys::data_key(b"key")),
-            _ => batch.put(Cf::Write, &keys::data_key(b"key"), b"value"),
-        }
-        cluster.nodes[victim].machine.engine.write(&batch).expect("the engine works");
-        let at = header_of(&cluster.view(leader, REGION));
-        let slot = Slot::default();
-        let request = RegionRequest { header: at, reply: slot.reply() };
-        cluster.nodes[leader].inbox.push(ShardInput::Check(request));
-        let fatal = until_fatal(&mut cluster, victim);
-        let id = cluster.nodes[victim].machine.store_id;
-        assert!(
-            fatal.starts_with("region 2 differs from its leader's replica at entry"),
-            "{fatal}"
-        );
-        assert!(fatal.contains("the hash here is") && fatal.contains("the leader's is"), "{fatal}");
-        assert!(slot.is_ok(), "store {id}: {:?}", slot.answer());
-        for (at, node) in cluster.nodes.iter().enumerate().filter(|(at, _)| *at != victim) {
-            assert_eq!(node.fatal, None, "node {at}");
-        }
+        let victim = (cluster.leader() + behind_leader) % 3;
+        let region = cluster.check_equal(REGION);
+        let right = cluster.nodes[victim].contents(REGION, &region.range);
+        falsify(&cluster, victim, kind);
+        assert!(check(&mut cluster, REGION).is_ok());
+        cluster.ticks(30);
+        assert_eq!(cluster.check_equal(REGION), region);
+        assert_eq!(cluster.nodes[victim].contents(REGION, &region.range), right);
+        assert_eq!(cluster.snapshots, [(REGION, cluster.view(victim, REGION).peer.id)]);
+        assert_eq!(cluster.view(victim, REGION).condition, store::Condition::Sound);
     }
 }
 
-/// Steps everybody until one stops, without the assertion that nobody does.
-fn until_fatal(cluster: &mut Cluster, victim: usize) -> String {
-    for _ in 0..100 {
-        let mut messages = Vec::new();
-        for node in &mut cluster.nodes {
-            node.turn_shard(cluster.now);
-            node.turn_log();
-            node.turn_applier();
-            node.run_jobs();
-            messages.extend(node.sent.drain(..));
-        }
-        messages.into_iter().for_each(|message| cluster.carry(message, false));
-        if let Some(fatal) = cluster.nodes[victim].fatal.clone() {
-            return fatal;
-        }
-        cluster.now = cluster.now + Duration::from_millis(20);
-    }
-    panic!("the damage is not noticed");
+#[test]
+fn without_a_majority_for_one_hash_no_replica_is_replaced_and_no_store_stops() {
+    let mut cluster = Cluster::with(3, 3, awake());
+    cluster.put(REGION, b"key", b"value");
+    let leader = cluster.leader();
+    cluster.ticks(6);
+    (0..2).for_each(|kind| falsify(&cluster, (leader + kind) % 3, kind));
+    assert!(check(&mut cluster, REGION).is_ok());
+    cluster.ticks(30);
+    assert_eq!(cluster.snapshots, []);
+    let differs = |store: &u64| check_status(&mut cluster, *store).is_some_and(|it| it.differs);
+    assert_eq!((1..=3).filter(differs).count(), 2);
 }
 
 #[test]

@@ -115,6 +115,7 @@ fn another_replica_that_asks_for_the_lead_waits_as_well() {
         range: None,
         tombstone: false,
         merged_into: None,
+        hash: None,
         repair: Default::default(),
     };
     cluster.nodes[0].inbox.push(ShardInput::Message(message));

@@ -1,12 +1,12 @@
 //! Damaged files, and the replicas that are repaired for them.
 
-use crate::common::{Cluster, REGION, TICK, learner, remove};
+use crate::common::{Cluster, REGION, Slot, TICK, learner, remove};
 use base::{KeyRange, PeerId, Prng, RegionId, StoreId};
 use pontoon_store as store;
 use storage::engine::{Cf, Engine, Removal};
 use storage::keys;
 use store::Condition::{self, Damaged, Lost, Sound};
-use store::{ReadFrom, ReadRefusal, RegionError, ShardInput};
+use store::{ReadFrom, ReadRefusal, RegionError, RegionRequest, ShardInput};
 
 const LEFT: RegionId = RegionId(7);
 
@@ -47,6 +47,16 @@ fn with_history() -> (Cluster, [u64; 3]) {
     (cluster, stores)
 }
 
+/// Stops the follower, and cuts the log behind its last entry.
+fn leave_behind(cluster: &mut Cluster, leader: u64, follower: u64) {
+    cluster.stop(follower, None);
+    cluster.ticks(30);
+    cluster.put(REGION, b"x", b"v");
+    let (header, reply) = (cluster.node(leader).header(), Slot::default().reply());
+    cluster.node(leader).inbox.push(ShardInput::CompactLog(RegionRequest { header, reply }));
+    cluster.ticks(100);
+}
+
 #[test]
 fn a_damaged_leader_hands_over_at_once_and_is_repaired_as_the_same_peer() {
     for removal in [Removal::Drop, Removal::Overwrite] {
@@ -61,6 +71,19 @@ fn a_damaged_leader_hands_over_at_once_and_is_repaired_as_the_same_peer() {
         assert_eq!(cluster.check_equal(REGION), before);
         assert_eq!((condition(&cluster, leader, REGION), cluster.snapshots.len()), (Sound, 1));
         assert!(!has_damage(&mut cluster, leader));
+    }
+}
+
+#[test]
+fn a_group_stays_awake_while_a_follower_is_damaged() {
+    let (mut cluster, [leader, follower, _]) = with_history();
+    cluster.ticks(100);
+    let sleeps = |cluster: &mut Cluster| cluster.node(leader).shard.awake() == 0;
+    assert!(sleeps(&mut cluster));
+    damage(&mut cluster, follower, Removal::Impossible);
+    for _ in 0..100 {
+        cluster.tick();
+        assert!(!sleeps(&mut cluster));
     }
 }
 
@@ -135,6 +158,34 @@ fn no_replica_is_lost_without_a_majority_beside_it() {
     cluster.start(other);
     cluster.ticks(60);
     cluster.check_equal(REGION);
+}
+
+#[test]
+fn a_damaged_replica_that_has_fallen_behind_the_log_is_repaired() {
+    let (mut cluster, [leader, follower, other]) = with_history();
+    leave_behind(&mut cluster, leader, follower);
+    // The next leader has never matched the follower's log.
+    let heir = cluster.node(other).view().peer.id;
+    assert!(cluster.transfer(REGION, heir).is_ok());
+    cluster.start(follower);
+    damage(&mut cluster, follower, Removal::Drop);
+    cluster.ticks(60);
+    assert!(!has_damage(&mut cluster, follower));
+    cluster.check_equal(REGION);
+}
+
+#[test]
+fn a_damaged_replica_without_a_permit_takes_the_snapshot_that_a_majority_needs() {
+    let (mut cluster, [leader, follower, other]) = with_history();
+    leave_behind(&mut cluster, leader, follower);
+    cluster.stop(other, None);
+    // For an election timeout a stopped member still counts for a permit.
+    cluster.ticks(30);
+    cluster.start(follower);
+    damage(&mut cluster, follower, Removal::Drop);
+    cluster.ticks(60);
+    cluster.put(REGION, b"y", b"v");
+    assert_eq!((condition(&cluster, follower, REGION), cluster.snapshots.len()), (Damaged, 1));
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Compares the replicas of regions: the leader's hash goes through the log, every replica compares
 //! its own, and this waits until each has said that it agrees.
 //!
-//! A replica that differs stops its node. So silence is the bad news here; the node's own log has
-//! the region, the entry and both hashes. A replica with a damaged file says so, and runs on.
+//! A replica that differs from the majority, or has a damaged file, says so and is repaired. In
+//! earlier releases one that differs stops its node, so silence is bad news too.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
@@ -137,6 +137,7 @@ async fn check(cluster: &mut Cluster, region: u64) -> Result<Checked, CommandErr
     let (mut waiting, mut seen) = (BTreeMap::new(), BTreeSet::new());
     follow_members(&page, &mut waiting, &mut seen);
     let mut checked = Checked { hash, agreed: Vec::new(), otherwise: Vec::new() };
+    let mut differing = BTreeMap::new();
     loop {
         for store in waiting.keys().copied().collect::<Vec<_>>() {
             let address = addresses.get(&store).map_or("-", String::as_str);
@@ -144,6 +145,10 @@ async fn check(cluster: &mut Cluster, region: u64) -> Result<Checked, CommandErr
                 Verdict::Agrees => {
                     waiting.remove(&store);
                     checked.agreed.push(store);
+                }
+                Verdict::Differs(hash) => {
+                    waiting.remove(&store);
+                    differing.insert(store, hash);
                 }
                 Verdict::Never(why) => {
                     waiting.remove(&store);
@@ -173,9 +178,40 @@ async fn check(cluster: &mut Cluster, region: u64) -> Result<Checked, CommandErr
         }
         cluster.pause().await;
     }
-    checked.agreed.sort_unstable();
     assert!(leader != 0, "somebody answered as the leader");
-    Ok(checked)
+    Ok(with_majority(checked, &differing, &voters(&page)))
+}
+
+fn voters(page: &Value) -> Vec<u64> {
+    let voters = list(&page["peers"]).iter().filter(|peer| peer["role"] != "Learner");
+    voters.map(|peer| number(&peer["store_id"])).collect()
+}
+
+/// Adds the stores whose hashes are not the leader's. They may be the majority.
+fn with_majority(
+    mut checked: Checked,
+    differing: &BTreeMap<u64, Value>,
+    voters: &[u64],
+) -> Checked {
+    let is_majority = |stores: &[u64]| {
+        stores.iter().filter(|store| voters.contains(store)).count() * 2 > voters.len()
+    };
+    let mut odd: Vec<u64> = differing.keys().copied().collect();
+    for hash in differing.values() {
+        let (same, others): (Vec<u64>, Vec<u64>) =
+            differing.keys().partition(|store| differing[store]["hash"] == hash["hash"]);
+        if is_majority(&same) && !is_majority(&checked.agreed) {
+            odd = [std::mem::replace(&mut checked.agreed, same), others].concat();
+            checked.hash = hash.clone();
+        }
+    }
+    let why = match is_majority(&checked.agreed) {
+        true => "its replica differs from the majority, and takes a snapshot",
+        false => "its replica differs from the leader's, and no hash has a majority",
+    };
+    checked.otherwise.extend(odd.iter().map(|store| format!("store {store}: {why}")));
+    checked.agreed.sort_unstable();
+    checked
 }
 
 /// A leader that cannot read its replica has no hash, so no other replica is compared.
@@ -204,6 +240,8 @@ fn follow_members(page: &Value, waiting: &mut BTreeMap<u64, String>, seen: &mut 
 
 enum Verdict {
     Agrees,
+    /// With the replica's part of its page.
+    Differs(Value),
     NotYet(String),
     /// Waiting does not help.
     Never(String),
@@ -234,6 +272,9 @@ fn judge(page: &Value, index: u64) -> Verdict {
     match at {
         // A later comparison than ours includes it.
         at if at >= index && check["agreed"].as_bool() == Some(true) => Verdict::Agrees,
+        at if at >= index && check["differs"] == true && check["in_doubt"] == false => {
+            Verdict::Differs(check.clone())
+        }
         at if at >= index && check["differs"].as_bool() == Some(true) => Verdict::Never(
             "its replica differs, perhaps because UnsafeDestroyRange has missed a store".to_owned(),
         ),
@@ -257,6 +298,23 @@ mod tests {
         assert!(waiting.remove(&2).is_some());
         follow_members(&page([2, 3, 4]), &mut waiting, &mut seen);
         assert_eq!(waiting.into_keys().collect::<Vec<_>>(), [3, 4]);
+    }
+
+    #[test]
+    fn the_majority_decides_also_against_the_leader() {
+        let judged = |agreed: &[u64], differing: &[(u64, &str)]| {
+            let checked = Checked { hash: json!({}), agreed: agreed.to_vec(), otherwise: vec![] };
+            let differing = differing.iter().map(|(store, it)| (*store, json!({ "hash": it })));
+            let checked = with_majority(checked, &differing.collect(), &[1, 2, 3]);
+            (checked.agreed, checked.otherwise.join("; "))
+        };
+        let odd = |store| {
+            format!("store {store}: its replica differs from the majority, and takes a snapshot")
+        };
+        assert_eq!(judged(&[1, 3], &[(2, "b")]), (vec![1, 3], odd(2)));
+        assert_eq!(judged(&[1], &[(2, "b"), (3, "b")]), (vec![2, 3], odd(1)));
+        let (agreed, notes) = judged(&[1], &[(2, "b"), (3, "c")]);
+        assert!(agreed == [1] && notes.matches("no hash has a majority").count() == 2, "{notes}");
     }
 
     #[test]

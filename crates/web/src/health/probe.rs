@@ -18,7 +18,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 /// A store that has troubles is asked for the details, and has so long for them.
 const DETAILS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What a store tells of its files and background jobs.
+/// A store's account of its files and background jobs.
 pub(super) enum Told {
     Troubles(StoreTroubles),
     /// The error of a damaged file, from a store that gives no details.

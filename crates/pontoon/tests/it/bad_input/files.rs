@@ -1,4 +1,4 @@
-//! Whatever has happened to a file of a killed node, the start ends: in service, where no answer is
+//! After any damage to a file of a killed node, the start ends: in service, where no answer is
 //! wrong, or with one line that names the file and the remedy.
 
 use std::fs::{self, File};
@@ -91,7 +91,8 @@ fn damage_each_file(encryption: &str) {
             Ok((true, found)) => assert!(found == rows, "{what} in {name}: other rows"),
             Ok((false, error)) => assert!(error.contains(&*name), "{what} in {name}: {error}"),
             Err(line) => {
-                let has_remedy = ["backup", "a copy", "start again"].iter().any(|it| line.contains(it));
+                let has_remedy =
+                    ["backup", "a copy", "start again"].iter().any(|it| line.contains(it));
                 assert!(line.contains(&*name) && has_remedy, "{what} in {name}: {line}");
                 let may_refuse = what != "zeros appended" || name.ends_with(".sst");
                 assert!(may_refuse, "{what} in {name}: {line}");

@@ -14,10 +14,16 @@ use pontoon::remote;
 use crate::failover::PATIENCE;
 use crate::failover::machine::{Machine, flip, three_nodes, until};
 
-/// The oldest large file of the kind. Compactions have taken such an SST file out of level 0.
-fn victim(node: &Machine, kind: &str) -> PathBuf {
-    let is_large = |path: &PathBuf| fs::metadata(path).is_ok_and(|file| file.len() > 500_000);
-    node.engine_files(kind).into_iter().filter(is_large).min().expect("the node has flushed")
+fn oldest_blob_file(node: &Machine) -> PathBuf {
+    node.engine_files(".blob").into_iter().min().expect("the node has flushed")
+}
+
+/// The SST file of the first value that was written. The first compaction took it out of level 0.
+fn first_table(node: &Machine, value: &[u8]) -> PathBuf {
+    let holds = |path: &PathBuf| {
+        fs::read(path).is_ok_and(|bytes| bytes.windows(32).any(|it| it == &value[..32]))
+    };
+    node.engine_files(".sst").into_iter().filter(holds).max().expect("the node has flushed")
 }
 
 async fn repair(kind: &str, value_bytes: usize, is_encrypted: bool) {
@@ -41,7 +47,10 @@ async fn repair(kind: &str, value_bytes: usize, is_encrypted: bool) {
     let lead = ["ctl", "transfer-leader", "2", &ids[2]];
     until("the third node leads", || first.run("", &lead).is_some()).await;
     third.stop().await;
-    let path = victim(&third, kind);
+    let path = match kind {
+        ".sst" => first_table(&third, &pairs[0].value),
+        _ => oldest_blob_file(&third),
+    };
     flip(&path, fs::metadata(&path).expect("the file is there").len() / 2);
     assert_eq!(third.start().await, ids[2]);
     until("the damaged node leads", || first.run("", &lead).is_some()).await;
@@ -84,4 +93,18 @@ async fn a_leader_with_a_damaged_sst_file_is_repaired_in_place() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_with_a_damaged_encrypted_blob_file_is_repaired_in_place() {
     repair(".blob", 65_536, true).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_scrub_finds_damage_that_no_client_has_met() {
+    let settings = "[storage]\nwrite-buffer-mib = 1\nscrub-interval = '2s'\n";
+    let ([first, _second, third], _) = three_nodes(false, settings).await;
+    let load = ["bench", "raw", "load", "--keys", "300", "--value-size", "65536", "--batch", "1"];
+    assert!(first.run("", &load).is_some());
+    until("the third node has flushed twice", || third.engine_files(".blob").len() > 1).await;
+    let path = oldest_blob_file(&third);
+    flip(&path, fs::metadata(&path).expect("the file is there").len() / 2);
+    let is_repaired = || third.text("log").contains("the damaged file is out of use");
+    until("the scrub has the replica repaired", || is_repaired() && first.is_whole("")).await;
+    until("the scrub compares replicas", || third.text("log").contains("as the leader's")).await;
 }

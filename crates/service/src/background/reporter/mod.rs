@@ -161,6 +161,8 @@ async fn pass_on(
             }
             // Taken before it came here.
             Report::LeftPlacement(_) => continue,
+            // The store has logged it, and repairs the replica that is wrong.
+            Report::Differs(_) => continue,
             Report::Leads(_) | Report::Lost(_) => {}
         }
         let taken: Result<(), HostError> = match &report {

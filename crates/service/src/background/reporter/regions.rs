@@ -186,6 +186,7 @@ impl Regions {
             Report::WantsSplit(_)
             | Report::Orphan(_)
             | Report::Silent(_)
+            | Report::Differs(_)
             | Report::LeftPlacement(_) => None,
         }
     }

@@ -133,7 +133,7 @@ impl World {
         }
     }
 
-    /// The same on all nodes. A sync comes first, so that replaced values stay replaced.
+    /// Reads the files of every node. A sync comes first, so that replaced values stay replaced.
     pub(crate) fn read_all_files(&mut self) {
         for slot in self.damage.nodes.clone() {
             if self.nodes[slot].views().is_some() && self.nodes[slot].machine.engine.sync().is_ok()

@@ -44,7 +44,7 @@ pub(super) fn all() -> Vec<Scenario> {
     super::told(&STORIES)
 }
 
-/// Gives all keys this value, on all replicas.
+/// Writes the value under every key, and waits for every replica.
 fn write(script: &mut Script, value: &str) {
     KEYS.iter().for_each(|key| script.put(key, value));
     script.well();

@@ -135,7 +135,7 @@ impl Script {
         panic!("liveness: nobody reads {key}");
     }
 
-    /// Whether one read, with all its tries, gets an answer.
+    /// Whether a read of the key, with retries, gets an answer.
     pub(crate) fn is_readable(&mut self, key: &str) -> bool {
         self.op(0, Op::Get(Bytes::from(key.to_owned()))).is_some()
     }

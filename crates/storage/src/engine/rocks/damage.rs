@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use base::KeyRange;
 use rocksdb::LiveFile;
 
-use super::{BEHIND_ALL_KEYS, RocksEngine};
+use super::{BEHIND_ALL_KEYS, RocksEngine, tails};
 use crate::engine::{Cf, DamagedFile, Engine, EngineError, EngineErrorKind, Removal, Walk};
 
-/// The damage that is known since the start. Clones share it.
+/// The damage that is known since the start. Clones share the list.
 #[derive(Clone, Default)]
 pub(in crate::engine) struct Damage(Arc<Mutex<Known>>);
 
@@ -58,7 +58,15 @@ impl RocksEngine {
             return Ok(None);
         };
         let found = match self.live_table(path)? {
-            Some(table) => self.examine_table(&table, error),
+            Some(table) => self.examine_table(&table, error)?,
+            // Only the next start would read it, and fail.
+            None if self.is_current_manifest(path) => Some(DamagedFile {
+                error,
+                cf: Cf::Raft,
+                covers: Vec::new(),
+                unreadable: Vec::new(),
+                removal: Removal::Overwrite,
+            }),
             None => self.examine_blob_file(error)?,
         };
         if found.is_none() {
@@ -70,6 +78,10 @@ impl RocksEngine {
     pub(super) fn remove_file(&self, file: &DamagedFile) -> Result<bool, EngineError> {
         let is_removed = match file.removal {
             Removal::Drop => self.drop_table(file)?,
+            Removal::Overwrite if self.is_current_manifest(&file.error.path) => {
+                self.begin_new_logs()?;
+                !self.is_current_manifest(&file.error.path)
+            }
             Removal::Overwrite => self.merge_over_blob_file(&file.error)?,
             Removal::Impossible => false,
         };
@@ -79,16 +91,30 @@ impl RocksEngine {
         Ok(is_removed)
     }
 
-    fn live_table(&self, path: &Path) -> Result<Option<LiveFile>, EngineError> {
+    pub(super) fn is_current_manifest(&self, path: &Path) -> bool {
+        let current = || std::fs::read_to_string(self.db().path().join(tails::CURRENT));
+        tails::is_manifest(path) && current().is_ok_and(|name| is_named(path, name.trim_end()))
+    }
+
+    pub(super) fn live_table(&self, path: &Path) -> Result<Option<LiveFile>, EngineError> {
         let tables = self.db().live_files().map_err(|error| self.fail("list the files of", error));
         Ok(tables?.into_iter().find(|table| is_named(path, &table.name)))
     }
 
-    fn examine_table(&self, table: &LiveFile, error: EngineError) -> Option<DamagedFile> {
+    fn examine_table(
+        &self,
+        table: &LiveFile,
+        error: EngineError,
+    ) -> Result<Option<DamagedFile>, EngineError> {
         let mut borders = [None, None];
-        let is_whole = shim::blobs::verify(self.db(), &table.name, &mut borders).is_ok();
-        if is_whole && self.known_damage().known().suspects.insert(error.path.clone()) {
-            return None;
+        let verified = shim::blobs::verify(self.db(), &table.name, &mut borders);
+        match verified.map_err(|failure| EngineError::of_table(self.db().path(), failure)) {
+            _ if self.live_table(&error.path)?.is_none() => return Ok(None),
+            Ok(()) if self.known_damage().known().suspects.insert(error.path.clone()) => {
+                return Ok(None);
+            }
+            Err(failure) if failure.kind != EngineErrorKind::Corrupt => return Err(failure),
+            _ => {}
         }
         let cf = Cf::from_name(&table.column_family_name).expect("the families are ours");
         let first = table.start_key.clone().unwrap_or_default();
@@ -102,7 +128,7 @@ impl RocksEngine {
             (_, 0) => (from_to(first, &last), Removal::Impossible),
             _ => (from_to(first, &last), Removal::Drop),
         };
-        Some(DamagedFile { error, cf, covers: vec![covers], unreadable, removal })
+        Ok(Some(DamagedFile { error, cf, covers: vec![covers], unreadable, removal }))
     }
 
     /// Only the unreadable keys must be replaced: the file of a flush has keys of all regions, and
@@ -115,7 +141,7 @@ impl RocksEngine {
         let mut keys = BTreeSet::new();
         for (table, _) in listing.oldest_of.iter().filter(|(_, oldest)| **oldest <= file.number) {
             let pointers = match self.pointers_in(table) {
-                // That table is examined by itself.
+                // A damaged table has an examination of its own.
                 Err(error) if error.kind == EngineErrorKind::Corrupt => continue,
                 pointers => pointers?,
             };
@@ -138,6 +164,10 @@ impl RocksEngine {
         let path = &file.error.path;
         let Some(table) = self.live_table(path)? else { return Ok(true) };
         let now = self.last_write();
+        if !self.known_damage().known().condemned_at.contains_key(path) {
+            // The caller's marks must not depend on a WAL: a start outlives damage to that.
+            self.flush_at_once()?;
+        }
         let since = *self.known_damage().known().condemned_at.entry(path.clone()).or_insert(now);
         let oldest = self.db().property_int_value("rocksdb.oldest-snapshot-sequence");
         let oldest = oldest.map_err(|error| self.fail("count the snapshots of", error))?;

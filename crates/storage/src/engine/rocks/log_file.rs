@@ -4,13 +4,12 @@
 //! data, the data's length in two bytes, the type, and the data. It never crosses a block's end,
 //! and fewer bytes than a header are padding there.
 
-use std::fs::File;
-use std::io::{self, ErrorKind};
-use std::os::unix::fs::FileExt;
+use std::io;
 use std::path::Path;
 
 use encryption::Keyring;
-use encryption::header::{self, Header};
+
+use super::stored::{Stored, masked_crc};
 
 const BLOCK_BYTES: usize = 32 << 10;
 const HEADER_BYTES: usize = 7;
@@ -31,28 +30,12 @@ pub(super) struct Records {
 
 /// `None`: the key of the file is unknown, which RocksDB's error will say.
 pub(super) fn read(path: &Path, keys: Option<&Keyring>) -> io::Result<Option<Records>> {
-    let file = File::open(path)?;
-    let length = file.metadata()?.len();
-    let read = |offset: u64, most: usize| {
-        let mut bytes = vec![0; (length - offset).min(most as u64) as usize];
-        file.read_exact_at(&mut bytes, offset).map(|()| bytes)
-    };
-    let (start, stream) = match header::decode(&read(0, header::BYTES)?) {
-        Header::Plain | Header::Cut => (0, None),
-        Header::Sealed(seal) => match keys.and_then(|keys| keys.stream(&seal).ok()) {
-            None => return Ok(None),
-            stream => (header::BYTES as u64, stream),
-        },
-        Header::Damaged => {
-            let text = "the header of the encrypted file is damaged";
-            return Err(io::Error::new(ErrorKind::InvalidData, text));
-        }
-    };
+    let Some(file) = Stored::open(path, keys)? else { return Ok(None) };
+    let Stored { start, length, .. } = file;
     for offset in (start..length).step_by(BLOCK_BYTES) {
-        let stored = read(offset, BLOCK_BYTES)?;
-        let mut block = stored.clone();
-        stream.iter().for_each(|stream| stream.apply(offset - start, &mut block));
+        let block = file.read(offset, BLOCK_BYTES as u64)?;
         if let Some(at) = first_bad(&block) {
+            let stored = file.read_raw(offset, BLOCK_BYTES as u64)?;
             let record = stored.get(at..at + record_bytes(&block[at..]));
             let looks_torn = match record {
                 Some(record) => record.ends_with(&[0; HEADER_BYTES]),
@@ -88,8 +71,6 @@ fn record_bytes(bytes: &[u8]) -> usize {
     }
 }
 
-/// The mask is that of `util/crc32c.h`.
 fn has_its_checksum(record: &[u8]) -> bool {
-    let crc = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, &record[TYPE_AT..]) as u32;
-    record.starts_with(&crc.rotate_right(15).wrapping_add(0xa282_ead8).to_le_bytes())
+    record.starts_with(&masked_crc(&record[TYPE_AT..]))
 }

@@ -20,7 +20,7 @@ use super::log_file::{self, Records};
 use super::{OPEN, synced};
 use crate::engine::{EngineError, EngineErrorKind};
 
-const CURRENT: &str = "CURRENT";
+pub(super) const CURRENT: &str = "CURRENT";
 const MANIFEST: &str = "MANIFEST-";
 
 /// A WAL that ends inside a record's header makes RocksDB replay later WALs only if their sequence
@@ -53,6 +53,21 @@ pub(super) fn prepare(
         is_followed |= records.has_any;
     }
     Ok(damage)
+}
+
+/// Checks the MANIFEST of an open engine, as far as it is synced.
+pub(super) fn verify_manifest(
+    dir: &Path,
+    path: &Path,
+    keys: Option<&Keyring>,
+) -> Result<(), EngineError> {
+    let synced = synced::lengths(dir, u64::MAX).map_err(|error| failed(dir, &error))?;
+    let synced = number_in(name_of(path)).and_then(|number| synced.get(&number).copied());
+    read(path, keys)?.and_then(|records| lost_records(path, records, synced)).map_or(Ok(()), Err)
+}
+
+pub(super) fn is_manifest(path: &Path) -> bool {
+    name_of(path).starts_with(MANIFEST)
 }
 
 fn prepare_manifest(
@@ -88,7 +103,7 @@ fn current_manifest(
     let bytes = match fs::read(&path) {
         // RocksDB would create an empty database, and later delete the files of the old one.
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            let is_new = files.values().all(|file| name_of(file).starts_with(MANIFEST));
+            let is_new = files.values().all(|file| is_manifest(file));
             return if is_new { Ok(None) } else { Err(damaged(&path, "the file is missing")) };
         }
         bytes => bytes.map_err(|error| failed(&path, &error))?,
@@ -109,7 +124,7 @@ fn current_manifest(
 }
 
 /// The MANIFESTs, WALs, SST files and blob files, which share one series of numbers.
-fn numbered_files(dir: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
+pub(super) fn numbered_files(dir: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
     let mut files = BTreeMap::new();
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
@@ -127,7 +142,7 @@ fn name_of(path: &Path) -> &str {
     path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
 }
 
-fn is_wal(path: &Path) -> bool {
+pub(super) fn is_wal(path: &Path) -> bool {
     name_of(path).ends_with(".log")
 }
 
@@ -145,11 +160,11 @@ fn cut(path: &Path, end: u64, zeros: u64) -> Result<(), EngineError> {
     cut.map_err(|error| EngineError::from_io("cut the tail of", path, &error))
 }
 
-fn damaged(path: &Path, cause: impl Into<String>) -> EngineError {
+pub(super) fn damaged(path: &Path, cause: impl Into<String>) -> EngineError {
     EngineError::new(EngineErrorKind::Corrupt, "read", path, cause)
 }
 
-fn failed(path: &Path, error: &io::Error) -> EngineError {
+pub(super) fn failed(path: &Path, error: &io::Error) -> EngineError {
     match crate::disk::is_damage(error) {
         true => damaged(path, error.to_string()),
         false => EngineError::from_io(OPEN, path, error),

@@ -236,7 +236,7 @@ fn log(state: &State, sink: Option<&LogSink>, level: LogLevel, line: &str) {
 }
 
 /// RocksDB tells of the failure of its own compaction only in the log, on the thread that has read
-/// the file. It tries again each second. The caller of a rewrite gets the error itself.
+/// the file. The compaction is repeated each second. The caller of a rewrite gets the error itself.
 fn note_damage(damage: &Damage, dir: &Path, line: &str) {
     let Some((_, text)) = line.split_once(FAILURES[0]).filter(|_| !IS_OWN.get()) else { return };
     let kind = match text.starts_with("Corruption") {

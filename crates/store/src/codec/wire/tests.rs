@@ -105,6 +105,9 @@ fn message(body: Body, prng: &mut Prng) -> RaftMessage {
         range,
         tombstone: prng.one_in(4),
         merged_into: None,
+        hash: prng
+            .one_in(4)
+            .then(|| Box::new(RegionHash { index: prng.next_u64(), digest: [7; 20] })),
         repair: REPAIRS[prng.below(REPAIRS.len() as u64) as usize],
     }
 }

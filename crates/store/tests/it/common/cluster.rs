@@ -531,6 +531,7 @@ pub(crate) fn word(
         range: Some(range),
         tombstone: false,
         merged_into: None,
+        hash: None,
         repair: Default::default(),
     }
 }

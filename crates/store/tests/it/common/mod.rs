@@ -316,7 +316,7 @@ impl Host for Node {
             Effect::Report(Report::WantsSplit(wanted)) => self.wants.push(wanted),
             Effect::Report(Report::Orphan(region)) => _ = self.orphans.insert(region),
             Effect::Report(Report::Silent(store)) => _ = self.silent.insert(store),
-            Effect::Report(Report::LeftPlacement(_)) => {}
+            Effect::Report(Report::LeftPlacement(_) | Report::Differs(_)) => {}
             Effect::Leading(event) => self.inbox.extend(self.keeper.hear(event)),
         }
     }

@@ -226,6 +226,9 @@ fn a_file_below_level_0_is_dropped_once_earlier_snapshots_are_closed() {
             let _late = (drop(early), engine.snapshot());
             assert_eq!((engine.remove_damaged(&file), engine.damage()), (Ok(true), vec![]));
             assert!((0..3_000).all(|number| engine.get(CF, &key(number)) == Ok(None)));
+            let without_wal = store.copy();
+            without_wal.files(".log").iter().for_each(|wal| resize(wal, 0));
+            assert!(without_wal.open().unwrap().get(Cf::Raft, b"mark").unwrap().is_some());
         }
     }
 }
@@ -276,4 +279,38 @@ fn a_file_that_is_whole_again_is_forgiven_once() {
         (engine.examine(&path).unwrap().is_some(), engine.damage().len())
     });
     assert_eq!(outcomes, [(false, 0), (true, 1)]);
+}
+
+#[test]
+fn a_verification_finds_a_flipped_bit_in_any_lasting_file_and_nothing_in_whole_files() {
+    for store in Store::both() {
+        let engine = store.put(0..10);
+        let mut prng = base::Prng::new(1);
+        let value = Vec::from_iter((0..40_000).map(|_| prng.next_u64() as u8));
+        write(&engine, |batch| (10..13).for_each(|n| batch.put(CF, &key(n), &value)));
+        engine.flush().unwrap();
+        let (files, mut damaged) = (engine.files().unwrap(), Vec::new());
+        assert_eq!(files.len(), 3, "{files:?}");
+        // The keys of a blob file are known only while the SST file can be read.
+        let mut paths = Vec::from_iter(files.values());
+        paths.sort_by_key(|path| path.extension().is_none_or(|kind| kind != "blob"));
+        let mut without_keys = Vec::new();
+        for path in paths {
+            files.values().for_each(|path| engine.verify(path).unwrap());
+            assert_eq!(Vec::from_iter(engine.damage().into_iter().map(|it| it.path)), damaged);
+            flip(path, length(path) / 3, 1);
+            engine.verify(path).unwrap();
+            damaged.push(path.clone());
+            damaged.sort();
+            let examined = engine.examine(path).unwrap().unwrap();
+            without_keys.extend(examined.covers.is_empty().then_some(examined));
+        }
+        assert_eq!(
+            Vec::from_iter(without_keys.iter().map(|it| it.error.path.clone())),
+            store.files("MANIFEST")
+        );
+        assert_eq!(engine.remove_damaged(&without_keys[0]), Ok(true));
+        drop(engine);
+        store.open().expect("the MANIFEST was written anew");
+    }
 }
