@@ -124,7 +124,10 @@ fn lines(store: u64, page: &Result<Value, String>) -> String {
         Ok(_) => return format!("store {store}: no damage is known\n"),
         Err(why) => return format!("store {store}: unknown: {why}\n"),
     };
-    let mut lines = format!("store {store}: {} damaged file(s)\n", list(&page["files"]).len());
+    let mut lines = match list(&page["files"]).len() {
+        0 if page["disk_is_failing"] != true => format!("store {store}: replicas await repair\n"),
+        files => format!("store {store}: {files} damaged file(s)\n"),
+    };
     if page["disk_is_failing"] == true {
         lines += "  its disk keeps failing, so the store is drained\n";
     }
@@ -205,6 +208,8 @@ mod tests {
                 "  region 3: impossible",
             ]
         );
+        let refilled = Ok(json!({ "files": [], "lost_regions": [2] }));
+        assert_eq!(lines(1, &refilled), "store 1: replicas await repair\n");
         assert_eq!(key("\u{2039}61\u{203a}"), "\u{2039}\"a\"\u{203a}");
     }
 

@@ -184,7 +184,7 @@ pub enum CtlCommand {
         #[arg(value_name = "REGION", value_parser = region_id)]
         region: u64,
     },
-    /// Compare the replicas of a region, or of all: a replica that differs stops its node.
+    /// Compare the replicas of a region, or of all: a damaged or outvoted replica is repaired.
     Check {
         /// The region; all if none is given.
         #[arg(value_name = "REGION", value_parser = region_id)]

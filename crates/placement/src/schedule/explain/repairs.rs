@@ -250,8 +250,8 @@ impl Findings {
         let has = |state| repairs.iter().any(|repair| repair.state == state);
         if has(RepairState::Impossible) {
             self.advice.push(format!(
-                "pontoon ctl damage lists the keys that store {id} cannot read: write or delete \
-                 them, or restore a backup (docs/damage.md)"
+                "pontoon ctl damage lists the keys that store {id} cannot read: restore a backup, \
+                 or export the other keys; for a blob file write or delete them (docs/damage.md)"
             ));
         } else if self.problems.len() > before {
             self.advice.push(format!("pontoon ctl damage has the details of store {id}"));
