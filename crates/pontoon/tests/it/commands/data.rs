@@ -276,6 +276,17 @@ async fn transactions_keep_their_isolation_beside_an_import() {
     for round in 1..=5 {
         cluster.must("import --txn", &numbered(&round.to_string()));
     }
+    // A slow commit anywhere in the region makes an import write by transactions.
+    let came_in_a_table = async || {
+        let newest = cluster.db.versions(b"k0500").await.expect("read").writes.remove(0);
+        newest.start_ts == newest.commit_ts
+    };
+    for _ in 0..20 {
+        if came_in_a_table().await {
+            break;
+        }
+        cluster.must("import --txn", &numbered("5"));
+    }
     stop.store(true, Ordering::Relaxed);
     let seen = beside.await.expect("it ends");
     assert!(!seen.is_empty());
@@ -285,8 +296,7 @@ async fn transactions_keep_their_isolation_beside_an_import() {
     }
     let rows = cluster.rows("--txn", 0).await;
     assert!(rows.len() as u64 == KEYS && rows.values().all(|value| value.starts_with(b"5")));
-    let newest = cluster.db.versions(b"k0500").await.expect("read").writes.remove(0);
-    assert_eq!(newest.start_ts, newest.commit_ts, "the row came in a table");
+    assert!(came_in_a_table().await, "the row came in a table");
 }
 
 #[tokio::test(flavor = "multi_thread")]

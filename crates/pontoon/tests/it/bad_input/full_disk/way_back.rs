@@ -286,7 +286,10 @@ async fn warnings_of_rocksdb_reach_the_log() {
     drop(Server::start(&data, &[]));
     let files = std::fs::read_dir(data.join("engine")).expect("a folder").flatten();
     let logs = files.map(|file| file.path()).filter(|path| text(path).ends_with(".log"));
-    let log = std::fs::File::options().append(true).open(logs.max().expect("a write-ahead log"));
+    let log = logs.max().expect("a write-ahead log");
+    // A torn tail is cut off before RocksDB sees it, unless a later log follows.
+    std::fs::copy(&log, data.join("engine/000099.log")).expect("there is room");
+    let log = std::fs::File::options().append(true).open(log);
     // A record of one byte, with a wrong checksum.
     log.expect("it opens").write_all(&[1, 2, 3, 4, 1, 0, 1, 9]).expect("there is room");
     let mut child = Command::new(PONTOON)
@@ -299,6 +302,6 @@ async fn warnings_of_rocksdb_reach_the_log() {
     child.kill().expect("it is our child");
     let log = String::from_utf8(child.wait_with_output().expect("it ends").stderr).expect("text");
     assert!(ready.is_some(), "{log}");
-    let tells = |line: &str| line.contains("RocksDB warns") && line.contains("checksum mismatch");
+    let tells = |line: &str| line.contains("RocksDB warns") && line.contains("truncated header");
     assert!(log.lines().any(tells), "{log}");
 }
