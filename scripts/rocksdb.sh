@@ -93,7 +93,7 @@ rocksdb_unit() {
         table/* | options/* | trace_replay/*) echo table ;;
         utilities/compaction_filters* | utilities/merge_operators* | utilities/table_properties_collectors/* | \
             utilities/trace/* | utilities/trie_index/* | utilities/ttl/* | utilities/write_batch_with_index/* | \
-            utilities/counted_fs.cc | utilities/env_timed.cc | utilities/object_registry.cc | \
+            utilities/counted_fs.cc | utilities/debug.cc | utilities/env_timed.cc | utilities/object_registry.cc | \
             utilities/transactions/snapshot_checker.cc | utilities/wal_filter.cc) echo utilities ;;
         utilities/* | tools/* | test_util/*) ;;
         *) echo base ;;

@@ -1,16 +1,17 @@
 //! Compiles the C++ half against the headers of the RocksDB that is linked.
 
-const SOURCES: [&str; 6] = [
+const SOURCES: [&str; 7] = [
     "src/blobs.cc",
     "src/file_system.cc",
     "src/flushes.cc",
     "src/newest_version.cc",
+    "src/sizes.cc",
     "src/table_files.cc",
     "src/watched_files.cc",
 ];
 
 fn main() {
-    for source in SOURCES {
+    for source in SOURCES.into_iter().chain(["src/calls.h"]) {
         println!("cargo::rerun-if-changed={source}");
     }
     let headers = std::env::var_os("DEP_ROCKSDB_INCLUDE").expect("RocksDB's package names them");

@@ -12,6 +12,9 @@ use bytes::Bytes;
 
 use crate::codec;
 
+/// Bytes of a timestamp behind an encoded key.
+const TIMESTAMP_LEN: usize = 8;
+
 /// Whether all clients can read `key` as a border.
 pub fn is_border(key: &[u8]) -> bool {
     codec::first_encoding(key).is_some_and(|encoding| encoding.len() == key.len())
@@ -31,6 +34,15 @@ pub fn border_between(lower: &[u8], upper: &[u8]) -> Option<Bytes> {
     }
     let border = border_from(&[lower, &[0]].concat());
     (border[..] <= *upper).then_some(border)
+}
+
+/// The user key of `key`, in the form in which regions are split: without the timestamp, if there
+/// is one. Regions may be cut there.
+pub fn user_key(key: &[u8]) -> &[u8] {
+    match codec::first_encoding(key) {
+        Some(encoded) if key.len() == encoded.len() + TIMESTAMP_LEN => encoded,
+        _ => key,
+    }
 }
 
 #[cfg(test)]
@@ -65,6 +77,23 @@ mod tests {
             assert!(!is_border(&key) || border[..] == key[..], "{key:x?}: {border:x?}");
             let other = codec::encode_bytes(&random(18));
             assert!(other < key || other[..] >= border[..], "{key:x?}: {other:x?}, {border:x?}");
+        }
+    }
+
+    #[test]
+    fn a_timestamp_behind_an_encoded_key_is_cut_off() {
+        for user in [&b""[..], b"k", b"12345678", b"123456789abcdef01", &[0xff; 20]] {
+            let encoded = codec::encode_bytes(user);
+            let with_timestamp = [&encoded[..], &[0xff; TIMESTAMP_LEN]].concat();
+            assert_eq!(user_key(&with_timestamp), encoded);
+            assert_eq!(user_key(&encoded), encoded);
+            let other = [&encoded[..], &[0xff; TIMESTAMP_LEN - 1]].concat();
+            assert_eq!(user_key(&other), other);
+        }
+        for raw in
+            [&b""[..], b"k", b"12345678", b"12345678\xf1aaaaaaaa", b"1234567\x01\xfeaaaaaaaa"]
+        {
+            assert_eq!(user_key(raw), raw);
         }
     }
 }

@@ -37,7 +37,7 @@ mod time;
 mod timestamp;
 mod waits;
 
-pub use border::{border_between, border_from, is_border};
+pub use border::{border_between, border_from, is_border, user_key};
 pub use entry::{Entry, EntryKind};
 pub use held_records::HeldRecords;
 pub use ids::{ClusterId, Index, PeerId, RegionId, StoreId, Term};

@@ -8,6 +8,7 @@
 #include <utility>
 #include <vector>
 
+#include "calls.h"
 #include "rocksdb/compaction_filter.h"
 #include "rocksdb/db.h"
 #include "rocksdb/listener.h"
@@ -19,31 +20,14 @@
 
 using namespace rocksdb;
 
-// Private to RocksDB's db/c.cc.
-struct rocksdb_options_t {
-    Options rep;
-};
-struct rocksdb_t {
-    DB* rep;
-};
-
 namespace pontoon {
 
-// These three are declared in blobs.rs too.
+// These two are declared in blobs.rs too.
 enum class Fate : int { kStays, kIsJudged, kMoves };
 
 struct Asker {
     const void* state;
     Fate (*ask)(const void* state, const char* key, size_t length);
-};
-
-struct Sink {
-    void* state;
-    void (*take)(void* state, const char* text, size_t length, uint64_t, uint64_t, uint64_t);
-
-    void operator()(const Slice& text, uint64_t a = 0, uint64_t b = 0, uint64_t c = 0) const {
-        take(state, text.data(), text.size(), a, b, c);
-    }
 };
 
 namespace {
@@ -60,39 +44,11 @@ constexpr size_t kMarksMin = 16;
 // LZ4 at a tenth of the cost for values that do not compress. Flushes wait for this work.
 constexpr int kCompressionLevel = -8;
 
-// In a table, a key is followed by the type and the sequence number of its record (db/dbformat.h).
-constexpr size_t kTrailerBytes = 8;
-constexpr char kPointerType = 0x11;
-
 // Bytes of the blobs of the table that this thread writes.
 thread_local uint64_t written_blob_bytes = 0;
 
 // Decides for the compaction that this thread has asked for.
 thread_local const Asker* asker = nullptr;
-
-struct Pointer {
-    uint64_t file;
-    uint64_t bytes;
-};
-
-// A type byte, then file, offset and size as varints (db/blob/blob_index.h).
-Pointer Decode(const Slice& index) {
-    size_t at = 1;
-    auto number = [&] {
-        uint64_t sum = 0;
-        for (int shift = 0; at < index.size() && shift < 64; shift += 7) {
-            uint8_t byte = index[at++];
-            sum |= uint64_t{byte & 0x7fu} << shift;
-            if (byte < 0x80) {
-                break;
-            }
-        }
-        return sum;
-    };
-    uint64_t file = number();
-    number();
-    return {file, number()};
-}
 
 template <typename Visit>
 void EachMark(std::string_view note, Visit visit) {
@@ -264,10 +220,7 @@ class Lenience final : public EventListener {
 template <typename Counts>
 uint64_t NotedBytes(const TableProperties& table, Counts counts) {
     uint64_t sum = 0;
-    auto note = table.user_collected_properties.find(kNote);
-    if (note != table.user_collected_properties.end()) {
-        EachMark(note->second, [&](std::string_view key, uint64_t bytes) { sum += counts(key) ? bytes : 0; });
-    }
+    EachBlobMark(table, [&](std::string_view key, uint64_t bytes) { sum += counts(key) ? bytes : 0; });
     return sum;
 }
 
@@ -328,13 +281,23 @@ Status ReadTable(DB* db, const std::string& name, const Sink& sums, const Sink* 
     return records->status();
 }
 
-void Report(const Status& status, const Sink& failure) {
-    if (!status.ok()) {
-        failure(status.ToString(), status.IsCorruption(), status.IsPathNotFound());
+}  // namespace
+
+// A type byte, then file, offset and size (db/blob/blob_index.h).
+Pointer Decode(const Slice& index) {
+    std::string_view rest = index.ToStringView().substr(index.empty() ? 0 : 1);
+    uint64_t file = TakeVarint(rest);
+    TakeVarint(rest);
+    return {file, TakeVarint(rest)};
+}
+
+void EachBlobMark(const TableProperties& table, const std::function<void(std::string_view, uint64_t)>& visit) {
+    auto note = table.user_collected_properties.find(kNote);
+    if (note != table.user_collected_properties.end()) {
+        EachMark(note->second, visit);
     }
 }
 
-}  // namespace
 }  // namespace pontoon
 
 using pontoon::Sink;

@@ -3,11 +3,13 @@
 
 use std::collections::BTreeMap;
 use std::ffi::c_void;
-use std::marker::PhantomData;
 use std::{ptr, slice};
 
 use rocksdb::{AsRawPtr, DB, Options};
 use rocksdb_sys::{rocksdb_options_t, rocksdb_t};
+
+pub use crate::calls::Failure;
+use crate::calls::{Sink, checked, text};
 
 /// The way in which a compaction treats a blob.
 #[repr(C)]
@@ -69,29 +71,10 @@ pub struct Sums {
     pub records: u64,
 }
 
-/// A table could not be read.
-#[derive(Clone, Debug)]
-pub struct Failure {
-    /// RocksDB's words.
-    pub text: String,
-    /// The table is damaged.
-    pub is_damage: bool,
-    /// There is no such file.
-    pub is_gone: bool,
-}
-
 #[repr(C)]
 struct Asker {
     state: *const c_void,
     ask: unsafe extern "C" fn(*const c_void, *const u8, usize) -> Fate,
-}
-
-/// A closure that the C++ half calls with a text and three numbers.
-#[repr(C)]
-struct Sink<'a> {
-    state: *mut c_void,
-    take: unsafe extern "C" fn(*mut c_void, *const u8, usize, u64, u64, u64),
-    closure: PhantomData<&'a mut ()>,
 }
 
 #[allow(improper_ctypes, reason = "the marker of a sink's lifetime has no size")]
@@ -238,38 +221,4 @@ fn read_table(db: &DB, table: &str, pointers: Option<&Sink<'_>>) -> Result<Sums,
         pontoon_read_table(db.as_raw_ptr(), name, length, Sink::of(&mut take), pointers, failure);
     })?;
     Ok(sums)
-}
-
-/// The result of `call`, unless it has told its sink of a failure.
-fn checked<T>(call: impl FnOnce(Sink<'_>) -> T) -> Result<T, Failure> {
-    let mut failure = None;
-    let result = call(Sink::of(&mut |words: &[u8], [is_damage, is_gone, _]: [u64; 3]| {
-        let (is_damage, is_gone) = (is_damage != 0, is_gone != 0);
-        failure = Some(Failure { text: text(words), is_damage, is_gone });
-    }));
-    failure.map_or(Ok(result), Err)
-}
-
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
-}
-
-impl<'a> Sink<'a> {
-    fn of<F: FnMut(&[u8], [u64; 3])>(closure: &'a mut F) -> Self {
-        /// # Safety
-        /// `state` is an `F` that nothing else uses, and `text` is not null and has `length` bytes.
-        unsafe extern "C" fn take<F: FnMut(&[u8], [u64; 3])>(
-            state: *mut c_void,
-            text: *const u8,
-            length: usize,
-            a: u64,
-            b: u64,
-            c: u64,
-        ) {
-            // SAFETY: the caller's promise.
-            unsafe { (*state.cast::<F>())(slice::from_raw_parts(text, length), [a, b, c]) }
-        }
-
-        Self { state: ptr::from_mut(closure).cast(), take: take::<F>, closure: PhantomData }
-    }
 }

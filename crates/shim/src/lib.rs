@@ -1,6 +1,7 @@
-//! Gives RocksDB a file system that encrypts, a note of the newest version in each table file, a
-//! manager of those files, a listener to flushes, and the means to collect blob files. RocksDB's C
-//! interface can do none of that here, hence C++, and the only unsafe code of the workspace.
+//! Gives RocksDB a file system that encrypts, notes of the newest version and of sizes in each
+//! table file, a manager of those files, a listener to flushes, and the means to collect blob
+//! files. RocksDB's C interface can do none of that here, hence C++, and the only unsafe code of
+//! the workspace.
 //!
 //! ```text
 //!   RocksDB ──> file_system.cc ── Calls ──> Keyring, KeyStream, header
@@ -12,8 +13,10 @@
 #![allow(unsafe_code, reason = "calls between Rust and C++")]
 
 pub mod blobs;
+mod calls;
 mod flushes;
 mod newest_version;
+pub mod sizes;
 mod table_files;
 
 use std::slice;

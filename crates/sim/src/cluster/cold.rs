@@ -9,7 +9,7 @@ use base::KeyRange;
 use bytes::Bytes;
 use storage::engine::{
     Cached, Cf, DamagedFile, Engine, EngineError, EngineProperties, GarbageRule, MemoryEngine,
-    Snapshot, SstWriter, WriteBatch,
+    Sizes, Snapshot, SstWriter, WriteBatch,
 };
 
 /// One look into the cache in so many finds nothing.
@@ -84,6 +84,10 @@ impl Engine for ColdEngine {
 
     fn approximate_size(&self, cf: Cf, range: &KeyRange) -> Result<u64, EngineError> {
         self.inner.approximate_size(cf, range)
+    }
+
+    fn logical_sizes(&self, cf: Cf, range: &KeyRange) -> Result<Sizes, EngineError> {
+        self.inner.logical_sizes(cf, range)
     }
 
     fn properties(&self) -> EngineProperties {

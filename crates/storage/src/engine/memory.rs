@@ -48,7 +48,7 @@ use bytes::Bytes;
 
 use super::{
     Cached, Cf, DamagedFile, Engine, EngineError, EngineProperties, GarbageRule, GarbageWalk,
-    KeepAll, Op, Snapshot, SstWriter, WriteBatch, garbage,
+    IterOptions, KeepAll, Op, Sizes, Snapshot, SstWriter, WriteBatch, garbage, sizes,
 };
 use crate::disk::{Disk, RealDisk};
 
@@ -99,6 +99,8 @@ struct State {
     /// If the write-ahead log is off.
     unlogged: Option<Unlogged>,
     damage: Damage,
+    /// All data count as files of a release without logical sizes.
+    is_old: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -120,6 +122,11 @@ impl MemoryEngine {
     /// [`ingest`](Engine::ingest)) are files on `disk`.
     pub fn with_disk(disk: Arc<dyn Disk>) -> Self {
         Self { shared: Arc::default(), disk, garbage: Arc::new(KeepAll) }
+    }
+
+    /// From now on all data count as files of a release without logical sizes.
+    pub fn make_old(&self) {
+        self.lock().is_old = true;
     }
 
     /// This engine, with that rule for what [`compact_range`](Engine::compact_range) leaves out of
@@ -273,6 +280,16 @@ impl Engine for MemoryEngine {
         let state = self.read();
         let pairs = state.visible(cf, range, state.last);
         Ok(pairs.map(|(key, value)| (key.len() + value.len()) as u64).sum())
+    }
+
+    fn logical_sizes(&self, cf: Cf, range: &KeyRange) -> Result<Sizes, EngineError> {
+        let snapshot = self.snapshot();
+        let mut cursor = snapshot.iter(cf, IterOptions::within(range.clone()))?;
+        let marks = sizes::marks_of(&mut *cursor)?;
+        let mut versions = sizes::Versions::new(&*snapshot, cf, [&marks, &[]]);
+        let samples = sizes::of_live(&marks, &mut versions)?;
+        let old = samples.iter().filter(|_| self.read().is_old);
+        Ok(Sizes { old_bytes: old.map(|sample| sample.bytes).sum(), samples })
     }
 
     fn properties(&self) -> EngineProperties {

@@ -44,6 +44,7 @@ mod rocks_options;
 mod rocks_properties;
 mod rocks_writer;
 mod room;
+mod sizes;
 
 #[cfg(test)]
 mod conformance;
@@ -69,6 +70,7 @@ pub use room::{
     Blobs, Collection, Compacted, InlineValues, Merge, Survey, Tables, Walk, Witness, next_merge,
     next_merge_of_blobs,
 };
+pub use sizes::{Sample, Sizes};
 
 /// A column family: a key space of its own. A batch may write to several.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -186,8 +188,13 @@ pub trait Engine: Send + Sync {
     /// The rule that selects the records that compactions of family `write` drop.
     fn garbage(&self) -> Arc<dyn GarbageRule>;
 
-    /// About how many bytes the keys in `range` take up, in files and in memory.
+    /// About how many bytes the keys in `range` take up, in files and in memory: compressed, and
+    /// with what is deleted or overwritten.
     fn approximate_size(&self, cf: Cf, range: &KeyRange) -> Result<u64, EngineError>;
+
+    /// About what a scan of `range`, which holds data of regions, would find, and where. Reads a
+    /// bounded number of records from files.
+    fn logical_sizes(&self, cf: Cf, range: &KeyRange) -> Result<Sizes, EngineError>;
 
     /// Numbers about the engine's state, for metrics and for throttling.
     fn properties(&self) -> EngineProperties;

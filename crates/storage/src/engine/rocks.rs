@@ -29,6 +29,7 @@ mod cursor;
 mod damage;
 mod locks;
 mod log_file;
+mod sizes;
 mod snapshot;
 mod stored;
 mod synced;
@@ -65,7 +66,8 @@ use super::rocks_options::Indexes;
 use super::room::{Background, BlobNotes, Pace, blob_files_in, folder_bytes};
 use super::{
     BlockCache, Cached, Cf, DamagedFile, Engine, EngineError, EngineErrorKind, EngineProperties,
-    GarbageRule, RocksOptions, Snapshot, SstWriter, WriteBatch, rocks_properties, rocks_writer,
+    GarbageRule, RocksOptions, Sizes, Snapshot, SstWriter, WriteBatch, rocks_properties,
+    rocks_writer,
 };
 use crate::disk::{Disk, RealDisk};
 
@@ -513,6 +515,13 @@ impl Engine for RocksEngine {
         }
         let blob_bytes = self.blob_bytes_in(cf, &range.start, bounded(&range.end))?;
         Ok(self.table_bytes_in(cf, range)? + blob_bytes)
+    }
+
+    fn logical_sizes(&self, cf: Cf, range: &KeyRange) -> Result<Sizes, EngineError> {
+        match range.is_empty() {
+            true => Ok(Sizes::default()),
+            false => self.sizes_in(cf, &range.start, bounded(&range.end)),
+        }
     }
 
     fn properties(&self) -> EngineProperties {

@@ -58,7 +58,7 @@ const LOWEST_FILES_REST: u32 = 600;
 pub(super) const MANIFEST_BYTES: usize = 4 * MIB;
 
 /// Values of family `default` lie in blob files from this size on, as in TiKV's Titan. A scan of
-/// smaller values would pay a read of the disk for each.
+/// smaller values would pay a read of the disk for each. `shim/sizes.cc` has this number too.
 pub(super) const BLOB_BYTES_MIN: u64 = 32 << 10;
 
 /// A table ends when its blobs would fill so many files, which bounds the time of its rewrite.
@@ -312,6 +312,7 @@ impl RocksOptions {
                 rule,
                 before: self.before_compaction,
             });
+            shim::sizes::note(&mut options);
         }
         options
     }

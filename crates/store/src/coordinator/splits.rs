@@ -9,11 +9,17 @@ use crate::job::Job;
 use crate::outbox::Outbox;
 use crate::replica::Replica;
 use crate::report::Report;
-use crate::split_check::{SplitChecked, load};
+use crate::split_check::{SplitChecked, Verdict, load};
 
 impl Coordinator {
     /// Has those looked at that wait for it, and once a second sees what is asked of regions.
     pub(super) fn check_splits(&mut self, now: Instant, out: &mut Outbox) {
+        if let Some(id) = self.checks.take_turn(now)
+            && let Some(replica) = self.replicas.get_mut(&id)
+        {
+            replica.give_split_turn();
+            self.checks.waiting.insert(id);
+        }
         if self.checks.begin_pass(now) {
             self.start_looks(now, out);
         }
@@ -31,7 +37,7 @@ impl Coordinator {
             if !replica.wants_look(now, &config) {
                 continue;
             }
-            if self.checks.may_start() && replica.is_look_due(now) {
+            if replica.is_look_due(now, &config) && self.checks.may_start() {
                 self.checks.started();
                 out.jobs.push(Job::CheckSplit(replica.begin_look(now, &config, any_key)));
             } else {
@@ -70,9 +76,11 @@ impl Coordinator {
     /// A look has ended.
     pub(super) fn split_checked(&mut self, checked: SplitChecked, out: &mut Outbox) {
         self.checks.ended();
-        let config = self.checks.config.clone();
-        let wanted = self.replica(checked.region_id);
-        let wanted = wanted.and_then(|replica: &mut Replica| replica.end_look(checked, &config));
-        out.reports.extend(wanted.map(Report::WantsSplit));
+        let (id, config) = (checked.region_id, self.checks.config.clone());
+        match self.replica(id).map(|replica| replica.end_look(checked, &config)) {
+            Some(Verdict::Split(wanted)) => out.reports.push(Report::WantsSplit(wanted)),
+            Some(Verdict::Postpone) => _ = self.checks.postponed.insert(id),
+            Some(Verdict::Keep) | None => {}
+        }
     }
 }

@@ -8,6 +8,7 @@ use super::Replica;
 use crate::applied::Applied;
 use crate::split_check::{
     CheckSplit, Found, HotKey, LoadLimits, SplitChecked, SplitConfig, SplitReason, SplitWanted,
+    Verdict,
 };
 
 impl Replica {
@@ -25,8 +26,13 @@ impl Replica {
         self.growth.outdate();
     }
 
-    pub(crate) fn is_look_due(&self, now: Instant) -> bool {
-        self.growth.is_due(now)
+    /// The region was too large, and may be cut now.
+    pub(crate) fn give_split_turn(&mut self) {
+        self.growth.give_turn();
+    }
+
+    pub(crate) fn is_look_due(&mut self, now: Instant, config: &SplitConfig) -> bool {
+        self.growth.is_due(now, config)
     }
 
     pub(crate) fn begin_look(
@@ -40,20 +46,22 @@ impl Replica {
     }
 
     /// Takes in what a look has found, and returns what is to be done about it.
-    pub(crate) fn end_look(
-        &mut self,
-        checked: SplitChecked,
-        config: &SplitConfig,
-    ) -> Option<SplitWanted> {
+    pub(crate) fn end_look(&mut self, checked: SplitChecked, config: &SplitConfig) -> Verdict {
         let same = checked.version == self.region.epoch.version && self.serves_reads();
         let found = checked.found.filter(|_| same);
-        let too_large = found.as_ref().is_some_and(|found| !found.keys.is_empty());
+        let is_postponed = found.as_ref().is_some_and(|found| self.growth.postpones(found));
+        let too_large = !is_postponed && found.as_ref().is_some_and(|it| !it.keys.is_empty());
         self.growth.end(found.as_ref().map(|found| found.measure), too_large);
         if self.growth.is_news(config) {
             self.reporting.outdate();
         }
-        let Found { keys, reason, .. } = found?;
-        too_large.then(|| self.wants_split(keys, reason))
+        match found {
+            Some(Found { keys, reason, .. }) if too_large => {
+                Verdict::Split(self.wants_split(keys, reason))
+            }
+            _ if is_postponed => Verdict::Postpone,
+            _ => Verdict::Keep,
+        }
     }
 
     /// A second has passed. A region with a single member has nowhere else to be led: splitting it

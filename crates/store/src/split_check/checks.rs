@@ -7,13 +7,18 @@ use std::time::Duration;
 use base::{Instant, RegionId, Term};
 use bytes::Bytes;
 
-use super::{Measure, SplitConfig};
+use super::{Found, Measure, SplitConfig};
 
 /// Looks that are under way at once. Others wait; after a restart every region is looked at.
 const RUNNING_MAX: usize = 16;
 
 /// A region in which nothing grows is measured again after so long.
 const REMEASURE_AFTER: Duration = Duration::from_secs(3_600);
+
+/// A region that only needs a better figure is measured when its writes have paused for so long,
+/// or else after the longer time.
+const PAUSE: Duration = Duration::from_secs(2);
+const FIGURE_WAITS_MAX: Duration = Duration::from_secs(60);
 
 /// The interval between passes over the waiting regions.
 const PASS_INTERVAL: Duration = Duration::from_millis(100);
@@ -22,6 +27,9 @@ const PASS_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) struct Checks {
     pub(crate) config: Arc<SplitConfig>,
     pub(crate) waiting: BTreeSet<RegionId>,
+    /// Regions in old files that are too large, and wait for their turn to be cut.
+    pub(crate) postponed: BTreeSet<RegionId>,
+    next_turn: Instant,
     running: usize,
     next_pass: Instant,
     pub(crate) next_load: Instant,
@@ -32,6 +40,8 @@ impl Checks {
         Self {
             config: Arc::new(config),
             waiting: BTreeSet::new(),
+            postponed: BTreeSet::new(),
+            next_turn: Instant::ZERO,
             running: 0,
             next_pass: Instant::ZERO,
             next_load: Instant::ZERO,
@@ -45,6 +55,13 @@ impl Checks {
             self.next_pass = now + PASS_INTERVAL;
         }
         begins
+    }
+
+    /// The postponed region whose turn has come, if any.
+    pub(crate) fn take_turn(&mut self, now: Instant) -> Option<RegionId> {
+        let id = if now >= self.next_turn { self.postponed.pop_first()? } else { return None };
+        self.next_turn = now + self.config.interval;
+        Some(id)
     }
 
     pub(crate) fn may_start(&self) -> bool {
@@ -80,8 +97,12 @@ pub(crate) struct Growth {
     is_outdated: bool,
     /// A raw key that divides its requests: the next look says whether it may be cut there.
     hot_key: Option<Bytes>,
+    /// The next look may have it cut, although it lies in old files.
+    has_turn: bool,
     /// The earliest time of the next check.
     due_at: Instant,
+    /// The written keys when [`is_due`](Self::is_due) last saw them change, and that time.
+    last_write: (u64, Instant),
 }
 
 impl Growth {
@@ -117,19 +138,44 @@ impl Growth {
 
     /// It is hot, and could be cut at this raw key.
     pub(crate) fn hot(&mut self, key: Bytes) {
-        self.hot_key = Some(key);
+        (self.hot_key, self.has_turn) = (Some(key), true);
+    }
+
+    /// The postponed region may be cut now.
+    pub(crate) fn give_turn(&mut self) {
+        (self.has_turn, self.is_outdated, self.due_at) = (true, true, Instant::ZERO);
+    }
+
+    /// Whether the cuts that a look has found must wait.
+    pub(crate) fn postpones(&mut self, found: &Found) -> bool {
+        let has_turn = std::mem::take(&mut self.has_turn);
+        found.is_in_old_files && !found.keys.is_empty() && !has_turn
     }
 
     /// Whether the region should be looked at, sooner or later.
     pub(crate) fn wants_look(&self, config: &SplitConfig) -> bool {
-        let grown = Measure { bytes: self.bytes, keys: self.keys };
-        let grew = |measured| self.too_large || config.is_growth_of(measured, grown);
-        let is_news = self.is_outdated || self.hot_key.is_some();
-        !self.running && (is_news || self.measured.is_none_or(grew))
+        // A write may overwrite or delete, so the figure is no better than the writes are few.
+        let is_stale =
+            |measured| !config.is_too_large(measured) && self.grown().is_much_of(measured);
+        !self.running && (self.is_urgent(config) || self.measured.is_some_and(is_stale))
     }
 
-    pub(crate) fn is_due(&self, now: Instant) -> bool {
-        self.hot_key.is_some() || now >= self.due_at
+    fn is_urgent(&self, config: &SplitConfig) -> bool {
+        let grew = |measured| self.too_large || config.is_growth_of(measured, self.grown());
+        self.is_outdated || self.hot_key.is_some() || self.measured.is_none_or(grew)
+    }
+
+    fn grown(&self) -> Measure {
+        Measure { bytes: self.bytes, keys: self.keys }
+    }
+
+    /// To be asked again and again while the region wants a look.
+    pub(crate) fn is_due(&mut self, now: Instant, config: &SplitConfig) -> bool {
+        if self.last_write.0 != self.keys {
+            self.last_write = (self.keys, now);
+        }
+        let has_waited = now >= self.last_write.1 + PAUSE || now >= self.due_at + FIGURE_WAITS_MAX;
+        self.hot_key.is_some() || now >= self.due_at && (has_waited || self.is_urgent(config))
     }
 
     /// A look begins: what is written from now on may not be seen by it. Returns the raw key that
@@ -138,7 +184,7 @@ impl Growth {
         assert!(!self.running, "one look at a region at a time");
         (self.running, self.is_outdated) = (true, false);
         self.due_at = now + config.interval;
-        (self.bytes, self.keys) = (0, 0);
+        (self.bytes, self.keys, self.last_write) = (0, 0, (0, now));
         self.hot_key.take()
     }
 
@@ -167,10 +213,10 @@ impl Growth {
 
     /// Whether what placement was told is not true any more.
     pub(crate) fn is_news(&self, config: &SplitConfig) -> bool {
-        let now = self.measure();
-        let differ = |a: u64, b: u64| (a == 0) != (b == 0);
-        config.is_growth(now.bytes.abs_diff(self.told.bytes), now.keys.abs_diff(self.told.keys))
-            || differ(now.bytes, self.told.bytes)
+        let (now, told) = (self.measure(), self.told);
+        let off =
+            Measure { bytes: now.bytes.abs_diff(told.bytes), keys: now.keys.abs_diff(told.keys) };
+        config.is_growth(off.bytes, off.keys) || off.is_much_of(now)
     }
 }
 

@@ -14,10 +14,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use base::{Instant, KeyRange, border_between};
+use base::{Instant, KeyRange, border_between, user_key};
 use bytes::Bytes;
-
-use super::rows::user_key;
 
 /// One request in so many is remembered with its keys.
 pub(crate) const SAMPLE_EVERY: u64 = 64;

@@ -9,11 +9,14 @@
 //!   ShardInput::Split <── ids from placement <── Report::WantsSplit
 //! ```
 //!
-//! A leader counts what is written to its region. Once that is a sixteenth of what a piece holds
-//! into which regions are cut, or if nobody has measured the region yet, it has a job look. The job
-//! asks the engine about how much there is, and reads the keys only if the bounds are so low that
-//! an estimate says nothing ([`estimate`]), or to find out how large keys are. If there is too much
-//! it names the keys at which pieces of the wanted size begin.
+//! A leader counts what is written to its region. Once that is a sixteenth of the region, or of a
+//! piece into which regions are cut, or if nobody has measured the region yet, it has a job look.
+//! The job asks the engine for uncompressed bytes and keys (`estimate`), and reads every key only
+//! if the region or the bounds are too small for that (`scan`). If there is too much it names the
+//! keys at which pieces of the wanted size begin.
+//!
+//! Older releases measured compressed bytes, so after an upgrade all regions may be too large at
+//! once. Regions that lie in their files take turns to be cut, one in each interval.
 //!
 //! A region that is read and written much, by the second, is cut where its requests fall into
 //! halves ([`load`]), however small it is.
@@ -29,7 +32,7 @@
 //! then, the request is refused and the next look finds out what is left to do.
 
 mod checks;
-pub mod estimate;
+mod estimate;
 pub mod load;
 pub mod rows;
 mod scan;
@@ -42,6 +45,7 @@ use bytes::Bytes;
 use storage::engine::{Engine, EngineError};
 
 pub(crate) use checks::{Checks, Growth};
+use estimate::Estimate;
 pub(crate) use load::HotKey;
 pub use load::{LoadLimits, Traffic};
 
@@ -49,7 +53,10 @@ pub use load::{LoadLimits, Traffic};
 const EXACT_BYTES_MAX: u64 = 8 << 20;
 const EXACT_KEYS_MAX: u64 = 100_000;
 
-/// A leader looks again when its region grew by one part in so many of what a piece holds, ...
+/// A smaller region has too few samples for an estimate, and is read.
+const SMALL_BYTES_MAX: u64 = 4 << 20;
+
+/// A leader looks again when its region grew by one part in so many of itself or of a piece, ...
 const GROWTH_PARTS: u64 = 16;
 
 /// ... and, where nothing could be cut although there is too much, also by one in so many of what
@@ -101,10 +108,14 @@ impl SplitConfig {
             || keys >= (self.piece_keys / GROWTH_PARTS).max(1)
     }
 
+    fn is_too_large(&self, found: Measure) -> bool {
+        found.bytes >= self.max_bytes || found.keys >= self.max_keys
+    }
+
     /// Whether a region that was found to hold so much, and not cut, should be looked at again when
     /// it grew by so much.
     fn is_growth_of(&self, found: Measure, grown: Measure) -> bool {
-        let too_large = found.bytes >= self.max_bytes || found.keys >= self.max_keys;
+        let too_large = self.is_too_large(found);
         let part = |found: u64| if too_large { found / UNCUT_GROWTH_PARTS } else { 0 };
         let enough = Measure { bytes: part(found.bytes), keys: part(found.keys) };
         self.is_growth(grown.bytes, 0) && grown.bytes >= enough.bytes
@@ -121,10 +132,17 @@ impl SplitConfig {
 /// How much a region holds, about.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Measure {
-    /// Bytes of keys and values of all families.
+    /// Uncompressed bytes of keys and values of all families.
     pub bytes: u64,
     /// User keys; versions of one count once.
     pub keys: u64,
+}
+
+impl Measure {
+    /// Whether a change of this size is worth knowing for a region that holds so much.
+    fn is_much_of(self, whole: Self) -> bool {
+        self.bytes > whole.bytes / GROWTH_PARTS || self.keys > whole.keys / GROWTH_PARTS
+    }
 }
 
 /// The result of a split check.
@@ -137,6 +155,8 @@ pub struct Found {
     pub keys: Vec<Bytes>,
     /// Why.
     pub reason: SplitReason,
+    /// Most of it lies in files of a release that measured compressed bytes.
+    pub is_in_old_files: bool,
 }
 
 /// A look at a region: how large it is, and where to cut it if it is too large.
@@ -159,9 +179,10 @@ impl CheckSplit {
         self.config.check();
         let region = &*self.region;
         let config = &*self.config;
-        let mut found = match config.is_exact() {
-            true => scan::look(engine, region, config, self.any_key)?,
-            false => estimate::look(engine, region, config, self.any_key)?,
+        let estimate = (!config.is_exact()).then(|| Estimate::of(engine, region)).transpose()?;
+        let mut found = match estimate.filter(|it| it.measure().bytes > SMALL_BYTES_MAX) {
+            Some(estimate) => estimate.look(engine, region, config, self.any_key)?,
+            None => scan::look(engine, region, config, self.any_key)?,
         };
         if let Some(key) = self.hot_key.as_ref().filter(|_| found.keys.is_empty() && self.any_key) {
             found.keys.push(key.clone());
@@ -187,6 +208,14 @@ pub struct SplitWanted {
     pub keys: Vec<Bytes>,
     /// Why.
     pub reason: SplitReason,
+}
+
+/// The consequence of a look.
+pub(crate) enum Verdict {
+    Keep,
+    Split(SplitWanted),
+    /// The region is too large, and waits for its turn.
+    Postpone,
 }
 
 /// Why a region should be cut.
@@ -216,7 +245,8 @@ pub fn half(
     region: &Region,
     any_key: bool,
 ) -> Result<Option<Bytes>, EngineError> {
-    let bytes = estimate::size(engine, region, &region.range)?;
+    let estimate = Estimate::of(engine, region)?;
+    let bytes = estimate.measure().bytes;
     let whole = SplitConfig { max_keys: u64::MAX, piece_keys: u64::MAX, ..SplitConfig::default() };
     let halves = |bytes: u64| {
         let max_bytes = bytes.max(1);
@@ -224,7 +254,7 @@ pub fn half(
         SplitConfig { max_bytes, piece_bytes, batch: 1, ..whole.clone() }
     };
     let found = if bytes > EXACT_BYTES_MAX {
-        estimate::look(engine, region, &halves(bytes), any_key)?
+        estimate.look(engine, region, &halves(bytes), any_key)?
     } else {
         let uncut = SplitConfig { max_bytes: u64::MAX, ..whole.clone() };
         let all = scan::look(engine, region, &uncut, any_key)?;

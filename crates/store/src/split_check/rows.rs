@@ -11,7 +11,8 @@
 //! An encoded key followed by eight bytes is counted as that encoded key. A raw key may have this
 //! form by chance; it is then counted with its neighbours, which does no harm.
 
-use base::{KeyRange, Region, TimeStamp, codec};
+use base::{KeyRange, Region, TimeStamp, user_key};
+use bytes::Bytes;
 use storage::engine::{Cf, Cursor, EngineError, IterOptions, Snapshot};
 use storage::keys;
 
@@ -20,15 +21,6 @@ const TIMESTAMP_LEN: usize = 8;
 
 /// Bytes that a scan over a region reads ahead.
 const READAHEAD_BYTES: usize = 256 << 10;
-
-/// The user key of `key`, in the form in which regions are split: without the timestamp, if there
-/// is one. Regions may be cut there.
-pub fn user_key(key: &[u8]) -> &[u8] {
-    match codec::first_encoding(key) {
-        Some(encoded) if key.len() == encoded.len() + TIMESTAMP_LEN => encoded,
-        _ => key,
-    }
-}
 
 /// The commit timestamp of a record, by its key in the region. `None` for a raw key.
 pub(crate) fn record_ts(key: &[u8]) -> Option<TimeStamp> {
@@ -80,12 +72,18 @@ impl<'a> Rows<'a> {
         Ok(Self { cursors })
     }
 
-    /// Goes to the first entry at or behind the engine's key `key`.
-    pub(super) fn seek(&mut self, key: &[u8]) -> Result<(), EngineError> {
+    /// The user key of the first entry at or behind `key`, which is in the form of regions.
+    pub(super) fn key_from(&mut self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        let key = keys::data_key(key);
         for cursor in &mut self.cursors {
-            cursor.seek(key)?;
+            cursor.seek(&key)?;
         }
-        Ok(())
+        let mut found = None;
+        self.each(|key, _| {
+            found = Some(Bytes::copy_from_slice(key));
+            false
+        })?;
+        Ok(found)
     }
 
     /// Calls `visit` with the key, as regions know it, and the size of each entry until it says
@@ -103,28 +101,6 @@ impl<'a> Rows<'a> {
                 return Ok(());
             }
             cursor.next()?;
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_timestamp_behind_an_encoded_key_is_cut_off() {
-        for user in [&b""[..], b"k", b"12345678", b"123456789abcdef01", &[0xff; 20]] {
-            let encoded = codec::encode_bytes(user);
-            let with_timestamp = [&encoded[..], &[0xff; TIMESTAMP_LEN]].concat();
-            assert_eq!(user_key(&with_timestamp), encoded);
-            assert_eq!(user_key(&encoded), encoded);
-            let other = [&encoded[..], &[0xff; TIMESTAMP_LEN - 1]].concat();
-            assert_eq!(user_key(&other), other);
-        }
-        for raw in
-            [&b""[..], b"k", b"12345678", b"12345678\xf1aaaaaaaa", b"1234567\x01\xfeaaaaaaaa"]
-        {
-            assert_eq!(user_key(raw), raw);
         }
     }
 }

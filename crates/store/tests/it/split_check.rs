@@ -235,6 +235,19 @@ fn a_large_region_is_cut_into_pieces_of_about_the_wanted_size() {
     assert_eq!(look(&engine, &region("", ""), by_keys).keys.len(), 1, "by bytes, not by keys");
 }
 
+/// The keys are in the first tenth of the bytes.
+#[test]
+fn a_region_with_too_many_keys_is_cut_by_its_keys() {
+    let engine = MemoryEngine::default();
+    (0..240_000).for_each(|i| put(&engine, Cf::Write, &version(&format!("a{i:06}"), 1), b""));
+    (0..400).for_each(|i| put(&engine, Cf::Default, &encoded(&format!("b{i}")), &[7; 100_000]));
+    let found = look(&engine, &region("", ""), by_keys(120_000, 80_000));
+    assert!(found.measure.keys.abs_diff(240_400) < 2_400, "{:?}", found.measure);
+    let [first, second] = &found.keys[..] else { panic!("{:?}", found.keys) };
+    assert!((encoded("a078000")..encoded("a082000")).contains(first), "{first:?}");
+    assert!((encoded("a158000")..encoded("a162000")).contains(second), "{second:?}");
+}
+
 /// Does what the driver does with the wishes of stores. Ids begin at `next`.
 fn split_as_wanted(cluster: &mut Cluster, next: &mut u64) -> usize {
     let mut done = 0;
@@ -328,6 +341,48 @@ fn the_size_is_told() {
     }
     cluster.ticks(20);
     assert_eq!(told(&cluster).1, 100, "overwritten, not more");
+}
+
+/// Writes far below a sixteenth of a piece, which overwrite and delete.
+#[test]
+fn the_size_of_a_small_region_follows_when_its_writes_pause() {
+    let split = SplitConfig { interval: Duration::from_secs(1), ..SplitConfig::default() };
+    let mut cluster = Cluster::with(3, 3, config(split));
+    let leader = cluster.leader();
+    for value_bytes in [999, 999, 99] {
+        (0..100u8).for_each(|i| cluster.put(REGION, &[i], &vec![7; value_bytes]));
+        cluster.ticks(40);
+        let report = &cluster.nodes[leader].led[&REGION];
+        let told = (report.approximate_bytes, report.approximate_keys);
+        assert_eq!(told, (100 * (1 + value_bytes as u64), 100));
+    }
+}
+
+/// An older release has left four regions that are too large by their uncompressed bytes.
+#[test]
+fn after_an_upgrade_one_region_is_cut_in_each_interval() {
+    let interval = Duration::from_secs(2);
+    let mut cluster =
+        Cluster::with(1, 1, config(SplitConfig { interval, ..by_bytes(9 << 20, 5 << 20) }));
+    cluster.leader();
+    for (id, key) in [(20, "b"), (21, "c"), (22, "d")] {
+        cluster.split(REGION, &encoded(key), id);
+    }
+    let engine = cluster.nodes[0].machine.engine.clone();
+    for (part, i) in ["a", "b", "c", "d"].into_iter().flat_map(|it| (0..40).map(move |i| (it, i))) {
+        put(&engine, Cf::Default, &encoded(&format!("{part}{i:02}")), &[7; 256 << 10]);
+    }
+    engine.make_old();
+    cluster.stop(1, None);
+    cluster.start(1);
+    let (mut next, mut times) = (30, Vec::new());
+    for _ in 0..200 {
+        cluster.tick();
+        let splits = split_as_wanted(&mut cluster, &mut next);
+        times.extend(std::iter::repeat_n(cluster.now, splits));
+    }
+    assert_eq!(times.len(), 4, "all are cut in the end");
+    assert!(times.windows(2).all(|pair| pair[1].since(pair[0]) >= interval / 2), "{times:?}");
 }
 
 /// Reports are repeated each minute. A change does not wait for that.

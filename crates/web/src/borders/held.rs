@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::body::to_bytes;
 use axum::extract::State;
-use base::{KeyRange, RegionId};
+use base::{KeyRange, RegionId, user_key};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use placement::{Liveness, Placement};
@@ -14,7 +14,6 @@ use proto::kvrpcpb::ApiVersion;
 use serde::{Deserialize, Serialize};
 use storage::engine::{Cf, Engine, EngineError, IterOptions};
 use storage::keys;
-use store::split_check::rows::user_key;
 use tokio::time::timeout;
 
 use crate::error::HttpError;

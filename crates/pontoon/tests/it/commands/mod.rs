@@ -17,6 +17,7 @@ pub(crate) mod node;
 mod records;
 mod scripts;
 mod settings;
+mod sizes;
 mod tls;
 mod watching;
 

@@ -12,7 +12,7 @@ use proto::tikvpb::batch_commands_request::request::Cmd as Command;
 use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
 use storage::engine::{
     Cached, Cf, Cursor, EngineError, EngineErrorKind, EngineProperties, GarbageRule, IterOptions,
-    Snapshot, SstWriter, WriteBatch,
+    Sizes, Snapshot, SstWriter, WriteBatch,
 };
 
 use super::*;
@@ -146,6 +146,10 @@ impl Engine for Cold {
 
     fn approximate_size(&self, cf: Cf, range: &KeyRange) -> Result<u64, EngineError> {
         self.inner.approximate_size(cf, range)
+    }
+
+    fn logical_sizes(&self, cf: Cf, range: &KeyRange) -> Result<Sizes, EngineError> {
+        self.inner.logical_sizes(cf, range)
     }
 
     fn properties(&self) -> EngineProperties {

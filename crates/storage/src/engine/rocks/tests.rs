@@ -1,6 +1,7 @@
 //! The filter of locks and the reuse of cursors never change what a snapshot sees.
 
 mod damage;
+mod sizes;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 

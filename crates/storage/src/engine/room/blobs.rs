@@ -152,7 +152,7 @@ impl RocksEngine {
         }
     }
 
-    fn fail_of_table(&self, failure: Failure) -> EngineError {
+    pub(in crate::engine) fn fail_of_table(&self, failure: Failure) -> EngineError {
         self.known_damage().note(EngineError::of_table(self.db().path(), failure))
     }
 }

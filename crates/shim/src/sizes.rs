@@ -1,0 +1,126 @@
+//! The uncompressed bytes and the records of a range, as `sizes.cc` notes them in table properties.
+//! A blob counts with its compressed size, and at least with the size from which values are blobs.
+
+use std::marker::PhantomData;
+
+use rocksdb::{AsColumnFamilyRef, AsRawPtr, ColumnFamily, DB, Options};
+use rocksdb_sys::{rocksdb_column_family_handle_t, rocksdb_options_t, rocksdb_t};
+
+use crate::calls::{Failure, Sink, checked};
+
+/// A key that stands for the puts around it, whether or not they were overwritten since.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Mark {
+    /// The key.
+    pub key: Vec<u8>,
+    /// Bytes of their keys and values.
+    pub bytes: u64,
+    /// Their number.
+    pub records: u64,
+}
+
+/// A table of an older release, which has totals and no marks but for its blobs.
+#[derive(Clone, Debug)]
+pub struct OldTable {
+    /// The first key, with the totals of the table.
+    pub first: Mark,
+    /// The last key.
+    pub last_key: Vec<u8>,
+}
+
+/// The tables that overlap a range.
+#[derive(Clone, Debug, Default)]
+pub struct Tables {
+    /// The marks in the range, table after table.
+    pub marks: Vec<Mark>,
+    /// The tables without marks.
+    pub old: Vec<OldTable>,
+    /// Records of the range with a higher sequence number are in memory.
+    pub sequence: u64,
+}
+
+/// A put or a deletion, which later records may hide.
+#[derive(Clone, Debug)]
+pub struct Record {
+    /// The key.
+    pub key: Vec<u8>,
+    /// Its bytes as a [`Mark`] counts them; `None` for a deletion.
+    pub bytes: Option<u64>,
+    /// The sequence number.
+    pub sequence: u64,
+}
+
+/// The keys `[start, end)` of a column family.
+#[repr(C)]
+pub struct Range<'a> {
+    db: *mut rocksdb_t,
+    family: *mut rocksdb_column_family_handle_t,
+    start: *const u8,
+    start_length: usize,
+    end: *const u8,
+    end_length: usize,
+    borrows: PhantomData<&'a DB>,
+}
+
+#[allow(improper_ctypes, reason = "the markers of lifetimes have no size")]
+unsafe extern "C" {
+    fn pontoon_note_sizes(options: *mut rocksdb_options_t);
+    fn pontoon_read_sizes(
+        range: &Range<'_>,
+        mark: Sink<'_>,
+        old: Sink<'_>,
+        failure: Sink<'_>,
+    ) -> u64;
+    fn pontoon_probe(range: &Range<'_>, record: Sink<'_>, failure: Sink<'_>);
+}
+
+/// The tables of a family with these options get marks.
+pub fn note(options: &mut Options) {
+    // SAFETY: the options are borrowed for the call, and own what the C++ half adds.
+    unsafe { pontoon_note_sizes(options.as_raw_ptr()) }
+}
+
+impl<'a> Range<'a> {
+    /// `family` is a family of `db`.
+    pub fn new(db: &'a DB, family: &'a ColumnFamily, start: &'a [u8], end: &'a [u8]) -> Self {
+        Self {
+            // SAFETY: the database is borrowed for as long as the pointer is kept.
+            db: unsafe { db.as_raw_ptr() },
+            family: family.inner(),
+            start: start.as_ptr(),
+            start_length: start.len(),
+            end: end.as_ptr(),
+            end_length: end.len(),
+            borrows: PhantomData,
+        }
+    }
+
+    /// Reads only table properties.
+    pub fn tables(&self) -> Result<Tables, Failure> {
+        let (mut marks, mut bounds) = (Vec::new(), Vec::new());
+        let mark =
+            |key: &[u8], [bytes, records, _]: [u64; 3]| Mark { key: key.to_vec(), bytes, records };
+        let mut take_mark = |key: &[u8], numbers: [u64; 3]| marks.push(mark(key, numbers));
+        let mut take_bound = |key: &[u8], numbers: [u64; 3]| bounds.push(mark(key, numbers));
+        // SAFETY: the range and the sinks are borrowed for the call.
+        let sequence = checked(|failure| unsafe {
+            pontoon_read_sizes(self, Sink::of(&mut take_mark), Sink::of(&mut take_bound), failure)
+        })?;
+        let old =
+            |both: &[Mark]| OldTable { first: both[0].clone(), last_key: both[1].key.clone() };
+        Ok(Tables { marks, old: bounds.chunks_exact(2).map(old).collect(), sequence })
+    }
+
+    /// The records of the first few keys, or of one key with a long value. The first key may be the
+    /// end of the range. Skips deleted ranges, and reads no blob.
+    pub fn probe(&self) -> Result<Vec<Record>, Failure> {
+        let mut records = Vec::new();
+        let mut take = |key: &[u8], [bytes, sequence, is_put]: [u64; 3]| {
+            let bytes = (is_put != 0).then_some(bytes);
+            records.push(Record { key: key.to_vec(), bytes, sequence });
+        };
+        // SAFETY: the range and the sinks are borrowed for the call.
+        checked(|failure| unsafe { pontoon_probe(self, Sink::of(&mut take), failure) })?;
+        Ok(records)
+    }
+}

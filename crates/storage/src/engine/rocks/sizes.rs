@@ -1,0 +1,191 @@
+//! The marks and probes of RocksDB for [logical sizes](crate::engine::sizes).
+//!
+//! Memtables are read in full, since RocksDB's estimate of them is often a third off. That is cheap
+//! enough: all regions together have only so much memory. A table of an older release has only its
+//! totals, which are spread over its keys as the bytes on the disk are.
+
+use std::collections::BinaryHeap;
+
+use base::KeyRange;
+use rocksdb::{ReadOptions, ReadTier, SizeApproximationFlags};
+use shim::sizes::{Mark, OldTable, Range, Tables};
+
+use super::RocksEngine;
+use super::cursor::RocksCursor;
+use crate::engine::sizes::{self, Scale, Versions};
+use crate::engine::{Cf, EngineError, IterOptions, Sizes, Snapshot};
+
+/// The part of an old table in a range gets about so many marks, within so many halvings.
+const OLD_MARKS: u64 = 64;
+const HALVINGS_MAX: usize = 1_024;
+
+/// RocksDB measures in blocks, so a smaller piece is not halved.
+const PIECE_BYTES_MIN: u64 = 8 << 10;
+
+impl RocksEngine {
+    pub(super) fn sizes_in(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<Sizes, EngineError> {
+        let mut reads = ReadOptions::default();
+        reads.set_read_tier(ReadTier::Memtable);
+        let options = IterOptions::within(KeyRange::new(start.to_vec(), end.to_vec()));
+        // Opened first, so that a flush meanwhile hides nothing.
+        let mut memory = RocksCursor::open(&self.shared, cf, options, reads);
+        let tables = Range::new(self.db(), self.family(cf), start, end).tables();
+        let Tables { mut marks, old, sequence } = tables.map_err(|it| self.fail_of_table(it))?;
+        let (snapshot, _) = self.numbered_snapshot();
+
+        let bytes = |marks: &[Mark]| marks.iter().map(|mark| mark.bytes).sum::<u64>() as f64;
+        // Only the blobs of old tables have marks without records.
+        let mut old_marks: Vec<_> = marks.extract_if(.., |mark| mark.records == 0).collect();
+        for table in &old {
+            old_marks.extend(self.marks_of_old(cf, table, start, end)?);
+        }
+        let old_share = bytes(&old_marks) / (bytes(&old_marks) + bytes(&marks)).max(1.0);
+        marks.append(&mut old_marks);
+        marks.sort_unstable_by(|a, b| a.key.cmp(&b.key));
+
+        let in_memory = sizes::marks_of(&mut memory)?;
+        let mut versions = Versions::new(&*snapshot, cf, [&in_memory, &marks]);
+        let mut prober =
+            Prober { engine: self, snapshot: &*snapshot, cf, end, sequence, gap: None };
+        let mut samples = sizes::scaled(&marks, |at| prober.probe(&marks[at..], &mut versions))?;
+        let table_bytes: u64 = samples.iter().map(|sample| sample.bytes).sum();
+        samples.extend(sizes::of_live(&in_memory, &mut versions)?);
+        Ok(Sizes { samples, old_bytes: (table_bytes as f64 * old_share) as u64 })
+    }
+
+    /// Halves the largest piece of the table's keys in `[start, end)`, until all pieces are small.
+    fn marks_of_old(
+        &self,
+        cf: Cf,
+        table: &OldTable,
+        start: &[u8],
+        end: &[u8],
+    ) -> Result<Vec<Mark>, EngineError> {
+        let behind = [&table.last_key[..], &[0]].concat();
+        let (low, high) = (start.max(&table.first.key[..]), end.min(&behind[..]));
+        if low >= high {
+            return Ok(Vec::new());
+        }
+        let whole = self.file_bytes_in(cf, &table.first.key, &behind)?.max(1);
+        let part = self.file_bytes_in(cf, low, high)?;
+        let (mut large, mut small) = (BinaryHeap::new(), Vec::new());
+        large.push((part, low.to_vec(), high.to_vec()));
+        for _ in 0..HALVINGS_MAX {
+            let Some((bytes, low, high)) = large.pop() else { break };
+            let middle = middle(&low, &high);
+            if bytes <= PIECE_BYTES_MIN.max(part / OLD_MARKS) || middle <= low || middle >= high {
+                small.push((bytes, low, high));
+                continue;
+            }
+            let below = self.file_bytes_in(cf, &low, &middle)?.min(bytes);
+            let halves = [(below, low, middle.clone()), (bytes - below, middle, high)];
+            large.extend(halves.into_iter().filter(|(bytes, ..)| *bytes > 0));
+        }
+        let mark = |(bytes, key, _)| {
+            let share = |total: u64| (total as f64 * bytes as f64 / whole as f64).round() as u64;
+            Mark { key, bytes: share(table.first.bytes), records: share(table.first.records) }
+        };
+        Ok(small.into_iter().chain(large).map(mark).collect())
+    }
+
+    fn file_bytes_in(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<u64, EngineError> {
+        let (files, range) =
+            (SizeApproximationFlags::INCLUDE_FILES, rocksdb::Range::new(start, end));
+        let sizes = self.db().get_approximate_sizes_cf_with_flags(self.family(cf), files, &[range]);
+        Ok(sizes.map_err(|error| self.fail("measure", error))?.iter().sum())
+    }
+}
+
+/// Compares the records in tables with the entries of a snapshot.
+struct Prober<'a> {
+    engine: &'a RocksEngine,
+    snapshot: &'a dyn Snapshot,
+    cf: Cf,
+    end: &'a [u8],
+    /// Newer records are in memory, and are counted there.
+    sequence: u64,
+    /// The keys that the last probe has passed without finding a record. That can be slow.
+    gap: Option<KeyRange>,
+}
+
+impl Prober<'_> {
+    /// The scale of the first of `marks`.
+    fn probe(&mut self, marks: &[Mark], versions: &mut Versions<'_>) -> Result<Scale, EngineError> {
+        let Self { engine, snapshot, cf, end, sequence, .. } = *self;
+        let from = &marks[0].key;
+        let next = marks.iter().map(|mark| &mark.key[..]).find(|key| *key > &from[..]);
+        // A probe skips deleted ranges, and records beyond the next mark say nothing of this one.
+        let is_in =
+            |gap: &KeyRange| gap.contains(from) && next.is_some_and(|key| gap.contains(key));
+        if self.gap.as_ref().is_some_and(is_in) {
+            return Ok(Scale::default());
+        }
+        let records = Range::new(engine.db(), engine.family(cf), from, end).probe();
+        let records = records.map_err(|failure| engine.fail_of_table(failure))?;
+        let first = records.first().map_or(end, |record| &record.key);
+        if is_in(self.gap.insert(KeyRange::new(from.clone(), first.to_vec()))) {
+            return Ok(Scale::default());
+        }
+        let (mut stored_bytes, mut puts, mut live_bytes, mut keys) = (0, 0, 0, 0.0);
+        // The newest record of a key comes first.
+        for records in records.chunk_by(|a, b| a.key == b.key).filter(|it| &it[0].key[..] < end) {
+            let in_tables = records.iter().filter(|record| record.sequence <= sequence);
+            for bytes in in_tables.filter_map(|record| record.bytes) {
+                stored_bytes += bytes;
+                puts += 1;
+            }
+            let newest = &records[0];
+            // Only a read sees the size of a blob.
+            if newest.sequence <= sequence
+                && newest.bytes.is_some()
+                && let Some(value) = snapshot.get_aside(cf, &newest.key)?
+            {
+                live_bytes += sizes::entry_bytes(&newest.key, &value);
+                keys += versions.share_of(&newest.key)?;
+            }
+        }
+        let bytes = live_bytes as f64 / stored_bytes.max(1) as f64;
+        Ok(Scale { bytes, keys: keys / f64::from(puts.max(1)) })
+    }
+}
+
+/// A key about half-way between two, taken as fractions; at most eight bytes longer than what they
+/// have in common.
+fn middle(low: &[u8], high: &[u8]) -> Vec<u8> {
+    let same = low.iter().zip(high).take_while(|(a, b)| a == b).count();
+    let number = |key: &[u8]| {
+        let mut bytes = [0; 8];
+        let rest = &key[same..];
+        let len = rest.len().min(bytes.len());
+        bytes[..len].copy_from_slice(&rest[..len]);
+        u64::from_be_bytes(bytes)
+    };
+    let (a, b) = (number(low), number(high));
+    if b.saturating_sub(a) > 1 {
+        return [&low[..same], &a.midpoint(b).to_be_bytes()].concat();
+    }
+    // The two are neighbours in these eight bytes: all keys between them begin like the lower one.
+    let mut key = low.to_vec();
+    key.resize(low.len().max(same + 8), 0);
+    let limit = [&key[..same + 8], &[0xff; 8]].concat();
+    if a == b || key >= limit { key } else { middle(&key, &limit) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_half_way_lies_between() {
+        assert_eq!(&middle(b"a", b"c")[..1], b"b");
+        assert_eq!(&middle(b"key-1000", b"key-3000")[..5], b"key-2");
+        for (low, high) in [
+            (&b""[..], &b"\xff"[..]),
+            (b"aaaaaaaaaaaa", b"aaaaaaaaaaab"),
+            (b"a\xff\xff\xff\xff\xff\xff\xff", b"b"),
+        ] {
+            let half = middle(low, high);
+            assert!(low < &half[..] && &half[..] < high, "{half:?}");
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! Logical sizes agree with a scan, whatever the files hold.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use base::{Prng, codec, user_key};
+use rocksdb::{DBCompressionType, SstFileWriter};
+
+use super::*;
+
+const ROWS: u64 = 100_000;
+
+fn raw(number: u64) -> Vec<u8> {
+    format!("zusers/by-number/{number:08}").into_bytes()
+}
+
+fn version(number: u64, ts: u64) -> Vec<u8> {
+    [b"z", &codec::encode_bytes(&raw(number))[..], &(!ts).to_be_bytes()].concat()
+}
+
+fn json(number: u64) -> Vec<u8> {
+    format!(r#"{{"id":{number},"name":"user","city":"Lisbon","active":true,"plan":"standard"}}"#)
+        .into_bytes()
+}
+
+fn random(number: u64, words: usize) -> Vec<u8> {
+    let mut prng = Prng::new(number);
+    (0..words).flat_map(|_| prng.next_u64().to_le_bytes()).collect()
+}
+
+fn put_all(engine: &RocksEngine, cf: Cf, pairs: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) {
+    write(engine, |batch| pairs.for_each(|(key, value)| batch.put(cf, &key, &value)));
+}
+
+fn put_json(engine: &RocksEngine, numbers: impl Iterator<Item = u64>) {
+    put_all(engine, Cf::Default, numbers.map(|number| (raw(number), json(number))));
+}
+
+/// Moves all data into the last level, which is compressed.
+fn compress(engine: &RocksEngine) {
+    engine.flush().unwrap();
+    for cf in Cf::DATA {
+        let compression = [("compression_per_level", "kLZ4Compression")];
+        engine.db().set_options_cf(engine.family(cf), &compression).unwrap();
+        let mut options = CompactOptions::default();
+        options.set_bottommost_level_compaction(rocksdb::BottommostLevelCompaction::Force);
+        engine.db().compact_range_cf_opt(engine.family(cf), None::<&[u8]>, None::<&[u8]>, &options);
+    }
+}
+
+fn keys_of(numbers: Range<u64>) -> KeyRange {
+    KeyRange::new(raw(numbers.start), raw(numbers.end))
+}
+
+#[track_caller]
+fn check(engine: &RocksEngine, range: &KeyRange) {
+    let (mut true_bytes, mut true_keys) = (0, BTreeSet::new());
+    let (mut bytes, mut keys) = (0, 0.0);
+    let snapshot = engine.snapshot();
+    for cf in Cf::DATA {
+        let mut cursor = snapshot.iter(cf, IterOptions::within(range.clone())).unwrap();
+        let mut valid = cursor.seek_to_first().unwrap();
+        while valid {
+            true_bytes += cursor.key().len() - 1 + cursor.value().len();
+            true_keys.insert(user_key(&cursor.key()[1..]).to_vec());
+            valid = cursor.next().unwrap();
+        }
+        for sample in engine.logical_sizes(cf, range).unwrap().samples {
+            assert!(range.contains(&sample.key), "{sample:?}");
+            bytes += sample.bytes;
+            keys += sample.keys;
+        }
+    }
+    let ratios = [bytes as f64 / true_bytes as f64, keys / true_keys.len() as f64];
+    println!("{true_bytes} bytes, {} keys: estimated at {ratios:.2?}", true_keys.len());
+    assert!(ratios.iter().all(|ratio| (0.75..=1.25).contains(ratio)), "{ratios:?}");
+}
+
+fn check_all(engine: &RocksEngine) {
+    check(engine, &KeyRange::new("z", "{"));
+}
+
+#[test]
+fn rows_count_uncompressed_in_memory_and_in_files() {
+    let (engine, _dir) = open();
+    put_json(&engine, 0..ROWS);
+    check(&engine, &keys_of(10_000..15_000));
+    put_all(&engine, Cf::Default, (ROWS..ROWS + 2_000).map(|it| (raw(it), random(it, 128))));
+    check_all(&engine);
+    compress(&engine);
+    let on_disk = engine.approximate_size(Cf::Default, &keys_of(0..ROWS)).unwrap();
+    assert!(on_disk < ROWS * 30, "the rows compress: {on_disk}");
+    for numbers in [0..ROWS, 10_000..15_000, ROWS..2 * ROWS, ROWS - 5_000..ROWS + 500] {
+        check(&engine, &keys_of(numbers));
+    }
+    assert_eq!(engine.logical_sizes(Cf::Default, &KeyRange::all()).unwrap().old_bytes, 0);
+}
+
+#[test]
+fn overwritten_rows_count_once() {
+    let (engine, _dir) = open();
+    for step in [1, 1, 2] {
+        put_json(&engine, (0..ROWS).step_by(step));
+        check_all(&engine);
+        engine.flush().unwrap();
+        check_all(&engine);
+    }
+    put_all(&engine, Cf::Default, (0..ROWS).map(|number| (raw(number), Vec::new())));
+    check_all(&engine);
+}
+
+#[test]
+fn deleted_rows_do_not_count() {
+    let (engine, _dir) = open();
+    put_json(&engine, 0..ROWS);
+    compress(&engine);
+    for spared in [2, 10] {
+        let doomed = (0..ROWS).filter(|number| number % spared != 0);
+        write(&engine, |batch| doomed.for_each(|it| batch.delete(Cf::Default, &raw(it))));
+        check_all(&engine);
+        engine.flush().unwrap();
+        check_all(&engine);
+    }
+    write(&engine, |batch| batch.delete_range(Cf::Default, &raw(0), &raw(ROWS / 2)));
+    check_all(&engine);
+    assert_eq!(engine.logical_sizes(Cf::Default, &keys_of(0..ROWS / 2)).unwrap().samples, []);
+}
+
+#[test]
+fn the_versions_and_long_values_of_a_key_count_as_one_key() {
+    for (keys, versions) in [(ROWS, 1), (ROWS / 5, 5), (10, 10_000)] {
+        let (engine, _dir) = open();
+        for half in [0..versions / 2, versions / 2..versions] {
+            engine.flush().unwrap();
+            let all = || half.clone().flat_map(|ts| (0..keys).map(move |key| (key, 2 * ts)));
+            put_all(&engine, Cf::Write, all().map(|(key, ts)| (version(key, ts + 1), vec![7; 10])));
+            let long = all().step_by(7);
+            put_all(&engine, Cf::Default, long.map(|(key, ts)| (version(key, ts), vec![7; 300])));
+        }
+        check_all(&engine);
+        compress(&engine);
+        check_all(&engine);
+    }
+}
+
+#[test]
+fn blobs_count_uncompressed() {
+    let (engine, _dir) = open();
+    put_json(&engine, 0..ROWS / 10);
+    let blob = |number| match number % 2 {
+        0 => (raw(number), random(number, 12_500)),
+        _ => (raw(number), vec![b'x'; 100_000]),
+    };
+    put_all(&engine, Cf::Default, (ROWS..ROWS + 200).map(blob));
+    engine.flush().unwrap();
+    assert!(engine.blob_totals()[0] < 11_000_000, "every second blob compresses");
+    check_all(&engine);
+    check(&engine, &keys_of(ROWS..2 * ROWS));
+}
+
+#[test]
+fn the_property_of_a_table_with_long_keys_stays_small() {
+    let (engine, _dir) = open();
+    let key = |number| [&b"z"[..], &random(number, 12)].concat();
+    put_all(&engine, Cf::Default, (0..2 * ROWS).map(|number| (key(number), Vec::new())));
+    compress(&engine);
+    let samples = engine.logical_sizes(Cf::Default, &KeyRange::all()).unwrap().samples;
+    assert!((32..170).contains(&samples.len()), "{} keys of 100 bytes in 16 KiB", samples.len());
+    check_all(&engine);
+    check(&engine, &KeyRange::new(&b"z\x40"[..], &b"z\x80"[..]));
+}
+
+#[test]
+fn a_table_of_an_older_release_counts_uncompressed() {
+    let (engine, dir) = open();
+    let (mut options, path) = (Options::default(), dir.path().join("old"));
+    options.set_compression_type(DBCompressionType::Lz4);
+    let mut writer = SstFileWriter::create(&options);
+    writer.open(&path).unwrap();
+    writer.put(b"za", b"far before the others").unwrap();
+    (0..ROWS).for_each(|number| writer.put(raw(number), json(number)).unwrap());
+    writer.finish().unwrap();
+    engine.ingest(Cf::Default, &[path]).unwrap();
+    check_all(&engine);
+    check(&engine, &keys_of(20_000..40_000));
+    let sizes = engine.logical_sizes(Cf::Default, &KeyRange::all()).unwrap();
+    assert!(sizes.old_bytes > ROWS * 80, "{}", sizes.old_bytes);
+    assert!(sizes.samples.iter().all(|sample| sample.bytes < sizes.old_bytes / 32), "spread");
+
+    put_json(&engine, (0..2 * ROWS).step_by(2));
+    engine.flush().unwrap();
+    check_all(&engine);
+    compress(&engine);
+    assert_eq!(engine.logical_sizes(Cf::Default, &KeyRange::all()).unwrap().old_bytes, 0);
+}
