@@ -31,6 +31,10 @@ const MIB: usize = 1 << 20;
 /// Writes stop while so many memtables of a family wait for their flush.
 const MEMTABLES_MAX: i32 = 3;
 
+/// A memtable with so many range deletions is flushed. The first read after each of them sorts
+/// them all anew, at a cost of the square of their number if they overlap.
+const RANGE_DELETIONS_MAX: u32 = 128;
+
 /// Bytes of one part of a filter or an index. A read that finds nothing in memory reads one part of
 /// each; with smaller parts a read that finds all in memory takes up to half as long again.
 const METADATA_PART: usize = 32 * KIB;
@@ -281,6 +285,7 @@ impl RocksOptions {
         let mut options = Options::default();
         options.set_write_buffer_size(self.write_buffer_bytes);
         options.set_max_write_buffer_number(MEMTABLES_MAX);
+        options.set_memtable_max_range_deletions(RANGE_DELETIONS_MAX);
         options.set_arena_block_size(64 * KIB);
         // A filter for the memtable too: most reads are of keys that lie in files. It costs each
         // write a miss of the processor's cache, and locks have their own (`rocks/locks.rs`).

@@ -156,3 +156,15 @@ fn snapshots_see_their_lock_and_their_version_during_writes_and_renewals() {
         }
     });
 }
+
+/// Each read after a range deletion sorts all range deletions of the memtable.
+#[test]
+fn range_deletions_do_not_pile_up_in_memory() {
+    let (engine, _dir) = open();
+    for (cf, number) in Cf::DATA.into_iter().flat_map(|cf| (0..500).map(move |it| (cf, it))) {
+        write(&engine, |batch| batch.delete_range(cf, b"zq", format!("zq{number:03}").as_bytes()));
+        let property = rocksdb::properties::NUM_ENTRIES_ACTIVE_MEM_TABLE;
+        let held = engine.db().property_int_value_cf(engine.family(cf), property).unwrap();
+        assert!(held.unwrap() <= 256, "{held:?} in {cf:?}");
+    }
+}
