@@ -1,7 +1,7 @@
 //! Writes of data in an entry: the hottest path, so the bytes of protobuf are made and read by
 //! hand.
 
-use base::Epoch;
+use base::{Epoch, Index};
 use bytes::Bytes;
 use proto::raft_cmdpb;
 use storage::engine::Cf;
@@ -55,6 +55,7 @@ pub struct Writes {
     encoded: Vec<u8>,
     allowed_on_full_disk: bool,
     adds_data: bool,
+    planned_at: Option<Index>,
 }
 
 impl Writes {
@@ -77,6 +78,17 @@ impl Writes {
     /// Whether the writes may pass a full disk.
     pub fn allowed_on_full_disk(&self) -> bool {
         self.allowed_on_full_disk
+    }
+
+    /// Declares that the deleted ranges held no value of a transaction when entry `applied` was
+    /// applied. The leader refuses the writes as stale if a later entry may have put one there.
+    pub fn spare_values_after(&mut self, applied: Index) {
+        self.planned_at = Some(applied);
+    }
+
+    /// The index that [`spare_values_after`](Self::spare_values_after) was given.
+    pub(crate) fn planned_at(&self) -> Option<Index> {
+        self.planned_at
     }
 
     /// Whether the writes put no value. A full disk takes such writes from its reserve.

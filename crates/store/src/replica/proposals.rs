@@ -1,6 +1,8 @@
 //! Requests that become entries of a replica's log (writes, splits, flashbacks, imports), from the
 //! check to the hand-over to the applier.
 
+mod deleted_ranges;
+
 use std::collections::VecDeque;
 
 use base::limits::RAFT_ENTRY_SIZE_MAX;
@@ -68,7 +70,7 @@ impl Proposals {
 impl Replica {
     /// Takes a proposal or gives back the refusal.
     pub(crate) fn propose(&mut self, proposal: Proposal, out: &mut Outbox) {
-        match self.check(&proposal) {
+        match self.check(&proposal).and_then(|()| self.check_deleted_ranges(&proposal, out)) {
             Ok(()) => self.proposals.queue.push(proposal),
             Err(error) => out.replies.push((proposal.reply, Err(error))),
         }

@@ -6,6 +6,7 @@ mod bootstrap;
 mod common;
 mod consistency;
 mod credits;
+mod deleting;
 mod disorder;
 mod flashback;
 mod held_records;

@@ -19,7 +19,8 @@ pub(super) fn version(key: &[u8]) -> Option<(&[u8], TimeStamp)> {
 /// Finds the owners of entries in one snapshot. Fastest when the keys ascend.
 pub struct Owners<'a> {
     snapshot: &'a dyn Snapshot,
-    records: Box<dyn Cursor + 'a>,
+    /// Opened for the first key that has the form of a version. Most raw keys have not.
+    records: Option<Box<dyn Cursor + 'a>>,
     /// The key that was asked about last, in engine form.
     key: Vec<u8>,
     /// The transactions that gave that key a long value, in ascending order.
@@ -28,10 +29,8 @@ pub struct Owners<'a> {
 
 impl<'a> Owners<'a> {
     /// Looks into `snapshot`, and leaves nothing in the cache.
-    pub fn new(snapshot: &'a dyn Snapshot) -> Result<Self, EngineError> {
-        let options = IterOptions { fill_cache: false, ..IterOptions::default() };
-        let records = snapshot.iter(Cf::Write, options)?;
-        Ok(Self { snapshot, records, key: Vec::new(), writers: Vec::new() })
+    pub fn new(snapshot: &'a dyn Snapshot) -> Self {
+        Self { snapshot, records: None, key: Vec::new(), writers: Vec::new() }
     }
 
     /// Whether a transaction wrote this entry of a family. The key is in region form.
@@ -63,14 +62,19 @@ impl<'a> Owners<'a> {
     }
 
     fn find_writers(&mut self, key: Vec<u8>) -> Result<(), EngineError> {
+        let options = || IterOptions { fill_cache: false, ..IterOptions::default() };
+        let records = match &mut self.records {
+            Some(records) => records,
+            none => none.insert(self.snapshot.iter(Cf::Write, options())?),
+        };
         // The cursor stands behind the records of the last key, so mostly at those of this key.
-        let stands = self.key < key && self.records.valid() && self.records.key() >= &key[..];
-        let mut valid = stands || self.records.seek(&key)?;
+        let stands = self.key < key && records.valid() && records.key() >= &key[..];
+        let mut valid = stands || records.seek(&key)?;
         self.writers.clear();
-        while valid && self.records.key().starts_with(&key) {
-            let write = Write::decode(self.records.value()).ok().filter(Write::has_long_value);
+        while valid && records.key().starts_with(&key) {
+            let write = Write::decode(records.value()).ok().filter(Write::has_long_value);
             self.writers.extend(write.map(|write| write.start_ts));
-            valid = self.records.next()?;
+            valid = records.next()?;
         }
         self.writers.sort_unstable();
         self.key = key;

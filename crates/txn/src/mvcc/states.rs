@@ -240,7 +240,7 @@ mod tests {
             let locks = reader.locks_in_the_way(&region.range, &ReadOptions::at(ts), 9);
             assert!(locks.expect("raw entries are passed over").is_empty());
 
-            let mut owners = Owners::new(&*snapshot).expect("memory");
+            let mut owners = Owners::new(&*snapshot);
             let mut is_of = |cf, key: &[u8], value: &[u8]| {
                 owners.is_of_transaction(cf, key, value).expect("memory")
             };

@@ -27,9 +27,12 @@
 //!    compare-and-swap.
 //! 3. The empty key and the empty value are keys and values like others (V1). Refusing them is up
 //!    to clients.
+//! 4. In V1 the family `default` also holds the long values of transactions. Scans, checksums and
+//!    range deletions leave them out; a call that names a key or another family does not.
 
 mod cas;
 mod checksum;
+mod delete_range;
 mod read;
 mod scan;
 mod value;
@@ -42,6 +45,7 @@ use thiserror::Error;
 
 pub use cas::{CompareAndSwap, Swapped};
 pub use checksum::{Checksum, Crc64};
+pub use delete_range::DeletionStep;
 pub use scan::{Pass, Scan};
 pub use value::{Damaged, RawValue};
 pub use write::Writer;

@@ -16,7 +16,8 @@ use storage::engine::{Cf, IterOptions};
 use storage::keys;
 
 use super::{Damaged, RawError, View};
-use crate::RequestError;
+use crate::mvcc::Owners;
+use crate::{ApiVersion, RequestError};
 
 /// How many keys a scan looks at before it asks again whether to go on. A value counts as one more
 /// for each KiB.
@@ -155,6 +156,29 @@ impl View<'_> {
         pass: Pass,
         mut visit: impl FnMut(&[u8], &[u8], u64) -> bool,
     ) -> Result<(), RawError> {
+        let is_shared = self.api == ApiVersion::V1 && cf == Cf::Default;
+        let mut owners = Owners::new(self.snapshot);
+        self.try_each_entry(cf, bounds, pass, |region_key, stored| {
+            if is_shared && owners.is_of_transaction(cf, region_key, stored)? {
+                return Ok(true);
+            }
+            let damaged = || RawError::Damaged { key: Bytes::copy_from_slice(region_key) };
+            let value = self.api.live_raw_slice(stored, self.now_s);
+            let Some((value, expiry_s)) = value.map_err(|Damaged| damaged())? else {
+                return Ok(true);
+            };
+            Ok(visit(&self.api.user_key(region_key).ok_or_else(damaged)?, value, expiry_s))
+        })
+    }
+
+    /// The same for all entries as they are stored, with keys in region form.
+    pub fn try_each_entry(
+        &self,
+        cf: Cf,
+        bounds: &KeyRange,
+        pass: Pass,
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<bool, RawError>,
+    ) -> Result<(), RawError> {
         let (first, end) = keys::data_range(self.region.id, bounds);
         let reverse = pass == Pass::Reverse;
         let options = match pass {
@@ -175,13 +199,8 @@ impl View<'_> {
                 seen = 0;
             }
             seen += 1 + stored.len() / 1024;
-            let damaged = || RawError::Damaged { key: Bytes::copy_from_slice(region_key) };
-            let value = self.api.live_raw_slice(stored, self.now_s);
-            if let Some((value, expiry_s)) = value.map_err(|Damaged| damaged())? {
-                let key = self.api.user_key(region_key).ok_or_else(damaged)?;
-                if !visit(&key, value, expiry_s) {
-                    return Ok(());
-                }
+            if !visit(region_key, stored)? {
+                return Ok(());
             }
             valid = if reverse { cursor.prev()? } else { cursor.next()? };
         }

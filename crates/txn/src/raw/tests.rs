@@ -1,5 +1,6 @@
 //! The rules of raw commands, each through the public functions on a memory engine.
 
+mod mixed;
 mod model;
 mod reads;
 mod scans;

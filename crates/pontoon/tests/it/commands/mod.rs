@@ -14,6 +14,7 @@ mod gathering;
 mod incident;
 mod live;
 pub(crate) mod node;
+mod range_deletions;
 mod records;
 mod scripts;
 mod settings;

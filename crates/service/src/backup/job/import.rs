@@ -54,7 +54,7 @@ impl<C: Cluster> Job<C> {
         if self.api == ApiVersion::V1 && self.has_other_kind(target, &KeyRange::all()).await {
             self.notice(
                 "the cluster now has raw keys and keys of transactions, which API version 1 does \
-                 not keep apart: raw scans may return entries of transactions",
+                 not keep apart: a transactional range deletion deletes raw keys too",
             );
         }
         let borders = borders.iter().map(|key| target.kind.region_key(self.api, key)).collect();

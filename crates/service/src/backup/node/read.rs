@@ -163,25 +163,25 @@ fn scan_raw(
     range: &KeyRange,
     mut collector: Collector,
 ) -> Result<Page, RawError> {
-    // In API V1 raw keys lie among the entries of transactions.
-    let mut owners =
-        (view.api == ApiVersion::V1).then(|| Owners::new(view.snapshot)).transpose()?;
-    let mut outcome = Ok(false);
-    view.for_each_row(kind.family(), range, Pass::Uncached, |key, value, expiry_s| {
-        if !collector.admits(key, value.len()) {
-            return false;
-        }
-        if let Some(owners) = &mut owners {
-            outcome = owners.is_of_transaction(kind.family(), key, value);
-        }
-        if outcome == Ok(false) {
+    let cf = kind.family();
+    let mut add = |key: &[u8], value: &[u8], expiry_s, is_raw| {
+        let is_admitted = collector.admits(key, value.len());
+        if is_admitted && is_raw {
             let row = Row { key, value, expiry_s };
             collector.page.tally.add(&row, collector.horizon_s);
             collector.keep(&row);
         }
-        outcome.is_ok()
-    })?;
-    outcome?;
+        is_admitted
+    };
+    if view.api == ApiVersion::V1 {
+        // Raw keys lie among the entries of transactions in every family. These end a page too.
+        let mut owners = Owners::new(view.snapshot);
+        view.try_each_entry(cf, range, Pass::Uncached, |key, value| {
+            Ok(add(key, value, 0, !owners.is_of_transaction(cf, key, value)?))
+        })?;
+    } else {
+        view.for_each_row(cf, range, Pass::Uncached, |key, value, at| add(key, value, at, true))?;
+    }
     Ok(collector.finish())
 }
 

@@ -13,6 +13,7 @@
 //! applied. They run on tasks of their own, which a client that goes away does not cut short: a
 //! latch given back while its write is still on the way would protect nothing.
 
+mod delete_range;
 mod replies;
 mod rows;
 mod write;

@@ -37,7 +37,7 @@ impl Write {
 }
 
 impl RawService {
-    fn writer(&self) -> Writer {
+    pub(super) fn writer(&self) -> Writer {
         Writer { api: self.store.api_version(), now_s: self.store.runtime().unix_seconds() }
     }
 
@@ -101,16 +101,6 @@ impl RawService {
         Ok(Write { target, mutations: self.writer().batch_delete(cf, &request.keys)? })
     }
 
-    fn delete_range_write(
-        &self,
-        request: kvrpcpb::RawDeleteRangeRequest,
-    ) -> Result<Write, Refusal> {
-        let target = self.target(request.context.as_ref())?;
-        let cf = self.api().raw_cf(&request.cf)?;
-        let range = self.writer().delete_range(cf, &request.start_key, &request.end_key)?;
-        Ok(Write { target, mutations: vec![range] })
-    }
-
     /// `RawPut`.
     pub(crate) async fn put(
         &self,
@@ -145,14 +135,6 @@ impl RawService {
     ) -> Result<kvrpcpb::RawBatchDeleteResponse, Status> {
         let for_cas = request.for_cas;
         self.write(self.batch_delete_write(request), for_cas).await
-    }
-
-    /// `RawDeleteRange`.
-    pub(crate) async fn delete_range(
-        &self,
-        request: kvrpcpb::RawDeleteRangeRequest,
-    ) -> Result<kvrpcpb::RawDeleteRangeResponse, Status> {
-        self.write(self.delete_range_write(request), false).await
     }
 
     /// `RawCompareAndSwap`.
@@ -226,7 +208,7 @@ impl RawService {
         Ok(())
     }
 
-    async fn write_now(&self, write: &Write) -> Result<(), Refusal> {
+    pub(super) async fn write_now(&self, write: &Write) -> Result<(), Refusal> {
         self.store.wait_for_leader(write.target.header.region_id).await;
         self.write_in_term(&write.target, &write.mutations, None).await
     }
@@ -271,7 +253,7 @@ fn add_marks(writes: &mut Writes, marks: &[Mutation]) {
 }
 
 /// The proposal of `mutations`; `None` if there are none.
-fn encode(
+pub(super) fn encode(
     view: &RegionView,
     target: &Target,
     mutations: &[Mutation],
@@ -288,7 +270,7 @@ fn encode(
     Ok(Some(writes))
 }
 
-fn check_keys(view: &RegionView, mutations: &[Mutation]) -> Result<(), RegionError> {
+pub(super) fn check_keys(view: &RegionView, mutations: &[Mutation]) -> Result<(), RegionError> {
     let region: &KeyRange = &view.region.range;
     match mutations.iter().find_map(|mutation| mutation.key_outside(region)) {
         None => Ok(()),

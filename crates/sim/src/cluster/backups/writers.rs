@@ -100,6 +100,11 @@ impl Writer {
                     self.noted(Kind::Cluster, &keys, Some(value), self.etcd(EtcdWrite::Put(put)))
                         .await
                 }
+                // These keys are the transactions', so the model does not change.
+                3 if self.client.plan.api == ApiVersion::V1 => {
+                    let range = self.some_range(Kind::Txn);
+                    self.db.raw().delete_range(&range.start, &range.end).await.is_ok()
+                }
                 _ => {
                     let put = async { raw.put(&key, value.clone(), ttl_s).await.is_ok() };
                     self.noted(Kind::Raw, &keys, Some(value.clone()), put).await
