@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <random>
 #include <string>
@@ -176,7 +177,7 @@ struct Range {
 
 // The first mark of a range also stands for records before the range, which may be of another kind, such as the rows
 // of another table. So it gets the weight of the second mark.
-void TellMarks(std::string_view property, const Range& range, const Sink& mark) {
+void TellMarks(std::string_view property, const Range& range, uint64_t sequence, const Sink& mark) {
     std::vector<std::pair<std::string, Weight>> marks;
     bool has_earlier = false;
     EachMark(property, [&](std::string_view key, Weight weight) {
@@ -189,7 +190,7 @@ void TellMarks(std::string_view property, const Range& range, const Sink& mark) 
         marks[0].second = marks[1].second;
     }
     for (const auto& [key, weight] : marks) {
-        mark(key, weight.bytes, weight.records);
+        mark(key, weight.bytes, weight.records, sequence);
     }
 }
 
@@ -201,29 +202,29 @@ uint64_t ReadTables(const Range& range, const Sink& mark, const Sink& old, const
     rocksdb::Range keys(range.start, range.end);
     TablePropertiesCollection tables;
     Report(range.db->GetPropertiesOfTablesInRange(range.family, &keys, 1, &tables), failure);
-    std::erase_if(tables, [&](const auto& table) {
-        const UserCollectedProperties& properties = table.second->user_collected_properties;
-        auto property = properties.find(kProperty);
-        if (property != properties.end()) {
-            TellMarks(property->second, range, mark);
-        }
-        return property != properties.end();
-    });
     uint64_t newest = 0;
+    std::map<std::string, const SstFileMetaData*> files;
     for (const LevelMetaData& level : family.levels) {
         for (const SstFileMetaData& file : level.files) {
             newest = std::max(newest, file.largest_seqno);
-            if (auto found = tables.find(file.db_path + file.name); found != tables.end()) {
-                const TableProperties& table = *found->second;
-                EachBlobMark(table, [&](std::string_view key, uint64_t bytes) {
-                    if (range.Contains(key)) {
-                        mark(key, std::max(bytes, kBlobBytesMin), 0);
-                    }
-                });
-                uint64_t bytes = table.raw_key_size - kTrailerBytes * table.num_entries + table.raw_value_size;
-                old(file.smallestkey, bytes, table.num_entries - table.num_deletions);
-                old(file.largestkey);
-            }
+            files[file.db_path + file.name] = &file;
+        }
+    }
+    for (const auto& [name, table] : tables) {
+        // Null if the table was written between the two calls.
+        const SstFileMetaData* file = files[name];
+        auto property = table->user_collected_properties.find(kProperty);
+        if (property != table->user_collected_properties.end()) {
+            TellMarks(property->second, range, file ? file->largest_seqno : newest, mark);
+        } else if (file) {
+            EachBlobMark(*table, [&](std::string_view key, uint64_t bytes) {
+                if (range.Contains(key)) {
+                    mark(key, std::max(bytes, kBlobBytesMin), 0, file->largest_seqno);
+                }
+            });
+            uint64_t bytes = table->raw_key_size - kTrailerBytes * table->num_entries + table->raw_value_size;
+            old(file->smallestkey, bytes, table->num_entries - table->num_deletions);
+            old(file->largestkey);
         }
     }
     return newest;

@@ -17,6 +17,8 @@ pub struct Mark {
     pub bytes: u64,
     /// Their number.
     pub records: u64,
+    /// The table has a put of this key, with at most this sequence number. `None`: not known.
+    pub sequence: Option<u64>,
 }
 
 /// A table of an older release, which has totals and no marks but for its blobs.
@@ -98,8 +100,12 @@ impl<'a> Range<'a> {
     /// Reads only table properties.
     pub fn tables(&self) -> Result<Tables, Failure> {
         let (mut marks, mut bounds) = (Vec::new(), Vec::new());
-        let mark =
-            |key: &[u8], [bytes, records, _]: [u64; 3]| Mark { key: key.to_vec(), bytes, records };
+        let mark = |key: &[u8], [bytes, records, sequence]: [u64; 3]| Mark {
+            key: key.to_vec(),
+            bytes,
+            records,
+            sequence: Some(sequence),
+        };
         let mut take_mark = |key: &[u8], numbers: [u64; 3]| marks.push(mark(key, numbers));
         let mut take_bound = |key: &[u8], numbers: [u64; 3]| bounds.push(mark(key, numbers));
         // SAFETY: the range and the sinks are borrowed for the call.
@@ -111,8 +117,9 @@ impl<'a> Range<'a> {
         Ok(Tables { marks, old: bounds.chunks_exact(2).map(old).collect(), sequence })
     }
 
-    /// The records of the first few keys, or of one key with a long value. The first key may be the
-    /// end of the range. Skips deleted ranges, and reads no blob.
+    /// The records of the first few keys, or of one key with a long value. Skips deleted ranges,
+    /// and reads no blob. Prefix filters apply, so the range should start at a stored key. A
+    /// damaged block ends the records without an error (`utilities/debug.cc`).
     pub fn probe(&self) -> Result<Vec<Record>, Failure> {
         let mut records = Vec::new();
         let mut take = |key: &[u8], [bytes, sequence, is_put]: [u64; 3]| {

@@ -39,7 +39,9 @@ pub struct Applied {
     pub written_bytes: u64,
     /// Keys written by these entries.
     pub written_keys: u64,
-    /// Some of them, one in many, to see where the region is hot.
+    /// Whether they deleted a range, of any size.
+    pub has_deleted_range: bool,
+    /// Some of the written keys, one in many, to see where the region is hot.
     pub sampled_keys: Vec<bytes::Bytes>,
     /// The newest of the transactions' records among them; zero if there is none.
     pub newest_record: TimeStamp,
@@ -67,6 +69,7 @@ impl Applied {
             truncated: (0, 0),
             written_bytes: 0,
             written_keys: 0,
+            has_deleted_range: false,
             sampled_keys: Vec::new(),
             newest_record: TimeStamp(0),
             region: None,

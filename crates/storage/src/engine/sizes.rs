@@ -79,7 +79,7 @@ pub(super) fn marks_of(cursor: &mut dyn Cursor) -> Result<Vec<Mark>, EngineError
         bytes += entry_bytes(key, value);
         records += 1;
         if bytes >= next.0 || records >= next.1 {
-            marks.push(Mark { key: key.to_vec(), bytes, records });
+            marks.push(Mark { key: key.to_vec(), bytes, records, sequence: None });
             (bytes, records, next) = (0, 0, (about(SPACING_BYTES), about(SPACING_RECORDS)));
         }
         pair = cursor.next_pair()?;
@@ -105,12 +105,15 @@ pub(super) fn scaled(
     let bytes: Vec<u64> = marks.iter().map(|mark| mark.bytes).collect();
     let records: Vec<u64> = marks.iter().map(|mark| mark.records).collect();
     let record_bytes = bytes.iter().sum::<u64>() / records.iter().sum::<u64>().max(1);
-    let probes_max = (PROBED_BYTES_MAX / record_bytes.max(1)).max(PROBES_MIN);
     let mut known = vec![None; marks.len()];
     let mut scale = |at: usize| match known[at].map_or_else(|| probe(at), Ok) {
         Err(error) if error.kind == EngineErrorKind::Corrupt => Ok(Scale { bytes: 1.0, keys: 1.0 }),
         scale => scale.inspect(|scale| known[at] = Some(*scale)),
     };
+    // A blob may be much larger than its mark says.
+    let growth = if marks.is_empty() { 1.0 } else { scale(marks.len() / 2)?.bytes.max(1.0) };
+    let probes_max = PROBED_BYTES_MAX / (record_bytes as f64 * growth).max(1.0) as u64;
+    let probes_max = probes_max.max(PROBES_MIN);
     let bytes = scaled_in_groups(&bytes, probes_max, |at| Ok(scale(at)?.bytes))?;
     let keys = scaled_in_groups(&records, probes_max, |at| Ok(scale(at)?.keys))?;
     let sample = |(mark, (bytes, keys)): (&Mark, (f64, f64))| Sample {

@@ -137,6 +137,7 @@ impl ApplyRegion {
                     let (start, end) = keys::data_bounds(self.region.id, start, end);
                     batch.delete_range(cf, &start, &end);
                     self.deleted.push((cf, KeyRange::new(start, end)));
+                    self.notice.has_deleted_range = true;
                 }
             }
             self.notice.written_keys += 1;

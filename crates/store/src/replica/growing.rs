@@ -92,6 +92,9 @@ impl Replica {
         self.traffic.wrote(applied.written_keys, applied.written_bytes);
         if self.node.is_leader() {
             self.growth.written(applied.written_bytes, applied.written_keys);
+            if applied.has_deleted_range {
+                self.growth.outdate();
+            }
             self.load.written(applied.written_keys, applied.written_bytes, &applied.sampled_keys);
         }
     }

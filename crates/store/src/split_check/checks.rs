@@ -29,7 +29,8 @@ pub(crate) struct Checks {
     pub(crate) waiting: BTreeSet<RegionId>,
     /// Regions in old files that are too large, and wait for their turn to be cut.
     pub(crate) postponed: BTreeSet<RegionId>,
-    next_turn: Instant,
+    /// The region that had the last turn, and the time of the next turn.
+    turn: (RegionId, Instant),
     running: usize,
     next_pass: Instant,
     pub(crate) next_load: Instant,
@@ -41,7 +42,7 @@ impl Checks {
             config: Arc::new(config),
             waiting: BTreeSet::new(),
             postponed: BTreeSet::new(),
-            next_turn: Instant::ZERO,
+            turn: (RegionId::default(), Instant::ZERO),
             running: 0,
             next_pass: Instant::ZERO,
             next_load: Instant::ZERO,
@@ -59,8 +60,13 @@ impl Checks {
 
     /// The postponed region whose turn has come, if any.
     pub(crate) fn take_turn(&mut self, now: Instant) -> Option<RegionId> {
-        let id = if now >= self.next_turn { self.postponed.pop_first()? } else { return None };
-        self.next_turn = now + self.config.interval;
+        let (last, due_at) = self.turn;
+        if now < due_at {
+            return None;
+        }
+        let id = *self.postponed.iter().find(|id| **id > last).or(self.postponed.first())?;
+        self.postponed.remove(&id);
+        self.turn = (id, now + self.config.interval);
         Some(id)
     }
 
@@ -243,6 +249,18 @@ mod tests {
         assert!(!growth.wants_look(&config), "too large, and nowhere to cut it");
         growth.written(0, 1);
         assert!(growth.wants_look(&config));
+    }
+
+    #[test]
+    fn regions_whose_splits_are_refused_leave_turns_to_the_others() {
+        let mut checks = Checks::new(SplitConfig::default());
+        checks.postponed.extend([2, 3, 4].map(RegionId));
+        let turn = |seconds| {
+            let id = checks.take_turn(Instant::ZERO + Duration::from_secs(seconds));
+            checks.postponed.extend(id);
+            id.map_or(0, |id| id.0)
+        };
+        assert_eq!([0, 9, 10, 20, 30].map(turn), [2, 0, 3, 4, 2]);
     }
 
     #[test]

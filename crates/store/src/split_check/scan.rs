@@ -29,6 +29,8 @@ impl Cutter {
     fn key(&mut self, last: &[u8], key: &[u8]) {
         if self.current >= self.piece
             && self.keys.len() < self.batch
+            // A raw key that looks like a version sorts among other raw keys.
+            && last < key
             && let Some(border) = border_between(last, key)
                 .or_else(|| self.any_key.then(|| Bytes::copy_from_slice(key)))
         {

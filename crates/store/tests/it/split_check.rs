@@ -125,6 +125,15 @@ fn all_families_count_in_one_order_of_keys() {
     assert_eq!(half(&engine, &part).expect("readable"), Some(encoded("k15")));
 }
 
+#[test]
+fn a_raw_key_that_looks_like_a_version_is_no_place_to_cut() {
+    let engine = MemoryEngine::default();
+    for key in [[&encoded("k")[..], b"\x01"].concat(), version("k", 1), b"l".to_vec()] {
+        put(&engine, Cf::Default, &key, b"value");
+    }
+    assert_eq!(look(&engine, &region("", ""), by_keys(2, 1)).keys.len(), 1);
+}
+
 /// The bounds with which the tests of client-rust run.
 #[test]
 fn bounds_of_a_few_keys_are_exact() {
@@ -356,6 +365,11 @@ fn the_size_of_a_small_region_follows_when_its_writes_pause() {
         let told = (report.approximate_bytes, report.approximate_keys);
         assert_eq!(told, (100 * (1 + value_bytes as u64), 100));
     }
+    let mut writes = store::Writes::new();
+    writes.delete_range(Cf::Default, &[10], &[100]);
+    cluster.write(REGION, &writes);
+    cluster.ticks(40);
+    assert_eq!(cluster.nodes[leader].led[&REGION].approximate_keys, 10);
 }
 
 /// An older release has left four regions that are too large by their uncompressed bytes.

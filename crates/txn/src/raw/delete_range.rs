@@ -10,19 +10,20 @@
 
 use base::{KeyRange, codec};
 use bytes::Bytes;
-use storage::engine::{Cf, IterOptions};
-use storage::keys;
+use storage::engine::Cf;
 
 use super::{Pass, RawError, View};
 use crate::Mutation;
-use crate::mvcc::Owners;
+use crate::mvcc::{Lock, Owners, Write};
 
 /// A run of raw keys with more bytes of keys is deleted as a range. A deleted range costs the
 /// engine as much as about a thousand deleted keys.
 const RUN_BYTES_MAX: usize = 32 << 10;
 
-/// A step ends when its mutations have so many bytes.
+/// A step ends when its mutations have so many bytes, or when it has read so many. So a call that
+/// times out has made progress.
 const STEP_BYTES: usize = 512 << 10;
+const STEP_READ_BYTES: usize = 32 << 20;
 
 /// A mutation's bytes in a proposal, beside its keys.
 const FRAMING_BYTES: usize = 16;
@@ -42,10 +43,12 @@ pub struct DeletionStep {
 struct Planner {
     step: DeletionStep,
     bytes: usize,
+    read_bytes: usize,
     /// The raw keys since the last value of a transaction; only the first ones of a long run.
     run: Vec<Bytes>,
     run_bytes: usize,
-    has_met_value: bool,
+    /// The step does not delete the whole range.
+    is_partial: bool,
 }
 
 impl View<'_> {
@@ -56,20 +59,21 @@ impl View<'_> {
         let (start, end) = (range.start.clone(), range.end.clone());
         let mutations = vec![Mutation::DeleteRange { cf: Cf::Default, start, end }];
         let whole = DeletionStep { mutations, next: None };
-        if !by_keys && !self.has_transactions(range)? {
+        if !by_keys && !self.may_hold_values(range)? {
             return Ok(whole);
         }
         let (mut owners, mut planner) = (Owners::new(self.snapshot), Planner::default());
         self.try_each_entry(Cf::Default, range, Pass::Uncached, |key, value| {
             let is_value = owners.is_of_transaction(Cf::Default, key, value)?;
-            planner.has_met_value |= is_value;
-            if is_value || by_keys {
+            planner.is_partial |= is_value || planner.is_full();
+            if is_value || by_keys || planner.is_full() {
                 planner.end_run(key);
             }
-            if planner.bytes >= STEP_BYTES {
+            if planner.is_full() {
                 planner.step.next = Some(Bytes::copy_from_slice(key));
                 return Ok(false);
             }
+            planner.read_bytes += key.len() + value.len();
             if !is_value && !planner.is_run_long() {
                 planner.run.push(Bytes::copy_from_slice(key));
                 planner.run_bytes += key.len() + FRAMING_BYTES;
@@ -77,25 +81,33 @@ impl View<'_> {
             Ok(true)
         })?;
         planner.end_run(&range.end);
-        Ok(if by_keys || planner.has_met_value { planner.step } else { whole })
+        Ok(if by_keys || planner.is_partial { planner.step } else { whole })
     }
 
-    /// Whether `range` has a lock or a record. Without either it has no value of a transaction.
-    fn has_transactions(&self, range: &KeyRange) -> Result<bool, RawError> {
+    /// Whether a lock or a record tells of a long value in `range`. Reads no such value.
+    fn may_hold_values(&self, range: &KeyRange) -> Result<bool, RawError> {
         // The lock and the records of a key sort before its values.
         let start = codec::first_encoding(&range.start).unwrap_or(&range.start);
-        let (start, end) = keys::data_bounds(self.region.id, start, &range.end);
+        let range = KeyRange::new(range.start.slice_ref(start), range.end.clone());
+        let mut is_found = false;
         for cf in [Cf::Write, Cf::Lock] {
-            let options = IterOptions::within(KeyRange::new(start.clone(), end.clone()));
-            if self.snapshot.iter(cf, options)?.seek_to_first()? {
-                return Ok(true);
-            }
+            self.try_each_entry(cf, &range, Pass::Forward, |_, entry| {
+                is_found |= match cf {
+                    Cf::Write => Write::decode(entry).is_ok_and(|write| write.has_long_value()),
+                    _ => Lock::decode(entry).is_ok_and(|lock| lock.has_long_value()),
+                };
+                Ok(!is_found)
+            })?;
         }
-        Ok(false)
+        Ok(is_found)
     }
 }
 
 impl Planner {
+    fn is_full(&self) -> bool {
+        self.bytes >= STEP_BYTES || self.read_bytes >= STEP_READ_BYTES
+    }
+
     fn is_run_long(&self) -> bool {
         self.run_bytes > RUN_BYTES_MAX && self.run.len() > 1
     }

@@ -8,7 +8,7 @@ use std::collections::BinaryHeap;
 
 use base::KeyRange;
 use rocksdb::{ReadOptions, ReadTier, SizeApproximationFlags};
-use shim::sizes::{Mark, OldTable, Range, Tables};
+use shim::sizes::{Mark, OldTable, Range, Record, Tables};
 
 use super::RocksEngine;
 use super::cursor::RocksCursor;
@@ -83,7 +83,8 @@ impl RocksEngine {
         }
         let mark = |(bytes, key, _)| {
             let share = |total: u64| (total as f64 * bytes as f64 / whole as f64).round() as u64;
-            Mark { key, bytes: share(table.first.bytes), records: share(table.first.records) }
+            let (bytes, records) = (share(table.first.bytes), share(table.first.records));
+            Mark { key, bytes, records, sequence: None }
         };
         Ok(small.into_iter().chain(large).map(mark).collect())
     }
@@ -104,28 +105,44 @@ struct Prober<'a> {
     end: &'a [u8],
     /// Newer records are in memory, and are counted there.
     sequence: u64,
-    /// The keys that the last probe has passed without finding a record. That can be slow.
+    /// The keys that the last search has passed without finding an entry. That can be slow.
     gap: Option<KeyRange>,
 }
 
 impl Prober<'_> {
-    /// The scale of the first of `marks`.
-    fn probe(&mut self, marks: &[Mark], versions: &mut Versions<'_>) -> Result<Scale, EngineError> {
-        let Self { engine, snapshot, cf, end, sequence, .. } = *self;
-        let from = &marks[0].key;
+    /// The records that stand for the first of `marks`; none if it lies in a deleted range.
+    fn records_of(&mut self, marks: &[Mark]) -> Result<Vec<Record>, EngineError> {
+        let Mark { key: from, sequence, .. } = &marks[0];
         let next = marks.iter().map(|mark| &mark.key[..]).find(|key| *key > &from[..]);
-        // A probe skips deleted ranges, and records beyond the next mark say nothing of this one.
         let is_in =
             |gap: &KeyRange| gap.contains(from) && next.is_some_and(|key| gap.contains(key));
         if self.gap.as_ref().is_some_and(is_in) {
-            return Ok(Scale::default());
+            return Ok(Vec::new());
         }
-        let records = Range::new(engine.db(), engine.family(cf), from, end).probe();
-        let records = records.map_err(|failure| engine.fail_of_table(failure))?;
-        let first = records.first().map_or(end, |record| &record.key);
-        if is_in(self.gap.insert(KeyRange::new(from.clone(), first.to_vec()))) {
-            return Ok(Scale::default());
+        if let Some(sequence) = sequence {
+            let records = self.records_from(from)?;
+            if records.iter().any(|record| record.key == *from && record.sequence <= *sequence) {
+                return Ok(records);
+            }
         }
+        // A cursor finds a stored key for the mark of an old table, and tells damage from deletion.
+        let options = IterOptions::within(KeyRange::new(from.clone(), self.end.to_vec()));
+        let mut cursor =
+            self.snapshot.iter(self.cf, IterOptions { fill_cache: false, ..options })?;
+        let first = if cursor.seek_to_first()? { cursor.key() } else { self.end };
+        let is_deleted = is_in(self.gap.insert(KeyRange::new(from.clone(), first.to_vec())));
+        if is_deleted || sequence.is_some() { Ok(Vec::new()) } else { self.records_from(first) }
+    }
+
+    fn records_from(&self, key: &[u8]) -> Result<Vec<Record>, EngineError> {
+        let range = Range::new(self.engine.db(), self.engine.family(self.cf), key, self.end);
+        range.probe().map_err(|failure| self.engine.fail_of_table(failure))
+    }
+
+    /// The scale of the first of `marks`.
+    fn probe(&mut self, marks: &[Mark], versions: &mut Versions<'_>) -> Result<Scale, EngineError> {
+        let Self { snapshot, cf, end, sequence, .. } = *self;
+        let records = self.records_of(marks)?;
         let (mut stored_bytes, mut puts, mut live_bytes, mut keys) = (0, 0, 0, 0.0);
         // The newest record of a key comes first.
         for records in records.chunk_by(|a, b| a.key == b.key).filter(|it| &it[0].key[..] < end) {

@@ -14,7 +14,7 @@ use crate::replica::Replica;
 use crate::request::Proposal;
 
 /// If more was proposed since the snapshot, the deletion is refused unchecked.
-const CHECKED_BYTES_MAX: usize = 4 << 20;
+const CHECKED_BYTES_MAX: usize = super::APPLYING_BYTES_MAX;
 
 impl Replica {
     /// See [`spare_values_after`](crate::Writes::spare_values_after). The proposal is queued next.

@@ -114,6 +114,20 @@ fn long_runs_of_raw_keys_go_as_ranges_and_every_step_fits_a_proposal() {
 }
 
 #[test]
+fn much_data_go_in_one_step_beside_short_values_and_in_several_beside_a_long_value() {
+    for (has_long_value, steps) in [(false, 1), (true, 2)] {
+        let store = Store::new(ApiVersion::V1);
+        let (key, start) = (Key::new("doc").versioned_region(TimeStamp(2)), TimeStamp(1));
+        let value = Write::new(WriteKind::Put, start, Some("short".into())).encode().into();
+        store.apply([Mutation::Put { cf: Cf::Write, key: key.to_vec().into(), value }]);
+        let values = has_long_value.then(|| write_long(&store, "long", 10, true));
+        (0..40).for_each(|number| store.put(&format!("raw{number}"), &"x".repeat(1 << 20), 0));
+        assert_eq!(delete(&store, &KeyRange::all(), false).len(), steps);
+        assert_eq!(stored(&store), values.into_iter().collect());
+    }
+}
+
+#[test]
 fn a_named_key_and_another_family_are_read_as_they_are_stored() {
     let store = Store::new(ApiVersion::V1);
     let place = write_long(&store, "doc:1", 10, true);

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::os::unix::fs::FileExt;
 
 use base::{Prng, codec, user_key};
-use rocksdb::{DBCompressionType, SstFileWriter};
+use rocksdb::{DBCompressionType, SliceTransform, SstFileWriter};
 
 use super::*;
+use crate::engine::cursor::{has_version, without_version};
 
 const ROWS: u64 = 100_000;
 
@@ -192,4 +194,54 @@ fn a_table_of_an_older_release_counts_uncompressed() {
     check_all(&engine);
     compress(&engine);
     assert_eq!(engine.logical_sizes(Cf::Default, &KeyRange::all()).unwrap().old_bytes, 0);
+}
+
+/// Files of the family `write` have filters by prefix, which a probe at an invented key would fail.
+#[test]
+fn records_in_a_table_of_an_older_release_count() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(RocksEngine::open(dir.path(), &RocksOptions::default()).unwrap());
+    let (mut options, mut table) = (Options::default(), rocksdb::BlockBasedOptions::default());
+    table.set_bloom_filter(10.0, false);
+    options.set_block_based_table_factory(&table);
+    let rule = SliceTransform::create("pontoon.WithoutVersion", without_version, Some(has_version));
+    options.set_prefix_extractor(rule);
+    let families = Cf::ALL.map(|cf| ColumnFamilyDescriptor::new(cf.name(), options.clone()));
+    let old = DB::open_cf_descriptors(&options, dir.path(), families).unwrap();
+    let family = old.cf_handle("write").unwrap();
+    (0..ROWS).for_each(|it| old.put_cf(family, version(it / 2, it), json(it)).unwrap());
+    old.flush_cf(family).unwrap();
+    drop(old);
+    let engine = RocksEngine::open(dir.path(), &RocksOptions::default()).unwrap();
+    assert!(engine.logical_sizes(Cf::Write, &KeyRange::all()).unwrap().old_bytes > ROWS * 80);
+    check_all(&engine);
+}
+
+#[test]
+fn a_range_that_is_deleted_and_loaded_again_counts_once() {
+    let (engine, _dir) = open();
+    put_json(&engine, 0..ROWS);
+    compress(&engine);
+    write(&engine, |batch| batch.delete_range(Cf::Default, &raw(0), &raw(ROWS)));
+    put_json(&engine, (0..ROWS).step_by(2));
+    check_all(&engine);
+    engine.flush().unwrap();
+    check_all(&engine);
+}
+
+#[test]
+fn damaged_rows_count_as_they_are_stored() {
+    let (engine, dir) = open();
+    put_json(&engine, 0..ROWS);
+    engine.flush().unwrap();
+    let mut files = engine.files().unwrap().into_values();
+    let table = files.rfind(|path| path.extension() == Some("sst".as_ref())).unwrap();
+    drop(engine);
+    let file = File::options().write(true).open(table).unwrap();
+    file.write_all_at(&vec![0; 2 << 20], 0).unwrap();
+    let engine = RocksEngine::open(dir.path(), &RocksOptions::default()).unwrap();
+    let samples = engine.logical_sizes(Cf::Default, &KeyRange::all()).unwrap().samples;
+    let keys: f64 = samples.iter().map(|sample| sample.keys).sum();
+    assert!((keys - ROWS as f64).abs() < 1_000.0, "{keys}");
+    assert_eq!(engine.damage().len(), 1);
 }
