@@ -224,16 +224,6 @@ uint64_t NotedBytes(const TableProperties& table, Counts counts) {
     return sum;
 }
 
-// Options with which a table is read from the disk, past the cache.
-Options Uncached(DB* db) {
-    Options options;
-    BlockBasedTableOptions table;
-    table.no_block_cache = true;
-    options.table_factory.reset(NewBlockBasedTableFactory(table));
-    options.env = db->GetEnv();
-    return options;
-}
-
 // Tells `border` the last key before the first damaged block, and the first key behind the last one.
 Status VerifyTable(DB* db, const std::string& name, const Sink& border) {
     SstFileReader reader(Uncached(db));
@@ -282,6 +272,15 @@ Status ReadTable(DB* db, const std::string& name, const Sink& sums, const Sink* 
 }
 
 }  // namespace
+
+Options Uncached(DB* db) {
+    Options options;
+    BlockBasedTableOptions table;
+    table.no_block_cache = true;
+    options.table_factory.reset(NewBlockBasedTableFactory(table));
+    options.env = db->GetEnv();
+    return options;
+}
 
 // A type byte, then file, offset and size (db/blob/blob_index.h).
 Pointer Decode(const Slice& index) {

@@ -57,6 +57,9 @@ inline uint64_t TakeVarint(std::string_view& bytes) {
     return sum;
 }
 
+// Options with which a table is read from the disk, past the cache.
+rocksdb::Options Uncached(rocksdb::DB* db);
+
 // The place of a blob, and its compressed size.
 struct Pointer {
     uint64_t file;

@@ -12,6 +12,7 @@
 
 #include "calls.h"
 #include "rocksdb/metadata.h"
+#include "rocksdb/sst_file_reader.h"
 #include "rocksdb/utilities/debug.h"
 
 using namespace rocksdb;
@@ -19,17 +20,20 @@ using namespace rocksdb;
 namespace pontoon {
 namespace {
 
-// A row of marks. A mark stands for some puts in a row, and has the key of one of them. It is four varints: bytes,
-// records, the length of the prefix that its key shares with the key before, and the length of the rest. That rest
-// follows.
-constexpr char kProperty[] = "pontoon.sizes";
+// Each is a row of marks. A mark stands for some puts in a row, and has the key of one of them. It is four varints:
+// bytes, records, the length of the prefix that its key shares with the key before, and the length of the rest. That
+// rest follows.
+constexpr const char* kProperties[] = {"pontoon.short-records", "pontoon.long-records"};
 
-// The distance of two marks in a short property.
+// Declared in sizes.rs too.
+constexpr uint64_t kLongRecordBytes = 4 << 10;
+
+// The distance of two marks in a short row.
 constexpr uint64_t kSpacingBytes = 32 << 10;
 constexpr uint64_t kSpacingRecords = 256;
 
-// A longer property is thinned, because the properties of all open tables are in memory.
-constexpr size_t kPropertyBytesMax = 16 << 10;
+// A longer row is thinned, because the properties of all open tables are in memory.
+constexpr size_t kRowBytesMax = 16 << 10;
 constexpr size_t kMarksMin = 32;
 
 // A pointer has only the compressed size of its blob. A blob has at least so many bytes uncompressed.
@@ -37,7 +41,6 @@ constexpr uint64_t kBlobBytesMin = 32 << 10;
 
 // A probe reads so many records, or only the records of one key if they are long.
 constexpr size_t kProbeRecords = 24;
-constexpr uint64_t kLongRecordBytes = 4 << 10;
 
 uint64_t RecordBytes(const Slice& key, const Slice& value, bool is_pointer) {
     return key.size() + (is_pointer ? std::max(Decode(value).bytes, kBlobBytesMin) : value.size());
@@ -76,35 +79,26 @@ void EachMark(std::string_view marks, Visit visit) {
     }
 }
 
-class Collector final : public TablePropertiesCollector {
+// Writes a row of marks.
+class Marks {
   public:
-    Status AddUserKey(const Slice& key, const Slice& value, EntryType type, SequenceNumber, uint64_t) override {
-        if (type == kEntryPut || type == kEntryBlobIndex) {
-            Weight weight{RecordBytes(key, value, type == kEntryBlobIndex), 1};
-            total_ += weight;
-            // A long record has a mark of its own, since a probe of it says nothing of its neighbours.
-            if (weight.bytes >= spacing_.bytes / 2) {
-                MarkRest();
-                next_ = {};
-            }
-            Add(key.ToStringView(), weight);
-            if (marks_.size() > kPropertyBytesMax && count_ > kMarksMin) {
-                Thin();
-            }
+    void Put(std::string_view key, uint64_t bytes) {
+        total_ += {bytes, 1};
+        // Among records as long as the spacing, the smaller ones would seldom become marks.
+        if (bytes >= spacing_.bytes / 2) {
+            MarkRest();
+            next_ = {};
         }
-        return Status::OK();
+        Add(key, {bytes, 1});
+        if (row_.size() > kRowBytesMax && count_ > kMarksMin) {
+            Thin();
+        }
     }
 
-    // A table without puts has the property too, which tells it from the table of an older release.
-    Status Finish(UserCollectedProperties* properties) override {
+    const std::string& Finish() {
         MarkRest();
-        (*properties)[kProperty] = marks_;
-        return Status::OK();
+        return row_;
     }
-
-    UserCollectedProperties GetReadableProperties() const override { return {}; }
-
-    const char* Name() const override { return kProperty; }
 
   private:
     void Add(std::string_view key, Weight weight) {
@@ -126,9 +120,9 @@ class Collector final : public TablePropertiesCollector {
     void Mark(std::string_view key) {
         size_t shared = Slice(key).difference_offset(last_key_);
         for (uint64_t number : {unmarked_.bytes, unmarked_.records, uint64_t{shared}, uint64_t{key.size() - shared}}) {
-            PutVarint(marks_, number);
+            PutVarint(row_, number);
         }
-        marks_.append(key.substr(shared));
+        row_.append(key.substr(shared));
         last_key_ = key;
         count_++;
         unmarked_ = {};
@@ -144,10 +138,10 @@ class Collector final : public TablePropertiesCollector {
         spacing_ = {std::max(total_.bytes / wanted, kSpacingBytes), std::max(total_.records / wanted, kSpacingRecords)};
         next_ = {};
         last_key_.clear();
-        EachMark(std::exchange(marks_, {}), [&](std::string_view key, Weight weight) { Add(key, weight); });
+        EachMark(std::exchange(row_, {}), [&](std::string_view key, Weight weight) { Add(key, weight); });
     }
 
-    std::string marks_;
+    std::string row_;
     std::string last_key_;
     std::string first_unmarked_;
     size_t count_ = 0;
@@ -157,6 +151,33 @@ class Collector final : public TablePropertiesCollector {
     // Zero at first: the first record is a mark.
     Weight next_;
     std::minstd_rand random_;
+};
+
+// Short and long records have marks of their own, since a probe of the one kind says nothing of the other.
+class Collector final : public TablePropertiesCollector {
+  public:
+    Status AddUserKey(const Slice& key, const Slice& value, EntryType type, SequenceNumber, uint64_t) override {
+        if (type == kEntryPut || type == kEntryBlobIndex) {
+            uint64_t bytes = RecordBytes(key, value, type == kEntryBlobIndex);
+            kinds_[bytes >= kLongRecordBytes].Put(key.ToStringView(), bytes);
+        }
+        return Status::OK();
+    }
+
+    // A table without puts has the properties too, which tells it from the table of an older release.
+    Status Finish(UserCollectedProperties* properties) override {
+        for (bool is_long : {false, true}) {
+            (*properties)[kProperties[is_long]] = kinds_[is_long].Finish();
+        }
+        return Status::OK();
+    }
+
+    UserCollectedProperties GetReadableProperties() const override { return {}; }
+
+    const char* Name() const override { return "pontoon.sizes"; }
+
+  private:
+    Marks kinds_[2];
 };
 
 class Collectors final : public TablePropertiesCollectorFactory {
@@ -194,9 +215,10 @@ void TellMarks(std::string_view property, const Range& range, uint64_t sequence,
     }
 }
 
-// Tells `old` the first and then the last key of each table without the property, with its totals.
+// Tells `old` the path and the totals of each table without marks, and then `old_key` its first key, its last key,
+// and the marks of its blobs.
 // Returns the highest sequence number in the tables.
-uint64_t ReadTables(const Range& range, const Sink& mark, const Sink& old, const Sink& failure) {
+uint64_t ReadTables(const Range& range, const Sink& mark, const Sink& old, const Sink& old_key, const Sink& failure) {
     ColumnFamilyMetaData family;
     range.db->GetColumnFamilyMetaData(range.family, {range.start, range.end}, &family);
     rocksdb::Range keys(range.start, range.end);
@@ -213,21 +235,53 @@ uint64_t ReadTables(const Range& range, const Sink& mark, const Sink& old, const
     for (const auto& [name, table] : tables) {
         // Null if the table was written between the two calls.
         const SstFileMetaData* file = files[name];
-        auto property = table->user_collected_properties.find(kProperty);
-        if (property != table->user_collected_properties.end()) {
-            TellMarks(property->second, range, file ? file->largest_seqno : newest, mark);
+        const UserCollectedProperties& properties = table->user_collected_properties;
+        if (properties.contains(kProperties[0]) && properties.contains(kProperties[1])) {
+            for (const char* property : kProperties) {
+                TellMarks(properties.at(property), range, file ? file->largest_seqno : newest, mark);
+            }
         } else if (file) {
-            EachBlobMark(*table, [&](std::string_view key, uint64_t bytes) {
+            uint64_t bytes = table->raw_key_size - kTrailerBytes * table->num_entries + table->raw_value_size;
+            old(name, bytes, table->num_entries - table->num_deletions, file->largest_seqno);
+            old_key(file->smallestkey);
+            old_key(file->largestkey);
+            EachBlobMark(*table, [&](std::string_view key, uint64_t blob_bytes) {
                 if (range.Contains(key)) {
-                    mark(key, std::max(bytes, kBlobBytesMin), 0, file->largest_seqno);
+                    old_key(key, std::max(blob_bytes, kBlobBytesMin));
                 }
             });
-            uint64_t bytes = table->raw_key_size - kTrailerBytes * table->num_entries + table->raw_value_size;
-            old(file->smallestkey, bytes, table->num_entries - table->num_deletions);
-            old(file->largestkey);
         }
     }
     return newest;
+}
+
+// Tells the marks that the records of an old table in the range would have.
+Status MarkOldTable(const Range& range, const std::string& path, const Sink& mark) {
+    SstFileReader reader(Uncached(range.db));
+    Status status = reader.Open(path);
+    if (!status.ok()) {
+        return status;
+    }
+    Collector collector;
+    std::unique_ptr<Iterator> records = reader.NewTableIterator();
+    // The highest sequence number sorts first.
+    std::string first = std::string(range.start) + kValueType + std::string(kTrailerBytes - 1, '\xff');
+    for (records->Seek(first); records->Valid(); records->Next()) {
+        Slice key(records->key().data(), records->key().size() - kTrailerBytes);
+        char type = records->key()[key.size()];
+        if (!range.Contains(key.ToStringView())) {
+            break;
+        }
+        if (type == kValueType || type == kPointerType) {
+            collector.AddUserKey(key, records->value(), type == kValueType ? kEntryPut : kEntryBlobIndex, 0, 0);
+        }
+    }
+    UserCollectedProperties properties;
+    collector.Finish(&properties);
+    for (const auto& [_, row] : properties) {
+        TellMarks(row, range, 0, mark);
+    }
+    return records->status();
 }
 
 Status Probe(const Range& range, const Sink& record) {
@@ -271,8 +325,13 @@ struct pontoon_range_t {
     pontoon::Range Borrowed() const { return {db->rep, family->rep, {start, start_length}, {end, end_length}}; }
 };
 
-extern "C" uint64_t pontoon_read_sizes(const pontoon_range_t* range, Sink mark, Sink old, Sink failure) {
-    return pontoon::ReadTables(range->Borrowed(), mark, old, failure);
+extern "C" uint64_t pontoon_read_sizes(const pontoon_range_t* range, Sink mark, Sink old, Sink old_key, Sink failure) {
+    return pontoon::ReadTables(range->Borrowed(), mark, old, old_key, failure);
+}
+
+extern "C" void pontoon_mark_old_table(const pontoon_range_t* range, const char* path, size_t length, Sink mark,
+                                       Sink failure) {
+    pontoon::Report(pontoon::MarkOldTable(range->Borrowed(), {path, length}, mark), failure);
 }
 
 extern "C" void pontoon_probe(const pontoon_range_t* range, Sink record, Sink failure) {

@@ -1,12 +1,16 @@
 //! The uncompressed bytes and the records of a range, as `sizes.cc` notes them in table properties.
 //! A blob counts with its compressed size, and at least with the size from which values are blobs.
 
+use std::cell::RefCell;
 use std::marker::PhantomData;
 
 use rocksdb::{AsColumnFamilyRef, AsRawPtr, ColumnFamily, DB, Options};
 use rocksdb_sys::{rocksdb_column_family_handle_t, rocksdb_options_t, rocksdb_t};
 
 use crate::calls::{Failure, Sink, checked};
+
+/// A mark stands either for records below so many bytes, or for the others. As in `sizes.cc`.
+pub const LONG_RECORD_BYTES: u64 = 4 << 10;
 
 /// A key that stands for the puts around it, whether or not they were overwritten since.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,12 +26,18 @@ pub struct Mark {
 }
 
 /// A table of an older release, which has totals and no marks but for its blobs.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct OldTable {
-    /// The first key, with the totals of the table.
-    pub first: Mark,
-    /// The last key.
-    pub last_key: Vec<u8>,
+    path: Vec<u8>,
+    sequence: u64,
+    /// Bytes of its keys, and of the values that are no blobs.
+    pub bytes: u64,
+    /// The number of its puts.
+    pub records: u64,
+    /// The first and the last key of the table.
+    pub bounds: Vec<Vec<u8>>,
+    /// The marks of its blobs in the range. They count no records.
+    pub blobs: Vec<Mark>,
 }
 
 /// The tables that overlap a range.
@@ -71,8 +81,16 @@ unsafe extern "C" {
         range: &Range<'_>,
         mark: Sink<'_>,
         old: Sink<'_>,
+        old_key: Sink<'_>,
         failure: Sink<'_>,
     ) -> u64;
+    fn pontoon_mark_old_table(
+        range: &Range<'_>,
+        path: *const u8,
+        length: usize,
+        mark: Sink<'_>,
+        failure: Sink<'_>,
+    );
     fn pontoon_probe(range: &Range<'_>, record: Sink<'_>, failure: Sink<'_>);
 }
 
@@ -99,22 +117,43 @@ impl<'a> Range<'a> {
 
     /// Reads only table properties.
     pub fn tables(&self) -> Result<Tables, Failure> {
-        let (mut marks, mut bounds) = (Vec::new(), Vec::new());
-        let mark = |key: &[u8], [bytes, records, sequence]: [u64; 3]| Mark {
-            key: key.to_vec(),
-            bytes,
-            records,
-            sequence: Some(sequence),
+        let (mut marks, old) = (Vec::new(), RefCell::new(Vec::new()));
+        let mut mark = |key: &[u8], [bytes, records, sequence]: [u64; 3]| {
+            marks.push(Mark { key: key.to_vec(), bytes, records, sequence: Some(sequence) });
         };
-        let mut take_mark = |key: &[u8], numbers: [u64; 3]| marks.push(mark(key, numbers));
-        let mut take_bound = |key: &[u8], numbers: [u64; 3]| bounds.push(mark(key, numbers));
+        let mut table = |path: &[u8], [bytes, records, sequence]: [u64; 3]| {
+            let path = path.to_vec();
+            old.borrow_mut().push(OldTable { path, sequence, bytes, records, ..<_>::default() });
+        };
+        let mut old_key = |key: &[u8], [bytes, ..]: [u64; 3]| {
+            let mut old = old.borrow_mut();
+            let table = old.last_mut().expect("a table comes before its keys");
+            let (key, sequence) = (key.to_vec(), Some(table.sequence));
+            match bytes {
+                0 => table.bounds.push(key),
+                _ => table.blobs.push(Mark { key, bytes, records: 0, sequence }),
+            }
+        };
+        let (mark, table, old_key) =
+            (Sink::of(&mut mark), Sink::of(&mut table), Sink::of(&mut old_key));
         // SAFETY: the range and the sinks are borrowed for the call.
-        let sequence = checked(|failure| unsafe {
-            pontoon_read_sizes(self, Sink::of(&mut take_mark), Sink::of(&mut take_bound), failure)
+        let sequence =
+            checked(|failure| unsafe { pontoon_read_sizes(self, mark, table, old_key, failure) })?;
+        Ok(Tables { marks, old: old.into_inner(), sequence })
+    }
+
+    /// Makes marks by reading all records of the table in the range. Reads no blob.
+    pub fn marks_of(&self, table: &OldTable) -> Result<Vec<Mark>, Failure> {
+        let (mut marks, sequence) = (Vec::new(), Some(table.sequence));
+        let mut mark = |key: &[u8], [bytes, records, _]: [u64; 3]| {
+            marks.push(Mark { key: key.to_vec(), bytes, records, sequence });
+        };
+        let (path, length) = (table.path.as_ptr(), table.path.len());
+        // SAFETY: the range, the path and the sinks are borrowed for the call.
+        checked(|failure| unsafe {
+            pontoon_mark_old_table(self, path, length, Sink::of(&mut mark), failure);
         })?;
-        let old =
-            |both: &[Mark]| OldTable { first: both[0].clone(), last_key: both[1].key.clone() };
-        Ok(Tables { marks, old: bounds.chunks_exact(2).map(old).collect(), sequence })
+        Ok(marks)
     }
 
     /// The records of the first few keys, or of one key with a long value. Skips deleted ranges,

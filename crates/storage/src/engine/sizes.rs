@@ -11,7 +11,7 @@
 //! taken only where the first ones disagree.
 
 use base::{KeyRange, Prng, user_key};
-use shim::sizes::Mark;
+use shim::sizes::{LONG_RECORD_BYTES, Mark};
 
 use super::{Cf, Cursor, EngineError, EngineErrorKind, IterOptions, Snapshot};
 
@@ -25,7 +25,7 @@ const ERROR_MAX: f64 = 0.05;
 
 /// Fewer probes are taken if they would read more, or else to measure long values would cost as
 /// much as to write them.
-const PROBED_BYTES_MAX: u64 = 8 << 20;
+const PROBED_BYTES_MAX: u64 = 16 << 20;
 const PROBES_MIN: u64 = 4;
 
 /// Beyond so many versions of a key, the marks tell their number.
@@ -51,6 +51,8 @@ pub struct Sample {
     pub bytes: u64,
     /// User keys. A transaction's key counts once for all its versions, in the family `write`.
     pub keys: f64,
+    /// The mean bytes of these entries.
+    pub entry_bytes: u64,
 }
 
 /// The result of a probe: logical bytes for each stored byte, and user keys for each record.
@@ -76,19 +78,27 @@ pub(super) fn marks_of(cursor: &mut dyn Cursor) -> Result<Vec<Mark>, EngineError
     let (mut bytes, mut records, mut next) = (0, 0, (0, 0));
     let mut pair = cursor.seek_to_first()?.then(|| (cursor.key(), cursor.value()));
     while let Some((key, value)) = pair {
-        bytes += entry_bytes(key, value);
-        records += 1;
-        if bytes >= next.0 || records >= next.1 {
+        let size = entry_bytes(key, value);
+        if size >= LONG_RECORD_BYTES {
+            marks.push(Mark { key: key.to_vec(), bytes: size, records: 1, sequence: None });
+        } else {
+            (bytes, records) = (bytes + size, records + 1);
+        }
+        if records > 0 && (bytes >= next.0 || records >= next.1) {
             marks.push(Mark { key: key.to_vec(), bytes, records, sequence: None });
             (bytes, records, next) = (0, 0, (about(SPACING_BYTES), about(SPACING_RECORDS)));
         }
         pair = cursor.next_pair()?;
     }
-    if let Some(last) = marks.last_mut() {
+    if let Some(last) = marks.iter_mut().rfind(|mark| !is_long(mark)) {
         last.bytes += bytes;
         last.records += records;
     }
     Ok(marks)
+}
+
+fn is_long(mark: &Mark) -> bool {
+    mark.bytes >= LONG_RECORD_BYTES * mark.records
 }
 
 /// The prefix of a key is not the user's.
@@ -102,27 +112,32 @@ pub(super) fn scaled(
     marks: &[Mark],
     mut probe: impl FnMut(usize) -> Result<Scale, EngineError>,
 ) -> Result<Vec<Sample>, EngineError> {
-    let bytes: Vec<u64> = marks.iter().map(|mark| mark.bytes).collect();
-    let records: Vec<u64> = marks.iter().map(|mark| mark.records).collect();
-    let record_bytes = bytes.iter().sum::<u64>() / records.iter().sum::<u64>().max(1);
     let mut known = vec![None; marks.len()];
     let mut scale = |at: usize| match known[at].map_or_else(|| probe(at), Ok) {
         Err(error) if error.kind == EngineErrorKind::Corrupt => Ok(Scale { bytes: 1.0, keys: 1.0 }),
         scale => scale.inspect(|scale| known[at] = Some(*scale)),
     };
-    // A blob may be much larger than its mark says.
-    let growth = if marks.is_empty() { 1.0 } else { scale(marks.len() / 2)?.bytes.max(1.0) };
-    let probes_max = PROBED_BYTES_MAX / (record_bytes as f64 * growth).max(1.0) as u64;
-    let probes_max = probes_max.max(PROBES_MIN);
-    let bytes = scaled_in_groups(&bytes, probes_max, |at| Ok(scale(at)?.bytes))?;
-    let keys = scaled_in_groups(&records, probes_max, |at| Ok(scale(at)?.keys))?;
-    let sample = |(mark, (bytes, keys)): (&Mark, (f64, f64))| Sample {
-        key: mark.key.clone(),
-        bytes: bytes.round() as u64,
-        keys,
-    };
-    let samples = marks.iter().zip(bytes.into_iter().zip(keys)).map(sample);
-    Ok(samples.filter(|sample| sample.bytes > 0 || sample.keys >= 0.5).collect())
+    // A few long records may be most of the bytes, or all that is left of the keys.
+    let kinds: [Vec<usize>; 2] = (0..marks.len()).partition(|at| is_long(&marks[*at])).into();
+    let mut samples = Vec::new();
+    for kind in kinds.iter().filter(|kind| !kind.is_empty()) {
+        let bytes: Vec<u64> = kind.iter().map(|at| marks[*at].bytes).collect();
+        let records: Vec<u64> = kind.iter().map(|at| marks[*at].records).collect();
+        // A blob may be much larger than its mark says.
+        let growth = scale(kind[kind.len() / 2])?.bytes.max(1.0);
+        let record_bytes =
+            bytes.iter().sum::<u64>() / records.iter().sum::<u64>().max(kind.len() as u64);
+        let probes_max = PROBED_BYTES_MAX / (record_bytes as f64 * growth).max(1.0) as u64;
+        let bytes = scaled_in_groups(&bytes, probes_max, |at| Ok(scale(kind[at])?.bytes))?;
+        let keys = scaled_in_groups(&records, probes_max, |at| Ok(scale(kind[at])?.keys))?;
+        for (at, (bytes, keys)) in kind.iter().zip(bytes.into_iter().zip(keys)) {
+            let (mark, bytes) = (&marks[*at], bytes.round() as u64);
+            let entry_bytes = bytes.max(mark.bytes) / mark.records.max(1);
+            samples.push(Sample { key: mark.key.clone(), bytes, keys, entry_bytes });
+        }
+    }
+    samples.retain(|sample| sample.bytes > 0 || sample.keys >= 0.5);
+    Ok(samples)
 }
 
 /// Divides the amounts into groups of equal sum, and scales each group by the factor of one of its
@@ -139,7 +154,7 @@ fn scaled_in_groups(
     };
     let ends: Vec<u64> = amounts.iter().map(end).collect();
     let (mut factors, mut random) = (Vec::new(), Prng::new(0));
-    for groups in PROBES.map(|probes| probes.min(groups_max)) {
+    for groups in PROBES.map(|probes| probes.min(groups_max.max(PROBES_MIN))) {
         if total == 0 || groups == factors.len() as u64 || agree(&factors) {
             break;
         }

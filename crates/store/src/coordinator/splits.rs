@@ -60,13 +60,21 @@ impl Coordinator {
 
     /// The engine holds less of these keys than before: regions are measured anew.
     pub(super) fn reclaimed(&mut self, range: &KeyRange) {
-        let overlaps = |replica: &Replica| {
-            let region = replica.region();
-            let (start, end) = keys::data_range(region.id, &region.range);
-            KeyRange::new(start, end).overlaps(range)
+        let keys_of = |replica: &Replica| {
+            let (start, end) = keys::data_range(replica.region().id, &replica.region().range);
+            KeyRange::new(start, end)
         };
-        let less = self.replicas.iter().filter(|(_, replica)| overlaps(replica));
-        for id in less.map(|(id, _)| *id).collect::<Vec<_>>() {
+        // Most ranges lie in one region, and need no search.
+        let first = keys::origin_key(&range.start).and_then(|key| self.views.region_of(key));
+        let is_all = |id: &_| self.replicas.get(id).is_some_and(|it| keys_of(it).covers(range));
+        let less = match first.filter(is_all) {
+            Some(id) => vec![id],
+            None => {
+                let less = self.replicas.iter().filter(|(_, it)| keys_of(it).overlaps(range));
+                less.map(|(id, _)| *id).collect()
+            }
+        };
+        for id in less {
             if let Some(replica) = self.replica(id) {
                 replica.holds_less();
             }

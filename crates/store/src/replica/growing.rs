@@ -51,7 +51,7 @@ impl Replica {
         let found = checked.found.filter(|_| same);
         let is_postponed = found.as_ref().is_some_and(|found| self.growth.postpones(found));
         let too_large = !is_postponed && found.as_ref().is_some_and(|it| !it.keys.is_empty());
-        self.growth.end(found.as_ref().map(|found| found.measure), too_large);
+        self.growth.end(found.as_ref(), too_large);
         if self.growth.is_news(config) {
             self.reporting.outdate();
         }

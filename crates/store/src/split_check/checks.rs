@@ -90,6 +90,7 @@ pub(crate) struct Growth {
     /// The term of the leadership.
     term: Term,
     measured: Option<Measure>,
+    entry_bytes_max: u64,
     /// Written since.
     bytes: u64,
     keys: u64,
@@ -160,9 +161,10 @@ impl Growth {
 
     /// Whether the region should be looked at, sooner or later.
     pub(crate) fn wants_look(&self, config: &SplitConfig) -> bool {
-        // A write may overwrite or delete, so the figure is no better than the writes are few.
-        let is_stale =
-            |measured| !config.is_too_large(measured) && self.grown().is_much_of(measured);
+        // Each write may have replaced or deleted one of the longest entries.
+        let bytes = self.bytes.max(self.keys.saturating_mul(self.entry_bytes_max));
+        let change = Measure { bytes, keys: self.keys };
+        let is_stale = |measured| !config.is_too_large(measured) && change.is_much_of(measured);
         !self.running && (self.is_urgent(config) || self.measured.is_some_and(is_stale))
     }
 
@@ -195,10 +197,10 @@ impl Growth {
     }
 
     /// A look has ended, perhaps one at the region as it was before, or one that failed.
-    pub(crate) fn end(&mut self, found: Option<Measure>, too_large: bool) {
+    pub(crate) fn end(&mut self, found: Option<&Found>, too_large: bool) {
         self.running = false;
-        if let Some(measure) = found {
-            self.measured = Some(measure);
+        if let Some(found) = found {
+            (self.measured, self.entry_bytes_max) = (Some(found.measure), found.entry_bytes_max);
             self.too_large = too_large;
         }
     }
@@ -237,7 +239,10 @@ mod tests {
         let look = |growth: &mut Growth, keys, too_large| {
             assert!(growth.wants_look(&config));
             growth.begin(Instant::ZERO, &config);
-            growth.end(Some(Measure { bytes: 0, keys }), too_large);
+            growth.end(
+                Some(&Found { measure: Measure { bytes: 0, keys }, ..Found::default() }),
+                too_large,
+            );
         };
         look(&mut growth, 90, false);
         growth.written(0, 4);
@@ -270,7 +275,10 @@ mod tests {
         let measure = |growth: &mut Growth, bytes, now| {
             assert!(growth.wants_look(&config));
             growth.begin(now, &config);
-            growth.end(Some(Measure { bytes, keys: 1 }), false);
+            growth.end(
+                Some(&Found { measure: Measure { bytes, keys: 1 }, ..Found::default() }),
+                false,
+            );
             assert!(growth.is_news(&config), "placement is told");
             growth.tell();
         };
@@ -290,7 +298,7 @@ mod tests {
         let mut growth = Growth::default();
         assert_eq!(growth.tell(), Measure::default());
         growth.begin(Instant::ZERO, &config);
-        growth.end(Some(Measure::default()), false);
+        growth.end(Some(&Found::default()), false);
         assert_eq!(growth.tell(), Measure { bytes: 1, keys: 0 });
         assert!(!growth.is_news(&config), "it is told once");
     }

@@ -14,17 +14,19 @@ pub(super) struct Estimate {
     /// Distinct user keys in ascending order, each with the total up to and including it.
     totals: Vec<(Bytes, Measure)>,
     old_bytes: u64,
+    entry_bytes_max: u64,
 }
 
 impl Estimate {
     pub(super) fn of(engine: &dyn Engine, region: &Region) -> Result<Self, EngineError> {
         let (start, end) = keys::data_range(region.id, &region.range);
         let range = KeyRange::new(start, end);
-        let (mut samples, mut old_bytes) = (Vec::new(), 0);
+        let (mut samples, mut old_bytes, mut entry_bytes_max) = (Vec::new(), 0, 0);
         for cf in Cf::DATA {
             let sizes = engine.logical_sizes(cf, &range)?;
             old_bytes += sizes.old_bytes;
             samples.extend(sizes.samples.iter().map(|sample| {
+                entry_bytes_max = sample.entry_bytes.max(entry_bytes_max);
                 let key = keys::origin_key(&sample.key).expect("the range has the prefix");
                 (Bytes::copy_from_slice(user_key(key)), sample.bytes, sample.keys)
             }));
@@ -36,7 +38,8 @@ impl Estimate {
             keys += same.iter().map(|sample| sample.2).sum::<f64>();
             (same[0].0.clone(), Measure { bytes, keys: f64::round(keys) as u64 })
         };
-        Ok(Self { totals: samples.chunk_by(|a, b| a.0 == b.0).map(total).collect(), old_bytes })
+        let totals = samples.chunk_by(|a, b| a.0 == b.0).map(total).collect();
+        Ok(Self { totals, old_bytes, entry_bytes_max })
     }
 
     pub(super) fn measure(&self) -> Measure {
@@ -61,7 +64,8 @@ impl Estimate {
             None => Vec::new(),
         };
         let is_in_old_files = 2 * self.old_bytes > measure.bytes;
-        Ok(Found { measure, keys, is_in_old_files, ..Found::default() })
+        let entry_bytes_max = self.entry_bytes_max;
+        Ok(Found { measure, keys, entry_bytes_max, is_in_old_files, ..Found::default() })
     }
 
     /// The keys at which pieces begin. A short rest stays with the last piece.

@@ -155,6 +155,8 @@ pub struct Found {
     pub keys: Vec<Bytes>,
     /// Why.
     pub reason: SplitReason,
+    /// About the bytes of its longest entries. So much may go with one overwritten or deleted key.
+    pub entry_bytes_max: u64,
     /// Most of it lies in files of a release that measured compressed bytes.
     pub is_in_old_files: bool,
 }

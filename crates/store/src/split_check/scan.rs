@@ -72,7 +72,7 @@ pub(super) fn look(
     let mut rows = Rows::open(&*snapshot, region, &region.range)?;
     let mut bytes = Cutter::new(config.piece_bytes, config.max_bytes, config.batch, any_key);
     let mut keys = Cutter::new(config.piece_keys, config.max_keys, config.batch, any_key);
-    let mut last: Option<Vec<u8>> = None;
+    let (mut last, mut entry_bytes_max) = (None::<Vec<u8>>, 0);
     rows.each(|key, size| {
         if last.as_deref() != Some(key) {
             if let Some(last) = &last {
@@ -85,10 +85,11 @@ pub(super) fn look(
             last.extend_from_slice(key);
         }
         bytes.add(size);
+        entry_bytes_max = size.max(entry_bytes_max);
         !bytes.is_full() && !keys.is_full()
     })?;
     let measure = Measure { bytes: bytes.total, keys: keys.total };
     let by_bytes = bytes.finish();
     let keys = if by_bytes.is_empty() { keys.finish() } else { by_bytes };
-    Ok(Found { measure, keys, ..Found::default() })
+    Ok(Found { measure, keys, entry_bytes_max, ..Found::default() })
 }

@@ -365,6 +365,13 @@ fn the_size_of_a_small_region_follows_when_its_writes_pause() {
         let told = (report.approximate_bytes, report.approximate_keys);
         assert_eq!(told, (100 * (1 + value_bytes as u64), 100));
     }
+    // One write of a hundred, which takes nearly all bytes away.
+    for value in [&[7; 90_000][..], b""] {
+        cluster.put(REGION, &[0], value);
+        cluster.ticks(40);
+        let told = cluster.nodes[leader].led[&REGION].approximate_bytes;
+        assert_eq!(told, 9_901 + value.len() as u64);
+    }
     let mut writes = store::Writes::new();
     writes.delete_range(Cf::Default, &[10], &[100]);
     cluster.write(REGION, &writes);

@@ -146,8 +146,8 @@ impl Session<'_> {
         self.refuse_in_txn("delete-range")?;
         if let Some(key) = self.key_with_value_in(start, end).await {
             return Err(CommandError::new(format!(
-                "nothing is deleted: the range holds the value of the transactional key {}, as API \
-                 version 1 keeps long values among the raw keys. Delete such keys in a transaction",
+                "nothing is deleted: the range holds the value of the transactional key {}, which \
+                 the release of this cluster would delete too. Upgrade the cluster first",
                 self.out.show(&key)
             )));
         }
@@ -156,18 +156,22 @@ impl Session<'_> {
         self.out.ok()
     }
 
-    /// A key of transactions whose long value lies among the first raw keys of a range.
+    /// A key of transactions whose long value a raw scan returns first. Only older releases do.
     async fn key_with_value_in(&self, start: &[u8], end: &[u8]) -> Option<Vec<u8>> {
         if self.connection.version != ApiVersion::V1 {
             return None;
         }
         let stored = self.db().raw().scan_keys(start, end, COUNTED_A_PAGE).await.ok()?;
-        let key = stored.iter().find_map(|stored| {
+        let (key, start_ts) = stored.iter().find_map(|stored| {
             let (key, taken) = codec::decode_bytes(stored)?;
-            (stored.len() == taken + size_of::<u64>()).then_some(key)
+            Some((key, !u64::from_be_bytes(stored[taken..].try_into().ok()?)))
         })?;
         let versions = self.db().versions(&key).await.ok()?;
-        (versions.lock.is_some() || !versions.writes.is_empty()).then_some(key)
+        let writers = versions.writes.iter().map(|write| write.start_ts);
+        writers
+            .chain(versions.lock.map(|lock| lock.start_ts))
+            .any(|ts| ts == start_ts)
+            .then_some(key)
     }
 
     pub(super) async fn cas(

@@ -101,10 +101,8 @@ fn a_raw_deletion_leaves_the_long_values_of_transactions_alone() {
     let node = Node::start(folder.path(), &[]);
     let long = "v".repeat(300);
     shell(&node, &[], &["put a 1", "begin", &format!("put long {long}"), "commit"]);
-    let (code, _, errors) = outcome(&node, &[], "delete-range '' ''");
-    assert!(code == 1 && errors.contains("transactional key \"long\""), "{errors}");
+    assert_eq!(shell(&node, &[], &["delete-range '' ''", "get a"]), "ok\n(not found)\n");
     assert!(shell(&node, &[], &["begin", "get long", "commit"]).contains(&long));
-    assert_eq!(shell(&node, &[], &["delete-range a b", "get a"]), "ok\n(not found)\n");
 }
 
 #[test]

@@ -100,6 +100,29 @@ async fn old_versions_go_and_late_requests_are_refused() {
     node.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_region_is_measured_again_when_its_garbage_is_gone() {
+    let mut config = config("gc-size", None);
+    config.gc.poll_interval = Interval(Duration::from_millis(100));
+    config.raftstore.split_region_check_tick_interval = Interval(Duration::from_millis(100));
+    let node = Node::open(config).await.unwrap();
+    let mut client = Client::of(&node, &node, b"").await;
+    let has_keys = async |count: u64| {
+        let (_, text) = ask(&node, "GET", "/pd/api/v1/stats/region", "").await;
+        let (_, body) = text.split_once("\r\n\r\n").unwrap();
+        serde_json::from_str::<serde_json::Value>(body).unwrap()["storage_keys"] == count
+    };
+    for key in ["a", "b", "c"] {
+        client.put(key, "value").await;
+    }
+    client.delete("b").await;
+    until("a deleted key counts while it has versions", async || has_keys(3).await).await;
+    let safe_point = client.ts().await;
+    client.move_safe_point(safe_point).await;
+    until("the collected key does not count", async || has_keys(2).await).await;
+    node.stop().await;
+}
+
 /// Bytes of the engine's table files and logs.
 fn disk_bytes(name: &str) -> u64 {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("txn-{name}")).join("engine");

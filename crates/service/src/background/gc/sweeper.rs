@@ -264,6 +264,10 @@ impl Sweeper {
             Some(swept) if !self.is_due(&swept, view, points.latest())? => swept,
             before => match self.sweep_region(view, points, memory)? {
                 Some(swept) => {
+                    // Compactions may have dropped the garbage for which the sweep was due.
+                    if swept.dead > 0 || before.is_some() {
+                        self.reclaimed(&data_range(view));
+                    }
                     let dead = before.map_or(0, |before| before.dead);
                     Swept { dead: swept.dead + dead, ..swept }
                 }

@@ -12,12 +12,19 @@ use shim::sizes::{Mark, OldTable, Range, Record, Tables};
 
 use super::RocksEngine;
 use super::cursor::RocksCursor;
+use crate::engine::rocks_options::BLOB_BYTES_MIN;
 use crate::engine::sizes::{self, Scale, Versions};
 use crate::engine::{Cf, EngineError, IterOptions, Sizes, Snapshot};
 
-/// The part of an old table in a range gets about so many marks, within so many halvings.
+/// The part of an old table in a range is read if it has at most so many bytes on the disk.
+const READ_BYTES_MAX: u64 = 512 << 10;
+
+/// A larger part gets about so many marks, within so many halvings.
 const OLD_MARKS: u64 = 64;
 const HALVINGS_MAX: usize = 1_024;
+
+/// One in so many marks of an old table's blobs is compared with its records.
+const COMPARED_BLOB_PARTS: usize = 16;
 
 /// RocksDB measures in blocks, so a smaller piece is not halved.
 const PIECE_BYTES_MIN: u64 = 8 << 10;
@@ -34,8 +41,7 @@ impl RocksEngine {
         let (snapshot, _) = self.numbered_snapshot();
 
         let bytes = |marks: &[Mark]| marks.iter().map(|mark| mark.bytes).sum::<u64>() as f64;
-        // Only the blobs of old tables have marks without records.
-        let mut old_marks: Vec<_> = marks.extract_if(.., |mark| mark.records == 0).collect();
+        let mut old_marks = Vec::new();
         for table in &old {
             old_marks.extend(self.marks_of_old(cf, table, start, end)?);
         }
@@ -53,7 +59,8 @@ impl RocksEngine {
         Ok(Sizes { samples, old_bytes: (table_bytes as f64 * old_share) as u64 })
     }
 
-    /// Halves the largest piece of the table's keys in `[start, end)`, until all pieces are small.
+    /// Reads the table's part of `[start, end)` if that is small. Else halves the largest piece of
+    /// the part, until all pieces are small.
     fn marks_of_old(
         &self,
         cf: Cf,
@@ -61,13 +68,19 @@ impl RocksEngine {
         start: &[u8],
         end: &[u8],
     ) -> Result<Vec<Mark>, EngineError> {
-        let behind = [&table.last_key[..], &[0]].concat();
-        let (low, high) = (start.max(&table.first.key[..]), end.min(&behind[..]));
+        let (first, behind) = (&table.bounds[0][..], [&table.bounds[1][..], &[0]].concat());
+        let (low, high) = (start.max(first), end.min(&behind[..]));
         if low >= high {
             return Ok(Vec::new());
         }
-        let whole = self.file_bytes_in(cf, &table.first.key, &behind)?.max(1);
         let part = self.file_bytes_in(cf, low, high)?;
+        // The totals serve for a table that is damaged, or that a compaction has just removed.
+        if part <= READ_BYTES_MAX
+            && let Ok(marks) = Range::new(self.db(), self.family(cf), low, high).marks_of(table)
+        {
+            return Ok(marks);
+        }
+        let whole = self.file_bytes_in(cf, first, &behind)?.max(1);
         let (mut large, mut small) = (BinaryHeap::new(), Vec::new());
         large.push((part, low.to_vec(), high.to_vec()));
         for _ in 0..HALVINGS_MAX {
@@ -83,10 +96,31 @@ impl RocksEngine {
         }
         let mark = |(bytes, key, _)| {
             let share = |total: u64| (total as f64 * bytes as f64 / whole as f64).round() as u64;
-            let (bytes, records) = (share(table.first.bytes), share(table.first.records));
+            let (bytes, records) = (share(table.bytes), share(table.records));
             Mark { key, bytes, records, sequence: None }
         };
-        Ok(small.into_iter().chain(large).map(mark).collect())
+        Ok(small
+            .into_iter()
+            .chain(large)
+            .map(mark)
+            .chain(self.marks_of_old_blobs(cf, table))
+            .collect())
+    }
+
+    /// A mark of an old table may stand for several blobs that compress well, and weigh too little.
+    /// So a few of the marks are compared with their records.
+    fn marks_of_old_blobs(&self, cf: Cf, table: &OldTable) -> Vec<Mark> {
+        let mut marks = table.blobs.clone();
+        let some = &marks[marks.len() / 2..][..marks.len() / COMPARED_BLOB_PARTS];
+        let [first, .., last] = some else { return marks };
+        let read = Range::new(self.db(), self.family(cf), &first.key, &last.key).marks_of(table);
+        let Ok(read) = read else { return marks };
+        let blobs = read.iter().filter(|mark| mark.bytes >= BLOB_BYTES_MIN * mark.records);
+        let true_bytes: u64 = blobs.map(|mark| mark.bytes).sum();
+        let marked_bytes: u64 = some[1..].iter().map(|mark| mark.bytes).sum();
+        let factor = (true_bytes as f64 / marked_bytes as f64).max(1.0);
+        marks.iter_mut().for_each(|mark| mark.bytes = (mark.bytes as f64 * factor) as u64);
+        marks
     }
 
     fn file_bytes_in(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<u64, EngineError> {

@@ -160,6 +160,34 @@ fn blobs_count_uncompressed() {
     check(&engine, &keys_of(ROWS..2 * ROWS));
 }
 
+/// The table is so large that its marks are thinned.
+#[test]
+fn a_few_long_values_among_short_ones_count_apart() {
+    for deletes_long in [false, true] {
+        let (engine, _dir) = open();
+        put_json(&engine, ROWS..6 * ROWS);
+        let is_long = |number: &u64| number.is_multiple_of(250);
+        let value = |number| if is_long(&number) { vec![b'x'; 100_000] } else { json(number) };
+        put_all(&engine, Cf::Default, (0..ROWS).map(|number| (raw(number), value(number))));
+        compress(&engine);
+        check(&engine, &keys_of(0..ROWS));
+        let doomed = (0..ROWS).filter(|number| is_long(number) == deletes_long);
+        write(&engine, |batch| doomed.for_each(|it| batch.delete(Cf::Default, &raw(it))));
+        check(&engine, &keys_of(0..ROWS));
+    }
+}
+
+#[test]
+fn many_short_deleted_ranges_do_not_count() {
+    let (engine, _dir) = open();
+    put_json(&engine, 0..ROWS);
+    compress(&engine);
+    for first in (0..ROWS).step_by(1_000) {
+        write(&engine, |batch| batch.delete_range(Cf::Default, &raw(first), &raw(first + 700)));
+    }
+    check_all(&engine);
+}
+
 #[test]
 fn the_property_of_a_table_with_long_keys_stays_small() {
     let (engine, _dir) = open();
@@ -196,9 +224,11 @@ fn a_table_of_an_older_release_counts_uncompressed() {
     assert_eq!(engine.logical_sizes(Cf::Default, &KeyRange::all()).unwrap().old_bytes, 0);
 }
 
-/// Files of the family `write` have filters by prefix, which a probe at an invented key would fail.
-#[test]
-fn records_in_a_table_of_an_older_release_count() {
+/// An engine whose family holds a table with filters and blobs, and without marks.
+fn with_old_table(
+    cf: Cf,
+    pairs: impl Iterator<Item = (Vec<u8>, Vec<u8>)>,
+) -> (RocksEngine, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
     drop(RocksEngine::open(dir.path(), &RocksOptions::default()).unwrap());
     let (mut options, mut table) = (Options::default(), rocksdb::BlockBasedOptions::default());
@@ -206,14 +236,33 @@ fn records_in_a_table_of_an_older_release_count() {
     options.set_block_based_table_factory(&table);
     let rule = SliceTransform::create("pontoon.WithoutVersion", without_version, Some(has_version));
     options.set_prefix_extractor(rule);
+    options.set_enable_blob_files(true);
+    options.set_min_blob_size(32 << 10);
+    shim::blobs::tend(&mut options, u64::MAX);
     let families = Cf::ALL.map(|cf| ColumnFamilyDescriptor::new(cf.name(), options.clone()));
     let old = DB::open_cf_descriptors(&options, dir.path(), families).unwrap();
-    let family = old.cf_handle("write").unwrap();
-    (0..ROWS).for_each(|it| old.put_cf(family, version(it / 2, it), json(it)).unwrap());
+    let family = old.cf_handle(cf.name()).unwrap();
+    pairs.for_each(|(key, value)| old.put_cf(family, key, value).unwrap());
     old.flush_cf(family).unwrap();
     drop(old);
-    let engine = RocksEngine::open(dir.path(), &RocksOptions::default()).unwrap();
+    (RocksEngine::open(dir.path(), &RocksOptions::default()).unwrap(), dir)
+}
+
+/// Files of the family `write` have filters by prefix, which a probe at an invented key would fail.
+#[test]
+fn records_in_a_table_of_an_older_release_count() {
+    let (engine, _dir) =
+        with_old_table(Cf::Write, (0..ROWS).map(|it| (version(it / 2, it), json(it))));
     assert!(engine.logical_sizes(Cf::Write, &KeyRange::all()).unwrap().old_bytes > ROWS * 80);
+    check_all(&engine);
+}
+
+#[test]
+fn blobs_of_an_older_release_count() {
+    let blobs = (0..500).map(|number| (raw(number), vec![b'x'; 100_000]));
+    let rows = (500..ROWS).map(|number| (raw(number), json(number)));
+    let (engine, _dir) = with_old_table(Cf::Default, blobs.chain(rows));
+    check(&engine, &keys_of(100..260));
     check_all(&engine);
 }
 
