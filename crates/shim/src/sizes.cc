@@ -30,7 +30,7 @@ constexpr uint64_t kLongRecordBytes = 4 << 10;
 
 // The distance of two marks in a short row.
 constexpr uint64_t kSpacingBytes = 32 << 10;
-constexpr uint64_t kSpacingRecords = 256;
+constexpr uint64_t kSpacingRecords = 32;
 
 // A longer row is thinned, because the properties of all open tables are in memory.
 constexpr size_t kRowBytesMax = 16 << 10;
