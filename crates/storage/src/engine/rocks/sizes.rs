@@ -7,7 +7,7 @@
 use std::collections::BinaryHeap;
 
 use base::KeyRange;
-use rocksdb::{ReadOptions, ReadTier, SizeApproximationFlags};
+use rocksdb::{ReadOptions, ReadTier, SizeApproximationFlags, properties};
 use shim::sizes::{Mark, OldTable, Range, Record, Tables};
 
 use super::RocksEngine;
@@ -30,7 +30,17 @@ const COMPARED_BLOB_PARTS: usize = 16;
 const PIECE_BYTES_MIN: u64 = 8 << 10;
 
 impl RocksEngine {
+    /// Measures again if a flush or a compaction has ended meanwhile, since the marks and the
+    /// probes were then of different files.
     pub(super) fn sizes_in(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<Sizes, EngineError> {
+        let property = properties::CURRENT_SUPER_VERSION_NUMBER;
+        let version = || self.db().property_int_value_cf(self.family(cf), property).ok();
+        let before = version();
+        let sizes = self.measure(cf, start, end)?;
+        if version() == before { Ok(sizes) } else { self.measure(cf, start, end) }
+    }
+
+    fn measure(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<Sizes, EngineError> {
         let mut reads = ReadOptions::default();
         reads.set_read_tier(ReadTier::Memtable);
         let options = IterOptions::within(KeyRange::new(start.to_vec(), end.to_vec()));

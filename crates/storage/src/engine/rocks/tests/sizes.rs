@@ -12,6 +12,16 @@ use crate::engine::cursor::{has_version, without_version};
 
 const ROWS: u64 = 100_000;
 
+/// Without compactions, so that overwritten and deleted rows stay in the files.
+fn open() -> (RocksEngine, tempfile::TempDir) {
+    let (engine, dir) = super::open();
+    for cf in Cf::DATA {
+        let option = [("disable_auto_compactions", "true")];
+        engine.db().set_options_cf(engine.family(cf), &option).unwrap();
+    }
+    (engine, dir)
+}
+
 fn raw(number: u64) -> Vec<u8> {
     format!("zusers/by-number/{number:08}").into_bytes()
 }
