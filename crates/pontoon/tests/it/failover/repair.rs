@@ -5,7 +5,7 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use base::Prng;
 use client::{ApiVersion, Pair};
@@ -13,6 +13,7 @@ use pontoon::remote;
 
 use crate::failover::PATIENCE;
 use crate::failover::machine::{Machine, flip, three_nodes, until};
+use crate::metrics;
 
 fn oldest_blob_file(node: &Machine) -> PathBuf {
     node.engine_files(".blob").into_iter().min().expect("the node has flushed")
@@ -24,6 +25,21 @@ fn first_table(node: &Machine, value: &[u8]) -> PathBuf {
         fs::read(path).is_ok_and(|bytes| bytes.windows(32).any(|it| it == &value[..32]))
     };
     node.engine_files(".sst").into_iter().filter(holds).max().expect("the node has flushed")
+}
+
+/// Stops the node so that its next start compacts nothing. A compaction would meet the damage
+/// before any read does.
+async fn stop_compacted(node: &mut Machine) {
+    node.stop().await;
+    node.start().await;
+    let (began, mut looks) = (Instant::now(), tokio::time::interval(Duration::from_millis(20)));
+    for name in ["pontoon_engine_pending_compaction_bytes", "pontoon_engine_running_compactions"] {
+        while metrics::counter(&node.address, name).await > 0 {
+            assert!(began.elapsed() < PATIENCE, "the compactions end");
+            looks.tick().await;
+        }
+    }
+    node.stop().await;
 }
 
 async fn repair(kind: &str, value_bytes: usize, is_encrypted: bool) {
@@ -46,7 +62,7 @@ async fn repair(kind: &str, value_bytes: usize, is_encrypted: bool) {
     }
     let lead = ["ctl", "transfer-leader", "2", &ids[2]];
     until("the third node leads", || first.run("", &lead).is_some()).await;
-    third.stop().await;
+    stop_compacted(&mut third).await;
     let path = match kind {
         ".sst" => first_table(&third, &pairs[0].value),
         _ => oldest_blob_file(&third),
@@ -67,12 +83,12 @@ async fn repair(kind: &str, value_bytes: usize, is_encrypted: bool) {
             assert!(began.elapsed() < PATIENCE, "another replica serves the keys");
         }
     }
-    let (failed, recovered) = (failures[0], failures[failures.len() - 1]);
+    let (failed, recovered) = failures.first().zip(failures.last()).expect("a read met the damage");
     let is_repaired = || third.text("log").contains("the damaged file is out of use");
     until("the replica is repaired", || is_repaired() && first.is_whole("")).await;
     println!(
         "{kind}: reads failed for {:?}, whole after {:?}",
-        recovered - failed,
+        *recovered - *failed,
         failed.elapsed()
     );
     assert!(
