@@ -52,6 +52,24 @@ refusals() {
     refused_with 'InvalidAccessKeyId' "$PONTOON" ctl --addr "$address" backup --to s3://backups/two
 }
 
+# `schedule_for_an_hour PLACE`: sets a schedule with temporary credentials, and prints all that the command says.
+schedule_for_an_hour() {
+    AWS_SESSION_TOKEN=for-an-hour "$PONTOON" ctl --addr "$address" backup schedule --to "s3://backups/$1" 2>&1
+}
+
+# The first node has no credentials of its own, and the second has.
+temporary_credentials() {
+    [[ $(schedule_for_an_hour stored) == *'temporary credentials are stored'*'all backups stop when those expire'* ]]
+    [[ $("$PONTOON" ctl --addr "$address" backup schedule 2>&1) == *'all backups stop when those expire'* ]]
+    "$PONTOON" ctl --addr "$address" backup schedule --stop
+    folder=$(mktemp -d) server=''
+    trap stop EXIT
+    start
+    [[ $(schedule_for_an_hour own) == *'are not stored: each node uses its own'* ]]
+    expect 'files with the token' "$(grep --recursive --files-with-matches for-an-hour "$folder/data" || true)" ''
+    "$PONTOON" ctl backup verify s3://backups/own | grep --quiet 'restorable'
+}
+
 # `kms CALL JSON`: moto finds its service in the signature's scope, and checks no signature.
 kms() {
     curl --silent --fail "$AWS_ENDPOINT_URL/" --data "$2" --header "x-amz-target: TrentService.$1" \
@@ -107,4 +125,4 @@ master_keys() {
 
 start
 start_buckets
-run there_and_back changes refusals master_keys
+run there_and_back changes temporary_credentials refusals master_keys

@@ -24,6 +24,9 @@ use futures_util::future::BoxFuture;
 
 pub use memory::MemoryStorage;
 
+/// The words of a refusal to read an object that a lifecycle rule has put into an archive.
+pub const ARCHIVED: &str = "it is archived: restore it in the bucket first";
+
 /// The outcome of a call.
 pub type Answer<'a, T> = BoxFuture<'a, Result<T, StorageError>>;
 
@@ -38,8 +41,47 @@ pub trait Storage: Send + Sync {
     /// Writes an object, unless the name is taken.
     fn put_new<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()>;
 
+    /// One request's part of the objects and folders in `folder` (empty for the top) whose names
+    /// sort after `after`. `token` is that of the page before. A missing folder has no entries.
+    fn page<'a>(
+        &'a self,
+        folder: &'a str,
+        after: &'a str,
+        token: Option<&'a str>,
+    ) -> Answer<'a, Page>;
+
+    /// The entries after `after`, by name. The listing ends with the page that reaches `until`, so
+    /// it has the first entry from there on, and perhaps more.
+    fn list_between<'a>(
+        &'a self,
+        folder: &'a str,
+        after: &'a str,
+        until: Option<&'a str>,
+    ) -> Answer<'a, Vec<Entry>> {
+        Box::pin(async move {
+            let (mut entries, mut token) = (Vec::new(), None);
+            loop {
+                let page = self.page(folder, after, token.as_deref()).await?;
+                let reaches = |until: &str| page.entries.iter().any(|it| it.name[..] >= *until);
+                let is_last = page.token.is_none() || until.is_some_and(reaches);
+                // Some servers ignore where a listing is to begin.
+                entries.extend(page.entries.into_iter().filter(|it| it.name[..] > *after));
+                if is_last {
+                    entries.sort();
+                    return Ok(entries);
+                }
+                if page.token == token {
+                    return Err(StorageError::Refused("the server repeats a page".to_owned()));
+                }
+                token = page.token;
+            }
+        })
+    }
+
     /// The objects and folders at the top, by name. A storage that is not made yet has none.
-    fn list(&self) -> Answer<'_, Vec<Entry>>;
+    fn list(&self) -> Answer<'_, Vec<Entry>> {
+        self.list_between("", "", None)
+    }
 
     /// Deletes an object. A missing object is no error.
     fn delete<'a>(&'a self, name: &'a str) -> Answer<'a, ()>;
@@ -61,6 +103,23 @@ pub struct Entry {
     pub name: String,
     /// The length of an object; `None` for a folder.
     pub size: Option<u64>,
+}
+
+/// A part of a listing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Page {
+    /// All of these sort after the entries of the pages before.
+    pub entries: Vec<Entry>,
+    /// Asks for the next page; `None` on the last page.
+    pub token: Option<String>,
+}
+
+impl Page {
+    /// A page with these entries.
+    pub fn new(entries: Vec<Entry>, token: Option<String>) -> Self {
+        Self { entries, token }
+    }
 }
 
 /// Why a call failed.
@@ -90,7 +149,26 @@ pub fn check_name(name: &str) -> Result<(), StorageError> {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
+
     use super::*;
+
+    #[test]
+    fn a_listing_begins_after_a_name_and_ends_with_the_page_that_reaches_another() {
+        let storage = MemoryStorage::with_pages_of(2);
+        for name in ["d/a", "d/b/1", "d/b/2", "d/b.c", "d/c", "d/d", "d/e", "e"] {
+            storage.put(name, Vec::new()).now_or_never();
+        }
+        let list = |folder, after, until| {
+            let entries = storage.list_between(folder, after, until).now_or_never();
+            let entries = entries.expect("memory does not wait").expect("nor fail");
+            entries.into_iter().map(|entry| entry.name).collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(list("", "", None), "d e");
+        assert_eq!(list("d", "", None), "a b b.c c d e");
+        assert_eq!(list("d", "a", Some("c")), "b b.c c d");
+        assert_eq!(list("x", "", None), "");
+    }
 
     #[test]
     fn names_do_not_lead_out() {

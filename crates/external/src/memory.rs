@@ -1,6 +1,6 @@
 //! A storage in memory, for tests and the simulator.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -8,16 +8,24 @@ use base::Prng;
 use bytes::Bytes;
 use futures_util::future::ready;
 
-use crate::{Answer, Entry, Part, Storage, StorageError};
+use crate::{Answer, Entry, Page, Part, Storage, StorageError};
 
 type Objects = BTreeMap<String, Bytes>;
 
 /// Objects in memory. Clones share the objects.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct MemoryStorage {
     state: Arc<Mutex<State>>,
     /// Stands before each name.
     folder: String,
+    page_entries: usize,
+}
+
+impl Default for MemoryStorage {
+    /// Pages as S3 has them.
+    fn default() -> Self {
+        Self::with_pages_of(1_000)
+    }
 }
 
 #[derive(Default)]
@@ -28,6 +36,11 @@ struct State {
 }
 
 impl MemoryStorage {
+    /// An empty storage that lists so many entries at a time.
+    pub fn with_pages_of(page_entries: usize) -> Self {
+        Self { state: Arc::default(), folder: String::new(), page_entries }
+    }
+
     /// From now on one call in `one_in` fails, half of them after taking effect. 0 ends the faults.
     pub fn fail(&self, one_in: u64, seed: u64) {
         self.state().faults = (one_in > 0).then(|| (one_in, Prng::new(seed)));
@@ -36,7 +49,7 @@ impl MemoryStorage {
     /// The objects in a folder of this storage.
     #[must_use]
     pub fn within(&self, folder: &str) -> Self {
-        Self { state: self.state.clone(), folder: self.path(&format!("{folder}/")) }
+        Self { folder: self.path(&format!("{folder}/")), ..self.clone() }
     }
 
     fn path(&self, name: &str) -> String {
@@ -95,16 +108,31 @@ impl Storage for MemoryStorage {
         })
     }
 
-    fn list(&self) -> Answer<'_, Vec<Entry>> {
-        let entry = |(path, bytes): (&String, &Bytes)| {
-            let name = path.strip_prefix(&self.folder)?;
-            Some(match name.split_once('/') {
-                Some((folder, _)) => Entry { name: folder.to_owned(), size: None },
-                None => Entry { name: name.to_owned(), size: Some(bytes.len() as u64) },
-            })
-        };
+    fn page<'a>(
+        &'a self,
+        folder: &'a str,
+        after: &'a str,
+        token: Option<&'a str>,
+    ) -> Answer<'a, Page> {
+        let prefix = if folder.is_empty() { self.path("") } else { self.within(folder).folder };
         self.call(|objects| {
-            Ok(Vec::from_iter(objects.iter().filter_map(entry).collect::<BTreeSet<_>>()))
+            let mut entries = Vec::new();
+            let mut from = token.map_or_else(|| format!("{prefix}{after}\0"), str::to_owned);
+            while let Some((path, bytes)) = objects.range(from.clone()..).next()
+                && let Some(name) = path.strip_prefix(&prefix)
+            {
+                if entries.len() == self.page_entries {
+                    return Ok(Page::new(entries, Some(from)));
+                }
+                let (name, size, end) = match name.split_once('/') {
+                    // The character after the slash.
+                    Some((folder, _)) => (folder, None, '0'),
+                    None => (name, Some(bytes.len() as u64), '\0'),
+                };
+                from = format!("{prefix}{name}{end}");
+                entries.push(Entry { name: name.to_owned(), size });
+            }
+            Ok(Page::new(entries, None))
         })
     }
 

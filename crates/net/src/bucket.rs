@@ -10,7 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use external::{Answer, Entry, Part, Storage, StorageError, check_name};
+use external::{Answer, Entry, Page, Part, Storage, StorageError, check_name};
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
 use object_store::{
     Attributes, GetOptions, MultipartUpload, ObjectStore, ObjectStoreExt, PutMode,
@@ -51,12 +52,17 @@ pub struct BucketSettings {
     pub headers: Vec<(&'static str, String)>,
 }
 
+/// A client of `object_store` that can list page by page.
+trait Store: ObjectStore + PaginatedListStore {}
+
+impl<T: ObjectStore + PaginatedListStore> Store for T {}
+
 /// The objects of a bucket with a prefix.
 pub struct Bucket {
-    store: Arc<dyn ObjectStore>,
+    store: Arc<dyn Store>,
     /// Has the headers for new objects, such as an ACL. `object_store` would send them with every
     /// request of a client, and S3 refuses them in a listing and with a part.
-    creator: Option<Arc<dyn ObjectStore>>,
+    creator: Option<Arc<dyn Store>>,
     /// The bucket has answered a call, so there are credentials.
     has_answered: AtomicBool,
     prefix: Path,
@@ -213,8 +219,22 @@ impl Bucket {
         }
     }
 
-    async fn entries(&self) -> Result<Vec<Entry>, StorageError> {
-        let listed = self.store.list_with_delimiter(Some(&self.prefix)).await;
+    async fn entries(
+        &self,
+        folder: &str,
+        after: &str,
+        token: Option<&str>,
+    ) -> Result<Page, StorageError> {
+        let folder = if folder.is_empty() { self.prefix.clone() } else { self.path(folder)? };
+        let prefix = (!folder.is_root()).then(|| format!("{folder}/"));
+        let offset = format!("{}{after}", prefix.as_deref().unwrap_or_default());
+        let options = PaginatedListOptions {
+            offset: (!after.is_empty() && token.is_none()).then_some(offset),
+            delimiter: Some("/".into()),
+            page_token: token.map(str::to_owned),
+            ..PaginatedListOptions::default()
+        };
+        let listed = self.store.list_paginated(prefix.as_deref(), options).await;
         let listed = listed.map_err(|error| match self.failed(&error) {
             // An empty prefix is an empty list.
             StorageError::Missing => {
@@ -222,15 +242,14 @@ impl Bucket {
             }
             other => other,
         })?;
+        let (token, listed) = (listed.page_token.filter(|it| !it.is_empty()), listed.result);
         let objects = listed.objects.into_iter().map(|object| (object.location, Some(object.size)));
         let folders = listed.common_prefixes.into_iter().map(|folder| (folder, None));
         // "Create folder" of a console writes an object whose name is the prefix.
-        let below = objects.chain(folders).filter(|(path, _)| *path != self.prefix);
+        let below = objects.chain(folders).filter(|(path, _)| *path != folder);
         let entry =
             |(path, size): (Path, _)| Some(Entry { name: path.filename()?.to_owned(), size });
-        let mut entries: Vec<Entry> = below.filter_map(entry).collect();
-        entries.sort();
-        Ok(entries)
+        Ok(Page::new(below.filter_map(entry).collect(), token))
     }
 }
 
@@ -247,8 +266,13 @@ impl Storage for Bucket {
         self.noting(self.put_first(name, bytes))
     }
 
-    fn list(&self) -> Answer<'_, Vec<Entry>> {
-        self.noting(self.entries())
+    fn page<'a>(
+        &'a self,
+        folder: &'a str,
+        after: &'a str,
+        token: Option<&'a str>,
+    ) -> Answer<'a, Page> {
+        self.noting(self.entries(folder, after, token))
     }
 
     fn delete<'a>(&'a self, name: &'a str) -> Answer<'a, ()> {

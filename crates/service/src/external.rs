@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use external::{Answer, Entry, Part, StorageError, check_name};
+use external::{Answer, Page, Part, StorageError, check_name};
 use futures_util::future::{BoxFuture, ready};
 use proto::backup::storage_backend::Backend;
 use proto::backup::{S3, StorageBackend};
@@ -86,7 +86,7 @@ impl external::Storage for GetAndPut {
         not_offered()
     }
 
-    fn list(&self) -> Answer<'_, Vec<Entry>> {
+    fn page<'a>(&'a self, _: &'a str, _: &'a str, _: Option<&'a str>) -> Answer<'a, Page> {
         not_offered()
     }
 

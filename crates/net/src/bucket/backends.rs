@@ -13,12 +13,12 @@ use object_store::aws::{
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::path::Path;
-use object_store::{Attribute, Attributes, ClientOptions, ObjectStore, RetryConfig};
+use object_store::{Attribute, Attributes, ClientOptions, RetryConfig};
 use proto::backup::storage_backend::Backend;
 use proto::backup::{AzureBlobStorage, Gcs, S3};
 use reqwest::header::{HeaderMap, HeaderValue};
 
-use super::Bucket;
+use super::{Bucket, Store};
 use crate::address::{host, host_and_port};
 use crate::secret;
 
@@ -336,7 +336,7 @@ fn header_map(headers: Headers) -> Result<HeaderMap, String> {
     Ok(map)
 }
 
-fn gcs(gcs: &Gcs, headers: Headers) -> Result<Arc<dyn ObjectStore>, String> {
+fn gcs(gcs: &Gcs, headers: Headers) -> Result<Arc<dyn Store>, String> {
     let url = url_of(&gcs.endpoint)?;
     let mut builder = match given(&gcs.credentials_blob) {
         Some(key) => GoogleCloudStorageBuilder::new().with_service_account_key(key),
@@ -367,7 +367,7 @@ fn with_hyphens(name: &str) -> String {
     name.chars().flat_map(lower).collect()
 }
 
-fn azure(azure: &AzureBlobStorage) -> Result<Arc<dyn ObjectStore>, String> {
+fn azure(azure: &AzureBlobStorage) -> Result<Arc<dyn Store>, String> {
     if !azure.encryption_scope.is_empty() {
         return Err(bad("stores know no encryption scopes of Azure"));
     }

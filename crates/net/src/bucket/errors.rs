@@ -18,6 +18,9 @@ const PASSING_CODES: [&str; 3] = ["RequestTimeout", "ConditionalRequestConflict"
 /// Codes of a 404 that is about the bucket, not about the object.
 const NO_BUCKET: [&str; 2] = ["NoSuchBucket", "ContainerNotFound"];
 
+/// Codes for an object that a lifecycle rule has moved to a class that must be thawed.
+const ARCHIVED: [&str; 2] = ["InvalidObjectState", "BlobArchived"];
+
 /// Codes of a 5xx that waiting does not mend.
 const FULL: [&str; 2] = ["XMinioStorageFull", "QuotaExceeded"];
 
@@ -109,6 +112,9 @@ fn of_refusal(status: u16, body: &str, server: &str) -> StorageError {
     };
     match status {
         _ if PASSING_CODES.contains(&code) => StorageError::Passing(text),
+        _ if ARCHIVED.contains(&code) => {
+            StorageError::Refused(format!("{} ({code})", external::ARCHIVED))
+        }
         _ if NO_BUCKET.contains(&code) || FULL.contains(&code) => StorageError::Refused(text),
         404 if code.is_empty() => StorageError::Refused(text),
         404 if code == "NoSuchUpload" => StorageError::Passing(text),

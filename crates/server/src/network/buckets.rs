@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use external::{Answer, Entry, Part, Storage, StorageError};
+use external::{Answer, Page, Part, Storage, StorageError};
 use net::bucket::Bucket;
 use proto::backup::storage_backend::Backend;
 use service::runtime::Cores;
@@ -88,8 +88,16 @@ impl Storage for Apart {
         self.run(name, |bucket, name| bucket.put_new(name, bytes))
     }
 
-    fn list(&self) -> Answer<'_, Vec<Entry>> {
-        self.run("", |bucket, _| bucket.list())
+    fn page<'a>(
+        &'a self,
+        folder: &'a str,
+        after: &'a str,
+        token: Option<&'a str>,
+    ) -> Answer<'a, Page> {
+        let (after, token) = (after.to_owned(), token.map(str::to_owned));
+        self.run(folder, |bucket, folder| {
+            Box::pin(async move { bucket.page(folder, &after, token.as_deref()).await })
+        })
     }
 
     fn delete<'a>(&'a self, name: &'a str) -> Answer<'a, ()> {

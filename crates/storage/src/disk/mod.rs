@@ -69,6 +69,17 @@ pub trait Disk: Send + Sync {
         self.open(path)
     }
 
+    /// The first `limit` of the [`entries`](Self::entries) whose names sort after `after`.
+    fn entries_after(
+        &self,
+        dir: &Path,
+        after: &str,
+        limit: usize,
+    ) -> io::Result<Vec<(String, Option<u64>)>> {
+        let later = self.entries(dir)?.into_iter().filter(|(name, _)| name[..] > *after);
+        Ok(later.take(limit).collect())
+    }
+
     /// Names of all entries of `dir`, sorted, with the length of each file; a folder has none.
     fn entries(&self, dir: &Path) -> io::Result<Vec<(String, Option<u64>)>> {
         let sized = |name: String| {

@@ -133,18 +133,30 @@ impl Disk for RealDisk {
         Ok(Arc::new(RealFile { file: File::open(path)? }))
     }
 
-    fn entries(&self, dir: &Path) -> io::Result<Vec<(String, Option<u64>)>> {
+    fn entries_after(
+        &self,
+        dir: &Path,
+        after: &str,
+        limit: usize,
+    ) -> io::Result<Vec<(String, Option<u64>)>> {
         base::may_wait();
-        let mut entries = Vec::new();
+        let mut later = Vec::new();
         for item in fs::read_dir(dir)? {
-            let item = item?;
-            // An entry may go between the two calls.
-            let Ok(about) = fs::metadata(item.path()) else { continue };
-            let name = item.file_name().to_string_lossy().into_owned();
-            entries.push((name, (!about.is_dir()).then_some(about.len())));
+            let exact = item?.file_name();
+            let name = exact.to_string_lossy().into_owned();
+            later.extend((name[..] > *after).then_some((name, exact)));
         }
-        entries.sort();
-        Ok(entries)
+        later.sort();
+        // An entry may go between the two calls.
+        let sized = later.into_iter().filter_map(|(name, exact)| {
+            let about = fs::metadata(dir.join(exact)).ok()?;
+            Some((name, (!about.is_dir()).then_some(about.len())))
+        });
+        Ok(sized.take(limit).collect())
+    }
+
+    fn entries(&self, dir: &Path) -> io::Result<Vec<(String, Option<u64>)>> {
+        self.entries_after(dir, "", usize::MAX)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {

@@ -109,7 +109,8 @@ pub(crate) async fn take(way: &Way<'_>, args: &BackupArgs) -> Result<(), Command
             match Chain::open(places, names, &keys).await {
                 Ok(chain) => screen.verified(&chain, &chain.verify(progress).await?, None),
                 Err(error) => {
-                    let history = history_instead(places, &names[0], error).await?;
+                    let error = may_be_schedule(error)?;
+                    let history = History::open(places, &names[0]).await?.ok_or(error)?;
                     let (chain, verified) = history.verify(places, &keys, progress).await?;
                     screen.verified(&chain, &verified, Some(&history));
                 }
@@ -205,33 +206,25 @@ async fn source_of(
     let keys = read_keys(places, &args.shared.key_file)?.allowing_plain(args.shared.allow_plain);
     let at = args.point.at.as_deref().filter(|at| !at.eq_ignore_ascii_case("latest"));
     let at = at.map(|at| read_moment("--at", at)).transpose()?;
-    let history = match &args.from[..] {
-        [place] if args.point.at.is_some() => History::open(places, place).await?,
+    let no_log = "--at needs the place of `pontoon ctl backup schedule`, and --from has no log";
+    let error = match &args.from[..] {
+        [_] if args.point.at.is_some() => BackupError(no_log.to_owned()),
         _ if args.point.at.is_some() => {
             return Err(CommandError::new("--at needs a single --from"));
         }
         names => match Chain::open(places, names, &keys).await {
             Ok(chain) => return Ok((None, chain)),
-            Err(error) => Some(history_instead(places, &names[0], error).await?),
+            Err(error) => may_be_schedule(error)?,
         },
     };
-    let no_log = "--at needs the place of `pontoon ctl backup schedule`, and --from has no log";
-    let mut history = history.ok_or_else(|| CommandError::new(no_log))?;
-    history.leave_out_missing(places, &keys).await?;
+    let history = History::leading_to(places, &args.from[0], at, &keys).await?.ok_or(error)?;
     let (point, chain) = Point::plan(places, history, at, &keys).await?;
     Ok((Some(point), chain))
 }
 
-/// A place that has failed with `error` as a single backup may be a schedule's.
-async fn history_instead(
-    places: &RealPlaces,
-    name: &str,
-    error: BackupError,
-) -> Result<History, BackupError> {
-    match error.0.contains("is no whole backup") {
-        true => History::open(places, name).await.ok().flatten().ok_or(error),
-        false => Err(error),
-    }
+/// A place that has failed as a single backup may be a schedule's. Fails for all other errors.
+fn may_be_schedule(error: BackupError) -> Result<BackupError, BackupError> {
+    if error.0.contains("is no whole backup") { Ok(error) } else { Err(error) }
 }
 
 /// Returns at Ctrl-C or SIGTERM, which no longer end the program.

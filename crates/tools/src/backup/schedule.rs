@@ -48,7 +48,8 @@ pub(super) async fn run(session: &Session<'_>, args: &ScheduleArgs) -> Result<()
         let [every, keep] =
             before.map_or([EVERY, KEEP], |it| [it.every_ms, it.keep_ms].map(Duration::from_millis));
         let times = (args.every.unwrap_or(every), args.keep.unwrap_or(keep));
-        let set_at = job.schedule(places, &place, times, key.as_ref()).await?;
+        let (set_at, notices) = job.schedule(places, &place, times, key.as_ref()).await?;
+        tell(&notices);
         if let Some(left) = left {
             complain(format_args!(
                 "pontoon: the log in {} ends here; the new place begins with its first full backup",
@@ -62,11 +63,16 @@ pub(super) async fn run(session: &Session<'_>, args: &ScheduleArgs) -> Result<()
         );
     }
     let answer = job.look_at_log().await?;
+    tell(&answer.notices);
     match session.way.json {
         true => say(format_args!("{:#}", as_json(&answer))),
         false => say(as_text(&answer)),
     }
     Ok(())
+}
+
+fn tell(notices: &[String]) {
+    notices.iter().for_each(|notice| complain(format_args!("pontoon: {}", one_line(notice))));
 }
 
 /// An address without its settings.

@@ -9,7 +9,7 @@ use super::{BackupError, fail, for_all};
 use crate::backup::format::{BadManifest, GivenKeys, Head, Listed, MANIFEST, Scope, Since};
 
 /// Folders that are looked into at a time.
-const AT_ONCE: usize = 8;
+const AT_ONCE: usize = 16;
 
 /// A backup, or what is left of one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -85,7 +85,16 @@ async fn look(
     keys: &GivenKeys,
 ) -> Result<Option<Found>, BackupError> {
     let faulty = |fault: String| Some(Found { fault: Some(fault), ..Found::default() });
-    let Some(first) = place.peek(MANIFEST).await? else {
+    let first = match place.peek(MANIFEST).await {
+        Ok(first) => first,
+        // An archived object is listed, and cannot be read.
+        Err(BackupError(why)) if place.entries().await?.iter().any(|it| it.name == MANIFEST) => {
+            let own = why.strip_prefix(&format!("{place}: ")).unwrap_or(&why);
+            return Ok(faulty(own.to_owned()));
+        }
+        Err(error) => return Err(error),
+    };
+    let Some(first) = first else {
         let entries = place.entries().await?;
         let is_begun =
             entries.iter().any(|it| claim_number(&it.name).is_some() || it.name.ends_with(".rows"));

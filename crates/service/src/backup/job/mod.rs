@@ -215,14 +215,15 @@ impl<C: Cluster> Job<C> {
         std::mem::take(&mut locked(&self.notices))
     }
 
-    /// Has the cluster take its backups by itself, into `place`. Returns the schedule's timestamp.
+    /// Has the cluster take its backups by itself, into `place`. Returns the schedule's timestamp,
+    /// and notices for the user.
     pub async fn schedule(
         &self,
         places: &dyn Places,
         place: &Place,
         (every, keep): (Duration, Duration),
         key: Option<&MasterKey>,
-    ) -> Result<TimeStamp, BackupError> {
+    ) -> Result<(TimeStamp, Vec<String>), BackupError> {
         if self.api == ApiVersion::V1Ttl {
             return fail(
                 "a cluster of API version 1ttl has only raw keys, which no log can follow",
@@ -239,7 +240,8 @@ impl<C: Cluster> Job<C> {
             key: key.map(MasterKey::secret).unwrap_or_default(),
             ..wire::Schedule::default()
         };
-        Ok(TimeStamp(self.control(Task::Schedule(schedule)).await?.timestamp))
+        let answer = self.control(Task::Schedule(schedule)).await?;
+        Ok((TimeStamp(answer.timestamp), answer.notices))
     }
 
     /// The backups and the log in a place, if a schedule of this cluster has written there.
@@ -283,7 +285,7 @@ fn scope_of(api: ApiVersion, range: &KeyRange, keyspace: Option<u32>) -> Scope {
 
 /// Runs `work` for each task, so many at a time. The first failure stops the others. The outcomes
 /// are in the order of the tasks.
-async fn for_all<T, R, F: Future<Output = Result<R, BackupError>>>(
+pub(crate) async fn for_all<T, R, F: Future<Output = Result<R, BackupError>>>(
     workers: usize,
     tasks: Vec<T>,
     work: impl Fn(T) -> F,

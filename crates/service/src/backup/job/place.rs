@@ -90,6 +90,29 @@ impl Place {
         self.patient().list().await.map_err(|why| self.failed(why))
     }
 
+    /// As [`Storage::list_between`].
+    pub(crate) async fn entries_between(
+        &self,
+        folder: &str,
+        after: &str,
+        until: Option<&str>,
+    ) -> Result<Vec<Entry>, BackupError> {
+        self.patient().list_between(folder, after, until).await.map_err(|why| match folder {
+            "" => self.failed(why),
+            _ => self.failed(format_args!("{folder}: {why}")),
+        })
+    }
+
+    pub(crate) async fn put(&self, name: &str, bytes: Bytes) -> Result<(), BackupError> {
+        let put = self.patient().put(name, vec![bytes]).await;
+        put.map_err(|why| self.failed(format_args!("{name}: {why}")))
+    }
+
+    pub(crate) async fn delete(&self, name: &str) -> Result<(), BackupError> {
+        let deleted = self.patient().delete(name).await;
+        deleted.map_err(|why| self.failed(format_args!("{name}: {why}")))
+    }
+
     /// The first of the files that is not there with its length. `entries` are the place's.
     pub(super) async fn lacking<'a>(
         &self,

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use client::{ClientError, TxnOptions};
 use placement::backup::keyspaces_of_rows;
 use proto::pontoonpb::control_request::Task;
-use proto::pontoonpb::{Mark, NamedKeyspace};
+use proto::pontoonpb::{Doubt, Mark, NamedKeyspace};
 use txn::ApiVersion;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -20,11 +20,14 @@ use super::read::Wanted;
 use super::restore::{RestoreOrder, Restored, check_keyspace};
 use super::{BackupError, Cluster, Job, Keys, Progress, Verified, fail, for_all};
 use crate::backup::format::{GivenKeys, Kind, Row, Scope, Span, Sum, version_name};
-use crate::backup::log::{History, Index, IndexName, LogKeys, LoggedChange, time_of};
+use crate::backup::log::{History, LogKeys, LoggedChange, Reader, Step, time_of};
 use crate::backup::pace::Pace;
 
 /// Changes are gathered up to so many bytes, so that a key that changes often is written seldom.
 const GATHERED_BYTES: usize = 64 << 20;
+
+/// A log of up to so many bytes is kept from its check to its replay, and not read twice.
+const KEPT_BYTES: usize = 32 << 20;
 
 /// The memory of a gathered change, beside its key and value.
 const CHANGE_BYTES: usize = 100;
@@ -54,8 +57,7 @@ impl Point {
         let at = at.map_or_else(|| history.latest(), Ok)?;
         let (from, folder) = history.base_of(at)?.clone();
         let chain = Chain::open(places, &[history.root.child(&folder)], keys).await?;
-        let (span, keys) = (from..=at, history.log_keys(keys));
-        history.check_blanks(places, &span, &keys).await?;
+        let (span, keys) = (from..=at, LogKeys::of_schedule(keys, history.cluster_id));
         Ok((Self { history, span, keys }, chain))
     }
 
@@ -79,52 +81,21 @@ impl Point {
         }
     }
 
-    /// The indexes with changes, each with the part of the way that only this index is read for.
-    fn legs(&self) -> Vec<(IndexName, RangeInclusive<TimeStamp>)> {
-        let (mut legs, mut reached) = (Vec::new(), *self.span.start());
-        for name in &self.history.indexes {
-            let until = name.until.min(self.at());
-            if name.after <= reached && until > reached {
-                legs.extend(
-                    (!name.is_blank()).then_some((*name, TimeStamp(reached.0 + 1)..=until)),
-                );
-                reached = until;
-            }
-        }
-        assert_eq!(reached, self.at(), "the point lies in a span");
-        legs
+    pub(crate) fn reader(&self) -> Reader<'_> {
+        Reader::new(&self.history, &self.span, &self.keys)
     }
 
     /// A warning, if a range was deleted before the log had read the changes up to the point.
-    async fn doubt(&self) -> Result<Option<String>, BackupError> {
-        let Some((last, _)) = self.legs().pop() else { return Ok(None) };
-        let (doubts, at) = (Index::read(&self.history.log, last).await?.tail.doubts, self.at().0);
-        let doubt = doubts.into_iter().find(|it| it.read_until < at && at < it.deleted_at);
-        Ok(doubt.map(|doubt| {
+    fn doubt(&self, doubts: &[Doubt]) -> Option<String> {
+        let at = self.at().0;
+        doubts.iter().find(|it| it.read_until < at && at < it.deleted_at).map(|doubt| {
             format!(
                 "a range was deleted at {}, when the log had read up to {}: the range's changes \
                  since then may be missing",
                 time_of(TimeStamp(doubt.deleted_at)),
                 time_of(TimeStamp(doubt.read_until))
             )
-        }))
-    }
-
-    /// The steps of a leg, in their order.
-    async fn steps(
-        &self,
-        (name, leg): &(IndexName, RangeInclusive<TimeStamp>),
-    ) -> Result<Vec<Step>, BackupError> {
-        let index = Index::read(&self.history.log, *name).await?;
-        let changes = index.changes(&self.history.log, &self.keys).await?;
-        let changes = changes.into_iter().map(|change| (change.commit_ts, Step::Change(change)));
-        let deletions = index.tail.deletions.into_iter();
-        let deletions = deletions
-            .map(|it| (TimeStamp(it.timestamp), Step::Deletion(KeyRange::new(it.start, it.end))));
-        let mut steps: Vec<_> =
-            changes.chain(deletions).filter(|(ts, _)| leg.contains(ts)).collect();
-        steps.sort_by_key(|(ts, _)| *ts);
-        Ok(steps.into_iter().map(|(_, step)| step).collect())
+        })
     }
 }
 
@@ -136,7 +107,7 @@ impl History {
         keys: &GivenKeys,
         progress: &Progress,
     ) -> Result<(Chain, Verified), BackupError> {
-        let latest = self.latest()?;
+        self.latest()?;
         let (mut newest, mut files) = (None, 0);
         for (_, folder) in &self.fulls {
             let chain = Chain::open(places, &[self.root.child(folder)], keys).await?;
@@ -144,24 +115,40 @@ impl History {
             (newest, files) = (Some((chain, verified.rows)), files + verified.files);
         }
         let (chain, rows) = newest.expect("a span begins with a backup");
-        let is_needed = |name: &&IndexName| self.is_needed(**name);
-        let (needed, keys): (Vec<_>, _) =
-            (self.indexes.iter().filter(is_needed).collect(), self.log_keys(keys));
-        self.check_blanks(places, &(self.fulls[0].0..=latest), &keys).await?;
-        progress.begin("verify the log", needed.len());
-        for name in needed {
-            let index = Index::read(&self.log, *name).await?;
-            index.changes(&self.log, &keys).await?;
-            files += index.metadata.file_groups.len();
-            progress.step();
+        let (spans, keys) = (self.spans(), LogKeys::of_schedule(keys, self.cluster_id));
+        let readers: Vec<_> = spans.iter().map(|span| Reader::new(self, span, &keys)).collect();
+        progress.begin("verify the log", readers.iter().map(Reader::left).sum());
+        for mut reader in readers {
+            while let Some(segments) = reader.next().await? {
+                segments.iter().for_each(|_| progress.step());
+            }
+            files += reader.objects;
+        }
+        if let Some((_, why)) = self.unreadable.last() {
+            let (lost, whole) = (self.unreadable.len(), self.fulls.len());
+            return fail(format!(
+                "{why}; full backups that cannot be read: {lost}; the other {whole} and their log \
+                 are whole"
+            ));
         }
         Ok((chain, Verified { backups: self.fulls.len(), files, rows }))
     }
 }
 
-enum Step {
-    Change(LoggedChange),
-    Deletion(KeyRange),
+/// The outcome of the check of a log.
+#[derive(Default)]
+struct Checked {
+    keyspaces: Keyspaces,
+    doubt: Option<String>,
+    /// The steps of all segments, unless they exceed [`KEPT_BYTES`].
+    kept: Option<Vec<Vec<Step>>>,
+}
+
+fn memory_of(step: &Step) -> usize {
+    match step {
+        Step::Change(it) => CHANGE_BYTES + it.key.len() + it.value.as_ref().map_or(0, Bytes::len),
+        Step::Deletion(range) => CHANGE_BYTES + range.start.len() + range.end.len(),
+    }
 }
 
 /// The keyspaces that have changes in a log.
@@ -228,8 +215,8 @@ impl<C: Cluster> Job<C> {
         if !raw_as_of_backup {
             refuse_raw_keys(chain, &scope)?;
         }
-        let younger = self.younger_keyspaces(order, self.check_log(point, &scope).await?).await?;
-        let doubt = point.doubt().await?;
+        let Checked { keyspaces, doubt, kept } = self.check_log(point, &scope).await?;
+        let younger = self.younger_keyspaces(order, keyspaces).await?;
         let wanted = format!("{range:?} {keyspace:?}");
         let name = format!("{}/log-{:016x}", chain.head().id, xxh3_64(wanted.as_bytes()));
         let (begun, reached) = (name.clone(), format!("{name}/{}", point.at().0));
@@ -248,7 +235,7 @@ impl<C: Cluster> Job<C> {
         }
         let replayed = async {
             self.adopt_keyspaces(&[], &younger, false).await?;
-            let replayed = self.replay(point, &scope).await?;
+            let replayed = self.replay(point, &scope, kept).await?;
             let foreign = self.foreign_key(chain, &scope, &replayed).await?;
             // After a foreign key too: no further replay would mend that.
             self.mark_as(&begun, Some(false)).await?;
@@ -300,39 +287,51 @@ impl<C: Cluster> Job<C> {
         }
     }
 
-    /// Reads all of the log that the point needs. Returns the keyspaces of its changes.
-    async fn check_log(&self, point: &Point, scope: &Scope) -> Result<Keyspaces, BackupError> {
-        let (legs, mut keyspaces) = (point.legs(), Keyspaces::default());
-        self.progress.begin("check the log", legs.len());
-        for leg in &legs {
-            let steps = point.steps(leg).await;
-            for step in
-                steps.map_err(|why| BackupError(format!("nothing is restored, as {why}")))?
-            {
+    /// Reads all of the log that the point needs.
+    async fn check_log(&self, point: &Point, scope: &Scope) -> Result<Checked, BackupError> {
+        let (mut reader, mut keyspaces) = (point.reader(), Keyspaces::default());
+        let (mut kept, mut bytes) = (Some(Vec::new()), 0);
+        self.progress.begin("check the log", reader.left());
+        let failed = |why| BackupError(format!("nothing is restored, as {why}"));
+        while let Some(segments) = reader.next().await.map_err(failed)? {
+            for step in segments.iter().flatten() {
+                bytes += memory_of(step);
                 if let Step::Change(LoggedChange { key, .. }) = step
-                    && let Some(id) = keyspace_of(self.api, &key)
+                    && let Some(id) = keyspace_of(self.api, key)
                 {
                     keyspaces.all.insert(id);
-                    let is_wanted = ranges_of(scope).any(|range| range.contains(&key));
+                    let is_wanted = ranges_of(scope).any(|range| range.contains(key));
                     keyspaces.wanted.extend(is_wanted.then_some(id));
                 }
             }
-            self.progress.step();
+            segments.iter().for_each(|_| self.progress.step());
+            match kept.as_mut().filter(|_| bytes <= KEPT_BYTES) {
+                Some(kept) => kept.extend(segments),
+                None => kept = None,
+            }
         }
-        Ok(keyspaces)
+        Ok(Checked { keyspaces, doubt: point.doubt(&reader.doubts), kept })
     }
 
-    async fn replay(&self, point: &Point, scope: &Scope) -> Result<Replayed, BackupError> {
-        let (legs, ranges): (_, Vec<_>) = (point.legs(), ranges_of(scope).collect());
-        self.progress.begin("replay", legs.len());
+    async fn replay(
+        &self,
+        point: &Point,
+        scope: &Scope,
+        mut kept: Option<Vec<Vec<Step>>>,
+    ) -> Result<Replayed, BackupError> {
+        let (mut reader, is_kept) = (point.reader(), kept.is_some());
+        self.progress.begin("replay", kept.as_ref().map_or(reader.left(), Vec::len));
+        let ranges: Vec<_> = ranges_of(scope).collect();
         let (mut gathered, mut bytes, mut done) = (BTreeMap::new(), 0, Replayed::default());
-        for leg in &legs {
-            for step in point.steps(leg).await? {
+        while let Some(segments) = if is_kept { kept.take() } else { reader.next().await? } {
+            segments.iter().for_each(|_| self.progress.step());
+            for step in segments.into_iter().flatten() {
+                let memory = memory_of(&step);
                 match step {
                     Step::Change(LoggedChange { key, value, .. })
                         if ranges.iter().any(|it| it.contains(&key)) =>
                     {
-                        bytes += CHANGE_BYTES + key.len() + value.as_ref().map_or(0, Bytes::len);
+                        bytes += memory;
                         gathered.insert(key, value);
                     }
                     Step::Change(_) => {}
@@ -349,7 +348,6 @@ impl<C: Cluster> Job<C> {
                 self.write_gathered(std::mem::take(&mut gathered), &mut done).await?;
                 bytes = 0;
             }
-            self.progress.step();
         }
         self.write_gathered(gathered, &mut done).await?;
         done.hashes.sort_unstable();

@@ -1,6 +1,7 @@
 //! The task of `br log start`: BR puts it among etcd's keys, and reads its progress there.
 //!
 //! This node writes the whole log, and so knows the global checkpoint without TiDB's advancer.
+//! The storage is BR's, which may list and read it at any time: no file is merged or deleted there.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -18,11 +19,10 @@ use proto::mvccpb::KeyValue;
 use proto::pontoonpb::LogStatus;
 use tonic::Request;
 
-use super::Pace;
-use super::history::indexes_in;
-use super::node::Node;
-use super::segment::LogKey;
+use super::keys::LogKey;
+use super::node::{Below, Node};
 use super::writer::{Ended, Owner, Writer};
+use super::{Pace, files};
 use crate::backup::job::{BackupError, Places};
 
 const KEYS: &str = "/tidb/br-stream";
@@ -112,8 +112,8 @@ fn checkpoint_of(node: &Node, info: &StreamBackupTaskInfo) -> TimeStamp {
 
 /// Tries until the task is paused for an error that does not pass.
 async fn keep_log(node: &Node, pace: Pace, task: &Task) {
-    let places =
-        node.places(&format!("the storage of task {}", task.info.name), task.info.storage.clone());
+    let name = format!("the storage of task {}", task.info.name);
+    let places = Below::new(&node.link, &name, task.info.storage.clone());
     loop {
         let run = Run { node, task };
         let Err(ended) = run.write_log(&places, pace).await;
@@ -143,8 +143,9 @@ impl Run<'_> {
                 ));
             }
         };
-        let stored = indexes_in(places, &log).await?.iter().map(|index| index.until).max();
-        let after = checkpoint_of(self.node, &self.task.info).max(stored.unwrap_or_default());
+        let told = checkpoint_of(self.node, &self.task.info);
+        let stored = files::indexes(&log, told, None).await?;
+        let after = stored.iter().map(|index| index.until).fold(told, TimeStamp::max);
         Writer::new(self.node, pace, log, key, self, HOLD).run(after).await
     }
 
@@ -189,6 +190,8 @@ impl Run<'_> {
 }
 
 impl Owner for Run<'_> {
+    const HAS_BLANK_INDEXES: bool = false;
+
     fn wants(&self, key: &[u8]) -> bool {
         self.task.ranges.iter().any(|range| range.contains(key))
     }

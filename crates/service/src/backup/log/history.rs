@@ -1,7 +1,7 @@
 //! The place of a schedule, and the times that can be restored from there.
 //!
 //! ```text
-//!   PLACE/full-20260101T120000Z-ID/   a backup, as `pontoon ctl backup` takes it
+//!   PLACE/full-20260101T120000.000Z/  a backup, as `pontoon ctl backup` takes it
 //!   PLACE/log/backupmeta              BR's note of the cluster that writes here
 //!   PLACE/log/v1/                     the log
 //! ```
@@ -9,16 +9,15 @@
 use std::ops::RangeInclusive;
 
 use base::TimeStamp;
-use prost::Message;
-use proto::backup::BackupMeta;
 
-use super::index::{CHECKPOINTS, INDEXES, IndexName};
-use crate::backup::format::{Head, MANIFEST};
-use crate::backup::job::{BackupError, Place, Places};
-
-pub(super) const LOG: &str = "log";
-pub(super) const NOTE: &str = "backupmeta";
-pub(super) const FULL: &str = "full-";
+use super::files::{self, COMMAND_REQUESTS, runs};
+use super::fulls::{self, Full};
+use super::index::IndexName;
+use super::note::{self, LOG};
+use super::time_of;
+use crate::backup::GivenKeys;
+use crate::backup::format::Head;
+use crate::backup::job::{BackupError, Place, Places, for_all};
 
 const GAP_CAUSES: &str = "rows were imported or restored then, the log was stopped or stood still \
                           for too long, or files are missing";
@@ -28,13 +27,11 @@ pub struct History {
     pub(crate) root: Place,
     pub(crate) log: Place,
     pub(crate) cluster_id: u64,
-    /// Without the log's note, the newest backup names the cluster.
-    pub(super) has_note: bool,
     is_encrypted: bool,
     /// The timestamps and folders of the whole backups, the oldest first.
     pub(crate) fulls: Vec<(TimeStamp, String)>,
-    /// The folders of backups without a manifest.
-    pub(super) unfinished: Vec<String>,
+    /// The folders whose manifests cannot be read, the oldest first, each with the cause.
+    pub(crate) unreadable: Vec<(String, BackupError)>,
     /// In the order of their beginnings.
     pub(crate) indexes: Vec<IndexName>,
     /// How far the log was written, whichever indexes are still there.
@@ -43,89 +40,132 @@ pub struct History {
     pub(super) missing: Option<String>,
 }
 
-/// The time of a timestamp, in UTC.
-pub fn time_of(ts: TimeStamp) -> String {
-    let time = jiff::Timestamp::from_millisecond(ts.physical_ms() as i64);
-    time.map_or_else(|_| format!("timestamp {}", ts.0), |time| format!("{time:.3}"))
+/// The part of a place that is read.
+#[derive(Clone, Copy)]
+pub(super) enum Extent {
+    Whole,
+    /// The newest full backup, which is likely to be later than this time, and the log since.
+    Newest(TimeStamp),
+    /// The last two full backups up to a time (`None`: the latest), and the log up to there.
+    Before(Option<TimeStamp>),
 }
 
-/// The indexes of the log at `log`, in the order of their beginnings.
-pub(super) async fn indexes_in(
-    places: &dyn Places,
-    log: &Place,
-) -> Result<Vec<IndexName>, BackupError> {
-    let entries = places.open(&log.child(INDEXES))?.entries().await?;
-    let mut names: Vec<_> =
-        entries.iter().filter_map(|entry| IndexName::parse(&entry.name)).collect();
-    names.sort();
-    Ok(names)
+/// The manifests that were read, the oldest first.
+#[derive(Default)]
+struct Manifests {
+    heads: Vec<(Head, String)>,
+    unreadable: Vec<(String, BackupError)>,
 }
 
-/// The newest checkpoint that a store has noted in the log at `log`.
-pub(super) async fn checkpoint_in(
-    places: &dyn Places,
-    log: &Place,
-) -> Result<TimeStamp, BackupError> {
-    let (folder, mut newest) = (places.open(&log.child(CHECKPOINTS))?, 0);
-    for entry in folder.entries().await?.iter().filter(|entry| entry.name.ends_with(".ts")) {
-        let bytes = folder.peek(&entry.name).await?.and_then(|it| it.bytes[..].try_into().ok());
-        newest = newest.max(bytes.map_or(0, u64::from_le_bytes));
-    }
-    Ok(TimeStamp(newest))
-}
-
-/// The cluster that the log's note names, if there is a note.
-pub(super) async fn owner_of(log: &Place) -> Result<Option<u64>, BackupError> {
-    Ok(note_of(log).await?.map(|note| note.cluster_id))
-}
-
-pub(super) async fn note_of(log: &Place) -> Result<Option<BackupMeta>, BackupError> {
-    let note = log.peek(NOTE).await?.map(|note| BackupMeta::decode(note.bytes));
-    note.transpose().map_err(|_| log.failed(format_args!("{NOTE} is damaged")))
-}
-
-impl History {
-    /// `None` if no schedule has used the place.
-    pub async fn open(places: &dyn Places, name: &str) -> Result<Option<Self>, BackupError> {
-        let root = places.open(name)?;
-        let entries = root.entries().await?;
+impl Manifests {
+    /// `None` if the place has no log.
+    async fn of(root: &Place, extent: Extent) -> Result<Option<Self>, BackupError> {
+        let (after, at, wanted) = match extent {
+            Extent::Whole => (String::new(), None, usize::MAX),
+            Extent::Newest(since) => (fulls::folder_at(since), None, 1),
+            Extent::Before(at) => (String::new(), at, 2),
+        };
+        let entries = root.entries_between("", &after, None).await?;
         if !entries.iter().any(|entry| entry.name == LOG && entry.size.is_none()) {
             return Ok(None);
         }
-        let log = places.open(&root.child(LOG))?;
-        let (mut heads, mut unfinished) = (Vec::new(), Vec::new());
-        for entry in entries.into_iter().filter(|it| it.size.is_none() && it.name.starts_with(FULL))
-        {
-            match places.open(&root.child(&entry.name))?.peek(MANIFEST).await? {
-                None => unfinished.push(entry.name),
-                Some(first) => heads.extend(Head::decode(&first.bytes).map(|it| (it, entry.name))),
+        let (mut folders, last) = (fulls::folders(entries), at.map(fulls::folder_at));
+        folders.retain(|it| wanted == usize::MAX || fulls::time_in(it).is_some());
+        folders.retain(|it| last.as_ref().is_none_or(|last| it <= last));
+        let mut found = Self::default();
+        while found.heads.len() < wanted && !folders.is_empty() {
+            // Before an archived backup lie others.
+            let count = if found.unreadable.is_empty() { wanted } else { COMMAND_REQUESTS };
+            let newest = folders.split_off(folders.len().saturating_sub(count));
+            let read = |name: String| async move { Ok((Full::read(root, &name).await, name)) };
+            for (full, name) in for_all(COMMAND_REQUESTS, newest, read).await? {
+                match full {
+                    Full::Finished(head) if at.is_none_or(|at| head.timestamp <= at.0) => {
+                        found.heads.push((head, name));
+                    }
+                    Full::Unreadable(why) => found.unreadable.push((name, why)),
+                    _ => {}
+                }
             }
         }
-        heads.sort_by_key(|(head, _)| head.timestamp);
-        let (owner, newest) = (owner_of(&log).await?, heads.last().map(|it| it.0.cluster_id));
-        let Some(cluster_id) = owner.or(newest) else { return Ok(None) };
+        found.heads.sort_by_key(|(head, _)| head.timestamp);
+        found.heads.drain(..found.heads.len().saturating_sub(wanted));
+        found.unreadable.sort_by(|a, b| a.0.cmp(&b.0));
+        Ok(Some(found))
+    }
+}
+
+impl History {
+    /// Reads the names of all files. `None` if no schedule has used the place.
+    pub async fn open(places: &dyn Places, name: &str) -> Result<Option<Self>, BackupError> {
+        Self::read(places, name, Extent::Whole).await
+    }
+
+    /// Reads as much as a restore of `at`, or of the latest time, needs, and leaves out what lacks
+    /// a file. Only a time that cannot be restored has the whole place read, for its message.
+    pub async fn leading_to(
+        places: &dyn Places,
+        name: &str,
+        at: Option<TimeStamp>,
+        keys: &GivenKeys,
+    ) -> Result<Option<Self>, BackupError> {
+        let mut found = None;
+        for extent in [Extent::Before(at), Extent::Whole] {
+            let Some(history) = Self::read(places, name, extent).await? else { continue };
+            let history = found.insert(history);
+            history.leave_out_missing(places, keys).await?;
+            if at.map_or_else(|| history.latest(), Ok).and_then(|at| history.base_of(at)).is_ok() {
+                break;
+            }
+        }
+        Ok(found)
+    }
+
+    pub(super) async fn read(
+        places: &dyn Places,
+        name: &str,
+        extent: Extent,
+    ) -> Result<Option<Self>, BackupError> {
+        let root = places.open(name)?;
+        let Some(Manifests { mut heads, unreadable }) = Manifests::of(&root, extent).await? else {
+            return Ok(None);
+        };
+        let log = places.open(&root.child(LOG))?;
+        let cluster_id = match (note::read(&log).await, heads.last()) {
+            (Ok(Some(note)), _) => note.cluster_id,
+            (_, Some((newest, _))) => newest.cluster_id,
+            (Err(error), None) => return Err(error),
+            (Ok(None), None) => {
+                return unreadable.into_iter().next_back().map_or(Ok(None), |it| Err(it.1));
+            }
+        };
         heads.retain(|(head, _)| head.cluster_id == cluster_id);
         let is_encrypted = heads.last().is_some_and(|(head, _)| head.key_check.is_some());
-        let fulls = heads.into_iter().map(|(head, name)| (TimeStamp(head.timestamp), name));
+        let fulls: Vec<_> = heads.into_iter().map(|it| (TimeStamp(it.0.timestamp), it.1)).collect();
         // Before the indexes, because the log may be growing.
-        let checkpoint = checkpoint_in(places, &log).await?;
-        let mut indexes = indexes_in(places, &log).await?;
-        if indexes.iter().all(|index| index.until < checkpoint) {
-            // A listing may miss both a blank index and the index that replaces it.
-            indexes = indexes_in(places, &log).await?;
-        }
+        let checkpoint = files::checkpoint(&log).await?;
+        let indexes = match (extent, fulls.first()) {
+            (Extent::Whole, _) => files::indexes(&log, TimeStamp(0), None).await?,
+            (Extent::Before(Some(at)), Some((from, _))) => {
+                let mut indexes = files::indexes(&log, *from, Some(at)).await?;
+                indexes.retain(|index| index.after < at);
+                indexes
+            }
+            (_, Some((from, _))) => files::indexes(&log, *from, None).await?,
+            (_, None) => Vec::new(),
+        };
         let written = indexes.iter().map(|index| index.until).fold(checkpoint, TimeStamp::max);
+        let missing = None;
         Ok(Some(Self {
             root,
             log,
             cluster_id,
-            has_note: owner.is_some(),
             is_encrypted,
-            fulls: fulls.collect(),
-            unfinished,
+            fulls,
+            unreadable,
             indexes,
             written,
-            missing: None,
+            missing,
         }))
     }
 
@@ -152,7 +192,8 @@ impl History {
 
     fn without_span(&self) -> BackupError {
         let unfinished = || self.root.failed("no full backup is finished yet");
-        self.missing.clone().map_or_else(unfinished, BackupError)
+        let unreadable = self.unreadable.last().map(|(_, why)| why.clone());
+        self.missing.clone().map(BackupError).or(unreadable).unwrap_or_else(unfinished)
     }
 
     /// The end of the last span. Fails if the log was written further, behind a gap.
@@ -193,6 +234,11 @@ impl History {
                 .rfind(|(ts, _)| *ts <= at)
                 .expect("a span begins with a backup"));
         }
+        let readable = self.fulls.iter().rfind(|(ts, _)| *ts <= at).map(|(_, folder)| folder);
+        let unreadable = self.unreadable.iter().rfind(|it| it.0 <= fulls::folder_at(at));
+        if let Some((_, why)) = unreadable.filter(|(folder, _)| Some(folder) > readable) {
+            return Err(BackupError(format!("{} needs {why}", time_of(at))));
+        }
         let (Some(first), Some(last)) = (spans.first(), spans.last()) else {
             return Err(self.without_span());
         };
@@ -219,26 +265,6 @@ impl History {
     }
 }
 
-/// The spans of time that the log covers without a gap, as ranges of timestamps.
-pub(super) fn runs(indexes: &[IndexName]) -> Vec<RangeInclusive<TimeStamp>> {
-    let mut runs: Vec<RangeInclusive<TimeStamp>> = Vec::new();
-    for index in indexes {
-        match runs.last_mut().filter(|run| index.after <= *run.end()) {
-            Some(run) => *run = *run.start()..=index.until.max(*run.end()),
-            None => runs.push(index.after..=index.until),
-        }
-    }
-    runs
-}
-
-/// The indexes that end before the oldest full backup. The log's last index is never among them:
-/// the next writer goes on from there, and the versions before it may be collected.
-pub(super) fn outdated(mut indexes: Vec<IndexName>, oldest_full: TimeStamp) -> Vec<IndexName> {
-    let end = indexes.iter().map(|index| index.until).max().unwrap_or_default();
-    indexes.retain(|index| index.until < oldest_full.min(end));
-    indexes
-}
-
 fn spans(
     fulls: impl Iterator<Item = TimeStamp>,
     indexes: &[IndexName],
@@ -255,26 +281,12 @@ fn spans(
 
 #[cfg(test)]
 mod tests {
-    use proto::pontoonpb::IndexTail;
-
     use super::*;
-    use crate::backup::log::Index;
-
-    fn index((after, until): (u64, u64)) -> IndexName {
-        Index::new(1, vec![], IndexTail { after, until, ..<_>::default() }, None).name()
-    }
-
-    #[test]
-    fn a_log_that_lags_behind_the_oldest_full_backup_keeps_its_last_index() {
-        let indexes = [(10, 20), (20, 30), (30, 40)].map(index);
-        for (oldest_full, count) in [(20, 0), (25, 1), (40, 2), (50, 2)] {
-            assert_eq!(outdated(indexes.to_vec(), TimeStamp(oldest_full)), indexes[..count]);
-        }
-    }
 
     #[test]
     fn a_span_reaches_from_a_full_backup_to_the_next_gap() {
-        let indexes = [(10, 20), (15, 18), (20, 30), (31, 40), (40, 50), (60, 70)].map(index);
+        let indexes =
+            [(10, 20), (15, 18), (20, 30), (31, 40), (40, 50), (60, 70)].map(IndexName::of_span);
         assert_eq!(IndexName::parse(&indexes[0].to_string()), Some(indexes[0]));
         let spans = spans([5, 12, 25, 45].map(TimeStamp).into_iter(), &indexes);
         let spans: Vec<_> = spans.iter().map(|span| (span.start().0, span.end().0)).collect();

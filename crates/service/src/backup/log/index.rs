@@ -3,12 +3,13 @@
 //! BR takes the timestamps in an index's name for bounds. Here they are the segment's very span, so
 //! a listing shows every gap.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::RangeInclusive;
 
 use base::{TimeStamp, codec};
 use bytes::{Buf, Bytes};
-use external::{Storage, StorageError};
+use external::Storage;
 use prost::Message;
 use proto::backup::{DataFileGroup, DataFileInfo, MetaVersion, Metadata};
 use proto::pontoonpb::IndexTail;
@@ -17,15 +18,11 @@ use storage::engine::Cf;
 use txn::mvcc::{Write, WriteKind, split_versioned};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::seals::LogKeys;
-use super::segment::LogKey;
+use super::keys::{LogKey, LogKeys};
 use crate::backup::job::{BackupError, Place};
 
 /// The folder of the indexes, within a log.
 pub(super) const INDEXES: &str = "v1/backupmeta";
-
-/// The folder in which each store notes how far it has written the log, as a little-endian u64.
-pub(super) const CHECKPOINTS: &str = "v1/global_checkpoint";
 
 /// An index or a part is read into memory. A part has one transaction at least.
 const BYTES_MAX: u64 = 4 << 30;
@@ -59,6 +56,21 @@ impl IndexName {
         (after < until && parsed.to_string() == name).then_some(parsed)
     }
 
+    /// The path within the log.
+    pub(super) fn path(&self) -> String {
+        format!("{INDEXES}/{self}")
+    }
+
+    /// Whether an object may have keys of TiDB's schemas.
+    pub(super) fn has_schemas(&self) -> bool {
+        self.flags == 0
+    }
+
+    #[cfg(test)]
+    pub(super) fn of_span((after, until): (u64, u64)) -> Self {
+        Index::new(1, vec![], IndexTail { after, until, ..<_>::default() }, None).name()
+    }
+
     /// Whether nothing has happened in the span.
     pub(crate) fn is_blank(&self) -> bool {
         self.flags & NO_PARTS != 0
@@ -77,6 +89,7 @@ impl fmt::Display for IndexName {
 }
 
 /// The change of a key in a segment.
+#[derive(Clone)]
 pub(crate) struct LoggedChange {
     pub(crate) commit_ts: TimeStamp,
     pub(crate) key: Bytes,
@@ -84,9 +97,9 @@ pub(crate) struct LoggedChange {
     pub(crate) value: Option<Bytes>,
 }
 
-pub(crate) struct Index {
-    pub(crate) metadata: Metadata,
-    pub(crate) tail: IndexTail,
+pub(super) struct Index {
+    pub(super) metadata: Metadata,
+    pub(super) tail: IndexTail,
 }
 
 impl Index {
@@ -135,8 +148,8 @@ impl Index {
     }
 
     /// Reads an index of the log at `log`.
-    pub(crate) async fn read(log: &Place, name: IndexName) -> Result<Self, BackupError> {
-        let path = format!("{INDEXES}/{name}");
+    pub(super) async fn read(log: &Place, name: IndexName) -> Result<Self, BackupError> {
+        let path = name.path();
         let failed = |why: &dyn fmt::Display| log.failed(format_args!("{path}: {why}"));
         let bytes = log.whole(&path, BYTES_MAX).await.map_err(|why| failed(&why))?;
         let decoded = Metadata::decode(bytes.clone()).ok().zip(IndexTail::decode(bytes).ok());
@@ -162,28 +175,53 @@ impl Index {
             }
             _ => return Ok(()),
         };
-        Err(log.failed(format_args!("{INDEXES}/{}: {why}", self.name())))
+        Err(log.failed(format_args!("{}: {why}", self.name().path())))
     }
 
-    /// The segment's changes, in the order of their timestamps. Each of `keys` is tried.
-    pub(crate) async fn changes(
+    /// About the memory that the segment takes when it is read.
+    pub(super) fn bytes(&self) -> usize {
+        let parts = self.parts().map(|part| part.length.min(BYTES_MAX)).sum::<u64>();
+        parts as usize + self.metadata.encoded_len() + self.tail.encoded_len()
+    }
+
+    /// The changes within `times`, and perhaps others, in the order of their timestamps. Each of
+    /// `keys` is tried. Damage to the other parts of a merged segment does no harm.
+    pub(super) async fn changes(
         &self,
         log: &Place,
         keys: &LogKeys,
+        times: &RangeInclusive<TimeStamp>,
     ) -> Result<Vec<LoggedChange>, BackupError> {
         self.check_seal(log, keys)?;
+        let has_commits = |part: &&DataFileInfo| {
+            part.cf == Cf::Write.name()
+                && part.min_ts <= times.end().0
+                && part.max_ts >= times.start().0
+        };
+        // A long value was flushed with its commit, and the parts of a flush share this timestamp.
+        let flushes: BTreeSet<_> =
+            self.parts().filter(has_commits).map(|it| it.resolved_ts).collect();
         let mut changes = Vec::new();
         for group in &self.metadata.file_groups {
-            let failed = |why: &dyn fmt::Display| log.failed(format_args!("{}: {why}", group.path));
-            let object = log.patient().get(&group.path, 0..group.length.max(1)).await;
-            let object = object.map_err(|why: StorageError| failed(&why))?.bytes;
-            let (parts, keys) = (group.data_files_info.clone(), keys.keys.clone());
+            let mut parts = group.data_files_info.clone();
+            parts.retain(|part| flushes.contains(&part.resolved_ts));
+            if parts.is_empty() {
+                continue;
+            }
+            let (object, keys) = (object_of(log, group).await?, keys.keys.clone());
             let read = log.runtime.block(move || changes_of(&object, &parts, &keys)).await;
-            changes.extend(read.unwrap_or(Err("the program stops")).map_err(|why| failed(&why))?);
+            let failed = |why| log.failed(format_args!("{}: {why}", group.path));
+            changes.extend(read.unwrap_or(Err("the program stops")).map_err(failed)?);
         }
         changes.sort_by_key(|change| change.commit_ts);
         Ok(changes)
     }
+}
+
+/// The bytes of a group's object, unchecked.
+pub(super) async fn object_of(log: &Place, group: &DataFileGroup) -> Result<Bytes, BackupError> {
+    let object = log.patient().get(&group.path, 0..group.length.max(1)).await;
+    Ok(object.map_err(|why| log.failed(format_args!("{}: {why}", group.path)))?.bytes)
 }
 
 const DAMAGED: &str = "it is damaged";

@@ -1,12 +1,16 @@
 //! Finds the files that a history has lost, by listings. Damage within a file needs `verify`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::files::COMMAND_REQUESTS;
 use super::history::History;
 use super::index::{Index, IndexName};
 use super::segment::{SCHEMAS, folder_of, until_of};
 use crate::backup::GivenKeys;
-use crate::backup::job::{BackupError, Chain, Places};
+use crate::backup::job::{BackupError, Chain, Places, for_all};
+
+/// Manifests that are in memory at a time.
+const MANIFESTS: usize = 8;
 
 impl History {
     /// Leaves out the backups and segments that lack a file, so that the spans end before those.
@@ -17,43 +21,47 @@ impl History {
         keys: &GivenKeys,
     ) -> Result<usize, BackupError> {
         let (mut files, keys) = (self.indexes.len(), &keys.clone().allowing_plain(true));
-        for full in std::mem::take(&mut self.fulls) {
+        let addresses = self.fulls.iter().map(|(_, folder)| self.root.child(folder)).collect();
+        let look = |address| async move {
             // Nothing is known of a backup under another key.
-            if let Ok(chain) = Chain::open(places, &[self.root.child(&full.1)], keys).await {
-                files += chain.file_count();
-                if let Some(why) = chain.lacks().await? {
-                    self.missing = Some(why);
-                    continue;
-                }
+            let Ok(chain) = Chain::open(places, &[address], keys).await else {
+                return Ok((0, None));
+            };
+            Ok((chain.file_count(), chain.lacks().await?))
+        };
+        let looked = for_all(MANIFESTS, addresses, look).await?;
+        for (full, (count, lack)) in std::mem::take(&mut self.fulls).into_iter().zip(looked) {
+            files += count;
+            match lack {
+                Some(why) => self.missing = Some(why),
+                None => self.fulls.push(full),
             }
-            self.fulls.push(full);
         }
-        let stored = self.stored_segments(places).await?;
-        for name in std::mem::take(&mut self.indexes) {
-            if self.is_needed(name)
-                && !stored.contains(&name.until.0)
-                && let Some(why) = self.lacks(name).await?
-            {
-                self.missing = Some(why);
-                continue;
-            }
-            self.indexes.push(name);
-        }
+        let (stored, this) = (self.stored_segments().await?, &*self);
+        let mut unseen = self.indexes.clone();
+        unseen.retain(|name| self.is_needed(*name) && !stored.contains(&name.until.0));
+        let look = |name| async move { Ok(this.lacks(name).await?.map(|why| (name, why))) };
+        let mut lost: BTreeMap<_, _> =
+            for_all(COMMAND_REQUESTS, unseen, look).await?.into_iter().flatten().collect();
+        self.indexes.retain(|name| !lost.contains_key(name));
+        self.missing = lost.pop_last().map(|(_, why)| why).or(self.missing.take());
         Ok(files)
     }
 
     /// The last timestamps of the segments that have an object.
-    async fn stored_segments(&self, places: &dyn Places) -> Result<BTreeSet<u64>, BackupError> {
-        let needed = self.indexes.iter().filter(|name| self.is_needed(**name));
-        let folders: BTreeSet<_> = needed.map(|name| folder_of(name.until, name.store)).collect();
-        let mut stored = BTreeSet::new();
-        for folder in folders {
-            for path in [format!("{folder}/{SCHEMAS}"), folder] {
-                let entries = places.open(&self.log.child(&path))?.entries().await?;
-                stored.extend(entries.iter().filter_map(|entry| until_of(&entry.name)));
-            }
+    async fn stored_segments(&self) -> Result<BTreeSet<u64>, BackupError> {
+        let mut folders = BTreeSet::new();
+        for name in self.indexes.iter().filter(|name| self.is_needed(**name)) {
+            let folder = folder_of(name.until, name.store);
+            folders.extend(name.has_schemas().then(|| format!("{folder}/{SCHEMAS}")));
+            folders.insert(folder);
         }
-        Ok(stored)
+        let list = |folder: String| async move {
+            let entries = self.log.entries_between(&folder, "", None).await?;
+            Ok(entries.iter().filter_map(|entry| until_of(&entry.name)).collect::<Vec<_>>())
+        };
+        let stored = for_all(COMMAND_REQUESTS, Vec::from_iter(folders), list).await?;
+        Ok(stored.into_iter().flatten().collect())
     }
 
     /// A segment may need no object, and a network file system lists late.

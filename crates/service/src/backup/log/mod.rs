@@ -8,11 +8,14 @@
 //!
 //! | file | subject |
 //! | --- | --- |
-//! | `segment`, `index` | the files of a span of time; their names, and reading them |
+//! | `segment`, `index`, `files` | the files of a span of time; their names; where they lie |
 //! | `writer`, `doubts` | from a watch to segments; deletions that have overtaken the watch |
+//! | `reader` | from segments to changes |
 //! | `schedule`, `br` | the cluster's own task, and a task that BR has put into etcd |
+//! | `upkeep` | a schedule's routine work on its place: surveys, merges, deletions |
 //! | `history`, `missing` | the backups and the log in a place, and the spans they can restore |
-//! | `seals` | the keys of a reader, which vouch for each index |
+//! | `fulls`, `note` | the folders of full backups; the file that names the place's cluster |
+//! | `keys`, `credentials` | encryption and seals; access to the bucket |
 //! | `node` | the node as a client of its cluster and of the storage |
 //! | `service` | `logbackup.LogBackup`, for TiDB's advancer |
 //!
@@ -23,19 +26,26 @@
 //! 3. Garbage collection is held at the last index, for at most a day.
 //! 4. The cluster records how far it will write before it writes. A log that reaches further is
 //!    that of a copy of the cluster, and is left alone.
+//! 5. An index that a time still needs is deleted only if a whole index covers its span.
 //!
 //! Two writers at once, as after a change of the leader, write equal changes for equal times.
 
 mod br;
+mod credentials;
 mod doubts;
+mod files;
+mod fulls;
 mod history;
 mod index;
+mod keys;
 mod missing;
 mod node;
+mod note;
+mod reader;
 mod schedule;
-mod seals;
 mod segment;
 mod service;
+mod upkeep;
 mod writer;
 
 use std::time::Duration;
@@ -43,11 +53,14 @@ use std::time::Duration;
 use futures_util::future::join;
 use tokio::sync::watch;
 
-pub use self::history::{History, time_of};
-pub(super) use self::index::{Index, IndexName, LoggedChange};
+pub(super) use self::credentials::{prefer_own_credentials, warn_of_expiry};
+pub use self::fulls::time_of;
+pub use self::history::History;
+pub(super) use self::index::LoggedChange;
+pub(super) use self::keys::LogKeys;
 pub use self::node::Node;
-pub use self::schedule::prepare;
-pub(super) use self::seals::LogKeys;
+pub use self::note::prepare;
+pub(super) use self::reader::{Reader, Step};
 pub use self::service::server;
 use crate::driver::host::LogStatuses;
 use crate::runtime::Task;

@@ -81,12 +81,6 @@ impl Node {
             let _ = self.host().write(|placement| placement.hold(&end, time_ms)).await;
         }
     }
-
-    /// The folders below a storage, by paths from `/` on. `name` is the storage's, for people.
-    pub(super) fn places(&self, name: &str, root: Option<StorageBackend>) -> Below {
-        let root = root.and_then(|root| root.backend);
-        Below { link: self.link.clone(), name: name.trim_end_matches('/').to_owned(), root }
-    }
 }
 
 impl Link for Node {
@@ -145,10 +139,19 @@ impl Cluster for Node {
     }
 }
 
+/// The folders below a storage, by paths from `/` on.
 pub(super) struct Below {
     link: PlacementLink,
     name: String,
     root: Option<Backend>,
+}
+
+impl Below {
+    /// `name` is the storage's, for people.
+    pub(super) fn new(link: &PlacementLink, name: &str, root: Option<StorageBackend>) -> Self {
+        let root = root.and_then(|root| root.backend);
+        Self { link: link.clone(), name: name.trim_end_matches('/').to_owned(), root }
+    }
 }
 
 impl Places for Below {

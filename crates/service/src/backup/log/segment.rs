@@ -12,9 +12,7 @@ use std::collections::BTreeMap;
 use base::{TimeStamp, codec};
 use bytes::{BufMut, Bytes};
 use client::{Change, Commit};
-use proto::backup::{CipherInfo, CompressionType, DataFileGroup, DataFileInfo, FileType};
-use proto::encryptionpb::file_encryption_info::Mode;
-use proto::encryptionpb::{EncryptionMethod, FileEncryptionInfo, PlainTextDataKey};
+use proto::backup::{CompressionType, DataFileGroup, DataFileInfo, FileType};
 use proto::pontoonpb::{Doubt, IndexTail, Rewrite};
 use sha2::{Digest, Sha256};
 use storage::engine::Cf;
@@ -22,15 +20,13 @@ use txn::mvcc::{SHORT_VALUE_MAX, Write, WriteKind};
 use txn::raw::Crc64;
 
 use super::index::Index;
-use crate::backup::MasterKey;
-use crate::backup::format::Cipher;
-use crate::backup::table::CtrKey;
+use super::keys::LogKey;
 
 /// ZSTD's quickest usual level: the log is written beside the clients' work.
 const LEVEL: i32 = 1;
 
 /// The folder of the objects with TiDB's schemas, within that of the other objects.
-pub(super) const SCHEMAS: &str = "schema-meta/";
+pub(super) const SCHEMAS: &str = "schema-meta";
 
 /// The folder of the objects of a segment that ends at `until`.
 pub(super) fn folder_of(until: TimeStamp, store: u64) -> String {
@@ -38,58 +34,21 @@ pub(super) fn folder_of(until: TimeStamp, store: u64) -> String {
     format!("v1/{}/{store}", time.strftime("%Y%m%d/%H"))
 }
 
+/// The path of an object. `id` keeps the objects of two writers apart.
+pub(super) fn object_path(
+    until: TimeStamp,
+    (store, id): (u64, u64),
+    has_schemas: bool,
+    min_ts: u64,
+) -> String {
+    let folder = if has_schemas { format!("{SCHEMAS}/") } else { String::new() };
+    format!("{}/{folder}{min_ts}-{id:016x}{:016x}.log", folder_of(until, store), until.0)
+}
+
 /// The end of an object's segment, from the object's name.
 pub(super) fn until_of(name: &str) -> Option<u64> {
     let stem = name.strip_suffix(".log")?;
     u64::from_str_radix(stem.get(stem.len().checked_sub(16)?..)?, 16).ok()
-}
-
-/// The key of a log's parts.
-#[derive(Clone)]
-pub(crate) struct LogKey {
-    key: CtrKey,
-    given: CipherInfo,
-    /// The index names no keys of rows. BR could not restore such a log.
-    hides_keys: bool,
-}
-
-impl LogKey {
-    /// The key of BR's task; `None` if the method is none.
-    pub(super) fn of_br(given: CipherInfo) -> Result<Option<Self>, String> {
-        Ok(CtrKey::of(Some(&given))?.map(|key| Self { key, given, hides_keys: false }))
-    }
-
-    /// The key of a schedule's log.
-    pub(crate) fn of_schedule(key: &MasterKey, cluster_id: u64) -> Self {
-        let cipher_key = key.for_backup("log", cluster_id).0;
-        let given = CipherInfo { cipher_type: EncryptionMethod::Aes256Ctr.into(), cipher_key };
-        let key = CtrKey::of(Some(&given)).ok().flatten().expect("a derived key has 32 bytes");
-        Self { key, given, hides_keys: true }
-    }
-
-    /// Encrypts or decrypts.
-    pub(super) fn apply(&self, iv: &[u8], bytes: &mut [u8]) -> Result<(), String> {
-        self.key.apply(iv, 0, bytes)
-    }
-
-    /// The seal of an index.
-    pub(super) fn sign(&self, index: &[u8]) -> Bytes {
-        Cipher(self.given.cipher_key.clone()).sign(index)
-    }
-
-    /// The iv follows from the key and the bytes, so no key stream meets two different texts.
-    fn seal(&self, bytes: &mut [u8]) -> FileEncryptionInfo {
-        let hash =
-            Sha256::new().chain_update(&self.given.cipher_key).chain_update(&*bytes).finalize();
-        let file_iv = Bytes::copy_from_slice(&hash[..16]);
-        self.apply(&file_iv, bytes).expect("the iv has 16 bytes");
-        FileEncryptionInfo {
-            mode: Some(Mode::PlainTextDataKey(PlainTextDataKey {})),
-            encryption_method: self.given.cipher_type,
-            checksum: Sha256::digest(bytes).to_vec().into(),
-            file_iv,
-        }
-    }
 }
 
 /// Whether the keys are TiDB's schemas, the table, and the family.
@@ -209,9 +168,8 @@ impl Segment {
     ) -> (Vec<(String, Bytes)>, Index) {
         let (of_schemas, of_tables): (Vec<_>, Vec<_>) =
             self.parts.into_iter().partition(|it| it.0.0);
-        let hour = folder_of(until, store);
         let (mut objects, mut groups) = (Vec::new(), Vec::new());
-        for (folder, parts) in [("", of_tables), (SCHEMAS, of_schemas)] {
+        for (has_schemas, parts) in [(false, of_tables), (true, of_schemas)] {
             let mut object = Vec::new();
             let pack = |(subject, part): (Subject, Part)| DataFileInfo {
                 resolved_ts: self.after.0,
@@ -220,7 +178,7 @@ impl Segment {
             let data_files_info: Vec<_> = parts.into_iter().map(pack).collect();
             let Some(min_ts) = data_files_info.iter().map(|it| it.min_ts).min() else { continue };
             let max_ts = data_files_info.iter().map(|it| it.max_ts).fold(min_ts, u64::max);
-            let path = format!("{hour}/{folder}{min_ts}-{id:016x}{:016x}.log", until.0);
+            let path = object_path(until, (store, id), has_schemas, min_ts);
             let (length, min_resolved_ts) = (object.len() as u64, self.after.0);
             objects.push((path.clone(), object.into()));
             groups.push(DataFileGroup {

@@ -4,14 +4,13 @@ use std::convert::Infallible;
 
 use base::{Instant, TimeStamp};
 use client::{Db, DbOptions, Link, WatchEvent};
-use external::Storage;
 use proto::pontoonpb::Rewrite;
 
-use super::Pace;
 use super::doubts::Doubts;
-use super::index::{CHECKPOINTS, INDEXES, IndexName};
+use super::keys::LogKey;
 use super::node::Node;
-use super::segment::{LogKey, Segment};
+use super::segment::Segment;
+use super::{Pace, files};
 use crate::backup::job::{BackupError, Place};
 
 /// The changes that wait for their turn in the writer's watch.
@@ -20,8 +19,16 @@ const WATCH_BYTES: usize = 32 << 20;
 /// The watch and a segment each take at most one part in so many of the node's memory.
 const MEMORY_PARTS: u64 = 16;
 
+/// The bytes that a part of the work on a log may take.
+pub(super) fn memory_part(node: &Node, bytes_max: usize) -> usize {
+    node.host().store().memory().part(MEMORY_PARTS, bytes_max)
+}
+
 /// The owner of a log.
 pub(super) trait Owner: Sync {
+    /// Whether a span without changes gets an index, so that the names show every gap.
+    const HAS_BLANK_INDEXES: bool;
+
     /// Whether the log has this key.
     fn wants(&self, key: &[u8]) -> bool;
 
@@ -67,8 +74,8 @@ pub(super) struct Writer<'a, O> {
     hold: &'a str,
     /// Keeps the object names of two writers apart.
     id: u64,
-    /// The last index, if it is blank. The next blank index replaces it.
-    blank: Option<IndexName>,
+    /// The end of the last segment.
+    flushed_until: Option<TimeStamp>,
     flushed_at: Option<Instant>,
     doubts: Doubts,
 }
@@ -83,7 +90,18 @@ impl<'a, O: Owner> Writer<'a, O> {
         hold: &'a str,
     ) -> Self {
         let (id, doubts) = (node.seed(), Doubts::default());
-        Self { node, pace, log, key, owner, hold, id, blank: None, flushed_at: None, doubts }
+        Self {
+            node,
+            pace,
+            log,
+            key,
+            owner,
+            hold,
+            id,
+            flushed_until: None,
+            flushed_at: None,
+            doubts,
+        }
     }
 
     /// Logs the changes above `after`.
@@ -96,7 +114,7 @@ impl<'a, O: Owner> Writer<'a, O> {
         }
         // Without keyspaces a client names the keys of all keyspaces.
         let db = Db::new(self.node.clone(), DbOptions::default());
-        let part = |bytes_max| self.node.host().store().memory().part(MEMORY_PARTS, bytes_max);
+        let part = |bytes_max| memory_part(self.node, bytes_max);
         let (watch_bytes, segment_bytes) = (part(WATCH_BYTES), part(self.pace.segment_bytes));
         let mut watch = db.watch(b"", b"", after).with_memory(watch_bytes);
         let (mut segment, mut newest) = (Segment::new(after), after);
@@ -125,11 +143,10 @@ impl<'a, O: Owner> Writer<'a, O> {
                 }
                 WatchEvent::RangeImported { ts, .. } => {
                     // Of a run of imports, the times in between are of no use.
-                    if !segment.is_empty() || self.blank.is_some_and(|it| it.until == segment.after)
-                    {
+                    if !segment.is_empty() || self.flushed_until == Some(segment.after) {
                         self.flush(segment, TimeStamp(ts.0 - 1).max(newest)).await?;
                     }
-                    (segment, newest, self.blank) = (Segment::new(ts), ts, None);
+                    (segment, newest) = (Segment::new(ts), ts);
                     self.owner.broken_at(ts);
                 }
                 WatchEvent::Checkpoint(ts) if self.is_due() => {
@@ -164,28 +181,16 @@ impl<'a, O: Owner> Writer<'a, O> {
         self.flushed_at = Some(self.node.now());
         self.look_for_deletions(until)?;
         segment.doubts = self.doubts.of_segment(until);
-        let replaced =
-            self.blank.take().filter(|blank| segment.is_empty() && blank.until == segment.after);
-        segment.after = replaced.map_or(segment.after, |blank| blank.after);
         let (ids, key) = ((self.node.store_id().0, self.id), self.key.clone());
         let packed =
             self.node.runtime().block(move || segment.finish(until, ids, key.as_ref())).await;
-        let (mut objects, index) =
-            packed.ok_or_else(|| BackupError("the node stops".to_owned()))?;
+        let (objects, index) = packed.ok_or_else(|| BackupError("the node stops".to_owned()))?;
         self.owner.intends(until).await?;
-        let (name, storage) = (index.name(), self.log.patient());
-        objects.push((format!("{INDEXES}/{name}"), index.encode()));
-        objects
-            .push((format!("{CHECKPOINTS}/{}.ts", ids.0), until.0.to_le_bytes().to_vec().into()));
-        for (path, bytes) in objects {
-            let put = storage.put(&path, vec![bytes]).await;
-            put.map_err(|why| self.log.failed(format_args!("{path}: {why}")))?;
+        if O::HAS_BLANK_INDEXES || !index.name().is_blank() {
+            files::put_segment(&self.log, objects, &index).await?;
         }
-        self.blank = name.is_blank().then_some(name);
-        if let Some(replaced) = replaced {
-            // An index that stays does no harm.
-            let _ = storage.delete(&format!("{INDEXES}/{replaced}")).await;
-        }
+        files::put_checkpoint(&self.log, ids.0, until).await?;
+        self.flushed_until = Some(until);
         self.node.hold(self.hold, until).await?;
         self.owner.reached(until).await?;
         Ok(Segment::new(until))

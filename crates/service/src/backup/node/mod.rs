@@ -28,6 +28,7 @@ use tonic::{Request, Response, Status};
 use super::export::ExportService;
 use super::format::{Archive, Cipher, Kind, Layer, Layers, Listed, Scope, Span, Unread};
 use super::import::ImportService;
+use super::log;
 use super::regions::{Backups, key_error_text};
 use super::storage::{self, Patience};
 use crate::driver::control;
@@ -256,13 +257,22 @@ impl backups_server::Backups for BackupService {
         request: Request<ControlRequest>,
     ) -> Result<Response<ControlResponse>, Status> {
         let (_, extensions, mut request) = request.into_parts();
-        let notice = rights::check_control(&extensions, &mut request)?;
+        let mut notice = rights::check_control(&extensions, &mut request)?;
         let adopts =
             matches!(&request.task, Some(control_request::Task::Adopt(page)) if !page.is_trial);
         if let Some(control_request::Task::Split(at)) = &mut request.task {
             crate::kv::splitter::round_for_transactions(&self.link, &mut at.borders).await;
         }
+        let is_look = matches!(request.task, Some(control_request::Task::LookAtLog(_)));
+        if let Some(control_request::Task::Schedule(schedule)) = &mut request.task
+            && *self.link.host().leads().borrow()
+        {
+            notice = log::prefer_own_credentials(&self.link, schedule).await.or(notice);
+        }
         let mut answer = control::answer(self.link.host(), request).await?;
+        if is_look && let Ok(Some(schedule)) = self.link.host().read(|it| it.backup_schedule()) {
+            answer.notices.extend(log::warn_of_expiry(&schedule));
+        }
         if adopts {
             rights::note_added_users(&extensions, &answer.notices);
         }

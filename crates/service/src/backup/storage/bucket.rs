@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use external::{Answer, Entry, Part, Storage, StorageError};
+use external::{Answer, Page, Part, Storage, StorageError};
 use proto::backup::storage_backend::Backend;
 use tokio::sync::OnceCell;
 
@@ -47,8 +47,13 @@ impl Storage for Bucket {
         Box::pin(async move { self.opened().await?.put_new(name, bytes).await })
     }
 
-    fn list(&self) -> Answer<'_, Vec<Entry>> {
-        Box::pin(async move { self.opened().await?.list().await })
+    fn page<'a>(
+        &'a self,
+        folder: &'a str,
+        after: &'a str,
+        token: Option<&'a str>,
+    ) -> Answer<'a, Page> {
+        Box::pin(async move { self.opened().await?.page(folder, after, token).await })
     }
 
     fn delete<'a>(&'a self, name: &'a str) -> Answer<'a, ()> {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use external::{Answer, Entry, Part, Storage, StorageError, check_name};
+use external::{Answer, Entry, Page, Part, Storage, StorageError, check_name};
 use storage::disk::{Disk, DiskFile};
 use store::snapshot::SnapshotFolder;
 use xxhash_rust::xxh3::xxh3_64;
@@ -22,6 +22,10 @@ const UNFINISHED: &str = ".part";
 /// A file goes to the disk in such pieces. The folder may share its disk with a raft log, whose
 /// syncs wait behind all that the disk was given.
 const SYNC_BYTES: usize = 1 << 20;
+
+/// A page reads all names of a folder, and the lengths of so many files: on a network file system
+/// each length is a request.
+const PAGE_ENTRIES: usize = 5_000;
 
 /// Files below a folder, which is made by the first write.
 pub struct Folder {
@@ -102,12 +106,26 @@ impl Storage for Folder {
         })
     }
 
-    fn list(&self) -> Answer<'_, Vec<Entry>> {
-        let (disk, path) = (self.disk.clone(), self.path.clone());
-        Box::pin(self.block(move || match disk.entries(&path) {
-            Ok(found) => Ok(found.into_iter().map(|(name, size)| Entry { name, size }).collect()),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-            Err(error) => Err(failed(&error)),
+    fn page<'a>(
+        &'a self,
+        folder: &'a str,
+        after: &'a str,
+        token: Option<&'a str>,
+    ) -> Answer<'a, Page> {
+        let allowed = if folder.is_empty() { Ok(()) } else { check_name(folder) };
+        let (disk, path) = (self.disk.clone(), self.path.join(folder));
+        let after = token.unwrap_or(after).to_owned();
+        Box::pin(self.block(move || {
+            allowed?;
+            let found = match disk.entries_after(&path, &after, PAGE_ENTRIES) {
+                Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+                found => found.map_err(|error| failed(&error))?,
+            };
+            let token = found.get(PAGE_ENTRIES - 1).map(|(name, _)| name.clone());
+            Ok(Page::new(
+                found.into_iter().map(|(name, size)| Entry { name, size }).collect(),
+                token,
+            ))
         }))
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use external::{Answer, Entry, Part, Storage, StorageError};
+use external::{Answer, Page, Part, Storage, StorageError};
 use proto::pontoonpb;
 
 use crate::runtime::Runtime;
@@ -73,6 +73,7 @@ impl Patience {
 
 /// Tries each call again until `patience` is over. Never fails with [`StorageError::Passing`].
 ///
+/// Each page of a listing has its own patience.
 /// [`Storage::put_new`] may find the object that an earlier try wrote.
 pub struct Patient {
     /// The storage that is tried.
@@ -127,8 +128,13 @@ impl Storage for Patient {
         self.again(bytes.len() as u64, move || self.storage.put_new(name, bytes.clone()))
     }
 
-    fn list(&self) -> Answer<'_, Vec<Entry>> {
-        self.again(0, || self.storage.list())
+    fn page<'a>(
+        &'a self,
+        folder: &'a str,
+        after: &'a str,
+        token: Option<&'a str>,
+    ) -> Answer<'a, Page> {
+        self.again(0, move || self.storage.page(folder, after, token))
     }
 
     fn delete<'a>(&'a self, name: &'a str) -> Answer<'a, ()> {

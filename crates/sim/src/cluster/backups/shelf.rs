@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use base::{Instant, Prng};
 use bytes::Bytes;
-use external::{Answer, Entry, MemoryStorage, Part, Storage, StorageError};
+use external::{Answer, MemoryStorage, Page, Part, Storage, StorageError};
 use proto::backup::storage_backend::Backend;
 use proto::backup::{S3, StorageBackend};
 use service::backup::{BackupError, Place, Places};
@@ -19,6 +19,9 @@ use crate::cluster::world::ms;
 
 /// One call in so many begins an outage, where there are faults at all.
 const OUTAGES: u64 = 300;
+
+/// Files come and go between the pages of a listing.
+const PAGE_ENTRIES: usize = 10;
 
 /// The places of a run, by prefix. Clones are the same bucket.
 #[derive(Clone)]
@@ -67,7 +70,7 @@ impl Shelf {
         let State { places, prng, faults, .. } = &mut *self.state();
         let (place, folder) = prefix.split_once('/').unwrap_or((prefix, ""));
         let objects = places.entry(place.to_owned()).or_insert_with(|| {
-            let objects = MemoryStorage::default();
+            let objects = MemoryStorage::with_pages_of(PAGE_ENTRIES);
             objects.fail(*faults, prng.next_u64());
             objects
         });
@@ -123,8 +126,13 @@ impl Storage for Remote {
         self.travel(move || self.objects.put_new(name, bytes))
     }
 
-    fn list(&self) -> Answer<'_, Vec<Entry>> {
-        self.travel(|| self.objects.list())
+    fn page<'a>(
+        &'a self,
+        folder: &'a str,
+        after: &'a str,
+        token: Option<&'a str>,
+    ) -> Answer<'a, Page> {
+        self.travel(move || self.objects.page(folder, after, token))
     }
 
     fn delete<'a>(&'a self, name: &'a str) -> Answer<'a, ()> {
