@@ -55,6 +55,7 @@ pub use error::ClientError;
 pub use keys::{ApiVersion, Keys};
 pub use link::{Link, LinkError, Task, is_denied};
 pub use raw::{CasOutcome, Expected, NewValue, Pair, Raw};
+pub use resolver::Passed;
 pub use snapshot::Snapshot;
 pub use txn::{Txn, TxnOptions};
 pub use watch::{Change, Commit, Watch, WatchEvent};

@@ -25,7 +25,7 @@ use crate::keys::Keys;
 use crate::link::Link;
 use crate::pages::Pages;
 use crate::region_cache::CachedRegion;
-use crate::resolver::Reader;
+use crate::resolver::{Passed, Reader};
 
 /// Locks asked for at once.
 const LOCKS_A_PAGE: usize = 256;
@@ -77,6 +77,22 @@ impl<L: Link> Db<L> {
         // A transaction that calls itself large would be cleared out of whole regions.
         let locks = locks.into_iter().map(|lock| LockInfo { txn_size: 1, ..lock }).collect();
         Box::pin(self.core().meet(keys, locks, Reader::None)).await.map(drop)
+    }
+
+    /// Pushes the transaction of these prewritten locks above `ts`, as a read does, or removes the
+    /// locks if it has ended. It is rolled back only if it has expired at `now`. The locks are
+    /// those of one transaction, in key order; `None` if there are none.
+    pub async fn pass_transaction(
+        &self,
+        locks: &[LockInfo],
+        ts: TimeStamp,
+        now: Option<TimeStamp>,
+    ) -> Result<Option<Passed>, ClientError> {
+        if locks.is_empty() {
+            return Ok(None);
+        }
+        let keys = Keys::of_transactions(self.core().version);
+        Box::pin(self.core().pass(keys, locks, (ts, now))).await.map(Some)
     }
 
     /// Ends the transactions of the next page of locks, and says how many locks there were.

@@ -31,6 +31,11 @@ use crate::link::Link;
 /// A transaction of so many keys in a region is cleared out of the region at once.
 const MANY_KEYS: u64 = 16;
 
+/// A store writes each key up to three times to resolve its lock, all in one Raft entry. So of
+/// longer keys than this, a request has only so many.
+const LONG_KEY_BYTES: usize = 1 << 10;
+const LONG_KEYS: usize = 128;
+
 /// The outcome for all locks that were met.
 #[derive(Debug, Default)]
 pub(crate) struct Met {
@@ -38,6 +43,16 @@ pub(crate) struct Met {
     pub(crate) pushed: Vec<u64>,
     /// One that lives and is in the way.
     pub(crate) alive: Option<LockInfo>,
+}
+
+/// The outcome of [`Db::pass_transaction`](crate::Db::pass_transaction).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Passed {
+    /// The transaction is undecided, and keeps its locks.
+    pub is_alive: bool,
+    /// It does not commit at or below the timestamp.
+    pub is_above: bool,
 }
 
 /// The kind of operation that met the locks.
@@ -96,6 +111,38 @@ impl<L: Link> Core<L> {
             }
         }
         Ok(met)
+    }
+
+    /// Gets a prewritten transaction out of the way of `ts`: pushes it above, or clears these locks
+    /// of it away. Without `now` it is not rolled back, however old.
+    pub(crate) async fn pass(
+        &self,
+        keys: Keys,
+        sorted: &[LockInfo],
+        (ts, now): (TimeStamp, Option<TimeStamp>),
+    ) -> Result<Passed, ClientError> {
+        let lock = &sorted[0];
+        // A reader's `current_ts` would push the transaction up to the present.
+        let question =
+            Question { caller_start_ts: ts, current_ts: TimeStamp(0), force_sync_commit: false };
+        let (ttl_ms, fate) = match self.ask_primary(keys, lock, question, false).await? {
+            Status::Decided(fate) => (None, fate),
+            Status::Locked(primary, fate) => (Some(primary.lock_ttl), fate),
+            Status::Nothing => (Some(lock.lock_ttl), Fate::Alive),
+        };
+        let is_pushed = fate == Fate::Pushed;
+        let fate = match now.zip(ttl_ms) {
+            Some((now, ttl_ms)) if is_out_of_date(lock.lock_version, ttl_ms, now) => {
+                self.fate_of(keys, lock, Reader::None, now).await?
+            }
+            _ => fate,
+        };
+        if fate.commit_version().is_none() {
+            return Ok(Passed { is_alive: true, is_above: is_pushed });
+        }
+        let locked: Vec<_> = sorted.iter().map(|lock| lock.key.clone()).collect();
+        self.resolve_keys(keys, lock.lock_version, &locked, fate).await?;
+        Ok(Passed { is_alive: false, is_above: !matches!(fate, Fate::Committed(at) if at <= ts) })
     }
 
     /// Finds the status of a lock's transaction.
@@ -317,8 +364,13 @@ impl<L: Link> Core<L> {
                 ..Default::default()
             })
         };
-        let replies = self.all_regions(keys, sorted, &build).await?;
-        replies.into_iter().try_for_each(|(_, reply)| resolved(keys, reply))
+        let longest = sorted.iter().map(Bytes::len).max().unwrap_or(0);
+        let count = if longest > LONG_KEY_BYTES { LONG_KEYS } else { sorted.len().max(1) };
+        for sorted in sorted.chunks(count) {
+            let replies = self.all_regions(keys, sorted, &build).await?;
+            replies.into_iter().try_for_each(|(_, reply)| resolved(keys, reply))?;
+        }
+        Ok(())
     }
 
     /// Makes sure of a transaction that this client has begun to commit and lost sight of: when

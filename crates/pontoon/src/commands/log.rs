@@ -13,6 +13,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
 
 use super::log_filter;
+use super::log_limit::Limit;
 use super::log_output::Output;
 
 /// Sets the log up, once in a process.
@@ -26,11 +27,11 @@ pub(super) fn init(setup: &Setup) -> io::Result<Arc<Output>> {
     if setup.logs_json() {
         let log = log.json().with_filter_reloading();
         let_log_level_change(setter(log.reload_handle()));
-        log.finish().with(ForSearches).init();
+        log.finish().with(ForSearches).with(Limit::default()).init();
     } else {
         let log = log.with_ansi(false).with_filter_reloading();
         let_log_level_change(setter(log.reload_handle()));
-        log.finish().with(ForSearches).init();
+        log.finish().with(ForSearches).with(Limit::default()).init();
     }
     server::log_begins(setup);
     Ok(output)

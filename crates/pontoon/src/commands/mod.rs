@@ -5,6 +5,7 @@ pub mod config;
 pub mod dev;
 mod log;
 mod log_filter;
+mod log_limit;
 mod log_output;
 mod signals;
 pub mod start;

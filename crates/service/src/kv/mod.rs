@@ -19,6 +19,7 @@ pub mod deadlock;
 pub mod feed;
 mod judge;
 pub(crate) mod node_link;
+mod old_locks;
 mod old_rust;
 pub(crate) mod pool;
 pub(crate) mod raw;

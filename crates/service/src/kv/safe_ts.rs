@@ -23,6 +23,7 @@ use store::{LeaderClaim, OpenClaim, RegionViews, SafePoint};
 use txn::mvcc::oldest_locks;
 
 use crate::driver::link::PlacementLink;
+use crate::kv::old_locks::{OldLocks, Pushes, horizon};
 use crate::kv::txn::TxnService;
 use crate::local::handle::StoreHandle;
 use crate::runtime::Task;
@@ -35,6 +36,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Long enough for another store's round in which a third store is silent.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A round spends at most so long on old locks.
+const PUSH_BUDGET: Duration = Duration::from_millis(500);
 
 /// Moves the safe timestamps on.
 struct SafeTs {
@@ -130,16 +134,19 @@ impl SafeTs {
     }
 
     async fn advance(&self, ts: TimeStamp) {
-        let store = self.link.host().store().clone();
-        let txn = self.txn.clone();
-        let runtime = store.runtime().clone();
-        let claims = match runtime.block(move || claim(&store, &txn, ts)).await {
-            Some(Ok(claims)) => claims,
-            Some(Err(error)) => {
-                return tracing::warn!(%error, "nothing is safe for reads of the past");
-            }
-            None => return,
-        };
+        let old_locks = OldLocks::new(self.link.clone(), self.txn.clone());
+        let Some(mut claims) = self.claims(ts, &old_locks).await else { return };
+        let held: Vec<_> = claims.iter().filter(|(_, safe)| *safe < horizon(ts)).collect();
+        if !held.is_empty() {
+            // These timestamps may have no reader, so no transaction is rolled back for them.
+            let pushes = async {
+                for (open, _) in held {
+                    old_locks.pass(open.region(), open.region().range.clone(), ts, false).await;
+                }
+            };
+            self.txn.runtime().timeout(PUSH_BUDGET, Box::pin(pushes)).await;
+            claims = self.claims(ts, &old_locks).await.unwrap_or_default();
+        }
         let mut asked = Asked::new();
         for (OpenClaim { claim, stores, .. }, _) in &claims {
             for store in stores {
@@ -155,6 +162,19 @@ impl SafeTs {
             let by = claim.stores.iter().filter(agrees).copied().collect();
             views.confirm_claim(claim, *ts, &by);
         }
+    }
+
+    async fn claims(
+        &self,
+        ts: TimeStamp,
+        old_locks: &OldLocks,
+    ) -> Option<Vec<(OpenClaim, TimeStamp)>> {
+        let (txn, old_locks) = (self.txn.clone(), old_locks.clone());
+        let claims = move || claim(txn.store(), &txn, ts, &old_locks.pushes());
+        let claims = self.txn.runtime().block(claims).await?;
+        claims
+            .inspect_err(|error| tracing::warn!(%error, "nothing is safe for reads of the past"))
+            .ok()
     }
 
     /// Asks all stores at once.
@@ -174,6 +194,7 @@ fn claim(
     store: &StoreHandle,
     txn: &TxnService,
     ts: TimeStamp,
+    pushes: &Pushes,
 ) -> Result<Vec<(OpenClaim, TimeStamp)>, EngineError> {
     // The order matters: a lock that is no longer in memory is in the snapshot. Both steps come
     // after the timestamp was taken, which makes the timestamp safe.
@@ -181,7 +202,7 @@ fn claim(
     let snapshot = store.engine().snapshot();
     let claims = store.views().claims(&*snapshot)?;
     let regions: Vec<&Region> = claims.iter().map(|open| &**open.region()).collect();
-    let locks = oldest_locks(&*snapshot, &regions)?;
+    let locks = oldest_locks(&*snapshot, &regions, |start_ts| pushes.of(start_ts))?;
     let below = |oldest: TimeStamp| TimeStamp(oldest.0.saturating_sub(1));
     let lowered = locks.into_iter().map(|oldest| below(oldest).min(ts)).collect::<Vec<_>>();
     let claims = claims.into_iter().zip(lowered);

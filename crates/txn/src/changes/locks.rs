@@ -4,20 +4,21 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use base::TimeStamp;
+use xxhash_rust::xxh3::xxh3_128;
 
 use crate::mvcc::commit_bound;
 
-/// The memory of a lock, beside its key.
-const LOCK_BYTES: usize = 48;
+/// The memory of a lock, whatever its key.
+const LOCK_BYTES: usize = 40;
 
 /// A copy of family `lock`, kept current from the family's writes. A key counts once, however often
 /// its lock is written, and goes with any deletion of the lock.
 #[derive(Debug, Default)]
 pub struct OpenLocks {
-    by_key: BTreeMap<Box<[u8]>, TimeStamp>,
+    /// By the hashes of the keys.
+    by_key: BTreeMap<u128, TimeStamp>,
     /// The number of locks of each transaction.
     counts: BTreeMap<TimeStamp, usize>,
-    bytes: usize,
 }
 
 impl OpenLocks {
@@ -27,15 +28,14 @@ impl OpenLocks {
         let start_ts = commit_bound(record);
         // A key that is not encoded was written by a raw call.
         if start_ts != TimeStamp::MAX && base::is_border(key) {
-            self.by_key.insert(key.into(), start_ts);
+            self.by_key.insert(xxh3_128(key), start_ts);
             *self.counts.entry(start_ts).or_default() += 1;
-            self.bytes += LOCK_BYTES + key.len();
         }
     }
 
     /// The key has no lock any more.
     pub fn delete(&mut self, key: &[u8]) {
-        let Some(start_ts) = self.by_key.remove(key) else { return };
+        let Some(start_ts) = self.by_key.remove(&xxh3_128(key)) else { return };
         let Entry::Occupied(mut count) = self.counts.entry(start_ts) else {
             unreachable!("each lock is counted");
         };
@@ -43,26 +43,30 @@ impl OpenLocks {
         if *count.get() == 0 {
             count.remove();
         }
-        self.bytes -= LOCK_BYTES + key.len();
         assert_eq!(self.counts.is_empty(), self.by_key.is_empty(), "only locks are counted");
     }
 
-    /// The keys of `[start, end)` have no locks any more. An empty `end` is unbounded.
-    pub fn delete_range(&mut self, start: &[u8], end: &[u8]) {
-        let from = self.by_key.range(Box::from(start)..).map(|(key, _)| key.clone());
-        let keys: Vec<Box<[u8]>> =
-            from.take_while(|key| end.is_empty() || &key[..] < end).collect();
-        keys.iter().for_each(|key| self.delete(key));
+    /// Whether there is no lock.
+    pub fn is_empty(&self) -> bool {
+        self.by_key.is_empty()
     }
 
-    /// The start of the oldest transaction. None of the locks commits at or below that timestamp.
-    pub fn oldest(&self) -> Option<TimeStamp> {
-        self.counts.keys().next().copied()
+    /// None of the locks commits at or below this timestamp. `pushed` gives such a timestamp for a
+    /// transaction's start: the start itself, unless more is known.
+    pub fn bound(&self, pushed: impl Fn(TimeStamp) -> TimeStamp) -> Option<TimeStamp> {
+        let mut least = None;
+        for start_ts in self.counts.keys().copied() {
+            if least.is_some_and(|least| least <= start_ts) {
+                break;
+            }
+            least = Some(pushed(start_ts).min(least.unwrap_or(TimeStamp::MAX)));
+        }
+        least
     }
 
     /// About the memory that the locks take.
     pub fn bytes(&self) -> usize {
-        self.bytes
+        self.by_key.len() * LOCK_BYTES
     }
 }
 
@@ -82,10 +86,14 @@ mod tests {
         put("a", LockKind::Put, 5);
         put("b", LockKind::Pessimistic, 3);
         put("c", LockKind::Delete, 7);
-        assert_eq!(locks.oldest(), Some(TimeStamp(5)));
+        assert_eq!(locks.bound(|start| start), Some(TimeStamp(5)));
+        for (pushed, bound) in [(6, 6), (9, 7)] {
+            let pushed = |start: TimeStamp| if start.0 == 5 { TimeStamp(pushed) } else { start };
+            assert_eq!(locks.bound(pushed), Some(TimeStamp(bound)));
+        }
         locks.delete(Key::new("a").region_slice());
-        assert_eq!(locks.oldest(), Some(TimeStamp(7)));
+        assert_eq!(locks.bound(|start| start), Some(TimeStamp(7)));
         locks.delete(Key::new("c").region_slice());
-        assert_eq!((locks.oldest(), locks.bytes()), (None, 0));
+        assert_eq!((locks.bound(|start| start), locks.bytes()), (None, 0));
     }
 }

@@ -12,13 +12,15 @@ use super::{Lock, LockKind};
 
 /// For each of `regions` the smallest start timestamp among the locks in `snapshot` that may still
 /// become a change; [`TimeStamp::MAX`] if there are none. Zero if a lock cannot be decoded, since
-/// its timestamp could be arbitrarily old.
+/// its timestamp could be arbitrarily old. `pushed` may raise a start timestamp to one at or below
+/// which that transaction is known not to commit.
 ///
 /// One pass over the locks of the store, in the order of keys. Locks that reserve a key do not
 /// count: their owner has yet to prewrite, and commits later than that.
 pub fn oldest_locks(
     snapshot: &dyn Snapshot,
     regions: &[&Region],
+    pushed: impl Fn(TimeStamp) -> TimeStamp,
 ) -> Result<Vec<TimeStamp>, EngineError> {
     let mut oldest = vec![TimeStamp::MAX; regions.len()];
     let bounds = |region: &Region| keys::data_range(region.id, &region.range);
@@ -37,7 +39,7 @@ pub fn oldest_locks(
         while cursor.valid() && cursor.key() < &end[..] {
             // A key that is not encoded was written by a raw call.
             if base::is_border(&cursor.key()[1..]) {
-                oldest[at] = oldest[at].min(bound(cursor.value()));
+                oldest[at] = oldest[at].min(pushed(bound(cursor.value())));
             }
             cursor.next()?;
         }

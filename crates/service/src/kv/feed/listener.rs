@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::ChangeFeed;
-use super::overdue::Overdue;
 use super::rounds::Round;
 use super::subscriptions::{News, Subscriptions, Wishes};
+use crate::kv::old_locks::horizon;
 
 /// Listeners of a store. Each has a tap, and may have a snapshot.
 const LISTENERS_MAX: usize = 1_024;
@@ -23,7 +23,6 @@ const GATHER_TIME: Duration = Duration::from_millis(4);
 pub(super) struct Listener {
     feed: ChangeFeed,
     rounds: watch::Receiver<Arc<Round>>,
-    overdue: Overdue,
     pub(super) subscriptions: Subscriptions,
 }
 
@@ -34,13 +33,8 @@ impl Listener {
         if store.views().taps().count() >= LISTENERS_MAX {
             return Err(format!("store {} has {LISTENERS_MAX} listeners", store.store_id()));
         }
-        let subscriptions = Subscriptions::new(store.clone(), wishes);
-        Ok(Self {
-            feed: feed.clone(),
-            rounds: feed.rounds(),
-            overdue: Overdue::default(),
-            subscriptions,
-        })
+        let subscriptions = Subscriptions::new(store.clone(), feed.0.old_locks.clone(), wishes);
+        Ok(Self { feed: feed.clone(), rounds: feed.rounds(), subscriptions })
     }
 
     /// Returns when a step is worth taking: after a round, and with `is_eager` after an entry too.
@@ -73,17 +67,17 @@ impl Listener {
         self,
         then: impl FnOnce(&mut News) -> T + Send + 'static,
     ) -> Option<(Self, T)> {
-        let Self { feed, mut rounds, mut overdue, mut subscriptions } = self;
+        let Self { feed, mut rounds, mut subscriptions } = self;
         let is_new = subscriptions.takes_round() && rounds.has_changed().unwrap_or(false);
         let round = is_new.then(|| rounds.borrow_and_update().clone());
         if let Some(round) = &round {
-            overdue.look(&feed, &subscriptions, round.ts);
+            feed.pass_old_locks(subscriptions.held_back(horizon(round.ts)), round.ts);
         }
         let step = move || {
             subscriptions.step(round);
             (then(&mut subscriptions.news), subscriptions)
         };
         let (outcome, subscriptions) = feed.store().runtime().block(step).await?;
-        Some((Self { feed, rounds, overdue, subscriptions }, outcome))
+        Some((Self { feed, rounds, subscriptions }, outcome))
     }
 }

@@ -10,7 +10,7 @@
 //! | --- | --- |
 //! | `listener`, `subscriptions`, `subscription` | a client's wishes at this store, and its news |
 //! | `rounds`, `leaders` | timestamps up to which the regions led here are complete |
-//! | `overdue` | locks of dead clients, which would hold a listener back |
+//! | `overdue` | old locks, which would hold a listener back |
 //! | `polls`, `cdc` | the two protocols |
 //!
 //! Invariants:
@@ -36,9 +36,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::watch;
 
+use self::overdue::Overdue;
 use self::polls::Parked;
 use self::rounds::Round;
 use crate::driver::link::PlacementLink;
+use crate::kv::old_locks::OldLocks;
 use crate::kv::txn::TxnService;
 use crate::local::handle::StoreHandle;
 
@@ -55,14 +57,17 @@ struct Shared {
     /// The latest round, while rounds are run.
     rounds: Mutex<Option<watch::Sender<Arc<Round>>>>,
     parked: Mutex<Parked>,
+    old_locks: OldLocks,
+    overdue: Mutex<Overdue>,
 }
 
 impl ChangeFeed {
     /// Listeners end when `closed` turns true.
     pub(crate) fn new(link: PlacementLink, txn: TxnService, closed: watch::Receiver<bool>) -> Self {
         let life = txn.runtime().wall_ms() << 20;
-        let (rounds, parked) = Default::default();
-        Self(Arc::new(Shared { link, txn, closed, life, rounds, parked }))
+        let (rounds, parked, overdue) = Default::default();
+        let old_locks = OldLocks::new(link.clone(), txn.clone());
+        Self(Arc::new(Shared { link, txn, closed, life, rounds, parked, old_locks, overdue }))
     }
 
     fn store(&self) -> &StoreHandle {

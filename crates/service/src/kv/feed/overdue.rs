@@ -1,85 +1,41 @@
-//! Ends the expired transactions that hold a listener back. No reader may ever meet their locks.
+//! Has the old locks that hold listeners back pushed or ended, once for all listeners.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::time::Duration;
 
-use base::{KeyRange, Region, TimeStamp};
-use client::{ApiVersion, Db, DbOptions};
-use proto::kvrpcpb::LockInfo;
-use txn::mvcc::Reader;
-use txn::{KeyError, wire};
+use base::{KeyRange, Region, RegionId, TimeStamp};
 
-use super::ChangeFeed;
-use super::subscriptions::Subscriptions;
-use crate::kv::node_link::NodeLink;
+use super::{ChangeFeed, locked};
 
-/// Clients give their locks three seconds at least.
-const LOCK_AGE_MS: u64 = 3_000;
+/// Between two passes over a range, unless a pass takes longer.
+const PAUSE: Duration = Duration::from_millis(500);
 
-/// Between two looks.
-const PAUSE_MS: u64 = 500;
-
-/// Locks of a region that are ended in one go.
-const LOCKS_MAX: usize = 4_096;
-
-#[derive(Default)]
-pub(super) struct Overdue {
-    looked_at_ms: u64,
-    /// Shared with the task that ends locks, while there is such a task.
-    at_work: Arc<()>,
-}
-
-impl Overdue {
-    /// Begins to end the locks that have expired at `now`.
-    pub(super) fn look(
-        &mut self,
-        feed: &ChangeFeed,
-        subscriptions: &Subscriptions,
-        now: TimeStamp,
-    ) {
-        let now_ms = now.physical_ms();
-        if now_ms < self.looked_at_ms + PAUSE_MS || Arc::strong_count(&self.at_work) > 1 {
-            return;
-        }
-        self.looked_at_ms = now_ms;
-        let locked =
-            subscriptions.locked_before(TimeStamp::compose(now_ms.saturating_sub(LOCK_AGE_MS), 0));
-        if locked.is_empty() {
-            return;
-        }
-        let (feed, at_work) = (feed.clone(), self.at_work.clone());
-        feed.store().runtime().clone().spawn(async move {
-            for (region, range) in locked {
-                tokio::select! {
-                    biased;
-                    () = feed.closed() => break,
-                    () = feed.end_expired(region, range, now) => {}
-                }
-            }
-            drop(at_work);
-        });
-    }
-}
+/// The parts of regions that are being passed, or have just been.
+pub(super) type Overdue = BTreeSet<(RegionId, KeyRange)>;
 
 impl ChangeFeed {
-    async fn end_expired(&self, region: Region, range: KeyRange, now: TimeStamp) {
-        let engine = self.store().engine().clone();
-        let find = move || {
-            let snapshot = engine.snapshot();
-            let reader = Reader::new(&*snapshot, &region);
-            let found =
-                reader.scan_locks(&range, LOCKS_MAX, |_, lock| lock.is_expired(now)).ok()?;
-            let info = |(key, lock)| wire::key_error(&KeyError::locked(&key, lock)).locked;
-            found.locks.into_iter().map(info).collect::<Option<Vec<LockInfo>>>()
-        };
-        let locks = self.store().runtime().block(find).await.flatten().unwrap_or_default();
-        // A cluster of API V2 may hold TiDB's keys without a keyspace too.
-        let has_keyspace = self.store().api_version() == txn::ApiVersion::V2
-            && locks.first().is_some_and(|lock| lock.key.starts_with(b"x"));
-        let api_version = if has_keyspace { ApiVersion::V2 } else { ApiVersion::V1 };
-        let link = NodeLink::new(self.0.link.clone(), self.0.txn.clone());
-        let db = Db::new(link, DbOptions { api_version, ..DbOptions::default() });
-        if let Err(error) = db.resolve_locks(locks).await {
-            tracing::debug!(%error, "expired locks hold a listener back");
+    /// Begins a pass over each part that is due.
+    pub(super) fn pass_old_locks(&self, parts: Vec<(Region, KeyRange)>, now: TimeStamp) {
+        for (region, range) in parts {
+            let part = (region.id, range.clone());
+            if !locked(&self.0.overdue).insert(part.clone()) {
+                continue;
+            }
+            let feed = self.clone();
+            self.store().runtime().spawn(async move {
+                let runtime = feed.store().runtime();
+                let pass = async {
+                    let began = runtime.now();
+                    feed.0.old_locks.pass(&region, range, now, true).await;
+                    runtime.sleep(runtime.now().since(began).clamp(PAUSE, 4 * PAUSE)).await;
+                };
+                tokio::select! {
+                    biased;
+                    () = feed.closed() => {}
+                    () = Box::pin(pass) => {}
+                }
+                locked(&feed.0.overdue).remove(&part);
+            });
         }
     }
 }

@@ -13,7 +13,7 @@ use txn::changes::raw::RawChanges;
 use txn::changes::{Commit, OpenLocks, Record, sweep, sweep_newer};
 use txn::mvcc::{Reader, split_versioned};
 
-use super::subscriptions::Wishes;
+use super::subscriptions::{End, Wishes, busy};
 
 pub(super) struct Subscription {
     /// As at the cut. Its flashback is kept current.
@@ -42,7 +42,7 @@ pub(super) struct Scan {
 
 impl Subscription {
     pub(super) fn is_idle(&self) -> bool {
-        let is_open = self.locks.oldest().or(self.region.flashback).is_some();
+        let is_open = !self.locks.is_empty() || self.region.flashback.is_some();
         !is_open && self.late.is_none() && self.raw.is_none()
     }
 
@@ -85,15 +85,22 @@ impl Subscription {
         &mut self,
         writes: &EntryWrites,
         mut found: impl FnMut(Record),
-    ) -> Result<(), TxnError> {
+    ) -> Result<(), End> {
         for write in writes.iter() {
             match write {
                 Write::Put { cf: Cf::Lock, key, value } if self.range.contains(key) => {
                     self.locks.put(key, value);
                 }
                 Write::Delete { cf: Cf::Lock, key } => self.locks.delete(key),
-                Write::DeleteRange { cf: Cf::Lock, start, end } => {
-                    self.locks.delete_range(start, end)
+                // The keys of the locks are not kept.
+                Write::DeleteRange { cf: Cf::Lock, start, end }
+                    if !self.locks.is_empty()
+                        && !self
+                            .range
+                            .intersect(&KeyRange::new(start.to_vec(), end.to_vec()))
+                            .is_empty() =>
+                {
+                    return Err(busy("a range that may have had locks was deleted"));
                 }
                 Write::Put { cf: Cf::Default, key, value } => self.take_raw(key, Some(value)),
                 Write::Delete { cf: Cf::Default, key } => self.take_raw(key, None),

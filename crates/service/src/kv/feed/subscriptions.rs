@@ -27,6 +27,7 @@ use txn::mvcc::Reader;
 use super::rounds::Round;
 use super::subscription::{Scan, Subscription};
 use crate::errors::region_error;
+use crate::kv::old_locks::OldLocks;
 use crate::local::handle::StoreHandle;
 
 /// A step ends after so many bytes of changes, ...
@@ -118,6 +119,7 @@ pub(super) struct Wishes {
 
 pub(super) struct Subscriptions {
     store: StoreHandle,
+    old_locks: OldLocks,
     pub(super) tap: Tap,
     pub(super) wishes: Wishes,
     waiting: VecDeque<Wanted>,
@@ -129,6 +131,8 @@ pub(super) struct Subscriptions {
     /// The last round that was told.
     last: Arc<Round>,
     scan: Option<Scan>,
+    /// The parts of regions that had too many locks to be followed, since the last look.
+    crowded: BTreeMap<RegionId, (Region, KeyRange)>,
     /// Live changes whose values are not read yet.
     unloaded: VecDeque<(u64, Record)>,
     /// The round from before the tap was last emptied. The round is told behind the tapped changes.
@@ -140,11 +144,12 @@ pub(super) struct Subscriptions {
 }
 
 impl Subscriptions {
-    pub(super) fn new(store: StoreHandle, wishes: Wishes) -> Self {
+    pub(super) fn new(store: StoreHandle, old_locks: OldLocks, wishes: Wishes) -> Self {
         let (waiting, begun, by_region, stirred, last, unloaded, news) = Default::default();
         let (tap, scan, due) = (store.views().taps().open(), None, None);
         Self {
             store,
+            old_locks,
             tap,
             wishes,
             waiting,
@@ -153,6 +158,7 @@ impl Subscriptions {
             stirred,
             last,
             scan,
+            crowded: BTreeMap::new(),
             unloaded,
             due,
             turnovers: 0,
@@ -198,10 +204,13 @@ impl Subscriptions {
         self.unloaded.is_empty()
     }
 
-    /// The parts of regions whose oldest lock began below `ts`.
-    pub(super) fn locked_before(&self, ts: TimeStamp) -> Vec<(Region, KeyRange)> {
-        let is_locked = |it: &&Subscription| it.locks.oldest().is_some_and(|oldest| oldest < ts);
-        self.stirred().filter(is_locked).map(|it| (it.region.clone(), it.range.clone())).collect()
+    /// The parts of regions whose locks may commit below `ts`, or are too many to be followed.
+    pub(super) fn held_back(&mut self, ts: TimeStamp) -> Vec<(Region, KeyRange)> {
+        let (crowded, pushes) = (std::mem::take(&mut self.crowded), self.old_locks.pushes());
+        let bound = |it: &Subscription| it.locks.bound(|start_ts| pushes.of(start_ts));
+        let locked = self.stirred().filter(|it| bound(it).is_some_and(|bound| bound < ts));
+        let locked = locked.map(|it| (it.region.clone(), it.range.clone()));
+        locked.chain(crowded.into_values()).collect()
     }
 
     fn stirred(&self) -> impl Iterator<Item = &Subscription> {
@@ -244,7 +253,7 @@ impl Subscriptions {
                 let found = |record| self.unloaded.push_back((*id, record));
                 let taken = match deed {
                     _ if *index <= subscription.cut => Ok(()),
-                    Deed::Wrote(writes) => subscription.take(writes, found).map_err(End::from),
+                    Deed::Wrote(writes) => subscription.take(writes, found),
                     Deed::Ingested if !keep(Rule::RescanAfterIngest) => Ok(()),
                     Deed::Ingested => Err(busy("tables were ingested")),
                     Deed::Flashback(began) => {
@@ -354,6 +363,7 @@ impl Subscriptions {
         if too_many?.is_some()
             || locks.bytes() > 0 && locks.bytes() + self.held_bytes() > self.held_bytes_max()
         {
+            self.crowded.insert(region.id, (region, range));
             return Err(End::Congested);
         }
         self.by_region.insert((region.id, id));
@@ -413,7 +423,8 @@ impl Subscriptions {
             }
             let is_led = round.led.get(&it.region.id) == Some(&(it.term, it.region.epoch.version));
             // A flashback commits above its start, and locks only one key.
-            let oldest = it.locks.oldest().filter(|_| keep(Rule::ResolveBelowLocks));
+            let oldest = it.locks.bound(|start_ts| self.old_locks.pushes().of(start_ts));
+            let oldest = oldest.filter(|_| keep(Rule::ResolveBelowLocks));
             let reach =
                 oldest.into_iter().chain(it.region.flashback).fold(round.ts, TimeStamp::min);
             if is_led && reach > it.resolved {

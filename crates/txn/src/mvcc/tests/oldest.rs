@@ -22,7 +22,7 @@ fn put(engine: &MemoryEngine, key: &str, kind: LockKind, start_ts: u64) {
 
 fn oldest(engine: &MemoryEngine, regions: &[Region]) -> Vec<u64> {
     let regions: Vec<&Region> = regions.iter().collect();
-    let found = oldest_locks(&*engine.snapshot(), &regions).expect("memory");
+    let found = oldest_locks(&*engine.snapshot(), &regions, |start| start).expect("memory");
     found.into_iter().map(|ts| ts.0).collect()
 }
 

@@ -2,6 +2,7 @@
 
 mod bucket;
 mod continuous;
+mod locks;
 mod mounts;
 mod placement;
 mod places;

@@ -3,7 +3,7 @@
 use std::io::Read;
 use std::process::{Command, Stdio};
 
-use proto::kvrpcpb::{DeleteRangeRequest, Mutation, PrewriteRequest};
+use proto::kvrpcpb::DeleteRangeRequest;
 use proto::pdpb::UpdateGcSafePointRequest;
 use proto::pdpb::pd_client::PdClient;
 use rustix::process::{Pid, Signal, kill_process};
@@ -47,14 +47,14 @@ impl Cluster {
         pontoon(&[&["watch", "--addr", self.node.address(), "--until", "now"], args].concat())
     }
 
-    fn begin_watch(&self, args: &[&str]) -> Child {
+    pub(super) fn begin_watch(&self, args: &[&str]) -> Child {
         let mut watch = Command::new(PONTOON);
         watch.args(["watch", "--addr", self.node.address()]).args(args);
         watch.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it is built")
     }
 
     /// The events up to now, without checkpoints and times.
-    fn events(&self, args: &[&str]) -> Vec<Value> {
+    pub(super) fn events(&self, args: &[&str]) -> Vec<Value> {
         let output = self.watch(&[args, &["--json"]].concat());
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let lines = String::from_utf8(output.stdout).expect("text");
@@ -191,25 +191,4 @@ async fn a_watch_that_ends_before_a_range_was_deleted_warns_of_the_lost_history(
         let told = String::from_utf8(watch.wait_with_output().expect("it ends").stderr);
         assert_eq!(told.expect("text").contains("deleted with its history"), is_lost, "{prefix}");
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_lock_of_a_dead_client_holds_a_watch_back_until_it_expires() {
-    let cluster = Cluster::start(ApiVersion::V1).await;
-    let (start_ts, (context, mut store)) = (cluster.now().await, cluster.first_region().await);
-    let mutations = vec![Mutation { key: "dead".into(), value: "never".into(), ..<_>::default() }];
-    let (primary_lock, start_version) = ("dead".into(), start_ts.0);
-    let prewrite = PrewriteRequest {
-        context,
-        mutations,
-        primary_lock,
-        start_version,
-        lock_ttl: 3_000,
-        ..<_>::default()
-    };
-    assert_eq!(store.kv_prewrite(prewrite).await.expect("an answer").into_inner().errors, []);
-    cluster.change(&[("k", Some("v"))]).await;
-    let events = cluster.events(&["--from", &start_ts.0.to_string()]);
-    assert_eq!(events, [json!([{ "key": "k", "value": "v" }])]);
-    assert!(cluster.now().await.physical_ms() > start_ts.physical_ms() + 3_000);
 }
