@@ -1,7 +1,8 @@
 //! etcd's keys and leases as rows of a backup, and back.
 //!
-//! A cluster without keys of its own takes the keys with their revisions, and gives up its history.
-//! A cluster in use takes the keys as new puts, since clients rely on its revisions.
+//! A cluster without keys of its own takes the keys with their revisions; a cluster in use takes
+//! them as new puts. Both go on at a revision that no client has seen, and give up their history,
+//! so that every watch ends as compacted and its client reads the keys again.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,7 @@ use crate::rows::{Change, Revision, RowKey};
 use crate::span::Span;
 use crate::store::EtcdStore;
 use crate::store::event::{Event, Values};
-use crate::{EtcdError, EtcdKeys, LEASE_TTL_MAX, LEASE_TTL_MIN};
+use crate::{EtcdError, EtcdKeys, LEASE_TTL_MAX, LEASE_TTL_MIN, RowChanges};
 
 /// The rows sort behind all others of a backup.
 pub const ROWS: &[u8] = b"~etcd/";
@@ -33,6 +34,29 @@ pub(crate) const RESTORED_SUB: u32 = 1 << 31;
 
 const NEW_REVISIONS: &str =
     "etcd's keys get new revisions and version 1, as the cluster has or had keys of its own";
+
+/// A cluster that has lost writes goes on at least so many revisions later.
+const SKIPPED_MIN: i64 = 1_000_000_000;
+
+/// The time in microseconds. No cluster makes a revision each microsecond, so none has reached this
+/// revision at that time, however often it was restored. JSON's numbers hold it until 2255.
+pub fn revision_of_time(time_ms: u64) -> i64 {
+    i64::try_from(time_ms.saturating_mul(1_000)).unwrap_or(i64::MAX).min(i64::MAX / 4)
+}
+
+fn unseen_revision(known: i64, time_ms: u64) -> i64 {
+    known.saturating_add(SKIPPED_MIN).max(revision_of_time(time_ms))
+}
+
+/// Raises the revision among the rows of a backup above all that clients may have seen since.
+pub fn skip_seen_revisions(rows: &mut [KvPair], time_ms: u64) {
+    for row in rows.iter_mut().filter(|row| row.key == CURRENT) {
+        // The cluster refuses a row that is no number.
+        if let Ok(known) = number(row, &row.value) {
+            row.value = unseen_revision(known, time_ms).to_be_bytes().to_vec().into();
+        }
+    }
+}
 
 /// Whether a row of a backup holds a key.
 pub fn is_key(row: &[u8]) -> bool {
@@ -111,6 +135,14 @@ impl EtcdKeys {
         values.check().map_err(|error| PageError::Refused(error.to_string()))
     }
 
+    /// The rows by which a cluster that has lost its last writes leaves their revisions out.
+    pub fn skip_seen_revisions(&self, time_ms: u64) -> RowChanges {
+        let mut draft = Draft::new(self);
+        draft.skip_to(unseen_revision(draft.revision(), time_ms));
+        draft.compact(draft.revision());
+        draft.into_rows()
+    }
+
     /// Whether every key of clients was put by a restore.
     fn has_only_restored_keys(&self, is_local: IsLocal) -> bool {
         let unrestored =
@@ -171,7 +203,8 @@ impl Adoption<'_> {
         if !(1..i64::MAX / 2).contains(&revision) || self.draft.bytes() > 0 {
             return Err(bad_row(&row.key, "not a revision before the keys"));
         }
-        if self.is_fresh && revision > self.draft.compacted().max(1) {
+        let reached = if self.is_fresh { self.draft.compacted() } else { self.draft.revision() };
+        if revision > reached.max(1) {
             self.draft.skip_to(revision);
             self.draft.compact(self.draft.revision());
         }

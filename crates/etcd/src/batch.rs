@@ -181,10 +181,12 @@ impl Planner<'_> {
     }
 
     /// A lease id that is not in use and that this leader has never issued. Ids derive from the
-    /// clock, so other leaders issued different ids.
+    /// clock, so other leaders issued different ids. The low bits set them apart from those of a
+    /// cluster that this one replaces, whose clock may have been ahead.
     fn new_id(&mut self) -> i64 {
         let from_clock = i64::try_from(self.wall_ms % (1 << 42)).expect("42 bits") << 20;
-        let mut id = from_clock.max(self.draft.last_lease + 1);
+        let low_bits = i64::try_from(self.now.0 % 499_979).expect("19 bits");
+        let mut id = (from_clock + low_bits).max(self.draft.last_lease + 1);
         while id <= 0 || self.draft.lease(id).is_some() {
             id = id.wrapping_add(1);
         }

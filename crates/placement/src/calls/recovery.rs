@@ -22,7 +22,34 @@ use crate::recovery::{self, UnsafeRecovery, UnsafeRecoveryState};
 use crate::rows::RowKey;
 use crate::{Change, Placement, PlacementError, RowChanges, WINDOW_MS};
 
+/// A cluster that has lost writes skips so many milliseconds of timestamps: those that its leader
+/// may have given out ahead of the time, and some for the difference of two clocks.
+const SKIPPED_MS: u64 = WINDOW_MS + 2_000;
+
 impl Placement {
+    /// Plans that timestamps go on above those that the cluster of a backup may have given out.
+    /// [`skip_timestamps`](Self::skip_timestamps) follows.
+    pub fn pass_backup(&self, taken: TimeStamp, time_ms: u64) -> Plan<Option<TimeStamp>> {
+        let wanted = TimeStamp::compose(taken.physical_ms().max(time_ms).saturating_add(SKIPPED_MS), 0);
+        match wanted <= self.tso.present(time_ms) {
+            true => Ok(Change { rows: RowChanges::default(), reply: None }),
+            false => self.raise_timestamps(wanted, false, time_ms),
+        }
+    }
+
+    /// Plans that no timestamp or revision of etcd is given out again which only lost replicas knew
+    /// of, unless a leader has done so since `lost_at_ms`.
+    /// [`skip_timestamps`](Self::skip_timestamps) follows.
+    pub fn pass_lost_writes(&self, lost_at_ms: u64, time_ms: u64) -> Plan<Option<TimeStamp>> {
+        if self.etcd.compacted() >= etcd::backup::revision_of_time(lost_at_ms) {
+            return Ok(Change { rows: RowChanges::default(), reply: None });
+        }
+        let later_ms = self.tso.present(time_ms).physical_ms() + SKIPPED_MS;
+        let mut plan = self.raise_timestamps(TimeStamp::compose(later_ms, 0), true, time_ms)?;
+        plan.rows.extend(self.etcd.skip_seen_revisions(later_ms));
+        Ok(plan)
+    }
+
     /// Begins to find out which regions need the lost stores, and with `is_confirmed` to let them
     /// go on without. Takes the place of an earlier recovery.
     pub fn begin_unsafe_recovery(

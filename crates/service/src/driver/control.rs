@@ -1,5 +1,6 @@
 //! The tasks of backups, restores and listeners at the placement driver.
 
+use base::TimeStamp;
 use bytes::Bytes;
 use placement::backup::{Subject, adopt_keys, has_only_keys, plan_fill, row_subject};
 use placement::etcd::EtcdKeys;
@@ -65,6 +66,16 @@ async fn run(host: &PlacementHost, task: Task) -> Result<ControlResponse, HostEr
         Task::Export(page) => {
             let finish = host.read(|placement| placement.export(&page))?;
             answer = host.runtime().block(finish).await.ok_or(NotPlacementLeader)??;
+        }
+        Task::Adopt(page) if page.after_timestamp > 0 => {
+            match host.pass_backup(TimeStamp(page.after_timestamp)).await {
+                Err(HostError::Placement(_)) => answer.notices.push(format!(
+                    "the backup's timestamp {} lies far in the future, and the cluster's stay below \
+                     it: check the clocks, or POST /pd/api/v1/admin/reset-ts",
+                    page.after_timestamp
+                )),
+                passed => passed?,
+            }
         }
         Task::Adopt(page) if has_only_keys(&page) => {
             answer = write_keys(host, move |keys| Ok(adopt_keys(keys, &page)?)).await?

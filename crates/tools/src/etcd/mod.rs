@@ -39,6 +39,9 @@ const RESUMES: &str = "the restore is incomplete, the same command resumes it";
 const NO_HASH: &str = "the file has no hash, so only its structure was checked; if its etcd ran or \
                        was killed, the last writes are in that etcd's WAL alone";
 
+const NO_BUMP: &str = "the revisions go on from the file's: clients that have seen later writes \
+                       must be restarted, unless the restore is repeated with --bump-revision";
+
 /// Flags of `pontoon ctl etcd-restore`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct EtcdRestoreArgs {
@@ -76,6 +79,9 @@ pub(crate) async fn restore(way: &Way<'_>, args: &EtcdRestoreArgs) -> Result<(),
     let run = Box::pin(run(&dialer, way.addresses, way.patience, &mut keys, wanted));
     let (revision, notices) = watch.explain(SLOW_AFTER.min(way.patience / 4), run).await?;
     report(&keys, wanted, revision, notices, way.json);
+    if args.bump_revision == 0 && !way.json {
+        complain(format_args!("pontoon: {NO_BUMP}"));
+    }
     Ok(())
 }
 

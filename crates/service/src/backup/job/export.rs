@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use super::read::Wanted;
-use super::target::Target;
+use super::target::{Target, left_out};
 use super::{BackupError, Cluster, Job, fail};
 use crate::backup::format::Kind;
 
@@ -55,9 +55,16 @@ impl<C: Cluster> Job<C> {
             self.release(&id).await;
         }
         let timestamp = timestamp?;
-        let has_other_kind_only =
-            self.progress.rows().0 == 0 && self.has_other_kind(target, range).await;
-        Ok(Exported { timestamp, has_other_kind_only, notices: self.take_notices() })
+        let has_other_kind = self.has_other_kind(target, range).await;
+        let has_other_kind_only = self.progress.rows().0 == 0 && has_other_kind == Some(true);
+        let words = match has_versions {
+            true => "raw keys: leave --txn out to export those",
+            false => "keys of transactions: --txn exports those",
+        };
+        let mut notices = self.take_notices();
+        notices.extend(left_out(has_other_kind, words).filter(|_| !has_other_kind_only));
+        notices.extend(self.beyond(target, range).await);
+        Ok(Exported { timestamp, has_other_kind_only, notices })
     }
 
     async fn send_pages(

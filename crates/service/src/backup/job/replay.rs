@@ -234,6 +234,7 @@ impl<C: Cluster> Job<C> {
             ));
         }
         let replayed = async {
+            self.pass_timestamp(point.history.written).await?;
             self.adopt_keyspaces(&[], &younger, false).await?;
             let replayed = self.replay(point, &scope, kept).await?;
             let foreign = self.foreign_key(chain, &scope, &replayed).await?;

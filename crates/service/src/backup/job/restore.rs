@@ -166,6 +166,7 @@ impl<C: Cluster> Job<C> {
         let files_before = steps.iter().filter(|step| has_rows(step)).count() - files;
         let written = async {
             run.mark(Some(true)).await?;
+            self.pass_timestamp(base::TimeStamp(order.chain.head().timestamp)).await?;
             self.adopt_keyspaces(&run.keyspaces, &used, false).await?;
             let loaded = run.load_all(missing).await?;
             // The other steps were found empty. In API V1 a look for raw keys there would read

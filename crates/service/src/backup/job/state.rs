@@ -3,10 +3,11 @@
 
 use std::collections::BTreeSet;
 
+use base::TimeStamp;
 use placement::backup::{
     Subject, is_of_placement, keyspace_of_row, keyspaces_of_rows, row_subject,
 };
-use placement::etcd::backup::is_key;
+use placement::etcd::backup::{is_key, skip_seen_revisions};
 use prost::Message;
 use proto::kvrpcpb::KvPair;
 use proto::pontoonpb::control_request::Task;
@@ -106,6 +107,13 @@ impl<C: Cluster> Job<C> {
         Ok(files)
     }
 
+    /// Has the cluster's timestamps go on above those that the backup's cluster may have given out.
+    pub(super) async fn pass_timestamp(&self, taken: TimeStamp) -> Result<(), BackupError> {
+        let page = Adopt { after_timestamp: taken.0.max(1), ..Adopt::default() };
+        self.pass_on(self.control(Task::Adopt(page)).await?.notices);
+        Ok(())
+    }
+
     /// Gives the cluster the backup's keyspaces, and takes the ids of `used` keyspaces that have no
     /// name. A trial only looks for a reason to refuse.
     pub(super) async fn adopt_keyspaces(
@@ -138,8 +146,10 @@ impl<C: Cluster> Job<C> {
         replaces_placement: bool,
     ) -> Result<(), BackupError> {
         let (mut notices, mut keys) = (Vec::new(), 0);
+        let time_ms = self.timestamp().await?.physical_ms();
         for file in chain.state_files() {
             let mut rows = chain.state_rows(file).await?;
+            skip_seen_revisions(&mut rows, time_ms);
             keys += rows.iter().filter(|row| is_key(&row.key)).count();
             rows.retain(|row| keyspace_of_row(&row.key).is_none());
             let count = rows.len();

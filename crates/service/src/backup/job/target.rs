@@ -11,7 +11,7 @@ use super::{BackupError, Cluster, Job, fail};
 use crate::backup::format::{Kind, Span, keyspace_prefix};
 
 /// A look for rows of the other kind ends after so many pages, or this time.
-const LOOK_PAGES: usize = 8;
+const LOOK_PAGES: usize = 256;
 const LOOK_TIME: Duration = Duration::from_secs(2);
 
 /// Raw keys or those of transactions, in a keyspace if the cluster has keyspaces.
@@ -19,6 +19,8 @@ const LOOK_TIME: Duration = Duration::from_secs(2);
 pub struct Target {
     pub(super) kind: Kind,
     pub(super) keyspace: Option<u32>,
+    /// The user has named the keyspace.
+    is_named: bool,
     api: ApiVersion,
     prefix: Bytes,
 }
@@ -26,7 +28,7 @@ pub struct Target {
 impl Target {
     fn new(api: ApiVersion, kind: Kind, keyspace: Option<u32>) -> Self {
         let prefix = keyspace.map(|id| keyspace_prefix(kind, id)).unwrap_or_default();
-        Self { kind, keyspace, api, prefix }
+        Self { kind, keyspace, is_named: false, api, prefix }
     }
 
     /// The bytes before each user's key in the rows of imports and exports.
@@ -74,23 +76,65 @@ impl<C: Cluster> Job<C> {
             );
         }
         let named = keyspace.map(|name| self.keyspace_id(name)).transpose()?;
-        Ok(Target::new(self.api, kind, named.or((self.api == ApiVersion::V2).then_some(0))))
+        let target = Target::new(self.api, kind, named.or((self.api == ApiVersion::V2).then_some(0)));
+        Ok(Target { is_named: named.is_some(), ..target })
     }
 
     /// Whether a short look finds rows of the other kind in the target's keyspace.
-    pub(super) async fn has_other_kind(&self, target: &Target, range: &KeyRange) -> bool {
+    pub(super) async fn has_other_kind(&self, target: &Target, range: &KeyRange) -> Option<bool> {
         let kind = if target.kind == Kind::Txn { Kind::Raw } else { Kind::Txn };
-        let span = Target::new(self.api, kind, target.keyspace).span(range.clone());
+        match self.api {
+            ApiVersion::V1Ttl => Some(false),
+            api => self.has_rows(&[Target::new(api, kind, target.keyspace).span(range.clone())]).await,
+        }
+    }
+
+    /// A notice for each part of the cluster that has rows, and that no export of this keyspace has.
+    pub(super) async fn beyond(&self, target: &Target, range: &KeyRange) -> Vec<String> {
+        let mut parts: Vec<(Vec<Span>, &str)> = Vec::new();
+        let of_mode = |kind, mode: u8| Span::new(kind, KeyRange::new(vec![mode], vec![mode + 1]));
+        if self.api != ApiVersion::V2 {
+            let spans = [Kind::RawLock, Kind::RawWrite].map(|kind| Span::new(kind, range.clone()));
+            let words = "raw keys in the column families `lock` and `write`: a backup has those";
+            parts.push((spans.into(), words));
+        } else if !target.is_named {
+            let words = "TiDB's keys outside all keyspaces: a backup has those";
+            parts.push(([b'm', b't'].map(|mode| of_mode(Kind::Txn, mode)).into(), words));
+            let spans = [(Kind::Raw, b'r'), (Kind::Txn, b'x')]
+                .map(|(kind, mode)| of_mode(kind, mode).rest(keyspace_prefix(kind, 1)));
+            parts.push((spans.into(), "keys in other keyspaces than DEFAULT: --keyspace exports those"));
+        }
+        let mut notices = Vec::new();
+        for (spans, words) in parts {
+            notices.extend(left_out(self.has_rows(&spans).await, words));
+        }
+        notices
+    }
+
+    /// `None` if a short look cannot tell.
+    async fn has_rows(&self, spans: &[Span]) -> Option<bool> {
         let look = async {
-            let mut walk = self.walk(&span, self.timestamp().await.ok()?, Wanted::Sums(0));
-            for _ in 0..LOOK_PAGES {
-                if walk.page().await.ok()??.1.tally.first_key.is_some() {
-                    return Some(());
+            let (ts, mut pages) = (self.timestamp().await.ok()?, 0);
+            for span in spans {
+                let mut walk = self.walk(span, ts, Wanted::Sums(0));
+                while let Some((_, page)) = walk.page().await.ok()? {
+                    if page.tally.first_key.is_some() {
+                        return Some(true);
+                    }
+                    pages = Some(pages + 1).filter(|pages| *pages < LOOK_PAGES)?;
                 }
             }
-            None
+            Some(false)
         };
-        self.api != ApiVersion::V1Ttl
-            && self.runtime.timeout(LOOK_TIME, Box::pin(look)).await.flatten().is_some()
+        self.runtime.timeout(LOOK_TIME, Box::pin(look)).await.flatten()
+    }
+}
+
+/// The notice for rows that an export lacks, or may lack.
+pub(super) fn left_out(has_rows: Option<bool>, words: &str) -> Option<String> {
+    match has_rows {
+        Some(true) => Some(format!("not exported: {words}")),
+        Some(false) => None,
+        None => Some(format!("not exported, if there are any: {words}")),
     }
 }

@@ -35,7 +35,7 @@ pub struct History {
     /// In the order of their beginnings.
     pub(crate) indexes: Vec<IndexName>,
     /// How far the log was written, whichever indexes are still there.
-    written: TimeStamp,
+    pub(crate) written: TimeStamp,
     /// Names the last file that was found to be missing.
     pub(super) missing: Option<String>,
 }

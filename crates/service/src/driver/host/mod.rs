@@ -17,7 +17,7 @@
 //! out larger ones before.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use base::lock::{Lock, Locked};
@@ -33,6 +33,7 @@ use tokio::sync::watch;
 
 mod changes;
 mod etcd_keys;
+mod lost_writes;
 mod orders;
 mod parts;
 mod rules;
@@ -93,6 +94,8 @@ struct Shared {
     etcd: EtcdReplica,
     /// Rows of etcd are proposed and not yet in the index here. A follower may have them already.
     writes_keys: AtomicBool,
+    /// When the system region went on without its majority; 0 once that is dealt with.
+    lost_at_ms: AtomicU64,
     settings: Settings,
     order_streams: orders::OrderStreams,
     access: TableCopy,
@@ -113,6 +116,7 @@ impl PlacementHost {
         Self(Arc::new(Shared {
             etcd: EtcdReplica::new(store.clone()),
             writes_keys: AtomicBool::new(false),
+            lost_at_ms: AtomicU64::new(0),
             store,
             led: Lock::new("placement driver", None),
             writes: Arc::default(),
@@ -264,13 +268,18 @@ impl PlacementHost {
     }
 
     /// Returns when it is this write's turn.
-    async fn turn(&self) -> Result<Turn, NotPlacementLeader> {
+    async fn turn(&self) -> Result<Turn, HostError> {
         self.wait_until_loaded().await;
         let mut leads = self.leads();
-        tokio::select! {
-            biased;
-            turn = self.0.writes.clone().lock_owned() => Ok(turn),
-            _ = leads.wait_for(|leads| !*leads) => Err(NotPlacementLeader),
+        loop {
+            let turn = tokio::select! {
+                biased;
+                turn = self.0.writes.clone().lock_owned() => turn,
+                _ = leads.wait_for(|leads| !*leads) => return Err(NotPlacementLeader.into()),
+            };
+            if let Some(turn) = self.pass_lost_writes(turn).await? {
+                return Ok(turn);
+            }
         }
     }
 
