@@ -2,9 +2,13 @@
 
 use std::error::Error;
 use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use hyper_util::rt::TokioIo;
 use proto::connection::outbound;
 use proto::{Credential, SignedChannel};
@@ -18,7 +22,11 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::address::{host, host_and_port};
 use crate::certificates::{Certificates, explain, explain_refusal};
+use crate::lookup;
 use crate::stream::Stream;
+
+/// The next address of a name is tried when the last has been silent for so long (RFC 8305).
+const NEXT_ADDRESS_WAIT: Duration = Duration::from_millis(250);
 
 /// Opens connections to nodes: over TLS if it has certificates, else in plain text. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -87,7 +95,21 @@ impl Dialer {
         let endpoint = Endpoint::from_shared(self.url(address))
             .map_err(|_| DialError::Address(address.to_owned()))?;
         let endpoint = settle(outbound(endpoint));
+        // The time of the name server is no part of a connection's.
+        let address = host_and_port(address);
+        let is_name = address.parse::<SocketAddr>().is_err() && endpoint.uri().port().is_some();
+        if is_name {
+            lookup::addresses(address).await.map_err(|why| DialError::Connect(why.to_string()))?;
+        }
         let channel = match self.certificates.clone() {
+            None if is_name => {
+                let address = address.to_owned();
+                let connector = tower::service_fn(move |_: Uri| {
+                    let address = address.clone();
+                    async move { open(&address).await.map(TokioIo::new) }
+                });
+                endpoint.connect_with_connector(connector).await
+            }
             None => endpoint.connect().await,
             Some(certificates) => {
                 // Called again for each new connection of the channel.
@@ -118,9 +140,21 @@ impl Dialer {
 }
 
 async fn open(address: &str) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect(address).await?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
+    let mut left = lookup::addresses(address).await?.into_iter();
+    let (mut tries, mut failure) = (FuturesUnordered::new(), io::Error::other("no address"));
+    loop {
+        tries.extend(left.next().map(TcpStream::connect));
+        let tried = match left.len() {
+            0 => Ok(tries.next().await),
+            _ => tokio::time::timeout(NEXT_ADDRESS_WAIT, tries.next()).await,
+        };
+        match tried {
+            Ok(Some(Ok(stream))) => return stream.set_nodelay(true).map(|()| stream),
+            Ok(Some(Err(error))) => failure = error,
+            Ok(None) => return Err(failure),
+            Err(_) => {}
+        }
+    }
 }
 
 async fn connect(address: &str, config: std::sync::Arc<ClientConfig>) -> io::Result<Stream> {

@@ -60,9 +60,11 @@ pub async fn exchange(
     body: &[u8],
     timeout: Duration,
 ) -> Result<RawAnswer, HttpFailure> {
-    let connecting = tokio::time::timeout(CONNECT_TIMEOUT, dialer.stream(address)).await;
     let unreachable =
         |cause: String| HttpFailure::Unreachable { address: address.to_owned(), cause };
+    // The time of the name server is no part of a connection's.
+    crate::lookup::addresses(address).await.map_err(|error| unreachable(error.to_string()))?;
+    let connecting = tokio::time::timeout(CONNECT_TIMEOUT, dialer.stream(address)).await;
     let stream = connecting.map_err(|_| unreachable("no answer in time".to_owned()))?;
     let mut stream = stream.map_err(|error| unreachable(error.to_string()))?;
 

@@ -26,6 +26,7 @@ mod dial;
 pub mod http;
 mod kinds;
 pub mod kms;
+pub mod lookup;
 mod meant;
 mod names;
 pub mod secret;

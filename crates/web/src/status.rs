@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::State;
+use axum::extract::{RawQuery, State};
 use axum::routing::get;
 use axum::{Json, Router};
 use serde_json::{Value, json};
@@ -19,7 +19,14 @@ pub(super) fn routes() -> Router<Arc<ShownNode>> {
         .route("/engine_type", get(engine_type))
 }
 
-async fn status(State(node): Node) -> Json<Value> {
+/// `?store-at=ADDRESS` asks which store the cluster has on record there.
+async fn status(State(node): Node, RawQuery(query): RawQuery) -> Json<Value> {
+    let store_at =
+        query.as_deref().and_then(|it| it.strip_prefix("store-at=")).and_then(|address| {
+            let mut stores = (node.process.known_stores)().into_iter();
+            let is_gone = |state| state == proto::metapb::StoreState::Tombstone;
+            stores.find(|it| it.address.eq_ignore_ascii_case(address) && !is_gone(it.state()))
+        });
     let regions = regions_of_clients(&node);
     let leaders = regions.iter().filter(|view| view.is_leader()).count();
     Json(json!({
@@ -28,6 +35,8 @@ async fn status(State(node): Node) -> Json<Value> {
         "start_timestamp": node.started_at_ms() / 1000,
         "uptime_seconds": node.uptime().as_secs(),
         "address": &node.process.advertise,
+        "join": &node.process.config["join"],
+        "store_at": store_at.map(|store| store.id),
         "store_id": node.store.store_id().0,
         "cluster_id": node.store.cluster_id().0,
         "api_version": node.store.api_version().name(),

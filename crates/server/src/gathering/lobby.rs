@@ -7,12 +7,12 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Json, Router};
 use base::ClusterId;
-use net::Dialer;
 use net::http::{HttpFailure, exchange};
+use net::{Dialer, Meant};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use super::roll_call::{Answer, Empty};
+use super::roll_call::{Answer, Empty, Member};
 
 /// A node serves `/status` from memory.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -39,7 +39,9 @@ pub(super) async fn ask(dialer: &Dialer, address: &str) -> Answer {
         Err(cause) => return Answer::Silent(cause),
     };
     if let Some(cluster) = page["cluster_id"].as_u64() {
-        return Answer::Member(ClusterId(cluster));
+        let advertise = page["address"].as_str().unwrap_or_default().to_owned();
+        let join = serde_json::from_value(page["join"].take()).unwrap_or_default();
+        return Answer::Member(Member { cluster: ClusterId(cluster), advertise, join });
     }
     if page["store_id"] == 0 && page["empty"].is_null() {
         return Answer::Silent("that node is joining a cluster".to_owned());
@@ -57,7 +59,20 @@ pub(crate) async fn request(
     line: &str,
     timeout: Duration,
 ) -> Result<(u16, Value), String> {
-    let head = format!("{line} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
+    request_of(None, dialer, address, line, timeout).await
+}
+
+/// The same. A node of another cluster than the one that is meant refuses the request.
+pub(super) async fn request_of(
+    meant: Option<ClusterId>,
+    dialer: &Dialer,
+    address: &str,
+    line: &str,
+    timeout: Duration,
+) -> Result<(u16, Value), String> {
+    let meant = meant.map(|it| format!("{}: {}\r\n", Meant::HEADER, Meant::cluster(it.0)));
+    let meant = meant.unwrap_or_default();
+    let head = format!("{line} HTTP/1.1\r\nhost: {address}\r\n{meant}connection: close\r\n\r\n");
     match exchange(dialer, address, &head, &[], timeout).await {
         Ok(answer) => Ok((answer.status, serde_json::from_slice(&answer.body).unwrap_or_default())),
         Err(HttpFailure::Unreachable { cause, .. } | HttpFailure::Lost { cause, .. }) => Err(cause),

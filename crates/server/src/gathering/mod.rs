@@ -21,6 +21,7 @@ mod tests;
 
 use std::time::{Duration, Instant};
 
+use base::ClusterId;
 use futures_util::future::{join, join_all};
 use net::Acceptor;
 use store::StoreIdent;
@@ -90,19 +91,20 @@ impl<'a> Gathering<'a> {
         loop {
             let (member, has_own_address) = self.call_roll(Ticket(random()), own).await;
             own.send_replace(None);
-            let Some(member) = member else {
+            let Some((cluster, member)) = member else {
                 tracing::info!("all named nodes are empty: this node founds the cluster");
                 self.tell_of_address(has_own_address);
                 return Ok(None);
             };
-            let reason = match joiner.run().await {
+            let reason = match joiner.run_into(Some(cluster)).await {
                 Ok(ident) => {
                     tracing::info!(cluster = %ident.cluster_id, "joining the cluster of {member}");
                     self.tell_of_address(has_own_address);
                     return Ok(Some(ident));
                 }
                 Err(JoinError::Address { store, .. }) => {
-                    let Err(why) = self.succeed(&member, has_own_address, store).await else {
+                    let Err(why) = self.succeed((cluster, &member), has_own_address, store).await
+                    else {
                         continue;
                     };
                     format!("store {store} is on record at this address, and {why}")
@@ -124,7 +126,7 @@ impl<'a> Gathering<'a> {
         &mut self,
         ticket: Ticket,
         own: &watch::Sender<Option<Empty>>,
-    ) -> (Option<String>, bool) {
+    ) -> (Option<(ClusterId, String)>, bool) {
         let Joiner { dialer, advertise, targets, api_version, .. } = *self.joiner;
         let mut call = RollCall::new(ticket, targets, api_version.name());
         own.send_replace(Some(call.own().clone()));
@@ -134,7 +136,9 @@ impl<'a> Gathering<'a> {
             let has_own_address = matches!(echo, Answer::Empty(it) if it.ticket == ticket);
             match call.judge(&answers) {
                 Verdict::Found => return (None, has_own_address),
-                Verdict::Join(member) => return (Some(member), has_own_address),
+                Verdict::Join(cluster, member) => {
+                    return (Some((cluster, member)), has_own_address);
+                }
                 Verdict::Wait(reason) => self.tell(&reason),
             }
             own.send_replace(Some(call.own().clone()));
@@ -153,7 +157,12 @@ impl<'a> Gathering<'a> {
     }
 
     /// With `has_own_address`, no other store runs at the advertised address.
-    async fn succeed(&self, member: &str, has_own_address: bool, store: u64) -> Result<(), String> {
+    async fn succeed(
+        &self,
+        member: (ClusterId, &str),
+        has_own_address: bool,
+        store: u64,
+    ) -> Result<(), String> {
         if !has_own_address {
             return Err(format!("--advertise {} does not lead here", self.joiner.advertise));
         }

@@ -9,6 +9,9 @@
 //! 3. All find this process at the first address. So a second process that takes the address for
 //!    its own does not found too, and the others can reach the founder.
 //!
+//! A node joins only the cluster of a store that owns the name at which it answers. A name may lag
+//! behind, and lead to the node of another cluster that has got the IP address since.
+//!
 //! A ticket ends before its node takes an identity. Equal tickets in both rounds therefore prove
 //! that all nodes were empty at the same moment, and not merely one after another.
 
@@ -38,15 +41,32 @@ pub(super) enum Answer {
     /// No usable answer, and the cause.
     Silent(String),
     Empty(Empty),
-    /// A store of this cluster.
-    Member(ClusterId),
+    Member(Member),
+}
+
+/// The answer of a store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Member {
+    pub(super) cluster: ClusterId,
+    pub(super) advertise: String,
+    /// The store's own list of `--join`.
+    pub(super) join: Vec<String>,
+}
+
+impl Member {
+    /// Whether `name` is meant for this store: the store advertises it, or has it in its own list
+    /// and advertises no other name of that list.
+    fn owns(&self, name: &str) -> bool {
+        let is_listed = |name: &str| self.join.iter().any(|it| it.eq_ignore_ascii_case(name));
+        self.advertise.eq_ignore_ascii_case(name) || is_listed(name) && !is_listed(&self.advertise)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Found,
-    /// The cluster of the node at this address.
-    Join(String),
+    /// This cluster, of the node at this address.
+    Join(ClusterId, String),
     /// The reason, for the log.
     Wait(String),
 }
@@ -93,12 +113,12 @@ impl RollCall {
 
     fn existing_cluster(&self, answers: &[Answer]) -> Option<Verdict> {
         let mut members = self.own.join.iter().zip(answers).filter_map(|(at, it)| match it {
-            Answer::Member(cluster) => Some((at, cluster)),
-            Answer::Silent(_) | Answer::Empty(_) => None,
+            Answer::Member(member) if member.owns(at) => Some((at, &member.cluster)),
+            _ => None,
         });
         let (address, cluster) = members.next()?;
         Some(match members.find(|(_, other)| *other != cluster) {
-            None => Verdict::Join(address.clone()),
+            None => Verdict::Join(*cluster, address.clone()),
             Some((other_address, other)) => Verdict::Wait(format!(
                 "{address} is of cluster {cluster}, but {other_address} of cluster {other}: stop \
                  the wrong one, or name the nodes of one cluster"
@@ -131,7 +151,10 @@ impl RollCall {
                     empty.push((address, other));
                 }
                 Answer::Silent(cause) => obstacles.push(format!("{address}: {cause}")),
-                Answer::Member(_) => unreachable!("a member is joined"),
+                Answer::Member(Member { cluster, advertise, .. }) => obstacles.push(format!(
+                    "{address} leads to a store of cluster {cluster} that advertises {advertise}: \
+                     the name may be outdated; to join that cluster, name {advertise} in --join"
+                )),
             }
         }
         if !obstacles.is_empty() {

@@ -6,17 +6,24 @@
 
 use std::time::Duration;
 
+use base::ClusterId;
 use net::Dialer;
 use serde_json::Value;
 
-use super::lobby::{refusal, request};
+use super::lobby::{refusal, request_of};
 
 /// The page of health comes after a probe of all stores, and perhaps from another node.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Has the cluster of the node at `member` remove the store, or says why not.
-pub(super) async fn remove(dialer: &Dialer, member: &str, store: u64) -> Result<(), String> {
-    let ask = async |line: String| match request(dialer, member, &line, TIMEOUT).await {
+pub(super) async fn remove(
+    dialer: &Dialer,
+    (cluster, member): (ClusterId, &str),
+    store: u64,
+) -> Result<(), String> {
+    let ask = async |line: String| match request_of(Some(cluster), dialer, member, &line, TIMEOUT)
+        .await
+    {
         Ok((200, page)) => Ok(page),
         Ok((status, page)) => Err(format!("{member}: {}", refusal(status, &page))),
         Err(cause) => Err(format!("{member}: {cause}")),

@@ -1,19 +1,22 @@
 //! The roll call against a model: nodes start, die and lose their disks at any step, and the
-//! answers of one round are of different moments.
+//! answers of one round are of different moments. For a while a name may lead to a second cluster.
 
 use base::{ClusterId, Prng};
 
-use super::roll_call::{Answer, RollCall, Ticket, Verdict};
+use super::roll_call::{Answer, Member, RollCall, Ticket, Verdict};
 
 /// Node N has the address "N". The last node is a twin: it takes the address "0" for its own.
 const NODES: usize = 5;
 const TWIN: usize = NODES - 1;
 
+/// The cluster whose stores an outdated name leads to.
+const FOREIGN: ClusterId = ClusterId(u64::MAX);
+
 enum Process {
     Down,
     Calling(RollCall, Vec<Option<Answer>>),
     /// Asks the cluster for a store id.
-    Joining,
+    Joining(ClusterId),
     /// The identity is chosen, and not yet on the disk.
     Writing(ClusterId),
     Serving,
@@ -32,10 +35,16 @@ struct World {
     random: Prng,
     nodes: Vec<Node>,
     foundings: u64,
+    /// The name that leads to the foreign cluster just now, and the answer there.
+    outdated: Option<(String, Answer)>,
 }
 
 fn list(names: &str) -> Vec<String> {
     names.chars().map(String::from).collect()
+}
+
+fn member(cluster: ClusterId, advertise: &str, join: &str) -> Answer {
+    Answer::Member(Member { cluster, advertise: advertise.to_owned(), join: list(join) })
 }
 
 impl World {
@@ -50,7 +59,7 @@ impl World {
             process: Process::Down,
         };
         let nodes = (0..NODES).map(node).collect();
-        Self { seed, random, nodes, foundings: 0 }
+        Self { seed, random, nodes, foundings: 0, outdated: None }
     }
 
     fn reached(&self, from: usize, address: &str) -> usize {
@@ -61,11 +70,16 @@ impl World {
     }
 
     fn answer(&self, from: usize, address: &str) -> Answer {
+        if let Some((_, answer)) = self.outdated.as_ref().filter(|(name, _)| name == address) {
+            return answer.clone();
+        }
         let node = &self.nodes[self.reached(from, address)];
         match &node.process {
             Process::Calling(call, _) => Answer::Empty(call.own().clone()),
-            Process::Serving => Answer::Member(node.disk.unwrap()),
-            Process::Down | Process::Joining | Process::Writing(_) => Answer::Silent(String::new()),
+            Process::Serving => member(node.disk.unwrap(), address, &node.join.concat()),
+            Process::Down | Process::Joining(_) | Process::Writing(_) => {
+                Answer::Silent(String::new())
+            }
         }
     }
 
@@ -92,16 +106,17 @@ impl World {
             Process::Calling(mut call, answers) => {
                 match call.judge(&answers.into_iter().flatten().collect::<Vec<_>>()) {
                     Verdict::Found => self.found(number),
-                    Verdict::Join(_) => Process::Joining,
+                    Verdict::Join(cluster, _) => Process::Joining(cluster),
                     Verdict::Wait(_) => Process::Calling(call, vec![None; join.len()]),
                 }
             }
-            Process::Joining => match answer {
-                Answer::Member(cluster) => Process::Writing(cluster),
+            Process::Joining(cluster) => match answer {
+                Answer::Member(it) if it.cluster == cluster => Process::Writing(cluster),
                 _ if self.random.one_in(8) => self.start(number),
-                _ => Process::Joining,
+                _ => Process::Joining(cluster),
             },
             Process::Writing(cluster) => {
+                assert_ne!(cluster, FOREIGN, "seed {}: {number} joins", self.seed);
                 self.nodes[number].disk = Some(cluster);
                 Process::Serving
             }
@@ -131,6 +146,10 @@ impl World {
                     node.disk.take_if(|_| wipes && self.random.one_in(2));
                 }
             }
+            // The foreign store has a list of its own, or by mistake one with the outdated name.
+            let name = self.random.below(3).to_string();
+            let join = if self.random.one_in(2) { "xy".to_owned() } else { format!("x{name}") };
+            self.outdated = self.random.one_in(4).then(|| (name, member(FOREIGN, "x", &join)));
             let running: Vec<_> = (0..NODES).filter(|_| !self.random.one_in(3)).collect();
             for _ in 0..self.random.below(30) {
                 for &number in &running {
@@ -139,6 +158,7 @@ impl World {
                 }
             }
         }
+        self.outdated = None;
     }
 }
 
@@ -176,14 +196,17 @@ fn a_node_that_waits_names_the_obstacle() {
         Answer::Empty(own)
     };
     let of_version_2 = Answer::Empty(RollCall::new(Ticket(2), &list("ab"), "V2").own().clone());
-    let member = |cluster| Answer::Member(ClusterId(cluster));
+    let of = |cluster, advertise| member(ClusterId(cluster), advertise, "ab");
     let judge = |ticket, rounds: &[[Answer; 2]]| {
         let mut call = RollCall::new(Ticket(ticket), &list("Ba"), "V1");
         rounds.iter().map(|round| call.judge(round)).collect::<Vec<_>>().pop().unwrap()
     };
     let both = [empty(1, "ab"), empty(2, "ab")];
     assert_eq!(judge(1, &[both.clone(), both.clone()]), Verdict::Found);
-    assert_eq!(judge(1, &[[empty(1, "ab"), member(7)]]), Verdict::Join("b".to_owned()));
+    for advertise in ["B", "b.example"] {
+        let verdict = judge(1, &[[empty(1, "ab"), of(7, advertise)]]);
+        assert_eq!(verdict, Verdict::Join(ClusterId(7), "b".to_owned()));
+    }
     for (ticket, round, reason) in [
         (2, both.clone(), "a is to found"),
         (1, [empty(1, "ab"), Answer::Silent("refused".to_owned())], "b: refused"),
@@ -192,7 +215,8 @@ fn a_node_that_waits_names_the_obstacle() {
         (3, [empty(1, "ab"), Answer::Silent(String::new())], "no address of --join leads here"),
         (1, [empty(1, "ab"), empty(1, "ab")], "a and b are one node"),
         (3, [empty(3, "ab"), empty(2, "ab")], "has not found this node at a"),
-        (1, [member(7), member(8)], "a is of cluster 7, but b of cluster 8"),
+        (1, [of(7, "a"), of(8, "b")], "a is of cluster 7, but b of cluster 8"),
+        (1, [empty(1, "ab"), of(7, "a")], "b leads to a store of cluster 7 that advertises a"),
         // Node b was started again, and may have had data in between.
         (1, [empty(1, "ab"), empty(3, "ab")], "once more"),
     ] {

@@ -15,6 +15,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use base::{ClusterId, StoreId};
+use futures_util::future::join_all;
 use net::Dialer;
 use placement::{PlacementError, api_version};
 use proto::{metapb, pdpb};
@@ -115,10 +116,18 @@ pub(crate) struct Joiner<'a> {
 impl Joiner<'_> {
     /// The identity of the new store. The caller writes it down.
     pub(crate) async fn run(&self) -> Result<StoreIdent, JoinError> {
+        self.run_into(None).await
+    }
+
+    /// The identity of a new store in `cluster`, and in no other.
+    pub(crate) async fn run_into(
+        &self,
+        cluster: Option<ClusterId>,
+    ) -> Result<StoreIdent, JoinError> {
         let targets = self.others().await?;
         let mut patience = Patience::new(targets.join(","), self.timeout);
         let members = loop {
-            match self.ask_any(&targets).await {
+            match self.ask_all(&targets, cluster).await {
                 Ok(members) => break members,
                 Err(cause) => patience.wait(cause).await?,
             }
@@ -138,27 +147,32 @@ impl Joiner<'_> {
 
     /// For a store with an identity: refuses targets of another cluster. Targets that do not answer
     /// are skipped. So is a target among the `known` nodes of the store's own cluster: that node
-    /// has changed its cluster, and stops only when a store calls there.
+    /// has changed its cluster, and stops only when a store calls there. So are all targets if one
+    /// is of the store's own cluster: the names of the others may be outdated.
     pub(crate) async fn check_cluster(
         &self,
         ident: &StoreIdent,
         known: &[String],
     ) -> Result<(), JoinError> {
-        for target in self.targets {
-            if self.is_here(target).await {
-                continue;
-            }
-            let Ok(members) = ask_members(self.dialer, target).await else { continue };
-            let ours = ident.cluster_id;
-            let theirs = cluster_of(&members);
+        let ask = async |target| match self.is_here(target).await {
+            true => None,
+            false => Some((target, ask_members(self.dialer, target).await.ok()?)),
+        };
+        let answers = join_all(self.targets.iter().map(String::as_str).map(ask)).await;
+        let (answers, ours) = (Vec::from_iter(answers.into_iter().flatten()), ident.cluster_id);
+        let finds_own = answers.iter().any(|(_, members)| cluster_of(members) == ours);
+        for (target, members) in answers.into_iter().filter(|it| cluster_of(&it.1) != ours) {
+            let (theirs, target) = (cluster_of(&members), target.to_owned());
             let mut addresses = addresses_of(&members).into_values().chain([target.clone()]);
-            if theirs != ours && addresses.any(|address| known.contains(&address)) {
-                tracing::error!("a node of another cluster ({theirs}) answers at {target}");
-            } else if theirs != ours {
-                let store = ident.store_id;
-                let target = target.clone();
-                return Err(JoinError::OtherCluster { store, ours, target, theirs });
+            if !finds_own && !addresses.any(|address| known.contains(&address)) {
+                return Err(JoinError::OtherCluster {
+                    store: ident.store_id,
+                    ours,
+                    target,
+                    theirs,
+                });
             }
+            tracing::error!("a node of another cluster ({theirs}) answers at {target}");
         }
         Ok(())
     }
@@ -177,17 +191,33 @@ impl Joiner<'_> {
         Ok(others)
     }
 
-    /// The first answer that names members and a cluster.
-    async fn ask_any(&self, targets: &[String]) -> Result<pdpb::GetMembersResponse, String> {
-        let mut last = "nobody to ask".to_owned();
-        for target in targets {
-            match ask_members(self.dialer, target).await {
-                Ok(members) if cluster_of(&members).0 != 0 => return Ok(members),
-                Ok(_) => last = format!("{target}: no member of a cluster"),
+    /// The first answer that names members of the `wanted` cluster. Without such a cluster, all
+    /// targets that answer must agree: one of their names may be outdated.
+    async fn ask_all(
+        &self,
+        targets: &[String],
+        wanted: Option<ClusterId>,
+    ) -> Result<pdpb::GetMembersResponse, String> {
+        let answers = join_all(targets.iter().map(|it| ask_members(self.dialer, it))).await;
+        let (mut found, mut last) = (None, "nobody to ask".to_owned());
+        for (target, answer) in targets.iter().zip(answers) {
+            match answer.map(|members| (cluster_of(&members), members)) {
                 Err(cause) => last = cause,
+                Ok((ClusterId(0), _)) => last = format!("{target}: no member of a cluster"),
+                Ok((cluster, _)) if wanted.is_some_and(|wanted| wanted != cluster) => {
+                    last = format!("{target}: a node of another cluster, {cluster}");
+                }
+                Ok((cluster, members)) => {
+                    let (first, theirs, _) = found.get_or_insert((target, cluster, members));
+                    if *theirs != cluster {
+                        return Err(format!(
+                            "{first} is of cluster {theirs}, but {target} of cluster {cluster}"
+                        ));
+                    }
+                }
             }
         }
-        Err(last)
+        found.map(|(_, _, members)| members).ok_or(last)
     }
 
     async fn is_here(&self, target: &str) -> bool {
@@ -195,13 +225,13 @@ impl Joiner<'_> {
             return true;
         }
         // A name that is not known now may be later.
-        let Ok(mut addresses) = tokio::net::lookup_host(target).await else { return false };
+        let Ok(addresses) = net::lookup::addresses(target).await else { return false };
         let listen = self.listen;
         let is_listen = |address: SocketAddr| {
             let on_this_host = listen.ip().is_unspecified() && address.ip().is_loopback();
             address.port() == listen.port() && (address.ip() == listen.ip() || on_this_host)
         };
-        addresses.any(is_listen)
+        addresses.into_iter().any(is_listen)
     }
 
     async fn stores(

@@ -2,11 +2,14 @@
 //!
 //! ```text
 //!   a refused stream, a greeting ──> ask the caller for its cluster ── this cluster: nothing
-//!        another cluster ──┬─ this node founded its cluster lately, and is alone: the node stops
+//!        another cluster ──┬─ it has no store at the advertised address: a warning
+//!                          ├─ this node founded its cluster lately, and is alone: the node stops
 //!                          └─ else: an error in the log, and a problem in `ctl health`
 //! ```
 //!
-//! The first case is a node that lost its disk and was started with its usual command line. Clients
+//! In the first case an outdated name of that cluster leads to this node's IP address.
+//!
+//! In the second a node has lost its disk and was started with its usual command line. Clients
 //! that know several addresses would write to both clusters. An older or a larger cluster is taken
 //! to be intended, and goes on: the address may have been given to it after the other store died.
 //!
@@ -84,8 +87,17 @@ impl Strangers<'_> {
         let mut logged: Option<Instant> = None;
         loop {
             let caller = self.members.remote().callers().next_suspect().await;
-            if let Some((theirs, store)) = self.other_cluster(&caller).await {
-                let us = self.members.advertise();
+            let (other, us) = (self.other_cluster(&caller).await, self.members.advertise());
+            if let Some((theirs, None)) = other
+                && logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL)
+            {
+                logged = Some(Instant::now());
+                tracing::warn!(
+                    "the node at {caller}, of cluster {theirs}, calls here, and has no store on \
+                     record at {us}: the name of one of its stores may lead to this node"
+                );
+            }
+            if let Some((theirs, Some(store))) = other {
                 let fact = format!(
                     "cluster {theirs}, of the node at {caller}, has a store on record at {us}"
                 );
@@ -93,7 +105,9 @@ impl Strangers<'_> {
                 if let Some(note) = note.filter(|_| self.is_mistake())
                     && on_disk(note, is_absent).await == Some(true)
                 {
-                    let store = self.store_at_us(&caller).await.or(store);
+                    // The question makes that cluster probe the address, so its log and `ctl why`
+                    // know of this node after the stop.
+                    self.page(&caller, "/cluster/health").await;
                     return self.stop(note, &fact, &caller, store).await;
                 }
                 let now = self.host.now();
@@ -112,18 +126,26 @@ impl Strangers<'_> {
         }
     }
 
-    /// The cluster of the node at `address` if it is another, and its member at this node's
-    /// address. A call's head alone stops no node.
+    /// The cluster of the node at `address` if it is another, and the store that it has on record
+    /// at this node's advertised address. A call's head alone stops no node.
     async fn other_cluster(&self, address: &str) -> Option<(ClusterId, Option<u64>)> {
-        let status = self.page(address, "/status").await?;
+        let us = self.members.advertise();
+        let status = self.page(address, &format!("/status?store-at={us}")).await?;
         let theirs = ClusterId(status["cluster_id"].as_u64()?);
         if theirs == self.host.cluster_id() {
             return None;
         }
+        if let Some(store) = status["store_at"].as_u64() {
+            return Some((theirs, Some(store)));
+        }
+        // The caller has no replica of the system region, or is of an earlier release.
         let members = ask_members(self.members.dialer(), address).await.ok();
         let members = members.filter(|members| cluster_of(members) == theirs);
-        let mut members = members.iter().flat_map(addresses_of);
-        Some((theirs, members.find(|(_, at)| at == self.members.advertise()).map(|(id, _)| id)))
+        let member = members.iter().flat_map(addresses_of).find(|(_, at)| at == us);
+        match member {
+            Some((store, _)) => Some((theirs, Some(store))),
+            None => Some((theirs, self.store_at_us(address, theirs).await)),
+        }
     }
 
     fn is_mistake(&self) -> bool {
@@ -136,10 +158,10 @@ impl Strangers<'_> {
         self.host.read(is_young_and_alone).unwrap_or(false)
     }
 
-    /// The other cluster's store at this node's address. The question also makes that cluster probe
-    /// the address, so its log and `ctl why` know of this node after the stop.
-    async fn store_at_us(&self, caller: &str) -> Option<u64> {
-        let health = self.page(caller, "/cluster/health").await?;
+    /// The other cluster's store at this node's address, by its page of health.
+    async fn store_at_us(&self, caller: &str, theirs: ClusterId) -> Option<u64> {
+        let health = self.page(caller, "/cluster/health").await;
+        let health = health.filter(|health| health["cluster_id"] == theirs.0)?;
         let mut stores = health["stores"].as_array()?.iter();
         stores.find(|store| store["address"] == self.members.advertise())?["id"].as_u64()
     }
@@ -151,8 +173,7 @@ impl Strangers<'_> {
         serde_json::from_slice(&answer.ok()?.body).ok()
     }
 
-    async fn stop(&self, note: &Path, fact: &str, caller: &str, store: Option<u64>) {
-        let store = store.map_or("STORE".to_owned(), |id| id.to_string());
+    async fn stop(&self, note: &Path, fact: &str, caller: &str, store: u64) {
         let text = format!(
             "{NOTE_BEGINS}, but another cluster expects it: {fact}. If the node \
              lost its disk: run pontoon ctl --addr {caller} remove-store {store} --destroyed, \

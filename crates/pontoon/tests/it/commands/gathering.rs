@@ -70,6 +70,18 @@ impl Nodes {
         self.running[node] = Some(command.spawn().expect("it was built for this test"));
     }
 
+    /// Starts a cluster of one node on the ports of `node`, under another name.
+    fn start_stranger(&mut self, node: usize) {
+        let log = File::create(self.folder.path().join(format!("{node}.log")));
+        let mut command = Command::new(PONTOON);
+        command.args(["start", "--listen", &self.addresses[node]]);
+        command.args(["--advertise", &self.addresses[node].replace("127.0.0.1", "localhost")]);
+        command.env("PONTOON_STATUS_LISTEN", &self.addresses[3 + node]);
+        command.env("PONTOON_DATA_DIR", self.folder.path().join("stranger"));
+        command.stdout(Stdio::null()).stderr(log.expect("a file can be made"));
+        self.running[node] = Some(command.spawn().expect("it was built for this test"));
+    }
+
     fn kill(&mut self, node: usize) {
         if let Some(mut child) = self.running[node].take() {
             // It may have ended by itself.
@@ -213,4 +225,26 @@ async fn a_store_with_the_only_replica_is_not_given_up_for_an_empty_folder() {
     nodes.start(2);
     assert_eq!(nodes.identity(2).await, identity);
     assert_eq!(nodes.tool(0, &["shell", "-e", "get only"]).as_deref(), Some("\"here\"\n"));
+}
+
+#[tokio::test]
+async fn an_outdated_name_neither_joins_two_clusters_nor_stops_one() {
+    let mut nodes = Nodes::new();
+    nodes.start_stranger(2);
+    let (foreign, _) = nodes.identity(2).await;
+    (0..2).for_each(|node| nodes.start(node));
+    for node in 0..2 {
+        until("the doubt", || nodes.has_logged(node, "the name may be outdated")).await;
+    }
+    nodes.kill(2);
+    nodes.start(2);
+    nodes.until_whole().await;
+    assert_ne!(nodes.identity(0).await.0, foreign);
+
+    nodes.kill(2);
+    nodes.start_stranger(2);
+    until("the warning", || nodes.has_logged(2, "has no store on record at localhost")).await;
+    nodes.kill(2);
+    nodes.start_stranger(2);
+    assert_eq!(nodes.identity(2).await.0, foreign, "nothing keeps it from starting");
 }
