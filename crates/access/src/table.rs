@@ -10,7 +10,7 @@ use proto::pontoonpb::AccessTable;
 
 use crate::error::AccessError;
 use crate::grant::Grant;
-use crate::roles::{ANONYMOUS, ROOT, ready_made};
+use crate::roles::{ANONYMOUS, READY_MADE, ROOT, ready_made};
 
 /// The largest table, as stored. Each edit writes and sends the whole table, which has room for
 /// about ten thousand users with a role each.
@@ -134,6 +134,23 @@ impl Table {
             roles: self.roles.iter().map(role).collect(),
             ..AccessTable::default()
         }
+    }
+
+    /// The same for etcd, which knows no built-in role but root. The others that users have become
+    /// roles with their permissions on keys.
+    pub fn for_etcd(&self) -> AccessTable {
+        let mut table = self.for_backup();
+        let is_granted = |name| self.users.values().any(|user| user.roles.contains(name));
+        for role in READY_MADE.iter().filter(|role| role.name != ROOT && is_granted(role.name)) {
+            let perm_type = if role.writes_all { Type::Readwrite } else { Type::Read }.into();
+            let (key, range_end) = (Bytes::from_static(&[0]), Bytes::from_static(&[0]));
+            let all = role.reads_all.then_some(Permission { perm_type, key, range_end });
+            table
+                .roles
+                .push(authpb::Role { name: role.name.into(), key_permission: Vec::from_iter(all) });
+        }
+        table.roles.sort_by(|a, b| a.name.cmp(&b.name));
+        table
     }
 
     /// Reads the stored form. A permission that names no key is left out: earlier releases of etcd

@@ -228,3 +228,14 @@ fn a_full_table_refuses_growth_and_can_shrink() {
     assert!(refusal.to_string().contains("more than 2 MiB"), "{refusal}");
     assert!(table.edited(Edit::DeleteRole { name: "r".into() }, 9).is_ok());
 }
+
+#[test]
+fn etcd_gets_the_built_in_roles_of_users_as_permissions_on_keys() {
+    let users = [user("a", "pontoon:restore"), user("b", "pontoon:backup")];
+    let roles = edited(&table(), users.into_iter().flatten()).for_etcd().roles;
+    let of = |name: &str| Some(roles.iter().find(|it| it.name == name)?.key_permission.clone());
+    let all = |perm_type| Permission { perm_type, key: "\0".into(), range_end: "\0".into() };
+    assert_eq!(of("pontoon:restore"), Some(vec![all(2)]));
+    assert_eq!(of("pontoon:backup"), Some(vec![all(0)]));
+    assert_eq!(of("pontoon:tidb"), None);
+}

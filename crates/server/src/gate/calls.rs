@@ -60,14 +60,16 @@ const CALLS: &[(&str, Need, &str)] = &[
     ("resource_manager.ResourceManager", OPERATE, "AddResourceGroup! ModifyResourceGroup!"),
     ("resource_manager.ResourceManager", OPERATE, "DeleteResourceGroup!"),
     ("meta_storagepb.MetaStorage", Keys, "Get Put Delete Watch*"),
-    ("etcdserverpb.KV", Keys, "Range Put DeleteRange Txn"),
+    ("etcdserverpb.KV", Keys, "Range RangeStream* Put DeleteRange Txn"),
     ("etcdserverpb.KV", RESTORE, "Compact!"),
     ("pontoonpb.EtcdBundles", Keys, "Write"),
     ("etcdserverpb.Watch", Keys, "Watch*"),
     ("etcdserverpb.Lease", User, "LeaseGrant"),
     ("etcdserverpb.Lease", Keys, "LeaseRevoke LeaseKeepAlive* LeaseTimeToLive LeaseLeases"),
-    ("etcdserverpb.Cluster", User, "MemberList"),
-    ("etcdserverpb.Maintenance", User, "Status Alarm"),
+    // As in etcd 3.5: clients find the members before they log in.
+    ("etcdserverpb.Cluster", Nothing, "MemberList"),
+    ("etcdserverpb.Maintenance", Nothing, "Status"),
+    ("etcdserverpb.Maintenance", User, "Alarm"),
     ("etcdserverpb.Maintenance", OPERATE, "Defragment! MoveLeader!"),
     ("etcdserverpb.Maintenance", BACKUP, "Hash HashKV Snapshot*!"),
     ("etcdserverpb.Auth", Nothing, "AuthStatus Authenticate"),
@@ -94,6 +96,11 @@ const CALLS: &[(&str, Need, &str)] = &[
     ("diagnosticspb.Diagnostics", OPERATE, "search_log*"),
     ("resource_usage_agent.ResourceMeteringPubSub", MONITOR, "Subscribe*"),
 ];
+
+/// Calls whose services judge a caller without a name: a watch is cancelled and its stream goes on,
+/// and alarms are listed.
+pub(super) const FOR_NAMELESS: [&str; 2] =
+    ["/etcdserverpb.Watch/Watch", "/etcdserverpb.Maintenance/Alarm"];
 
 /// The gate's knowledge of a call or a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

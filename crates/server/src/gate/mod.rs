@@ -43,6 +43,11 @@ use self::passwords::Passwords;
 pub(crate) use self::passwords::random_bytes;
 use self::tokens::Tokens;
 
+/// Whether the call at this path is a stream in either direction.
+pub(crate) fn is_stream(path: &str) -> bool {
+    calls::rule_of(path).is_some_and(|rule| rule.is_stream)
+}
+
 /// The refusal of a client without a certificate, which only a password would let in.
 const NEEDS_CERTIFICATE: &str = "permission denied: logins are off, so a certificate is needed";
 
@@ -158,6 +163,10 @@ impl Visit {
                 return Err(Refusal::NoCertificate);
             }
         }
+        let is_left_to_service = matches!(caller.identity(), Identity::Nameless)
+            && calls::FOR_NAMELESS.contains(&name)
+            && caller.grant().meets(rule.need).is_err();
+        let rule = if is_left_to_service { Rule { need: Need::Nothing, ..rule } } else { rule };
         caller.grant().meets(rule.need).map_err(|denied| {
             caller.witness().refused(name, &denied);
             Refusal::Denied(denied)

@@ -4,9 +4,9 @@
 //! keyed digest, so clients that log in often cost nothing. Each new guess at a user makes further
 //! guesses from that address wait, *before* the guess is looked at: a caller that gives up early,
 //! or sends many guesses at once, learns no faster. A connection that repeats the login that it has
-//! proved is not guessing, and does not wait.
+//! proved is not guessing, and does not wait. Nor is a client that repeats a wrong password.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -42,6 +42,9 @@ const WAIT_MAX: Duration = Duration::from_secs(4);
 /// Guesses are forgotten after so long a pause.
 const MEMORY: Duration = Duration::from_secs(60);
 
+/// The wrong passwords that are remembered for an address and a user.
+const WRONG_MAX: usize = 64;
+
 type Digest = [u8; 32];
 
 /// An address, and the user that is guessed at. Unknown users share the name `None`.
@@ -65,8 +68,10 @@ struct State {
 struct Brake {
     wait: Duration,
     until: Instant,
-    /// The last guess that proved wrong. A client that repeats it is not guessing.
-    wrong: Option<Digest>,
+    /// The last guesses that proved wrong, as clients with old passwords repeat them.
+    wrong: VecDeque<Digest>,
+    /// When a guess last came, new or repeated.
+    used_at: Instant,
 }
 
 enum Turn {
@@ -130,13 +135,18 @@ impl Passwords {
         };
         if self.verify(password, hash).await {
             let mut state = self.state();
-            state.brakes.remove(&source);
+            state.brakes.entry(source).and_modify(|brake| {
+                (brake.wait, brake.until) = (WAIT_FIRST / 2, Instant::now());
+            });
             state.right.retain(|name, _| table.users().contains_key(name));
             state.right.insert(name.to_owned(), digest);
             return Ok(false);
         }
+        self.state().brakes.entry(source).and_modify(|brake| {
+            brake.wrong.truncate(WRONG_MAX - 1);
+            brake.wrong.push_front(digest);
+        });
         sleep_until(until).await;
-        self.state().brakes.entry(source).and_modify(|brake| brake.wrong = Some(digest));
         Err(bad())
     }
 
@@ -188,20 +198,23 @@ impl Passwords {
 impl State {
     fn turn(&mut self, source: &Source, digest: Digest, is_spare: bool) -> Turn {
         let now = Instant::now();
-        let brake = self.brakes.get(source).filter(|brake| now < brake.until + MEMORY);
-        let wait = match brake {
-            Some(brake) if brake.wrong == Some(digest) && !is_spare => return Turn::Known(false),
+        let wait = match self.brakes.get_mut(source) {
+            Some(brake) if brake.wrong.contains(&digest) && !is_spare => {
+                brake.used_at = now;
+                return Turn::Known(false);
+            }
             Some(brake) if now < brake.until => return Turn::NotBefore(brake.until),
-            Some(brake) => (2 * brake.wait).min(WAIT_MAX),
-            None => WAIT_FIRST,
+            Some(brake) if now < brake.until + MEMORY => (2 * brake.wait).min(WAIT_MAX),
+            _ => WAIT_FIRST,
         };
         if is_spare || source.1.as_ref().and_then(|name| self.right.get(name)) == Some(&digest) {
             return Turn::Known(true);
         }
         if self.brakes.len() == self.brakes.capacity() {
-            self.brakes.retain(|_, brake| now < brake.until + MEMORY);
+            self.brakes.retain(|_, brake| now < brake.until.max(brake.used_at) + MEMORY);
         }
-        self.brakes.insert(source.clone(), Brake { wait, until: now + wait, wrong: None });
+        let wrong = self.brakes.remove(source).map(|brake| brake.wrong).unwrap_or_default();
+        self.brakes.insert(source.clone(), Brake { wait, until: now + wait, wrong, used_at: now });
         Turn::Guess(now + wait)
     }
 }

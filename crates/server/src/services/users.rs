@@ -141,6 +141,13 @@ impl Auth for Users {
         let (host, secret) = (self.host.clone(), Bytes::from_owner(random_bytes::<32>()));
         let work = async move { host.enable_logins(secret).await };
         let header = self.act(request.extensions(), "switch logins on".into(), work).await?;
+        if !self.host.access().table().users().contains_key(access::ANONYMOUS) {
+            tracing::warn!(
+                "authentication is enabled: TiKV's clients and TiDB are refused unless they have a \
+                 user's certificate, or there is a user {}",
+                access::ANONYMOUS
+            );
+        }
         Ok(Response::new(wire::AuthEnableResponse { header }))
     }
 

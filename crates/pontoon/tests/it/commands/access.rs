@@ -224,3 +224,15 @@ fn a_root_without_a_password_is_not_locked_out() {
     std::fs::remove_file(spare).expect("it is there");
     run(&node, "root", "ctl users").expect("root has a password now");
 }
+
+#[test]
+fn authentication_without_tls_warns_of_the_clients_that_it_refuses() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let node = Node::start(folder.path(), &[]);
+    run(&node, "", "ctl users add root --role root").expect("logins are off");
+    let warns = || run(&node, "", "ctl auth enable").expect("root is there").contains("TiKV's");
+    assert!(warns());
+    run(&node, "root", "ctl auth disable").expect("root may");
+    run(&node, "", "ctl users add pontoon:anonymous --no-password").expect("logins are off");
+    assert!(!warns());
+}

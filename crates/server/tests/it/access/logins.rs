@@ -150,6 +150,46 @@ async fn guesses_do_not_hold_up_a_connection_that_has_proved_the_password() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn clients_that_repeat_old_passwords_hold_up_no_right_one() {
+    let cluster = Cluster::start(1, false).await;
+    cluster.close().await;
+    let retry = || join_all(["a", "b", "c"].map(|old| log_in(&cluster, "shop", old)));
+    assert!(retry().await.iter().all(Result::is_err));
+    // As guesses, these would take four seconds each.
+    let rounds = async {
+        for _ in 0..12 {
+            let (old, right) = tokio::join!(retry(), log_in(&cluster, "shop", "shop"));
+            assert!(old.iter().all(Result::is_err) && right.is_ok(), "{right:?}");
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(10), rounds).await.unwrap();
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_without_a_token_finds_the_members_and_loses_only_its_watch() {
+    let cluster = Cluster::start(1, false).await;
+    cluster.close().await;
+    let mut members = etcd::cluster_client::ClusterClient::new(cluster.channel("", 0).await);
+    let list = members.member_list(etcd::MemberListRequest::default()).await.unwrap();
+    assert_eq!(list.get_ref().members.len(), 1);
+
+    let create = etcd::WatchCreateRequest { key: "s".into(), ..<_>::default() };
+    let create = etcd::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+    let requests = stream::iter([create.clone(), create]).chain(stream::pending());
+    let mut watcher = WatchClient::new(cluster.channel("", 0).await);
+    let mut watches = watcher.watch(requests).await.unwrap().into_inner();
+    for _ in 0..2 {
+        let told = watches.message().await.unwrap().unwrap();
+        assert!(told.canceled && told.cancel_reason.ends_with("user name is empty"), "{told:?}");
+    }
+    let mut alarms = etcd::maintenance_client::MaintenanceClient::new(cluster.channel("", 0).await);
+    alarms.alarm(etcd::AlarmRequest::default()).await.unwrap();
+    alarms.alarm(etcd::AlarmRequest { action: 1, member_id: 1, alarm: 1 }).await.unwrap_err();
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn open_streams_end_within_a_second_of_their_right() {
     let cluster = Cluster::start(2, true).await;
     let commands = async |user| {

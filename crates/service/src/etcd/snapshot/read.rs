@@ -165,7 +165,15 @@ impl Contents {
             }
             AUTH if row.key == AUTH_ENABLED => self.access.is_on = row.value[..] == [1],
             USERS => self.access.users.push(Message::decode(&row.value[..]).ok()?),
-            ROLES => self.access.roles.push(Message::decode(&row.value[..]).ok()?),
+            ROLES => {
+                let role: proto::authpb::Role = Message::decode(&row.value[..]).ok()?;
+                // The file has these for etcd's sake.
+                let is_built_in =
+                    |it: &access::ReadyMade| it.name != access::ROOT && it.name == role.name;
+                if !access::READY_MADE.iter().any(is_built_in) {
+                    self.access.roles.push(role);
+                }
+            }
             _ => {}
         }
         Some(())

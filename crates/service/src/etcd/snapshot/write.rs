@@ -119,7 +119,7 @@ impl Rows {
 }
 
 fn access_rows(table: &Table) -> Vec<(&'static [u8], Pair)> {
-    let message = table.for_backup();
+    let message = table.for_etcd();
     let switch = (AUTH_ENABLED.to_vec(), vec![u8::from(table.is_on())]);
     let revision = (b"authRevision".to_vec(), table.revision().to_be_bytes().to_vec());
     let roles = message.roles.iter().map(|it| (ROLES, (it.name.to_vec(), it.encode_to_vec())));

@@ -17,6 +17,11 @@ const EXAMPLES: &str = "Example:
   pontoon ctl users add root --role root
   pontoon ctl auth enable";
 
+const LOCKS_OUT: &str = "warning: TiKV's clients, TiDB and JuiceFS are refused from now on, as \
+    they authenticate only by a certificate, and the cluster has no TLS. To admit them, set up \
+    TLS, or grant roles to the user pontoon:anonymous; `pontoon ctl --user root auth disable` \
+    undoes this";
+
 #[derive(Clone, Debug, Subcommand)]
 pub(super) enum Command {
     /// Show whether logins are on, or switch them.
@@ -72,9 +77,12 @@ pub(super) async fn run(
 }
 
 async fn auth(cluster: &mut Cluster, action: Option<Switch>) -> Shown {
+    let mut locks_out = false;
     if matches!(action, Some(Switch::Enable)) && cluster.entrances().0.certificates().is_none() {
-        let lacks = |user: &&Value| user["has_password"] == false;
-        if among(&table(cluster).await?["users"], Some(access::ROOT)).iter().any(lacks) {
+        let (users, lacks) =
+            (&table(cluster).await?["users"], |it: &&Value| it["has_password"] == false);
+        locks_out = among(users, Some(access::ANONYMOUS)).is_empty();
+        if among(users, Some(access::ROOT)).iter().any(lacks) {
             return Err(CommandError::new(
                 "root has no password, and without TLS no certificate can name root: remove the \
                  user, and add it again with a password",
@@ -86,6 +94,9 @@ async fn auth(cluster: &mut Cluster, action: Option<Switch>) -> Shown {
         Some(Switch::Disable) => edit(cluster, "disable", json!({})).await.map(|_| false)?,
         None => edit(cluster, "status", json!({})).await?["enabled"] == true,
     };
+    if locks_out {
+        crate::complain(format_args!("pontoon: {LOCKS_OUT}"));
+    }
     let text = format!("logins are {}\n", if is_on { "on" } else { "off" });
     Ok((text, json!({ "enabled": is_on })))
 }
