@@ -1,5 +1,5 @@
 //! Splits the rows of CSV and TSV into cells, as RFC 4180 says, and refuses what it cannot be sure
-//! of. A quote has a meaning only at the start of a cell.
+//! of. A quote has a meaning only at the start of a cell. Databases write escapes instead.
 
 use super::lines::LINE_BYTES_MAX;
 
@@ -13,6 +13,7 @@ const LINE_END: [char; 2] = ['\r', '\n'];
 pub(super) struct Dialect {
     pub(super) separator: char,
     pub(super) has_quotes: bool,
+    pub(super) has_escapes: bool,
     /// Blanks around cells are there for the eye.
     pub(super) is_padded: bool,
 }
@@ -22,6 +23,10 @@ pub(super) struct Dialect {
 pub(super) struct Cells {
     text: String,
     ends: Vec<usize>,
+    /// The numbers of the cells that were in quotes, and of those that were `\N`.
+    quoted: Vec<usize>,
+    nulls: Vec<usize>,
+    /// The row goes on in the next line, inside of quotes or behind a backslash.
     is_in_quotes: bool,
     has_loose_blanks: bool,
 }
@@ -30,7 +35,37 @@ pub(super) fn has_outer_blanks(cell: &str) -> bool {
     cell.starts_with(' ') || cell.ends_with(' ')
 }
 
+/// The characters that follow a backslash in the files of PostgreSQL and MySQL, and their meanings.
+const ESCAPES: [(char, char); 9] = [
+    ('t', '\t'),
+    ('n', '\n'),
+    ('r', '\r'),
+    ('b', '\x08'),
+    ('f', '\x0c'),
+    ('v', '\x0b'),
+    ('0', '\0'),
+    ('Z', '\x1a'),
+    ('\\', '\\'),
+];
+
+pub(super) const NULL: &str = "\\N";
+
+/// Whether a database may have meant another text by the cell.
+pub(super) fn may_have_escapes(cell: &str) -> bool {
+    let escapes = |rest: &str| ESCAPES.iter().any(|(letter, _)| rest.starts_with(*letter));
+    let mut rests = cell.match_indices('\\').map(|(at, _)| &cell[at + 1..]);
+    cell == NULL || rests.any(|rest| rest.is_empty() || escapes(rest))
+}
+
 impl Cells {
+    pub(super) fn is_quoted(&self, at: usize) -> bool {
+        self.quoted.binary_search(&at).is_ok()
+    }
+
+    pub(super) fn is_null(&self, at: usize) -> bool {
+        self.nulls.binary_search(&at).is_ok()
+    }
+
     pub(super) fn count(&self) -> usize {
         self.ends.len()
     }
@@ -61,13 +96,19 @@ impl Cells {
         if !self.is_in_quotes {
             self.text.clear();
             self.ends.clear();
+            self.quoted.clear();
+            self.nulls.clear();
             self.has_loose_blanks = false;
+        }
+        if dialect.has_escapes {
+            return self.take_escaped(line, dialect.separator);
         }
         let mut rest = line;
         loop {
             if !self.is_in_quotes && dialect.has_quotes {
                 let quoted = dialect.trim(rest).strip_prefix('"');
                 (self.is_in_quotes, rest) = (quoted.is_some(), quoted.unwrap_or(rest));
+                self.quoted.extend(quoted.map(|_| self.ends.len()));
             }
             let next = match self.is_in_quotes {
                 true => match self.take_quoted(rest)? {
@@ -83,6 +124,40 @@ impl Cells {
                 None => return Ok(true),
             }
         }
+    }
+
+    /// MySQL writes a separator or a line end within a cell as it is, behind a backslash.
+    fn take_escaped(&mut self, line: &str, separator: char) -> Result<bool, &'static str> {
+        self.is_in_quotes = false;
+        // The last line of the data in a dump of PostgreSQL.
+        let is_end = self.ends.is_empty() && line.trim_end_matches(LINE_END) == "\\.";
+        let mut letters = if is_end { "" } else { line }.chars();
+        while let Some(letter) = letters.next() {
+            let is_at_start = self.text.len() == self.ends.last().copied().unwrap_or(0);
+            match letter {
+                '\\' => match letters.next().ok_or("the file is cut off behind a backslash")? {
+                    'N' if is_at_start => self.nulls.push(self.ends.len()),
+                    '\n' if self.text.len() >= LINE_BYTES_MAX => {
+                        return Err("the row is above the limit of 8 MiB");
+                    }
+                    escaped => {
+                        let meant = ESCAPES.iter().find(|(letter, _)| *letter == escaped);
+                        self.text.push(meant.map_or(escaped, |(_, meant)| *meant));
+                        self.is_in_quotes = escaped == '\n';
+                    }
+                },
+                _ if letter == separator && self.count() + 1 == CELLS_MAX => {
+                    return Err("the row has too many cells");
+                }
+                _ if letter == separator => self.ends.push(self.text.len()),
+                '\r' | '\n' if letters.as_str().bytes().all(|it| b"\r\n".contains(&it)) => break,
+                _ => self.text.push(letter),
+            }
+        }
+        if !self.is_in_quotes {
+            self.ends.push(self.text.len());
+        }
+        Ok(!self.is_in_quotes)
     }
 
     /// Returns the text from the next cell on.
@@ -127,7 +202,8 @@ impl Dialect {
         match after.strip_prefix(self.separator) {
             None if !after.trim_end_matches(LINE_END).is_empty() => {
                 Err("text follows a closing quote: write a quote inside of quotes twice, or give \
-                 --no-quotes if the file does not quote its cells")
+                 --no-quotes if the file does not quote its cells, or --escapes \
+                 if a database wrote it")
             }
             next => Ok(next),
         }

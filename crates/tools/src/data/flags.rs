@@ -46,6 +46,15 @@ impl Format {
     }
 }
 
+/// The ways with a value that is null.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Null {
+    /// Leave the row out
+    Skip,
+    /// Store an empty value
+    Empty,
+}
+
 /// Flags of `pontoon import`.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = IMPORT_EXAMPLES)]
@@ -88,6 +97,15 @@ pub(super) struct Layout {
     /// Quotes in CSV or TSV are characters like any other
     #[arg(long)]
     pub(super) no_quotes: bool,
+    /// TSV as spreadsheets and `pontoon export` write it: quotes enclose cells, as in CSV
+    #[arg(long, conflicts_with = "no_quotes")]
+    pub(super) quotes: bool,
+    /// TSV as PostgreSQL's COPY and MySQL write it: \t, \n and \\ are escapes, and \N is null
+    #[arg(long, conflicts_with = "quotes")]
+    pub(super) escapes: bool,
+    /// The treatment of a row whose value is null [default: the file is refused]
+    #[arg(long, value_name = "WAY", ignore_case = true)]
+    pub(super) null: Option<Null>,
     /// Raw keys expire at the time in the column `expires`
     #[arg(long, conflicts_with = "txn")]
     pub(super) expiry: bool,

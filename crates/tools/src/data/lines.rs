@@ -4,7 +4,7 @@ use std::io::{self, BufRead, BufReader, Cursor, ErrorKind, Read};
 
 use base::text;
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
-use flate2::read::MultiGzDecoder;
+use flate2::bufread::GzDecoder;
 
 /// Room for the largest row in hex.
 pub(super) const LINE_BYTES_MAX: usize = 17 << 20;
@@ -13,6 +13,8 @@ pub(super) const LINE_BYTES_MAX: usize = 17 << 20;
 pub(super) const FAILED: &[u8] = b"\"the export failed here, so the rows above are not all\n";
 
 const BUFFER_BYTES: usize = 64 << 10;
+
+const FENCE: &str = "```";
 
 const GZIP: &[u8] = b"\x1f\x8b";
 
@@ -63,6 +65,39 @@ fn peek(mut input: Input<'_>, bytes: usize) -> Result<(Vec<u8>, Input<'_>), BadL
     Ok((start.clone(), Box::new(Cursor::new(start).chain(input))))
 }
 
+/// Whether the first line ends with a carriage return alone. Line ends within quotes do not count,
+/// unless there are no others.
+fn is_of_mac(start: &[u8]) -> bool {
+    let (is_end, mut is_in_quotes) = (|byte: &u8| b"\r\n".contains(byte), false);
+    let outside = start.iter().position(|byte| {
+        is_in_quotes ^= *byte == b'"';
+        !is_in_quotes && is_end(byte)
+    });
+    let end = outside.or_else(|| start.iter().position(is_end));
+    end.is_some_and(|end| start[end..].iter().find(|byte| **byte != b'\r') != Some(&b'\n'))
+}
+
+/// The members of a gzip file, one after another. Tapes and some tools pad the last with zeros.
+struct Unpacked<'a>(Option<GzDecoder<BufReader<Input<'a>>>>);
+
+impl Read for Unpacked<'_> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        while let Some(member) = &mut self.0 {
+            match member.read(out)? {
+                0 if !out.is_empty() => {}
+                bytes => return Ok(bytes),
+            }
+            let input = member.get_mut();
+            while let zeros @ 1.. = input.fill_buf()?.iter().take_while(|it| **it == 0).count() {
+                input.consume(zeros);
+            }
+            let has_more = !input.fill_buf()?.is_empty();
+            self.0 = self.0.take().filter(|_| has_more).map(|it| GzDecoder::new(it.into_inner()));
+        }
+        Ok(0)
+    }
+}
+
 /// Reads a file line by line.
 pub(super) struct Lines<'a> {
     input: BufReader<Input<'a>>,
@@ -70,6 +105,8 @@ pub(super) struct Lines<'a> {
     end: u8,
     line: String,
     number: u64,
+    /// The rows stand in a code block of Markdown.
+    is_in_fence: bool,
 }
 
 impl<'a> Lines<'a> {
@@ -80,7 +117,8 @@ impl<'a> Lines<'a> {
     ) -> Result<Self, BadLine> {
         let (mut start, mut input) = peek(Box::new(input), 8)?;
         if start.starts_with(GZIP) {
-            (start, input) = peek(Box::new(MultiGzDecoder::new(input)), 8)?;
+            (start, input) =
+                peek(Box::new(Unpacked(Some(GzDecoder::new(BufReader::new(input))))), 8)?;
         }
         if let Some((_, what)) = FOREIGN.iter().find(|(magic, _)| start.starts_with(magic)) {
             return Err(BadLine::new(1, format!("the file is {what}")));
@@ -96,15 +134,14 @@ impl<'a> Lines<'a> {
             input = Box::new(Decoded::new(input, encoding));
         }
         let (start, input) = peek(input, BUFFER_BYTES)?;
-        let mut from_end = start.iter().skip_while(|byte| !b"\r\n".contains(byte)).peekable();
-        let is_of_mac =
-            from_end.peek().is_some() && from_end.find(|it| **it != b'\r') != Some(&b'\n');
+        let is_of_mac = is_of_mac(&start);
         let input = BufReader::with_capacity(BUFFER_BYTES, input);
         Ok(Self {
             input,
             end: if is_of_mac { b'\r' } else { b'\n' },
             line: String::new(),
             number: 0,
+            is_in_fence: false,
         })
     }
 
@@ -134,6 +171,23 @@ impl<'a> Lines<'a> {
             };
             BadLine::new(number, why)
         })?;
+        if self.is_in_fence && self.line.trim() == FENCE {
+            self.is_in_fence = false;
+            return match self.advance_to_text()? {
+                true => Err(self.bad("text follows the code block of Markdown: remove that text")),
+                false => Ok(false),
+            };
+        }
+        Ok(true)
+    }
+
+    /// Passes the present line if it opens a Markdown fence. Returns false if no text follows.
+    pub(super) fn enter_fence(&mut self) -> Result<bool, BadLine> {
+        let language = self.line.trim().strip_prefix(FENCE);
+        if language.is_some_and(|it| it.chars().all(char::is_alphanumeric)) {
+            self.is_in_fence = true;
+            return self.advance_to_text();
+        }
         Ok(true)
     }
 

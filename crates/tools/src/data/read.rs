@@ -2,14 +2,16 @@
 
 #[cfg(test)]
 mod tests;
+mod tsv;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::value::RawValue;
 
-use super::cells::{Cells, Dialect};
-use super::flags::{Format, Layout};
+use self::tsv::Evidence;
+use super::cells::{Cells, Dialect, NULL};
+use super::flags::{Format, Layout, Null};
 use super::lines::{BadLine, Lines};
 
 /// The column of expiry times.
@@ -49,18 +51,44 @@ pub(super) fn read(
     may_be_empty: bool,
     sink: Sink<'_>,
 ) -> Result<Vec<String>, BadLine> {
-    if !lines.advance_to_text()? {
+    if !(lines.advance_to_text()? && lines.enter_fence()?) {
         let empty = "the file is empty".to_owned();
         return if may_be_empty { Ok(vec![empty]) } else { Err(BadLine::new(1, empty)) };
     }
     let first = lines.line().trim();
     let is_json =
         first.starts_with('{') && !layout.no_header || first == "[" || first.starts_with("[{");
-    match layout.format {
-        Some(Format::Jsonl) => read_json(&mut lines, layout, sink),
-        None if is_json => read_json(&mut lines, layout, sink),
+    let mut rows = Rows { sink, null: layout.null, skipped: 0 };
+    let mut notices = match layout.format {
+        Some(Format::Jsonl) => read_json(&mut lines, layout, &mut rows),
+        None if is_json => read_json(&mut lines, layout, &mut rows),
         Some(_) if is_json => Err(lines.bad("this is JSON, and --format names another format")),
-        _ => Table::find(&mut lines, layout)?.read(&mut lines, sink),
+        _ => Table::find(&mut lines, layout)?.read(&mut lines, layout, &mut rows),
+    }?;
+    notices.extend((rows.skipped > 0).then(|| format!("rows left out as null: {}", rows.skipped)));
+    Ok(notices)
+}
+
+/// Hands rows on, and deals with values that are null.
+struct Rows<'a> {
+    sink: Sink<'a>,
+    null: Option<Null>,
+    skipped: u64,
+}
+
+impl Rows<'_> {
+    fn take(&mut self, record: &Record<'_>, is_null: bool) -> Result<(), String> {
+        match self.null.filter(|_| is_null) {
+            None if is_null => {
+                Err("the value is null, which no key can have: give --null skip or --null empty"
+                    .into())
+            }
+            Some(Null::Skip) => {
+                self.skipped += 1;
+                Ok(())
+            }
+            _ => (self.sink)(record),
+        }
     }
 }
 
@@ -81,11 +109,11 @@ pub(super) fn excerpt(text: &str) -> String {
 fn read_json(
     lines: &mut Lines<'_>,
     layout: &Layout,
-    sink: Sink<'_>,
+    rows: &mut Rows<'_>,
 ) -> Result<Vec<String>, BadLine> {
     let mut unused = BTreeSet::new();
     loop {
-        read_object(lines.line(), layout, &mut unused, sink).map_err(|why| lines.bad(why))?;
+        read_object(lines.line(), layout, &mut unused, rows).map_err(|why| lines.bad(why))?;
         if !lines.advance_to_text()? {
             return Ok(Vec::from_iter(left_out("fields", &unused)));
         }
@@ -96,26 +124,32 @@ fn read_object(
     line: &str,
     layout: &Layout,
     unused: &mut BTreeSet<String>,
-    sink: Sink<'_>,
+    rows: &mut Rows<'_>,
 ) -> Result<(), String> {
     let mut fields: BTreeMap<String, &RawValue> =
         serde_json::from_str(line.trim_end()).map_err(|error| no_object(line, &error))?;
     let mut take = |name: &str| {
         let alike = || fields.keys().find(|it| it.eq_ignore_ascii_case(name)).cloned();
         let name = if fields.contains_key(name) { name.to_owned() } else { alike()? };
-        fields.remove(&name).map(RawValue::get).filter(|json| *json != "null")
+        fields.remove(&name).map(RawValue::get)
     };
-    let expires = layout.expiry.then(|| take(EXPIRES)).flatten().map(json_text).transpose()?;
+    let expires = layout.expiry.then(|| take(EXPIRES)).flatten().filter(|json| *json != "null");
+    let expires = expires.map(json_text).transpose()?;
     let mut needed = |name: &str, flag: &str| {
-        let missing = || format!("the field '{name}' is missing or null; {flag} names another");
-        json_text(take(name).ok_or_else(missing)?)
+        let missing = || format!("the field '{name}' is missing; {flag} names another");
+        Some(take(name).ok_or_else(missing)?)
+            .filter(|json| *json != "null")
+            .map(json_text)
+            .transpose()
     };
-    let key = needed(&layout.key_column, "--key-column")?;
+    let key = needed(&layout.key_column, "--key-column")?.ok_or("the key is null")?;
     let value = needed(&layout.value_column, "--value-column")?;
     if unused.len() < NAMED_MAX {
         unused.extend(fields.into_keys());
     }
-    sink(&Record { key: &key, value: &value, expires: &expires.unwrap_or_default() })
+    let (is_null, value, expires) =
+        (value.is_none(), value.unwrap_or_default(), expires.unwrap_or_default());
+    rows.take(&Record { key: &key, value: &value, expires: &expires }, is_null)
 }
 
 /// The characters of a string. Numbers, objects and arrays stay JSON, as written.
@@ -137,7 +171,15 @@ fn no_object(line: &str, error: &serde_json::Error) -> String {
         "{" => "an object must stand on one line: convert the file with jq -c .".to_owned(),
         text if !text.starts_with('{') => format!("{} is no JSON object", excerpt(text)),
         _ if error.is_eof() => "the JSON object is cut off".to_owned(),
-        _ => format!("the JSON object is broken at column {}", error.column()),
+        _ => {
+            let at = error.column();
+            let rest = line.get(at.saturating_sub(1)..).unwrap_or_default();
+            let cause = match ["NaN", "Infinity"].into_iter().find(|word| rest.starts_with(word)) {
+                Some(word) => format!("JSON has no {word}, so write it as a string or as null"),
+                None => format!("{} is not expected there", excerpt(rest)),
+            };
+            format!("the JSON object is broken at column {at}: {cause}")
+        }
     }
 }
 
@@ -176,9 +218,13 @@ impl Table {
             (None, Some(_)) => &[',', ';', '|'],
             (None, None) => &['\t', ',', ';', '|'],
         };
-        let has_quotes = !layout.no_quotes;
-        let dialect =
-            |separator: &char| Dialect { separator: *separator, has_quotes, is_padded: false };
+        let (has_quotes, has_escapes) = (!layout.no_quotes && !layout.escapes, layout.escapes);
+        let dialect = |separator: &char| Dialect {
+            separator: *separator,
+            has_quotes,
+            has_escapes,
+            is_padded: false,
+        };
         if layout.no_header {
             let plain = |separator| Self::plain(dialect(separator), layout.expiry);
             let tables = separators.iter().map(plain).collect();
@@ -200,7 +246,9 @@ impl Table {
             if layout.format.is_none() && lines.line().starts_with("{\"") {
                 return Err(BadLine::new(first, format!("{title} is no JSON object")));
             }
-            if lines.number() >= first + TITLE_LINES_MAX || !lines.advance_to_text()? {
+            if lines.number() >= first + TITLE_LINES_MAX
+                || !(lines.advance_to_text()? && lines.enter_fence()?)
+            {
                 return Err(BadLine::new(first, no_header(&title, layout)));
             }
         }
@@ -275,11 +323,19 @@ impl Table {
         }))
     }
 
-    fn read(mut self, lines: &mut Lines<'_>, sink: Sink<'_>) -> Result<Vec<String>, BadLine> {
+    fn read(
+        mut self,
+        lines: &mut Lines<'_>,
+        layout: &Layout,
+        out: &mut Rows<'_>,
+    ) -> Result<Vec<String>, BadLine> {
         let mut cells = Cells::default();
         let (mut rows, mut shortest) = (0, usize::MAX);
         let header = self.has_header.then(|| lines.line().to_owned());
         let mut doubts = Doubts::default();
+        let is_unsure = self.dialect.separator == '\t' && self.dialect.has_quotes && !layout.quotes;
+        let has_quotes = header.as_ref().is_some_and(|header| header.starts_with('"'));
+        let mut evidence = is_unsure.then_some(Evidence { has_quotes });
         if !self.has_header && self.is_like_header(lines.line()) {
             doubts.note(lines.number(), "this looks like a header, and is taken for a row");
         }
@@ -292,7 +348,13 @@ impl Table {
             let is_next_header =
                 header.is_some() && lines.line().strip_prefix('\u{feff}') == header.as_deref();
             if !cells.is_blank() && !is_next_header {
+                let doubt =
+                    evidence.as_mut().map_or(Ok(None), |it| it.judge(&cells)).map_err(bad)?;
+                doubt.into_iter().for_each(|why| doubts.note(first, why));
                 let record = self.record(&cells).map_err(bad)?;
+                if record.value == NULL && !cells.is_quoted(self.value) && !layout.escapes {
+                    doubts.note(first, "\\N is kept as text: --escapes takes it for null");
+                }
                 if !lines.line().ends_with(['\n', '\r', '"']) {
                     let is_short = rows >= ROWS_TO_COMPARE && record.value.len() < shortest;
                     self.notices.push(without_line_end(first, is_short).map_err(bad)?);
@@ -303,11 +365,11 @@ impl Table {
                 if header.as_deref() == Some(lines.line()) {
                     doubts.note(first, "this repeats the header, and is taken for a row");
                 }
-                if spans_rows {
+                if spans_rows && self.dialect.has_quotes {
                     doubts.note(first, SPANS_ROWS);
                 }
                 (rows, shortest) = (rows + 1, shortest.min(record.value.len()));
-                sink(&record).map_err(bad)?;
+                out.take(&record, cells.is_null(self.value)).map_err(bad)?;
             }
             has_line = lines.advance()?;
         }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use service::backup::Row;
 
-use super::cells::has_outer_blanks;
+use super::cells::{has_outer_blanks, may_have_escapes};
 use super::flags::Format;
 use super::form::Form;
 use super::read::{APOSTROPHE, EXPIRES};
@@ -72,7 +72,8 @@ impl Style {
             if at > 0 {
                 out.push(separator);
             }
-            let is_awkward = cell.bytes().fold(false, |found, byte| found | is_special(byte));
+            let is_awkward = cell.bytes().fold(false, |found, byte| found | is_special(byte))
+                || self.format == Format::Tsv && may_have_escapes(cell);
             // A spreadsheet may split at other separators too.
             if is_awkward || has_outer_blanks(cell) || self.is_for_spreadsheet {
                 out.push(b'"');

@@ -47,6 +47,10 @@ fn files_as_people_save_them_have_the_rows_of_the_clean_file() {
         ("", CLEAN.into()),
         ("", format!("\u{feff}{}", CLEAN.replace('\n', "\r\n")).into_bytes()),
         ("", CLEAN.replace('\n', "\r").into()),
+        ("", [gzip("key,va"), gzip(&CLEAN[6..]), vec![0; 10_000]].concat()),
+        ("", format!("```csv\n{CLEAN}```\n\n").into()),
+        ("", format!("Here are the rows:\n\n```\n{CLEAN}```").into()),
+        ("", format!("```json\n{json}\n```\n").into()),
         ("", CLEAN.replace('\n', "\r\r\n").into()),
         ("", CLEAN.trim_end().into()),
         ("", utf16(&format!("\u{feff}{CLEAN}"))),
@@ -72,6 +76,47 @@ fn cells_keep_their_blanks_line_ends_and_json() {
     assert_eq!(rows("", "key,value\n a,\"1\r\n\n2\"\n"), [" a=1\r\n\n2"]);
     assert_eq!(rows("--no-quotes", "key\tvalue\na\t\"1\" 2\n"), ["a=\"1\" 2"]);
     assert_eq!(rows("", r#"{"key":1.50,"value":{"b": 1,"a":[]}}"#), [r#"1.50={"b": 1,"a":[]}"#]);
+}
+
+#[test]
+fn a_tsv_file_that_can_be_read_in_two_ways_needs_a_flag() {
+    let read = |flags: &str, rows: &str| {
+        let read = outcome(flags, format!("key\tvalue\n{rows}\n").as_bytes());
+        read.map(|(rows, _)| rows.join("|"))
+    };
+    for (row, [quotes, escapes, plain]) in [
+        ("a\t\"abc\"", ["a=abc", "a=\"abc\"", "a=\"abc\""]),
+        ("a\t1\\t2\\n\\\\", ["a=1\\t2\\n\\\\", "a=1\t2\n\\", "a=1\\t2\\n\\\\"]),
+        ("a\t\\N", ["a=\\N", "a=", "a=\\N"]),
+    ] {
+        assert!(
+            read("", row).is_err_and(|why| why.contains("line 2") && why.contains("--escapes"))
+        );
+        let found = ["--quotes", "--escapes --null empty", "--no-quotes"].map(|it| read(it, row));
+        assert_eq!(found, [quotes, escapes, plain].map(|rows| Ok(rows.to_owned())));
+    }
+    assert_eq!(read("", "a\t\"\"\"\"\nb\t\"c\"\nd\t\\n"), Ok("a=\"|b=c|d=\\n".to_owned()));
+    assert_eq!(read("", "a\t\\x00ff\nb\tC:\\Users"), Ok("a=\\x00ff|b=C:\\Users".to_owned()));
+    let of_mysql = "a\t1\\\t2\\\n3\\0\nb\t\\N\n\\.";
+    assert_eq!(read("--escapes --null skip", of_mysql), Ok("a=1\t2\n3\0".to_owned()));
+    assert!(
+        read("--escapes", of_mysql).is_err_and(|why| why.contains("line 4: the value is null"))
+    );
+}
+
+#[test]
+fn a_quoted_carriage_return_ends_no_line_and_json_names_its_faults() {
+    let rows = outcome("--no-header", b"a,\"1\r2\"\nb,3\n").expect("it is whole").0;
+    assert_eq!(rows, ["a=1\r2", "b=3"]);
+    for (line, cause) in [
+        (r#"{"key":"a","value":null}"#, "the value is null, which no key can have: give --null"),
+        (r#"{"key":"a","value":NaN}"#, "JSON has no NaN"),
+        (r#"{"key":"a","value":-Infinity}"#, "JSON has no Infinity"),
+        (r#"{"key":"a","value":True}"#, "'True}' is not expected"),
+    ] {
+        let error = outcome("", line.as_bytes()).expect_err(line);
+        assert!(error.contains(cause), "{error}");
+    }
 }
 
 #[test]
