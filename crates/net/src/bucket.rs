@@ -2,6 +2,7 @@
 
 pub(crate) mod backends;
 pub(crate) mod errors;
+pub(crate) mod regions;
 
 use std::fmt;
 use std::ops::Range;

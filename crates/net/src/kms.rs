@@ -11,8 +11,8 @@ use proto::backup::S3;
 use serde_json::{Value, json};
 use tonic::codegen::http::Request;
 
-use crate::bucket::backends;
 use crate::bucket::errors::one_line;
+use crate::bucket::{backends, regions};
 use crate::{host_and_port, secret};
 
 /// For one try, with the request for a role's credentials.
@@ -70,12 +70,14 @@ impl Kms {
     pub fn open(settings: KmsSettings) -> Result<Self, KmsError> {
         let KmsSettings { key_id, region, endpoint, access_key, secret_access_key } = settings;
         let refused = |text: String| KmsError::Refused(text.replace(backends::BAD, ""));
+        let of_key = regions::of_arn(&key_id).filter(|_| region.is_empty());
+        let region = of_key.map_or(region, str::to_owned);
         let account = S3 { region, endpoint, access_key, secret_access_key, ..S3::default() };
         let backends::Aws { url, region, credentials, options } =
             backends::aws(account).map_err(refused)?;
         let client = ReqwestConnector::default().connect(&options);
         let client = client.map_err(|error| refused(root_cause(&error)))?;
-        let url = url.unwrap_or_else(|| format!("https://kms.{region}.amazonaws.com"));
+        let url = url.unwrap_or_else(|| regions::url("kms", &region));
         Ok(Self { key_id, region, url, credentials, client })
     }
 

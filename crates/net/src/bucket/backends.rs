@@ -18,7 +18,7 @@ use proto::backup::storage_backend::Backend;
 use proto::backup::{AzureBlobStorage, Gcs, S3};
 use reqwest::header::{HeaderMap, HeaderValue};
 
-use super::{Bucket, Store};
+use super::{Bucket, Store, regions};
 use crate::address::{host, host_and_port};
 use crate::secret;
 
@@ -179,7 +179,7 @@ fn is_loopback(host: &str) -> bool {
 
 /// The URL that requests go to, and whether the bucket's name stands before the server's.
 fn s3_address(s3: &S3) -> Result<(Option<String>, bool), String> {
-    let url = url_of(&s3.endpoint)?;
+    let url = url_of(&s3.endpoint)?.or_else(|| regions::other_url("s3", &region_of(s3)));
     let is_number = |url: &str| host(host_and_port(url)).parse::<std::net::IpAddr>().is_ok();
     // A wildcard certificate does not cover a name with dots.
     let in_host =
@@ -198,8 +198,7 @@ fn s3_keys(s3: &S3) -> Result<Option<Keys>, String> {
         Ok(keys) => return Ok(Some(keys)),
         Err(missing) => missing,
     };
-    let is_amazon =
-        s3.endpoint.is_empty() || host_and_port(&s3.endpoint).ends_with(".amazonaws.com");
+    let is_amazon = s3.endpoint.is_empty() || regions::is_amazon(host(host_and_port(&s3.endpoint)));
     let is_off =
         variable("AWS_EC2_METADATA_DISABLED").is_some_and(|off| off.eq_ignore_ascii_case("true"));
     // Without one of these, `object_store` goes on to the metadata service.
@@ -220,8 +219,7 @@ fn s3_keys(s3: &S3) -> Result<Option<Keys>, String> {
 }
 
 fn region_of(s3: &S3) -> String {
-    let region = given(&s3.region).map(str::to_owned).or_else(|| variable("AWS_REGION"));
-    region.unwrap_or_else(|| "us-east-1".to_owned())
+    regions::chosen(&s3.region, variable)
 }
 
 /// The means to call another service of AWS.
@@ -294,11 +292,7 @@ fn s3(s3: &S3, headers: Headers) -> Result<AmazonS3, String> {
                 AmazonS3Builder::new().with_access_key_id(id).with_secret_access_key(secret);
             token.into_iter().fold(builder, AmazonS3Builder::with_token)
         }
-        None => {
-            let builder = AmazonS3Builder::from_env();
-            let service = variable("AWS_EC2_METADATA_SERVICE_ENDPOINT");
-            service.into_iter().fold(builder, AmazonS3Builder::with_metadata_endpoint)
-        }
+        None => s3_with_own_role(&region),
     };
     if let Some(kind) = s3_encryption(s3)? {
         builder = builder.with_config("aws_server_side_encryption".parse().map_err(bad)?, kind);
@@ -326,6 +320,17 @@ fn s3(s3: &S3, headers: Headers) -> Result<AmazonS3, String> {
         .with_retry(no_retries())
         .with_client_options(options);
     builder.build().map_err(bad)
+}
+
+/// A client that finds its credentials in the environment of the process.
+fn s3_with_own_role(region: &str) -> AmazonS3Builder {
+    let mut builder = AmazonS3Builder::from_env();
+    let sts = regions::other_url("sts", region);
+    if let Some(url) = sts.filter(|_| variable("AWS_ENDPOINT_URL_STS").is_none()) {
+        builder = builder.with_config(AmazonS3ConfigKey::StsEndpoint, url);
+    }
+    let service = variable("AWS_EC2_METADATA_SERVICE_ENDPOINT");
+    service.into_iter().fold(builder, AmazonS3Builder::with_metadata_endpoint)
 }
 
 fn header_map(headers: Headers) -> Result<HeaderMap, String> {
