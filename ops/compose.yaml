@@ -8,7 +8,7 @@ x-node: &node
   restart: unless-stopped
   stop_grace_period: 1m
   healthcheck:
-    test: [CMD, curl, -fsS, "http://127.0.0.1:20180/ready"]
+    test: [CMD, curl, -fsS, --noproxy, "*", "http://127.0.0.1:20180/ready"]
     interval: 2s
     start_period: 1m
 

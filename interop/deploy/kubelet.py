@@ -117,6 +117,8 @@ class Kubelet:
             ]
             for file, content in data.items():
                 (folder / file).write_bytes(base64.b64decode(content))
+        elif "emptyDir" in volume:
+            folder.chmod(0o777)
         else:
             path = f"{CORE}/configmaps/{volume['configMap']['name']}"
             for file, content in self.api.call("GET", path)["data"].items():

@@ -80,6 +80,10 @@ def test_other_values_are_accepted_and_wrong_ones_named(operator: Operator) -> N
     assert "set image.repository" in shell(f"! {RENDER},image.repository= 2>&1")
 
 
+def test_a_tag_of_digits_in_a_values_file_stays_as_it_is(operator: Operator) -> None:
+    assert ':20261230"' in shell(f"echo 'image: {{tag: 20261230}}' | {RENDER} -f -")
+
+
 def test_the_objects_for_prometheus_are_rendered(operator: Operator) -> None:
     _, settings = command("monitoring.podMonitor").split("--reuse-values")
     read = "kubectl label --local -f - read=yes -o jsonpath='{.kind} {.spec.groups[0].name},'"

@@ -1,5 +1,8 @@
 {{- $name := include "pontoon.name" . -}}
 {{- $repository := required "set image.repository: docs/deploy.md says how to build the image" .Values.image.repository -}}
+{{- $tag := default .Chart.AppVersion .Values.image.tag -}}
+{{- /* A number in a values file is a float, which would be printed as 2.026123e+07. */ -}}
+{{- if kindIs "float64" $tag }}{{ $tag = int64 $tag }}{{ end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -49,14 +52,25 @@ spec:
         {{- end }}
       containers:
         - name: pontoon
-          image: {{ printf "%s:%v" $repository (default .Chart.AppVersion .Values.image.tag) | quote }}
+          image: {{ printf "%s:%v" $repository $tag | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          command: [pontoon, start]
+          command:
+            - sh
+            - -c
+            - |
+              # A pod with an IPv6 address listens for both families. Other pods may have no IPv6 at all.
+              case $POD_IPS in *:*)
+                case $PONTOON_LISTEN in 0.0.0.0:*) PONTOON_LISTEN="[::]:${PONTOON_LISTEN#*:}" ;; esac
+                case $PONTOON_STATUS_LISTEN in 0.0.0.0:*) PONTOON_STATUS_LISTEN="[::]:${PONTOON_STATUS_LISTEN#*:}" ;; esac
+              esac
+              exec pontoon start "$@"
+            - pontoon
           args: {{ toJson .Values.extraArgs }}
           envFrom:
             - configMapRef: {name: {{ $name }}-nodes}
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: POD_IPS, valueFrom: {fieldRef: {fieldPath: status.podIPs}}}
             - {name: MACHINE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             # Empty unless Kubernetes copies this label from the machine to the pod.
             - {name: ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
@@ -98,7 +112,7 @@ spec:
                   - -c
                   - |
                     # A ready pod may still be catching up, so the cluster is asked.
-                    store=$(curl -fs -m 5 http://localhost:20180/status | sed -n 's/.*"store_id":\([0-9]*\).*/\1/p')
+                    store=$(curl -fs -m 5 --noproxy '*' http://localhost:20180/status | sed -n 's/.*"store_id":\([0-9]*\).*/\1/p')
                     [ -n "$store" ] || exit 0
                     end=$(($(date +%s) + {{ int .Values.stopWaitSeconds }}))
                     until pontoon ctl --timeout 10 may-stop "$store" || [ "$(date +%s)" -ge "$end" ]; do
@@ -118,11 +132,14 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/pontoon}
+            # For imports and restores of etcd, which sort there.
+            - {name: tmp, mountPath: /tmp}
             - {name: config, mountPath: /etc/pontoon/config, readOnly: true}
             {{- if .Values.tls.secretName }}
             - {name: tls, mountPath: /etc/pontoon/tls, readOnly: true}
             {{- end }}
       volumes:
+        - {name: tmp, emptyDir: {}}
         - name: config
           configMap: {name: {{ $name }}-config}
         {{- with .Values.tls.secretName }}
