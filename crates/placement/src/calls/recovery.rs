@@ -30,7 +30,8 @@ impl Placement {
     /// Plans that timestamps go on above those that the cluster of a backup may have given out.
     /// [`skip_timestamps`](Self::skip_timestamps) follows.
     pub fn pass_backup(&self, taken: TimeStamp, time_ms: u64) -> Plan<Option<TimeStamp>> {
-        let wanted = TimeStamp::compose(taken.physical_ms().max(time_ms).saturating_add(SKIPPED_MS), 0);
+        let wanted =
+            TimeStamp::compose(taken.physical_ms().max(time_ms).saturating_add(SKIPPED_MS), 0);
         match wanted <= self.tso.present(time_ms) {
             true => Ok(Change { rows: RowChanges::default(), reply: None }),
             false => self.raise_timestamps(wanted, false, time_ms),

@@ -7,7 +7,7 @@ use placement::etcd::EtcdKeys;
 use placement::{Change, Placement, PlacementError};
 use proto::pdpb;
 use proto::pontoonpb::control_request::Task;
-use proto::pontoonpb::{ControlRequest, ControlResponse, Description, Schedule};
+use proto::pontoonpb::{Adopt, ControlRequest, ControlResponse, Description, Schedule};
 use tonic::Status;
 
 use crate::driver::host::{HostError, LogStatuses, NotPlacementLeader, PlacementHost};
@@ -67,25 +67,7 @@ async fn run(host: &PlacementHost, task: Task) -> Result<ControlResponse, HostEr
             let finish = host.read(|placement| placement.export(&page))?;
             answer = host.runtime().block(finish).await.ok_or(NotPlacementLeader)??;
         }
-        Task::Adopt(page) if page.after_timestamp > 0 => {
-            match host.pass_backup(TimeStamp(page.after_timestamp)).await {
-                Err(HostError::Placement(_)) => answer.notices.push(format!(
-                    "the backup's timestamp {} lies far in the future, and the cluster's stay below \
-                     it: check the clocks, or POST /pd/api/v1/admin/reset-ts",
-                    page.after_timestamp
-                )),
-                passed => passed?,
-            }
-        }
-        Task::Adopt(page) if has_only_keys(&page) => {
-            answer = write_keys(host, move |keys| Ok(adopt_keys(keys, &page)?)).await?
-        }
-        Task::Adopt(page) => {
-            answer = host.write(|placement| placement.adopt(&page, time_ms)).await?;
-            if page.rows.iter().any(|row| row_subject(&row.key) == Some(Subject::Users)) {
-                host.spread_access().await?;
-            }
-        }
+        Task::Adopt(page) => answer = adopt(host, page, time_ms).await?,
         Task::Fill(step) => {
             // The mark changes only in the turn of a write, as the keys do.
             let marks = host.clone();
@@ -98,6 +80,33 @@ async fn run(host: &PlacementHost, task: Task) -> Result<ControlResponse, HostEr
             answer = host.write(|placement| Ok(placement.mark_restore(&mark))).await?
         }
         Task::Split(at) => split_and_scatter(host, at.borders).await?,
+    }
+    Ok(answer)
+}
+
+async fn adopt(
+    host: &PlacementHost,
+    page: Adopt,
+    time_ms: u64,
+) -> Result<ControlResponse, HostError> {
+    if page.after_timestamp > 0 {
+        let mut answer = ControlResponse::default();
+        match host.pass_backup(TimeStamp(page.after_timestamp)).await {
+            Err(HostError::Placement(_)) => answer.notices.push(format!(
+                "the backup's timestamp {} lies far in the future, and the cluster's stay below \
+                 it: check the clocks, or POST /pd/api/v1/admin/reset-ts",
+                page.after_timestamp
+            )),
+            passed => passed?,
+        }
+        return Ok(answer);
+    }
+    if has_only_keys(&page) {
+        return write_keys(host, move |keys| Ok(adopt_keys(keys, &page)?)).await;
+    }
+    let answer = host.write(|placement| placement.adopt(&page, time_ms)).await?;
+    if page.rows.iter().any(|row| row_subject(&row.key) == Some(Subject::Users)) {
+        host.spread_access().await?;
     }
     Ok(answer)
 }

@@ -222,7 +222,7 @@ async fn source_of(
     Ok((Some(point), chain))
 }
 
-/// A place that has failed as a single backup may be a schedule's. Fails for all other errors.
+/// Passes the error of a place that is no single backup, as the place may be a schedule's.
 fn may_be_schedule(error: BackupError) -> Result<BackupError, BackupError> {
     if error.0.contains("is no whole backup") { Ok(error) } else { Err(error) }
 }

@@ -337,3 +337,22 @@ async fn an_export_that_is_interrupted_at_a_full_pipe_still_ends_with_its_failur
         assert!(error.contains("the export that wrote this file has failed"), "{error}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_names_the_keys_that_it_leaves_out() {
+    let cluster = Cluster::start(ApiVersion::V2).await;
+    cluster.new_keyspace("shop").await;
+    let left_out = |line: &str| {
+        let (_, notices) = cluster.must(line, "");
+        Vec::from_iter(notices.lines().filter_map(|it| {
+            Some(it.split_once("not exported: ")?.1.split(':').next()?.to_owned())
+        }))
+    };
+    cluster.must("import - --keyspace shop", "key,value\na,1\n");
+    assert_eq!(left_out("export --keyspace shop"), [""; 0]);
+    cluster.must("import - --keyspace shop --txn", "key,value\nb,2\n");
+    assert_eq!(left_out("export --keyspace shop"), ["keys of transactions"]);
+    assert_eq!(left_out("export --keyspace shop --txn"), ["raw keys"]);
+    cluster.must("import -", "key,value\nc,3\n");
+    assert_eq!(left_out("export"), ["keys in other keyspaces than DEFAULT"]);
+}

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use client::ApiVersion;
 use pontoon::remote::{self, http};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::failover::away::replica_has;
 use crate::failover::cluster::{Cluster, PATIENCE};
@@ -12,6 +12,19 @@ use crate::failover::disasters::{run, until};
 use crate::failover::probe;
 
 const KEYS: u64 = 50;
+
+/// The revision of a put, once the node takes one.
+async fn put_in_etcd(address: &str) -> i64 {
+    let (put, began) = (json!({ "key": "YQ==" }), Instant::now());
+    loop {
+        let answer = http::request(address, "POST", "/v3/kv/put", Some(&put), PATIENCE).await;
+        let body = answer.expect("the node runs").body;
+        if let Some(revision) = body["header"]["revision"].as_str() {
+            return revision.parse().expect("a number");
+        }
+        assert!(began.elapsed() < PATIENCE, "{body}");
+    }
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_data_of_the_last_of_three_nodes_serve_again() {
@@ -32,9 +45,12 @@ async fn the_data_of_the_last_of_three_nodes_serve_again() {
         tries.tick().await;
     }
     drop(db);
+    cluster.kill(2);
+    let seen = put_in_etcd(&addresses[0]).await;
     for node in [0, 1] {
         cluster.kill(node);
     }
+    cluster.begin_again(2, &addresses[0]);
 
     let lost = [placed.stores[0].to_string(), placed.stores[1].to_string()];
     let survivor = placed.stores[2].to_string();
@@ -56,6 +72,7 @@ async fn the_data_of_the_last_of_three_nodes_serve_again() {
     let db = remote::connect(&addresses[2], ApiVersion::V1, 1).await.expect("it runs");
     crate::failover::check(&db.raw(), 0, KEYS).await;
     db.raw().put(b"later", "v", 0).await.expect("it takes writes");
+    assert!(put_in_etcd(&addresses[2]).await > seen, "the revision of a lost write comes again");
 }
 
 /// One replica a region is the smallest cluster in which a store has all replicas of some keys.

@@ -51,7 +51,9 @@ impl<C: Cluster> Job<C> {
         mut pages: mpsc::Receiver<Bytes>,
     ) -> Result<Vec<String>, BackupError> {
         self.progress.begin("import", 0);
-        if self.api == ApiVersion::V1 && self.has_other_kind(target, &KeyRange::all()).await == Some(true) {
+        if self.api == ApiVersion::V1
+            && self.has_other_kind(target, &KeyRange::all()).await == Some(true)
+        {
             self.notice(
                 "the cluster now has raw keys and keys of transactions, which API version 1 does \
                  not keep apart: a transactional range deletion deletes raw keys too",

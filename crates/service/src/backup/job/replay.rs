@@ -220,8 +220,7 @@ impl<C: Cluster> Job<C> {
         let wanted = format!("{range:?} {keyspace:?}");
         let name = format!("{}/log-{:016x}", chain.head().id, xxh3_64(wanted.as_bytes()));
         let (begun, reached) = (name.clone(), format!("{name}/{}", point.at().0));
-        let mut restored =
-            Restored { rows: (0, 0), files: 0, files_before: 0, notices: Vec::new() };
+        let mut restored = Restored::default();
         if !self.mark_as(&begun, None).await? {
             let full = self.restore_before(order, &[reached.clone(), begun.clone()]).await;
             restored = full.map_err(|why| point.with_detour(why))?;

@@ -63,7 +63,7 @@ impl RestoreOrder {
 }
 
 /// A restore whose sums were found right.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Restored {
     /// The rows that this run has loaded, and the bytes of their keys and values.
     pub rows: (u64, u64),

@@ -76,7 +76,8 @@ impl<C: Cluster> Job<C> {
             );
         }
         let named = keyspace.map(|name| self.keyspace_id(name)).transpose()?;
-        let target = Target::new(self.api, kind, named.or((self.api == ApiVersion::V2).then_some(0)));
+        let target =
+            Target::new(self.api, kind, named.or((self.api == ApiVersion::V2).then_some(0)));
         Ok(Target { is_named: named.is_some(), ..target })
     }
 
@@ -85,11 +86,13 @@ impl<C: Cluster> Job<C> {
         let kind = if target.kind == Kind::Txn { Kind::Raw } else { Kind::Txn };
         match self.api {
             ApiVersion::V1Ttl => Some(false),
-            api => self.has_rows(&[Target::new(api, kind, target.keyspace).span(range.clone())]).await,
+            api => {
+                self.has_rows(&[Target::new(api, kind, target.keyspace).span(range.clone())]).await
+            }
         }
     }
 
-    /// A notice for each part of the cluster that has rows, and that no export of this keyspace has.
+    /// A notice for each part of the cluster that has rows and lies outside this export.
     pub(super) async fn beyond(&self, target: &Target, range: &KeyRange) -> Vec<String> {
         let mut parts: Vec<(Vec<Span>, &str)> = Vec::new();
         let of_mode = |kind, mode: u8| Span::new(kind, KeyRange::new(vec![mode], vec![mode + 1]));
@@ -102,7 +105,10 @@ impl<C: Cluster> Job<C> {
             parts.push(([b'm', b't'].map(|mode| of_mode(Kind::Txn, mode)).into(), words));
             let spans = [(Kind::Raw, b'r'), (Kind::Txn, b'x')]
                 .map(|(kind, mode)| of_mode(kind, mode).rest(keyspace_prefix(kind, 1)));
-            parts.push((spans.into(), "keys in other keyspaces than DEFAULT: --keyspace exports those"));
+            parts.push((
+                spans.into(),
+                "keys in other keyspaces than DEFAULT: --keyspace exports those",
+            ));
         }
         let mut notices = Vec::new();
         for (spans, words) in parts {

@@ -29,7 +29,8 @@ impl PlacementHost {
 
     /// Timestamps go on above those that the cluster of a backup may have given out.
     pub(crate) async fn pass_backup(&self, taken: TimeStamp) -> Result<(), HostError> {
-        self.skip(self.turn().await?, |placement, time_ms| placement.pass_backup(taken, time_ms)).await
+        self.skip(self.turn().await?, |placement, time_ms| placement.pass_backup(taken, time_ms))
+            .await
     }
 
     async fn skip(

@@ -129,7 +129,7 @@ async fn etcds_keys_keep_their_revisions_and_leases() {
         "{notices}"
     );
     assert!(new.etcd_keys().await == old.etcd_keys().await);
-    assert_eq!(new.put_etcd("/later", "", 0).await, revision + 1);
+    assert!(new.put_etcd("/later", "", 0).await > revision);
     let mut leases = LeaseClient::connect(new.url()).await.expect("it serves");
     leases.lease_revoke(LeaseRevokeRequest { id: 77 }).await.expect("the lease is there");
     assert_eq!(new.etcd_keys().await.len(), 3, "its key goes with the lease");
@@ -153,6 +153,30 @@ async fn etcds_keys_keep_their_revisions_and_leases() {
     );
     let keys = used.etcd_keys().await;
     assert_eq!((keys.len(), &keys[0].value[..]), (4, &b"own"[..]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_restore_gives_out_a_revision_or_a_timestamp_again() {
+    let old = Cluster::start(ApiVersion::V1).await;
+    let ahead = old.db.timestamp().await.expect("a timestamp").physical_ms() + 3_600_000;
+    let reset = json!({ "tso": TimeStamp::compose(ahead, 0).0.to_string() });
+    old.http("POST", "/pd/api/v1/admin/reset-ts", Some(reset)).await;
+    old.put_etcd("/app/a", "saved", 0).await;
+    let folder = old.backup();
+    let mut seen = old.put_etcd("/app/a", "lost", 0).await;
+    let seen_time = old.db.timestamp().await.expect("a timestamp");
+
+    // The second cluster replaces the first, from the same backup.
+    for _ in 0..2 {
+        let new = Cluster::start(ApiVersion::V1).await;
+        new.must(&["restore", "--from", text(&folder)]);
+        assert!(new.db.timestamp().await.expect("a timestamp") > seen_time);
+        let old_read = RangeRequest { key: "/app/a".into(), revision: seen, ..<_>::default() };
+        let mut client = KvClient::connect(new.url()).await.expect("it serves");
+        let refusal = client.range(old_read).await.expect_err("a watch ends in the same way");
+        assert!(refusal.message().ends_with("has been compacted"), "{refusal}");
+        seen = new.put_etcd("/app/a", "lost too", 0).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
