@@ -6,6 +6,7 @@ pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod gc;
 pub(crate) mod hot_regions;
+mod indent;
 pub(crate) mod keyspaces;
 pub(crate) mod labels;
 pub(crate) mod members;
@@ -47,4 +48,5 @@ pub(crate) fn routes() -> Router<Arc<ShownNode>> {
         .merge(stores::settings::routes())
         .merge(tools::routes())
         .merge(unsafe_recovery::routes())
+        .route_layer(axum::middleware::from_fn(indent::answers))
 }
