@@ -63,7 +63,8 @@ usage() {
 ./x interop [--nodes 3] [NAME]  the suites of unmodified clients: rust, go, go-newest, python, etcdctl, these over
                      TLS (rust-tls, ...), and tour, the programs of docs/clients.md; by name also rust-txn, go-txn,
                      go-newest-txn, java, juicefs, juicefs-tls, page (in a browser), s3, deploy (Helm, compose),
-                     kubernetes (with its state in Pontoon), beside-etcd (equal answers), patroni, logins
+                     kubernetes (with its state in Pontoon), kubernetes-storage (its own tests), beside-etcd (equal
+                     answers), patroni, logins
 ./x kill-loop [N]    N rounds (20) of kill -9 under load; every acknowledged write must be there
 ./x kill-loop --txn [--nodes 3] [N]  the same of transfers between accounts, whose sum stays what it is
 ./x soak [ARGS]      five real nodes on small disks, with checked clients and a rough operator: --seed S,

@@ -23,6 +23,17 @@ impl EtcdKeys {
         Ok(response)
     }
 
+    /// How many of the first keys of a range, at most `count_max`, make an answer of about `bytes`.
+    pub fn keys_within(&self, request: &RangeRequest, bytes: usize, count_max: usize) -> usize {
+        let (span, mut sum) = (Span::new(&request.key, &request.range_end), 0);
+        let revision = if request.revision > 0 { request.revision } else { self.store.revision };
+        let fitting = self.store.in_span(&span, revision).take(count_max).take_while(|put| {
+            sum += put.kv.key.len() + if request.keys_only { 0 } else { put.value_len() };
+            sum <= bytes
+        });
+        fitting.count().max(1)
+    }
+
     /// How many keys are looked at to answer a request, about.
     pub fn looked_at(&self, request: &RangeRequest) -> usize {
         let span = Span::new(&request.key, &request.range_end);

@@ -25,7 +25,7 @@ use proto::kvrpcpb::KvPair;
 use proto::pontoonpb::fill::Step;
 use proto::pontoonpb::{AccessTable, Adopt, ControlResponse, Fill};
 
-use crate::config::{CHANGES, MAINTENANCE, MARKS, RECOVERY};
+use crate::config::{ALARMS, CHANGES, MAINTENANCE, MARKS, RECOVERY};
 use crate::gc::signs::{REGISTRATIONS, SAVED_SAFE_POINT};
 use crate::rows::RowKey;
 use crate::{Change, PlacementError, RowChanges};
@@ -183,8 +183,9 @@ pub fn fill_of_mark(mark: &str) -> Option<&str> {
 /// Whether a setting has a meaning in a cluster of other stores.
 pub(crate) fn is_portable(name: &str) -> bool {
     let is_of_store = name.starts_with("store/") && !name.starts_with("store/0/");
-    let is_of_moment =
-        [MARKS, CHANGES, RECOVERY, MAINTENANCE].iter().any(|prefix| name.starts_with(prefix));
+    let is_of_moment = [MARKS, CHANGES, RECOVERY, MAINTENANCE, ALARMS]
+        .iter()
+        .any(|prefix| name.starts_with(prefix));
     !is_of_store && !is_of_moment && !name.contains("evict-leader")
 }
 

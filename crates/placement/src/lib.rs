@@ -67,7 +67,7 @@ mod rules;
 mod schedule;
 mod tso;
 
-pub use calls::{Borders, REWRITES_MAX, no_etcd_keys};
+pub use calls::{ALARM_ROWS, Borders, REWRITES_MAX, alarm_of_row, no_etcd_keys};
 pub use cluster::absence::{StoreHealth, decides_without};
 pub use cluster::damage::{StoreTroubles, report_failing_disk};
 pub use cluster::{Liveness, Member, Members, Probe, StoreInfo, cluster_info};

@@ -156,7 +156,7 @@ fn signature(method: &Method) -> String {
             &self,
             request: Request<{request}>,
         ) -> Result<Response<{reply}>, Status> {{
-            Err(Status::unimplemented("Not yet implemented"))
+            Err(Status::unimplemented(""))
         }}
 "#
     )

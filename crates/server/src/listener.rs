@@ -8,6 +8,7 @@ mod intake;
 mod memory;
 mod message;
 mod origin;
+mod refusals;
 mod rest;
 mod stream_tasks;
 mod thinning;
@@ -23,7 +24,6 @@ use axum::body::{Body, HttpBody};
 use axum::response::Response;
 use bytes::Bytes;
 use futures_util::{FutureExt, future};
-use hyper::Uri;
 use hyper::header::{HeaderMap, HeaderValue};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -71,21 +71,8 @@ const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(30);
 /// of Go): a server that did it first would now and then meet a request.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The longest text of a refusal, escaped. It travels in the head of the answer, and clients end
-/// the call, or the whole connection, when a head is longer than 8 to 64 KiB.
-const REFUSAL_BYTES_MAX: usize = 4 << 10;
-
 /// The stream of commands, whose service takes each admission out of the slot.
 const BATCH_COMMANDS: &str = "/tikvpb.Tikv/BatchCommands";
-
-/// The gRPC status of a call that is not served.
-const UNIMPLEMENTED: &str = "12";
-
-/// Ends a text that was cut.
-const ELLIPSIS: &[u8] = b"...";
-
-/// So much of its name goes into the answer. Real ones are shorter.
-const CALL_NAME_MAX: usize = 256;
 
 /// The services offered on every connection.
 pub(crate) struct Services {
@@ -235,16 +222,16 @@ impl Services {
         B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + Unpin + 'static,
     {
         let call = request.uri().clone();
+        if services::is_of_etcd(call.path()) && !services::was_passed_on(request.headers()) {
+            let version = request.headers().get("client-api-version").map(HeaderValue::as_bytes);
+            let is_stream = crate::gate::is_stream(call.path());
+            self.store.metrics().etcd_request(is_stream, version.unwrap_or_default());
+        }
         let mut response = match on.visit.admit_call(&mut request).await {
             Ok(pass) => pass.around(pin!(self.answer_admitted(request, on))).await,
             Err(refusal) => refusal.into_http(),
         };
-        if response.headers().get(Status::GRPC_STATUS).is_some_and(|code| code == UNIMPLEMENTED) {
-            response.headers_mut().insert(Status::GRPC_MESSAGE, unserved(&call));
-        }
-        if let Some(text) = response.headers_mut().get_mut(Status::GRPC_MESSAGE) {
-            shorten(text);
-        }
+        refusals::complete(&call, response.headers_mut());
         response
     }
 
@@ -301,36 +288,6 @@ impl Services {
         }
         response
     }
-}
-
-/// The error message for an unimplemented call. Names the call, for the client's log, and is
-/// escaped as gRPC requires.
-fn unserved(call: &Uri) -> HeaderValue {
-    let mut text = String::from("unimplemented: ");
-    for byte in call.path().bytes().take(CALL_NAME_MAX) {
-        match byte {
-            b' '..=b'~' if byte != b'%' => text.push(char::from(byte)),
-            _ => text.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    HeaderValue::try_from(text).expect("all of it is printable")
-}
-
-/// Cuts the end off a text that is too long, between two characters: not within an escaped byte
-/// (`%0A`), and not before a byte that continues a character of UTF-8 (`%80` to `%BF`).
-fn shorten(text: &mut HeaderValue) {
-    let bytes = text.as_bytes();
-    if bytes.len() <= REFUSAL_BYTES_MAX {
-        return;
-    }
-    let kept = &bytes[..REFUSAL_BYTES_MAX - ELLIPSIS.len()];
-    let mut end = kept.len()
-        - kept.iter().rev().take(2).position(|byte| *byte == b'%').map_or(0, |at| at + 1);
-    while end >= 3 && matches!(bytes[end..], [b'%', b'8' | b'9' | b'A' | b'B', ..]) {
-        end -= 3;
-    }
-    let short = [&kept[..end], ELLIPSIS].concat();
-    *text = HeaderValue::from_bytes(&short).expect("a part of a value and three dots are one");
 }
 
 /// Connections that may be open at once. They take at most a quarter of the memory limit.
@@ -474,31 +431,6 @@ async fn serve_connection(
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_name_of_an_unserved_call_is_escaped_and_bounded() {
-        let text = |path: &str| unserved(&path.parse().unwrap()).to_str().unwrap().to_owned();
-        assert_eq!(text("/pdpb.PD/SyncRegions"), "unimplemented: /pdpb.PD/SyncRegions");
-        assert_eq!(text("/a%0a/b?c"), "unimplemented: /a%250a/b");
-        assert_eq!(text(&"/a".repeat(1_000)).len(), "unimplemented: ".len() + CALL_NAME_MAX);
-    }
-
-    #[test]
-    fn a_long_refusal_is_cut_between_bytes() {
-        let short = |text: String| {
-            let mut value = HeaderValue::try_from(text).unwrap();
-            shorten(&mut value);
-            value.to_str().unwrap().to_owned()
-        };
-        let longest = "a".repeat(REFUSAL_BYTES_MAX);
-        assert_eq!(short(longest.clone()), longest);
-        for before in 0..3 {
-            let text = short("a".repeat(before) + &"%0A".repeat(REFUSAL_BYTES_MAX));
-            let bytes = text.strip_suffix("...").expect("it shows that it was cut").len() - before;
-            assert!(bytes % 3 == 0 && text.len() > REFUSAL_BYTES_MAX - 3, "{before}: {bytes}");
-            assert!(text.len() <= REFUSAL_BYTES_MAX);
-        }
-    }
 
     #[tokio::test]
     async fn a_port_refuses_connections_until_the_node_listens() {

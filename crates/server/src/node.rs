@@ -33,7 +33,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::clock::Clock;
-use crate::config::{Config, Cores, Setup};
+use crate::config::{Config, Cores, EtcdQuota, Setup};
 use crate::data_folder::DataFolder;
 use crate::disk_watch::{DiskThreads, DiskWatch};
 use crate::listener::{self, Services};
@@ -107,12 +107,12 @@ impl Node {
         rejoin::resume(&config).await;
         let folder = DataFolder::open(&config).await?;
         let takes_recorded_version = setup.takes_recorded_version();
-        let etcd_quota = setup.etcd_quota();
         let port = Port {
             socket,
             gathers: setup.may_found_together(),
             takes_recorded_version,
-            etcd_quota,
+            etcd_quota: setup.etcd_quota(),
+            etcd_progress: setup.etcd_progress,
         };
         let node = Self::start(config, setup.cores(), Some(port), folder).await?;
         Ok(node.scrubbed_within(setup.scrub_interval()))
@@ -159,7 +159,7 @@ impl Node {
         let (ident, joins) = identify(&disk, &mut config, &folder, (&clock, &reach)).await?;
         let (rocks, cache) = (disk.rocks.clone(), disk.cache());
         let opened = disk.recover(&folder, &ident)?.reachable(port.is_some())?;
-        let limits = port.as_ref().map(|port| port.etcd_quota).unwrap_or_default().limits(&config);
+        let of_etcd = port.as_ref().map(|it| (it.etcd_quota, it.etcd_progress)).unwrap_or_default();
         let listener = port.map(|port| listen(port.socket, &config)).transpose()?;
         let known = KnownMembers::open(folder.members(), &config.join);
         let core = Core::start((&config, cores), clock, &ident, opened, known, &reach)?;
@@ -171,7 +171,7 @@ impl Node {
         let (reporting, accepted) = reporter.start(core.reports, core.on_fatal.clone());
         let txn = TxnService::new(store.clone(), link.clone());
         let (txn_tasks, lock_waits) = txn.start(core.leading);
-        link.host().limit_etcd(limits);
+        configure_etcd(&link, &config, of_etcd);
         let (desk, clerk) = EtcdQueue::open(link.host().clone());
         let rejoin = Watch::new(&folder, &store, members.remote());
         let own = own_tasks((&link, joins), &txn, &config, (&members, &rejoin), core.on_fatal)?;
@@ -441,6 +441,14 @@ fn live_settings(
     tasks.spawn(folder.encryption.clone().look_after(link.host().store().clone()));
     tasks.extend(watch.map(MemoryWatch::run));
     settings
+}
+
+fn configure_etcd(link: &PlacementLink, config: &Config, of_etcd: (EtcdQuota, Option<Duration>)) {
+    let (quota, progress) = of_etcd;
+    link.host().limit_etcd(quota.limits(config));
+    if let Some(interval) = progress {
+        link.host().etcd().set_progress_interval(interval);
+    }
 }
 
 fn join_timeout(config: &Config) -> Duration {

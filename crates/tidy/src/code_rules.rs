@@ -119,7 +119,9 @@ pub fn sleeping_tests(files: &[Scanned<'_>]) -> Vec<Finding> {
     let mut found = Vec::new();
     for file in files {
         for (line, code) in file.source.tests() {
-            if contains_word(code, "sleep") || contains_word(code, "sleep_until") {
+            let sleeps = contains_word(code, "sleep") || contains_word(code, "sleep_until");
+            // A simulated clock defines the function.
+            if sleeps && !code.contains("fn sleep(") {
                 let why = "a test sleeps: wait for the state that it needs".to_owned();
                 found.push(file.finding(line, "sleeping-test", why));
             }

@@ -29,10 +29,20 @@ async fn metrics(State(node): Node) -> impl IntoResponse {
     let mut known = dashboards::tikv::series(&node, &engine);
     known.extend(dashboards::pd::series(&node));
     known.extend(dashboards::etcd::series(&node));
+    known.push(store.metrics().etcd_requests());
     known.extend(dashboards::changes::series(&node));
     known.extend(crate::damage::series(&node));
     known.extend((node.process.series)());
     series::write(&mut text, known);
     series::end(&mut text);
-    ([(CONTENT_TYPE, OPENMETRICS)], text)
+    ([(CONTENT_TYPE, OPENMETRICS)], with_whole_numbers_of_etcd(&text))
+}
+
+/// etcd prints `1` and not `1.0`, and scripts compare the text.
+fn with_whole_numbers_of_etcd(page: &str) -> String {
+    let lines = page.lines().map(|line| match line.starts_with("etcd_") {
+        true => line.strip_suffix(".0").unwrap_or(line),
+        false => line,
+    });
+    lines.flat_map(|line| [line, "\n"]).collect()
 }

@@ -37,7 +37,7 @@ use crate::{EtcdError, EtcdKeys};
 
 pub use watchers::{Watchers, Woken};
 
-/// A watch that wants to hear of progress does so when it heard nothing for so long, ...
+/// A watch that wants to hear of progress does so after a silence, by default of so long, ...
 pub const PROGRESS_INTERVAL: Duration = Duration::from_secs(600);
 
 /// ... and each time that there were so many revisions: a client that has to come back goes on from
@@ -91,6 +91,8 @@ pub struct Watches {
     /// the rest of the stream waits.
     fragmented: Option<i64>,
     answers: VecDeque<WatchResponse>,
+    /// In place of [`PROGRESS_INTERVAL`].
+    progress_interval: Option<Duration>,
     /// The client asked how far all of its watches are.
     progress_asked: bool,
     /// The watches from this id on are still to be asked whether they lack word of progress.
@@ -150,6 +152,12 @@ impl Watches {
     /// The watches of the stream with this number: none yet.
     pub fn new(stream: u64) -> Self {
         Self { stream, ..Self::default() }
+    }
+
+    /// The same watches, which hear of progress after so long a silence.
+    #[must_use]
+    pub fn with_progress_interval(self, interval: Duration) -> Self {
+        Self { progress_interval: Some(interval), ..self }
     }
 
     /// Takes the stream's news. The keys of the next call must be those that `watchers` were told
@@ -255,7 +263,9 @@ impl Watches {
         let lowest = Bytes::from_static(&[0]);
         let key = if request.key.is_empty() { &lowest } else { &request.key };
         let span = Span::new(key, &request.range_end);
-        let refusal = if span == Span::Nothing {
+        let refusal = if request.start_revision < 0 {
+            Some("etcdserver: mvcc: required revision has been compacted")
+        } else if span == Span::Nothing {
             Some("mvcc: watcher range is empty")
         } else if request.watch_id != 0 && self.watches.contains_key(&request.watch_id) {
             Some("mvcc: duplicate watch ID provided on the WatchStream")
@@ -282,7 +292,7 @@ impl Watches {
             fragment: request.fragment,
             progress_notify: request.progress_notify,
             told_at: now,
-            told: stands_at.max(0) - 1,
+            told: stands_at - 1,
         };
         self.watches.insert(id, watch);
         self.behind.insert(id);
@@ -332,8 +342,9 @@ impl Watches {
             self.progress_asked = false;
             return Some(about(keys, NO_WATCH));
         }
+        let interval = self.progress_interval.unwrap_or(PROGRESS_INTERVAL);
         let mut watches = self.watches.range_mut(self.progress_look.take()?..);
-        let (id, watch) = watches.find(|(_, watch)| watch.lacks(store, now))?;
+        let (id, watch) = watches.find(|(_, watch)| watch.lacks(store, now, interval))?;
         (watch.told_at, watch.told) = (now, watch.told.max(store.revision));
         self.progress_look = id.checked_add(1);
         Some(about(keys, *id))
@@ -440,13 +451,13 @@ impl Watch {
     }
 
     /// Whether it is time to tell it of progress.
-    fn lacks(&self, store: &EtcdStore, now: Instant) -> bool {
+    fn lacks(&self, store: &EtcdStore, now: Instant, interval: Duration) -> bool {
         let is_behind = store.revision / PROGRESS_REVISIONS > self.told / PROGRESS_REVISIONS;
         // Few large revisions are given up sooner than many small ones.
         let is_late = self.told + 1 < store.compacted;
         self.progress_notify
             && self.has_begun(store)
-            && (is_behind || is_late || now.since(self.told_at) >= PROGRESS_INTERVAL)
+            && (is_behind || is_late || now.since(self.told_at) >= interval)
     }
 
     fn filters_out(&self, deleted: bool) -> bool {

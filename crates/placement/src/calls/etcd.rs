@@ -3,11 +3,13 @@
 use base::{ClusterId, Instant};
 use bytes::Bytes;
 use etcd::{EtcdBatch, EtcdChores, EtcdKeys, Limits};
+use proto::etcdserverpb::{AlarmMember, AlarmType};
 use proto::resource_manager::{
     KeyspaceIdValue, ResourceGroup, TokenBucketsRequest, TokenBucketsResponse,
 };
 
 use super::{Answer, Plan, of_rows};
+use crate::config::ALARMS;
 use crate::gc::signs;
 use crate::resource_groups::Groups;
 use crate::{Change, Placement};
@@ -24,7 +26,36 @@ pub fn no_etcd_keys(cluster_id: ClusterId) -> EtcdKeys {
     EtcdKeys::new(cluster_id, signs::note, is_own)
 }
 
+/// The start and the end of the rows of raised alarms.
+pub const ALARM_ROWS: (&[u8], &[u8]) = (b"setting/etcd-alarm/", b"setting/etcd-alarm0");
+
+/// The alarm of such a row.
+pub fn alarm_of_row(key: &[u8]) -> Option<AlarmMember> {
+    alarm_named(str::from_utf8(key.strip_prefix(ALARM_ROWS.0)?).ok()?)
+}
+
+fn alarm_named(name: &str) -> Option<AlarmMember> {
+    let (alarm, member) = name.split_once('/')?;
+    Some(AlarmMember {
+        member_id: member.parse().ok()?,
+        alarm: AlarmType::from_str_name(alarm)?.into(),
+    })
+}
+
 impl Placement {
+    /// The gravest of the alarms that clients of etcd have raised.
+    pub fn raised_alarm(&self) -> Option<AlarmType> {
+        // CORRUPT sorts first.
+        self.config.names(ALARMS).next().and_then(alarm_named).map(|it| it.alarm())
+    }
+
+    /// Raises an alarm, or disarms it. The reply tells whether it was raised before.
+    pub fn set_alarm(&self, alarm: AlarmMember, is_raised: bool) -> Change<bool> {
+        let name = format!("{ALARMS}{}/{}", alarm.alarm().as_str_name(), alarm.member_id);
+        let reply = self.config.has_row(&name);
+        Change { rows: self.config.plan_mark(name, is_raised.then_some("raised")), reply }
+    }
+
     /// etcd's keys as they are now.
     pub fn etcd(&self) -> EtcdKeys {
         self.etcd.clone()

@@ -20,7 +20,7 @@ mod timestamps;
 mod users;
 
 pub use self::changes::REWRITES_MAX;
-pub use self::etcd::no_etcd_keys;
+pub use self::etcd::{ALARM_ROWS, alarm_of_row, no_etcd_keys};
 pub use self::regions::Borders;
 use crate::{Change, PlacementError, RowChanges};
 

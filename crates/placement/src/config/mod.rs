@@ -274,8 +274,11 @@ const GRANTED: &str = "grant-leader";
 /// The row of the maintenance task that is under way.
 pub(crate) const MAINTENANCE: &str = "maintenance/task";
 
+/// Name prefix of the rows of the alarms that clients of etcd have raised.
+pub(crate) const ALARMS: &str = "etcd-alarm/";
+
 fn is_read_elsewhere(name: &str) -> bool {
-    let others = ["store/", "gc/", MAINTENANCE, MARKS, CHANGES, RECOVERY];
+    let others = ["store/", "gc/", MAINTENANCE, MARKS, CHANGES, RECOVERY, ALARMS];
     let of_schedulers = [SCHEDULER_SETTINGS, SCATTERED_RANGES];
     kept(name).is_some() || others.iter().chain(&of_schedulers).any(|of| name.starts_with(of))
 }

@@ -1,6 +1,7 @@
-//! The quota of etcd's keys.
+//! The settings of etcd's API.
 
 use std::str::FromStr;
+use std::time::Duration;
 
 use placement::etcd::{Limits, QUOTA_DEFAULT, QUOTA_MAX};
 
@@ -8,6 +9,17 @@ use super::{ByteSize, Config, MemoryLimit};
 
 /// The key in the file, and etcd's and PD's name for it.
 pub(super) const KEYS: [&str; 2] = ["etcd.quota", "quota-backend-bytes"];
+
+/// The same for the silence after which a watch hears of progress.
+pub(super) const PROGRESS_KEYS: [&str; 2] =
+    ["etcd.watch-progress-notify-interval", "watch-progress-notify-interval"];
+
+/// Reads the progress interval. The least value is etcd's.
+pub(super) fn progress_interval(text: &str) -> Result<Duration, String> {
+    let interval = base::parse_duration(text).map_err(|why| why.to_string())?;
+    let is_usable = (Duration::from_millis(100)..=Duration::from_hours(24)).contains(&interval);
+    is_usable.then_some(interval).ok_or_else(|| format!("{text:?} is no time from 100ms to 24h"))
+}
 
 /// A smaller number is probably meant in another unit.
 const QUOTA_MIN: u64 = 1 << 20;

@@ -41,6 +41,7 @@ pub struct Setup {
     pub(super) names_api_version: bool,
     pub(crate) gc_ratio: Option<f64>,
     etcd_quota: EtcdQuota,
+    pub(crate) etcd_progress: Option<Duration>,
     scrub_interval: Option<Duration>,
     log_level: Option<String>,
     logs_json: bool,
@@ -254,7 +255,7 @@ impl Setup {
         let own =
             LOG_LEVEL.into_iter().chain(LOG_FORMAT).chain([CORES, GC_RATIO]).map(str::to_owned);
         let own = own.chain([BOOTSTRAP_EXPECT, STATUS_LISTEN, SCRUB_INTERVAL].map(str::to_owned));
-        let own = own.chain(etcd::KEYS.map(str::to_owned));
+        let own = own.chain(etcd::KEYS.into_iter().chain(etcd::PROGRESS_KEYS).map(str::to_owned));
         own.chain(ClusterSettings::keys()).collect()
     }
 
@@ -274,6 +275,9 @@ impl Setup {
             .map(|(key, text)| text.parse().map_err(|why| format!("{key} = {text}: {why}")));
         let etcd_quota = take(&etcd::KEYS)
             .map(|(key, text)| text.parse().map_err(|why| format!("{key}: {why}")));
+        let etcd_progress = take(&etcd::PROGRESS_KEYS).map(|(key, text)| {
+            etcd::progress_interval(&text).map_err(|why| format!("{key}: {why}"))
+        });
         let scrub_interval = take(&[SCRUB_INTERVAL]).map(|(key, text)| {
             let interval = base::parse_duration(&text).map_err(|why| format!("{key}: {why}"))?;
             let is_usable = interval.is_zero() || interval >= Duration::from_secs(1);
@@ -304,6 +308,7 @@ impl Setup {
             cores: cores.transpose()?,
             gc_ratio: gc_ratio.transpose()?,
             etcd_quota: etcd_quota.transpose()?.unwrap_or_default(),
+            etcd_progress: etcd_progress.transpose()?,
             scrub_interval: scrub_interval.transpose()?,
             log_level: log_level.transpose()?.map(str::to_owned),
             logs_json: logs_json.transpose()?.unwrap_or(false),

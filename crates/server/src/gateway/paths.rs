@@ -100,7 +100,8 @@ mod tests {
     #[test]
     fn every_path_has_a_call_and_every_call_a_path() {
         let reached: Vec<_> = CALLS.iter().map(|(path, _)| call_at(path).expect(path).1).collect();
-        for method in methods() {
+        // As in etcd, only gRPC has RangeStream.
+        for method in methods().into_iter().filter(|it| it.name() != "RangeStream") {
             assert!(reached.contains(&method), "{}", method.full_name());
         }
     }

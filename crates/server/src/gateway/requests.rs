@@ -69,7 +69,7 @@ impl Requests {
             return Ok(None);
         }
         if self.rest[0] != b'{' {
-            return Err(malformed("an object must begin with {"));
+            return self.skip_null().await.map(|()| Some(framed(&())));
         }
         let (mut text, mut scan, mut claim) = (Vec::new(), Scan::default(), Claim::default());
         loop {
@@ -93,6 +93,18 @@ impl Requests {
                 return Err(malformed("the body ends within an object"));
             }
         }
+    }
+
+    /// `null` stands for `{}`: clients send it for a call without fields.
+    async fn skip_null(&mut self) -> Result<(), Status> {
+        for letter in *b"null" {
+            while self.rest.is_empty() && self.receive().await? {}
+            if self.rest.first() != Some(&letter) {
+                return Err(malformed("an object must begin with {"));
+            }
+            self.rest.advance(1);
+        }
+        Ok(())
     }
 
     /// Returns whether anything follows.

@@ -25,6 +25,7 @@ pub(super) struct Reach {
 pub(super) struct Port {
     pub(super) socket: TcpSocket,
     pub(super) etcd_quota: crate::config::EtcdQuota,
+    pub(super) etcd_progress: Option<std::time::Duration>,
     pub(super) gathers: bool,
     pub(super) takes_recorded_version: bool,
 }

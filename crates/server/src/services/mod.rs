@@ -44,7 +44,7 @@ mod users;
 
 pub use calls::Calls;
 pub(crate) use contest::calls_back;
-pub(crate) use to_leader::{Forwarder, Route};
+pub(crate) use to_leader::{Forwarder, Route, is_of_etcd, was_passed_on};
 pub(crate) use users::AUTHENTICATE;
 
 use std::sync::Arc;

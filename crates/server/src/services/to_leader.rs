@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::response::Response;
+use base::RegionId;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream;
@@ -32,7 +33,8 @@ use proto::etcdserverpb::request_op::Request as Op;
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use service::callers::{self, Caller};
 use service::etcd::{
-    LEADER_TIMEOUT, LOOK_INTERVAL, fits_bundle, leader_changed, lost_with_leader, unled,
+    LEADER_TIMEOUT, LOOK_INTERVAL, fits_bundle, leader_changed, lost_with_leader, no_leader,
+    requires_leader, unled,
 };
 use service::members::Membership;
 use tonic::transport::{Channel, Endpoint};
@@ -57,6 +59,9 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A call without an answer looks so often whether another node leads. A leader that stands still
 /// would keep the call until the connection ends, which is longer than short leases last.
 const SUCCESSOR_LOOK: Duration = Duration::from_millis(500);
+
+/// A call that requires a leader waits so long for the word of other members.
+const MEMBERS_WAIT: Duration = Duration::from_millis(100);
 
 /// Marks a call that was passed on: it is not passed on again.
 const PASSED_ON: &str = "pontoon-passed-on";
@@ -126,7 +131,7 @@ impl Forwarder {
     /// cannot reach the leader of the placement driver and say so.
     pub(crate) async fn route(&self, request: &mut hyper::Request<Body>) -> Route {
         let path = request.uri().path();
-        let was_passed_on = request.headers().contains_key(PASSED_ON);
+        let was_passed_on = was_passed_on(request.headers());
         if PLACEMENT.iter().any(|service| path.starts_with(service)) {
             // Members name this node as the leader from the moment it is elected.
             self.host.wait_until_loaded().await;
@@ -135,13 +140,22 @@ impl Forwarder {
             // Without a leader it refuses, in the words that PD's clients know.
             return leader.unwrap_or(Route::Here);
         }
-        if !needs_leader(path) || path == KEEP_ALIVE && !was_passed_on {
+        if requires_leader(request.headers()) && is_of_etcd(path) && self.knows_of_no_leader().await
+        {
+            return Route::Nowhere(no_leader());
+        }
+        if !needs_leader(path)
+            || path == KEEP_ALIVE && !was_passed_on
+            || *self.host.leads().borrow()
+        {
             return Route::Here;
         }
-        if is_for_replica(path) && self.host.etcd().is_ready() || *self.host.leads().borrow() {
+        let mut is_read = is_for_replica(path) && !peek::sets_alarm(request).await;
+        if is_read && self.host.etcd().is_ready() {
             return Route::Here;
         }
-        let (link, mut is_read) = (self.link(path), is_for_replica(path));
+        let path = request.uri().path();
+        let link = self.link(path);
         let mut leads = self.host.leads();
         if path == TXN {
             let txn = peek::operation(request).await;
@@ -164,6 +178,18 @@ impl Forwarder {
             }
             // It may come here meanwhile.
             let _ = tokio::time::timeout(LOOK_INTERVAL, leads.changed()).await;
+        }
+    }
+
+    /// A node whose replica has no leader may have been removed, and asks the other members.
+    async fn knows_of_no_leader(&self) -> bool {
+        let view = self.host.store().views().get(RegionId::SYSTEM);
+        if view.as_ref().is_some_and(|view| view.leader.is_some()) {
+            return false;
+        }
+        match tokio::time::timeout(MEMBERS_WAIT, Box::pin(self.members.now())).await {
+            Ok(members) => members.is_none_or(|members| members.leader.is_none()),
+            Err(_) => view.is_some(),
         }
     }
 
@@ -342,6 +368,16 @@ impl Link {
     fn lock(&self) -> std::sync::MutexGuard<'_, Option<Arc<Connection>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Whether the call is one of etcd's.
+pub(crate) fn is_of_etcd(path: &str) -> bool {
+    ["/etcdserverpb.", "/v3lockpb.", "/v3electionpb."].iter().any(|it| path.starts_with(it))
+}
+
+/// Whether a node has passed the call on.
+pub(crate) fn was_passed_on(headers: &HeaderMap) -> bool {
+    headers.contains_key(PASSED_ON)
 }
 
 fn needs_leader(path: &str) -> bool {

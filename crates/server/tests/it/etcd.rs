@@ -1,8 +1,10 @@
 //! etcd's services over gRPC: on one node, on nodes that do not lead, and through a change of
 //! leader. The rules themselves are tested in the crate `placement`.
 
+mod alarms;
 mod contests;
 mod gateway;
+mod range_stream;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -220,6 +222,12 @@ impl Watch {
     }
 }
 
+fn with_leader<T>(message: T) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    request.metadata_mut().insert("hasleader", "true".parse().unwrap());
+    request
+}
+
 fn refusal(status: &Status) -> (Code, &str) {
     (status.code(), status.message())
 }
@@ -277,9 +285,10 @@ async fn refusals_are_statuses_in_the_words_of_etcd() {
     assert_eq!(refusal(&status), (Code::OutOfRange, text));
     let status = client.kv().compact(compact(2)).await.unwrap_err();
     assert_eq!(refusal(&status), (Code::OutOfRange, text));
-    let mut watch = client.watch("a", 2).await.unwrap();
-    let told = watch.next().await.unwrap();
-    assert!(told.canceled && told.compact_revision == 3);
+    for revision in [2, -1] {
+        let told = client.watch("a", revision).await.unwrap().next().await.unwrap();
+        assert!(told.canceled && told.compact_revision == 3, "{told:?}");
+    }
 
     let put = |key: &'static str| {
         let request = PutRequest { key: key.into(), value: "1".into(), ..Default::default() };
@@ -499,9 +508,17 @@ async fn a_missing_leader_is_reported_only_on_request() {
 
     // Reads that take what the node has are answered all the same.
     let old = RangeRequest { key: "k".into(), serializable: true, ..Default::default() };
-    let found = client.clone().kv().range(old).await.unwrap().into_inner();
+    let found = client.clone().kv().range(old.clone()).await.unwrap().into_inner();
     assert_eq!((found.kvs[0].value.as_ref(), found.header.unwrap().revision), (&b"1"[..], 2));
     client.clone().get("k").await.unwrap_err();
+
+    let (mut kv, began) = (client.clone().kv(), Instant::now());
+    let put = kv.put(with_leader(PutRequest { key: "k".into(), ..Default::default() })).await;
+    println!("a put that requires a leader is refused after {:?}", began.elapsed());
+    assert!(began.elapsed() < service::etcd::LEADER_TIMEOUT, "it has waited for a leader");
+    for status in [put.unwrap_err(), kv.range(with_leader(old)).await.unwrap_err()] {
+        assert_eq!(refusal(&status), (Code::Unavailable, "etcdserver: no leader"));
+    }
     cluster.stop().await;
 }
 

@@ -2,19 +2,21 @@
 
 use access::etcd::{judge_delete, judge_put, judge_read, judge_txn};
 use base::RegionId;
-use placement::etcd::{EtcdError, EtcdReply, EtcdWrite, only_reads};
+use placement::etcd::{EtcdError, EtcdKeys, EtcdReply, EtcdWrite, only_reads};
 use proto::etcdserverpb::kv_server::Kv;
 use proto::etcdserverpb::request_op;
 use proto::etcdserverpb::{
-    CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
-    PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
+    AlarmType, CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse,
+    PutRequest, PutResponse, RangeRequest, RangeResponse, RangeStreamResponse, TxnRequest,
+    TxnResponse,
 };
+use tonic::codegen::BoxStream;
 use tonic::codegen::http::HeaderMap;
 use tonic::{Request, Response, Status};
 
-use super::Etcd;
 use super::judge::judge;
 use super::status::{of_queue, refused};
+use super::{Etcd, range_stream};
 use crate::callers::Caller;
 
 /// Keys with this prefix are taken on a full disk: TiDB writes them to drop a table and to collect
@@ -25,7 +27,12 @@ impl Etcd {
     /// Writes. The answer is of the kind of the request.
     pub(super) async fn write(&self, write: EtcdWrite) -> Result<EtcdReply, Status> {
         let views = self.queue.host().store().views();
-        if views.full_disk_of(RegionId::SYSTEM).is_some() && needs_room(&write) {
+        let alarm = self.queue.host().read(placement::Placement::raised_alarm).ok().flatten();
+        if alarm == Some(AlarmType::Corrupt) && !matches!(write, EtcdWrite::KeepAlive(_)) {
+            return Err(Status::data_loss("etcdserver: corrupt cluster"));
+        }
+        let is_full = alarm.is_some() || views.full_disk_of(RegionId::SYSTEM).is_some();
+        if is_full && needs_room(&write) {
             return Err(refused(EtcdError::NoSpace));
         }
         self.queue.write(write).await.map_err(of_queue)
@@ -82,6 +89,20 @@ impl Etcd {
         Ok(response)
     }
 
+    /// The keys from which a range is read, if the caller may read it.
+    async fn keys_for(
+        &self,
+        caller: Option<&Caller>,
+        headers: &HeaderMap,
+        RangeRequest { key, range_end, serializable, .. }: &RangeRequest,
+    ) -> Result<EtcdKeys, Status> {
+        judge(caller, "KV/Range", |grant| judge_read(grant, key, range_end))?;
+        match serializable {
+            true => self.local_keys().await,
+            false => self.newest_keys(headers).await,
+        }
+    }
+
     async fn read_txn(
         &self,
         headers: &HeaderMap,
@@ -103,15 +124,20 @@ impl Kv for Etcd {
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeResponse>, Status> {
         let (metadata, extensions, request) = request.into_parts();
-        let RangeRequest { key, range_end, .. } = &request;
-        judge(Caller::of(&extensions), "KV/Range", |grant| judge_read(grant, key, range_end))?;
-        let keys = match request.serializable {
-            true => self.local_keys().await?,
-            false => self.newest_keys(metadata.as_ref()).await?,
-        };
+        let keys = self.keys_for(Caller::of(&extensions), metadata.as_ref(), &request).await?;
         let mut response = self.read_range(keys, request).await.map_err(refused)?;
         self.complete(&mut response.header);
         Ok(Response::new(response))
+    }
+
+    async fn range_stream(
+        &self,
+        request: Request<RangeRequest>,
+    ) -> Result<Response<BoxStream<RangeStreamResponse>>, Status> {
+        let (metadata, extensions, request) = request.into_parts();
+        range_stream::check(&request)?;
+        let keys = self.keys_for(Caller::of(&extensions), metadata.as_ref(), &request).await?;
+        self.range_in_parts(keys, request).await.map(Response::new)
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {

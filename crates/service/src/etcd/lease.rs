@@ -25,11 +25,15 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use super::Etcd;
 use super::judge::judge;
 use super::kv::another_kind;
-use super::status::{of_host, stopped, unled};
+use super::status::{of_host, requires_leader, stopped, unled};
 use crate::callers::Caller;
 
 /// A call waits so long for a leader.
 pub const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A renewal that requires a leader waits so long, for an election. Its client then tries another
+/// member, while a short lease has time left.
+const REQUIRED_LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Interval at which a waiting call checks for a leader.
 pub const LOOK_INTERVAL: Duration = Duration::from_millis(50);
@@ -79,20 +83,21 @@ struct Renewing {
     requests: Streaming<LeaseKeepAliveRequest>,
     /// The end when there is no leader for long.
     unled: Status,
+    patience: Duration,
     closed: watch::Receiver<bool>,
 }
 
 impl Renewing {
     /// The next answer; `None` when the client has ended its side.
     async fn next(&mut self) -> Option<Result<LeaseKeepAliveResponse, Status>> {
-        let Self { etcd, caller, requests, unled, closed } = self;
+        let Self { etcd, caller, requests, unled, patience, closed } = self;
         let renewed = async {
             let request = match requests.next().await? {
                 Ok(request) => request,
                 Err(status) => return Some(Err(status)),
             };
             let renewed = etcd.keep_alive(request, caller.as_ref());
-            let renewed = etcd.runtime().timeout(LEADER_TIMEOUT, renewed);
+            let renewed = etcd.runtime().timeout(*patience, renewed);
             Some(renewed.await.unwrap_or_else(|| Err(unled.clone())))
         };
         tokio::select! {
@@ -141,6 +146,10 @@ impl Lease for Etcd {
             etcd: self.clone(),
             caller: Caller::of(request.extensions()).cloned(),
             unled: unled(request.metadata().as_ref()),
+            patience: match requires_leader(request.metadata().as_ref()) {
+                true => REQUIRED_LEADER_TIMEOUT,
+                false => LEADER_TIMEOUT,
+            },
             requests: request.into_inner(),
             closed: self.closed.clone(),
         };

@@ -1,22 +1,17 @@
 //! `etcdserverpb.Maintenance`: what `etcdctl endpoint` asks a member.
-//!
-//! The alarm NOSPACE is not stored: it stands while puts are refused, and ends as soon as there is
-//! room. Nor is there anything to defragment.
 
-use access::{Need, Right};
 use base::{RegionId, StoreId};
 use placement::etcd::EtcdKeys;
-use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::maintenance_server::Maintenance;
 use proto::etcdserverpb::{
-    AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest, DefragmentResponse,
-    HashKvRequest, HashKvResponse, HashRequest, HashResponse, MoveLeaderRequest,
-    MoveLeaderResponse, SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse,
+    AlarmMember, AlarmRequest, AlarmResponse, DefragmentRequest, DefragmentResponse, HashKvRequest,
+    HashKvResponse, HashRequest, HashResponse, MoveLeaderRequest, MoveLeaderResponse,
+    SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse,
 };
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
-use super::status::{denied, no_leader, refused, stopped};
+use super::status::{no_leader, refused, stopped};
 use super::{COMPATIBLE_ETCD, Etcd};
 use crate::callers::Caller;
 
@@ -46,16 +41,6 @@ impl Etcd {
         header.get_or_insert_default().revision = newest;
         Ok(HashKvResponse { header, hash, compact_revision })
     }
-
-    /// The alarms of this member: NOSPACE while the quota or a full disk refuses puts.
-    fn alarms(&self) -> Vec<AlarmMember> {
-        let store = self.queue.host().store();
-        let is_full = self.replica().keys().is_ok_and(|keys| keys.space().is_full());
-        let member = store.views().full_disk_of(RegionId::SYSTEM);
-        let member = member.or(is_full.then(|| store.store_id()));
-        let alarm = AlarmType::Nospace.into();
-        member.map(|member| AlarmMember { member_id: member.0, alarm }).into_iter().collect()
-    }
 }
 
 #[tonic::async_trait]
@@ -72,8 +57,10 @@ impl Maintenance for Etcd {
         header.get_or_insert_default().revision = revision;
         let mut errors = Vec::from_iter((leader == 0).then(|| no_leader().message().to_owned()));
         // etcd's text of an alarm, which scripts look for.
-        let told = |alarm: &AlarmMember| format!("memberID:{} alarm:NOSPACE ", alarm.member_id);
-        errors.extend(self.alarms().iter().map(told));
+        let told = |alarm: &AlarmMember| {
+            format!("memberID:{} alarm:{} ", alarm.member_id, alarm.alarm().as_str_name())
+        };
+        errors.extend(self.alarms().await?.iter().map(told));
         Ok(Response::new(StatusResponse {
             header,
             version: COMPATIBLE_ETCD.to_owned(),
@@ -92,26 +79,8 @@ impl Maintenance for Etcd {
         &self,
         request: Request<AlarmRequest>,
     ) -> Result<Response<AlarmResponse>, Status> {
-        let action = request.get_ref().action();
-        if let Some(caller) =
-            Caller::of(request.extensions()).filter(|_| action != AlarmAction::Get)
-        {
-            caller.grant().meets(Need::Right(Right::Operate)).map_err(|refusal| {
-                caller.witness().refused("Maintenance/Alarm", &refusal);
-                denied(&refusal)
-            })?;
-        }
-        let alarms = match action {
-            AlarmAction::Get => {
-                self.local_keys().await?;
-                self.alarms()
-            }
-            // The answer lists the alarms that were ended.
-            AlarmAction::Deactivate => Vec::new(),
-            AlarmAction::Activate => {
-                return Err(Status::unimplemented("alarms cannot be raised by hand"));
-            }
-        };
+        let alarms =
+            self.answer_alarm(Caller::of(request.extensions()), *request.get_ref()).await?;
         Ok(Response::new(AlarmResponse { header: self.header(), alarms }))
     }
 

@@ -18,6 +18,7 @@
 //! Crate `etcd` has the rules; this module adds threads, headers and gRPC status codes. Where to
 //! start: [`add`], then `kv`, `read` and `queue`; `driver::etcd_replica` has the index.
 
+mod alarms;
 mod bundles;
 mod cluster;
 mod judge;
@@ -27,6 +28,7 @@ mod maintenance;
 mod meta_storage;
 mod move_leader;
 mod queue;
+mod range_stream;
 mod read;
 pub mod snapshot;
 mod status;
@@ -50,7 +52,9 @@ use tonic::codec::CompressionEncoding;
 pub use bundles::{BUNDLE_WRITES_MAX, fits_bundle, refused_outcome};
 pub use lease::{LEADER_TIMEOUT, LOOK_INTERVAL};
 pub use queue::{EtcdQueue, QueueError};
-pub use status::{denied, leader_changed, lost_with_leader, no_leader, of_host, stopped, unled};
+pub use status::{
+    denied, leader_changed, lost_with_leader, no_leader, of_host, requires_leader, stopped, unled,
+};
 pub(crate) use status::{for_clients_of_pd, status_of};
 
 use crate::driver::members::Membership;

@@ -29,7 +29,7 @@ pub fn unled(headers: &HeaderMap) -> Status {
 }
 
 /// Whether the client wants its call to end when the member knows no leader.
-pub(super) fn requires_leader(headers: &HeaderMap) -> bool {
+pub fn requires_leader(headers: &HeaderMap) -> bool {
     headers.get(REQUIRES_LEADER).is_some_and(|value| value == "true")
 }
 

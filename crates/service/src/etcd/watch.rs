@@ -29,12 +29,13 @@ use super::{Etcd, LOOK_INTERVAL};
 use crate::callers::Caller;
 use crate::driver::etcd_replica::NoKeys;
 
-/// Watches that want to hear of progress are looked at this often.
+/// Watches that want to hear of progress are looked at this often, and four times an interval.
 const PROGRESS_LOOK: Duration = Duration::from_secs(30);
 
-/// A stream that requires a leader ends when it finds none at two looks that are so far apart.
-/// etcd waits for three election timeouts.
-const LEADER_LOOK: Duration = Duration::from_secs(3);
+/// A stream that requires a leader looks for one this often, and ends when it has found none for so
+/// long. etcd ends it at the third look, a second apart.
+const LEADER_LOOK: Duration = Duration::from_secs(1);
+const UNLED_MAX: Duration = Duration::from_secs(2);
 
 #[tonic::async_trait]
 impl Watch for Etcd {
@@ -79,18 +80,20 @@ impl Etcd {
     ) -> Watching {
         let wake = Arc::new(Notify::new());
         let number = self.replica().open_stream(wake.clone());
-        let mut closed = self.closed.clone();
+        let (mut closed, interval) = (self.closed.clone(), self.replica().progress_interval());
+        let progress_look = PROGRESS_LOOK.min(interval / 4);
         Watching {
             etcd: self.clone(),
             reader,
             number,
             requests: Some(requests),
-            watches: Arc::new(Mutex::new(Watches::new(number))),
+            watches: Arc::new(Mutex::new(Watches::new(number).with_progress_interval(interval))),
             wake,
             round: 0,
             requires_leader,
-            was_unled: false,
-            progress_at: self.runtime().now() + PROGRESS_LOOK,
+            unled_since: None,
+            progress_look,
+            progress_at: self.runtime().now() + progress_look,
             tick: None,
             closed: Box::pin(async move { drop(closed.wait_for(|closed| *closed).await) }),
         }
@@ -139,7 +142,8 @@ struct Watching {
     /// The replica's round in which the watches last looked at their progress.
     round: u64,
     requires_leader: bool,
-    was_unled: bool,
+    unled_since: Option<Instant>,
+    progress_look: Duration,
     progress_at: Instant,
     tick: Option<Wait>,
     closed: Wait,
@@ -227,7 +231,8 @@ impl Watching {
     /// Waits until there may be an answer, or for the next request.
     async fn wait(&mut self) -> Result<Option<WatchRequest>, Status> {
         let Self { etcd, reader, requests, wake, tick, closed, .. } = self;
-        let pause = if self.requires_leader { LEADER_LOOK } else { PROGRESS_LOOK };
+        let pause =
+            self.progress_look.min(if self.requires_leader { LEADER_LOOK } else { PROGRESS_LOOK });
         let ticks = tick.get_or_insert_with(|| {
             let runtime = etcd.runtime().clone();
             async move { runtime.sleep(pause).await }.boxed()
@@ -256,12 +261,13 @@ impl Watching {
     fn on_tick(&mut self) -> Result<(), Status> {
         self.tick = None;
         let is_unled = self.requires_leader && !self.etcd.knows_leader();
-        if std::mem::replace(&mut self.was_unled, is_unled) && is_unled {
+        let now = self.etcd.runtime().now();
+        self.unled_since = is_unled.then(|| self.unled_since.unwrap_or(now));
+        if self.unled_since.is_some_and(|since| now.since(since) >= UNLED_MAX) {
             return Err(no_leader());
         }
-        let now = self.etcd.runtime().now();
         if now >= self.progress_at {
-            self.progress_at = now + PROGRESS_LOOK;
+            self.progress_at = now + self.progress_look;
             lock(&self.watches).look_at_progress();
         }
         Ok(())

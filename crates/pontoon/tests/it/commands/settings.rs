@@ -226,3 +226,40 @@ fn the_program_starts_under_faketime() {
         assert!(output.status.success() && output.stdout.starts_with(b"pontoon "), "{output:?}");
     }
 }
+
+#[test]
+fn scripts_find_the_text_of_pd_and_of_etcds_metrics() {
+    let folder = folder();
+    let node = Node::start(folder.path(), &[]);
+    let page = |path: &str| ask(&node, &format!("GET {path} HTTP/1.1\r\nHost: node"), "");
+    assert!(page("/pd/api/v1/store/1").contains("\n    \"id\": 1,\n"));
+    ask(&node, "POST /v3/kv/put HTTP/1.1\r\nHost: node", r#"{"key": "YQ=="}"#);
+    let metrics = page("/metrics");
+    assert!(metrics.contains("\netcd_server_has_leader 1\n"), "{metrics}");
+    let calls = r#"etcd_server_client_requests_total{client_api_version="unknown",type="unary"} "#;
+    assert!(metrics.contains(calls), "{metrics}");
+}
+
+#[tokio::test]
+async fn an_idle_watch_hears_of_progress_at_the_interval_of_the_setting() {
+    use futures_util::{StreamExt, stream};
+    use proto::etcdserverpb::watch_client::WatchClient;
+    use proto::etcdserverpb::watch_request::RequestUnion;
+    use proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
+
+    let folder = folder();
+    let file = write(folder.path(), "a.toml", "[etcd]\nwatch-progress-notify-interval = '200ms'");
+    let node = Node::start(&folder.path().join("data"), &["--config", &file]);
+    let create = WatchCreateRequest { key: "a".into(), progress_notify: true, ..<_>::default() };
+    let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+    let client = WatchClient::connect(format!("http://{}", node.address())).await;
+    let requests = stream::iter([create]).chain(stream::pending());
+    let answers = client.expect("it serves").watch(requests).await.expect("a stream").into_inner();
+    // The default is ten minutes.
+    let patience = std::time::Duration::from_secs(20);
+    let told = tokio::time::timeout(patience, answers.take(3).collect::<Vec<_>>()).await;
+    let told = told.expect("two notifications").into_iter().map(|it| it.expect("it goes on"));
+    assert!(
+        told.map(|it| (it.created, it.canceled)).eq([true, false, false].map(|it| (it, false)))
+    );
+}

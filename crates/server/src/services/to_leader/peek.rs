@@ -7,6 +7,8 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use prost::Message;
 use proto::HEAD_BYTES;
+use proto::etcdserverpb::AlarmRequest;
+use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::request_op::Request as Op;
 use service::memory::COUNTED_BYTES;
 
@@ -18,11 +20,22 @@ pub(super) async fn operation(request: &mut hyper::Request<Body>) -> Option<Op> 
         super::TXN => |it| Message::decode(it).ok().map(Op::RequestTxn),
         _ => return None,
     };
+    read(message(request).await?)
+}
+
+/// Whether the call is an Alarm that raises or disarms.
+pub(super) async fn sets_alarm(request: &mut hyper::Request<Body>) -> bool {
+    request.uri().path() == "/etcdserverpb.Maintenance/Alarm"
+        && (message(request).await.and_then(|it| AlarmRequest::decode(it).ok()))
+            .is_some_and(|alarm| alarm.action() != AlarmAction::Get)
+}
+
+async fn message(request: &mut hyper::Request<Body>) -> Option<Bytes> {
     let mut data = std::mem::take(request.body_mut()).into_data_stream().peekable();
     let first = Pin::new(&mut data).peek().await;
     let message = first.and_then(|first| whole_message(first.as_ref().ok()?));
     *request.body_mut() = Body::from_stream(data);
-    read(message?)
+    message
 }
 
 fn whole_message(data: &Bytes) -> Option<Bytes> {

@@ -126,6 +126,7 @@ async fn bad_requests_are_refused_and_change_nothing() {
         (r#"{"key": "YQ==", "lease": "x"}"#, "malformed JSON: field lease: invalid digit"),
         ("key=YQ==", "malformed JSON: an object must begin with {"),
         ("\u{feff}{}\r\n", "etcdserver: key is not provided"),
+        ("null", "etcdserver: key is not provided"),
         (&endless, "etcdserver: request is too large"),
         (&crowded, "etcdserver: request is too large"),
     ] {

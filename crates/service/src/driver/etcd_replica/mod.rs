@@ -15,6 +15,7 @@ mod rows;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use base::lock::Lock;
 use placement::etcd::{EtcdKeys, Limits, Watchers, Woken};
@@ -53,6 +54,7 @@ struct Shared {
 struct Published {
     keys: Result<EtcdKeys, NoKeys>,
     limits: Limits,
+    progress_interval: Duration,
     watchers: Watchers,
     streams: BTreeMap<u64, Arc<Notify>>,
     last_stream: u64,
@@ -73,6 +75,7 @@ impl EtcdReplica {
         let published = Published {
             keys: Err(NoKeys::Absent),
             limits: Limits::default(),
+            progress_interval: placement::etcd::PROGRESS_INTERVAL,
             watchers: Watchers::default(),
             streams: BTreeMap::new(),
             last_stream: 0,
@@ -164,6 +167,15 @@ impl EtcdReplica {
         let mut published = self.0.published.lock();
         published.limits = limits;
         published.keys.iter_mut().for_each(|keys| keys.limits = limits);
+    }
+
+    /// Sets after how long a silence the watches of new streams hear of progress, if they ask.
+    pub fn set_progress_interval(&self, interval: Duration) {
+        self.0.published.lock().progress_interval = interval;
+    }
+
+    pub(crate) fn progress_interval(&self) -> Duration {
+        self.0.published.lock().progress_interval
     }
 
     /// How many streams and watches there are.
