@@ -35,25 +35,25 @@ pub(crate) const RESTORED_SUB: u32 = 1 << 31;
 const NEW_REVISIONS: &str =
     "etcd's keys get new revisions and version 1, as the cluster has or had keys of its own";
 
-/// A cluster that has lost writes goes on at least so many revisions later.
-const SKIPPED_MIN: i64 = 1_000_000_000;
+/// The revisions that are skipped if the clock is of no use.
+const SKIPPED_BLINDLY: i64 = 1_000_000_000;
 
-/// The time in microseconds. No cluster makes a revision each microsecond, so none has reached this
-/// revision at that time, however often it was restored. JSON's numbers hold it until 2255.
-pub fn revision_of_time(time_ms: u64) -> i64 {
-    i64::try_from(time_ms.saturating_mul(1_000)).unwrap_or(i64::MAX).min(i64::MAX / 4)
-}
-
-fn unseen_revision(known: i64, time_ms: u64) -> i64 {
-    known.saturating_add(SKIPPED_MIN).max(revision_of_time(time_ms))
+/// The clock's time in microseconds. No cluster makes a revision each microsecond, so none has
+/// reached this revision, however often it was restored. JSON's numbers hold it until 2255.
+fn unseen_revision(known: i64, wall_ms: u64) -> i64 {
+    let of_clock = i64::try_from(wall_ms.saturating_mul(1_000)).unwrap_or(i64::MAX);
+    match of_clock.min(i64::MAX / 4) {
+        revision if revision > known => revision,
+        _ => known.saturating_add(SKIPPED_BLINDLY),
+    }
 }
 
 /// Raises the revision among the rows of a backup above all that clients may have seen since.
-pub fn skip_seen_revisions(rows: &mut [KvPair], time_ms: u64) {
+pub fn skip_seen_revisions(rows: &mut [KvPair], wall_ms: u64) {
     for row in rows.iter_mut().filter(|row| row.key == CURRENT) {
         // The cluster refuses a row that is no number.
         if let Ok(known) = number(row, &row.value) {
-            row.value = unseen_revision(known, time_ms).to_be_bytes().to_vec().into();
+            row.value = unseen_revision(known, wall_ms).to_be_bytes().to_vec().into();
         }
     }
 }
@@ -136,9 +136,9 @@ impl EtcdKeys {
     }
 
     /// The rows by which a cluster that has lost its last writes leaves their revisions out.
-    pub fn skip_seen_revisions(&self, time_ms: u64) -> RowChanges {
+    pub fn skip_seen_revisions(&self, wall_ms: u64) -> RowChanges {
         let mut draft = Draft::new(self);
-        draft.skip_to(unseen_revision(draft.revision(), time_ms));
+        draft.skip_to(unseen_revision(draft.revision(), wall_ms));
         draft.compact(draft.revision());
         draft.into_rows()
     }

@@ -270,14 +270,12 @@ fn a_watch_hears_of_no_progress_below_its_first_revision() {
 fn a_watch_from_a_negative_revision_is_told_that_it_is_compacted() {
     let mut stream = Stream::new();
     stream.host.put("a", "1");
-    stream.create(from(-2, "a", ""));
-    let answer = stream.next().unwrap();
-    assert_eq!((answer.canceled, answer.compact_revision), (true, -1));
-    stream.host.put("a", "2");
-    stream.host.compact(3).unwrap();
-    stream.create(from(-2, "a", ""));
-    let answer = stream.next().unwrap();
-    assert_eq!((answer.canceled, answer.compact_revision), (true, 3));
+    for revision in [-1, -2] {
+        stream.send(RequestUnion::CreateRequest(from(revision, "a", "")));
+        let answer = stream.next().unwrap();
+        assert_eq!((answer.created, answer.canceled, answer.watch_id), (true, true, -1));
+        assert_eq!(answer.cancel_reason, "etcdserver: mvcc: required revision has been compacted");
+    }
     assert!(stream.next().is_none(), "it is gone");
 }
 

@@ -39,15 +39,11 @@ impl Placement {
     }
 
     /// Plans that no timestamp or revision of etcd is given out again which only lost replicas knew
-    /// of, unless a leader has done so since `lost_at_ms`.
-    /// [`skip_timestamps`](Self::skip_timestamps) follows.
-    pub fn pass_lost_writes(&self, lost_at_ms: u64, time_ms: u64) -> Plan<Option<TimeStamp>> {
-        if self.etcd.compacted() >= etcd::backup::revision_of_time(lost_at_ms) {
-            return Ok(Change { rows: RowChanges::default(), reply: None });
-        }
+    /// of. [`skip_timestamps`](Self::skip_timestamps) follows.
+    pub fn pass_lost_writes(&self, wall_ms: u64, time_ms: u64) -> Plan<Option<TimeStamp>> {
         let later_ms = self.tso.present(time_ms).physical_ms() + SKIPPED_MS;
         let mut plan = self.raise_timestamps(TimeStamp::compose(later_ms, 0), true, time_ms)?;
-        plan.rows.extend(self.etcd.skip_seen_revisions(later_ms));
+        plan.rows.extend(self.etcd.skip_seen_revisions(wall_ms));
         Ok(plan)
     }
 

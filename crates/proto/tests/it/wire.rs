@@ -42,9 +42,9 @@ fn the_generated_protocol_is_the_one_in_the_table() {
 fn the_table_is_whole() {
     let facts = facts_of_table();
     let count = |kind: &str| facts.keys().filter(|key| key.0 == kind).count();
-    assert_eq!(count("message"), 944);
+    assert_eq!(count("message"), 945);
     assert_eq!(count("enum"), 84);
-    assert_eq!(count("rpc"), 277);
+    assert_eq!(count("rpc"), 278);
 }
 
 #[test]

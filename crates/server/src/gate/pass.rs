@@ -15,7 +15,7 @@ use hyper::body::{Body as HttpBody, Frame};
 use service::callers::{Caller, Identity};
 use tonic::Status;
 
-use super::calls::Rule;
+use super::calls::{FOR_NAMELESS, Rule};
 
 /// The gate's part in a call that it has admitted.
 pub(crate) struct Pass {
@@ -39,7 +39,8 @@ impl Pass {
         act: Option<String>,
         needs_logins: bool,
     ) -> Self {
-        let is_watched = rule.is_stream && rule.need != Need::Nothing;
+        let is_open = rule.need == Need::Nothing && !FOR_NAMELESS.contains(&name);
+        let is_watched = rule.is_stream && !is_open;
         let watch = || {
             let is_on = caller.copy().table().is_on();
             revoked(caller.clone(), rule.need, name.to_owned(), needs_logins, is_on).boxed()

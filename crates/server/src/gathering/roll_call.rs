@@ -49,16 +49,24 @@ pub(super) enum Answer {
 pub(super) struct Member {
     pub(super) cluster: ClusterId,
     pub(super) advertise: String,
-    /// The store's own list of `--join`.
-    pub(super) join: Vec<String>,
+    /// The store's own list of `--join`. Earlier releases do not tell it.
+    pub(super) join: Option<Vec<String>>,
 }
 
 impl Member {
     /// Whether `name` is meant for this store: the store advertises it, or has it in its own list
     /// and advertises no other name of that list.
     fn owns(&self, name: &str) -> bool {
-        let is_listed = |name: &str| self.join.iter().any(|it| it.eq_ignore_ascii_case(name));
+        let is_listed =
+            |name: &str| self.join.iter().flatten().any(|it| it.eq_ignore_ascii_case(name));
         self.advertise.eq_ignore_ascii_case(name) || is_listed(name) && !is_listed(&self.advertise)
+    }
+
+    /// Whether a store without a list is vouched for by a second store of its cluster.
+    fn has_witness(&self, answers: &[Answer]) -> bool {
+        let is_second = |it: &Member| it.cluster == self.cluster && it.advertise != self.advertise;
+        self.join.is_none()
+            && answers.iter().any(|it| matches!(it, Answer::Member(it) if is_second(it)))
     }
 }
 
@@ -113,7 +121,9 @@ impl RollCall {
 
     fn existing_cluster(&self, answers: &[Answer]) -> Option<Verdict> {
         let mut members = self.own.join.iter().zip(answers).filter_map(|(at, it)| match it {
-            Answer::Member(member) if member.owns(at) => Some((at, &member.cluster)),
+            Answer::Member(member) if member.owns(at) || member.has_witness(answers) => {
+                Some((at, &member.cluster))
+            }
             _ => None,
         });
         let (address, cluster) = members.next()?;

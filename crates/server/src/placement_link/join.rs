@@ -25,6 +25,9 @@ use txn::ApiVersion;
 
 use super::remote::{CALL_TIMEOUT, Failure, Pd, Remote, addresses_of, ask_members, cluster_of};
 
+/// A name that no store advertises must lead to one cluster for so long.
+const ALIAS_WAIT: Duration = Duration::from_secs(30);
+
 /// Time between two rounds of asking.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -126,23 +129,54 @@ impl Joiner<'_> {
     ) -> Result<StoreIdent, JoinError> {
         let targets = self.others().await?;
         let mut patience = Patience::new(targets.join(","), self.timeout);
-        let members = loop {
-            match self.ask_all(&targets, cluster).await {
-                Ok(members) => break members,
-                Err(cause) => patience.wait(cause).await?,
+        let mut doubted: Option<(ClusterId, Instant)> = None;
+        let (remote, stores) = loop {
+            let remote = self.find(&targets, cluster, &mut patience).await?;
+            let (found, stores) = (remote.cluster_id(), self.stores(&remote, &mut patience).await?);
+            if cluster.is_some() || !may_be_outdated(&targets, &stores) {
+                break (remote, stores);
             }
+            let wait = ALIAS_WAIT.min(self.timeout / 4);
+            let (_, since) = *doubted.take().filter(|(it, _)| *it == found).get_or_insert_with(|| {
+                tracing::warn!(
+                    "no store of cluster {found} advertises {}: joining it in {wait:?}, unless the \
+                     name was outdated and leads elsewhere by then",
+                    patience.targets
+                );
+                (found, Instant::now())
+            });
+            if since.elapsed() >= wait {
+                break (remote, stores);
+            }
+            doubted = Some((found, since));
+            tokio::time::sleep(wait / 16).await;
         };
-        let cluster_id = cluster_of(&members);
-        let mut known: Vec<_> = addresses_of(&members).into_values().collect();
-        known.extend(targets);
-        let known = Box::new(move || known.clone());
-        let remote = Remote::new(cluster_id, self.advertise, self.dialer, known);
-        self.check_stores(&self.stores(&remote, &mut patience).await?, &patience)?;
+        let cluster_id = remote.cluster_id();
+        self.check_stores(&stores, &patience)?;
         let request = &pdpb::AllocIdRequest { header: super::header(cluster_id), count: 1 };
         let alloc = |mut pd: Pd| async move { pd.alloc_id(request.clone()).await };
         let answer = call(&remote, &mut patience, alloc, |answer| answer.header.as_ref()).await?;
         let api_version = i32::from(self.api_version.number());
         Ok(StoreIdent { cluster_id, store_id: StoreId(answer.id), api_version })
+    }
+
+    /// The placement driver of the cluster at the targets.
+    async fn find(
+        &self,
+        targets: &[String],
+        cluster: Option<ClusterId>,
+        patience: &mut Patience,
+    ) -> Result<Remote, JoinError> {
+        let members = loop {
+            match self.ask_all(targets, cluster).await {
+                Ok(members) => break members,
+                Err(cause) => patience.wait(cause).await?,
+            }
+        };
+        let mut known: Vec<_> = addresses_of(&members).into_values().collect();
+        known.extend_from_slice(targets);
+        let known = Box::new(move || known.clone());
+        Ok(Remote::new(cluster_of(&members), self.advertise, self.dialer, known))
     }
 
     /// For a store with an identity: refuses targets of another cluster. Targets that do not answer
@@ -262,6 +296,14 @@ impl Joiner<'_> {
     }
 }
 
+/// Whether the targets are DNS names that no store advertises: those of a load balancer, or names
+/// that lag behind and lead to another cluster.
+fn may_be_outdated(targets: &[String], stores: &[metapb::Store]) -> bool {
+    let is_name = |it: &String| it.parse::<SocketAddr>().is_err() && !it.starts_with("localhost:");
+    let is_known = |it: &String| stores.iter().any(|store| store.address.eq_ignore_ascii_case(it));
+    targets.iter().any(is_name) && !targets.iter().any(is_known)
+}
+
 /// Calls until the placement driver answers.
 async fn call<R, F>(
     remote: &Remote,
@@ -333,5 +375,20 @@ impl Patience {
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_names_that_no_store_advertises_are_doubted() {
+        let stores = [metapb::Store { address: "A.example:1".to_owned(), ..<_>::default() }];
+        let is_doubted = |list: &str| {
+            may_be_outdated(&Vec::from_iter(list.split(',').map(str::to_owned)), &stores)
+        };
+        assert!(["b.example:1", "b.example:1,127.0.0.1:1"].into_iter().all(is_doubted));
+        assert!(!["b.example:1,a.example:1", "[::1]:1", "localhost:1"].into_iter().any(is_doubted));
     }
 }

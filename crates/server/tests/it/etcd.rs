@@ -285,10 +285,9 @@ async fn refusals_are_statuses_in_the_words_of_etcd() {
     assert_eq!(refusal(&status), (Code::OutOfRange, text));
     let status = client.kv().compact(compact(2)).await.unwrap_err();
     assert_eq!(refusal(&status), (Code::OutOfRange, text));
-    for revision in [2, -1] {
-        let told = client.watch("a", revision).await.unwrap().next().await.unwrap();
-        assert!(told.canceled && told.compact_revision == 3, "{told:?}");
-    }
+    let mut watch = client.watch("a", 2).await.unwrap();
+    let told = watch.next().await.unwrap();
+    assert!(told.canceled && told.compact_revision == 3);
 
     let put = |key: &'static str| {
         let request = PutRequest { key: key.into(), value: "1".into(), ..Default::default() };

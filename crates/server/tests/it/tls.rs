@@ -84,7 +84,7 @@ async fn three_nodes_and_their_clients_speak_tls() {
         }
         // Two of them pass it on to the leader.
         let stores = page(&dialer, node.address(), "/pd/api/v1/stores").await;
-        assert!(stores.starts_with("HTTP/1.1 200") && stores.contains("\"count\":3"), "{stores}");
+        assert!(stores.starts_with("HTTP/1.1 200") && stores.contains("\"count\": 3"), "{stores}");
         // The page's data too, and there the leader asks all nodes.
         let shown = page(&dialer, node.address(), "/page/cluster").await;
         assert!(shown.starts_with("HTTP/1.1 200") && shown.contains("\"led_by\""), "{shown}");

@@ -27,15 +27,24 @@ impl Etcd {
     /// Writes. The answer is of the kind of the request.
     pub(super) async fn write(&self, write: EtcdWrite) -> Result<EtcdReply, Status> {
         let views = self.queue.host().store().views();
-        let alarm = self.queue.host().read(placement::Placement::raised_alarm).ok().flatten();
-        if alarm == Some(AlarmType::Corrupt) && !matches!(write, EtcdWrite::KeepAlive(_)) {
-            return Err(Status::data_loss("etcdserver: corrupt cluster"));
-        }
-        let is_full = alarm.is_some() || views.full_disk_of(RegionId::SYSTEM).is_some();
-        if is_full && needs_room(&write) {
+        self.check_alarms(&write)?;
+        if views.full_disk_of(RegionId::SYSTEM).is_some() && needs_room(&write) {
             return Err(refused(EtcdError::NoSpace));
         }
         self.queue.write(write).await.map_err(of_queue)
+    }
+
+    /// Refuses a write for an alarm that a client has raised.
+    pub(super) fn check_alarms(&self, write: &EtcdWrite) -> Result<(), Status> {
+        match self.queue.host().read(placement::Placement::raised_alarm).ok().flatten() {
+            Some(AlarmType::Corrupt) if !matches!(write, EtcdWrite::KeepAlive(_)) => {
+                Err(Status::data_loss("etcdserver: corrupt cluster"))
+            }
+            Some(_) if needs_room(write) || matches!(write, EtcdWrite::Grant(_)) => {
+                Err(refused(EtcdError::NoSpace))
+            }
+            _ => Ok(()),
+        }
     }
 
     pub(super) async fn put_for(

@@ -46,6 +46,7 @@ impl Etcd {
 
     /// Performs a write. The inner error is a refusal by etcd.
     async fn meta_write(&self, write: EtcdWrite) -> Result<Result<EtcdReply, EtcdError>, Status> {
+        self.check_alarms(&write)?;
         match self.queue.write(write).await {
             Ok(reply) => Ok(Ok(reply)),
             Err(QueueError::Refused(error)) => Ok(Err(error)),

@@ -68,13 +68,13 @@ impl OldLocks {
     }
 
     /// Pushes the living transactions with old locks in the range, and removes the locks of those
-    /// that have ended. With `ends_expired`, expired transactions are rolled back.
+    /// that have ended. Transactions that had expired at `expired_at` are rolled back.
     pub(super) async fn pass(
         &self,
         region: &Region,
         mut range: KeyRange,
         now: TimeStamp,
-        ends_expired: bool,
+        expired_at: Option<TimeStamp>,
     ) {
         let ts = horizon(now);
         let is_within = |pushed: &TimeStamp, ms| pushed.physical_ms() + ms > ts.physical_ms();
@@ -95,10 +95,10 @@ impl OldLocks {
                 let link = NodeLink::new(self.link.clone(), self.txn.clone());
                 Db::new(link, DbOptions { api_version, ..DbOptions::default() })
             });
-            let (clients, now) = (&clients, ends_expired.then_some(now));
+            let clients = &clients;
             let pass = |(start_ts, locks): (TimeStamp, Vec<LockInfo>)| async move {
                 let db = &clients[usize::from(self.has_keyspace(&locks[0]))];
-                let passed = db.pass_transaction(&locks, ts, now).await;
+                let passed = db.pass_transaction(&locks, ts, expired_at).await;
                 let passed = passed.inspect_err(|error| tracing::debug!(%error, "old locks stay"));
                 (start_ts, passed.ok().flatten())
             };

@@ -21,6 +21,7 @@ use proto::{kvrpcpb, pdpb};
 use storage::engine::EngineError;
 use store::{LeaderClaim, OpenClaim, RegionViews, SafePoint};
 use txn::mvcc::oldest_locks;
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::driver::link::PlacementLink;
 use crate::kv::old_locks::{OldLocks, Pushes, horizon};
@@ -40,6 +41,9 @@ const ROUND_TIMEOUT: Duration = Duration::from_secs(3);
 /// A round spends at most so long on old locks.
 const PUSH_BUDGET: Duration = Duration::from_millis(500);
 
+/// A slow client without heartbeats may still commit for so long after its locks have expired.
+const DEAD_MS: u64 = 60_000;
+
 /// Moves the safe timestamps on.
 struct SafeTs {
     link: PlacementLink,
@@ -58,7 +62,7 @@ pub(crate) async fn answer(
     txn: &TxnService,
 ) -> kvrpcpb::RawCoprocessorResponse {
     let rounds = SafeTs { link: link.clone(), txn: txn.clone(), interval: Duration::ZERO };
-    let data = rounds.round().await.map(|ts| ts.0.to_be_bytes().to_vec()).unwrap_or_default();
+    let data = rounds.round(true).await.map(|ts| ts.0.to_be_bytes().to_vec()).unwrap_or_default();
     kvrpcpb::RawCoprocessorResponse { data: data.into(), ..Default::default() }
 }
 
@@ -79,13 +83,14 @@ impl SafeTs {
             };
             match &asked {
                 Some(_) => self.gather().await,
-                None => drop(self.round().await),
+                None => drop(self.round(false).await),
             }
         }
     }
 
-    /// Returns the least safe timestamp of the regions led here.
-    async fn round(&self) -> Option<TimeStamp> {
+    /// Returns the least safe timestamp of the regions led here. Only if a client has asked for it
+    /// are transactions rolled back.
+    async fn round(&self, is_asked_for: bool) -> Option<TimeStamp> {
         let store = self.link.host().store();
         let ts = self.link.min_ts(TIMESTAMP_BUDGET).await;
         let ts =
@@ -93,7 +98,7 @@ impl SafeTs {
         let ts = ts.ok()?;
         store.gc().state().tell_clock(store.runtime().unix_seconds());
         store.gc().state().tell_time(store.api_version(), ts);
-        self.advance(ts).await;
+        self.advance(ts, is_asked_for).await;
         let led = store
             .views()
             .all()
@@ -111,7 +116,7 @@ impl SafeTs {
         let stores: Vec<u64> = host.read(live).unwrap_or_default();
         let gather = |store_id| async move {
             let min_resolved_ts = match StoreId(store_id) {
-                here if here == host.store().store_id() => self.round().await?.0,
+                here if here == host.store().store_id() => self.round(true).await?.0,
                 other => self.resolved_at(other).await?,
             };
             let header = self.link.header();
@@ -133,15 +138,20 @@ impl SafeTs {
         }
     }
 
-    async fn advance(&self, ts: TimeStamp) {
+    async fn advance(&self, ts: TimeStamp, ends_expired: bool) {
         let old_locks = OldLocks::new(self.link.clone(), self.txn.clone());
         let Some(mut claims) = self.claims(ts, &old_locks).await else { return };
-        let held: Vec<_> = claims.iter().filter(|(_, safe)| *safe < horizon(ts)).collect();
+        let mut held: Vec<_> = claims.iter().filter(|(_, safe)| *safe < horizon(ts)).collect();
         if !held.is_empty() {
-            // These timestamps may have no reader, so no transaction is rolled back for them.
+            // No region uses up the budget of every round.
+            let first = xxh3_64(&ts.0.to_le_bytes()) % held.len() as u64;
+            held.rotate_left(first as usize);
+            let long_ago = TimeStamp::compose(ts.physical_ms().saturating_sub(DEAD_MS), 0);
+            let expired_at = ends_expired.then_some(long_ago);
             let pushes = async {
                 for (open, _) in held {
-                    old_locks.pass(open.region(), open.region().range.clone(), ts, false).await;
+                    let region = open.region();
+                    old_locks.pass(region, region.range.clone(), ts, expired_at).await;
                 }
             };
             self.txn.runtime().timeout(PUSH_BUDGET, Box::pin(pushes)).await;

@@ -119,6 +119,9 @@ pub struct RegionView {
     pub has_data: bool,
     /// Whether the data are damaged.
     pub condition: Condition,
+    /// The replica leads this term by an unsafe recovery, so committed entries may be lost. Changes
+    /// only with the leader or the term.
+    pub leads_after_loss: bool,
 }
 
 impl RegionView {

@@ -80,6 +80,7 @@ impl Factory {
             applied,
             ticks: 0,
             led_at: 0,
+            rescued_in: None,
             proposals: Default::default(),
             backlog: self.backlog.another(),
             reads: ReadQueue::new(self.prng.next_u64(), &self.config),

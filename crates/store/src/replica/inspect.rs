@@ -218,6 +218,7 @@ impl Replica {
             generation: (self.life, self.installer.count()),
             has_data: self.has_data(),
             condition: self.condition(),
+            leads_after_loss: self.leads_after_loss(),
             traffic: self.traffic.clone(),
         })
     }

@@ -109,6 +109,8 @@ pub(crate) struct Replica {
     /// Ticks of this replica's life, and the tick of the last message of a leader.
     ticks: u64,
     led_at: u64,
+    /// The last term in which this replica led without lost members.
+    rescued_in: Option<Term>,
     proposals: Proposals,
     backlog: Backlog,
     reads: ReadQueue,

@@ -47,12 +47,19 @@ impl Replica {
         }
     }
 
+    /// Whether this replica has become the leader of its term without the lost members.
+    pub(super) fn leads_after_loss(&self) -> bool {
+        self.node.is_leader()
+            && (self.node.goes_on_alone() || self.rescued_in == Some(self.node.term()))
+    }
+
     /// With each tick: a leader that decides without lost members takes their votes, and becomes a
     /// voter if it was a learner.
     pub(super) fn take_lost_votes(&mut self) {
         if !self.node.goes_on_alone() || !self.serves_reads() || self.region.is_joint() {
             return;
         }
+        self.rescued_in = Some(self.node.term());
         let is_lost = |peer: &&Peer| self.node.lost().contains(&peer.id);
         let voters = self.region.peers.iter().filter(|peer| peer.role == PeerRole::Voter);
         let demoted =

@@ -48,6 +48,9 @@ const ESCAPES: [(char, char); 9] = [
     ('\\', '\\'),
 ];
 
+const ENCLOSED: &str = "the cell begins with a quote, and --escapes reads no enclosed cells: \
+                        export the table as TSV, or as CSV with ESCAPED BY '\"'";
+
 pub(super) const NULL: &str = "\\N";
 
 /// Whether a database may have meant another text by the cell.
@@ -146,6 +149,7 @@ impl Cells {
                         self.is_in_quotes = escaped == '\n';
                     }
                 },
+                '"' if is_at_start && separator != '\t' => return Err(ENCLOSED),
                 _ if letter == separator && self.count() + 1 == CELLS_MAX => {
                     return Err("the row has too many cells");
                 }
@@ -200,11 +204,17 @@ impl Dialect {
     fn next_cell(self, after: &str) -> Result<Option<&str>, &'static str> {
         let after = after.trim_start_matches(' ');
         match after.strip_prefix(self.separator) {
-            None if !after.trim_end_matches(LINE_END).is_empty() => {
-                Err("text follows a closing quote: write a quote inside of quotes twice, or give \
-                 --no-quotes if the file does not quote its cells, or --escapes \
-                 if a database wrote it")
-            }
+            None if !after.trim_end_matches(LINE_END).is_empty() => Err(match self.separator {
+                '\t' => {
+                    "text follows a closing quote: give --escapes if a database wrote the \
+                         file, --no-quotes if it does not quote its cells, or write a quote inside \
+                         of quotes twice"
+                }
+                _ => {
+                    "text follows a closing quote: write a quote inside of quotes twice, or \
+                         give --no-quotes if the file does not quote its cells"
+                }
+            }),
             next => Ok(next),
         }
     }

@@ -65,15 +65,22 @@ fn peek(mut input: Input<'_>, bytes: usize) -> Result<(Vec<u8>, Input<'_>), BadL
     Ok((start.clone(), Box::new(Cursor::new(start).chain(input))))
 }
 
-/// Whether the first line ends with a carriage return alone. Line ends within quotes do not count,
-/// unless there are no others.
+/// Whether the first line ends with a carriage return alone. Line ends within a quoted cell do not
+/// count, unless there are no others. Nor does CRLF within a cell of MySQL, which is `CR \ LF`.
 fn is_of_mac(start: &[u8]) -> bool {
-    let (is_end, mut is_in_quotes) = (|byte: &u8| b"\r\n".contains(byte), false);
-    let outside = start.iter().position(|byte| {
-        is_in_quotes ^= *byte == b'"';
-        !is_in_quotes && is_end(byte)
+    let is_end = |at: &usize| {
+        let is_escaped = start[..*at].ends_with(b"\r\\") || start[*at..].starts_with(b"\r\\\n");
+        b"\r\n".contains(&start[*at]) && !is_escaped
+    };
+    let (mut is_in_quotes, mut is_quoted_cell) = (false, false);
+    let outside = (0..start.len()).find(|at| {
+        if !is_in_quotes && (*at == 0 || b"\t,;|".contains(&start[at - 1])) {
+            is_quoted_cell = start[*at..].trim_ascii_start().starts_with(b"\"");
+        }
+        is_in_quotes ^= is_quoted_cell && start[*at] == b'"';
+        !is_in_quotes && is_end(at)
     });
-    let end = outside.or_else(|| start.iter().position(is_end));
+    let end = outside.or_else(|| (0..start.len()).find(is_end));
     end.is_some_and(|end| start[end..].iter().find(|byte| **byte != b'\r') != Some(&b'\n'))
 }
 

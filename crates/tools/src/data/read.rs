@@ -348,9 +348,13 @@ impl Table {
             let is_next_header =
                 header.is_some() && lines.line().strip_prefix('\u{feff}') == header.as_deref();
             if !cells.is_blank() && !is_next_header {
-                let doubt =
-                    evidence.as_mut().map_or(Ok(None), |it| it.judge(&cells)).map_err(bad)?;
-                doubt.into_iter().for_each(|why| doubts.note(first, why));
+                let doubt = evidence.as_mut().map(|it| it.judge(&cells, |at| self.uses(at)));
+                doubt
+                    .transpose()
+                    .map_err(bad)?
+                    .flatten()
+                    .into_iter()
+                    .for_each(|why| doubts.note(first, why));
                 let record = self.record(&cells).map_err(bad)?;
                 if record.value == NULL && !cells.is_quoted(self.value) && !layout.escapes {
                     doubts.note(first, "\\N is kept as text: --escapes takes it for null");
@@ -375,6 +379,10 @@ impl Table {
         }
         let told = doubts.0.iter().map(|(line, why)| format!("line {line}: {why}"));
         Ok(self.notices.into_iter().chain(told).collect())
+    }
+
+    fn uses(&self, column: usize) -> bool {
+        [Some(self.key), Some(self.value), self.expires].contains(&Some(column))
     }
 
     /// Takes the row that begins in the present line. Returns whether quotes make it go on through

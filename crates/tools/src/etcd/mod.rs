@@ -79,7 +79,7 @@ pub(crate) async fn restore(way: &Way<'_>, args: &EtcdRestoreArgs) -> Result<(),
     let run = Box::pin(run(&dialer, way.addresses, way.patience, &mut keys, wanted));
     let (revision, notices) = watch.explain(SLOW_AFTER.min(way.patience / 4), run).await?;
     report(&keys, wanted, revision, notices, way.json);
-    if args.bump_revision == 0 && !way.json {
+    if args.bump_revision == 0 {
         complain(format_args!("pontoon: {NO_BUMP}"));
     }
     Ok(())

@@ -1,15 +1,18 @@
 //! The locks in a range that may still become changes.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::TimeStamp;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::mvcc::commit_bound;
 
-/// The memory of a lock, whatever its key.
+/// The memory of a lock, beside its key.
 const LOCK_BYTES: usize = 40;
+
+/// Keys are kept up to so many bytes. Only a range deletion needs them.
+const KEYS_BYTES_MAX: usize = 256 << 10;
 
 /// A copy of family `lock`, kept current from the family's writes. A key counts once, however often
 /// its lock is written, and goes with any deletion of the lock.
@@ -19,6 +22,8 @@ pub struct OpenLocks {
     by_key: BTreeMap<u128, TimeStamp>,
     /// The number of locks of each transaction.
     counts: BTreeMap<TimeStamp, usize>,
+    keys: BTreeSet<Box<[u8]>>,
+    keys_bytes: usize,
 }
 
 impl OpenLocks {
@@ -30,6 +35,10 @@ impl OpenLocks {
         if start_ts != TimeStamp::MAX && base::is_border(key) {
             self.by_key.insert(xxh3_128(key), start_ts);
             *self.counts.entry(start_ts).or_default() += 1;
+            if self.keys_bytes < KEYS_BYTES_MAX {
+                self.keys.insert(key.into());
+                self.keys_bytes += LOCK_BYTES + key.len();
+            }
         }
     }
 
@@ -43,7 +52,19 @@ impl OpenLocks {
         if *count.get() == 0 {
             count.remove();
         }
+        if self.keys.remove(key) {
+            self.keys_bytes -= LOCK_BYTES + key.len();
+        }
         assert_eq!(self.counts.is_empty(), self.by_key.is_empty(), "only locks are counted");
+    }
+
+    /// The keys of `[start, end)` have no locks any more. An empty `end` is unbounded. Returns
+    /// false if locks may stay here because their keys were not kept.
+    pub fn delete_range(&mut self, start: &[u8], end: &[u8]) -> bool {
+        let from = self.keys.range(Box::from(start)..).cloned();
+        let keys: Vec<_> = from.take_while(|key| end.is_empty() || &key[..] < end).collect();
+        keys.iter().for_each(|key| self.delete(key));
+        self.keys.len() == self.by_key.len()
     }
 
     /// Whether there is no lock.
@@ -66,7 +87,7 @@ impl OpenLocks {
 
     /// About the memory that the locks take.
     pub fn bytes(&self) -> usize {
-        self.by_key.len() * LOCK_BYTES
+        self.by_key.len() * LOCK_BYTES + self.keys_bytes
     }
 }
 
@@ -95,5 +116,19 @@ mod tests {
         assert_eq!(locks.bound(|start| start), Some(TimeStamp(7)));
         locks.delete(Key::new("c").region_slice());
         assert_eq!((locks.bound(|start| start), locks.bytes()), (None, 0));
+    }
+
+    #[test]
+    fn a_range_deletion_is_followed_while_the_keys_are_few() {
+        let (mut locks, key) = (OpenLocks::default(), |at: u64| Key::new(format!("{at:0100}")));
+        let put = |locks: &mut OpenLocks, at| {
+            let lock = Lock::new(LockKind::Put, "p".into(), TimeStamp(at), 0);
+            locks.put(key(at).region_slice(), &lock.encode());
+        };
+        (1..=3).for_each(|at| put(&mut locks, at));
+        assert!(locks.delete_range(b"", key(3).region_slice()));
+        assert_eq!(locks.bound(|start| start), Some(TimeStamp(3)));
+        (4..5_000).for_each(|at| put(&mut locks, at));
+        assert!(locks.bytes() < 5_000 * 100 && !locks.delete_range(b"", b""));
     }
 }

@@ -135,7 +135,6 @@ async fn recover_driver(
     if plan_only {
         return Ok(format!("The placement driver: {}", replicas(&region, &lost)));
     }
-    node.host.expect_lost_writes();
     let request =
         |reply| ShardInput::Rescue(RescueRequest { region_id: RegionId::SYSTEM, lost, reply });
     node.store.ask(request).await.map_err(|error| HttpError::unavailable(error.to_string()))?;

@@ -270,11 +270,18 @@ async fn a_password_stands_for_a_certificate_only_while_logins_are_on() {
     assert!(status == 403 && text.contains("a certificate is needed"), "{text}");
     cluster.close().await;
     assert_eq!(cluster.page(&dialer, 0, "GET /").await.0, 401);
+    let channel = dialer.signed_channel(&cluster.nodes[0].address().to_string(), |it| it).await;
+    let requests = stream::pending::<etcd::WatchRequest>();
+    let mut nameless = WatchClient::new(channel.unwrap()).watch(requests).await.unwrap();
     let add =
         etcd::AuthUserAddRequest { name: "ann".into(), password: "p:w".into(), ..<_>::default() };
     cluster.auth().await.user_add(add).await.unwrap();
     dialer.log_in("ann", "p:w");
     assert_eq!(cluster.page(&dialer, 0, "GET /config").await.0, 200);
     assert_eq!(cluster.page(&dialer, 0, "GET /").await.0, 403);
+    let mut root = AuthClient::new(cluster.channel("root", 0).await);
+    root.auth_disable(etcd::AuthDisableRequest {}).await.unwrap();
+    let end = tokio::time::timeout(crate::patience::PATIENCE, nameless.get_mut().message()).await;
+    end.unwrap().unwrap_err();
     cluster.stop().await;
 }

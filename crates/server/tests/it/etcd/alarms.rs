@@ -1,7 +1,7 @@
 //! Alarms that clients raise and disarm.
 
 use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType};
+use proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, LeaseGrantRequest};
 
 use super::{Client, Cluster};
 use crate::patience::until;
@@ -23,6 +23,8 @@ async fn a_raised_alarm_refuses_puts_at_every_member_until_it_is_disarmed() {
         let raised = [AlarmMember { member_id: 7, alarm: alarm.into() }];
         assert_eq!(ask(&mut one, AlarmAction::Activate, alarm).await, raised);
         assert!(other.put("k", "1", 0).await.unwrap_err().message().ends_with(words));
+        let grant = other.lease().lease_grant(LeaseGrantRequest { ttl: 60, id: 0 }).await;
+        assert!(grant.unwrap_err().message().ends_with(words));
         until("the other member lists it", async || {
             ask(&mut other, AlarmAction::Get, AlarmType::None).await == raised
         })

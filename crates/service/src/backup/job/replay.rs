@@ -85,6 +85,17 @@ impl Point {
         Reader::new(&self.history, &self.span, &self.keys)
     }
 
+    /// The notices about the full backup that the restore began with.
+    fn of_base(&self, chain: &Chain) -> impl Iterator<Item = String> {
+        let passed = self.history.unreadable_between(*self.span.start(), self.at());
+        let passed = passed.map(|why| format!("a later full backup was passed over: {why}"));
+        passed.into_iter().chain([format!(
+            "only transactional keys are in the log: raw keys, etcd's keys, users and settings are \
+             those of {}",
+            chain.taken()
+        )])
+    }
+
     /// A warning, if a range was deleted before the log had read the changes up to the point.
     fn doubt(&self, doubts: &[Doubt]) -> Option<String> {
         let at = self.at().0;
@@ -252,11 +263,7 @@ impl<C: Cluster> Job<C> {
             ));
         }
         restored.rows = (restored.rows.0 + replayed.rows, restored.rows.1 + replayed.bytes);
-        self.notice(format!(
-            "only transactional keys are in the log: raw keys, etcd's keys, users and settings are \
-             those of {}",
-            chain.taken()
-        ));
+        point.of_base(chain).for_each(|notice| self.notice(notice));
         restored.notices.extend(self.take_notices().into_iter().chain(doubt));
         Ok(restored)
     }

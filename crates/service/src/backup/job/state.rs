@@ -146,10 +146,10 @@ impl<C: Cluster> Job<C> {
         replaces_placement: bool,
     ) -> Result<(), BackupError> {
         let (mut notices, mut keys) = (Vec::new(), 0);
-        let time_ms = self.timestamp().await?.physical_ms();
+        let wall_ms = self.runtime.wall_ms();
         for file in chain.state_files() {
             let mut rows = chain.state_rows(file).await?;
-            skip_seen_revisions(&mut rows, time_ms);
+            skip_seen_revisions(&mut rows, wall_ms);
             keys += rows.iter().filter(|row| is_key(&row.key)).count();
             rows.retain(|row| keyspace_of_row(&row.key).is_none());
             let count = rows.len();

@@ -196,11 +196,25 @@ impl History {
         self.missing.clone().map(BackupError).or(unreadable).unwrap_or_else(unfinished)
     }
 
-    /// The end of the last span. Fails if the log was written further, behind a gap.
+    /// The fault of the last unreadable full backup that began after `from`, up to `to`.
+    pub(crate) fn unreadable_between(
+        &self,
+        from: TimeStamp,
+        to: TimeStamp,
+    ) -> Option<&BackupError> {
+        let is_between = |ts: TimeStamp| from < ts && ts <= to;
+        let found =
+            self.unreadable.iter().rfind(|it| fulls::time_in(&it.0).is_some_and(is_between));
+        found.map(|(_, why)| why)
+    }
+
+    /// The end of the last span. Fails if the log was written further, behind a gap, or if a later
+    /// full backup cannot be read.
     pub(crate) fn latest(&self) -> Result<TimeStamp, BackupError> {
         let end = *self.spans().last().ok_or_else(|| self.without_span())?.end();
         if end >= self.written {
-            return Ok(end);
+            let Some(why) = self.unreadable_between(end, TimeStamp::MAX) else { return Ok(end) };
+            return Err(BackupError(format!("{why}; --at {} restores the time before", end.0)));
         }
         let causes = self.causes();
         Err(self.root.failed(format_args!(

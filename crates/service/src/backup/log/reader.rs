@@ -1,15 +1,15 @@
 //! Reads a span of a log in order, with many requests on their way.
 //!
-//! The cluster may merge segments meanwhile. A reader that misses a file lists the log again.
+//! The cluster may merge segments meanwhile. A reader that fails lists the log again, and takes
+//! the sources of a merged segment while they are all there: the merged one may be damaged.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 
 use base::{KeyRange, TimeStamp};
-use external::StorageError;
 use proto::pontoonpb::Doubt;
 
-use super::files::{self, COMMAND_REQUESTS, covers};
+use super::files::{self, COMMAND_REQUESTS, covers, runs};
 use super::history::History;
 use super::index::{Index, IndexName, LoggedChange};
 use super::keys::LogKeys;
@@ -82,10 +82,21 @@ impl<'a> Reader<'a> {
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<Vec<Step>>>, BackupError> {
         while let Some(from) = self.legs.front().map(|(_, times)| *times.start()) {
             let error = match self.batch().await {
-                Err(error) if error.0.ends_with(&StorageError::Missing.to_string()) => error,
-                read => return read.map(Some),
+                Ok(steps) => return Ok(Some(steps)),
+                Err(error) => error,
             };
-            let listed = files::indexes(self.log, from, Some(self.until)).await?;
+            let Ok(mut listed) = files::indexes(self.log, from, Some(self.until)).await else {
+                return Err(error);
+            };
+            let has_sources = |(cover, covered): &(IndexName, Vec<IndexName>)| {
+                let needed = cover.after.max(TimeStamp(from.0 - 1))..=cover.until.min(self.until);
+                runs(covered)
+                    .iter()
+                    .any(|it| it.contains(needed.start()) && it.contains(needed.end()))
+            };
+            let spare: BTreeSet<_> =
+                covers(&listed).into_iter().filter(has_sources).map(|(cover, _)| cover).collect();
+            listed.retain(|name| !spare.contains(name));
             let again = legs(&listed, TimeStamp(from.0 - 1)..=self.until, self.keys);
             self.legs = again.filter(|again| *again != self.legs).ok_or(error)?;
             self.indexes.clear();

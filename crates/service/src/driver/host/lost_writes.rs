@@ -2,28 +2,26 @@
 
 use std::sync::atomic::Ordering;
 
-use base::TimeStamp;
+use base::{RegionId, TimeStamp};
 use placement::{Change, Placement, PlacementError};
 
 use super::{HostError, NotPlacementLeader, PlacementHost, Turn};
 
 impl PlacementHost {
-    /// The system region is about to go on without replicas that may have had later writes. If the
-    /// placement driver then runs here, its first write skips their numbers. A new leader gives out
-    /// neither a timestamp nor a revision before it has written.
-    pub fn expect_lost_writes(&self) {
-        self.0.lost_at_ms.store(self.wall_ms(), Ordering::SeqCst);
-    }
-
-    /// Returns the turn, unless it was used up for lost writes.
+    /// After an unsafe recovery of the system region, the leader's first write skips the numbers of
+    /// lost writes. A new leader gives out no timestamp and no revision before it has written.
+    /// Returns the turn, unless it was used up.
     pub(super) async fn pass_lost_writes(&self, turn: Turn) -> Result<Option<Turn>, HostError> {
-        let lost_at_ms = self.0.lost_at_ms.load(Ordering::SeqCst);
-        if lost_at_ms == 0 {
+        let view = self.store().views().get(RegionId::SYSTEM);
+        let term = view.filter(|view| view.leads_after_loss).map(|view| view.term);
+        let Some(term) = term.filter(|term| *term != self.0.skipped_in.load(Ordering::SeqCst))
+        else {
             return Ok(Some(turn));
-        }
-        let plan = |placement: &Placement, time_ms| placement.pass_lost_writes(lost_at_ms, time_ms);
+        };
+        let wall_ms = self.wall_ms();
+        let plan = |placement: &Placement, time_ms| placement.pass_lost_writes(wall_ms, time_ms);
         Box::pin(self.skip(turn, plan)).await?;
-        self.0.lost_at_ms.store(0, Ordering::SeqCst);
+        self.0.skipped_in.store(term, Ordering::SeqCst);
         Ok(None)
     }
 

@@ -94,8 +94,8 @@ struct Shared {
     etcd: EtcdReplica,
     /// Rows of etcd are proposed and not yet in the index here. A follower may have them already.
     writes_keys: AtomicBool,
-    /// When the system region went on without its majority; 0 once that is dealt with.
-    lost_at_ms: AtomicU64,
+    /// The last term in which the numbers of lost writes were skipped.
+    skipped_in: AtomicU64,
     settings: Settings,
     order_streams: orders::OrderStreams,
     access: TableCopy,
@@ -116,7 +116,7 @@ impl PlacementHost {
         Self(Arc::new(Shared {
             etcd: EtcdReplica::new(store.clone()),
             writes_keys: AtomicBool::new(false),
-            lost_at_ms: AtomicU64::new(0),
+            skipped_in: AtomicU64::new(0),
             store,
             led: Lock::new("placement driver", None),
             writes: Arc::default(),

@@ -26,7 +26,7 @@ impl ChangeFeed {
                 let runtime = feed.store().runtime();
                 let pass = async {
                     let began = runtime.now();
-                    feed.0.old_locks.pass(&region, range, now, true).await;
+                    feed.0.old_locks.pass(&region, range, now, Some(now)).await;
                     runtime.sleep(runtime.now().since(began).clamp(PAUSE, 4 * PAUSE)).await;
                 };
                 tokio::select! {

@@ -92,15 +92,12 @@ impl Subscription {
                     self.locks.put(key, value);
                 }
                 Write::Delete { cf: Cf::Lock, key } => self.locks.delete(key),
-                // The keys of the locks are not kept.
-                Write::DeleteRange { cf: Cf::Lock, start, end }
-                    if !self.locks.is_empty()
-                        && !self
-                            .range
-                            .intersect(&KeyRange::new(start.to_vec(), end.to_vec()))
-                            .is_empty() =>
-                {
-                    return Err(busy("a range that may have had locks was deleted"));
+                Write::DeleteRange { cf: Cf::Lock, start, end } => {
+                    let deleted =
+                        self.range.intersect(&KeyRange::new(start.to_vec(), end.to_vec()));
+                    if !deleted.is_empty() && !self.locks.delete_range(start, end) {
+                        return Err(busy("a range was deleted among many locks"));
+                    }
                 }
                 Write::Put { cf: Cf::Default, key, value } => self.take_raw(key, Some(value)),
                 Write::Delete { cf: Cf::Default, key } => self.take_raw(key, None),

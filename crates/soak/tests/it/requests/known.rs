@@ -152,10 +152,8 @@ async fn a_watch_from_the_lowest_revision_is_cancelled_as_compacted() {
     let requests = tokio_stream::once(WatchRequest { request_union });
     let answers = WatchClient::new(setting.channel.clone()).watch(requests).await;
     let mut answers = answers.expect("a stream").into_inner();
-    let mut next = async || answers.message().await.expect("an answer").expect("no end");
-    assert!(next().await.created);
-    let last = next().await;
-    assert_eq!((last.canceled, last.compact_revision), (true, -1));
+    let answer = answers.message().await.expect("an answer").expect("no end");
+    assert!(answer.canceled && answer.cancel_reason.ends_with("has been compacted"), "{answer:?}");
 }
 
 #[tokio::test]

@@ -97,6 +97,11 @@ fn a_tsv_file_that_can_be_read_in_two_ways_needs_a_flag() {
     }
     assert_eq!(read("", "a\t\"\"\"\"\nb\t\"c\"\nd\t\\n"), Ok("a=\"|b=c|d=\\n".to_owned()));
     assert_eq!(read("", "a\t\\x00ff\nb\tC:\\Users"), Ok("a=\\x00ff|b=C:\\Users".to_owned()));
+    let unused = outcome("", b"key\tvalue\tpath\na\t1\tC:\\temp\n");
+    assert_eq!(unused.expect("the last column is left out").0, ["a=1"]);
+    assert!(read("", "a\t\"hello \"\nb\tx\\ty").is_err_and(|why| why.contains("line 3")));
+    let enclosed = outcome("--no-header --escapes", br#""a","say \"hi\"""#);
+    assert!(enclosed.is_err_and(|why| why.contains("reads no enclosed cells")));
     let of_mysql = "a\t1\\\t2\\\n3\\0\nb\t\\N\n\\.";
     assert_eq!(read("--escapes --null skip", of_mysql), Ok("a=1\t2\n3\0".to_owned()));
     assert!(
@@ -108,6 +113,10 @@ fn a_tsv_file_that_can_be_read_in_two_ways_needs_a_flag() {
 fn a_quoted_carriage_return_ends_no_line_and_json_names_its_faults() {
     let rows = outcome("--no-header", b"a,\"1\r2\"\nb,3\n").expect("it is whole").0;
     assert_eq!(rows, ["a=1\r2", "b=3"]);
+    let rows = outcome("--no-header", b"a,5\" disk\nb,\"x\ry\"\n").expect("it is whole").0;
+    assert_eq!(rows, ["a=5\" disk", "b=x\ry"]);
+    let rows = outcome("--no-header --escapes", b"a\tx\r\\\ny\nb\t2\n").expect("it is whole").0;
+    assert_eq!(rows, ["a=x\r\ny", "b=2"]);
     for (line, cause) in [
         (r#"{"key":"a","value":null}"#, "the value is null, which no key can have: give --null"),
         (r#"{"key":"a","value":NaN}"#, "JSON has no NaN"),
@@ -184,7 +193,7 @@ fn a_bad_file_is_refused_with_its_line_and_the_cause() {
         ("", &packed[..packed.len() - 4], "line 202: the gzip file is cut off"),
         ("", b"PK\x03\x04....", "line 1: the file is a ZIP archive"),
         ("", b"{\"key\":1,\"value\":2}\n{\"key\":\"a", "line 2: the JSON object is cut off"),
-        ("", b"{\"key\":1,\"value\":null}", "line 1: the field 'value' is missing or null"),
+        ("", b"{\"key\":1,\"value\":null}", "line 1: the value is null"),
         ("", b"[{\"key\":1,\"value\":2}]", "line 1: an array"),
     ] {
         let found = outcome(flags, file).expect_err(error);

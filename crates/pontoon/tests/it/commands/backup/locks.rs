@@ -16,7 +16,11 @@ const AN_HOUR_MS: u64 = 3_600_000;
 impl Cluster {
     /// Prewrites the keys, with the first as the primary, as client-go does.
     async fn prewrite(&self, keys: &[String], lock_ttl: u64) -> TimeStamp {
-        let (start_ts, (context, mut store)) = (self.now().await, self.first_region().await);
+        self.prewrite_at(self.now().await, keys, lock_ttl).await
+    }
+
+    async fn prewrite_at(&self, start_ts: TimeStamp, keys: &[String], lock_ttl: u64) -> TimeStamp {
+        let (context, mut store) = self.first_region().await;
         for batch in keys.chunks(500) {
             let put = |key: &String| Mutation {
                 key: key.clone().into(),
@@ -101,6 +105,8 @@ async fn a_living_transaction_is_pushed_and_commits_behind_the_watch() {
 async fn min_resolved_ts_passes_an_expired_transaction_and_leaves_it_its_commit() {
     let cluster = Cluster::start(ApiVersion::V1).await;
     let start_ts = cluster.prewrite(&["slow".into()], 1).await;
+    let long_ago = TimeStamp::compose(start_ts.physical_ms() - 120_000, 0);
+    cluster.prewrite_at(long_ago, &["dead".into()], 1).await;
     let later = cluster.now().await;
     let resolved = async || {
         let page = crate::metrics::page(cluster.node.address(), "/pd/api/v1/min-resolved-ts").await;
@@ -109,6 +115,10 @@ async fn min_resolved_ts_passes_an_expired_transaction_and_leaves_it_its_commit(
     };
     until("the timestamp moves", async || resolved().await > Some(later.0)).await;
     assert!(cluster.commit("slow", start_ts, cluster.now().await).await);
+    until("the lock that expired long ago is gone", async || {
+        resolved().await.is_some() && !cluster.has_locks().await
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -52,13 +52,13 @@ impl Upkeep<'_> {
     }
 
     /// The position of the last backup up to `oldest`, and a time from which it needs the log. An
-    /// archived backup cannot be looked into, and counts only if no earlier backup can be read.
+    /// archived backup cannot be looked into, and counts by the time in its name.
     async fn first_to_keep(
         &self,
         folders: &[String],
         oldest: TimeStamp,
     ) -> Option<(usize, TimeStamp)> {
-        let (mut archived, mut is_in_doubt) = (None, false);
+        let mut is_in_doubt = false;
         for (at, folder) in folders.iter().enumerate().rev() {
             match Full::read(&self.root, folder).await {
                 Full::Finished(head)
@@ -71,13 +71,15 @@ impl Upkeep<'_> {
                     let named = fulls::time_in(folder).filter(|ts| {
                         why.0.contains(external::ARCHIVED) && *ts <= before(oldest, NAMING_TIME)
                     });
-                    archived = archived.or(named.map(|ts| (at, ts)));
+                    if let Some(ts) = named {
+                        return Some((at, ts));
+                    }
                 }
                 _ => {}
             }
         }
         // Without such a backup, no earlier part of the log is of use.
-        if is_in_doubt { archived } else { Some((0, oldest)) }
+        (!is_in_doubt).then_some((0, oldest))
     }
 
     /// Deletes what failed runs have left between the last two backups. A later run may be another

@@ -131,7 +131,7 @@ fn a_merge_seals_no_plain_segment() {
 }
 
 #[test]
-fn sources_outlive_a_damaged_merged_segment_and_earlier_times_are_restored_from_it() {
+fn the_sources_of_a_damaged_merged_segment_stay_and_are_restored() {
     let leader = Leader::new(SLOW_FLUSH, DAY);
     let first_hour = || leader.world.paths("log/v1/20260101/00/");
     leader.lead_during(async {
@@ -147,6 +147,7 @@ fn sources_outlive_a_damaged_merged_segment_and_earlier_times_are_restored_from_
     });
     assert!(leader.failures.borrow()[0].ends_with(".log: it is damaged"));
     assert_eq!(leader.restored(Some(HOUR / 2)), Ok(5));
+    assert_eq!(leader.restored(Some(2 * HOUR + SLOW_FLUSH / 2)), Ok(24));
 }
 
 #[test]
@@ -182,4 +183,16 @@ fn a_rule_that_expires_objects_ends_no_schedule() {
     leader.has_not_failed();
     assert!(leader.restored(Some(9 * DAY + 6 * HOUR)).is_ok());
     assert_eq!(leader.world.paths("log/v1/global_checkpoint").len(), 1);
+}
+
+#[test]
+fn the_latest_time_is_not_one_before_an_unreadable_full_backup() {
+    let leader = Leader::new(SLOW_FLUSH, 14 * DAY);
+    leader.lead_for(HOUR);
+    let put =
+        leader.world.objects.put("full-20260102T000000.000Z/manifest.jsonl", vec!["?".into()]);
+    put.now_or_never();
+    let error = leader.restored(None).expect_err("the log ends before that backup");
+    assert!(error.contains("full-20260102") && error.contains("--at"), "{error}");
+    assert!(leader.restored(Some(HOUR / 2)).is_ok());
 }
