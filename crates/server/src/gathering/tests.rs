@@ -229,7 +229,7 @@ fn a_node_that_waits_names_the_obstacle() {
 fn two_stores_of_an_earlier_release_are_joined_under_other_names() {
     let (cluster, silent) = (ClusterId(7), Answer::Silent("no answer".to_owned()));
     let old = |name: &str| Answer::Member(Member { cluster, advertise: name.into(), join: None });
-    let judge = |answers| RollCall::new(Ticket(1), &list("a,b,c"), "1").judge(answers);
+    let judge = |answers| RollCall::new(Ticket(1), &list("abc"), "1").judge(answers);
     let (one, two) = ([silent.clone(), old("x"), silent.clone()], [silent, old("x"), old("y")]);
     assert!(matches!(judge(&one), Verdict::Wait(_)));
     assert_eq!(judge(&two), Verdict::Join(cluster, "b".to_owned()));

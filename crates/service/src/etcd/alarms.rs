@@ -60,11 +60,8 @@ impl Etcd {
         let set = self.queue.host().write(|placement| Ok(placement.set_alarm(alarm, raises)));
         let was_raised = set.await.map_err(|error| of_host(&error))?;
         if raises != was_raised {
-            tracing::warn!(
-                alarm = alarm.alarm().as_str_name(),
-                raises,
-                "a client has set an alarm"
-            );
+            let verb = if raises { "raised" } else { "disarmed" };
+            tracing::warn!("a client has {verb} the alarm {}", alarm.alarm().as_str_name());
         }
         Ok(Vec::from_iter((raises || was_raised).then_some(alarm)))
     }

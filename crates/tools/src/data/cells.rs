@@ -28,6 +28,8 @@ pub(super) struct Cells {
     nulls: Vec<usize>,
     /// The row goes on in the next line, inside of quotes or behind a backslash.
     is_in_quotes: bool,
+    /// A cell with escapes has an opening quote, and no closing one yet.
+    is_enclosed: bool,
     has_loose_blanks: bool,
 }
 
@@ -47,9 +49,6 @@ const ESCAPES: [(char, char); 9] = [
     ('Z', '\x1a'),
     ('\\', '\\'),
 ];
-
-const ENCLOSED: &str = "the cell begins with a quote, and --escapes reads no enclosed cells: \
-                        export the table as TSV, or as CSV with ESCAPED BY '\"'";
 
 pub(super) const NULL: &str = "\\N";
 
@@ -129,7 +128,8 @@ impl Cells {
         }
     }
 
-    /// MySQL writes a separator or a line end within a cell as it is, behind a backslash.
+    /// MySQL writes a separator or a line end within a cell as it is, behind a backslash. Its CSV
+    /// may enclose cells in quotes too.
     fn take_escaped(&mut self, line: &str, separator: char) -> Result<bool, &'static str> {
         self.is_in_quotes = false;
         // The last line of the data in a dump of PostgreSQL.
@@ -149,7 +149,18 @@ impl Cells {
                         self.is_in_quotes = escaped == '\n';
                     }
                 },
-                '"' if is_at_start && separator != '\t' => return Err(ENCLOSED),
+                '"' if self.is_enclosed && letters.as_str().starts_with('"') => {
+                    self.text.extend(letters.next());
+                }
+                '"' if self.is_enclosed => {
+                    self.is_enclosed = false;
+                    let rest = letters.as_str();
+                    if !rest.starts_with(separator) && !rest.trim_end_matches(LINE_END).is_empty() {
+                        return Err("text follows a closing quote");
+                    }
+                }
+                '"' if is_at_start && separator != '\t' => self.is_enclosed = true,
+                _ if self.is_enclosed => self.text.push(letter),
                 _ if letter == separator && self.count() + 1 == CELLS_MAX => {
                     return Err("the row has too many cells");
                 }
@@ -157,6 +168,10 @@ impl Cells {
                 '\r' | '\n' if letters.as_str().bytes().all(|it| b"\r\n".contains(&it)) => break,
                 _ => self.text.push(letter),
             }
+        }
+        self.is_in_quotes |= self.is_enclosed;
+        if self.is_enclosed && self.text.len() >= LINE_BYTES_MAX {
+            return Err("a quote is not closed, or the row is above the limit of 8 MiB");
         }
         if !self.is_in_quotes {
             self.ends.push(self.text.len());
@@ -204,17 +219,11 @@ impl Dialect {
     fn next_cell(self, after: &str) -> Result<Option<&str>, &'static str> {
         let after = after.trim_start_matches(' ');
         match after.strip_prefix(self.separator) {
-            None if !after.trim_end_matches(LINE_END).is_empty() => Err(match self.separator {
-                '\t' => {
-                    "text follows a closing quote: give --escapes if a database wrote the \
-                         file, --no-quotes if it does not quote its cells, or write a quote inside \
-                         of quotes twice"
-                }
-                _ => {
-                    "text follows a closing quote: write a quote inside of quotes twice, or \
-                         give --no-quotes if the file does not quote its cells"
-                }
-            }),
+            None if !after.trim_end_matches(LINE_END).is_empty() => {
+                Err("text follows a closing quote: write a quote inside of quotes twice, or give \
+                 --no-quotes if the file does not quote its cells, or --escapes \
+                 if a database wrote it")
+            }
             next => Ok(next),
         }
     }

@@ -100,7 +100,7 @@ pub(super) struct Layout {
     /// TSV as spreadsheets and `pontoon export` write it: quotes enclose cells, as in CSV
     #[arg(long, conflicts_with = "no_quotes")]
     pub(super) quotes: bool,
-    /// TSV as PostgreSQL's COPY and MySQL write it: \t, \n and \\ are escapes, and \N is null
+    /// Rows as PostgreSQL's COPY and MySQL write them: \t, \n and \\ are escapes, and \N is null
     #[arg(long, conflicts_with = "quotes")]
     pub(super) escapes: bool,
     /// The treatment of a row whose value is null [default: the file is refused]

@@ -349,15 +349,17 @@ impl Table {
                 header.is_some() && lines.line().strip_prefix('\u{feff}') == header.as_deref();
             if !cells.is_blank() && !is_next_header {
                 let doubt = evidence.as_mut().map(|it| it.judge(&cells, |at| self.uses(at)));
-                doubt
-                    .transpose()
-                    .map_err(bad)?
-                    .flatten()
-                    .into_iter()
-                    .for_each(|why| doubts.note(first, why));
+                if let Some(why) = doubt.transpose().map_err(bad)?.flatten() {
+                    doubts.note(first, why);
+                }
                 let record = self.record(&cells).map_err(bad)?;
-                if record.value == NULL && !cells.is_quoted(self.value) && !layout.escapes {
-                    doubts.note(first, "\\N is kept as text: --escapes takes it for null");
+                let is_null = self.has_null(&cells, layout);
+                if record.value == NULL
+                    && !cells.is_quoted(self.value)
+                    && !layout.escapes
+                    && !is_null
+                {
+                    doubts.note(first, "\\N is kept as text: --null takes it for null");
                 }
                 if !lines.line().ends_with(['\n', '\r', '"']) {
                     let is_short = rows >= ROWS_TO_COMPARE && record.value.len() < shortest;
@@ -369,16 +371,23 @@ impl Table {
                 if header.as_deref() == Some(lines.line()) {
                     doubts.note(first, "this repeats the header, and is taken for a row");
                 }
-                if spans_rows && self.dialect.has_quotes {
+                if spans_rows && self.dialect.has_quotes && !layout.quotes {
                     doubts.note(first, SPANS_ROWS);
                 }
                 (rows, shortest) = (rows + 1, shortest.min(record.value.len()));
-                out.take(&record, cells.is_null(self.value)).map_err(bad)?;
+                out.take(&record, is_null).map_err(bad)?;
             }
             has_line = lines.advance()?;
         }
         let told = doubts.0.iter().map(|(line, why)| format!("line {line}: {why}"));
         Ok(self.notices.into_iter().chain(told).collect())
+    }
+
+    /// In CSV, databases write null as a cell without quotes.
+    fn has_null(&self, cells: &Cells, layout: &Layout) -> bool {
+        let is_bare = self.dialect.has_quotes && !cells.is_quoted(self.value);
+        cells.is_null(self.value)
+            || layout.null.is_some() && is_bare && ["", NULL].contains(&cells.get(self.value))
     }
 
     fn uses(&self, column: usize) -> bool {

@@ -109,6 +109,11 @@ fn repair(repair: &Repair) -> Value {
 fn beside_regions(node: &ShownNode) -> Vec<String> {
     let space = node.host.etcd().keys().ok().map(|keys| keys.space()).filter(|it| it.is_full());
     let mut lines = Vec::from_iter(space.map(|it| format!("etcd's puts are refused, as {it}")));
+    let alarm = node.host.read(placement::Placement::raised_alarm).ok().flatten();
+    lines.extend(alarm.map(|alarm| {
+        let name = alarm.as_str_name();
+        format!("a client has raised etcd's alarm {name}: `etcdctl alarm disarm` ends it")
+    }));
     let logs = node.host.log_statuses().clone();
     for log in logs.scheduled.into_iter().chain(logs.of_br) {
         if !log.trouble.is_empty() || !log.full_trouble.is_empty() {

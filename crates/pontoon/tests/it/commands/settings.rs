@@ -240,6 +240,16 @@ fn scripts_find_the_text_of_pd_and_of_etcds_metrics() {
     assert!(metrics.contains(calls), "{metrics}");
 }
 
+#[test]
+fn health_names_an_alarm_that_a_client_has_raised() {
+    let folder = folder();
+    let node = Node::start(folder.path(), &[]);
+    let raise = r#"{"action": "ACTIVATE", "alarm": "CORRUPT"}"#;
+    ask(&node, "POST /v3/maintenance/alarm HTTP/1.1\r\nHost: node", raise);
+    let health = pontoon(&["ctl", "health", "--addr", node.address()]).stdout;
+    assert!(String::from_utf8_lossy(&health).contains("etcd's alarm CORRUPT"), "{health:?}");
+}
+
 #[tokio::test]
 async fn an_idle_watch_hears_of_progress_at_the_interval_of_the_setting() {
     use futures_util::{StreamExt, stream};

@@ -100,13 +100,25 @@ fn a_tsv_file_that_can_be_read_in_two_ways_needs_a_flag() {
     let unused = outcome("", b"key\tvalue\tpath\na\t1\tC:\\temp\n");
     assert_eq!(unused.expect("the last column is left out").0, ["a=1"]);
     assert!(read("", "a\t\"hello \"\nb\tx\\ty").is_err_and(|why| why.contains("line 3")));
-    let enclosed = outcome("--no-header --escapes", br#""a","say \"hi\"""#);
-    assert!(enclosed.is_err_and(|why| why.contains("reads no enclosed cells")));
     let of_mysql = "a\t1\\\t2\\\n3\\0\nb\t\\N\n\\.";
     assert_eq!(read("--escapes --null skip", of_mysql), Ok("a=1\t2\n3\0".to_owned()));
     assert!(
         read("--escapes", of_mysql).is_err_and(|why| why.contains("line 4: the value is null"))
     );
+}
+
+#[test]
+fn csv_of_databases_keeps_its_values_and_its_nulls() {
+    let rows = |flags, file: &str| outcome(flags, file.as_bytes()).map(|it| it.0.join("|"));
+    let of_mysql = "\"a\",\"say \\\"hi\\\", 1\\\n2\"\n\"b\",\"\"\n\"c\",\\N\n";
+    let read = rows("--no-header --escapes --null skip", of_mysql);
+    assert_eq!(read, Ok("a=say \"hi\", 1\n2|b=".to_owned()));
+    assert!(
+        rows("--no-header --escapes", "a,\"1\nb,2\n").is_err_and(|it| it.contains("not closed"))
+    );
+    let of_postgres = "key,value\na,\nb,\"\"\nc,\\N\n";
+    assert_eq!(rows("--null skip", of_postgres), Ok("b=".to_owned()));
+    assert_eq!(rows("", of_postgres), Ok("a=|b=|c=\\N".to_owned()));
 }
 
 #[test]
