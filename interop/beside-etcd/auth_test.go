@@ -179,10 +179,14 @@ var (
 	ofTheCaller = regexp.MustCompile(`permission denied$|invalid auth token$|user name is empty$`)
 )
 
-// isExcused knows three differences. Pontoon refuses a caller before it looks at the request's form, and
+// isExcused knows four differences. Pontoon refuses a caller before it looks at the request's form, and
 // etcd afterwards. So etcd answers a stranger's transaction that names no key. AuthStatus needs no login
-// in either, but etcd refuses a token that has ended.
+// in either, but etcd refuses a token that has ended. Status needs a login since etcd 3.6, and Pontoon
+// reports 3.5.
 func isExcused(c call, request proto.Message, etcds, pontoons string) bool {
+	if c == memberStatus && ofTheCaller.MatchString(etcds) {
+		return pontoons == fmt.Sprint(nil)
+	}
 	if c == kvTxn && etcds == "" && !strings.Contains(fmt.Sprint(request), "key:") {
 		return strings.HasSuffix(pontoons, "user name is empty")
 	}

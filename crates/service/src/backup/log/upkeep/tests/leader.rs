@@ -26,7 +26,7 @@ const CLUSTER: u64 = 7;
 pub(super) struct Leader {
     pub(super) world: World,
     pub(super) schedule: Schedule,
-    pace: Pace,
+    pub(super) pace: Pace,
     store: Cell<u64>,
     pub(super) merges: bool,
     /// The timestamps of all changes, also of those that no index has yet.

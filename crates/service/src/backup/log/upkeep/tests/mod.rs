@@ -1,7 +1,6 @@
 //! A schedule as it ages, in simulated time.
 //!
-//! `./x test -P long upkeep::tests::a_year -- --nocapture` prints the figures of a year with a
-//! flush every 5 seconds.
+//! `./x test upkeep::tests::the_365th -- --nocapture` prints the figures of a year.
 
 mod leader;
 mod world;
@@ -44,11 +43,15 @@ impl Leader {
 }
 
 /// Nothing is old enough to be deleted, objects are archived after a month, and each week brings a
-/// new leader and three hours with an expired token.
-fn a_year(flush: Duration) {
-    let leader = Leader::new(flush, 400 * DAY);
+/// new leader and three hours with an expired token. Between the measured days the flushes are
+/// slow: a merged hour is two files at any pace.
+#[test]
+fn the_365th_day_costs_as_much_as_the_first() {
+    let flush = Pace::default().flush;
+    let mut leader = Leader::new(flush, 400 * DAY);
     leader.world.state().archives_after = Some(30 * DAY);
     let first_day = leader.requests_an_hour(1);
+    leader.pace.flush = SLOW_FLUSH;
     while leader.world.elapsed() < 357 * DAY {
         leader.lead_during(async {
             leader.pass(2 * DAY).await;
@@ -59,6 +62,8 @@ fn a_year(flush: Duration) {
         });
     }
     leader.failures.borrow_mut().retain(|why| !why.contains("ExpiredToken"));
+    leader.lead_for(362 * DAY - leader.world.elapsed());
+    leader.pace.flush = flush;
     leader.lead_for(364 * DAY - leader.world.elapsed());
     let last_day = leader.requests_an_hour(1);
     leader.has_not_failed();
@@ -74,17 +79,6 @@ fn a_year(flush: Duration) {
     assert!(leader.restored(None).is_ok() && leader.restored(Some(340 * DAY)).is_ok());
     let error = leader.restored(Some(100 * DAY + HOUR)).expect_err("the backup is archived");
     assert!(error.contains("needs bucket/: full-2026041") && error.contains("archived"), "{error}");
-}
-
-#[test]
-fn the_365th_day_costs_as_much_as_the_first() {
-    a_year(SLOW_FLUSH);
-}
-
-#[test]
-#[ignore = "six million flushes"]
-fn a_year_at_the_real_pace() {
-    a_year(Pace::default().flush);
 }
 
 #[test]
