@@ -79,7 +79,7 @@ usage() {
                      short; or number N alone, ten times in full;
                      --large: what a thousand stores and a million regions cost the placement driver
 ./x sim mutations    that the checks find every rule that is broken on purpose (raft, cluster, or one by name);
-                     builds a copy of the tree with the patches of crates/sim/mutations
+                     builds a copy of the tree with the patches of crates/testing/sim/mutations
 ./x fuzz [--minutes M]  any messages and calls against the consensus core, for M minutes (10); a panic fails
 ./x fuzz FILE        plays what the fuzzer found, action by action
 ./x setup            install what the build needs, and nothing else
@@ -231,7 +231,7 @@ sim_placement() {
     cargo_release test --package pontoon-placement --test rules -- --ignored --nocapture "$name"
 }
 
-# Makes the folder a copy of the tree with all switches of crates/sim/mutations. An equal copy is left alone, and
+# Makes the folder a copy of the tree with all switches of crates/testing/sim/mutations. An equal copy is left alone, and
 # files without a patch keep their times, so that Cargo compiles only what has changed.
 copy_with_switches() {
     local copy=$1 next=$1.next
@@ -239,14 +239,14 @@ copy_with_switches() {
     mkdir -p "$next"
     git ls-files -z --cached --others --exclude-standard |
         tar --create --format=posix --null --ignore-failed-read --files-from=- | tar --extract --directory="$next"
-    GIT_CEILING_DIRECTORIES=$(dirname "$next") git -C "$next" apply "$PWD"/crates/sim/mutations/*.patch ||
-        fail "a patch of crates/sim/mutations does not apply: docs/simulation.md says how to change it"
+    GIT_CEILING_DIRECTORIES=$(dirname "$next") git -C "$next" apply "$PWD"/crates/testing/sim/mutations/*.patch ||
+        fail "a patch of crates/testing/sim/mutations does not apply: docs/simulation.md says how to change it"
     if diff --recursive --brief --no-dereference "$copy" "$next" &>/dev/null; then
         rm -rf "$next"
     else
         rm -rf "$copy"
         # Every crate of ours that breaks rules depends on `base`: none stays as an earlier copy had it.
-        touch "$next/crates/base/src/lib.rs"
+        touch "$next/crates/common/base/src/lib.rs"
         mv "$next" "$copy"
     fi
 }

@@ -2,7 +2,7 @@
 
 #![no_main]
 
-#[path = "../../crates/raft/tests/it/fuzz_step/run/mod.rs"]
+#[path = "../../crates/engine/raft/tests/it/fuzz_step/run/mod.rs"]
 mod run;
 
 use std::sync::LazyLock;

@@ -5,7 +5,7 @@
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/../subjects.sh"
 
-readonly some_files=crates/raft
+readonly some_files=crates/engine/raft
 here=$folder/here
 there=$folder/there
 trap 'unmount; stop' EXIT

@@ -6,7 +6,7 @@
 //! ship such a build. (The rules of `raft` are in that crate.)
 //!
 //! The product has only switches that skip a whole step. The other switches would obscure the code:
-//! they are patches in `crates/sim/mutations`, which `./x sim mutations` applies to a copy.
+//! they are patches in `crates/testing/sim/mutations`, which `./x sim mutations` applies to a copy.
 
 /// A rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

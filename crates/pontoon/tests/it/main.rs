@@ -7,7 +7,7 @@ mod embedded;
 mod failover;
 mod limits;
 mod metrics;
-#[path = "../../../server/tests/it/patience.rs"]
+#[path = "../../../server/server/tests/it/patience.rs"]
 mod patience;
 mod refusal;
 mod released;

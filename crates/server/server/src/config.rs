@@ -478,7 +478,7 @@ mod tests {
 
     #[test]
     fn the_page_of_all_keys_is_true() {
-        let page = include_str!("../../../docs/config.md");
+        let page = include_str!("../../../../docs/config.md");
         let (_, block) = page.split_once("```toml\n").expect("it has the file");
         let (text, _) = block.split_once("```").expect("the file ends");
         let (config, unknown) = Config::from_text(text).expect("valid");

@@ -22,7 +22,7 @@ pub(crate) const CORE: [&str; 8] =
 const ORDERED: [&str; 5] = ["raft", "store", "etcd", "placement", "txn"];
 
 /// The two places of the core that do touch files.
-const FILE_PLACES: [&str; 2] = ["crates/storage/src/disk", "crates/storage/src/engine"];
+const FILE_PLACES: [&str; 2] = ["crates/engine/storage/src/disk", "crates/engine/storage/src/engine"];
 
 /// The folder of `service` through which the rest of that crate reaches clocks and threads.
 const RUNTIME_PLACE: &str = "crates/service/src/runtime/";
@@ -250,28 +250,28 @@ mod tests {
         let text = "use std::{fs, thread};\nfn a() { std::net::x(); }\n// tokio\n\
                     let a = \"tokio\";\n\
                     #[cfg(test)]\nmod tests { use std::fs; }\n";
-        let in_core = file("crates/raft/src/a.rs", text);
+        let in_core = file("crates/engine/raft/src/a.rs", text);
         assert_eq!(lines(&impure_core(&scan(&in_core))), [2, 1, 1]);
-        assert!(impure_core(&scan(&file("crates/server/src/a.rs", text))).is_empty());
+        assert!(impure_core(&scan(&file("crates/server/server/src/a.rs", text))).is_empty());
         let disk =
-            file("crates/storage/src/disk/real.rs", "use std::fs;\nuse std::collections::HashMap;");
+            file("crates/engine/storage/src/disk/real.rs", "use std::fs;\nuse std::collections::HashMap;");
         assert!(impure_core(&scan(&disk)).is_empty());
-        let map = file("crates/txn/src/a.rs", "use std::collections::HashMap;\n");
+        let map = file("crates/logic/txn/src/a.rs", "use std::collections::HashMap;\n");
         assert_eq!(lines(&impure_core(&scan(&map))), [1]);
     }
 
     #[test]
     fn a_module_for_tests_is_tests() {
         let files = [
-            file("crates/raft/src/a/mod.rs", "#[cfg(test)]\nmod b;\nmod c;\n"),
-            file("crates/raft/src/a/b.rs", "use std::fs;\n"),
-            file("crates/raft/src/a/b/d.rs", "use std::fs;\n"),
-            file("crates/raft/src/a/c.rs", "#[cfg(test)] mod e;\nuse std::fs;\n"),
-            file("crates/raft/src/a/c/e.rs", "use std::fs;\n"),
+            file("crates/engine/raft/src/a/mod.rs", "#[cfg(test)]\nmod b;\nmod c;\n"),
+            file("crates/engine/raft/src/a/b.rs", "use std::fs;\n"),
+            file("crates/engine/raft/src/a/b/d.rs", "use std::fs;\n"),
+            file("crates/engine/raft/src/a/c.rs", "#[cfg(test)] mod e;\nuse std::fs;\n"),
+            file("crates/engine/raft/src/a/c/e.rs", "use std::fs;\n"),
         ];
         let found = impure_core(&scan(&files.concat()));
         let paths: Vec<_> = found.iter().map(|finding| finding.path.as_str()).collect();
-        assert_eq!(paths, ["crates/raft/src/a/c.rs"]);
+        assert_eq!(paths, ["crates/engine/raft/src/a/c.rs"]);
     }
 
     #[test]

@@ -249,10 +249,10 @@ mod tests {
     fn dependencies_point_down() {
         let text = "[dependencies]\nbase.workspace = true\nbytes = \"1\"\n[dev-dependencies]\n\
                     store.workspace = true\n";
-        let found = layers(&[file("crates/raft/Cargo.toml", text)]);
+        let found = layers(&[file("crates/engine/raft/Cargo.toml", text)]);
         assert_eq!(found.iter().map(|f| f.line).collect::<Vec<_>>(), [3, 5]);
         assert_eq!(layers(&[file("crates/new/Cargo.toml", "")]).len(), 1);
-        assert_eq!(lints(&[file("crates/raft/Cargo.toml", text)]).len(), 1);
+        assert_eq!(lints(&[file("crates/engine/raft/Cargo.toml", text)]).len(), 1);
     }
 
     #[test]
@@ -262,7 +262,7 @@ mod tests {
         let files = [
             file("Cargo.toml", root),
             file("docs/dependencies.md", "| `bytes` | why |\n| `serde` | why |\n"),
-            file("crates/raft/Cargo.toml", "[dependencies]\nbytes.workspace = true\n"),
+            file("crates/engine/raft/Cargo.toml", "[dependencies]\nbytes.workspace = true\n"),
         ];
         let found: Vec<_> = dependency_reasons(&files).iter().map(Finding::to_string).collect();
         assert_eq!(found.len(), 3, "{found:?}");

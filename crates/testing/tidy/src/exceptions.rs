@@ -6,11 +6,11 @@ use crate::Finding;
 pub const EXCEPTIONS: &[(&str, &str)] = &[
     // The engine's snapshots and cursors borrow from their owner, which needs `self_cell` beside
     // the crates for RocksDB, checksums and files.
-    ("dependency-count", "crates/storage/Cargo.toml"),
+    ("dependency-count", "crates/engine/storage/Cargo.toml"),
     // The parts of the simulated world all extend one type.
-    ("folder-size", "crates/sim/src/cluster"),
+    ("folder-size", "crates/testing/sim/src/cluster"),
     // The limits of control groups lie in the kernel's memory.
-    ("undeclared-wait", "crates/server/src/memory/machine.rs"),
+    ("undeclared-wait", "crates/server/server/src/memory/machine.rs"),
 ];
 
 /// The findings without an exception. An exception that is no longer needed is itself a finding.

@@ -140,7 +140,7 @@ mod tests {
 
     fn found(files: &[(&str, &str)]) -> usize {
         let file = |(path, text): &(&str, &str)| File {
-            path: format!("crates/base/src/{path}"),
+            path: format!("crates/common/base/src/{path}"),
             text: (*text).to_owned(),
         };
         let files: Vec<_> = files.iter().map(file).collect();
@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     fn a_folder_beyond_the_limit_is_found() {
-        let file = |at| File { path: format!("crates/base/src/a/{at}.rs"), text: String::new() };
+        let file = |at| File { path: format!("crates/common/base/src/a/{at}.rs"), text: String::new() };
         let files: Vec<_> = (0..FOLDER_FILES_MAX + 1).map(file).collect();
         assert_eq!(full_folders(&files).len(), 1);
         assert_eq!(full_folders(&files[1..]), []);

@@ -40,7 +40,7 @@ impl File {
 /// crate was compiled may be another clone's.
 pub fn root() -> PathBuf {
     let here = std::env::current_dir().expect("the folder of this crate");
-    here.ancestors().nth(2).expect("this crate lies in crates/tidy").to_path_buf()
+    here.ancestors().nth(3).expect("this crate lies in crates/testing/tidy").to_path_buf()
 }
 
 /// Every text file of the repository, by path. Panics with the path if one cannot be read: a limit

@@ -7,7 +7,7 @@ use crate::text_rules::contains_word;
 
 /// The crates of a node that may name files by themselves. The others go through `RealDisk`.
 const CRATES: [&str; 4] = ["server", "web", "net", "encryption"];
-const REAL_DISK: &str = "crates/storage/src/disk/real.rs";
+const REAL_DISK: &str = "crates/engine/storage/src/disk/real.rs";
 
 const NAMES: [&str; 4] = ["fs", "File", "OpenOptions", "DirBuilder"];
 const METHODS: [&str; 5] = [".exists()", ".is_dir()", ".is_file()", ".canonicalize(", ".read_dir("];

@@ -228,8 +228,8 @@ async fn our_board_and_alerts_ask_for_names_that_are_there() {
         endings.iter().filter_map(|end| name.strip_suffix(end)).any(|name| served.contains(name))
     };
     for file in [
-        include_str!("../../../../ops/grafana/pontoon.json"),
-        include_str!("../../../../ops/prometheus/alerts.yml"),
+        include_str!("../../../../../ops/grafana/pontoon.json"),
+        include_str!("../../../../../ops/prometheus/alerts.yml"),
     ] {
         let words = file.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
         let starts = ["pontoon_", "tikv_", "pd_", "etcd_", "process_"];

@@ -8,7 +8,7 @@ use std::process::Command;
 use pontoon_tidy::tree;
 
 fn patches() -> Vec<PathBuf> {
-    let folder = fs::read_dir(tree::root().join("crates/sim/mutations")).expect("the patches");
+    let folder = fs::read_dir(tree::root().join("crates/testing/sim/mutations")).expect("the patches");
     folder.map(|entry| entry.expect("a patch").path()).collect()
 }
 
@@ -36,7 +36,7 @@ fn the_patches_apply() {
 #[test]
 fn each_rule_is_hunted_and_has_its_switches_in_one_place() {
     let files = tree::read();
-    let rules = files.iter().find(|file| file.path == "crates/base/src/rule.rs");
+    let rules = files.iter().find(|file| file.path == "crates/common/base/src/rule.rs");
     let rules = &rules.expect("the list of rules").text;
     let all = names_after(between(rules, "pub enum Rule {", "\n}"), "\n    ");
     let listed = |name| names_after(between(rules, name, "];"), "Self::");

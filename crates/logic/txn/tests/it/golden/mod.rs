@@ -30,7 +30,7 @@
 mod bench;
 mod parse;
 mod reads;
-#[path = "../../../../raft/tests/it/golden/scripts.rs"]
+#[path = "../../../../../engine/raft/tests/it/golden/scripts.rs"]
 mod scripts;
 mod show;
 mod writes;

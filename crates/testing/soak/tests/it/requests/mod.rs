@@ -4,7 +4,7 @@
 //! ```text
 //!   descriptors ──▶ schema ──▶ messages ─┐  values: extreme, or the facts of the node
 //!                                        ├──▶ life: a new node, some hundred requests, a restart
-//!   crates/web/src ──▶ routes ──▶ pages ─┘
+//!   crates/server/web/src ──▶ routes ──▶ pages ─┘
 //! ```
 //!
 //! The node must answer each request, stay within its memory, and start again after a kill. A

@@ -34,7 +34,7 @@ fn unhex(text: &Json) -> Vec<u8> {
 
 impl Plans {
     pub fn choose(prng: &mut Prng) -> Self {
-        let folder = Path::new("../coprocessor/tests/recorded/cases");
+        let folder = Path::new("../../logic/coprocessor/tests/recorded/cases");
         let files = folder.read_dir().expect("the recorded cases");
         let mut files: Vec<_> = files.map(|file| file.expect("a file").path()).collect();
         files.sort();

@@ -16,7 +16,7 @@ pub struct Route {
 const METHODS: [&str; 5] = ["GET", "POST", "PUT", "PATCH", "DELETE"];
 
 static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
-    let sources = sources(Path::new("../web/src"));
+    let sources = sources(Path::new("../../server/web/src"));
     let mut routes = Vec::new();
     for (_, source) in &sources {
         for other in [".nest(", ".nest_service(", ".route_service("] {
@@ -46,8 +46,8 @@ fn gateway() -> Vec<Route> {
         let table = source.split_once(name).and_then(|(_, rest)| rest.split_once("];"));
         table.expect("a table of paths").0.split('"').skip(1).step_by(2)
     };
-    let calls = table(include_str!("../../../../server/src/gateway/paths.rs"), "const CALLS");
-    let probes = include_str!("../../../../server/src/gateway/probes.rs");
+    let calls = table(include_str!("../../../../../server/server/src/gateway/paths.rs"), "const CALLS");
+    let probes = include_str!("../../../../../server/server/src/gateway/probes.rs");
     let fields = words(include_str!("examples.txt"));
     let post = |path| Route { method: "POST", path: format!("/v3/{path}"), words: fields.clone() };
     let get = |path: &str| Route { method: "GET", path: path.to_owned(), words: words(probes) };
