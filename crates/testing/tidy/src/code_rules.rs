@@ -1,97 +1,30 @@
-//! Limits on Rust files: their length, their functions, what core crates must not touch, what tests
-//! must not do.
-
-use std::path::Path;
+//! Limits on all Rust files: lengths, unsafe code, and what tests must not do.
 
 use crate::Finding;
-use crate::source::Source;
-use crate::text_rules::contains_word;
-use crate::tree::File;
+use crate::source::contains_word;
+use crate::tree::Scanned;
 
 /// Lines of a file without its tests.
-pub const FILE_LINES_MAX: usize = 600;
+const FILE_LINES_MAX: usize = 600;
 
 /// Lines of a function, from `fn` to its closing brace.
-pub const FUNCTION_LINES_MAX: usize = 60;
+const FUNCTION_LINES_MAX: usize = 60;
 
-/// Crates that decide, and so must run the same on a simulated clock, disk and network.
-pub(crate) const CORE: [&str; 8] =
-    ["base", "raft", "storage", "store", "access", "etcd", "placement", "txn"];
+const COLUMNS_MAX: usize = 100;
 
-/// Core crates whose state must not depend on how a hash map was seeded.
-const ORDERED: [&str; 5] = ["raft", "store", "etcd", "placement", "txn"];
-
-/// The two places of the core that do touch files.
-const FILE_PLACES: [&str; 2] = ["crates/engine/storage/src/disk", "crates/engine/storage/src/engine"];
-
-/// The folder of `service` through which the rest of that crate reaches clocks and threads.
-const RUNTIME_PLACE: &str = "crates/service/src/runtime/";
-
-/// The names that the rest of `service` must not use, so that the simulator can run the crate.
-const BANNED_IN_SERVICE: [(&str, &str); 9] = [
-    ("Instant::now", "ask the Runtime for the time"),
-    ("SystemTime", "ask the Runtime for the time"),
-    ("TimeZone::system", "ask the Runtime for the time zone"),
-    ("tokio::time", "the Runtime has timers"),
-    ("std::thread", "the Runtime has tasks and threads"),
-    ("tokio::spawn", "the Runtime has tasks and threads"),
-    ("spawn_blocking", "the Runtime has tasks and threads"),
-    ("std::net", "other nodes are reached through the Network"),
-    ("std::fs", "files are reached through storage::disk or the engine"),
-];
-
-/// A Rust file and its scan.
-pub struct Scanned<'a> {
-    /// The file.
-    pub file: &'a File,
-    /// The scanner's output for the file.
-    pub source: Source,
-}
-
-/// Scans all Rust files. A module that is declared under `#[cfg(test)]` is tests throughout.
-pub fn scan(files: &[File]) -> Vec<Scanned<'_>> {
-    let rust = files.iter().filter(|file| file.is_rust());
-    let scan = |file| Scanned { file, source: Source::scan(&file.path, &file.text) };
-    let mut scanned: Vec<_> = rust.map(scan).collect();
-    let of_tests: Vec<String> = scanned
-        .iter()
-        .flat_map(|file| file.source.test_modules().map(|name| module_path(&file.file.path, name)))
-        .collect();
-    for file in &mut scanned {
-        let path = file.file.path.trim_end_matches(".rs");
-        if of_tests.iter().any(|module| Path::new(path).starts_with(module)) {
-            file.source.in_tests.fill(true);
-        }
-    }
-    scanned
-}
-
-/// Where the module `name`, declared in the file at `path`, lies: without `.rs`.
-fn module_path(path: &str, name: &str) -> String {
-    let (folder, file) = path.rsplit_once('/').unwrap_or(("", path));
-    match file {
-        "lib.rs" | "main.rs" | "mod.rs" => format!("{folder}/{name}"),
-        _ => format!("{}/{name}", path.trim_end_matches(".rs")),
-    }
-}
-
-impl Scanned<'_> {
-    fn finding(&self, line: usize, rule: &'static str, why: String) -> Finding {
-        Finding { path: self.file.path.clone(), line, rule, why }
-    }
-}
+const SHIM: &str = "crates/engine/shim/";
 
 /// Files that hold more than one subject.
 pub fn long_files(files: &[Scanned<'_>]) -> Vec<Finding> {
-    let lines = |file: &Scanned<'_>| file.source.in_tests.iter().filter(|test| !**test).count();
-    let long = files.iter().filter(|file| lines(file) > FILE_LINES_MAX);
-    long.map(|file| {
-        let lines = lines(file);
-        let why =
-            format!("{lines} lines without tests, at most {FILE_LINES_MAX}: part its subjects");
-        file.finding(0, "file-length", why)
-    })
-    .collect()
+    let mut found = Vec::new();
+    for Scanned { file, source } in files {
+        let lines = source.length();
+        if lines > FILE_LINES_MAX {
+            let why = format!("{lines} lines without tests, at most {FILE_LINES_MAX}: split it");
+            found.push(Finding::new(&file.path, 0, "file-length", why));
+        }
+    }
+    found
 }
 
 /// Functions that do not fit a page. A single `match` may be longer: cut in two, the `match` would
@@ -107,7 +40,12 @@ pub fn long_functions(files: &[Scanned<'_>]) -> Vec<Finding> {
                      what it computes into functions of their own",
                     function.name
                 );
-                found.push(file.finding(*function.lines.start(), "function-length", why));
+                found.push(Finding::new(
+                    &file.file.path,
+                    *function.lines.start(),
+                    "function-length",
+                    why,
+                ));
             }
         }
     }
@@ -122,89 +60,47 @@ pub fn sleeping_tests(files: &[Scanned<'_>]) -> Vec<Finding> {
             let sleeps = contains_word(code, "sleep") || contains_word(code, "sleep_until");
             // A simulated clock defines the function.
             if sleeps && !code.contains("fn sleep(") {
-                let why = "a test sleeps: wait for the state that it needs".to_owned();
-                found.push(file.finding(line, "sleeping-test", why));
+                let why = "a test sleeps: wait for the state that it needs";
+                found.push(Finding::new(&file.file.path, line, "sleeping-test", why));
             }
         }
     }
     found
 }
 
-/// Tests that are switched off without a word.
-pub fn silent_ignores(files: &[Scanned<'_>]) -> Vec<Finding> {
-    let mut found = Vec::new();
-    for file in files {
-        for (i, code) in file.source.code.iter().enumerate() {
-            if code.replace(' ', "").contains("#[ignore]") {
-                let why = "say why, and how to run it: #[ignore = \"...\"]".to_owned();
-                found.push(file.finding(i + 1, "silent-ignore", why));
-            }
-        }
-    }
-    found
+/// Wide lines that rustfmt lets pass: comments, strings and macros.
+pub fn wide_lines(files: &[Scanned<'_>]) -> Vec<Finding> {
+    let why = format!("more than {COLUMNS_MAX} columns: break the line");
+    find_lines(files, "line-width", &why, |text, _| text.chars().count() > COLUMNS_MAX)
 }
 
-/// Clocks, threads, sockets, files and unordered maps in the crates that the simulator runs.
-pub fn impure_core(files: &[Scanned<'_>]) -> Vec<Finding> {
-    let mut found = Vec::new();
-    for file in files {
-        let banned = banned_in(file.file);
-        for (line, code) in file.source.program() {
-            for (word, why) in banned.iter().filter(|(word, _)| contains_word(code, word)) {
-                found.push(file.finding(line, "impure-core", format!("`{word}`: {why}")));
-            }
-        }
-        for (line, path) in file.source.imports() {
-            let written = contains_word(&file.source.code[line - 1], &path);
-            for (word, why) in banned.iter().filter(|(word, _)| is_within(&path, word) && !written)
-            {
-                found.push(file.finding(line, "impure-core", format!("`{word}`: {why}")));
-            }
-        }
-    }
-    found
+/// Attributes outside the shim that lift the workspace's ban on unsafe code.
+pub fn allowed_unsafe(files: &[Scanned<'_>]) -> Vec<Finding> {
+    let others = files.iter().filter(|it| !it.file.path.starts_with(SHIM));
+    let why = "unsafe code belongs in the crate `shim`";
+    find_lines(others, "unsafe", why, |_, code| contains_word(code, "unsafe_code"))
 }
 
-fn is_within(path: &str, module: &str) -> bool {
-    path.strip_prefix(module).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
-}
-
-/// The names that are banned in this file, with the reasons.
-fn banned_in(file: &File) -> Vec<(&'static str, &'static str)> {
-    if file.is_source_of(&["service"]) && !file.path.starts_with(RUNTIME_PLACE) {
-        return BANNED_IN_SERVICE.to_vec();
-    }
-    if !file.is_source_of(&CORE) {
-        return Vec::new();
-    }
-    let mut banned = vec![
-        ("Instant::now", "time is given to a core crate: take a base::Instant"),
-        ("SystemTime", "time is given to a core crate: take a base::Instant"),
-        ("std::thread", "a core crate is driven, it starts nothing"),
-        ("std::net", "a core crate hands out messages and sends none"),
-        ("tokio", "async runtimes live in the server"),
-        ("async fn", "async functions live in the server"),
-    ];
-    if !FILE_PLACES.iter().any(|place| file.path.starts_with(place)) {
-        banned.push(("std::fs", "files are reached through storage::disk or the engine"));
-    }
-    if file.is_source_of(&ORDERED) {
-        banned.push(("HashMap", "its order differs from run to run: take a BTreeMap"));
-        banned.push(("HashSet", "its order differs from run to run: take a BTreeSet"));
-    }
-    banned
-}
-
-/// Code that keeps the path of the clone in which it was compiled. Clones share their programs, and
+/// Code that keeps the path of the clone in which it was compiled. Clones share their binaries, and
 /// that clone may be gone.
-pub fn compiled_paths(files: &[File]) -> Vec<Finding> {
-    let path = concat!("env!(\"CARGO_", "MANIFEST_DIR\")");
+pub fn compiled_paths(files: &[Scanned<'_>]) -> Vec<Finding> {
+    let why = "tests run in the directory of their crate: take a relative path";
+    find_lines(files, "compiled-path", why, |text, _| text.contains("env!(\"CARGO_MANIFEST_DIR\")"))
+}
+
+/// The lines for which `is_wrong` holds, given the line as written and its code alone.
+fn find_lines<'a>(
+    files: impl IntoIterator<Item = &'a Scanned<'a>>,
+    rule: &'static str,
+    why: &str,
+    is_wrong: impl Fn(&str, &str) -> bool,
+) -> Vec<Finding> {
     let mut found = Vec::new();
-    for file in files.iter().filter(|file| file.is_rust()) {
-        for (i, _) in file.text.lines().enumerate().filter(|(_, line)| line.contains(path)) {
-            let why = "tests run in the folder of their crate: take a relative path".to_owned();
-            let path = file.path.clone();
-            found.push(Finding { path, line: i + 1, rule: "compiled-path", why });
+    for Scanned { file, source } in files {
+        for (i, (text, code)) in file.text.lines().zip(&source.code).enumerate() {
+            if is_wrong(text, code) {
+                found.push(Finding::new(&file.path, i + 1, rule, why));
+            }
         }
     }
     found
@@ -213,81 +109,58 @@ pub fn compiled_paths(files: &[File]) -> Vec<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::{lines, tree};
+    use crate::tree::scan;
 
-    fn file(path: &str, text: &str) -> Vec<File> {
-        vec![File { path: path.to_owned(), text: text.to_owned() }]
-    }
-
-    fn lines(found: &[Finding]) -> Vec<usize> {
-        found.iter().map(|finding| finding.line).collect()
+    fn found(rule: fn(&[Scanned<'_>]) -> Vec<Finding>, text: &str) -> Vec<usize> {
+        lines(rule(&scan(&tree(&[("src/a.rs", text)]))))
     }
 
     #[test]
-    fn length_leaves_tests_out() {
-        let text =
-            format!("{}#[cfg(test)]\nmod tests {{\n{}}}\n", "a\n".repeat(599), "b\n".repeat(500));
-        assert!(long_files(&scan(&file("src/a.rs", &text))).is_empty());
-        let text = format!("aa\naa\n{text}");
-        assert_eq!(long_files(&scan(&file("src/a.rs", &text))).len(), 1);
-        let body = "    x();\n".repeat(58);
-        assert!(long_functions(&scan(&file("a.rs", &format!("fn a() {{\n{body}}}\n")))).is_empty());
-        let long = format!("fn a() {{\n{body}    y();\n}}\n");
-        assert_eq!(lines(&long_functions(&scan(&file("a.rs", &long)))), [1]);
+    fn a_file_is_measured_without_its_tests() {
+        let text = format!("{}#[cfg(test)]\nmod tests {{\n}}\n", "a\n".repeat(600));
+        assert_eq!(found(long_files, &text), []);
+        assert_eq!(found(long_files, &format!("a\n{text}")), [0]);
+    }
+
+    #[test]
+    fn a_long_function_is_found() {
+        let function = |lines: usize| format!("fn a() {{\n{}}}\n", "x();\n".repeat(lines - 2));
+        assert_eq!(found(long_functions, &function(60)), []);
+        assert_eq!(found(long_functions, &function(61)), [1]);
     }
 
     #[test]
     fn a_single_match_may_be_long() {
         let arms = "        A => { x(); }\n".repeat(70);
-        let found = |before: &str, after: &str| {
+        let count = |before: &str, after: &str| {
             let text = format!("fn a() {{\n{before}    match a {{\n{arms}    }}\n{after}}}\n");
-            long_functions(&scan(&file("a.rs", &text))).len()
+            found(long_functions, &text).len()
         };
-        assert_eq!([found("", ""), found("y();\n", ""), found("", "y();\n")], [0, 1, 1]);
+        assert_eq!([count("", ""), count("y();\n", ""), count("", "y();\n")], [0, 1, 1]);
     }
 
     #[test]
-    fn the_core_is_pure() {
-        let text = "use std::{fs, thread};\nfn a() { std::net::x(); }\n// tokio\n\
-                    let a = \"tokio\";\n\
-                    #[cfg(test)]\nmod tests { use std::fs; }\n";
-        let in_core = file("crates/engine/raft/src/a.rs", text);
-        assert_eq!(lines(&impure_core(&scan(&in_core))), [2, 1, 1]);
-        assert!(impure_core(&scan(&file("crates/server/server/src/a.rs", text))).is_empty());
-        let disk =
-            file("crates/engine/storage/src/disk/real.rs", "use std::fs;\nuse std::collections::HashMap;");
-        assert!(impure_core(&scan(&disk)).is_empty());
-        let map = file("crates/logic/txn/src/a.rs", "use std::collections::HashMap;\n");
-        assert_eq!(lines(&impure_core(&scan(&map))), [1]);
+    fn only_tests_must_not_sleep() {
+        let text = "fn a() { sleep(1); }\n#[cfg(test)]\nfn b() { thread::sleep(d); }\n";
+        assert_eq!(found(sleeping_tests, text), [3]);
     }
 
     #[test]
-    fn a_module_for_tests_is_tests() {
-        let files = [
-            file("crates/engine/raft/src/a/mod.rs", "#[cfg(test)]\nmod b;\nmod c;\n"),
-            file("crates/engine/raft/src/a/b.rs", "use std::fs;\n"),
-            file("crates/engine/raft/src/a/b/d.rs", "use std::fs;\n"),
-            file("crates/engine/raft/src/a/c.rs", "#[cfg(test)] mod e;\nuse std::fs;\n"),
-            file("crates/engine/raft/src/a/c/e.rs", "use std::fs;\n"),
-        ];
-        let found = impure_core(&scan(&files.concat()));
-        let paths: Vec<_> = found.iter().map(|finding| finding.path.as_str()).collect();
-        assert_eq!(paths, ["crates/engine/raft/src/a/c.rs"]);
+    fn width_counts_characters() {
+        assert_eq!(found(wide_lines, &format!("{0}\n{0}é\n", "é".repeat(100))), [2]);
     }
 
     #[test]
-    fn tests_say_what_they_wait_for() {
-        let text = "fn a() { sleep(1); }\n#[cfg(test)]\nmod tests {\n\
-                    fn b() { thread::sleep(d); }\n\
-                    #[ignore]\n#[ignore = \"slow: ./x test --ignored\"]\n}\n";
-        let files = file("src/a.rs", text);
-        assert_eq!(lines(&sleeping_tests(&scan(&files))), [4]);
-        assert_eq!(lines(&silent_ignores(&scan(&files))), [5]);
+    fn only_the_shim_allows_unsafe_code() {
+        let text = "// unsafe_code\n#![allow(unsafe_code)]\n";
+        assert_eq!(found(allowed_unsafe, text), [2]);
+        assert_eq!(allowed_unsafe(&scan(&tree(&[("crates/engine/shim/src/lib.rs", text)]))), []);
     }
 
     #[test]
     fn the_path_of_the_clone_is_not_compiled_in() {
-        let name = "\"CARGO_MANIFEST_DIR\"";
-        let text = format!("env::var({name});\nenv!({name});\n");
-        assert_eq!(lines(&compiled_paths(&file("tests/a.rs", &text))), [2]);
+        let text = "env::var(\"CARGO_MANIFEST_DIR\");\nenv!(\"CARGO_MANIFEST_DIR\");\n";
+        assert_eq!(found(compiled_paths, text), [2]);
     }
 }

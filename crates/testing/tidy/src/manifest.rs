@@ -14,14 +14,21 @@ pub struct Dependency {
     pub line: usize,
 }
 
-/// The lines of one section, such as `dependencies` or `workspace.dependencies`.
+/// The lines of one section, such as `dependencies` or `workspace.dependencies`, for any target.
 pub fn section(manifest: &str, wanted: &str) -> Vec<Dependency> {
     let mut found = Vec::new();
     let mut inside = false;
     for (i, line) in manifest.lines().enumerate() {
         let line = line.trim();
         if let Some(header) = line.strip_prefix('[') {
-            inside = header.trim_end_matches(']') == wanted;
+            let header = header.trim_end_matches(']');
+            let for_target =
+                header.starts_with("target.") && header.rsplit('.').next() == Some(wanted);
+            inside = header == wanted || for_target;
+            if let Some(name) = header.strip_prefix(wanted).and_then(|rest| rest.strip_prefix('.'))
+            {
+                found.push(Dependency { name: name.to_owned(), value: String::new(), line: i + 1 });
+            }
         } else if inside && !line.is_empty() && !line.starts_with('#') {
             let (name, value) = line.split_once('=').unwrap_or((line, ""));
             let name = name.trim();
@@ -42,6 +49,11 @@ pub fn workspace_name(dependency: &Dependency) -> Option<&str> {
     }
 }
 
+/// The directory of a dependency that is given by its path.
+pub fn path(dependency: &Dependency) -> Option<&str> {
+    dependency.value.split_once("path = \"")?.1.split('"').next()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -54,5 +66,12 @@ mod tests {
         let names: Vec<_> = found.iter().map(|d| (d.line, workspace_name(d))).collect();
         assert_eq!(names, [(2, Some("a")), (4, None)]);
         assert_eq!(section(text, "lints")[0].name, "workspace");
+    }
+
+    #[test]
+    fn other_shapes_are_not_missed() {
+        let text = "[target.'cfg(unix)'.dependencies]\na.workspace = true\n[dependencies.b]\n";
+        let found = section(text, "dependencies");
+        assert_eq!(found.iter().map(workspace_name).collect::<Vec<_>>(), [Some("a"), None]);
     }
 }

@@ -1,170 +1,196 @@
-//! Limits on modules: a folder holds one subject, and the subjects of a crate have no import cycle.
+//! Limits on modules: a directory holds one subject, and subjects import in one direction.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::Finding;
-use crate::code_rules::Scanned;
-use crate::tree::File;
+use crate::layers::Crate;
+use crate::source::is_word;
+use crate::tree::{File, Scanned};
 
-/// Source files directly in one folder.
-pub const FOLDER_FILES_MAX: usize = 20;
+/// Source files directly in one directory.
+const DIRECTORY_FILES_MAX: usize = 20;
 
-/// The module that holds a crate's public calls, which all subjects of the crate may import.
+/// The directory that holds a crate's public calls, which all subjects of the crate may import.
 const CALLS: &str = "calls";
 
-/// Crates whose modules have no import cycle. Add a crate once its cycles are gone.
-const WITHOUT_CIRCLES: [&str; 21] = [
-    "access",
-    "base",
-    "checkers",
-    "client",
-    "coprocessor",
-    "external",
-    "net",
-    "placement",
-    "pontoon",
-    "proto",
-    "raft",
-    "server",
-    "service",
-    "sim",
-    "soak",
-    "storage",
-    "store",
-    "tidy",
-    "tools",
-    "txn",
-    "web",
-];
+/// Modules that hold most of their crate, so that their children are subjects too.
+const LARGE_MODULES: [(&str, &[&str]); 1] = [("crates/testing/sim", &["cluster"])];
 
-/// The modules that each module of a crate imports from.
-type Imports = BTreeMap<String, BTreeSet<String>>;
+/// The subjects that each subject imports from.
+type Imports<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
 
-/// Finds folders with too many source files.
-pub fn full_folders(files: &[File]) -> Vec<Finding> {
+/// Directories with too many source files.
+pub fn full_directories(files: &[File]) -> Vec<Finding> {
     let mut counts = BTreeMap::<&str, usize>::new();
     for file in files.iter().filter(|file| file.is_rust() && file.path.contains("/src/")) {
-        let (folder, _) = file.path.rsplit_once('/').expect("the path has a folder");
-        *counts.entry(folder).or_default() += 1;
+        let (directory, _) = file.path.rsplit_once('/').expect("the path has a directory");
+        *counts.entry(directory).or_default() += 1;
     }
-    let full = counts.into_iter().filter(|(_, count)| *count > FOLDER_FILES_MAX);
-    full.map(|(folder, count)| {
-        let why = format!("{count} files, at most {FOLDER_FILES_MAX}: give a subject its folder");
-        Finding { path: folder.to_owned(), line: 0, rule: "folder-size", why }
+    let full = counts.into_iter().filter(|(_, count)| *count > DIRECTORY_FILES_MAX);
+    full.map(|(directory, count)| {
+        let why = format!("{count} files, at most {DIRECTORY_FILES_MAX}: group them by subject");
+        Finding::new(directory, 0, "directory-size", why)
     })
     .collect()
 }
 
-/// Finds import cycles between the subjects of a crate, which are the modules directly below its
-/// root. Cycles inside a subject's folder are allowed, and so are those through a folder `calls`.
-pub fn import_circles(files: &[Scanned<'_>]) -> Vec<Finding> {
+/// Import cycles between the subjects of a crate, which are the modules directly below its root.
+/// Cycles inside a subject are allowed, and so are those through a directory `calls`.
+pub fn import_cycles(files: &[Scanned<'_>]) -> Vec<Finding> {
+    let mut crates = BTreeMap::<&str, Vec<Module<'_>>>::new();
+    for file in files {
+        if let Some(owner) = Crate::of_source(&file.file.path) {
+            crates.entry(owner.directory).or_default().push(Module::new(owner, file));
+        }
+    }
     let mut found = Vec::new();
-    for name in WITHOUT_CIRCLES {
-        let root = format!("crates/{name}/src/");
-        let of_crate = files.iter().filter(|file| file.file.path.starts_with(&root));
-        let modules = of_crate.filter_map(|file| {
-            let path = file.file.path.strip_prefix(&root)?.trim_end_matches(".rs");
-            let (module, inner) = path.split_once('/').unwrap_or((path, ""));
-            (module != CALLS || inner.is_empty()).then(|| (module.to_owned(), file))
-        });
-        let modules: Vec<_> = modules.collect();
-        let imports = imports(&modules);
-        let circle: Vec<_> = imports.keys().filter(|at| reaches(&imports, at, at)).collect();
-        if !circle.is_empty() {
-            let why = format!("these import each other in a circle: {circle:?}");
-            found.push(Finding { path: root, line: 0, rule: "import-circle", why });
+    for (directory, modules) in &crates {
+        let large = LARGE_MODULES.iter().filter(|(of, _)| of == directory).map(|(_, path)| *path);
+        for parent in large.chain([&[][..]]) {
+            let imports = imports(modules, parent);
+            let cycles: Vec<_> = imports.keys().filter_map(|at| cycle(&imports, at)).collect();
+            let Some(shortest) = cycles.iter().min_by_key(|cycle| cycle.len()) else { continue };
+            let members: Vec<_> = cycles.iter().map(|cycle| cycle[0]).collect();
+            let why = format!("{}; in cycles: {}", shortest.join(" -> "), members.join(", "));
+            let path = [&[directory, "src"], parent].concat().join("/");
+            found.push(Finding::new(&path, 0, "import-cycle", why));
         }
     }
     found
 }
 
-fn imports(modules: &[(String, &Scanned<'_>)]) -> Imports {
-    let names: BTreeSet<&str> = modules.iter().map(|(name, _)| name.as_str()).collect();
-    // An item that the root re-exports counts for the module that defines the item.
-    let roots = modules.iter().filter(|(name, _)| is_root(name));
-    let offered: BTreeMap<String, String> = roots
-        .flat_map(|(_, file)| file.source.imports())
-        .filter_map(|(_, path)| {
-            let path = path.trim_start_matches("crate::").trim_start_matches("self::");
-            let module = path.split("::").next()?;
-            let item = path.rsplit("::").next()?;
-            names.contains(module).then(|| (item.to_owned(), module.to_owned()))
-        })
-        .collect();
-    let mut imports = Imports::new();
-    for (name, file) in modules.iter().filter(|(name, _)| !is_root(name)) {
-        let of_module = imports.entry(name.clone()).or_default();
-        let used = file.source.imports().into_iter().map(|(_, path)| path);
-        let code = file
-            .source
-            .program()
-            .flat_map(|(_, line)| line.match_indices("crate::").map(move |(at, _)| &line[at..]));
-        for path in used.chain(code.map(str::to_owned)) {
-            let Some(path) = path.strip_prefix("crate::") else { continue };
-            let first = path.split(|c: char| !c.is_alphanumeric() && c != '_').next();
-            let first = first.unwrap_or_default();
-            let module = offered.get(first).map_or(first, String::as_str);
-            if names.contains(module) && module != name && !is_root(module) {
-                of_module.insert(module.to_owned());
+/// A file of a crate.
+struct Module<'a> {
+    /// Its path from the crate's root: `a/b.rs` and `a/b/mod.rs` are `["a", "b"]`.
+    path: Vec<&'a str>,
+    /// The paths that it imports, and those in its code that begin with `crate` or `super`.
+    names: Vec<String>,
+}
+
+impl<'a> Module<'a> {
+    fn new(owner: Crate<'_>, Scanned { file, source }: &'a Scanned<'a>) -> Module<'a> {
+        let inside = &file.path[owner.directory.len() + "/src/".len()..];
+        let mut path: Vec<_> = inside.trim_end_matches(".rs").split('/').collect();
+        if matches!(path[..], ["lib" | "main"] | [.., "mod"]) {
+            path.pop();
+        }
+        let words = source.program().flat_map(|(_, code)| code.split(|c| !is_word(c) && c != ':'));
+        let in_code = words.filter(|it| it.starts_with("crate::") || it.starts_with("super::"));
+        let imported = source.imports().into_iter().map(|(_, name)| name);
+        Module { path, names: imported.chain(in_code.map(str::to_owned)).collect() }
+    }
+
+    /// The child of `parent` through which `name`, as written in this file, leads.
+    fn child_of<'b>(&'b self, parent: &[&'b str], name: &'b str) -> Option<&'b str> {
+        let mut path = self.path.clone();
+        for part in name.split(' ').next()?.split("::") {
+            match part {
+                "crate" => path.clear(),
+                "super" => path.truncate(path.len().saturating_sub(1)),
+                "self" => {}
+                _ => path.push(part),
             }
+        }
+        path.strip_prefix(parent)?.first().copied()
+    }
+}
+
+/// The imports between the children of the module `parent`.
+fn imports<'a>(modules: &'a [Module<'a>], parent: &[&'a str]) -> Imports<'a> {
+    // An item that the parent imports counts for the child that defines the item.
+    let mut offered = BTreeMap::new();
+    for module in modules.iter().filter(|module| module.path == parent) {
+        for name in &module.names {
+            offered.extend(name.rsplit([':', ' ']).next().zip(module.child_of(parent, name)));
+        }
+    }
+    let children = modules.iter().filter_map(|it| it.path.strip_prefix(parent)?.first());
+    let mut imports: Imports<'a> = children.map(|child| (*child, BTreeSet::new())).collect();
+    for module in modules {
+        let Some([from, inner @ ..]) = module.path.strip_prefix(parent) else { continue };
+        if *from == CALLS && !inner.is_empty() {
+            continue;
+        }
+        for first in module.names.iter().filter_map(|name| module.child_of(parent, name)) {
+            let to = if imports.contains_key(first) { Some(&first) } else { offered.get(first) };
+            imports.entry(from).or_default().extend(to.filter(|to| *to != from));
         }
     }
     imports
 }
 
-fn is_root(name: &str) -> bool {
-    ["lib", "main"].contains(&name)
-}
-
-/// Whether imports lead from one module to another.
-fn reaches(imports: &Imports, from: &str, to: &str) -> bool {
+/// The shortest chain of imports from `start` back to itself.
+fn cycle<'a>(imports: &Imports<'a>, start: &'a str) -> Option<Vec<&'a str>> {
     let mut seen = BTreeSet::new();
-    let mut left = vec![from];
-    while let Some(module) = left.pop() {
-        for next in imports.get(module).into_iter().flatten() {
-            if next == to {
-                return true;
+    let mut chains = VecDeque::from([vec![start]]);
+    while let Some(chain) = chains.pop_front() {
+        for &next in imports.get(chain.last()?).into_iter().flatten() {
+            let longer = [&chain[..], &[next]].concat();
+            if next == start {
+                return Some(longer);
             }
             if seen.insert(next) {
-                left.push(next);
+                chains.push_back(longer);
             }
         }
     }
-    false
+    None
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::code_rules;
+    use crate::testing::tree;
+    use crate::tree::scan;
 
-    fn found(files: &[(&str, &str)]) -> usize {
-        let file = |(path, text): &(&str, &str)| File {
-            path: format!("crates/common/base/src/{path}"),
-            text: (*text).to_owned(),
-        };
-        let files: Vec<_> = files.iter().map(file).collect();
-        import_circles(&code_rules::scan(&files)).len()
+    fn cycles(directory: &str, files: &[(&str, &str)]) -> Vec<String> {
+        let mut files = tree(files);
+        for file in &mut files {
+            file.path = format!("crates/{directory}/{}", file.path);
+        }
+        import_cycles(&scan(&files)).into_iter().map(|finding| finding.why).collect()
     }
 
     #[test]
-    fn a_circle_is_found_through_the_root_and_through_other_modules() {
-        let root = ("lib.rs", "mod a;\nmod b;\nmod c;\npub use a::Thing;\n");
+    fn a_cycle_is_found_however_its_path_is_written() {
+        let root = ("lib.rs", "mod a;\nmod b;\nmod c;\npub use a::{Thing, Old as New};\n");
         let a = ("a.rs", "use crate::b::{X, Y};\n");
         let b = ("b/mod.rs", "use crate::c;\n");
-        assert_eq!(found(&[root, a, b, ("c.rs", "use base::Thing;\n")]), 0);
-        assert_eq!(found(&[root, a, b, ("c.rs", "use crate::Thing;\n")]), 1);
-        assert_eq!(found(&[root, a, b, ("c.rs", "fn f() { crate::a::g() }\n")]), 1);
-        assert_eq!(found(&[root, a, ("b/part.rs", "use crate::b::Whole;\n")]), 0);
-        let calls = ("calls/a.rs", "use crate::a::Thing;\n");
-        assert_eq!(found(&[root, calls, ("a.rs", "use crate::calls::Call;\n")]), 0);
+        let with = |text| cycles("server/new/src", &[root, a, b, ("c.rs", text)]);
+        for text in [
+            "use crate::Thing;\n",
+            "use crate::New;\n",
+            "use super::a as other;\n",
+            "fn f() { crate::a::g() }\n",
+        ] {
+            assert_eq!(with(text), ["a -> b -> c -> a; in cycles: a, b, c"], "{text}");
+        }
+        assert!(with("use base::Thing;\n#[cfg(test)]\nuse crate::a;\n").is_empty());
     }
 
     #[test]
-    fn a_folder_beyond_the_limit_is_found() {
-        let file = |at| File { path: format!("crates/common/base/src/a/{at}.rs"), text: String::new() };
-        let files: Vec<_> = (0..FOLDER_FILES_MAX + 1).map(file).collect();
-        assert_eq!(full_folders(&files).len(), 1);
-        assert_eq!(full_folders(&files[1..]), []);
+    fn cycles_inside_a_subject_and_through_calls_are_allowed() {
+        let inside = [("a/b.rs", "use super::c;\n"), ("a/c.rs", "use crate::a::b;\n")];
+        assert!(cycles("client/src", &inside).is_empty());
+        let calls = [("calls/a.rs", "use crate::a::Thing;\n"), ("a.rs", "use crate::calls::B;\n")];
+        assert!(cycles("client/src", &calls).is_empty());
+    }
+
+    #[test]
+    fn the_parts_of_the_simulated_cluster_are_subjects() {
+        let files = [
+            ("mod.rs", "use world::World;\n"),
+            ("world.rs", "use crate::cluster::faults::Fault;\n"),
+            ("faults/disk.rs", "use super::super::World;\n"),
+        ];
+        assert_eq!(cycles("testing/sim/src/cluster", &files).len(), 1);
+    }
+
+    #[test]
+    fn a_full_directory_is_found() {
+        let file = |at| File { path: format!("a/src/{at}.rs"), text: String::new() };
+        let files: Vec<_> = (0..=DIRECTORY_FILES_MAX).map(file).collect();
+        assert_eq!(full_directories(&files).len(), 1);
+        assert_eq!(full_directories(&files[1..]), []);
     }
 }

@@ -1,11 +1,10 @@
-//! A Rust file taken apart: code, comments, tests, functions.
+//! A Rust file taken apart: code, tests, functions, imports.
 //!
 //! Not a parser: a scanner for strings, characters, comments and braces, which is enough for the
 //! limits. The output has the same lines as the file, so line numbers need no mapping.
 //!
 //! ```text
-//!   let a = "x // y"; // why     code:     let a = "      ";
-//!                                comments:                     why
+//!   let a = "x // y"; // why     becomes     let a = "      ";
 //! ```
 
 use std::ops::RangeInclusive;
@@ -26,8 +25,6 @@ pub struct Function {
 pub struct Source {
     /// The code alone, a line each: comments gone, what stands in strings and characters blank.
     pub code: Vec<String>,
-    /// The comments alone, a line each, without their marks.
-    pub comments: Vec<String>,
     /// For each line, whether it belongs to an item under `#[cfg(test)]`, or the whole file is
     /// tests.
     pub in_tests: Vec<bool>,
@@ -36,13 +33,16 @@ pub struct Source {
 impl Source {
     /// Scans `text`, which lies at `path` (that tells whether the whole file is tests).
     pub fn scan(path: &str, text: &str) -> Source {
-        let (code, comments) = separate(text);
-        let lines = |text: &str| text.split('\n').map(str::to_owned).collect::<Vec<_>>();
+        let code = code_of(text);
         let in_tests = test_lines(&code, is_test_file(path));
-        let source = Source { code: lines(&code), comments: lines(&comments), in_tests };
+        let source = Source { code: code.lines().map(str::to_owned).collect(), in_tests };
         assert_eq!(source.code.len(), source.in_tests.len(), "{path}: a line was lost");
-        assert_eq!(source.code.len(), source.comments.len(), "{path}: a line was lost");
         source
+    }
+
+    /// The number of lines outside tests, comments and blank lines included.
+    pub fn length(&self) -> usize {
+        self.in_tests.iter().filter(|in_tests| !**in_tests).count()
     }
 
     /// Lines of code outside tests, with their numbers from 1; blank ones left out.
@@ -64,10 +64,7 @@ impl Source {
 
     /// The modules that are tests and lie in files of their own: `#[cfg(test)] mod NAME;`.
     pub fn test_modules(&self) -> impl Iterator<Item = &str> {
-        self.tests().filter_map(|(_, line)| {
-            let line = line.trim().trim_start_matches("#[cfg(test)]").trim_start();
-            line.trim_start_matches("pub(crate) ").strip_prefix("mod ")?.strip_suffix(';')
-        })
+        self.tests().filter_map(|(_, line)| line.split_once("mod ")?.1.strip_suffix(';'))
     }
 
     /// The functions outside tests.
@@ -113,8 +110,15 @@ impl Source {
 }
 
 /// Whether all of a file is tests, by its place or name.
-pub fn is_test_file(path: &str) -> bool {
+fn is_test_file(path: &str) -> bool {
     path.contains("/tests/") || path.ends_with("/tests.rs") || path.ends_with("_tests.rs")
+}
+
+/// Whether `word` stands in `line` by itself, not within a longer word.
+pub fn contains_word(line: &str, word: &str) -> bool {
+    line.match_indices(word).any(|(at, _)| {
+        !line[..at].ends_with(is_word) && !line[at + word.len()..].starts_with(is_word)
+    })
 }
 
 /// Splits a `use` tree into its paths.
@@ -195,7 +199,7 @@ fn item_end(text: &[char], from: usize) -> Option<usize> {
 /// For each line, whether it lies in an item under `#[cfg(test)]`.
 fn test_lines(code: &str, whole_file: bool) -> Vec<bool> {
     let text: Vec<char> = code.chars().collect();
-    let mut in_tests = vec![whole_file; code.split('\n').count()];
+    let mut in_tests = vec![whole_file; code.lines().count()];
     let mark: Vec<char> = "#[cfg(test)]".chars().collect();
     let mut line = 0;
     for at in 0..text.len() {
@@ -210,7 +214,7 @@ fn test_lines(code: &str, whole_file: bool) -> Vec<bool> {
     in_tests
 }
 
-fn is_word(c: char) -> bool {
+pub fn is_word(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
 
@@ -223,11 +227,10 @@ enum Within {
     Text { raw: bool, hashes: usize },
 }
 
-/// The code and the comments of `text`, each with all its line ends.
-fn separate(text: &str) -> (String, String) {
+/// `text` without its comments, with all its line ends.
+fn code_of(text: &str) -> String {
     let chars: Vec<char> = text.chars().collect();
     let mut code = String::new();
-    let mut comments = String::new();
     let mut within = Within::Code;
     let mut at = 0;
     while at < chars.len() {
@@ -237,7 +240,6 @@ fn separate(text: &str) -> (String, String) {
                 within = Within::Code;
             }
             code.push('\n');
-            comments.push('\n');
             at += 1;
             continue;
         }
@@ -249,26 +251,22 @@ fn separate(text: &str) -> (String, String) {
             Within::Text { raw, hashes } => take_text(rest, raw, hashes, &mut within),
         };
         let taken = taken.min(rest.len());
-        keep(&rest[..taken], before, within, &mut code, &mut comments);
+        keep(&rest[..taken], before, within, &mut code);
         at += taken;
     }
-    (code, comments)
+    code
 }
 
-/// Writes what was taken to where it belongs, the inside of strings and characters as blanks; line
-/// ends go to both sides.
-fn keep(taken: &[char], before: Within, after: Within, code: &mut String, comments: &mut String) {
+/// Appends what was taken to `code`: no comments, and the inside of strings and characters blank.
+fn keep(taken: &[char], before: Within, after: Within, code: &mut String) {
     let comment = |w| matches!(w, Within::LineComment | Within::BlockComment { .. });
     let in_text = matches!((before, after), (Within::Text { .. }, Within::Text { .. }));
     let literal = taken[0] == '\'' && taken.len() >= 3;
     for (i, c) in taken.iter().enumerate() {
         let blank = in_text || (literal && i > 0 && i + 1 < taken.len());
         match c {
-            '\n' => {
-                code.push('\n');
-                comments.push('\n');
-            }
-            c if comment(before) || comment(after) => comments.push(*c),
+            '\n' => code.push('\n'),
+            _ if comment(before) || comment(after) => {}
             _ if blank => code.push(' '),
             c => code.push(*c),
         }

@@ -1,14 +1,17 @@
 //! The files of the repository.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-/// Folders that hold what was built, fetched or stored, not what was written.
-const SKIPPED_FOLDERS: [&str; 6] =
+use crate::source::Source;
+
+/// Directories that hold what was built, fetched or stored, not what was written.
+const SKIPPED_DIRECTORIES: [&str; 6] =
     ["target", "pontoon-data", "node_modules", "__pycache__", "venv", "testscripts"];
 
 /// Endings of the source and text files to check. Scripts have no ending.
-const TEXT_ENDINGS: [&str; 9] = ["rs", "md", "sh", "toml", "py", "go", "proto", "txt", ""];
+const TEXT_ENDINGS: [&str; 10] =
+    ["rs", "patch", "md", "sh", "toml", "py", "go", "proto", "txt", ""];
 
 /// A file that was read.
 #[derive(Clone, Debug)]
@@ -20,52 +23,70 @@ pub struct File {
 }
 
 impl File {
-    /// The crate's folder name when the file lies in `crates/NAME/`.
-    pub fn crate_name(&self) -> Option<&str> {
-        self.path.strip_prefix("crates/")?.split('/').next()
-    }
-
-    /// Whether the file lies under `src` of one of the crates named.
-    pub fn is_source_of(&self, crates: &[&str]) -> bool {
-        self.path.contains("/src/") && self.crate_name().is_some_and(|name| crates.contains(&name))
-    }
-
     /// Whether the file is Rust.
     pub fn is_rust(&self) -> bool {
         self.path.ends_with(".rs")
     }
 }
 
-/// The root of the repository. Cargo runs tests in the folder of their crate; the one in which the
-/// crate was compiled may be another clone's.
-pub fn root() -> PathBuf {
-    let here = std::env::current_dir().expect("the folder of this crate");
-    here.ancestors().nth(3).expect("this crate lies in crates/testing/tidy").to_path_buf()
+/// A Rust file and its scan.
+pub struct Scanned<'a> {
+    /// The file.
+    pub file: &'a File,
+    /// The scanner's output for the file.
+    pub source: Source,
+}
+
+/// Scans all Rust files. A module that is declared under `#[cfg(test)]` is tests throughout.
+pub fn scan(files: &[File]) -> Vec<Scanned<'_>> {
+    let rust = files.iter().filter(|file| file.is_rust());
+    let scan = |file| Scanned { file, source: Source::scan(&file.path, &file.text) };
+    let mut scanned: Vec<_> = rust.map(scan).collect();
+    let of_tests: Vec<String> = scanned
+        .iter()
+        .flat_map(|file| file.source.test_modules().map(|name| module_path(&file.file.path, name)))
+        .collect();
+    for file in &mut scanned {
+        let path = file.file.path.trim_end_matches(".rs");
+        if of_tests.iter().any(|module| Path::new(path).starts_with(module)) {
+            file.source.in_tests.fill(true);
+        }
+    }
+    scanned
+}
+
+/// Where the module `name`, declared in the file at `path`, lies: without `.rs`.
+fn module_path(path: &str, name: &str) -> String {
+    let (directory, file) = path.rsplit_once('/').unwrap_or(("", path));
+    match file {
+        "lib.rs" | "main.rs" | "mod.rs" => format!("{directory}/{name}"),
+        _ => format!("{}/{name}", path.trim_end_matches(".rs")),
+    }
 }
 
 /// Every text file of the repository, by path. Panics with the path if one cannot be read: a limit
 /// that was not checked must not pass.
-pub fn read() -> Vec<File> {
-    let root = root();
+pub fn read(root: &Path) -> Vec<File> {
     let mut files = Vec::new();
-    read_folder(&root, &root, &mut files);
+    read_directory(root, root, &mut files);
     files.sort_by(|a, b| a.path.cmp(&b.path));
     assert!(files.iter().any(|file| file.path == "Cargo.toml"), "no workspace in {root:?}");
     files
 }
 
-fn read_folder(root: &Path, folder: &Path, files: &mut Vec<File>) {
-    let entries = fs::read_dir(folder).unwrap_or_else(|e| panic!("{}: {e}", folder.display()));
+fn read_directory(root: &Path, directory: &Path, files: &mut Vec<File>) {
+    let entries =
+        fs::read_dir(directory).unwrap_or_else(|e| panic!("{}: {e}", directory.display()));
     for entry in entries {
-        let path = entry.unwrap_or_else(|e| panic!("{}: {e}", folder.display())).path();
+        let path = entry.unwrap_or_else(|e| panic!("{}: {e}", directory.display())).path();
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         let hidden = name.starts_with('.') && name != ".ci";
         if hidden || path.is_symlink() {
             continue;
         }
         if path.is_dir() {
-            if !SKIPPED_FOLDERS.contains(&name) {
-                read_folder(root, &path, files);
+            if !SKIPPED_DIRECTORIES.contains(&name) {
+                read_directory(root, &path, files);
             }
         } else if is_text(&path) && name != "LICENSE" {
             files.push(read_file(root, &path));
@@ -84,5 +105,24 @@ fn read_file(root: &Path, path: &Path) -> File {
     File {
         path: inside.to_string_lossy().replace('\\', "/"),
         text: String::from_utf8_lossy(&bytes).into_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::tree;
+
+    #[test]
+    fn a_module_for_tests_is_tests() {
+        let files = tree(&[
+            ("src/a/mod.rs", "#[cfg(test)]\npub(crate) mod b;\nmod c;\n"),
+            ("src/a/b.rs", "use std::fs;\n"),
+            ("src/a/b/d.rs", "use std::fs;\n"),
+            ("src/a/c.rs", "#[cfg(test)] mod e;\nuse std::fs;\n"),
+            ("src/a/c/e.rs", "use std::fs;\n"),
+        ]);
+        let lengths: Vec<_> = scan(&files).iter().map(|file| file.source.length()).collect();
+        assert_eq!(lengths, [1, 0, 0, 1, 0]);
     }
 }

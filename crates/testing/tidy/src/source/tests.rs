@@ -26,7 +26,7 @@ fn characters_and_lifetimes_differ() {
 fn lines_stay_where_they_are() {
     let text = "a\n\"b\nc\\\nd\" e\n/* f\ng */ h\n";
     let source = Source::scan("src/a.rs", text);
-    assert_eq!(source.code.len(), 7);
+    assert_eq!(source.code.len(), 6);
     assert_eq!(source.code[3].trim(), "\" e");
     assert_eq!(source.code[5].trim(), "h");
 }
@@ -35,7 +35,7 @@ fn lines_stay_where_they_are() {
 fn tests_end_with_their_item() {
     let text = "fn a() {}\n#[cfg(test)]\nmod tests {\n    fn b() {}\n}\nfn c() {}\n";
     let source = Source::scan("src/a.rs", text);
-    assert_eq!(source.in_tests, [false, true, true, true, true, false, false]);
+    assert_eq!(source.in_tests, [false, true, true, true, true, false]);
     let source = Source::scan("src/a.rs", "#[cfg(test)]\nmod tests;\nfn c() {}");
     assert_eq!(source.in_tests, [true, true, false]);
     assert!(Source::scan("crates/a/tests/b.rs", "fn a() {}").in_tests[0]);
