@@ -1,4 +1,4 @@
-"""The installed wheel with a real client. scripts/package-check.sh runs this outside the checkout."""
+"""The installed wheel with a real client. `./x package --check` runs this outside the checkout."""
 
 import os
 import select

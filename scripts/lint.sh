@@ -56,11 +56,12 @@ lint_ruff() {
 
 lint_mypy() {
     local venv="$cache_folder/mypy-$mypy_version"
+    local mypy=("$venv/bin/mypy" --strict --no-error-summary --cache-dir "$venv/cache")
     need_python_tools "$venv" "mypy==$mypy_version" pytest==8.3.4 tikv-python==0.1.1 || return
-    "$venv/bin/mypy" --strict --no-error-summary --cache-dir "$venv/cache" python interop/deploy interop/page \
-        interop/kubernetes scripts/failed_tests.py || return
+    "${mypy[@]}" python interop/deploy interop/page interop/kubernetes scripts || return
     # By itself, because two folders have a conftest.py.
-    "$venv/bin/mypy" --strict --no-error-summary --cache-dir "$venv/cache" interop/patroni
+    "${mypy[@]}" interop/patroni || return
+    "${mypy[@]}" bench/run bench/benchmark
 }
 
 # The alert rules and their tests, and the queries of the Grafana dashboard as recording rules.

@@ -1,5 +1,5 @@
-// Symbols that code compiled for a newer glibc uses, and that glibc 2.31 lacks. scripts/package.sh links this file
-// into the packaged program.
+// Symbols that code compiled for a newer glibc uses, and that glibc 2.31 lacks. scripts/package/build.py links this
+// file into the packaged program.
 
 #include <stdint.h>
 #include <stdlib.h>

@@ -6,7 +6,7 @@
 # will take; later the pace so far tells it better.
 
 # One of RocksDB's five units; a package of somebody else's; one of ours; the small compilation.
-readonly unit_weight=170 package_weight=4 own_package_weight=70 probe_weight_millis=640
+readonly unit_weight=170 package_weight=4 own_package_weight=35 probe_weight_millis=640
 
 # `with_progress COMMAND...`: runs Cargo, shows what it has to say but for its list of packages, and tells how far
 # the build is. The end of a failed build is explained where the cause is known.
@@ -96,10 +96,10 @@ in_minutes() {
 explain_failure() {
     local log=$1
     if grep -q 'No space left on device' "$log"; then
-        say "the disk is full: make room in ${cache_folder:?} and run the same command again; what is built stays"
+        say "the disk is full: free space in ${cache_folder:?} and run the same command again; what is built stays"
     elif grep -qE 'Could not resolve host|download of .* failed|failed to (download|fetch)|Network is unreachable' "$log"; then
         say "crates could not be downloaded: run the same command again when there is a network; what is built stays"
     elif grep -q 'find libclang' "$log"; then
-        say "libclang was not found: please install it (clang-devel, llvm), or set LIBCLANG_PATH to its folder"
+        say "libclang was not found: please install it (clang-devel, llvm), or set LIBCLANG_PATH to its directory"
     fi
 }

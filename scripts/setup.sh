@@ -40,6 +40,10 @@ need_debian_packages() {
     apt_get_install "${missing[@]}" || fail "apt-get could not install: ${missing[*]}"
 }
 
+need_python3() {
+    hash python3 2>/dev/null || need_debian_packages python3
+}
+
 # `need_python_tools FOLDER PACKAGE...`: a virtual environment with these packages, made once.
 need_python_tools() {
     local venv=$1

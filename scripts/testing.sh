@@ -80,6 +80,11 @@ build_test_program() {
     cargo_test build --quiet --bin "$1"
 }
 
+# Ends with the line that .ci/run sums.
+test_benchmark() {
+    python3 -m scripts.unit_tests benchmark discover -s bench/tests -t bench
+}
+
 run_tests() {
     need_test_tools
     if [[ ${1:-} == --doc ]]; then
@@ -92,6 +97,7 @@ run_tests() {
         begin_steps
         step tests "./x test --no-run" nextest_step tests ''
         step "examples in comments" "./x test --doc" run_tests --doc
+        step benchmark "python3 -m unittest discover -s bench/tests -t bench" test_benchmark
         step "real clients" "./x interop" with_test_program interop/run
         step "kill loop" "./x kill-loop 4 1" with_test_program scripts/kill-loop.sh 4 1
         end_steps

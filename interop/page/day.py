@@ -2,7 +2,7 @@
 
     day.py DATA_FOLDER
 
-The layout is that of crates/server/web/src/history/curves.rs.
+The layout is that of crates/server/web/src/history/charts.rs.
 """
 
 import math
