@@ -12,11 +12,11 @@ use proto::{errorpb, kvrpcpb, metapb};
 use crate::backoff::Backoff;
 use crate::calls::{self, PlacementReply, PlacementRequest, StoreReply, StoreRequest};
 use crate::error::ClientError;
-use crate::fate::Decided;
 use crate::keys::{ApiVersion, Keys};
 use crate::link::{Link, LinkError};
 use crate::region_cache::{CachedRegion, RegionCache};
 use crate::region_error::{self, Remedy};
+use crate::txn_status::Decided;
 
 /// Which region a placement key stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -317,7 +317,7 @@ impl<L: Link> Core<L> {
         let call = request.name();
         let cluster_id = self.link.cluster_id();
         // The placement driver need not fear raw borders for this client.
-        let caller_id = "pontoon".to_owned();
+        let caller_id = proto::OWN_CALLER.to_owned();
         request.set_header(RequestHeader { cluster_id, caller_id, ..Default::default() });
         let mut backoff = self.backoff();
         loop {

@@ -23,10 +23,10 @@ use proto::kvrpcpb::{self, LockInfo, Op};
 use crate::calls::{StoreReply, StoreRequest};
 use crate::core::{Core, other_kind};
 use crate::error::ClientError;
-use crate::fate::{Decided, Fate};
 use crate::key_error;
 use crate::keys::Keys;
 use crate::link::Link;
+use crate::txn_status::{Decided, Fate};
 
 /// A transaction of so many keys in a region is cleared out of the region at once.
 const MANY_KEYS: u64 = 16;

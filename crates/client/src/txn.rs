@@ -13,7 +13,7 @@
 
 mod buffer;
 mod commit;
-mod heart;
+mod heartbeat;
 mod lock;
 mod options;
 mod prewrite;
@@ -26,7 +26,7 @@ use bytes::Bytes;
 use proto::kvrpcpb;
 
 use self::buffer::{Buffer, Write};
-use self::heart::{Heart, Life};
+use self::heartbeat::{Heart, Life};
 pub use self::options::TxnOptions;
 use crate::calls::StoreRequest;
 use crate::core::Core;

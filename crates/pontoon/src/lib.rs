@@ -19,8 +19,8 @@ mod embedded;
 pub use base::TimeStamp;
 pub use client::{
     ApiVersion, CasOutcome, Change, ClientError, Commit, Db, Expected, NewValue, Pair, Raw,
-    Snapshot, Txn, TxnOptions, Watch, WatchEvent,
+    Snapshot, Txn, TxnOptions, Watch, WatchEvent, remote,
 };
-pub use embedded::{Embedded, LocalLink, OpenOptions, StartError, blocking, memory, open};
 pub use server::Config;
-pub use tools::remote;
+
+pub use self::embedded::{Embedded, LocalLink, OpenOptions, StartError, blocking, memory, open};

@@ -1,10 +1,10 @@
 //! The way from a command to a cluster, in the version of the API that the cluster serves.
 
+use client::remote::{self, GrpcLink};
 use client::{ApiVersion, ClientError, Db};
 
 use super::{CommandError, TlsArgs, complain};
 use crate::outage::{SLOW_AFTER, Watch};
-use crate::remote::{self, GrpcLink};
 
 /// A client, and what to say when its version is the reason for an error.
 pub(crate) struct Connection {

@@ -1,12 +1,12 @@
 //! Keyspaces as the placement driver's pages have them.
 
 use client::ApiVersion;
+use client::remote::http::{refusal, request_over, segment};
+use client::remote::{CALL_TIMEOUT, Placement};
 use serde_json::Value;
 
 use crate::CommandError;
 use crate::connection::Connection;
-use crate::remote::http::{refusal, request_over, segment};
-use crate::remote::{CALL_TIMEOUT, Placement};
 use crate::table::Table;
 
 pub(crate) const PATH: &str = "/pd/api/v2/keyspaces";

@@ -6,7 +6,7 @@
 //!   bench ─┴─▶ client over remote ── gRPC ──▶ any node, this one or TiKV
 //!   ctl ─────▶ remote ── HTTP ──▶ the nodes of a cluster
 //!     ├─ etcd ── gRPC ──▶ the placement driver's leader
-//!     └─ backup ─┬─▶ service::backup ── gRPC ──▶ stores
+//!     └─ backup ─┬─▶ backup_api ── gRPC ──▶ stores
 //!   data ────────┘
 //! ```
 //!
@@ -24,16 +24,17 @@ mod login;
 mod moment;
 mod outage;
 mod pasted;
-pub mod remote;
 pub mod shell;
 mod table;
 pub mod watch;
 
-pub use flags::{TlsArgs, flag_error};
-pub use login::{log_in, user_flag};
-
 use std::fmt;
 use std::io::Write;
+
+pub use client::remote;
+
+pub use self::flags::{TlsArgs, flag_error};
+pub use self::login::{log_in, user_flag};
 
 /// Says a line on standard output. Its reader may have gone, which is no error.
 pub fn say(line: impl fmt::Display) {

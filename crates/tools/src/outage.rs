@@ -7,12 +7,12 @@ use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use base::StoreId;
+use client::remote::get_all;
+use client::remote::http::{Answer, refusal};
 use net::Dialer;
 use proto::metapb;
 use serde_json::Value;
 
-use crate::remote::get_all;
-use crate::remote::http::{Answer, refusal};
 use crate::{CommandError, complain};
 
 const PATH: &str = "/cluster/health";
@@ -82,7 +82,7 @@ pub(crate) fn decides_without(region: &Value, stores: &[StoreId]) -> bool {
         ..Default::default()
     };
     let peers = region["peers"].as_array().into_iter().flatten().map(peer).collect();
-    service::members::decides_without(&metapb::Region { peers, ..Default::default() }, stores)
+    placement::decides_without(&metapb::Region { peers, ..Default::default() }, stores)
 }
 
 /// An earlier release lacks the page, and so does a status port, which says so.

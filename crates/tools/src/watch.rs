@@ -3,17 +3,17 @@
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::time::{Duration, Instant};
 
+use backup::log::time_of;
 use base::TimeStamp;
 use bytes::Bytes;
+use client::remote::GrpcLink;
 use client::{ApiVersion, Change, Commit, Db, Watch, WatchEvent};
 use serde_json::{Value, json};
-use service::backup::log::time_of;
 use tokio::runtime::Handle;
 
 use crate::backup::{Interruptions, interruption, one_line};
 use crate::connection::Connection;
 use crate::moment::read_moment;
-use crate::remote::GrpcLink;
 use crate::shell::{prefix_range, quote, read_key, text_or_hex};
 use crate::{CommandError, TlsArgs, complain, keyspaces};
 

@@ -13,29 +13,29 @@ use base::TimeStamp;
 use bytes::Bytes;
 use jiff::Timestamp;
 
-use super::place::{Place, Places};
-use super::{BackupError, fail};
-use crate::backup::format::{
+use crate::destination::{Place, Places};
+use crate::format::{
     Archive, BadManifest, GivenKeys, Head, Layer, Layers, MANIFEST, Manifest, Since, Span,
 };
+use crate::{BackupError, fail};
 
 /// Files of one backup in one task. A request stays small where a range has very many files.
 const FILES_A_TASK: usize = 4;
 
 /// One backup.
-pub(super) struct Link {
-    pub(super) place: Place,
-    pub(super) manifest: Manifest,
-    pub(super) archive: Archive,
+pub(crate) struct Link {
+    pub(crate) place: Place,
+    pub(crate) manifest: Manifest,
+    pub(crate) archive: Archive,
 }
 
 /// Backups, the oldest first.
 pub struct Chain {
-    pub(super) links: Vec<Link>,
+    pub(crate) links: Vec<Link>,
 }
 
 impl Link {
-    pub(super) async fn open(place: Place, keys: &GivenKeys) -> Result<Self, BackupError> {
+    pub(crate) async fn open(place: Place, keys: &GivenKeys) -> Result<Self, BackupError> {
         let Some(text) = place.manifest().await? else {
             return fail(format!("{place} is no whole backup: it has no {MANIFEST}"));
         };
@@ -73,7 +73,7 @@ impl Link {
     }
 
     /// Which file is not as the manifest lists it, by the lengths alone.
-    pub(super) async fn lacks(&self) -> Result<Option<String>, BackupError> {
+    pub(crate) async fn lacks(&self) -> Result<Option<String>, BackupError> {
         let Self { place, manifest, .. } = self;
         let (entries, is_encrypted) = (place.entries().await?, manifest.head.key_check.is_some());
         let file = place.lacking(&entries, &manifest.files, is_encrypted).await?;
@@ -128,7 +128,7 @@ impl Chain {
     }
 
     /// Fails if a file is gone. A backup that goes on from such a chain could not be restored.
-    pub(super) async fn check_lengths(&self) -> Result<(), BackupError> {
+    pub(crate) async fn check_lengths(&self) -> Result<(), BackupError> {
         for link in &self.links {
             if let Some(why) = link.lacks().await? {
                 return Err(link.place.failed(why + ": take a whole backup, without --since"));
@@ -138,7 +138,7 @@ impl Chain {
     }
 
     /// The newest backup.
-    pub(super) fn last(&self) -> &Link {
+    pub(crate) fn last(&self) -> &Link {
         self.links.last().expect("a chain has a backup")
     }
 
@@ -169,7 +169,7 @@ impl Chain {
 
     /// The files for a task that begins at the start of `span`, which is in the cluster's keys. The
     /// task may end before the span does.
-    pub(super) fn layers(&self, span: &Span, prefix: &Bytes) -> Layers {
+    pub(crate) fn layers(&self, span: &Span, prefix: &Bytes) -> Layers {
         let mut own = span.without(prefix);
         for link in &self.links {
             if let Some(file) = link.manifest.files_in(&own).get(FILES_A_TASK) {

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use external::{Entry, Storage, StorageError};
 use proto::backup::StorageBackend;
+use runtime::Runtime;
 
-use super::BackupError;
-use crate::backup::format::{Archive, Cipher, Head, Listed, MANIFEST};
-use crate::backup::storage::{OnWait, Patience, Patient};
-use crate::runtime::Runtime;
+use crate::BackupError;
+use crate::format::{Archive, Cipher, Head, Listed, MANIFEST};
+use crate::storage::{OnWait, Patience, Patient};
 
 /// The first line of a manifest lies within so many bytes.
 const HEAD_BYTES: u64 = 1 << 20;
@@ -45,7 +45,7 @@ pub struct Place {
 
 impl Place {
     /// The storage, waiting out failures for so long.
-    pub(super) fn within(&self, patience: Patience) -> Patient {
+    pub(crate) fn within(&self, patience: Patience) -> Patient {
         let (storage, runtime) = (self.storage.clone(), self.runtime.clone());
         Patient { storage, runtime, patience, on_wait: self.on_wait.clone() }
     }
@@ -54,7 +54,7 @@ impl Place {
         self.within(self.patience)
     }
 
-    pub(super) fn archive(&self, cipher: Option<Cipher>) -> Archive {
+    pub(crate) fn archive(&self, cipher: Option<Cipher>) -> Archive {
         Archive {
             storage: Arc::new(self.patient()),
             backend: self.backend.clone(),
@@ -64,7 +64,7 @@ impl Place {
         }
     }
 
-    pub(crate) fn failed(&self, why: impl fmt::Display) -> BackupError {
+    pub fn failed(&self, why: impl fmt::Display) -> BackupError {
         BackupError(format!("{self}: {why}"))
     }
 
@@ -86,12 +86,12 @@ impl Place {
         }
     }
 
-    pub(crate) async fn entries(&self) -> Result<Vec<Entry>, BackupError> {
+    pub async fn entries(&self) -> Result<Vec<Entry>, BackupError> {
         self.patient().list().await.map_err(|why| self.failed(why))
     }
 
     /// As [`Storage::list_between`].
-    pub(crate) async fn entries_between(
+    pub async fn entries_between(
         &self,
         folder: &str,
         after: &str,
@@ -103,18 +103,18 @@ impl Place {
         })
     }
 
-    pub(crate) async fn put(&self, name: &str, bytes: Bytes) -> Result<(), BackupError> {
+    pub async fn put(&self, name: &str, bytes: Bytes) -> Result<(), BackupError> {
         let put = self.patient().put(name, vec![bytes]).await;
         put.map_err(|why| self.failed(format_args!("{name}: {why}")))
     }
 
-    pub(crate) async fn delete(&self, name: &str) -> Result<(), BackupError> {
+    pub async fn delete(&self, name: &str) -> Result<(), BackupError> {
         let deleted = self.patient().delete(name).await;
         deleted.map_err(|why| self.failed(format_args!("{name}: {why}")))
     }
 
     /// The first of the files that is not there with its length. `entries` are the place's.
-    pub(super) async fn lacking<'a>(
+    pub(crate) async fn lacking<'a>(
         &self,
         entries: &[Entry],
         files: &'a [Listed],
@@ -135,7 +135,7 @@ impl Place {
 
     /// The text of the manifest, if there is one. A large file that does not begin as a manifest is
     /// not read to its end.
-    pub(super) async fn manifest(&self) -> Result<Option<Bytes>, BackupError> {
+    pub(crate) async fn manifest(&self) -> Result<Option<Bytes>, BackupError> {
         let Some(first) = self.peek(MANIFEST).await? else { return Ok(None) };
         if first.size <= HEAD_BYTES
             || first.size > MANIFEST_BYTES_MAX
@@ -151,12 +151,12 @@ impl Place {
 
     /// How a backup at `other` names this place: by a relative path if both lie in one file system
     /// or bucket, so that they can be moved together.
-    pub(super) fn seen_from(&self, other: &Self) -> String {
+    pub(crate) fn seen_from(&self, other: &Self) -> String {
         relative(&self.address, &other.address)
     }
 
     /// The addresses that a backup here may mean by `name`, the likeliest first.
-    pub(super) fn candidates(&self, name: &str) -> Vec<String> {
+    pub(crate) fn candidates(&self, name: &str) -> Vec<String> {
         let Address { root, path, .. } = Address::of(name);
         match path.last() {
             // Earlier releases wrote the whole URL, which a copy of the chain has left behind.

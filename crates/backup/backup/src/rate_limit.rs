@@ -4,13 +4,12 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use base::Instant;
-
-use crate::runtime::Runtime;
+use runtime::Runtime;
 
 /// A task that was slow may catch up by this much, so that the time of the work itself counts.
 const CREDIT: Duration = Duration::from_secs(1);
 
-pub(super) struct Pace {
+pub struct Pace {
     /// 0: no limit.
     bytes_a_second: u64,
     runtime: Runtime,
@@ -19,12 +18,12 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    pub(super) fn new(bytes_a_second: u64, runtime: &Runtime) -> Self {
+    pub fn new(bytes_a_second: u64, runtime: &Runtime) -> Self {
         Self { bytes_a_second, runtime: runtime.clone(), due: Mutex::new(runtime.now()) }
     }
 
     /// Counts bytes, and waits until their time is over.
-    pub(super) async fn spend(&self, bytes: u64) {
+    pub async fn spend(&self, bytes: u64) {
         if self.bytes_a_second == 0 {
             return;
         }

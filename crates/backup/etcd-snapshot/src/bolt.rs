@@ -13,7 +13,7 @@ use std::io::{Read, Seek, SeekFrom};
 
 use bytes::{Buf, BufMut, Bytes};
 
-use super::{FileError, damaged};
+use crate::{FileError, damaged};
 
 const MAGIC: u32 = 0xED0C_DAED;
 const VERSION: u32 = 2;
@@ -28,13 +28,13 @@ const IS_BUCKET: u32 = 1;
 const HEADER_BYTES: usize = 16;
 const BUCKET_BYTES: usize = 16;
 const META_BYTES: usize = 64;
-pub(super) const ELEMENT_BYTES: usize = 16;
+pub(crate) const ELEMENT_BYTES: usize = 16;
 
 /// The page size of written files. etcd takes the page size of the machine's memory.
-pub(super) const PAGE_BYTES: usize = 4_096;
+pub(crate) const PAGE_BYTES: usize = 4_096;
 
 /// The page of the root tree in written files, behind the two meta pages.
-pub(super) const ROOT_PAGE: u64 = 2;
+pub(crate) const ROOT_PAGE: u64 = 2;
 
 /// Children of a written branch at most: so many of etcd's keys fit into one page.
 const CHILDREN_MAX: usize = 100;
@@ -46,10 +46,10 @@ const NODE_BYTES_MAX: u64 = 64 << 20;
 const DEPTH_MAX: usize = 64;
 
 /// A key and its value.
-pub(super) type Pair = (Vec<u8>, Vec<u8>);
+pub(crate) type Pair = (Vec<u8>, Vec<u8>);
 
 /// The first key of a node, and the node's page.
-pub(super) type Child = (Vec<u8>, u64);
+pub(crate) type Child = (Vec<u8>, u64);
 
 fn fnv(bytes: &[u8]) -> u64 {
     let add = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
@@ -57,12 +57,12 @@ fn fnv(bytes: &[u8]) -> u64 {
 }
 
 /// The pages of a node whose elements, keys and values take so many bytes.
-pub(super) fn node_pages(bytes: usize) -> u64 {
+pub(crate) fn node_pages(bytes: usize) -> u64 {
     (HEADER_BYTES + bytes).div_ceil(PAGE_BYTES) as u64
 }
 
 /// The pages of all branches above so many leaves.
-pub(super) fn branch_pages(leaves: usize) -> u64 {
+pub(crate) fn branch_pages(leaves: usize) -> u64 {
     let above = |nodes: &usize| (*nodes > 1).then(|| nodes.div_ceil(CHILDREN_MAX));
     std::iter::successors(above(&leaves), above).sum::<usize>() as u64
 }
@@ -79,7 +79,7 @@ fn put_node(out: &mut Vec<u8>, id: u64, kind: u16, count: usize, body: &[u8]) ->
 }
 
 /// Appends pages 0 and 1 of a file of so many pages. bbolt rebuilds the missing free list.
-pub(super) fn put_metas(out: &mut Vec<u8>, pages: u64) {
+pub(crate) fn put_metas(out: &mut Vec<u8>, pages: u64) {
     for id in 0..ROOT_PAGE {
         let mut meta = Vec::new();
         meta.extend([MAGIC, VERSION, PAGE_BYTES as u32, 0].map(u32::to_le_bytes).as_flattened());
@@ -90,14 +90,14 @@ pub(super) fn put_metas(out: &mut Vec<u8>, pages: u64) {
 }
 
 /// Appends the root tree, from the names and root pages of the buckets.
-pub(super) fn put_root(out: &mut Vec<u8>, buckets: &[Child]) {
+pub(crate) fn put_root(out: &mut Vec<u8>, buckets: &[Child]) {
     let row = |(name, root): &Child| (name.clone(), [root.to_le_bytes(), [0; 8]].concat());
     let body = leaf_body(IS_BUCKET, &buckets.iter().map(row).collect::<Vec<_>>());
     assert_eq!(put_node(out, ROOT_PAGE, LEAF, buckets.len(), &body), 1);
 }
 
 /// Appends a leaf, and returns the number of its pages.
-pub(super) fn put_leaf(out: &mut Vec<u8>, id: u64, rows: &[Pair]) -> u64 {
+pub(crate) fn put_leaf(out: &mut Vec<u8>, id: u64, rows: &[Pair]) -> u64 {
     put_node(out, id, LEAF, rows.len(), &leaf_body(0, rows))
 }
 
@@ -117,7 +117,7 @@ fn leaf_body(flags: u32, rows: &[Pair]) -> Vec<u8> {
 
 /// Appends the branches above the leaves, from page `first` on, and returns the number of their
 /// pages. The root comes last.
-pub(super) fn put_branches(out: &mut Vec<u8>, first: u64, mut nodes: Vec<Child>) -> u64 {
+pub(crate) fn put_branches(out: &mut Vec<u8>, first: u64, mut nodes: Vec<Child>) -> u64 {
     let mut id = first;
     while nodes.len() > 1 {
         let count = nodes.len().div_ceil(CHILDREN_MAX);
@@ -148,12 +148,12 @@ fn branch_body(children: &[Child]) -> Vec<u8> {
 
 /// A row of a tree that is read.
 #[derive(Clone)]
-pub(super) struct Row {
-    pub(super) key: Bytes,
-    pub(super) value: Bytes,
+pub(crate) struct Row {
+    pub(crate) key: Bytes,
+    pub(crate) value: Bytes,
     /// Where the value begins in the file.
-    pub(super) offset: u64,
-    pub(super) is_bucket: bool,
+    pub(crate) offset: u64,
+    pub(crate) is_bucket: bool,
 }
 
 /// The fields of a meta page that a reader needs.
@@ -178,15 +178,15 @@ impl Meta {
 }
 
 /// A database to be read. No number in the file is trusted.
-pub(super) struct Database<R> {
+pub(crate) struct Database<R> {
     input: R,
     meta: Meta,
     /// The file's length.
-    pub(super) bytes: u64,
+    pub(crate) bytes: u64,
 }
 
 /// Where a walk through a tree stands.
-pub(super) struct Walk {
+pub(crate) struct Walk {
     /// The unvisited children of each branch on the way down, the next one last.
     branches: Vec<Vec<u64>>,
     rows: std::vec::IntoIter<Row>,
@@ -196,7 +196,7 @@ pub(super) struct Walk {
 }
 
 impl<R: Read + Seek> Database<R> {
-    pub(super) fn open(mut input: R) -> Result<Self, FileError> {
+    pub(crate) fn open(mut input: R) -> Result<Self, FileError> {
         let bytes = input.seek(SeekFrom::End(0))?;
         let mut head = |offset| {
             let mut head = Vec::new();
@@ -229,7 +229,7 @@ impl<R: Read + Seek> Database<R> {
     }
 
     /// The caller has bounded the length.
-    pub(super) fn read_at(&mut self, offset: u64, length: u64) -> Result<Bytes, FileError> {
+    pub(crate) fn read_at(&mut self, offset: u64, length: u64) -> Result<Bytes, FileError> {
         let mut bytes = vec![0; length as usize];
         self.input.seek(SeekFrom::Start(offset))?;
         self.input.read_exact(&mut bytes)?;
@@ -237,7 +237,7 @@ impl<R: Read + Seek> Database<R> {
     }
 
     /// Begins a walk through a bucket, if there is one of this name.
-    pub(super) fn bucket(&mut self, name: &[u8]) -> Result<Option<Walk>, FileError> {
+    pub(crate) fn bucket(&mut self, name: &[u8]) -> Result<Option<Walk>, FileError> {
         let mut buckets = self.walk(vec![self.meta.root], Vec::new());
         while let Some(row) = self.next(&mut buckets)? {
             if row.key != name {
@@ -265,7 +265,7 @@ impl<R: Read + Seek> Database<R> {
     }
 
     /// The next row in key order.
-    pub(super) fn next(&mut self, walk: &mut Walk) -> Result<Option<Row>, FileError> {
+    pub(crate) fn next(&mut self, walk: &mut Walk) -> Result<Option<Row>, FileError> {
         loop {
             if let Some(row) = walk.rows.next() {
                 if row.key <= walk.last_key {

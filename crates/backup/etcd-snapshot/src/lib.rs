@@ -15,17 +15,15 @@
 
 mod bolt;
 mod read;
-mod serve;
 #[cfg(test)]
 mod tests;
-mod write;
+pub mod write;
 
 use bytes::BufMut;
-
-pub use self::read::{Contents, Entry, SnapshotFile};
-pub(super) use self::serve::SNAPSHOTS_MAX;
 pub use placement::backup::{fill_of_mark, is_local, row_of_users};
 pub use placement::etcd::{LEASE_TTL_MIN, RESIDENT_BYTES_MAX};
+
+pub use self::read::{Contents, Entry, SnapshotFile};
 
 const AUTH: &[u8] = b"auth";
 const ROLES: &[u8] = b"authRoles";

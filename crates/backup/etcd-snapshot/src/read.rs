@@ -11,8 +11,8 @@ use proto::mvccpb::KeyValue;
 use proto::pontoonpb::AccessTable;
 use sha2::{Digest, Sha256};
 
-use super::bolt::{Database, Row, Walk};
-use super::{
+use crate::bolt::{Database, Row, Walk};
+use crate::{
     AUTH, AUTH_ENABLED, COMPACTIONS, FileError, HASH_BYTES, KEYS, LEASES, Lease, META, ROLES,
     USERS, damaged, parse_revision,
 };

@@ -7,9 +7,9 @@ use proto::etcdserverpb::{
 };
 use proto::mvccpb::KeyValue;
 
-use super::bolt::PAGE_BYTES;
-use super::write::SnapshotWriter;
 use super::*;
+use crate::bolt::PAGE_BYTES;
+use crate::write::SnapshotWriter;
 
 fn keys_after(writes: impl IntoIterator<Item = EtcdWrite>) -> EtcdKeys {
     let mut keys = EtcdKeys::new(ClusterId(1), |_, _| None, |_| false);

@@ -13,8 +13,8 @@ use placement::etcd::{EtcdError, EtcdKeys, EventHandle};
 use prost::Message;
 use sha2::{Digest, Sha256};
 
-use super::bolt::{self, Child, ELEMENT_BYTES, PAGE_BYTES, Pair, ROOT_PAGE};
-use super::{
+use crate::bolt::{self, Child, ELEMENT_BYTES, PAGE_BYTES, Pair, ROOT_PAGE};
+use crate::{
     AUTH, AUTH_ENABLED, COMPACTIONS, KEYS, LEASES, Lease, META, REVISION_BYTES, ROLES, USERS,
     revision_key,
 };
@@ -135,7 +135,7 @@ struct Extent {
 }
 
 /// A snapshot that is being written.
-pub(super) struct SnapshotWriter {
+pub struct SnapshotWriter {
     rows: Rows,
     extents: [Extent; BUCKETS.len()],
     /// The next page.
@@ -149,7 +149,7 @@ pub(super) struct SnapshotWriter {
 
 impl SnapshotWriter {
     /// Plans the file, which takes time in proportion to the number of events.
-    pub(super) fn new(keys: EtcdKeys, table: &Table) -> Self {
+    pub fn new(keys: EtcdKeys, table: &Table) -> Self {
         let mut leases: Vec<_> = keys.lease_terms().map(|(id, ttl)| Lease { id, ttl }).collect();
         leases.sort_unstable_by_key(|lease| lease.id.to_be_bytes());
         let rows = Rows { keys, leases, access: access_rows(table) };
@@ -168,12 +168,12 @@ impl SnapshotWriter {
     }
 
     /// The bytes of all pieces to come.
-    pub(super) fn remaining(&self) -> u64 {
+    pub fn remaining(&self) -> u64 {
         (self.pages() - self.page) * PAGE_BYTES as u64
     }
 
     /// The next piece of the database; an empty one behind the last.
-    pub(super) fn piece(&mut self) -> Result<Bytes, EtcdError> {
+    pub fn piece(&mut self) -> Result<Bytes, EtcdError> {
         let mut out = Vec::with_capacity(PIECE_BYTES + 2 * LEAF_BYTES);
         if self.page == 0 {
             bolt::put_metas(&mut out, self.pages());
@@ -206,7 +206,7 @@ impl SnapshotWriter {
     }
 
     /// The hash of all pieces, which ends the file.
-    pub(super) fn finish(self) -> Bytes {
+    pub fn finish(self) -> Bytes {
         assert_eq!(self.remaining(), 0);
         Bytes::copy_from_slice(&self.hash.finalize())
     }

@@ -4,10 +4,6 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
 
 use base::Instant as Now;
-use client::{
-    ApiVersion, ClientError, Link, LinkError, PlacementReply, PlacementRequest, StoreReply,
-    StoreRequest, Task,
-};
 use net::Dialer;
 use tokio::sync::watch;
 
@@ -15,6 +11,10 @@ use super::identity;
 use super::lanes::Lanes;
 use super::placement::Placement;
 use super::timestamps::Timestamps;
+use crate::{
+    ApiVersion, ClientError, Link, LinkError, PlacementReply, PlacementRequest, StoreReply,
+    StoreRequest, Task,
+};
 
 /// A program waits so long for its background work before it ends.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -51,7 +51,7 @@ impl GrpcLink {
     }
 
     /// Where a store is reached: at an address that the user gave, else where the store says.
-    pub(crate) async fn address_of(&self, store_id: u64) -> Result<String, ClientError> {
+    pub async fn address_of(&self, store_id: u64) -> Result<String, ClientError> {
         let placement = &self.placement;
         let advertised = placement.store(store_id).await?.address;
         let others = placement.given().iter().filter(|_| !placement.given().contains(&advertised));
@@ -67,7 +67,7 @@ impl GrpcLink {
 
     /// Waits for the commits and rollbacks that go on in the background. If a program ends before
     /// them, their locks hold the next reader up.
-    pub(crate) async fn finish_tasks(&self) {
+    pub async fn finish_tasks(&self) {
         let _ = tokio::time::timeout(FINISH_TIMEOUT, self.tasks.closed()).await;
     }
 

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+pub use net::http::HttpFailure;
 use net::http::{RawAnswer, exchange};
 use net::{Dialer, Meant};
 use serde_json::Value;
-
-pub use net::http::HttpFailure;
 
 /// An answer.
 #[derive(Clone, Debug)]
@@ -20,13 +19,13 @@ pub struct Answer {
 }
 
 impl Answer {
-    pub(crate) fn of(RawAnswer { status, location, body, .. }: RawAnswer) -> Self {
+    pub fn of(RawAnswer { status, location, body, .. }: RawAnswer) -> Self {
         Self { status, location, body: serde_json::from_slice(&body).unwrap_or(Value::Null) }
     }
 }
 
 /// Why a node does not answer now.
-pub(crate) fn refusal(address: &str, answer: &Answer) -> String {
+pub fn refusal(address: &str, answer: &Answer) -> String {
     let why = answer.body.as_str().unwrap_or("it does not say why");
     format!("{address}: {why}")
 }
@@ -55,10 +54,10 @@ pub async fn request_over(
 }
 
 /// A method, a path and a body.
-pub(crate) type Asked<'a> = (&'a str, &'a str, Option<&'a Value>);
+pub type Asked<'a> = (&'a str, &'a str, Option<&'a Value>);
 
 /// Sends a request to a cluster or a store. A wrong node at the address counts as unreachable.
-pub(crate) async fn request_of(
+pub async fn request_of(
     dialer: &Dialer,
     (address, meant): (&str, Meant),
     asked: Asked<'_>,
@@ -108,7 +107,7 @@ async fn send(
 }
 
 /// A user's text as one segment of a path.
-pub(crate) fn segment(text: &str) -> String {
+pub fn segment(text: &str) -> String {
     let escaped = |byte: u8| match byte {
         b'-' | b'_' | b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' => char::from(byte).to_string(),
         _ => format!("%{byte:02X}"),

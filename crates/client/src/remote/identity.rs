@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use client::{ApiVersion, ClientError};
 use net::{Dialer, host_and_port};
 use proto::metapb;
 use serde_json::Value;
@@ -10,6 +9,7 @@ use tokio::task::JoinSet;
 
 use super::http::{self, Answer, HttpFailure};
 use super::placement::Placement;
+use crate::{ApiVersion, ClientError};
 
 /// Timeout for a page about a node. The node serves the page from memory.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -18,7 +18,7 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
 const STRAGGLER_WAIT: Duration = Duration::from_secs(1);
 
 /// Gets a page from all nodes at once. A result comes with the address asked.
-pub(crate) fn get_all(
+pub fn get_all(
     dialer: &Dialer,
     addresses: &[String],
     path: &'static str,
@@ -35,7 +35,7 @@ pub(crate) fn get_all(
 }
 
 /// The addresses whose nodes tell their cluster, each with the cluster's id, in the given order.
-pub(crate) async fn clusters_at(dialer: &Dialer, addresses: &[String]) -> Vec<(String, u64)> {
+pub async fn clusters_at(dialer: &Dialer, addresses: &[String]) -> Vec<(String, u64)> {
     let mut asked = get_all(dialer, addresses, "/status", STRAGGLER_WAIT + PAGE_TIMEOUT);
     let mut told = Vec::new();
     loop {
@@ -50,7 +50,7 @@ pub(crate) async fn clusters_at(dialer: &Dialer, addresses: &[String]) -> Vec<(S
 }
 
 /// Refuses addresses of different clusters. Of several addresses, returns those that answer.
-pub(crate) async fn one_cluster(
+pub async fn one_cluster(
     dialer: &Dialer,
     addresses: &[String],
 ) -> Result<Vec<String>, ClientError> {
@@ -72,7 +72,7 @@ pub(crate) async fn one_cluster(
 
 /// The store that the node at `address` is, if it is one of the cluster. Placement drivers of their
 /// own are none.
-pub(crate) async fn store_at(dialer: &Dialer, address: &str, cluster_id: u64) -> Option<u64> {
+pub async fn store_at(dialer: &Dialer, address: &str, cluster_id: u64) -> Option<u64> {
     let status = page(dialer, address, "/status").await?;
     let store_id = status["store_id"].as_u64()?;
     (status["cluster_id"].as_u64() == Some(cluster_id)).then_some(store_id)

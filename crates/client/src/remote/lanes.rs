@@ -13,7 +13,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use client::{ClientError, LinkError, StoreReply, StoreRequest};
 use net::Dialer;
 use proto::tikvpb::tikv_client::TikvClient;
 use proto::tikvpb::{
@@ -25,6 +24,7 @@ use tonic::transport::Channel;
 
 use super::placement::Placement;
 use super::{channel, identity};
+use crate::{ClientError, LinkError, StoreReply, StoreRequest};
 
 type Command = batch_commands_request::request::Cmd;
 type Answer = batch_commands_response::response::Cmd;
@@ -305,7 +305,7 @@ async fn read_all(
             Ok(Some(message)) => hand_out(message, stream),
             Ok(None) => return LinkError::Lost("the stream ended".to_owned()),
             // A withdrawn user loses the stream, and commands under way may be carried out.
-            Err(status) if client::is_denied(&status) => {
+            Err(status) if crate::is_denied(&status) => {
                 return LinkError::Lost(status.message().to_owned());
             }
             Err(status) => return LinkError::from(&status),

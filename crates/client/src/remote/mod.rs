@@ -18,14 +18,14 @@ mod timestamps;
 
 use std::time::Duration;
 
-use client::{ApiVersion, ClientError, Db, DbOptions, LinkError};
 use net::{DialError, Dialer};
 use proto::SignedChannel;
 use tonic::Status;
 
-pub use grpc::GrpcLink;
-pub(crate) use identity::{clusters_at, get_all, one_cluster, store_at};
-pub use placement::{Placement, RegionInfo};
+pub use self::grpc::GrpcLink;
+pub use self::identity::{clusters_at, get_all, one_cluster, store_at};
+pub use self::placement::{Placement, RegionInfo};
+use crate::{ApiVersion, ClientError, Db, DbOptions, LinkError};
 
 /// How long one call may take before it is given up.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(20);

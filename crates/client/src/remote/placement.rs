@@ -8,15 +8,14 @@ use std::time::{Duration, Instant};
 
 use base::TimeStamp;
 use bytes::Bytes;
-use client::{ClientError, LinkError, PlacementReply, PlacementRequest};
 use net::{Dialer, host_and_port};
-use proto::SignedChannel;
 use proto::pdpb::pd_client::PdClient;
-use proto::{metapb, pdpb};
+use proto::{SignedChannel, metapb, pdpb};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
 use super::{CALL_TIMEOUT, channel, describe, identity};
+use crate::{ClientError, LinkError, PlacementReply, PlacementRequest};
 
 /// How long a call waits in all for a leader to appear or a cluster to be bootstrapped.
 const BUDGET: Duration = Duration::from_secs(10);
@@ -103,7 +102,7 @@ impl Placement {
     }
 
     /// How the cluster is connected to.
-    pub(crate) fn dialer(&self) -> &Dialer {
+    pub fn dialer(&self) -> &Dialer {
         &self.dialer
     }
 
@@ -113,7 +112,7 @@ impl Placement {
     }
 
     /// The given address that answered first.
-    pub(crate) fn answered(&self) -> &str {
+    pub fn answered(&self) -> &str {
         &self.answered
     }
 
@@ -250,22 +249,22 @@ impl Placement {
         Ok(TimeStamp(reply.min_safe_point))
     }
 
-    pub(crate) fn header(&self) -> Option<pdpb::RequestHeader> {
-        service::placement_link::header(base::ClusterId(self.cluster_id))
+    pub fn header(&self) -> Option<pdpb::RequestHeader> {
+        proto::request_header(base::ClusterId(self.cluster_id))
     }
 
     /// The given addresses, then those of the members.
-    pub(crate) fn known(&self) -> Vec<String> {
+    pub fn known(&self) -> Vec<String> {
         self.known.lock().expect("no holder of this lock panics").clone()
     }
 
     /// A connection to the leader, as far as it is known.
-    pub(crate) fn leader(&self) -> PdClient<Channel> {
+    pub fn leader(&self) -> PdClient<Channel> {
         self.member().client
     }
 
     /// The same connection, for other services of the leader.
-    pub(crate) fn leader_channel(&self) -> SignedChannel {
+    pub fn leader_channel(&self) -> SignedChannel {
         self.member().channel
     }
 
@@ -302,7 +301,7 @@ impl Placement {
     }
 
     /// A call that only reads: lost and not sent are the same.
-    pub(crate) async fn try_once<T>(
+    pub async fn try_once<T>(
         &self,
         call: impl Future<Output = Result<T, Status>>,
     ) -> Result<T, LinkError> {
@@ -351,7 +350,7 @@ impl Placement {
     }
 
     /// Turns to the present leader, if a member can be asked for it.
-    pub(crate) async fn find_leader(&self) {
+    pub async fn find_leader(&self) {
         let ours = Some(self.cluster_id);
         let Ok(answer) = first_answer(&self.dialer, &self.known(), ours).await else { return };
         learn(&mut self.known.lock().expect("no holder of this lock panics"), &answer.members);

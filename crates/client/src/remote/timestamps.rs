@@ -3,14 +3,15 @@
 
 use std::sync::Mutex;
 
-use client::LinkError;
-use proto::pdpb::{self, pd_client::PdClient};
+use proto::pdpb;
+use proto::pdpb::pd_client::PdClient;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
 use super::CALL_TIMEOUT;
 use super::placement::Placement;
+use crate::LinkError;
 
 /// Callers of one request at most.
 const CALLERS_MAX: usize = 1024;
@@ -86,7 +87,7 @@ async fn serve(
         if let Some(outbound) = outbound.take() {
             match leader.tso(outbound).await {
                 Ok(answers) => stream = Some(answers.into_inner()),
-                Err(status) if client::is_denied(&status) => {
+                Err(status) if crate::is_denied(&status) => {
                     let refuse = |caller: Caller| drop(caller.send(Err(LinkError::from(&status))));
                     return waiting.into_iter().for_each(refuse);
                 }

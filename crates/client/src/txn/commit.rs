@@ -19,15 +19,15 @@ use base::TimeStamp;
 use bytes::Bytes;
 use proto::kvrpcpb::{self, CommitRole};
 
-use super::heart::Heart;
+use super::heartbeat::Heart;
 use super::prewrite::{Failure, Plan, prewrite, writes_lock};
 use super::{Txn, unlock_request};
 use crate::calls::{StoreReply, StoreRequest};
 use crate::core::{Core, Passing, other_kind};
 use crate::error::ClientError;
-use crate::fate::Fate;
 use crate::key_error;
 use crate::link::Link;
+use crate::txn_status::Fate;
 
 /// A commit of so many keys may outlast its locks, so that they are kept alive.
 const MANY_KEYS: usize = 1024;

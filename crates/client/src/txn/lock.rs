@@ -10,7 +10,7 @@ use proto::kvrpcpb::{self, Assertion, KeyError, LockInfo, Op, PessimisticLockWak
 
 use super::Txn;
 use super::buffer::{self, Held};
-use super::heart::Heart;
+use super::heartbeat::Heart;
 use crate::calls::{StoreReply, StoreRequest};
 use crate::core::other_kind;
 use crate::error::ClientError;

@@ -11,7 +11,7 @@ use proto::kvrpcpb::prewrite_request::{ForUpdateTsConstraint, PessimisticAction}
 use proto::kvrpcpb::{self, KeyError, LockInfo, Mutation, Op};
 
 use super::buffer::Held;
-use super::heart::Life;
+use super::heartbeat::Life;
 use crate::backoff::Backoff;
 use crate::calls::{StoreReply, StoreRequest};
 use crate::core::{Core, fitting, other_kind};

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use net::{host_and_port, secret};
 use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
 use object_store::client::{HttpClient, HttpConnector, HttpRequestBody, ReqwestConnector};
 use proto::backup::S3;
@@ -13,7 +14,6 @@ use tonic::codegen::http::Request;
 
 use crate::bucket::errors::one_line;
 use crate::bucket::{backends, regions};
-use crate::{host_and_port, secret};
 
 /// For one try, with the request for a role's credentials.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,8 +1,8 @@
 //! Storage outside of the cluster, where backups lie.
 //!
 //! ```text
-//!   service::backup ──▶ dyn Storage ─┬─ a folder    service::backup, on a `Disk`
-//!                                    ├─ a bucket    net::bucket: S3, GCS, Azure
+//!   backup_api ──▶ dyn Storage ─┬─ a folder    backup_api, on a `Disk`
+//!                                    ├─ a bucket    cloud::bucket: S3, GCS, Azure
 //!                                    └─ memory      here, with faults by seed
 //! ```
 //!
@@ -22,7 +22,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
-pub use memory::MemoryStorage;
+pub use self::memory::MemoryStorage;
 
 /// The words of a refusal to read an object that a lifecycle rule has put into an archive.
 pub const ARCHIVED: &str = "it is archived: restore it in the bucket first";

@@ -9,7 +9,7 @@ pub fn host_and_port(url: &str) -> &str {
 }
 
 /// The host of `host:port`, an IPv6 address without its brackets.
-pub(crate) fn host(address: &str) -> &str {
+pub fn host(address: &str) -> &str {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     host.trim_start_matches('[').trim_end_matches(']')
 }

@@ -12,14 +12,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
-use tokio_rustls::rustls;
-
 use rustls::client::verify_server_name;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::{NoServerSessionStorage, ParsedCertificate};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use tokio_rustls::rustls;
 
 use self::clients::AllowedClients;
 use self::own::Own;
@@ -286,7 +285,7 @@ fn roots(authorities: &[CertificateDer<'static>]) -> Result<RootCertStore, Strin
 /// The library that encrypts. It has no key exchange that withstands quantum computers, for which
 /// rustls calls it outdated; the one that has needs cmake, and minutes to compile.
 #[allow(deprecated, reason = "newer releases of rustls say so, and older ones do not")]
-pub(crate) fn provider() -> CryptoProvider {
+pub fn provider() -> CryptoProvider {
     rustls::crypto::ring::default_provider()
 }
 

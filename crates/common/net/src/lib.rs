@@ -18,14 +18,12 @@
 //! them stay in use until a later try succeeds.
 
 mod accept;
-mod address;
+pub mod address;
 pub mod authority;
-pub mod bucket;
-mod certificates;
+pub mod certificates;
 mod dial;
 pub mod http;
 mod kinds;
-pub mod kms;
 pub mod lookup;
 mod meant;
 mod names;
@@ -33,11 +31,11 @@ pub mod secret;
 mod status;
 mod stream;
 
-pub use accept::Acceptor;
-pub use address::host_and_port;
-pub use certificates::{CertificateError, CertificateFiles, Certificates, Standing, Use};
-pub use dial::{DialError, Dialer};
-pub use meant::Meant;
-pub use names::AllowedNames;
-pub use status::is_passing;
-pub use stream::Stream;
+pub use self::accept::Acceptor;
+pub use self::address::host_and_port;
+pub use self::certificates::{CertificateError, CertificateFiles, Certificates, Standing, Use};
+pub use self::dial::{DialError, Dialer};
+pub use self::meant::Meant;
+pub use self::names::AllowedNames;
+pub use self::status::is_passing;
+pub use self::stream::Stream;

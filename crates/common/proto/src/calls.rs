@@ -126,3 +126,8 @@ pub enum ErrorField<'a> {
 
 #[cfg(test)]
 mod tests;
+
+/// Whether the call is one of etcd's.
+pub fn is_of_etcd(path: &str) -> bool {
+    ["/etcdserverpb.", "/v3lockpb.", "/v3electionpb."].iter().any(|it| path.starts_with(it))
+}

@@ -48,18 +48,19 @@ mod grpc;
 mod nouns;
 pub mod weight;
 
-pub use generated::pairs::{EncodedPairs, PairWriter};
-pub use generated::{
+pub use self::calls::is_of_etcd;
+pub use self::generated::pairs::{EncodedPairs, PairWriter};
+pub use self::generated::{
     apipb, authpb, backup, cdcpb, coprocessor, deadlock, debugpb, diagnosticspb, disaggregated,
     disk_usage, encryptionpb, eraftpb, errorpb, etcdserverpb, gcpb, import_sstpb, keyspacepb,
     kvrpcpb, logbackup, meta_storagepb, metapb, mpp, mvccpb, pdpb, pontoonpb, raft_cmdpb,
     raft_serverpb, recover_data, replication_modepb, resource_manager, resource_usage_agent,
     routerpb, schedulingpb, tikvpb, tracepb, tsopb, v3electionpb, v3lockpb,
 };
-pub use grpc::{Credential, HEAD_BYTES, HeavyReply, Parcel, Routes, SignedChannel};
-pub use nouns::{
-    epoch_from_proto, epoch_to_proto, peer_from_proto, peer_to_proto, region_from_proto,
-    region_to_proto,
+pub use self::grpc::{Credential, HEAD_BYTES, HeavyReply, Parcel, Routes, SignedChannel};
+pub use self::nouns::{
+    OWN_CALLER, epoch_from_proto, epoch_to_proto, peer_from_proto, peer_to_proto,
+    region_from_proto, region_to_proto, request_header,
 };
 
 /// All packages as an encoded `google.protobuf.FileDescriptorSet`, without comments.

@@ -1,8 +1,10 @@
 //! The nouns that every crate shares, to the wire and back: regions, epochs, replicas.
 
-use base::{Epoch, KeyRange, Peer, PeerId, PeerRole, Region, RegionId, StoreId, TimeStamp};
+use base::{
+    ClusterId, Epoch, KeyRange, Peer, PeerId, PeerRole, Region, RegionId, StoreId, TimeStamp,
+};
 
-use crate::metapb;
+use crate::{metapb, pdpb};
 
 /// The descriptor as clients and the disk know it.
 pub fn region_to_proto(region: &Region) -> metapb::Region {
@@ -64,4 +66,13 @@ pub fn peer_from_proto(peer: &metapb::Peer) -> Peer {
         metapb::PeerRole::DemotingVoter => PeerRole::DemotingVoter,
     };
     Peer { id: PeerId(peer.id), store_id: StoreId(peer.store_id), role }
+}
+
+/// The `caller_id` in the requests of our nodes and of crate `client`.
+pub const OWN_CALLER: &str = "pontoon";
+
+/// The header of a request to a cluster.
+pub fn request_header(cluster_id: ClusterId) -> Option<pdpb::RequestHeader> {
+    let caller_id = OWN_CALLER.to_owned();
+    Some(pdpb::RequestHeader { cluster_id: cluster_id.0, caller_id, ..Default::default() })
 }

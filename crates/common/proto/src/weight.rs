@@ -4,6 +4,7 @@
 //! message says little, and a server that keeps to a budget weighs a message first.
 
 use std::collections::HashMap;
+use std::sync::LazyLock;
 
 use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint};
@@ -191,6 +192,9 @@ impl Scale<'_> {
         Some(())
     }
 }
+
+/// The weights of all messages. Made for the first large message, so an idle node does not pay.
+pub static WEIGHTS: LazyLock<Weights> = LazyLock::new(|| Weights::new(crate::FILE_DESCRIPTOR_SET));
 
 #[cfg(test)]
 mod tests {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use base::Prng;
 
 /// Pauses that double, each made up to a quarter shorter so that many do not come at once.
-pub(crate) struct Backoff {
+pub struct Backoff {
     first: Duration,
     longest: Duration,
     next: Duration,
@@ -15,12 +15,12 @@ pub(crate) struct Backoff {
 impl Backoff {
     /// The first pause, about, and the longest. Tasks that wait for the same thing need different
     /// seeds.
-    pub(crate) fn new(first: Duration, longest: Duration, seed: u64) -> Self {
+    pub fn new(first: Duration, longest: Duration, seed: u64) -> Self {
         Self { first, longest, next: first, prng: Prng::new(seed) }
     }
 
     /// The pause before the next attempt.
-    pub(crate) fn pause(&mut self) -> Duration {
+    pub fn pause(&mut self) -> Duration {
         let pause = self.next;
         self.next = (pause * 2).min(self.longest);
         let percent = 75 + self.prng.below(26) as u32;
@@ -28,7 +28,7 @@ impl Backoff {
     }
 
     /// Starts anew: the attempt was a success.
-    pub(crate) fn reset(&mut self) {
+    pub fn reset(&mut self) {
         self.next = self.first;
     }
 }

@@ -13,7 +13,7 @@ impl Cores {
     const MAX: usize = 1_024;
 
     /// The most [`places`](Self::places).
-    pub(crate) const PLACES_MAX: usize = 32;
+    pub const PLACES_MAX: usize = 32;
 
     /// `None` unless the count is 1 to 1,024.
     pub fn new(count: usize) -> Option<Self> {

@@ -3,7 +3,7 @@
 //! This crate takes all of these from a [`Runtime`] and from nowhere else. A server's is tokio; the
 //! simulator has one for each of its nodes, on simulated time.
 
-pub(crate) mod backoff;
+pub mod backoff;
 pub mod clock;
 mod cores;
 mod outside;
@@ -19,7 +19,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 
 pub use self::cores::Cores;
-use crate::runtime::clock::{Clock, nanos_since_1970};
+use crate::clock::{Clock, nanos_since_1970};
 
 /// Read from the machine's files at the start, and not by a request.
 static TIME_ZONE: LazyLock<TimeZone> = LazyLock::new(TimeZone::system);
@@ -107,7 +107,7 @@ impl Runtime {
     }
 
     /// The physical part of timestamps at `time_ms`.
-    pub(crate) fn stamp_ms(&self, time_ms: u64) -> u64 {
+    pub fn stamp_ms(&self, time_ms: u64) -> u64 {
         match &self.0 {
             Kind::Tokio(..) => time_ms,
             Kind::Simulated(machine) => machine.stamp_ms(time_ms),
@@ -115,7 +115,7 @@ impl Runtime {
     }
 
     /// The machine's time zone.
-    pub(crate) fn time_zone(&self) -> TimeZone {
+    pub fn time_zone(&self) -> TimeZone {
         match &self.0 {
             Kind::Tokio(..) => TIME_ZONE.clone(),
             Kind::Simulated(_) => TimeZone::UTC,
@@ -124,7 +124,7 @@ impl Runtime {
 
     /// A clock of nanoseconds since 1970, for code that takes a plain function. Such a function
     /// cannot reach a simulated machine, so there the clock stands still.
-    pub(crate) fn wall_clock(&self) -> fn() -> i64 {
+    pub fn wall_clock(&self) -> fn() -> i64 {
         match &self.0 {
             Kind::Tokio(..) => nanos_since_1970,
             Kind::Simulated(_) => || 0,
@@ -132,12 +132,12 @@ impl Runtime {
     }
 
     /// Lets other threads have the processor of the calling thread.
-    pub(crate) fn yield_processor() {
+    pub fn yield_processor() {
         std::thread::yield_now();
     }
 
     /// The cores that the node uses.
-    pub(crate) fn cores(&self) -> Cores {
+    pub fn cores(&self) -> Cores {
         match &self.0 {
             Kind::Tokio(.., cores) => *cores,
             Kind::Simulated(machine) => machine.cores(),
@@ -153,7 +153,7 @@ impl Runtime {
     }
 
     /// Returns at this time of [`now`](Self::now); `None` means never.
-    pub(crate) async fn sleep_until(&self, at: Option<Instant>) {
+    pub async fn sleep_until(&self, at: Option<Instant>) {
         match at {
             Some(at) => self.sleep(at.since(self.now())).await,
             None => std::future::pending().await,
@@ -182,7 +182,7 @@ impl Runtime {
 
     /// Runs `work` to its end, even if the caller goes away. `None`: the work panicked, or the node
     /// stops.
-    pub(crate) async fn finish<T: Send + 'static>(
+    pub async fn finish<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {
@@ -197,7 +197,7 @@ impl Runtime {
     }
 
     /// Runs `work` on a thread that may wait for the disk. `None` as for [`finish`](Self::finish).
-    pub(crate) async fn block<T: Send + 'static>(
+    pub async fn block<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
@@ -212,7 +212,7 @@ impl Runtime {
     }
 
     /// Leaves `work` to a thread that may wait for the disk. May be called on any thread.
-    pub(crate) fn block_later(&self, work: impl FnOnce() + Send + 'static) {
+    pub fn block_later(&self, work: impl FnOnce() + Send + 'static) {
         match &self.0 {
             Kind::Tokio(handle, ..) => drop(handle.spawn_blocking(work)),
             Kind::Simulated(machine) => machine.block(Box::new(work)),
@@ -221,7 +221,7 @@ impl Runtime {
 
     /// Runs `work`, which may wait for ever at a `place` outside of the node. The error says why
     /// the work was not done, and may pass.
-    pub(crate) async fn outside<T: Send + 'static>(
+    pub async fn outside<T: Send + 'static>(
         &self,
         place: &str,
         work: impl FnOnce() -> T + Send + 'static,
@@ -234,19 +234,19 @@ impl Runtime {
 }
 
 /// Tasks that end with their owner: none of them keeps the engine open once that is gone.
-pub(crate) struct Tasks {
+pub struct Tasks {
     runtime: Runtime,
     owner: watch::Sender<()>,
 }
 
 impl Tasks {
     /// Creates a task set whose tasks run as long as the owner keeps the set.
-    pub(crate) fn new(runtime: Runtime) -> Self {
+    pub fn new(runtime: Runtime) -> Self {
         Self { runtime, owner: watch::Sender::new(()) }
     }
 
     /// Spawns a concurrent task.
-    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let mut owner = self.owner.subscribe();
         self.runtime.spawn(async move {
             tokio::select! {

@@ -39,7 +39,7 @@ fn has_room(place: &str) -> bool {
     here < ABANDONED_A_PLACE && calls.len() < ABANDONED_MAX
 }
 
-pub(super) async fn run<T: Send + 'static>(
+pub(crate) async fn run<T: Send + 'static>(
     place: &str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, String> {

@@ -79,7 +79,7 @@ mod merge;
 mod messages;
 mod outbox;
 mod own_turn;
-mod read;
+pub mod read;
 mod replica;
 mod report;
 mod request;
@@ -91,40 +91,39 @@ mod start;
 mod store_wide;
 mod system_feed;
 
-pub use applied::{Applied, Milestone};
-pub use apply::{Applier, ApplyInput, ApplyOutbox, ApplyTask, Installation, Waiting};
-pub use codec::error::region_error_to_proto;
-pub use codec::report::query_stats;
-pub use codec::states::{ApplyState, LocalState, StateError, StoreIdent};
-pub use codec::wire::{
+pub use self::applied::{Applied, Milestone};
+pub use self::apply::{Applier, ApplyInput, ApplyOutbox, ApplyTask, Installation, Waiting};
+pub use self::codec::error::region_error_to_proto;
+pub use self::codec::report::query_stats;
+pub use self::codec::states::{ApplyState, LocalState, StateError, StoreIdent};
+pub use self::codec::wire::{
     WireError, alive_from_proto, alive_to_proto, credit_from_proto, credit_to_proto,
     raft_message_from_proto, raft_message_to_proto, receiver_of,
 };
-pub use command::{CommandError, Write, Writes};
-pub use config::ShardConfig;
-pub use consistency::{ComputeHash, RegionHash, Unreadable};
-pub use error::RegionError;
-pub use fatal::{DAMAGED, Fatal};
-pub use input::{DiskRoom, ShardInput};
-pub use job::{Job, Lane, RECLAIM_BYTES_MIN};
-pub use layout::{parts, place_of};
-pub use leading::LeaderEvent;
-pub use log_writer::{Done, LogOutbox, LogStep, LogWrite, LogWriter};
-pub use merge::{Absorbed, MergeState};
-pub use messages::{RaftMessage, Repair, SnapshotCredit, StoreAlive};
-pub use outbox::Outbox;
-pub use read::taps;
-pub use read::{
+pub use self::command::{CommandError, Write, Writes};
+pub use self::config::ShardConfig;
+pub use self::consistency::{ComputeHash, RegionHash, Unreadable};
+pub use self::error::RegionError;
+pub use self::fatal::{DAMAGED, Fatal};
+pub use self::input::{DiskRoom, ShardInput};
+pub use self::job::{Job, Lane, RECLAIM_BYTES_MIN};
+pub use self::layout::{parts, place_of};
+pub use self::leading::LeaderEvent;
+pub use self::log_writer::{Done, LogOutbox, LogStep, LogWrite, LogWriter};
+pub use self::merge::{Absorbed, MergeState};
+pub use self::messages::{RaftMessage, Repair, SnapshotCredit, StoreAlive};
+pub use self::outbox::Outbox;
+pub use self::read::{
     Condition, LeaderClaim, OpenClaim, Purpose, ReadFrom, ReadPermit, ReadRefusal, RegionView,
-    RegionViews, RequestHeader, SafePoint, SafeTimes,
+    RegionViews, RequestHeader, SafePoint, SafeTimes, taps,
 };
-pub use report::{RegionReport, Report};
-pub use request::{
+pub use self::report::{RegionReport, Report};
+pub use self::request::{
     Activity, ChangePeersRequest, CheckStatus, FlashbackRequest, ImportRequest, InspectReply,
     Inspection, MemberProgress, MergeRequest, Proposal, ReadRequest, RegionRequest, ReplicaStatus,
     ReplyTo, RescueRequest, SplitRequest, TransferRequest, WriteResult,
 };
-pub use router::{Effect, Host, Router, Stopped};
-pub use shard::{Due, Shard};
-pub use start::{RecoverError, Recovered, ReplicaStart, bootstrap, last_applied, recover};
-pub use system_feed::{SystemChange, SystemFeed};
+pub use self::router::{Effect, Host, Router, Stopped};
+pub use self::shard::{Due, Shard};
+pub use self::start::{RecoverError, Recovered, ReplicaStart, bootstrap, last_applied, recover};
+pub use self::system_feed::{SystemChange, SystemFeed};

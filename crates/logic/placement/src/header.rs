@@ -1,12 +1,10 @@
 //! Headers: every answer names the cluster, every request is asked for it.
 
 use base::{ClusterId, TimeStamp};
+pub use proto::OWN_CALLER;
 use proto::pdpb;
 
 use crate::PlacementError;
-
-/// The `caller_id` in the requests of our nodes and of crate `client`.
-pub const OWN_CALLER: &str = "pontoon";
 
 /// The header of an answer that holds no error.
 pub fn success(cluster: ClusterId) -> pdpb::ResponseHeader {

@@ -90,7 +90,7 @@ mod tests {
         assert_eq!(
             renamed("info,pontoon_service::gc::poll=debug,pontoon_service::gc_handle,gc=warn"),
             "info,pontoon_service::background::gc::poll=debug,\
-             pontoon_service::local::gc_handle,gc=warn"
+             node::local_store::gc_handle,gc=warn"
         );
         assert_eq!(
             renamed("pontoon_service::placement_host=debug,pontoon_store::replica::rescue=off"),

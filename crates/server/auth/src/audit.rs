@@ -12,11 +12,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use access::Denied;
+use config::data_files::AUDIT;
+use node::users::{Identity, Witness};
+use runtime::clock::utc_time;
 use serde_json::{Value, json};
-use service::callers::{Identity, Witness};
 
-use super::logins::BadLogin;
-use crate::layout::AUDIT;
+use crate::authentication::BadLogin;
 
 const ACTS: &str = "acts.jsonl";
 const REFUSALS: &str = "refusals.jsonl";
@@ -36,7 +37,7 @@ const WAITING_MAX: usize = 10_000;
 /// A longer text is cut: the name of a page comes from the caller.
 const TEXT_BYTES_MAX: usize = 1_024;
 
-pub(super) struct Audit {
+pub(crate) struct Audit {
     folder: PathBuf,
     queue: Mutex<Queue>,
 }
@@ -50,12 +51,12 @@ struct Queue {
 }
 
 impl Audit {
-    pub(super) fn new(data_folder: &Path) -> Self {
+    pub(crate) fn new(data_folder: &Path) -> Self {
         Self { folder: data_folder.join(AUDIT), queue: Mutex::default() }
     }
 
     /// The latest lines of both files, the oldest first.
-    pub(super) fn latest(&self) -> io::Result<Vec<Value>> {
+    pub(crate) fn latest(&self) -> io::Result<Vec<Value>> {
         base::may_wait();
         let mut lines = Vec::new();
         for name in [ACTS, REFUSALS] {
@@ -129,7 +130,7 @@ impl Audit {
 }
 
 /// The audit log as one connection writes to it.
-pub(super) struct Trail {
+pub(crate) struct Trail {
     audit: Arc<Audit>,
     address: SocketAddr,
     pace: Mutex<Pace>,
@@ -143,11 +144,11 @@ struct Pace {
 }
 
 impl Trail {
-    pub(super) fn new(audit: Arc<Audit>, address: SocketAddr) -> Self {
+    pub(crate) fn new(audit: Arc<Audit>, address: SocketAddr) -> Self {
         Self { audit, address, pace: Mutex::default() }
     }
 
-    pub(super) fn failed_login(&self, call: &str, bad: &BadLogin) {
+    pub(crate) fn failed_login(&self, call: &str, bad: &BadLogin) {
         let (user, why) = match bad {
             BadLogin::Token => (None, "bad token"),
             BadLogin::Proof => (None, "bad proof of a node"),
@@ -176,7 +177,7 @@ impl Trail {
         let time_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
         let cut = |text: &str| text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();
         json!({
-            "time": web::utc_time(time_ms),
+            "time": utc_time(time_ms),
             "time_ms": time_ms,
             "user": user.map(cut),
             "address": self.address,

@@ -15,13 +15,13 @@ use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, HeaderValue};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use node::users::{Caller, Identity, ON_BEHALF, TOKEN, passed_on};
 use proto::Credential;
 use ring::hmac;
-use service::callers::{Caller, Identity, ON_BEHALF, TOKEN, passed_on};
 use tonic::Status;
 
-use super::Visit;
-use super::tokens::USE_GRAIN;
+use crate::Visit;
+use crate::tokens::USE_GRAIN;
 
 const NODE_SCHEME: &str = "Node ";
 
@@ -52,14 +52,14 @@ impl BadLogin {
             Self::NoPassword(_) => Status::unknown(
                 "auth: authentication failed, password was given for no password user",
             ),
-            Self::Proof => service::etcd::leader_changed(),
+            Self::Proof => etcd_api::leader_changed(),
         }
     }
 }
 
 /// The last login that a connection has proved. A client shows the same login with each call.
 #[derive(Default)]
-pub(super) struct Proven(Mutex<Option<Login>>);
+pub(crate) struct Proven(Mutex<Option<Login>>);
 
 struct Login {
     shown: HeaderValue,
@@ -70,7 +70,7 @@ struct Login {
 }
 
 /// Has a node show its proof from now on, once the table has a secret.
-pub(crate) fn show_proof(credential: &Credential, table: &Table) {
+pub fn show_proof(credential: &Credential, table: &Table) {
     if let Some(key) = key_of(table) {
         let proof = format!("{NODE_SCHEME}{}", STANDARD.encode(hmac::sign(&key, PROVEN_TEXT)));
         credential.set(proof.try_into().expect("base64 is printable"));
@@ -78,18 +78,18 @@ pub(crate) fn show_proof(credential: &Credential, table: &Table) {
 }
 
 /// Whether a node's credential is its proof, and not a user's password.
-pub(crate) fn is_shown_proof(credential: &HeaderValue) -> bool {
+pub fn is_shown_proof(credential: &HeaderValue) -> bool {
     credential.as_bytes().starts_with(NODE_SCHEME.as_bytes())
 }
 
-pub(super) fn key_of(table: &Table) -> Option<hmac::Key> {
+pub(crate) fn key_of(table: &Table) -> Option<hmac::Key> {
     (!table.secret().is_empty()).then(|| hmac::Key::new(hmac::HMAC_SHA256, table.secret()))
 }
 
 impl Visit {
     /// The caller of a call with this head. For a call that `is_open`, and while logins are off, no
     /// login is refused, and only a node's proof is looked at.
-    pub(super) async fn identify(
+    pub(crate) async fn identify(
         &self,
         headers: &HeaderMap,
         is_open: bool,

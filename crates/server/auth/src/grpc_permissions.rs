@@ -81,7 +81,7 @@ const CALLS: &[(&str, Need, &str)] = &[
     // Made of calls for keys, which pass the gate again.
     ("v3lockpb.Lock", User, "Lock Unlock"),
     ("v3electionpb.Election", User, "Campaign Proclaim Leader Observe* Resign"),
-    // The tasks of a restore need more: see `service::backup`.
+    // The tasks of a restore need more: see `backup_api`.
     ("pontoonpb.Backups", BACKUP, "Work Control"),
     ("pontoonpb.Access", NODE, "Follow"),
     ("backup.Backup", BACKUP, "backup*!"),
@@ -99,20 +99,20 @@ const CALLS: &[(&str, Need, &str)] = &[
 
 /// Calls whose services judge a caller without a name: a watch is cancelled and its stream goes on,
 /// and alarms are listed.
-pub(super) const FOR_NAMELESS: [&str; 2] =
+pub(crate) const FOR_NAMELESS: [&str; 2] =
     ["/etcdserverpb.Watch/Watch", "/etcdserverpb.Maintenance/Alarm"];
 
 /// The gate's knowledge of a call or a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Rule {
-    pub(super) need: Need,
-    pub(super) is_stream: bool,
-    pub(super) is_act: bool,
+pub(crate) struct Rule {
+    pub(crate) need: Need,
+    pub(crate) is_stream: bool,
+    pub(crate) is_act: bool,
 }
 
 impl Rule {
     /// A single call that the audit log does not record.
-    pub(super) const fn of(need: Need) -> Self {
+    pub(crate) const fn of(need: Need) -> Self {
         Self { need, is_stream: false, is_act: false }
     }
 }
@@ -131,7 +131,7 @@ static RULES: LazyLock<HashMap<String, Rule, FixedState>> = LazyLock::new(|| {
     rules
 });
 
-pub(super) fn rule_of(path: &str) -> Option<Rule> {
+pub(crate) fn rule_of(path: &str) -> Option<Rule> {
     RULES.get(path).copied()
 }
 

@@ -8,12 +8,12 @@ use axum::routing::get;
 use axum::{Json, Router};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use node::users::TableCopy;
 use proto::authpb::Permission;
 use serde_json::{Value, json};
-use service::callers::TableCopy;
 
-use super::audit::Audit;
-use super::calls::Rule;
+use crate::audit::Audit;
+use crate::grpc_permissions::Rule;
 
 const MONITOR: Need = Need::Right(Right::Monitor);
 const OPERATE: Need = Need::Right(Right::Operate);
@@ -54,7 +54,7 @@ fn listed(path: &str) -> Option<(Need, Need)> {
     Some((*read, *change))
 }
 
-pub(super) fn rule_of(method: &Method, path: &str) -> Rule {
+pub(crate) fn rule_of(method: &Method, path: &str) -> Rule {
     let (read, change) = listed(path).unwrap_or((ROOT, ROOT));
     match *method {
         Method::GET | Method::HEAD => Rule::of(read),
@@ -63,11 +63,11 @@ pub(super) fn rule_of(method: &Method, path: &str) -> Rule {
 }
 
 /// The path as the audit log may hold it.
-pub(super) fn without_key(path: &str) -> &str {
+pub(crate) fn without_key(path: &str) -> &str {
     WITH_KEYS.into_iter().find(|prefix| path.starts_with(prefix)).unwrap_or(path)
 }
 
-pub(super) fn routes(copy: TableCopy, audit: Arc<Audit>) -> Router {
+pub(crate) fn routes(copy: TableCopy, audit: Arc<Audit>) -> Router {
     let latest = move || async move {
         let read = tokio::task::spawn_blocking(move || audit.latest()).await;
         let read = read.map_err(std::io::Error::other).and_then(|lines| lines);
@@ -101,23 +101,18 @@ fn shown(table: &access::Table) -> Value {
     })
 }
 
+/// Whether the table has a rule for the path. Any other path needs the role root.
+pub fn is_listed(path: &str) -> bool {
+    listed(path).is_some()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Config, Node};
 
-    /// A router has no list of its paths, but shows them when it is printed.
-    #[tokio::test]
-    async fn every_page_of_a_node_is_listed() {
-        let node = Node::embed(Config::default(), true).await.unwrap();
-        let printed = format!("{:?}", node.pages);
-        let paths =
-            printed.split('"').filter(|it| it.starts_with('/') && !it.contains("__private"));
-        let paths: Vec<_> = paths.collect();
-        assert!(paths.len() > 100 && paths.contains(&"/encryption/rotate"), "{paths:?}");
-        let unlisted: Vec<_> = paths.into_iter().filter(|path| listed(path).is_none()).collect();
-        assert_eq!(unlisted, [""; 0]);
+    #[test]
+    fn an_unlisted_path_needs_root() {
+        assert!(!is_listed("/new"));
         assert_eq!(rule_of(&Method::GET, "/new").need, ROOT);
-        node.stop().await;
     }
 }

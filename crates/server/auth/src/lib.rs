@@ -15,11 +15,13 @@
 //! 3. A stream ends as soon as its caller lacks the stream's need (`pass`).
 
 mod audit;
-mod calls;
-mod logins;
-mod pages;
+mod authentication;
+mod grpc_permissions;
+mod http_permissions;
 mod pass;
 mod passwords;
+pub mod restricted;
+pub mod service;
 mod tokens;
 
 use std::net::SocketAddr;
@@ -31,21 +33,23 @@ use axum::Json;
 use axum::http::header::WWW_AUTHENTICATE;
 use axum::http::{Request, StatusCode};
 use axum::response::{IntoResponse, Response};
-use service::callers::{Caller, Identity, ON_BEHALF, TableCopy};
+use node::users::{Caller, Identity, ON_BEHALF, TableCopy};
 use tonic::{Code, Status};
 
 use self::audit::{Audit, Trail};
-use self::calls::Rule;
-use self::logins::Proven;
-pub(crate) use self::logins::{BadLogin, is_shown_proof, show_proof};
-pub(crate) use self::pass::Pass;
+pub(crate) use self::authentication::BadLogin;
+use self::authentication::Proven;
+pub use self::authentication::{is_shown_proof, show_proof};
+use self::grpc_permissions::Rule;
+pub use self::http_permissions::is_listed;
+pub use self::pass::Pass;
 use self::passwords::Passwords;
 pub(crate) use self::passwords::random_bytes;
 use self::tokens::Tokens;
 
 /// Whether the call at this path is a stream in either direction.
-pub(crate) fn is_stream(path: &str) -> bool {
-    calls::rule_of(path).is_some_and(|rule| rule.is_stream)
+pub fn is_stream(path: &str) -> bool {
+    grpc_permissions::rule_of(path).is_some_and(|rule| rule.is_stream)
 }
 
 /// The refusal of a client without a certificate, which only a password would let in.
@@ -53,7 +57,7 @@ const NEEDS_CERTIFICATE: &str = "permission denied: logins are off, so a certifi
 
 /// A node's gate. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Gate(Arc<Shared>);
+pub struct Gate(Arc<Shared>);
 
 struct Shared {
     copy: TableCopy,
@@ -63,7 +67,7 @@ struct Shared {
 }
 
 /// A connection at the gate.
-pub(crate) struct Visit {
+pub struct Visit {
     gate: Gate,
     address: SocketAddr,
     /// The caller of the calls that show no login.
@@ -83,13 +87,13 @@ enum Refusal {
 
 impl Gate {
     /// `folder` is the node's data folder.
-    pub(crate) fn new(copy: TableCopy, folder: &Path) -> Self {
+    pub fn new(copy: TableCopy, folder: &Path) -> Self {
         let (audit, passwords) = (Arc::new(Audit::new(folder)), Passwords::new(folder));
         Self(Arc::new(Shared { copy, audit, passwords, tokens: Tokens::default() }))
     }
 
     /// Takes a new connection from `address`.
-    pub(crate) fn visit(&self, address: SocketAddr, stream: &net::Stream) -> Visit {
+    pub fn visit(&self, address: SocketAddr, stream: &net::Stream) -> Visit {
         let name = stream.peer_name();
         let lacks_certificate = name.is_none() && matches!(stream, net::Stream::Tls(_));
         let name = name.filter(|name| !name.is_empty());
@@ -105,17 +109,17 @@ impl Gate {
     }
 
     /// The pages `/access` and `/audit`.
-    pub(crate) fn routes(&self) -> axum::Router {
-        pages::routes(self.0.copy.clone(), self.0.audit.clone())
+    pub fn routes(&self) -> axum::Router {
+        http_permissions::routes(self.0.copy.clone(), self.0.audit.clone())
     }
 }
 
 impl Visit {
     /// Admits a gRPC call, and puts its caller among its extensions. A call that the node makes to
     /// itself may have its caller there already.
-    pub(crate) async fn admit_call<B>(&self, request: &mut Request<B>) -> Result<Pass, Status> {
+    pub async fn admit_call<B>(&self, request: &mut Request<B>) -> Result<Pass, Status> {
         let (uri, is_on) = (request.uri().clone(), self.is_on());
-        let rule = match calls::rule_of(uri.path()) {
+        let rule = match grpc_permissions::rule_of(uri.path()) {
             Some(rule) => rule,
             None if is_on => return Err(Status::unimplemented("")),
             None => Rule::of(Need::Right(Right::Node)),
@@ -125,20 +129,21 @@ impl Visit {
     }
 
     /// The same for a page.
-    pub(crate) async fn admit_page<B>(&self, request: &mut Request<B>) -> Result<Pass, Response> {
-        let rule = pages::rule_of(request.method(), request.uri().path());
-        let name = format!("{} {}", request.method(), pages::without_key(request.uri().path()));
+    pub async fn admit_page<B>(&self, request: &mut Request<B>) -> Result<Pass, Response> {
+        let rule = http_permissions::rule_of(request.method(), request.uri().path());
+        let name =
+            format!("{} {}", request.method(), http_permissions::without_key(request.uri().path()));
         self.admit(request, rule, &name).await.map_err(Refusal::page)
     }
 
     /// The same for a request that makes a wire of the connection.
-    pub(crate) async fn admit_wire<B>(&self, request: &mut Request<B>) -> Result<Pass, Response> {
+    pub async fn admit_wire<B>(&self, request: &mut Request<B>) -> Result<Pass, Response> {
         let rule = Rule { is_stream: true, ..Rule::of(Need::Right(Right::Node)) };
         self.admit(request, rule, "GET /raft").await.map_err(Refusal::page)
     }
 
     /// The node itself, as the caller of its own checks.
-    pub(crate) fn node(&self) -> Caller {
+    pub fn node(&self) -> Caller {
         self.caller(Identity::Node(self.gate.0.copy.table().secret().clone()))
     }
 
@@ -164,7 +169,7 @@ impl Visit {
             }
         }
         let is_left_to_service = matches!(caller.identity(), Identity::Nameless)
-            && calls::FOR_NAMELESS.contains(&name)
+            && grpc_permissions::FOR_NAMELESS.contains(&name)
             && caller.grant().meets(rule.need).is_err();
         let rule = if is_left_to_service { Rule { need: Need::Nothing, ..rule } } else { rule };
         caller.grant().meets(rule.need).map_err(|denied| {
@@ -207,7 +212,7 @@ impl Refusal {
             {
                 Status::failed_precondition(access::AccessError::UserNotFound.to_string())
             }
-            Self::Denied(denied) => service::etcd::denied(&denied),
+            Self::Denied(denied) => etcd_api::denied(&denied),
         };
         if is_contest { Status::new(Code::Unknown, status.message()) } else { status }
     }

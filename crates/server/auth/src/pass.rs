@@ -12,13 +12,13 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use hyper::HeaderMap;
 use hyper::body::{Body as HttpBody, Frame};
-use service::callers::{Caller, Identity};
+use node::users::{Caller, Identity};
 use tonic::Status;
 
-use super::calls::{FOR_NAMELESS, Rule};
+use crate::grpc_permissions::{FOR_NAMELESS, Rule};
 
 /// The gate's part in a call that it has admitted.
-pub(crate) struct Pass {
+pub struct Pass {
     /// For a stream: returns when the stream must end.
     revoked: Option<BoxFuture<'static, Status>>,
     act: Option<Act>,
@@ -32,7 +32,7 @@ struct Act {
 }
 
 impl Pass {
-    pub(super) fn new(
+    pub(crate) fn new(
         caller: &Caller,
         rule: Rule,
         name: &str,
@@ -50,10 +50,7 @@ impl Pass {
     }
 
     /// Awaits the answer to the call.
-    pub(crate) async fn around(
-        mut self,
-        answer: Pin<&mut impl Future<Output = Response>>,
-    ) -> Response {
+    pub async fn around(mut self, answer: Pin<&mut impl Future<Output = Response>>) -> Response {
         let response = match &mut self.revoked {
             None => answer.await,
             Some(revoked) => tokio::select! {
@@ -75,7 +72,7 @@ impl Pass {
     }
 
     /// Returns when a stream must end.
-    pub(crate) async fn revoked(self) {
+    pub async fn revoked(self) {
         match self.revoked {
             Some(revoked) => drop(revoked.await),
             None => std::future::pending().await,
@@ -116,7 +113,7 @@ async fn revoked(
             Err(denied) => {
                 caller.witness().refused(&name, &denied);
                 return match name.starts_with("/etcdserverpb.") {
-                    true => service::etcd::denied(&denied),
+                    true => etcd_api::denied(&denied),
                     false => Status::permission_denied(denied.to_string()),
                 };
             }

@@ -15,13 +15,13 @@ use std::time::Duration;
 use access::{NAME_BYTES_MAX, ROOT, Table};
 use bcrypt::{HashParts, Version};
 use bytes::Bytes;
+use config::data_files::ROOT_PASSWORD;
 use ring::hmac;
 use ring::rand::{SecureRandom, SystemRandom};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 
-use super::logins::BadLogin;
-use crate::layout::ROOT_PASSWORD;
+use crate::authentication::BadLogin;
 
 /// etcd's default.
 const COST: u32 = 10;
@@ -50,7 +50,7 @@ type Digest = [u8; 32];
 /// An address, and the user that is guessed at. Unknown users share the name `None`.
 type Source = (IpAddr, Option<String>);
 
-pub(super) struct Passwords {
+pub(crate) struct Passwords {
     spare_file: PathBuf,
     /// Of this process, for digests.
     key: hmac::Key,
@@ -82,7 +82,7 @@ enum Turn {
 }
 
 impl Passwords {
-    pub(super) fn new(folder: &Path) -> Self {
+    pub(crate) fn new(folder: &Path) -> Self {
         Self {
             spare_file: folder.join(ROOT_PASSWORD),
             key: hmac::Key::new(hmac::HMAC_SHA256, &random_bytes::<32>()),
@@ -92,7 +92,7 @@ impl Passwords {
     }
 
     /// An error is etcd's text.
-    pub(super) async fn hash(&self, password: String) -> Result<Bytes, String> {
+    pub(crate) async fn hash(&self, password: String) -> Result<Bytes, String> {
         if password.len() > PASSWORD_BYTES_MAX {
             return Err(format!("bcrypt: password length exceeds {PASSWORD_BYTES_MAX} bytes"));
         }
@@ -103,7 +103,7 @@ impl Passwords {
     }
 
     /// Checks a user's password. Returns whether it is root's from the data folder.
-    pub(super) async fn check(
+    pub(crate) async fn check(
         &self,
         table: &Table,
         name: &str,

@@ -6,11 +6,10 @@ use std::task::{Context, Poll};
 
 use hyper::header::USER_AGENT;
 use hyper::{Request, Response};
+use kv::{JavaClient, KvService, OldRustClient};
+use node::users::Caller;
 use proto::calls::{ByValue, NAMES};
 use proto::tikvpb::tikv_server::{SERVICE_NAME, TikvServer};
-use service::KvService;
-use service::callers::Caller;
-use service::kv::{JavaClient, OldRustClient};
 use tonic::body::Body;
 use tonic::codec::CompressionEncoding;
 use tonic::server::NamedService;
@@ -22,13 +21,13 @@ const REQUEST_BYTES_MAX: usize = 256 << 20;
 
 /// `tikvpb.Tikv` on a port. Cheap to clone.
 #[derive(Clone)]
-pub(super) struct StoreServer {
+pub struct StoreServer {
     free: TikvServer<KvService>,
     judged: TikvServer<ByValue>,
 }
 
 impl StoreServer {
-    pub(super) fn new(calls: Arc<KvService>) -> Self {
+    pub fn new(calls: Arc<KvService>) -> Self {
         let judged = TikvServer::new(calls.for_restricted_callers())
             .accept_compressed(CompressionEncoding::Gzip)
             .max_decoding_message_size(REQUEST_BYTES_MAX);

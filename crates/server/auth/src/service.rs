@@ -11,21 +11,22 @@ use base::StoreId;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use etcd_api::{Etcd, denied, lost_with_leader, of_host};
+use node::PlacementHost;
+use node::pd::host::{EditError, HostError};
+use node::users::{Caller, Identity};
 use proto::Routes;
 use proto::etcdserverpb::auth_server::{Auth, AuthServer};
 use proto::etcdserverpb::{self as wire, ResponseHeader};
 use proto::pontoonpb::access_server::{Access, AccessServer};
 use proto::pontoonpb::{FollowRequest, FollowResponse};
-use service::callers::{Caller, Identity};
-use service::etcd::{Etcd, denied, lost_with_leader, of_host};
-use service::placement_host::{EditError, HostError, PlacementHost};
 use tonic::codec::CompressionEncoding;
 use tonic::{Extensions, Request, Response, Status};
 
-use crate::gate::{Gate, Visit, random_bytes};
+use crate::{Gate, Visit, random_bytes};
 
 /// A login needs the connection's [`Visit`] among the request's extensions.
-pub(crate) const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
+pub const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
 
 type Answer<T> = Result<Response<T>, Status>;
 
@@ -37,7 +38,7 @@ struct Users {
 }
 
 /// Adds etcd's Auth service, and the service by which nodes follow the table of users.
-pub(super) fn add(routes: Routes, host: &PlacementHost, etcd: &Etcd, gate: &Gate) -> Routes {
+pub fn add(routes: Routes, host: &PlacementHost, etcd: &Etcd, gate: &Gate) -> Routes {
     let users = Users { host: host.clone(), etcd: etcd.clone(), gate: gate.clone() };
     routes
         .add_service(AuthServer::new(users.clone()).accept_compressed(CompressionEncoding::Gzip))
@@ -81,7 +82,7 @@ impl Users {
             }
             done
         });
-        done.await.map_err(|_| service::etcd::stopped())?.map(|()| self.header())
+        done.await.map_err(|_| etcd_api::stopped())?.map(|()| self.header())
     }
 
     /// The table, for root and for a caller of whom the question `is_own`.

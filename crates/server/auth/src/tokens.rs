@@ -13,29 +13,29 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::hmac;
 
-use super::logins::key_of;
+use crate::authentication::key_of;
 
 /// A connection's use of a token is noted this often. The logins of a user within this time get the
 /// same token, so frequent logins take no memory.
-pub(super) const USE_GRAIN: Duration = Duration::from_secs(10);
+pub(crate) const USE_GRAIN: Duration = Duration::from_secs(10);
 
 /// etcd's five minutes, of which the grain takes nothing.
 const LIFE_S: u64 = 300 + USE_GRAIN.as_secs();
 
 #[derive(Default)]
-pub(super) struct Tokens {
+pub(crate) struct Tokens {
     /// When each token was last used here, in seconds since 1970.
     used: Mutex<HashMap<String, u64>>,
 }
 
 impl Tokens {
     /// A token for a user of a table whose logins are on.
-    pub(super) fn issue(&self, table: &Table, name: &str) -> String {
+    pub(crate) fn issue(&self, table: &Table, name: &str) -> String {
         issue_at(table, name, now_s())
     }
 
     /// The user of a token that is good now.
-    pub(super) fn user_of(&self, table: &Table, token: &str) -> Option<String> {
+    pub(crate) fn user_of(&self, table: &Table, token: &str) -> Option<String> {
         self.user_at(table, token, now_s())
     }
 

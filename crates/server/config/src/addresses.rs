@@ -13,7 +13,7 @@ use serde::{Deserialize, Deserializer, de};
 /// `localhost` there.
 pub fn listen_address(text: &str) -> Result<SocketAddr, String> {
     let address = host_and_port(text.trim());
-    if !super::is_host_and_port(address) {
+    if !crate::is_host_and_port(address) {
         return Err("HOST:PORT is needed".to_owned());
     }
     let found = address.to_socket_addrs().map_err(|error| format!("{address}: {error}"))?;
@@ -21,16 +21,16 @@ pub fn listen_address(text: &str) -> Result<SocketAddr, String> {
 }
 
 /// The addresses in the one order and spelling that all nodes arrive at.
-pub(crate) fn named_nodes(join: &[String]) -> Vec<String> {
+pub fn named_nodes(join: &[String]) -> Vec<String> {
     let named: BTreeSet<_> = join.iter().map(|address| address.to_ascii_lowercase()).collect();
     named.into_iter().collect()
 }
 
-pub(super) fn listen<'de, D: Deserializer<'de>>(from: D) -> Result<SocketAddr, D::Error> {
+pub(crate) fn listen<'de, D: Deserializer<'de>>(from: D) -> Result<SocketAddr, D::Error> {
     listen_address(&String::deserialize(from)?).map_err(de::Error::custom)
 }
 
-pub(super) fn advertise<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
+pub(crate) fn advertise<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
     let text = Option::<String>::deserialize(from)?.unwrap_or_default();
     Ok(Some(host_and_port(text.trim()).to_owned()).filter(|address| !address.is_empty()))
 }
@@ -42,7 +42,7 @@ enum Targets {
     List(Vec<String>),
 }
 
-pub(super) fn join<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+pub(crate) fn join<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
     let text = match Targets::deserialize(from)? {
         Targets::Text(text) => text,
         Targets::List(targets) => targets.join(","),
@@ -54,7 +54,7 @@ pub(super) fn join<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D:
 type Labels = BTreeMap<String, String>;
 
 /// A table, or `zone=a,rack=1` as in TiKV's flag and its early files.
-pub(super) fn labels<'de, D: Deserializer<'de>>(from: D) -> Result<Labels, D::Error> {
+pub(crate) fn labels<'de, D: Deserializer<'de>>(from: D) -> Result<Labels, D::Error> {
     from.deserialize_any(LabelsVisitor)
 }
 

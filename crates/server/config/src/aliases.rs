@@ -3,14 +3,14 @@
 
 use toml::{Table, Value};
 
-use super::{ByteSize, Config, Interval, keys};
+use crate::{ByteSize, Config, Interval, keys};
 
 /// Turns a value into the form of the own key. `None`: the value leaves the choice to the program.
-pub(super) type Convert = fn(&Value) -> Result<Option<Value>, String>;
+pub(crate) type Convert = fn(&Value) -> Result<Option<Value>, String>;
 
 /// The key of TiKV or PD, the own key, and the conversion. Of two rows for one own key the first
 /// counts: clients connect to PD's address.
-pub(super) const ALIASES: &[(&str, &str, Convert)] = &[
+pub(crate) const ALIASES: &[(&str, &str, Convert)] = &[
     ("storage.data-dir", "data-dir", folder),
     ("client-urls", "listen", single_url),
     ("server.addr", "listen", as_is),
@@ -42,15 +42,15 @@ const BINDING: [&str; 6] =
 
 /// The outcome of [`apply`].
 #[derive(Default)]
-pub(super) struct Applied {
+pub(crate) struct Applied {
     /// The own keys that got their value from a key of TiKV or PD.
-    pub(super) keys: Vec<&'static str>,
+    pub(crate) keys: Vec<&'static str>,
     /// The keys that are not obeyed, and why.
-    pub(super) ignored: Vec<(String, String)>,
+    pub(crate) ignored: Vec<(String, String)>,
 }
 
 /// Takes the keys of TiKV and PD out of `given`, and sets their equivalents.
-pub(super) fn apply(config: &mut Config, given: &mut Table) -> Result<Applied, String> {
+pub(crate) fn apply(config: &mut Config, given: &mut Table) -> Result<Applied, String> {
     let mut applied = Applied::default();
     let mut set_by: Vec<(&str, &str)> = Vec::new();
     for &(key, own, convert) in ALIASES {
@@ -75,7 +75,7 @@ pub(super) fn apply(config: &mut Config, given: &mut Table) -> Result<Applied, S
 }
 
 /// The configuration with another value for one key.
-pub(super) fn with(
+pub(crate) fn with(
     config: &Config,
     key: &str,
     value: Option<Value>,
@@ -90,7 +90,7 @@ pub(super) fn with(
     }
 }
 
-pub(super) fn as_is(value: &Value) -> Result<Option<Value>, String> {
+pub(crate) fn as_is(value: &Value) -> Result<Option<Value>, String> {
     Ok(Some(value.clone()))
 }
 
@@ -106,7 +106,7 @@ fn single_url(value: &Value) -> Result<Option<Value>, String> {
     }
 }
 
-pub(super) fn number(value: &Value) -> Result<Option<Value>, String> {
+pub(crate) fn number(value: &Value) -> Result<Option<Value>, String> {
     let number = keys::text(value).parse::<i64>().map_err(|_| "a whole number is needed")?;
     Ok(Some(number.into()))
 }

@@ -1,7 +1,6 @@
 //! How much memory a node may use, and how it is divided.
 
-use super::machine;
-use crate::config::{ByteSize, Config, Cores, MemoryLimit, StorageConfig};
+use crate::{ByteSize, Config, Cores, MemoryLimit, StorageConfig, machine};
 
 const MIB: u64 = 1 << 20;
 
@@ -26,7 +25,7 @@ fn cores(of_machine: Cores, limit: u64) -> Cores {
 }
 
 /// Bytes that a node may use where the machine or the container has `available`.
-pub(super) fn limit(given: MemoryLimit, available: u64) -> u64 {
+pub fn limit(given: MemoryLimit, available: u64) -> u64 {
     let most = wanted(MemoryLimit::Percent(PERCENT_MAX), available);
     // Whole MiB, as people read it in `/config`.
     wanted(given, available).min(most).max(MemoryLimit::BYTES_MIN) / MIB * MIB
@@ -47,7 +46,7 @@ impl Config {
     }
 
     /// The sizes that a node on this machine cannot have, each as a warning.
-    pub(crate) fn memory_warnings(&self) -> Vec<String> {
+    pub fn memory_warnings(&self) -> Vec<String> {
         machine::available().map_or_else(Vec::new, |available| adjustments(self, available))
     }
 }
@@ -76,7 +75,7 @@ fn adjustments(config: &Config, available: u64) -> Vec<String> {
 }
 
 /// Gives cache and write buffers their shares where the configuration names no sizes.
-pub(super) fn fill_in(storage: &mut StorageConfig, limit: u64) {
+pub fn fill_in(storage: &mut StorageConfig, limit: u64) {
     let mib = |bytes: u64| u32::try_from(bytes / MIB).unwrap_or(u32::MAX);
     if storage.block_cache_mib == 0 {
         storage.block_cache_mib = mib(limit / 5 * 3).min(1 << 20);

@@ -4,7 +4,7 @@
 use placement::{Placement, Section};
 use toml::Table;
 
-use super::keys;
+use crate::keys;
 
 const KEYSPACES: &str = "keyspace.pre-alloc";
 const MODE: &str = "replication-mode.replication-mode";
@@ -14,24 +14,24 @@ const STATE: &str = "initial-cluster-state";
 
 /// The file's wishes for the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ClusterSettings {
+pub struct ClusterSettings {
     /// Keys with their sections, and values.
     pub(crate) settings: Vec<(String, String)>,
     /// Keyspaces that are to exist.
-    pub(crate) keyspaces: Vec<String>,
+    pub keyspaces: Vec<String>,
     /// The key and value by which the file says that another node founds the cluster.
-    pub(super) founded_elsewhere: Option<(&'static str, String)>,
+    pub(crate) founded_elsewhere: Option<(&'static str, String)>,
 }
 
 impl ClusterSettings {
     /// All keys.
-    pub(super) fn keys() -> Vec<String> {
+    pub(crate) fn keys() -> Vec<String> {
         let others = [KEYSPACES, MODE, MEMBERS, STATE].map(str::to_owned);
         setting_keys().chain(others).collect()
     }
 
     /// Takes the keys out of `given`.
-    pub(super) fn take(given: &mut Table) -> Result<Self, String> {
+    pub(crate) fn take(given: &mut Table) -> Result<Self, String> {
         let name = keys::get(given, NAME).map(keys::text);
         let mut take = |key: &str| keys::take(given, key).map(|value| keys::text(&value));
         if take(MODE).is_some_and(|mode| mode != "majority") {

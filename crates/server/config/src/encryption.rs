@@ -4,26 +4,26 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use cloud::kms::KmsSettings;
 use encryption::Method;
-use net::kms::KmsSettings;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use super::{ConfigError, Interval, in_range};
+use crate::{ConfigError, Interval, in_range};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
 /// Encryption at rest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
-pub(crate) struct EncryptionConfig {
+pub struct EncryptionConfig {
     /// The cipher of new files.
     #[serde(serialize_with = "write_method", deserialize_with = "read_method")]
-    pub(crate) data_encryption_method: Method,
+    pub data_encryption_method: Method,
     /// New files get a new data key after this time.
-    pub(crate) data_key_rotation_period: Interval,
-    pub(crate) master_key: MasterKeyConfig,
+    pub data_key_rotation_period: Interval,
+    pub master_key: MasterKeyConfig,
     /// Tried if `master_key` does not open the key file.
-    pub(crate) previous_master_key: MasterKeyConfig,
+    pub previous_master_key: MasterKeyConfig,
 }
 
 impl Default for EncryptionConfig {
@@ -51,7 +51,7 @@ fn read_method<'de, D: Deserializer<'de>>(from: D) -> Result<Method, D::Error> {
 /// Where a master key comes from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", try_from = "String")]
-pub(crate) enum Source {
+pub enum Source {
     /// There is no master key.
     #[default]
     Plaintext,
@@ -76,10 +76,10 @@ impl TryFrom<String> for Source {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 #[serde(expecting = "{ type = \"file\", path = \"...\" }")]
-pub(crate) struct MasterKeyConfig {
+pub struct MasterKeyConfig {
     #[serde(rename = "type")]
-    pub(crate) source: Source,
-    pub(crate) path: PathBuf,
+    pub source: Source,
+    pub path: PathBuf,
     key_id: String,
     region: String,
     endpoint: String,
@@ -112,17 +112,17 @@ impl fmt::Display for MasterKeyConfig {
 
 impl MasterKeyConfig {
     /// Whether the name may stand for another key of the KMS tomorrow.
-    pub(crate) fn is_alias(&self) -> bool {
+    pub fn is_alias(&self) -> bool {
         let name = self.key_id.rsplit(':').next().unwrap_or_default();
         self.source == Source::Kms && name.starts_with("alias/")
     }
 
     /// Whichever key of the same KMS has wrapped a ciphertext.
-    pub(crate) fn any_key(&self) -> Self {
+    pub fn any_key(&self) -> Self {
         Self { key_id: String::new(), ..self.clone() }
     }
 
-    pub(crate) fn kms(&self) -> KmsSettings {
+    pub fn kms(&self) -> KmsSettings {
         let Self { key_id, region, endpoint, aws, .. } = self.clone();
         let AwsKeys { access_key, secret_access_key } = aws;
         KmsSettings { key_id, region, endpoint, access_key, secret_access_key }
@@ -157,7 +157,7 @@ impl MasterKeyConfig {
 
 impl EncryptionConfig {
     /// The same without secrets, for `/config`.
-    pub(crate) fn hide_secrets(&mut self) {
+    pub fn hide_secrets(&mut self) {
         for key in [&mut self.master_key, &mut self.previous_master_key] {
             key.endpoint = net::secret::hide(&key.endpoint);
             for half in [&mut key.aws.access_key, &mut key.aws.secret_access_key] {
@@ -169,7 +169,7 @@ impl EncryptionConfig {
     }
 
     /// Settings that work, and protect less than they seem to.
-    pub(crate) fn warning(&self, data_dir: &Path) -> Option<&'static str> {
+    pub fn warning(&self, data_dir: &Path) -> Option<&'static str> {
         let place = |path| std::path::absolute(path).unwrap_or_default();
         match self.master_key.source {
             Source::Plaintext => None,
@@ -183,7 +183,7 @@ impl EncryptionConfig {
         }
     }
 
-    pub(super) fn check(&self) -> Result<(), ConfigError> {
+    pub(crate) fn check(&self) -> Result<(), ConfigError> {
         self.master_key.check("security.encryption.master-key.type")?;
         self.previous_master_key.check("security.encryption.previous-master-key.type")?;
         let (key, period) =
@@ -202,8 +202,8 @@ impl EncryptionConfig {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Config;
     use super::*;
+    use crate::Config;
 
     fn read(text: &str) -> Result<EncryptionConfig, String> {
         let (config, ignored) = Config::from_text(&format!("[security.encryption]\n{text}"))?;

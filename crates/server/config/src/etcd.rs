@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use placement::etcd::{Limits, QUOTA_DEFAULT, QUOTA_MAX};
 
-use super::{ByteSize, Config, MemoryLimit};
+use crate::{ByteSize, Config, MemoryLimit};
 
 /// The key in the file, and etcd's and PD's name for it.
-pub(super) const KEYS: [&str; 2] = ["etcd.quota", "quota-backend-bytes"];
+pub(crate) const KEYS: [&str; 2] = ["etcd.quota", "quota-backend-bytes"];
 
 /// The same for the silence after which a watch hears of progress.
-pub(super) const PROGRESS_KEYS: [&str; 2] =
+pub(crate) const PROGRESS_KEYS: [&str; 2] =
     ["etcd.watch-progress-notify-interval", "watch-progress-notify-interval"];
 
 /// Reads the progress interval. The least value is etcd's.
-pub(super) fn progress_interval(text: &str) -> Result<Duration, String> {
+pub(crate) fn progress_interval(text: &str) -> Result<Duration, String> {
     let interval = base::parse_duration(text).map_err(|why| why.to_string())?;
     let is_usable = (Duration::from_millis(100)..=Duration::from_hours(24)).contains(&interval);
     is_usable.then_some(interval).ok_or_else(|| format!("{text:?} is no time from 100ms to 24h"))
@@ -26,7 +26,7 @@ const QUOTA_MIN: u64 = 1 << 20;
 
 /// The most that the live keys may take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct EtcdQuota(pub(crate) ByteSize);
+pub struct EtcdQuota(pub ByteSize);
 
 impl Default for EtcdQuota {
     fn default() -> Self {
@@ -49,7 +49,7 @@ impl FromStr for EtcdQuota {
 
 impl EtcdQuota {
     /// The bounds of etcd's keys on a node whose sizes are filled in.
-    pub(crate) fn limits(self, config: &Config) -> Limits {
+    pub fn limits(self, config: &Config) -> Limits {
         let memory = match config.memory_limit {
             MemoryLimit::Size(ByteSize(bytes)) => bytes as usize,
             MemoryLimit::Percent(_) => usize::MAX,

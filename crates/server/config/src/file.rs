@@ -8,11 +8,11 @@ use base::text;
 use toml::Value;
 use toml::de::{DeTable, DeValue, Error};
 
-use super::aliases::{self, ALIASES};
-use super::setup::ForeignPlaces;
-use super::{
+use crate::aliases::{self, ALIASES};
+use crate::setup::ForeignPlaces;
+use crate::{
     ApiVersionName, Config, ConfigError, CoprocessorConfig, GcConfig, GcLifeTime, Ignored, Setup,
-    Variables, keys, protection, strays,
+    Variables, keys, protection, unknown_keys,
 };
 
 /// With API version 1 this key of TiKV's section `storage` says that raw values can expire.
@@ -57,13 +57,13 @@ impl Setup {
     }
 
     /// The same for the text of a file. The error is one line, without the file's name.
-    pub(super) fn from_text(text: &str) -> Result<Self, String> {
+    pub(crate) fn from_text(text: &str) -> Result<Self, String> {
         let text = unquote(text).map_err(|error| one_line(text, error))?;
         let mut given: toml::Table =
             toml::from_str(&text).map_err(|error| one_line(&text, error))?;
         let mut config: Config = toml::from_str(&text).map_err(|error| one_line(&text, error))?;
         let known = known_keys();
-        let strays = strays::judge(&given, &known)?;
+        let strays = unknown_keys::judge(&given, &known)?;
         protection::check(&given, &known)?;
         config.security.normalise();
         if config.data_dir.as_os_str().is_empty() {
@@ -109,12 +109,12 @@ impl Config {
     }
 
     #[cfg(test)]
-    pub(super) fn from_text(text: &str) -> Result<(Self, Vec<String>), String> {
+    pub(crate) fn from_text(text: &str) -> Result<(Self, Vec<String>), String> {
         Setup::from_text(text).map(Setup::into_config)
     }
 
     /// A file with every key.
-    pub(super) fn all_keys() -> toml::Table {
+    pub(crate) fn all_keys() -> toml::Table {
         let complete = Self {
             advertise: Some(String::new()),
             coprocessor: CoprocessorConfig::complete(),
@@ -126,14 +126,14 @@ impl Config {
 }
 
 /// The keys that have an effect, without other names for them.
-pub(super) fn own_keys() -> Vec<String> {
+pub(crate) fn own_keys() -> Vec<String> {
     let all = Config::all_keys();
     let of_config = keys::leaves(&all).into_iter().map(|(key, _)| key);
     of_config.chain(["server.labels".to_owned()]).chain(Setup::keys()).collect()
 }
 
 /// The keys that have an effect, the own keys first.
-pub(super) fn known_keys() -> Vec<String> {
+pub(crate) fn known_keys() -> Vec<String> {
     let all = Config::all_keys();
     let own = keys::leaves(&all).into_iter().map(|(key, _)| key);
     let aliases = ALIASES.iter().map(|(key, ..)| *key);

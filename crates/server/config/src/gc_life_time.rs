@@ -7,7 +7,7 @@ use std::time::Duration;
 use placement::LifeTime;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use super::{ConfigError, Interval, in_range};
+use crate::{ConfigError, Interval, in_range};
 
 /// How long a version stays after something newer was written over it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,14 +20,14 @@ pub enum GcLifeTime {
 
 impl GcLifeTime {
     /// As the placement driver has it.
-    pub(crate) fn life_time(self) -> LifeTime {
+    pub fn life_time(self) -> LifeTime {
         match self {
             Self::After(Interval(time)) => LifeTime::After(time),
             Self::Never => LifeTime::Forever,
         }
     }
 
-    pub(super) fn check(self) -> Result<(), ConfigError> {
+    pub(crate) fn check(self) -> Result<(), ConfigError> {
         let Self::After(time) = self else { return Ok(()) };
         let second = Duration::from_secs(1);
         let day = Duration::from_secs(86_400);
@@ -70,8 +70,8 @@ impl<'de> Deserialize<'de> for GcLifeTime {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Config;
     use super::*;
+    use crate::Config;
 
     fn read(life_time: &str) -> Result<Option<GcLifeTime>, String> {
         let (config, unknown) = Config::from_text(&format!("[gc]\nlife-time = {life_time}"))?;

@@ -3,7 +3,7 @@
 use toml::{Table, Value};
 
 /// The value of a key such as `storage.block-cache.capacity`.
-pub(super) fn get<'a>(table: &'a Table, key: &str) -> Option<&'a Value> {
+pub(crate) fn get<'a>(table: &'a Table, key: &str) -> Option<&'a Value> {
     match key.split_once('.') {
         Some((section, rest)) => get(table.get(section)?.as_table()?, rest),
         None => table.get(key),
@@ -11,7 +11,7 @@ pub(super) fn get<'a>(table: &'a Table, key: &str) -> Option<&'a Value> {
 }
 
 /// Takes a value out. An empty text counts as no value, as in TiKV and PD.
-pub(super) fn take(table: &mut Table, key: &str) -> Option<Value> {
+pub(crate) fn take(table: &mut Table, key: &str) -> Option<Value> {
     match key.split_once('.') {
         Some((section, rest)) => take(table.get_mut(section)?.as_table_mut()?, rest),
         None => table.remove(key).filter(|value| !is_empty(value)),
@@ -19,7 +19,7 @@ pub(super) fn take(table: &mut Table, key: &str) -> Option<Value> {
 }
 
 /// Sets a key whose section is there.
-pub(super) fn set(table: &mut Table, key: &str, value: Value) {
+pub(crate) fn set(table: &mut Table, key: &str, value: Value) {
     match key.split_once('.') {
         Some((section, rest)) => {
             let section = table.get_mut(section).and_then(Value::as_table_mut);
@@ -29,7 +29,7 @@ pub(super) fn set(table: &mut Table, key: &str, value: Value) {
     }
 }
 
-pub(super) fn is_empty(value: &Value) -> bool {
+pub(crate) fn is_empty(value: &Value) -> bool {
     match value {
         Value::String(text) => text.trim().is_empty(),
         Value::Array(items) => items.is_empty(),
@@ -39,7 +39,7 @@ pub(super) fn is_empty(value: &Value) -> bool {
 }
 
 /// A value without quotes; the items of a list with commas between them.
-pub(super) fn text(value: &Value) -> String {
+pub(crate) fn text(value: &Value) -> String {
     match value {
         Value::String(text) => text.trim().to_owned(),
         Value::Array(items) => items.iter().map(text).collect::<Vec<_>>().join(","),
@@ -49,7 +49,7 @@ pub(super) fn text(value: &Value) -> String {
 
 /// Every value that is no table, with its key. A name with a dot in it stays in quotes: that name
 /// opens no section.
-pub(super) fn leaves(table: &Table) -> Vec<(String, &Value)> {
+pub(crate) fn leaves(table: &Table) -> Vec<(String, &Value)> {
     let mut found = Vec::new();
     for (name, value) in table {
         let name = if name.contains('.') { format!("{name:?}") } else { name.clone() };

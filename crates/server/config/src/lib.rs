@@ -19,36 +19,40 @@ use txn::ApiVersion;
 
 mod addresses;
 mod aliases;
+pub mod budget;
 mod cluster;
+pub mod data_files;
 mod encryption;
 mod etcd;
 mod file;
+mod gc_life_time;
 mod keys;
-mod life_time;
 mod live;
+pub mod machine;
 mod memory;
 mod protection;
+pub mod queues;
 mod security;
 mod setup;
 mod split;
-mod strays;
 #[cfg(test)]
 mod tests_of_files;
+mod unknown_keys;
 mod variables;
 
-pub(crate) use self::encryption::{EncryptionConfig, MasterKeyConfig, Source};
-pub use addresses::listen_address;
-pub(crate) use addresses::named_nodes;
-pub(crate) use etcd::EtcdQuota;
-pub use life_time::GcLifeTime;
-pub(crate) use live::Setting;
-pub use memory::MemoryLimit;
-pub use security::SecurityConfig;
-pub(crate) use security::join_login_warning;
-pub use service::runtime::Cores;
-pub use setup::{Ignored, Setup};
-pub use split::{ByteSize, CoprocessorConfig, Interval, LoadConfig, RaftstoreConfig};
-pub use variables::Variables;
+pub use runtime::Cores;
+
+pub use self::addresses::{listen_address, named_nodes};
+pub use self::encryption::{EncryptionConfig, MasterKeyConfig, Source};
+pub use self::etcd::EtcdQuota;
+pub use self::gc_life_time::GcLifeTime;
+pub use self::live::Setting;
+pub use self::memory::MemoryLimit;
+pub use self::queues::Queues;
+pub use self::security::{SecurityConfig, join_login_warning};
+pub use self::setup::{Ignored, Setup};
+pub use self::split::{ByteSize, CoprocessorConfig, Interval, LoadConfig, RaftstoreConfig};
+pub use self::variables::Variables;
 
 /// Everything a node can be told. Absent keys of the file have the defaults given here.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -344,7 +348,7 @@ pub enum ConfigError {
 
 impl Config {
     /// The paths among the settings.
-    pub(crate) fn paths(&mut self) -> [&mut PathBuf; 7] {
+    pub fn paths(&mut self) -> [&mut PathBuf; 7] {
         let SecurityConfig { ca_path, cert_path, key_path, join_login_path, encryption, .. } =
             &mut self.security;
         let EncryptionConfig { master_key, previous_master_key: previous, .. } = encryption;
@@ -433,7 +437,7 @@ impl Config {
     }
 }
 
-pub(crate) fn is_host_and_port(text: &str) -> bool {
+pub fn is_host_and_port(text: &str) -> bool {
     let port = |(host, port): (&str, &str)| !host.is_empty() && port.parse::<u16>().is_ok();
     !text.contains("://") && text.rsplit_once(':').is_some_and(port)
 }

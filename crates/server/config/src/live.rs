@@ -1,13 +1,13 @@
 //! The settings that can change while a node runs, read by the rules of the file.
 
+use node::metrics::slow::KeysInLog;
 use serde_json::json;
 use toml::{Table, Value};
+use txn::gc::RATIO_THRESHOLD;
 
-use super::aliases::{self, ALIASES};
-use super::setup::SCRUB_INTERVAL;
-use super::{Config, EtcdQuota, GcLifeTime, Interval, SecurityConfig, Setup, keys};
-use crate::gc::RATIO_THRESHOLD;
-use crate::metrics::slow::KeysInLog;
+use crate::aliases::{self, ALIASES};
+use crate::setup::SCRUB_INTERVAL;
+use crate::{Config, EtcdQuota, GcLifeTime, Interval, SecurityConfig, Setup, keys};
 
 const LOG_LEVEL: &str = "log.level";
 const GC_LIFE_TIME: &str = "gc.life-time";
@@ -15,7 +15,7 @@ const GC_RATIO: &str = "gc.ratio-threshold";
 const SLOW_LOG_THRESHOLD: &str = "slow-log-threshold";
 const BLOCK_CACHE: &str = "storage.block-cache-mib";
 const REDACT_LOG: &str = "security.redact-info-log";
-const ETCD_QUOTA: &str = super::etcd::KEYS[0];
+const ETCD_QUOTA: &str = crate::etcd::KEYS[0];
 
 /// In the order in which they are put in force: those that can fail come first.
 const NAMES: [&str; 7] =
@@ -26,7 +26,7 @@ const FILTER_BYTES_MAX: usize = 4 << 10;
 
 /// A setting that can change while the node runs, with a value.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Setting {
+pub enum Setting {
     /// A level or a filter. Only the program that keeps the log can judge it.
     LogLevel(String),
     GcLifeTime(GcLifeTime),
@@ -39,7 +39,7 @@ pub(crate) enum Setting {
 
 impl Setting {
     /// Reads the names and values of a request. An error names the first setting that is refused.
-    pub(crate) fn parse_all(given: &[(String, String)]) -> Result<Vec<Self>, String> {
+    pub fn parse_all(given: &[(String, String)]) -> Result<Vec<Self>, String> {
         let mut all: Vec<Self> = Vec::new();
         for (name, text) in given {
             let setting = Self::parse(name, text.trim())?;
@@ -79,13 +79,13 @@ impl Setting {
             SLOW_LOG_THRESHOLD => Self::SlowLogThreshold(read(aliases::as_is)?.slow_log_threshold),
             BLOCK_CACHE => Self::BlockCacheMib(read(aliases::number)?.storage.block_cache_mib),
             REDACT_LOG => Self::RedactLog(read(aliases::as_is)?.security.redact_info_log),
-            _ if super::etcd::KEYS.contains(&own) => Self::EtcdQuota(text.parse().map_err(wrong)?),
+            _ if crate::etcd::KEYS.contains(&own) => Self::EtcdQuota(text.parse().map_err(wrong)?),
             _ => return Err(cannot_change(given, own)),
         })
     }
 
     /// The key in the file.
-    pub(crate) fn name(&self) -> &'static str {
+    pub fn name(&self) -> &'static str {
         match self {
             Self::LogLevel(_) => LOG_LEVEL,
             Self::GcLifeTime(_) => GC_LIFE_TIME,
@@ -98,7 +98,7 @@ impl Setting {
     }
 
     /// The value as `/config` shows it.
-    pub(crate) fn value(&self) -> serde_json::Value {
+    pub fn value(&self) -> serde_json::Value {
         match self {
             Self::LogLevel(level) => json!(level),
             Self::GcLifeTime(time) => json!(time),
@@ -116,7 +116,7 @@ impl Setting {
 }
 
 fn cannot_change(given: &str, own: &str) -> String {
-    let is_known = super::file::known_keys().iter().any(|known| known == own);
+    let is_known = crate::file::known_keys().iter().any(|known| known == own);
     let why = match own.split_once('.') {
         Some(("schedule" | "replication" | "pd-server", _)) if is_known => {
             "is a setting of the cluster, which POST /pd/api/v1/config changes"
@@ -129,7 +129,7 @@ fn cannot_change(given: &str, own: &str) -> String {
 
 impl Config {
     /// The settings among these that can change while the node runs.
-    pub(crate) fn live_settings(&self) -> Vec<Setting> {
+    pub fn live_settings(&self) -> Vec<Setting> {
         let always = [
             Setting::SlowLogThreshold(self.slow_log_threshold),
             Setting::BlockCacheMib(self.storage.block_cache_mib),
@@ -141,7 +141,7 @@ impl Config {
 
 impl Setup {
     /// The keys that only a start reads, and whose values differ in `other`.
-    pub(crate) fn fixed_differences(&self, other: &Self) -> Vec<String> {
+    pub fn fixed_differences(&self, other: &Self) -> Vec<String> {
         let (ours, theirs) = (self.as_table(), other.as_table());
         let (ours, theirs) = (keys::leaves(&ours), keys::leaves(&theirs));
         let differ = ours.iter().chain(&theirs);

@@ -5,20 +5,20 @@ use std::path::Path;
 
 /// Bytes that the machine has, or that the container of this process may use if that is less.
 /// `None` where the system does not tell.
-pub(crate) fn available() -> Option<u64> {
+pub fn available() -> Option<u64> {
     let total = kib_line(&fs::read_to_string("/proc/meminfo").ok()?, "MemTotal:")?;
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     Some(total.min(group_limit(Path::new("/sys/fs/cgroup"), &groups).unwrap_or(u64::MAX)))
 }
 
 /// Bytes that this process has in memory, those of files included.
-pub(crate) fn resident() -> Option<u64> {
+pub fn resident() -> Option<u64> {
     kib_line(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")
 }
 
 /// Forbids huge pages to this process, or allows them again. Returns whether that is a change.
 #[cfg(target_os = "linux")]
-pub(super) fn use_small_pages(only: bool) -> bool {
+pub fn use_small_pages(only: bool) -> bool {
     let before = rustix::thread::transparent_huge_pages_are_disabled();
     let set = rustix::thread::disable_transparent_huge_pages(only);
     let set = set.inspect_err(|error| tracing::debug!(%error, "the size of pages stays"));
@@ -26,7 +26,7 @@ pub(super) fn use_small_pages(only: bool) -> bool {
 }
 
 #[cfg(not(target_os = "linux"))]
-pub(super) fn use_small_pages(_only: bool) -> bool {
+pub fn use_small_pages(_only: bool) -> bool {
     false
 }
 

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use super::{ByteSize, ConfigError, TextOrNumber};
+use crate::{ByteSize, ConfigError, TextOrNumber};
 
 /// A size such as `4GiB`, or a share such as `75%` of what the machine or its container has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ impl MemoryLimit {
     /// A node needs so much to work at all.
     pub(crate) const BYTES_MIN: u64 = 128 << 20;
 
-    pub(super) fn check(self) -> Result<(), ConfigError> {
+    pub(crate) fn check(self) -> Result<(), ConfigError> {
         match self {
             Self::Size(ByteSize(bytes)) if bytes < Self::BYTES_MIN => Err(ConfigError::Range {
                 key: "memory-limit",

@@ -4,7 +4,7 @@
 
 use toml::Value;
 
-use super::keys;
+use crate::keys;
 
 /// The section that holds only protection settings, in both TiKV's and PD's files.
 const SECTION: &str = "security";
@@ -28,7 +28,7 @@ const ADDRESSES: [&str; 8] = [
 ];
 
 /// Names the first setting that asks for protection in vain. The `known` keys are obeyed.
-pub(super) fn check(given: &toml::Table, known: &[String]) -> Result<(), String> {
+pub(crate) fn check(given: &toml::Table, known: &[String]) -> Result<(), String> {
     let section = given.get(SECTION);
     let asked = section.and_then(|section| first_in_use(SECTION, section, known));
     if let Some(name) = asked {
@@ -86,7 +86,7 @@ fn is_https(given: &toml::Table, key: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Config;
+    use crate::Config;
 
     /// The configuration that TiKV and PD write out when every setting has its default.
     const NOTHING_SET: &str = "client-urls = 'http://127.0.0.1:2379'\n\

@@ -1,28 +1,28 @@
 //! The bounds of the queues that other stores, a replay at the start and listeners fill.
 
-use crate::config::{ByteSize, Config, MemoryLimit};
+use crate::{ByteSize, Config, MemoryLimit};
 
 /// No queue is of more use with more bytes.
 const BYTES_MAX: u64 = 64 << 20;
 
 /// The bounds in bytes, as listed in `docs/resources.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Queues {
+pub struct Queues {
     /// Messages of other stores that no shard has taken.
-    pub(crate) received: usize,
+    pub received: usize,
     /// Unsent messages for a single store.
-    pub(crate) unsent: usize,
+    pub unsent: usize,
     /// See [`store::ShardConfig::backlog_bytes_max`].
-    pub(crate) backlog: usize,
+    pub backlog: usize,
     /// See [`store::ShardConfig::catch_up_bytes_max`].
-    pub(crate) catch_up: usize,
+    pub catch_up: usize,
     /// Applied entries that listeners to changes have not taken.
-    pub(crate) tapped: usize,
+    pub tapped: usize,
 }
 
 impl Queues {
     /// For a settled configuration, in which only an embedded store has no size for its limit.
-    pub(crate) fn of(config: &Config) -> Self {
+    pub fn of(config: &Config) -> Self {
         Self::within(match config.memory_limit {
             MemoryLimit::Size(ByteSize(bytes)) => bytes,
             MemoryLimit::Percent(_) => u64::MAX,

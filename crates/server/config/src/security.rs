@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use net::{AllowedNames, CertificateError, CertificateFiles, Certificates, Use};
+use node::metrics::slow::KeysInLog;
 use serde::{Deserialize, Serialize};
 
-use super::{Config, ConfigError, EncryptionConfig};
-use crate::metrics::slow::KeysInLog;
+use crate::{Config, ConfigError, EncryptionConfig};
 
 /// Certificates. With them every connection to the node and between nodes is encrypted, and both
 /// sides show one that an authority of `ca-path` has signed.
@@ -30,19 +30,18 @@ pub struct SecurityConfig {
     #[serde(with = "redaction")]
     pub redact_info_log: KeysInLog,
     /// A client may show a password in place of a certificate, while logins are on.
-    pub(crate) client_cert_optional: bool,
+    pub client_cert_optional: bool,
     /// A file with `USER:PASSWORD`, with which an empty node joins a cluster whose logins are on.
     pub(crate) join_login_path: PathBuf,
-    pub(crate) encryption: EncryptionConfig,
+    pub encryption: EncryptionConfig,
     #[serde(skip_serializing)]
     cacert_path: PathBuf,
 }
 
 /// TiKV's and PD's words for it.
 mod redaction {
+    use node::metrics::slow::KeysInLog;
     use serde::{Deserialize, Deserializer, Serializer, de};
-
-    use super::KeysInLog;
 
     /// A switch, with or without quotes, or a word.
     #[derive(Deserialize)]
@@ -52,7 +51,7 @@ mod redaction {
         Word(String),
     }
 
-    pub(super) fn serialize<S: Serializer>(keys: &KeysInLog, to: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(keys: &KeysInLog, to: S) -> Result<S::Ok, S::Error> {
         match keys {
             KeysInLog::Shown => to.serialize_bool(false),
             KeysInLog::Hidden => to.serialize_bool(true),
@@ -60,7 +59,7 @@ mod redaction {
         }
     }
 
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<KeysInLog, D::Error> {
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<KeysInLog, D::Error> {
         let word = match Given::deserialize(from)? {
             Given::Switch(true) => return Ok(KeysInLog::Hidden),
             Given::Switch(false) => return Ok(KeysInLog::Shown),
@@ -77,7 +76,7 @@ mod redaction {
 
 impl SecurityConfig {
     /// Puts what was given under PD's name where it belongs.
-    pub(super) fn normalise(&mut self) {
+    pub(crate) fn normalise(&mut self) {
         let of_pd = std::mem::take(&mut self.cacert_path);
         if self.ca_path.as_os_str().is_empty() {
             self.ca_path = of_pd;
@@ -93,7 +92,7 @@ impl SecurityConfig {
 
     /// Opens the node's certificates, if it has some. Wrong names are only warnings: a node that is
     /// alone, and whose clients do not look, works with them.
-    pub(crate) fn open(
+    pub fn open(
         &self,
         advertise: &str,
     ) -> Result<(Option<Certificates>, Vec<String>), CertificateError> {
@@ -119,7 +118,7 @@ impl SecurityConfig {
     }
 
     /// The user and the password with which the node joins, if a file is named.
-    pub(crate) fn join_login(&self) -> Result<Option<(String, String)>, CertificateError> {
+    pub fn join_login(&self) -> Result<Option<(String, String)>, CertificateError> {
         base::may_wait();
         let path = self.join_login_path.clone();
         if path.as_os_str().is_empty() {
@@ -151,13 +150,13 @@ impl SecurityConfig {
 }
 
 /// Only an empty node needs the file, so no other start fails for it.
-pub(crate) fn join_login_warning(error: &CertificateError) -> String {
+pub fn join_login_warning(error: &CertificateError) -> String {
     format!("an empty node could not join with security.join-login-path: {error}")
 }
 
 impl Config {
     /// Checks that the three TLS files are set together, and allowed names only with the files.
-    pub(super) fn check_security(&self) -> Result<(), ConfigError> {
+    pub(crate) fn check_security(&self) -> Result<(), ConfigError> {
         let security = &self.security;
         let files = [
             ("security.ca-path", &security.ca_path),

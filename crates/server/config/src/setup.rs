@@ -6,22 +6,22 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use service::runtime::Cores;
+use runtime::Cores;
 use toml::Table;
 
-use super::cluster::ClusterSettings;
-use super::etcd::{self, EtcdQuota};
-use super::{
+use crate::cluster::ClusterSettings;
+use crate::data_files::holds_data;
+use crate::etcd::{self, EtcdQuota};
+use crate::{
     ApiVersionName, Config, ConfigError, background_jobs, keys, listen_address, named_nodes,
 };
-use crate::layout::holds_data;
 
 const LOG_LEVEL: [&str; 2] = ["log.level", "log-level"];
 const LOG_FORMAT: [&str; 2] = ["log.format", "log-format"];
 const BOOTSTRAP_EXPECT: &str = "bootstrap-expect";
 const STATUS_LISTEN: &str = "status-listen";
 const CORES: &str = "cores";
-pub(super) const SCRUB_INTERVAL: &str = "storage.scrub-interval";
+pub(crate) const SCRUB_INTERVAL: &str = "storage.scrub-interval";
 const GC_RATIO: &str = "gc.ratio-threshold";
 
 /// A [`Config`], and the settings that have no field there. Programs build a `Config` from its
@@ -31,31 +31,31 @@ pub struct Setup {
     /// The settings of the node.
     pub config: Config,
     pub(crate) bootstrap_expect: Option<NonZeroUsize>,
-    pub(crate) status_listen: Option<SocketAddr>,
-    pub(crate) cluster: ClusterSettings,
+    pub status_listen: Option<SocketAddr>,
+    pub cluster: ClusterSettings,
     /// `None`: those of the machine that fit into the memory limit.
     cores: Option<Cores>,
     /// The file gives `storage.background-jobs`, which otherwise follows the cores.
-    pub(super) names_background_jobs: bool,
+    pub(crate) names_background_jobs: bool,
     /// A flag, the file or a program has chosen the API version.
-    pub(super) names_api_version: bool,
-    pub(crate) gc_ratio: Option<f64>,
+    pub(crate) names_api_version: bool,
+    pub gc_ratio: Option<f64>,
     etcd_quota: EtcdQuota,
-    pub(crate) etcd_progress: Option<Duration>,
+    pub etcd_progress: Option<Duration>,
     scrub_interval: Option<Duration>,
     log_level: Option<String>,
     logs_json: bool,
-    pub(super) ignored: Vec<Ignored>,
+    pub(crate) ignored: Vec<Ignored>,
     /// The values that TiKV's and PD's keys gave; a flag may replace them in `config`.
-    pub(super) foreign: ForeignPlaces,
+    pub(crate) foreign: ForeignPlaces,
 }
 
 /// The places that a file names by a key of TiKV or PD.
 #[derive(Clone, Debug, Default)]
-pub(super) struct ForeignPlaces {
-    pub(super) data_dir: Option<PathBuf>,
-    pub(super) advertise: Option<String>,
-    pub(super) join: Vec<String>,
+pub(crate) struct ForeignPlaces {
+    pub(crate) data_dir: Option<PathBuf>,
+    pub(crate) advertise: Option<String>,
+    pub(crate) join: Vec<String>,
 }
 
 /// A key of the file that has no effect.
@@ -94,12 +94,12 @@ impl Setup {
         self.cores.unwrap_or_else(|| self.config.fitting_cores())
     }
 
-    pub(crate) fn etcd_quota(&self) -> EtcdQuota {
+    pub fn etcd_quota(&self) -> EtcdQuota {
         self.etcd_quota
     }
 
-    pub(crate) fn scrub_interval(&self) -> Duration {
-        self.scrub_interval.unwrap_or(service::scrub::INTERVAL_DEFAULT)
+    pub fn scrub_interval(&self) -> Duration {
+        self.scrub_interval.unwrap_or(node::background::scrub::INTERVAL_DEFAULT)
     }
 
     /// Sizes the node for so many cores.
@@ -133,7 +133,7 @@ impl Setup {
     }
 
     /// A warning if the node is sized for more cores than it can get.
-    pub(crate) fn cores_warning(&self) -> Option<String> {
+    pub fn cores_warning(&self) -> Option<String> {
         let (cores, most) = (self.cores(), Cores::of_machine());
         (cores > most).then(|| {
             let remedy = "fewer threads would take less processor time for a call";
@@ -226,7 +226,7 @@ impl Setup {
     }
 
     /// The files of a PD and a TiKV on one machine, joined, name the node as its own PD.
-    pub(super) fn without_own_endpoints(&self) -> Config {
+    pub(crate) fn without_own_endpoints(&self) -> Config {
         let mut config = self.config.clone();
         let is_own = |target: &String| {
             Some(target) == config.advertise.as_ref() || *target == config.listen.to_string()
@@ -239,7 +239,7 @@ impl Setup {
     }
 
     /// Earlier releases ignored `storage.data-dir`, and kept the data in the default folder.
-    pub(super) fn check_no_data_left_behind(&self, default: &Path) -> Result<(), ConfigError> {
+    pub(crate) fn check_no_data_left_behind(&self, default: &Path) -> Result<(), ConfigError> {
         let is_foreign = self.foreign.data_dir.as_ref() == Some(&self.config.data_dir);
         if !is_foreign || !holds_data(default) {
             return Ok(());
@@ -251,7 +251,7 @@ impl Setup {
     }
 
     /// The keys of the settings that have no field in [`Config`].
-    pub(super) fn keys() -> Vec<String> {
+    pub(crate) fn keys() -> Vec<String> {
         let own =
             LOG_LEVEL.into_iter().chain(LOG_FORMAT).chain([CORES, GC_RATIO]).map(str::to_owned);
         let own = own.chain([BOOTSTRAP_EXPECT, STATUS_LISTEN, SCRUB_INTERVAL].map(str::to_owned));
@@ -260,7 +260,7 @@ impl Setup {
     }
 
     /// Takes those settings out of `given`.
-    pub(super) fn take(config: Config, given: &mut Table) -> Result<Self, String> {
+    pub(crate) fn take(config: Config, given: &mut Table) -> Result<Self, String> {
         let cluster = ClusterSettings::take(given)?;
         let mut take = |names: &[&'static str]| {
             let found = names.iter().filter_map(|key| Some((*key, keys::take(given, key)?)));

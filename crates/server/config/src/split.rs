@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use store::split_check::{LoadLimits, SplitConfig};
 
-use super::{Config, ConfigError, TextOrNumber, in_range};
+use crate::{Config, ConfigError, TextOrNumber, in_range};
 
 /// Region size settings. A missing bound is derived from the given bound: a region is split at one
 /// and a half times the size of its pieces.
@@ -56,7 +56,7 @@ pub struct LoadConfig {
 
 impl CoprocessorConfig {
     /// With every key set, to see which ones there are.
-    pub(super) fn complete() -> Self {
+    pub(crate) fn complete() -> Self {
         Self {
             region_max_size: Some(ByteSize(1)),
             region_split_size: Some(ByteSize(1)),
@@ -189,7 +189,7 @@ fn bounds(max: Option<u64>, piece: Option<u64>, default: (u64, u64)) -> (u64, u6
 
 impl Config {
     /// When regions are cut.
-    pub(crate) fn split(&self) -> SplitConfig {
+    pub fn split(&self) -> SplitConfig {
         let sizes = &self.coprocessor;
         let default = SplitConfig::default();
         let bytes = |size: Option<ByteSize>| size.map(|size| size.0);
@@ -220,7 +220,7 @@ impl Config {
         }
     }
 
-    pub(super) fn check_split(&self) -> Result<(), ConfigError> {
+    pub(crate) fn check_split(&self) -> Result<(), ConfigError> {
         let split = self.split();
         let sizes = &self.coprocessor;
         let second = Duration::from_secs(1);

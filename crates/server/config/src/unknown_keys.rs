@@ -6,7 +6,7 @@
 
 use toml::{Table, Value};
 
-use super::keys;
+use crate::keys;
 
 /// The keys for the protection and the place of data, each with likely synonyms.
 const GUARDED: [(&str, &[&str]); 19] = [
@@ -64,7 +64,7 @@ const REMARKS: [(&str, &str); 13] = [
 
 /// The keys of `given` that are not among the `known`, each with a hint or an empty text. A section
 /// without any known key is named once.
-pub(super) fn judge(given: &Table, known: &[String]) -> Result<Vec<(String, String)>, String> {
+pub(crate) fn judge(given: &Table, known: &[String]) -> Result<Vec<(String, String)>, String> {
     let mut strays = Vec::new();
     for (key, value) in keys::leaves(given) {
         if known.contains(&key) {
@@ -144,13 +144,13 @@ fn resembles(key: &str, known: &str) -> bool {
 }
 
 /// One slip in a short name, or two in a long name.
-pub(super) fn is_near(name: &str, known: &str) -> bool {
+pub(crate) fn is_near(name: &str, known: &str) -> bool {
     let most = if known.len() < 10 { 1 } else { 2 };
     name.len().abs_diff(known.len()) <= most && slips(name, known) <= most
 }
 
 /// The letters that must be added, dropped, changed or swapped to make `a` into `b`.
-pub(super) fn slips(a: &str, b: &str) -> usize {
+pub(crate) fn slips(a: &str, b: &str) -> usize {
     let (a, b) = (a.as_bytes(), b.as_bytes());
     // `rows[i][j]` is the result for the first `i` letters of `a` and the first `j` of `b`.
     let mut rows = vec![(0..=b.len()).collect::<Vec<_>>()];
@@ -194,7 +194,7 @@ fn name_of(key: &str) -> &str {
 }
 
 /// Small letters and digits only.
-pub(super) fn squeezed(text: &str) -> String {
+pub(crate) fn squeezed(text: &str) -> String {
     text.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect()
 }
 

@@ -9,7 +9,7 @@ use std::ffi::{OsStr, OsString};
 
 use toml::{Table, Value};
 
-use super::{Config, Ignored, Setup, file, keys, strays};
+use crate::{Config, Ignored, Setup, file, keys, unknown_keys};
 
 const PREFIX: &str = "PONTOON_";
 
@@ -97,7 +97,7 @@ impl Variables {
 
     /// The settings of a file's `text` with the variables put over them. The variables of the
     /// `flags` are left to the caller. An error begins with the variable's name.
-    pub(super) fn over(&self, text: &str, flags: &[&str]) -> Result<Setup, String> {
+    pub(crate) fn over(&self, text: &str, flags: &[&str]) -> Result<Setup, String> {
         let mut setup = Setup::from_text(text)?;
         let mut given: Table = toml::from_str(text).map_err(|error| error.message().to_owned())?;
         let mut known: Vec<_> = flags.iter().map(|flag| Self::name(flag)).collect();
@@ -165,14 +165,15 @@ fn stray(name: &str, known: &[String]) -> Result<Option<Ignored>, String> {
 fn misspelling(name: &str, known: &[String]) -> Option<String> {
     let short = name[PREFIX.len()..].to_ascii_uppercase();
     let synonym = SYNONYMS.iter().find(|(other, _)| *other == short);
-    let given = strays::squeezed(synonym.map_or(&short[..], |(_, own)| own));
-    let squeezed = |known: &str| strays::squeezed(&known[PREFIX.len()..]);
+    let given = unknown_keys::squeezed(synonym.map_or(&short[..], |(_, own)| own));
+    let squeezed = |known: &str| unknown_keys::squeezed(&known[PREFIX.len()..]);
     let is_meant = |known: &&String| match squeezed(known) {
         // Any two letters are near two other letters.
         known if known.len() <= 2 => known == given,
-        known => strays::is_near(&given, &known),
+        known => unknown_keys::is_near(&given, &known),
     };
-    let meant = known.iter().filter(is_meant).min_by_key(|it| strays::slips(&given, &squeezed(it)));
+    let meant =
+        known.iter().filter(is_meant).min_by_key(|it| unknown_keys::slips(&given, &squeezed(it)));
     meant.map(|meant| format!("{name} is no setting: did you mean {meant}?"))
 }
 

@@ -6,19 +6,18 @@ use std::task::{Context, Poll};
 use axum::body::Body;
 use bytes::Bytes;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
-
-use crate::metrics::calls::LongCall;
-use crate::store_handle::StoreHandle;
+use node::StoreHandle;
+use node::metrics::calls::LongCall;
 
 /// The answer's body. The call is told once: with the first piece, or when nobody reads any.
-pub(super) struct Answer {
+pub struct Answer {
     body: Body,
     store: StoreHandle,
     call: Option<LongCall>,
 }
 
 impl Answer {
-    pub(super) fn new(body: Body, store: StoreHandle, call: LongCall) -> Self {
+    pub fn new(body: Body, store: StoreHandle, call: LongCall) -> Self {
         Self { body, store, call: Some(call) }
     }
 

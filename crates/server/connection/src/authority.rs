@@ -55,7 +55,7 @@ const CODES: [(u32, &[u8]); 10] = [
 ];
 
 /// A connection on which every request has an authority that can be read.
-pub(super) struct Mended<S> {
+pub struct Mended<S> {
     stream: S,
     filter: Filter,
     /// Filtered bytes for the reader; `taken` counts the bytes already read.
@@ -64,7 +64,7 @@ pub(super) struct Mended<S> {
 }
 
 impl<S> Mended<S> {
-    pub(super) fn new(stream: S) -> Self {
+    pub fn new(stream: S) -> Self {
         Self { stream, filter: Filter::default(), ready: Vec::new(), taken: 0 }
     }
 }

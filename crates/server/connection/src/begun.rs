@@ -9,22 +9,22 @@ use hyper::body::{Body, Frame, SizeHint};
 
 /// Where they are kept.
 #[derive(Clone, Default)]
-pub(super) struct Begun(Arc<OnceLock<Bytes>>);
+pub struct Begun(Arc<OnceLock<Bytes>>);
 
 impl Begun {
     /// The same body, of which the first piece is kept as well.
-    pub(super) fn watch<B>(&self, body: B) -> Watched<B> {
+    pub fn watch<B>(&self, body: B) -> Watched<B> {
         Watched { body, begun: self.clone() }
     }
 
     /// The first piece of the body, if a piece has arrived.
-    pub(super) fn get(&self) -> Option<&Bytes> {
+    pub fn get(&self) -> Option<&Bytes> {
         self.0.get()
     }
 }
 
 /// A request's body.
-pub(super) struct Watched<B> {
+pub struct Watched<B> {
     body: B,
     begun: Begun,
 }

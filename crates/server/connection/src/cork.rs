@@ -14,7 +14,7 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::rest::Rest;
+use crate::rest::Rest;
 
 /// A larger write is worth its own system call, and is not copied.
 const SMALL_BYTES_MAX: usize = 4 << 10;
@@ -23,7 +23,7 @@ const SMALL_BYTES_MAX: usize = 4 << 10;
 const HELD_BYTES_MAX: usize = 64 << 10;
 
 /// A stream with a cork. A copy is the same stream.
-pub(super) struct Cork<S>(Arc<Mutex<Corked<S>>>);
+pub struct Cork<S>(Arc<Mutex<Corked<S>>>);
 
 struct Corked<S> {
     stream: S,
@@ -42,7 +42,7 @@ impl<S> Clone for Cork<S> {
 }
 
 impl<S> Cork<S> {
-    pub(super) fn new(stream: S) -> Self {
+    pub fn new(stream: S) -> Self {
         let held = Vec::new();
         let corked = Corked { stream, is_in_turn: false, held, sent: 0, owes_flush: false };
         Self(Arc::new(Mutex::new(corked)))
@@ -56,10 +56,7 @@ impl<S> Cork<S> {
 impl<S: AsyncWrite + Unpin> Cork<S> {
     /// Runs the connection that uses a copy of this stream. The end of the connection waits for no
     /// held bytes, since the peer may have stopped reading.
-    pub(super) async fn drive<F: Future>(
-        &self,
-        mut connection: Pin<&mut F>,
-    ) -> io::Result<F::Output> {
+    pub async fn drive<F: Future>(&self, mut connection: Pin<&mut F>) -> io::Result<F::Output> {
         let rest = Rest::new();
         poll_fn(|context| {
             ready!(rest.poll_end(context));

@@ -8,11 +8,10 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use config::{ByteSize, Config, MemoryLimit};
 use hyper_util::server::conn::auto::Http2Builder;
 use proto::connection::CONNECTION_WINDOW_BYTES;
 pub use proto::connection::outbound;
-
-use crate::config::{ByteSize, Config, MemoryLimit};
 
 /// Unread bytes that a client may have in flight on a stream: from HTTP/2's default, 64 KiB, to
 /// the size that keeps a fast network busy.
@@ -24,7 +23,7 @@ const GIVEN_UP_MAX: usize = 1 << 16;
 
 /// The limits of the connections that a node serves.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Inbound {
+pub struct Inbound {
     streams_max: u32,
     stream_window_bytes: u32,
     /// A client that was silent for so long is pinged: after a power loss it sends no reset.
@@ -34,7 +33,7 @@ pub(crate) struct Inbound {
 impl Inbound {
     /// The windows of all streams of a connection take at most a quarter of the memory limit,
     /// because requests that wait for memory leave their windows full.
-    pub(crate) fn new(config: &Config) -> Self {
+    pub fn new(config: &Config) -> Self {
         let streams_max = config.server.streams_max;
         let window = match config.memory_limit {
             MemoryLimit::Size(ByteSize(limit)) => limit / 4 / u64::from(streams_max),
@@ -46,7 +45,7 @@ impl Inbound {
     }
 
     /// Sets the limits of a connection.
-    pub(crate) fn apply<E>(&self, http2: &mut Http2Builder<'_, E>) {
+    pub fn apply<E>(&self, http2: &mut Http2Builder<'_, E>) {
         http2
             .max_concurrent_streams(self.streams_max)
             .max_pending_accept_reset_streams(GIVEN_UP_MAX)

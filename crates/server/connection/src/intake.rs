@@ -6,7 +6,7 @@
 //!
 //! gRPC puts the length of a message in front of it. Small messages pass on to tonic as they come.
 //! The body of a call stops at the head of any other message until the node's
-//! [`MemoryBudget`](service::memory::MemoryBudget) admits the message; meanwhile HTTP/2's flow
+//! [`MemoryBudget`](node::memory::MemoryBudget) admits the message; meanwhile HTTP/2's flow
 //! control keeps the rest at the client. So a client that writes large values as fast as it can
 //! sees latency, and the node's memory stays bounded.
 
@@ -18,11 +18,11 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use hyper::body::{Body, Frame};
+use node::memory::COUNTED_BYTES;
 use proto::{HEAD_BYTES, Parcel};
-use service::memory::COUNTED_BYTES;
 use tonic::Status;
 
-use super::message::{Call, Message};
+use crate::message::{Call, Message};
 
 /// The flags in the head of a message.
 const PLAIN: u8 = 0;
@@ -32,7 +32,7 @@ const PACKED: u8 = 1;
 const EMPTY_MESSAGE: Bytes = Bytes::from_static(&[0; HEAD_BYTES]);
 
 /// The body of a request, without its large messages.
-pub(super) struct Intake<B> {
+pub struct Intake<B> {
     body: B,
     call: Call,
     parcel: Parcel,
@@ -54,7 +54,7 @@ enum Stage {
 const AT_HEAD: Stage = Stage::Head([0; HEAD_BYTES], 0);
 
 impl<B> Intake<B> {
-    pub(super) fn new(body: B, call: Call, parcel: Parcel) -> Self {
+    pub fn new(body: B, call: Call, parcel: Parcel) -> Self {
         Self { body, call, parcel, rest: Bytes::new(), stage: AT_HEAD }
     }
 

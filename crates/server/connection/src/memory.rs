@@ -9,28 +9,28 @@ use std::time::Duration;
 use axum::body::Body;
 use bytes::Bytes;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
-use service::memory::{COUNTED_BYTES, MemoryBudget, Unsent};
-use service::runtime::Runtime;
+use node::memory::{COUNTED_BYTES, MemoryBudget, Unsent};
+use runtime::Runtime;
 
 /// A client that leaves an answer unread for so long, while reads of other clients wait for its
 /// memory, loses its connection.
-pub(super) const UNREAD_MAX: Duration = Duration::from_secs(30);
+pub const UNREAD_MAX: Duration = Duration::from_secs(30);
 
 /// The node's budget, for one connection.
-pub(super) struct Memory {
-    pub(super) budget: MemoryBudget,
-    pub(super) runtime: Runtime,
+pub struct Memory {
+    pub budget: MemoryBudget,
+    pub(crate) runtime: Runtime,
     /// Shared with each counted frame that was made since the last look at unread frames.
     period: Mutex<Arc<()>>,
 }
 
 impl Memory {
-    pub(super) fn new(budget: MemoryBudget, runtime: Runtime) -> Arc<Self> {
+    pub fn new(budget: MemoryBudget, runtime: Runtime) -> Arc<Self> {
         Arc::new(Self { budget, runtime, period: Mutex::default() })
     }
 
     /// Returns when a frame is unsent for at least `patience` while large reads wait for clients.
-    pub(super) async fn until_stalled(&self, patience: Duration) {
+    pub async fn until_stalled(&self, patience: Duration) {
         let mut earlier: Vec<Arc<()>> = Vec::new();
         loop {
             earlier.push(std::mem::take(&mut *self.period()));
@@ -56,11 +56,11 @@ impl Memory {
 }
 
 /// The body of an answer.
-pub(super) struct Counted {
-    pub(super) body: Body,
-    pub(super) memory: Arc<Memory>,
+pub struct Counted {
+    pub body: Body,
+    pub memory: Arc<Memory>,
     /// Counts a heavy reply until its frame does: further reads would begin while it is encoded.
-    pub(super) encoding: Option<Unsent>,
+    pub encoding: Option<Unsent>,
 }
 
 /// h2 drops a frame when its last byte is written, or when the client has gone.
@@ -100,7 +100,7 @@ impl HttpBody for Counted {
 
 #[cfg(test)]
 mod tests {
-    use service::clock::Clock;
+    use runtime::clock::Clock;
 
     use super::*;
 

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes};
 use flate2::bufread::GzDecoder;
 use hyper::Uri;
-use service::memory::{ADMITTED_BYTES, Admission, AdmissionSlot};
+use node::memory::{ADMITTED_BYTES, Admission, AdmissionSlot};
+use proto::weight::WEIGHTS;
 use tonic::Status;
 
-use super::BATCH_COMMANDS;
-use super::memory::Memory;
-use super::thinning::{SPARE_BYTES, Thinning};
-use crate::weights::WEIGHTS;
+use crate::BATCH_COMMANDS;
+use crate::memory::Memory;
+use crate::thinning::{SPARE_BYTES, Thinning};
 
 /// The calls between stores. Writes hold their memory until these messages have arrived, so these
 /// messages wait for none; the transport bounds them.
@@ -29,14 +29,14 @@ const HEAVY_PACKED_BYTES: usize = 256 << 10;
 
 /// The state that the messages of a call share. Cheap to clone.
 #[derive(Clone)]
-pub(super) struct Call {
-    pub(super) memory: Arc<Memory>,
-    pub(super) uri: Uri,
-    pub(super) is_gzip: bool,
-    pub(super) slot: AdmissionSlot,
+pub struct Call {
+    pub memory: Arc<Memory>,
+    pub uri: Uri,
+    pub is_gzip: bool,
+    pub slot: AdmissionSlot,
 }
 
-pub(super) struct Message {
+pub(crate) struct Message {
     call: Call,
     bytes: Vec<u8>,
     /// Bytes that have not arrived yet.
@@ -50,7 +50,7 @@ pub(super) struct Message {
 
 impl Message {
     /// Waits until a message of `length` bytes may be read.
-    pub(super) async fn admit(
+    pub(crate) async fn admit(
         call: Call,
         length: usize,
         is_packed: bool,
@@ -82,7 +82,7 @@ impl Message {
     }
 
     /// Takes the bytes of this message from the front of `received`.
-    pub(super) fn gather(&mut self, received: &mut Bytes) {
+    pub(crate) fn gather(&mut self, received: &mut Bytes) {
         let piece = &received[..received.len().min(self.missing)];
         match &mut self.thinning {
             Some(thinning) => thinning.take(piece, &mut self.bytes),
@@ -92,13 +92,13 @@ impl Message {
         received.advance(piece.len());
     }
 
-    pub(super) fn is_whole(&self) -> bool {
+    pub(crate) fn is_whole(&self) -> bool {
         self.missing == 0
     }
 
     /// Waits until the message may be decoded. Returns its plain bytes, and whether decoding them
     /// takes long.
-    pub(super) async fn open(mut self: Box<Self>) -> Result<(Bytes, bool), Status> {
+    pub(crate) async fn open(mut self: Box<Self>) -> Result<(Bytes, bool), Status> {
         let mut bytes = Bytes::from(std::mem::take(&mut self.bytes));
         if let (Some(thinning), Some(admission)) = (self.thinning.take(), &mut self.admission) {
             let most = self.call.memory.budget.request_max();

@@ -14,7 +14,7 @@ const REFUSAL: &str = "a web page of another site may change nothing here: send 
 
 /// The answer to a request that is refused. An accepted request loses its `Origin`, which the
 /// leader would take for foreign if the request goes on.
-pub(super) fn refusal<B>(request: &mut Request<B>, advertise: &str) -> Option<Response> {
+pub fn refusal<B>(request: &mut Request<B>, advertise: &str) -> Option<Response> {
     if request.method().is_safe() {
         return None;
     }

@@ -2,9 +2,8 @@
 
 use hyper::Uri;
 use hyper::header::{HeaderMap, HeaderValue};
+use proto::is_of_etcd;
 use tonic::Status;
-
-use crate::services::is_of_etcd;
 
 /// The gRPC status of a call that is not served.
 const UNIMPLEMENTED: &str = "12";
@@ -25,7 +24,7 @@ const TOO_LARGE: &str = "decoded%20message%20length%20too%20large";
 const RESOURCE_EXHAUSTED: HeaderValue = HeaderValue::from_static("8");
 
 /// Mends the head of the answer to `call`.
-pub(super) fn complete(call: &Uri, headers: &mut HeaderMap) {
+pub fn complete(call: &Uri, headers: &mut HeaderMap) {
     let Some(code) = headers.get(Status::GRPC_STATUS) else { return };
     let reason = headers.get(Status::GRPC_MESSAGE).and_then(|it| it.to_str().ok()).unwrap_or("");
     if code == UNIMPLEMENTED && reason.is_empty() {

@@ -12,7 +12,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use futures_util::task::AtomicWaker;
 
 /// The rests of one task.
-pub(super) struct Rest {
+pub(crate) struct Rest {
     state: Arc<State>,
     /// Ends a rest.
     end: Waker,
@@ -26,12 +26,12 @@ struct State {
 }
 
 impl Rest {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let state = Arc::<State>::default();
         Self { end: state.clone().into(), state }
     }
 
-    pub(super) fn begin(&self) {
+    pub(crate) fn begin(&self) {
         self.state.lasts.store(true, Ordering::SeqCst);
         // Tokio wakes those that yield when the thread runs out of tasks, or after a few dozen.
         if pin!(tokio::task::yield_now()).poll(&mut Context::from_waker(&self.end)).is_ready() {
@@ -39,7 +39,7 @@ impl Rest {
         }
     }
 
-    pub(super) fn poll_end(&self, context: &Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_end(&self, context: &Context<'_>) -> Poll<()> {
         let lasts = || self.state.lasts.load(Ordering::SeqCst);
         if lasts() {
             self.state.task.register(context.waker());

@@ -24,7 +24,7 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Serves until the future is dropped.
-pub(crate) async fn serve(port: TcpListener, acceptor: Acceptor, pages: Router) -> Infallible {
+pub async fn serve(port: TcpListener, acceptor: Acceptor, pages: Router) -> Infallible {
     let acceptor = Arc::new(acceptor);
     let mut tasks = JoinSet::new();
     let mut open: VecDeque<AbortHandle> = VecDeque::new();

@@ -19,7 +19,7 @@ const ROUNDS_MAX: u32 = 4;
 
 /// Runs what hyper begins on the tokio runtime.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct StreamExecutor;
+pub struct StreamExecutor;
 
 impl<F> hyper::rt::Executor<F> for StreamExecutor
 where

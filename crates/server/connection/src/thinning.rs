@@ -4,19 +4,19 @@
 //! message would end the stream with all its commands, and the client would send the same again. So
 //! the commands that do not fit lose their contents here, and the service refuses each by itself.
 
+use node::memory::LeftOut;
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
-use service::memory::LeftOut;
 
 /// The field of the message that holds its commands.
 const COMMANDS: u32 = 1;
 
 /// Room for the ids, and for what remains of the commands that are left out.
-pub(super) const SPARE_BYTES: usize = 1 << 20;
+pub(crate) const SPARE_BYTES: usize = 1 << 20;
 
 /// A key and a length, and the key of the command's kind.
 const HEAD_BYTES_MAX: usize = 20;
 
-pub(super) struct Thinning {
+pub(crate) struct Thinning {
     /// The first command is kept if the message stays below so many bytes ...
     room: usize,
     /// ... and further commands while it stays below so many.
@@ -32,7 +32,7 @@ pub(super) struct Thinning {
 }
 
 impl Thinning {
-    pub(super) fn new(room: usize, together: usize) -> Self {
+    pub(crate) fn new(room: usize, together: usize) -> Self {
         let (head, left_out) = (Vec::new(), Vec::new());
         Self {
             room,
@@ -47,7 +47,7 @@ impl Thinning {
     }
 
     /// Appends what is kept of the next `piece` of the message.
-    pub(super) fn take(&mut self, mut piece: &[u8], kept: &mut Vec<u8>) {
+    pub(crate) fn take(&mut self, mut piece: &[u8], kept: &mut Vec<u8>) {
         while !piece.is_empty() && !self.has_failed {
             let (part, rest) = piece.split_at(piece.len().min(self.missing.max(1)));
             piece = rest;
@@ -65,7 +65,7 @@ impl Thinning {
     }
 
     /// The commands that were left out. `None`: the message is damaged, or too large without them.
-    pub(super) fn finish(self) -> Option<Vec<LeftOut>> {
+    pub(crate) fn finish(self) -> Option<Vec<LeftOut>> {
         (!self.has_failed && self.missing == 0 && self.head.is_empty()).then_some(self.left_out)
     }
 

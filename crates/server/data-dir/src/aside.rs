@@ -14,10 +14,10 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use base::StoreId;
+use config::data_files::{ENGINE, LOG, SNAPSHOTS};
 use storage::encrypted::key_file;
 
-use super::MARKER;
-use crate::layout::{ENGINE, LOG, SNAPSHOTS};
+use crate::MARKER;
 
 const PREFIX: &str = "damaged-";
 const UNFINISHED: &str = "part";
@@ -45,19 +45,19 @@ fn place(folder: &Path, store: StoreId) -> PathBuf {
 }
 
 /// Whether the data of this store have been set aside.
-pub(crate) fn is_done(folder: &Path, store: StoreId) -> bool {
+pub fn is_done(folder: &Path, store: StoreId) -> bool {
     base::may_wait();
     place(folder, store).exists()
 }
 
 /// Whether the data of this store are, or will be, set aside.
-pub(crate) fn is_begun(folder: &Path, store: StoreId) -> bool {
+pub fn is_begun(folder: &Path, store: StoreId) -> bool {
     base::may_wait();
     place(folder, store).with_extension(UNFINISHED).exists() || is_done(folder, store)
 }
 
 /// The subdirectories with data that were set aside, finished or not.
-pub(crate) fn places(folder: &Path) -> io::Result<Vec<PathBuf>> {
+pub fn places(folder: &Path) -> io::Result<Vec<PathBuf>> {
     base::may_wait();
     let is_place = |path: &PathBuf| {
         let stem = path.file_stem().and_then(|stem| stem.to_str()?.strip_prefix(PREFIX));
@@ -68,7 +68,7 @@ pub(crate) fn places(folder: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 /// A subdirectory that a rename would not move, because it is a link or a mount point.
-pub(crate) fn immovable(folder: &Path) -> Option<PathBuf> {
+pub fn immovable(folder: &Path) -> Option<PathBuf> {
     base::may_wait();
     let device = fs::metadata(folder).ok()?.dev();
     let is_elsewhere = |it: fs::Metadata| it.is_symlink() || it.dev() != device;
@@ -77,14 +77,14 @@ pub(crate) fn immovable(folder: &Path) -> Option<PathBuf> {
 }
 
 /// Decides that the store's data go aside. The next start moves them.
-pub(crate) fn begin(folder: &Path, store: StoreId) -> io::Result<()> {
+pub fn begin(folder: &Path, store: StoreId) -> io::Result<()> {
     base::may_wait();
     fs::create_dir_all(place(folder, store).with_extension(UNFINISHED))?;
     sync(folder)
 }
 
 /// Finishes what [`begin`] has decided, if anything. The caller holds the directory's lock.
-pub(super) fn finish(folder: &Path) -> io::Result<()> {
+pub(crate) fn finish(folder: &Path) -> io::Result<()> {
     let is_unfinished = |path: &PathBuf| path.extension().is_some_and(|it| it == UNFINISHED);
     for part in places(folder)?.into_iter().filter(is_unfinished) {
         STEPS.iter().try_for_each(|step| take(*step, folder, &part))?;

@@ -25,15 +25,16 @@ use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use config::Config;
+use config::data_files::{ENGINE, LOG, MEMBERS, SNAPSHOTS, holds_data};
 use rustix::fs::{FlockOperation, flock};
 use storage::disk::{Disk, RealDisk};
 use storage::encrypted::Census;
 
-use crate::config::Config;
-use crate::encrypted::{Encryption, Unlocked};
-use crate::layout::{ENGINE, LOG, MEMBERS, SNAPSHOTS, holds_data};
+use crate::key_manager::{Encryption, Unlocked};
 
-pub(crate) mod aside;
+pub mod aside;
+pub mod key_manager;
 
 /// The format this program writes.
 const FORMAT: u32 = 1;
@@ -135,21 +136,21 @@ fn make_private(path: &Path, is_new: bool) -> io::Result<()> {
 
 /// A folder that this process alone uses, until it is dropped.
 #[derive(Debug)]
-pub(crate) struct DataFolder {
+pub struct DataFolder {
     path: PathBuf,
     /// A folder in memory has no lock.
     lock: Option<File>,
-    pub(crate) encryption: Encryption,
+    pub encryption: Encryption,
 }
 
 /// The error for keys that cannot be had, or users that cannot be read.
-pub(crate) fn unusable(path: &Path, why: String) -> FolderError {
+pub fn unusable(path: &Path, why: String) -> FolderError {
     FolderError::Io { path: path.to_owned(), cause: io::Error::other(why) }
 }
 
 impl DataFolder {
     /// Opens the folder with its keys, and creates it if it is not there.
-    pub(crate) async fn open(config: &Config) -> Result<Self, FolderError> {
+    pub async fn open(config: &Config) -> Result<Self, FolderError> {
         let path = &config.data_dir;
         let unlocked = Box::pin(Unlocked::get(&config.security.encryption, path)).await;
         let unlocked = unlocked.map_err(|why| unusable(path, why))?;
@@ -211,7 +212,7 @@ impl DataFolder {
     }
 
     /// A folder in memory, which no other process can see.
-    pub(crate) fn in_memory() -> Self {
+    pub fn in_memory() -> Self {
         Self {
             path: PathBuf::from(MEMORY),
             lock: None,
@@ -220,7 +221,7 @@ impl DataFolder {
     }
 
     /// Whether the folder is in memory.
-    pub(crate) fn is_in_memory(&self) -> bool {
+    pub fn is_in_memory(&self) -> bool {
         self.lock.is_none()
     }
 
@@ -252,27 +253,27 @@ impl DataFolder {
     }
 
     /// Where the engine keeps its files.
-    pub(crate) fn engine(&self) -> PathBuf {
+    pub fn engine(&self) -> PathBuf {
         self.path.join(ENGINE)
     }
 
     /// Where the raft log keeps its files.
-    pub(crate) fn log(&self) -> PathBuf {
+    pub fn log(&self) -> PathBuf {
         self.path.join(LOG)
     }
 
     /// Where the files of snapshots come and go.
-    pub(crate) fn snapshots(&self) -> PathBuf {
+    pub fn snapshots(&self) -> PathBuf {
         self.path.join(SNAPSHOTS)
     }
 
     /// Where the members' addresses are kept for the next start, if there will be one.
-    pub(crate) fn members(&self) -> Option<PathBuf> {
+    pub fn members(&self) -> Option<PathBuf> {
         self.lock.as_ref().map(|_| self.path.join(MEMBERS))
     }
 
     /// The path of the folder.
-    pub(crate) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         &self.path
     }
 }

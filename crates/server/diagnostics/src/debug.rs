@@ -1,11 +1,10 @@
 //! The service `debugpb.Debug`, as far as tools of imports need it. Other calls are UNIMPLEMENTED.
 
+use backup_api::import::ImportService;
+use node::StoreHandle;
 use proto::debugpb::debug_server::{Debug, DebugServer};
 use proto::debugpb::{GetMetricsRequest, GetMetricsResponse};
-use service::import::ImportService;
 use tonic::{Request, Response, Status};
-
-use crate::store_handle::StoreHandle;
 
 /// `tidb-lightning-ctl --fetch-mode` reads the mode from this series: 0 is the mode of imports.
 const MODE: &str =
@@ -14,12 +13,12 @@ const MODE: &str =
 /// RocksDB's default for that limit.
 const NORMAL_LIMIT: u64 = 256 << 30;
 
-pub(super) struct DebugService {
+pub struct DebugService {
     store: StoreHandle,
     import: ImportService,
 }
 
-pub(super) fn server(store: &StoreHandle, import: &ImportService) -> DebugServer<DebugService> {
+pub fn server(store: &StoreHandle, import: &ImportService) -> DebugServer<DebugService> {
     DebugServer::new(DebugService { store: store.clone(), import: import.clone() })
 }
 

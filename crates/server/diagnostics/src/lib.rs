@@ -5,10 +5,13 @@
 //! `machine` has what stays the same, `load` what is measured for a second, and `search` the log.
 //! A figure that the system does not give is left out.
 
+pub mod debug;
 mod item;
 mod load;
+pub mod log;
 mod machine;
 mod search;
+pub mod top_sql;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -32,11 +35,11 @@ const LOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// The threads that these calls may take from the reads of the process.
 static THREADS: Semaphore = Semaphore::const_new(2);
 
-pub(super) struct DiagnosticsService {
+pub struct DiagnosticsService {
     data_dir: PathBuf,
 }
 
-pub(super) fn server(data_dir: &Path) -> DiagnosticsServer<DiagnosticsService> {
+pub fn server(data_dir: &Path) -> DiagnosticsServer<DiagnosticsService> {
     DiagnosticsServer::new(DiagnosticsService { data_dir: data_dir.to_owned() })
         .accept_compressed(CompressionEncoding::Gzip)
 }

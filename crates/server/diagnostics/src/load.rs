@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use proto::diagnosticspb::ServerInfoItem;
 
-use super::item::{item, read, share, space, values};
+use crate::item::{item, read, share, space, values};
 
 /// The columns of the line `cpu` in `/proc/stat`.
 const CPU: [&str; 10] =
@@ -43,7 +43,7 @@ const IO: [(&str, u64); 11] = [
 type Devices = BTreeMap<String, Vec<u64>>;
 
 /// One reading.
-pub(super) struct Counters {
+pub(crate) struct Counters {
     at: Instant,
     cpu: Vec<u64>,
     net: Devices,
@@ -51,7 +51,7 @@ pub(super) struct Counters {
 }
 
 impl Counters {
-    pub(super) fn read() -> Self {
+    pub(crate) fn read() -> Self {
         Self::parse(&read("/proc/stat"), &read("/proc/net/dev"), &read("/proc/diskstats"))
     }
 
@@ -103,7 +103,7 @@ fn growths<'a>(now: &'a Devices, before: &'a Devices) -> impl Iterator<Item = (&
 }
 
 /// The load between `before` and now.
-pub(super) fn since(before: &Counters) -> Vec<ServerInfoItem> {
+pub(crate) fn since(before: &Counters) -> Vec<ServerInfoItem> {
     let now = Counters::read();
     let mut items = now.rates(before, now.at - before.at);
     let averages = read("/proc/loadavg");

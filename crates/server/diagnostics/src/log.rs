@@ -9,9 +9,9 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use config::Setup;
+use runtime::clock::utc_time;
 use tracing::{Level, Metadata};
-
-use crate::config::Setup;
 
 /// The kept lines take so much memory once so much was logged: about 15,000 lines.
 const KEPT_BYTES_MAX: usize = 4 << 20;
@@ -47,20 +47,20 @@ pub fn keep_log_line(about: &Metadata<'_>, fields: &str) {
     lock(&KEPT).push(line);
 }
 
-pub(crate) fn level_of(setup: &Setup) -> &str {
+pub fn level_of(setup: &Setup) -> &str {
     setup.log_level().unwrap_or("info")
 }
 
 /// The level or filter in force.
-pub(crate) fn level() -> Option<String> {
+pub fn level() -> Option<String> {
     lock(&LEVEL).clone()
 }
 
-pub(crate) fn format() -> Option<&'static str> {
+pub fn format() -> Option<&'static str> {
     *lock(&FORMAT)
 }
 
-pub(crate) fn set_level(level: &str) -> Result<(), String> {
+pub fn set_level(level: &str) -> Result<(), String> {
     web::set_log_level(level)?;
     *lock(&LEVEL) = Some(level.to_owned());
     Ok(())
@@ -77,9 +77,9 @@ pub(crate) fn lines(numbers: Range<u64>) -> Vec<Arc<Line>> {
 }
 
 /// The kept lines, as on standard error.
-pub(crate) fn text() -> String {
+pub fn text() -> String {
     let written = |line: &Arc<Line>| {
-        format!("{} {:>5} {}\n", web::utc_time(line.unix_ms.unsigned_abs()), line.level, line.text)
+        format!("{} {:>5} {}\n", utc_time(line.unix_ms.unsigned_abs()), line.level, line.text)
     };
     lines(kept()).iter().map(written).collect()
 }

@@ -5,11 +5,10 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use config::Cores;
 use proto::diagnosticspb::ServerInfoItem;
 
-use super::item::{item, read, space, values};
-use crate::config::Cores;
-use crate::memory;
+use crate::item::{item, read, space, values};
 
 const CPUS: &str = "/sys/devices/system/cpu";
 
@@ -22,15 +21,15 @@ const INTERFACE_FLAGS: [(&str, u64); 5] = [
     ("is-point-to-point", 0x10),
 ];
 
-pub(super) fn hardware(data_dir: &Path) -> Vec<ServerInfoItem> {
-    let capacity = memory::available().map(|bytes| ("capacity", bytes.to_string()));
+pub(crate) fn hardware(data_dir: &Path) -> Vec<ServerInfoItem> {
+    let capacity = config::machine::available().map(|bytes| ("capacity", bytes.to_string()));
     let mut items = vec![processor(), item("memory", "memory", capacity)];
     items.extend(disks(data_dir));
     items.extend(interfaces());
     items
 }
 
-pub(super) fn system() -> Vec<ServerInfoItem> {
+pub(crate) fn system() -> Vec<ServerInfoItem> {
     let mut settings = Vec::new();
     kernel_settings(Path::new("/proc/sys"), "", &mut settings);
     let huge_pages = read("/sys/kernel/mm/transparent_hugepage/enabled");

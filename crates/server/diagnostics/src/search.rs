@@ -20,7 +20,7 @@ const PATTERNS_MAX: usize = 16;
 const PATTERN_BYTES_MAX: usize = 4 << 10;
 const COMPILED_BYTES_MAX: usize = 4 << 20;
 
-pub(super) struct Search {
+pub(crate) struct Search {
     times: RangeInclusive<i64>,
     /// An empty list stands for every level.
     levels: Vec<LogLevel>,
@@ -33,7 +33,7 @@ pub(super) struct Search {
 
 impl Search {
     /// An error is a text for the client.
-    pub(super) fn new(request: SearchLogRequest) -> Result<Self, String> {
+    pub(crate) fn new(request: SearchLogRequest) -> Result<Self, String> {
         if request.patterns.len() > PATTERNS_MAX {
             return Err(format!("a search has at most {PATTERNS_MAX} patterns"));
         }
@@ -48,7 +48,7 @@ impl Search {
     }
 
     /// The next lines that match, oldest first; `None` at the end.
-    pub(super) fn next_page(&mut self) -> Option<Vec<LogMessage>> {
+    pub(crate) fn next_page(&mut self) -> Option<Vec<LogMessage>> {
         while !self.rest.is_empty() {
             let end = self.rest.end.min(self.rest.start + PAGE_LINES);
             let lines = log::lines(std::mem::replace(&mut self.rest.start, end)..end);

@@ -1,27 +1,26 @@
 //! The service `resource_usage_agent.ResourceMeteringPubSub`, which feeds TiDB's Top SQL. The
-//! figures come from [`service::metering`].
+//! figures come from [`node::metering`].
 
 use futures_util::StreamExt;
+use node::StoreHandle;
+use node::metering::Metering;
 use proto::resource_usage_agent::resource_metering_pub_sub_server::{
     ResourceMeteringPubSub, ResourceMeteringPubSubServer,
 };
 use proto::resource_usage_agent::{ResourceMeteringRequest, ResourceUsageRecord};
-use service::metering::Metering;
+use threads::processor_time;
 use tokio::sync::watch;
 use tonic::codec::CompressionEncoding;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
-use crate::runtime::processor_time;
-use crate::store_handle::StoreHandle;
-
-pub(super) struct TopSql {
+pub struct TopSql {
     metering: Metering,
     closed: watch::Receiver<bool>,
 }
 
 /// Streams end when `closed` turns true.
-pub(super) fn server(
+pub fn server(
     store: &StoreHandle,
     closed: watch::Receiver<bool>,
 ) -> ResourceMeteringPubSubServer<TopSql> {

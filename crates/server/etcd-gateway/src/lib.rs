@@ -10,6 +10,8 @@
 //! shape of a call, and the services answer. This file gives answers and refusals their form in
 //! HTTP.
 
+pub mod lock_service;
+pub mod loopback;
 mod paths;
 mod probes;
 mod replies;
@@ -24,35 +26,31 @@ use axum::http::{Method, Request, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use node::StoreHandle;
 use prost_reflect::{MessageDescriptor, MethodDescriptor};
 use serde_json::json;
 use tokio::sync::oneshot;
 use tonic::{Code, Status};
 
 use self::requests::Requests;
-use crate::services::loopback::{Loopback, Replies};
-use crate::store_handle::StoreHandle;
+use crate::loopback::{Loopback, Replies};
 
 /// Converting more bytes takes over a millisecond, and is kept away from the threads of the
 /// network.
 const HEAVY_BYTES: usize = 256 << 10;
 
 /// Whether [`answer`] takes the requests for `path`.
-pub(crate) fn serves(path: &str) -> bool {
+pub fn serves(path: &str) -> bool {
     paths::below_root(path).is_some() || is_probe(path)
 }
 
 /// Whether `path` is that of a probe, or of etcd's version.
-pub(crate) fn is_probe(path: &str) -> bool {
+pub fn is_probe(path: &str) -> bool {
     probes::PATHS.contains(&path)
 }
 
 /// Answers a request at a path that the gateway [`serves`].
-pub(crate) async fn answer(
-    request: Request<Body>,
-    loopback: Loopback,
-    store: StoreHandle,
-) -> Response {
+pub async fn answer(request: Request<Body>, loopback: Loopback, store: StoreHandle) -> Response {
     let (head, body) = request.into_parts();
     let Some(path) = paths::below_root(head.uri.path()) else {
         return probes::answer(&head, &loopback, &store).await;
@@ -165,7 +163,7 @@ async fn convert(
     work: impl FnOnce() -> Result<Bytes, Status> + Send + 'static,
 ) -> Result<Bytes, Status> {
     match is_heavy {
-        true => tokio::task::spawn_blocking(work).await.map_err(|_| service::etcd::stopped())?,
+        true => tokio::task::spawn_blocking(work).await.map_err(|_| etcd_api::stopped())?,
         false => work(),
     }
 }

@@ -29,14 +29,14 @@ type Port = dyn Fn(Request<Body>) -> BoxFuture<'static, Response> + Send + Sync;
 
 /// The node's own gRPC services, as one client reaches them. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Loopback {
+pub struct Loopback {
     port: Arc<Port>,
     metadata: HeaderMap,
 }
 
 impl Loopback {
     /// `port` answers calls, and `headers` are those of the client's request.
-    pub(crate) fn new(port: Arc<Port>, headers: &HeaderMap) -> Self {
+    pub fn new(port: Arc<Port>, headers: &HeaderMap) -> Self {
         let mut metadata = HeaderMap::new();
         for name in CARRIED {
             if let Some(value) = headers.get(name).or(headers.get(format!("{AS_METADATA}{name}"))) {
@@ -85,7 +85,7 @@ impl Loopback {
 }
 
 /// A message behind the head that gRPC gives it.
-pub(crate) fn framed(message: &impl Message) -> Bytes {
+pub fn framed(message: &impl Message) -> Bytes {
     let length = message.encoded_len();
     let mut frame = BytesMut::with_capacity(HEAD_BYTES + length);
     frame.put_u8(0);

@@ -74,12 +74,12 @@ static PROTOCOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
 });
 
 /// The rest of a path that begins with a root of the gateway.
-pub(super) fn below_root(path: &str) -> Option<&str> {
+pub(crate) fn below_root(path: &str) -> Option<&str> {
     ROOTS.iter().find_map(|root| path.strip_prefix(root))
 }
 
 /// The path in gRPC and the descriptor of the call at a path below the root.
-pub(super) fn call_at(path: &str) -> Option<(&'static str, MethodDescriptor)> {
+pub(crate) fn call_at(path: &str) -> Option<(&'static str, MethodDescriptor)> {
     let (_, call) = CALLS.iter().find(|(known, _)| *known == path)?;
     let (service, name) = call[1..].split_once('/')?;
     let service = PROTOCOL.get_service_by_name(service)?;
@@ -89,7 +89,7 @@ pub(super) fn call_at(path: &str) -> Option<(&'static str, MethodDescriptor)> {
 
 /// Every call of the protocol.
 #[cfg(test)]
-pub(super) fn methods() -> Vec<MethodDescriptor> {
+pub(crate) fn methods() -> Vec<MethodDescriptor> {
     PROTOCOL.services().flat_map(|service| service.methods().collect::<Vec<_>>()).collect()
 }
 

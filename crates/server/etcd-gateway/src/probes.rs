@@ -10,17 +10,17 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use base::RegionId;
+use etcd_api::COMPATIBLE_ETCD;
+use node::StoreHandle;
 use prost::Message;
 use proto::etcdserverpb::{
     AlarmRequest, AlarmResponse, RangeRequest, RangeResponse, StatusRequest, StatusResponse,
 };
 use serde_json::json;
-use service::etcd::COMPATIBLE_ETCD;
 
-use crate::services::loopback::Loopback;
-use crate::store_handle::StoreHandle;
+use crate::loopback::Loopback;
 
-pub(super) const PATHS: [&str; 7] = [
+pub(crate) const PATHS: [&str; 7] = [
     "/version",
     "/health",
     "/livez",
@@ -33,7 +33,7 @@ pub(super) const PATHS: [&str; 7] = [
 /// A call that takes longer has failed its check. An election is over sooner.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(super) async fn answer(request: &Parts, loopback: &Loopback, store: &StoreHandle) -> Response {
+pub(crate) async fn answer(request: &Parts, loopback: &Loopback, store: &StoreHandle) -> Response {
     if ![Method::GET, Method::HEAD].contains(&request.method) {
         let refusal = (StatusCode::METHOD_NOT_ALLOWED, [(ALLOW, "GET")], "Method Not Allowed\n");
         return refusal.into_response();

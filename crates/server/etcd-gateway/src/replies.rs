@@ -14,7 +14,7 @@ use serde_json::Value;
 
 /// Appends a `message` that prost has encoded, so the items of a list are next to each other.
 /// `None`: the message is damaged.
-pub(super) fn write(text: &mut String, kind: &MessageDescriptor, mut message: &[u8]) -> Option<()> {
+pub(crate) fn write(text: &mut String, kind: &MessageDescriptor, mut message: &[u8]) -> Option<()> {
     text.push('{');
     let mut last: Option<FieldDescriptor> = None;
     while !message.is_empty() {
@@ -71,7 +71,7 @@ mod tests {
     use prost_reflect::{DynamicMessage, SerializeOptions, Value as Field};
 
     use super::*;
-    use crate::gateway::paths;
+    use crate::paths;
 
     fn any_message(kind: MessageDescriptor, depth: u64, prng: &mut Prng) -> DynamicMessage {
         let mut message = DynamicMessage::new(kind.clone());

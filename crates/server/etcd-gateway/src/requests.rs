@@ -2,18 +2,18 @@
 
 use axum::body::{Body, BodyDataStream};
 use bytes::{Buf, Bytes};
+use etcd_api::MESSAGE_BYTES_MAX;
 use futures_util::{Stream, StreamExt, stream};
+use node::StoreHandle;
+use node::memory::{ADMITTED_BYTES, Admission};
 use placement::etcd::EtcdError;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor};
 use serde_json::{Value, json};
-use service::etcd::MESSAGE_BYTES_MAX;
-use service::memory::{ADMITTED_BYTES, Admission};
 use tokio::sync::oneshot;
 use tonic::Status;
 
-use super::{HEAVY_BYTES, convert};
-use crate::services::loopback::framed;
-use crate::store_handle::StoreHandle;
+use crate::loopback::framed;
+use crate::{HEAVY_BYTES, convert};
 
 /// The longest object: the longest message of gRPC in base64, with room for names.
 const TEXT_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 2 * 3;
@@ -29,7 +29,7 @@ const VALUE_BYTES: usize = 512;
 const BLANKS: &[u8] = b" \t\r\n\xEF\xBB\xBF";
 
 /// The messages of a body.
-pub(super) struct Requests {
+pub(crate) struct Requests {
     body: BodyDataStream,
     /// Received bytes that are not looked at yet.
     rest: Bytes,
@@ -38,12 +38,12 @@ pub(super) struct Requests {
 }
 
 impl Requests {
-    pub(super) fn new(body: Body, kind: MessageDescriptor, store: StoreHandle) -> Self {
+    pub(crate) fn new(body: Body, kind: MessageDescriptor, store: StoreHandle) -> Self {
         Self { body: body.into_data_stream(), rest: Bytes::new(), kind, store }
     }
 
     /// The message of a call that takes a single message. An empty body stands for `{}`.
-    pub(super) async fn only(mut self) -> Result<Bytes, Status> {
+    pub(crate) async fn only(mut self) -> Result<Bytes, Status> {
         let message = self.next().await?;
         if self.skip_blanks().await? {
             return Err(malformed("there is text behind the object"));
@@ -52,7 +52,7 @@ impl Requests {
     }
 
     /// All messages, up to the first that is refused.
-    pub(super) fn all(self, refuse: oneshot::Sender<Status>) -> impl Stream<Item = Bytes> + Send {
+    pub(crate) fn all(self, refuse: oneshot::Sender<Status>) -> impl Stream<Item = Bytes> + Send {
         stream::unfold((self, refuse), |(mut requests, refuse)| async move {
             match requests.next().await {
                 Ok(message) => Some((message?, (requests, refuse))),

@@ -16,7 +16,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
-
 use std::time::{Duration, Instant};
 
 use base::{RegionId, StoreId};
@@ -24,16 +23,16 @@ use futures_util::{FutureExt, future};
 use proto::pdpb;
 use storage::engine::Engine;
 use store::RegionViews;
+use transport::{Place, Resolver};
 
-use super::members::stores;
-use super::remote::{CALL_TIMEOUT, Pd, Remote, addresses_of, ask_members, cluster_of};
-use crate::transport::{Place, Resolver};
+use crate::members::stores;
+use crate::remote_pd::{CALL_TIMEOUT, Pd, Remote, addresses_of, ask_members, cluster_of};
 
 /// Interval at which the known nodes are asked while the system region has no leader.
 const ASK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The way to addresses.
-pub(crate) struct AddressBook {
+pub struct AddressBook {
     engine: Arc<dyn Engine>,
     views: Arc<RegionViews>,
     remote: Remote,
@@ -49,14 +48,14 @@ struct Told {
 }
 
 impl AddressBook {
-    pub(crate) fn new(engine: Arc<dyn Engine>, views: Arc<RegionViews>, remote: Remote) -> Self {
+    pub fn new(engine: Arc<dyn Engine>, views: Arc<RegionViews>, remote: Remote) -> Self {
         let last = Mutex::default();
         let told = tokio::sync::Mutex::default();
         Self { engine, views, remote, last, told }
     }
 
     /// As the transport takes it.
-    pub(crate) fn resolver(self) -> Resolver {
+    pub fn resolver(self) -> Resolver {
         let book = Arc::new(self);
         Arc::new(move |id| {
             let book = book.clone();
@@ -121,7 +120,7 @@ impl AddressBook {
     }
 
     async fn ask(&self, id: StoreId) -> Option<String> {
-        let header = super::header(self.remote.cluster_id());
+        let header = crate::header(self.remote.cluster_id());
         let request = pdpb::GetStoreRequest { header, store_id: id.0 };
         let call = |mut pd: Pd| async move { pd.get_store(request).await };
         let answer = self.remote.call(call, |answer| answer.header.as_ref(), CALL_TIMEOUT).await;

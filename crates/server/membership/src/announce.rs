@@ -9,15 +9,15 @@ use std::time::Duration;
 
 use base::StoreId;
 use futures_util::future;
+use node::PlacementHost;
+use node::network::sign_caller;
 use placement::{Placement, Probe};
 use proto::{metapb, pdpb};
-use service::network::sign_caller;
 use tonic::Request;
 
-use super::LocalMembers;
-use super::remote::{cluster_of, connect};
-use super::strangers::Strangers;
-use crate::placement_host::PlacementHost;
+use crate::LocalMembers;
+use crate::foreign_clusters::Strangers;
+use crate::remote_pd::{cluster_of, connect};
 
 /// How often those that are silent are looked for.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -30,7 +30,7 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Greets silent stores for as long as this node runs, while the placement driver is here. Also
 /// hears the greetings of other clusters.
-pub(crate) async fn greet_the_silent(host: PlacementHost, members: LocalMembers) {
+pub async fn greet_the_silent(host: PlacementHost, members: LocalMembers) {
     let strangers = Strangers { host: &host, members: &members };
     future::join(Box::pin(greet_all(&host, &members)), Box::pin(strangers.run())).await;
 }

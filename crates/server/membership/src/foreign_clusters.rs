@@ -21,15 +21,15 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use base::ClusterId;
+use config::Config;
+use data_dir::FolderError;
+use node::PlacementHost;
 use placement::Placement;
 use serde_json::Value;
+use threads::OnFatal;
 
-use super::LocalMembers;
-use super::remote::{addresses_of, ask_members, cluster_of};
-use crate::config::Config;
-use crate::data_folder::FolderError;
-use crate::placement_host::PlacementHost;
-use crate::runtime::OnFatal;
+use crate::LocalMembers;
+use crate::remote_pd::{addresses_of, ask_members, cluster_of};
 
 /// The file in the data folder.
 const NOTE: &str = "other-cluster";
@@ -49,7 +49,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The means to stop a node that founded its cluster by mistake.
-pub(crate) struct Brake {
+pub struct Brake {
     /// `None` for a node that never stops for another cluster: a port that the system chose was no
     /// part of an earlier command line.
     note: Option<PathBuf>,
@@ -58,11 +58,7 @@ pub(crate) struct Brake {
 
 impl Brake {
     /// Fails if the node in this folder has stopped for another cluster before.
-    pub(crate) fn open(
-        config: &Config,
-        has_port: bool,
-        on_fatal: &OnFatal,
-    ) -> Result<Self, FolderError> {
+    pub fn open(config: &Config, has_port: bool, on_fatal: &OnFatal) -> Result<Self, FolderError> {
         base::may_wait();
         let is_fixed = has_port && (config.listen.port() != 0 || config.advertise.is_some());
         let note = is_fixed.then(|| config.data_dir.join(NOTE));
@@ -76,14 +72,14 @@ impl Brake {
 }
 
 /// The watch for other clusters.
-pub(super) struct Strangers<'a> {
-    pub(super) host: &'a PlacementHost,
-    pub(super) members: &'a LocalMembers,
+pub(crate) struct Strangers<'a> {
+    pub(crate) host: &'a PlacementHost,
+    pub(crate) members: &'a LocalMembers,
 }
 
 impl Strangers<'_> {
     /// Looks into suspect callers for as long as the node runs.
-    pub(super) async fn run(self) {
+    pub(crate) async fn run(self) {
         let mut logged: Option<Instant> = None;
         loop {
             let caller = self.members.remote().callers().next_suspect().await;

@@ -23,7 +23,7 @@ use store::StoreIdent;
 use tonic::{Response, Status};
 use txn::ApiVersion;
 
-use super::remote::{CALL_TIMEOUT, Failure, Pd, Remote, addresses_of, ask_members, cluster_of};
+use crate::remote_pd::{CALL_TIMEOUT, Failure, Pd, Remote, addresses_of, ask_members, cluster_of};
 
 /// A name that no store advertises must lead to one cluster for so long.
 const ALIAS_WAIT: Duration = Duration::from_secs(30);
@@ -101,24 +101,24 @@ pub enum JoinError {
 }
 
 /// A store that joins.
-pub(crate) struct Joiner<'a> {
+pub struct Joiner<'a> {
     /// Nodes to ask.
-    pub(crate) targets: &'a [String],
+    pub targets: &'a [String],
     /// How long to wait for them.
-    pub(crate) timeout: Duration,
+    pub timeout: Duration,
     /// Where this node listens.
-    pub(crate) listen: SocketAddr,
+    pub listen: SocketAddr,
     /// The address for other nodes, `host:port`.
-    pub(crate) advertise: &'a str,
+    pub advertise: &'a str,
     /// Opens connections to other nodes.
-    pub(crate) dialer: &'a Dialer,
+    pub dialer: &'a Dialer,
     /// The mode of the store's raw data.
-    pub(crate) api_version: ApiVersion,
+    pub api_version: ApiVersion,
 }
 
 impl Joiner<'_> {
     /// The identity of the new store. The caller writes it down.
-    pub(crate) async fn run(&self) -> Result<StoreIdent, JoinError> {
+    pub async fn run(&self) -> Result<StoreIdent, JoinError> {
         self.run_into(None).await
     }
 
@@ -153,7 +153,7 @@ impl Joiner<'_> {
         };
         let cluster_id = remote.cluster_id();
         self.check_stores(&stores, &patience)?;
-        let request = &pdpb::AllocIdRequest { header: super::header(cluster_id), count: 1 };
+        let request = &pdpb::AllocIdRequest { header: crate::header(cluster_id), count: 1 };
         let alloc = |mut pd: Pd| async move { pd.alloc_id(request.clone()).await };
         let answer = call(&remote, &mut patience, alloc, |answer| answer.header.as_ref()).await?;
         let api_version = i32::from(self.api_version.number());
@@ -183,7 +183,7 @@ impl Joiner<'_> {
     /// are skipped. So is a target among the `known` nodes of the store's own cluster: that node
     /// has changed its cluster, and stops only when a store calls there. So are all targets if one
     /// is of the store's own cluster: the names of the others may be outdated.
-    pub(crate) async fn check_cluster(
+    pub async fn check_cluster(
         &self,
         ident: &StoreIdent,
         known: &[String],
@@ -273,7 +273,7 @@ impl Joiner<'_> {
         remote: &Remote,
         patience: &mut Patience,
     ) -> Result<Vec<metapb::Store>, JoinError> {
-        let header = super::header(remote.cluster_id());
+        let header = crate::header(remote.cluster_id());
         let request = &pdpb::GetAllStoresRequest { header, exclude_tombstone_stores: true };
         let stores = |mut pd: Pd| async move { pd.get_all_stores(request.clone()).await };
         Ok(call(remote, patience, stores, |answer| answer.header.as_ref()).await?.stores)

@@ -9,7 +9,7 @@ use std::io::{self, Read, Write};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::config::is_host_and_port;
+use config::is_host_and_port;
 
 /// More are not kept: one of them that is still there is enough.
 const ADDRESSES_MAX: usize = 32;
@@ -19,7 +19,7 @@ const BYTES_MAX: u64 = 64 << 10;
 
 /// Addresses, `host:port`. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct KnownMembers(Arc<Shared>);
+pub struct KnownMembers(Arc<Shared>);
 
 struct Shared {
     /// `None` if the addresses are not persisted.
@@ -31,7 +31,7 @@ struct Shared {
 
 impl KnownMembers {
     /// Loads the addresses from the file, and keeps the configured `join` addresses beside them.
-    pub(crate) fn open(file: Option<PathBuf>, join: &[String]) -> Self {
+    pub fn open(file: Option<PathBuf>, join: &[String]) -> Self {
         base::may_wait();
         let read = |file: &PathBuf| {
             let mut bytes = Vec::new();
@@ -50,7 +50,7 @@ impl KnownMembers {
     }
 
     /// All of them, the latest heard first.
-    pub(crate) fn addresses(&self) -> Vec<String> {
+    pub fn addresses(&self) -> Vec<String> {
         let mut addresses = self.lock().clone();
         for address in &self.0.join {
             if !addresses.contains(address) {
@@ -61,7 +61,7 @@ impl KnownMembers {
     }
 
     /// Takes down the members as they are now, durably.
-    pub(crate) fn remember(&self, mut addresses: Vec<String>) {
+    pub fn remember(&self, mut addresses: Vec<String>) {
         addresses.truncate(ADDRESSES_MAX);
         if addresses.is_empty() || *self.lock() == addresses {
             return;
@@ -74,7 +74,7 @@ impl KnownMembers {
     }
 
     /// Like [`remember`](Self::remember), but the addresses that are known stay.
-    pub(crate) fn add(&self, mut addresses: Vec<String>) {
+    pub fn add(&self, mut addresses: Vec<String>) {
         let known = self.lock().clone();
         addresses.retain(|address| !known.contains(address));
         self.remember([addresses, known].concat());

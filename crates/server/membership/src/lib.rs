@@ -16,20 +16,23 @@
 //! Where to start: `remote`; `join` for a store's first start; `strangers` for other clusters.
 
 mod addresses;
-mod greeting;
+mod announce;
+pub mod bootstrap;
+mod foreign_clusters;
 mod join;
-mod known;
+mod known_members;
 mod members;
-mod remote;
-mod strangers;
+pub mod rejoin;
+mod remote_pd;
 
-pub(crate) use addresses::AddressBook;
-pub(crate) use greeting::greet_the_silent;
-pub use join::JoinError;
-pub(crate) use join::Joiner;
-pub(crate) use known::KnownMembers;
-pub(crate) use members::{LocalMembers, addresses_to_keep, members_in, stores};
-pub(crate) use remote::{Pd, Remote};
-pub use service::placement_link::LinkError;
-pub(crate) use service::placement_link::{PlacementLink, header};
-pub(crate) use strangers::Brake;
+pub use node::PlacementLink;
+pub use node::pd::link::LinkError;
+pub(crate) use node::pd::link::header;
+
+pub use self::addresses::AddressBook;
+pub use self::announce::greet_the_silent;
+pub use self::foreign_clusters::Brake;
+pub use self::join::{JoinError, Joiner};
+pub use self::known_members::KnownMembers;
+pub use self::members::{LocalMembers, addresses_to_keep, members_in, stores};
+pub use self::remote_pd::{Pd, Remote};

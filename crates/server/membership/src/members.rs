@@ -5,17 +5,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use base::{KeyRange, RegionId, StoreId};
+use config::is_host_and_port;
 use net::{Dialer, host_and_port};
+use node::COMPATIBLE_VERSION;
+use node::pd::host::rows;
 use placement::{Member, Members, STORE_ROWS, known_stores};
 use proto::{metapb, pdpb};
 use storage::engine::Engine;
 use store::{RegionView, RegionViews};
 
-use super::remote::{Remote, addresses_of, cluster_of};
-use super::{Brake, KnownMembers};
-use crate::COMPATIBLE_VERSION;
-use crate::config::is_host_and_port;
-use crate::placement_host::rows;
+use crate::remote_pd::{Remote, addresses_of, cluster_of};
+use crate::{Brake, KnownMembers};
 
 /// So long a client may wait for a leader. Less than members wait for each other.
 const LEADER_WAIT: Duration = Duration::from_millis(700);
@@ -36,7 +36,7 @@ const ADDRESS_LIFE: Duration = Duration::from_millis(100);
 
 /// The node's view of the cluster's members. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct LocalMembers(Arc<Shared>);
+pub struct LocalMembers(Arc<Shared>);
 
 struct Shared {
     engine: Arc<dyn Engine>,
@@ -58,7 +58,7 @@ struct LastLeader {
 }
 
 impl LocalMembers {
-    pub(crate) fn new(
+    pub fn new(
         engine: &Arc<dyn Engine>,
         views: &Arc<RegionViews>,
         remote: &Remote,
@@ -74,27 +74,27 @@ impl LocalMembers {
     }
 
     /// How this node opens connections to others.
-    pub(crate) fn dialer(&self) -> &Dialer {
+    pub fn dialer(&self) -> &Dialer {
         self.0.remote.dialer()
     }
 
     /// Where this node is reached, `host:port`.
-    pub(crate) fn advertise(&self) -> &str {
+    pub fn advertise(&self) -> &str {
         &self.0.advertise
     }
 
     /// Stops the node if it belongs among the members of another cluster.
-    pub(super) fn brake(&self) -> &Brake {
+    pub(crate) fn brake(&self) -> &Brake {
         &self.0.brake
     }
 
     /// The placement driver elsewhere.
-    pub(crate) fn remote(&self) -> &Remote {
+    pub fn remote(&self) -> &Remote {
         &self.0.remote
     }
 
     /// The stores as the replica of the system region here has them.
-    pub(crate) fn stores(&self) -> Vec<metapb::Store> {
+    pub fn stores(&self) -> Vec<metapb::Store> {
         stores(&*self.0.engine)
     }
 
@@ -102,7 +102,7 @@ impl LocalMembers {
     /// That must come soon after the last one was lost, or they get what is known: a member that is
     /// cut off must not hold up clients that go from one to the next.
     /// With them comes how old what is known is.
-    pub(crate) async fn led(&self) -> Option<(Members, Duration)> {
+    pub async fn led(&self) -> Option<(Members, Duration)> {
         loop {
             let members = self.look().await;
             let leaderless = *self.leaderless();
@@ -114,12 +114,12 @@ impl LocalMembers {
     }
 
     /// The members; `None` if this node is none and no member answers.
-    pub(crate) async fn now(&self) -> Option<Members> {
+    pub async fn now(&self) -> Option<Members> {
         self.look().await.map(|(members, _)| members)
     }
 
     /// The placement driver said that it is at `address`.
-    pub(crate) fn greeted(&self, address: &str) {
+    pub fn greeted(&self, address: &str) {
         if is_host_and_port(address) {
             self.0.remote.greeted_from(address);
         }
@@ -173,7 +173,7 @@ impl LocalMembers {
     }
 
     /// Where the leader is reached, `host:port`, if it is another node.
-    pub(crate) async fn leader_elsewhere(&self) -> Option<String> {
+    pub async fn leader_elsewhere(&self) -> Option<String> {
         if let Some(address) = self.last_leader_if_current() {
             return Some(address);
         }
@@ -199,7 +199,7 @@ impl LocalMembers {
 
     /// Keeps for the next start where the members are, and the other `stores`, which can say who
     /// the members are then.
-    pub(crate) async fn remember(&self, known: &KnownMembers, stores: &[metapb::Store]) {
+    pub async fn remember(&self, known: &KnownMembers, stores: &[metapb::Store]) {
         let Some(members) = self.now().await else { return };
         let addresses = addresses_of(&members.get_members()).into_values();
         let mut addresses: Vec<_> = addresses.filter(|at| *at != self.0.advertise).collect();
@@ -230,7 +230,7 @@ impl LocalMembers {
 
 /// The addresses of the `stores` except the local store, `members` first. A store needs the list to
 /// find the placement driver once it has no replica of the system region.
-pub(crate) fn addresses_to_keep(
+pub fn addresses_to_keep(
     stores: &[metapb::Store],
     members: &[StoreId],
     us: StoreId,
@@ -243,7 +243,7 @@ pub(crate) fn addresses_to_keep(
 }
 
 /// Addresses of the other members, as far as the system region's replica here knows them.
-pub(crate) fn members_in(engine: &dyn Engine, views: &RegionViews) -> Vec<String> {
+pub fn members_in(engine: &dyn Engine, views: &RegionViews) -> Vec<String> {
     let Some(view) = views.get(RegionId::SYSTEM) else { return Vec::new() };
     let others = |view: &RegionView| {
         let us = views.store_id();
@@ -256,7 +256,7 @@ pub(crate) fn members_in(engine: &dyn Engine, views: &RegionViews) -> Vec<String
 }
 
 /// The stores as the system region's replica here has them; none if there is no replica.
-pub(crate) fn stores(engine: &dyn Engine) -> Vec<metapb::Store> {
+pub fn stores(engine: &dyn Engine) -> Vec<metapb::Store> {
     let (start, end) = STORE_ROWS;
     match rows(engine, &KeyRange::new(start, end)) {
         Ok(rows) => known_stores(rows.iter().map(|(key, value)| (key, value))),

@@ -10,21 +10,20 @@ use base::ClusterId;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use net::{Dialer, host_and_port};
+pub(crate) use node::network::Failure;
+use node::network::age_in;
 use placement::PlacementError;
 use proto::pdpb;
 use proto::pdpb::pd_client::PdClient;
-pub(crate) use service::network::Failure;
-use service::network::age_in;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Response, Status};
-
-use crate::transport::Callers;
+use transport::Callers;
 
 /// Timeout for connecting to a member and getting its member list.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A call that is not answered in this time is sent again, to the current leader.
-pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a member list from another node stays valid.
 const MEMBERS_LAST: Duration = Duration::from_secs(1);
@@ -40,7 +39,7 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A client of the placement driver.
-pub(crate) type Pd = PdClient<Channel>;
+pub type Pd = PdClient<Channel>;
 
 /// Addresses, `host:port`, of nodes that know the members, the best first.
 pub(crate) type Known = Box<dyn Fn() -> Vec<String> + Send + Sync>;
@@ -70,16 +69,11 @@ struct Shared {
 
 /// The way to it. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Remote(Arc<Shared>);
+pub struct Remote(Arc<Shared>);
 
 impl Remote {
     /// `advertise` is where this node is reached, `host:port`.
-    pub(crate) fn new(
-        cluster_id: ClusterId,
-        advertise: &str,
-        dialer: &Dialer,
-        known: Known,
-    ) -> Self {
+    pub fn new(cluster_id: ClusterId, advertise: &str, dialer: &Dialer, known: Known) -> Self {
         Self(Arc::new(Shared {
             cluster_id,
             advertise: advertise.to_owned(),
@@ -95,7 +89,7 @@ impl Remote {
     }
 
     /// The cluster.
-    pub(crate) fn cluster_id(&self) -> ClusterId {
+    pub fn cluster_id(&self) -> ClusterId {
         self.0.cluster_id
     }
 
@@ -105,7 +99,7 @@ impl Remote {
     }
 
     /// Addresses of other nodes that may know the members, each once, the best first.
-    pub(crate) fn known_addresses(&self) -> Vec<String> {
+    pub fn known_addresses(&self) -> Vec<String> {
         let mut addresses: Vec<String> = self.greeted().iter().cloned().collect();
         addresses.extend((self.0.known)());
         addresses.extend(self.0.callers.addresses());
@@ -122,7 +116,7 @@ impl Remote {
     }
 
     /// The addresses of stores with a stream to this store.
-    pub(crate) fn callers(&self) -> &Callers {
+    pub fn callers(&self) -> &Callers {
         &self.0.callers
     }
 
@@ -147,7 +141,7 @@ impl Remote {
     }
 
     /// A client of the leader.
-    pub(crate) async fn leader(&self) -> Result<Pd, String> {
+    pub async fn leader(&self) -> Result<Pd, String> {
         if let Some(leader) = &*self.cached() {
             return Ok(leader.client.clone());
         }
@@ -165,14 +159,14 @@ impl Remote {
     }
 
     /// The next call asks anew who leads.
-    pub(crate) fn forget_leader(&self) {
+    pub fn forget_leader(&self) {
         if let Some(leader) = self.cached().take() {
             tracing::debug!(url = leader.url, "no longer taken for the placement driver's leader");
         }
     }
 
     /// A single try within `budget`.
-    pub(crate) async fn call<R, F>(
+    pub async fn call<R, F>(
         &self,
         send: impl FnOnce(Pd) -> F,
         header: fn(&R) -> Option<&pdpb::ResponseHeader>,
@@ -298,7 +292,7 @@ pub(crate) fn addresses_of(members: &pdpb::GetMembersResponse) -> BTreeMap<u64, 
     members.filter_map(|member| Some((member.member_id, address(member)?))).collect()
 }
 
-pub(super) async fn connect(dialer: &Dialer, address: &str) -> Result<Pd, String> {
+pub(crate) async fn connect(dialer: &Dialer, address: &str) -> Result<Pd, String> {
     let settle = |endpoint: Endpoint| {
         endpoint
             .connect_timeout(ASK_TIMEOUT)

@@ -15,16 +15,15 @@ use base::StoreId;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either};
 use hyper::{Request, Response};
+use membership::PlacementLink;
 use net::{Dialer, host_and_port};
-use service::callers::{self, Caller};
+use node::users::{self, Caller};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::server::NamedService;
 use tonic::transport::Channel;
 use tower::{Service, ServiceExt};
-
-use crate::placement_link::PlacementLink;
-use crate::transport::{Place, channel_at};
+use transport::{Place, channel_at};
 
 /// The metadata that names the store, `host:port`.
 const FORWARDED_HOST: &str = "tikv-forwarded-host";
@@ -42,7 +41,7 @@ const STORES_BUDGET: Duration = Duration::from_secs(2);
 
 /// A service, and the way to the same service of other stores. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Forwarding<S> {
+pub struct Forwarding<S> {
     here: S,
     link: PlacementLink,
     dialer: Dialer,
@@ -51,7 +50,7 @@ pub(crate) struct Forwarding<S> {
 }
 
 impl<S> Forwarding<S> {
-    pub(super) fn new(here: S, link: PlacementLink, dialer: Dialer) -> Self {
+    pub fn new(here: S, link: PlacementLink, dialer: Dialer) -> Self {
         Self { here, link, dialer, channels: Arc::default() }
     }
 
@@ -98,7 +97,7 @@ where
         };
         request.headers_mut().remove(FORWARDED_HOST);
         let caller = Caller::of(request.extensions()).cloned();
-        callers::pass_on(caller.as_ref(), self.dialer.credential(), request.headers_mut());
+        users::pass_on(caller.as_ref(), self.dialer.credential(), request.headers_mut());
         match channel.oneshot(request).await {
             // A refusal is all in the head, and must leave as such: an empty body after it would be
             // an answer without its trailers.

@@ -12,16 +12,16 @@ const OTHERS: usize = 512;
 
 /// The shares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct OpenFiles {
+pub struct OpenFiles {
     /// Tables of the engine.
-    pub(crate) tables: usize,
+    pub tables: usize,
     /// Connections of clients.
-    pub(crate) connections: usize,
+    pub connections: usize,
 }
 
 impl OpenFiles {
     /// As the limit of the process is now.
-    pub(crate) fn now() -> Self {
+    pub fn now() -> Self {
         let limit = getrlimit(Resource::Nofile).current;
         Self::within(limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX))
     }

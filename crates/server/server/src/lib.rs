@@ -22,44 +22,27 @@
 //!
 //! Where to start: [`Node::open`], which is the page of start-up; then `runtime` for the threads.
 
-pub mod config;
-mod data_folder;
-mod disk_watch;
-mod encrypted;
-mod gate;
-mod gateway;
-mod gathering;
-pub mod http2;
-mod layout;
-mod listener;
-mod log;
-mod memory;
+pub mod listener;
 mod network;
 mod node;
-mod open_files;
 mod pages;
-mod placement_link;
-mod rejoin;
-mod runtime;
 mod services;
-mod set_up;
 mod settings;
-mod side_port;
+mod setup;
 mod status_port;
-mod transport;
-mod weights;
 
 pub use config::{
-    ApiVersionName, Config, ConfigError, GcLifeTime, Interval, MemoryLimit, SecurityConfig, Setup,
+    self, ApiVersionName, Config, ConfigError, GcLifeTime, Interval, MemoryLimit, SecurityConfig,
+    Setup,
 };
-pub use data_folder::FolderError;
-pub use log::{keep_log_line, log_begins};
-pub use memory::{let_memory_go_back, spare_idle_memory};
-pub use node::{Node, StartError};
-pub use placement_link::{JoinError, LinkError};
-pub use rejoin::Damage;
-pub use runtime::time_locks;
-pub use services::Calls;
+pub use connection::http2;
+pub use data_dir::FolderError;
+pub use diagnostics::log::{keep_log_line, log_begins};
+pub use membership::rejoin::Damage;
+pub use membership::{JoinError, LinkError};
+pub use resources::memory::{let_memory_go_back, spare_idle_memory};
+pub use threads::time_locks;
 pub use web::{SetLogLevel, let_log_level_change};
 
-use service::{COMPATIBLE_VERSION, clock, gc, metrics, placement_host, store_handle};
+pub use self::node::{Node, StartError};
+pub use self::services::Calls;

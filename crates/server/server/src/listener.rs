@@ -1,67 +1,55 @@
 //! The port: one listener for gRPC and HTTP, told apart by content type.
 
-mod answer;
-mod authority;
-mod begun;
-mod cork;
-mod intake;
-mod memory;
-mod message;
-mod origin;
-mod refusals;
-mod rest;
-mod stream_tasks;
-mod thinning;
-
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use auth::{Gate, Pass, Visit};
 use axum::BoxError;
 use axum::body::{Body, HttpBody};
 use axum::response::Response;
 use bytes::Bytes;
+use config::{ByteSize, Config, Cores, MemoryLimit};
+use connection::answer::Answer;
+use connection::authority::Mended;
+use connection::begun::Begun;
+use connection::cork::Cork;
+use connection::intake::Intake;
+use connection::memory::{Counted, Memory, UNREAD_MAX};
+use connection::message::Call;
+use connection::stream_tasks::StreamExecutor;
+use connection::{BATCH_COMMANDS, http2};
+use etcd_api::Etcd;
+use etcd_gateway::loopback::Loopback;
 use futures_util::{FutureExt, future};
 use hyper::header::{HeaderMap, HeaderValue};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
+use membership::PlacementLink;
 use net::Acceptor;
+use node::StoreHandle;
+use node::memory::{AdmissionSlot, CONNECTION_BYTES};
+use node::metrics::calls::Method;
+use node::users::Caller;
 use proto::{HeavyReply, Parcel, Routes};
-use service::callers::Caller;
-use service::etcd::Etcd;
-use service::memory::{AdmissionSlot, CONNECTION_BYTES};
+use proxy::{Forwarder, Route};
+use resources::disk_space::DiskWatch;
+use resources::open_files::OpenFiles;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tonic::Status;
 use tower::ServiceExt;
+use transport::Offer;
+use transport::service::RaftService;
 
-use self::answer::Answer;
-use self::authority::Mended;
-use self::begun::Begun;
-use self::cork::Cork;
-use self::intake::Intake;
-use self::memory::{Counted, Memory, UNREAD_MAX};
-use self::message::Call;
-use self::stream_tasks::StreamExecutor;
-use crate::config::{ByteSize, Config, Cores, MemoryLimit};
-use crate::disk_watch::DiskWatch;
-use crate::gate::{Gate, Pass, Visit};
-use crate::metrics::calls::Method;
-use crate::open_files::OpenFiles;
-use crate::placement_link::PlacementLink;
-use crate::services;
-use crate::services::loopback::Loopback;
-use crate::services::raft::RaftService;
-use crate::services::{Calls, Forwarder, Route};
+use crate::pages;
+use crate::services::{self, Calls};
 use crate::settings::LiveSettings;
-use crate::store_handle::StoreHandle;
-use crate::transport::Offer;
-use crate::{gateway, http2, pages};
 
 /// A connection must send its first byte within this time.
 const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -70,9 +58,6 @@ const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(30);
 /// the answer to the one before. Clients close what they do not use after 90 seconds at most (those
 /// of Go): a server that did it first would now and then meet a request.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(120);
-
-/// The stream of commands, whose service takes each admission out of the slot.
-const BATCH_COMMANDS: &str = "/tikvpb.Tikv/BatchCommands";
 
 /// The services offered on every connection.
 pub(crate) struct Services {
@@ -154,7 +139,7 @@ impl Services {
         // A browser sends gRPC's content type to a foreign port only over HTTP/1.
         if (!is_grpc || request.version() != hyper::Version::HTTP_2)
             && let Some(refusal) =
-                origin::refusal(&mut request, self.forwarder.members().advertise())
+                connection::origin::refusal(&mut request, self.forwarder.members().advertise())
         {
             return refusal;
         }
@@ -171,11 +156,11 @@ impl Services {
         on: &Arc<Connection>,
     ) -> Response {
         let path = request.uri().path();
-        if gateway::serves(path) {
+        if etcd_gateway::serves(path) {
             // The gateway's calls pass the gate. A probe shows no keys, and needs no login.
-            let caller = gateway::is_probe(path).then(|| on.visit.node());
+            let caller = etcd_gateway::is_probe(path).then(|| on.visit.node());
             let loopback = self.loopback(request.headers(), on, caller);
-            return gateway::answer(request, loopback, self.store.clone()).await;
+            return etcd_gateway::answer(request, loopback, self.store.clone()).await;
         }
         let admitted = match Offer::is_in(&request) {
             true => on.visit.admit_wire(&mut request).await,
@@ -222,16 +207,16 @@ impl Services {
         B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + Unpin + 'static,
     {
         let call = request.uri().clone();
-        if services::is_of_etcd(call.path()) && !services::was_passed_on(request.headers()) {
+        if proto::is_of_etcd(call.path()) && !proxy::was_passed_on(request.headers()) {
             let version = request.headers().get("client-api-version").map(HeaderValue::as_bytes);
-            let is_stream = crate::gate::is_stream(call.path());
+            let is_stream = auth::is_stream(call.path());
             self.store.metrics().etcd_request(is_stream, version.unwrap_or_default());
         }
         let mut response = match on.visit.admit_call(&mut request).await {
             Ok(pass) => pass.around(pin!(self.answer_admitted(request, on))).await,
             Err(refusal) => refusal.into_http(),
         };
-        refusals::complete(&call, response.headers_mut());
+        connection::refusals::complete(&call, response.headers_mut());
         response
     }
 
@@ -244,12 +229,12 @@ impl Services {
         B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + Unpin + 'static,
     {
         let call = request.uri().clone();
-        if services::calls_back(call.path()) {
+        if etcd_gateway::lock_service::calls_back(call.path()) {
             // A wait for a lock outlives the client's token.
             let caller = Caller::of(request.extensions()).cloned();
             let loopback = self.loopback(request.headers(), on, caller);
             request.extensions_mut().insert(loopback);
-        } else if call.path() == services::AUTHENTICATE {
+        } else if call.path() == auth::service::AUTHENTICATE {
             request.extensions_mut().insert(on.visit.clone());
         }
         let method = Method::at(call.path());
@@ -303,16 +288,6 @@ fn connections_max(config: &Config) -> usize {
         MemoryLimit::Percent(_) => usize::MAX,
     };
     wanted.min(possible).min(affordable)
-}
-
-/// Takes the address, and refuses connections until [`listen`]. A client of a node that still
-/// recovers then asks another node at once; a connection that is taken would keep it waiting.
-pub(crate) fn bind(address: SocketAddr) -> std::io::Result<TcpSocket> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    // A node that is started again takes its address although old connections linger.
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    Ok(socket)
 }
 
 /// Takes connections from now on. When a node is back, all of its clients connect at the same
@@ -430,7 +405,24 @@ async fn serve_connection(
 
 #[cfg(test)]
 mod tests {
+    use connection::bind;
+
     use super::*;
+    use crate::Node;
+
+    /// A router has no list of its paths, but shows them when it is printed.
+    #[tokio::test]
+    async fn every_page_of_a_node_has_its_permission() {
+        let node = Node::embed(Config::default(), true).await.unwrap();
+        let printed = format!("{:?}", node.pages);
+        let paths =
+            printed.split('"').filter(|it| it.starts_with('/') && !it.contains("__private"));
+        let paths: Vec<_> = paths.collect();
+        assert!(paths.len() > 100 && paths.contains(&"/encryption/rotate"), "{paths:?}");
+        let unlisted: Vec<_> = paths.into_iter().filter(|path| !auth::is_listed(path)).collect();
+        assert_eq!(unlisted, [""; 0]);
+        node.stop().await;
+    }
 
     #[tokio::test]
     async fn a_port_refuses_connections_until_the_node_listens() {

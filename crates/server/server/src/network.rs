@@ -1,7 +1,7 @@
 //! Other nodes, as crate `service` calls them: over gRPC. And the buckets of backups.
 
-mod borders;
 mod buckets;
+mod split_keys;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,7 +11,11 @@ use base::{ClusterId, StoreId};
 use client::LinkError;
 use external::Storage;
 use futures_util::future::BoxFuture;
+use membership::{KnownMembers, LocalMembers, Pd, Remote};
 use net::host_and_port;
+use node::Network;
+use node::network::{Failure, Inbound, PlacementAnswer, PlacementCall};
+use node::pd::host::FOLLOW_WAIT;
 use proto::calls::{StoreReply, StoreRequest};
 use proto::deadlock::deadlock_client::DeadlockClient;
 use proto::deadlock::{DeadlockRequest, DeadlockResponse};
@@ -21,17 +25,12 @@ use proto::pontoonpb::backups_client::BackupsClient;
 use proto::pontoonpb::{FollowRequest, FollowResponse, WorkRequest, WorkResponse};
 use proto::tikvpb::tikv_client::TikvClient;
 use proto::{SignedChannel, backup, import_sstpb, kvrpcpb, metapb, pdpb};
-use service::Network;
-use service::network::{Failure, Inbound, PlacementAnswer, PlacementCall};
-use service::placement_host::FOLLOW_WAIT;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
-
-use crate::placement_link::{KnownMembers, LocalMembers, Pd, Remote};
-use crate::transport::{Resolver, channel_to, sign};
+use transport::{Resolver, channel_to, sign};
 
 /// The largest answer: a page of locks, each with the keys of its transaction.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
@@ -243,7 +242,7 @@ impl Network for GrpcNetwork {
 
     fn allows_raw_borders(&self) -> BoxFuture<'_, Result<Option<bool>, String>> {
         match self.has_port {
-            true => Box::pin(borders::allows_raw(&self.members, self.cluster_id)),
+            true => Box::pin(split_keys::allows_raw(&self.members, self.cluster_id)),
             false => Box::pin(std::future::ready(Ok(None))),
         }
     }

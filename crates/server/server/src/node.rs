@@ -15,38 +15,39 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use backup_api::import;
 use base::{ClusterId, StoreId};
+use config::{Config, Cores, EtcdQuota, Queues, Setup};
+use data_dir::DataFolder;
+use etcd_api::{Etcd, EtcdQueue};
+use kv::safe_ts;
+use kv::txn::{LockWaits, TxnService};
+use membership::rejoin::{self, Damage, Watch};
+use membership::{KnownMembers, LocalMembers, PlacementLink, greet_the_silent};
+use node::background::heartbeat::Reporter;
+use node::background::{idle_flush, scrub, user_sync};
+use node::lifecycle::startup::StartUp;
+use node::lifecycle::transfer_leaders::hand_over;
+use node::{COMPATIBLE_VERSION, StoreHandle};
 use placement::{API_VERSION_LABEL, GC_LIFE_TIME_LABEL, GC_PAUSED_LABEL};
 use proto::metapb;
-use service::etcd::Etcd;
-use service::hand_over::hand_over;
-use service::reporter::Reporter;
-use service::runtime::Task;
-use service::start_up::StartUp;
-use service::txn::{LockWaits, TxnService};
-use service::{access_follower, import, quiet, safe_ts, scrub};
+use proxy::Forwarder;
+use resources::disk_space::{DiskThreads, DiskWatch};
+use resources::memory::{self, MemoryWatch};
+use runtime::Task;
+use runtime::clock::Clock;
 use storage::engine::{BlockCache, Cf};
 use storage::keys::ACCESS_TABLE;
 use store::{Recovered, ReplicaStart, ShardInput, StoreIdent};
+use threads::{OnFatal, SweeperThread, Threads};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::clock::Clock;
-use crate::config::{Config, Cores, EtcdQuota, Setup};
-use crate::data_folder::DataFolder;
-use crate::disk_watch::{DiskThreads, DiskWatch};
 use crate::listener::{self, Services};
-use crate::memory::{self, MemoryWatch, Queues};
-use crate::placement_host::EtcdQueue;
-use crate::placement_link::{KnownMembers, LocalMembers, PlacementLink, greet_the_silent};
-use crate::rejoin::{self, Damage, Watch};
-use crate::runtime::{OnFatal, SweeperThread, Threads};
-use crate::services::{Calls, Forwarder};
+use crate::services::Calls;
 use crate::settings::LiveSettings;
 use crate::status_port::{Shown, StatusPort};
-use crate::store_handle::StoreHandle;
-use crate::{COMPATIBLE_VERSION, gate, gc};
 
 mod core;
 mod disk;
@@ -102,7 +103,7 @@ impl Node {
     pub(crate) async fn open_on(mut config: Config, setup: &Setup) -> Result<Self, StartError> {
         config.check()?;
         memory::size_caches(&mut config);
-        let socket = listener::bind(config.listen);
+        let socket = connection::bind(config.listen);
         let socket = socket.map_err(|cause| listen_error(config.listen, cause))?;
         rejoin::resume(&config).await;
         let folder = DataFolder::open(&config).await?;
@@ -410,8 +411,8 @@ fn own_tasks(
     // The follower's error does not tell a damaged file from other failures of the read.
     link.host().store().engine().get(Cf::Raft, &ACCESS_TABLE)?;
     let credential = members.dialer().credential().clone();
-    let on_table = Arc::new(move |table: &_| gate::show_proof(&credential, table));
-    let follower = access_follower::start(link.clone(), joins, on_table, on_fatal.clone());
+    let on_table = Arc::new(move |table: &_| auth::show_proof(&credential, table));
+    let follower = user_sync::start(link.clone(), joins, on_table, on_fatal.clone());
     let unreadable = |why| damaged(&config.data_dir, why);
     Ok(vec![
         follower.map_err(unreadable)?,
@@ -419,8 +420,8 @@ fn own_tasks(
         Box::pin(greet_the_silent(link.host().clone(), members.clone())),
         safe_ts::task(link.clone(), txn.clone(), config.raft.safe_ts_interval.0),
         gc::poll(link.clone(), config.gc.poll_interval.0, on_fatal),
-        quiet::task(link.host().store().clone()),
-        service::repair::task(link.host().store().clone()),
+        idle_flush::task(link.host().store().clone()),
+        node::background::repair::task(link.host().store().clone()),
         Box::pin(rejoin.start()),
     ])
 }

@@ -2,15 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
+use config::data_files::HISTORY;
+use config::machine::resident;
+use config::{ByteSize, Config, Cores, MemoryLimit};
+use membership::LocalMembers;
+use resources::disk_space::DiskWatch;
 use serde_json::{Value, json};
 use txn::ApiVersion;
 use web::Process;
 
-use crate::config::{ByteSize, Config, Cores, MemoryLimit};
-use crate::disk_watch::DiskWatch;
-use crate::layout::HISTORY;
-use crate::memory::resident;
-use crate::placement_link::LocalMembers;
 use crate::settings::LiveSettings;
 
 pub(crate) fn process(
@@ -36,7 +36,7 @@ pub(crate) fn process(
         known_stores: Box::new(move || for_stores.stores()),
         known_addresses: Box::new(move || remote.known_addresses()),
         disk_space: Box::new(move || disk.space()),
-        log: crate::log::text,
+        log: diagnostics::log::text,
         series: Box::new(move || encryption.series()),
         history_folder: config.data_dir.join(HISTORY),
     }
@@ -66,7 +66,7 @@ fn effective(config: &Config, cores: Cores, advertise: &str) -> Value {
     shown["storage"]["api-version"] = json!(if version == ApiVersion::V2 { 2 } else { 1 });
     shown["storage"]["enable-ttl"] = json!(version.has_ttl());
     shown["cores"] = json!(cores.count());
-    shown["import"] = json!({ "num-threads": service::import::DOWNLOADS_MAX });
+    shown["import"] = json!({ "num-threads": backup_api::import::DOWNLOADS_MAX });
     shown["log-backup"] = json!({ "enable": true, "max-flush-interval": "5s" });
     shown
 }

@@ -13,18 +13,17 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use config::{ByteSize, Config, EtcdQuota, GcLifeTime, Setting, Setup};
+use data_dir::key_manager::Encryption;
+use diagnostics::log;
 use futures_util::future::BoxFuture;
+use membership::PlacementLink;
+use node::StoreHandle;
 use placement::GC_LIFE_TIME_LABEL;
 use proto::{metapb, pdpb};
+use resources::memory::{self, CacheSize};
 use serde_json::Value;
 use web::{NodeSettings, NotChanged};
-
-use crate::config::{ByteSize, Config, EtcdQuota, GcLifeTime, Setting, Setup};
-use crate::encrypted::Encryption;
-use crate::memory::{self, CacheSize};
-use crate::placement_link::PlacementLink;
-use crate::store_handle::StoreHandle;
-use crate::{gc, log};
 
 /// The placement driver has so long to take a life time.
 const PLACEMENT_BUDGET: Duration = Duration::from_secs(3);
@@ -138,7 +137,7 @@ impl LiveSettings {
         let (key, value) = (GC_LIFE_TIME_LABEL.to_owned(), time.life_time().to_string());
         let labels = vec![metapb::StoreLabel { key, value }];
         let store = metapb::Store { id: self.store().store_id().0, labels, ..Default::default() };
-        let header = service::placement_link::header(self.store().cluster_id());
+        let header = node::pd::link::header(self.store().cluster_id());
         let request = pdpb::PutStoreRequest { header, store: Some(store) };
         let told = self.0.link.put_store(&request, PLACEMENT_BUDGET).await;
         told.map_err(|error| format!("the placement driver has not confirmed it: {error}"))

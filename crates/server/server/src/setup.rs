@@ -3,17 +3,16 @@
 
 use std::collections::BTreeMap;
 
+use config::{ConfigError, Setup, join_login_warning};
+use data_dir::key_manager::check_master_key;
+use data_dir::unusable;
+use node::pd::host::HostError;
 use placement::PlacementError;
 use proto::pdpb::ErrorType;
 
-use crate::config::join_login_warning;
-use crate::config::{ConfigError, Setup};
-use crate::data_folder::unusable;
-use crate::encrypted::check_master_key;
-use crate::placement_host::HostError;
 use crate::settings::stays_paused;
 use crate::status_port::StatusPort;
-use crate::{Node, StartError, gc};
+use crate::{Node, StartError};
 
 impl Node {
     /// Like [`open`](Self::open), with all settings of a file.

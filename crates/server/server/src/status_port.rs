@@ -11,13 +11,12 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
+use connection::side_port;
 use net::Acceptor;
+use node::StoreHandle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tower::ServiceExt;
-
-use crate::store_handle::StoreHandle;
-use crate::{listener, side_port};
 
 /// Connections that may wait.
 const BACKLOG: u32 = 128;
@@ -44,7 +43,7 @@ pub(crate) struct StatusPort {
 
 impl StatusPort {
     pub(crate) fn open(address: SocketAddr) -> std::io::Result<Self> {
-        let port = listener::bind(address)?.listen(BACKLOG)?;
+        let port = connection::bind(address)?.listen(BACKLOG)?;
         let (shown, seen) = watch::channel(None);
         let pages = Router::new()
             .route("/live", get(|| async { Json("live") }))

@@ -2,28 +2,28 @@
 
 use std::sync::{Arc, Weak};
 
-use service::mailbox::channel::{Sleep, Taker, Woken};
+use node::local_store::mailbox::channel::{Sleep, Taker, Woken};
 use store::{Applier, ApplyInput, ApplyOutbox, Effect, Host, Router, Stopped};
 
-use super::Wiring;
-use super::crew::Crew;
-use super::store_thread::Shards;
+use crate::Wiring;
+use crate::store_thread::Shards;
+use crate::thread_pool::Crew;
 
 /// Tasks that one turn takes; more stay for the next.
 const TURN_INPUTS_MAX: usize = 1_024;
 
-pub(super) struct ApplyThread {
-    pub(super) at: usize,
-    pub(super) appliers: Arc<Crew<Applier>>,
-    pub(super) inbox: Taker<ApplyInput>,
+pub(crate) struct ApplyThread {
+    pub(crate) at: usize,
+    pub(crate) appliers: Arc<Crew<Applier>>,
+    pub(crate) inbox: Taker<ApplyInput>,
     /// The shards end first, and then need no notices.
-    pub(super) shards: Weak<Shards>,
-    pub(super) wiring: Arc<Wiring>,
+    pub(crate) shards: Weak<Shards>,
+    pub(crate) wiring: Arc<Wiring>,
 }
 
 impl ApplyThread {
     /// Runs until every sender is gone and everything they sent is applied.
-    pub(super) fn run(mut self) -> Result<(), Stopped> {
+    pub(crate) fn run(mut self) -> Result<(), Stopped> {
         let (appliers, wiring) = (self.appliers.clone(), self.wiring.clone());
         let mut inputs = Vec::new();
         let mut out = ApplyOutbox::default();

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use gc::Sweeper;
+use node::local_store::Gc;
 use rustix::time::{ClockId, clock_gettime};
-use service::gc::{Gc, Sweeper};
 
-use super::{Running, spawn_aside};
+use crate::{Running, spawn_aside};
 
 /// The running GC thread. Dropping the value stops the thread and waits for its current work to
 /// end.
-pub(crate) struct SweeperThread {
+pub struct SweeperThread {
     _stop: StopOnDrop,
     _running: Running,
 }
@@ -23,7 +24,7 @@ impl Drop for StopOnDrop {
 }
 
 impl SweeperThread {
-    pub(crate) fn start(sweeper: Sweeper) -> std::io::Result<Self> {
+    pub fn start(sweeper: Sweeper) -> std::io::Result<Self> {
         let gc = sweeper.gc.clone();
         let thread = spawn_aside("gc", move || sweeper.run())?;
         Ok(Self { _stop: StopOnDrop(gc), _running: Running(vec![thread]) })
@@ -31,6 +32,6 @@ impl SweeperThread {
 }
 
 /// Processor time used by the calling thread, excluding time spent waiting for a processor.
-pub(crate) fn processor_time() -> Duration {
+pub fn processor_time() -> Duration {
     Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).expect("it begins at zero")
 }

@@ -4,7 +4,7 @@
 //!   store thread ─┐             ┌─ Lane::Disk ──> "disk" thread, which also prepares log segments
 //!                 │             ├─ Lane::Build ─> "build" threads, several at once
 //!                 ├── JobQueues ┼─ Lane::Check ─> "check" thread
-//!   apply thread ─┘             └─ Lane::Range ─> "range" thread; Reclaim: "gc" thread (crate::gc)
+//!   apply thread ─┘             └─ Lane::Range ─> "range" thread; Reclaim: "gc" thread (gc)
 //! ```
 
 use std::fmt::Display;
@@ -14,17 +14,17 @@ use std::thread::JoinHandle;
 
 use base::{KeyRange, RegionId};
 use crossbeam_channel::{Receiver, Sender, unbounded};
-use service::clock::Clock;
-use service::metrics::Metrics;
-use service::metrics::jobs::BackgroundJob;
+use node::local_store::{Gc, GcTask};
+use node::metrics::Metrics;
+use node::metrics::jobs::BackgroundJob;
+use runtime::clock::Clock;
 use storage::engine::{Cf, Engine};
 use storage::keys;
 use storage::log::Preparer;
 use store::snapshot::{BUILDS_MAX, DestroyData, SnapshotError, SnapshotFolder};
 use store::{Fatal, Job, Lane, ShardInput};
 
-use super::{Mailbox, OnFatal, Parts, spawn, spawn_aside};
-use crate::gc::{Gc, GcTask};
+use crate::{Mailbox, OnFatal, Parts, spawn, spawn_aside};
 
 /// Work for the thread of a lane.
 enum Chore {
@@ -34,7 +34,7 @@ enum Chore {
 }
 
 /// The queues of the lanes, whose threads end once the queues are dropped.
-pub(super) struct JobQueues {
+pub(crate) struct JobQueues {
     disk: Sender<Chore>,
     build: Sender<Chore>,
     check: Sender<Chore>,
@@ -47,7 +47,7 @@ pub(super) struct JobQueues {
 
 impl JobQueues {
     /// Starts the threads of all lanes.
-    pub(super) fn start(
+    pub(crate) fn start(
         parts: &Parts,
         store: &Mailbox,
         stopping: &Arc<AtomicBool>,
@@ -86,7 +86,7 @@ impl JobQueues {
 
     /// Queues a job. The thread of a lane outlives the caller, unless the thread has failed and
     /// told why.
-    pub(super) fn send(&self, lane: Lane, job: Job) {
+    pub(crate) fn send(&self, lane: Lane, job: Job) {
         if let Job::Reclaim(cf, range) = job {
             return self.gc.ask(GcTask::Compact(cf, range));
         }
@@ -100,7 +100,7 @@ impl JobQueues {
     }
 
     /// Has the log's next segment prepared, if the log needs one.
-    pub(super) fn prepare_segment(&self) {
+    pub(crate) fn prepare_segment(&self) {
         if self.preparer.is_needed() && !self.segment_asked.swap(true, Ordering::AcqRel) {
             let chore = Chore::PrepareSegment(self.preparer.clone(), self.segment_asked.clone());
             let _ = self.disk.send(chore);

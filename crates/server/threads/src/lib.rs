@@ -27,37 +27,34 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 
 use base::{ClusterId, StoreId};
-pub(crate) use service::mailbox::Mailbox;
-use service::mailbox::channel::channel;
-pub(crate) use service::runtime::OnFatal;
+use config::Queues;
+use node::local_store::Gc;
+pub use node::local_store::Mailbox;
+use node::local_store::mailbox::channel::channel;
+use node::metrics::Metrics;
+pub use runtime::OnFatal;
+use runtime::clock::Clock;
 use storage::engine::Engine;
 use store::import::ImportFolder;
 use store::snapshot::SnapshotFolder;
-use store::{Applier, Effect, LeaderEvent, LogWriter, RaftMessage, Report, Shard, ShardInput};
+use store::{Applier, Effect, LeaderEvent, LogWriter, Report, Shard};
 use tokio::runtime::Handle;
-use tokio::sync::OwnedSemaphorePermit;
+use transport::{QueueLimits, Resolver, Returns, SnapshotLimits, Transport, TransportParts};
 
-use crate::clock::Clock;
-use crate::gc::Gc;
-use crate::memory::Queues;
-use crate::metrics::Metrics;
-use crate::transport::{
-    Inbox, QueueLimits, Resolver, Returns, SnapshotLimits, Transport, TransportParts,
-};
-use apply_thread::ApplyThread;
-use crew::Crew;
-use job_threads::JobQueues;
-use log_thread::{Log, LogThread};
-use store_thread::{LogWay, Shards, StoreThread};
+use self::apply_thread::ApplyThread;
+use self::job_threads::JobQueues;
+use self::log_thread::{Log, LogThread};
+use self::store_thread::{LogWay, Shards, StoreThread};
+use self::thread_pool::Crew;
 
 mod apply_thread;
-mod crew;
 mod gc_thread;
 mod job_threads;
 mod log_thread;
 mod store_thread;
+mod thread_pool;
 
-pub(crate) use gc_thread::{SweeperThread, processor_time};
+pub use self::gc_thread::{SweeperThread, processor_time};
 
 /// From now on new locks count how long they are held, and `/metrics` shows the times.
 pub fn time_locks() {
@@ -69,36 +66,25 @@ pub fn time_locks() {
 const LANES_MAX: usize = 8;
 
 /// Callback for a store's reports to the placement driver.
-pub(crate) type OnReport = Box<dyn Fn(Report) + Send + Sync>;
+pub type OnReport = Box<dyn Fn(Report) + Send + Sync>;
 
 /// Callback for leadership events, for components that keep in-memory state of regions led here.
 /// Called on a store thread, so the callback must be quick and must not block.
 pub(crate) type OnLeading = Box<dyn Fn(LeaderEvent) + Send + Sync>;
 
-impl Inbox for Mailbox {
-    // A store that has stopped needs to know nothing more.
-    fn messages(&self, messages: Vec<RaftMessage>, credit: OwnedSemaphorePermit) {
-        Mailbox::messages(self, messages, credit);
-    }
-
-    fn tell(&self, input: ShardInput) {
-        let _ = Mailbox::tell(self, input);
-    }
-}
-
 /// The running threads of a store. They end in order when this is dropped, which waits for that:
 /// what was proposed before is written, what was committed is applied.
-pub(crate) struct Threads {
+pub struct Threads {
     // Dropped in this order: the threads are told to end before they are waited for.
     _stop: StopOnDrop,
     _running: Running,
     mailbox: Mailbox,
-    pub(crate) returns: Returns,
+    pub returns: Returns,
 }
 
 /// Threads that end without being stopped. Dropping the value joins the threads, because a process
 /// that exits while the engine is closing is aborted by the engine.
-pub(crate) struct Running(pub(crate) Vec<JoinHandle<()>>);
+pub struct Running(pub Vec<JoinHandle<()>>);
 
 impl Drop for Running {
     fn drop(&mut self) {
@@ -124,36 +110,36 @@ impl Drop for StopOnDrop {
 }
 
 /// The components that the threads run.
-pub(crate) struct Parts {
-    pub(crate) feed: store::SystemFeed,
+pub struct Parts {
+    pub feed: store::SystemFeed,
     /// Where the entries of other regions go, for listeners to changes.
-    pub(crate) taps: store::taps::Taps,
+    pub taps: store::taps::Taps,
     /// Each gets a thread, and there are as many appliers.
-    pub(crate) shards: Vec<Shard>,
-    pub(crate) log_writer: LogWriter,
-    pub(crate) engine: Arc<dyn Engine>,
+    pub shards: Vec<Shard>,
+    pub log_writer: LogWriter,
+    pub engine: Arc<dyn Engine>,
     /// Opened after recovery: it must know which received snapshots are still to be installed.
-    pub(crate) snapshots: SnapshotFolder,
-    pub(crate) gc: Gc,
-    pub(crate) peers: Peers,
-    pub(crate) queues: Queues,
-    pub(crate) clock: Clock,
-    pub(crate) metrics: Arc<Metrics>,
-    pub(crate) on_report: OnReport,
-    pub(crate) on_leading: OnLeading,
-    pub(crate) on_fatal: OnFatal,
+    pub snapshots: SnapshotFolder,
+    pub gc: Gc,
+    pub peers: Peers,
+    pub queues: Queues,
+    pub clock: Clock,
+    pub metrics: Arc<Metrics>,
+    pub on_report: OnReport,
+    pub on_leading: OnLeading,
+    pub on_fatal: OnFatal,
 }
 
 /// Settings of the transport to other stores.
-pub(crate) struct Peers {
-    pub(crate) cluster_id: ClusterId,
-    pub(crate) store_id: StoreId,
+pub struct Peers {
+    pub cluster_id: ClusterId,
+    pub store_id: StoreId,
     /// The store's advertised address, `host:port`.
-    pub(crate) advertise: String,
+    pub advertise: String,
     /// May return `None` while no node can be asked; messages are dropped meanwhile. Called before
     /// each connection, so the resolver should answer from memory or ask placement anew, not cache
     /// an address for ever.
-    pub(crate) resolver: Resolver,
+    pub resolver: Resolver,
 }
 
 /// The shared destinations of effects. The transport's tasks and the job threads end when the
@@ -194,7 +180,7 @@ impl Threads {
     /// `Node::open` gives each of these the same [`SnapshotFolder`], opened with the engine's disk
     /// and the keys of the regions found Applying: [`Parts::snapshots`], and the `StoreHandle` from
     /// which the services take it for what arrives.
-    pub(crate) fn start(parts: Parts) -> std::io::Result<Self> {
+    pub fn start(parts: Parts) -> std::io::Result<Self> {
         parts.taps.limit(parts.queues.tapped);
         let count = parts.shards.len();
         let (mailbox, ends) = Mailbox::of_shards(count);
@@ -245,7 +231,7 @@ impl Threads {
     }
 
     /// The way in.
-    pub(crate) fn mailbox(&self) -> &Mailbox {
+    pub fn mailbox(&self) -> &Mailbox {
         &self.mailbox
     }
 }
@@ -278,7 +264,7 @@ fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> std::io::Result<Joi
 const ASIDE: i32 = 10;
 
 /// Lets threads that serve requests go before the calling thread.
-pub(crate) fn step_aside() {
+pub fn step_aside() {
     // On Linux this applies to the calling thread alone.
     if let Err(error) = rustix::process::setpriority_process(None, ASIDE) {
         tracing::debug!(%error, "a thread keeps its priority");

@@ -7,10 +7,10 @@ use std::thread;
 use std::time::Duration;
 
 use base::Instant;
-use service::mailbox::channel::{Sender, Sleep, Taker, Woken, channel};
+use node::local_store::mailbox::channel::{Sender, Sleep, Taker, Woken, channel};
 use store::{Effect, Host, LogOutbox, LogWrite, LogWriter, Router, ShardInput, Stopped};
 
-use super::{Mailbox, Wiring};
+use crate::{Mailbox, Wiring};
 
 /// The log is idle after so long without a write.
 const IDLE_AFTER: Duration = Duration::from_millis(50);
@@ -27,9 +27,9 @@ const BUSY_TURNS: usize = 4;
 const PAUSE_MAX: Duration = Duration::from_micros(500);
 
 /// The log writer, with the writes that wait for its next turn.
-pub(super) struct Log {
+pub(crate) struct Log {
     writer: LogWriter,
-    pub(super) writes: Vec<LogWrite>,
+    pub(crate) writes: Vec<LogWrite>,
     out: LogOutbox,
     host: LogHost,
 }
@@ -41,13 +41,13 @@ struct LogHost {
 }
 
 impl Log {
-    pub(super) fn new(writer: LogWriter, wiring: Arc<Wiring>) -> Self {
+    pub(crate) fn new(writer: LogWriter, wiring: Arc<Wiring>) -> Self {
         let host = LogHost { wiring, notices: Vec::new() };
         Self { writer, writes: Vec::new(), out: LogOutbox::default(), host }
     }
 
     /// Makes the waiting writes durable, and returns the notices for the shards.
-    pub(super) fn write(&mut self) -> Result<impl Iterator<Item = ShardInput>, Stopped> {
+    pub(crate) fn write(&mut self) -> Result<impl Iterator<Item = ShardInput>, Stopped> {
         if !self.writes.is_empty() {
             let Wiring { metrics, clock, .. } = &*self.host.wiring;
             metrics.log_write_begins(clock.now());
@@ -60,7 +60,7 @@ impl Log {
         Ok(self.host.notices.drain(..))
     }
 
-    pub(super) fn idle(&mut self) -> Result<(), Stopped> {
+    pub(crate) fn idle(&mut self) -> Result<(), Stopped> {
         self.writer.idle(&mut self.out);
         Router::new(&mut self.host).after_log_writer(&mut self.out)
     }
@@ -86,19 +86,19 @@ struct Writing {
 
 /// The shards' way to the log thread, which ends once all clones are dropped.
 #[derive(Clone)]
-pub(super) struct LogQueue {
+pub(crate) struct LogQueue {
     writes: Sender<LogWrite>,
     writing: Arc<Writing>,
 }
 
 impl LogQueue {
     /// A log thread that has ended has failed, and told why.
-    pub(super) fn send(&self, write: LogWrite) {
+    pub(crate) fn send(&self, write: LogWrite) {
         let _ = self.writes.send(write);
     }
 
     /// Waits while the log stalls.
-    pub(super) fn keep_pace(&self, now: Instant) {
+    pub(crate) fn keep_pace(&self, now: Instant) {
         let since = self.writing.since.load(Ordering::Relaxed);
         if since != 0 && now.since(Instant(since)) >= STALL {
             drop(self.writing.lock.lock());
@@ -106,7 +106,7 @@ impl LogQueue {
     }
 
     /// Waits until the shards have the notices of all writes so far, or the log has failed.
-    pub(super) fn wait_written(&self) {
+    pub(crate) fn wait_written(&self) {
         // The callers of a turn are answered before its notices are delivered, so wait for two.
         for _ in 0..2 {
             let (written, wait) = mpsc::channel::<()>();
@@ -116,19 +116,19 @@ impl LogQueue {
     }
 }
 
-pub(super) struct LogThread {
+pub(crate) struct LogThread {
     log: Log,
     inbox: Taker<LogWrite>,
     writing: Arc<Writing>,
 }
 
 impl LogThread {
-    pub(super) fn new(log: Log) -> (Self, LogQueue) {
+    pub(crate) fn new(log: Log) -> (Self, LogQueue) {
         let ((writes, inbox), writing) = (channel(), Arc::<Writing>::default());
         (Self { log, inbox, writing: writing.clone() }, LogQueue { writes, writing })
     }
 
-    pub(super) fn run(mut self) {
+    pub(crate) fn run(mut self) {
         if self.write_all().is_err() {
             self.log.host.wiring.mailbox.stop();
         }

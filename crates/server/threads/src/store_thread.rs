@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::Instant;
-use service::mailbox::channel::{Sender, Sleep, Woken};
-use service::mailbox::{ShardEnd, StoreInput};
+use node::local_store::mailbox::channel::{Sender, Sleep, Woken};
+use node::local_store::mailbox::{ShardEnd, StoreInput};
 use store::{ApplyInput, Due, Effect, Host, Outbox, Router, Shard, ShardInput, Stopped};
 
-use super::Wiring;
-use super::crew::{Crew, Joint};
-use super::log_thread::{Log, LogQueue};
+use crate::Wiring;
+use crate::log_thread::{Log, LogQueue};
+use crate::thread_pool::{Crew, Joint};
 
 /// A tick that is so late is worth a warning: other stores have given this store up meanwhile.
 const STOOD_STILL: Duration = Duration::from_secs(3);
@@ -20,9 +20,9 @@ const STOOD_STILL: Duration = Duration::from_secs(3);
 const LEFT_MAX: usize = 16;
 
 /// The shards of the store and their ends of the mailbox, which closes when this is dropped.
-pub(super) struct Shards {
-    pub(super) crew: Crew<Shard>,
-    pub(super) ends: Vec<ShardEnd>,
+pub(crate) struct Shards {
+    pub(crate) crew: Crew<Shard>,
+    pub(crate) ends: Vec<ShardEnd>,
 }
 
 impl Shards {
@@ -34,7 +34,7 @@ impl Shards {
     }
 
     /// See [`Effect::AllShards`].
-    pub(super) fn tell_all(&self, input: ShardInput, wiring: &Wiring) {
+    pub(crate) fn tell_all(&self, input: ShardInput, wiring: &Wiring) {
         let Ok(mut all) = self.crew.all() else { return };
         if self.fill(&mut all, &mut Vec::new()) {
             wiring.mailbox.stop();
@@ -51,12 +51,12 @@ fn rouse(thread: &Sender<StoreInput>) {
 }
 
 /// Where a store thread's log writes go.
-pub(super) enum LogWay {
+pub(crate) enum LogWay {
     Own(Box<Log>),
     Shared(LogQueue),
 }
 
-pub(super) struct StoreThread {
+pub(crate) struct StoreThread {
     at: usize,
     host: ShardHost,
     out: Outbox,
@@ -78,7 +78,7 @@ struct ShardHost {
 }
 
 impl StoreThread {
-    pub(super) fn new(
+    pub(crate) fn new(
         at: usize,
         wiring: Arc<Wiring>,
         log: LogWay,
@@ -97,7 +97,7 @@ impl StoreThread {
         }
     }
 
-    pub(super) fn run(mut self, shards: &Shards) {
+    pub(crate) fn run(mut self, shards: &Shards) {
         let _ = self.take_turns(shards);
         // The others have failed with this thread, or it has taken their word to stop.
         self.host.wiring.mailbox.stop();

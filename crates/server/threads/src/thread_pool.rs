@@ -8,7 +8,7 @@ use base::lock::{Lock, Locked};
 use store::Stopped;
 
 /// The shards of a store, or its appliers.
-pub(super) struct Crew<T> {
+pub(crate) struct Crew<T> {
     seats: Vec<Seat<T>>,
     /// Held during a joint turn. Mutexes are not fair: without the gate a busy thread would take
     /// its seat again and again before the caller of a joint turn gets the seat.
@@ -23,14 +23,14 @@ pub(super) struct Crew<T> {
 struct Seat<T>(Mutex<T>);
 
 /// All actors, in the order of their places.
-pub(super) struct Joint<'a, T> {
+pub(crate) struct Joint<'a, T> {
     actors: Vec<MutexGuard<'a, T>>,
     is_called: &'a AtomicBool,
     _gate: Locked<'a, ()>,
 }
 
 impl<T> Crew<T> {
-    pub(super) fn new(name: &'static str, actors: Vec<T>) -> Self {
+    pub(crate) fn new(name: &'static str, actors: Vec<T>) -> Self {
         Self {
             seats: actors.into_iter().map(|actor| Seat(Mutex::new(actor))).collect(),
             gate: Lock::new(name, ()),
@@ -39,12 +39,12 @@ impl<T> Crew<T> {
         }
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.seats.len()
     }
 
     /// One actor, for an own turn.
-    pub(super) fn one(&self, at: usize) -> Result<MutexGuard<'_, T>, Stopped> {
+    pub(crate) fn one(&self, at: usize) -> Result<MutexGuard<'_, T>, Stopped> {
         if self.is_called.load(Ordering::Relaxed) {
             drop(self.gate.lock());
         }
@@ -53,7 +53,7 @@ impl<T> Crew<T> {
     }
 
     /// Waits until all own turns have ended. The caller must hold no actor of this crew.
-    pub(super) fn all(&self) -> Result<Joint<'_, T>, Stopped> {
+    pub(crate) fn all(&self) -> Result<Joint<'_, T>, Stopped> {
         let gate = self.gate.lock();
         self.is_called.store(true, Ordering::Relaxed);
         let actors = self.seats.iter().map(|seat| lock(&seat.0)).collect();
@@ -62,7 +62,7 @@ impl<T> Crew<T> {
     }
 
     /// To be called before the actor of the failed turn is let go.
-    pub(super) fn fail(&self) {
+    pub(crate) fn fail(&self) {
         self.has_failed.store(true, Ordering::Relaxed);
     }
 

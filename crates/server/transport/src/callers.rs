@@ -9,15 +9,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use base::StoreId;
-use service::network::caller_in;
+use config::is_host_and_port;
+use node::network::caller_in;
 use tokio::sync::Notify;
 use tonic::metadata::MetadataMap;
 
-use crate::config::is_host_and_port;
-
 /// The stores that have a stream of messages open to this one. Clones are the same.
 #[derive(Clone, Default)]
-pub(crate) struct Callers(Arc<Mutex<Open>>, Arc<Notify>);
+pub struct Callers(Arc<Mutex<Open>>, Arc<Notify>);
 
 #[derive(Default)]
 struct Open {
@@ -48,17 +47,17 @@ impl Callers {
     }
 
     /// Where `store` is reached, if it speaks to this one now.
-    pub(crate) fn address(&self, store: StoreId) -> Option<String> {
+    pub fn address(&self, store: StoreId) -> Option<String> {
         self.open().streams.get(&store).map(|(_, address)| address.clone())
     }
 
     /// The addresses of the stores with an open stream to this store.
-    pub(crate) fn addresses(&self) -> Vec<String> {
+    pub fn addresses(&self) -> Vec<String> {
         self.open().streams.values().map(|(_, address)| address.clone()).collect()
     }
 
     /// The caller at this address may be of another cluster.
-    pub(crate) fn suspect(&self, address: &str) {
+    pub fn suspect(&self, address: &str) {
         if is_host_and_port(address) {
             self.open().suspect = Some(address.to_owned());
             self.1.notify_one();
@@ -66,7 +65,7 @@ impl Callers {
     }
 
     /// Waits for a suspect, and returns its address.
-    pub(crate) async fn next_suspect(&self) -> String {
+    pub async fn next_suspect(&self) -> String {
         loop {
             self.1.notified().await;
             if let Some(address) = self.open().suspect.take() {

@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use base::{ClusterId, StoreId};
+use node::network::sign_caller;
 use proto::SignedChannel;
 use proto::tikvpb::tikv_client::TikvClient;
-use service::network::sign_caller;
 use tokio::time::timeout;
 use tonic::metadata::MetadataValue;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
-use super::wire::{self, CALLEE_SILENCE_MAX, FrameReader, FrameWriter};
-use super::{CLUSTER_ID, Place, Resolver, TransportParts};
+use crate::wire::{self, CALLEE_SILENCE_MAX, FrameReader, FrameWriter};
+use crate::{CLUSTER_ID, Place, Resolver, TransportParts};
 
 /// The resolver must return an address within this time.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -26,7 +26,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(3);
 
 /// Why nothing more is sent to a store for now.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum LinkError {
+pub enum LinkError {
     #[error("nobody knows the address of store {0}")]
     NoAddress(StoreId),
     #[error("{address}: {cause}")]
@@ -50,13 +50,13 @@ impl From<Status> for LinkError {
 }
 
 /// A connection for raft's messages.
-pub(super) enum Way {
+pub(crate) enum Way {
     Wire(FrameReader, FrameWriter),
     Grpc(TikvClient<Channel>),
 }
 
 /// A wire to `store`, or gRPC if the store does not agree to a wire.
-pub(super) async fn connect_for_messages(
+pub(crate) async fn connect_for_messages(
     parts: &TransportParts,
     store: StoreId,
 ) -> Result<Way, LinkError> {
@@ -76,7 +76,7 @@ pub(super) async fn connect_for_messages(
 }
 
 /// A new connection to `store`, at the address that it has now.
-pub(super) async fn connect(
+pub(crate) async fn connect(
     parts: &TransportParts,
     store: StoreId,
 ) -> Result<TikvClient<Channel>, LinkError> {
@@ -84,10 +84,7 @@ pub(super) async fn connect(
 }
 
 /// The same for any service, at the address that `resolver` says.
-pub(crate) async fn channel_to(
-    resolver: &Resolver,
-    store: StoreId,
-) -> Result<SignedChannel, LinkError> {
+pub async fn channel_to(resolver: &Resolver, store: StoreId) -> Result<SignedChannel, LinkError> {
     channel_at(&resolve(resolver, store).await?).await
 }
 
@@ -97,7 +94,7 @@ async fn resolve(resolver: &Resolver, store: StoreId) -> Result<Place, LinkError
 }
 
 /// A new connection to the store at this place.
-pub(crate) async fn channel_at(place: &Place) -> Result<SignedChannel, LinkError> {
+pub async fn channel_at(place: &Place) -> Result<SignedChannel, LinkError> {
     let settle = |endpoint: Endpoint| {
         endpoint
             .connect_timeout(CONNECT_TIMEOUT)
@@ -111,14 +108,14 @@ pub(crate) async fn channel_at(place: &Place) -> Result<SignedChannel, LinkError
 }
 
 /// A call with the caller's name on it.
-pub(super) fn signed<T>(parts: &TransportParts, message: T) -> Request<T> {
+pub(crate) fn signed<T>(parts: &TransportParts, message: T) -> Request<T> {
     let mut request = sign(Request::new(message), parts.cluster_id);
     sign_caller(request.metadata_mut(), parts.store_id, &parts.advertise);
     request
 }
 
 /// Puts the caller's cluster on a call.
-pub(crate) fn sign<T>(mut request: Request<T>, cluster: ClusterId) -> Request<T> {
+pub fn sign<T>(mut request: Request<T>, cluster: ClusterId) -> Request<T> {
     request.metadata_mut().insert(CLUSTER_ID, MetadataValue::from(cluster.0));
     request
 }

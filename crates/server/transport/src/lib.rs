@@ -30,6 +30,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use base::{ClusterId, StoreId};
 use futures_util::future::BoxFuture;
 use net::Dialer;
+use node::local_store::Mailbox;
+use node::metrics::Metrics;
 use raft::Body;
 use store::snapshot::SnapshotFolder;
 use store::{RaftMessage, ShardInput, SnapshotCredit, StoreAlive, place_of};
@@ -37,41 +39,42 @@ use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinSet;
 
-use crate::metrics::Metrics;
-
 mod callers;
 mod connect;
 mod link;
 mod outlet;
 mod queue;
 mod returns;
+pub mod service;
 mod snapshot_sender;
 #[cfg(test)]
 pub(crate) mod tests;
 mod wire;
 
-pub(crate) use callers::Callers;
-pub(crate) use connect::{channel_at, channel_to, sign};
-pub(crate) use queue::{QueueLimits, weight};
-pub(crate) use returns::Returns;
-pub(crate) use snapshot_sender::SnapshotLimits;
-pub(crate) use wire::{Frames, GATHERING_TURNS, Offer};
+pub(crate) use node::network::CLUSTER_ID;
 
-pub(crate) use service::network::CLUSTER_ID;
+pub use self::callers::Callers;
+pub use self::connect::{channel_at, channel_to, sign};
+pub use self::queue::QueueLimits;
+pub(crate) use self::queue::weight;
+pub use self::returns::Returns;
+pub use self::snapshot_sender::SnapshotLimits;
+pub use self::wire::Offer;
+pub(crate) use self::wire::{Frames, GATHERING_TURNS};
 
 /// Where a store is reached; nothing if nobody knows. Asked before each connection.
-pub(crate) type Resolver = Arc<dyn Fn(StoreId) -> BoxFuture<'static, Option<Place>> + Send + Sync>;
+pub type Resolver = Arc<dyn Fn(StoreId) -> BoxFuture<'static, Option<Place>> + Send + Sync>;
 
 /// Where a store is reached, and how it is spoken to.
 #[derive(Clone, Debug)]
-pub(crate) struct Place {
+pub struct Place {
     /// `host:port`.
-    pub(crate) address: String,
-    pub(crate) dialer: Dialer,
+    pub address: String,
+    pub dialer: Dialer,
 }
 
 /// Where things go that a shard should know.
-pub(crate) trait Inbox: Send + Sync {
+pub trait Inbox: Send + Sync {
     /// Messages of other stores. `credit` is to be dropped once they are looked at.
     fn messages(&self, messages: Vec<RaftMessage>, credit: OwnedSemaphorePermit);
 
@@ -79,29 +82,40 @@ pub(crate) trait Inbox: Send + Sync {
     fn tell(&self, input: ShardInput);
 }
 
+impl Inbox for Mailbox {
+    // A store that has stopped needs to know nothing more.
+    fn messages(&self, messages: Vec<RaftMessage>, credit: OwnedSemaphorePermit) {
+        Mailbox::messages(self, messages, credit);
+    }
+
+    fn tell(&self, input: ShardInput) {
+        let _ = Mailbox::tell(self, input);
+    }
+}
+
 /// The dependencies of a transport.
-pub(crate) struct TransportParts {
+pub struct TransportParts {
     /// The cluster that this store belongs to, and the other ends must too.
-    pub(crate) cluster_id: ClusterId,
+    pub cluster_id: ClusterId,
     /// This store.
-    pub(crate) store_id: StoreId,
+    pub store_id: StoreId,
     /// The store's advertised address, `host:port`.
-    pub(crate) advertise: String,
-    pub(crate) resolver: Resolver,
-    pub(crate) inbox: Arc<dyn Inbox>,
+    pub advertise: String,
+    pub resolver: Resolver,
+    pub inbox: Arc<dyn Inbox>,
     /// Where the files lie that snapshot messages speak of.
-    pub(crate) snapshots: SnapshotFolder,
-    pub(crate) metrics: Arc<Metrics>,
+    pub snapshots: SnapshotFolder,
+    pub metrics: Arc<Metrics>,
     /// Connections to each store, among which the regions are divided.
-    pub(crate) lanes: usize,
+    pub lanes: usize,
     /// Limits of a lane's queue.
-    pub(crate) queue_limits: QueueLimits,
-    pub(crate) snapshot_limits: SnapshotLimits,
-    pub(crate) returns: Returns,
+    pub queue_limits: QueueLimits,
+    pub snapshot_limits: SnapshotLimits,
+    pub returns: Returns,
 }
 
 /// The way to the other stores. Its tasks end when it is dropped.
-pub(crate) struct Transport {
+pub struct Transport {
     parts: Arc<TransportParts>,
     snapshots: Arc<snapshot_sender::SnapshotSender>,
     runtime: Handle,
@@ -118,7 +132,7 @@ struct Out {
 
 impl Transport {
     /// Its tasks run on `runtime`. Nothing is connected before there is something to send.
-    pub(crate) fn start(parts: TransportParts, runtime: Handle) -> Self {
+    pub fn start(parts: TransportParts, runtime: Handle) -> Self {
         let parts = Arc::new(parts);
         let snapshots = Arc::new(snapshot_sender::SnapshotSender::new(parts.clone()));
         let lanes = (0..parts.lanes).map(|_| Mutex::default()).collect();
@@ -126,7 +140,7 @@ impl Transport {
     }
 
     /// Sends what can be sent and drops the rest; `messages` is empty afterwards. Does not wait.
-    pub(crate) fn send(&self, messages: &mut Vec<RaftMessage>) {
+    pub fn send(&self, messages: &mut Vec<RaftMessage>) {
         if messages.is_empty() {
             return;
         }
@@ -151,12 +165,12 @@ impl Transport {
     }
 
     /// Sends a sign of life. Does not wait.
-    pub(crate) fn send_alive(&self, alive: StoreAlive) {
+    pub fn send_alive(&self, alive: StoreAlive) {
         self.outlet(0, alive.to).queue.push_alive(alive);
     }
 
     /// Sends a request for a snapshot credit, or a grant. Does not wait.
-    pub(crate) fn send_credit(&self, credit: SnapshotCredit) {
+    pub fn send_credit(&self, credit: SnapshotCredit) {
         // Only an earlier peer of the region can have its leader on the local store too.
         if credit.to.store_id != self.parts.store_id {
             self.outlet(0, credit.to.store_id).queue.push_credit(credit);

@@ -11,10 +11,10 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
-use super::TransportParts;
-use super::connect::{LinkError, Way, connect_for_messages, signed};
-use super::outlet::Outlet;
-use super::wire::{FrameReader, await_end};
+use crate::TransportParts;
+use crate::connect::{LinkError, Way, connect_for_messages, signed};
+use crate::outlet::Outlet;
+use crate::wire::{FrameReader, await_end};
 
 /// The shortest pause before a store is connected to again.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -31,10 +31,10 @@ const SETTLED_AFTER: Duration = Duration::from_millis(500);
 
 /// The stores that the log has called unreachable. All lanes share the set, so that an outage is
 /// one line.
-pub(super) type Absent = Arc<Mutex<BTreeSet<StoreId>>>;
+pub(crate) type Absent = Arc<Mutex<BTreeSet<StoreId>>>;
 
 /// The task that empties the queue of one store.
-pub(super) struct Link {
+pub(crate) struct Link {
     store: StoreId,
     outlet: Arc<Outlet>,
     parts: Arc<TransportParts>,
@@ -44,7 +44,7 @@ pub(super) struct Link {
 }
 
 impl Link {
-    pub(super) fn new(
+    pub(crate) fn new(
         store: StoreId,
         outlet: Arc<Outlet>,
         parts: Arc<TransportParts>,
@@ -54,7 +54,7 @@ impl Link {
     }
 
     /// Runs until it is aborted.
-    pub(super) async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         loop {
             self.outlet.queue.wait_filled().await;
             let error = self.connection().await;

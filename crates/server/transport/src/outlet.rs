@@ -12,32 +12,32 @@ use std::io;
 use std::sync::Arc;
 
 use futures_util::FutureExt;
+use node::metrics::Metrics;
 use proto::tikvpb::BatchRaftMessage;
 use store::{RaftMessage, alive_to_proto, credit_to_proto, raft_message_to_proto};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-use super::queue::{Batch, Lost, Queue, QueueLimits};
-use super::wire::{BEAT, FrameWriter};
-use crate::metrics::Metrics;
+use crate::queue::{Batch, Lost, Queue, QueueLimits};
+use crate::wire::{BEAT, FrameWriter};
 
 /// A shard writes up to so many bytes itself, which takes about as long as to wake a thread.
 const SHARD_BYTES_MAX: usize = 64 << 10;
 
-pub(super) struct Outlet {
-    pub(super) queue: Queue,
+pub(crate) struct Outlet {
+    pub(crate) queue: Queue,
     /// `None` without a connection, and with a gRPC stream.
     wire: Mutex<Option<FrameWriter>>,
     metrics: Arc<Metrics>,
 }
 
 impl Outlet {
-    pub(super) fn new(limits: QueueLimits, metrics: Arc<Metrics>) -> Self {
+    pub(crate) fn new(limits: QueueLimits, metrics: Arc<Metrics>) -> Self {
         Self { queue: Queue::new(limits), wire: Mutex::new(None), metrics }
     }
 
     /// Does not wait.
-    pub(super) fn send(&self, messages: Vec<RaftMessage>) -> Lost {
+    pub(crate) fn send(&self, messages: Vec<RaftMessage>) -> Lost {
         let lost = self.queue.push(messages);
         if self.write_at_once().is_none() {
             self.queue.wake();
@@ -53,12 +53,12 @@ impl Outlet {
         writer.flush().now_or_never()?.ok()
     }
 
-    pub(super) async fn set_wire(&self, writer: Option<FrameWriter>) {
+    pub(crate) async fn set_wire(&self, writer: Option<FrameWriter>) {
         *self.wire.lock().await = writer;
     }
 
     /// Writes what the shards leave, and signs of life, until the wire breaks.
-    pub(super) async fn write_rest(&self) -> io::Result<Infallible> {
+    pub(crate) async fn write_rest(&self) -> io::Result<Infallible> {
         let mut is_quiet = false;
         loop {
             let mut wire = self.wire.lock().await;
@@ -77,7 +77,7 @@ impl Outlet {
     }
 
     /// The message of a batch, counted as sent.
-    pub(super) fn encode(&self, batch: Batch) -> BatchRaftMessage {
+    pub(crate) fn encode(&self, batch: Batch) -> BatchRaftMessage {
         let Batch { messages, bytes, alive, credits } = batch;
         let counters = self.metrics.transport();
         counters.sent.add(messages.len());

@@ -30,7 +30,7 @@ const LANE_BYTES_MIN: usize = 16 << 20;
 
 /// How much may wait, and how much goes into one message of the stream.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct QueueLimits {
+pub struct QueueLimits {
     /// Messages that may wait.
     pub(crate) messages_max: usize,
     /// Bytes that may wait, about. A single message may be larger.
@@ -55,7 +55,7 @@ impl Default for QueueLimits {
 impl QueueLimits {
     /// The limits of one of so many lanes. A lane keeps a quarter of the bytes: all load may lie on
     /// one region.
-    pub(crate) fn of_lane(bytes: usize, lanes: usize) -> Self {
+    pub fn of_lane(bytes: usize, lanes: usize) -> Self {
         Self { bytes_max: (bytes / lanes.min(4)).max(LANE_BYTES_MIN), ..Self::default() }
     }
 }
@@ -278,8 +278,8 @@ impl Queue {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::heartbeat;
     use super::*;
+    use crate::tests::heartbeat;
 
     fn queue(messages_max: usize) -> Queue {
         let limits = QueueLimits { messages_max, batch_messages_max: 3, ..QueueLimits::default() };

@@ -8,15 +8,15 @@ const FOUND_WITHIN: Duration = Duration::from_secs(4);
 
 /// When a store that was unreachable last took a connection.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Returns(Arc<Mutex<Option<Instant>>>);
+pub struct Returns(Arc<Mutex<Option<Instant>>>);
 
 impl Returns {
-    pub(super) fn note(&self) {
+    pub(crate) fn note(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
     /// The time until clients can have found all stores that are back.
-    pub(crate) fn found_in(&self) -> Duration {
+    pub fn found_in(&self) -> Duration {
         let last = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         last.map_or(Duration::ZERO, |last| FOUND_WITHIN.saturating_sub(last.elapsed()))
     }

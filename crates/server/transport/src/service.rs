@@ -30,13 +30,15 @@ use std::time::Duration;
 use base::{ClusterId, StoreId};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt};
+use node::memory::{COUNTED_BYTES, MemoryBudget};
+use node::metrics::Metrics;
+use node::network::{caller_in, check_cluster};
 use prost::Message;
 use proto::raft_serverpb::{self, Done, SnapshotChunk};
 use proto::tikvpb::BatchRaftMessage;
 use proto::tikvpb::tikv_server::Tikv;
+use proto::weight::WEIGHTS;
 use raft::Body;
-use service::memory::{COUNTED_BYTES, MemoryBudget};
-use service::network::{caller_in, check_cluster};
 use store::snapshot::{SnapshotError, SnapshotFolder};
 use store::{
     RaftMessage, ShardConfig, ShardInput, alive_from_proto, credit_from_proto,
@@ -46,9 +48,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use crate::metrics::Metrics;
-use crate::transport::{Callers, Frames, GATHERING_TURNS, Inbox, Offer, weight};
-use crate::weights::WEIGHTS;
+use crate::{Callers, Frames, GATHERING_TURNS, Inbox, Offer, weight};
 
 /// The call whose messages a wire carries.
 const BATCH_RAFT: &str = "/tikvpb.Tikv/BatchRaft";
@@ -68,11 +68,11 @@ impl<S: Stream<Item = Result<Messages, Status>> + Unpin> Batches for S {}
 
 /// How much may be on its way in.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct RaftLimits {
+pub struct RaftLimits {
     /// Messages that the store thread has not looked at yet may have this size together, about.
-    pub(crate) waiting_kib_max: u32,
+    pub waiting_kib_max: u32,
     /// Snapshots that are received at once, from all stores.
-    pub(crate) snapshots_max: usize,
+    pub snapshots_max: usize,
 }
 
 impl Default for RaftLimits {
@@ -85,26 +85,26 @@ impl Default for RaftLimits {
 }
 
 /// The dependencies of the service.
-pub(crate) struct RaftParts {
+pub struct RaftParts {
     /// The cluster that this store belongs to.
-    pub(crate) cluster_id: ClusterId,
+    pub cluster_id: ClusterId,
     /// This store.
-    pub(crate) store_id: StoreId,
-    pub(crate) inbox: Arc<dyn Inbox>,
+    pub store_id: StoreId,
+    pub inbox: Arc<dyn Inbox>,
     /// Where the files of snapshots go.
-    pub(crate) snapshots: SnapshotFolder,
-    pub(crate) metrics: Arc<Metrics>,
-    pub(crate) memory: MemoryBudget,
+    pub snapshots: SnapshotFolder,
+    pub metrics: Arc<Metrics>,
+    pub memory: MemoryBudget,
     /// Records the addresses of calling stores.
-    pub(crate) callers: Callers,
+    pub callers: Callers,
     /// Streams end when it turns true.
-    pub(crate) closed: watch::Receiver<bool>,
-    pub(crate) limits: RaftLimits,
+    pub closed: watch::Receiver<bool>,
+    pub limits: RaftLimits,
 }
 
 /// The receiving end of the other stores' transports. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct RaftService {
+pub struct RaftService {
     parts: Arc<RaftParts>,
     /// In KiB.
     credit: Arc<Semaphore>,
@@ -114,7 +114,7 @@ pub(crate) struct RaftService {
 }
 
 impl RaftService {
-    pub(crate) fn new(parts: RaftParts) -> Self {
+    pub fn new(parts: RaftParts) -> Self {
         let credit = Arc::new(Semaphore::new(parts.limits.waiting_kib_max as usize));
         let receiving = Arc::new(Semaphore::new(parts.limits.snapshots_max));
         let gathering = Arc::new(Semaphore::new(GATHERING_TURNS));
@@ -122,7 +122,7 @@ impl RaftService {
     }
 
     /// Takes the messages of a caller that has asked for a wire.
-    pub(crate) async fn serve_wire(&self, offer: Offer) {
+    pub async fn serve_wire(&self, offer: Offer) {
         let decode = |frame: Result<Bytes, Status>| self.decode(frame?);
         let take =
             async |metadata, frames: Frames<'_>| self.serve(&metadata, frames.map(decode)).await;

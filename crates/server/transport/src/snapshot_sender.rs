@@ -22,8 +22,8 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tonic::Code;
 
-use super::TransportParts;
-use super::connect::{LinkError, connect, signed};
+use crate::TransportParts;
+use crate::connect::{LinkError, connect, signed};
 
 /// A transfer may take so long, and longer by its size.
 const TIME_MIN: Duration = Duration::from_secs(120);
@@ -41,7 +41,7 @@ const TRIES: u32 = 3;
 
 /// How many, and how fast.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct SnapshotLimits {
+pub struct SnapshotLimits {
     /// Transfers at the same time.
     pub(crate) at_once_max: usize,
     /// Transfers that may wait for others to end; their files lie on the disk meanwhile.
@@ -56,7 +56,7 @@ impl Default for SnapshotLimits {
     }
 }
 
-pub(super) struct SnapshotSender {
+pub(crate) struct SnapshotSender {
     parts: Arc<TransportParts>,
     permits: Semaphore,
     /// Transfers that run or wait.
@@ -101,7 +101,7 @@ fn may_pass(error: &LinkError) -> bool {
 }
 
 impl SnapshotSender {
-    pub(super) fn new(parts: Arc<TransportParts>) -> Self {
+    pub(crate) fn new(parts: Arc<TransportParts>) -> Self {
         let limits = parts.snapshot_limits;
         Self {
             permits: Semaphore::new(limits.at_once_max),
@@ -113,7 +113,7 @@ impl SnapshotSender {
     }
 
     /// The transfer of a message with body `Snapshot` and of its files, to be run.
-    pub(super) fn transfer(
+    pub(crate) fn transfer(
         self: Arc<Self>,
         message: RaftMessage,
     ) -> impl Future<Output = ()> + Send + 'static {

@@ -38,12 +38,12 @@ use tonic::metadata::MetadataMap;
 const PROTOCOL: HeaderValue = HeaderValue::from_static("pontoon-raft/1");
 
 /// The time between two signs of life.
-pub(super) const BEAT: Duration = Duration::from_secs(2);
+pub(crate) const BEAT: Duration = Duration::from_secs(2);
 
 /// A caller gives up a callee after so many beats without a frame. Beats are counted rather than
 /// seconds, so that a pause of the caller's own process is not blamed on the callee.
 const CALLEE_SILENT_BEATS_MAX: u32 = 3;
-pub(super) const CALLEE_SILENCE_MAX: Duration = BEAT.saturating_mul(CALLEE_SILENT_BEATS_MAX);
+pub(crate) const CALLEE_SILENCE_MAX: Duration = BEAT.saturating_mul(CALLEE_SILENT_BEATS_MAX);
 
 /// A callee gives up a caller after so many beats without a frame. A caller's sign of life may
 /// stand behind a large frame on a slow link.
@@ -64,9 +64,9 @@ const BUFFER_KEPT: usize = 2 << 20;
 
 type Socket = TokioIo<Upgraded>;
 
-pub(super) type FrameReader = FramedRead<ReadHalf<Socket>, Framing>;
+pub(crate) type FrameReader = FramedRead<ReadHalf<Socket>, Framing>;
 
-pub(super) enum Piece {
+pub enum Piece {
     Frame(Bytes),
     /// A large frame of so many bytes follows, and has taken no memory yet.
     Announced(u64),
@@ -74,7 +74,7 @@ pub(super) enum Piece {
 
 /// Cuts bytes into frames.
 #[derive(Default)]
-pub(super) struct Framing {
+pub(crate) struct Framing {
     is_announced: bool,
 }
 
@@ -102,20 +102,20 @@ impl Decoder for Framing {
     }
 }
 
-pub(super) struct FrameWriter {
+pub(crate) struct FrameWriter {
     socket: WriteHalf<Socket>,
     unsent: BytesMut,
 }
 
 impl FrameWriter {
     /// Adds a frame for the next [`flush`](Self::flush).
-    pub(super) fn push(&mut self, message: &impl Message) {
+    pub(crate) fn push(&mut self, message: &impl Message) {
         let length = message.encoded_len();
         self.begin(length);
         message.encode_raw(&mut self.unsent);
     }
 
-    pub(super) fn push_beat(&mut self) {
+    pub(crate) fn push_beat(&mut self) {
         self.begin(0);
     }
 
@@ -129,12 +129,12 @@ impl FrameWriter {
         self.unsent.put_u32(u32::try_from(length).expect("a frame is below 4 GiB"));
     }
 
-    pub(super) fn has_unsent(&self) -> bool {
+    pub(crate) fn has_unsent(&self) -> bool {
         !self.unsent.is_empty()
     }
 
     /// May be given up at any time: the next call goes on with the rest.
-    pub(super) async fn flush(&mut self) -> io::Result<()> {
+    pub(crate) async fn flush(&mut self) -> io::Result<()> {
         let is_large = self.unsent.len() > BUFFER_KEPT;
         self.socket.write_all_buf(&mut self.unsent).await?;
         if is_large {
@@ -151,7 +151,7 @@ fn halves(upgraded: Upgraded) -> (FrameReader, FrameWriter) {
 
 /// Makes a wire of a new connection to `host`. `None`: the callee does not agree, as 8e9631b and
 /// proxies for gRPC do not.
-pub(super) async fn offer(
+pub(crate) async fn offer(
     stream: net::Stream,
     host: &str,
     metadata: MetadataMap,
@@ -166,7 +166,7 @@ pub(super) async fn offer(
 }
 
 /// Reads the callee's frames, and returns why the wire is at its end.
-pub(super) async fn await_end(mut reader: FrameReader) -> String {
+pub(crate) async fn await_end(mut reader: FrameReader) -> String {
     let mut silent = 0;
     while silent < CALLEE_SILENT_BEATS_MAX {
         match timeout(BEAT, reader.next()).await {
@@ -182,7 +182,7 @@ pub(super) async fn await_end(mut reader: FrameReader) -> String {
 }
 
 /// A caller's request for a wire.
-pub(crate) struct Offer {
+pub struct Offer {
     metadata: MetadataMap,
     upgrade: OnUpgrade,
 }
@@ -192,12 +192,12 @@ pub(crate) type Frames<'a> = BoxStream<'a, Result<Bytes, Status>>;
 
 impl Offer {
     /// Whether a request asks for a wire.
-    pub(crate) fn is_in<B>(request: &Request<B>) -> bool {
+    pub fn is_in<B>(request: &Request<B>) -> bool {
         request.headers().get(UPGRADE) == Some(&PROTOCOL)
     }
 
     /// Accepts a request for a wire. The connection becomes the wire when the answer is sent.
-    pub(crate) fn accept<B>(request: &mut Request<B>) -> Option<(Self, Response<Body>)> {
+    pub fn accept<B>(request: &mut Request<B>) -> Option<(Self, Response<Body>)> {
         let upgrade = Self::is_in(request).then(|| request.extensions_mut().remove())??;
         let metadata = MetadataMap::from_headers(std::mem::take(request.headers_mut()));
         let answer = Response::builder().status(StatusCode::SWITCHING_PROTOCOLS);

@@ -8,16 +8,17 @@ use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
 use base::{KeyRange, RegionId, codec};
+use node::metrics::jobs::{BackgroundJob, FailingJob};
+use node::metrics::series::Series;
+use node::metrics::slow::LoggedKey;
 use placement::StoreTroubles;
+use runtime::clock::utc_time;
 use serde_json::{Value, json};
-use service::metrics::jobs::{BackgroundJob, FailingJob};
-use service::metrics::series::Series;
-use service::metrics::slow::LoggedKey;
 use storage::engine::{DamagedFile, EngineError, Removal};
 use storage::keys;
 use store::Condition;
 
-use crate::{Node, ShownNode, text};
+use crate::{Node, ShownNode};
 
 pub(crate) const PATH: &str = "/store/damage";
 
@@ -58,7 +59,7 @@ pub(crate) fn page(node: &ShownNode) -> Value {
             "name": it.job.name(),
             "region_id": it.region.map(|region| region.0),
             "failures": it.failures,
-            "since": text::time(node.host.wall_ms().saturating_sub(age_ms)),
+            "since": utc_time(node.host.wall_ms().saturating_sub(age_ms)),
             "error": it.error,
         })
     };

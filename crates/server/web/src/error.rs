@@ -4,10 +4,9 @@
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
+use node::pd::host::{HostError, NotPlacementLeader};
 use placement::PlacementError;
 use proto::pdpb::ErrorType;
-
-use service::placement_host::{HostError, NotPlacementLeader};
 
 const NOT_BOOTSTRAPPED: &str = "[PD:cluster:ErrNotBootstrapped]TiKV cluster not bootstrapped, \
                                 please start TiKV first";

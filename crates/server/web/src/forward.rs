@@ -24,7 +24,7 @@ use axum::response::{IntoResponse, Response};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use net::{Meant, Stream};
-use service::callers::{self, Caller};
+use node::users::{self, Caller};
 use tokio::time::{Instant, timeout};
 
 use super::error::HttpError;
@@ -249,7 +249,7 @@ async fn send(
     let (us, cluster) = (&node.process, node.store.cluster_id().0);
     let meant = store.map_or(Meant::cluster(cluster), |store| Meant::store(cluster, store));
     let caller = Caller::of(request.extensions()).cloned();
-    callers::pass_on(caller.as_ref(), us.dialer.credential(), request.headers_mut());
+    users::pass_on(caller.as_ref(), us.dialer.credential(), request.headers_mut());
     for (name, value) in [
         (HOST, address),
         (HeaderName::from_static(PASSED_ON), &us.advertise),

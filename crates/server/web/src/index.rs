@@ -8,7 +8,8 @@ use axum::http::header::VARY;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
-use super::{ShownNode, page};
+use super::ShownNode;
+use crate::console;
 
 /// The paths that somebody may want to look at in a browser, and what they tell.
 const PATHS: &[(&str, &str)] = &[
@@ -69,8 +70,8 @@ pub(super) fn routes() -> Router<Arc<ShownNode>> {
 }
 
 async fn index(headers: HeaderMap) -> Response {
-    if page::is_wanted(&headers) {
-        return page::page();
+    if console::is_wanted(&headers) {
+        return console::page();
     }
     let version = env!("CARGO_PKG_VERSION");
     let mut text = format!("Pontoon {version}\n\n");

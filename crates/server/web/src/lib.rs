@@ -26,8 +26,9 @@
 //!
 //! Where to start: [`router`], then the table of `index`.
 
-mod borders;
+mod boundaries;
 mod config;
+mod console;
 mod damage;
 mod dashboards;
 mod debug;
@@ -39,7 +40,6 @@ mod index;
 mod log_level;
 mod meant;
 mod metrics;
-mod page;
 mod pd;
 mod query;
 mod region;
@@ -49,25 +49,22 @@ mod text;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
-use axum::Router;
 use axum::extract::State;
 use axum::http::{Method, Uri};
-use axum::middleware;
 use axum::response::IntoResponse;
+use axum::{Router, middleware};
 use net::Dialer;
+use node::metrics::series::Series;
+use node::pd::members::Membership;
+use node::{PlacementHost, StoreHandle};
 use placement::Placement;
 use proto::pdpb;
 use serde_json::Value;
-use service::members::Membership;
-use service::metrics::series::Series;
-use service::placement_host::PlacementHost;
-use service::store_handle::StoreHandle;
 
 pub use self::config::{NodeSettings, NotChanged};
 use self::error::HttpError;
 pub use self::history::Recorder;
 pub use self::log_level::{SetLogLevel, let_log_level_change, set_log_level};
-pub use self::text::time as utc_time;
 
 /// Information about the process for the pages, and the means to reach other nodes.
 pub struct Process {
@@ -109,7 +106,7 @@ pub fn router(
         host: host.clone(),
         members,
         process,
-        slow: page::Gathered::default(),
+        slow: console::Gathered::default(),
         history: Mutex::default(),
         started_at_ms: host.wall_ms().saturating_sub(uptime.as_millis() as u64),
     });
@@ -119,12 +116,12 @@ pub fn router(
         .merge(health::routes())
         .merge(damage::routes())
         .merge(region::routes())
-        .merge(borders::routes())
+        .merge(boundaries::routes())
         .merge(config::routes())
         .merge(metrics::routes())
         .merge(history::routes())
         .merge(debug::routes())
-        .merge(page::routes())
+        .merge(console::routes())
         .merge(pd::routes())
         .fallback(no_such_path)
         .method_not_allowed_fallback(no_such_method)
@@ -142,7 +139,7 @@ struct ShownNode {
     members: Arc<dyn Membership>,
     process: Process,
     /// The slowest requests of all nodes.
-    slow: page::Gathered,
+    slow: console::Gathered,
     history: Mutex<history::History>,
     started_at_ms: u64,
 }
@@ -158,7 +155,7 @@ impl ShownNode {
 
     /// The header of a call to the placement driver.
     fn header(&self) -> Option<pdpb::RequestHeader> {
-        service::placement_link::header(self.host.cluster_id())
+        node::pd::link::header(self.host.cluster_id())
     }
 
     /// When the node started, in ms since 1970. Always the same: alerts take another value for a

@@ -8,9 +8,9 @@ use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
+use node::metrics::series;
 
 use super::{Node, ShownNode, dashboards};
-use service::metrics::series;
 
 /// The form of the text, as its version 1 names itself.
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use axum::extract::{RawQuery, State};
 use axum::routing::get;
 use axum::{Json, Router};
+use node::COMPATIBLE_VERSION;
 use serde_json::{Value, json};
 use store::RegionView;
 
 use super::error::HttpError;
 use super::{Node, ShownNode};
-use service::COMPATIBLE_VERSION;
 
 pub(super) fn routes() -> Router<Arc<ShownNode>> {
     Router::new()

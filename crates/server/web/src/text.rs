@@ -1,9 +1,8 @@
-//! How PD spells sizes, times, keys and peers.
+//! How PD spells sizes, durations, keys and peers.
 
 use std::fmt::Write;
 use std::time::Duration;
 
-use jiff::Timestamp;
 use proto::metapb;
 use serde::Serialize;
 
@@ -64,13 +63,6 @@ pub(super) fn duration(duration: Duration) -> String {
     }
 }
 
-/// Milliseconds since 1970 as a date and time in UTC: `2026-11-22T18:50:00.123Z`. The calendar ends
-/// with the year 9999.
-pub fn time(unix_ms: u64) -> String {
-    let time = i64::try_from(unix_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
-    format!("{:.3}", time.unwrap_or(Timestamp::MAX))
-}
-
 #[derive(Serialize)]
 pub(crate) struct PeerPage {
     id: u64,
@@ -114,23 +106,6 @@ mod tests {
             assert_eq!(size(bytes), text, "{bytes}");
         }
         assert_eq!([0, 1, 1 << 20, 5 << 20].map(mib), [0, 1, 1, 5]);
-    }
-
-    #[test]
-    fn times_are_those_of_the_calendar() {
-        let texts = [
-            (0, "1970-01-01T00:00:00.000Z"),
-            (951_782_400_000, "2000-02-29T00:00:00.000Z"),
-            (951_868_799_999, "2000-02-29T23:59:59.999Z"),
-            (951_868_800_000, "2000-03-01T00:00:00.000Z"),
-            (1_234_567_890_123, "2009-02-13T23:31:30.123Z"),
-            (1_735_689_599_000, "2024-12-31T23:59:59.000Z"),
-            (4_107_542_400_000, "2100-03-01T00:00:00.000Z"),
-        ];
-        for (unix_ms, text) in texts {
-            assert_eq!(time(unix_ms), text, "{unix_ms}");
-        }
-        assert!(time(u64::MAX).starts_with("9999-12-"));
     }
 
     #[test]

@@ -17,7 +17,7 @@
 //! | `storage` | folders on a `Disk`, and patience with any [`external::Storage`] |
 //! | `export`, `import`, `table` | the protocols and the files of BR and Lightning |
 //!
-//! All of this waits on a [`Runtime`](crate::Runtime) alone, so the simulator runs both sides.
+//! All of this waits on a [`Runtime`](runtime::Runtime) alone, so the simulator runs both sides.
 //!
 //! Invariants:
 //! 1. A transaction is in a backup as a whole or not at all: all its keys are read as of one
@@ -35,22 +35,13 @@
 //! Where to start: [`Job::take`], then [`Job::restore`].
 
 mod export;
-mod format;
 pub mod import;
-mod job;
 pub mod log;
-mod node;
-mod pace;
 mod regions;
+mod sst;
 mod storage;
-mod table;
+mod tasks;
 
 pub use self::export::ExportService;
-pub use self::format::{GivenKeys, Head, Kind, MasterKey, Row, version_name};
-pub use self::job::{
-    BackupError, Chain, Cluster, Exported, Found, Job, JobOptions, Keys, Place, Places, Point,
-    Progress, RestoreOrder, Restored, TakeOrder, Taken, Target, Verified, list,
-};
-pub use self::node::BackupService;
 pub use self::regions::{Backups, address};
-pub use self::storage::{Folder, OnWait, Patience};
+pub use self::tasks::BackupService;

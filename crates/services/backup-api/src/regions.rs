@@ -5,6 +5,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use base::{KeyRange, Region, TimeStamp};
+use kv::raw::RawService;
+use kv::txn::TxnService;
+use node::StoreHandle;
+use node::errors::Refusal;
 use proto::backup::{Error, error};
 use proto::kvrpcpb::{Context, KeyError};
 use store::import::ImportFolder;
@@ -13,11 +17,7 @@ use txn::mvcc::{ReadOptions, Reader};
 use txn::raw::{RawError, View};
 use txn::{ApiVersion, TxnError};
 
-use super::import::OUTGOING;
-use crate::errors::Refusal;
-use crate::kv::raw::RawService;
-use crate::kv::txn::TxnService;
-use crate::local::handle::StoreHandle;
+use crate::import::OUTGOING;
 
 /// The way to the data of regions. Cheap to clone.
 #[derive(Clone)]
@@ -67,7 +67,7 @@ impl Backups {
         self.view(context, read).await.map_err(told)
     }
 
-    pub(super) async fn view<T: Send + 'static>(
+    pub(crate) async fn view<T: Send + 'static>(
         &self,
         context: &Context,
         read: impl FnOnce(&View<'_>) -> Result<T, RawError> + Send + 'static,
@@ -76,7 +76,7 @@ impl Backups {
         self.raw.read_region(&Context { api_version, ..context.clone() }, read).await
     }
 
-    pub(super) fn txn(&self) -> &TxnService {
+    pub(crate) fn txn(&self) -> &TxnService {
         &self.txn
     }
 }
@@ -104,7 +104,7 @@ fn told(refusal: Refusal) -> Error {
 }
 
 /// The cause of a key error, for people.
-pub(super) fn key_error_text(error: &KeyError) -> String {
+pub(crate) fn key_error_text(error: &KeyError) -> String {
     match &error.locked {
         Some(lock) => format!("a key is locked by transaction {}", lock.lock_version),
         None if !error.abort.is_empty() => error.abort.clone(),

@@ -5,19 +5,19 @@
 
 use access::{Need, Right};
 use base::{KeyRange, RegionId};
+use node::pd::host::rows;
+use node::users::Caller;
 use placement::{ALARM_ROWS, alarm_of_row};
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType};
 use tonic::Status;
 
-use super::Etcd;
-use super::status::{denied, of_host, stopped};
-use crate::callers::Caller;
-use crate::driver::host::rows;
+use crate::Etcd;
+use crate::status::{denied, of_host, stopped};
 
 impl Etcd {
     /// The alarms as this member knows them.
-    pub(super) async fn alarms(&self) -> Result<Vec<AlarmMember>, Status> {
+    pub(crate) async fn alarms(&self) -> Result<Vec<AlarmMember>, Status> {
         let store = self.queue.host().store();
         let engine = store.engine().clone();
         let read = move || rows(&*engine, &KeyRange::new(ALARM_ROWS.0, ALARM_ROWS.1));
@@ -34,7 +34,7 @@ impl Etcd {
     }
 
     /// Returns the alarms that are listed, raised or disarmed.
-    pub(super) async fn answer_alarm(
+    pub(crate) async fn answer_alarm(
         &self,
         caller: Option<&Caller>,
         request: AlarmRequest,

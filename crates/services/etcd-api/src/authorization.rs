@@ -6,14 +6,14 @@
 use access::etcd::Leases;
 use access::{Denied, Grant};
 use bytes::Bytes;
+use node::users::Caller;
 use tonic::Status;
 
-use super::Etcd;
-use super::status::{denied, leader_changed};
-use crate::callers::Caller;
+use crate::Etcd;
+use crate::status::{denied, leader_changed};
 
 /// Lets `rule` judge a call, if its caller is restricted.
-pub(super) fn judge(
+pub(crate) fn judge(
     caller: Option<&Caller>,
     call: &str,
     rule: impl FnOnce(&Grant) -> Result<(), Denied>,
@@ -37,7 +37,7 @@ impl Leases for Attached {
 
 impl Etcd {
     /// The same for a rule that looks at the keys of leases, at the leader.
-    pub(super) fn judge_with_leases(
+    pub(crate) fn judge_with_leases(
         &self,
         caller: Option<&Caller>,
         call: &str,
@@ -52,6 +52,6 @@ impl Etcd {
 }
 
 /// A refusal as the reason for a watch's end, in the words of gRPC in Go: clients look for them.
-pub(super) fn cancel_reason(status: &Status) -> String {
+pub(crate) fn cancel_reason(status: &Status) -> String {
     format!("rpc error: code = {:?} desc = {}", status.code(), status.message())
 }

@@ -1,6 +1,7 @@
 //! `pontoonpb.EtcdBundles`: the writes that another node passes on together.
 
 use futures_util::future::join_all;
+use node::users::Caller;
 use placement::etcd::only_reads;
 use proto::etcdserverpb::request_op::Request as Write;
 use proto::etcdserverpb::response_op::Response as Written;
@@ -10,8 +11,7 @@ use proto::pontoonpb::{EtcdBundle, EtcdOutcome, EtcdOutcomes};
 use tonic::codegen::http::HeaderMap;
 use tonic::{Request, Response, Status};
 
-use super::Etcd;
-use crate::callers::Caller;
+use crate::Etcd;
 
 /// The most writes in a bundle. Part of the protocol between releases.
 pub const BUNDLE_WRITES_MAX: usize = 64;

@@ -6,12 +6,12 @@ use proto::etcdserverpb::cluster_server::Cluster;
 use proto::etcdserverpb::{Member, MemberListRequest, MemberListResponse};
 use tonic::{Request, Response, Status};
 
-use super::Etcd;
-use super::status::no_leader;
+use crate::Etcd;
+use crate::status::no_leader;
 
 impl Etcd {
     /// Whether a member has no vote yet. A node without a replica does not know, and says no.
-    pub(super) fn learns(&self, store: StoreId) -> bool {
+    pub(crate) fn learns(&self, store: StoreId) -> bool {
         let view = self.queue.host().store().views().get(RegionId::SYSTEM);
         let peer = view.as_ref().and_then(|view| view.region.peer_on(store));
         peer.is_some_and(|peer| peer.role == PeerRole::Learner)

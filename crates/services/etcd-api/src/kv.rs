@@ -2,22 +2,21 @@
 
 use access::etcd::{judge_delete, judge_put, judge_read, judge_txn};
 use base::RegionId;
+use node::users::Caller;
 use placement::etcd::{EtcdError, EtcdKeys, EtcdReply, EtcdWrite, only_reads};
 use proto::etcdserverpb::kv_server::Kv;
-use proto::etcdserverpb::request_op;
 use proto::etcdserverpb::{
     AlarmType, CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse,
     PutRequest, PutResponse, RangeRequest, RangeResponse, RangeStreamResponse, TxnRequest,
-    TxnResponse,
+    TxnResponse, request_op,
 };
 use tonic::codegen::BoxStream;
 use tonic::codegen::http::HeaderMap;
 use tonic::{Request, Response, Status};
 
-use super::judge::judge;
-use super::status::{of_queue, refused};
-use super::{Etcd, range_stream};
-use crate::callers::Caller;
+use crate::authorization::judge;
+use crate::status::{of_queue, refused};
+use crate::{Etcd, range_stream};
 
 /// Keys with this prefix are taken on a full disk: TiDB writes them to drop a table and to collect
 /// old versions.
@@ -25,7 +24,7 @@ const TIDB_PREFIX: &[u8] = b"/tidb/";
 
 impl Etcd {
     /// Writes. The answer is of the kind of the request.
-    pub(super) async fn write(&self, write: EtcdWrite) -> Result<EtcdReply, Status> {
+    pub(crate) async fn write(&self, write: EtcdWrite) -> Result<EtcdReply, Status> {
         let views = self.queue.host().store().views();
         self.check_alarms(&write)?;
         if views.full_disk_of(RegionId::SYSTEM).is_some() && needs_room(&write) {
@@ -35,7 +34,7 @@ impl Etcd {
     }
 
     /// Refuses a write for an alarm that a client has raised.
-    pub(super) fn check_alarms(&self, write: &EtcdWrite) -> Result<(), Status> {
+    pub(crate) fn check_alarms(&self, write: &EtcdWrite) -> Result<(), Status> {
         match self.queue.host().read(placement::Placement::raised_alarm).ok().flatten() {
             Some(AlarmType::Corrupt) if !matches!(write, EtcdWrite::KeepAlive(_)) => {
                 Err(Status::data_loss("etcdserver: corrupt cluster"))
@@ -47,7 +46,7 @@ impl Etcd {
         }
     }
 
-    pub(super) async fn put_for(
+    pub(crate) async fn put_for(
         &self,
         caller: Option<&Caller>,
         request: PutRequest,
@@ -62,7 +61,7 @@ impl Etcd {
         Ok(response)
     }
 
-    pub(super) async fn delete_for(
+    pub(crate) async fn delete_for(
         &self,
         caller: Option<&Caller>,
         request: DeleteRangeRequest,
@@ -76,7 +75,7 @@ impl Etcd {
         Ok(response)
     }
 
-    pub(super) async fn txn_for(
+    pub(crate) async fn txn_for(
         &self,
         caller: Option<&Caller>,
         headers: &HeaderMap,
@@ -205,6 +204,6 @@ fn is_serializable(txn: &TxnRequest) -> bool {
 }
 
 /// The planner answers each request in kind, so nobody sees this.
-pub(super) fn another_kind() -> Status {
+pub(crate) fn another_kind() -> Status {
     Status::internal("an answer to another kind of request")
 }

@@ -11,6 +11,7 @@ use access::Use;
 use access::etcd::{judge_lease, judge_read};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use node::users::Caller;
 use placement::etcd::{EtcdReply, EtcdWrite};
 use proto::etcdserverpb::lease_server::Lease;
 use proto::etcdserverpb::{
@@ -22,11 +23,10 @@ use tokio::sync::watch;
 use tonic::codegen::BoxStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use super::Etcd;
-use super::judge::judge;
-use super::kv::another_kind;
-use super::status::{of_host, requires_leader, stopped, unled};
-use crate::callers::Caller;
+use crate::Etcd;
+use crate::authorization::judge;
+use crate::kv::another_kind;
+use crate::status::{of_host, requires_leader, stopped, unled};
 
 /// A call waits so long for a leader.
 pub const LEADER_TIMEOUT: Duration = Duration::from_secs(5);

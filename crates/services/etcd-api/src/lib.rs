@@ -12,16 +12,16 @@
 //!                       └─ it does not ──> the node where it does, and back
 //! ```
 //!
-//! Unlike the calls of [`crate::pd`], these are passed on: a client of etcd takes any member for as
+//! Unlike the calls of [`pd_api`], these are passed on: a client of etcd takes any member for as
 //! good as any other, and never looks for the leader.
 //!
 //! Crate `etcd` has the rules; this module adds threads, headers and gRPC status codes. Where to
 //! start: [`add`], then `kv`, `read` and `queue`; `driver::etcd_replica` has the index.
 
 mod alarms;
+mod authorization;
 mod bundles;
 mod cluster;
-mod judge;
 mod kv;
 mod lease;
 mod maintenance;
@@ -37,6 +37,7 @@ mod watch;
 use std::sync::Arc;
 
 use base::RegionId;
+use node::pd::members::Membership;
 use proto::Routes;
 use proto::etcdserverpb::ResponseHeader;
 use proto::etcdserverpb::cluster_server::ClusterServer;
@@ -46,19 +47,17 @@ use proto::etcdserverpb::maintenance_server::MaintenanceServer;
 use proto::etcdserverpb::watch_server::WatchServer;
 use proto::meta_storagepb::meta_storage_server::MetaStorageServer;
 use proto::pontoonpb::etcd_bundles_server::EtcdBundlesServer;
+use runtime::Runtime;
 use tokio::sync::{Semaphore, watch as channel};
 use tonic::codec::CompressionEncoding;
 
-pub use bundles::{BUNDLE_WRITES_MAX, fits_bundle, refused_outcome};
-pub use lease::{LEADER_TIMEOUT, LOOK_INTERVAL};
-pub use queue::{EtcdQueue, QueueError};
-pub use status::{
-    denied, leader_changed, lost_with_leader, no_leader, of_host, requires_leader, stopped, unled,
+pub use self::bundles::{BUNDLE_WRITES_MAX, fits_bundle, refused_outcome};
+pub use self::lease::{LEADER_TIMEOUT, LOOK_INTERVAL};
+pub use self::queue::{EtcdQueue, QueueError};
+pub use self::status::{
+    denied, for_clients_of_pd, leader_changed, lost_with_leader, no_leader, of_host,
+    requires_leader, status_of, stopped, unled,
 };
-pub(crate) use status::{for_clients_of_pd, status_of};
-
-use crate::driver::members::Membership;
-use crate::runtime::Runtime;
 
 /// The release of etcd whose API this is, as `endpoint status` shows it. Kubernetes reads from its
 /// own cache only from 3.5.13 on, and kubeadm 1.34 refuses an etcd below 3.5.24.
@@ -94,7 +93,7 @@ impl Etcd {
     }
 
     /// The members.
-    pub(crate) fn members(&self) -> &Arc<dyn Membership> {
+    pub fn members(&self) -> &Arc<dyn Membership> {
         &self.members
     }
 
@@ -103,7 +102,7 @@ impl Etcd {
     }
 
     /// Where keys are read and written.
-    pub(crate) fn queue(&self) -> &EtcdQueue {
+    pub fn queue(&self) -> &EtcdQueue {
         &self.queue
     }
 

@@ -1,6 +1,7 @@
 //! `etcdserverpb.Maintenance`: what `etcdctl endpoint` asks a member.
 
 use base::{RegionId, StoreId};
+use node::users::Caller;
 use placement::etcd::EtcdKeys;
 use proto::etcdserverpb::maintenance_server::Maintenance;
 use proto::etcdserverpb::{
@@ -11,9 +12,8 @@ use proto::etcdserverpb::{
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
-use super::status::{no_leader, refused, stopped};
-use super::{COMPATIBLE_ETCD, Etcd};
-use crate::callers::Caller;
+use crate::status::{no_leader, refused, stopped};
+use crate::{COMPATIBLE_ETCD, Etcd};
 
 /// The least size that Status tells. etcd's file is never empty, and `etcdctl` divides by its size.
 const PAGE_BYTES: usize = 4 << 10;
@@ -21,7 +21,7 @@ const PAGE_BYTES: usize = 4 << 10;
 impl Etcd {
     /// The keys of this replica, with values that stay readable for as long as the keys live.
     /// For a thread that may wait.
-    pub(super) async fn pinned_keys(&self) -> Result<EtcdKeys, Status> {
+    pub(crate) async fn pinned_keys(&self) -> Result<EtcdKeys, Status> {
         Ok(self.replica().pinned(self.local_keys().await?))
     }
 

@@ -10,6 +10,8 @@ use std::future::ready;
 
 use access::etcd::{judge_delete, judge_meta_read, judge_put};
 use futures_util::StreamExt;
+use node::pd;
+use node::users::Caller;
 use placement::etcd::{EtcdError, EtcdReply, EtcdWrite};
 use proto::etcdserverpb::{
     DeleteRangeRequest, PutRequest, RangeRequest, WatchCreateRequest, WatchResponse,
@@ -20,13 +22,10 @@ use proto::mvccpb;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
-use super::Etcd;
-use super::QueueError;
-use super::judge::judge;
-use super::kv::another_kind;
-use super::status::{for_clients_of_pd, status_of};
-use crate::callers::Caller;
-use crate::driver;
+use crate::authorization::judge;
+use crate::kv::another_kind;
+use crate::status::{for_clients_of_pd, status_of};
+use crate::{Etcd, QueueError};
 
 impl Etcd {
     fn meta_header(
@@ -91,7 +90,7 @@ impl MetaStorage for Etcd {
         let caller = Caller::of(&extensions);
         judge(caller, "MetaStorage/Get", |grant| judge_meta_read(grant, &key, &range_end))?;
         let request = RangeRequest { key, range_end, limit, revision, ..Default::default() };
-        let keys = self.queue.keys().await.map_err(|error| driver::status::status(&error))?;
+        let keys = self.queue.keys().await.map_err(|error| pd::status::status(&error))?;
         Ok(Response::new(match self.read_range(keys, request).await {
             Ok(found) => wire::GetResponse {
                 header: self.meta_header(found.header.map_or(0, |header| header.revision), None),
@@ -153,7 +152,7 @@ impl MetaStorage for Etcd {
         request: Request<wire::WatchRequest>,
     ) -> Result<Response<BoxStream<wire::WatchResponse>>, Status> {
         let host = self.queue.host();
-        host.read(|_| ()).map_err(|error| driver::status::status(&error.into()))?;
+        host.read(|_| ()).map_err(|error| pd::status::status(&error.into()))?;
         let (_, extensions, wire::WatchRequest { key, range_end, start_revision, prev_kv, .. }) =
             request.into_parts();
         let caller = Caller::of(&extensions).cloned();

@@ -6,14 +6,14 @@ use base::{PeerRole, RegionId, StoreId};
 use placement::Operator;
 use tonic::Status;
 
-use super::{Etcd, LOOK_INTERVAL};
+use crate::{Etcd, LOOK_INTERVAL};
 
 /// A leader waits so long for its successor, as in etcd.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(7);
 
 impl Etcd {
     /// Returns when `heir` leads. As in etcd, only the leader takes the call.
-    pub(super) async fn hand_over(&self, heir: StoreId) -> Result<(), Status> {
+    pub(crate) async fn hand_over(&self, heir: StoreId) -> Result<(), Status> {
         let host = self.queue.host();
         if host.placement_leader() != Some(host.store().store_id()) {
             return Err(Status::failed_precondition("etcdserver: not leader"));

@@ -15,13 +15,13 @@ use std::time::Duration;
 
 use base::Instant;
 use base::rule::{Rule, keep};
+use node::PlacementHost;
+use node::pd::host::{HostError, NotPlacementLeader};
 use placement::etcd::{EtcdBatch, EtcdChores, EtcdError, EtcdKeys, EtcdReply, EtcdWrite};
 use placement::{Change, Placement};
+use runtime::Task;
 use store::RegionError;
 use tokio::sync::{mpsc, oneshot};
-
-use crate::driver::host::{HostError, NotPlacementLeader, PlacementHost};
-use crate::runtime::Task;
 
 /// Capacity of the queue of writes; senders wait when it is full.
 const WAITING_MAX: usize = 4_096;
@@ -278,5 +278,45 @@ impl EtcdWriter {
     fn finish_chores(&self, chores: &EtcdChores) -> bool {
         let now = self.host.now();
         self.host.update(|placement| placement.etcd_chores_done(chores, now)).is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures_util::FutureExt;
+    use node::testing::{leading, proposed};
+    use placement::Placement;
+    use proto::etcdserverpb::{LeaseGrantRequest, LeaseTimeToLiveRequest};
+    use store::{SystemChange, Write};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_lease_has_its_whole_time_once_it_is_written() {
+        let (host, next) = leading(5);
+        let (queue, writer) = EtcdQueue::open(host.clone());
+        host.runtime().spawn(writer);
+        let feed = host.store().views().system_feed();
+        feed.send([SystemChange::Whole(host.store().engine().snapshot())]);
+        let grant = EtcdWrite::Grant(LeaseGrantRequest { ttl: 60, id: 1 });
+        let mut granted = pin!(queue.write(grant));
+        assert!(granted.as_mut().now_or_never().is_none(), "it is to be written");
+        let proposal = proposed(next).await;
+        let planned = host.now();
+        while host.now() == planned {}
+        let written = host.now();
+        feed.send(proposal.writes.iter().map(|write| match write {
+            Write::Put { key, value, .. } => {
+                SystemChange::Row(key.to_vec().into(), Some(value.to_vec().into()))
+            }
+            other => panic!("{other:?}"),
+        }));
+        proposal.reply.answer(Ok(()));
+        granted.await.expect("it is written");
+        let request = LeaseTimeToLiveRequest { id: 1, keys: false };
+        let keys = host.read(Placement::etcd).expect("it leads");
+        assert_eq!(keys.time_to_live(&request, written).ttl, 60);
     }
 }

@@ -10,15 +10,15 @@ use proto::etcdserverpb::{RangeRequest, RangeResponse, RangeStreamResponse};
 use tonic::Status;
 use tonic::codegen::BoxStream;
 
-use super::Etcd;
-use super::status::refused;
+use crate::Etcd;
+use crate::status::refused;
 
 /// A part has at most so many keys, and about so many bytes.
 const PART_KEYS: usize = 1_000;
 const PART_BYTES: usize = 1 << 20;
 
 /// Refuses what etcd refuses, in etcd's words.
-pub(super) fn check(request: &RangeRequest) -> Result<(), Status> {
+pub(crate) fn check(request: &RangeRequest) -> Result<(), Status> {
     let RangeRequest { min_mod_revision: a, max_mod_revision: b, .. } = *request;
     let RangeRequest { min_create_revision: c, max_create_revision: d, .. } = *request;
     let is_by_key = request.sort_target() == SortTarget::Key;
@@ -41,7 +41,7 @@ struct Rest {
 
 impl Etcd {
     /// The parts of a range, of which the first is read from `keys`.
-    pub(super) async fn range_in_parts(
+    pub(crate) async fn range_in_parts(
         &self,
         keys: EtcdKeys,
         mut request: RangeRequest,

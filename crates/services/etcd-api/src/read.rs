@@ -9,15 +9,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::RegionId;
+use node::pd::etcd_replica::EtcdReplica;
 use placement::etcd::{EtcdError, EtcdKeys};
 use prost::Message;
 use proto::etcdserverpb::{RangeRequest, RangeResponse};
 use tonic::Status;
 use tonic::codegen::http::HeaderMap;
 
-use super::status::{leader_changed, unled};
-use super::{Etcd, LEADER_TIMEOUT, LOOK_INTERVAL};
-use crate::driver::etcd_replica::EtcdReplica;
+use crate::status::{leader_changed, unled};
+use crate::{Etcd, LEADER_TIMEOUT, LOOK_INTERVAL};
 
 /// A range of more keys is read on a thread of its own.
 const KEYS_AT_ONCE: usize = 1_000;
@@ -26,17 +26,17 @@ const KEYS_AT_ONCE: usize = 1_000;
 const OWN_WRITES_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Etcd {
-    pub(super) fn replica(&self) -> &EtcdReplica {
+    pub(crate) fn replica(&self) -> &EtcdReplica {
         self.queue.host().etcd()
     }
 
-    pub(super) fn knows_leader(&self) -> bool {
+    pub(crate) fn knows_leader(&self) -> bool {
         let view = self.queue.host().store().views().get(RegionId::SYSTEM);
         view.is_some_and(|view| view.leader.is_some())
     }
 
     /// The keys for a linearizable read. Waits for a leader.
-    pub(super) async fn newest_keys(&self, headers: &HeaderMap) -> Result<EtcdKeys, Status> {
+    pub(crate) async fn newest_keys(&self, headers: &HeaderMap) -> Result<EtcdKeys, Status> {
         let newest = async {
             loop {
                 match self.queue.host().newest_keys().await {
@@ -51,7 +51,7 @@ impl Etcd {
 
     /// The keys of this replica, with or without a leader. As at a member of etcd, they hold the
     /// writes that were made through this node.
-    pub(super) async fn local_keys(&self) -> Result<EtcdKeys, Status> {
+    pub(crate) async fn local_keys(&self) -> Result<EtcdKeys, Status> {
         if let Some(passed) = self.replica().unseen_writes().filter(|_| self.knows_leader()) {
             let newest = self.queue.host().newest_keys();
             // Only one call pays for a leader that has just vanished.
@@ -63,7 +63,7 @@ impl Etcd {
     }
 
     /// Reads a range.
-    pub(super) async fn read_range(
+    pub(crate) async fn read_range(
         &self,
         keys: EtcdKeys,
         request: RangeRequest,
@@ -74,7 +74,7 @@ impl Etcd {
 
     /// Runs a read that looks at so many keys. A long read holds up no thread of the network, and a
     /// large answer waits for its turn in the node's memory.
-    pub(super) async fn read<T: Message + 'static>(
+    pub(crate) async fn read<T: Message + 'static>(
         &self,
         keys: EtcdKeys,
         looked_at: usize,

@@ -6,22 +6,22 @@ use std::time::Duration;
 use access::Table;
 use base::KeyRange;
 use bytes::Bytes;
+use etcd_snapshot::write::SnapshotWriter;
 use futures_util::stream;
+use node::pd::host::rows;
 use placement::backup::FILL_ROWS;
 use placement::etcd::EtcdKeys;
 use proto::etcdserverpb::SnapshotResponse;
+use runtime::Runtime;
 use tokio::sync::{mpsc, oneshot};
 use tonic::Status;
 use tonic::codegen::BoxStream;
 
-use super::write::SnapshotWriter;
-use crate::driver::host::rows;
-use crate::etcd::status::{refused, stopped};
-use crate::etcd::{Etcd, LOOK_INTERVAL};
-use crate::runtime::Runtime;
+use crate::status::{refused, stopped};
+use crate::{Etcd, LOOK_INTERVAL};
 
 /// Snapshots that a node sends at a time. Each keeps a state of the keys from being freed.
-pub(in crate::etcd) const SNAPSHOTS_MAX: usize = 4;
+pub const SNAPSHOTS_MAX: usize = 4;
 
 /// A client that takes nothing for so long loses its snapshot.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
@@ -39,9 +39,7 @@ const MESSAGE_BYTES: usize = 32 << 10;
 
 impl Etcd {
     /// The keys, their history, the leases and the users as of now, as etcd's file.
-    pub(in crate::etcd) async fn snapshot_stream(
-        &self,
-    ) -> Result<BoxStream<SnapshotResponse>, Status> {
+    pub(crate) async fn snapshot_stream(&self) -> Result<BoxStream<SnapshotResponse>, Status> {
         let busy = |_| Status::resource_exhausted("etcdserver: too many requests");
         let turn = self.snapshots.clone().try_acquire_owned().map_err(busy)?;
         let given_up_at = self.runtime().now() + CATCH_UP_TIMEOUT;

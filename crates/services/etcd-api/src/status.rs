@@ -1,13 +1,13 @@
 //! How a refusal travels: etcd's codes and words, which its clients compare.
 
 use access::Denied;
+use node::pd;
+use node::pd::host::{HostError, NotPlacementLeader};
 use placement::etcd::{EtcdCode, EtcdError};
 use tonic::codegen::http::HeaderMap;
 use tonic::{Code, Status};
 
-use crate::driver;
-use crate::driver::host::{HostError, NotPlacementLeader};
-use crate::etcd::QueueError;
+use crate::QueueError;
 
 /// A client that rather gives up than waits for a leader says `true` here.
 const REQUIRES_LEADER: &str = "hasleader";
@@ -57,7 +57,7 @@ pub fn lost_with_leader() -> Status {
     Status::unavailable("etcdserver: request timed out, possibly due to previous leader failure")
 }
 
-pub(super) fn refused(error: EtcdError) -> Status {
+pub(crate) fn refused(error: EtcdError) -> Status {
     let code = match error.code() {
         EtcdCode::InvalidArgument => Code::InvalidArgument,
         EtcdCode::OutOfRange => Code::OutOfRange,
@@ -81,22 +81,22 @@ pub fn of_host(error: &HostError) -> Status {
 }
 
 /// The same for clients of PD, which look for the words `not leader` and then ask the members anew.
-pub(crate) fn status_of(error: QueueError) -> Status {
+pub fn status_of(error: QueueError) -> Status {
     match error {
-        QueueError::Host(error) => driver::status::status(&error),
+        QueueError::Host(error) => pd::status::status(&error),
         error => of_queue(error),
     }
 }
 
 /// The end of a watch, for clients of PD: the placement driver has left this node.
-pub(crate) fn for_clients_of_pd(end: Status) -> Status {
+pub fn for_clients_of_pd(end: Status) -> Status {
     match end.code() {
-        Code::Unavailable => driver::status::status(&NotPlacementLeader.into()),
+        Code::Unavailable => pd::status::status(&NotPlacementLeader.into()),
         _ => end,
     }
 }
 
-pub(super) fn of_queue(error: QueueError) -> Status {
+pub(crate) fn of_queue(error: QueueError) -> Status {
     match error {
         QueueError::Refused(error) => refused(error),
         QueueError::Host(error) => of_host(&error),

@@ -15,6 +15,8 @@ use base::Instant;
 use bytes::Bytes;
 use futures_util::future::OptionFuture;
 use futures_util::{FutureExt, Stream, StreamExt, stream};
+use node::pd::etcd_replica::NoKeys;
+use node::users::Caller;
 use placement::etcd::{EtcdError, EtcdKeys, Watches};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::watch_server::Watch;
@@ -23,11 +25,9 @@ use tokio::sync::Notify;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::judge::{cancel_reason, judge};
-use super::status::{leader_changed, no_leader, refused, requires_leader, stopped};
-use super::{Etcd, LOOK_INTERVAL};
-use crate::callers::Caller;
-use crate::driver::etcd_replica::NoKeys;
+use crate::authorization::{cancel_reason, judge};
+use crate::status::{leader_changed, no_leader, refused, requires_leader, stopped};
+use crate::{Etcd, LOOK_INTERVAL};
 
 /// Watches that want to hear of progress are looked at this often, and four times an interval.
 const PROGRESS_LOOK: Duration = Duration::from_secs(30);
@@ -61,7 +61,7 @@ impl Etcd {
     }
 
     /// The responses of a single watch, until the watch is cancelled, fails or has no leader.
-    pub(crate) fn watch_one(
+    pub fn watch_one(
         &self,
         create: WatchCreateRequest,
         caller: Option<Caller>,

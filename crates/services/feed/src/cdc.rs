@@ -9,6 +9,7 @@ use std::time::Duration;
 use base::{KeyRange, RegionId, TimeStamp};
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
+use node::network::Inbound;
 use proto::cdcpb::change_data_request::{KvApi, Request as Asked};
 use proto::cdcpb::change_data_server::{ChangeData, ChangeDataServer};
 use proto::cdcpb::event::row::OpType;
@@ -23,10 +24,9 @@ use txn::ApiVersion;
 use txn::changes::Commit;
 use txn::changes::raw::{self, RawChanges};
 
-use super::ChangeFeed;
-use super::listener::Listener;
-use super::subscriptions::{End, News, Wanted, Wishes, busy};
-use crate::network::Inbound;
+use crate::ChangeFeed;
+use crate::subscriber::Listener;
+use crate::subscriptions::{End, News, Wanted, Wishes, busy};
 
 /// The one feature that a client may name in the header `features`.
 const MULTIPLEXING: &str = "stream-multiplexing";

@@ -11,18 +11,18 @@ use std::time::Duration;
 use base::rule::{Rule, keep};
 use base::{RegionId, StoreId, Term};
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use kv::safe_ts::{check_leaders, claim_to_proto};
+use node::PlacementLink;
 use proto::kvrpcpb::{CheckLeaderRequest, CheckLeaderResponse};
 use store::OpenClaim;
 
-use super::ChangeFeed;
-use crate::driver::link::PlacementLink;
-use crate::kv::safe_ts::{check_leaders, claim_to_proto};
+use crate::ChangeFeed;
 
 /// A store must answer within this time.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The term and the version under which each region is led here.
-pub(super) type Led = BTreeMap<RegionId, (Term, u64)>;
+pub(crate) type Led = BTreeMap<RegionId, (Term, u64)>;
 
 /// The regions on whose claims a store agrees.
 struct Agreement {
@@ -32,7 +32,7 @@ struct Agreement {
 
 /// The claims of this store, and the answers of the other stores.
 #[derive(Default)]
-pub(super) struct Leaders {
+pub(crate) struct Leaders {
     /// This store's turnovers when the claims were made.
     turnovers: Option<u64>,
     claims: Arc<Vec<OpenClaim>>,
@@ -46,7 +46,7 @@ pub(super) struct Leaders {
 
 impl Leaders {
     /// The regions that were led here at some moment of this call.
-    pub(super) async fn confirm(&mut self, link: &PlacementLink) -> Arc<Led> {
+    pub(crate) async fn confirm(&mut self, link: &PlacementLink) -> Arc<Led> {
         self.claim(link).await;
         let claims = self.claims.clone();
         let known = |store| self.agreements.get(&store).map(|it| it.standing).filter(|it| *it > 0);
@@ -141,7 +141,7 @@ async fn ask(
 
 impl ChangeFeed {
     /// The answer to another store's claims.
-    pub fn check_leaders(&self, request: &CheckLeaderRequest) -> CheckLeaderResponse {
+    pub(crate) fn answer_claims(&self, request: &CheckLeaderRequest) -> CheckLeaderResponse {
         let views = self.store().views();
         // Before the claims are judged: a change in between makes the standing an old one.
         let standing = self.0.life.wrapping_add(views.turnovers());

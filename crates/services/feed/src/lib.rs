@@ -25,24 +25,29 @@
 
 pub mod cdc;
 mod leaders;
-mod listener;
 mod overdue;
 mod polls;
-mod rounds;
+mod resolved_ts;
+mod subscriber;
 mod subscription;
 mod subscriptions;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use futures_util::future::BoxFuture;
+use kv::FeedCalls;
+use kv::old_locks::OldLocks;
+use kv::txn::TxnService;
+use node::{PlacementLink, StoreHandle};
+use proto::kvrpcpb::{
+    CheckLeaderRequest, CheckLeaderResponse, RawCoprocessorRequest, RawCoprocessorResponse,
+};
 use tokio::sync::watch;
+use tonic::Status;
 
 use self::overdue::Overdue;
 use self::polls::Parked;
-use self::rounds::Round;
-use crate::driver::link::PlacementLink;
-use crate::kv::old_locks::OldLocks;
-use crate::kv::txn::TxnService;
-use crate::local::handle::StoreHandle;
+use self::resolved_ts::Round;
 
 /// The feed of a store. Cheap to clone.
 #[derive(Clone)]
@@ -63,7 +68,7 @@ struct Shared {
 
 impl ChangeFeed {
     /// Listeners end when `closed` turns true.
-    pub(crate) fn new(link: PlacementLink, txn: TxnService, closed: watch::Receiver<bool>) -> Self {
+    pub fn new(link: PlacementLink, txn: TxnService, closed: watch::Receiver<bool>) -> Self {
         let life = txn.runtime().wall_ms() << 20;
         let (rounds, parked, overdue) = Default::default();
         let old_locks = OldLocks::new(link.clone(), txn.clone());
@@ -77,6 +82,19 @@ impl ChangeFeed {
     /// Returns when the node stops.
     async fn closed(&self) {
         let _ = self.0.closed.clone().wait_for(|is_closed| *is_closed).await;
+    }
+}
+
+impl FeedCalls for ChangeFeed {
+    fn poll(
+        &self,
+        request: RawCoprocessorRequest,
+    ) -> BoxFuture<'_, Result<RawCoprocessorResponse, Status>> {
+        Box::pin(self.answer(request))
+    }
+
+    fn check_leaders(&self, request: &CheckLeaderRequest) -> CheckLeaderResponse {
+        self.answer_claims(request)
     }
 }
 

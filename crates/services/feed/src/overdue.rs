@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use base::{KeyRange, Region, RegionId, TimeStamp};
 
-use super::{ChangeFeed, locked};
+use crate::{ChangeFeed, locked};
 
 /// Between two passes over a range, unless a pass takes longer.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// The parts of regions that are being passed, or have just been.
-pub(super) type Overdue = BTreeSet<(RegionId, KeyRange)>;
+pub(crate) type Overdue = BTreeSet<(RegionId, KeyRange)>;
 
 impl ChangeFeed {
     /// Begins a pass over each part that is due.
-    pub(super) fn pass_old_locks(&self, parts: Vec<(Region, KeyRange)>, now: TimeStamp) {
+    pub(crate) fn pass_old_locks(&self, parts: Vec<(Region, KeyRange)>, now: TimeStamp) {
         for (region, range) in parts {
             let part = (region.id, range.clone());
             if !locked(&self.0.overdue).insert(part.clone()) {

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use base::{HOLD_PLUGIN, Instant, KeyRange, RegionId, TimeStamp, codec};
 use bytes::Bytes;
+use node::errors::{Refusal, check_cluster, region_error, to_response};
+use node::pd::link::LinkError;
 use prost::Message;
 use prost::encoding::{self, WireType, encode_key, encode_varint, uint64};
 use proto::kvrpcpb::{RawCoprocessorRequest, RawCoprocessorResponse};
@@ -15,11 +17,9 @@ use tonic::Status;
 use txn::changes::Commit;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::listener::Listener;
-use super::subscriptions::{End, News, STEP_BYTES, Wanted, Wishes, collected};
-use super::{ChangeFeed, locked};
-use crate::driver::link::LinkError;
-use crate::errors::{Refusal, check_cluster, region_error, to_response};
+use crate::subscriber::Listener;
+use crate::subscriptions::{End, News, STEP_BYTES, Wanted, Wishes, collected};
+use crate::{ChangeFeed, locked};
 
 /// A poll is answered after this time even without news.
 const POLL_TIME: Duration = Duration::from_millis(250);
@@ -43,14 +43,14 @@ type Ticket = (u64, Bytes, Bytes, u64);
 
 /// The listeners between two polls, with the times when they were parked.
 #[derive(Default)]
-pub(super) struct Parked(BTreeMap<Ticket, (Listener, Instant)>);
+pub(crate) struct Parked(BTreeMap<Ticket, (Listener, Instant)>);
 
 impl Parked {
-    pub(super) fn expire(&mut self, now: Instant) {
+    pub(crate) fn expire(&mut self, now: Instant) {
         self.0.retain(|_, (_, since)| now.since(*since) < PARK_TIME);
     }
 
-    pub(super) fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.0.clear();
     }
 }

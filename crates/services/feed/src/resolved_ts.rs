@@ -15,8 +15,8 @@ use proto::pontoonpb::control_request::Task;
 use proto::pontoonpb::{ControlResponse, Rewrite};
 use tokio::sync::watch;
 
-use super::leaders::{Leaders, Led};
-use super::{ChangeFeed, locked};
+use crate::leaders::{Leaders, Led};
+use crate::{ChangeFeed, locked};
 
 /// Between two rounds. A round costs a call to the placement driver and one to each other store.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -26,25 +26,25 @@ const TICK_BUDGET: Duration = Duration::from_secs(1);
 
 /// The outcome of a round.
 #[derive(Clone, Default)]
-pub(super) struct Round {
-    pub(super) ts: TimeStamp,
+pub(crate) struct Round {
+    pub(crate) ts: TimeStamp,
     /// The regions for which the timestamp holds.
-    pub(super) led: Arc<Led>,
+    pub(crate) led: Arc<Led>,
     /// The oldest first.
-    pub(super) rewrites: Arc<Vec<Rewrite>>,
+    pub(crate) rewrites: Arc<Vec<Rewrite>>,
     /// The rewrites up to here are unknown.
-    pub(super) forgotten: TimeStamp,
+    pub(crate) forgotten: TimeStamp,
 }
 
 impl Round {
     /// The rewrites above `after`, up to `until`.
-    pub(super) fn rewrites(&self, after: TimeStamp, until: TimeStamp) -> &[Rewrite] {
+    pub(crate) fn rewrites(&self, after: TimeStamp, until: TimeStamp) -> &[Rewrite] {
         let up_to = |ts: TimeStamp| self.rewrites.partition_point(|it| it.timestamp <= ts.0);
         &self.rewrites[up_to(after)..up_to(until)]
     }
 
     /// Whether only time has passed since the `last` round.
-    pub(super) fn only_follows(&self, last: &Self) -> bool {
+    pub(crate) fn only_follows(&self, last: &Self) -> bool {
         Arc::ptr_eq(&self.led, &last.led)
             && (self.forgotten..=self.ts).contains(&last.ts)
             && self.rewrites(last.ts, self.ts).is_empty()
@@ -62,7 +62,7 @@ impl Round {
 
 impl ChangeFeed {
     /// Rounds are run for as long as anybody has such a receiver.
-    pub(super) fn rounds(&self) -> watch::Receiver<Arc<Round>> {
+    pub(crate) fn rounds(&self) -> watch::Receiver<Arc<Round>> {
         let mut running = locked(&self.0.rounds);
         if let Some(rounds) = &*running {
             return rounds.subscribe();

@@ -4,12 +4,12 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kv::old_locks::horizon;
 use tokio::sync::watch;
 
-use super::ChangeFeed;
-use super::rounds::Round;
-use super::subscriptions::{News, Subscriptions, Wishes};
-use crate::kv::old_locks::horizon;
+use crate::ChangeFeed;
+use crate::resolved_ts::Round;
+use crate::subscriptions::{News, Subscriptions, Wishes};
 
 /// Listeners of a store. Each has a tap, and may have a snapshot.
 const LISTENERS_MAX: usize = 1_024;
@@ -20,15 +20,15 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(300);
 /// Entries are gathered for so long: a message costs far more than a change in it.
 const GATHER_TIME: Duration = Duration::from_millis(4);
 
-pub(super) struct Listener {
+pub(crate) struct Listener {
     feed: ChangeFeed,
     rounds: watch::Receiver<Arc<Round>>,
-    pub(super) subscriptions: Subscriptions,
+    pub(crate) subscriptions: Subscriptions,
 }
 
 impl Listener {
     /// The error is a text for the client.
-    pub(super) fn open(feed: &ChangeFeed, wishes: Wishes) -> Result<Self, String> {
+    pub(crate) fn open(feed: &ChangeFeed, wishes: Wishes) -> Result<Self, String> {
         let store = feed.store();
         if store.views().taps().count() >= LISTENERS_MAX {
             return Err(format!("store {} has {LISTENERS_MAX} listeners", store.store_id()));
@@ -39,7 +39,7 @@ impl Listener {
 
     /// Returns when a step is worth taking: after a round, and with `is_eager` after an entry too.
     /// May be dropped at any time.
-    pub(super) async fn wait(&mut self, is_eager: bool) {
+    pub(crate) async fn wait(&mut self, is_eager: bool) {
         if self.subscriptions.has_work() || !self.subscriptions.news.ended.is_empty() {
             return;
         }
@@ -58,12 +58,12 @@ impl Listener {
     }
 
     /// Adds to the news of the subscriptions. `None`: the node stops.
-    pub(super) async fn step(self) -> Option<Self> {
+    pub(crate) async fn step(self) -> Option<Self> {
         Some(self.step_and(|_| ()).await?.0)
     }
 
     /// The same, and shows the news to `then` on the step's thread, which frees them fastest.
-    pub(super) async fn step_and<T: Send + 'static>(
+    pub(crate) async fn step_and<T: Send + 'static>(
         self,
         then: impl FnOnce(&mut News) -> T + Send + 'static,
     ) -> Option<(Self, T)> {

@@ -13,46 +13,46 @@ use txn::changes::raw::RawChanges;
 use txn::changes::{Commit, OpenLocks, Record, sweep, sweep_newer};
 use txn::mvcc::{Reader, split_versioned};
 
-use super::subscriptions::{End, Wishes, busy};
+use crate::subscriptions::{End, Wishes, busy};
 
-pub(super) struct Subscription {
+pub(crate) struct Subscription {
     /// As at the cut. Its flashback is kept current.
-    pub(super) region: Region,
-    pub(super) term: Term,
-    pub(super) range: KeyRange,
+    pub(crate) region: Region,
+    pub(crate) term: Term,
+    pub(crate) range: KeyRange,
     /// The last entry in the scan's snapshot.
-    pub(super) cut: Index,
-    pub(super) after: TimeStamp,
-    pub(super) resolved: TimeStamp,
-    pub(super) locks: OpenLocks,
-    pub(super) is_caught_up: bool,
+    pub(crate) cut: Index,
+    pub(crate) after: TimeStamp,
+    pub(crate) resolved: TimeStamp,
+    pub(crate) locks: OpenLocks,
+    pub(crate) is_caught_up: bool,
     /// Keys that got records at or below the resolved timestamp, as by a restore.
-    pub(super) late: Option<KeyRange>,
-    pub(super) raw: Option<RawChanges>,
+    pub(crate) late: Option<KeyRange>,
+    pub(crate) raw: Option<RawChanges>,
 }
 
 /// The one scan that is under way.
-pub(super) struct Scan {
-    pub(super) id: u64,
-    pub(super) snapshot: Arc<dyn Snapshot>,
+pub(crate) struct Scan {
+    pub(crate) id: u64,
+    pub(crate) snapshot: Arc<dyn Snapshot>,
     /// `write`, and for raw keys `default` afterwards.
-    pub(super) cf: Cf,
-    pub(super) rest: KeyRange,
+    pub(crate) cf: Cf,
+    pub(crate) rest: KeyRange,
 }
 
 impl Subscription {
-    pub(super) fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         let is_open = !self.locks.is_empty() || self.region.flashback.is_some();
         !is_open && self.late.is_none() && self.raw.is_none()
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.locks.bytes() + self.raw.as_ref().map_or(0, RawChanges::bytes)
     }
 
     /// Shows `found` the change of each row, if any, until `found` declines more. Returns the key
     /// of the next row.
-    pub(super) fn scan(
+    pub(crate) fn scan(
         &mut self,
         Scan { snapshot, cf, rest, .. }: &Scan,
         Wishes { old_values, until, .. }: Wishes,
@@ -81,7 +81,7 @@ impl Subscription {
     }
 
     /// Follows the locks of an entry, and shows `found` its commits.
-    pub(super) fn take(
+    pub(crate) fn take(
         &mut self,
         writes: &EntryWrites,
         mut found: impl FnMut(Record),
@@ -130,7 +130,7 @@ impl Subscription {
     }
 
     /// Reports the parts of `rewrites` that lie in the range, and the late records.
-    pub(super) fn report_rewrites(&mut self, rewrites: &[Rewrite], out: &mut Vec<Rewrite>) {
+    pub(crate) fn report_rewrites(&mut self, rewrites: &[Rewrite], out: &mut Vec<Rewrite>) {
         let timestamp = self.resolved.0 + 1;
         let late = self.late.take().map(|KeyRange { start, end }| Rewrite {
             start,

@@ -13,6 +13,9 @@ use std::sync::Arc;
 
 use base::rule::{Rule, keep};
 use base::{Epoch, KeyRange, Region, RegionId, Term, TimeStamp};
+use kv::old_locks::OldLocks;
+use node::StoreHandle;
+use node::errors::region_error;
 use proto::errorpb;
 use proto::pontoonpb::{Behind, Rewrite};
 use storage::engine::Cf;
@@ -24,14 +27,11 @@ use txn::changes::raw::RawChanges;
 use txn::changes::{Commit, OpenLocks, Record, sweep};
 use txn::mvcc::Reader;
 
-use super::rounds::Round;
-use super::subscription::{Scan, Subscription};
-use crate::errors::region_error;
-use crate::kv::old_locks::OldLocks;
-use crate::local::handle::StoreHandle;
+use crate::resolved_ts::Round;
+use crate::subscription::{Scan, Subscription};
 
 /// A step ends after so many bytes of changes, ...
-pub(super) const STEP_BYTES: usize = 1 << 20;
+pub(crate) const STEP_BYTES: usize = 1 << 20;
 
 /// ... or after so many rows. The begin of a subscription counts as [`BEGIN_ROWS`].
 const STEP_ROWS: usize = 1 << 16;
@@ -46,19 +46,19 @@ const HELD_PARTS: u64 = 8;
 const WAITING_MAX: usize = 10_000;
 
 /// A subscription that a client asks for.
-pub(super) struct Wanted {
-    pub(super) id: u64,
-    pub(super) region: RegionId,
-    pub(super) version: u64,
+pub(crate) struct Wanted {
+    pub(crate) id: u64,
+    pub(crate) region: RegionId,
+    pub(crate) version: u64,
     /// Region form; may be wider than the region.
-    pub(super) range: KeyRange,
-    pub(super) after: TimeStamp,
+    pub(crate) range: KeyRange,
+    pub(crate) after: TimeStamp,
     /// The subscription is to raw keys.
-    pub(super) raw: Option<RawChanges>,
+    pub(crate) raw: Option<RawChanges>,
 }
 
 /// Why a subscription has ended.
-pub(super) enum End {
+pub(crate) enum End {
     /// The client shall subscribe again, perhaps elsewhere.
     Region(Box<errorpb::Error>),
     /// The listener has fallen behind, and shall subscribe again.
@@ -81,23 +81,23 @@ impl From<TxnError> for End {
     }
 }
 
-pub(super) fn busy(reason: impl Into<String>) -> End {
+pub(crate) fn busy(reason: impl Into<String>) -> End {
     RegionError::ServerIsBusy { reason: reason.into() }.into()
 }
 
 /// The outcome of steps, to be told in the order of the fields.
 #[derive(Default)]
-pub(super) struct News {
+pub(crate) struct News {
     /// With the ids of their subscriptions.
-    pub(super) commits: Vec<(u64, Commit)>,
-    pub(super) rewrites: Vec<Rewrite>,
-    pub(super) ended: Vec<(u64, End)>,
-    pub(super) caught_up: Vec<u64>,
+    pub(crate) commits: Vec<(u64, Commit)>,
+    pub(crate) rewrites: Vec<Rewrite>,
+    pub(crate) ended: Vec<(u64, End)>,
+    pub(crate) caught_up: Vec<u64>,
     /// Holds for all subscriptions that have caught up, but those `behind`.
-    pub(super) resolved: Option<TimeStamp>,
-    pub(super) behind: Vec<Behind>,
+    pub(crate) resolved: Option<TimeStamp>,
+    pub(crate) behind: Vec<Behind>,
     /// Of the commits.
-    pub(super) bytes: usize,
+    pub(crate) bytes: usize,
 }
 
 impl News {
@@ -109,19 +109,19 @@ impl News {
 
 /// The choices of a listener's client.
 #[derive(Clone, Copy)]
-pub(super) struct Wishes {
-    pub(super) old_values: bool,
+pub(crate) struct Wishes {
+    pub(crate) old_values: bool,
     /// Deleted and imported ranges are reported.
-    pub(super) rewrites: bool,
+    pub(crate) rewrites: bool,
     /// Later changes are left out.
-    pub(super) until: TimeStamp,
+    pub(crate) until: TimeStamp,
 }
 
-pub(super) struct Subscriptions {
+pub(crate) struct Subscriptions {
     store: StoreHandle,
     old_locks: OldLocks,
-    pub(super) tap: Tap,
-    pub(super) wishes: Wishes,
+    pub(crate) tap: Tap,
+    pub(crate) wishes: Wishes,
     waiting: VecDeque<Wanted>,
     begun: BTreeMap<u64, Subscription>,
     by_region: BTreeSet<(RegionId, u64)>,
@@ -140,11 +140,11 @@ pub(super) struct Subscriptions {
     /// The store's turnovers when the leaders were last looked at.
     turnovers: u64,
     /// The news since they were last taken.
-    pub(super) news: News,
+    pub(crate) news: News,
 }
 
 impl Subscriptions {
-    pub(super) fn new(store: StoreHandle, old_locks: OldLocks, wishes: Wishes) -> Self {
+    pub(crate) fn new(store: StoreHandle, old_locks: OldLocks, wishes: Wishes) -> Self {
         let (waiting, begun, by_region, stirred, last, unloaded, news) = Default::default();
         let (tap, scan, due) = (store.views().taps().open(), None, None);
         Self {
@@ -166,7 +166,7 @@ impl Subscriptions {
         }
     }
 
-    pub(super) fn add(&mut self, wanted: Wanted) {
+    pub(crate) fn add(&mut self, wanted: Wanted) {
         match self.waiting.len() < WAITING_MAX {
             true => self.waiting.push_back(wanted),
             false => self.news.ended.push((wanted.id, busy("too many scans wait"))),
@@ -174,7 +174,7 @@ impl Subscriptions {
     }
 
     /// Ends a subscription without news of that.
-    pub(super) fn remove(&mut self, id: u64) {
+    pub(crate) fn remove(&mut self, id: u64) {
         self.waiting.retain(|wanted| wanted.id != id);
         self.scan.take_if(|scan| scan.id == id);
         let Some(Subscription { region, .. }) = self.begun.remove(&id) else { return };
@@ -195,17 +195,17 @@ impl Subscriptions {
     }
 
     /// Whether a step would do something without a new round or entry.
-    pub(super) fn has_work(&self) -> bool {
+    pub(crate) fn has_work(&self) -> bool {
         self.scan.is_some() || !self.waiting.is_empty() || !self.unloaded.is_empty()
     }
 
     /// Whether the next step may take a new round.
-    pub(super) fn takes_round(&self) -> bool {
+    pub(crate) fn takes_round(&self) -> bool {
         self.unloaded.is_empty()
     }
 
     /// The parts of regions whose locks may commit below `ts`, or are too many to be followed.
-    pub(super) fn held_back(&mut self, ts: TimeStamp) -> Vec<(Region, KeyRange)> {
+    pub(crate) fn held_back(&mut self, ts: TimeStamp) -> Vec<(Region, KeyRange)> {
         let (crowded, pushes) = (std::mem::take(&mut self.crowded), self.old_locks.pushes());
         let bound = |it: &Subscription| it.locks.bound(|start_ts| pushes.of(start_ts));
         let locked = self.stirred().filter(|it| bound(it).is_some_and(|bound| bound < ts));
@@ -218,7 +218,7 @@ impl Subscriptions {
     }
 
     /// Adds to the news. `round` must have ended before this call.
-    pub(super) fn step(&mut self, round: Option<Arc<Round>>) {
+    pub(crate) fn step(&mut self, round: Option<Arc<Round>>) {
         if self.takes_round() {
             self.due = round;
             self.empty_tap();
@@ -471,6 +471,6 @@ fn check_history(store: &StoreHandle, range: &KeyRange, ts: TimeStamp) -> Result
     }
 }
 
-pub(super) fn collected(TimeStamp(since): TimeStamp, TimeStamp(safe_point): TimeStamp) -> String {
+pub(crate) fn collected(TimeStamp(since): TimeStamp, TimeStamp(safe_point): TimeStamp) -> String {
     format!("the versions since timestamp {since} are collected: the GC safe point is {safe_point}")
 }

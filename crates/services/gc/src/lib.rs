@@ -14,25 +14,23 @@
 //! a region's data must not be replaced in between. Code that replaces or removes the data of
 //! ranges holds [`Gc::replacing`], and so does a step.
 
-mod destroy;
 mod pause;
-mod poll;
+pub mod poll;
 mod reclaims;
-mod rounds;
+pub mod rounds;
 mod sweeper;
 
 use std::time::Duration;
 
-use crate::driver::link::PlacementLink;
-use crate::kv::txn::TxnService;
-use crate::runtime::{OnFatal, Task};
-
-pub use crate::local::gc_handle::{Gc, GcTask};
-pub use pause::{paused_label, set_ratio_threshold};
-use poll::Poll;
-use rounds::Rounds;
-pub use sweeper::Sweeper;
+use kv::txn::TxnService;
+use node::PlacementLink;
+use runtime::{OnFatal, Task};
 pub use txn::gc::RATIO_THRESHOLD;
+
+pub use self::pause::{paused_label, set_ratio_threshold};
+use self::poll::Poll;
+use self::rounds::Rounds;
+pub use self::sweeper::Sweeper;
 
 /// The task that asks placement for safe points, once in `interval`, and tells it of pauses.
 pub fn poll(link: PlacementLink, interval: Duration, on_fatal: OnFatal) -> Task {

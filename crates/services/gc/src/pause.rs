@@ -5,12 +5,10 @@
 
 use std::time::Duration;
 
+use node::local_store::GcTask;
+use node::{PlacementLink, StoreHandle};
 use placement::GC_PAUSED_LABEL;
 use proto::{metapb, pdpb};
-
-use super::GcTask;
-use crate::driver::link::PlacementLink;
-use crate::local::handle::StoreHandle;
 
 /// Patience with the placement driver, for a try and for the caller.
 const BUDGET: Duration = Duration::from_secs(2);
@@ -41,7 +39,7 @@ pub fn paused_label(store: &StoreHandle) -> metapb::StoreLabel {
 }
 
 /// Tells the placement driver of each change. Runs until it is aborted.
-pub(super) async fn tell_changes(link: PlacementLink) {
+pub(crate) async fn tell_changes(link: PlacementLink) {
     let store = link.host().store();
     let mut changes = store.gc().is_untold.subscribe();
     while changes.wait_for(|is_untold| *is_untold).await.is_ok() {

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
+use node::PlacementLink;
+use node::local_store::{Gc, GcTask};
+use runtime::OnFatal;
 use storage::engine::EngineError;
 use txn::gc::SafePoints;
-
-use super::{Gc, GcTask};
-use crate::driver::link::PlacementLink;
-use crate::runtime::OnFatal;
 
 /// One try.
 const BUDGET: Duration = Duration::from_secs(2);

@@ -19,39 +19,39 @@ const WAITING_MAX: usize = 1_024;
 
 /// A queue whose compactions take a tenth of the time.
 #[derive(Default)]
-pub(super) struct Reclaims {
+pub(crate) struct Reclaims {
     waiting: VecDeque<(Cf, KeyRange)>,
     rest_until: Instant,
     retry_at: Instant,
 }
 
 impl Reclaims {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
 
-    pub(super) fn has_room(&self) -> bool {
+    pub(crate) fn has_room(&self) -> bool {
         self.waiting.len() < WAITING_MAX
     }
 
-    pub(super) fn push(&mut self, cf: Cf, range: KeyRange) {
+    pub(crate) fn push(&mut self, cf: Cf, range: KeyRange) {
         self.waiting.push_back((cf, range));
     }
 
     /// The oldest range, if the rest is over. A full disk gets no rest.
-    pub(super) fn take_due(&mut self, now: Instant, is_disk_full: bool) -> Option<(Cf, KeyRange)> {
+    pub(crate) fn take_due(&mut self, now: Instant, is_disk_full: bool) -> Option<(Cf, KeyRange)> {
         self.waiting
             .pop_front_if(|_| now >= self.retry_at && (now >= self.rest_until || is_disk_full))
     }
 
     /// The compaction of a range has failed at `now`, or found no room.
-    pub(super) fn retry(&mut self, cf: Cf, range: KeyRange, now: Instant) {
+    pub(crate) fn retry(&mut self, cf: Cf, range: KeyRange, now: Instant) {
         self.retry_at = now + RETRY_PAUSE;
         self.push(cf, range);
     }
 
     /// A compaction has run from `began` until `now`.
-    pub(super) fn rest_after(&mut self, began: Instant, now: Instant) {
+    pub(crate) fn rest_after(&mut self, began: Instant, now: Instant) {
         self.rest_until = now + now.since(began) * REST_FACTOR;
     }
 }

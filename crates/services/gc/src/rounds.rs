@@ -14,14 +14,13 @@
 use std::time::Duration;
 
 use client::{ApiVersion, ClientError, Db, DbOptions};
+use kv::node_link::NodeLink;
+use kv::txn::TxnService;
+use node::metrics::jobs::BackgroundJob;
+use node::pd::host::HostError;
+use node::{PlacementHost, PlacementLink};
 use placement::{LifeTime, Placement};
 use txn::ApiVersion as StoreApi;
-
-use crate::driver::host::{HostError, PlacementHost};
-use crate::driver::link::PlacementLink;
-use crate::kv::node_link::NodeLink;
-use crate::kv::txn::TxnService;
-use crate::metrics::jobs::BackgroundJob;
 
 /// How often it is looked whether a round is due: that costs microseconds.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);

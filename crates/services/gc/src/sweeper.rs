@@ -12,18 +12,17 @@ use std::time::Duration;
 
 use base::{Instant, KeyRange, RegionId, TimeStamp};
 use crossbeam_channel::RecvTimeoutError;
+use node::local_store::{Gc, GcTask, Mailbox};
+use node::metrics::Metrics;
+use node::metrics::jobs::BackgroundJob;
+use runtime::OnFatal;
+use runtime::clock::Clock;
 use storage::engine::{Cf, Engine, EngineError, EngineErrorKind};
 use storage::keys;
 use store::{RECLAIM_BYTES_MIN, RegionView, RegionViews, ShardInput};
 use txn::gc::{Outlook, SafePoints, Sweep};
 
-use super::reclaims::Reclaims;
-use super::{Gc, GcTask};
-use crate::local::mailbox::Mailbox;
-use crate::metrics::Metrics;
-use crate::metrics::jobs::BackgroundJob;
-use crate::runtime::OnFatal;
-use crate::runtime::clock::Clock;
+use crate::reclaims::Reclaims;
 
 /// Records that a step looks at.
 const STEP_RECORDS: u64 = 4_096;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use base::{ClusterId, Instant};
 use futures_util::{Stream, stream};
+use node::network::check_cluster;
 use proto::deadlock::deadlock_server::{Deadlock, DeadlockServer};
 use proto::deadlock::{
     DeadlockRequest, DeadlockResponse, WaitForEntriesRequest, WaitForEntriesResponse,
@@ -15,9 +16,8 @@ use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 use txn::wire;
 
-use crate::kv::txn::TxnService;
-use crate::kv::txn::deadlocks::{NotHere, Report, answer, from_proto};
-use crate::network::check_cluster;
+use crate::txn::TxnService;
+use crate::txn::deadlocks::{NotHere, Report, answer, from_proto};
 
 /// How often a quiet stream is looked at: whether the detector is still here.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);

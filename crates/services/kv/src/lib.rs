@@ -14,19 +14,17 @@
 //! | `split`, `splitter` | splits of regions |
 //! | `deadlock`, `safe_ts` | calls between stores: cycles of waits; timestamps for stale reads |
 
+mod authorization;
 mod batch;
 pub mod deadlock;
-pub mod feed;
-mod judge;
-pub(crate) mod node_link;
-mod old_locks;
-mod old_rust;
-pub(crate) mod pool;
-pub(crate) mod raw;
+pub mod node_link;
+pub mod old_locks;
+mod old_rust_client;
+pub mod raw;
+mod read_pool;
 pub(crate) mod request;
 pub mod safe_ts;
 mod split;
-pub(crate) mod splitter;
 pub mod txn;
 
 use std::pin::Pin;
@@ -34,6 +32,11 @@ use std::sync::Arc;
 
 use base::{CHANGES_PLUGIN, HOLD_PLUGIN, RESOLVED_PLUGIN, WATCH_PLUGIN};
 use futures_util::Stream;
+use futures_util::future::BoxFuture;
+use node::memory::AdmissionSlot;
+use node::network::check_cluster;
+use node::users::Caller;
+use node::{PlacementLink, StoreHandle};
 use proto::calls::ByValue;
 use proto::kvrpcpb;
 use proto::raft_serverpb::{Done, RaftMessage, SnapshotChunk};
@@ -42,18 +45,24 @@ use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse, BatchRaftMessag
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
-pub use self::judge::JavaClient;
-pub use self::old_rust::OldRustClient;
-use crate::callers::Caller;
-use crate::driver::link::PlacementLink;
-use crate::kv::batch::{Batch, Health, Inbound};
-use crate::kv::feed::ChangeFeed;
-use crate::kv::judge::Doubter;
-use crate::kv::raw::RawService;
-use crate::kv::txn::TxnService;
-use crate::local::handle::StoreHandle;
-use crate::memory::AdmissionSlot;
-use crate::network::check_cluster;
+pub use self::authorization::JavaClient;
+pub use self::old_rust_client::OldRustClient;
+use crate::authorization::Doubter;
+use crate::batch::{Batch, Health, Inbound};
+use crate::raw::RawService;
+use crate::txn::TxnService;
+
+/// The calls of `tikvpb.Tikv` that the change feed answers. Crate `feed` implements them.
+pub trait FeedCalls: Send + Sync {
+    /// `RawCoprocessor` with a plug-in of watches.
+    fn poll(
+        &self,
+        request: kvrpcpb::RawCoprocessorRequest,
+    ) -> BoxFuture<'_, Result<kvrpcpb::RawCoprocessorResponse, Status>>;
+
+    /// `CheckLeader`: the answer to another store's claims.
+    fn check_leaders(&self, request: &kvrpcpb::CheckLeaderRequest) -> kvrpcpb::CheckLeaderResponse;
+}
 
 /// The service. Cheap to clone.
 #[derive(Clone)]
@@ -64,7 +73,7 @@ pub struct KvService {
     /// Takes raft messages and snapshots.
     replication: Arc<dyn Tikv>,
     health: Health,
-    feed: ChangeFeed,
+    feed: Arc<dyn FeedCalls>,
     closed: watch::Receiver<bool>,
 }
 
@@ -75,22 +84,22 @@ impl KvService {
         store: StoreHandle,
         link: PlacementLink,
         txn: TxnService,
+        feed: Arc<dyn FeedCalls>,
         replication: Arc<dyn Tikv>,
         closed: watch::Receiver<bool>,
     ) -> Self {
         let health = Health::new(store.clone());
-        let feed = ChangeFeed::new(link.clone(), txn.clone(), closed.clone());
         Self { raw: RawService::new(store), txn, link, replication, health, feed, closed }
     }
 
     /// The store's change feed.
-    pub fn feed(&self) -> &ChangeFeed {
-        &self.feed
+    pub fn feed(&self) -> &dyn FeedCalls {
+        &*self.feed
     }
 
     /// The single calls that go to a region, for a [`Caller`] that may not use all keys.
     pub fn for_restricted_callers(&self) -> ByValue {
-        judge::service(Arc::new(self.clone()), self.doubter())
+        authorization::service(Arc::new(self.clone()), self.doubter())
     }
 
     fn doubter(&self) -> Doubter {
@@ -336,7 +345,7 @@ impl Tikv for KvService {
         request: Request<kvrpcpb::RawScanRequest>,
     ) -> Result<Response<kvrpcpb::RawScanResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
-        old_rust::scan_reply(&extensions, self.raw.scan(request).await?).map(Response::new)
+        old_rust_client::scan_reply(&extensions, self.raw.scan(request).await?).map(Response::new)
     }
 
     async fn raw_batch_scan(
@@ -381,7 +390,7 @@ impl Tikv for KvService {
         let request = request.into_inner();
         let answer = match &request.copr_name[..] {
             CHANGES_PLUGIN => self.txn.changes(request).await,
-            WATCH_PLUGIN | HOLD_PLUGIN => Box::pin(self.feed.answer(request)).await,
+            WATCH_PLUGIN | HOLD_PLUGIN => self.feed.poll(request).await,
             RESOLVED_PLUGIN => Ok(Box::pin(safe_ts::answer(&self.link, &self.txn)).await),
             _ => self.raw.plugin(request).await,
         };

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use base::{Instant, StoreId};
 use client::{Link, LinkError, PlacementReply, PlacementRequest, StoreReply, StoreRequest, Task};
+use node::PlacementLink;
+use node::pd::link;
 use placement::header::timestamp;
 use proto::pdpb;
 use tonic::Status;
 
-use crate::driver::link::{self, PlacementLink};
-use crate::kv::txn::TxnService;
+use crate::txn::TxnService;
 
 /// The placement driver must answer within this time.
 const PLACEMENT_BUDGET: Duration = Duration::from_secs(2);
@@ -19,13 +20,13 @@ const PLACEMENT_BUDGET: Duration = Duration::from_secs(2);
 const STORE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A link that supports only the calls for ending transactions.
-pub(crate) struct NodeLink {
+pub struct NodeLink {
     placement: PlacementLink,
     txn: TxnService,
 }
 
 impl NodeLink {
-    pub(crate) fn new(placement: PlacementLink, txn: TxnService) -> Self {
+    pub fn new(placement: PlacementLink, txn: TxnService) -> Self {
         Self { placement, txn }
     }
 }
@@ -77,7 +78,7 @@ impl Link for NodeLink {
 }
 
 /// Makes a call that ends transactions on this store.
-pub(super) async fn call_here(
+pub(crate) async fn call_here(
     txn: &TxnService,
     request: StoreRequest,
 ) -> Result<StoreReply, Status> {

@@ -9,14 +9,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use base::{KeyRange, Region, TimeStamp};
 use client::{ApiVersion, Db, DbOptions};
 use futures_util::{StreamExt, stream};
+use node::PlacementLink;
 use proto::kvrpcpb::LockInfo;
 use tokio::sync::Semaphore;
 use txn::mvcc::{Lock, LockKind, Reader};
 use txn::{KeyError, wire};
 
-use super::node_link::NodeLink;
-use super::txn::TxnService;
-use crate::driver::link::PlacementLink;
+use crate::node_link::NodeLink;
+use crate::txn::TxnService;
 
 /// Transactions are pushed to so long before the present. A commit whose timestamp is younger is
 /// never refused for a push, so clients that do not retry such a commit are safe.
@@ -35,23 +35,23 @@ const PAGES: usize = 4;
 const TRANSACTIONS: usize = 32;
 
 /// The timestamp up to which locks are old at `now`.
-pub(super) fn horizon(now: TimeStamp) -> TimeStamp {
+pub fn horizon(now: TimeStamp) -> TimeStamp {
     TimeStamp::compose(now.physical_ms().saturating_sub(LAG_MS), 0)
 }
 
 /// For the starts of transactions, a timestamp at or below which they do not commit.
 #[derive(Default)]
-pub(super) struct Pushes(BTreeMap<TimeStamp, TimeStamp>);
+pub struct Pushes(BTreeMap<TimeStamp, TimeStamp>);
 
 impl Pushes {
-    pub(super) fn of(&self, start_ts: TimeStamp) -> TimeStamp {
+    pub fn of(&self, start_ts: TimeStamp) -> TimeStamp {
         self.0.get(&start_ts).map_or(start_ts, |pushed| start_ts.max(*pushed))
     }
 }
 
 /// Clones share what is known.
 #[derive(Clone)]
-pub(super) struct OldLocks {
+pub struct OldLocks {
     link: PlacementLink,
     txn: TxnService,
     pushes: Arc<Mutex<Pushes>>,
@@ -59,17 +59,17 @@ pub(super) struct OldLocks {
 }
 
 impl OldLocks {
-    pub(super) fn new(link: PlacementLink, txn: TxnService) -> Self {
+    pub fn new(link: PlacementLink, txn: TxnService) -> Self {
         Self { link, txn, pushes: Arc::default(), pages: Arc::new(Semaphore::new(PAGES)) }
     }
 
-    pub(super) fn pushes(&self) -> MutexGuard<'_, Pushes> {
+    pub fn pushes(&self) -> MutexGuard<'_, Pushes> {
         self.pushes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Pushes the living transactions with old locks in the range, and removes the locks of those
     /// that have ended. Transactions that had expired at `expired_at` are rolled back.
-    pub(super) async fn pass(
+    pub async fn pass(
         &self,
         region: &Region,
         mut range: KeyRange,

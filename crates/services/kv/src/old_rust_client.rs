@@ -20,7 +20,7 @@ impl OldRustClient {
 }
 
 /// The reply in a form that the caller with these `extensions` understands.
-pub(super) fn scan_reply(
+pub(crate) fn scan_reply(
     extensions: &Extensions,
     reply: RawScanResponse,
 ) -> Result<RawScanResponse, Status> {

@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
+use node::StoreHandle;
+use node::errors::{self, Refusal};
+use node::memory::AnswerMeter;
 use tonic::Status;
 use txn::NoRoom;
 
-use super::request::Target;
-use crate::errors::{self, Refusal};
-use crate::local::handle::StoreHandle;
-use crate::memory::AnswerMeter;
+use crate::request::Target;
 
 /// A read whose client names no deadline waits so long for memory. TiKV's Go client gives a read up
 /// after 30 seconds at the earliest.

@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use base::Instant;
+use node::StoreHandle;
+use node::metering::Account;
+use node::priority::Priority;
 use proto::kvrpcpb::{self, Context};
+use runtime::Runtime;
 use store::{ReadFrom, RequestHeader, Writes};
 use txn::Mutation;
-
-use crate::local::handle::StoreHandle;
-use crate::metering::Account;
-use crate::priority::Priority;
-use crate::runtime::Runtime;
 
 /// A scan for at most so many rows is tried on the caller's thread.
 pub(crate) const INLINE_ROWS_MAX: usize = 256;
@@ -84,7 +83,7 @@ impl Target {
     }
 
     /// The current wait for a thread, if that is longer than the client accepts.
-    pub(super) fn unwanted_wait(&self, store: &StoreHandle) -> Option<Duration> {
+    pub(crate) fn unwanted_wait(&self, store: &StoreHandle) -> Option<Duration> {
         let threshold = self.busy_threshold?;
         Some(store.read_queue().wait()).filter(|wait| *wait > threshold)
     }

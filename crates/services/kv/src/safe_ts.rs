@@ -15,19 +15,18 @@ use std::time::Duration;
 
 use base::{Epoch, PeerId, RESOLVED_PLUGIN, Region, RegionId, StoreId, TimeStamp};
 use futures_util::future::join_all;
+use node::{PlacementLink, StoreHandle};
 use placement::Placement;
 use proto::calls::{StoreReply, StoreRequest};
 use proto::{kvrpcpb, pdpb};
+use runtime::Task;
 use storage::engine::EngineError;
 use store::{LeaderClaim, OpenClaim, RegionViews, SafePoint};
 use txn::mvcc::oldest_locks;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::driver::link::PlacementLink;
-use crate::kv::old_locks::{OldLocks, Pushes, horizon};
-use crate::kv::txn::TxnService;
-use crate::local::handle::StoreHandle;
-use crate::runtime::Task;
+use crate::old_locks::{OldLocks, Pushes, horizon};
+use crate::txn::TxnService;
 
 /// One try to get a timestamp.
 const TIMESTAMP_BUDGET: Duration = Duration::from_secs(1);
@@ -230,7 +229,7 @@ pub fn check_leaders(
     kvrpcpb::CheckLeaderResponse { regions, ts: request.ts }
 }
 
-pub(crate) fn claim_to_proto(claim: &LeaderClaim) -> kvrpcpb::LeaderInfo {
+pub fn claim_to_proto(claim: &LeaderClaim) -> kvrpcpb::LeaderInfo {
     let SafePoint { ts, applied } = claim.safe;
     kvrpcpb::LeaderInfo {
         region_id: claim.region_id.0,

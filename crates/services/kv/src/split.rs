@@ -8,17 +8,18 @@ use std::sync::Arc;
 
 use base::codec;
 use bytes::Bytes;
+use node::PlacementLink;
+use node::errors::{Refusal, to_response};
+use node::pd::link::LinkError;
+use node::splitter::split_region;
 use proto::{errorpb, kvrpcpb, region_to_proto};
 use store::{RegionError, RegionView};
 use tonic::Status;
 
-use crate::driver::link::{LinkError, PlacementLink};
-use crate::errors::{Refusal, to_response};
-use crate::kv::raw::RawService;
-use crate::kv::splitter::split_region;
+use crate::raw::RawService;
 
 /// Cuts, and answers with all parts from left to right.
-pub(super) async fn split(
+pub(crate) async fn split(
     raw: &RawService,
     link: &PlacementLink,
     request: kvrpcpb::SplitRegionRequest,

@@ -13,7 +13,7 @@ const PASSES_MAX: u32 = 7;
 
 /// From 1 to 16. TiDB's `LOW`, `MEDIUM` and `HIGH` are 1, 8 and 16.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Priority(u8);
+pub struct Priority(u8);
 
 impl Default for Priority {
     fn default() -> Self {
@@ -22,13 +22,12 @@ impl Default for Priority {
 }
 
 impl Priority {
-    #[cfg(test)]
-    pub(crate) const LOW: Self = Self(1);
+    pub const LOW: Self = Self(1);
     pub(crate) const MEDIUM: Self = Self(8);
-    pub(crate) const HIGH: Self = Self(16);
+    pub const HIGH: Self = Self(16);
 
     /// The priority that a request names, or else the medium one.
-    pub(crate) fn of(context: &Context) -> Self {
+    pub fn of(context: &Context) -> Self {
         match context.resource_control_context.as_ref().map_or(0, |it| it.override_priority) {
             0 => Self::MEDIUM,
             named => u8::try_from(named).map_or(Self::HIGH, Self).min(Self::HIGH),
@@ -50,7 +49,7 @@ pub(crate) type Ticket = u64;
 /// Invariant: no request starves. A waiter with n older waiters has its turn among the next
 /// `(n + 1) * (PASSES_MAX + 1)`.
 #[derive(Debug)]
-pub(crate) struct Waiters<T> {
+pub struct Waiters<T> {
     by_arrival: BTreeMap<Ticket, (Priority, T)>,
     by_priority: BTreeSet<(Reverse<Priority>, Ticket)>,
     tickets: Ticket,
@@ -65,7 +64,7 @@ impl<T> Default for Waiters<T> {
 }
 
 impl<T> Waiters<T> {
-    pub(crate) fn push(&mut self, priority: Priority, waiter: T) -> Ticket {
+    pub fn push(&mut self, priority: Priority, waiter: T) -> Ticket {
         self.tickets += 1;
         self.by_arrival.insert(self.tickets, (priority, waiter));
         self.by_priority.insert((Reverse(priority), self.tickets));
@@ -73,7 +72,7 @@ impl<T> Waiters<T> {
     }
 
     /// Takes the waiter whose turn it is.
-    pub(crate) fn pop(&mut self) -> Option<T> {
+    pub fn pop(&mut self) -> Option<T> {
         let oldest = *self.by_arrival.first_key_value()?.0;
         let highest = self.by_priority.first()?.1;
         let next = if self.passes < PASSES_MAX { highest } else { oldest };
@@ -88,11 +87,11 @@ impl<T> Waiters<T> {
         Some(waiter)
     }
 
-    pub(crate) fn contains(&self, ticket: Ticket) -> bool {
+    pub fn contains(&self, ticket: Ticket) -> bool {
         self.by_arrival.contains_key(&ticket)
     }
 
-    pub(crate) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.by_arrival.len()
     }
 }

@@ -19,12 +19,12 @@ use std::time::Duration;
 use base::{Cut, Peer, PeerId, Region, RegionId, codec, is_border};
 use bytes::Bytes;
 use proto::pdpb;
+use runtime::{Task, Tasks};
 use store::split_check::{self, SplitWanted};
 use store::{RegionError, RequestHeader, ShardInput, SplitRequest};
 use tokio::sync::{Semaphore, mpsc};
 
-use crate::driver::link::{LinkError, PlacementLink};
-use crate::runtime::{Task, Tasks};
+use crate::pd::link::{LinkError, PlacementLink};
 
 /// How long the placement driver may take to answer.
 const CALL_BUDGET: Duration = Duration::from_secs(10);
@@ -132,7 +132,7 @@ async fn allows_raw_borders(link: &PlacementLink) -> Result<bool, LinkError> {
 }
 
 /// Moves the ascending borders of a restore to encoded keys, unless raw borders do no harm.
-pub(crate) async fn round_for_transactions(link: &PlacementLink, borders: &mut Vec<Bytes>) {
+pub async fn round_for_transactions(link: &PlacementLink, borders: &mut Vec<Bytes>) {
     let has_raw = !borders.iter().all(|key| is_border(key));
     if has_raw && !allows_raw_borders(link).await.unwrap_or(false) {
         borders.iter_mut().for_each(|key| *key = base::border_from(key));
@@ -143,7 +143,7 @@ pub(crate) async fn round_for_transactions(link: &PlacementLink, borders: &mut V
 /// Cuts a region whose replica `peer` leads here at `borders`, which lie inside and ascend. Returns
 /// all parts from left to right, the last of which is the region itself. After an error the region
 /// may have been cut at some of them.
-pub(crate) async fn split_region(
+pub async fn split_region(
     link: &PlacementLink,
     region: &Arc<Region>,
     peer: Peer,

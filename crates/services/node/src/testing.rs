@@ -10,6 +10,8 @@ use base::{ClusterId, Peer, PeerId, Region, RegionId, StoreId, Term};
 use futures_util::future::BoxFuture;
 use placement::{Members, Settings, no_etcd_keys};
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
+use runtime::Runtime;
+use runtime::clock::Clock;
 use storage::disk::MemoryDisk;
 use storage::engine::MemoryEngine;
 use store::snapshot::SnapshotFolder;
@@ -17,14 +19,12 @@ use store::{Proposal, RegionReport, RegionViews, ShardInput};
 use tonic::Status;
 use txn::ApiVersion;
 
-use crate::background::gc::Gc;
-use crate::callers::Caller;
-use crate::driver::host::PlacementHost;
-use crate::driver::members::Membership;
-use crate::local::handle::{StoreHandle, StoreParts};
-use crate::local::mailbox::Mailbox;
-use crate::runtime::Runtime;
-use crate::runtime::clock::Clock;
+use crate::local_store::gc_handle::Gc;
+use crate::local_store::handle::{StoreHandle, StoreParts};
+use crate::local_store::mailbox::Mailbox;
+use crate::pd::host::PlacementHost;
+use crate::pd::members::Membership;
+use crate::users::Caller;
 
 /// The cluster.
 pub const CLUSTER: ClusterId = ClusterId(77);
@@ -58,7 +58,7 @@ pub fn leading(term: Term) -> (PlacementHost, impl FnMut() -> Option<Proposal>) 
 }
 
 /// The store leads the system region.
-pub(crate) fn report(term: Term) -> RegionReport {
+pub fn report(term: Term) -> RegionReport {
     let leader = Peer::voter(PeerId::SYSTEM_FOUNDER, STORE);
     let region = Arc::new(Region::first(RegionId::SYSTEM, leader));
     RegionReport::new(region, leader, term, 7)

@@ -126,7 +126,7 @@ impl Caller {
     }
 
     /// Whether the call with these extensions may use a right.
-    pub(crate) fn may(extensions: &Extensions, right: Right) -> bool {
+    pub fn may(extensions: &Extensions, right: Right) -> bool {
         Self::of(extensions).is_none_or(|caller| caller.grant().has(right))
     }
 

@@ -1,11 +1,11 @@
 //! How a result travels: in an answer, in an answer's header, or as a gRPC status.
 
+use node::PlacementHost;
+use node::pd::host::HostError;
+use node::pd::status::status;
 use placement::header;
 use proto::pdpb;
 use tonic::{Response, Status};
-
-use crate::driver::host::{HostError, PlacementHost};
-use crate::driver::status::status;
 
 /// The header of an answer, in the form in which messages have it.
 pub(crate) type Header = Option<pdpb::ResponseHeader>;

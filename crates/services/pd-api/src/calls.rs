@@ -2,14 +2,15 @@
 //! writing.
 
 use base::TimeStamp;
+use node::PlacementHost;
+use node::pd::host::HostError;
+use node::pd::status::status;
 use placement::{Change, Placement, PlacementError, Scan, Scanned};
 use proto::pdpb::RequestHeader;
 use tonic::{Response, Status};
 
-use super::PdService;
-use super::answer::{Header, answer};
-use super::status;
-use crate::driver::host::{HostError, PlacementHost};
+use crate::PdService;
+use crate::answer::{Header, answer};
 
 impl PdService {
     /// Answers from memory; `refused` makes the answer that holds nothing but a header.
@@ -23,7 +24,7 @@ impl PdService {
     }
 
     /// The same for what there is only once the cluster is founded.
-    pub(super) async fn read_founded<R>(
+    pub(crate) async fn read_founded<R>(
         &self,
         read: impl FnOnce(&Placement) -> Result<R, PlacementError>,
         refused: impl FnOnce(Header) -> R,
@@ -34,7 +35,7 @@ impl PdService {
 
     /// The same for what is known once the leaders of regions have reported: that they did is for
     /// `enough` to say.
-    pub(super) async fn read_reported<R>(
+    pub(crate) async fn read_reported<R>(
         &self,
         enough: impl Fn(&Placement) -> bool,
         read: impl FnOnce(&Placement) -> Result<R, PlacementError>,
@@ -45,7 +46,7 @@ impl PdService {
     }
 
     /// The same for a scan of regions, whose reply is made without the placement driver's lock.
-    pub(super) async fn scan<R: From<Scanned>>(
+    pub(crate) async fn scan<R: From<Scanned>>(
         &self,
         scan: Scan<'_>,
         refused: impl FnOnce(Header) -> R,
@@ -58,7 +59,7 @@ impl PdService {
     }
 
     /// The same for a call that changes memory.
-    pub(super) fn update<R>(
+    pub(crate) fn update<R>(
         &self,
         update: impl FnOnce(&mut Placement) -> Result<R, PlacementError>,
         refused: impl FnOnce(Header) -> R,
@@ -77,13 +78,13 @@ impl PdService {
     }
 
     /// A timestamp of this moment.
-    pub(super) async fn present(&self) -> Result<TimeStamp, Status> {
+    pub(crate) async fn present(&self) -> Result<TimeStamp, Status> {
         self.host.timestamps(1).await.map_err(|error| status(&error))
     }
 }
 
 /// Tells the placement driver which kind of key a client looks for.
-pub(super) fn note_key(host: &PlacementHost, header: Option<&RequestHeader>, key: &[u8]) {
+pub(crate) fn note_key(host: &PlacementHost, header: Option<&RequestHeader>, key: &[u8]) {
     // Without a placement driver the call itself fails.
     let _ = host.update(|placement| placement.asked_for_key(header, key, host.now()));
 }

@@ -2,21 +2,20 @@
 
 use std::future::ready;
 
+use etcd_api::{for_clients_of_pd, status_of};
 use futures_util::StreamExt;
+use node::pd::status::status;
 use placement::etcd::{EtcdKeys, EtcdWrite};
 use placement::{ConfigPath, PlacementError, config_changes, config_event, config_values, header};
 use proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
-use proto::pdpb;
-use proto::pdpb::ErrorType;
+use proto::pdpb::{self, ErrorType};
 use tonic::codegen::BoxStream;
 use tonic::{Response, Status};
 
-use super::PdService;
-use super::status;
-use crate::etcd::{for_clients_of_pd, status_of};
+use crate::PdService;
 
 impl PdService {
-    pub(super) async fn store_config(
+    pub(crate) async fn store_config(
         &self,
         request: &pdpb::StoreGlobalConfigRequest,
     ) -> Result<Response<pdpb::StoreGlobalConfigResponse>, Status> {
@@ -26,7 +25,7 @@ impl PdService {
         Ok(Response::new(pdpb::StoreGlobalConfigResponse::default()))
     }
 
-    pub(super) async fn load_config(
+    pub(crate) async fn load_config(
         &self,
         request: &pdpb::LoadGlobalConfigRequest,
     ) -> Result<Response<pdpb::LoadGlobalConfigResponse>, Status> {
@@ -35,7 +34,7 @@ impl PdService {
         config_values(&keys, request).map(Response::new).map_err(invalid)
     }
 
-    pub(super) async fn watch_config(
+    pub(crate) async fn watch_config(
         &self,
         request: &pdpb::WatchGlobalConfigRequest,
     ) -> Result<Response<BoxStream<pdpb::WatchGlobalConfigResponse>>, Status> {

@@ -1,9 +1,10 @@
 //! The service `keyspacepb.Keyspace`: names and ids of keyspaces, for clients of API V2.
 //!
-//! The errors travel as in [`crate::pd`], whose headers these messages share.
+//! The errors travel as in [`crate`], whose headers these messages share.
 
 use std::sync::Arc;
 
+use node::pd::status::status;
 use placement::Placement;
 use proto::keyspacepb;
 use proto::keyspacepb::keyspace_server::{Keyspace, KeyspaceServer};
@@ -12,7 +13,7 @@ use tonic::codec::CompressionEncoding;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
-use crate::pd::{self, PdService, REQUEST_BYTES_MAX, status};
+use crate::{PdService, REQUEST_BYTES_MAX};
 
 /// The service.
 pub struct KeyspaceService {
@@ -99,7 +100,7 @@ impl Keyspace for KeyspaceService {
             (!changes.keyspaces.is_empty()).then_some(changes)
         };
         let wake = self.changed.subscribe();
-        let stream = pd::changes(self.pd.host.clone(), wake, self.closed.clone(), changed);
+        let stream = crate::changes(self.pd.host.clone(), wake, self.closed.clone(), changed);
         Ok(Response::new(Box::pin(stream)))
     }
 }

@@ -31,7 +31,14 @@ use std::sync::Arc;
 
 use access::Right;
 use base::{KeyRange, RegionId};
+use etcd_api::Etcd;
 use futures_util::Stream;
+use node::PlacementHost;
+use node::network::{Inbound, caller_in, with_age};
+use node::pd::members::Membership;
+use node::pd::split;
+use node::pd::status::status;
+use node::users::Caller;
 use placement::{Placement, RecoveryMark, header};
 use proto::pdpb;
 use proto::pdpb::pd_server::{Pd, PdServer};
@@ -40,17 +47,8 @@ use tonic::codec::CompressionEncoding;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
-pub use crate::callers::Caller;
-use crate::driver::split;
-pub use crate::driver::split::{Outcome, split as split_regions};
-use crate::driver::status::status;
-pub(crate) use streams::{answers, changes};
-
-use crate::driver::host::PlacementHost;
-use crate::driver::members::Membership;
-use crate::etcd::Etcd;
-use crate::network::{Inbound, caller_in, with_age};
-use answer::answer;
+use self::answer::answer;
+pub(crate) use self::streams::{answers, changes};
 
 /// The largest request: no call of this service needs more.
 pub(crate) const REQUEST_BYTES_MAX: usize = 64 << 20;

@@ -1,12 +1,13 @@
 //! The calls of a client in the same process.
 
 use client::{PlacementReply, PlacementRequest};
+use node::pd::status::status;
 use placement::header;
 use proto::pdpb;
 use proto::pdpb::pd_server::Pd;
 use tonic::{Request, Status};
 
-use super::{PdService, status};
+use crate::PdService;
 
 impl PdService {
     /// Answers a client that does not call over a connection.

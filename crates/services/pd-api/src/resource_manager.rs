@@ -6,6 +6,8 @@
 
 use std::sync::Arc;
 
+use node::pd::host::HostError;
+use node::pd::status::status;
 use placement::{Change, Placement, PlacementError};
 use proto::resource_manager as wire;
 use proto::resource_manager::resource_manager_server::{ResourceManager, ResourceManagerServer};
@@ -14,8 +16,7 @@ use tonic::codec::CompressionEncoding;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::driver::host::HostError;
-use crate::pd::{self, PdService, REQUEST_BYTES_MAX, status};
+use crate::{PdService, REQUEST_BYTES_MAX};
 
 /// PD's answer to a change.
 const DONE: &str = "Success!";
@@ -122,7 +123,7 @@ impl ResourceManager for ResourceManagerService {
             let granted = host.update(|placement| placement.acquire_tokens(&request, now));
             granted.map_err(|error| status(&error.into()))
         };
-        let answers = pd::answers(request, &self.pd.host, &self.closed, answer);
+        let answers = crate::answers(request, &self.pd.host, &self.closed, answer);
         Ok(Response::new(Box::pin(answers)))
     }
 }

@@ -9,28 +9,27 @@ use std::time::Duration;
 
 use base::{KeyRange, StoreId, Term};
 use futures_util::{FutureExt, Stream, StreamExt, stream};
+use node::pd::host::{HostError, NotPlacementLeader};
+use node::pd::status::status;
+use node::{PlacementHost, network};
 use placement::{Order, Placement, PlacementError, header};
 use proto::pdpb;
 use tokio::sync::{mpsc, watch};
 use tonic::{Request, Status, Streaming};
-
-use super::status;
-use crate::driver::host::{HostError, NotPlacementLeader, PlacementHost};
-use crate::network;
 
 /// Interval at which a watch checks whether the placement driver still runs here.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The messages of a client, until it ends its side, the node closes or the placement driver is not
 /// here.
-pub(super) struct Inbound<T> {
+pub(crate) struct Inbound<T> {
     messages: network::Inbound<T>,
     leads: watch::Receiver<bool>,
     closed: watch::Receiver<bool>,
 }
 
 impl<T: Send + 'static> Inbound<T> {
-    pub(super) fn new(
+    pub(crate) fn new(
         request: Request<Streaming<T>>,
         host: &PlacementHost,
         closed: &watch::Receiver<bool>,
@@ -38,7 +37,7 @@ impl<T: Send + 'static> Inbound<T> {
         Self::of(request.into_inner().boxed(), host, closed)
     }
 
-    pub(super) fn of(
+    pub(crate) fn of(
         messages: network::Inbound<T>,
         host: &PlacementHost,
         closed: &watch::Receiver<bool>,
@@ -47,7 +46,7 @@ impl<T: Send + 'static> Inbound<T> {
     }
 
     /// The next message; `None` at the end.
-    pub(super) async fn next(&mut self) -> Option<Result<T, Status>> {
+    pub(crate) async fn next(&mut self) -> Option<Result<T, Status>> {
         tokio::select! {
             biased;
             _ = self.closed.wait_for(|closed| *closed) => None,
@@ -59,7 +58,7 @@ impl<T: Send + 'static> Inbound<T> {
     }
 
     /// A message that is here already, if there is one. The end is left for [`next`](Self::next).
-    pub(super) fn next_waiting(&mut self) -> Option<Result<T, Status>> {
+    pub(crate) fn next_waiting(&mut self) -> Option<Result<T, Status>> {
         self.messages.next().now_or_never().flatten()
     }
 }
@@ -74,7 +73,7 @@ enum Then<A> {
 
 /// The answers to region heartbeats: one for each that is refused, and the orders for the leaders
 /// on the store that sends them. A heartbeat that is taken in needs no answer.
-pub(super) fn region_heartbeat(
+pub(crate) fn region_heartbeat(
     host: PlacementHost,
     requests: Inbound<pdpb::RegionHeartbeatRequest>,
 ) -> impl Stream<Item = Result<pdpb::RegionHeartbeatResponse, Status>> + Send {
@@ -170,14 +169,14 @@ impl Heartbeats {
 }
 
 /// The answers to queries of regions, one for each, once their leaders have reported.
-pub(super) async fn query_region(
+pub(crate) async fn query_region(
     host: PlacementHost,
     requests: Inbound<pdpb::QueryRegionRequest>,
 ) -> impl Stream<Item = Result<pdpb::QueryRegionResponse, Status>> + Send {
     host.wait_until_heard(|placement| placement.has_leaders(&KeyRange::all(), 0)).await;
     follow(requests, move |request| {
         if let Some(key) = request.keys.first().or(request.prev_keys.first()) {
-            super::calls::note_key(&host, request.header.as_ref(), key);
+            crate::calls::note_key(&host, request.header.as_ref(), key);
         }
         let result = host.read(|placement| placement.query_region(&request));
         match result.map_err(HostError::from).and_then(|reply| Ok(reply?)) {

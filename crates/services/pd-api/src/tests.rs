@@ -2,15 +2,15 @@
 
 use std::pin::pin;
 
+use etcd_api::EtcdQueue;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, StreamExt};
+use node::testing::{self, CLUSTER, NoMembers, STORE, leading, proposed};
 use placement::{Order, Step};
 use proto::{metapb, peer_from_proto};
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::etcd::EtcdQueue;
-use crate::testing::{self, CLUSTER, NoMembers, STORE, leading, proposed};
 
 const LEADER: metapb::Peer = metapb::Peer { id: 3, store_id: STORE.0, role: 0, is_witness: false };
 

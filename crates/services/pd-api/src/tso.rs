@@ -13,16 +13,16 @@ use std::collections::VecDeque;
 
 use base::TimeStamp;
 use futures_util::{Stream, stream};
+use node::PlacementHost;
+use node::pd::status::status;
 use placement::{BATCH_MAX, header};
 use proto::pdpb;
 use tonic::Status;
 
-use super::status;
-use super::streams::Inbound;
-use crate::driver::host::PlacementHost;
+use crate::streams::Inbound;
 
 /// The answers to `requests`.
-pub(super) fn serve(
+pub(crate) fn serve(
     host: PlacementHost,
     requests: Inbound<pdpb::TsoRequest>,
 ) -> impl Stream<Item = Result<pdpb::TsoResponse, Status>> + Send {

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
+use backup::job::Cluster;
+use client::remote::{CALL_TIMEOUT, GrpcLink};
 use client::{
     ApiVersion, ClientError, Link, LinkError, PlacementReply, PlacementRequest, StoreReply,
     StoreRequest, Task,
@@ -14,11 +16,8 @@ use proto::pontoonpb::{
     ControlRequest, ControlResponse, Description, Hold, StoreRoom, WorkRequest, WorkResponse,
     control_request,
 };
-use service::backup::Cluster;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
-
-use crate::remote::{CALL_TIMEOUT, GrpcLink};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 

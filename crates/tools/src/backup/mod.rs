@@ -1,4 +1,4 @@
-//! `pontoon ctl backup` and `pontoon ctl restore`. The work is that of [`service::backup`]; here
+//! `pontoon ctl backup` and `pontoon ctl restore`. The work is that of [`backup_api`]; here
 //! are the flags, the real network, disk and clock, and the output.
 
 mod cluster;
@@ -12,14 +12,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use backup::format::{GivenKeys, MasterKey};
+use backup::job::{Job, JobOptions, Keys, Point, Progress, RestoreOrder, TakeOrder};
+use backup::log::History;
+use backup::storage::Patience;
+use backup::{BackupError, Chain, Places};
 use base::{KeyRange, codec};
-use service::Runtime;
-use service::backup::log::History;
-use service::backup::{
-    BackupError, Chain, GivenKeys, Job, JobOptions, Keys, MasterKey, Patience, Places, Point,
-    Progress, RestoreOrder, TakeOrder,
-};
-use service::clock::Clock;
+use client::remote;
+use runtime::Runtime;
+use runtime::clock::Clock;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 pub(crate) use self::cluster::GrpcCluster;
@@ -30,7 +31,7 @@ use self::show::Screen;
 pub(crate) use self::show::{megabytes, one_line};
 use crate::moment::read_moment;
 use crate::shell::{quote, read_key};
-use crate::{CommandError, TlsArgs, remote};
+use crate::{CommandError, TlsArgs};
 
 /// How long a storage may fail, unless `--timeout` says otherwise. TiKV tries about as long.
 const STORAGE_PATIENCE: Patience = Patience::of(Duration::from_secs(300));
@@ -122,7 +123,7 @@ pub(crate) async fn take(way: &Way<'_>, args: &BackupArgs) -> Result<(), Command
             if let Some(history) = &mut history {
                 history.leave_out_missing(places, &keys).await?;
             }
-            let found = match service::backup::list(places, place, &keys).await {
+            let found = match backup::job::list(places, place, &keys).await {
                 // The first backup of a schedule may not have begun.
                 Err(_) if history.as_ref().is_some_and(|it| it.spans().is_empty()) => Vec::new(),
                 found => found?,

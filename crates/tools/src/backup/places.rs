@@ -3,12 +3,13 @@
 use std::path::{Component, Path, PathBuf};
 use std::sync::{Arc, mpsc};
 
-use net::bucket::{Bucket, Keys};
+use backup::storage::{Folder, OnWait, Patience};
+use backup::{BackupError, Place, Places};
+use cloud::bucket::{Bucket, Keys};
 use percent_encoding::percent_decode_str;
 use proto::backup::storage_backend::Backend;
 use proto::backup::{AzureBlobStorage, Gcs, Local, S3, StorageBackend};
-use service::Runtime;
-use service::backup::{BackupError, Folder, OnWait, Patience, Place, Places};
+use runtime::Runtime;
 use storage::disk::RealDisk;
 
 const SCHEMES: [&str; 5] = ["s3", "gs", "gcs", "azure", "azblob"];

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use backup::Places;
+use backup::job::Job;
+use backup::log::{History, time_of};
 use base::TimeStamp;
 use proto::pontoonpb::{ControlResponse, LogStatus, Schedule};
 use serde_json::{Value, json};
-use service::backup::log::{History, time_of};
-use service::backup::{Job, Places};
 
 use super::flags::ScheduleArgs;
 use super::show::one_line;

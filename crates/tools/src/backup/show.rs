@@ -4,11 +4,13 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use backup::Chain;
+use backup::job::{Found, Progress, Restored, Taken, Verified};
+use backup::log::{History, time_of};
+use backup::storage::OnWait;
 use base::TimeStamp;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
-use service::backup::log::{History, time_of};
-use service::backup::{Chain, Found, OnWait, Progress, Restored, Taken, Verified};
 use tokio::task::JoinHandle;
 
 use crate::table::Table;
@@ -192,7 +194,7 @@ fn cells(Found { name, head, files, is_partial, fault }: &Found) -> [String; 9] 
     ];
     [
         name.clone(),
-        or_none(head.map(service::backup::Head::time)),
+        or_none(head.map(backup::format::Head::time)),
         or_none(head.map(|head| head.id.clone())),
         or_none(head.map(|head| head.api_version.clone())),
         or_none(head.and_then(|head| Some(head.since.as_ref()?.place.clone()))),

@@ -5,13 +5,13 @@ use std::time::Instant;
 
 use base::Prng;
 use bytes::Bytes;
+use client::remote::GrpcLink;
 use client::{ApiVersion, Pair, Raw};
 
 use super::keys::key;
 use super::pace::{self, Measured, Pace};
 use super::report::Report;
 use super::{RawArgs, Workload};
-use crate::remote::GrpcLink;
 use crate::{CommandError, complain};
 
 /// Connects, runs the clients and sums up what they measured.

@@ -1,9 +1,10 @@
 //! Many regions: cuts the key space of a server into pieces, by `SplitRegions` of its placement
 //! driver, as a client would.
 
+use client::remote::Placement;
+
 use super::RegionsArgs;
 use crate::CommandError;
-use crate::remote::Placement;
 
 /// Keys in one call.
 const KEYS_A_CALL: usize = 250;

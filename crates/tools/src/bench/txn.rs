@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use base::Prng;
 use bytes::Bytes;
+use client::remote::GrpcLink;
 use client::{ClientError, Db, Txn, TxnOptions};
 
 use super::keys::key;
@@ -16,7 +17,6 @@ use super::pace::{self, Measured, Pace};
 use super::report::Report;
 use super::{TxnArgs, TxnWorkload};
 use crate::CommandError;
-use crate::remote::GrpcLink;
 
 /// The initial balance of an account.
 const BALANCE: u64 = 1_000;

@@ -2,11 +2,11 @@
 //! step; this waits for the end and says what it was.
 
 use base::codec;
+use client::remote::http::{HttpFailure, refusal};
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, Repeat, list, name_of, number, text};
 use super::show::{print, table_of};
-use crate::remote::http::{HttpFailure, refusal};
 use crate::shell::{parse_hex, quote, read_key, to_hex};
 use crate::{CommandError, complain};
 

@@ -7,13 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
+use client::remote::http::refusal;
 use serde_json::{Value, json};
 
 use super::change::ask_leader;
 use super::cluster::{Cluster, list, name_of, number, text};
 use super::show::{print, print_json};
 use crate::CommandError;
-use crate::remote::http::refusal;
 use crate::table::Table;
 
 /// A replica that says nothing so long may have nothing to say: it was just started, got a

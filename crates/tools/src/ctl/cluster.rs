@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
+use client::remote::http::{Answer, Asked, HttpFailure, refusal, request_of, request_over};
+use client::remote::{clusters_at, one_cluster, store_at};
 use net::{Dialer, Meant, host_and_port};
 use serde_json::Value;
 
 use crate::CommandError;
 use crate::outage::{NoReport, Report, Watch};
-use crate::remote::http::{Answer, Asked, HttpFailure, refusal, request_of, request_over};
-use crate::remote::{clusters_at, one_cluster, store_at};
 
 /// An answer from memory is there in this time.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);

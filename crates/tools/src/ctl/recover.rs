@@ -3,12 +3,12 @@
 //! The plan is shown; with `--yes` it is carried out. If the placement driver's own region is among
 //! those that lost their majority, it comes first: only then somebody knows of the others.
 
+use client::remote::http::refusal;
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, list, text};
 use super::show::print;
 use crate::CommandError;
-use crate::remote::http::refusal;
 
 const PATH: &str = "/pd/api/v1/admin/unsafe/remove-failed-stores";
 

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use base::StoreId;
+use client::remote::http::refusal;
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, list, name_of, number, text};
 use crate::CommandError;
 use crate::outage::decides_without;
-use crate::remote::http::refusal;
 use crate::shell::{parse_hex, quote};
 use crate::table::Table;
 

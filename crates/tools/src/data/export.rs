@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use backup::format::Row;
+use backup::job::Exported;
 use bytes::Bytes;
 use indicatif::ProgressBar;
-use service::backup::{Exported, Row};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 

@@ -5,9 +5,10 @@ use std::io::{self, IsTerminal, Read};
 use std::path::Path;
 use std::time::SystemTime;
 
+use backup::format::Row;
+use backup::job::Target;
 use base::KeyRange;
 use bytes::Bytes;
-use service::backup::{Row, Target};
 use tokio::sync::mpsc;
 
 use super::flags::{Format, ImportArgs, named};

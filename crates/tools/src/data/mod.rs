@@ -1,8 +1,8 @@
 //! `pontoon import` and `pontoon export`: keys and values from and to CSV, TSV and JSON lines.
 //!
 //! ```text
-//!   import:  file ─ lines ─ read (cells, JSON) ─ sort ─ pages ──▶ service::backup ──▶ stores
-//!   export:  file ◀─ output ◀─ write ◀────────────────── pages ── service::backup ◀── stores
+//!   import:  file ─ lines ─ read (cells, JSON) ─ sort ─ pages ──▶ backup_api ──▶ stores
+//!   export:  file ◀─ output ◀─ write ◀────────────────── pages ── backup_api ◀── stores
 //! ```
 //!
 //! `form` says how bytes stand in text, both ways.
@@ -26,10 +26,12 @@ mod write;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use backup::format::Kind;
+use backup::job::{Job, JobOptions, Progress, Target};
+use client::remote;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
-use service::Runtime;
-use service::backup::{Job, JobOptions, Kind, Progress, Target};
-use service::clock::Clock;
+use runtime::Runtime;
+use runtime::clock::Clock;
 
 pub use self::export::export;
 use self::flags::Shared;
@@ -37,7 +39,7 @@ pub use self::flags::{ExportArgs, ImportArgs};
 pub use self::import::import;
 use crate::backup::{GrpcCluster, megabytes, one_line};
 use crate::outage::{SLOW_AFTER, Watch};
-use crate::{CommandError, complain, keyspaces, remote};
+use crate::{CommandError, complain, keyspaces};
 
 const DRAW_INTERVAL: Duration = Duration::from_millis(200);
 

@@ -11,8 +11,8 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use backup::format::Row;
 use bytes::{Buf, Bytes};
-use service::backup::Row;
 
 /// A run has so many pages, and so has a region that the import makes.
 const PAGES_A_RUN: usize = 8;

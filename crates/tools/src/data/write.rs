@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use service::backup::Row;
+use backup::format::Row;
 
 use super::cells::{has_outer_blanks, may_have_escapes};
 use super::flags::Format;

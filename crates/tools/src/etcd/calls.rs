@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 use access::keyspaces;
 use bytes::Bytes;
 use client::LinkError;
+use client::remote::{CALL_TIMEOUT, Placement};
+use etcd_snapshot::{fill_of_mark, row_of_users};
 use proto::SignedChannel;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{CompactionRequest, RangeRequest, RangeResponse};
@@ -12,10 +14,7 @@ use proto::pontoonpb::backups_client::BackupsClient;
 use proto::pontoonpb::control_request::Task;
 use proto::pontoonpb::fill::Step;
 use proto::pontoonpb::{AccessTable, Adopt, ControlRequest, ControlResponse, Describe, Fill};
-use service::etcd::snapshot::{fill_of_mark, row_of_users};
 use tonic::{Code, Response, Status};
-
-use crate::remote::{CALL_TIMEOUT, Placement};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 

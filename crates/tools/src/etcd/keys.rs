@@ -7,12 +7,10 @@ use std::fs::File;
 use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 
+use backup::format::Row;
+use etcd_snapshot::{Contents, Entry, FileError, RESIDENT_BYTES_MAX, SnapshotFile, is_local};
 use prost::Message;
 use proto::mvccpb::KeyValue;
-use service::backup::Row;
-use service::etcd::snapshot::{
-    Contents, Entry, FileError, RESIDENT_BYTES_MAX, SnapshotFile, is_local,
-};
 use tempfile::SpooledTempFile;
 
 use crate::CommandError;

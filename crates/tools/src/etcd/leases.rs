@@ -5,13 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use etcd_snapshot::LEASE_TTL_MIN;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseRevokeRequest,
     LeaseTimeToLiveRequest,
 };
-use service::etcd::snapshot::LEASE_TTL_MIN;
 use tonic::{Code, Response, Status};
 
 use super::calls::{Calls, Stop};

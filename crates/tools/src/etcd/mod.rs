@@ -16,19 +16,19 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
+use client::remote::Placement;
+use etcd_snapshot::is_local;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use net::Dialer;
 use proto::mvccpb::KeyValue;
 use proto::pontoonpb::fill::Step;
 use proto::pontoonpb::{FillBegin, FillEnd, FillKeys};
 use serde_json::json;
-use service::etcd::snapshot::is_local;
 
 use self::calls::{Calls, Stop};
 use self::keys::Keys;
 use crate::backup::{Way, interruption, megabytes, one_line};
 use crate::outage::{SLOW_AFTER, Watch};
-use crate::remote::Placement;
 use crate::{CommandError, complain, say};
 
 /// As the first key of a range the least of all keys; as its end, no end.

@@ -1,6 +1,7 @@
 //! Carries out commands, and shows the cluster and the help.
 
 use bytes::Bytes;
+use client::remote::{GrpcLink, Placement, RegionInfo};
 use client::{Db, Keys, Txn};
 use proto::metapb;
 use serde_json::{Value, json};
@@ -8,7 +9,6 @@ use serde_json::{Value, json};
 use super::command::{Action, Command, Group, LIMIT_DEFAULT, Usage, find, usages};
 use super::output::{Output, shorten};
 use crate::connection::Connection;
-use crate::remote::{GrpcLink, Placement, RegionInfo};
 use crate::{CommandError, keyspaces};
 
 /// A connected shell without its input.

@@ -4,6 +4,7 @@
 //! begin with `m`. Without that text columns have numbers, and their bytes are shown as they are.
 
 use bytes::Bytes;
+use client::remote::GrpcLink;
 use client::{Pair, Snapshot};
 use coprocessor::{shown, tipb};
 use serde::Deserialize;
@@ -11,7 +12,6 @@ use serde::Deserialize;
 use super::execute::Session;
 use super::output::shorten;
 use crate::CommandError;
-use crate::remote::GrpcLink;
 use crate::table::Table;
 
 /// Where the descriptions of all tables lie: the fields of `DB:1`, `DB:2` and so on.

@@ -151,7 +151,7 @@ impl Session<'_> {
         table
     }
 
-    fn take_txn(&mut self) -> Result<client::Txn<crate::remote::GrpcLink>, CommandError> {
+    fn take_txn(&mut self) -> Result<client::Txn<client::remote::GrpcLink>, CommandError> {
         self.txn.take().ok_or_else(none_begun)
     }
 }

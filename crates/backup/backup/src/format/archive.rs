@@ -9,19 +9,19 @@ use bytes::Bytes;
 use external::{Storage, StorageError};
 use proto::backup::StorageBackend;
 use proto::pontoonpb::{self, WorkResponse};
+use runtime::Runtime;
 
 use super::cipher::Cipher;
 use super::file::Listed;
 use super::rows::{Rows, Sum, Tally};
 use super::span::{Kind, Span};
-use crate::runtime::Runtime;
 
 /// A page of merged files ends here. One file is never cut for its size.
 const MERGED_BYTES_MAX: usize = 24 << 20;
 
 /// Why files gave no rows.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Unread {
+pub enum Unread {
     /// A file is missing or not as it was written.
     #[error("{0}")]
     Damaged(String),
@@ -32,30 +32,30 @@ pub(crate) enum Unread {
 
 /// The files of one backup.
 #[derive(Clone)]
-pub(crate) struct Archive {
-    pub(crate) storage: Arc<dyn Storage>,
+pub struct Archive {
+    pub storage: Arc<dyn Storage>,
     /// The storage as a store is told of it.
-    pub(crate) backend: StorageBackend,
-    pub(crate) cipher: Option<Cipher>,
-    pub(crate) runtime: Runtime,
+    pub backend: StorageBackend,
+    pub cipher: Option<Cipher>,
+    pub runtime: Runtime,
     /// Stands before the name of a file in messages.
-    pub(crate) label: String,
+    pub label: String,
 }
 
 /// Rows of a span, or what is left of them once they are summed or written.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Page {
-    pub(crate) rows: Rows,
-    pub(crate) tally: Tally,
+pub struct Page {
+    pub rows: Rows,
+    pub tally: Tally,
     /// The sum of the rows as of an earlier backup.
-    pub(crate) before: Sum,
-    pub(crate) file: Option<Listed>,
+    pub before: Sum,
+    pub file: Option<Listed>,
     /// The first key behind the page; `None` if the page reaches the span's end.
-    pub(crate) next: Option<Bytes>,
+    pub next: Option<Bytes>,
 }
 
 impl Page {
-    pub(crate) fn into_wire(self) -> WorkResponse {
+    pub fn into_wire(self) -> WorkResponse {
         WorkResponse {
             next: self.next.unwrap_or_default(),
             lasting: self.tally.lasting.to_wire(),
@@ -102,7 +102,7 @@ impl Archive {
     }
 
     /// Writes a file, unless there are no rows.
-    pub(crate) async fn write(
+    pub async fn write(
         &self,
         name: String,
         kind: Kind,
@@ -136,20 +136,20 @@ impl Archive {
 }
 
 /// Files of a backup in a chain.
-pub(crate) struct Layer {
-    pub(crate) archive: Archive,
-    pub(crate) files: Vec<Listed>,
+pub struct Layer {
+    pub archive: Archive,
+    pub files: Vec<Listed>,
 }
 
 /// All files of a chain that have keys of a span.
-pub(crate) struct Layers {
+pub struct Layers {
     /// In the cluster's keys.
-    pub(crate) span: Span,
+    pub span: Span,
     /// Stands in the cluster before each key of the files.
-    pub(crate) prefix: Bytes,
+    pub prefix: Bytes,
     /// The oldest backup first.
-    pub(crate) layers: Vec<Layer>,
-    pub(crate) runtime: Runtime,
+    pub layers: Vec<Layer>,
+    pub runtime: Runtime,
 }
 
 impl Layers {
@@ -168,7 +168,7 @@ impl Layers {
 
     /// The newest row of each key from the span's start on, deleted keys included. One file is in
     /// memory at a time, however long the chain is.
-    pub(crate) async fn page(&self) -> Result<Page, Unread> {
+    pub async fn page(&self) -> Result<Page, Unread> {
         let mut range = self.span.without(&self.prefix).range();
         let mut page = Page::default();
         for Layer { archive, files } in &self.layers {
@@ -197,7 +197,7 @@ impl Layers {
     }
 
     /// Reads a page for its sums alone.
-    pub(crate) async fn check(&self, horizon_s: u64, has_keyspaces: bool) -> Result<Page, Unread> {
+    pub async fn check(&self, horizon_s: u64, has_keyspaces: bool) -> Result<Page, Unread> {
         let Page { rows, next, .. } = self.page().await?;
         let tally = compute(&self.runtime, move || Tally {
             keyspaces: if has_keyspaces { keyspaces(&rows) } else { BTreeSet::new() },
@@ -207,7 +207,7 @@ impl Layers {
     }
 
     /// Turns a page with all rows of the span into a page with their differences from the files.
-    pub(crate) async fn compare(mut self, found: Page) -> Result<Page, Unread> {
+    pub async fn compare(mut self, found: Page) -> Result<Page, Unread> {
         self.span = self.span.until(found.next.as_ref());
         let known = self.page().await?;
         let range = self.span.until(known.next.as_ref()).range();

@@ -42,11 +42,11 @@ impl MasterKey {
     }
 
     /// The key as a schedule keeps it.
-    pub(crate) fn secret(&self) -> Bytes {
+    pub fn secret(&self) -> Bytes {
         self.0.clone().into()
     }
 
-    pub(crate) fn of_secret(secret: &[u8]) -> Self {
+    pub fn of_secret(secret: &[u8]) -> Self {
         Self(secret.to_vec())
     }
 
@@ -99,7 +99,7 @@ fn derive(key: &[u8], purpose: impl AsRef<[u8]>) -> Bytes {
 
 /// The key of one backup.
 #[derive(Clone)]
-pub(crate) struct Cipher(pub(crate) Bytes);
+pub struct Cipher(pub Bytes);
 
 impl Cipher {
     /// Tells a wrong key from a damaged file, and gives nothing of the key away.

@@ -7,15 +7,15 @@ use encryption::{Cipher, Method};
 use proto::backup::CipherInfo;
 use proto::encryptionpb::EncryptionMethod;
 
-pub(crate) const IV_BYTES: usize = 16;
+pub const IV_BYTES: usize = 16;
 
 /// A key of 16, 24 or 32 bytes.
 #[derive(Clone)]
-pub(crate) struct CtrKey(Arc<Cipher>);
+pub struct CtrKey(Arc<Cipher>);
 
 impl CtrKey {
     /// `None` if the method is none. An error is a text for the client.
-    pub(crate) fn new(method: i32, key: &Bytes) -> Result<Option<Self>, String> {
+    pub fn new(method: i32, key: &Bytes) -> Result<Option<Self>, String> {
         let (method, length) = match EncryptionMethod::try_from(method) {
             Ok(EncryptionMethod::Unknown | EncryptionMethod::Plaintext) => return Ok(None),
             Ok(EncryptionMethod::Aes128Ctr) => (Method::Aes128Ctr, 16),
@@ -30,12 +30,12 @@ impl CtrKey {
         Ok(Some(Self(Arc::new(cipher))))
     }
 
-    pub(crate) fn of(cipher: Option<&CipherInfo>) -> Result<Option<Self>, String> {
+    pub fn of(cipher: Option<&CipherInfo>) -> Result<Option<Self>, String> {
         cipher.map_or(Ok(None), |cipher| Self::new(cipher.cipher_type, &cipher.cipher_key))
     }
 
     /// Encrypts or decrypts the bytes that lie at `offset` of a file.
-    pub(crate) fn apply(&self, iv: &[u8], offset: u64, bytes: &mut [u8]) -> Result<(), String> {
+    pub fn apply(&self, iv: &[u8], offset: u64, bytes: &mut [u8]) -> Result<(), String> {
         let wrong = |_| format!("the iv of the file has {} bytes, and needs {IV_BYTES}", iv.len());
         self.0.apply(u128::from_be_bytes(iv.try_into().map_err(wrong)?), offset, bytes);
         Ok(())

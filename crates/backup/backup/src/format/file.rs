@@ -46,7 +46,7 @@ pub(crate) struct About {
 
 /// A file, as a manifest lists it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Listed {
+pub struct Listed {
     pub(crate) name: String,
     #[serde(flatten)]
     pub(crate) about: About,
@@ -94,7 +94,7 @@ impl Listed {
     }
 
     /// A line of a manifest; `None` if the line is not sound.
-    pub(crate) fn parse(line: &str) -> Option<Self> {
+    pub fn parse(line: &str) -> Option<Self> {
         serde_json::from_str(line).ok().filter(Self::is_sound)
     }
 
@@ -150,8 +150,8 @@ impl Listed {
 
 #[cfg(test)]
 mod tests {
-    use super::super::rows::Row;
     use super::*;
+    use crate::format::rows::Row;
 
     fn rows() -> Rows {
         let mut bytes = Vec::new();

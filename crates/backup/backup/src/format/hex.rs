@@ -4,11 +4,11 @@ use bytes::Bytes;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serializer};
 
-pub(crate) fn to_hex(bytes: &[u8]) -> String {
+pub fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-pub(crate) fn from_hex(digits: &str) -> Option<Vec<u8>> {
+pub fn from_hex(digits: &str) -> Option<Vec<u8>> {
     let digit = |byte: u8| char::from(byte).to_digit(16);
     let byte = |pair: &[u8]| Some((digit(pair[0])? << 4 | digit(*pair.get(1)?)?) as u8);
     digits.as_bytes().chunks(2).map(byte).collect()
@@ -27,11 +27,11 @@ pub(super) fn deserialize<'a, D: Deserializer<'a>>(from: D) -> Result<Bytes, D::
 pub(super) mod short {
     use super::{Deserialize, Deserializer, Error, Serializer};
 
-    pub(in super::super) fn serialize<S: Serializer>(sum: &u32, to: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(sum: &u32, to: S) -> Result<S::Ok, S::Error> {
         to.serialize_str(&format!("{sum:08x}"))
     }
 
-    pub(in super::super) fn deserialize<'a, D: Deserializer<'a>>(from: D) -> Result<u32, D::Error> {
+    pub(crate) fn deserialize<'a, D: Deserializer<'a>>(from: D) -> Result<u32, D::Error> {
         u32::from_str_radix(&String::deserialize(from)?, 16).map_err(D::Error::custom)
     }
 }

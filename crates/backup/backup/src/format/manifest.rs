@@ -16,7 +16,7 @@ use super::rows::Sum;
 use super::span::{Kind, Scope, Span};
 
 /// The name of the list.
-pub(crate) const MANIFEST: &str = "manifest.jsonl";
+pub const MANIFEST: &str = "manifest.jsonl";
 
 /// The format of new backups.
 pub(crate) const FORMAT: u32 = 3;
@@ -58,20 +58,20 @@ pub struct Since {
 
 /// A key range and the sum of its rows, those in earlier backups included.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Piece {
+pub struct Piece {
     #[serde(flatten)]
     pub(crate) span: Span,
     pub(crate) sum: Sum,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Manifest {
-    pub(crate) head: Head,
-    pub(crate) scope: Scope,
+pub struct Manifest {
+    pub head: Head,
+    pub scope: Scope,
     /// By kind and first key. No two overlap.
-    pub(crate) files: Vec<Listed>,
+    pub files: Vec<Listed>,
     /// The scope without a gap, in order. Empty before format 3.
-    pub(crate) pieces: Vec<Piece>,
+    pub pieces: Vec<Piece>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -168,7 +168,7 @@ impl Manifest {
         &rest[..rest.partition_point(|file| file.about.kind == span.kind && file.touches(&range))]
     }
 
-    pub(crate) fn encode(&self, cipher: Option<&Cipher>) -> Bytes {
+    pub fn encode(&self, cipher: Option<&Cipher>) -> Bytes {
         let mut text = line(&self.head);
         let head = text.len();
         text.extend(line(&Line::Scope { scope: self.scope.clone() }));
@@ -246,8 +246,8 @@ impl Manifest {
 
 #[cfg(test)]
 mod tests {
-    use super::super::rows::{Row, Rows};
     use super::*;
+    use crate::format::rows::{Row, Rows};
 
     fn manifest() -> Manifest {
         let head = Head {

@@ -16,20 +16,18 @@
 
 mod archive;
 mod cipher;
+pub mod ctr;
 mod file;
 mod hex;
 mod manifest;
 mod rows;
 mod span;
 
-pub(super) use self::archive::{Archive, Layer, Layers, Page, Unread};
-pub(super) use self::cipher::Cipher;
-pub use self::cipher::{GivenKeys, MasterKey};
-pub(super) use self::file::Listed;
-pub(super) use self::hex::{from_hex, to_hex};
-pub(super) use self::manifest::{BadManifest, FORMAT, MANIFEST, Manifest, Piece, Since};
-pub use self::manifest::{Head, version_name};
-pub use self::rows::Row;
-pub(super) use self::rows::{ROW_HEAD, Rows, Sum, Tally};
-pub use self::span::Kind;
-pub(super) use self::span::{Scope, Span, keyspace_prefix};
+pub use self::archive::{Archive, Layer, Layers, Page, Unread};
+pub use self::cipher::{Cipher, GivenKeys, MasterKey};
+pub use self::file::Listed;
+pub use self::hex::{from_hex, to_hex};
+pub(crate) use self::manifest::{BadManifest, FORMAT, Piece, Since};
+pub use self::manifest::{Head, MANIFEST, Manifest, version_name};
+pub use self::rows::{ROW_HEAD, Row, Rows, Sum, Tally};
+pub use self::span::{Kind, Scope, Span, keyspace_prefix};

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// Bytes of a row beside its key and value.
-pub(crate) const ROW_HEAD: usize = 16;
+pub const ROW_HEAD: usize = 16;
 
 /// A key and its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub struct Row<'a> {
 }
 
 impl<'a> Row<'a> {
-    pub(crate) fn deleted(key: &'a [u8]) -> Self {
+    pub fn deleted(key: &'a [u8]) -> Self {
         Self { key, value: &[], expiry_s: DELETED_S }
     }
 
@@ -35,7 +35,7 @@ impl<'a> Row<'a> {
     }
 
     /// Whether the row is still there after this second.
-    pub(crate) fn outlasts(&self, horizon_s: u64) -> bool {
+    pub fn outlasts(&self, horizon_s: u64) -> bool {
         self.expiry_s == 0 || self.expiry_s > horizon_s.max(DELETED_S)
     }
 
@@ -55,16 +55,16 @@ impl<'a> Row<'a> {
 
 /// Whole rows with ascending keys, as [`RawRow`] encodes them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Rows(Bytes);
+pub struct Rows(Bytes);
 
 impl Rows {
     /// Rows that this program has appended in key order.
-    pub(crate) fn appended(bytes: impl Into<Bytes>) -> Self {
+    pub fn appended(bytes: impl Into<Bytes>) -> Self {
         Self(bytes.into())
     }
 
     /// `None` if the bytes are not whole rows in key order.
-    pub(crate) fn checked(bytes: Bytes) -> Option<Self> {
+    pub fn checked(bytes: Bytes) -> Option<Self> {
         let mut rest = &bytes[..];
         let mut last = None;
         while !rest.is_empty() {
@@ -77,7 +77,7 @@ impl Rows {
         Some(Self(bytes))
     }
 
-    pub(crate) fn bytes(&self) -> &Bytes {
+    pub fn bytes(&self) -> &Bytes {
         &self.0
     }
 
@@ -85,7 +85,7 @@ impl Rows {
         self.0
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = Row<'_>> {
+    pub fn iter(&self) -> impl Iterator<Item = Row<'_>> {
         let mut rest = &self.0[..];
         std::iter::from_fn(move || Row::take(&mut rest))
     }
@@ -110,7 +110,7 @@ impl Rows {
         }
     }
 
-    pub(crate) fn within(&self, range: &KeyRange) -> Self {
+    pub fn within(&self, range: &KeyRange) -> Self {
         let rest = Self(self.0.slice(self.find(|row, _| row.key >= &range.start[..])..));
         if range.end.is_empty() {
             return rest;
@@ -128,7 +128,7 @@ impl Rows {
     }
 
     /// Takes the first rows that fit into `bytes_max`, and at least one.
-    pub(crate) fn take_front(&mut self, bytes_max: usize) -> Self {
+    pub fn take_front(&mut self, bytes_max: usize) -> Self {
         let is_beyond = |row: &Row<'_>, offset| {
             offset > 0 && offset + row.key.len() + row.value.len() > bytes_max
         };
@@ -136,7 +136,7 @@ impl Rows {
     }
 
     /// The rows of both; a row of `newer` takes the place of the row with its key.
-    pub(crate) fn under(self, newer: Self) -> Self {
+    pub fn under(self, newer: Self) -> Self {
         if self.0.is_empty() || newer.0.is_empty() {
             return if newer.0.is_empty() { self } else { newer };
         }
@@ -198,7 +198,7 @@ fn side_by_side<'a>(
 
 /// The checksum of a set of rows. Sums add up, so a range has the same sum however it is cut.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Sum {
+pub struct Sum {
     pub(crate) rows: u64,
     /// Of keys and values.
     pub(crate) bytes: u64,
@@ -207,7 +207,7 @@ pub(crate) struct Sum {
 }
 
 impl Sum {
-    pub(crate) fn of(row: &Row<'_>) -> Self {
+    pub fn of(row: &Row<'_>) -> Self {
         let xxh3 = xxh3_64_with_seed(row.key, xxh3_64(row.value) ^ row.expiry_s);
         Self { rows: 1, bytes: (row.key.len() + row.value.len()) as u64, xxh3 }
     }
@@ -246,16 +246,16 @@ impl std::iter::Sum for Sum {
 /// The sums of a range's rows. Rows that expire up to a horizon are summed apart: two looks at
 /// different times agree only on the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Tally {
+pub struct Tally {
     pub(crate) lasting: Sum,
     pub(crate) fleeting: Sum,
-    pub(crate) first_key: Option<Bytes>,
+    pub first_key: Option<Bytes>,
     /// Filled by a check of files alone.
     pub(crate) keyspaces: BTreeSet<u32>,
 }
 
 impl Tally {
-    pub(crate) fn add(&mut self, row: &Row<'_>, horizon_s: u64) -> Sum {
+    pub fn add(&mut self, row: &Row<'_>, horizon_s: u64) -> Sum {
         let sum = Sum::of(row);
         *(if row.outlasts(horizon_s) { &mut self.lasting } else { &mut self.fleeting }) += sum;
         self.first_key.get_or_insert_with(|| Bytes::copy_from_slice(row.key));
@@ -263,7 +263,7 @@ impl Tally {
     }
 
     /// Counts a row without hashing it, for a tally that is shown and not compared.
-    pub(crate) fn count(&mut self, row: &Row<'_>) {
+    pub fn count(&mut self, row: &Row<'_>) {
         self.lasting += Sum::counted(1, (row.key.len() + row.value.len()) as u64);
         self.first_key.get_or_insert_with(|| Bytes::copy_from_slice(row.key));
     }

@@ -38,12 +38,12 @@ impl Kind {
         }
     }
 
-    pub(crate) fn named(name: &str) -> Option<Self> {
+    pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.name() == name)
     }
 
     /// The family of raw rows.
-    pub(crate) fn family(self) -> Cf {
+    pub fn family(self) -> Cf {
         match self {
             Self::RawLock => Cf::Lock,
             Self::RawWrite => Cf::Write,
@@ -70,33 +70,33 @@ impl Kind {
 }
 
 /// The first bytes of a keyspace's keys in API V2.
-pub(crate) fn keyspace_prefix(kind: Kind, keyspace: u32) -> Bytes {
+pub fn keyspace_prefix(kind: Kind, keyspace: u32) -> Bytes {
     let mode = if kind == Kind::Txn { b'x' } else { b'r' };
     ((u32::from(mode) << 24) + keyspace).to_be_bytes().to_vec().into()
 }
 
 /// Keys of one kind, as clients have them.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Span {
-    pub(crate) kind: Kind,
+pub struct Span {
+    pub kind: Kind,
     #[serde(with = "hex")]
-    pub(crate) start: Bytes,
+    pub start: Bytes,
     /// Empty: open.
     #[serde(with = "hex")]
-    pub(crate) end: Bytes,
+    pub end: Bytes,
 }
 
 impl Span {
-    pub(crate) fn new(kind: Kind, range: KeyRange) -> Self {
+    pub fn new(kind: Kind, range: KeyRange) -> Self {
         Self { kind, start: range.start, end: range.end }
     }
 
-    pub(crate) fn range(&self) -> KeyRange {
+    pub fn range(&self) -> KeyRange {
         KeyRange::new(self.start.clone(), self.end.clone())
     }
 
     /// The keys in the form in which regions are split.
-    pub(crate) fn region_range(&self, api: ApiVersion) -> KeyRange {
+    pub fn region_range(&self, api: ApiVersion) -> KeyRange {
         let key = |key| self.kind.region_key(api, key);
         let end = if self.end.is_empty() { Bytes::new() } else { key(&self.end) };
         KeyRange::new(key(&self.start), end)
@@ -108,12 +108,12 @@ impl Span {
     }
 
     /// The keys below `next`, if there is such a key.
-    pub(crate) fn until(&self, next: Option<&Bytes>) -> Self {
+    pub fn until(&self, next: Option<&Bytes>) -> Self {
         Self { end: next.unwrap_or(&self.end).clone(), ..self.clone() }
     }
 
     /// A key at which the span can be cut in two.
-    pub(crate) fn inside(&self, key: Bytes) -> Option<Bytes> {
+    pub fn inside(&self, key: Bytes) -> Option<Bytes> {
         (key > self.start && self.range().is_before_end(&key)).then_some(key)
     }
 
@@ -132,7 +132,7 @@ impl Span {
     }
 
     /// The span with `prefix` before each key.
-    pub(crate) fn behind(&self, prefix: &[u8]) -> Self {
+    pub fn behind(&self, prefix: &[u8]) -> Self {
         let Some(prefix) = prefix.first_chunk::<4>() else { return self.clone() };
         let end = match &self.end[..] {
             [] => (u32::from_be_bytes(*prefix) + 1).to_be_bytes().to_vec(),
@@ -153,11 +153,11 @@ impl Span {
 
 /// The keys that a backup or a restore is about.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Scope(pub(crate) Vec<Span>);
+pub struct Scope(pub(crate) Vec<Span>);
 
 impl Scope {
     /// All keys that clients of a cluster can have.
-    pub(crate) fn all(api: ApiVersion) -> Self {
+    pub fn all(api: ApiVersion) -> Self {
         let whole = |kind| Span::new(kind, KeyRange::all());
         let of_mode =
             |(kind, mode): (Kind, u8)| Span::new(kind, KeyRange::new(vec![mode], vec![mode + 1]));
@@ -214,7 +214,7 @@ impl Scope {
         !self.intersect(&Self::of_keyspace(keyspace, &KeyRange::all())).0.is_empty()
     }
 
-    pub(crate) fn covers(&self, span: &Span) -> bool {
+    pub fn covers(&self, span: &Span) -> bool {
         self.0.iter().any(|own| own.kind == span.kind && own.range().covers(&span.range()))
     }
 }

@@ -8,14 +8,16 @@ use base::{Instant, TimeStamp};
 use bytes::Bytes;
 use client::{ClientError, Db, DbOptions, LinkError, PlacementReply, PlacementRequest};
 use proto::kvrpcpb::Context;
-use proto::pontoonpb::{ControlRequest, ControlResponse, WorkRequest, WorkResponse};
-use proto::pontoonpb::{control_request, work_request};
+use proto::pontoonpb::{
+    ControlRequest, ControlResponse, WorkRequest, WorkResponse, control_request, work_request,
+};
 use proto::{errorpb, metapb, pdpb};
+use runtime::backoff::Backoff;
 use txn::ApiVersion;
 
-use super::{BackupError, Cluster, Job, fail, locked};
-use crate::backup::format::{Layers, Page, Span, Unread};
-use crate::runtime::backoff::Backoff;
+use super::{Cluster, Job, locked};
+use crate::format::{Layers, Page, Span, Unread};
+use crate::{BackupError, fail};
 
 const FIRST_WAIT: Duration = Duration::from_millis(20);
 const LONGEST_WAIT: Duration = Duration::from_millis(500);
@@ -198,7 +200,7 @@ impl<C: Cluster> Job<C> {
     }
 
     pub(super) fn header(&self) -> Option<pdpb::RequestHeader> {
-        crate::driver::link::header(base::ClusterId(self.cluster.cluster_id()))
+        proto::request_header(base::ClusterId(self.cluster.cluster_id()))
     }
 
     /// The region in which a span begins. After failures every second try goes to another replica:

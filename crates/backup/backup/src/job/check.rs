@@ -9,10 +9,11 @@ use proto::pontoonpb::{Check, WorkRequest};
 use txn::ApiVersion;
 
 use super::calls::{next_key, page_of, request, with_layers};
-use super::chain::Chain;
 use super::progress::Progress;
-use super::{BackupError, Cluster, Job, JobOptions, RELAYED_MAX, fail, for_all, plan};
-use crate::backup::format::{Kind, Layers, Page, Span, Sum, Tally, Unread};
+use super::{Cluster, Job, JobOptions, RELAYED_MAX, plan};
+use crate::chain::Chain;
+use crate::format::{Kind, Layers, Page, Span, Sum, Tally, Unread};
+use crate::{BackupError, fail, for_all};
 
 /// Files that are named when many are damaged.
 const NAMED_MAX: usize = 5;

@@ -8,8 +8,9 @@ use tokio::sync::mpsc;
 
 use super::read::Wanted;
 use super::target::{Target, left_out};
-use super::{BackupError, Cluster, Job, fail};
-use crate::backup::format::Kind;
+use super::{Cluster, Job};
+use crate::format::Kind;
+use crate::{BackupError, fail};
 
 /// An export that has read all rows.
 #[derive(Clone, Debug)]
@@ -23,7 +24,7 @@ pub struct Exported {
 }
 
 impl<C: Cluster> Job<C> {
-    /// Sends the rows between two of the user's keys to `pages`, as [`Row`](crate::backup::Row)
+    /// Sends the rows between two of the user's keys to `pages`, as [`Row`](crate::format::Row)
     /// encodes them. The snapshot's versions are held however slowly the pages are taken. When
     /// `stop` returns, the run fails.
     pub async fn export(

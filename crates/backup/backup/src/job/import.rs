@@ -24,8 +24,9 @@ use txn::ApiVersion;
 use super::calls::{Failure, Located, Tries};
 use super::load::{SMALLEST_TABLE, STAGINGS_MAX};
 use super::target::Target;
-use super::{BackupError, Cluster, Job, RELAYED_MAX, plan};
-use crate::backup::format::{Kind, Rows, Span, Sum};
+use super::{Cluster, Job, RELAYED_MAX, plan};
+use crate::BackupError;
+use crate::format::{Kind, Rows, Span, Sum};
 
 /// Bytes of rows in one transaction, which then commits in one phase.
 const TXN_BYTES: usize = 128 << 10;
@@ -41,7 +42,7 @@ struct Run<'a, C> {
 }
 
 impl<C: Cluster> Job<C> {
-    /// Writes pages of rows, as [`Row`](crate::backup::Row) encodes them. Their keys ascend, and
+    /// Writes pages of rows, as [`Row`](crate::format::Row) encodes them. Their keys ascend, and
     /// begin with the target's prefix. Regions are first split at `borders`. Returns notices for
     /// people; the job's progress counts the rows that are known to be written.
     pub async fn import(

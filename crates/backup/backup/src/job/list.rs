@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::chain::Link;
-use super::claim::claim_number;
-use super::place::{Place, Places};
-use super::{BackupError, fail, for_all};
-use crate::backup::format::{BadManifest, GivenKeys, Head, Listed, MANIFEST, Scope, Since};
+use super::lock::claim_number;
+use crate::chain::Link;
+use crate::destination::{Place, Places};
+use crate::format::{BadManifest, GivenKeys, Head, Listed, MANIFEST, Scope, Since};
+use crate::{BackupError, fail, for_all};
 
 /// Folders that are looked into at a time.
 const AT_ONCE: usize = 16;

@@ -14,10 +14,11 @@ use proto::pontoonpb::work_request::Task;
 use proto::pontoonpb::{Load, Split, Tables, WorkRequest, WorkResponse, control_request};
 
 use super::calls::{Failure, Located, Tries, next_key, page_of, request, with_layers};
-use super::chain::Chain;
 use super::check::Step;
-use super::{BackupError, Cluster, Job};
-use crate::backup::format::{Kind, Layers, Page, Span, Sum};
+use super::{Cluster, Job};
+use crate::BackupError;
+use crate::chain::Chain;
+use crate::format::{Kind, Layers, Page, Span, Sum};
 
 /// Files below this share of a page are not worth a table.
 pub(super) const SMALLEST_TABLE: u64 = 64;

@@ -13,10 +13,11 @@ use bytes::Bytes;
 use external::{Entry, Storage, StorageError};
 use serde::{Deserialize, Serialize};
 
-use super::place::Place;
-use super::{BackupError, Cluster, Job, fail};
-use crate::backup::format::{Kind, Listed, MANIFEST, Manifest};
-use crate::backup::storage::{Patience, meant_name};
+use super::{Cluster, Job};
+use crate::destination::Place;
+use crate::format::{Kind, Listed, MANIFEST, Manifest};
+use crate::storage::{Patience, meant_name};
+use crate::{BackupError, fail};
 
 const CLAIM: &str = "claim-";
 

@@ -13,21 +13,19 @@
 //! | `import`, `export`, `target` | rows from and for a user's file |
 
 mod calls;
-mod chain;
 mod check;
-mod claim;
 mod export;
-mod hold;
 mod import;
-mod list;
+pub mod list;
 mod load;
-mod older;
-mod place;
+mod lock;
+mod old_stores;
 mod plan;
 mod progress;
 mod read;
 mod replay;
 mod restore;
+mod safe_point;
 mod state;
 mod take;
 mod target;
@@ -39,27 +37,32 @@ use std::time::Duration;
 
 use base::{Instant, KeyRange, TimeStamp};
 use client::{Link, LinkError};
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt};
 use proto::pontoonpb::control_request::Task;
 use proto::pontoonpb::{self as wire, ControlRequest, ControlResponse, WorkRequest, WorkResponse};
+use runtime::Runtime;
 use tokio::sync::Semaphore;
 use txn::ApiVersion;
 
-pub use self::chain::Chain;
 pub use self::check::Verified;
 pub use self::export::Exported;
 pub use self::list::{Found, list};
-pub use self::place::{Place, Places};
 pub use self::progress::Progress;
 pub use self::replay::Point;
 pub use self::restore::{RestoreOrder, Restored};
 pub use self::take::{TakeOrder, Taken};
 pub use self::target::Target;
-use super::format::{MasterKey, Scope};
-use super::log;
-use super::node::PAGES_MAX;
-use super::storage::Patience;
-use crate::runtime::Runtime;
+use crate::destination::{Place, Places};
+use crate::format::{MasterKey, Scope};
+use crate::storage::Patience;
+use crate::{BackupError, fail};
+
+/// Pages in memory at a time; other tasks wait.
+pub const PAGES_MAX: usize = 4;
+
+/// The notice for a caller whose page of users was not adopted.
+pub const USERS_NEED_ROOT: &str =
+    "not restored, as that needs the role root: users and roles; root adds them with --users-only";
 
 /// Tasks at a time, however many stores there are.
 const WORKERS_MAX: usize = 256;
@@ -83,15 +86,6 @@ pub trait Cluster: Link {
         &self,
         request: ControlRequest,
     ) -> impl Future<Output = Result<ControlResponse, LinkError>> + Send;
-}
-
-/// Why a backup or a restore failed: one line for people.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct BackupError(pub String);
-
-fn fail<T>(text: impl Into<String>) -> Result<T, BackupError> {
-    Err(BackupError(text.into()))
 }
 
 /// The keys that a command is about.
@@ -231,7 +225,7 @@ impl<C: Cluster> Job<C> {
         }
         // An earlier release refuses this, before the place is touched.
         let now = TimeStamp(self.look_at_log().await?.timestamp);
-        log::prepare(places, place, self.cluster.cluster_id(), now).await?;
+        crate::log::backupmeta::prepare(places, place, self.cluster.cluster_id(), now).await?;
         let schedule = wire::Schedule {
             backend: Some(place.backend.clone()),
             name: place.address.split('?').next().unwrap_or_default().to_owned(),
@@ -249,8 +243,8 @@ impl<C: Cluster> Job<C> {
         &self,
         places: &dyn Places,
         place: &Place,
-    ) -> Result<Option<log::History>, BackupError> {
-        let history = log::History::open(places, &place.address).await?;
+    ) -> Result<Option<crate::log::History>, BackupError> {
+        let history = crate::log::History::open(places, &place.address).await?;
         Ok(history.filter(|history| history.cluster_id == self.cluster.cluster_id()))
     }
 
@@ -281,21 +275,4 @@ impl<C: Cluster> Job<C> {
 /// The keys of a cluster of version `api` in a range, and in a keyspace if there is one.
 fn scope_of(api: ApiVersion, range: &KeyRange, keyspace: Option<u32>) -> Scope {
     keyspace.map_or_else(|| Scope::between(api, range), |id| Scope::of_keyspace(id, range))
-}
-
-/// Runs `work` for each task, so many at a time. The first failure stops the others. The outcomes
-/// are in the order of the tasks.
-pub(crate) async fn for_all<T, R, F: Future<Output = Result<R, BackupError>>>(
-    workers: usize,
-    tasks: Vec<T>,
-    work: impl Fn(T) -> F,
-) -> Result<Vec<R>, BackupError> {
-    let numbered = |(number, task)| {
-        let outcome = work(task);
-        async move { outcome.await.map(|outcome| (number, outcome)) }
-    };
-    let running = stream::iter(tasks).enumerate().map(numbered).buffer_unordered(workers);
-    let mut outcomes: Vec<(usize, R)> = running.try_collect().await?;
-    outcomes.sort_by_key(|(number, _)| *number);
-    Ok(outcomes.into_iter().map(|(_, outcome)| outcome).collect())
 }

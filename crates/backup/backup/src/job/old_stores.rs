@@ -8,7 +8,7 @@ use proto::pontoonpb::Read;
 use txn::ApiVersion;
 
 use super::{Cluster, Job, locked};
-use crate::backup::format::{Kind, Page, Row, Rows, Span, Sum};
+use crate::format::{Kind, Page, Row, Rows, Span, Sum};
 
 const LEFT_OUT: &str =
     "not in the backup, where stores run an earlier release: raw keys of families lock and write";

@@ -5,9 +5,9 @@ use bytes::Bytes;
 use proto::pontoonpb::Description;
 use txn::ApiVersion;
 
-use super::chain::Chain;
-use super::{BackupError, fail};
-use crate::backup::format::{Listed, Piece, Scope, Span};
+use crate::chain::Chain;
+use crate::format::{Listed, Piece, Scope, Span};
+use crate::{BackupError, fail};
 
 /// A restore cuts the cluster where so many pages lie between two borders: 64 MiB. Regions of this
 /// size are neither cut nor merged for it.
@@ -109,7 +109,7 @@ mod tests {
     use proto::pontoonpb::StoreRoom;
 
     use super::*;
-    use crate::backup::format::{Kind, Sum};
+    use crate::format::{Kind, Sum};
 
     #[test]
     fn tasks_follow_the_regions_in_the_keys_of_each_kind() {

@@ -1,10 +1,11 @@
 //! How far a job is, for whoever shows that to people.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use super::locked;
-use crate::backup::format::Sum;
+use crate::format::Sum;
 
 /// Counts of the present phase of a job.
 #[derive(Debug, Default)]

@@ -11,10 +11,11 @@ use proto::pontoonpb::work_request::Task;
 use proto::pontoonpb::{NewFile, Read, WorkRequest};
 
 use super::calls::{Failure, Tries, next_key, page_of, request, with_layers};
-use super::chain::Chain;
-use super::claim::Claim;
-use super::{BackupError, Cluster, Job};
-use crate::backup::format::{Archive, Page, Span, Tally};
+use super::lock::Claim;
+use super::{Cluster, Job};
+use crate::BackupError;
+use crate::chain::Chain;
+use crate::format::{Archive, Page, Span, Tally};
 
 /// The wait after locks were resolved.
 const LOCK_WAIT: Duration = Duration::from_millis(2);

@@ -14,14 +14,18 @@ use proto::pontoonpb::{Doubt, Mark, NamedKeyspace};
 use txn::ApiVersion;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::chain::Chain;
-use super::place::Places;
 use super::read::Wanted;
 use super::restore::{RestoreOrder, Restored, check_keyspace};
-use super::{BackupError, Cluster, Job, Keys, Progress, Verified, fail, for_all};
-use crate::backup::format::{GivenKeys, Kind, Row, Scope, Span, Sum, version_name};
-use crate::backup::log::{History, LogKeys, LoggedChange, Reader, Step, time_of};
-use crate::backup::pace::Pace;
+use super::{Cluster, Job, Keys, Progress, Verified};
+use crate::chain::Chain;
+use crate::destination::Places;
+use crate::format::{GivenKeys, Kind, Row, Scope, Span, Sum, version_name};
+use crate::log::index::LoggedChange;
+use crate::log::keys::LogKeys;
+use crate::log::reader::{Reader, Step};
+use crate::log::{History, time_of};
+use crate::rate_limit::Pace;
+use crate::{BackupError, fail, for_all};
 
 /// Changes are gathered up to so many bytes, so that a key that changes often is written seldom.
 const GATHERED_BYTES: usize = 64 << 20;

@@ -16,15 +16,16 @@ use proto::kvrpcpb::KvPair;
 use txn::ApiVersion;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::chain::Chain;
 use super::check::{Step, all_whole};
 use super::read::Wanted;
 use super::state::OF_WHOLE;
-use super::{BackupError, Cluster, Job, Keys, fail, for_all, plan, scope_of};
-use crate::backup::format::{
+use super::{Cluster, Job, Keys, plan, scope_of};
+use crate::chain::Chain;
+use crate::format::{
     FORMAT, Kind, ROW_HEAD, Scope, Span, Sum, Tally, keyspace_prefix, version_name,
 };
-use crate::backup::pace::Pace;
+use crate::rate_limit::Pace;
+use crate::{BackupError, fail, for_all};
 
 /// The sums of the first check leave out the rows that expire within this time.
 const FIRST_HORIZON_S: u64 = 3_600;

@@ -7,7 +7,8 @@ use placement::backup::HOLDS;
 use proto::pontoonpb::Hold;
 use proto::pontoonpb::control_request::Task;
 
-use super::{BackupError, Cluster, Job};
+use super::{Cluster, Job};
+use crate::BackupError;
 
 /// If the command is killed, garbage collection goes on after so many seconds.
 const HOLD_S: u32 = 300;

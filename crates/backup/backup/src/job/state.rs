@@ -14,11 +14,12 @@ use proto::pontoonpb::control_request::Task;
 use proto::pontoonpb::{AccessTable, Adopt, Export};
 use txn::ApiVersion;
 
-use super::chain::Chain;
-use super::claim::Claim;
-use super::{BackupError, Cluster, Job};
-use crate::backup::format::{Archive, Kind, Listed, Row, Rows, Scope};
-use crate::backup::node::USERS_NEED_ROOT;
+use super::lock::Claim;
+use super::{Cluster, Job};
+use crate::BackupError;
+use crate::chain::Chain;
+use crate::format::{Archive, Kind, Listed, Row, Rows, Scope};
+use crate::job::USERS_NEED_ROOT;
 
 /// The weight of rows in one request; a row weighs some bytes more than it has.
 const PAGE_BYTES: usize = 1 << 20;

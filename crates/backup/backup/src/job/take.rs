@@ -10,16 +10,17 @@ use futures_util::future::{Either, select};
 use proto::pdpb;
 
 use super::calls::Failure;
-use super::chain::Chain;
-use super::claim::Claim;
-use super::place::Place;
+use super::lock::Claim;
 use super::read::Wanted;
-use super::{BackupError, Cluster, Job, Keys, fail, for_all, plan, scope_of};
-use crate::backup::format::{
+use super::{Cluster, Job, Keys, plan, scope_of};
+use crate::chain::Chain;
+use crate::destination::Place;
+use crate::format::{
     Archive, FORMAT, Head, Kind, Listed, Manifest, MasterKey, Piece, Scope, Since, Span, Sum,
     version_name,
 };
-use crate::backup::pace::Pace;
+use crate::rate_limit::Pace;
+use crate::{BackupError, fail, for_all};
 
 /// Regions asked for at once.
 const REGIONS_A_PAGE: i32 = 1_024;

@@ -7,8 +7,9 @@ use bytes::Bytes;
 use txn::ApiVersion;
 
 use super::read::Wanted;
-use super::{BackupError, Cluster, Job, fail};
-use crate::backup::format::{Kind, Span, keyspace_prefix};
+use super::{Cluster, Job};
+use crate::format::{Kind, Span, keyspace_prefix};
+use crate::{BackupError, fail};
 
 /// A look for rows of the other kind ends after so many pages, or this time.
 const LOOK_PAGES: usize = 256;

@@ -8,12 +8,13 @@ use external::{Storage, StorageError};
 use prost::Message;
 use proto::backup::BackupMeta;
 
-use super::fulls::{self, Full};
-use crate::backup::job::{BackupError, Place, Places};
+use super::full_backups::{self, Full};
+use crate::BackupError;
+use crate::destination::{Place, Places};
 
 /// The folder of the log, in the place of a schedule.
-pub(super) const LOG: &str = "log";
-pub(super) const NOTE: &str = "backupmeta";
+pub const LOG: &str = "log";
+pub const NOTE: &str = "backupmeta";
 
 pub(super) async fn read(log: &Place) -> Result<Option<BackupMeta>, BackupError> {
     let note = log.peek(NOTE).await?.map(|note| BackupMeta::decode(note.bytes));
@@ -21,7 +22,7 @@ pub(super) async fn read(log: &Place) -> Result<Option<BackupMeta>, BackupError>
 }
 
 /// The note. One that is gone or unreadable is replaced by `own`, if the place is of that cluster.
-pub(super) async fn read_or_mend(
+pub async fn read_or_mend(
     root: &Place,
     log: &Place,
     own: BackupMeta,
@@ -30,7 +31,7 @@ pub(super) async fn read_or_mend(
     if let Ok(Some(_)) = found {
         return found;
     }
-    for folder in fulls::folders(root.entries().await?).iter().rev() {
+    for folder in full_backups::folders(root.entries().await?).iter().rev() {
         match Full::read(root, folder).await {
             Full::Finished(head) if head.cluster_id == own.cluster_id => {
                 log.put(NOTE, own.encode_to_vec().into()).await?;
@@ -44,7 +45,7 @@ pub(super) async fn read_or_mend(
 }
 
 /// Writes the note as it is, so that its age begins anew. Returns whether there is a note.
-pub(super) async fn renew(log: &Place) -> Result<bool, BackupError> {
+pub async fn renew(log: &Place) -> Result<bool, BackupError> {
     let Some(note) = log.peek(NOTE).await? else { return Ok(false) };
     log.put(NOTE, note.bytes).await.map(|()| true)
 }

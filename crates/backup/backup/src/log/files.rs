@@ -13,7 +13,8 @@ use base::TimeStamp;
 use bytes::Bytes;
 
 use super::index::{INDEXES, Index, IndexName};
-use crate::backup::job::{BackupError, Place, for_all};
+use crate::destination::Place;
+use crate::{BackupError, for_all};
 
 const CHECKPOINTS: &str = "v1/global_checkpoint";
 
@@ -21,10 +22,10 @@ const CHECKPOINTS: &str = "v1/global_checkpoint";
 pub(super) const COMMAND_REQUESTS: usize = 100;
 
 /// The same for a node, which serves clients meanwhile.
-pub(super) const NODE_REQUESTS: usize = 16;
+pub const NODE_REQUESTS: usize = 16;
 
 /// Uploads the objects of a segment, and then its index.
-pub(super) async fn put_segment(
+pub async fn put_segment(
     log: &Place,
     objects: Vec<(String, Bytes)>,
     index: &Index,
@@ -35,19 +36,13 @@ pub(super) async fn put_segment(
     log.put(&index.name().path(), index.encode()).await
 }
 
-pub(super) async fn put_checkpoint(
-    log: &Place,
-    store: u64,
-    until: TimeStamp,
-) -> Result<(), BackupError> {
+pub async fn put_checkpoint(log: &Place, store: u64, until: TimeStamp) -> Result<(), BackupError> {
     log.put(&format!("{CHECKPOINTS}/{store}.ts"), until.0.to_le_bytes().to_vec().into()).await
 }
 
 /// The paths and timestamps of the stores' checkpoints. One that is archived or damaged has no
 /// timestamp.
-pub(super) async fn checkpoints(
-    log: &Place,
-) -> Result<Vec<(String, Option<TimeStamp>)>, BackupError> {
+pub async fn checkpoints(log: &Place) -> Result<Vec<(String, Option<TimeStamp>)>, BackupError> {
     let mut entries = log.entries_between(CHECKPOINTS, "", None).await?;
     entries.retain(|entry| entry.name.ends_with(".ts"));
     let paths = entries.iter().map(|entry| format!("{CHECKPOINTS}/{}", entry.name)).collect();
@@ -63,13 +58,13 @@ pub(super) async fn checkpoints(
 }
 
 /// How far any store has written the log.
-pub(super) async fn checkpoint(log: &Place) -> Result<TimeStamp, BackupError> {
+pub async fn checkpoint(log: &Place) -> Result<TimeStamp, BackupError> {
     Ok(checkpoints(log).await?.into_iter().filter_map(|(_, ts)| ts).max().unwrap_or_default())
 }
 
 /// The indexes that end at `from` or later, in the order of their beginnings. With `until`, the
 /// listing stops soon after the first index that reaches so far.
-pub(super) async fn indexes(
+pub async fn indexes(
     log: &Place,
     from: TimeStamp,
     until: Option<TimeStamp>,
@@ -82,7 +77,7 @@ pub(super) async fn indexes(
 }
 
 /// The spans of time that the log covers without a gap, as ranges of timestamps.
-pub(super) fn runs(indexes: &[IndexName]) -> Vec<RangeInclusive<TimeStamp>> {
+pub fn runs(indexes: &[IndexName]) -> Vec<RangeInclusive<TimeStamp>> {
     let mut runs: Vec<RangeInclusive<TimeStamp>> = Vec::new();
     for index in indexes {
         match runs.last_mut().filter(|run| index.after <= *run.end()) {
@@ -95,7 +90,7 @@ pub(super) fn runs(indexes: &[IndexName]) -> Vec<RangeInclusive<TimeStamp>> {
 
 /// The outermost indexes in order, each with the indexes within its span. Of two with equal spans,
 /// every caller takes the same for the cover.
-pub(super) fn covers(indexes: &[IndexName]) -> Vec<(IndexName, Vec<IndexName>)> {
+pub fn covers(indexes: &[IndexName]) -> Vec<(IndexName, Vec<IndexName>)> {
     let mut indexes = indexes.to_vec();
     indexes.sort_by_key(|index| (index.after, Reverse(index.until), *index));
     let mut covers: Vec<(IndexName, Vec<_>)> = Vec::new();

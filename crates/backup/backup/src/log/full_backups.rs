@@ -3,8 +3,9 @@
 use base::TimeStamp;
 use external::Entry;
 
-use crate::backup::format::{Head, MANIFEST};
-use crate::backup::job::{BackupError, Place};
+use crate::BackupError;
+use crate::destination::Place;
+use crate::format::{Head, MANIFEST};
 
 const FULL: &str = "full-";
 
@@ -15,24 +16,24 @@ pub fn time_of(ts: TimeStamp) -> String {
 }
 
 /// The folder of a backup that begins at `ts`. The backup's own timestamp is a moment later.
-pub(super) fn folder_at(ts: TimeStamp) -> String {
+pub fn folder_at(ts: TimeStamp) -> String {
     FULL.chars().chain(time_of(ts).chars().filter(|c| !"-:".contains(*c))).collect()
 }
 
 /// The time in the name of a folder; `None` if people have renamed the folder.
-pub(super) fn time_in(folder: &str) -> Option<TimeStamp> {
+pub fn time_in(folder: &str) -> Option<TimeStamp> {
     let time: jiff::Timestamp = folder.strip_prefix(FULL)?.parse().ok()?;
     Some(TimeStamp::compose(time.as_millisecond().try_into().ok()?, 0))
 }
 
 /// The folders of full backups among the entries of a place.
-pub(super) fn folders(entries: Vec<Entry>) -> Vec<String> {
+pub fn folders(entries: Vec<Entry>) -> Vec<String> {
     let folders = entries.into_iter().filter(|it| it.size.is_none() && it.name.starts_with(FULL));
     folders.map(|entry| entry.name).collect()
 }
 
 /// The state of a folder, by the first line of its manifest.
-pub(super) enum Full {
+pub enum Full {
     Finished(Head),
     /// There is no manifest.
     Unfinished,
@@ -41,7 +42,7 @@ pub(super) enum Full {
 }
 
 impl Full {
-    pub(super) async fn read(root: &Place, folder: &str) -> Self {
+    pub async fn read(root: &Place, folder: &str) -> Self {
         let path = format!("{folder}/{MANIFEST}");
         match root.peek(&path).await.map(|first| first.map(|it| Head::decode(&it.bytes))) {
             Ok(Some(Ok(head))) => Self::Finished(head),

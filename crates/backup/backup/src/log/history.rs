@@ -10,14 +10,14 @@ use std::ops::RangeInclusive;
 
 use base::TimeStamp;
 
+use super::backupmeta::{self, LOG};
 use super::files::{self, COMMAND_REQUESTS, runs};
-use super::fulls::{self, Full};
+use super::full_backups::{self, Full};
 use super::index::IndexName;
-use super::note::{self, LOG};
 use super::time_of;
-use crate::backup::GivenKeys;
-use crate::backup::format::Head;
-use crate::backup::job::{BackupError, Place, Places, for_all};
+use crate::destination::{Place, Places};
+use crate::format::{GivenKeys, Head};
+use crate::{BackupError, for_all};
 
 const GAP_CAUSES: &str = "rows were imported or restored then, the log was stopped or stood still \
                           for too long, or files are missing";
@@ -29,20 +29,20 @@ pub struct History {
     pub(crate) cluster_id: u64,
     is_encrypted: bool,
     /// The timestamps and folders of the whole backups, the oldest first.
-    pub(crate) fulls: Vec<(TimeStamp, String)>,
+    pub fulls: Vec<(TimeStamp, String)>,
     /// The folders whose manifests cannot be read, the oldest first, each with the cause.
     pub(crate) unreadable: Vec<(String, BackupError)>,
     /// In the order of their beginnings.
-    pub(crate) indexes: Vec<IndexName>,
+    pub indexes: Vec<IndexName>,
     /// How far the log was written, whichever indexes are still there.
     pub(crate) written: TimeStamp,
     /// Names the last file that was found to be missing.
-    pub(super) missing: Option<String>,
+    pub missing: Option<String>,
 }
 
 /// The part of a place that is read.
 #[derive(Clone, Copy)]
-pub(super) enum Extent {
+pub enum Extent {
     Whole,
     /// The newest full backup, which is likely to be later than this time, and the log since.
     Newest(TimeStamp),
@@ -62,15 +62,15 @@ impl Manifests {
     async fn of(root: &Place, extent: Extent) -> Result<Option<Self>, BackupError> {
         let (after, at, wanted) = match extent {
             Extent::Whole => (String::new(), None, usize::MAX),
-            Extent::Newest(since) => (fulls::folder_at(since), None, 1),
+            Extent::Newest(since) => (full_backups::folder_at(since), None, 1),
             Extent::Before(at) => (String::new(), at, 2),
         };
         let entries = root.entries_between("", &after, None).await?;
         if !entries.iter().any(|entry| entry.name == LOG && entry.size.is_none()) {
             return Ok(None);
         }
-        let (mut folders, last) = (fulls::folders(entries), at.map(fulls::folder_at));
-        folders.retain(|it| wanted == usize::MAX || fulls::time_in(it).is_some());
+        let (mut folders, last) = (full_backups::folders(entries), at.map(full_backups::folder_at));
+        folders.retain(|it| wanted == usize::MAX || full_backups::time_in(it).is_some());
         folders.retain(|it| last.as_ref().is_none_or(|last| it <= last));
         let mut found = Self::default();
         while found.heads.len() < wanted && !folders.is_empty() {
@@ -121,7 +121,7 @@ impl History {
         Ok(found)
     }
 
-    pub(super) async fn read(
+    pub async fn read(
         places: &dyn Places,
         name: &str,
         extent: Extent,
@@ -131,7 +131,7 @@ impl History {
             return Ok(None);
         };
         let log = places.open(&root.child(LOG))?;
-        let cluster_id = match (note::read(&log).await, heads.last()) {
+        let cluster_id = match (backupmeta::read(&log).await, heads.last()) {
             (Ok(Some(note)), _) => note.cluster_id,
             (_, Some((newest, _))) => newest.cluster_id,
             (Err(error), None) => return Err(error),
@@ -204,13 +204,13 @@ impl History {
     ) -> Option<&BackupError> {
         let is_between = |ts: TimeStamp| from < ts && ts <= to;
         let found =
-            self.unreadable.iter().rfind(|it| fulls::time_in(&it.0).is_some_and(is_between));
+            self.unreadable.iter().rfind(|it| full_backups::time_in(&it.0).is_some_and(is_between));
         found.map(|(_, why)| why)
     }
 
     /// The end of the last span. Fails if the log was written further, behind a gap, or if a later
     /// full backup cannot be read.
-    pub(crate) fn latest(&self) -> Result<TimeStamp, BackupError> {
+    pub fn latest(&self) -> Result<TimeStamp, BackupError> {
         let end = *self.spans().last().ok_or_else(|| self.without_span())?.end();
         if end >= self.written {
             let Some(why) = self.unreadable_between(end, TimeStamp::MAX) else { return Ok(end) };
@@ -239,7 +239,7 @@ impl History {
     }
 
     /// The newest full backup from which the log leads to `at`. The error names the spans.
-    pub(crate) fn base_of(&self, at: TimeStamp) -> Result<&(TimeStamp, String), BackupError> {
+    pub fn base_of(&self, at: TimeStamp) -> Result<&(TimeStamp, String), BackupError> {
         let spans = self.spans();
         if spans.iter().any(|span| span.contains(&at)) {
             return Ok(self
@@ -249,7 +249,7 @@ impl History {
                 .expect("a span begins with a backup"));
         }
         let readable = self.fulls.iter().rfind(|(ts, _)| *ts <= at).map(|(_, folder)| folder);
-        let unreadable = self.unreadable.iter().rfind(|it| it.0 <= fulls::folder_at(at));
+        let unreadable = self.unreadable.iter().rfind(|it| it.0 <= full_backups::folder_at(at));
         if let Some((_, why)) = unreadable.filter(|(folder, _)| Some(folder) > readable) {
             return Err(BackupError(format!("{} needs {why}", time_of(at))));
         }

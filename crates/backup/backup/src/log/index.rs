@@ -19,7 +19,8 @@ use txn::mvcc::{Write, WriteKind, split_versioned};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::keys::{LogKey, LogKeys};
-use crate::backup::job::{BackupError, Place};
+use crate::BackupError;
+use crate::destination::Place;
 
 /// The folder of the indexes, within a log.
 pub(super) const INDEXES: &str = "v1/backupmeta";
@@ -33,9 +34,9 @@ const NO_PARTS: u64 = 2;
 
 /// The facts in the name of an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct IndexName {
-    pub(crate) after: TimeStamp,
-    pub(crate) until: TimeStamp,
+pub struct IndexName {
+    pub after: TimeStamp,
+    pub until: TimeStamp,
     pub(super) store: u64,
     least_start_ts: u64,
     flags: u64,
@@ -57,7 +58,7 @@ impl IndexName {
     }
 
     /// The path within the log.
-    pub(super) fn path(&self) -> String {
+    pub fn path(&self) -> String {
         format!("{INDEXES}/{self}")
     }
 
@@ -66,13 +67,13 @@ impl IndexName {
         self.flags == 0
     }
 
-    #[cfg(test)]
-    pub(super) fn of_span((after, until): (u64, u64)) -> Self {
+    /// The name of an empty index of a span, for tests.
+    pub fn of_span((after, until): (u64, u64)) -> Self {
         Index::new(1, vec![], IndexTail { after, until, ..<_>::default() }, None).name()
     }
 
     /// Whether nothing has happened in the span.
-    pub(crate) fn is_blank(&self) -> bool {
+    pub fn is_blank(&self) -> bool {
         self.flags & NO_PARTS != 0
     }
 }
@@ -90,20 +91,20 @@ impl fmt::Display for IndexName {
 
 /// The change of a key in a segment.
 #[derive(Clone)]
-pub(crate) struct LoggedChange {
+pub struct LoggedChange {
     pub(crate) commit_ts: TimeStamp,
     pub(crate) key: Bytes,
     /// None for a deletion.
-    pub(crate) value: Option<Bytes>,
+    pub value: Option<Bytes>,
 }
 
-pub(super) struct Index {
-    pub(super) metadata: Metadata,
-    pub(super) tail: IndexTail,
+pub struct Index {
+    pub metadata: Metadata,
+    pub tail: IndexTail,
 }
 
 impl Index {
-    pub(super) fn new(
+    pub fn new(
         store: u64,
         file_groups: Vec<DataFileGroup>,
         tail: IndexTail,
@@ -132,7 +133,7 @@ impl Index {
         self.metadata.file_groups.iter().flat_map(|group| &group.data_files_info)
     }
 
-    pub(super) fn name(&self) -> IndexName {
+    pub fn name(&self) -> IndexName {
         let IndexTail { after, until, .. } = self.tail;
         let has_notes = !self.tail.deletions.is_empty() || !self.tail.doubts.is_empty();
         let flags = match self.parts().any(|part| part.is_meta) {
@@ -148,7 +149,7 @@ impl Index {
     }
 
     /// Reads an index of the log at `log`.
-    pub(super) async fn read(log: &Place, name: IndexName) -> Result<Self, BackupError> {
+    pub async fn read(log: &Place, name: IndexName) -> Result<Self, BackupError> {
         let path = name.path();
         let failed = |why: &dyn fmt::Display| log.failed(format_args!("{path}: {why}"));
         let bytes = log.whole(&path, BYTES_MAX).await.map_err(|why| failed(&why))?;
@@ -162,7 +163,7 @@ impl Index {
     }
 
     /// Fails if the index has a seal that none of the keys made, or lacks a seal that is required.
-    pub(super) fn check_seal(&self, log: &Place, keys: &LogKeys) -> Result<(), BackupError> {
+    pub fn check_seal(&self, log: &Place, keys: &LogKeys) -> Result<(), BackupError> {
         let tail = IndexTail { seal: Bytes::new(), checksum: 0, ..self.tail.clone() };
         let signed = [self.metadata.encode_to_vec(), tail.encode_to_vec()].concat();
         let why = match self.tail.seal.is_empty() {
@@ -179,14 +180,14 @@ impl Index {
     }
 
     /// About the memory that the segment takes when it is read.
-    pub(super) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         let parts = self.parts().map(|part| part.length.min(BYTES_MAX)).sum::<u64>();
         parts as usize + self.metadata.encoded_len() + self.tail.encoded_len()
     }
 
     /// The changes within `times`, and perhaps others, in the order of their timestamps. Each of
     /// `keys` is tried. Damage to the other parts of a merged segment does no harm.
-    pub(super) async fn changes(
+    pub async fn changes(
         &self,
         log: &Place,
         keys: &LogKeys,
@@ -219,7 +220,7 @@ impl Index {
 }
 
 /// The bytes of a group's object, unchecked.
-pub(super) async fn object_of(log: &Place, group: &DataFileGroup) -> Result<Bytes, BackupError> {
+pub async fn object_of(log: &Place, group: &DataFileGroup) -> Result<Bytes, BackupError> {
     let object = log.patient().get(&group.path, 0..group.length.max(1)).await;
     Ok(object.map_err(|why| log.failed(format_args!("{}: {why}", group.path)))?.bytes)
 }

@@ -7,13 +7,12 @@ use proto::encryptionpb::file_encryption_info::Mode;
 use proto::encryptionpb::{EncryptionMethod, FileEncryptionInfo, PlainTextDataKey};
 use sha2::{Digest, Sha256};
 
-use crate::backup::format::Cipher;
-use crate::backup::table::CtrKey;
-use crate::backup::{GivenKeys, MasterKey};
+use crate::format::ctr::CtrKey;
+use crate::format::{Cipher, GivenKeys, MasterKey};
 
 /// The key of a log's parts.
 #[derive(Clone)]
-pub(crate) struct LogKey {
+pub struct LogKey {
     key: CtrKey,
     given: CipherInfo,
     /// The index names no keys of rows. BR could not restore such a log.
@@ -22,12 +21,12 @@ pub(crate) struct LogKey {
 
 impl LogKey {
     /// The key of BR's task; `None` if the method is none.
-    pub(super) fn of_br(given: CipherInfo) -> Result<Option<Self>, String> {
+    pub fn of_br(given: CipherInfo) -> Result<Option<Self>, String> {
         Ok(CtrKey::of(Some(&given))?.map(|key| Self { key, given, hides_keys: false }))
     }
 
     /// The key of a schedule's log.
-    pub(crate) fn of_schedule(key: &MasterKey, cluster_id: u64) -> Self {
+    pub fn of_schedule(key: &MasterKey, cluster_id: u64) -> Self {
         let cipher_key = key.for_backup("log", cluster_id).0;
         let given = CipherInfo { cipher_type: EncryptionMethod::Aes256Ctr.into(), cipher_key };
         let key = CtrKey::of(Some(&given)).ok().flatten().expect("a derived key has 32 bytes");
@@ -61,13 +60,13 @@ impl LogKey {
 
 /// The keys with which a log is read.
 #[derive(Clone)]
-pub(crate) struct LogKeys {
-    pub(super) keys: Vec<LogKey>,
+pub struct LogKeys {
+    pub keys: Vec<LogKey>,
     pub(super) refuses_plain: bool,
 }
 
 impl LogKeys {
-    pub(crate) fn of_schedule(given: &GivenKeys, cluster_id: u64) -> Self {
+    pub fn of_schedule(given: &GivenKeys, cluster_id: u64) -> Self {
         let keys = given.iter().map(|key| LogKey::of_schedule(key, cluster_id)).collect();
         Self { keys, refuses_plain: given.refuses_plain() }
     }

@@ -6,8 +6,10 @@ use super::files::COMMAND_REQUESTS;
 use super::history::History;
 use super::index::{Index, IndexName};
 use super::segment::{SCHEMAS, folder_of, until_of};
-use crate::backup::GivenKeys;
-use crate::backup::job::{BackupError, Chain, Places, for_all};
+use crate::chain::Chain;
+use crate::destination::Places;
+use crate::format::GivenKeys;
+use crate::{BackupError, for_all};
 
 /// Manifests that are in memory at a time.
 const MANIFESTS: usize = 8;

@@ -13,14 +13,15 @@ use super::files::{self, COMMAND_REQUESTS, covers, runs};
 use super::history::History;
 use super::index::{Index, IndexName, LoggedChange};
 use super::keys::LogKeys;
-use crate::backup::job::{BackupError, Place, for_all};
+use crate::destination::Place;
+use crate::{BackupError, for_all};
 
 /// Segments are read together up to so many bytes.
 const BATCH_BYTES: usize = 64 << 20;
 
 /// An event in a log.
 #[derive(Clone)]
-pub(crate) enum Step {
+pub enum Step {
     Change(LoggedChange),
     Deletion(KeyRange),
 }
@@ -28,7 +29,7 @@ pub(crate) enum Step {
 /// An index, and the times that only this index is read for.
 type Leg = (IndexName, RangeInclusive<TimeStamp>);
 
-pub(crate) struct Reader<'a> {
+pub struct Reader<'a> {
     log: &'a Place,
     keys: &'a LogKeys,
     until: TimeStamp,
@@ -63,11 +64,7 @@ fn legs(
 
 impl<'a> Reader<'a> {
     /// A reader of the changes after the start of `span`, which lies in a span of the history.
-    pub(crate) fn new(
-        history: &'a History,
-        span: &RangeInclusive<TimeStamp>,
-        keys: &'a LogKeys,
-    ) -> Self {
+    pub fn new(history: &'a History, span: &RangeInclusive<TimeStamp>, keys: &'a LogKeys) -> Self {
         let legs = legs(&history.indexes, span.clone(), keys).expect("a span has no gap");
         let (log, until, indexes) = (&history.log, *span.end(), VecDeque::new());
         Self { log, keys, until, legs, indexes, doubts: Vec::new(), objects: 0 }
@@ -79,7 +76,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The steps of each of the next segments; `None` at the end.
-    pub(crate) async fn next(&mut self) -> Result<Option<Vec<Vec<Step>>>, BackupError> {
+    pub async fn next(&mut self) -> Result<Option<Vec<Vec<Step>>>, BackupError> {
         while let Some(from) = self.legs.front().map(|(_, times)| *times.start()) {
             let error = match self.batch().await {
                 Ok(steps) => return Ok(Some(steps)),

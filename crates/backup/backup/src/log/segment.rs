@@ -29,13 +29,13 @@ const LEVEL: i32 = 1;
 pub(super) const SCHEMAS: &str = "schema-meta";
 
 /// The folder of the objects of a segment that ends at `until`.
-pub(super) fn folder_of(until: TimeStamp, store: u64) -> String {
+pub fn folder_of(until: TimeStamp, store: u64) -> String {
     let time = jiff::Timestamp::from_millisecond(until.physical_ms() as i64).unwrap_or_default();
     format!("v1/{}/{store}", time.strftime("%Y%m%d/%H"))
 }
 
 /// The path of an object. `id` keeps the objects of two writers apart.
-pub(super) fn object_path(
+pub fn object_path(
     until: TimeStamp,
     (store, id): (u64, u64),
     has_schemas: bool,
@@ -46,7 +46,7 @@ pub(super) fn object_path(
 }
 
 /// The end of an object's segment, from the object's name.
-pub(super) fn until_of(name: &str) -> Option<u64> {
+pub fn until_of(name: &str) -> Option<u64> {
     let stem = name.strip_suffix(".log")?;
     u64::from_str_radix(stem.get(stem.len().checked_sub(16)?..)?, 16).ok()
 }
@@ -121,24 +121,24 @@ impl Part {
 }
 
 /// The changes above a timestamp that are gathered so far.
-pub(super) struct Segment {
-    pub(super) after: TimeStamp,
+pub struct Segment {
+    pub after: TimeStamp,
     parts: BTreeMap<Subject, Part>,
-    pub(super) deletions: Vec<Rewrite>,
-    pub(super) doubts: Vec<Doubt>,
-    pub(super) bytes: usize,
+    pub deletions: Vec<Rewrite>,
+    pub doubts: Vec<Doubt>,
+    pub bytes: usize,
 }
 
 impl Segment {
-    pub(super) fn new(after: TimeStamp) -> Self {
+    pub fn new(after: TimeStamp) -> Self {
         Self { after, parts: BTreeMap::new(), deletions: Vec::new(), doubts: Vec::new(), bytes: 0 }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.parts.is_empty() && self.deletions.is_empty() && self.doubts.is_empty()
     }
 
-    pub(super) fn add(&mut self, Commit { start_ts, commit_ts, changes }: Commit) {
+    pub fn add(&mut self, Commit { start_ts, commit_ts, changes }: Commit) {
         assert!(commit_ts > self.after, "a watch hands out changes in order");
         for Change { key, value, .. } in changes {
             self.bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
@@ -160,7 +160,7 @@ impl Segment {
     }
 
     /// The objects with their names, and their index. `id` tells writers apart.
-    pub(super) fn finish(
+    pub fn finish(
         self,
         until: TimeStamp,
         (store, id): (u64, u64),
@@ -200,7 +200,7 @@ impl Segment {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backup::format::to_hex;
+    use crate::format::to_hex;
 
     fn commit(key: &'static [u8], value: Option<Bytes>) -> Commit {
         let changes = vec![Change { key: key.into(), value, old_value: None }];

@@ -8,13 +8,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use external::{Answer, Entry, Page, Part, Storage, StorageError, check_name};
+use runtime::Runtime;
 use storage::disk::{Disk, DiskFile};
-use store::snapshot::SnapshotFolder;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::room;
-use crate::local::handle::StoreHandle;
-use crate::runtime::Runtime;
+use super::space::{self, Reserve};
 
 /// The end of a file's name while the file is written.
 const UNFINISHED: &str = ".part";
@@ -32,8 +30,8 @@ pub struct Folder {
     disk: Arc<dyn Disk>,
     runtime: Runtime,
     path: PathBuf,
-    /// A folder of the store that writes here, whose reserve is kept.
-    own: Option<SnapshotFolder>,
+    /// Of the store that writes here.
+    own: Option<Reserve>,
 }
 
 impl Folder {
@@ -42,15 +40,14 @@ impl Folder {
         Self { disk, runtime, path: path.to_owned(), own: None }
     }
 
-    /// The folder at `path` as a store uses it.
-    pub(super) fn of_store(store: &StoreHandle, path: &Path) -> Self {
-        let own = store.snapshots().clone();
-        let folder = Self::new(own.shared_disk(), store.runtime().clone(), path);
-        Self { own: Some(own), ..folder }
+    /// The same directory for a store, whose reserve it leaves free.
+    #[must_use]
+    pub fn leaving(self, reserve: Reserve) -> Self {
+        Self { own: Some(reserve), ..self }
     }
 
     /// Fails unless the folder is there.
-    pub(super) fn look(&self) -> Answer<'_, u64> {
+    pub fn look(&self) -> Answer<'_, u64> {
         let (disk, path) = (self.disk.clone(), self.path.clone());
         Box::pin(self.block(move || disk.available(&path).map_err(|error| failed(&error))))
     }
@@ -145,7 +142,7 @@ fn parent(path: &Path) -> &Path {
 }
 
 /// The name that a half-written file was to get; `None` for any other file.
-pub(in crate::backup) fn meant_name(name: &str) -> Option<&str> {
+pub fn meant_name(name: &str) -> Option<&str> {
     name.strip_suffix(UNFINISHED)?.split('~').next()
 }
 
@@ -156,7 +153,7 @@ fn write_beside(
     path: &Path,
     mark: &str,
     chunks: &[Bytes],
-    own: Option<&SnapshotFolder>,
+    own: Option<&Reserve>,
 ) -> io::Result<PathBuf> {
     let mut part = path.to_owned();
     part.as_mut_os_string().extend([mark, UNFINISHED].map(OsStr::new));
@@ -165,7 +162,7 @@ fn write_beside(
     disk.create_private_dir(parent(path)).map_err(unmade)?;
     remove(disk, &part)?;
     let file = disk.create_private(&part)?;
-    let has_room = |bytes| room::check(disk, parent(path), bytes, own);
+    let has_room = |bytes| space::check(disk, parent(path), bytes, own);
     fill(&*file, chunks, has_room).inspect_err(|_| drop(disk.remove(&part)))?;
     Ok(part)
 }

@@ -7,9 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use external::{Answer, Page, Part, Storage, StorageError};
 use proto::pontoonpb;
-
-use crate::runtime::Runtime;
-use crate::runtime::backoff::Backoff;
+use runtime::Runtime;
+use runtime::backoff::Backoff;
 
 const FIRST_WAIT: Duration = Duration::from_millis(100);
 const LONGEST_WAIT: Duration = Duration::from_secs(4);
@@ -54,7 +53,7 @@ impl Patience {
     }
 
     /// How long any wait may take.
-    pub(crate) fn wait_max(self) -> Duration {
+    pub fn wait_max(self) -> Duration {
         self.wait_max.unwrap_or(WAIT_MAX).min(WAIT_MAX)
     }
 
@@ -63,9 +62,7 @@ impl Patience {
         pontoonpb::Patience { failures_ms: ms(self.failures), wait_ms: self.wait_max.map_or(0, ms) }
     }
 
-    pub(crate) fn from_wire(
-        pontoonpb::Patience { failures_ms, wait_ms }: pontoonpb::Patience,
-    ) -> Self {
+    pub fn from_wire(pontoonpb::Patience { failures_ms, wait_ms }: pontoonpb::Patience) -> Self {
         let wait_max = (wait_ms > 0).then(|| Duration::from_millis(wait_ms));
         Self { failures: Duration::from_millis(failures_ms), wait_max }
     }
@@ -87,7 +84,7 @@ pub struct Patient {
 }
 
 impl Patient {
-    pub(super) fn again<'a, T: Send + 'a>(
+    pub fn again<'a, T: Send + 'a>(
         &'a self,
         bytes: u64,
         call: impl Fn() -> Answer<'a, T> + Send + 'a,

@@ -3,12 +3,12 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use storage::disk::{Disk, Space};
-use store::snapshot::SnapshotFolder;
 
 /// The words by which this refusal is told from those that the command may not meet.
-pub(in crate::backup) const NO_ROOM: &str = "no room for the backup";
+pub const NO_ROOM: &str = "no room for the backup";
 
 /// Any disk keeps the reserve that a node has by default: so many bytes, or a tenth of a small
 /// disk.
@@ -19,16 +19,19 @@ const RESERVE_PARTS: u64 = 10;
 /// time, and clients' writes are to go on.
 const MARGIN_BYTES: u64 = 16 << 20;
 
-/// Fails unless `bytes` more may be written into `folder`. `own` is a folder of the writing store.
+/// The bytes that a store keeps free on a device; `None` if the store has no data there.
+pub type Reserve = Arc<dyn Fn(u64) -> Option<u64> + Send + Sync>;
+
+/// Fails unless `bytes` more may be written into `folder`. `own` is that of the writing store.
 pub(super) fn check(
     disk: &dyn Disk,
     folder: &Path,
     bytes: u64,
-    own: Option<&SnapshotFolder>,
+    own: Option<&Reserve>,
 ) -> io::Result<()> {
     // Some file systems tell no size.
     let Some(Space { device, capacity, available, .. }) = disk.space(folder) else { return Ok(()) };
-    let of_store = own.and_then(|own| own.kept_on(device)).map(|kept| kept + MARGIN_BYTES);
+    let of_store = own.and_then(|own| own(device)).map(|kept| kept + MARGIN_BYTES);
     let kept = of_store.unwrap_or(RESERVE_BYTES.min(capacity / RESERVE_PARTS));
     if available >= kept.saturating_add(bytes) {
         return Ok(());

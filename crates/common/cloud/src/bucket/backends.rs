@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use net::address::{host, host_and_port};
+use net::secret;
 use object_store::aws::{
     AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, AwsCredentialProvider, Checksum,
 };
@@ -19,8 +21,6 @@ use proto::backup::{AzureBlobStorage, Gcs, S3};
 use reqwest::header::{HeaderMap, HeaderValue};
 
 use super::{Bucket, Store, regions};
-use crate::address::{host, host_and_port};
-use crate::secret;
 
 /// For DNS, TCP and TLS together. TiKV's client allows 3.1 s for TCP alone.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -82,7 +82,7 @@ fn given(value: &str) -> Option<&str> {
 
 pub(super) fn open(backend: &Backend, mut headers: Headers) -> Result<Bucket, String> {
     // reqwest takes the provider of the process. An error says that one is installed.
-    let _ = crate::certificates::provider().install_default();
+    let _ = net::certificates::provider().install_default();
     let (scheme, bucket, prefix, endpoint, class) = match backend {
         Backend::S3(it) => {
             headers.extend(s3_acl(it)?);
@@ -234,7 +234,7 @@ pub(crate) struct Aws {
 /// Takes endpoint, region and keys as for a bucket: `object_store` hands out its search for
 /// credentials only as a part of a bucket's client.
 pub(crate) fn aws(account: S3) -> Result<Aws, String> {
-    let _ = crate::certificates::provider().install_default();
+    let _ = net::certificates::provider().install_default();
     let account = S3 { bucket: "unused".to_owned(), force_path_style: true, ..account };
     let credentials = s3(&account, Vec::new())?.credentials().clone();
     let url = url_of(&account.endpoint)?;

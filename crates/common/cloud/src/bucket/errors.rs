@@ -79,7 +79,7 @@ pub(super) fn explain(error: &object_store::Error, server: &str) -> StorageError
         return of_refusal(status, &body, server);
     }
     let root = causes(error).last().map(ToString::to_string).unwrap_or_default();
-    let root = one_line(&crate::secret::hide(&root));
+    let root = one_line(&net::secret::hide(&root));
     // Waiting mends neither a certificate nor a server that speaks another protocol.
     let is_lasting = ["certificate", "invalid HTTP", "invalid URL", "scheme"]
         .iter()

@@ -86,8 +86,8 @@ pub enum BucketError {
     Failed(String),
 }
 
-impl From<crate::http::HttpFailure> for BucketError {
-    fn from(failure: crate::http::HttpFailure) -> Self {
+impl From<net::http::HttpFailure> for BucketError {
+    fn from(failure: net::http::HttpFailure) -> Self {
         Self::Failed(failure.to_string())
     }
 }

@@ -35,6 +35,7 @@
 mod batch;
 mod cursor;
 mod damage;
+mod disk_space;
 mod error;
 mod garbage;
 mod memory;
@@ -43,7 +44,6 @@ mod rocks_garbage;
 mod rocks_options;
 mod rocks_properties;
 mod rocks_writer;
-mod room;
 mod sizes;
 
 #[cfg(test)]
@@ -58,19 +58,19 @@ use std::sync::Arc;
 use base::KeyRange;
 use bytes::Bytes;
 
-pub use batch::{Op, Ops, WriteBatch};
-pub use cursor::{Cursor, IterOptions, KeyValue};
-pub use damage::{DamagedFile, Removal};
-pub use error::{EngineError, EngineErrorKind};
-pub use garbage::{Doubt, Fate, GarbageRule, GarbageWalk, Gone, KeepAll, Removed};
-pub use memory::MemoryEngine;
-pub use rocks::RocksEngine;
-pub use rocks_options::{BlockCache, LogSink, RocksOptions, Severity};
-pub use room::{
+pub use self::batch::{Op, Ops, WriteBatch};
+pub use self::cursor::{Cursor, IterOptions, KeyValue};
+pub use self::damage::{DamagedFile, Removal};
+pub use self::disk_space::{
     Blobs, Collection, Compacted, InlineValues, Merge, Survey, Tables, Walk, Witness, next_merge,
     next_merge_of_blobs,
 };
-pub use sizes::{Sample, Sizes};
+pub use self::error::{EngineError, EngineErrorKind};
+pub use self::garbage::{Doubt, Fate, GarbageRule, GarbageWalk, Gone, KeepAll, Removed};
+pub use self::memory::MemoryEngine;
+pub use self::rocks::RocksEngine;
+pub use self::rocks_options::{BlockCache, LogSink, RocksOptions, Severity};
+pub use self::sizes::{Sample, Sizes};
 
 /// A column family: a key space of its own. A batch may write to several.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

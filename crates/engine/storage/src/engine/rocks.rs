@@ -62,8 +62,8 @@ pub(super) use self::damage::Damage;
 use self::locks::Locks;
 use self::snapshot::RocksSnapshot;
 use self::write_ahead::WriteAhead;
+use super::disk_space::{Background, BlobNotes, Pace, blob_files_in, folder_bytes};
 use super::rocks_options::Indexes;
-use super::room::{Background, BlobNotes, Pace, blob_files_in, folder_bytes};
 use super::{
     BlockCache, Cached, Cf, DamagedFile, Engine, EngineError, EngineErrorKind, EngineProperties,
     GarbageRule, RocksOptions, Sizes, Snapshot, SstWriter, WriteBatch, rocks_properties,

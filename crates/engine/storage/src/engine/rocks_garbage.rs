@@ -11,8 +11,8 @@ use rocksdb::CompactionDecision;
 use rocksdb::compaction_filter::CompactionFilter;
 use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory};
 
+use super::disk_space::{Visible, own_compaction};
 use super::garbage::goes;
-use super::room::{Visible, own_compaction};
 use super::{Cf, GarbageRule, GarbageWalk};
 
 const NAME: &CStr = c"pontoon.garbage";

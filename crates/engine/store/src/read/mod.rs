@@ -8,7 +8,7 @@
 //!
 //! The tables of views and of safe times are shared between threads, and each has a lock.
 
-mod claims;
+pub mod claims;
 mod lease;
 mod permit;
 mod ranges;
@@ -17,10 +17,10 @@ pub mod taps;
 mod view;
 mod views;
 
-pub use claims::{LeaderClaim, OpenClaim};
-pub(crate) use lease::Lease;
-pub use permit::{ReadFrom, ReadPermit, ReadRefusal};
-pub use safe_time::{SafePoint, SafeTimes};
-pub(crate) use view::check_flashback;
-pub use view::{Condition, Purpose, RegionView, RequestHeader};
-pub use views::RegionViews;
+pub use self::claims::{LeaderClaim, OpenClaim};
+pub(crate) use self::lease::Lease;
+pub use self::permit::{ReadFrom, ReadPermit, ReadRefusal};
+pub use self::safe_time::{SafePoint, SafeTimes};
+pub(crate) use self::view::check_flashback;
+pub use self::view::{Condition, Purpose, RegionView, RequestHeader};
+pub use self::views::RegionViews;

@@ -39,8 +39,8 @@
 
 mod cancel;
 mod data;
+mod directory;
 mod error;
-mod folder;
 mod jobs;
 mod pace;
 mod stream;
@@ -52,15 +52,15 @@ use std::fmt;
 use base::{Index, RegionId, Term};
 use raft::LogPos;
 
-pub use cancel::{CancelOnDrop, CancelToken};
-pub use data::{SnapshotData, SnapshotFile};
-pub use error::SnapshotError;
-pub(crate) use folder::KeptImport;
-pub use folder::{KeptFree, SnapshotFolder, SnapshotName};
-pub use jobs::{BuildSnapshot, DestroyData, DiscardSnapshot, InstallSnapshot, SnapshotFiles};
-pub(crate) use jobs::{Doomed, holds_keys};
-pub use pace::Pace;
-pub use stream::{SnapshotReader, SnapshotWriter};
+pub use self::cancel::{CancelOnDrop, CancelToken};
+pub use self::data::{SnapshotData, SnapshotFile};
+pub(crate) use self::directory::KeptImport;
+pub use self::directory::{KeptFree, SnapshotFolder, SnapshotName};
+pub use self::error::SnapshotError;
+pub use self::jobs::{BuildSnapshot, DestroyData, DiscardSnapshot, InstallSnapshot, SnapshotFiles};
+pub(crate) use self::jobs::{Doomed, holds_keys};
+pub use self::pace::Pace;
+pub use self::stream::{SnapshotReader, SnapshotWriter};
 
 /// The largest piece in which files are read, sent and checked.
 pub const CHUNK_BYTES_MAX: usize = 1 << 20;

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use crc32fast::Hasher;
 use storage::disk::{DiskFile, LONG_FILE_SYNC_BYTES};
 
-use super::folder::SetAside;
+use super::directory::SetAside;
 use super::{
     CHUNK_BYTES_MAX, SnapshotData, SnapshotError, SnapshotFolder, SnapshotKey, SnapshotName,
 };

@@ -20,11 +20,11 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use client::ClientError;
+use client::remote::Placement;
 use net::Dialer;
 use proto::metapb;
 use server::{ApiVersionName, Config};
 use tokio::signal::unix::{SignalKind, signal};
-use tools::remote::Placement;
 
 use self::child::{Event, Node, NodeArgs};
 use self::tls::Tls;

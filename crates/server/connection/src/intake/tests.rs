@@ -6,18 +6,18 @@ use std::io::Write;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures_util::StreamExt;
+use node::memory::{LARGE_BYTES, MemoryBudget};
 use prost::Message as _;
 use proto::raft_serverpb::{Done, SnapshotChunk};
 use proto::tikvpb::tikv_server::{Tikv, TikvServer};
-use service::clock::Clock;
-use service::memory::{LARGE_BYTES, MemoryBudget};
-use service::runtime::Runtime;
+use runtime::Runtime;
+use runtime::clock::Clock;
 use tonic::codec::CompressionEncoding;
 use tonic::{Code, Request, Response, Streaming};
 use tower::ServiceExt;
 
-use super::super::memory::Memory;
 use super::*;
+use crate::memory::Memory;
 
 const LIMIT: usize = 8 << 20;
 

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use config::{EncryptionConfig, Source};
 use encryption::{KeyList, Keyring, MasterKey, Method};
 use storage::disk::RealDisk;
 use storage::encrypted::key_file;
 
 use super::master;
-use crate::config::{EncryptionConfig, Source};
 
 /// The only writer of a folder's key file.
 pub(super) struct Keys {

@@ -1,10 +1,9 @@
 //! Master keys, from a file or from a KMS. An error is a line that names the key.
 
+use cloud::kms::{Kms, KmsError};
+use config::{MasterKeyConfig, Source};
 use encryption::{KeyFile, KeyFileError, KeyList, MasterKey};
-use net::kms::{Kms, KmsError};
 use storage::disk::{Disk, RealDisk};
-
-use crate::config::{MasterKeyConfig, Source};
 
 /// A key's file has 65 bytes. No more than this is read of another file.
 const FILE_BYTES_MAX: u64 = 1 << 10;

@@ -14,24 +14,23 @@ mod master;
 mod pages;
 mod start;
 
-use std::fmt;
-use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use std::{fmt, io};
 
 use base::RegionId;
+use config::{EncryptionConfig, Source};
 use encryption::{Keyring, MasterKey};
-use service::metrics::jobs::BackgroundJob;
-use service::store_handle::StoreHandle;
+use node::StoreHandle;
+use node::metrics::jobs::BackgroundJob;
 use storage::disk::RealDisk;
 use storage::encrypted::{Census, CountedFile};
 use store::import::ImportFolder;
 
 use self::keys::Keys;
 pub(crate) use self::start::Unlocked;
-use crate::config::{EncryptionConfig, Source};
 
 /// The age of the data key is looked at, and the files are counted, this often.
 const LOOK_INTERVAL: Duration = Duration::from_secs(60);
@@ -40,7 +39,7 @@ const IS_OFF: &str = "encryption is off: set [security.encryption], and restart 
 
 /// The encryption of a data folder, on or off. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Encryption(Arc<Shared>);
+pub struct Encryption(Arc<Shared>);
 
 struct Shared {
     /// `None`: the folder has no key file.
@@ -69,7 +68,7 @@ struct Counted {
 }
 
 /// New settings, with their master key at hand.
-pub(crate) struct Reload {
+pub struct Reload {
     settings: EncryptionConfig,
     /// `None`: the master key stays.
     master: Option<MasterKey>,
@@ -86,7 +85,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// Checks the files of master keys as a start would. A KMS is not asked.
-pub(crate) fn check_master_key(settings: &EncryptionConfig) -> Result<(), String> {
+pub fn check_master_key(settings: &EncryptionConfig) -> Result<(), String> {
     match settings.master_key.source {
         Source::File => master::from_file(&settings.master_key).map(drop),
         Source::Plaintext | Source::Kms => Ok(()),
@@ -121,7 +120,7 @@ impl Encryption {
     }
 
     /// `None`: every file is plain, and stays so while the node runs.
-    pub(crate) fn keyring(&self) -> Option<Arc<Keyring>> {
+    pub fn keyring(&self) -> Option<Arc<Keyring>> {
         self.0.keyring.clone()
     }
 
@@ -140,7 +139,7 @@ impl Encryption {
     }
 
     /// Rotates the data key and counts the files, for as long as the future is polled.
-    pub(crate) async fn look_after(self, store: StoreHandle) {
+    pub async fn look_after(self, store: StoreHandle) {
         if self.0.keys.is_none() {
             return;
         }
@@ -163,10 +162,7 @@ impl Encryption {
     }
 
     /// Reaches the master key of new settings. `None`: such settings need a restart.
-    pub(crate) async fn prepare(
-        &self,
-        settings: &EncryptionConfig,
-    ) -> Result<Option<Reload>, String> {
+    pub async fn prepare(&self, settings: &EncryptionConfig) -> Result<Option<Reload>, String> {
         if self.0.keys.is_none() || settings.master_key.source == Source::Plaintext {
             return Ok(None);
         }
@@ -181,7 +177,7 @@ impl Encryption {
     }
 
     /// Puts prepared settings in force.
-    pub(crate) async fn follow(&self, Reload { settings, master }: Reload) -> Result<(), String> {
+    pub async fn follow(&self, Reload { settings, master }: Reload) -> Result<(), String> {
         let shown = settings.clone();
         self.block(|this| this.keys()?.follow(settings, master)).await?;
         *lock(&self.0.reloaded) = Some(shown);
@@ -194,7 +190,7 @@ impl Encryption {
     }
 
     /// Takes a census, and returns the files that are not as a new file would be.
-    pub(crate) fn files_left(&self) -> io::Result<Vec<CountedFile>> {
+    pub fn files_left(&self) -> io::Result<Vec<CountedFile>> {
         let mut census = lock(&self.0.census);
         let mut files = census.take(&RealDisk)?;
         let current = self.0.keyring.as_ref().and_then(|keyring| keyring.current_id());
@@ -216,11 +212,11 @@ impl Encryption {
     }
 
     /// Whether an operator has asked for a rewrite, which has not ended.
-    pub(crate) fn is_rewriting(&self) -> bool {
+    pub fn is_rewriting(&self) -> bool {
         self.0.is_rewriting.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn set_rewriting(&self, is_rewriting: bool) {
+    pub fn set_rewriting(&self, is_rewriting: bool) {
         self.0.is_rewriting.store(is_rewriting, Ordering::Relaxed);
     }
 }

@@ -5,8 +5,8 @@ use axum::http::StatusCode;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use encryption::Method;
+use node::metrics::series::Series;
 use serde_json::{Value, json};
-use service::metrics::series::Series;
 
 use super::{Encryption, lock};
 
@@ -14,7 +14,7 @@ use super::{Encryption, lock};
 type Answer = Result<Json<Value>, (StatusCode, Json<String>)>;
 
 impl Encryption {
-    pub(crate) fn routes(&self) -> Router {
+    pub fn routes(&self) -> Router {
         Router::new()
             .route("/encryption", get(report))
             .route("/encryption/rotate", post(rotate))
@@ -43,14 +43,14 @@ impl Encryption {
     }
 
     /// The settings in force, without secrets. `None`: the settings of the start.
-    pub(crate) fn settings(&self) -> Option<Value> {
+    pub fn settings(&self) -> Option<Value> {
         let mut settings = lock(&self.0.reloaded).clone()?;
         settings.hide_secrets();
         serde_json::to_value(settings).ok()
     }
 
     /// The bytes are those of the last census, and are left out where encryption is off.
-    pub(crate) fn series(&self) -> Vec<Series> {
+    pub fn series(&self) -> Vec<Series> {
         let gauge = |name, help, value: u64| Series::gauge(name, help, [(vec![], value as f64)]);
         let is_on = self.0.keyring.as_ref().is_some_and(|keyring| keyring.current().is_some());
         let help = "Whether new files are encrypted";

@@ -6,13 +6,13 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
+use config::{EncryptionConfig, Source};
 use encryption::{KeyFile, KeyList, Keyring, MasterKey, Method};
 use storage::disk::RealDisk;
 use storage::encrypted::{Census, key_file};
 
 use super::keys::{Keys, of_key_file, tell_of_new_master};
 use super::master::{self, Tried};
-use crate::config::{EncryptionConfig, Source};
 
 const KEY_FILE_REMEDY: &str = "put back a copy of the file. Without a copy, run `pontoon ctl \
     remove-store STORE --destroyed` and start the node with --join on an empty directory, or \

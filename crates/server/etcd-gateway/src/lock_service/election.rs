@@ -13,7 +13,7 @@ use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
 use super::keys::{Changes, Keys};
-use super::{Contests, line};
+use super::{Contests, queue};
 
 #[tonic::async_trait]
 impl Election for Contests {
@@ -22,7 +22,7 @@ impl Election for Contests {
         request: Request<CampaignRequest>,
     ) -> Result<Response<CampaignResponse>, Status> {
         let (CampaignRequest { name, lease, value }, keys) = self.open(request)?;
-        let won = line::contend(keys, name, lease, Some(value)).await?;
+        let won = queue::contend(keys, name, lease, Some(value)).await?;
         Ok(Response::new(CampaignResponse { header: won.entered, leader: Some(won.place) }))
     }
 
@@ -33,7 +33,7 @@ impl Election for Contests {
         let (ProclaimRequest { leader, value }, keys) = self.open(request)?;
         let mut place = required(leader)?;
         place.lease = keys.lease(place.lease).await?;
-        Ok(Response::new(ProclaimResponse { header: line::proclaim(&keys, &place, value).await? }))
+        Ok(Response::new(ProclaimResponse { header: queue::proclaim(&keys, &place, value).await? }))
     }
 
     async fn resign(
@@ -41,7 +41,9 @@ impl Election for Contests {
         request: Request<ResignRequest>,
     ) -> Result<Response<ResignResponse>, Status> {
         let (ResignRequest { leader }, keys) = self.open(request)?;
-        Ok(Response::new(ResignResponse { header: line::resign(&keys, &required(leader)?).await? }))
+        Ok(Response::new(ResignResponse {
+            header: queue::resign(&keys, &required(leader)?).await?,
+        }))
     }
 
     async fn leader(
@@ -75,7 +77,7 @@ fn required(leader: Option<LeaderKey>) -> Result<LeaderKey, Status> {
 
 /// Without a key if there is no candidate.
 async fn leader(keys: &Keys, name: &[u8]) -> Result<LeaderResponse, Status> {
-    let mut answer = keys.range(&line::oldest(name)).await?;
+    let mut answer = keys.range(&queue::oldest(name)).await?;
     Ok(LeaderResponse { header: answer.header, kv: answer.kvs.pop() })
 }
 
@@ -134,9 +136,9 @@ impl Observer {
     fn follow(&mut self, seen: LeaderResponse) -> LeaderResponse {
         let RangeRequest { key, range_end, .. } = match &seen.kv {
             Some(kv) => RangeRequest { key: kv.key.clone(), ..Default::default() },
-            None => line::oldest(&self.name),
+            None => queue::oldest(&self.name),
         };
-        let start_revision = line::revision(seen.header) + 1;
+        let start_revision = queue::revision(seen.header) + 1;
         let watch = WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
         self.changes = Some(self.keys.changes(watch));
         self.is_vacant = seen.kv.is_none();

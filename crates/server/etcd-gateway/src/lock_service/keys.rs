@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
+use etcd_api::{LEADER_TIMEOUT, LOOK_INTERVAL, no_leader, stopped};
 use prost::Message;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
@@ -10,11 +11,10 @@ use proto::etcdserverpb::{
     TxnResponse, WatchCreateRequest, WatchRequest, WatchResponse,
 };
 use proto::mvccpb::Event;
-use service::etcd::{LEADER_TIMEOUT, LOOK_INTERVAL, no_leader, stopped};
 use tokio::sync::watch;
 use tonic::{Code, Status};
 
-use crate::services::loopback::{Loopback, Replies, decode};
+use crate::loopback::{Loopback, Replies, decode};
 
 /// The time of the lease that a contender without a lease gets.
 const LEASE_SECONDS: i64 = 60;

@@ -13,19 +13,19 @@
 
 mod election;
 mod keys;
-mod line;
 mod lock;
+mod queue;
 
+use etcd_api::MESSAGE_BYTES_MAX;
 use proto::Routes;
 use proto::v3electionpb::election_server::ElectionServer;
 use proto::v3lockpb::lock_server::LockServer;
-use service::etcd::MESSAGE_BYTES_MAX;
 use tokio::sync::watch;
 use tonic::codec::CompressionEncoding;
 use tonic::{Request, Status};
 
 use self::keys::Keys;
-use super::loopback::Loopback;
+use crate::loopback::Loopback;
 
 /// Both services.
 #[derive(Clone)]
@@ -44,12 +44,12 @@ impl Contests {
 }
 
 /// Whether the call at `path` needs a [`Loopback`] among its extensions.
-pub(crate) fn calls_back(path: &str) -> bool {
+pub fn calls_back(path: &str) -> bool {
     path.starts_with("/v3lockpb.") || path.starts_with("/v3electionpb.")
 }
 
 /// Adds the services. Waiting calls end when `closed` turns true.
-pub(super) fn add(routes: Routes, closed: &watch::Receiver<bool>) -> Routes {
+pub fn add(routes: Routes, closed: &watch::Receiver<bool>) -> Routes {
     let contests = Contests { closed: closed.clone() };
     let elections = ElectionServer::new(contests.clone())
         .accept_compressed(CompressionEncoding::Gzip)

@@ -1,6 +1,7 @@
 //! The line of contenders for a name: how a contender joins the line, waits, and leaves.
 
 use bytes::Bytes;
+use etcd_api::stopped;
 use proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::request_op::Request as Op;
@@ -12,7 +13,6 @@ use proto::etcdserverpb::{
 };
 use proto::mvccpb::KeyValue;
 use proto::v3electionpb::LeaderKey;
-use service::etcd::stopped;
 use tokio::sync::oneshot;
 use tonic::Status;
 

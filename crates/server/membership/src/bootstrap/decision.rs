@@ -16,9 +16,8 @@
 //! that all nodes were empty at the same moment, and not merely one after another.
 
 use base::ClusterId;
+use config::named_nodes;
 use serde::{Deserialize, Serialize};
-
-use crate::config::named_nodes;
 
 /// A random number for one stretch of time in which one process has no identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

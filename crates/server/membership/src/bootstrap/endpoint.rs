@@ -12,7 +12,7 @@ use net::{Dialer, Meant};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use super::roll_call::{Answer, Empty, Member};
+use super::decision::{Answer, Empty, Member};
 
 /// A node serves `/status` from memory.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);

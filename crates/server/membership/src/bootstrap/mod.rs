@@ -13,24 +13,24 @@
 //!
 //! Where to start: `roll_call`, which decides.
 
-mod lobby;
-mod roll_call;
-mod succession;
+mod decision;
+mod endpoint;
+mod replacement;
 #[cfg(test)]
 mod tests;
 
 use std::time::{Duration, Instant};
 
 use base::ClusterId;
+use connection::side_port;
 use futures_util::future::{join, join_all};
 use net::Acceptor;
 use store::StoreIdent;
 use tokio::sync::watch;
 
-pub(crate) use self::lobby::{refusal, request};
-use self::roll_call::{Answer, Empty, RollCall, Ticket, Verdict};
-use crate::placement_link::{JoinError, Joiner};
-use crate::{listener, side_port};
+use self::decision::{Answer, Empty, RollCall, Ticket, Verdict};
+pub(crate) use self::endpoint::{refusal, request};
+use crate::{JoinError, Joiner};
 
 /// The pause between two rounds.
 const ROUND_INTERVAL: Duration = Duration::from_millis(200);
@@ -46,13 +46,13 @@ const LOG_INTERVAL: Duration = Duration::from_secs(5);
 const BACKLOG: u32 = 128;
 
 /// An empty node among the nodes that its joiner names.
-pub(crate) struct Gathering<'a> {
+pub struct Gathering<'a> {
     joiner: &'a Joiner<'a>,
     next_log: Instant,
 }
 
 /// Why a node stops waiting.
-pub(crate) enum Failure {
+pub enum Failure {
     /// The node's port cannot be opened.
     Listen(std::io::Error),
     /// The cluster refuses the node.
@@ -60,25 +60,22 @@ pub(crate) enum Failure {
 }
 
 impl<'a> Gathering<'a> {
-    pub(crate) fn new(joiner: &'a Joiner<'a>) -> Self {
+    pub fn new(joiner: &'a Joiner<'a>) -> Self {
         Self { joiner, next_log: Instant::now() + FIRST_LOG }
     }
 
     /// The identity in the cluster that the node has joined, or `None` if the node is to found.
-    pub(crate) async fn run(
-        mut self,
-        random: impl Fn() -> u64,
-    ) -> Result<Option<StoreIdent>, Failure> {
+    pub async fn run(mut self, random: impl Fn() -> u64) -> Result<Option<StoreIdent>, Failure> {
         let Joiner { listen: address, dialer, .. } = *self.joiner;
         // The node's own socket is bound and does not listen yet, so this one can stand beside it.
-        let port = listener::bind(address).and_then(|socket| socket.listen(BACKLOG));
+        let port = connection::bind(address).and_then(|socket| socket.listen(BACKLOG));
         let port = port.map_err(Failure::Listen)?;
         let (own, shown) = watch::channel(None);
         let acceptor = Acceptor::new(dialer.certificates().cloned());
         tokio::select! {
             biased;
             decided = self.decide(random, &own) => decided.map_err(Failure::Join),
-            never = side_port::serve(port, acceptor, lobby::pages(shown)) => match never {},
+            never = side_port::serve(port, acceptor, endpoint::pages(shown)) => match never {},
         }
     }
 
@@ -131,8 +128,8 @@ impl<'a> Gathering<'a> {
         let mut call = RollCall::new(ticket, targets, api_version.name());
         own.send_replace(Some(call.own().clone()));
         loop {
-            let round = join_all(call.own().join.iter().map(|at| lobby::ask(dialer, at)));
-            let (answers, echo) = join(round, lobby::ask(dialer, advertise)).await;
+            let round = join_all(call.own().join.iter().map(|at| endpoint::ask(dialer, at)));
+            let (answers, echo) = join(round, endpoint::ask(dialer, advertise)).await;
             let has_own_address = matches!(echo, Answer::Empty(it) if it.ticket == ticket);
             match call.judge(&answers) {
                 Verdict::Found => return (None, has_own_address),
@@ -166,7 +163,7 @@ impl<'a> Gathering<'a> {
         if !has_own_address {
             return Err(format!("--advertise {} does not lead here", self.joiner.advertise));
         }
-        let removed = succession::remove(self.joiner.dialer, member, store).await;
+        let removed = replacement::remove(self.joiner.dialer, member, store).await;
         removed.map_err(|why| format!("stays for now: {why}"))?;
         tracing::warn!(store, "the data folder is empty: the old store at this address is removed");
         Ok(())

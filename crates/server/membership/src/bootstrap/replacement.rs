@@ -10,7 +10,7 @@ use base::ClusterId;
 use net::Dialer;
 use serde_json::Value;
 
-use super::lobby::{refusal, request_of};
+use super::endpoint::{refusal, request_of};
 
 /// The page of health comes after a probe of all stores, and perhaps from another node.
 const TIMEOUT: Duration = Duration::from_secs(10);

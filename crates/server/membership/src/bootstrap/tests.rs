@@ -3,7 +3,7 @@
 
 use base::{ClusterId, Prng};
 
-use super::roll_call::{Answer, Member, RollCall, Ticket, Verdict};
+use super::decision::{Answer, Member, RollCall, Ticket, Verdict};
 
 /// Node N has the address "N". The last node is a twin: it takes the address "0" for its own.
 const NODES: usize = 5;
@@ -93,7 +93,7 @@ impl World {
     }
 
     fn step(&mut self, number: usize, loses: bool) {
-        let join = crate::config::named_nodes(&self.nodes[number].join);
+        let join = config::named_nodes(&self.nodes[number].join);
         let asked = self.random.below(join.len() as u64) as usize;
         let answer =
             if loses { Answer::Silent(String::new()) } else { self.answer(number, &join[asked]) };

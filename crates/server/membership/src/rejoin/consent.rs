@@ -19,7 +19,7 @@ use proto::metapb;
 use serde_json::Value;
 use store::StoreIdent;
 
-use crate::gathering::{refusal, request};
+use crate::bootstrap::{refusal, request};
 
 /// A node serves `/status` from memory.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);

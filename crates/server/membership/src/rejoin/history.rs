@@ -7,8 +7,9 @@ use std::io;
 use std::path::Path;
 use std::time::SystemTime;
 
+use config::data_files::DISK_HISTORY;
+
 use super::files;
-use crate::layout::DISK_HISTORY;
 
 const EVENTS_MAX: usize = 5;
 const WITHIN_SECONDS: u64 = 24 * 3_600;

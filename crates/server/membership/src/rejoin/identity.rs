@@ -11,16 +11,16 @@ use axum::http::HeaderValue;
 use base::{ClusterId, StoreId};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use config::data_files::{IDENTITY, REJOIN};
 use encryption::Keyring;
 use encryption::header::{self, Header};
 use serde::{Deserialize, Serialize};
 use store::StoreIdent;
 
 use super::files;
-use crate::layout::{IDENTITY, REJOIN};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Identity {
+pub struct Identity {
     cluster_id: u64,
     store_id: u64,
     api_version: i32,
@@ -41,7 +41,7 @@ impl Identity {
     }
 
     /// `None` if the file is missing or damaged.
-    pub(crate) fn read(folder: &Path) -> Option<Self> {
+    pub fn read(folder: &Path) -> Option<Self> {
         let text = files::read(folder, IDENTITY);
         let (line, rest) = text.split_once('\n')?;
         serde_json::from_str(line).ok().filter(|_| rest.starts_with(&checksum(line)))
@@ -49,7 +49,7 @@ impl Identity {
 
     /// Brings the file up to date before the store serves. Fails only if a file of another store
     /// stays: on a full disk the node starts without the file.
-    pub(crate) fn keep(folder: &Path, ident: &StoreIdent) -> io::Result<Self> {
+    pub fn keep(folder: &Path, ident: &StoreIdent) -> io::Result<Self> {
         let old = Self::read(folder);
         if let Some(old) = old.clone().filter(|old| old.ident() == *ident) {
             return Ok(old);
@@ -79,13 +79,13 @@ impl Identity {
         files::replace(folder, IDENTITY, &format!("{line}\n{}\n", checksum(&line)))
     }
 
-    pub(crate) fn ident(&self) -> StoreIdent {
+    pub fn ident(&self) -> StoreIdent {
         let (cluster_id, store_id) = (ClusterId(self.cluster_id), StoreId(self.store_id));
         StoreIdent { cluster_id, store_id, api_version: self.api_version }
     }
 
     /// The value of the header `authorization`.
-    pub(crate) fn proof(&self, keys: Option<&Keyring>) -> Option<HeaderValue> {
+    pub fn proof(&self, keys: Option<&Keyring>) -> Option<HeaderValue> {
         let mut bytes = STANDARD.decode(self.proof.as_ref()?).ok()?;
         if let Header::Sealed(seal) = header::decode(&bytes) {
             bytes.drain(..header::BYTES);

@@ -27,17 +27,17 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use config::data_files::{IDENTITY, MEMBERS, REJOIN, is_rejoining};
+use config::{Config, Setup};
+use data_dir::{DataFolder, aside};
 use net::Dialer;
 use store::StoreIdent;
 
 use self::consent::{Asker, Objection, Stage};
 use self::history::{Event, History};
-pub(crate) use self::identity::Identity;
-pub(crate) use self::watch::Watch;
-use crate::config::{Config, Setup};
-use crate::data_folder::{DataFolder, aside};
-use crate::layout::{IDENTITY, MEMBERS, REJOIN, is_rejoining};
-use crate::placement_link::{JoinError, Joiner, KnownMembers};
+pub use self::identity::Identity;
+pub use self::watch::Watch;
+use crate::{JoinError, Joiner, KnownMembers};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -183,7 +183,7 @@ fn check_directory(folder: &Path, others: &[String]) -> Result<Identity, Refusal
     identity.ok_or_else(|| Refusal::local(unknown_store(folder)))
 }
 
-pub(crate) fn unknown_store(folder: &Path) -> String {
+pub fn unknown_store(folder: &Path) -> String {
     format!("{} is missing or damaged", folder.join(IDENTITY).display())
 }
 
@@ -203,7 +203,7 @@ fn was_interrupted(folder: &Path) -> bool {
 }
 
 /// Goes on with a removal that was interrupted. Called before the directory is opened.
-pub(crate) async fn resume(config: &Config) {
+pub async fn resume(config: &Config) {
     if was_interrupted(&config.data_dir) {
         let text = files::read(&config.data_dir, REJOIN).replace(char::is_control, "");
         let damage = Damage { text, others: Vec::new(), can_serve: true };
@@ -214,7 +214,7 @@ pub(crate) async fn resume(config: &Config) {
 }
 
 /// Whether an empty engine in this directory must join, and never bootstrap a cluster.
-pub(crate) fn has_left(folder: &Path) -> io::Result<bool> {
+pub fn has_left(folder: &Path) -> io::Result<bool> {
     let is_aside = match Identity::read(folder) {
         Some(identity) => aside::is_begun(folder, identity.ident().store_id),
         None => !aside::places(folder)?.is_empty(),
@@ -223,7 +223,7 @@ pub(crate) fn has_left(folder: &Path) -> io::Result<bool> {
 }
 
 /// The identity of a new store in the cluster of the `old` store.
-pub(crate) async fn join(
+pub async fn join(
     (config, folder): (&Config, &DataFolder),
     old: &Identity,
     joiner: Joiner<'_>,

@@ -5,16 +5,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use auth::is_shown_proof;
+use data_dir::DataFolder;
 use encryption::Keyring;
+use node::StoreHandle;
 use store::StoreIdent;
 
 use super::consent::{Asker, Stage};
 use super::history::{self, Event, History};
 use super::{Damage, Identity, Refusal, check_directory};
-use crate::data_folder::DataFolder;
-use crate::gate::is_shown_proof;
-use crate::placement_link::Remote;
-use crate::store_handle::StoreHandle;
+use crate::Remote;
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -22,7 +22,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(8);
 
 #[derive(Clone)]
-pub(crate) struct Watch {
+pub struct Watch {
     folder: PathBuf,
     keys: Option<Arc<Keyring>>,
     store: StoreHandle,
@@ -30,13 +30,13 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    pub(crate) fn new(folder: &DataFolder, store: &StoreHandle, remote: &Remote) -> Self {
+    pub fn new(folder: &DataFolder, store: &StoreHandle, remote: &Remote) -> Self {
         let (folder, keys) = (folder.path().to_owned(), folder.encryption.keyring());
         Self { folder, keys, store: store.clone(), remote: remote.clone() }
     }
 
     /// Tells the store whether its disk is failing, and returns the task that keeps the files.
-    pub(crate) fn start(&self) -> impl Future<Output = ()> + use<> {
+    pub fn start(&self) -> impl Future<Output = ()> + use<> {
         let history = History::read(&self.folder);
         self.judge(&history);
         self.clone().keep_files(history)
@@ -85,7 +85,7 @@ impl Watch {
     }
 
     /// Waits until the store has a file that it cannot drop, and the cluster can spare the store.
-    pub(crate) async fn until_replaceable(&self) -> Damage {
+    pub async fn until_replaceable(&self) -> Damage {
         let (mut told, mut pause) = (String::new(), LOOK_INTERVAL);
         loop {
             if let Some(error) = self.store.damage().needs_new_store() {
@@ -121,7 +121,7 @@ impl Watch {
     }
 
     /// The damage behind a failure of the store, if there is any.
-    pub(crate) fn damage_in(&self, failure: &str) -> Option<Damage> {
+    pub fn damage_in(&self, failure: &str) -> Option<Damage> {
         let text = match failure.contains(store::DAMAGED) {
             true => failure.to_owned(),
             false => format!("{}; then: {failure}", self.store.damage().needs_new_store()?),

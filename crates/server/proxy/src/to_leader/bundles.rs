@@ -20,23 +20,22 @@ use std::task::{Context, Poll};
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
+use etcd_api::{BUNDLE_WRITES_MAX, leader_changed, lost_with_leader, refused_outcome};
+use etcd_gateway::loopback::framed;
 use hyper::body::Frame;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use node::memory::COUNTED_BYTES;
+use node::users::ON_BEHALF;
 use prost::Message;
 use proto::etcdserverpb::RequestOp;
 use proto::etcdserverpb::request_op::Request as Write;
 use proto::etcdserverpb::response_op::Response as Written;
 use proto::pontoonpb::etcd_bundles_client::EtcdBundlesClient;
 use proto::pontoonpb::{EtcdBundle, EtcdOutcome};
-use service::callers::ON_BEHALF;
-use service::etcd::{BUNDLE_WRITES_MAX, leader_changed, lost_with_leader, refused_outcome};
-use service::memory::COUNTED_BYTES;
 use tokio::sync::oneshot;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
-
-use crate::services::loopback::framed;
 
 /// The call that carries a bundle.
 pub(super) const BUNDLE: &str = "/pontoonpb.EtcdBundles/Write";

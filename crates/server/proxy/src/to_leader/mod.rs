@@ -6,7 +6,7 @@
 //! ends with a status on which clients retry, and a write with one that leaves its outcome open.
 //!
 //! A node with a replica of the system region answers reads and watches itself. Renewals of leases
-//! are another matter: see `service::etcd`.
+//! are another matter: see `etcd_api`.
 
 mod bundles;
 mod peek;
@@ -21,30 +21,31 @@ use axum::body::Body;
 use axum::response::Response;
 use base::RegionId;
 use bytes::Bytes;
+use config::Config;
+use etcd_api::{
+    LEADER_TIMEOUT, LOOK_INTERVAL, fits_bundle, leader_changed, lost_with_leader, no_leader,
+    requires_leader, unled,
+};
 use futures_util::future::BoxFuture;
 use futures_util::stream;
 use hyper::body::Frame;
 use hyper::header::{HeaderMap, HeaderValue};
+use membership::LocalMembers;
 use net::Dialer;
+use node::PlacementHost;
+use node::pd::members::Membership;
+use node::users::{self, Caller};
 use placement::Members;
 use placement::etcd::only_reads;
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::request_op::Request as Op;
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
-use service::callers::{self, Caller};
-use service::etcd::{
-    LEADER_TIMEOUT, LOOK_INTERVAL, fits_bundle, leader_changed, lost_with_leader, no_leader,
-    requires_leader, unled,
-};
-use service::members::Membership;
+use proto::is_of_etcd;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, IntoStreamingRequest, Status};
 use tower::ServiceExt;
 
 use self::bundles::{BUNDLE, Bundles, Fate};
-use crate::config::Config;
-use crate::placement_host::PlacementHost;
-use crate::placement_link::LocalMembers;
 
 /// A connection to the leader must be there in this time.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -81,7 +82,7 @@ const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
 /// The way to the leader. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Forwarder {
+pub struct Forwarder {
     host: PlacementHost,
     members: LocalMembers,
     calls: Link,
@@ -103,33 +104,33 @@ struct Connection {
 }
 
 /// A connection to the leader, and the link that counts the call.
-pub(crate) struct Way {
+pub struct Way {
     link: Link,
     leader: Arc<Connection>,
 }
 
 /// Where a call is answered.
-pub(crate) enum Route {
+pub enum Route {
     Here,
     There(Way),
     Nowhere(Status),
 }
 
 impl Forwarder {
-    pub(crate) fn new(host: PlacementHost, members: LocalMembers, config: &Config) -> Self {
+    pub fn new(host: PlacementHost, members: LocalMembers, config: &Config) -> Self {
         // The leader is taken to have this node's limit. Streams that end free their place late.
         let streams_max = config.server.streams_max.div_ceil(2) as usize;
         Self { host, members, calls: Link::default(), streams: Arc::default(), streams_max }
     }
 
     /// The members, as far as this node knows them.
-    pub(crate) fn members(&self) -> &LocalMembers {
+    pub fn members(&self) -> &LocalMembers {
         &self.members
     }
 
     /// Where a call goes. All are answered here but some of etcd's, and those of clients that
     /// cannot reach the leader of the placement driver and say so.
-    pub(crate) async fn route(&self, request: &mut hyper::Request<Body>) -> Route {
+    pub async fn route(&self, request: &mut hyper::Request<Body>) -> Route {
         let path = request.uri().path();
         let was_passed_on = was_passed_on(request.headers());
         if PLACEMENT.iter().any(|service| path.starts_with(service)) {
@@ -227,11 +228,11 @@ impl Forwarder {
 
     fn sign(&self, caller: Option<&Caller>, headers: &mut HeaderMap) {
         headers.insert(PASSED_ON, HeaderValue::from_static("1"));
-        callers::pass_on(caller, self.members.dialer().credential(), headers);
+        users::pass_on(caller, self.members.dialer().credential(), headers);
     }
 
     /// Sends the call and returns what comes back.
-    pub(crate) async fn pass_on(&self, way: Way, request: hyper::Request<Body>) -> Response {
+    pub async fn pass_on(&self, way: Way, request: hyper::Request<Body>) -> Response {
         let lost = if may_write(request.uri().path()) { lost_with_leader } else { leader_changed };
         let response = tokio::select! {
             biased;
@@ -370,13 +371,8 @@ impl Link {
     }
 }
 
-/// Whether the call is one of etcd's.
-pub(crate) fn is_of_etcd(path: &str) -> bool {
-    ["/etcdserverpb.", "/v3lockpb.", "/v3electionpb."].iter().any(|it| path.starts_with(it))
-}
-
 /// Whether a node has passed the call on.
-pub(crate) fn was_passed_on(headers: &HeaderMap) -> bool {
+pub fn was_passed_on(headers: &HeaderMap) -> bool {
     headers.contains_key(PASSED_ON)
 }
 

@@ -5,12 +5,12 @@ use std::pin::Pin;
 use axum::body::Body;
 use bytes::Bytes;
 use futures_util::StreamExt;
+use node::memory::COUNTED_BYTES;
 use prost::Message;
 use proto::HEAD_BYTES;
 use proto::etcdserverpb::AlarmRequest;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::request_op::Request as Op;
-use service::memory::COUNTED_BYTES;
 
 /// The message of a Put, DeleteRange or Txn, if it is small and plain, and has come in one piece.
 pub(super) async fn operation(request: &mut hyper::Request<Body>) -> Option<Op> {

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use node::StoreHandle;
+use node::local_store::GcTask;
 use storage::engine::RocksEngine;
 use store::snapshot::KeptFree;
 use store::{DiskRoom, ShardInput};
 
 use super::{DiskWatch, Stop};
-use crate::gc::GcTask;
-use crate::store_handle::StoreHandle;
 
 /// The bounds of the time between two looks.
 const LOOK_INTERVAL_MIN: Duration = Duration::from_millis(10);

@@ -13,17 +13,17 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use config::{Config, StorageConfig};
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
+use data_dir::DataFolder;
+use node::StoreHandle;
 use storage::engine::{RocksEngine, RocksOptions};
 use storage::log::LogOptions;
+use threads::Running;
 
 use self::gauge::Gauge;
 use self::reclaimer::Reclaimer;
 use self::reserve::Reserve;
-use crate::config::{Config, StorageConfig};
-use crate::data_folder::DataFolder;
-use crate::runtime::Running;
-use crate::store_handle::StoreHandle;
 
 /// The disk space that an in-memory node reports; the value is not measured.
 const MEMORY_BYTES: u64 = 1 << 40;
@@ -38,7 +38,7 @@ const SPARE_PARTS: u64 = 64;
 
 /// Looks at the file system of one folder.
 #[derive(Clone, Debug)]
-pub(crate) struct DiskWatch {
+pub struct DiskWatch {
     /// None for a node in memory, which reports no end of space.
     folder: Option<PathBuf>,
     reserve: Reserve,
@@ -47,7 +47,7 @@ pub(crate) struct DiskWatch {
 }
 
 /// The threads that watch a disk. Dropping the value stops them, and waits for them.
-pub(crate) struct DiskThreads {
+pub struct DiskThreads {
     _stop: Sender<()>,
     _running: Running,
 }
@@ -65,7 +65,7 @@ impl Stop {
 
 impl DiskWatch {
     /// The watch of a node's data folder.
-    pub(crate) fn of(config: &Config, folder: &DataFolder) -> Self {
+    pub fn of(config: &Config, folder: &DataFolder) -> Self {
         if folder.is_in_memory() {
             let space = Arc::new(Mutex::new((MEMORY_BYTES, MEMORY_BYTES)));
             return Self { folder: None, reserve: Reserve::default(), space };
@@ -93,7 +93,7 @@ impl DiskWatch {
 
     /// Bytes of the file system, and bytes that are free to us, as the "room" thread saw them last.
     /// Zeros if the system does not tell.
-    pub(crate) fn space(&self) -> (u64, u64) {
+    pub fn space(&self) -> (u64, u64) {
         *self.space.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -121,7 +121,7 @@ impl DiskWatch {
     }
 
     /// Fits an engine that is about to be opened to this disk, and sends its warnings to the log.
-    pub(crate) fn fit(&self, options: RocksOptions) -> RocksOptions {
+    pub fn fit(&self, options: RocksOptions) -> RocksOptions {
         let file_bytes = match self.space() {
             (0, _) => options.file_bytes,
             (capacity, _) => (capacity / FILE_PARTS).clamp(FILE_BYTES_MIN, options.file_bytes),
@@ -132,7 +132,7 @@ impl DiskWatch {
     }
 
     /// Fits a raft log to this disk. With one spare file the log goes on without any free space.
-    pub(crate) fn fit_log(&self, options: LogOptions) -> LogOptions {
+    pub fn fit_log(&self, options: LogOptions) -> LogOptions {
         let spares = match self.space() {
             (0, _) => return options,
             (capacity, _) => (capacity / SPARE_PARTS / options.segment_bytes).max(1) as usize,
@@ -141,7 +141,7 @@ impl DiskWatch {
     }
 
     /// Begins to watch the disk of `engine`, and to reclaim its room. Data in memory need no watch.
-    pub(crate) fn start(
+    pub fn start(
         &self,
         engine: Option<RocksEngine>,
         store: &StoreHandle,

@@ -7,25 +7,22 @@
 //! ```
 //!
 //! The cache takes memory only as it fills, so a high limit costs an idle node nothing. Large
-//! requests and answers claim their memory: see [`service::memory`].
+//! requests and answers claim their memory: see [`node::memory`].
 //!
 //! Files: `machine` reads the system's figures, `shares`, `queues` and `keeper` decide.
 
-mod keeper;
-mod machine;
-mod queues;
-mod shares;
+mod controller;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
-use service::memory::MemoryBudget;
+use config::machine::resident;
+use config::{ByteSize, Config, Cores, MemoryLimit, StorageConfig};
+use node::memory::MemoryBudget;
 use storage::engine::BlockCache;
 
-use self::keeper::{Keeper, is_far_above};
-pub(crate) use self::queues::Queues;
-use crate::config::{ByteSize, Config, Cores, MemoryLimit, StorageConfig};
+use self::controller::{Keeper, is_far_above};
 
 /// Time between two measurements.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
@@ -47,28 +44,26 @@ static BEGAN_SMALL: AtomicBool = AtomicBool::new(false);
 /// would cost an idle node 200 KiB.
 pub fn spare_idle_memory(cores: Cores) {
     if cores.places() > 1 {
-        BEGAN_SMALL.store(machine::use_small_pages(true), Ordering::Relaxed);
+        BEGAN_SMALL.store(config::machine::use_small_pages(true), Ordering::Relaxed);
     }
 }
 
-pub(crate) use self::machine::{available, resident};
-
 /// Fills in what the configuration leaves to the machine, and tells of a limit that it does not
 /// have. Where the system does not say what there is, sizes are those of a small machine.
-pub(crate) fn size_caches(config: &mut Config) {
-    let Some(available) = machine::available() else {
+pub fn size_caches(config: &mut Config) {
+    let Some(available) = config::machine::available() else {
         return size_caches_embedded(&mut config.storage);
     };
-    let limit = shares::limit(config.memory_limit, available);
+    let limit = config::budget::limit(config.memory_limit, available);
     for warning in config.memory_warnings() {
         tracing::warn!("{warning}");
     }
     config.memory_limit = MemoryLimit::Size(ByteSize(limit));
-    shares::fill_in(&mut config.storage, limit);
+    config::budget::fill_in(&mut config.storage, limit);
 }
 
 /// The same for a store within another program, whose memory is not for it to divide.
-pub(crate) fn size_caches_embedded(storage: &mut StorageConfig) {
+pub fn size_caches_embedded(storage: &mut StorageConfig) {
     for (size, small) in [(&mut storage.block_cache_mib, 64), (&mut storage.write_buffer_mib, 32)] {
         if *size == 0 {
             *size = small;
@@ -91,7 +86,7 @@ fn give_back() {
 }
 
 /// Keeps a node within its limit.
-pub(crate) struct MemoryWatch {
+pub struct MemoryWatch {
     cache: Arc<Mutex<Cache>>,
     limit: MemoryLimit,
     budget: MemoryBudget,
@@ -111,7 +106,7 @@ impl Cache {
     fn look(&mut self, claimed: u64) -> Option<u64> {
         let mut in_use = resident()?;
         if in_use > IN_USE_FROM && BEGAN_SMALL.swap(false, Ordering::Relaxed) {
-            machine::use_small_pages(false);
+            config::machine::use_small_pages(false);
         }
         let is_tight = in_use.saturating_add(claimed) > self.limit;
         if is_tight {
@@ -157,11 +152,11 @@ impl Cache {
 }
 
 /// Changes the size of a running node's cache.
-pub(crate) struct CacheSize(Weak<Mutex<Cache>>);
+pub struct CacheSize(Weak<Mutex<Cache>>);
 
 impl CacheSize {
     /// Takes effect with the next measurement.
-    pub(crate) fn set(&self, mib: u32) {
+    pub fn set(&self, mib: u32) {
         let Some(cache) = self.0.upgrade() else { return };
         cache.lock().unwrap_or_else(PoisonError::into_inner).keeper.want(u64::from(mib) << 20);
     }
@@ -169,12 +164,12 @@ impl CacheSize {
 
 impl MemoryWatch {
     /// For a node with settled configuration.
-    pub(crate) fn new(config: &Config, blocks: Option<BlockCache>, budget: MemoryBudget) -> Self {
+    pub fn new(config: &Config, blocks: Option<BlockCache>, budget: MemoryBudget) -> Self {
         let is_small = |ByteSize(limit)| limit < HUGE_PAGES_FROM;
         if GIVE_BACK.get().is_some()
             && matches!(config.memory_limit, MemoryLimit::Size(size) if is_small(size))
         {
-            machine::use_small_pages(true);
+            config::machine::use_small_pages(true);
             BEGAN_SMALL.store(false, Ordering::Relaxed);
         }
         let capacity = u64::from(config.storage.block_cache_mib) << 20;
@@ -189,18 +184,18 @@ impl MemoryWatch {
         Self { cache, limit: config.memory_limit, budget }
     }
 
-    pub(crate) fn cache_size(&self) -> CacheSize {
+    pub fn cache_size(&self) -> CacheSize {
         CacheSize(Arc::downgrade(&self.cache))
     }
 
     /// Looks and acts until the node ends.
-    pub(crate) async fn run(self) {
+    pub async fn run(self) {
         let mut looks = tokio::time::interval(LOOK_INTERVAL);
         let mut available = None;
         for look in (0..LOOKS_A_LIMIT).cycle() {
             looks.tick().await;
             if look == 0 {
-                available = machine::available();
+                available = config::machine::available();
             }
             let Some(available) = available else { return };
             if self.budget.take_freed_much() {
@@ -208,7 +203,7 @@ impl MemoryWatch {
             }
             // A claim is making room; a thread of the network does not wait for that.
             let Ok(mut cache) = self.cache.try_lock() else { continue };
-            cache.limit = shares::limit(self.limit, available);
+            cache.limit = config::budget::limit(self.limit, available);
             cache.keeper.tick();
             let Some(headroom) = cache.look(self.budget.claimed()) else { return };
             self.budget.set(cache.limit, headroom);

@@ -8,10 +8,10 @@ use std::sync::{Arc, LazyLock, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use cloud::bucket::Bucket;
 use external::{Answer, Page, Part, Storage, StorageError};
-use net::bucket::Bucket;
 use proto::backup::storage_backend::Backend;
-use service::runtime::Cores;
+use runtime::Cores;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 

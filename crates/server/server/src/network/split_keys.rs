@@ -4,11 +4,10 @@
 use std::time::Duration;
 
 use base::ClusterId;
+use membership::LocalMembers;
 use net::Meant;
 use net::http::{HttpFailure, exchange};
 use serde_json::Value;
-
-use crate::placement_link::LocalMembers;
 
 /// The placement driver asks all stores meanwhile.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -4,31 +4,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::StoreId;
+use config::{Config, Cores, Queues};
+use gc::Sweeper;
+use membership::{
+    AddressBook, Brake, KnownMembers, LocalMembers, PlacementLink, Remote, addresses_to_keep,
+    members_in, stores,
+};
+use node::local_store::{Gc, Mailbox, StoreParts};
+use node::metrics::Metrics;
+use node::{PlacementHost, StoreHandle};
 use placement::Settings;
-use service::Runtime;
-use service::mailbox::Mailbox;
+use runtime::Runtime;
+use runtime::clock::Clock;
 use storage::engine::Engine;
 use store::{
     LeaderEvent, LocalState, LogWriter, Recovered, RegionViews, ReplicaStart, Report, Shard,
     ShardConfig, StoreIdent,
 };
+use threads::{OnFatal, OnReport, Parts, Peers, SweeperThread, Threads, processor_time};
 use tokio::sync::{mpsc, watch};
 
 use super::disk::Opened;
 use super::{Reach, StartError};
-use crate::clock::Clock;
-use crate::config::{Config, Cores};
-use crate::gc::{Gc, Sweeper};
-use crate::memory::Queues;
-use crate::metrics::Metrics;
 use crate::network::GrpcNetwork;
-use crate::placement_host::PlacementHost;
-use crate::placement_link::{
-    AddressBook, Brake, KnownMembers, LocalMembers, PlacementLink, Remote, addresses_to_keep,
-    members_in, stores,
-};
-use crate::runtime::{OnFatal, OnReport, Parts, Peers, SweeperThread, Threads, processor_time};
-use crate::store_handle::{StoreHandle, StoreParts};
 
 /// Locks in memory are handed over within this time, or lost, before a region is cut, merges or is
 /// led elsewhere.

@@ -6,7 +6,15 @@ use std::time::Duration;
 
 use base::limits::RAFT_INIT_LOG_INDEX;
 use base::{ClusterId, Prng, RegionId, StoreId};
-use service::founding;
+use config::{ApiVersionName, Config, Cores, join_login_warning};
+use data_dir::DataFolder;
+use membership::bootstrap::{Failure, Gathering};
+use membership::{Joiner, KnownMembers};
+use node::lifecycle::bootstrap::{founder, identity, system_region};
+use node::local_store::Gc;
+use resources::disk_space::DiskWatch;
+use resources::open_files::OpenFiles;
+use runtime::clock::Clock;
 use storage::disk::{Disk as Medium, MemoryDisk, RealDisk};
 use storage::encrypted::EncryptedDisk;
 use storage::engine::{
@@ -15,18 +23,9 @@ use storage::engine::{
 use storage::log::{LogOptions, RaftLog};
 use store::snapshot::SnapshotFolder;
 use store::{LocalState, RecoverError, Recovered, ReplicaStart, StoreIdent, bootstrap};
+use threads::step_aside;
 
 use super::{Reach, StartError, listen_error};
-use crate::clock::Clock;
-use crate::config::join_login_warning;
-use crate::config::{ApiVersionName, Config, Cores};
-use crate::data_folder::DataFolder;
-use crate::disk_watch::DiskWatch;
-use crate::gathering::{Failure, Gathering};
-use crate::gc::Gc;
-use crate::open_files::OpenFiles;
-use crate::placement_link::{Joiner, KnownMembers};
-use crate::runtime::step_aside;
 
 /// Engine and log, open.
 pub(super) struct Disk {
@@ -183,7 +182,7 @@ impl Disk {
             dialer: &reach.dialer,
             api_version,
         };
-        let ident = founding::identity(&*self.engine, api_version)?;
+        let ident = identity(&*self.engine, api_version)?;
         match config.security.join_login() {
             Ok(None) => {}
             Ok(Some((user, password))) => reach.dialer.log_in(&user, &password),
@@ -207,7 +206,7 @@ impl Disk {
             (false, false) => Some(joiner.run().await?),
         };
         let joins = joined.is_some();
-        let ident = joined.unwrap_or_else(|| founding::founder(new_cluster_id(clock), api_version));
+        let ident = joined.unwrap_or_else(|| founder(new_cluster_id(clock), api_version));
         bootstrap::bootstrap_store(&*self.engine, &ident)?;
         Ok((ident, joins))
     }
@@ -218,7 +217,7 @@ impl Disk {
         folder: &DataFolder,
         ident: &StoreIdent,
     ) -> Result<Opened, StartError> {
-        founding::system_region(&*self.engine, &mut self.log, ident)?;
+        system_region(&*self.engine, &mut self.log, ident)?;
         let recovered = store::recover(&*self.engine, &self.log.reader(), ident.store_id);
         let recovered = recovered.map_err(|error| match error {
             RecoverError::LostEntry { index, first, .. } if index < first => {

@@ -2,15 +2,15 @@
 
 use std::path::Path;
 
+use config::{ApiVersionName, Config};
+use data_dir::{DataFolder, FolderError, unusable};
+use membership::Joiner;
+use membership::rejoin::{self, Identity};
+use runtime::clock::Clock;
 use storage::engine::{EngineError, EngineErrorKind};
 use store::{StoreIdent, bootstrap};
 
 use super::{Disk, Reach, StartError, join_timeout};
-use crate::clock::Clock;
-use crate::config::{ApiVersionName, Config};
-use crate::data_folder::{DataFolder, FolderError, unusable};
-use crate::placement_link::Joiner;
-use crate::rejoin::{self, Identity};
 
 /// Also returns whether the store has just joined.
 pub(super) async fn identify(

@@ -2,11 +2,11 @@
 
 use std::net::SocketAddr;
 
+use config::Config;
 use net::Dialer;
 use tokio::net::TcpSocket;
 
 use super::{StartError, listen_error};
-use crate::config::Config;
 
 /// The addresses of a node, and its certificates.
 pub(super) struct Reach {
@@ -24,7 +24,7 @@ pub(super) struct Reach {
 /// The port of a node, bound and not yet listening.
 pub(super) struct Port {
     pub(super) socket: TcpSocket,
-    pub(super) etcd_quota: crate::config::EtcdQuota,
+    pub(super) etcd_quota: config::EtcdQuota,
     pub(super) etcd_progress: Option<std::time::Duration>,
     pub(super) gathers: bool,
     pub(super) takes_recorded_version: bool,

@@ -2,18 +2,16 @@
 
 use std::net::SocketAddr;
 
+use config::ConfigError;
+use data_dir::FolderError;
+use membership::{JoinError, LinkError};
+use node::lifecycle::bootstrap::FoundingError;
+use node::lifecycle::startup::StartUpError;
 use storage::engine::{EngineError, EngineErrorKind};
 use storage::log::LogError;
 use store::RecoverError;
 use store::bootstrap::BootstrapError;
 use store::snapshot::SnapshotError;
-
-use service::founding::FoundingError;
-use service::start_up::StartUpError;
-
-use crate::config::ConfigError;
-use crate::data_folder::FolderError;
-use crate::placement_link::{JoinError, LinkError};
 
 const DAMAGE_REMEDY: &str = ": restore a backup into an empty directory, or, if other nodes have \
                              the data, run `pontoon start`, which rejoins as a new store";

@@ -2,20 +2,20 @@
 
 use std::sync::Arc;
 
+use backup_api::{BackupService, log};
 use base::{ClusterId, StoreId};
+use config::Queues;
+use etcd_api::Etcd;
+use feed::ChangeFeed;
+use kv::KvService;
+use kv::txn::TxnService;
+use membership::{PlacementLink, Remote};
+use node::PlacementHost;
+use pd_api::PdService;
 use proto::tikvpb::tikv_server::Tikv;
-use service::KvService;
-use service::backup::{BackupService, log};
-use service::etcd::Etcd;
-use service::pd::{self, PdService};
-use service::runtime::Task;
-use service::txn::TxnService;
+use runtime::Task;
 use tokio::sync::watch;
-
-use super::raft::RaftService;
-use crate::memory::Queues;
-use crate::placement_host::PlacementHost;
-use crate::placement_link::{PlacementLink, Remote};
+use transport::service::RaftService;
 
 /// The services that clients call. Cheap to clone. They answer for as long as the node runs; a
 /// clone that is kept longer keeps the engine open.
@@ -24,6 +24,7 @@ pub struct Calls {
     pub(super) kv: Arc<KvService>,
     pub(super) pd: Arc<PdService>,
     pub(super) txn: TxnService,
+    pub(super) feed: ChangeFeed,
     pub(super) backups: BackupService,
     pub(crate) raft: RaftService,
     host: PlacementHost,
@@ -43,13 +44,21 @@ impl Calls {
         let (store, txn) = (link.host().store(), txn.clone());
         let raft = super::replication(store, remote, queues, closed.clone());
         let replication = Arc::new(raft.clone());
-        let kv =
-            KvService::new(store.clone(), link.clone(), txn.clone(), replication, closed.clone());
-        let pd = pd::service(link.host().clone(), etcd.clone(), closed.clone());
+        let feed = ChangeFeed::new(link.clone(), txn.clone(), closed.clone());
+        let polls = Arc::new(feed.clone());
+        let kv = KvService::new(
+            store.clone(),
+            link.clone(),
+            txn.clone(),
+            polls,
+            replication,
+            closed.clone(),
+        );
+        let pd = pd_api::service(link.host().clone(), etcd.clone(), closed.clone());
         let host = link.host().clone();
         let store_id = store.store_id();
         let backups = BackupService::new(&txn, link);
-        Self { kv: Arc::new(kv), pd: Arc::new(pd), txn, backups, raft, host, store_id }
+        Self { kv: Arc::new(kv), pd: Arc::new(pd), txn, feed, backups, raft, host, store_id }
     }
 
     /// The task that takes the continuous backups while the placement driver runs here.

@@ -1,22 +1,22 @@
 //! The gRPC services of the node, all on its one port.
 //!
 //! ```text
-//!   tikvpb.Tikv            service::kv         data: single calls and the BatchCommands stream
-//!   pdpb.PD                service::pd         the placement driver
-//!   pontoonpb.Backups      service::backup     Pontoon's own backups and restores
-//!   backup.Backup          service::backup     regions as files of BR, written by stores
-//!   logbackup.LogBackup    service::backup     how far the log of BR's task has come
-//!   cdcpb.ChangeData       service::kv::feed   committed changes, for TiCDC
+//!   tikvpb.Tikv            kv         data: single calls and the BatchCommands stream
+//!   pdpb.PD                pd_api         the placement driver
+//!   pontoonpb.Backups      backup_api     Pontoon's own backups and restores
+//!   backup.Backup          backup_api     regions as files of BR, written by stores
+//!   logbackup.LogBackup    backup_api     how far the log of BR's task has come
+//!   cdcpb.ChangeData       feed   committed changes, for TiCDC
 //!   debugpb.Debug          debug               metrics, for Lightning
-//!   deadlock.Deadlock      service::deadlock   waits for locks, told by other stores
-//!   import_sstpb.ImportSST  service::backup    many sorted rows at once, past the log
-//!   keyspacepb.Keyspace    service::keyspace   names of keyspaces
-//!   etcdserverpb.*         service::etcd       etcd's keys, leases and watches, as rows of the
+//!   deadlock.Deadlock      kv::deadlock   waits for locks, told by other stores
+//!   import_sstpb.ImportSST  backup_api    many sorted rows at once, past the log
+//!   keyspacepb.Keyspace    pd_api::keyspace   names of keyspaces
+//!   etcdserverpb.*         etcd_api       etcd's keys, leases and watches, as rows of the
 //!   meta_storagepb.*                           placement driver; the same in other messages
-//!   pontoonpb.EtcdBundles  service::etcd       writes to those keys, from other nodes
+//!   pontoonpb.EtcdBundles  etcd_api       writes to those keys, from other nodes
 //!   etcdserverpb.Auth, pontoonpb.Access   users   users and roles; their way to each node
 //!   v3lockpb.*, v3electionpb.*   contest       etcd's locks and elections, made of those keys
-//!   resource_manager.*     service::resource_manager   what groups of requests may spend
+//!   resource_manager.*     pd_api::resource_manager   what groups of requests may spend
 //!   diagnosticspb.*        diagnostics         the machine and the log, for TiDB's tables
 //!   resource_usage_agent.*  top_sql            what SQL statements cost
 //!   grpc.health.v1.Health            serving, as long as the node answers at all
@@ -29,41 +29,26 @@
 //! Where to start: [`router`].
 
 mod calls;
-mod contest;
-mod debug;
-mod diagnostics;
-mod forward;
-mod judged;
-pub(crate) mod loopback;
-pub(crate) mod raft;
 #[cfg(test)]
 mod tests;
-mod to_leader;
-mod top_sql;
-mod users;
-
-pub use calls::Calls;
-pub(crate) use contest::calls_back;
-pub(crate) use to_leader::{Forwarder, Route, is_of_etcd, was_passed_on};
-pub(crate) use users::AUTHENTICATE;
 
 use std::sync::Arc;
 
+use auth::Gate;
+use auth::restricted::StoreServer;
+use config::{Config, Queues};
+use kv::{KvService, deadlock};
+use membership::{PlacementLink, Remote};
 use net::Dialer;
+use node::StoreHandle;
+use pd_api::{keyspace, resource_manager};
 use proto::Routes;
-use service::kv::feed;
-use service::{KvService, backup, deadlock, etcd, keyspace, pd, resource_manager};
+use proxy::Forwarding;
 use tokio::sync::watch;
 use tonic::codec::CompressionEncoding;
+use transport::service::{RaftLimits, RaftParts, RaftService};
 
-use self::forward::Forwarding;
-use self::judged::StoreServer;
-use self::raft::{RaftLimits, RaftParts, RaftService};
-use crate::config::Config;
-use crate::gate::Gate;
-use crate::memory::Queues;
-use crate::placement_link::{PlacementLink, Remote};
-use crate::store_handle::StoreHandle;
+pub use self::calls::Calls;
 
 /// Takes the messages of other stores. Streams end when `closed` turns true.
 fn replication(
@@ -103,7 +88,7 @@ pub(crate) fn router(
     calls: &Calls,
     link: &PlacementLink,
     dialer: &Dialer,
-    etcd: &etcd::Etcd,
+    etcd: &etcd_api::Etcd,
     gate: &Gate,
     config: &Config,
     closed: &watch::Receiver<bool>,
@@ -115,18 +100,18 @@ pub(crate) fn router(
     let routes = Routes::default()
         .add_service(store_server(calls.kv.clone(), link, dialer))
         .add_service(deadlock::server(calls.txn.clone(), link.cluster_id(), closed.clone()))
-        .add_service(pd::server(calls.pd.clone()))
+        .add_service(pd_api::server(calls.pd.clone()))
         .add_service(keyspace::server(calls.pd.clone(), closed.clone()))
         .add_service(backups.import().server())
         .add_service(backups.export_server())
         .add_service(backups.server())
-        .add_service(debug::server(link.host().store(), backups.import()))
+        .add_service(diagnostics::debug::server(link.host().store(), backups.import()))
         .add_service(resource_manager::server(calls.pd.clone(), closed.clone()))
         .add_service(diagnostics::server(&config.data_dir))
-        .add_service(top_sql::server(link.host().store(), closed.clone()))
-        .add_service(feed::cdc::server(calls.kv.feed().clone()))
-        .add_service(backup::log::server(link.clone(), closed.clone()))
+        .add_service(diagnostics::top_sql::server(link.host().store(), closed.clone()))
+        .add_service(feed::cdc::server(calls.feed.clone()))
+        .add_service(backup_api::log::server(link.clone(), closed.clone()))
         .add_service(health);
-    let routes = users::add(etcd::add(routes, etcd), link.host(), etcd, gate);
-    contest::add(routes, closed)
+    let routes = auth::service::add(etcd_api::add(routes, etcd), link.host(), etcd, gate);
+    etcd_gateway::lock_service::add(routes, closed)
 }

@@ -13,13 +13,18 @@ use std::time::Duration;
 use base::{ClusterId, Peer, PeerId, Region, RegionId, StoreId};
 use bytes::Bytes;
 use hyper_util::rt::TokioIo;
+use kv::txn::TxnService;
+use membership::{Brake, KnownMembers, LocalMembers, PlacementLink, Remote};
 use net::Dialer;
+use node::local_store::{Gc, StoreParts};
+use node::metrics::Metrics;
+use node::{PlacementHost, StoreHandle};
 use placement::Settings;
 use proto::kvrpcpb::{self, Context};
 use proto::metapb;
 use proto::tikvpb::tikv_client::TikvClient;
-use service::Runtime;
-use service::txn::TxnService;
+use runtime::Runtime;
+use runtime::clock::Clock;
 use storage::disk::MemoryDisk;
 use storage::engine::{Engine, MemoryEngine};
 use storage::log::{LogBatch, LogOptions, RaftLog};
@@ -27,21 +32,14 @@ use store::snapshot::SnapshotFolder;
 use store::{
     LogWriter, RegionViews, Report, Shard, ShardConfig, ShardInput, StoreIdent, bootstrap,
 };
+use threads::{Mailbox, OnFatal, Parts, Peers, Threads};
 use tokio::sync::{mpsc, watch};
 use tonic::service::Routes;
 use tonic::transport::{Channel, Endpoint, Server};
+use transport::Resolver;
 use txn::ApiVersion;
 
-use crate::clock::Clock;
-use crate::gc::Gc;
-use crate::metrics::Metrics;
 use crate::network::GrpcNetwork;
-use crate::placement_host::PlacementHost;
-use crate::placement_link::{Brake, KnownMembers, LocalMembers, PlacementLink, Remote};
-use crate::runtime::OnFatal;
-use crate::runtime::{Mailbox, Parts, Peers, Threads};
-use crate::store_handle::{StoreHandle, StoreParts};
-use crate::transport::Resolver;
 
 const MODES: [ApiVersion; 3] = [ApiVersion::V1, ApiVersion::V1Ttl, ApiVersion::V2];
 
@@ -174,7 +172,8 @@ impl Node {
         let txn = TxnService::new(store.clone(), link.clone());
         let closed = self.closing.subscribe();
         let raft = Arc::new(super::replication(store, &remote, <_>::default(), closed.clone()));
-        let calls = service::KvService::new(store.clone(), link.clone(), txn, raft, closed);
+        let feed = Arc::new(feed::ChangeFeed::new(link.clone(), txn.clone(), closed.clone()));
+        let calls = kv::KvService::new(store.clone(), link.clone(), txn, feed, raft, closed);
         let service = super::store_server(Arc::new(calls), &link, &Dialer::default());
         let router = Routes::new(service).into_axum_router();
         let server = Server::builder().add_routes(Routes::from(router));

@@ -5,11 +5,13 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use pontoon_server::{Config, Node, http2};
+use connection::http2;
+use pontoon_server::{Config, Node};
 use prost::Message;
 use proto::pdpb;
 use proto::pdpb::pd_client::PdClient;
-use proto::tikvpb::batch_commands_request::{Request, request::Cmd};
+use proto::tikvpb::batch_commands_request::Request;
+use proto::tikvpb::batch_commands_request::request::Cmd;
 use proto::tikvpb::{BatchCommandsEmptyRequest, BatchCommandsRequest};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

@@ -10,7 +10,6 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use crate::patience::{PATIENCE, eventually, until};
 use futures_util::{StreamExt, future};
 use pontoon_server::{Config, Node};
 use proto::etcdserverpb::auth_client::AuthClient;
@@ -35,6 +34,8 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
+
+use crate::patience::{PATIENCE, eventually, until};
 
 const SAFE_POINT: &str = "/tidb/store/gcworker/saved_safe_point";
 
@@ -514,7 +515,7 @@ async fn a_missing_leader_is_reported_only_on_request() {
     let (mut kv, began) = (client.clone().kv(), Instant::now());
     let put = kv.put(with_leader(PutRequest { key: "k".into(), ..Default::default() })).await;
     println!("a put that requires a leader is refused after {:?}", began.elapsed());
-    assert!(began.elapsed() < service::etcd::LEADER_TIMEOUT, "it has waited for a leader");
+    assert!(began.elapsed() < etcd_api::LEADER_TIMEOUT, "it has waited for a leader");
     for status in [put.unwrap_err(), kv.range(with_leader(old)).await.unwrap_err()] {
         assert_eq!(refusal(&status), (Code::Unavailable, "etcdserver: no leader"));
     }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use base::codec;
 use bytes::Bytes;
-use pontoon_server::config::{ByteSize, Interval};
+use config::{ByteSize, Interval};
 use pontoon_server::{Config, Node};
 use proto::pdpb::pd_client::PdClient;
 use proto::tikvpb::tikv_client::TikvClient;

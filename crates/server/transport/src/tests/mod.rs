@@ -14,13 +14,13 @@ use base::{ClusterId, Epoch, Peer, PeerId, RegionId, StoreId};
 use futures_util::future::{self, Either};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
+use node::memory::MemoryBudget;
+use node::metrics::transport::TransportCounters;
 use proto::raft_serverpb::{self, Done, SnapshotChunk};
 use proto::tikvpb::BatchRaftMessage;
 use proto::tikvpb::tikv_client::TikvClient;
 use proto::tikvpb::tikv_server::{Tikv, TikvServer};
 use raft::{Body, Message};
-use service::memory::MemoryBudget;
-use service::metrics::transport::TransportCounters;
 use storage::disk::RealDisk;
 use store::snapshot::SnapshotFolder;
 use store::{RaftMessage, ShardInput};
@@ -35,7 +35,7 @@ use tonic::{Request, Response, Status, Streaming};
 use tower::ServiceExt;
 
 use super::*;
-use crate::services::raft::{RaftLimits, RaftParts, RaftService};
+use crate::service::{RaftLimits, RaftParts, RaftService};
 
 const CLUSTER: ClusterId = ClusterId(77);
 
@@ -81,7 +81,7 @@ fn heartbeat_to(from: u64, to: u64, round: u64) -> RaftMessage {
 }
 
 /// From store 1 to store 2.
-pub(super) fn heartbeat(round: u64) -> RaftMessage {
+pub(crate) fn heartbeat(round: u64) -> RaftMessage {
     heartbeat_to(1, 2, round)
 }
 
@@ -279,7 +279,7 @@ impl Site {
         let inbox = Arc::<FakeInbox>::default();
         let metrics = Arc::<Metrics>::default();
         let parts = TransportParts {
-            returns: super::Returns::default(),
+            returns: crate::Returns::default(),
             cluster_id: cluster,
             store_id: StoreId(id),
             advertise: format!("store-{id}:1"),

@@ -5,7 +5,7 @@ use tokio::net::TcpStream;
 use tonic::metadata::MetadataMap;
 
 use super::*;
-use crate::transport::wire::{self, FrameReader, FrameWriter};
+use crate::wire::{self, FrameReader, FrameWriter};
 
 fn proposal(number: u64, bytes: usize) -> RaftMessage {
     let mut data = number.to_be_bytes().to_vec();

@@ -14,16 +14,14 @@ use ::placement::{
 use axum::Json;
 use axum::extract::State;
 use base::{Instant, RegionId, StoreId, TimeStamp};
+use node::pd::host::LogStatuses;
 use serde_json::{Value, json};
-use service::placement_host::LogStatuses;
 
 use super::{slow, words};
-use crate::Node;
-use crate::ShownNode;
 use crate::error::HttpError;
 use crate::pd::stores;
 use crate::query::Query;
-use crate::text;
+use crate::{Node, ShownNode, text};
 
 /// Regions that are shown: the busiest ...
 const BUSY_MAX: usize = 12;

@@ -27,31 +27,30 @@ use axum::http::header::{
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
-use super::{HttpError, ShownNode, forward};
-
-pub(super) use self::slow::Gathered;
+pub(crate) use self::slow::Gathered;
+use crate::{HttpError, ShownNode, forward};
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
                       connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; \
                       frame-ancestors 'none'";
 
-const PAGE: &str = include_str!("page/files/page.html");
+const PAGE: &str = include_str!("files/page.html");
 
 const FILES: [(&str, &str); 11] = [
-    ("style.css", include_str!("page/files/style.css")),
-    ("script.js", include_str!("page/files/script.js")),
-    ("cluster.js", include_str!("page/files/cluster.js")),
-    ("curves.js", include_str!("page/files/curves.js")),
-    ("details.js", include_str!("page/files/details.js")),
-    ("elements.js", include_str!("page/files/elements.js")),
-    ("grid.js", include_str!("page/files/grid.js")),
-    ("heat.js", include_str!("page/files/heat.js")),
-    ("keys.js", include_str!("page/files/keys.js")),
-    ("overview.js", include_str!("page/files/overview.js")),
-    ("text.js", include_str!("page/files/text.js")),
+    ("style.css", include_str!("files/style.css")),
+    ("script.js", include_str!("files/script.js")),
+    ("cluster.js", include_str!("files/cluster.js")),
+    ("curves.js", include_str!("files/curves.js")),
+    ("details.js", include_str!("files/details.js")),
+    ("elements.js", include_str!("files/elements.js")),
+    ("grid.js", include_str!("files/grid.js")),
+    ("heat.js", include_str!("files/heat.js")),
+    ("keys.js", include_str!("files/keys.js")),
+    ("overview.js", include_str!("files/overview.js")),
+    ("text.js", include_str!("files/text.js")),
 ];
 
-pub(super) fn routes() -> Router<Arc<ShownNode>> {
+pub(crate) fn routes() -> Router<Arc<ShownNode>> {
     Router::new()
         .route(forward::PAGE_DATA, get(data::cluster))
         .route(forward::PAGE_REGIONS, get(regions::all))
@@ -66,7 +65,7 @@ async fn named_file(Path(name): Path<String>) -> Result<Response, HttpError> {
 }
 
 /// Whether somebody with a browser asks.
-pub(super) fn is_wanted(headers: &HeaderMap) -> bool {
+pub(crate) fn is_wanted(headers: &HeaderMap) -> bool {
     let accepted = headers.get_all(ACCEPT).into_iter().filter_map(|value| value.to_str().ok());
     accepted.flat_map(|value| value.split(',')).any(|kind| {
         let kind = kind.split(';').next().unwrap_or_default();
@@ -74,7 +73,7 @@ pub(super) fn is_wanted(headers: &HeaderMap) -> bool {
     })
 }
 
-pub(super) fn page() -> Response {
+pub(crate) fn page() -> Response {
     file("text/html", PAGE)
 }
 

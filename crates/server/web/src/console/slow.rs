@@ -9,13 +9,13 @@ use axum::body::to_bytes;
 use axum::extract::State;
 use base::{Instant, StoreId};
 use futures_util::future::join_all;
+use node::metrics::slow::{LoggedKey, SlowRequest};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use crate::error::HttpError;
 use crate::{Node, ShownNode, forward};
-use service::metrics::slow::{LoggedKey, SlowRequest};
 
 /// Where a node tells its own.
 pub(super) const HERE: &str = "/page/slow";

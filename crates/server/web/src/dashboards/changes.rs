@@ -1,8 +1,8 @@
 //! Numbers of the change feed and of the continuous backup.
 
 use base::TimeStamp;
-use service::metrics::series::Series;
-use service::placement_host::LogStatuses;
+use node::metrics::series::Series;
+use node::pd::host::LogStatuses;
 
 use crate::ShownNode;
 use crate::dashboards::tikv::one;

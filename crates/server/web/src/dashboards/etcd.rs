@@ -1,7 +1,7 @@
 //! The metrics of etcd's keys, under etcd's names where etcd has them.
 
 use base::RegionId;
-use service::metrics::series::Series;
+use node::metrics::series::Series;
 
 use crate::ShownNode;
 use crate::dashboards::tikv::one;

@@ -3,12 +3,12 @@
 
 use base::{Instant, KeyRange, StoreId};
 use bytes::Bytes;
+use node::metrics::series::{Labels, Series};
 use placement::{Liveness, OperatorCounts, Placement, StoreInfo, StoreLoad, StoreSettings};
 
 use crate::ShownNode;
 use crate::dashboards::tikv::one;
 use crate::pd::regions::lists::{KINDS, is_of_kind};
-use service::metrics::series::{Labels, Series};
 
 /// Regions that are looked at before others may ask the placement driver again.
 const REGIONS_AT_ONCE: usize = 4_096;

@@ -6,12 +6,12 @@
 
 use std::fs;
 
+use node::metrics::series::{Labels, Series};
 use rustix::time::{ClockId, clock_gettime};
 use storage::engine::EngineProperties;
 
 use crate::status::regions_of_clients;
 use crate::{ShownNode, debug};
-use service::metrics::series::{Labels, Series};
 
 /// Thread names, each with the name under which dashboards find TiKV's equivalent thread.
 const THREADS: [(&str, &str); 4] =

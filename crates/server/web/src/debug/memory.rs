@@ -7,9 +7,9 @@ use std::fs;
 
 use axum::Json;
 use axum::extract::State;
+use node::memory::CONNECTION_BYTES;
 use serde::Serialize;
 use serde_json::{Value, json};
-use service::memory::CONNECTION_BYTES;
 use storage::engine::EngineProperties;
 
 use crate::{Node, ShownNode};

@@ -27,7 +27,7 @@ use self::probe::Told;
 pub(crate) use self::survivor::recorded_stores;
 use crate::error::HttpError;
 use crate::query::Query;
-use crate::{Node, ShownNode, borders};
+use crate::{Node, ShownNode, boundaries};
 
 const PATH: &str = "/cluster/health";
 const HERE: &str = "/cluster/health?here";
@@ -71,7 +71,7 @@ async fn of_driver(node: &ShownNode) -> Option<(Health, Vec<Repair>)> {
     };
     let stores = node.host.read(records).ok()?;
     let sent_at = node.host.now();
-    let borders = tokio::time::timeout(probe::TIMEOUT, borders::look_for_transactions(node));
+    let borders = tokio::time::timeout(probe::TIMEOUT, boundaries::look_for_transactions(node));
     let (probes, _) = tokio::join!(probe::all(node, &stores), borders);
     let now = node.host.now();
     let mut damages = Vec::new();

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use node::metrics::series::Tally;
+use node::metrics::totals::Totals;
 use serde::Serialize;
-use service::metrics::series::Tally;
-use service::metrics::totals::Totals;
 
 /// The values of a point, in their order on disk.
 const MEASURES: [&str; 15] = [

@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use runtime::clock::utc_time;
 use serde::{Deserialize, Serialize};
-
-use crate::text;
 
 /// Older events are forgotten.
 const EVENTS_MAX: usize = 200;
@@ -90,7 +89,7 @@ impl Events {
     /// A run begins. The run before has left its last point at `last_ms`.
     pub(super) fn start(&mut self, now_ms: u64, last_ms: Option<u64>, version: &str) {
         if let Some(last) = self.all.back().filter(|last| last.text != STOPPED) {
-            let alive = text::time(last.at_ms.max(last_ms.unwrap_or(0)).min(now_ms));
+            let alive = utc_time(last.at_ms.max(last_ms.unwrap_or(0)).min(now_ms));
             let text = format!("the node was killed or crashed; it was last alive at {alive}");
             self.add(now_ms, Level::Error, text);
         }

@@ -12,7 +12,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use super::History;
-use super::curves::{Curves, POINT_BYTES, Point, SLOTS};
+use super::charts::{Curves, POINT_BYTES, Point, SLOTS};
 use super::events::Events;
 
 /// Other measures or slots need another name.

@@ -10,7 +10,7 @@
 //! Each node keeps its own, outside of any raft group: they are written without a majority, too.
 //! Events of the whole cluster are noted by the node on which the placement driver runs.
 
-mod curves;
+mod charts;
 mod events;
 mod files;
 
@@ -26,7 +26,7 @@ use serde_json::{Value, json};
 use storage::engine::EngineProperties;
 use tokio::sync::watch;
 
-use self::curves::{Curves, CurvesPage, Levels, Reading, Span};
+use self::charts::{Curves, CurvesPage, Levels, Reading, Span};
 use self::events::{ClusterSeen, Events, Seen, Standing, StoreSeen};
 use self::files::Files;
 use crate::error::HttpError;

@@ -15,10 +15,10 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use base::TimeStamp;
 use bytes::Bytes;
+use node::pd::host::HostError;
 use placement::{PlacementError, RecoveryMark};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use service::placement_host::HostError;
 
 use crate::error::HttpError;
 use crate::query::json as read_json;

@@ -6,10 +6,11 @@ use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
 use proto::{metapb, pdpb};
+use runtime::clock::utc_time;
 use serde_json::{Value, json};
 
 use crate::error::HttpError;
-use crate::{Node, ShownNode, text};
+use crate::{Node, ShownNode};
 
 pub(crate) fn routes() -> Router<Arc<ShownNode>> {
     Router::new()
@@ -35,7 +36,7 @@ async fn status(State(node): Node) -> Result<Json<Value>, HttpError> {
     let since_ms = node.placement(|p| p.bootstrapped_at_ms())?;
     let mut page = json!({ "is_initialized": since_ms.is_some(), "replication_status": "" });
     if let Some(since_ms) = since_ms {
-        page["raft_bootstrap_time"] = json!(text::time(since_ms));
+        page["raft_bootstrap_time"] = json!(utc_time(since_ms));
     }
     Ok(Json(page))
 }

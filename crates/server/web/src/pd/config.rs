@@ -18,10 +18,10 @@ use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
 use bytes::Bytes;
+use node::COMPATIBLE_VERSION;
 use placement::{Section, SettingValue};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use service::COMPATIBLE_VERSION;
 
 use crate::error::HttpError;
 use crate::query::{Query, json as read_json};

@@ -8,11 +8,12 @@ use axum::routing::get;
 use axum::{Json, Router};
 use placement::{Flow, read_requests};
 use proto::pdpb::StoreStats;
+use runtime::clock::utc_time;
 use serde_json::{Map, Value, json};
 
 use crate::error::HttpError;
 use crate::query::Query;
-use crate::{Node, ShownNode, text};
+use crate::{Node, ShownNode};
 
 pub(crate) fn routes() -> Router<Arc<ShownNode>> {
     Router::new()
@@ -63,7 +64,7 @@ fn page(
     busy.retain(|(store, region)| {
         (asked.is_empty() || asked.contains(&store.0)) && rate(&region.load.rate) != Rate::default()
     });
-    let now = text::time(node.host.wall_ms());
+    let now = utc_time(node.host.wall_ms());
     let mut leaders = BTreeMap::new();
     let mut peers = BTreeMap::new();
     for (store, region) in &busy {

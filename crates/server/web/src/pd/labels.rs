@@ -16,13 +16,14 @@ use axum::{Json, Router};
 use base::{KeyRange, RegionId};
 use bytes::Bytes;
 use placement::{LabelRange, LabelRule, RegionLabel};
+use runtime::clock::utc_time;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::error::HttpError;
 use crate::pd::rules::{hex, show, unhex};
 use crate::query::{Query, json as read_json, json_of, number};
-use crate::{Node, ShownNode, borders, text};
+use crate::{Node, ShownNode, boundaries};
 
 /// The only kind that there is.
 const KEY_RANGE: &str = "key-range";
@@ -93,7 +94,7 @@ impl From<&LabelRule> for RulePage {
             key: label.key.clone(),
             value: label.value.clone(),
             ttl: label.ttl.clone(),
-            start_at: if label.set_ms > 0 { text::time(label.set_ms) } else { String::new() },
+            start_at: if label.set_ms > 0 { utc_time(label.set_ms) } else { String::new() },
         };
         let range = |range: &LabelRange| RangePage {
             start_key: hex(&range.start),
@@ -137,16 +138,17 @@ async fn write(
     deletes: Vec<String>,
     done: &'static str,
 ) -> Result<Json<&'static str>, HttpError> {
-    let is_unreadable =
-        |it: &LabelRange| borders::is_unreadable(&it.start) || borders::is_unreadable(&it.end);
+    let is_unreadable = |it: &LabelRange| {
+        boundaries::is_unreadable(&it.start) || boundaries::is_unreadable(&it.end)
+    };
     let unreadable = sets.iter_mut().filter(|rule| rule.ranges.iter().any(is_unreadable));
     let unreadable: Vec<&mut LabelRule> = unreadable.collect();
-    let is_rounded = !unreadable.is_empty() && borders::rounds(node).await?;
+    let is_rounded = !unreadable.is_empty() && boundaries::rounds(node).await?;
     for rule in unreadable {
         let given: Vec<KeyRange> = rule.keys().collect();
         rule.is_rounded = is_rounded;
         for (given, rounded) in given.into_iter().zip(rule.keys()) {
-            borders::check_rounded(&rule.id, given, &rounded)?;
+            boundaries::check_rounded(&rule.id, given, &rounded)?;
         }
     }
     let time_ms = node.host.time_ms().await;

@@ -10,11 +10,11 @@ use axum::routing::{delete, get, post};
 use axum::{Json, Router};
 use base::{RegionId, StoreId};
 use bytes::Bytes;
+use node::COMPATIBLE_VERSION;
 use placement::{Liveness, Member, Members, Operator, Placement};
 use proto::pdpb;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use service::COMPATIBLE_VERSION;
 use tokio::time::{Instant, timeout};
 
 use crate::error::HttpError;

@@ -29,8 +29,8 @@ use serde_json::{Value, json};
 use crate::error::HttpError;
 use crate::pd::regions::no_such_region;
 use crate::query::{Query, json_of, number};
-use crate::text::peer_page;
-use crate::{Node, ShownNode, borders, text};
+use crate::text::{self, peer_page};
+use crate::{Node, ShownNode, boundaries};
 
 /// The fields of all bodies here.
 const FIELDS: &[&str] = &[
@@ -221,16 +221,17 @@ async fn write_after(
     done: &'static str,
 ) -> Result<Json<&'static str>, HttpError> {
     let unreadable = changes.iter_mut().filter_map(|change| match change {
-        RuleChange::Put(rule) => Some(rule)
-            .filter(|it| borders::is_unreadable(&it.start) || borders::is_unreadable(&it.end)),
+        RuleChange::Put(rule) => Some(rule).filter(|it| {
+            boundaries::is_unreadable(&it.start) || boundaries::is_unreadable(&it.end)
+        }),
         _ => None,
     });
     let unreadable: Vec<&mut PlacementRule> = unreadable.collect();
-    let is_rounded = !unreadable.is_empty() && borders::rounds(node).await?;
+    let is_rounded = !unreadable.is_empty() && boundaries::rounds(node).await?;
     for rule in unreadable {
         let given = rule.keys();
         rule.is_rounded = is_rounded;
-        borders::check_rounded(&rule.id, given, &rule.keys())?;
+        boundaries::check_rounded(&rule.id, given, &rule.keys())?;
     }
     node.host.write_rules(move |book| book.plan(&[first(book), changes].concat())).await?;
     node.host.look_soon();

@@ -23,6 +23,7 @@ use axum::{Json, Router};
 use base::{KeyRange, StoreId};
 use bytes::Bytes;
 use placement::{Checker, Placement};
+use runtime::clock::utc_time;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -66,8 +67,8 @@ async fn schedulers(State(node): Node, query: Query) -> Result<Json<Value>, Http
         let paused_at = wall_s.saturating_sub(paused_s.as_secs());
         json!({
             "name": state.name,
-            "paused_at": text::time(paused_at * 1_000),
-            "resume_at": text::time((wall_s + left_s.as_secs()) * 1_000),
+            "paused_at": utc_time(paused_at * 1_000),
+            "resume_at": utc_time((wall_s + left_s.as_secs()) * 1_000),
         })
     });
     Ok(Json(times.collect()))

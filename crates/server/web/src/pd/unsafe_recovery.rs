@@ -22,6 +22,7 @@ use placement::{
     Change, Placement, RowChanges, StoreHealth, Stranded, UnsafeRecoveryState, decides_without,
 };
 use proto::{pdpb, region_to_proto};
+use runtime::clock::utc_time;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use store::{RescueRequest, ShardInput};
@@ -152,7 +153,7 @@ async fn abort(State(node): Node) -> Result<Json<&'static str>, HttpError> {
 async fn show(State(node): Node) -> Result<Json<Vec<Value>>, HttpError> {
     let now = node.host.now();
     let state = node.placement(|p| p.unsafe_recovery(now))?;
-    let time = text::time(node.host.wall_ms());
+    let time = utc_time(node.host.wall_ms());
     let stage = |(info, details): Stage| json!({ "info": info, "time": time, "details": details });
     let none = || vec![("No on-going recovery.".to_owned(), Vec::new())];
     Ok(Json(state.as_ref().map_or_else(none, stages).into_iter().map(stage).collect()))

@@ -21,8 +21,10 @@ mod tables;
 
 use std::sync::Arc;
 
+use backup::rate_limit::Pace;
 use base::KeyRange;
 use futures_util::{StreamExt, stream};
+use node::PlacementLink;
 use proto::backup as wire;
 use proto::backup::backup_server::Backup;
 use tokio::sync::mpsc;
@@ -35,9 +37,7 @@ use txn::raw::Pass;
 use self::order::Order;
 use self::pieces::{Form, Piece};
 use self::tables::Tables;
-use super::pace::Pace;
-use super::regions::{Backups, address};
-use crate::driver::link::PlacementLink;
+use crate::regions::{Backups, address};
 
 /// Pieces at a time.
 const AT_ONCE: usize = 2;
@@ -51,8 +51,8 @@ type Answers = mpsc::Sender<Result<Answer, Status>>;
 /// The service. Cheap to clone.
 #[derive(Clone)]
 pub struct ExportService {
-    pub(super) regions: Backups,
-    pub(super) link: PlacementLink,
+    pub(crate) regions: Backups,
+    pub(crate) link: PlacementLink,
 }
 
 #[tonic::async_trait]

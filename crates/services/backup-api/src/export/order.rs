@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use backup::format::ctr::CtrKey;
 use base::{KeyRange, TimeStamp};
 use external::Storage;
+use node::PlacementLink;
 use proto::backup::{self as wire, CompressionType};
 use proto::kvrpcpb::{CommandPri, Context};
 use storage::engine::Cf;
@@ -11,9 +13,8 @@ use tonic::Status;
 use txn::ApiVersion;
 
 use super::pieces::Form;
-use crate::backup::import::STORAGE_PATIENCE;
-use crate::backup::table::{Codec, CtrKey};
-use crate::driver::link::PlacementLink;
+use crate::import::STORAGE_PATIENCE;
+use crate::sst::Codec;
 
 /// The files of an answer are finished at this size together. They are made in memory.
 const FILE_BYTES: usize = 32 << 20;
@@ -67,7 +68,7 @@ impl Order {
     ) -> Result<Self, String> {
         let api = link.host().store().api_version();
         let backend = request.storage_backend.as_ref();
-        let storage = crate::backup::storage::open(link, backend, STORAGE_PATIENCE).await?;
+        let storage = crate::storage::open(link, backend, STORAGE_PATIENCE).await?;
         let ranges = request.sub_ranges.iter().map(|it| (&it.start_key, &it.end_key));
         let whole = request.sub_ranges.is_empty().then_some((&request.start_key, &request.end_key));
         let mut ranges: Vec<_> = ranges

@@ -18,7 +18,7 @@ pub(super) enum Form {
 
 /// Keys of one region in one of the ranges asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Piece {
+pub struct Piece {
     pub(super) region: Arc<Region>,
     /// In the form in which regions are split.
     pub(super) range: KeyRange,

@@ -3,8 +3,11 @@
 
 use std::sync::Arc;
 
+use backup::format::ctr::IV_BYTES;
+use backup::format::{Kind, Span, keyspace_prefix, to_hex};
 use base::{KeyRange, TimeStamp};
 use bytes::Bytes;
+use node::StoreHandle;
 use proto::backup as wire;
 use ring::rand::{SecureRandom, SystemRandom};
 use sha2::{Digest, Sha256};
@@ -16,10 +19,8 @@ use txn::raw::Checksum;
 
 use super::order::Order;
 use super::pieces::{Form, Piece};
-use crate::backup::format::{Kind, Span, keyspace_prefix, to_hex};
-use crate::backup::import::Content;
-use crate::backup::table::{IV_BYTES, TableWriter};
-use crate::local::handle::StoreHandle;
+use crate::import::Content;
+use crate::sst::TableWriter;
 
 /// In API V2 others keep a version behind raw keys. Pontoon keeps no versions, so files get the
 /// oldest timestamp.

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use base::{KeyRange, TimeStamp};
 use bytes::{Buf, Bytes};
 use external::Storage;
+use node::errors::{Refusal, check_cluster};
+use node::memory::{Admission, LARGE_BYTES};
 use proto::backup::CompressionType;
 use proto::import_sstpb as wire;
 use sha2::{Digest, Sha256};
@@ -18,8 +20,6 @@ use txn::mvcc::{Write, split_versioned};
 use super::ImportService;
 use super::data_key::GivenKeys;
 use super::rewrite::{Entry, Form, Rewrite};
-use crate::errors::{Refusal, check_cluster};
-use crate::memory::{Admission, LARGE_BYTES};
 
 /// Files of log backups are much smaller.
 const FILE_BYTES_MAX: u64 = 1 << 30;
@@ -320,7 +320,7 @@ mod tests {
     fn an_encrypted_part_is_decrypted_before_it_is_unpacked() {
         let file = entry("a", 9, WriteKind::Put);
         let mut sealed = zstd::bulk::compress(&file, 0).expect("packed");
-        let key = crate::backup::table::CtrKey::new(2, &vec![1; 16].into()).expect("16 bytes");
+        let key = backup::format::ctr::CtrKey::new(2, &vec![1; 16].into()).expect("16 bytes");
         key.expect("AES-128").apply(&[9; 16], 0, &mut sealed).expect("16 bytes");
         let info = proto::encryptionpb::FileEncryptionInfo {
             encryption_method: 2,

@@ -1,14 +1,13 @@
 //! The key of an encrypted part of a log backup.
 
+use backup::format::ctr::CtrKey;
+use backup::format::from_hex;
 use bytes::Bytes;
 use proto::backup::CipherInfo;
 use proto::encryptionpb::file_encryption_info::Mode;
 use proto::encryptionpb::{EncryptedContent, FileEncryptionInfo, MasterKey, master_key};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use storage::disk::Disk;
-
-use crate::backup::format::from_hex;
-use crate::backup::table::CtrKey;
 
 /// The keys that a request brings.
 #[derive(Clone, Default)]

@@ -1,6 +1,7 @@
 //! `Download`: the part of a backup's file that belongs to a region becomes a file of this store,
 //! ready to be taken in.
 
+use backup::format::ctr::CtrKey;
 use base::TimeStamp;
 use bytes::Bytes;
 use proto::import_sstpb as wire;
@@ -14,7 +15,7 @@ use super::ImportService;
 use super::form::{self, Content};
 use super::rewrite::{self, Entry, Form, Rewrite};
 use super::staging::{NO_ROOM, Staging};
-use crate::backup::table::{CtrKey, Source, TableReader};
+use crate::sst::{Source, TableReader};
 
 const UNFINISHED: &str = "the request was not finished";
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use base::{KeyRange, TimeStamp};
 use bytes::Bytes;
 use futures_util::stream;
+use node::errors::{Refusal, check_cluster};
 use proto::import_sstpb as wire;
 use storage::engine::{Cf, Cursor, IterOptions, Snapshot};
 use storage::keys;
@@ -17,7 +18,6 @@ use txn::mvcc::{Key, Write, WriteKind, split_versioned};
 
 use super::ImportService;
 use super::ingest::error_of;
-use crate::errors::{Refusal, check_cluster};
 
 /// Versions in one message, about.
 const PAIRS_MAX: usize = 4096;

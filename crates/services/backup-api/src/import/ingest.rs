@@ -5,15 +5,14 @@ use std::time::Duration;
 
 use base::{Peer, Region, TimeStamp};
 use futures_util::future::try_join_all;
-use proto::import_sstpb as wire;
-use proto::{errorpb, kvrpcpb};
+use node::errors::{self, Refusal, check_cluster};
+use proto::{errorpb, import_sstpb as wire, kvrpcpb};
 use storage::engine::{Cf, EngineProperties};
 use store::import::{ImportedFile, newest_record};
 use store::{ImportRequest, ReadFrom, RegionError, RequestHeader, ShardInput};
 use tonic::Status;
 
 use super::{ImportService, Shared, form};
-use crate::errors::{self, Refusal, check_cluster};
 
 /// Timeout for asking another store whether the files are there.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(5);

@@ -29,7 +29,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use backup::storage::Patience;
 use external::Storage;
+use kv::txn::TxnService;
+use node::{PlacementLink, StoreHandle};
 use proto::backup::StorageBackend;
 use proto::import_sstpb as wire;
 use proto::import_sstpb::import_sst_server::{ImportSst, ImportSstServer};
@@ -39,24 +42,21 @@ use tonic::codec::CompressionEncoding;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
-pub(super) use self::form::Content;
+pub(crate) use self::form::Content;
 use self::guards::Guards;
-pub(super) use self::ingest::FENCE_IS_DOWN;
-pub(super) use self::staging::{NO_ROOM, RecordEncoder, Staging};
-use super::storage::{self, Patience};
-use crate::driver::link::PlacementLink;
-use crate::kv::txn::TxnService;
-use crate::local::handle::StoreHandle;
+pub(crate) use self::ingest::FENCE_IS_DOWN;
+pub(crate) use self::staging::{NO_ROOM, RecordEncoder, Staging};
+use crate::storage;
 
 /// Downloads at a time; others wait. BR reads the number as `import.num-threads`, and sends eight
 /// times as many.
 pub const DOWNLOADS_MAX: usize = 8;
 
 /// How long a store goes on with a bucket that fails for BR. TiKV tries for about five minutes.
-pub(super) const STORAGE_PATIENCE: Patience = Patience::of(Duration::from_secs(300));
+pub(crate) const STORAGE_PATIENCE: Patience = Patience::of(Duration::from_secs(300));
 
-/// The end of the names of folders that [`Backups::new_folder`](super::Backups::new_folder) makes.
-pub(super) const OUTGOING: &str = "outgoing";
+/// The end of the names of folders that [`Backups::new_folder`](crate::Backups::new_folder) makes.
+pub(crate) const OUTGOING: &str = "outgoing";
 
 /// The largest message that is read, unpacked.
 const REQUEST_BYTES_MAX: usize = 256 << 20;
@@ -109,7 +109,7 @@ pub async fn sweep(store: StoreHandle, mut closed: watch::Receiver<bool>) {
 
 impl ImportService {
     /// A store has one such service, which removes what earlier processes left half written.
-    pub(super) fn new(txn: &TxnService, link: &PlacementLink) -> Self {
+    pub(crate) fn new(txn: &TxnService, link: &PlacementLink) -> Self {
         let folder = ImportFolder::new(link.host().store().snapshots());
         if let Err(error) = folder.drop_all_unfinished() {
             tracing::warn!(%error, "half-written files of imports stay for now");
@@ -138,11 +138,11 @@ impl ImportService {
         self.shared.is_in_import_mode.load(Ordering::Relaxed)
     }
 
-    pub(super) fn store(&self) -> &StoreHandle {
+    pub(crate) fn store(&self) -> &StoreHandle {
         self.shared.link.host().store()
     }
 
-    pub(super) fn folder(&self) -> &ImportFolder {
+    pub(crate) fn folder(&self) -> &ImportFolder {
         &self.shared.folder
     }
 

@@ -4,13 +4,12 @@ use std::path::{Path, PathBuf};
 
 use base::{TimeStamp, codec};
 use bytes::Bytes;
+use node::StoreHandle;
 use storage::engine::{Cf, EngineError, EngineErrorKind, SstWriter};
 use storage::keys;
 use store::import::{ImportFolder, ImportedFile};
 use store::snapshot::SnapshotError;
 use txn::mvcc::{SHORT_VALUE_MAX, Write, WriteKind};
-
-use crate::local::handle::StoreHandle;
 
 /// Clients look for this word, and end the whole job.
 pub(crate) const NO_ROOM: &str = "DiskSpaceNotEnough";

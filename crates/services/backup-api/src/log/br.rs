@@ -6,6 +6,9 @@
 use std::convert::Infallible;
 use std::future::pending;
 
+use backup::log::files;
+use backup::log::keys::LogKey;
+use backup::{BackupError, Places};
 use base::{KeyRange, TimeStamp};
 use bytes::Bytes;
 use prost::Message;
@@ -19,11 +22,9 @@ use proto::mvccpb::KeyValue;
 use proto::pontoonpb::LogStatus;
 use tonic::Request;
 
-use super::keys::LogKey;
-use super::node::{Below, Node};
+use super::Pace;
+use super::local_cluster::{Below, Node};
 use super::writer::{Ended, Owner, Writer};
-use super::{Pace, files};
-use crate::backup::job::{BackupError, Places};
 
 const KEYS: &str = "/tidb/br-stream";
 

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use backup::log::backupmeta::{self, LOG};
+use backup::{BackupError, Places};
+use node::PlacementLink;
 use proto::backup::storage_backend::Backend;
 use proto::pontoonpb::Schedule;
 
-use super::node::Below;
-use super::note::{self, LOG};
-use crate::backup::job::{BackupError, Places};
-use crate::driver::link::PlacementLink;
+use super::local_cluster::Below;
 
 /// The command waits meanwhile.
 const TRIAL_TIME: Duration = Duration::from_secs(4);
@@ -31,7 +31,7 @@ fn without_temporary_credentials(schedule: &Schedule) -> Option<Schedule> {
 
 /// Drops temporary credentials from a schedule whose place this node can use without them. Returns
 /// a notice for the user, unless the credentials last.
-pub(in crate::backup) async fn prefer_own_credentials(
+pub(crate) async fn prefer_own_credentials(
     link: &PlacementLink,
     schedule: &mut Schedule,
 ) -> Option<String> {
@@ -42,7 +42,10 @@ pub(in crate::backup) async fn prefer_own_credentials(
         }
         let log = Below::new(link, &own.name, own.backend.clone()).open(&format!("/{LOG}"))?;
         log.entries().await?;
-        note::renew(&log).await?.then_some(()).ok_or_else(|| log.failed("it is another place"))
+        backupmeta::renew(&log)
+            .await?
+            .then_some(())
+            .ok_or_else(|| log.failed("it is another place"))
     };
     let tried = link.host().runtime().timeout(TRIAL_TIME, Box::pin(trial)).await;
     Some(match tried.unwrap_or_else(|| Err(BackupError("there is no answer".to_owned()))) {
@@ -57,7 +60,7 @@ pub(in crate::backup) async fn prefer_own_credentials(
 }
 
 /// A warning, if the schedule has temporary credentials.
-pub(in crate::backup) fn warn_of_expiry(schedule: &Schedule) -> Option<String> {
+pub(crate) fn warn_of_expiry(schedule: &Schedule) -> Option<String> {
     without_temporary_credentials(schedule).map(|_| {
         "warning: the schedule has temporary credentials, and all backups stop when those expire: \
          give the nodes a role, or use lasting keys, and set the schedule again"

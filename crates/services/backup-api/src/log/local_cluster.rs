@@ -3,25 +3,25 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use backup::job::Cluster;
+use backup::storage::Patience;
+use backup::{BackupError, Place, Places};
 use base::{Instant, StoreId, TimeStamp};
 use client::{Link, LinkError, PlacementReply, PlacementRequest, StoreReply, StoreRequest, Task};
+use etcd_api::Etcd;
+use kv::KvService;
+use node::pd::control::answer as control;
+use node::{PlacementHost, PlacementLink};
+use pd_api::PdService;
 use proto::backup::StorageBackend;
 use proto::backup::storage_backend::Backend;
 use proto::pontoonpb::backups_server::Backups;
 use proto::pontoonpb::{ControlRequest, ControlResponse, Hold, WorkRequest, WorkResponse};
+use runtime::Runtime;
 use tonic::{Request, Response};
 
 use super::HOLD_TIME;
-use crate::KvService;
-use crate::backup::BackupService;
-use crate::backup::job::{BackupError, Cluster, Place, Places};
-use crate::backup::storage::{self, Patience};
-use crate::driver::control::answer as control;
-use crate::driver::host::PlacementHost;
-use crate::driver::link::PlacementLink;
-use crate::etcd::Etcd;
-use crate::pd::PdService;
-use crate::runtime::Runtime;
+use crate::{BackupService, storage};
 
 /// A poll of a watch takes a quarter of a second, and a lock is resolved within a few.
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);

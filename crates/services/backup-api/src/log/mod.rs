@@ -33,37 +33,22 @@
 mod br;
 mod credentials;
 mod doubts;
-mod files;
-mod fulls;
-mod history;
-mod index;
-mod keys;
-mod missing;
-mod node;
-mod note;
-mod reader;
+mod local_cluster;
+mod maintenance;
 mod schedule;
-mod segment;
 mod service;
-mod upkeep;
 mod writer;
 
 use std::time::Duration;
 
 use futures_util::future::join;
+use node::pd::host::LogStatuses;
+use runtime::Task;
 use tokio::sync::watch;
 
-pub(super) use self::credentials::{prefer_own_credentials, warn_of_expiry};
-pub use self::fulls::time_of;
-pub use self::history::History;
-pub(super) use self::index::LoggedChange;
-pub(super) use self::keys::LogKeys;
-pub use self::node::Node;
-pub use self::note::prepare;
-pub(super) use self::reader::{Reader, Step};
+pub(crate) use self::credentials::{prefer_own_credentials, warn_of_expiry};
+pub use self::local_cluster::Node;
 pub use self::service::server;
-use crate::driver::host::LogStatuses;
-use crate::runtime::Task;
 
 /// Garbage collection waits so long for a log that does not move, as it does in TiKV.
 const HOLD_TIME: Duration = Duration::from_secs(24 * 3_600);

@@ -6,18 +6,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use backup::job::{Job, JobOptions, Keys, TakeOrder};
+use backup::log::backupmeta::{LOG, NOTE};
+use backup::log::keys::LogKey;
+use backup::log::{files, full_backups, time_of};
+use backup::{BackupError, Places};
 use base::{Instant, TimeStamp};
 use client::Link;
 use futures_util::future::join3;
 use proto::pontoonpb::{LogStatus, Schedule};
 
-use super::keys::LogKey;
-use super::node::{Below, Node};
-use super::note::{LOG, NOTE};
-use super::upkeep::{Merger, Survey, Upkeep};
+use super::Pace;
+use super::local_cluster::{Below, Node};
+use super::maintenance::{Merger, Survey, Upkeep};
 use super::writer::{Ended, Owner, Writer, memory_part};
-use super::{Pace, files, fulls, time_of};
-use crate::backup::job::{BackupError, Job, JobOptions, Keys, Places, TakeOrder};
 
 /// The name of the log's hold on garbage collection.
 const HOLD: &str = "pontoon-log";
@@ -214,7 +216,7 @@ impl<'a> Run<'a> {
         let options =
             JobOptions { page_bytes: self.pace.segment_bytes as u64, ..JobOptions::default() };
         let job = Job::begin(cluster, runtime, options, Arc::default()).await?;
-        let folder = fulls::folder_at(self.node.timestamp().await?);
+        let folder = full_backups::folder_at(self.node.timestamp().await?);
         let (place, key) = (self.places.open(&format!("/{folder}"))?, self.upkeep()?.key());
         let order = TakeOrder { place, since: None, keys: Keys::default(), key };
         let taken = Box::pin(job.take(&order, pending())).await?;

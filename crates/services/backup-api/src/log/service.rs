@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use base::RegionId;
 use futures_util::stream::{self, BoxStream};
+use node::PlacementLink;
 use proto::errorpb;
 use proto::logbackup::log_backup_server::{LogBackup, LogBackupServer};
 use proto::logbackup::{
@@ -16,8 +17,6 @@ use proto::pontoonpb::control_request::Task;
 use proto::pontoonpb::{ControlResponse, Describe};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
-
-use crate::driver::link::PlacementLink;
 
 /// One try to reach the placement driver.
 const BUDGET: Duration = Duration::from_secs(2);

@@ -2,16 +2,17 @@
 
 use std::convert::Infallible;
 
+use backup::log::files;
+use backup::log::keys::LogKey;
+use backup::log::segment::Segment;
+use backup::{BackupError, Place};
 use base::{Instant, TimeStamp};
 use client::{Db, DbOptions, Link, WatchEvent};
 use proto::pontoonpb::Rewrite;
 
+use super::Pace;
 use super::doubts::Doubts;
-use super::keys::LogKey;
-use super::node::Node;
-use super::segment::Segment;
-use super::{Pace, files};
-use crate::backup::job::{BackupError, Place};
+use super::local_cluster::Node;
 
 /// The changes that wait for their turn in the writer's watch.
 const WATCH_BYTES: usize = 32 << 20;

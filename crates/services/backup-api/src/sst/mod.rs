@@ -11,13 +11,11 @@
 //! written for others, needs little of RocksDB. The engine's own tables are not made here.
 
 mod block;
-mod ctr;
 mod reader;
 #[cfg(test)]
 mod tests;
 mod writer;
 
-pub(super) use self::block::Codec;
-pub(super) use self::ctr::{CtrKey, IV_BYTES};
-pub(super) use self::reader::{Source, TableReader};
-pub(super) use self::writer::TableWriter;
+pub(crate) use self::block::Codec;
+pub(crate) use self::reader::{Source, TableReader};
+pub(crate) use self::writer::TableWriter;

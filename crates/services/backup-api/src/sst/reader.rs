@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use backup::format::ctr::CtrKey;
 use bytes::{Buf, Bytes};
 use external::Storage;
+use runtime::Runtime;
 
 use super::block::{self, BLOCK_MAX, CONTENT, CUT_OFF, Checksums, FOOTER, Handle, MAGIC, TRAILER};
-use super::ctr::CtrKey;
-use crate::runtime::Runtime;
 
 /// Bytes that are asked of the storage at once.
 const WINDOW_BYTES: u64 = 4 << 20;

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use backup::format::ctr::{CtrKey, IV_BYTES};
 use bytes::Bytes;
 use external::{MemoryStorage, Storage};
+use runtime::Runtime;
+use runtime::clock::Clock;
 use storage::engine::{Cf, Engine, RocksEngine, RocksOptions};
 
 use super::*;
-use crate::runtime::Runtime;
-use crate::runtime::clock::Clock;
 
 /// Files that RocksDB wrote, with blocks of 256 bytes. Version 2 has CRC-32C; the others have XXH3
 /// and an index in parts. Versions 2 and 5 are packed by ZSTD, 6 by Snappy.
@@ -97,7 +98,7 @@ async fn a_large_encrypted_table_is_read_window_by_window() {
 /// F.5.1 of NIST SP 800-38A, the second block.
 #[test]
 fn the_counter_mode_is_the_standard() {
-    let hex = |digits| super::super::format::from_hex(digits).expect("digits");
+    let hex = |digits| backup::format::from_hex(digits).expect("digits");
     let key = CtrKey::new(2, &hex("2b7e151628aed2a6abf7158809cf4f3c").into());
     let mut block = hex("ae2d8a571e03ac9c9eb76fac45af8e51");
     let iv = hex("f0f1f2f3f4f5f6f7f8f9fafbfcfdfeff");

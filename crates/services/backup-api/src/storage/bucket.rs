@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use external::{Answer, Page, Part, Storage, StorageError};
+use node::PlacementLink;
 use proto::backup::storage_backend::Backend;
 use tokio::sync::OnceCell;
-
-use crate::driver::link::PlacementLink;
 
 /// Opened by the first call, on a thread that may wait: certificates and credentials lie in files.
 pub(super) struct Bucket {

@@ -3,28 +3,27 @@
 //! Invariant: no call to a storage runs on a thread that serves clients, or reads for them.
 
 mod bucket;
-mod folder;
-mod patient;
-mod room;
 
 use std::path::Path;
 use std::sync::Arc;
 
+use backup::storage::{Folder, Patience, Patient};
 use external::{Storage, StorageError};
+use node::PlacementLink;
 use proto::backup::StorageBackend;
 use proto::backup::storage_backend::Backend;
 
 use self::bucket::Bucket;
-pub use self::folder::Folder;
-pub(super) use self::folder::meant_name;
-pub use self::patient::{OnWait, Patience, Patient};
-pub(super) use self::room::NO_ROOM;
-use crate::driver::link::PlacementLink;
 
 fn folder(link: &PlacementLink, path: &str) -> Result<Folder, String> {
     let path = Path::new(path);
-    let folder = || Folder::of_store(link.host().store(), path);
-    path.is_absolute().then(folder).ok_or_else(|| unseen(path))
+    if !path.is_absolute() {
+        return Err(unseen(path));
+    }
+    let store = link.host().store();
+    let snapshots = store.snapshots().clone();
+    let folder = Folder::new(snapshots.shared_disk(), store.runtime().clone(), path);
+    Ok(folder.leaving(Arc::new(move |device| snapshots.kept_on(device))))
 }
 
 fn unseen(path: &Path) -> String {
@@ -32,7 +31,7 @@ fn unseen(path: &Path) -> String {
 }
 
 /// The storage at a place that need not be there yet. Each call is tried once.
-pub(super) fn at(link: &PlacementLink, backend: &Backend) -> Result<Arc<dyn Storage>, String> {
+pub(crate) fn at(link: &PlacementLink, backend: &Backend) -> Result<Arc<dyn Storage>, String> {
     Ok(match backend {
         Backend::Local(local) => Arc::new(folder(link, &local.path)?),
         bucket => Arc::new(Bucket::new(link, bucket)),
@@ -41,7 +40,7 @@ pub(super) fn at(link: &PlacementLink, backend: &Backend) -> Result<Arc<dyn Stor
 
 /// The storage that a request to this store names; `None` for `noop://`. An error is a text for the
 /// client, which looks in the text for "io" with "notfound": no word of ours is written so.
-pub(super) async fn open(
+pub(crate) async fn open(
     link: &PlacementLink,
     backend: Option<&StorageBackend>,
     patience: Patience,
@@ -75,7 +74,7 @@ pub(super) async fn open(
 }
 
 /// The same for a request that reads or keeps files.
-pub(super) async fn open_files(
+pub(crate) async fn open_files(
     link: &PlacementLink,
     backend: Option<&StorageBackend>,
     patience: Patience,

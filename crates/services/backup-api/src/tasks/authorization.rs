@@ -1,15 +1,11 @@
 //! The tasks that need more than the right to back up, which the calls as a whole need.
 
 use access::{Need, Right};
+use backup::job::USERS_NEED_ROOT;
+use node::users::Caller;
 use placement::backup::{Subject, row_subject};
 use proto::pontoonpb::{ControlRequest, WorkRequest, control_request, work_request};
 use tonic::{Extensions, Request, Status};
-
-use crate::callers::Caller;
-
-/// The notice for a caller whose page of users was not adopted.
-pub(in crate::backup) const USERS_NEED_ROOT: &str =
-    "not restored, as that needs the role root: users and roles; root adds them with --users-only";
 
 pub(super) fn check_work(request: &Request<WorkRequest>) -> Result<(), Status> {
     use work_request::Task;

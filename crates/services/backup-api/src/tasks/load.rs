@@ -1,8 +1,10 @@
 //! Rows of a backup go into a region: as tables that every store of the region stages, or through
 //! the leader's log, which needs a majority alone.
 
+use backup::format::{Kind, Page, Row, Rows, Tally};
 use base::{Region, TimeStamp};
 use bytes::Bytes;
+use node::errors::Refusal;
 use proto::import_sstpb::SstMeta;
 use proto::kvrpcpb::Context;
 use proto::pontoonpb::{Load, Tables, WorkResponse};
@@ -12,9 +14,7 @@ use store::{RegionError, RequestHeader, Writes};
 use txn::ApiVersion;
 
 use super::{BackupService, Undone, Work, refused};
-use crate::backup::format::{Kind, Page, Row, Rows, Tally};
-use crate::backup::import::{FENCE_IS_DOWN, NO_ROOM, RecordEncoder, Staging};
-use crate::errors::Refusal;
+use crate::import::{FENCE_IS_DOWN, NO_ROOM, RecordEncoder, Staging};
 
 /// Bytes of rows in a proposal, unless one row is larger.
 const PROPOSAL_BYTES: usize = 1 << 20;

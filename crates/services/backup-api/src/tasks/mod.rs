@@ -3,15 +3,21 @@
 //! A task covers one page of one region, and the store remembers nothing of it. So a command can
 //! send any task again, to whichever store has the region by then.
 
+mod authorization;
 mod load;
 mod read;
-mod rights;
 
-pub(super) use self::rights::USERS_NEED_ROOT;
 use std::sync::Arc;
 use std::time::Duration;
 
+use backup::format::{Archive, Cipher, Kind, Layer, Layers, Listed, Scope, Span, Unread};
+use backup::job::PAGES_MAX;
+use backup::storage::Patience;
 use base::{Region, RegionId, TimeStamp};
+use kv::txn::TxnService;
+use node::errors::{Refusal, check_cluster};
+use node::pd::control;
+use node::{PlacementLink, StoreHandle};
 use proto::backup::backup_server::BackupServer;
 use proto::errorpb;
 use proto::kvrpcpb::Context;
@@ -25,20 +31,10 @@ use tokio::sync::Semaphore;
 use tonic::codec::CompressionEncoding;
 use tonic::{Request, Response, Status};
 
-use super::export::ExportService;
-use super::format::{Archive, Cipher, Kind, Layer, Layers, Listed, Scope, Span, Unread};
-use super::import::ImportService;
-use super::log;
-use super::regions::{Backups, key_error_text};
-use super::storage::{self, Patience};
-use crate::driver::control;
-use crate::driver::link::PlacementLink;
-use crate::errors::{Refusal, check_cluster};
-use crate::kv::txn::TxnService;
-use crate::local::handle::StoreHandle;
-
-/// Pages in memory at a time; other tasks wait.
-pub(super) const PAGES_MAX: usize = 4;
+use crate::export::ExportService;
+use crate::import::ImportService;
+use crate::regions::{Backups, key_error_text};
+use crate::{log, storage};
 
 /// The pages take at most one part in so many of the node's memory, and their copies as much again.
 const PAGE_PARTS: u64 = 8;
@@ -86,7 +82,7 @@ impl From<Unread> for Undone {
     fn from(unread: Unread) -> Self {
         match unread.to_string() {
             // The command does not know the store's reserve, and must not write in its place.
-            why if why.contains(storage::NO_ROOM) => refused(why),
+            why if why.contains(backup::storage::NO_ROOM) => refused(why),
             why => Self::Storage(why),
         }
     }
@@ -111,7 +107,7 @@ struct Work {
 }
 
 impl BackupService {
-    /// A store has one such service, and no [`import::server`](super::import::server) beside it.
+    /// A store has one such service, and no [`import::server`](crate::import::server) beside it.
     pub fn new(txn: &TxnService, link: &PlacementLink) -> Self {
         Self {
             link: link.clone(),
@@ -236,7 +232,7 @@ impl BackupService {
 #[tonic::async_trait]
 impl backups_server::Backups for BackupService {
     async fn work(&self, request: Request<WorkRequest>) -> Result<Response<WorkResponse>, Status> {
-        rights::check_work(&request)?;
+        authorization::check_work(&request)?;
         let mut answer = WorkResponse::default();
         match self.try_work(request.into_inner()).await {
             Ok(done) => answer = done,
@@ -257,11 +253,11 @@ impl backups_server::Backups for BackupService {
         request: Request<ControlRequest>,
     ) -> Result<Response<ControlResponse>, Status> {
         let (_, extensions, mut request) = request.into_parts();
-        let mut notice = rights::check_control(&extensions, &mut request)?;
+        let mut notice = authorization::check_control(&extensions, &mut request)?;
         let adopts =
             matches!(&request.task, Some(control_request::Task::Adopt(page)) if !page.is_trial);
         if let Some(control_request::Task::Split(at)) = &mut request.task {
-            crate::kv::splitter::round_for_transactions(&self.link, &mut at.borders).await;
+            node::splitter::round_for_transactions(&self.link, &mut at.borders).await;
         }
         let is_look = matches!(request.task, Some(control_request::Task::LookAtLog(_)));
         if let Some(control_request::Task::Schedule(schedule)) = &mut request.task
@@ -274,7 +270,7 @@ impl backups_server::Backups for BackupService {
             answer.notices.extend(log::warn_of_expiry(&schedule));
         }
         if adopts {
-            rights::note_added_users(&extensions, &answer.notices);
+            authorization::note_added_users(&extensions, &answer.notices);
         }
         answer.notices.extend(notice);
         Ok(Response::new(answer))

@@ -1,8 +1,10 @@
 //! A page of a region's rows: summed, compared with earlier backups, and written to a file.
 
+use backup::format::{Archive, Kind, Listed, Page, ROW_HEAD, Row, Rows, Sum};
 use base::{KeyRange, TimeStamp};
 use bytes::Bytes;
 use external::StorageError;
+use node::errors::Refusal;
 use proto::kvrpcpb::{CommandPri, Context};
 use proto::pontoonpb::{NewFile, Read, WorkResponse};
 use txn::mvcc::{Earlier, KeyState, Owners, ReadOptions, Reader};
@@ -10,8 +12,6 @@ use txn::raw::{Pass, RawError, View};
 use txn::{ApiVersion, KeyError, TxnError};
 
 use super::{BackupService, Undone, Work, refused};
-use crate::backup::format::{Archive, Kind, Listed, Page, ROW_HEAD, Row, Rows, Sum};
-use crate::errors::Refusal;
 
 /// A page ends here at the latest, whatever the command asks for.
 const BYTES_MAX: u64 = 16 << 20;

@@ -19,6 +19,8 @@ use std::time::Duration;
 use access::{Grant, Use};
 use bytes::Bytes;
 use client::{ApiVersion, Db, DbOptions};
+use node::PlacementLink;
+use node::errors::Refusal;
 use proto::calls::{StoreReply, StoreRequest};
 use proto::kvrpcpb::{
     self, CheckTxnStatusRequest, CleanupRequest, CleanupResponse, Context, KeyError, LockInfo,
@@ -27,10 +29,8 @@ use proto::kvrpcpb::{
 use store::RegionError;
 use tonic::Status;
 
-use crate::driver::link::PlacementLink;
-use crate::errors::Refusal;
-use crate::kv::node_link::{NodeLink, call_here};
-use crate::kv::txn::TxnService;
+use crate::node_link::{NodeLink, call_here};
+use crate::txn::TxnService;
 
 /// Locks that are looked at, and ended, at a time.
 const LOCKS_A_PAGE: usize = 1_024;

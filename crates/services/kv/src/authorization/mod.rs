@@ -12,13 +12,13 @@ use std::sync::Arc;
 
 use access::tikv::{Verdict, judge};
 use access::{Denied, Grant};
+use node::users::Caller;
 use proto::calls::{AnswersValues, ByValue, Called, StoreReply, StoreRequest, final_error};
 use proto::tikvpb::tikv_server::Tikv;
 use tonic::{Extensions, Status};
 
-pub(super) use self::locks::Doubter;
-use crate::callers::Caller;
-use crate::kv::old_rust::{OldRustClient, scan_reply};
+pub(crate) use self::locks::Doubter;
+use crate::old_rust_client::{OldRustClient, scan_reply};
 
 /// Marks a call of TiKV's client in Java, which repeats a call for up to 40 s after an error of a
 /// key (`KVClient`, `TxnKVClient` and `RetryPolicy` of 3.3.5).
@@ -26,14 +26,14 @@ use crate::kv::old_rust::{OldRustClient, scan_reply};
 pub struct JavaClient;
 
 /// A request after its judgement.
-pub(super) enum Judged {
+pub(crate) enum Judged {
     Allowed(StoreRequest),
     /// For the [`Doubter`].
     Doubted(StoreRequest),
     Refused(StoreRequest, Denied),
 }
 
-pub(super) fn judged(caller: &Caller, grant: &Grant, mut request: StoreRequest) -> Judged {
+pub(crate) fn judged(caller: &Caller, grant: &Grant, mut request: StoreRequest) -> Judged {
     match judge(grant, &mut request) {
         Ok(Verdict::Allowed) => Judged::Allowed(request),
         Ok(Verdict::Doubted) => Judged::Doubted(request),
@@ -44,7 +44,7 @@ pub(super) fn judged(caller: &Caller, grant: &Grant, mut request: StoreRequest) 
     }
 }
 
-pub(super) fn refusal(request: &StoreRequest, denied: &Denied) -> StoreReply {
+pub(crate) fn refusal(request: &StoreRequest, denied: &Denied) -> StoreReply {
     let mut reply = request.empty_reply();
     reply.fields().set_error_text(denied.to_string());
     reply
@@ -67,7 +67,7 @@ struct Judge {
     doubter: Doubter,
 }
 
-pub(super) fn service(store: Arc<dyn Tikv>, doubter: Doubter) -> ByValue {
+pub(crate) fn service(store: Arc<dyn Tikv>, doubter: Doubter) -> ByValue {
     ByValue(Box::new(Judge { store, doubter }))
 }
 

@@ -5,15 +5,15 @@
 //!                                 └─ `misses` ─────────────────────────────────► answers later
 //! ```
 
+use node::errors::{self, Refusal};
+use node::local_store::ReadGuard;
 use proto::kvrpcpb::RawGetRequest;
 use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
 use store::{ReadFrom, ReadRefusal, RequestHeader};
 use tonic::Status;
 
 use super::Batch;
-use crate::errors::{self, Refusal};
-use crate::kv::request::INLINE_BYTES_MAX;
-use crate::local::handle::ReadGuard;
+use crate::request::INLINE_BYTES_MAX;
 
 /// Gets of one region, with their request ids.
 type Gets = Vec<(u64, RawGetRequest)>;

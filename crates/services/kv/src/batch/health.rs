@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use node::StoreHandle;
 use proto::kvrpcpb;
-
-use crate::local::handle::StoreHandle;
 
 /// The store's health, as clients are told of it.
 #[derive(Clone)]

@@ -1,15 +1,14 @@
 //! The large messages of a stream, which keep their share of the memory until they are answered.
 
 use base::RegionId;
+use node::errors::region_error;
+use node::memory::{Admission, AdmissionSlot, LeftOut, NO_MEMORY};
 use prost::Message;
 use proto::calls::StoreRequest;
 use proto::tikvpb::batch_commands_request::request::Cmd as Command;
 use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
 use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
 use store::RegionError;
-
-use crate::errors::region_error;
-use crate::memory::{Admission, AdmissionSlot, LeftOut, NO_MEMORY};
 
 pub(super) struct LargeMessages {
     admitted: AdmissionSlot,

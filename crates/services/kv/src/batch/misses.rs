@@ -6,12 +6,12 @@
 //! that may read files. A failed look costs as much as a hit. So while most gets of a stream miss,
 //! the stream skips the first look, but for a sample.
 
+use node::local_store::ReadGuard;
 use proto::kvrpcpb::RawGetRequest;
 use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
 
 use super::Batch;
-use crate::kv::txn::Missed;
-use crate::local::handle::ReadGuard;
+use crate::txn::Missed;
 
 /// Gets that one thread reads, one after another: waking a thread costs more than reading a block
 /// that the system has. A slow disk is asked by several groups at once.

@@ -33,6 +33,10 @@ use std::time::Duration;
 
 use base::{Instant, RegionId};
 use futures_util::{FutureExt, Stream, StreamExt, stream};
+use node::errors::Refusal;
+use node::memory::{AdmissionSlot, COUNTED_BYTES, MemoryBudget, Unsent};
+use node::metrics::calls::Awaited;
+use node::users::Caller;
 use proto::calls::{OtherCommand, StoreRequest};
 use proto::kvrpcpb;
 use proto::tikvpb::batch_commands_request::request::Cmd as Command;
@@ -42,6 +46,7 @@ use proto::tikvpb::{
     BatchCommandsEmptyRequest, BatchCommandsEmptyResponse, BatchCommandsRequest,
     BatchCommandsResponse,
 };
+use runtime::Runtime;
 use store::WriteResult;
 use tokio::sync::{mpsc, watch};
 use tonic::{Code, Status};
@@ -51,14 +56,9 @@ pub(crate) use self::health::Health;
 use self::large::LargeMessages;
 use self::misses::{MISSED_TOGETHER, Misses};
 use self::ready::Ready;
-use crate::callers::Caller;
-use crate::errors::Refusal;
-use crate::kv::judge::Doubter;
-use crate::kv::raw::{RawService, Write, WriteGroup, WriteKind};
-use crate::kv::txn::{Asked, Job, TxnService};
-use crate::memory::{AdmissionSlot, COUNTED_BYTES, MemoryBudget, Unsent};
-use crate::metrics::calls::Awaited;
-use crate::runtime::Runtime;
+use crate::authorization::Doubter;
+use crate::raw::{RawService, Write, WriteGroup, WriteKind};
+use crate::txn::{Asked, Job, TxnService};
 
 /// While so many requests of a stream wait for their answers, no more are taken.
 const WAITING_MAX: usize = 16 << 10;

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use access::Grant;
 use access::tikv::is_plainly_allowed;
 use proto::calls::{StoreReply, StoreRequest};
+use proto::tikvpb::batch_commands_request::request::Cmd as Command;
+use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
 use tonic::Status;
 
-use super::{Answer, Batch, Command, Sorted};
-use crate::kv::judge::{Judged, judged, refusal};
+use super::{Batch, Sorted};
+use crate::authorization::{Judged, judged, refusal};
 
 impl Batch {
     pub(super) fn judge_and_sort(

@@ -1,14 +1,14 @@
 //! The transactional commands of a message: those of one region go to the scheduler together, and
 //! gets and point plans are answered together.
 
+use node::errors::Refusal;
 use proto::calls::ReplyFields;
 use proto::tikvpb::batch_commands_request::request::Cmd as Command;
 use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
 use tonic::Status;
 
 use super::Batch;
-use crate::errors::Refusal;
-use crate::kv::txn::{Prepared, Unanswered};
+use crate::txn::{Prepared, Unanswered};
 
 impl Batch {
     /// Puts a transactional command to those of the same message.

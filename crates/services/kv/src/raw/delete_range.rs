@@ -2,6 +2,7 @@
 //! transactions; see [`View::deletion`].
 
 use base::KeyRange;
+use node::errors::{Refusal, to_response};
 use proto::kvrpcpb;
 use storage::engine::Cf;
 use store::{ReadFrom, RegionError};
@@ -11,8 +12,7 @@ use txn::{ApiVersion, Mutation};
 
 use super::RawService;
 use super::write::{Write, check_keys, encode};
-use crate::errors::{Refusal, to_response};
-use crate::kv::request::Target;
+use crate::request::Target;
 
 /// After so many plans that a transaction has outdated, the rest is deleted by keys.
 const OUTDATED_PLANS_MAX: usize = 3;

@@ -22,28 +22,28 @@ use std::sync::Arc;
 
 use base::{Region, TimeStamp};
 use bytes::Bytes;
+use node::StoreHandle;
+use node::errors::{self, Refusal, raw_refusal, to_response};
+use node::local_store::ReadGuard;
+use node::memory::AnswerMeter;
 use proto::kvrpcpb::{self, Context, KvPair};
+use runtime::Runtime;
 use storage::engine::{Cached, Cf, EngineErrorKind, Snapshot};
 use store::{ReadFrom, RequestHeader};
 use tonic::Status;
 use txn::raw::{Damaged, Pair, RawError, Scan, View};
 use txn::{ApiVersion, NoRoom, RequestError};
 
-use super::pool::{read_in_turn, read_on_pool};
-use super::request::{INLINE_BYTES_MAX, INLINE_MAX, INLINE_ROWS_MAX, Target};
-pub(crate) use write::{Write, WriteGroup, WriteKind};
-
-use crate::errors::{self, Refusal, raw_refusal, to_response};
-use crate::local::handle::{ReadGuard, StoreHandle};
-use crate::memory::AnswerMeter;
-use crate::runtime::Runtime;
+pub(crate) use self::write::{Write, WriteGroup, WriteKind};
+use crate::read_pool::{read_in_turn, read_on_pool};
+use crate::request::{INLINE_BYTES_MAX, INLINE_MAX, INLINE_ROWS_MAX, Target};
 
 /// A batch of at most so many keys is looked up in the cache before it goes to the pool.
 const CACHED_KEYS_MAX: usize = 256;
 
 /// The raw commands of one store. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct RawService {
+pub struct RawService {
     store: StoreHandle,
 }
 
@@ -55,7 +55,7 @@ struct Point {
 }
 
 impl RawService {
-    pub(crate) fn new(store: StoreHandle) -> Self {
+    pub fn new(store: StoreHandle) -> Self {
         Self { store }
     }
 
@@ -382,7 +382,7 @@ impl RawService {
     }
 
     /// Runs `read` on the region that the context names, for a backup, which bounds its own memory.
-    pub(crate) async fn read_region<T: Send + 'static>(
+    pub async fn read_region<T: Send + 'static>(
         &self,
         context: &Context,
         read: impl FnOnce(&View<'_>) -> Result<T, RawError> + Send + 'static,

@@ -3,11 +3,11 @@
 
 use base::ROWS_PLUGIN;
 use bytes::Bytes;
+use node::errors::{Refusal, to_response};
 use proto::kvrpcpb;
 use tonic::Status;
 
 use super::RawService;
-use crate::errors::{Refusal, to_response};
 
 /// Bytes of an answer at most, and one row.
 const BYTES_MAX: u32 = 8 << 20;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use base::limits::RAFT_ENTRY_SIZE_MAX;
 use base::{KeyRange, Term};
 use bytes::Bytes;
+use node::errors::{Refusal, to_response};
 use proto::calls::ReplyFields;
 use proto::kvrpcpb;
 use proto::tikvpb::batch_commands_response::response::Cmd;
@@ -15,9 +16,8 @@ use txn::raw::{CompareAndSwap, Writer};
 use txn::{ApiVersion, Mutation, changes};
 
 use super::{RawService, replies};
-use crate::errors::{Refusal, to_response};
-use crate::kv::pool::to_the_end;
-use crate::kv::request::{GROUP_BYTES_MAX, Target, add, encoded_size};
+use crate::read_pool::to_the_end;
+use crate::request::{GROUP_BYTES_MAX, Target, add, encoded_size};
 
 const _: () = assert!(2 * GROUP_BYTES_MAX <= RAFT_ENTRY_SIZE_MAX);
 

@@ -3,6 +3,7 @@
 
 use base::{CHANGES_PLUGIN, DELETED_S, RawRow, TimeStamp};
 use bytes::{Buf, Bytes};
+use node::errors::{Refusal, to_response};
 use prost::Message;
 use proto::kvrpcpb;
 use tonic::Status;
@@ -10,7 +11,6 @@ use txn::TxnError;
 use txn::mvcc::Change;
 
 use super::TxnService;
-use crate::errors::{Refusal, to_response};
 
 /// Bytes of an answer at most, and one row.
 const BYTES_MAX: usize = 8 << 20;

@@ -16,6 +16,7 @@ use std::time::Duration;
 use base::{Instant, StoreId, Term, TimeStamp};
 use bytes::Bytes;
 use futures_util::StreamExt;
+use node::network::Inbound;
 use proto::deadlock::{
     DeadlockRequest, DeadlockRequestType, DeadlockResponse, ReplaceLockByKeyItem,
     ReplaceLocksByKeysRequest, WaitForEntry,
@@ -25,7 +26,6 @@ use txn::waiting::{Detector, WaitFor, fingerprint};
 use txn::{DeadlockFound, wire};
 
 use super::TxnService;
-use crate::network::Inbound;
 
 /// Reports on their way to another store.
 const QUEUE_MAX: usize = 4_096;

@@ -14,6 +14,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use base::{Instant, TimeStamp};
+use node::errors::{self, Refusal, to_response, txn_refusal};
+use node::local_store::ReadGuard;
+use node::memory::AnswerMeter;
 use proto::kvrpcpb::{self, ScanDetailV2};
 use storage::engine::{EngineErrorKind, Snapshot};
 use store::{Purpose, ReadFrom, ReadRefusal, RegionError, RequestHeader};
@@ -23,12 +26,9 @@ use txn::concurrency::ReadRefused;
 use txn::mvcc::{Key, ReadOptions, Reader};
 
 use super::reads::ReadKeys;
-use super::{Target, TxnService, context_of, details};
-use crate::errors::{self, Refusal, to_response, txn_refusal};
-use crate::kv::pool::read_in_turn;
-use crate::kv::request::INLINE_BYTES_MAX;
-use crate::local::handle::ReadGuard;
-use crate::memory::AnswerMeter;
+use super::{TxnService, context_of, details};
+use crate::read_pool::read_in_turn;
+use crate::request::{INLINE_BYTES_MAX, Target};
 
 /// One key to read.
 pub(crate) struct Point {

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use base::{KeyRange, RegionId, TimeStamp};
+use node::errors::Refusal;
+use node::pd::rewrites;
 use proto::kvrpcpb::Context;
 use store::{ReadFrom, RegionView};
 use txn::mvcc::Reader;
@@ -10,15 +12,13 @@ use txn::mvcc::Reader;
 use super::TxnService;
 use super::run_command::under;
 use super::source::Source;
-use crate::driver::rewrites;
-use crate::errors::Refusal;
 
 /// The commands from before a fence get so many pauses to end.
 const SETTLE_PAUSES: u32 = 100;
 const SETTLE_PAUSE: Duration = Duration::from_millis(2);
 
 /// A fence that is shut. It is taken down on drop.
-pub(crate) struct ShutFence {
+pub struct ShutFence {
     service: TxnService,
     region: RegionId,
     id: TimeStamp,
@@ -39,13 +39,13 @@ impl TxnService {
 
     /// Tells listeners that records from the versioned key `first` to `last` have come in without a
     /// fence, perhaps below their resolved timestamps.
-    pub(crate) async fn report_import(&self, first: &[u8], last: &[u8]) -> Result<(), Refusal> {
+    pub async fn report_import(&self, first: &[u8], last: &[u8]) -> Result<(), Refusal> {
         rewrites::imported(&self.shared.link, first, last).await
     }
 
     /// Raises a fence around `range` (region form). Returns false if transactions are at work
     /// there. `id` is a fresh timestamp.
-    pub(crate) async fn raise_fence(
+    pub async fn raise_fence(
         &self,
         context: &Context,
         range: KeyRange,
@@ -88,7 +88,7 @@ impl TxnService {
 
     /// Closes the fence's range for the ingestion of records of `commit_ts`. `None`: a transaction
     /// has met the range, or the leader has changed.
-    pub(crate) fn shut_fence(
+    pub fn shut_fence(
         &self,
         id: TimeStamp,
         view: &RegionView,

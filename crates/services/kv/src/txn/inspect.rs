@@ -1,14 +1,14 @@
 //! Calls that inspect a region: locks, for clients that resolve them, and all versions, for people.
 
 use base::TimeStamp;
+use node::errors::{Refusal, to_response};
 use proto::kvrpcpb::{self, ScanDetailV2};
 use tonic::Status;
 use txn::actions::{mvcc_by_key, mvcc_by_start_ts, scan_lock};
 use txn::mvcc::{ReadOptions, Reader};
-use txn::wire;
+use txn::wire::{self, replies};
 
-use super::{TxnService, context_of, details, replies};
-use crate::errors::{Refusal, to_response};
+use super::{TxnService, context_of, details};
 
 impl TxnService {
     /// `KvScanLock`.

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use base::{RegionId, Term};
+use node::errors::{self, Refusal};
 use store::{LeaderEvent, Proposal, ReplyTo, RequestHeader, ShardInput, Writes};
 use tokio::sync::mpsc;
 use txn::concurrency::SyncTicket;
@@ -11,8 +12,7 @@ use txn::scheduler::{Leadership, Ticket};
 
 use super::run_command::under;
 use super::{Job, TxnService};
-use crate::errors::{self, Refusal};
-use crate::kv::request::add;
+use crate::request::add;
 
 /// A command waits so long until `max_ts` is synced before its client is told to try again. Clients
 /// give up their request after two seconds.

@@ -33,11 +33,11 @@ mod details;
 mod gets;
 mod imports;
 mod inspect;
-mod joined;
 mod leadership;
 mod ranges;
 mod reads;
 mod run_command;
+mod single_flight;
 mod source;
 mod steps;
 mod timing;
@@ -47,8 +47,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use base::lock::{Lock, Locked};
 use base::{Instant, RegionId, TimeStamp};
+use node::errors::{self, Refusal, to_response};
+use node::{PlacementLink, StoreHandle};
 use proto::calls::ReplyFields;
 use proto::kvrpcpb::{self, Context};
+use runtime::{Runtime, Task};
 use store::{LeaderEvent, Purpose, ReadFrom, RegionError, RequestHeader, place_of};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tonic::Status;
@@ -59,15 +62,11 @@ use txn::wire::requests::Requests;
 
 pub(crate) use self::coprocessor::Asked;
 use self::coprocessor::Turns;
-use crate::driver::link::PlacementLink;
-use crate::errors::{self, Refusal, to_response};
-use crate::kv::request::Target;
-use crate::local::handle::StoreHandle;
-use crate::runtime::{Runtime, Task};
-use deadlocks::{Graph, Report};
-use details::Spent;
-pub(crate) use gets::{Missed, Unanswered};
-use joined::Joined;
+use self::deadlocks::{Graph, Report};
+use self::details::Spent;
+pub(crate) use self::gets::{Missed, Unanswered};
+use self::single_flight::Joined;
+use crate::request::Target;
 
 /// Called once, with what a command came to, what it took, and the time.
 type Done = Box<dyn FnOnce(Result<Reply, Refusal>, &Spent, Instant) + Send>;
@@ -254,11 +253,11 @@ impl TxnService {
         }
     }
 
-    pub(crate) fn store(&self) -> &StoreHandle {
+    pub fn store(&self) -> &StoreHandle {
         &self.shared.store
     }
 
-    pub(crate) fn runtime(&self) -> &Runtime {
+    pub fn runtime(&self) -> &Runtime {
         self.store().runtime()
     }
 

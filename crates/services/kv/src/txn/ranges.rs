@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use base::{KeyRange, TimeStamp};
+use node::errors::Refusal;
 use proto::kvrpcpb::Context;
 use txn::TxnError;
 use txn::mvcc::{ReadOptions, Reader};
@@ -10,11 +11,10 @@ use txn::mvcc::{ReadOptions, Reader};
 use super::TxnService;
 use super::reads::ReadKeys;
 use super::source::Source;
-use crate::errors::Refusal;
 
 impl TxnService {
     /// Runs `read` with leave to read `range` (region form) of the region that the context names.
-    pub(crate) async fn read_range<T: Send + 'static>(
+    pub async fn read_range<T: Send + 'static>(
         &self,
         context: &Context,
         range: &KeyRange,

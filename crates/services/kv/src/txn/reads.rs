@@ -16,6 +16,8 @@ use std::time::Duration;
 
 use base::{KeyRange, RegionId, TimeStamp};
 use bytes::Bytes;
+use node::errors::{self, Refusal, to_response};
+use node::local_store::ReadGuard;
 use proto::calls::{StoreReply, StoreRequest};
 use proto::kvrpcpb::{self, Context, ScanDetailV2};
 use store::{ReadFrom, RegionError, RequestHeader};
@@ -24,14 +26,12 @@ use txn::TxnError;
 use txn::actions::BufferBatchGet;
 use txn::concurrency::ReadRefused;
 use txn::mvcc::{Isolation, Key, Lock, ReadOptions, Reader};
+use txn::wire::replies;
+use txn::wire::requests::region_range;
 
 use super::source::Source;
-use super::{Target, TxnService, context_of};
-use super::{details, replies};
-use crate::errors::{self, Refusal, to_response};
-use crate::kv::request::INLINE_ROWS_MAX;
-use crate::local::handle::ReadGuard;
-use txn::wire::requests::region_range;
+use super::{TxnService, context_of, details};
+use crate::request::{INLINE_ROWS_MAX, Target};
 
 /// A batch of at most so many keys is read on the caller's thread.
 pub(super) const INLINE_KEYS_MAX: usize = 64;

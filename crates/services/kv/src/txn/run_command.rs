@@ -18,6 +18,11 @@ use std::collections::BTreeMap;
 
 use base::lock::Locked;
 use base::{Instant, RegionId};
+use node::errors::{self, Refusal, txn_refusal};
+use node::local_store::ReadGuard;
+use node::metrics::rounds::Stage;
+use node::metrics::writes::Write;
+use runtime::Runtime;
 use storage::engine::{EngineErrorKind, Snapshot};
 use store::{
     Proposal, ReadFrom, ReadRefusal, RegionError, RegionView, ReplyTo, ShardInput, WriteResult,
@@ -33,13 +38,8 @@ use txn::{Mutation, TxnError};
 
 use super::deadlocks::Report;
 use super::details::Spent;
-use super::{Done, Job, State, Target, TxnService, WaitsFor};
-use crate::errors::{self, Refusal, txn_refusal};
-use crate::kv::request::{GROUP_BYTES_MAX, add, encoded_size};
-use crate::local::handle::ReadGuard;
-use crate::metrics::rounds::Stage;
-use crate::metrics::writes::Write;
-use crate::runtime::Runtime;
+use super::{Done, Job, State, TxnService, WaitsFor};
+use crate::request::{GROUP_BYTES_MAX, Target, add, encoded_size};
 
 /// Work for after the scheduler's mutex is released.
 enum Work {

@@ -3,17 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use node::errors::{Refusal, txn_refusal};
+use node::local_store::ReadGuard;
+use node::memory::AnswerMeter;
+use node::metering::Stopwatch;
 use storage::engine::{EngineErrorKind, Snapshot};
 use txn::mvcc::{Key, Lock, Reader};
 use txn::{ApiVersion, NoRoom, TxnError};
 
-use super::Target;
-use crate::errors::{Refusal, txn_refusal};
-use crate::kv::pool::{read_in_turn, read_on_pool};
-use crate::kv::request::INLINE_MAX;
-use crate::local::handle::ReadGuard;
-use crate::memory::AnswerMeter;
-use crate::metering::Stopwatch;
+use crate::read_pool::{read_in_turn, read_on_pool};
+use crate::request::{INLINE_MAX, Target};
 
 /// Nothing that happens to the region matters any more: the snapshot was taken in time.
 pub(super) struct Source {

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use base::{KeyRange, TimeStamp, codec};
 use bytes::Bytes;
+use node::errors::{Refusal, to_response};
+use node::pd::rewrites;
 use proto::kvrpcpb;
 use store::{FlashbackRequest, Purpose, RegionError, RequestHeader, ShardInput};
 use tonic::Status;
@@ -14,10 +16,9 @@ use txn::mvcc::{Key, LockScan, Reader};
 use txn::scheduler::{Command, Reply, Step};
 
 use super::details::{self, Spent};
-use super::{Target, TxnService, context_of};
-use crate::driver::rewrites;
-use crate::errors::{Refusal, to_response};
-use crate::kv::pool::on_pool;
+use super::{TxnService, context_of};
+use crate::read_pool::on_pool;
+use crate::request::Target;
 
 /// Locks of one step of a rollback without keys.
 const UNLOCK_BATCH: usize = 256;

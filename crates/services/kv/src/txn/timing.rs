@@ -50,7 +50,7 @@ impl TxnService {
     /// `ts`, which placement has just given out, is to become safe for reads of the past: up to
     /// which timestamp nothing is committed any more without a lock in the engine. To be asked for
     /// before the snapshot in which those are looked for.
-    pub(crate) fn close_up_to(&self, ts: TimeStamp) -> TimeStamp {
+    pub fn close_up_to(&self, ts: TimeStamp) -> TimeStamp {
         let now = self.now();
         self.states().fold(ts, |closed, mut state| {
             state.heard(ts, now);

@@ -10,10 +10,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use base::Instant;
+use runtime::Cores;
 
 use self::slow_score::SlowScore;
 use self::stall::Stall;
-use crate::runtime::Cores;
 
 /// The writers of the disk, as the log calls them.
 const RAFT_LOG: &str = "raft log";

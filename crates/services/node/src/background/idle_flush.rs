@@ -8,11 +8,11 @@
 
 use std::time::Duration;
 
+use runtime::Task;
 use storage::engine::EngineErrorKind;
 
-use crate::local::handle::StoreHandle;
+use crate::local_store::handle::StoreHandle;
 use crate::metrics::jobs::BackgroundJob;
-use crate::runtime::Task;
 
 /// Time between two looks.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);

@@ -2,9 +2,8 @@
 //! versions (`gc`), its copy of the users (`access_follower`), flushes of an idle engine (`quiet`),
 //! the watch for damaged files (`repair`), and the search for them (`scrub`).
 
-pub mod access_follower;
-pub mod gc;
-pub mod quiet;
+pub mod heartbeat;
+pub mod idle_flush;
 pub mod repair;
-pub mod reporter;
 pub mod scrub;
+pub mod user_sync;

@@ -6,13 +6,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use base::{Instant, KeyRange};
+use runtime::Task;
 use storage::engine::{DamagedFile, EngineError, Removal};
 use storage::keys;
 use store::{Condition, RegionView, ShardInput};
 
-pub use crate::local::damage::DamageState;
-use crate::local::handle::StoreHandle;
-use crate::runtime::Task;
+pub use crate::local_store::damage::DamageState;
+use crate::local_store::handle::StoreHandle;
 
 /// Time between two looks at the engine's list, which reads no file.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);

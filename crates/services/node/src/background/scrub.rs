@@ -9,13 +9,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use base::{Prng, RegionId};
+use runtime::Task;
 use storage::engine::{Cf, EngineError, WriteBatch};
 use storage::keys::SCRUBBED_UNTIL;
 use store::{Condition, RegionRequest, RequestHeader, ShardInput};
 
-use crate::local::handle::StoreHandle;
+use crate::local_store::handle::StoreHandle;
 use crate::metrics::jobs::BackgroundJob;
-use crate::runtime::Task;
 
 /// The longest time in which each file and region has its turn, unless a setting names another.
 pub const INTERVAL_DEFAULT: Duration = Duration::from_secs(7 * 24 * 60 * 60);

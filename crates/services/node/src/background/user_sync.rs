@@ -15,13 +15,13 @@ use access::Table;
 use base::rule::{Rule, keep};
 use prost::Message;
 use proto::pontoonpb::{AccessTable, FollowRequest};
+use runtime::backoff::Backoff;
+use runtime::{OnFatal, Task};
 use storage::engine::{Cf, Engine, EngineError, WriteBatch};
 use storage::keys::ACCESS_TABLE;
 
-use crate::driver::host::FOLLOW_WAIT;
-use crate::driver::link::PlacementLink;
-use crate::runtime::backoff::Backoff;
-use crate::runtime::{OnFatal, Task};
+use crate::pd::host::FOLLOW_WAIT;
+use crate::pd::link::PlacementLink;
 
 /// A question is given up after this time: the leader may be cut off, and replaced.
 const PATIENCE: Duration = FOLLOW_WAIT.saturating_mul(2);

@@ -23,7 +23,7 @@ use proto::calls::ReplyFields;
 use proto::{errorpb, kvrpcpb};
 use storage::engine::EngineError;
 use store::RegionError;
-pub(crate) use store::region_error_to_proto as region_error;
+pub use store::region_error_to_proto as region_error;
 use tonic::Status;
 use txn::concurrency::{Fenced, ReadRefused, TsTooLarge};
 use txn::raw::RawError;
@@ -35,7 +35,7 @@ use crate::metrics::slow::LoggedKey;
 
 /// Why a request does not get an ordinary answer.
 #[derive(Debug)]
-pub(crate) enum Refusal {
+pub enum Refusal {
     /// The whole call fails, in a stream the whole stream.
     Call(Status),
     /// The client shall route anew or try again.
@@ -84,7 +84,7 @@ impl From<EngineError> for Refusal {
 }
 
 /// The refusal of a raw read in `region`.
-pub(crate) fn raw_refusal(error: RawError, region: &Arc<Region>) -> Refusal {
+pub fn raw_refusal(error: RawError, region: &Arc<Region>) -> Refusal {
     match error {
         RawError::Request(error) => error.into(),
         RawError::KeyNotInRegion { key } => {
@@ -101,7 +101,7 @@ pub(crate) fn raw_refusal(error: RawError, region: &Arc<Region>) -> Refusal {
 }
 
 /// The refusal of a transactional command in `region`.
-pub(crate) fn txn_refusal(error: TxnError, region: &Arc<Region>) -> Refusal {
+pub fn txn_refusal(error: TxnError, region: &Arc<Region>) -> Refusal {
     match error {
         TxnError::Key(error) => (*error).into(),
         TxnError::Request(error) => Refusal::Text(error.for_transactions()),
@@ -160,7 +160,7 @@ impl From<SubmitRefused> for Refusal {
 }
 
 /// Async commits must wait until the region's leader knows what was read under former ones.
-pub(crate) fn max_ts_not_synced(region: RegionId) -> errorpb::Error {
+pub fn max_ts_not_synced(region: RegionId) -> errorpb::Error {
     errorpb::Error {
         message: format!("region {region}: max timestamp is not synced"),
         max_timestamp_not_synced: Some(errorpb::MaxTimestampNotSynced {}),
@@ -169,7 +169,7 @@ pub(crate) fn max_ts_not_synced(region: RegionId) -> errorpb::Error {
 }
 
 /// Refuses a call that names another cluster.
-pub(crate) fn check_cluster(context: &kvrpcpb::Context, cluster: ClusterId) -> Result<(), Refusal> {
+pub fn check_cluster(context: &kvrpcpb::Context, cluster: ClusterId) -> Result<(), Refusal> {
     let requested = context.cluster_id;
     let actual = cluster.0;
     if requested == 0 || requested == actual {
@@ -180,7 +180,7 @@ pub(crate) fn check_cluster(context: &kvrpcpb::Context, cluster: ClusterId) -> R
 }
 
 /// The time that the client gave the command has passed. Clients look for the words.
-pub(crate) fn deadline_exceeded() -> errorpb::Error {
+pub fn deadline_exceeded() -> errorpb::Error {
     const REASON: &str = "deadline is exceeded";
     let busy = errorpb::ServerIsBusy { reason: REASON.to_owned(), ..Default::default() };
     errorpb::Error {
@@ -192,7 +192,7 @@ pub(crate) fn deadline_exceeded() -> errorpb::Error {
 
 /// The error for reads that wait longer here than the client accepts. The client compares the
 /// estimate with its threshold, and asks another replica.
-pub(crate) fn reads_wait(wait: Duration) -> errorpb::Error {
+pub fn reads_wait(wait: Duration) -> errorpb::Error {
     let wait_ms = wait.as_micros().div_ceil(1_000);
     let estimated_wait_ms = u32::try_from(wait_ms).unwrap_or(u32::MAX);
     let reason = format!("reads wait for {estimated_wait_ms} ms");
@@ -202,7 +202,7 @@ pub(crate) fn reads_wait(wait: Duration) -> errorpb::Error {
 }
 
 /// Somebody has asked for a pause of imports.
-pub(crate) fn imports_wait(rest: Duration) -> errorpb::Error {
+pub fn imports_wait(rest: Duration) -> errorpb::Error {
     let backoff_ms = u64::try_from(rest.as_millis()).unwrap_or(u64::MAX);
     let reason = format!("imports stand still for {backoff_ms} ms");
     let message = reason.clone();
@@ -211,7 +211,7 @@ pub(crate) fn imports_wait(rest: Duration) -> errorpb::Error {
 }
 
 /// The response that says `refusal`; the status if it is not for a response.
-pub(crate) fn refuse<R: ReplyFields + Default>(refusal: Refusal) -> Result<R, Status> {
+pub fn refuse<R: ReplyFields + Default>(refusal: Refusal) -> Result<R, Status> {
     let mut response = R::default();
     match refusal {
         Refusal::Call(status) => return Err(status),
@@ -223,9 +223,7 @@ pub(crate) fn refuse<R: ReplyFields + Default>(refusal: Refusal) -> Result<R, St
 }
 
 /// The response to an outcome.
-pub(crate) fn to_response<R: ReplyFields + Default>(
-    outcome: Result<R, Refusal>,
-) -> Result<R, Status> {
+pub fn to_response<R: ReplyFields + Default>(outcome: Result<R, Refusal>) -> Result<R, Status> {
     outcome.or_else(refuse)
 }
 

@@ -12,8 +12,8 @@ use store::bootstrap::{self, Action, BootstrapError, Event, FirstRegion, Outcome
 use store::{Recovered, ReplicaStart, ShardInput, StoreIdent};
 use tokio::sync::oneshot;
 
-use crate::driver::link::{LinkError, PlacementLink};
-use crate::local::mailbox::Mailbox;
+use crate::local_store::mailbox::Mailbox;
+use crate::pd::link::{LinkError, PlacementLink};
 
 /// How long the placement driver may take to answer a call.
 const CALL_BUDGET: Duration = Duration::from_secs(10);

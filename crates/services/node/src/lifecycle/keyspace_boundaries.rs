@@ -11,8 +11,8 @@ use base::{RegionId, codec};
 use bytes::Bytes;
 use store::RegionView;
 
-use crate::driver::link::{LinkError, PlacementLink};
-use crate::kv::splitter::split_region;
+use crate::pd::link::{LinkError, PlacementLink};
+use crate::splitter::split_region;
 
 /// First bytes of the keys of raw and of transactional data.
 const MODES: [u8; 2] = [b'r', b'x'];

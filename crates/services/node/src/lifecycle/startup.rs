@@ -10,14 +10,14 @@ use std::time::Duration;
 use base::{RegionId, StoreId};
 use placement::DEFAULT_KEYSPACE_ID;
 use proto::{metapb, pdpb};
+use runtime::Runtime;
 use store::{LocalState, Recovered, ReplicaStart};
 use tokio::sync::watch;
 use txn::ApiVersion;
 
-use crate::driver::link::{LinkError, PlacementLink};
-use crate::node::founding::{Founding, FoundingError};
-use crate::node::keyspace_borders::split_at_borders;
-use crate::runtime::Runtime;
+use crate::lifecycle::bootstrap::{Founding, FoundingError};
+use crate::lifecycle::keyspace_boundaries::split_at_borders;
+use crate::pd::link::{LinkError, PlacementLink};
 
 /// A node that starts waits so long for leaders that are elected with other nodes, and is ready
 /// then even so: these nodes may be down.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use base::{PeerRole, RegionId};
 use store::{RegionView, ShardInput};
 
-use crate::local::handle::StoreHandle;
+use crate::local_store::handle::StoreHandle;
 
 /// A node that stops waits so long for others to lead what it led, ...
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,4 +1,4 @@
-//! The safe points of a store, and the queue of its "gc" thread. [`crate::background::gc`] does the
+//! The safe points of a store, and the queue of its "gc" thread. [`gc`] does the
 //! work.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -38,13 +38,13 @@ fn refused(error: Abort) -> Refusal {
 pub struct Gc {
     state: Arc<GcState>,
     replacing: Arc<Mutex<()>>,
-    pub(crate) tasks: (Sender<GcTask>, Receiver<GcTask>),
+    pub tasks: (Sender<GcTask>, Receiver<GcTask>),
     stopping: Arc<AtomicBool>,
-    pub(crate) sweeps: Arc<AtomicU64>,
+    pub sweeps: Arc<AtomicU64>,
     removals: Arc<AtomicU64>,
     is_out_of_room: Arc<AtomicBool>,
     /// Set when the ratio has changed, until the placement driver knows.
-    pub(crate) is_untold: watch::Sender<bool>,
+    pub is_untold: watch::Sender<bool>,
 }
 
 impl Default for Gc {
@@ -74,12 +74,12 @@ impl Gc {
     }
 
     /// Refuses a transaction or a read at `ts` of `key` that comes too late.
-    pub(crate) fn check(&self, key: &Key, ts: TimeStamp) -> Result<(), Refusal> {
+    pub fn check(&self, key: &Key, ts: TimeStamp) -> Result<(), Refusal> {
         self.state.check(key.data(), ts).map_err(refused)
     }
 
     /// The same for keys from `start` (region form) on, which lie in one keyspace if in any.
-    pub(crate) fn check_range(&self, start: &[u8], ts: TimeStamp) -> Result<(), Refusal> {
+    pub fn check_range(&self, start: &[u8], ts: TimeStamp) -> Result<(), Refusal> {
         self.state.check(&keys::data_key(start), ts).map_err(refused)
     }
 
@@ -125,7 +125,7 @@ impl Gc {
         self.removals.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn count_removal(&self) {
+    pub fn count_removal(&self) {
         self.removals.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -134,11 +134,11 @@ impl Gc {
         self.is_out_of_room.store(is_out, Ordering::Relaxed);
     }
 
-    pub(crate) fn is_out_of_room(&self) -> bool {
+    pub fn is_out_of_room(&self) -> bool {
         self.is_out_of_room.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn is_stopping(&self) -> bool {
+    pub fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::Relaxed)
     }
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use base::{ClusterId, Region, RegionId, StoreId, Term};
 use bytes::Bytes;
+use runtime::Runtime;
 use storage::engine::{Cached, Cf, Engine, EngineError, Snapshot};
 use storage::keys;
 use store::snapshot::SnapshotFolder;
@@ -20,16 +21,15 @@ use store::{
 use tokio::sync::oneshot;
 use txn::ApiVersion;
 
-use crate::local::damage::DamageState;
-use crate::local::gc_handle::Gc;
-use crate::local::latches::{LatchGuard, LatchTable};
-use crate::local::mailbox::Mailbox;
-use crate::local::read_queue::{ReadQueue, ReadThread};
+use crate::local_store::damage::DamageState;
+use crate::local_store::gc_handle::Gc;
+use crate::local_store::latches::{LatchGuard, LatchTable};
+use crate::local_store::mailbox::Mailbox;
+use crate::local_store::read_queue::{ReadQueue, ReadThread};
 use crate::memory::{MemoryBudget, NO_MEMORY};
 use crate::metering::Metering;
 use crate::metrics::Metrics;
 use crate::priority::Priority;
-use crate::runtime::Runtime;
 
 /// A region that was just cut off another one has a leader within a few round-trips; requests wait
 /// no longer than this for it.
@@ -148,12 +148,12 @@ impl StoreHandle {
     }
 
     /// The reads that need a thread.
-    pub(crate) fn read_queue(&self) -> &ReadQueue {
+    pub fn read_queue(&self) -> &ReadQueue {
         &self.0.reads
     }
 
     /// Waits until a read may have a thread, which the read keeps with the returned value.
-    pub(crate) async fn read_thread(&self, priority: Priority) -> ReadThread {
+    pub async fn read_thread(&self, priority: Priority) -> ReadThread {
         self.0.reads.thread(self.memory().read_threads(), priority).await
     }
 
@@ -222,7 +222,7 @@ impl StoreHandle {
 
     /// Waits while the region, cut off another one a moment ago, has no leader yet. It is known to
     /// clients from the moment on at which its keys are no longer the other one's.
-    pub(crate) async fn wait_for_leader(&self, region: RegionId) {
+    pub async fn wait_for_leader(&self, region: RegionId) {
         if !self.views().is_awaiting_leader(region) {
             return;
         }
@@ -306,7 +306,7 @@ impl StoreHandle {
 }
 
 /// A reply that goes to the other end of `send`.
-pub(crate) fn reply_into(send: oneshot::Sender<WriteResult>) -> ReplyTo {
+pub fn reply_into(send: oneshot::Sender<WriteResult>) -> ReplyTo {
     // The caller may have gone away, and then the answer is not needed.
     ReplyTo::new(move |result| drop(send.send(result)))
 }

@@ -3,8 +3,13 @@
 //! points.
 
 pub(crate) mod damage;
-pub(crate) mod gc_handle;
+mod destroy_range;
+pub mod gc_handle;
 pub mod handle;
 pub(crate) mod latches;
 pub mod mailbox;
 pub(crate) mod read_queue;
+
+pub use self::gc_handle::{Gc, GcTask};
+pub use self::handle::{ReadGuard, StoreParts, reply_into};
+pub use self::mailbox::Mailbox;

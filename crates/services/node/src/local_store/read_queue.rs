@@ -18,10 +18,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use base::Instant;
+use runtime::Runtime;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::priority::{Priority, Ticket, Waiters};
-use crate::runtime::Runtime;
 
 /// A read of low priority waits no longer for a free core.
 const LOW_WAIT_MAX: Duration = Duration::from_millis(200);
@@ -31,7 +31,7 @@ const THREADS: usize = 32;
 
 /// The reads of a store that need a thread. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct ReadQueue(Arc<Shared>);
+pub struct ReadQueue(Arc<Shared>);
 
 struct Shared {
     runtime: Runtime,
@@ -89,14 +89,14 @@ impl ReadQueue {
     }
 
     /// About how long a read waits that comes now: as long as the oldest waiting read has.
-    pub(crate) fn wait(&self) -> Duration {
+    pub fn wait(&self) -> Duration {
         let first = self.reads().waiting.values().next().copied();
         first.map_or(Duration::ZERO, |came| self.0.runtime.now().since(came))
     }
 
     /// Counts a read, which waits for a thread until its place is told that it
     /// [begins](Place::begin).
-    pub(crate) fn enter(&self, is_low: bool) -> Place {
+    pub fn enter(&self, is_low: bool) -> Place {
         let mut reads = self.reads();
         reads.places += 1;
         let number = reads.places;
@@ -108,7 +108,7 @@ impl ReadQueue {
 
     /// Waits until a read of low priority may enter. The read keeps the turn that is returned until
     /// its end.
-    pub(crate) async fn wait_behind_others(&self) -> OwnedSemaphorePermit {
+    pub async fn wait_behind_others(&self) -> OwnedSemaphorePermit {
         let turn = self.0.low_turn.clone().acquire_owned().await.expect("it is never closed");
         let has_core = |reads: &Reads| reads.waiting.is_empty() && reads.ordinary < self.0.cores;
         let _ = self.0.runtime.timeout(LOW_WAIT_MAX, self.until(has_core)).await;
@@ -152,7 +152,7 @@ impl ReadQueue {
 
 /// A read's right to a thread, or its wait for that right.
 #[must_use = "the thread goes to the next read when this is dropped"]
-pub(crate) struct ReadThread {
+pub struct ReadThread {
     queue: ReadQueue,
     ticket: Ticket,
 }
@@ -169,7 +169,7 @@ impl Drop for ReadThread {
 
 /// The place of a read, until it is done.
 #[must_use = "a read counts for as long as it has its place"]
-pub(crate) struct Place {
+pub struct Place {
     queue: ReadQueue,
     number: u64,
     is_low: bool,
@@ -178,7 +178,7 @@ pub(crate) struct Place {
 
 impl Place {
     /// The read has a thread now.
-    pub(crate) fn begin(&mut self) {
+    pub fn begin(&mut self) {
         if std::mem::take(&mut self.waits) {
             self.queue.reads().waiting.remove(&self.number);
             self.queue.0.moved.notify_waiters();
@@ -197,9 +197,9 @@ impl Drop for Place {
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
+    use runtime::clock::Clock;
 
     use super::*;
-    use crate::runtime::clock::Clock;
 
     fn new_queue() -> ReadQueue {
         ReadQueue::new(Runtime::tokio(Clock::start()))

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use txn::NoRoom;
 
-use super::line::Claim;
+use super::queue::Claim;
 use super::{ANSWER_PARTS, COUNTED_BYTES, LARGE_BYTES, MemoryBudget};
 use crate::priority::Priority;
 
@@ -21,7 +21,7 @@ const NEXT_TRY: u64 = 4;
 
 impl MemoryBudget {
     /// Begins to count one answer.
-    pub(crate) fn answer(&self) -> AnswerMeter {
+    pub fn answer(&self) -> AnswerMeter {
         let (budget, priority) = (self.clone(), Priority::default());
         AnswerMeter {
             budget,
@@ -34,7 +34,7 @@ impl MemoryBudget {
 
     /// Waits until an answer of `bytes` may be made, and keeps its place with the returned meter.
     /// An answer above the limit of reads is not refused, but waits until it is alone.
-    pub(crate) async fn await_turn(&self, bytes: usize) -> AnswerMeter {
+    pub async fn await_turn(&self, bytes: usize) -> AnswerMeter {
         let meter = self.answer();
         let most = usize::try_from(self.answer_max()).unwrap_or(usize::MAX);
         if meter.reach(bytes.min(most)).is_err() { meter.wait().await } else { meter }
@@ -42,7 +42,7 @@ impl MemoryBudget {
 
     /// Whether a single value that is read already may go out at once. Otherwise its read takes a
     /// place in the line.
-    pub(crate) fn has_room_for(&self, bytes: usize) -> bool {
+    pub fn has_room_for(&self, bytes: usize) -> bool {
         // Twice what closes the line, so that small answers pass beside large answers that wait.
         bytes < COUNTED_BYTES || self.0.unsent.load(Ordering::Relaxed) <= 2 * self.answer_max()
     }
@@ -56,7 +56,7 @@ impl MemoryBudget {
     }
 
     /// The most bytes of an answer, and of the unsent answers beside which a large read begins.
-    pub(crate) fn answer_max(&self) -> u64 {
+    pub fn answer_max(&self) -> u64 {
         self.limit() / ANSWER_PARTS
     }
 
@@ -96,7 +96,7 @@ impl Drop for Unsent {
 }
 
 /// Charges one growing answer to the budget.
-pub(crate) struct AnswerMeter {
+pub struct AnswerMeter {
     budget: MemoryBudget,
     priority: Priority,
     /// Only a large answer joins the line.
@@ -109,13 +109,13 @@ pub(crate) struct AnswerMeter {
 
 impl AnswerMeter {
     /// The meter of a read that stands in line with this priority.
-    pub(crate) fn with_priority(self, priority: Priority) -> Self {
+    pub fn with_priority(self, priority: Priority) -> Self {
         Self { priority, ..self }
     }
 
     /// Checks that the answer may have `bytes` in all.
     #[inline]
-    pub(crate) fn reach(&self, bytes: usize) -> Result<(), NoRoom> {
+    pub fn reach(&self, bytes: usize) -> Result<(), NoRoom> {
         if bytes < COUNTED_BYTES || bytes as u64 <= self.allowed.get() {
             return Ok(());
         }
@@ -141,12 +141,12 @@ impl AnswerMeter {
     }
 
     /// Whether the read found no room, and has to begin again after [`wait`](Self::wait).
-    pub(crate) fn must_wait(&self) -> bool {
+    pub fn must_wait(&self) -> bool {
         self.missed.get() > 0
     }
 
     /// Waits until the read may begin again. The read has dropped what it had found.
-    pub(crate) async fn wait(self) -> Self {
+    pub async fn wait(self) -> Self {
         let allowed = self.missed.take().saturating_mul(NEXT_TRY).min(self.budget.answer_max());
         let claim = self.claim();
         claim.release();

@@ -13,19 +13,18 @@
 //! several times a second.
 
 mod answers;
-mod line;
+mod queue;
 mod requests;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-pub(crate) use self::answers::AnswerMeter;
-pub use self::answers::Unsent;
-use self::line::Line;
+pub use self::answers::{AnswerMeter, Unsent};
+use self::queue::Line;
 pub use self::requests::{Admission, AdmissionSlot, LeftOut};
 
 /// The reason given to calls that are refused for lack of memory.
-pub(crate) const NO_MEMORY: &str = "the store's memory is full";
+pub const NO_MEMORY: &str = "the store's memory is full";
 
 /// Smaller requests take no place in the line: they fit into the window of their stream, so a wait
 /// would save no memory.
@@ -113,7 +112,7 @@ impl MemoryBudget {
 
     /// Notes that blocks of many MiB were freed. The allocator keeps such a block for a second, and
     /// the next block, on another thread, seldom takes its place.
-    pub(crate) fn freed_much(&self) {
+    pub fn freed_much(&self) {
         self.0.has_freed_much.store(true, Ordering::Relaxed);
     }
 
@@ -143,7 +142,7 @@ impl MemoryBudget {
     }
 
     /// One part in so many of the node's limit, but at most `bytes_max`.
-    pub(crate) fn part(&self, parts: u64, bytes_max: usize) -> usize {
+    pub fn part(&self, parts: u64, bytes_max: usize) -> usize {
         usize::try_from(self.limit() / parts).map_or(bytes_max, |part| part.min(bytes_max))
     }
 
@@ -153,7 +152,7 @@ impl MemoryBudget {
     }
 
     /// How many values a read may fetch before their size is known.
-    pub(crate) fn unmeasured_values(&self) -> usize {
+    pub fn unmeasured_values(&self) -> usize {
         usize::try_from(self.read_threads() / 2).unwrap_or(usize::MAX).max(1)
     }
 

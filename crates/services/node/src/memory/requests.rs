@@ -4,10 +4,10 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use runtime::Runtime;
 use tokio::sync::{mpsc, oneshot};
 
 use super::MemoryBudget;
-use crate::runtime::Runtime;
 
 /// A request gives its memory back after this time even if it has no answer yet, so that a stalled
 /// client or a region without a majority does not block the large writes of all others.
@@ -91,8 +91,9 @@ impl AdmissionSlot {
 
 #[cfg(test)]
 mod tests {
+    use runtime::clock::Clock;
+
     use super::*;
-    use crate::runtime::clock::Clock;
 
     const MIB: usize = 1 << 20;
 

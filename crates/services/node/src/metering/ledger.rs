@@ -23,7 +23,7 @@ const TAG_BYTES_MAX: usize = 256;
 
 /// Stands for a tag in a running request: the tag's hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Account(u64);
+pub struct Account(u64);
 
 /// The cost of some work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

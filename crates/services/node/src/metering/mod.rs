@@ -20,12 +20,12 @@ use std::time::Duration;
 use base::Instant;
 use futures_util::{Stream, StreamExt, stream};
 use proto::resource_usage_agent::ResourceUsageRecord;
+use runtime::Runtime;
 use tokio::sync::broadcast;
 use tokio_stream::wrappers::BroadcastStream;
 
-pub(crate) use self::ledger::Account;
+pub use self::ledger::Account;
 use self::ledger::{Ledger, Usage};
-use crate::runtime::Runtime;
 
 /// A subscriber may be so many seconds behind.
 const REPORTS_KEPT: usize = 32;
@@ -108,7 +108,7 @@ impl Metering {
 
     /// The account of a request with this tag; none without a tag or a subscriber.
     #[inline]
-    pub(crate) fn account(&self, tag: &[u8]) -> Option<Account> {
+    pub fn account(&self, tag: &[u8]) -> Option<Account> {
         if tag.is_empty() || !self.0.is_on.load(Ordering::Relaxed) {
             return None;
         }
@@ -117,7 +117,7 @@ impl Metering {
 
     /// Charges the calling thread's processor time, until the stopwatch is dropped on that thread.
     #[inline]
-    pub(crate) fn stopwatch(&self, account: Option<Account>) -> Option<Stopwatch<'_>> {
+    pub fn stopwatch(&self, account: Option<Account>) -> Option<Stopwatch<'_>> {
         let account = account?;
         let clock = self.session().as_ref()?.clock;
         let charged = Cell::new((self.0.runtime.now(), clock()));
@@ -126,14 +126,14 @@ impl Metering {
 
     /// Charges keys that were read.
     #[inline]
-    pub(crate) fn read(&self, account: Option<Account>, keys: u64) {
+    pub fn read(&self, account: Option<Account>, keys: u64) {
         if let Some(account) = account {
             self.charge(account, Usage { read_keys: keys, ..Usage::default() });
         }
     }
 
     /// Charges keys that are written.
-    pub(crate) fn wrote(&self, account: Account, keys: u64) {
+    pub fn wrote(&self, account: Account, keys: u64) {
         self.charge(account, Usage { written_keys: keys, ..Usage::default() });
     }
 
@@ -149,7 +149,7 @@ impl Metering {
 }
 
 /// Measures the work of one thread for one account.
-pub(crate) struct Stopwatch<'a> {
+pub struct Stopwatch<'a> {
     metering: &'a Metering,
     account: Account,
     clock: ProcessorClock,
@@ -159,7 +159,7 @@ pub(crate) struct Stopwatch<'a> {
 
 impl Stopwatch<'_> {
     /// To be called now and then during long work.
-    pub(crate) fn lap(&self) {
+    pub fn lap(&self) {
         if self.metering.0.runtime.now().since(self.charged.get().0) >= LAP {
             self.charge();
         }
@@ -183,9 +183,9 @@ impl Drop for Stopwatch<'_> {
 mod tests {
     use futures_util::FutureExt;
     use proto::resource_usage_agent::resource_usage_record::RecordOneof;
+    use runtime::clock::Clock;
 
     use super::*;
-    use crate::runtime::clock::Clock;
 
     fn metering() -> Metering {
         Metering::new(Runtime::tokio(Clock::start()))

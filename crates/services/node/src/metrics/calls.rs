@@ -221,7 +221,7 @@ impl Metrics {
 /// The commands of a stream of batches that are not answered yet. A stream that is cut takes them
 /// with it: they are in no count.
 #[derive(Debug, Default)]
-pub(crate) struct Awaited(HashMap<u64, (Method, Instant, Target)>);
+pub struct Awaited(HashMap<u64, (Method, Instant, Target)>);
 
 impl Awaited {
     /// Records the arrival of a batch's requests.
@@ -355,7 +355,7 @@ mod tests {
         awaited.end(&answer(&[7, 9]), &metrics, after(300));
         assert!(awaited.0.is_empty());
         let mut page = String::new();
-        super::super::series::write(&mut page, metrics.calls().series());
+        crate::metrics::series::write(&mut page, metrics.calls().series());
         for line in [
             "tikv_grpc_msg_duration_seconds_count{type=\"raw_put\"} 1",
             "tikv_grpc_msg_duration_seconds_bucket{le=\"0.0008\",type=\"raw_put\"} 0",

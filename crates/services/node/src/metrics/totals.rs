@@ -71,7 +71,7 @@ impl Metrics {
     }
 
     /// A write to etcd's keys that came in a bundle has ended.
-    pub(crate) fn bundled_write(&self, took: Duration, failed: bool) {
+    pub fn bundled_write(&self, took: Duration, failed: bool) {
         self.etcd.writes.add(took);
         add(&self.etcd.failed, u64::from(failed));
     }

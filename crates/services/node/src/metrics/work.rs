@@ -159,7 +159,7 @@ impl Metrics {
     }
 
     /// The unanswered commands of one of several schedulers have changed from `before` to `now`.
-    pub(crate) fn commands_change(&self, before: usize, now: usize) {
+    pub fn commands_change(&self, before: usize, now: usize) {
         if before != now {
             add(&self.work.commands, (now as u64).wrapping_sub(before as u64));
         }

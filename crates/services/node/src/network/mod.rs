@@ -2,6 +2,8 @@
 //!
 //! Calls are values. A server sends them over gRPC, the simulator lets them be late or lost.
 
+pub mod objects;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +24,7 @@ use tokio::sync::mpsc;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Response, Status};
 
-use crate::external::{GetAndPut, Objects};
+use crate::network::objects::{GetAndPut, Objects};
 
 /// The metadata of a call between stores that holds the caller's cluster id, as a decimal number.
 pub const CLUSTER_ID: &str = "cluster-id";

@@ -10,12 +10,12 @@ use proto::pontoonpb::control_request::Task;
 use proto::pontoonpb::{Adopt, ControlRequest, ControlResponse, Description, Schedule};
 use tonic::Status;
 
-use crate::driver::host::{HostError, LogStatuses, NotPlacementLeader, PlacementHost};
-use crate::driver::link::header;
-use crate::driver::split::split;
+use crate::pd::host::{HostError, LogStatuses, NotPlacementLeader, PlacementHost};
+use crate::pd::link::header;
+use crate::pd::split::split;
 
 /// Answers a request. A node that does not lead the placement driver fails the call.
-pub(crate) async fn answer(
+pub async fn answer(
     host: &PlacementHost,
     request: ControlRequest,
 ) -> Result<ControlResponse, Status> {

@@ -17,13 +17,14 @@ use placement::PlacementError;
 use placement::header::timestamp as placement_timestamp;
 use proto::pontoonpb::control_request::Task;
 use proto::pontoonpb::{ControlRequest, ControlResponse};
+pub use proto::request_header as header;
 use proto::{metapb, pdpb};
+use runtime::backoff::Backoff;
 use store::RegionError;
 use txn::gc::SafePoints;
 
-use crate::driver::host::{HostError, NotPlacementLeader, PlacementHost};
 use crate::network::{Failure, Network, PlacementAnswer as Answer, PlacementCall as Call};
-use crate::runtime::backoff::Backoff;
+use crate::pd::host::{HostError, NotPlacementLeader, PlacementHost};
 
 /// A call that reached no leader is sent again after this time, about, doubled each time ...
 const RETRY_FIRST: Duration = Duration::from_millis(20);
@@ -137,7 +138,7 @@ impl PlacementLink {
     }
 
     /// GetRegion.
-    pub(crate) async fn region_of_key(
+    pub async fn region_of_key(
         &self,
         key: &[u8],
         budget: Duration,
@@ -185,7 +186,7 @@ impl PlacementLink {
     }
 
     /// GetMinTS: a timestamp later than all that were given out before.
-    pub(crate) async fn min_ts(&self, budget: Duration) -> Result<TimeStamp, LinkError> {
+    pub async fn min_ts(&self, budget: Duration) -> Result<TimeStamp, LinkError> {
         let request = pdpb::GetMinTsRequest { header: self.header() };
         let answer = self.call(Call::GetMinTs(request), budget).await?;
         let Answer::GetMinTs(answer) = answer else { unreachable!("{OF_ITS_KIND}") };
@@ -195,7 +196,7 @@ impl PlacementLink {
     }
 
     /// GetAllKeyspacesGCStates: the safe points, without barriers.
-    pub(crate) async fn safe_points(&self, budget: Duration) -> Result<SafePoints, LinkError> {
+    pub async fn safe_points(&self, budget: Duration) -> Result<SafePoints, LinkError> {
         // Answered as to a store: clients are not told of disabled keyspaces.
         let sender_id = self.host.store().store_id().0;
         let request = pdpb::GetAllKeyspacesGcStatesRequest {
@@ -209,7 +210,7 @@ impl PlacementLink {
     }
 
     /// A task of Pontoon's own.
-    pub(crate) async fn control(
+    pub async fn control(
         &self,
         task: Task,
         budget: Duration,
@@ -316,12 +317,6 @@ impl PlacementHost {
             }
         })
     }
-}
-
-/// The header of a request to a cluster.
-pub fn header(cluster_id: ClusterId) -> Option<pdpb::RequestHeader> {
-    let caller_id = placement::header::OWN_CALLER.to_owned();
-    Some(pdpb::RequestHeader { cluster_id: cluster_id.0, caller_id, ..Default::default() })
 }
 
 /// The safe points of keyspaces with their own GC, and the shared safe point of the rest.

@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use placement::Members;
-pub use placement::decides_without;
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use tonic::Status;
 
-use crate::callers::Caller;
+use crate::users::Caller;
 
 /// The members as this node sees them, and the way to the one that leads.
 pub trait Membership: Send + Sync {

@@ -2,11 +2,11 @@
 //! by which any node calls it, its `members`, and its errors as a gRPC `status`. `control` has the
 //! tasks of backups and listeners, among them a `split` at keys and the record of `rewrites`.
 
-pub(crate) mod control;
+pub mod control;
 pub mod etcd_replica;
 pub mod host;
 pub mod link;
 pub mod members;
-pub(crate) mod rewrites;
-pub(crate) mod split;
-pub(crate) mod status;
+pub mod rewrites;
+pub mod split;
+pub mod status;

@@ -12,23 +12,19 @@ use proto::pontoonpb::Rewrite;
 use proto::pontoonpb::control_request::Task;
 use store::RegionError;
 
-use crate::driver::link::{LinkError, PlacementLink};
 use crate::errors::Refusal;
+use crate::pd::link::{LinkError, PlacementLink};
 
 /// Long enough for an election of the placement driver.
 const BUDGET: Duration = Duration::from_secs(10);
 
 /// All versions in `range` (region form) were deleted.
-pub(crate) async fn deleted(link: &PlacementLink, range: KeyRange) -> Result<(), Refusal> {
+pub async fn deleted(link: &PlacementLink, range: KeyRange) -> Result<(), Refusal> {
     record(link, range.start, range.end, true).await
 }
 
 /// Records came in from the versioned key `first` to `last`.
-pub(crate) async fn imported(
-    link: &PlacementLink,
-    first: &[u8],
-    last: &[u8],
-) -> Result<(), Refusal> {
+pub async fn imported(link: &PlacementLink, first: &[u8], last: &[u8]) -> Result<(), Refusal> {
     let start = Bytes::copy_from_slice(codec::first_encoding(first).unwrap_or(first));
     let end = match codec::decode_bytes(last) {
         Some((key, _)) => codec::encode_bytes(&[&key[..], &[0]].concat()),

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use placement::{Borders, Step};
 use proto::pdpb;
 
-use crate::driver::host::{HostError, PlacementHost};
+use crate::pd::host::{HostError, PlacementHost};
 
 /// How long a call waits for the leaders.
 const BUDGET: Duration = Duration::from_secs(10);
@@ -78,7 +78,7 @@ async fn look(
 }
 
 /// SplitAndScatterRegions.
-pub(crate) async fn and_scatter(
+pub async fn and_scatter(
     host: &PlacementHost,
     request: pdpb::SplitAndScatterRegionsRequest,
 ) -> Result<pdpb::SplitAndScatterRegionsResponse, HostError> {

@@ -3,7 +3,7 @@
 use placement::PlacementError;
 use tonic::Status;
 
-use crate::driver::host::HostError;
+use crate::pd::host::HostError;
 
 /// The status of a call that has no answer. Clients look for the words `not leader` and then ask
 /// the members anew; so they should when the leadership was lost while the call was written.

@@ -6,14 +6,14 @@
 use std::collections::BTreeSet;
 
 use base::{ClusterId, Peer, Region, RegionId, StoreId};
+use node::COMPATIBLE_VERSION;
+use node::lifecycle::bootstrap::FoundingError;
+use node::lifecycle::startup::StartUpError;
+use node::local_store::Gc;
+use node::network::{PlacementAnswer, PlacementCall};
+use node::pd::link::LinkError;
 use placement::{API_VERSION_LABEL, GC_LIFE_TIME_LABEL, LifeTime};
 use proto::{metapb, pdpb};
-use service::COMPATIBLE_VERSION;
-use service::founding::FoundingError;
-use service::gc::Gc;
-use service::network::{PlacementAnswer, PlacementCall};
-use service::placement_link::LinkError;
-use service::start_up::StartUpError;
 use storage::log::{LogBatch, LogError};
 use store::{LocalState, Recovered, ShardInput, StoreIdent, bootstrap};
 

@@ -4,10 +4,23 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use backup_api::{BackupService, log};
 use base::{StoreId, TimeStamp};
 use client::{StoreReply, StoreRequest};
+use etcd_api::{Etcd, EtcdQueue};
+use feed::ChangeFeed;
 use futures_util::future::ready;
 use futures_util::{StreamExt, stream};
+use kv::txn::{LockWaits, TxnService};
+use kv::{KvService, safe_ts};
+use node::background::heartbeat::Reporter;
+use node::background::{repair, user_sync};
+use node::lifecycle::startup::StartUp;
+use node::local_store::{Gc, Mailbox, StoreParts};
+use node::network::PlacementCall;
+use node::testing::NoMembers;
+use node::{PlacementHost, PlacementLink, StoreHandle};
+use pd_api::PdService;
 use placement::Settings;
 use proto::deadlock::DeadlockRequest;
 use proto::tikvpb::batch_commands_request::Request as Command;
@@ -15,21 +28,7 @@ use proto::tikvpb::batch_commands_response::Response;
 use proto::tikvpb::tikv_server::Tikv;
 use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
 use proto::{kvrpcpb, metapb};
-use service::backup::{BackupService, log};
-use service::etcd::Etcd;
-use service::gc::{self, Gc};
-use service::mailbox::Mailbox;
-use service::network::PlacementCall;
-use service::pd::{self, PdService};
-use service::placement_host::{EtcdQueue, PlacementHost};
-use service::placement_link::PlacementLink;
-use service::reporter::Reporter;
-use service::runtime::{Cores, OnFatal, Task};
-use service::start_up::StartUp;
-use service::store_handle::{StoreHandle, StoreParts};
-use service::testing::NoMembers;
-use service::txn::{LockWaits, TxnService};
-use service::{KvService, Runtime, access_follower, repair, safe_ts};
+use runtime::{Cores, OnFatal, Runtime, Task};
 use store::snapshot::SnapshotFolder;
 use store::{
     LeaderEvent, Proposal, ReadFrom, RegionViews, Report, RequestHeader, ShardInput, Write,
@@ -152,8 +151,15 @@ impl Calls {
         let repairs = repair::task(store.clone());
         tasks.extend(reporting.into_iter().chain([host.scheduler(), clerk, repairs]));
         tasks.extend(chores(&link, &txn, plan, backups.is_some(), on_fatal));
-        let service =
-            KvService::new(store.clone(), link.clone(), txn.clone(), Arc::new(Nobody), closed);
+        let feed = Arc::new(ChangeFeed::new(link.clone(), txn.clone(), closed.clone()));
+        let service = KvService::new(
+            store.clone(),
+            link.clone(),
+            txn.clone(),
+            feed,
+            Arc::new(Nobody),
+            closed,
+        );
         let calls = Self {
             service: Arc::new(service),
             backups: BackupService::new(&txn, &link),
@@ -188,7 +194,7 @@ impl Calls {
     fn follow_users(&self, port: Port) -> Option<Task> {
         let on_fatal: OnFatal = Arc::new(move |reason| port.tell(News::Broken(reason)));
         let link = self.link.clone();
-        let task = access_follower::start(link, false, Arc::new(|_| ()), on_fatal.clone());
+        let task = user_sync::start(link, false, Arc::new(|_| ()), on_fatal.clone());
         task.map_err(|reason| on_fatal(reason)).ok()
     }
 
@@ -540,7 +546,7 @@ fn start_pd(
 ) -> (Arc<PdService>, (EtcdQueue, Etcd), Task) {
     let (desk, clerk) = EtcdQueue::open(host.clone());
     let etcd = Etcd::new(desk.clone(), Arc::new(NoMembers), closed.clone());
-    (Arc::new(pd::service(host.clone(), etcd.clone(), closed.clone())), (desk, etcd), clerk)
+    (Arc::new(pd_api::service(host.clone(), etcd.clone(), closed.clone())), (desk, etcd), clerk)
 }
 
 /// The request, if the answer is noted for the checks.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use base::Instant;
-use service::runtime::{Cores, SimulatedMachine, Task};
+use runtime::{Cores, SimulatedMachine, Task};
 
 use super::calls::Work;
 use super::clock::Clock;

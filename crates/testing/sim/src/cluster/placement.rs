@@ -16,11 +16,10 @@ use base::{KeyRange, RegionId, StoreId};
 use client::PlacementReply;
 use futures_util::StreamExt;
 use futures_util::future::ready;
+use node::network::{Failure, PlacementCall};
+use node::pd::host::rows;
 use placement::{Checker, Placement, known_stores};
 use proto::pdpb;
-use service::network::{Failure, PlacementCall};
-use service::pd;
-use service::placement_host::rows;
 use store::Report;
 
 use super::boot::{header, known_region};
@@ -131,7 +130,7 @@ impl World {
         let Reports { heartbeats, orders } = of;
         let heartbeats = received(heartbeats).map(Ok).boxed();
         let answers =
-            pd::region_heartbeats(core.calls.placement(), heartbeats, &core.calls.closed());
+            pd_api::region_heartbeats(core.calls.placement(), heartbeats, &core.calls.closed());
         // After an error nothing follows.
         let answers = answers.scan((), |(), answer| ready(answer.ok())).boxed();
         self.executor.spawn(Owner::Node(slot), Box::pin(carry(port, from, answers, orders)));

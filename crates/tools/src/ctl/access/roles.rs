@@ -6,6 +6,7 @@ use access::keyspaces::{MODES, PREFIX_BYTES, holding, reaches_any};
 use base::KeyRange;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use client::remote::http::segment;
 use proto::authpb::Permission;
 use serde_json::{Value, json};
 
@@ -13,7 +14,6 @@ use super::{Shown, among, cell, edit, table};
 use crate::ctl::cluster::{Cluster, list, number};
 use crate::ctl::records::is_v2;
 use crate::keyspaces::PATH;
-use crate::remote::http::segment;
 use crate::shell::{prefix_range, quote, read_key};
 use crate::table::Table;
 use crate::{CommandError, complain};

@@ -1,12 +1,12 @@
 //! `ctl keyspaces`.
 
+use client::remote::http::segment;
 use serde_json::json;
 
 use super::{Shown, is_v2};
 use crate::CommandError;
 use crate::ctl::cluster::{Cluster, Repeat};
 use crate::keyspaces::{NEEDS_V2, PATH, table};
-use crate::remote::http::segment;
 
 pub(super) const EXAMPLES: &str = "Examples:
   pontoon ctl keyspaces create shop

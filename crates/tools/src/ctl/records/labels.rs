@@ -2,13 +2,13 @@
 
 use std::path::PathBuf;
 
+use client::remote::http::segment;
 use serde_json::{Value, json};
 
 use super::{Shown, joined, read_rules};
 use crate::CommandError;
 use crate::ctl::cluster::{Cluster, Repeat, list, text};
 use crate::ctl::show::keys;
-use crate::remote::http::segment;
 use crate::table::Table;
 
 pub(super) const EXAMPLES: &str = r#"Examples:

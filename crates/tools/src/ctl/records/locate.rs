@@ -1,14 +1,13 @@
 //! `ctl locate`: the region of a client's key.
 
+use client::remote::http::segment;
 use client::{ApiVersion, Keys};
 
 use super::{Shown, is_v2};
-use crate::CommandError;
 use crate::ctl::cluster::{Cluster, number};
 use crate::ctl::show::table_of;
-use crate::keyspaces;
-use crate::remote::http::segment;
 use crate::shell::{read_key, to_hex};
+use crate::{CommandError, keyspaces};
 
 pub(super) const EXAMPLES: &str = "Examples:
   pontoon ctl locate user:1

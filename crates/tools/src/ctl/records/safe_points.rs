@@ -1,12 +1,12 @@
 //! `ctl safe-points`: how far old versions may be collected.
 
 use base::TimeStamp;
+use client::remote::http::segment;
 use serde_json::Value;
 
 use super::Shown;
 use crate::CommandError;
 use crate::ctl::cluster::{Cluster, Repeat, list, number, text};
-use crate::remote::http::segment;
 use crate::table::Table;
 
 const PATH: &str = "/pd/api/v1/gc/safepoint";

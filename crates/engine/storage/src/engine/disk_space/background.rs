@@ -42,7 +42,7 @@ thread_local! {
 
 /// The compactions of one open database. Cheap to clone.
 #[derive(Clone)]
-pub(in crate::engine) struct Background {
+pub(crate) struct Background {
     files: Arc<TableFiles>,
     state: Arc<State>,
 }
@@ -74,7 +74,7 @@ impl State {
 
 impl Background {
     /// Makes `database`, which is about to be opened in `dir`, report to the result.
-    pub(in crate::engine) fn of(
+    pub(crate) fn of(
         database: &mut Options,
         (dir, damage): (&Path, &Damage),
         options: &RocksOptions,
@@ -94,12 +94,12 @@ impl Background {
     }
 
     /// Bytes of all table files and blob files.
-    pub(in crate::engine) fn file_bytes(&self) -> u64 {
+    pub(crate) fn file_bytes(&self) -> u64 {
         self.files.bytes()
     }
 
     /// Flushes and compactions that have failed. RocksDB's own count includes those put off.
-    pub(in crate::engine) fn failures(&self) -> u64 {
+    pub(crate) fn failures(&self) -> u64 {
         self.state.failed.load(Ordering::Relaxed)
     }
 
@@ -168,7 +168,7 @@ impl RocksEngine {
 
     /// Runs `CompactRange`, whose status RocksDB's C interface drops. Another compaction that fails
     /// meanwhile counts too, at the price of a needless repetition.
-    pub(in crate::engine) fn outcome_of(&self, compact: impl FnOnce()) -> Result<(), EngineError> {
+    pub(crate) fn outcome_of(&self, compact: impl FnOnce()) -> Result<(), EngineError> {
         let (failures, put_off) = (self.background().failures(), self.compactions_put_off());
         compact();
         let (kind, cause) = if self.background().failures() > failures {
@@ -213,7 +213,7 @@ impl RocksEngine {
 }
 
 /// Bytes of the table files and blob files in `dir`; zero if there is no such folder yet.
-pub(in crate::engine) fn folder_bytes(dir: &Path) -> u64 {
+pub(crate) fn folder_bytes(dir: &Path) -> u64 {
     let paths = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let files = paths.filter(|path| path.extension().is_some_and(|it| it == "sst" || it == "blob"));
     files.filter_map(|path| path.metadata().ok()).map(|file| file.len()).sum()

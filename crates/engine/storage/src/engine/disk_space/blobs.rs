@@ -38,10 +38,10 @@ impl TableBlobs {
 
 /// The tables with blobs at the last look, by their names. A table never changes.
 #[derive(Default)]
-pub(in crate::engine) struct BlobNotes(Mutex<BTreeMap<String, TableBlobs>>);
+pub(crate) struct BlobNotes(Mutex<BTreeMap<String, TableBlobs>>);
 
 /// The blob files in `dir`; none if there is no such folder yet.
-pub(in crate::engine) fn blob_files_in(dir: &Path) -> BTreeSet<PathBuf> {
+pub(crate) fn blob_files_in(dir: &Path) -> BTreeSet<PathBuf> {
     let paths = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     paths.filter(|path| path.extension() == Some("blob".as_ref())).collect()
 }
@@ -62,12 +62,12 @@ impl RocksEngine {
         self.db().property_int_value(property).ok().flatten().unwrap_or(0)
     }
 
-    pub(in crate::engine) fn list_blobs(&self) -> Listing {
+    pub(crate) fn list_blobs(&self) -> Listing {
         self.blob_version().map(|_| blobs::list(self.db())).unwrap_or_default()
     }
 
     /// About the bytes of the blobs whose keys are in `[start, end)`.
-    pub(in crate::engine) fn blob_bytes_in(
+    pub(crate) fn blob_bytes_in(
         &self,
         cf: Cf,
         start: &[u8],
@@ -88,7 +88,7 @@ impl RocksEngine {
     /// Compares the blob files that were `found` before the start with those that the tables need.
     /// RocksDB neither misses a blob file nor removes one that a crash has left unfinished. A file
     /// that is cut short counts as damage, and the values of all other files are served.
-    pub(in crate::engine) fn check_blob_files(
+    pub(crate) fn check_blob_files(
         &self,
         operation: &'static str,
         mut found: BTreeSet<PathBuf>,
@@ -137,10 +137,7 @@ impl RocksEngine {
     }
 
     /// The pointers of a table; `None` if a compaction has removed the table.
-    pub(in crate::engine) fn pointers_in(
-        &self,
-        table: &str,
-    ) -> Result<Option<Vec<Pointer>>, EngineError> {
+    pub(crate) fn pointers_in(&self, table: &str) -> Result<Option<Vec<Pointer>>, EngineError> {
         self.unless_gone(blobs::pointers(self.db(), table))
     }
 
@@ -152,7 +149,7 @@ impl RocksEngine {
         }
     }
 
-    pub(in crate::engine) fn fail_of_table(&self, failure: Failure) -> EngineError {
+    pub(crate) fn fail_of_table(&self, failure: Failure) -> EngineError {
         self.known_damage().note(EngineError::of_table(self.db().path(), failure))
     }
 }

@@ -172,7 +172,7 @@ impl RocksEngine {
 
     /// Merges the pointers of `tables` into damaged files with the records above them. Rewrites and
     /// collections would read the blobs, so only such a merge lets a file go whose keys are gone.
-    pub(in crate::engine) fn merge_over_damage(&self, tables: &Tables) -> Result<(), EngineError> {
+    pub(crate) fn merge_over_damage(&self, tables: &Tables) -> Result<(), EngineError> {
         let damaged = self.list_blobs().files.into_iter().filter(|file| self.is_damaged(file));
         let damaged: BTreeSet<_> = damaged.map(|file| file.number).collect();
         let mut pointers = self.pointers_of(tables)?.unwrap_or_default();

@@ -16,7 +16,7 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The credit of the last collection.
 #[derive(Default)]
-pub(in crate::engine) struct Pace {
+pub(crate) struct Pace {
     is_on: AtomicBool,
     /// Bytes of large values that may still be written.
     credit: Mutex<i64>,
@@ -25,7 +25,7 @@ pub(in crate::engine) struct Pace {
 
 impl Pace {
     /// Waits until the batch may be written.
-    pub(in crate::engine) fn admit(&self, batch: &WriteBatch) {
+    pub(crate) fn admit(&self, batch: &WriteBatch) {
         if !self.is_on.load(Ordering::Relaxed) {
             return;
         }

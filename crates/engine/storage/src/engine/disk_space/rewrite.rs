@@ -49,7 +49,7 @@ thread_local! {
 
 /// For the maker of compaction filters: `None` in a compaction of RocksDB's own choice. A rewrite
 /// gets the records to keep.
-pub(in crate::engine) fn own_compaction() -> Option<Option<Visible>> {
+pub(crate) fn own_compaction() -> Option<Option<Visible>> {
     OWN.take().map(|on_admission| on_admission())
 }
 
@@ -90,7 +90,7 @@ self_cell! {
 }
 
 /// The records that a snapshot sees, for questions in the order of keys.
-pub(in crate::engine) struct Visible {
+pub(crate) struct Visible {
     cursor: OwnedCursor,
     has_failed: bool,
 }
@@ -107,7 +107,7 @@ impl Visible {
     }
 
     /// Whether the key has this value. After a failed read all records count as visible.
-    pub(in crate::engine) fn has(&mut self, key: &[u8], value: &[u8]) -> bool {
+    pub(crate) fn has(&mut self, key: &[u8], value: &[u8]) -> bool {
         if self.has_failed {
             return true;
         }

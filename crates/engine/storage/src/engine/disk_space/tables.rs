@@ -91,7 +91,7 @@ impl RocksEngine {
     }
 
     /// The parts of `range` that no table with blobs covers, leaving level 0 aside.
-    pub(in crate::engine) fn without_blobs(
+    pub(crate) fn without_blobs(
         &self,
         cf: Cf,
         range: &KeyRange,

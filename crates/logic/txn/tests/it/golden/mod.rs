@@ -35,7 +35,7 @@ mod scripts;
 mod show;
 mod writes;
 
-use bench::Bench;
+use self::bench::Bench;
 
 #[test]
 fn scripts_match_their_golden_output() {

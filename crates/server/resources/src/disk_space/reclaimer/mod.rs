@@ -25,7 +25,8 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use base::KeyRange;
-use service::metrics::jobs::BackgroundJob;
+use data_dir::key_manager::Encryption;
+use node::metrics::jobs::BackgroundJob;
 use storage::engine::{
     Cf, Compacted, EngineError, EngineErrorKind, InlineValues, Tables, Walk, Witness, next_merge,
 };
@@ -33,7 +34,6 @@ use store::ShardInput;
 
 use super::Stop;
 use super::gauge::Gauge;
-use crate::encrypted::Encryption;
 
 const TICK: Duration = Duration::from_secs(1);
 

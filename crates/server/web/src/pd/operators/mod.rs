@@ -23,13 +23,14 @@ use base::{Epoch, Instant, RegionId, StoreId};
 use bytes::Bytes;
 use placement::{Operator, Order, Placement, Record, RecordStatus, RegionInfo};
 use proto::metapb::PeerRole;
+use runtime::clock::utc_time;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::error::HttpError;
 use crate::pd::regions::lists::scatter;
 use crate::query::{Query, json as read_json, number};
-use crate::{Node, ShownNode, borders, text};
+use crate::{Node, ShownNode, boundaries, text};
 
 pub(crate) fn routes() -> Router<Arc<ShownNode>> {
     Router::new()
@@ -148,7 +149,7 @@ async fn create(
     }
     let (id, operator) = request.operator()?;
     if let Operator::Split(keys) = &operator {
-        borders::check_split(&node, keys).await?;
+        boundaries::check_split(&node, keys).await?;
     }
     // `pontoon ctl` asks for a state, and succeeds if the region is in that state.
     if let Some(region) = node.placement(|p| region(p, id))?.filter(|_| !is_older_ctl(&headers)) {
@@ -238,7 +239,7 @@ struct Listed {
 impl Listed {
     fn of_record(node: &ShownNode, record: &Record, region: Option<&RegionInfo>) -> Self {
         let story::Story { brief, steps, done } = story::of(record, region);
-        let (origin, time) = (&record.origin, |at| text::time(unix_ms(node, at)));
+        let (origin, time) = (&record.origin, |at| utc_time(unix_ms(node, at)));
         let done = match record.status {
             RecordStatus::Success => steps.len(),
             _ => done,

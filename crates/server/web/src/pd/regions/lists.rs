@@ -19,13 +19,13 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use base::{KeyRange, RegionId, StoreId};
 use bytes::Bytes;
+use node::lifecycle::keyspace_boundaries::borders;
+use node::pd::split::split as split_regions;
 use placement::{KEYSPACE_ID_MAX, Placement, RegionInfo};
 use proto::metapb::{PeerRole, StoreState};
 use proto::pdpb::ScatterRegionRequest;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use service::keyspace_borders::borders;
-use service::pd::split_regions;
 
 use crate::error::HttpError;
 use crate::pd::regions::{RegionList, list, no_such_region};
@@ -218,7 +218,7 @@ async fn split(State(node): Node, body: Bytes) -> Result<Json<Value>, HttpError>
     let Split { split_keys } = read_json(&body)?;
     let keys = split_keys.iter().map(|key| unhex("split_keys", key));
     let keys = keys.collect::<Result<Vec<_>, _>>()?;
-    crate::borders::check_split(&node, &keys).await?;
+    crate::boundaries::check_split(&node, &keys).await?;
     let outcome = split_regions(&node.host, node.header().as_ref(), keys).await?;
     Ok(Json(json!({ "processed-percentage": outcome.percentage, "regions-id": outcome.new })))
 }

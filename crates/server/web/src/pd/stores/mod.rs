@@ -12,15 +12,14 @@ use axum::{Json, Router};
 use base::{Instant, StoreId};
 use placement::{Liveness, StoreInfo, StoreLoad, StoreSettings};
 use proto::{metapb, pdpb};
+use runtime::clock::utc_time;
 use serde_json::{Value, json};
 
-use crate::Node;
-use crate::ShownNode;
 use crate::error::HttpError;
 use crate::pd::config::shortest;
 use crate::pd::regions;
 use crate::query::{Query, number};
-use crate::text;
+use crate::{Node, ShownNode, text};
 
 pub(crate) fn routes() -> Router<Arc<ShownNode>> {
     Router::new()
@@ -247,10 +246,10 @@ fn status(
     // Times that are not known are left out.
     let started_s = u64::try_from(store.meta.start_timestamp).unwrap_or(0);
     if started_s > 0 {
-        status["start_ts"] = json!(text::time(started_s.saturating_mul(1000)));
+        status["start_ts"] = json!(utc_time(started_s.saturating_mul(1000)));
     }
     if let Some(heard_ms) = heard_ms {
-        status["last_heartbeat_ts"] = json!(text::time(heard_ms));
+        status["last_heartbeat_ts"] = json!(utc_time(heard_ms));
         let uptime = Duration::from_secs((heard_ms / 1000).saturating_sub(started_s));
         status["uptime"] = json!(text::duration(uptime));
     }

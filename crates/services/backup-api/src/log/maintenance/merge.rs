@@ -6,6 +6,13 @@
 
 use std::time::Duration;
 
+use backup::format::GivenKeys;
+use backup::log::backupmeta;
+use backup::log::files::{self, NODE_REQUESTS, covers};
+use backup::log::index::{Index, IndexName, object_of};
+use backup::log::keys::LogKeys;
+use backup::log::segment::object_path;
+use backup::{BackupError, for_all};
 use base::TimeStamp;
 use bytes::Bytes;
 use proto::backup::DataFileGroup;
@@ -13,13 +20,7 @@ use proto::pontoonpb::IndexTail;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Upkeep, before};
-use crate::backup::GivenKeys;
-use crate::backup::job::{BackupError, for_all};
-use crate::backup::log::files::{self, NODE_REQUESTS, covers};
-use crate::backup::log::index::{Index, IndexName, object_of};
-use crate::backup::log::keys::LogKeys;
-use crate::backup::log::segment::object_path;
-use crate::backup::log::{HOLD_TIME, Pace, note};
+use crate::log::{HOLD_TIME, Pace};
 
 /// A merged segment spans at most so long, and no longer than the time between two full backups:
 /// the log is deleted by whole segments.
@@ -32,7 +33,7 @@ const REST_FLUSHES: u32 = 12;
 const SMALL_PARTS: usize = 16;
 
 /// The rounds of one leader.
-pub(in crate::backup::log) struct Merger {
+pub(crate) struct Merger {
     store: u64,
     span: Duration,
     rest_min: Duration,
@@ -45,7 +46,7 @@ pub(in crate::backup::log) struct Merger {
 
 impl Merger {
     /// `every` is the time between two full backups.
-    pub(in crate::backup::log) fn new(store: u64, pace: Pace, every: Duration) -> Self {
+    pub(crate) fn new(store: u64, pace: Pace, every: Duration) -> Self {
         Self {
             store,
             span: every.clamp(Duration::from_millis(1), SPAN_MAX),
@@ -57,12 +58,12 @@ impl Merger {
     }
 
     /// The time until the next round.
-    pub(in crate::backup::log) fn rest(&self) -> Duration {
+    pub(crate) fn rest(&self) -> Duration {
         if self.is_first_round { self.rest_min } else { self.span.max(self.rest_min) }
     }
 
     /// Goes on after a failure, and returns the first. A failed step is repeated for a day.
-    pub(in crate::backup::log) async fn round(
+    pub(crate) async fn round(
         &mut self,
         upkeep: &Upkeep<'_>,
         now: TimeStamp,
@@ -85,7 +86,7 @@ impl Merger {
         for (cover, covered) in covers.into_iter().filter(|it| may_delete && !it.1.is_empty()) {
             outcome = outcome.and(delete_covered(upkeep, &keys, cover, covered).await);
         }
-        let renewed = note::renew(&upkeep.log).await.map(drop);
+        let renewed = backupmeta::renew(&upkeep.log).await.map(drop);
         outcome.and(renewed).and(delete_old_checkpoints(upkeep, self.span).await)
     }
 

@@ -15,17 +15,17 @@ mod tests;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use backup::format::{GivenKeys, MasterKey};
+use backup::log::backupmeta::{self, LOG};
+use backup::log::files::{self, runs};
+use backup::log::history::{Extent, History};
+use backup::{BackupError, Place, Places};
 use base::TimeStamp;
 use proto::backup::BackupMeta;
 use proto::pontoonpb::Schedule;
 
 pub(super) use self::merge::Merger;
-use super::files::{self, runs};
-use super::history::{Extent, History};
-use super::note::{self, LOG};
 use super::{HOLD_TIME, Pace};
-use crate::backup::job::{BackupError, Place, Places};
-use crate::backup::{GivenKeys, MasterKey};
 
 /// The place is read anew after so many times [`Pace::flush`], one more for each [`FILES_A_FLUSH`],
 /// and one more for each hour since the full backup, as each hour has a folder.
@@ -79,7 +79,7 @@ impl<'a> Upkeep<'a> {
     pub(super) async fn begun(&self, begun: u64) -> Result<Option<u64>, BackupError> {
         let Self { root, log, cluster_id, .. } = self;
         let own = BackupMeta { cluster_id: *cluster_id, start_version: begun, ..<_>::default() };
-        let note = note::read_or_mend(root, log, own).await?;
+        let note = backupmeta::read_or_mend(root, log, own).await?;
         Ok(note.filter(|note| note.cluster_id == *cluster_id).map(|note| note.start_version))
     }
 

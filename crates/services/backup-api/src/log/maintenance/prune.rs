@@ -5,26 +5,26 @@
 
 use std::time::Duration;
 
+use backup::format::MANIFEST;
+use backup::log::files::{self, NODE_REQUESTS};
+use backup::log::full_backups::{self, Full};
+use backup::log::index::IndexName;
+use backup::log::segment::{folder_of, until_of};
+use backup::storage::meant_name;
+use backup::{BackupError, for_all};
 use base::TimeStamp;
 
 use super::{Upkeep, before};
-use crate::backup::format::MANIFEST;
-use crate::backup::job::{BackupError, for_all};
-use crate::backup::log::files::{self, NODE_REQUESTS};
-use crate::backup::log::fulls::{self, Full};
-use crate::backup::log::index::IndexName;
-use crate::backup::log::segment::{folder_of, until_of};
-use crate::backup::storage::meant_name;
 
 /// A backup's timestamp is taken within so long after the time in its folder's name.
 const NAMING_TIME: Duration = Duration::from_secs(600);
 
 impl Upkeep<'_> {
     /// To be run after each full backup.
-    pub(in crate::backup::log) async fn prune(&self, now: TimeStamp) -> Result<(), BackupError> {
+    pub(crate) async fn prune(&self, now: TimeStamp) -> Result<(), BackupError> {
         self.delete_unfinished(now).await?;
         let oldest = before(now, Duration::from_millis(self.schedule.keep_ms));
-        let mut folders = self.folders_between("", Some(&fulls::folder_at(oldest))).await?;
+        let mut folders = self.folders_between("", Some(&full_backups::folder_at(oldest))).await?;
         let Some((kept, since)) = self.first_to_keep(&folders, oldest).await else { return Ok(()) };
         folders.truncate(kept);
         for folder in folders {
@@ -44,9 +44,9 @@ impl Upkeep<'_> {
         after: &str,
         until: Option<&str>,
     ) -> Result<Vec<String>, BackupError> {
-        let mut folders = fulls::folders(self.root.entries_between("", after, until).await?);
+        let mut folders = full_backups::folders(self.root.entries_between("", after, until).await?);
         folders.retain(|it| {
-            fulls::time_in(it).is_some() && until.is_none_or(|until| it[..] <= *until)
+            full_backups::time_in(it).is_some() && until.is_none_or(|until| it[..] <= *until)
         });
         Ok(folders)
     }
@@ -68,7 +68,7 @@ impl Upkeep<'_> {
                 }
                 Full::Unreadable(why) => {
                     is_in_doubt = true;
-                    let named = fulls::time_in(folder).filter(|ts| {
+                    let named = full_backups::time_in(folder).filter(|ts| {
                         why.0.contains(external::ARCHIVED) && *ts <= before(oldest, NAMING_TIME)
                     });
                     if let Some(ts) = named {
@@ -87,7 +87,9 @@ impl Upkeep<'_> {
     async fn delete_unfinished(&self, now: TimeStamp) -> Result<(), BackupError> {
         let recent = before(now, Duration::from_millis(self.schedule.every_ms.saturating_mul(2)));
         let mut finished = 0;
-        for folder in self.folders_between(&fulls::folder_at(recent), None).await?.iter().rev() {
+        for folder in
+            self.folders_between(&full_backups::folder_at(recent), None).await?.iter().rev()
+        {
             match (Full::read(&self.root, folder).await, finished) {
                 (Full::Unfinished, 1) => self.delete_backup(folder).await?,
                 (Full::Finished(_), 0) => finished = 1,

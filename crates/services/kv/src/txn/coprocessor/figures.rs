@@ -13,7 +13,8 @@ use prost::Message;
 use storage::engine::{Cf, Engine, IterOptions, RocksEngine, RocksOptions, Snapshot, WriteBatch};
 use txn::mvcc::{Key, ReadOptions, Reader, Write, WriteKind};
 
-use super::{Plan, Thread, run};
+use super::limits::Thread;
+use super::{Plan, run};
 
 const ROWS: u64 = 1_000_000;
 const COLUMNS: u8 = 10;

@@ -4,14 +4,14 @@ use std::cell::RefCell;
 use std::sync::LazyLock;
 
 use coprocessor::{Error, Limits};
+use node::memory::LARGE_BYTES;
 use proto::weight::Weights;
+use runtime::Runtime;
 use txn::mvcc::Reader;
 use txn::{AnswerRoom, NoRoom, TxnError};
 
 use super::Plan;
 use super::turns::{Turn, Turns};
-use crate::memory::LARGE_BYTES;
-use crate::runtime::Runtime;
 
 /// Nearly all plans are shorter, and are not weighed.
 const WEIGHED_BYTES: usize = 4 << 10;

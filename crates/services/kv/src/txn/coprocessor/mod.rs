@@ -24,6 +24,9 @@ use base::{Instant, KeyRange, Region, TimeStamp, codec};
 use bytes::Bytes;
 use coprocessor::{Answer, Plans, Surroundings};
 use futures_util::future::{join, join_all};
+use node::errors::{Refusal, deadline_exceeded};
+use node::local_store::ReadGuard;
+use node::memory::LARGE_BYTES;
 use proto::coprocessor as wire;
 use proto::kvrpcpb::{Context, ScanDetailV2};
 use storage::keys;
@@ -39,10 +42,8 @@ pub(crate) use self::together::Asked;
 pub(super) use self::turns::Turns;
 use super::reads::{INLINE_KEYS_MAX, ReadKeys};
 use super::source::Source;
-use super::{Target, TxnService, context_of, details};
-use crate::errors::{Refusal, deadline_exceeded};
-use crate::local::handle::ReadGuard;
-use crate::memory::LARGE_BYTES;
+use super::{TxnService, context_of, details};
+use crate::request::Target;
 
 /// A plan runs no longer, if its client does not say how long it waits.
 const TIME_MAX: Duration = Duration::from_secs(60);

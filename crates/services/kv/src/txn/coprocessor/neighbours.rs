@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 
 use base::RegionId;
 use coprocessor::Error;
+use node::local_store::ReadGuard;
 use store::{ReadFrom, RequestHeader};
 use txn::mvcc::{Key, ReadOptions, Reader, Value};
 
-use crate::kv::txn::{Target, TxnService};
-use crate::local::handle::ReadGuard;
+use crate::request::Target;
+use crate::txn::TxnService;
 
 /// The regions beside that of a plan.
 #[derive(Clone, Copy)]

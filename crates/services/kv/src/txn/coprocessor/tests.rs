@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use coprocessor::tipb;
+use node::errors::txn_refusal;
+use node::memory::MemoryBudget;
 use prost::Message;
 use storage::engine::{Engine, RocksEngine, RocksOptions};
 
 use super::figures::{column, load, region, request, table};
 use super::*;
-use crate::errors::txn_refusal;
-use crate::memory::MemoryBudget;
 
 /// Seven columns of so many rows make an answer of more than a mebibyte.
 const ROWS: u64 = 20_000;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use base::{KeyRange, TimeStamp};
 use coprocessor::Plans;
+use node::local_store::ReadGuard;
 use proto::coprocessor as wire;
 use storage::engine::Snapshot;
 use store::{ReadFrom, RequestHeader};
@@ -16,10 +17,9 @@ use txn::mvcc::{ReadOptions, Reader};
 
 use super::limits::Thread;
 use super::{Plan, answered, check_ranges, reads_few_keys, run};
-use crate::kv::request::{INLINE_BYTES_MAX, INLINE_MAX};
-use crate::kv::txn::reads::ReadKeys;
-use crate::kv::txn::{Target, TxnService};
-use crate::local::handle::ReadGuard;
+use crate::request::{INLINE_BYTES_MAX, INLINE_MAX, Target};
+use crate::txn::TxnService;
+use crate::txn::reads::ReadKeys;
 
 /// A request with its id.
 pub(crate) type Asked = (u64, wire::Request);

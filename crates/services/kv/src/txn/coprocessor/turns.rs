@@ -8,9 +8,8 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use base::Instant;
-
-use crate::priority::{Priority, Waiters};
-use crate::runtime::Runtime;
+use node::priority::{Priority, Waiters};
+use runtime::Runtime;
 
 /// A plan computes for so long before it takes turns.
 const FREE: Duration = Duration::from_millis(2);
@@ -123,7 +122,6 @@ impl Drop for Turn {
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
-
     use std::thread;
 
     use super::*;

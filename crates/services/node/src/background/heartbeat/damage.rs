@@ -6,7 +6,7 @@ use base::{Epoch, RegionId};
 use proto::pdpb;
 use store::Condition;
 
-use crate::local::handle::StoreHandle;
+use crate::local_store::handle::StoreHandle;
 
 /// Time between two looks for a change.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use base::PeerId;
 use proto::pdpb;
 
-use crate::local::handle::StoreHandle;
+use crate::local_store::handle::StoreHandle;
 
 /// Requests, keys and bytes that were read, then keys and bytes that were written.
 type Sums = [u64; 5];

@@ -37,14 +37,15 @@ mod flow;
 mod recovery;
 mod regions;
 
+use runtime::backoff::Backoff;
+use runtime::{OnFatal, Task, Tasks};
+
 use self::damage::Damage;
 use self::flow::Unreported;
 use self::regions::Regions;
-use crate::driver::host::HostError;
-use crate::driver::link::{LinkError, PlacementLink};
-use crate::kv::splitter::Splitter;
-use crate::runtime::backoff::Backoff;
-use crate::runtime::{OnFatal, Task, Tasks};
+use crate::pd::host::HostError;
+use crate::pd::link::{LinkError, PlacementLink};
+use crate::splitter::Splitter;
 
 /// Time between two heartbeats of the store.
 const STORE_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);

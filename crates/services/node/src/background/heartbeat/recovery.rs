@@ -8,7 +8,7 @@ use base::{RegionId, StoreId};
 use proto::{pdpb, raft_serverpb, region_from_proto, region_to_proto};
 use store::{Condition, RegionView, ReplicaStart, RescueRequest, ShardInput};
 
-use crate::local::handle::{StoreHandle, reply_into};
+use crate::local_store::handle::{StoreHandle, reply_into};
 
 fn lost(plan: &pdpb::RecoveryPlan) -> Vec<StoreId> {
     let lost = plan.force_leader.iter().flat_map(|order| &order.failed_stores);

@@ -8,6 +8,8 @@ use base::RegionId;
 use futures_util::StreamExt;
 use placement::{Order, Repeats, Step};
 use proto::pdpb;
+use runtime::Runtime;
+use runtime::backoff::Backoff;
 use store::{
     ChangePeersRequest, MergeRequest, RegionError, RegionReport, Report, RequestHeader, ShardInput,
     TransferRequest,
@@ -16,13 +18,11 @@ use tokio::sync::{Notify, mpsc, watch};
 
 use super::flow::Unreported;
 use super::{RETRY_LONGEST, retries};
-use crate::driver::link::PlacementLink;
-use crate::kv::splitter::{halve_region, split_region};
-use crate::local::handle::reply_into;
+use crate::local_store::handle::reply_into;
 use crate::metrics::work::Ordered;
 use crate::network::Inbound;
-use crate::runtime::Runtime;
-use crate::runtime::backoff::Backoff;
+use crate::pd::link::PlacementLink;
+use crate::splitter::{halve_region, split_region};
 
 /// Region heartbeats on their way to another node.
 const STREAM_HEARTBEATS_MAX: usize = 1_024;

@@ -52,7 +52,7 @@ impl Drop for Indexer {
 
 impl EtcdReplica {
     /// Keeps the index, for as long as the future is polled.
-    pub(crate) fn index(&self) -> impl Future<Output = ()> + use<> {
+    pub fn index(&self) -> impl Future<Output = ()> + use<> {
         let mut indexer = Indexer { replica: self.clone(), warned: Warned::Not };
         async move {
             let feed = indexer.replica.0.store.views().system_feed().clone();

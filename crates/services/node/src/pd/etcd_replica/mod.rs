@@ -22,7 +22,7 @@ use placement::etcd::{EtcdKeys, Limits, Watchers, Woken};
 use tokio::sync::{Notify, watch};
 
 use self::rows::{CachedRows, PinnedRows, StoredRows};
-use crate::local::handle::StoreHandle;
+use crate::local_store::handle::StoreHandle;
 
 /// Why the node has no keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,10 +63,10 @@ struct Published {
 }
 
 /// The replica as a stream of watches sees it, under the lock.
-pub(crate) struct Moment<'a> {
-    pub(crate) keys: &'a Result<EtcdKeys, NoKeys>,
-    pub(crate) watchers: &'a mut Watchers,
-    pub(crate) round: u64,
+pub struct Moment<'a> {
+    pub keys: &'a Result<EtcdKeys, NoKeys>,
+    pub watchers: &'a mut Watchers,
+    pub round: u64,
 }
 
 impl EtcdReplica {
@@ -107,7 +107,7 @@ impl EtcdReplica {
     }
 
     /// The keys, once they are loaded.
-    pub(crate) async fn loaded(&self) -> Result<EtcdKeys, NoKeys> {
+    pub async fn loaded(&self) -> Result<EtcdKeys, NoKeys> {
         let mut keys = self.keys();
         while keys.as_ref().err() == Some(&NoKeys::Loading) {
             let mut changes = self.changes();
@@ -125,24 +125,24 @@ impl EtcdReplica {
     }
 
     /// The count of those calls, if the index may lack some of their writes.
-    pub(crate) fn unseen_writes(&self) -> Option<u64> {
+    pub fn unseen_writes(&self) -> Option<u64> {
         let passed = self.0.passed.load(Ordering::SeqCst);
         (self.0.seen.load(Ordering::SeqCst) < passed).then_some(passed)
     }
 
     /// The index has caught up since so many calls were passed on.
-    pub(crate) fn saw_writes(&self, passed: u64) {
+    pub fn saw_writes(&self, passed: u64) {
         self.0.seen.fetch_max(passed, Ordering::SeqCst);
     }
 
     /// Told whenever the keys may have changed.
-    pub(crate) fn changes(&self) -> watch::Receiver<u64> {
+    pub fn changes(&self) -> watch::Receiver<u64> {
         self.0.taken.subscribe()
     }
 
     /// The same keys for a thread that may wait. Later sweeps leave their values readable, so the
     /// engine keeps garbage for as long as they live.
-    pub(crate) fn pinned(&self, keys: EtcdKeys) -> EtcdKeys {
+    pub fn pinned(&self, keys: EtcdKeys) -> EtcdKeys {
         keys.patient(Arc::new(PinnedRows(self.0.store.engine().snapshot())))
     }
 
@@ -153,7 +153,7 @@ impl EtcdReplica {
     }
 
     /// The same keys for a thread that must not wait.
-    pub(crate) fn quick(&self, keys: EtcdKeys) -> EtcdKeys {
+    pub fn quick(&self, keys: EtcdKeys) -> EtcdKeys {
         keys.quick(Arc::new(CachedRows(self.0.store.engine().clone())))
     }
 
@@ -162,7 +162,7 @@ impl EtcdReplica {
         self.0.published.lock().limits
     }
 
-    /// See [`PlacementHost::limit_etcd`](crate::driver::host::PlacementHost::limit_etcd).
+    /// See [`PlacementHost::limit_etcd`](crate::pd::host::PlacementHost::limit_etcd).
     pub(crate) fn set_limits(&self, limits: Limits) {
         let mut published = self.0.published.lock();
         published.limits = limits;
@@ -174,7 +174,7 @@ impl EtcdReplica {
         self.0.published.lock().progress_interval = interval;
     }
 
-    pub(crate) fn progress_interval(&self) -> Duration {
+    pub fn progress_interval(&self) -> Duration {
         self.0.published.lock().progress_interval
     }
 
@@ -186,7 +186,7 @@ impl EtcdReplica {
 
     /// Numbers a stream of watches, which `wake` tells of news until it is
     /// [closed](Self::close_stream).
-    pub(crate) fn open_stream(&self, wake: Arc<Notify>) -> u64 {
+    pub fn open_stream(&self, wake: Arc<Notify>) -> u64 {
         let mut published = self.0.published.lock();
         published.last_stream += 1;
         let stream = published.last_stream;
@@ -194,11 +194,11 @@ impl EtcdReplica {
         stream
     }
 
-    pub(crate) fn close_stream(&self, stream: u64) {
+    pub fn close_stream(&self, stream: u64) {
         self.0.published.lock().streams.remove(&stream);
     }
 
-    pub(crate) fn look<T>(&self, look: impl FnOnce(Moment<'_>) -> T) -> T {
+    pub fn look<T>(&self, look: impl FnOnce(Moment<'_>) -> T) -> T {
         let Published { keys, watchers, round, .. } = &mut *self.0.published.lock();
         look(Moment { keys, watchers, round: *round })
     }

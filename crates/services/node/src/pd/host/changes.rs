@@ -76,7 +76,7 @@ impl PlacementHost {
 
     /// Waits for a call of [`gather_resolved`](Self::gather_resolved). The callers so far go on
     /// when the result is dropped.
-    pub(crate) async fn resolved_wanted(&self) -> watch::Sender<()> {
+    pub async fn resolved_wanted(&self) -> watch::Sender<()> {
         self.0.changes.asked.notified().await;
         std::mem::take(&mut *self.askers())
     }

@@ -9,7 +9,7 @@ use placement::{Change, Placement};
 use store::{ReadRequest, RegionError, RequestHeader, ShardInput};
 
 use super::{HostError, NotPlacementLeader, PlacementHost};
-use crate::driver::etcd_replica::EtcdReplica;
+use crate::pd::etcd_replica::EtcdReplica;
 
 /// Says, for as long as it lives, that rows of etcd are on their way.
 pub(super) struct WritingKeys<'a>(&'a AtomicBool);
@@ -34,7 +34,7 @@ impl PlacementHost {
 
     /// As [`write`](Self::write), for etcd's keys. They change only in the turn of a write, so the
     /// plan is made on a copy, and may take its time: the placement driver is not held up by it.
-    pub(crate) async fn write_keys<R, Plan: Future<Output = Result<Change<R>, HostError>>>(
+    pub async fn write_keys<R, Plan: Future<Output = Result<Change<R>, HostError>>>(
         &self,
         plan: impl FnOnce(EtcdKeys) -> Plan,
     ) -> Result<R, HostError> {
@@ -58,7 +58,7 @@ impl PlacementHost {
     }
 
     /// The keys of this replica, at least as new as all that any member has shown before the call.
-    pub(crate) async fn newest_keys(&self) -> Result<EtcdKeys, HostError> {
+    pub async fn newest_keys(&self) -> Result<EtcdKeys, HostError> {
         let view = self.0.store.views().get(RegionId::SYSTEM).ok_or(NotPlacementLeader)?;
         // A follower may show a write before the leader has applied it.
         let writes = self.0.writes_keys.load(Ordering::SeqCst) && keep(Rule::EtcdReadsFollowWrites);
@@ -79,7 +79,7 @@ impl PlacementHost {
     }
 
     /// Answers from memory, and tells whose term it is.
-    pub(crate) fn read_in_term<R>(
+    pub fn read_in_term<R>(
         &self,
         read: impl FnOnce(&Placement) -> R,
     ) -> Result<(Term, R), NotPlacementLeader> {
@@ -99,7 +99,7 @@ impl PlacementHost {
     }
 
     /// Makes sure that this node still leads in `term`.
-    pub(crate) async fn confirm_term(&self, term: Term) -> Result<(), HostError> {
+    pub async fn confirm_term(&self, term: Term) -> Result<(), HostError> {
         if !self.has_lease_in(term) {
             self.confirm().await?;
         }

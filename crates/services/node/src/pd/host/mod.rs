@@ -41,12 +41,13 @@ mod rules;
 mod tests;
 mod users;
 
+use runtime::Runtime;
+
 pub use self::changes::LogStatuses;
 pub use self::users::{EditError, FOLLOW_WAIT};
-use crate::callers::TableCopy;
-use crate::driver::etcd_replica::{EtcdReplica, NoKeys};
-use crate::local::handle::StoreHandle;
-use crate::runtime::Runtime;
+use crate::local_store::handle::StoreHandle;
+use crate::pd::etcd_replica::{EtcdReplica, NoKeys};
+use crate::users::TableCopy;
 
 /// So long a question may wait for the placement driver to begin, and then for what it must know:
 /// that the cluster is founded, where a region is led.
@@ -154,7 +155,7 @@ impl PlacementHost {
         self.runtime().now()
     }
 
-    pub(crate) fn runtime(&self) -> &Runtime {
+    pub fn runtime(&self) -> &Runtime {
         self.0.store.runtime()
     }
 
@@ -437,7 +438,7 @@ impl PlacementHost {
         }
     }
 
-    pub(crate) fn lead_with(&self, report: &RegionReport, keys: EtcdKeys) -> Result<(), HostError> {
+    pub fn lead_with(&self, report: &RegionReport, keys: EtcdKeys) -> Result<(), HostError> {
         // Without the lock: to read many rows takes long, and whoever asks meanwhile would hold up
         // a thread that serves others. There is one caller, so no other term begins here.
         let engine = &**self.0.store.engine();

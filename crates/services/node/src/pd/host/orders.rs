@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use base::StoreId;
 use placement::Order;
+use runtime::Task;
 use tokio::sync::mpsc;
 
 use super::{HostError, PlacementHost};
-use crate::runtime::Task;
 
 /// Regions are looked at after each report, and at least so often.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);

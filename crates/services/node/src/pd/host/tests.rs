@@ -6,14 +6,10 @@ use std::pin::pin;
 use futures_util::FutureExt;
 use placement::etcd::EtcdWrite;
 use placement::{WINDOW_MS, no_etcd_keys};
-use proto::etcdserverpb::{
-    DeleteRangeRequest, LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest,
-};
+use proto::etcdserverpb::{DeleteRangeRequest, PutRequest};
 use proto::pdpb;
-use store::{SystemChange, Write};
 
 use super::*;
-use crate::etcd::EtcdQueue;
 use crate::testing::{CLUSTER, leading, proposed, report};
 
 /// Timeout for results that should be immediate, long enough for any machine.
@@ -75,33 +71,6 @@ async fn a_change_planned_in_one_term_is_not_written_in_another() {
     let outcome = tokio::time::timeout(AT_ONCE, planned).await;
     assert!(matches!(outcome, Ok(Err(HostError::NotLeader(_)))), "{outcome:?}");
     assert!(next().is_none(), "nothing was proposed");
-}
-
-#[tokio::test]
-async fn a_lease_has_its_whole_time_once_it_is_written() {
-    let (host, next) = leading(5);
-    let (desk, clerk) = EtcdQueue::open(host.clone());
-    host.runtime().spawn(clerk);
-    let feed = host.store().views().system_feed();
-    feed.send([SystemChange::Whole(host.store().engine().snapshot())]);
-    let grant = EtcdWrite::Grant(LeaseGrantRequest { ttl: 60, id: 1 });
-    let mut granted = pin!(desk.write(grant));
-    assert!(granted.as_mut().now_or_never().is_none(), "it is to be written");
-    let proposal = proposed(next).await;
-    let planned = host.now();
-    while host.now() == planned {}
-    let written = host.now();
-    feed.send(proposal.writes.iter().map(|write| match write {
-        Write::Put { key, value, .. } => {
-            SystemChange::Row(key.to_vec().into(), Some(value.to_vec().into()))
-        }
-        other => panic!("{other:?}"),
-    }));
-    proposal.reply.answer(Ok(()));
-    granted.await.expect("it is written");
-    let request = LeaseTimeToLiveRequest { id: 1, keys: false };
-    let keys = host.read(Placement::etcd).expect("it leads");
-    assert_eq!(keys.time_to_live(&request, written).ttl, 60);
 }
 
 /// How long the placement driver is held up.

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use backup::format::Kind;
 use base::{KeyRange, Prng, TimeStamp};
 use bytes::Bytes;
 use client::{Db, TxnOptions};
-use service::backup::Kind;
 
 use super::link::ErrandLink;
 use super::writers::Writer;

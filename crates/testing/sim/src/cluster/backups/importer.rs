@@ -6,11 +6,11 @@
 
 use std::future::pending;
 
+use backup::format::{Kind, Row};
 use base::{KeyRange, Prng, TimeStamp};
 use bytes::Bytes;
 use client::{Db, TxnOptions};
 use futures_util::future::join;
-use service::backup::{Kind, Row};
 use tokio::sync::mpsc;
 
 use super::Client;

@@ -4,20 +4,21 @@
 use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::Duration;
 
+use backup::job::Cluster;
+use backup_api::BackupService;
 use base::{Instant, StoreId};
 use client::{Link, LinkError, PlacementReply, PlacementRequest, StoreReply, StoreRequest, Task};
+use etcd_api::{Etcd, EtcdQueue};
 use futures_util::future::BoxFuture;
+use kv::KvService;
+use pd_api::PdService;
 use proto::pontoonpb::backups_server::Backups;
 use proto::pontoonpb::{ControlRequest, ControlResponse, WorkRequest, WorkResponse};
-use service::KvService;
-use service::backup::{BackupService, Cluster};
-use service::etcd::Etcd;
-use service::pd::PdService;
-use service::placement_host::EtcdQueue;
-use service::runtime::SimulatedMachine;
+use runtime::SimulatedMachine;
 use tonic::{Response, Status};
 
 use crate::cluster::boot::CLUSTER;

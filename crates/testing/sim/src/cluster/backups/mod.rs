@@ -1,4 +1,4 @@
-//! Backups in simulated clusters: the real jobs of `service::backup`, on a bucket that fails.
+//! Backups in simulated clusters: the real jobs of `backup_api`, on a bucket that fails.
 //!
 //! ```text
 //!   first cluster    writers: transactions, raw keys, deleted ranges, imports ──▶ model
@@ -27,12 +27,14 @@ mod writers;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use backup::BackupError;
+use backup::format::{GivenKeys, Kind, MasterKey};
+use backup::job::{Job, JobOptions};
+use backup_api::log::Pace;
 use base::{Instant, Prng};
 use bytes::Bytes;
 use client::{Db, DbOptions};
-use service::Runtime;
-use service::backup::log::Pace;
-use service::backup::{BackupError, GivenKeys, Job, JobOptions, Kind, MasterKey};
+use runtime::Runtime;
 use txn::ApiVersion;
 
 use self::link::{ClientMachine, ErrandLink};

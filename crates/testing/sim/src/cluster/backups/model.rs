@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
+use backup::format::Kind;
 use base::{Instant, TimeStamp};
 use bytes::Bytes;
-use service::backup::Kind;
 
 use crate::cluster::totals::BackupCounts;
 

@@ -4,12 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use backup::Chain;
+use backup::format::Kind;
+use backup::job::RestoreOrder;
 use base::{KeyRange, Prng};
 use bytes::Bytes;
 use client::{Db, Pair};
 use proto::etcdserverpb::RangeRequest;
 use proto::mvccpb::KeyValue;
-use service::backup::{Chain, Kind, RestoreOrder};
 use tonic::Status;
 use txn::ApiVersion;
 

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use backup::Places;
+use backup::job::{Point, RestoreOrder};
+use backup::log::History;
 use base::Prng;
-use service::backup::log::History;
-use service::backup::{Places, Point, RestoreOrder};
 
 use super::Client;
 use super::changers::is_doomed;

@@ -6,12 +6,12 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use backup::{BackupError, Place, Places};
 use base::{Instant, Prng};
 use bytes::Bytes;
 use external::{Answer, MemoryStorage, Page, Part, Storage, StorageError};
 use proto::backup::storage_backend::Backend;
 use proto::backup::{S3, StorageBackend};
-use service::backup::{BackupError, Place, Places};
 
 use super::Client;
 use crate::cluster::txn::Port;
@@ -151,7 +151,7 @@ impl Places for Client {
             },
             name: prefix,
             runtime: self.runtime(),
-            patience: service::backup::Patience::of(Duration::from_secs(60)),
+            patience: backup::storage::Patience::of(Duration::from_secs(60)),
             on_wait: Arc::new(|_| {}),
         })
     }

@@ -2,9 +2,10 @@
 
 use std::future::pending;
 
+use backup::job::{Keys, Progress, TakeOrder};
+use backup::{BackupError, Chain, Places};
 use base::{Prng, TimeStamp};
 use futures_util::future::join;
-use service::backup::{BackupError, Chain, Keys, Places, Progress, TakeOrder};
 
 use super::model::Backup;
 use super::{Client, is_collected};

@@ -1,5 +1,7 @@
 //! The clients that change a cluster while backups are taken. A key has one writer.
 
+use backup::format::Kind;
+use backup::job::Cluster;
 use base::{KeyRange, Prng, RawRow, TimeStamp};
 use bytes::Bytes;
 use client::{Db, Link, LinkError, PlacementReply, PlacementRequest, TxnOptions};
@@ -9,7 +11,6 @@ use proto::pontoonpb::work_request::Task;
 use proto::pontoonpb::{Load, Tables, WorkRequest};
 use proto::tikvpb::tikv_server::Tikv;
 use proto::{kvrpcpb, metapb, pdpb};
-use service::backup::{Cluster, Kind};
 use tonic::{Request, Status};
 use txn::ApiVersion;
 

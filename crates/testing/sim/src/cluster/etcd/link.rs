@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use base::Prng;
 use client::LinkError;
+use etcd_api::{Etcd, leader_changed};
 use placement::etcd::EtcdError;
 use proto::etcdserverpb::kv_server::Kv;
 use proto::etcdserverpb::request_op::Request as Op;
@@ -13,7 +14,6 @@ use proto::etcdserverpb::response_op::Response as Done;
 use proto::etcdserverpb::{
     CompactionRequest, RangeRequest, RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
 };
-use service::etcd::{Etcd, leader_changed};
 use tonic::{Code, Request, Status};
 
 use super::history::{Answered, History};

@@ -15,11 +15,12 @@ use std::sync::{Arc, Mutex};
 use access::{AccessError, Denied, Edit, ROOT, Table};
 use base::StoreId;
 use bytes::Bytes;
+use node::PlacementHost;
+use node::pd::host::EditError;
+use node::users::{Caller, Identity, Witness};
 use proto::authpb::Permission;
 use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::kv_server::Kv;
-use service::callers::{Caller, Identity, Witness};
-use service::placement_host::{EditError, PlacementHost};
 use tonic::{Code, Request};
 
 use super::link::{Client, Failure};

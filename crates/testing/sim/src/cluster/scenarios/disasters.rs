@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use base::{PeerRole, RegionId, StoreId};
+use node::PlacementHost;
 use proto::pdpb;
-use service::placement_host::PlacementHost;
 
 use super::script::{Script, region_on};
 use super::{Scenario, Told};

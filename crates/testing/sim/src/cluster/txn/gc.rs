@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::{KeyRange, Prng, Region, RegionId, TimeStamp};
-use service::gc::GcTask;
+use node::local_store::GcTask;
 use storage::engine::{Cf, Engine, Fate, IterOptions};
 use storage::keys;
 use txn::gc::{SafePoints, Sweep, Walk};

@@ -46,8 +46,9 @@ fn gateway() -> Vec<Route> {
         let table = source.split_once(name).and_then(|(_, rest)| rest.split_once("];"));
         table.expect("a table of paths").0.split('"').skip(1).step_by(2)
     };
-    let calls = table(include_str!("../../../../../server/server/src/gateway/paths.rs"), "const CALLS");
-    let probes = include_str!("../../../../../server/server/src/gateway/probes.rs");
+    let calls =
+        table(include_str!("../../../../../server/etcd-gateway/src/paths.rs"), "const CALLS");
+    let probes = include_str!("../../../../../server/etcd-gateway/src/probes.rs");
     let fields = words(include_str!("examples.txt"));
     let post = |path| Route { method: "POST", path: format!("/v3/{path}"), words: fields.clone() };
     let get = |path: &str| Route { method: "GET", path: path.to_owned(), words: words(probes) };

@@ -4,6 +4,13 @@ use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::time::Duration;
 
+use backup::format::{GivenKeys, Head, MANIFEST, Manifest, Scope};
+use backup::log::backupmeta::prepare;
+use backup::log::keys::{LogKey, LogKeys};
+use backup::log::reader::{Reader, Step};
+use backup::log::segment::Segment;
+use backup::log::{History, files, full_backups};
+use backup::{BackupError, Places};
 use base::TimeStamp;
 use client::{Change, Commit};
 use futures_util::FutureExt;
@@ -12,13 +19,8 @@ use proto::pontoonpb::Schedule;
 use txn::ApiVersion;
 
 use super::world::World;
-use crate::backup::GivenKeys;
-use crate::backup::format::{Head, MANIFEST, Manifest, Scope};
-use crate::backup::job::{BackupError, Places};
-use crate::backup::log::keys::LogKey;
-use crate::backup::log::segment::Segment;
-use crate::backup::log::upkeep::{Merger, Upkeep};
-use crate::backup::log::{History, LogKeys, Pace, Reader, Step, files, fulls, prepare};
+use crate::log::Pace;
+use crate::log::maintenance::{Merger, Upkeep};
 
 pub(super) const DAY: Duration = Duration::from_hours(24);
 const CLUSTER: u64 = 7;
@@ -140,7 +142,7 @@ impl Leader {
         };
         let manifest =
             Manifest { head, scope: Scope::all(ApiVersion::V1), files: vec![], pieces: vec![] };
-        let path = format!("{}/{MANIFEST}", fulls::folder_at(now));
+        let path = format!("{}/{MANIFEST}", full_backups::folder_at(now));
         upkeep.root.put(&path, manifest.encode(None)).await?;
         upkeep.prune(now).await.map(|()| survey.valid_for)
     }

@@ -7,13 +7,15 @@ mod world;
 
 use std::time::Duration;
 
+use backup::format::{GivenKeys, MasterKey};
+use backup::job::{Progress, list};
+use backup::log::History;
 use external::Storage;
 use futures_util::FutureExt;
 
 use self::leader::{DAY, Leader};
 use self::world::REQUEST_TIME;
-use crate::backup::log::{History, Pace};
-use crate::backup::{GivenKeys, MasterKey, Progress, list};
+use crate::log::Pace;
 
 const HOUR: Duration = Duration::from_hours(1);
 const SLOW_FLUSH: Duration = Duration::from_mins(5);

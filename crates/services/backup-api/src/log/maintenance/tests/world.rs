@@ -8,15 +8,14 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
+use backup::storage::Patience;
+use backup::{BackupError, Place, Places};
 use base::{Instant, TimeStamp};
 use bytes::Bytes;
 use external::{Answer, MemoryStorage, Page, Part, Storage, StorageError};
 use futures_util::FutureExt;
+use runtime::{Runtime, SimulatedMachine, Task};
 use tokio::sync::oneshot;
-
-use crate::backup::Patience;
-use crate::backup::job::{BackupError, Place, Places};
-use crate::runtime::{Runtime, SimulatedMachine, Task};
 
 pub(super) const REQUEST_TIME: Duration = Duration::from_millis(50);
 

@@ -13,11 +13,7 @@ impl Gc {
     ///
     /// The regions do not know. Replicas in the range cannot be compared with others any more, and
     /// what a snapshot of the engine saw there may be gone from it.
-    pub(crate) fn destroy_range(
-        &self,
-        engine: &dyn Engine,
-        range: &KeyRange,
-    ) -> Result<(), EngineError> {
+    pub fn destroy_range(&self, engine: &dyn Engine, range: &KeyRange) -> Result<(), EngineError> {
         let ranges = destroyed_ranges(range);
         {
             let _replacing = self.replacing();

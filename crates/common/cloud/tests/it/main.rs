@@ -1,7 +1,9 @@
 //! The requests of a bucket, as a server sees them.
 
+#![expect(clippy::unwrap_used, reason = "a test says what it expects by unwrapping it")]
+
 use external::{Storage, StorageError};
-use pontoon_net::bucket::Bucket;
+use pontoon_cloud::bucket::Bucket;
 use proto::backup::S3;
 use proto::backup::storage_backend::Backend;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -1,0 +1,4 @@
+//! TODO
+
+pub mod bucket;
+pub mod kms;
