@@ -13,7 +13,7 @@ use base::TimeStamp;
 use bytes::Bytes;
 use jiff::Timestamp;
 
-use crate::destination::{Place, Places};
+use crate::destination::{Destination, Destinations};
 use crate::format::{
     Archive, BadManifest, GivenKeys, Head, Layer, Layers, MANIFEST, Manifest, Since, Span,
 };
@@ -24,7 +24,7 @@ const FILES_A_TASK: usize = 4;
 
 /// One backup.
 pub(crate) struct Link {
-    pub(crate) place: Place,
+    pub(crate) place: Destination,
     pub(crate) manifest: Manifest,
     pub(crate) archive: Archive,
 }
@@ -35,7 +35,7 @@ pub struct Chain {
 }
 
 impl Link {
-    pub(crate) async fn open(place: Place, keys: &GivenKeys) -> Result<Self, BackupError> {
+    pub(crate) async fn open(place: Destination, keys: &GivenKeys) -> Result<Self, BackupError> {
         let Some(text) = place.manifest().await? else {
             return fail(format!("{place} is no whole backup: it has no {MANIFEST}"));
         };
@@ -52,7 +52,7 @@ impl Link {
     async fn before(
         &self,
         since: &Since,
-        places: &dyn Places,
+        places: &dyn Destinations,
         keys: &GivenKeys,
     ) -> Result<Self, BackupError> {
         let mut why = String::new();
@@ -91,7 +91,7 @@ impl Chain {
     /// The newest of the backups named, and those that it goes on from, each where it is named or
     /// where it lay.
     pub async fn open(
-        places: &dyn Places,
+        places: &dyn Destinations,
         names: &[String],
         keys: &GivenKeys,
     ) -> Result<Self, BackupError> {

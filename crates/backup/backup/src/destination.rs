@@ -10,7 +10,7 @@ use runtime::Runtime;
 
 use crate::BackupError;
 use crate::format::{Archive, Cipher, Head, Listed, MANIFEST};
-use crate::storage::{OnWait, Patience, Patient};
+use crate::storage::{OnWait, RetryPolicy, Retrying};
 
 /// The first line of a manifest lies within so many bytes.
 const HEAD_BYTES: u64 = 1 << 20;
@@ -19,14 +19,14 @@ const HEAD_BYTES: u64 = 1 << 20;
 const MANIFEST_BYTES_MAX: u64 = 1 << 30;
 
 /// Opens the places that people and manifests name.
-pub trait Places: Send + Sync {
+pub trait Destinations: Send + Sync {
     /// Nothing is read yet.
-    fn open(&self, name: &str) -> Result<Place, BackupError>;
+    fn open(&self, name: &str) -> Result<Destination, BackupError>;
 }
 
 /// A folder, or a prefix in a bucket.
 #[derive(Clone)]
-pub struct Place {
+pub struct Destination {
     /// For people.
     pub name: String,
     /// A whole path without links, or a URL whose settings follow a `?`. No secret is in it.
@@ -38,19 +38,19 @@ pub struct Place {
     /// The clock.
     pub runtime: Runtime,
     /// How long the storage may fail.
-    pub patience: Patience,
+    pub patience: RetryPolicy,
     /// Told while the storage fails.
     pub on_wait: OnWait,
 }
 
-impl Place {
+impl Destination {
     /// The storage, waiting out failures for so long.
-    pub(crate) fn within(&self, patience: Patience) -> Patient {
+    pub(crate) fn within(&self, patience: RetryPolicy) -> Retrying {
         let (storage, runtime) = (self.storage.clone(), self.runtime.clone());
-        Patient { storage, runtime, patience, on_wait: self.on_wait.clone() }
+        Retrying { storage, runtime, patience, on_wait: self.on_wait.clone() }
     }
 
-    pub(crate) fn patient(&self) -> Patient {
+    pub(crate) fn patient(&self) -> Retrying {
         self.within(self.patience)
     }
 
@@ -174,7 +174,7 @@ impl Place {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Destination {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)
     }

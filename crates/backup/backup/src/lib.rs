@@ -10,6 +10,6 @@ pub mod rate_limit;
 pub mod storage;
 
 pub use self::chain::Chain;
-pub use self::destination::{Place, Places};
+pub use self::destination::{Destination, Destinations};
 pub(crate) use self::error::fail;
 pub use self::error::{BackupError, for_all};

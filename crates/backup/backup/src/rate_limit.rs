@@ -9,7 +9,7 @@ use runtime::Runtime;
 /// A task that was slow may catch up by this much, so that the time of the work itself counts.
 const CREDIT: Duration = Duration::from_secs(1);
 
-pub struct Pace {
+pub struct RateLimiter {
     /// 0: no limit.
     bytes_a_second: u64,
     runtime: Runtime,
@@ -17,7 +17,7 @@ pub struct Pace {
     due: Mutex<Instant>,
 }
 
-impl Pace {
+impl RateLimiter {
     pub fn new(bytes_a_second: u64, runtime: &Runtime) -> Self {
         Self { bytes_a_second, runtime: runtime.clone(), due: Mutex::new(runtime.now()) }
     }

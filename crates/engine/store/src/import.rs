@@ -30,7 +30,7 @@ use storage::keys;
 
 use crate::RegionError;
 use crate::codec::states::{self, LocalState, RegionRecord};
-use crate::snapshot::{KeptImport, SnapshotError, SnapshotFolder};
+use crate::snapshot::{KeptImport, SnapshotDir, SnapshotError};
 use crate::split_check::rows::record_ts;
 
 /// How names of these files begin.
@@ -129,15 +129,15 @@ pub(crate) fn check(region: &Arc<Region>, files: &[ImportedFile]) -> Result<(), 
 
 /// Where the files lie. Clones are the same folder.
 #[derive(Clone)]
-pub struct ImportFolder {
-    folder: SnapshotFolder,
+pub struct ImportDir {
+    folder: SnapshotDir,
     /// Files begun by this process.
     begun: Arc<AtomicU64>,
 }
 
-impl ImportFolder {
+impl ImportDir {
     /// The files in the folder of snapshots.
-    pub fn new(folder: &SnapshotFolder) -> Self {
+    pub fn new(folder: &SnapshotDir) -> Self {
         Self { folder: folder.clone(), begun: Arc::default() }
     }
 
@@ -341,9 +341,9 @@ mod tests {
     use super::*;
     use crate::merge::Absorbed;
 
-    fn folder(disk: &MemoryDisk) -> ImportFolder {
-        let folder = SnapshotFolder::open(Arc::new(disk.clone()), Path::new("snapshots"), &[]);
-        ImportFolder::new(&folder.expect("it opens"))
+    fn folder(disk: &MemoryDisk) -> ImportDir {
+        let folder = SnapshotDir::open(Arc::new(disk.clone()), Path::new("snapshots"), &[]);
+        ImportDir::new(&folder.expect("it opens"))
     }
 
     fn file(region: u64, version: u64) -> ImportedFile {
@@ -359,7 +359,7 @@ mod tests {
         }
     }
 
-    fn make(disk: &MemoryDisk, folder: &ImportFolder, file: &ImportedFile) {
+    fn make(disk: &MemoryDisk, folder: &ImportDir, file: &ImportedFile) {
         let path = folder.begin();
         disk.create(&path).expect("a new file");
         folder.keep(&path, file, TimeStamp(9)).expect("kept");

@@ -129,7 +129,7 @@ pub enum ShardInput {
     /// stores.
     OrphanUnknown(RegionId, Vec<StoreId>),
     /// The disk has more room than it had, or less.
-    DiskRoom(DiskRoom),
+    DiskSpace(DiskSpace),
     /// All damaged files of the engine, whenever that list changes.
     Damage(Vec<DamagedFile>),
     /// A `Job::RemoveDamaged` is done, and whether the damage is gone.
@@ -141,7 +141,7 @@ pub enum ShardInput {
 /// Stores of equal size fill up at about the same time. The remaining space is reserved for the
 /// writes that keep groups alive: electing a leader, ending transactions, moving to another store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum DiskRoom {
+pub enum DiskSpace {
     /// Enough.
     #[default]
     Enough,
@@ -152,7 +152,7 @@ pub enum DiskRoom {
     None,
 }
 
-impl DiskRoom {
+impl DiskSpace {
     /// Classifies the free bytes: `Short` below `reserve`, `None` below `least`.
     pub fn of(available: u64, reserve: u64, least: u64) -> Self {
         match available {
@@ -204,7 +204,7 @@ impl ShardInput {
             | Self::OrphanUnknown(..)
             | Self::Damage(_)
             | Self::DamageRemoved(..)
-            | Self::DiskRoom(_) => false,
+            | Self::DiskSpace(_) => false,
         }
     }
 

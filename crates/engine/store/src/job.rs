@@ -8,7 +8,7 @@ use crate::Fatal;
 use crate::consistency::{ComputeHash, Unreadable};
 use crate::input::ShardInput;
 use crate::snapshot::{
-    BuildSnapshot, DestroyData, DiscardSnapshot, InstallSnapshot, SnapshotError, SnapshotFolder,
+    BuildSnapshot, DestroyData, DiscardSnapshot, InstallSnapshot, SnapshotDir, SnapshotError,
 };
 use crate::split_check::{CheckSplit, SplitChecked};
 
@@ -75,7 +75,7 @@ impl Job {
     pub fn run(
         self,
         engine: &dyn Engine,
-        folder: &SnapshotFolder,
+        folder: &SnapshotDir,
     ) -> Result<Option<ShardInput>, Fatal> {
         match self {
             Self::SyncEngine | Self::TrySyncEngine(_) if !keep(Rule::SyncBeforeLogShrinks) => {

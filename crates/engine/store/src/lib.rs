@@ -105,7 +105,7 @@ pub use self::config::ShardConfig;
 pub use self::consistency::{ComputeHash, RegionHash, Unreadable};
 pub use self::error::RegionError;
 pub use self::fatal::{DAMAGED, Fatal};
-pub use self::input::{DiskRoom, ShardInput};
+pub use self::input::{DiskSpace, ShardInput};
 pub use self::job::{Job, Lane, RECLAIM_BYTES_MIN};
 pub use self::layout::{parts, place_of};
 pub use self::leading::LeaderEvent;

@@ -202,7 +202,7 @@ impl ShardInput {
             | Self::Reclaimed(_)
             | Self::Damage(_)
             | Self::DamageRemoved(..)
-            | Self::DiskRoom(_) => return 0,
+            | Self::DiskSpace(_) => return 0,
         };
         place_of(region, count)
     }

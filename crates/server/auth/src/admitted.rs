@@ -12,13 +12,13 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use hyper::HeaderMap;
 use hyper::body::{Body as HttpBody, Frame};
-use node::users::{Caller, Identity};
+use node::users::{AuthInfo, Identity};
 use tonic::Status;
 
 use crate::grpc_permissions::{FOR_NAMELESS, Rule};
 
 /// The gate's part in a call that it has admitted.
-pub struct Pass {
+pub struct AdmittedCall {
     /// For a stream: returns when the stream must end.
     revoked: Option<BoxFuture<'static, Status>>,
     act: Option<Act>,
@@ -26,14 +26,14 @@ pub struct Pass {
 
 /// Recorded when dropped, so that a caller that hangs up leaves a record too.
 struct Act {
-    caller: Caller,
+    caller: AuthInfo,
     name: String,
     outcome: String,
 }
 
-impl Pass {
+impl AdmittedCall {
     pub(crate) fn new(
-        caller: &Caller,
+        caller: &AuthInfo,
         rule: Rule,
         name: &str,
         act: Option<String>,
@@ -89,7 +89,7 @@ impl Drop for Act {
 /// A stream that began while logins were off ends as if its node had gone: its caller may have a
 /// login, and comes again with it.
 async fn revoked(
-    caller: Caller,
+    caller: AuthInfo,
     need: Need,
     name: String,
     needs_logins: bool,

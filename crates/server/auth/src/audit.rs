@@ -13,7 +13,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use access::Denied;
 use config::data_files::AUDIT;
-use node::users::{Identity, Witness};
+use node::users::{AuditSink, Identity};
 use runtime::clock::utc_time;
 use serde_json::{Value, json};
 
@@ -187,7 +187,7 @@ impl Trail {
     }
 }
 
-impl Witness for Trail {
+impl AuditSink for Trail {
     fn refused(&self, call: &str, denied: &Denied) {
         self.refusal(denied.user.as_deref(), call, || denied.summary());
     }

@@ -15,7 +15,7 @@ use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, HeaderValue};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use node::users::{Caller, Identity, ON_BEHALF, TOKEN, passed_on};
+use node::users::{AuthInfo, Identity, ON_BEHALF, TOKEN, passed_on};
 use proto::Credential;
 use ring::hmac;
 use tonic::Status;
@@ -66,7 +66,7 @@ struct Login {
     /// Of the table.
     version: u64,
     at: Instant,
-    caller: Caller,
+    caller: AuthInfo,
 }
 
 /// Has a node show its proof from now on, once the table has a secret.
@@ -93,7 +93,7 @@ impl Visit {
         &self,
         headers: &HeaderMap,
         is_open: bool,
-    ) -> Result<Caller, BadLogin> {
+    ) -> Result<AuthInfo, BadLogin> {
         let copy = &self.gate.0.copy;
         if copy.version() == 0 {
             return Ok(self.own.clone());
@@ -128,7 +128,7 @@ impl Visit {
         Ok(shared.tokens.issue(&table, name))
     }
 
-    async fn prove(&self, shown: &HeaderValue, is_open: bool) -> Result<Caller, BadLogin> {
+    async fn prove(&self, shown: &HeaderValue, is_open: bool) -> Result<AuthInfo, BadLogin> {
         let table = self.gate.0.copy.table();
         let (text, is_checked) = (shown.to_str().unwrap_or_default(), table.is_on() && !is_open);
         let identity = match text.strip_prefix(NODE_SCHEME) {
@@ -180,7 +180,7 @@ fn is_proof(shown: &str, table: &Table) -> bool {
 }
 
 impl Proven {
-    fn recall(&self, shown: &HeaderValue, version: u64) -> Option<Caller> {
+    fn recall(&self, shown: &HeaderValue, version: u64) -> Option<AuthInfo> {
         let last = self.lock();
         let last = last.as_ref().filter(|last| last.version == version && last.shown == shown)?;
         (last.at.elapsed() < USE_GRAIN).then(|| last.caller.clone())

@@ -14,11 +14,11 @@
 //! 2. Only a node that proves to know the table's secret may call in another's name.
 //! 3. A stream ends as soon as its caller lacks the stream's need (`pass`).
 
+mod admitted;
 mod audit;
 mod authentication;
 mod grpc_permissions;
 mod http_permissions;
-mod pass;
 mod passwords;
 pub mod restricted;
 pub mod service;
@@ -33,16 +33,16 @@ use axum::Json;
 use axum::http::header::WWW_AUTHENTICATE;
 use axum::http::{Request, StatusCode};
 use axum::response::{IntoResponse, Response};
-use node::users::{Caller, Identity, ON_BEHALF, TableCopy};
+use node::users::{AuthInfo, Identity, ON_BEHALF, TableCopy};
 use tonic::{Code, Status};
 
+pub use self::admitted::AdmittedCall;
 use self::audit::{Audit, Trail};
 pub(crate) use self::authentication::BadLogin;
 use self::authentication::Proven;
 pub use self::authentication::{is_shown_proof, show_proof};
 use self::grpc_permissions::Rule;
 pub use self::http_permissions::is_listed;
-pub use self::pass::Pass;
 use self::passwords::Passwords;
 pub(crate) use self::passwords::random_bytes;
 use self::tokens::Tokens;
@@ -57,7 +57,7 @@ const NEEDS_CERTIFICATE: &str = "permission denied: logins are off, so a certifi
 
 /// A node's gate. Cheap to clone.
 #[derive(Clone)]
-pub struct Gate(Arc<Shared>);
+pub struct Authenticator(Arc<Shared>);
 
 struct Shared {
     copy: TableCopy,
@@ -68,10 +68,10 @@ struct Shared {
 
 /// A connection at the gate.
 pub struct Visit {
-    gate: Gate,
+    gate: Authenticator,
     address: SocketAddr,
     /// The caller of the calls that show no login.
-    own: Caller,
+    own: AuthInfo,
     /// The connection is over TLS, and the client has shown no certificate.
     lacks_certificate: bool,
     trail: Arc<Trail>,
@@ -85,7 +85,7 @@ enum Refusal {
     NoCertificate,
 }
 
-impl Gate {
+impl Authenticator {
     /// `folder` is the node's data folder.
     pub fn new(copy: TableCopy, folder: &Path) -> Self {
         let (audit, passwords) = (Arc::new(Audit::new(folder)), Passwords::new(folder));
@@ -99,7 +99,7 @@ impl Gate {
         let name = name.filter(|name| !name.is_empty());
         let identity = name.map_or(Identity::Nameless, |name| Identity::Named(name.into()));
         let trail = Arc::new(Trail::new(self.0.audit.clone(), address));
-        let own = Caller::new(identity, self.0.copy.clone(), trail.clone());
+        let own = AuthInfo::new(identity, self.0.copy.clone(), trail.clone());
         Visit { gate: self.clone(), address, own, lacks_certificate, trail, proven: <_>::default() }
     }
 
@@ -117,7 +117,7 @@ impl Gate {
 impl Visit {
     /// Admits a gRPC call, and puts its caller among its extensions. A call that the node makes to
     /// itself may have its caller there already.
-    pub async fn admit_call<B>(&self, request: &mut Request<B>) -> Result<Pass, Status> {
+    pub async fn admit_call<B>(&self, request: &mut Request<B>) -> Result<AdmittedCall, Status> {
         let (uri, is_on) = (request.uri().clone(), self.is_on());
         let rule = match grpc_permissions::rule_of(uri.path()) {
             Some(rule) => rule,
@@ -129,7 +129,7 @@ impl Visit {
     }
 
     /// The same for a page.
-    pub async fn admit_page<B>(&self, request: &mut Request<B>) -> Result<Pass, Response> {
+    pub async fn admit_page<B>(&self, request: &mut Request<B>) -> Result<AdmittedCall, Response> {
         let rule = http_permissions::rule_of(request.method(), request.uri().path());
         let name =
             format!("{} {}", request.method(), http_permissions::without_key(request.uri().path()));
@@ -137,13 +137,13 @@ impl Visit {
     }
 
     /// The same for a request that makes a wire of the connection.
-    pub async fn admit_wire<B>(&self, request: &mut Request<B>) -> Result<Pass, Response> {
+    pub async fn admit_wire<B>(&self, request: &mut Request<B>) -> Result<AdmittedCall, Response> {
         let rule = Rule { is_stream: true, ..Rule::of(Need::Right(Right::Node)) };
         self.admit(request, rule, "GET /raft").await.map_err(Refusal::page)
     }
 
     /// The node itself, as the caller of its own checks.
-    pub fn node(&self) -> Caller {
+    pub fn node(&self) -> AuthInfo {
         self.caller(Identity::Node(self.gate.0.copy.table().secret().clone()))
     }
 
@@ -152,9 +152,9 @@ impl Visit {
         request: &mut Request<B>,
         rule: Rule,
         name: &str,
-    ) -> Result<Pass, Refusal> {
+    ) -> Result<AdmittedCall, Refusal> {
         let is_open = rule.need == Need::Nothing;
-        let caller = match request.extensions_mut().remove::<Caller>() {
+        let caller = match request.extensions_mut().remove::<AuthInfo>() {
             Some(caller) => caller,
             None => self.identify(request.headers(), is_open).await.map_err(|bad| {
                 self.trail.failed_login(name, &bad);
@@ -179,7 +179,7 @@ impl Visit {
         // The node that the client came to knows the client's address, and keeps the record.
         let is_act = rule.is_act && !is_node && !request.headers().contains_key(ON_BEHALF);
         let act = (is_act && self.is_on()).then(|| name.to_owned());
-        let pass = Pass::new(&caller, rule, name, act, self.lacks_certificate);
+        let pass = AdmittedCall::new(&caller, rule, name, act, self.lacks_certificate);
         request.extensions_mut().insert(caller);
         Ok(pass)
     }
@@ -189,8 +189,8 @@ impl Visit {
         copy.version() != 0 && copy.table().is_on()
     }
 
-    fn caller(&self, identity: Identity) -> Caller {
-        Caller::new(identity, self.gate.0.copy.clone(), self.trail.clone())
+    fn caller(&self, identity: Identity) -> AuthInfo {
+        AuthInfo::new(identity, self.gate.0.copy.clone(), self.trail.clone())
     }
 }
 

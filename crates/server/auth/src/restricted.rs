@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use hyper::header::USER_AGENT;
 use hyper::{Request, Response};
 use kv::{JavaClient, KvService, OldRustClient};
-use node::users::Caller;
+use node::users::AuthInfo;
 use proto::calls::{ByValue, NAMES};
 use proto::tikvpb::tikv_server::{SERVICE_NAME, TikvServer};
 use tonic::body::Body;
@@ -69,7 +69,7 @@ impl Service<Request<Body>> for StoreServer {
         if is_scan_of_old_rust_client(&request) {
             request.extensions_mut().insert(OldRustClient);
         }
-        let restriction = Caller::of(request.extensions()).and_then(Caller::restriction);
+        let restriction = AuthInfo::of(request.extensions()).and_then(AuthInfo::restriction);
         if restriction.is_none() || !goes_to_region(request.uri().path()) {
             return self.free.call(request);
         }

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use etcd_api::{Etcd, denied, lost_with_leader, of_host};
 use node::PlacementHost;
 use node::pd::host::{EditError, HostError};
-use node::users::{Caller, Identity};
+use node::users::{AuthInfo, Identity};
 use proto::Routes;
 use proto::etcdserverpb::auth_server::{Auth, AuthServer};
 use proto::etcdserverpb::{self as wire, ResponseHeader};
@@ -23,7 +23,7 @@ use proto::pontoonpb::{FollowRequest, FollowResponse};
 use tonic::codec::CompressionEncoding;
 use tonic::{Extensions, Request, Response, Status};
 
-use crate::{Gate, Visit, random_bytes};
+use crate::{Authenticator, Visit, random_bytes};
 
 /// A login needs the connection's [`Visit`] among the request's extensions.
 pub const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
@@ -34,11 +34,11 @@ type Answer<T> = Result<Response<T>, Status>;
 struct Users {
     host: PlacementHost,
     etcd: Etcd,
-    gate: Gate,
+    gate: Authenticator,
 }
 
 /// Adds etcd's Auth service, and the service by which nodes follow the table of users.
-pub fn add(routes: Routes, host: &PlacementHost, etcd: &Etcd, gate: &Gate) -> Routes {
+pub fn add(routes: Routes, host: &PlacementHost, etcd: &Etcd, gate: &Authenticator) -> Routes {
     let users = Users { host: host.clone(), etcd: etcd.clone(), gate: gate.clone() };
     routes
         .add_service(AuthServer::new(users.clone()).accept_compressed(CompressionEncoding::Gzip))
@@ -68,7 +68,7 @@ impl Users {
         act: String,
         work: impl Future<Output = Result<(), EditError>> + Send + 'static,
     ) -> Result<Option<ResponseHeader>, Status> {
-        let caller = Caller::of(extensions).cloned();
+        let caller = AuthInfo::of(extensions).cloned();
         let done = tokio::spawn(async move {
             let done = work.await.map_err(|error| match error {
                 EditError::Refused(refusal) => refused(&refusal),
@@ -92,7 +92,7 @@ impl Users {
         is_own: impl FnOnce(&Table, &str) -> bool,
     ) -> Result<Arc<Table>, Status> {
         let table = self.host.access().table();
-        let Some(caller) = Caller::of(extensions) else { return Ok(table) };
+        let Some(caller) = AuthInfo::of(extensions) else { return Ok(table) };
         if !caller.identity().name().is_some_and(|name| is_own(&table, name)) {
             caller.grant().meets(Need::Right(Right::Root)).map_err(|refusal| {
                 caller.witness().refused("Auth: another's user or role", &refusal);
@@ -122,7 +122,7 @@ impl Access for Users {
         let unavailable = |error: HostError| Status::unavailable(error.to_string());
         let answer = self.host.answer_follower(request).await.map_err(unavailable)?;
         let secret = answer.table.as_ref().map(|table| table.secret.clone()).unwrap_or_default();
-        let proven = Caller::of(&extensions).map(Caller::identity);
+        let proven = AuthInfo::of(&extensions).map(AuthInfo::identity);
         if !secret.is_empty()
             && proven != Some(&Identity::Node(secret))
             && self.host.is_removed(StoreId(request.store_id)).map_err(unavailable)?

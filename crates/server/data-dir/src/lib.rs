@@ -136,7 +136,7 @@ fn make_private(path: &Path, is_new: bool) -> io::Result<()> {
 
 /// A folder that this process alone uses, until it is dropped.
 #[derive(Debug)]
-pub struct DataFolder {
+pub struct DataDir {
     path: PathBuf,
     /// A folder in memory has no lock.
     lock: Option<File>,
@@ -148,7 +148,7 @@ pub fn unusable(path: &Path, why: String) -> FolderError {
     FolderError::Io { path: path.to_owned(), cause: io::Error::other(why) }
 }
 
-impl DataFolder {
+impl DataDir {
     /// Opens the folder with its keys, and creates it if it is not there.
     pub async fn open(config: &Config) -> Result<Self, FolderError> {
         let path = &config.data_dir;

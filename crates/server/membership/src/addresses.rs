@@ -23,7 +23,7 @@ use futures_util::{FutureExt, future};
 use proto::pdpb;
 use storage::engine::Engine;
 use store::RegionViews;
-use transport::{Place, Resolver};
+use transport::{Resolver, StoreAddress};
 
 use crate::members::stores;
 use crate::remote_pd::{CALL_TIMEOUT, Pd, Remote, addresses_of, ask_members, cluster_of};
@@ -62,7 +62,7 @@ impl AddressBook {
             async move {
                 let address = book.find(id).await?;
                 let dialer = book.remote.dialer().clone();
-                Some(Place { address, dialer })
+                Some(StoreAddress { address, dialer })
             }
             .boxed()
         })

@@ -16,7 +16,7 @@ use proto::{metapb, pdpb};
 use tonic::Request;
 
 use crate::LocalMembers;
-use crate::foreign_clusters::Strangers;
+use crate::foreign_clusters::ForeignClusters;
 use crate::remote_pd::{cluster_of, connect};
 
 /// How often those that are silent are looked for.
@@ -31,7 +31,7 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(1);
 /// Greets silent stores for as long as this node runs, while the placement driver is here. Also
 /// hears the greetings of other clusters.
 pub async fn greet_the_silent(host: PlacementHost, members: LocalMembers) {
-    let strangers = Strangers { host: &host, members: &members };
+    let strangers = ForeignClusters { host: &host, members: &members };
     future::join(Box::pin(greet_all(&host, &members)), Box::pin(strangers.run())).await;
 }
 

@@ -72,12 +72,12 @@ impl Brake {
 }
 
 /// The watch for other clusters.
-pub(crate) struct Strangers<'a> {
+pub(crate) struct ForeignClusters<'a> {
     pub(crate) host: &'a PlacementHost,
     pub(crate) members: &'a LocalMembers,
 }
 
-impl Strangers<'_> {
+impl ForeignClusters<'_> {
     /// Looks into suspect callers for as long as the node runs.
     pub(crate) async fn run(self) {
         let mut logged: Option<Instant> = None;

@@ -17,13 +17,13 @@ use futures_util::future::{BoxFuture, Either};
 use hyper::{Request, Response};
 use membership::PlacementLink;
 use net::{Dialer, host_and_port};
-use node::users::{self, Caller};
+use node::users::{self, AuthInfo};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::server::NamedService;
 use tonic::transport::Channel;
 use tower::{Service, ServiceExt};
-use transport::{Place, channel_at};
+use transport::{StoreAddress, channel_at};
 
 /// The metadata that names the store, `host:port`.
 const FORWARDED_HOST: &str = "tikv-forwarded-host";
@@ -75,7 +75,7 @@ impl<S> Forwarding<S> {
         }
         let address = address.to_owned();
         let dialer = self.dialer.clone();
-        let channel = channel_at(&Place { address: address.clone(), dialer }).await;
+        let channel = channel_at(&StoreAddress { address: address.clone(), dialer }).await;
         let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?.channel;
         self.channels().insert(address, channel.clone());
         Ok(Some(channel))
@@ -96,7 +96,7 @@ where
             Err(status) => return status.into_http(),
         };
         request.headers_mut().remove(FORWARDED_HOST);
-        let caller = Caller::of(request.extensions()).cloned();
+        let caller = AuthInfo::of(request.extensions()).cloned();
         users::pass_on(caller.as_ref(), self.dialer.credential(), request.headers_mut());
         match channel.oneshot(request).await {
             // A refusal is all in the head, and must leave as such: an empty body after it would be

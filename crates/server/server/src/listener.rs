@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use auth::{Gate, Pass, Visit};
+use auth::{AdmittedCall, Authenticator, Visit};
 use axum::BoxError;
 use axum::body::{Body, HttpBody};
 use axum::response::Response;
@@ -33,10 +33,10 @@ use net::Acceptor;
 use node::StoreHandle;
 use node::memory::{AdmissionSlot, CONNECTION_BYTES};
 use node::metrics::calls::Method;
-use node::users::Caller;
+use node::users::AuthInfo;
 use proto::{HeavyReply, Parcel, Routes};
 use proxy::{Forwarder, Route};
-use resources::disk_space::DiskWatch;
+use resources::disk_space::DiskMonitor;
 use resources::open_files::OpenFiles;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -62,7 +62,7 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(120);
 /// The services offered on every connection.
 pub(crate) struct Services {
     grpc: Routes,
-    gate: Gate,
+    gate: Authenticator,
     raft: RaftService,
     forwarder: Forwarder,
     http: axum::Router,
@@ -80,7 +80,7 @@ struct Connection {
     memory: Arc<Memory>,
     visit: Arc<Visit>,
     /// The request that makes a wire of the connection.
-    offer: Mutex<Option<(Offer, Pass)>>,
+    offer: Mutex<Option<(Offer, AdmittedCall)>>,
 }
 
 impl Services {
@@ -89,14 +89,14 @@ impl Services {
         link: &PlacementLink,
         forwarder: Forwarder,
         etcd: &Etcd,
-        (config, cores, settings, disk): (&Config, Cores, &LiveSettings, &DiskWatch),
+        (config, cores, settings, disk): (&Config, Cores, &LiveSettings, &DiskMonitor),
         closed: watch::Receiver<bool>,
     ) -> Self {
         let store = link.host().store().clone();
         let members = forwarder.members().clone();
         let process = pages::process(&members, config, cores, settings, disk.clone());
         let (http, recorder) = web::router(link.host(), Arc::new(forwarder.clone()), process);
-        let gate = Gate::new(link.host().access().clone(), &config.data_dir);
+        let gate = Authenticator::new(link.host().access().clone(), &config.data_dir);
         let acceptor = Acceptor::new(members.dialer().certificates().cloned());
         Self {
             grpc: services::router(calls, link, members.dialer(), etcd, &gate, config, &closed),
@@ -184,7 +184,7 @@ impl Services {
         self: &Arc<Self>,
         headers: &HeaderMap,
         on: &Arc<Connection>,
-        caller: Option<Caller>,
+        caller: Option<AuthInfo>,
     ) -> Loopback {
         let (services, connection) = (self.clone(), on.clone());
         let port = move |mut request: hyper::Request<Body>| {
@@ -231,7 +231,7 @@ impl Services {
         let call = request.uri().clone();
         if etcd_gateway::lock_service::calls_back(call.path()) {
             // A wait for a lock outlives the client's token.
-            let caller = Caller::of(request.extensions()).cloned();
+            let caller = AuthInfo::of(request.extensions()).cloned();
             let loopback = self.loopback(request.headers(), on, caller);
             request.extensions_mut().insert(loopback);
         } else if call.path() == auth::service::AUTHENTICATE {

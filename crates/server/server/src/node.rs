@@ -18,7 +18,7 @@ use std::time::Duration;
 use backup_api::import;
 use base::{ClusterId, StoreId};
 use config::{Config, Cores, EtcdQuota, Queues, Setup};
-use data_dir::DataFolder;
+use data_dir::DataDir;
 use etcd_api::{Etcd, EtcdQueue};
 use kv::safe_ts;
 use kv::txn::{LockWaits, TxnService};
@@ -26,13 +26,13 @@ use membership::rejoin::{self, Damage, Watch};
 use membership::{KnownMembers, LocalMembers, PlacementLink, greet_the_silent};
 use node::background::heartbeat::Reporter;
 use node::background::{idle_flush, scrub, user_sync};
-use node::lifecycle::startup::StartUp;
+use node::lifecycle::startup::Startup;
 use node::lifecycle::transfer_leaders::hand_over;
 use node::{COMPATIBLE_VERSION, StoreHandle};
 use placement::{API_VERSION_LABEL, GC_LIFE_TIME_LABEL, GC_PAUSED_LABEL};
 use proto::metapb;
 use proxy::Forwarder;
-use resources::disk_space::{DiskThreads, DiskWatch};
+use resources::disk_space::{DiskMonitor, DiskThreads};
 use resources::memory::{self, MemoryWatch};
 use runtime::Task;
 use runtime::clock::Clock;
@@ -49,16 +49,16 @@ use crate::services::Calls;
 use crate::settings::LiveSettings;
 use crate::status_port::{Shown, StatusPort};
 
+mod addresses;
 mod core;
 mod disk;
 mod identity;
-mod reach;
 mod start_error;
 
+use self::addresses::{NodeAddresses, Port};
 use self::core::Core;
 use self::disk::Disk;
 use self::identity::{damaged, identify};
-use self::reach::{Port, Reach};
 pub use self::start_error::StartError;
 
 /// Calls in progress have so long to end when the node stops.
@@ -85,7 +85,7 @@ pub struct Node {
     fatal: watch::Receiver<Option<String>>,
     rejoin: Watch,
     /// Locked until the node is gone.
-    folder: DataFolder,
+    folder: DataDir,
 }
 
 /// A node that is on its way to serve.
@@ -106,7 +106,7 @@ impl Node {
         let socket = connection::bind(config.listen);
         let socket = socket.map_err(|cause| listen_error(config.listen, cause))?;
         rejoin::resume(&config).await;
-        let folder = DataFolder::open(&config).await?;
+        let folder = DataDir::open(&config).await?;
         let takes_recorded_version = setup.takes_recorded_version();
         let port = Port {
             socket,
@@ -126,8 +126,8 @@ impl Node {
         config.check()?;
         memory::size_caches_embedded(&mut config.storage);
         let folder = match in_memory {
-            true => DataFolder::in_memory(),
-            false => DataFolder::open(&config).await?,
+            true => DataDir::in_memory(),
+            false => DataDir::open(&config).await?,
         };
         let node = Self::start(config, Cores::of_machine(), None, folder).await?;
         Ok(node.scrubbed_within(scrub::INTERVAL_DEFAULT))
@@ -140,7 +140,7 @@ impl Node {
 
     /// A box, so that the threads' work is compiled in this crate, not in each program that starts
     /// a node.
-    fn start(config: Config, cores: Cores, port: Option<Port>, folder: DataFolder) -> Starting {
+    fn start(config: Config, cores: Cores, port: Option<Port>, folder: DataDir) -> Starting {
         Box::pin(async move {
             let node = Self::assemble(config, cores, port, folder).await?;
             // Not earlier: a refused start prints nothing but its cause.
@@ -153,9 +153,9 @@ impl Node {
         mut config: Config,
         cores: Cores,
         port: Option<Port>,
-        folder: DataFolder,
+        folder: DataDir,
     ) -> Result<Self, StartError> {
-        let (clock, reach) = (Clock::start(), Reach::open(&config, port.as_ref())?);
+        let (clock, reach) = (Clock::start(), NodeAddresses::open(&config, port.as_ref())?);
         let disk = Disk::open(&config, cores, &folder, &clock)?;
         let (ident, joins) = identify(&disk, &mut config, &folder, (&clock, &reach)).await?;
         let (rocks, cache) = (disk.rocks.clone(), disk.cache());
@@ -166,7 +166,7 @@ impl Node {
         let core = Core::start((&config, cores), clock, &ident, opened, known, &reach)?;
         let Core { store, threads, sweeper, link, members, .. } = core;
         let record = store_record(&store, &reach.advertise, &folder, clock.unix_seconds(), &config);
-        let (disk, (closing, closed)) = (DiskWatch::of(&config, &folder), watch::channel(false));
+        let (disk, (closing, closed)) = (DiskMonitor::of(&config, &folder), watch::channel(false));
         let reporter = reporter(&link, &record, &disk);
         let stopping = reporter.stopping();
         let (reporting, accepted) = reporter.start(core.reports, core.on_fatal.clone());
@@ -203,7 +203,7 @@ impl Node {
             folder,
         };
         let later = [gc::rounds(link.clone(), txn), backups];
-        let start = StartUp { link, record, joins, accepted, timeout: join_timeout(&config) };
+        let start = Startup { link, record, joins, accepted, timeout: join_timeout(&config) };
         let mut node = node.begin_or_stop(start, listener, services, &core.recovered).await?;
         node.tasks.extend(later);
         Ok(node)
@@ -212,7 +212,7 @@ impl Node {
     /// Damage that fails the store meanwhile is the cause of a failed start.
     async fn begin_or_stop(
         mut self,
-        start: StartUp,
+        start: Startup,
         listener: Option<TcpListener>,
         services: Services,
         recovered: &Recovered,
@@ -229,7 +229,7 @@ impl Node {
     /// From the replicas' first turn on until the node is ready.
     async fn begin(
         &mut self,
-        start: StartUp,
+        start: Startup,
         listener: Option<TcpListener>,
         services: Services,
         recovered: &Recovered,
@@ -360,7 +360,7 @@ fn listen_error(address: SocketAddr, cause: std::io::Error) -> StartError {
 fn store_record(
     store: &StoreHandle,
     advertise: &str,
-    folder: &DataFolder,
+    folder: &DataDir,
     unix_seconds: u64,
     config: &Config,
 ) -> metapb::Store {
@@ -395,7 +395,7 @@ fn labels(config: &Config, store: &StoreHandle) -> Vec<metapb::StoreLabel> {
     labels
 }
 
-fn reporter(link: &PlacementLink, record: &metapb::Store, disk: &DiskWatch) -> Reporter {
+fn reporter(link: &PlacementLink, record: &metapb::Store, disk: &DiskMonitor) -> Reporter {
     let disk = disk.clone();
     Reporter::new(link.clone(), record.clone(), Arc::new(move || disk.space()))
 }
@@ -429,7 +429,7 @@ fn own_tasks(
 /// The settings that can change, and the tasks for memory and keys that obey them. The memory of
 /// a program that has the store within it is not for the store to watch.
 fn live_settings(
-    (config, folder): (&Config, &DataFolder),
+    (config, folder): (&Config, &DataDir),
     link: &PlacementLink,
     cache: Option<BlockCache>,
     port: &Option<TcpListener>,

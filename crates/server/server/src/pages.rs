@@ -6,7 +6,7 @@ use config::data_files::HISTORY;
 use config::machine::resident;
 use config::{ByteSize, Config, Cores, MemoryLimit};
 use membership::LocalMembers;
-use resources::disk_space::DiskWatch;
+use resources::disk_space::DiskMonitor;
 use serde_json::{Value, json};
 use txn::ApiVersion;
 use web::Process;
@@ -18,7 +18,7 @@ pub(crate) fn process(
     config: &Config,
     cores: Cores,
     settings: &LiveSettings,
-    disk: DiskWatch,
+    disk: DiskMonitor,
 ) -> Process {
     let (for_stores, remote) = (members.clone(), members.remote().clone());
     let encryption = settings.encryption().clone();

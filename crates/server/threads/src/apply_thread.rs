@@ -7,14 +7,14 @@ use store::{Applier, ApplyInput, ApplyOutbox, Effect, Host, Router, Stopped};
 
 use crate::Wiring;
 use crate::store_thread::Shards;
-use crate::thread_pool::Crew;
+use crate::thread_pool::ThreadPool;
 
 /// Tasks that one turn takes; more stay for the next.
 const TURN_INPUTS_MAX: usize = 1_024;
 
 pub(crate) struct ApplyThread {
     pub(crate) at: usize,
-    pub(crate) appliers: Arc<Crew<Applier>>,
+    pub(crate) appliers: Arc<ThreadPool<Applier>>,
     pub(crate) inbox: Taker<ApplyInput>,
     /// The shards end first, and then need no notices.
     pub(crate) shards: Weak<Shards>,

@@ -21,7 +21,7 @@ use runtime::clock::Clock;
 use storage::engine::{Cf, Engine};
 use storage::keys;
 use storage::log::Preparer;
-use store::snapshot::{BUILDS_MAX, DestroyData, SnapshotError, SnapshotFolder};
+use store::snapshot::{BUILDS_MAX, DestroyData, SnapshotDir, SnapshotError};
 use store::{Fatal, Job, Lane, ShardInput};
 
 use crate::{Mailbox, OnFatal, Parts, spawn, spawn_aside};
@@ -111,7 +111,7 @@ impl JobQueues {
 /// One of the threads.
 struct JobThread {
     engine: Arc<dyn Engine>,
-    snapshots: SnapshotFolder,
+    snapshots: SnapshotDir,
     gc: Gc,
     metrics: Arc<Metrics>,
     clock: Clock,

@@ -35,8 +35,8 @@ use node::metrics::Metrics;
 pub use runtime::OnFatal;
 use runtime::clock::Clock;
 use storage::engine::Engine;
-use store::import::ImportFolder;
-use store::snapshot::SnapshotFolder;
+use store::import::ImportDir;
+use store::snapshot::SnapshotDir;
 use store::{Applier, Effect, LeaderEvent, LogWriter, Report, Shard};
 use tokio::runtime::Handle;
 use transport::{QueueLimits, Resolver, Returns, SnapshotLimits, Transport, TransportParts};
@@ -45,7 +45,7 @@ use self::apply_thread::ApplyThread;
 use self::job_threads::JobQueues;
 use self::log_thread::{Log, LogThread};
 use self::store_thread::{LogWay, Shards, StoreThread};
-use self::thread_pool::Crew;
+use self::thread_pool::ThreadPool;
 
 mod apply_thread;
 mod gc_thread;
@@ -119,7 +119,7 @@ pub struct Parts {
     pub log_writer: LogWriter,
     pub engine: Arc<dyn Engine>,
     /// Opened after recovery: it must know which received snapshots are still to be installed.
-    pub snapshots: SnapshotFolder,
+    pub snapshots: SnapshotDir,
     pub gc: Gc,
     pub peers: Peers,
     pub queues: Queues,
@@ -177,7 +177,7 @@ impl Threads {
     /// Starts them, and the transport: to be called from within a tokio runtime, on which its tasks
     /// will run.
     ///
-    /// `Node::open` gives each of these the same [`SnapshotFolder`], opened with the engine's disk
+    /// `Node::open` gives each of these the same [`SnapshotDir`], opened with the engine's disk
     /// and the keys of the regions found Applying: [`Parts::snapshots`], and the `StoreHandle` from
     /// which the services take it for what arrives.
     pub fn start(parts: Parts) -> std::io::Result<Self> {
@@ -190,9 +190,9 @@ impl Threads {
         let (jobs, mut running) = JobQueues::start(&parts, &mailbox, &stopping)?;
         let applier = |_| {
             let applier = Applier::new(parts.engine.clone()).with_feed(parts.feed.clone());
-            applier.with_taps(parts.taps.clone()).with_imports(ImportFolder::new(&parts.snapshots))
+            applier.with_taps(parts.taps.clone()).with_imports(ImportDir::new(&parts.snapshots))
         };
-        let appliers = Arc::new(Crew::new("all appliers", (0..count).map(applier).collect()));
+        let appliers = Arc::new(ThreadPool::new("all appliers", (0..count).map(applier).collect()));
         let returns = Returns::default();
         let wiring = Arc::new(Wiring {
             transport: start_transport(&parts, &mailbox, returns.clone()),
@@ -204,7 +204,7 @@ impl Threads {
             on_leading: parts.on_leading,
             on_fatal: parts.on_fatal,
         });
-        let shards = Arc::new(Shards { crew: Crew::new("all shards", parts.shards), ends });
+        let shards = Arc::new(Shards { crew: ThreadPool::new("all shards", parts.shards), ends });
         let name =
             |kind: &str, at| if count == 1 { kind.to_owned() } else { format!("{kind}-{at}") };
         let (to_appliers, inboxes): (Vec<_>, Vec<_>) = (0..count).map(|_| channel()).unzip();

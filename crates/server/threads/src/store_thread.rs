@@ -11,7 +11,7 @@ use store::{ApplyInput, Due, Effect, Host, Outbox, Router, Shard, ShardInput, St
 
 use crate::Wiring;
 use crate::log_thread::{Log, LogQueue};
-use crate::thread_pool::{Crew, Joint};
+use crate::thread_pool::{Joint, ThreadPool};
 
 /// A tick that is so late is worth a warning: other stores have given this store up meanwhile.
 const STOOD_STILL: Duration = Duration::from_secs(3);
@@ -21,7 +21,7 @@ const LEFT_MAX: usize = 16;
 
 /// The shards of the store and their ends of the mailbox, which closes when this is dropped.
 pub(crate) struct Shards {
-    pub(crate) crew: Crew<Shard>,
+    pub(crate) crew: ThreadPool<Shard>,
     pub(crate) ends: Vec<ShardEnd>,
 }
 

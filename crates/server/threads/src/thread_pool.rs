@@ -8,7 +8,7 @@ use base::lock::{Lock, Locked};
 use store::Stopped;
 
 /// The shards of a store, or its appliers.
-pub(crate) struct Crew<T> {
+pub(crate) struct ThreadPool<T> {
     seats: Vec<Seat<T>>,
     /// Held during a joint turn. Mutexes are not fair: without the gate a busy thread would take
     /// its seat again and again before the caller of a joint turn gets the seat.
@@ -29,7 +29,7 @@ pub(crate) struct Joint<'a, T> {
     _gate: Locked<'a, ()>,
 }
 
-impl<T> Crew<T> {
+impl<T> ThreadPool<T> {
     pub(crate) fn new(name: &'static str, actors: Vec<T>) -> Self {
         Self {
             seats: actors.into_iter().map(|actor| Seat(Mutex::new(actor))).collect(),
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn a_joint_turn_gets_its_actors_from_threads_that_never_rest() {
-        let crew = Crew::new("counters", vec![0_u64; 3]);
+        let crew = ThreadPool::new("counters", vec![0_u64; 3]);
         thread::scope(|scope| {
             for at in 0..3 {
                 let crew = &crew;

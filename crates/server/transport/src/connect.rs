@@ -12,7 +12,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
 use crate::wire::{self, CALLEE_SILENCE_MAX, FrameReader, FrameWriter};
-use crate::{CLUSTER_ID, Place, Resolver, TransportParts};
+use crate::{CLUSTER_ID, Resolver, StoreAddress, TransportParts};
 
 /// The resolver must return an address within this time.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -88,13 +88,13 @@ pub async fn channel_to(resolver: &Resolver, store: StoreId) -> Result<SignedCha
     channel_at(&resolve(resolver, store).await?).await
 }
 
-async fn resolve(resolver: &Resolver, store: StoreId) -> Result<Place, LinkError> {
+async fn resolve(resolver: &Resolver, store: StoreId) -> Result<StoreAddress, LinkError> {
     let resolved = timeout(RESOLVE_TIMEOUT, resolver(store)).await;
     resolved.ok().flatten().ok_or(LinkError::NoAddress(store))
 }
 
 /// A new connection to the store at this place.
-pub async fn channel_at(place: &Place) -> Result<SignedChannel, LinkError> {
+pub async fn channel_at(place: &StoreAddress) -> Result<SignedChannel, LinkError> {
     let settle = |endpoint: Endpoint| {
         endpoint
             .connect_timeout(CONNECT_TIMEOUT)

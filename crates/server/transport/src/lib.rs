@@ -33,7 +33,7 @@ use net::Dialer;
 use node::local_store::Mailbox;
 use node::metrics::Metrics;
 use raft::Body;
-use store::snapshot::SnapshotFolder;
+use store::snapshot::SnapshotDir;
 use store::{RaftMessage, ShardInput, SnapshotCredit, StoreAlive, place_of};
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
@@ -63,11 +63,11 @@ pub use self::wire::Offer;
 pub(crate) use self::wire::{Frames, GATHERING_TURNS};
 
 /// Where a store is reached; nothing if nobody knows. Asked before each connection.
-pub type Resolver = Arc<dyn Fn(StoreId) -> BoxFuture<'static, Option<Place>> + Send + Sync>;
+pub type Resolver = Arc<dyn Fn(StoreId) -> BoxFuture<'static, Option<StoreAddress>> + Send + Sync>;
 
 /// Where a store is reached, and how it is spoken to.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct StoreAddress {
     /// `host:port`.
     pub address: String,
     pub dialer: Dialer,
@@ -104,7 +104,7 @@ pub struct TransportParts {
     pub resolver: Resolver,
     pub inbox: Arc<dyn Inbox>,
     /// Where the files lie that snapshot messages speak of.
-    pub snapshots: SnapshotFolder,
+    pub snapshots: SnapshotDir,
     pub metrics: Arc<Metrics>,
     /// Connections to each store, among which the regions are divided.
     pub lanes: usize,

@@ -39,7 +39,7 @@ use proto::tikvpb::BatchRaftMessage;
 use proto::tikvpb::tikv_server::Tikv;
 use proto::weight::WEIGHTS;
 use raft::Body;
-use store::snapshot::{SnapshotError, SnapshotFolder};
+use store::snapshot::{SnapshotDir, SnapshotError};
 use store::{
     RaftMessage, ShardConfig, ShardInput, alive_from_proto, credit_from_proto,
     raft_message_from_proto, receiver_of,
@@ -92,7 +92,7 @@ pub struct RaftParts {
     pub store_id: StoreId,
     pub inbox: Arc<dyn Inbox>,
     /// Where the files of snapshots go.
-    pub snapshots: SnapshotFolder,
+    pub snapshots: SnapshotDir,
     pub metrics: Arc<Metrics>,
     pub memory: MemoryBudget,
     /// Records the addresses of calling stores.

@@ -24,7 +24,7 @@ use axum::response::{IntoResponse, Response};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use net::{Meant, Stream};
-use node::users::{self, Caller};
+use node::users::{self, AuthInfo};
 use tokio::time::{Instant, timeout};
 
 use super::error::HttpError;
@@ -248,7 +248,7 @@ async fn send(
     remove_connection(request.headers_mut());
     let (us, cluster) = (&node.process, node.store.cluster_id().0);
     let meant = store.map_or(Meant::cluster(cluster), |store| Meant::store(cluster, store));
-    let caller = Caller::of(request.extensions()).cloned();
+    let caller = AuthInfo::of(request.extensions()).cloned();
     users::pass_on(caller.as_ref(), us.dialer.credential(), request.headers_mut());
     for (name, value) in [
         (HOST, address),

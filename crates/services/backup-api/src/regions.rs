@@ -11,7 +11,7 @@ use node::StoreHandle;
 use node::errors::Refusal;
 use proto::backup::{Error, error};
 use proto::kvrpcpb::{Context, KeyError};
-use store::import::ImportFolder;
+use store::import::ImportDir;
 use tonic::Status;
 use txn::mvcc::{ReadOptions, Reader};
 use txn::raw::{RawError, View};
@@ -24,13 +24,13 @@ use crate::import::OUTGOING;
 pub struct Backups {
     raw: RawService,
     txn: TxnService,
-    folder: ImportFolder,
+    folder: ImportDir,
 }
 
 impl Backups {
     /// Of the store that these transactions are on.
     pub fn new(txn: &TxnService) -> Self {
-        let folder = ImportFolder::new(txn.store().snapshots());
+        let folder = ImportDir::new(txn.store().snapshots());
         Self { raw: RawService::new(txn.store().clone()), txn: txn.clone(), folder }
     }
 

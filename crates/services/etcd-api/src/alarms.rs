@@ -6,7 +6,7 @@
 use access::{Need, Right};
 use base::{KeyRange, RegionId};
 use node::pd::host::rows;
-use node::users::Caller;
+use node::users::AuthInfo;
 use placement::{ALARM_ROWS, alarm_of_row};
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType};
@@ -36,7 +36,7 @@ impl Etcd {
     /// Returns the alarms that are listed, raised or disarmed.
     pub(crate) async fn answer_alarm(
         &self,
-        caller: Option<&Caller>,
+        caller: Option<&AuthInfo>,
         request: AlarmRequest,
     ) -> Result<Vec<AlarmMember>, Status> {
         let is_any = request.alarm() == AlarmType::None;

@@ -6,7 +6,7 @@
 use access::etcd::Leases;
 use access::{Denied, Grant};
 use bytes::Bytes;
-use node::users::Caller;
+use node::users::AuthInfo;
 use tonic::Status;
 
 use crate::Etcd;
@@ -14,7 +14,7 @@ use crate::status::{denied, leader_changed};
 
 /// Lets `rule` judge a call, if its caller is restricted.
 pub(crate) fn judge(
-    caller: Option<&Caller>,
+    caller: Option<&AuthInfo>,
     call: &str,
     rule: impl FnOnce(&Grant) -> Result<(), Denied>,
 ) -> Result<(), Status> {
@@ -39,11 +39,11 @@ impl Etcd {
     /// The same for a rule that looks at the keys of leases, at the leader.
     pub(crate) fn judge_with_leases(
         &self,
-        caller: Option<&Caller>,
+        caller: Option<&AuthInfo>,
         call: &str,
         rule: impl FnOnce(&Grant, &dyn Leases) -> Result<(), Denied>,
     ) -> Result<(), Status> {
-        if caller.and_then(Caller::restriction).is_none() {
+        if caller.and_then(AuthInfo::restriction).is_none() {
             return Ok(());
         }
         let leases = Attached(self.replica().keys().map_err(|_| leader_changed())?);

@@ -1,7 +1,7 @@
 //! `pontoonpb.EtcdBundles`: the writes that another node passes on together.
 
 use futures_util::future::join_all;
-use node::users::Caller;
+use node::users::AuthInfo;
 use placement::etcd::only_reads;
 use proto::etcdserverpb::request_op::Request as Write;
 use proto::etcdserverpb::response_op::Response as Written;
@@ -57,7 +57,7 @@ impl EtcdBundles for Etcd {
             let refusal = format!("a bundle may have {BUNDLE_WRITES_MAX} writes of single keys");
             return Err(Status::invalid_argument(refusal));
         }
-        let (caller, headers) = (Caller::of(&extensions), metadata.as_ref());
+        let (caller, headers) = (AuthInfo::of(&extensions), metadata.as_ref());
         let outcomes = writes.into_iter().map(|write| self.outcome(caller, headers, write));
         Ok(Response::new(EtcdOutcomes { outcomes: join_all(outcomes).await }))
     }
@@ -66,7 +66,7 @@ impl EtcdBundles for Etcd {
 impl Etcd {
     async fn outcome(
         &self,
-        caller: Option<&Caller>,
+        caller: Option<&AuthInfo>,
         headers: &HeaderMap,
         write: RequestOp,
     ) -> EtcdOutcome {

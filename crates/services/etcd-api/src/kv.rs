@@ -2,7 +2,7 @@
 
 use access::etcd::{judge_delete, judge_put, judge_read, judge_txn};
 use base::RegionId;
-use node::users::Caller;
+use node::users::AuthInfo;
 use placement::etcd::{EtcdError, EtcdKeys, EtcdReply, EtcdWrite, only_reads};
 use proto::etcdserverpb::kv_server::Kv;
 use proto::etcdserverpb::{
@@ -48,7 +48,7 @@ impl Etcd {
 
     pub(crate) async fn put_for(
         &self,
-        caller: Option<&Caller>,
+        caller: Option<&AuthInfo>,
         request: PutRequest,
     ) -> Result<PutResponse, Status> {
         self.judge_with_leases(caller, "KV/Put", |grant, leases| {
@@ -63,7 +63,7 @@ impl Etcd {
 
     pub(crate) async fn delete_for(
         &self,
-        caller: Option<&Caller>,
+        caller: Option<&AuthInfo>,
         request: DeleteRangeRequest,
     ) -> Result<DeleteRangeResponse, Status> {
         judge(caller, "KV/DeleteRange", |grant| judge_delete(grant, &request))?;
@@ -77,7 +77,7 @@ impl Etcd {
 
     pub(crate) async fn txn_for(
         &self,
-        caller: Option<&Caller>,
+        caller: Option<&AuthInfo>,
         headers: &HeaderMap,
         request: TxnRequest,
     ) -> Result<TxnResponse, Status> {
@@ -100,7 +100,7 @@ impl Etcd {
     /// The keys from which a range is read, if the caller may read it.
     async fn keys_for(
         &self,
-        caller: Option<&Caller>,
+        caller: Option<&AuthInfo>,
         headers: &HeaderMap,
         RangeRequest { key, range_end, serializable, .. }: &RangeRequest,
     ) -> Result<EtcdKeys, Status> {
@@ -132,7 +132,7 @@ impl Kv for Etcd {
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeResponse>, Status> {
         let (metadata, extensions, request) = request.into_parts();
-        let keys = self.keys_for(Caller::of(&extensions), metadata.as_ref(), &request).await?;
+        let keys = self.keys_for(AuthInfo::of(&extensions), metadata.as_ref(), &request).await?;
         let mut response = self.read_range(keys, request).await.map_err(refused)?;
         self.complete(&mut response.header);
         Ok(Response::new(response))
@@ -144,13 +144,13 @@ impl Kv for Etcd {
     ) -> Result<Response<BoxStream<RangeStreamResponse>>, Status> {
         let (metadata, extensions, request) = request.into_parts();
         range_stream::check(&request)?;
-        let keys = self.keys_for(Caller::of(&extensions), metadata.as_ref(), &request).await?;
+        let keys = self.keys_for(AuthInfo::of(&extensions), metadata.as_ref(), &request).await?;
         self.range_in_parts(keys, request).await.map(Response::new)
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
-        self.put_for(Caller::of(&extensions), request).await.map(Response::new)
+        self.put_for(AuthInfo::of(&extensions), request).await.map(Response::new)
     }
 
     async fn delete_range(
@@ -158,12 +158,12 @@ impl Kv for Etcd {
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
-        self.delete_for(Caller::of(&extensions), request).await.map(Response::new)
+        self.delete_for(AuthInfo::of(&extensions), request).await.map(Response::new)
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         let (metadata, extensions, request) = request.into_parts();
-        self.txn_for(Caller::of(&extensions), metadata.as_ref(), request).await.map(Response::new)
+        self.txn_for(AuthInfo::of(&extensions), metadata.as_ref(), request).await.map(Response::new)
     }
 
     async fn compact(

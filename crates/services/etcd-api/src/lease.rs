@@ -11,7 +11,7 @@ use access::Use;
 use access::etcd::{judge_lease, judge_read};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use node::users::Caller;
+use node::users::AuthInfo;
 use placement::etcd::{EtcdReply, EtcdWrite};
 use proto::etcdserverpb::lease_server::Lease;
 use proto::etcdserverpb::{
@@ -43,7 +43,7 @@ impl Etcd {
     async fn keep_alive(
         &self,
         request: LeaseKeepAliveRequest,
-        caller: Option<&Caller>,
+        caller: Option<&AuthInfo>,
     ) -> Result<LeaseKeepAliveResponse, Status> {
         loop {
             let is_here = *self.queue.host().leads().borrow();
@@ -62,7 +62,7 @@ impl Etcd {
     async fn keep_alive_here(
         &self,
         request: LeaseKeepAliveRequest,
-        caller: Option<&Caller>,
+        caller: Option<&AuthInfo>,
     ) -> Result<LeaseKeepAliveResponse, Status> {
         self.judge_with_leases(caller, "Lease/LeaseKeepAlive", |grant, leases| {
             judge_lease(grant, Use::Write, request.id, leases)
@@ -79,7 +79,7 @@ impl Etcd {
 /// A stream of renewals.
 struct Renewing {
     etcd: Etcd,
-    caller: Option<Caller>,
+    caller: Option<AuthInfo>,
     requests: Streaming<LeaseKeepAliveRequest>,
     /// The end when there is no leader for long.
     unled: Status,
@@ -125,7 +125,7 @@ impl Lease for Etcd {
         &self,
         request: Request<LeaseRevokeRequest>,
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
-        let (caller, id) = (Caller::of(request.extensions()), request.get_ref().id);
+        let (caller, id) = (AuthInfo::of(request.extensions()), request.get_ref().id);
         self.judge_with_leases(caller, "Lease/LeaseRevoke", |grant, leases| {
             judge_lease(grant, Use::Write, id, leases)
         })?;
@@ -144,7 +144,7 @@ impl Lease for Etcd {
     ) -> Result<Response<BoxStream<LeaseKeepAliveResponse>>, Status> {
         let renewing = Renewing {
             etcd: self.clone(),
-            caller: Caller::of(request.extensions()).cloned(),
+            caller: AuthInfo::of(request.extensions()).cloned(),
             unled: unled(request.metadata().as_ref()),
             patience: match requires_leader(request.metadata().as_ref()) {
                 true => REQUIRED_LEADER_TIMEOUT,
@@ -171,7 +171,7 @@ impl Lease for Etcd {
         // Later than the keys: a lease has no more than all its time.
         let now = self.queue.host().now();
         let mut response = keys.time_to_live(request.get_ref(), now);
-        judge(Caller::of(request.extensions()), "Lease/LeaseTimeToLive", |grant| {
+        judge(AuthInfo::of(request.extensions()), "Lease/LeaseTimeToLive", |grant| {
             response.keys.iter().try_for_each(|key| judge_read(grant, key, &Bytes::new()))
         })?;
         self.complete(&mut response.header);
@@ -183,7 +183,7 @@ impl Lease for Etcd {
         request: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
         let mut response = self.queue.keys().await.map_err(|error| of_host(&error))?.leases();
-        let caller = Caller::of(request.extensions());
+        let caller = AuthInfo::of(request.extensions());
         self.judge_with_leases(caller, "Lease/LeaseLeases", |grant, leases| {
             response.leases.iter().try_for_each(|it| judge_lease(grant, Use::Read, it.id, leases))
         })?;

@@ -1,7 +1,7 @@
 //! `etcdserverpb.Maintenance`: what `etcdctl endpoint` asks a member.
 
 use base::{RegionId, StoreId};
-use node::users::Caller;
+use node::users::AuthInfo;
 use placement::etcd::EtcdKeys;
 use proto::etcdserverpb::maintenance_server::Maintenance;
 use proto::etcdserverpb::{
@@ -80,7 +80,7 @@ impl Maintenance for Etcd {
         request: Request<AlarmRequest>,
     ) -> Result<Response<AlarmResponse>, Status> {
         let alarms =
-            self.answer_alarm(Caller::of(request.extensions()), *request.get_ref()).await?;
+            self.answer_alarm(AuthInfo::of(request.extensions()), *request.get_ref()).await?;
         Ok(Response::new(AlarmResponse { header: self.header(), alarms }))
     }
 

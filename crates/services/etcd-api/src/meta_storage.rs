@@ -11,7 +11,7 @@ use std::future::ready;
 use access::etcd::{judge_delete, judge_meta_read, judge_put};
 use futures_util::StreamExt;
 use node::pd;
-use node::users::Caller;
+use node::users::AuthInfo;
 use placement::etcd::{EtcdError, EtcdReply, EtcdWrite};
 use proto::etcdserverpb::{
     DeleteRangeRequest, PutRequest, RangeRequest, WatchCreateRequest, WatchResponse,
@@ -87,7 +87,7 @@ impl MetaStorage for Etcd {
     ) -> Result<Response<wire::GetResponse>, Status> {
         let (_, extensions, wire::GetRequest { key, range_end, limit, revision, .. }) =
             request.into_parts();
-        let caller = Caller::of(&extensions);
+        let caller = AuthInfo::of(&extensions);
         judge(caller, "MetaStorage/Get", |grant| judge_meta_read(grant, &key, &range_end))?;
         let request = RangeRequest { key, range_end, limit, revision, ..Default::default() };
         let keys = self.queue.keys().await.map_err(|error| pd::status::status(&error))?;
@@ -111,7 +111,7 @@ impl MetaStorage for Etcd {
         let (_, extensions, wire::PutRequest { key, value, lease, prev_kv, .. }) =
             request.into_parts();
         let request = PutRequest { key, value, lease, prev_kv, ..Default::default() };
-        self.judge_with_leases(Caller::of(&extensions), "MetaStorage/Put", |grant, leases| {
+        self.judge_with_leases(AuthInfo::of(&extensions), "MetaStorage/Put", |grant, leases| {
             judge_put(grant, &request, leases)
         })
         .map_err(for_clients_of_pd)?;
@@ -132,7 +132,7 @@ impl MetaStorage for Etcd {
         let (_, extensions, wire::DeleteRequest { key, range_end, prev_kv, .. }) =
             request.into_parts();
         let request = DeleteRangeRequest { key, range_end, prev_kv };
-        let caller = Caller::of(&extensions);
+        let caller = AuthInfo::of(&extensions);
         judge(caller, "MetaStorage/Delete", |grant| judge_delete(grant, &request))?;
         Ok(Response::new(match self.meta_write(EtcdWrite::DeleteRange(request)).await? {
             Ok(EtcdReply::DeleteRange(gone)) => wire::DeleteResponse {
@@ -155,7 +155,7 @@ impl MetaStorage for Etcd {
         host.read(|_| ()).map_err(|error| pd::status::status(&error.into()))?;
         let (_, extensions, wire::WatchRequest { key, range_end, start_revision, prev_kv, .. }) =
             request.into_parts();
-        let caller = Caller::of(&extensions).cloned();
+        let caller = AuthInfo::of(&extensions).cloned();
         let create =
             WatchCreateRequest { key, range_end, start_revision, prev_kv, ..Default::default() };
         let etcd = self.clone();

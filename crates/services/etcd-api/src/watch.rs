@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures_util::future::OptionFuture;
 use futures_util::{FutureExt, Stream, StreamExt, stream};
 use node::pd::etcd_replica::NoKeys;
-use node::users::Caller;
+use node::users::AuthInfo;
 use placement::etcd::{EtcdError, EtcdKeys, Watches};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::watch_server::Watch;
@@ -48,7 +48,7 @@ impl Watch for Etcd {
             // An election may be under way.
             self.newest_keys(request.metadata().as_ref()).await?;
         }
-        let reader = Reader::of(Caller::of(request.extensions()).cloned(), judge_read);
+        let reader = Reader::of(AuthInfo::of(request.extensions()).cloned(), judge_read);
         let watching = self.watching(Box::pin(request.into_inner()), requires_leader, reader);
         Ok(Response::new(Box::pin(watching.answers())))
     }
@@ -64,7 +64,7 @@ impl Etcd {
     pub fn watch_one(
         &self,
         create: WatchCreateRequest,
-        caller: Option<Caller>,
+        caller: Option<AuthInfo>,
     ) -> impl Stream<Item = Result<WatchResponse, Status>> + Send + use<> {
         let request_union = Some(RequestUnion::CreateRequest(create));
         let request = ready(Ok(WatchRequest { request_union }));
@@ -108,7 +108,7 @@ type Rule = fn(&Grant, &Bytes, &Bytes) -> Result<(), Denied>;
 
 /// The caller of a stream, whose watches end with the permission to read their keys.
 struct Reader {
-    caller: Caller,
+    caller: AuthInfo,
     rule: Rule,
     /// The version of the table by which the watches were judged, and the wait for another.
     version: u64,
@@ -116,7 +116,7 @@ struct Reader {
 }
 
 impl Reader {
-    fn of(caller: Option<Caller>, rule: Rule) -> Option<Self> {
+    fn of(caller: Option<AuthInfo>, rule: Rule) -> Option<Self> {
         let caller = caller?;
         let version = caller.copy().version();
         let edit = Box::pin(caller.copy().clone().changed_from(version));

@@ -25,8 +25,8 @@ use txn::changes::Commit;
 use txn::changes::raw::{self, RawChanges};
 
 use crate::ChangeFeed;
-use crate::subscriber::Listener;
-use crate::subscriptions::{End, News, Wanted, Wishes, busy};
+use crate::subscriber::Subscriber;
+use crate::subscriptions::{End, News, Options, Wanted, busy};
 
 /// The one feature that a client may name in the header `features`.
 const MULTIPLEXING: &str = "stream-multiplexing";
@@ -85,8 +85,8 @@ impl ChangeFeed {
         requests: Inbound<ChangeDataRequest>,
         is_multiplexed: bool,
     ) -> Result<Events, Status> {
-        let wishes = Wishes { old_values: true, rewrites: false, until: TimeStamp::MAX };
-        let listener = Listener::open(self, wishes).map_err(Status::resource_exhausted)?;
+        let wishes = Options { old_values: true, rewrites: false, until: TimeStamp::MAX };
+        let listener = Subscriber::open(self, wishes).map_err(Status::resource_exhausted)?;
         let cluster_id = self.store().cluster_id().0;
         let has_raw_keys = self.store().api_version() == ApiVersion::V2;
         let stream = Stream { is_multiplexed, cluster_id, has_raw_keys, ..Stream::default() };
@@ -111,7 +111,7 @@ impl ChangeFeed {
     async fn serve(
         &self,
         mut stream: Stream,
-        mut listener: Listener,
+        mut listener: Subscriber,
         requests: Inbound<ChangeDataRequest>,
         events: &mpsc::Sender<Result<ChangeDataEvent, Status>>,
     ) -> Result<(), Status> {
@@ -190,7 +190,7 @@ fn version_of(text: &str) -> [u64; 3] {
 }
 
 impl Stream {
-    fn take(&mut self, request: ChangeDataRequest, listener: &mut Listener) {
+    fn take(&mut self, request: ChangeDataRequest, listener: &mut Subscriber) {
         let version = request.header.as_ref().map_or("", |header| &header.ticdc_version);
         self.version.get_or_insert_with(|| version_of(version));
         let name = (request.request_id, request.region_id);

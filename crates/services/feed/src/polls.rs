@@ -17,8 +17,8 @@ use tonic::Status;
 use txn::changes::Commit;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use crate::subscriber::Listener;
-use crate::subscriptions::{End, News, STEP_BYTES, Wanted, Wishes, collected};
+use crate::subscriber::Subscriber;
+use crate::subscriptions::{End, News, Options, STEP_BYTES, Wanted, collected};
 use crate::{ChangeFeed, locked};
 
 /// A poll is answered after this time even without news.
@@ -43,7 +43,7 @@ type Ticket = (u64, Bytes, Bytes, u64);
 
 /// The listeners between two polls, with the times when they were parked.
 #[derive(Default)]
-pub(crate) struct Parked(BTreeMap<Ticket, (Listener, Instant)>);
+pub(crate) struct Parked(BTreeMap<Ticket, (Subscriber, Instant)>);
 
 impl Parked {
     pub(crate) fn expire(&mut self, now: Instant) {
@@ -87,11 +87,11 @@ impl ChangeFeed {
     async fn poll(&self, range: KeyRange, poll: WatchPoll) -> Result<Vec<u8>, Refusal> {
         let ticket = |number| (poll.listener, range.start.clone(), range.end.clone(), number);
         let until = if poll.until == 0 { TimeStamp::MAX } else { TimeStamp(poll.until) };
-        let wishes = Wishes { old_values: poll.old_values, rewrites: true, until };
+        let wishes = Options { old_values: poll.old_values, rewrites: true, until };
         let parked = locked(&self.0.parked).0.remove(&ticket(poll.number));
         let mut listener = match parked {
             Some((listener, _)) => listener,
-            None if poll.number == 0 => Listener::open(self, wishes).map_err(busy)?,
+            None if poll.number == 0 => Subscriber::open(self, wishes).map_err(busy)?,
             None => return Err(busy("the store has given up the listener, which was not read")),
         };
         listener.subscriptions.wishes = wishes;

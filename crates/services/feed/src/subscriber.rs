@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use crate::ChangeFeed;
 use crate::resolved_ts::Round;
-use crate::subscriptions::{News, Subscriptions, Wishes};
+use crate::subscriptions::{News, Options, Subscriptions};
 
 /// Listeners of a store. Each has a tap, and may have a snapshot.
 const LISTENERS_MAX: usize = 1_024;
@@ -20,15 +20,15 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(300);
 /// Entries are gathered for so long: a message costs far more than a change in it.
 const GATHER_TIME: Duration = Duration::from_millis(4);
 
-pub(crate) struct Listener {
+pub(crate) struct Subscriber {
     feed: ChangeFeed,
     rounds: watch::Receiver<Arc<Round>>,
     pub(crate) subscriptions: Subscriptions,
 }
 
-impl Listener {
+impl Subscriber {
     /// The error is a text for the client.
-    pub(crate) fn open(feed: &ChangeFeed, wishes: Wishes) -> Result<Self, String> {
+    pub(crate) fn open(feed: &ChangeFeed, wishes: Options) -> Result<Self, String> {
         let store = feed.store();
         if store.views().taps().count() >= LISTENERS_MAX {
             return Err(format!("store {} has {LISTENERS_MAX} listeners", store.store_id()));

@@ -13,7 +13,7 @@ use txn::changes::raw::RawChanges;
 use txn::changes::{Commit, OpenLocks, Record, sweep, sweep_newer};
 use txn::mvcc::{Reader, split_versioned};
 
-use crate::subscriptions::{End, Wishes, busy};
+use crate::subscriptions::{End, Options, busy};
 
 pub(crate) struct Subscription {
     /// As at the cut. Its flashback is kept current.
@@ -55,7 +55,7 @@ impl Subscription {
     pub(crate) fn scan(
         &mut self,
         Scan { snapshot, cf, rest, .. }: &Scan,
-        Wishes { old_values, until, .. }: Wishes,
+        Options { old_values, until, .. }: Options,
         mut found: impl FnMut(Option<Commit>) -> bool,
     ) -> Result<Option<Bytes>, TxnError> {
         let (mut reader, mut has_room) = (Reader::new(&**snapshot, &self.region), true);

@@ -109,7 +109,7 @@ impl News {
 
 /// The choices of a listener's client.
 #[derive(Clone, Copy)]
-pub(crate) struct Wishes {
+pub(crate) struct Options {
     pub(crate) old_values: bool,
     /// Deleted and imported ranges are reported.
     pub(crate) rewrites: bool,
@@ -121,7 +121,7 @@ pub(crate) struct Subscriptions {
     store: StoreHandle,
     old_locks: OldLocks,
     pub(crate) tap: Tap,
-    pub(crate) wishes: Wishes,
+    pub(crate) wishes: Options,
     waiting: VecDeque<Wanted>,
     begun: BTreeMap<u64, Subscription>,
     by_region: BTreeSet<(RegionId, u64)>,
@@ -144,7 +144,7 @@ pub(crate) struct Subscriptions {
 }
 
 impl Subscriptions {
-    pub(crate) fn new(store: StoreHandle, old_locks: OldLocks, wishes: Wishes) -> Self {
+    pub(crate) fn new(store: StoreHandle, old_locks: OldLocks, wishes: Options) -> Self {
         let (waiting, begun, by_region, stirred, last, unloaded, news) = Default::default();
         let (tap, scan, due) = (store.views().taps().open(), None, None);
         Self {

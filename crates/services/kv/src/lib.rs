@@ -35,7 +35,7 @@ use futures_util::Stream;
 use futures_util::future::BoxFuture;
 use node::memory::AdmissionSlot;
 use node::network::check_cluster;
-use node::users::Caller;
+use node::users::AuthInfo;
 use node::{PlacementLink, StoreHandle};
 use proto::calls::ByValue;
 use proto::kvrpcpb;
@@ -47,7 +47,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 pub use self::authorization::JavaClient;
 pub use self::old_rust_client::OldRustClient;
-use crate::authorization::Doubter;
+use crate::authorization::LockAuthorizer;
 use crate::batch::{Batch, Health, Inbound};
 use crate::raw::RawService;
 use crate::txn::TxnService;
@@ -97,13 +97,13 @@ impl KvService {
         &*self.feed
     }
 
-    /// The single calls that go to a region, for a [`Caller`] that may not use all keys.
+    /// The single calls that go to a region, for a [`AuthInfo`] that may not use all keys.
     pub fn for_restricted_callers(&self) -> ByValue {
         authorization::service(Arc::new(self.clone()), self.doubter())
     }
 
-    fn doubter(&self) -> Doubter {
-        Doubter { link: self.link.clone(), txn: self.txn.clone() }
+    fn doubter(&self) -> LockAuthorizer {
+        LockAuthorizer { link: self.link.clone(), txn: self.txn.clone() }
     }
 
     /// The answers to messages with many commands each, as those are ready.
@@ -111,7 +111,7 @@ impl KvService {
         &self,
         inbound: S,
         admitted: AdmissionSlot,
-        caller: Option<Caller>,
+        caller: Option<AuthInfo>,
     ) -> impl Stream<Item = Result<BatchCommandsResponse, Status>> + Send + use<S> {
         let batch = Batch::new(
             self.raw.clone(),
@@ -419,7 +419,7 @@ impl Tikv for KvService {
         Status,
     > {
         let admitted = request.extensions().get().cloned().unwrap_or_default();
-        let caller = Caller::of(request.extensions()).cloned();
+        let caller = AuthInfo::of(request.extensions()).cloned();
         Ok(Response::new(Box::pin(self.answer_commands(request.into_inner(), admitted, caller))))
     }
 

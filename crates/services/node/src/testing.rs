@@ -14,7 +14,7 @@ use runtime::Runtime;
 use runtime::clock::Clock;
 use storage::disk::MemoryDisk;
 use storage::engine::MemoryEngine;
-use store::snapshot::SnapshotFolder;
+use store::snapshot::SnapshotDir;
 use store::{Proposal, RegionReport, RegionViews, ShardInput};
 use tonic::Status;
 use txn::ApiVersion;
@@ -24,7 +24,7 @@ use crate::local_store::handle::{StoreHandle, StoreParts};
 use crate::local_store::mailbox::Mailbox;
 use crate::pd::host::PlacementHost;
 use crate::pd::members::Membership;
-use crate::users::Caller;
+use crate::users::AuthInfo;
 
 /// The cluster.
 pub const CLUSTER: ClusterId = ClusterId(77);
@@ -36,7 +36,7 @@ pub const STORE: StoreId = StoreId(1);
 /// called from within a tokio runtime.
 pub fn leading(term: Term) -> (PlacementHost, impl FnMut() -> Option<Proposal>) {
     let (mailbox, mut next) = Mailbox::with_taker();
-    let snapshots = SnapshotFolder::open(Arc::new(MemoryDisk::new()), Path::new("snap"), &[]);
+    let snapshots = SnapshotDir::open(Arc::new(MemoryDisk::new()), Path::new("snap"), &[]);
     let store = StoreHandle::new(StoreParts {
         cluster_id: CLUSTER,
         api_version: ApiVersion::V1,
@@ -85,7 +85,7 @@ impl Membership for NoMembers {
     fn keep_alive(
         &self,
         _: LeaseKeepAliveRequest,
-        _: Option<Caller>,
+        _: Option<AuthInfo>,
     ) -> BoxFuture<'_, Result<LeaseKeepAliveResponse, Status>> {
         Box::pin(ready(Err(Status::unavailable("no member is known"))))
     }

@@ -1,6 +1,6 @@
 //! The caller of a call, and the node's copy of the table by which callers are judged.
 //!
-//! The host finds out a caller's name, and puts a [`Caller`] among the extensions of each call. A
+//! The host finds out a caller's name, and puts a [`AuthInfo`] among the extensions of each call. A
 //! call without a caller comes from this process, and may do everything.
 //!
 //! A caller keeps the name, not the permissions, so an open stream follows each edit of the table.
@@ -94,7 +94,7 @@ impl Identity {
 }
 
 /// Hears of refusals, for the audit log.
-pub trait Witness: Send + Sync {
+pub trait AuditSink: Send + Sync {
     /// A request of this call was refused.
     fn refused(&self, call: &str, denied: &Denied);
 
@@ -104,19 +104,19 @@ pub trait Witness: Send + Sync {
 
 /// The caller of a call. Cheap to clone.
 #[derive(Clone)]
-pub struct Caller(Arc<Inner>);
+pub struct AuthInfo(Arc<Inner>);
 
 struct Inner {
     identity: Identity,
     copy: TableCopy,
-    witness: Arc<dyn Witness>,
+    witness: Arc<dyn AuditSink>,
     /// With the version of the table that the grant is of.
     grant: Mutex<Option<(u64, Arc<Grant>)>>,
 }
 
-impl Caller {
+impl AuthInfo {
     /// A caller that is judged by `copy`.
-    pub fn new(identity: Identity, copy: TableCopy, witness: Arc<dyn Witness>) -> Self {
+    pub fn new(identity: Identity, copy: TableCopy, witness: Arc<dyn AuditSink>) -> Self {
         Self(Arc::new(Inner { identity, copy, witness, grant: Mutex::default() }))
     }
 
@@ -141,7 +141,7 @@ impl Caller {
     }
 
     /// The audit log, as it knows the caller's connection.
-    pub fn witness(&self) -> &dyn Witness {
+    pub fn witness(&self) -> &dyn AuditSink {
         &*self.0.witness
     }
 
@@ -168,12 +168,13 @@ impl Caller {
 
 /// Prepares the head of a call that a node passes on for `caller`, or makes for itself. The
 /// client's own login stays behind, and the node's credential takes its place.
-pub fn pass_on(caller: Option<&Caller>, credential: &Credential, headers: &mut HeaderMap) {
+pub fn pass_on(caller: Option<&AuthInfo>, credential: &Credential, headers: &mut HeaderMap) {
     for name in [AUTHORIZATION, TOKEN, ON_BEHALF] {
         headers.remove(name);
     }
     credential.show_in(headers);
-    if let Some(client) = caller.map(Caller::identity).filter(|it| !matches!(it, Identity::Node(_)))
+    if let Some(client) =
+        caller.map(AuthInfo::identity).filter(|it| !matches!(it, Identity::Node(_)))
     {
         let name = client.name().unwrap_or_default().bytes().map(|byte| format!("{byte:02x}"));
         let name = HeaderValue::try_from(name.collect::<String>()).expect("digits are printable");

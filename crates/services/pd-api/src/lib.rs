@@ -38,7 +38,7 @@ use node::network::{Inbound, caller_in, with_age};
 use node::pd::members::Membership;
 use node::pd::split;
 use node::pd::status::status;
-use node::users::Caller;
+use node::users::AuthInfo;
 use placement::{Placement, RecoveryMark, header};
 use proto::pdpb;
 use proto::pdpb::pd_server::{Pd, PdServer};
@@ -92,7 +92,7 @@ impl Pd for PdService {
     ) -> Result<Response<pdpb::GetMembersResponse>, Status> {
         // This node would show its proof at the address.
         if let Some((_, address)) = caller_in(request.metadata())
-            && Caller::may(request.extensions(), Right::Node)
+            && AuthInfo::may(request.extensions(), Right::Node)
         {
             self.members.greeted(address);
         }

@@ -3,8 +3,8 @@
 use std::path::{Component, Path, PathBuf};
 use std::sync::{Arc, mpsc};
 
-use backup::storage::{Folder, OnWait, Patience};
-use backup::{BackupError, Place, Places};
+use backup::storage::{Directory, OnWait, RetryPolicy};
+use backup::{BackupError, Destination, Destinations};
 use cloud::bucket::{Bucket, Keys};
 use percent_encoding::percent_decode_str;
 use proto::backup::storage_backend::Backend;
@@ -15,13 +15,13 @@ use storage::disk::RealDisk;
 const SCHEMES: [&str; 5] = ["s3", "gs", "gcs", "azure", "azblob"];
 
 /// The folders of this machine, and the buckets that its environment has credentials for.
-pub(super) struct RealPlaces {
+pub(super) struct RealDestinations {
     pub(super) runtime: Runtime,
-    pub(super) patience: Patience,
+    pub(super) patience: RetryPolicy,
     pub(super) on_wait: OnWait,
 }
 
-impl RealPlaces {
+impl RealDestinations {
     /// The outcome of `work`, unless a file system keeps it beyond the patience.
     pub(super) fn in_time<T: Send + 'static>(
         &self,
@@ -35,9 +35,9 @@ impl RealPlaces {
     }
 }
 
-impl Places for RealPlaces {
-    fn open(&self, name: &str) -> Result<Place, BackupError> {
-        let place = |name, address, storage, backend| Place {
+impl Destinations for RealDestinations {
+    fn open(&self, name: &str) -> Result<Destination, BackupError> {
+        let place = |name, address, storage, backend| Destination {
             name,
             address,
             storage,
@@ -53,7 +53,7 @@ impl Places for RealPlaces {
             let own = PathBuf::from(path);
             let whole = self.in_time(move || whole_path(&own));
             let whole = whole.map_err(|why| BackupError(format!("{path}: {why}")))?;
-            let folder = Folder::new(Arc::new(RealDisk), self.runtime.clone(), Path::new(path));
+            let folder = Directory::new(Arc::new(RealDisk), self.runtime.clone(), Path::new(path));
             let backend = Backend::Local(Local { path: whole.clone() });
             return Ok(place(path.to_owned(), whole, Arc::new(folder), backend));
         }

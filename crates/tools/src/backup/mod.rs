@@ -2,8 +2,8 @@
 //! are the flags, the real network, disk and clock, and the output.
 
 mod cluster;
+mod destinations;
 mod flags;
-mod places;
 mod schedule;
 mod show;
 
@@ -15,8 +15,8 @@ use std::time::Duration;
 use backup::format::{GivenKeys, MasterKey};
 use backup::job::{Job, JobOptions, Keys, Point, Progress, RestoreOrder, TakeOrder};
 use backup::log::History;
-use backup::storage::Patience;
-use backup::{BackupError, Chain, Places};
+use backup::storage::RetryPolicy;
+use backup::{BackupError, Chain, Destinations};
 use base::{KeyRange, codec};
 use client::remote;
 use runtime::Runtime;
@@ -24,9 +24,9 @@ use runtime::clock::Clock;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 pub(crate) use self::cluster::GrpcCluster;
+use self::destinations::RealDestinations;
 pub use self::flags::{BackupArgs, RestoreArgs};
 use self::flags::{Look, Shared};
-use self::places::RealPlaces;
 use self::show::Screen;
 pub(crate) use self::show::{megabytes, one_line};
 use crate::moment::read_moment;
@@ -34,7 +34,7 @@ use crate::shell::{quote, read_key};
 use crate::{CommandError, TlsArgs};
 
 /// How long a storage may fail, unless `--timeout` says otherwise. TiKV tries about as long.
-const STORAGE_PATIENCE: Patience = Patience::of(Duration::from_secs(300));
+const STORAGE_PATIENCE: RetryPolicy = RetryPolicy::of(Duration::from_secs(300));
 
 /// More of a key's file is not read: it may be a device.
 const KEY_FILE_BYTES_MAX: u64 = 16 << 10;
@@ -57,7 +57,7 @@ impl From<BackupError> for CommandError {
 struct Session<'a> {
     way: &'a Way<'a>,
     flags: &'a Shared,
-    places: RealPlaces,
+    places: RealDestinations,
     progress: Arc<Progress>,
     screen: Screen,
 }
@@ -66,10 +66,13 @@ impl<'a> Session<'a> {
     fn new(way: &'a Way<'a>, flags: &'a Shared) -> Self {
         let progress = Arc::new(Progress::default());
         let screen = Screen::new(progress.clone(), way.json);
-        let patience =
-            if flags.timeout.is_given { Patience::strict(way.patience) } else { STORAGE_PATIENCE };
+        let patience = if flags.timeout.is_given {
+            RetryPolicy::strict(way.patience)
+        } else {
+            STORAGE_PATIENCE
+        };
         let runtime = Runtime::tokio(Clock::start());
-        let places = RealPlaces { runtime, patience, on_wait: screen.on_wait() };
+        let places = RealDestinations { runtime, patience, on_wait: screen.on_wait() };
         Self { way, flags, places, progress, screen }
     }
 
@@ -201,7 +204,7 @@ pub(crate) async fn restore(way: &Way<'_>, args: &RestoreArgs) -> Result<(), Com
 
 /// The backup to restore, and the point in time if the place is a schedule's.
 async fn source_of(
-    places: &RealPlaces,
+    places: &RealDestinations,
     args: &RestoreArgs,
 ) -> Result<(Option<Point>, Chain), CommandError> {
     let keys = read_keys(places, &args.shared.key_file)?.allowing_plain(args.shared.allow_plain);
@@ -269,7 +272,7 @@ fn read_bound(text: &str) -> Result<Vec<u8>, CommandError> {
     }
 }
 
-fn read_keys(places: &RealPlaces, files: &[PathBuf]) -> Result<GivenKeys, CommandError> {
+fn read_keys(places: &RealDestinations, files: &[PathBuf]) -> Result<GivenKeys, CommandError> {
     let read = |path: PathBuf| {
         let mut bytes = Vec::new();
         let file = std::fs::File::open(path);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use backup::Places;
+use backup::Destinations;
 use backup::job::Job;
 use backup::log::{History, time_of};
 use base::TimeStamp;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::lock::claim_number;
 use crate::chain::Link;
-use crate::destination::{Place, Places};
+use crate::destination::{Destination, Destinations};
 use crate::format::{BadManifest, GivenKeys, Head, Listed, MANIFEST, Scope, Since};
 use crate::{BackupError, fail, for_all};
 
@@ -29,7 +29,7 @@ pub struct Found {
 
 /// The backup in the place, and those in its folders, the oldest first.
 pub async fn list(
-    places: &dyn Places,
+    places: &dyn Destinations,
     name: &str,
     keys: &GivenKeys,
 ) -> Result<Vec<Found>, BackupError> {
@@ -67,7 +67,7 @@ fn pass_faults_on(oldest_first: &mut [Found]) {
 }
 
 /// Whether the backup before lies where a restore looks for it.
-async fn is_at_hand(places: &dyn Places, place: &Place, since: &Since) -> bool {
+async fn is_at_hand(places: &dyn Destinations, place: &Destination, since: &Since) -> bool {
     for address in place.candidates(&since.place) {
         if let Ok(there) = places.open(&address)
             && let Ok(Some(first)) = there.peek(MANIFEST).await
@@ -80,8 +80,8 @@ async fn is_at_hand(places: &dyn Places, place: &Place, since: &Since) -> bool {
 }
 
 async fn look(
-    places: &dyn Places,
-    place: Place,
+    places: &dyn Destinations,
+    place: Destination,
     keys: &GivenKeys,
 ) -> Result<Option<Found>, BackupError> {
     let faulty = |fault: String| Some(Found { fault: Some(fault), ..Found::default() });

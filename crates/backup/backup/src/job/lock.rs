@@ -14,15 +14,15 @@ use external::{Entry, Storage, StorageError};
 use serde::{Deserialize, Serialize};
 
 use super::{Cluster, Job};
-use crate::destination::Place;
+use crate::destination::Destination;
 use crate::format::{Kind, Listed, MANIFEST, Manifest};
-use crate::storage::{Patience, meant_name};
+use crate::storage::{RetryPolicy, meant_name};
 use crate::{BackupError, fail};
 
 const CLAIM: &str = "claim-";
 
 /// A clean-up gives up after this time without progress: the place can be taken over.
-const CLEAN_UP_PATIENCE: Patience = Patience::of(Duration::from_secs(2));
+const CLEAN_UP_PATIENCE: RetryPolicy = RetryPolicy::of(Duration::from_secs(2));
 
 /// The content of a claim.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -36,7 +36,7 @@ struct Owner {
 struct Claims(Vec<(u64, Owner)>);
 
 pub(super) struct Claim {
-    place: Place,
+    place: Destination,
     id: String,
     pub(super) name: String,
     pub(super) content: Bytes,
@@ -62,12 +62,12 @@ fn is_begun_record(name: &str) -> bool {
     meant_name(name).is_some_and(|name| name == MANIFEST || claim_number(name).is_some())
 }
 
-fn taken<T>(place: &Place, what: &str) -> Result<T, BackupError> {
+fn taken<T>(place: &Destination, what: &str) -> Result<T, BackupError> {
     fail(format!("{place} {what}: a backup needs a place of its own"))
 }
 
 /// The claims in a place that holds nothing but claims and the files of their runs.
-async fn claims(place: &Place) -> Result<Claims, BackupError> {
+async fn claims(place: &Destination) -> Result<Claims, BackupError> {
     let entries = place.entries().await?;
     match entries.iter().find(|entry| entry.name == MANIFEST) {
         // An earlier release made the name first.
@@ -113,7 +113,11 @@ impl Claims {
 
 impl<C: Cluster> Job<C> {
     /// A claim that the backup `id` can make on the place. Nothing is written yet.
-    pub(super) async fn plan_claim(&self, place: &Place, id: &str) -> Result<Claim, BackupError> {
+    pub(super) async fn plan_claim(
+        &self,
+        place: &Destination,
+        id: &str,
+    ) -> Result<Claim, BackupError> {
         let cluster_id = self.cluster.cluster_id();
         let dead = if keep(Rule::ClaimPlace) { claims(place).await? } else { Claims::default() };
         if let Some((number, owner)) = dead.0.last() {

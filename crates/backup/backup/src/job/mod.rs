@@ -52,9 +52,9 @@ pub use self::replay::Point;
 pub use self::restore::{RestoreOrder, Restored};
 pub use self::take::{TakeOrder, Taken};
 pub use self::target::Target;
-use crate::destination::{Place, Places};
+use crate::destination::{Destination, Destinations};
 use crate::format::{MasterKey, Scope};
-use crate::storage::Patience;
+use crate::storage::RetryPolicy;
 use crate::{BackupError, fail};
 
 /// Pages in memory at a time; other tasks wait.
@@ -103,7 +103,7 @@ pub struct JobOptions {
     /// How long a region or the placement driver may fail.
     pub patience: Duration,
     /// How long the storage may fail. A store gives up sooner, and the command takes over.
-    pub storage_patience: Patience,
+    pub storage_patience: RetryPolicy,
     /// The rate of reading or writing; 0 is no limit.
     pub bytes_a_second: u64,
     /// The stores get neither the storage's credentials nor the backup's key.
@@ -118,7 +118,7 @@ impl Default for JobOptions {
     fn default() -> Self {
         Self {
             patience: Duration::from_secs(30),
-            storage_patience: Patience::of(Duration::from_secs(10)),
+            storage_patience: RetryPolicy::of(Duration::from_secs(10)),
             bytes_a_second: 0,
             through_command: false,
             page_bytes: 16 << 20,
@@ -213,8 +213,8 @@ impl<C: Cluster> Job<C> {
     /// and notices for the user.
     pub async fn schedule(
         &self,
-        places: &dyn Places,
-        place: &Place,
+        places: &dyn Destinations,
+        place: &Destination,
         (every, keep): (Duration, Duration),
         key: Option<&MasterKey>,
     ) -> Result<(TimeStamp, Vec<String>), BackupError> {
@@ -241,8 +241,8 @@ impl<C: Cluster> Job<C> {
     /// The backups and the log in a place, if a schedule of this cluster has written there.
     pub async fn own_history(
         &self,
-        places: &dyn Places,
-        place: &Place,
+        places: &dyn Destinations,
+        place: &Destination,
     ) -> Result<Option<crate::log::History>, BackupError> {
         let history = crate::log::History::open(places, &place.address).await?;
         Ok(history.filter(|history| history.cluster_id == self.cluster.cluster_id()))

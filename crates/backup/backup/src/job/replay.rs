@@ -18,13 +18,13 @@ use super::read::Wanted;
 use super::restore::{RestoreOrder, Restored, check_keyspace};
 use super::{Cluster, Job, Keys, Progress, Verified};
 use crate::chain::Chain;
-use crate::destination::Places;
+use crate::destination::Destinations;
 use crate::format::{GivenKeys, Kind, Row, Scope, Span, Sum, version_name};
 use crate::log::index::LoggedChange;
 use crate::log::keys::LogKeys;
 use crate::log::reader::{Reader, Step};
 use crate::log::{History, time_of};
-use crate::rate_limit::Pace;
+use crate::rate_limit::RateLimiter;
 use crate::{BackupError, fail, for_all};
 
 /// Changes are gathered up to so many bytes, so that a key that changes often is written seldom.
@@ -53,7 +53,7 @@ pub struct Point {
 impl Point {
     /// Plans a restore of `at`, or of the latest time. Returns the full backup to begin with.
     pub async fn plan(
-        places: &dyn Places,
+        places: &dyn Destinations,
         history: History,
         at: Option<TimeStamp>,
         keys: &GivenKeys,
@@ -118,7 +118,7 @@ impl History {
     /// Reads every full backup and the log. Returns the newest backup, whose rows are counted.
     pub async fn verify(
         &self,
-        places: &dyn Places,
+        places: &dyn Destinations,
         keys: &GivenKeys,
         progress: &Progress,
     ) -> Result<(Chain, Verified), BackupError> {
@@ -441,7 +441,7 @@ impl<C: Cluster> Job<C> {
             (bytes, sum.rows, sum.bytes) = (bytes + size, sum.rows + 1, sum.bytes + size as u64);
             batches.last_mut().expect("a batch is begun").push(row);
         }
-        let pace = &Pace::new(self.options.bytes_a_second, &self.runtime);
+        let pace = &RateLimiter::new(self.options.bytes_a_second, &self.runtime);
         let write = |batch: Rows| async move {
             pace.spend(batch.iter().map(bytes_of).sum::<usize>() as u64).await;
             let mut tries = self.tries();

@@ -24,7 +24,7 @@ use crate::chain::Chain;
 use crate::format::{
     FORMAT, Kind, ROW_HEAD, Scope, Span, Sum, Tally, keyspace_prefix, version_name,
 };
-use crate::rate_limit::Pace;
+use crate::rate_limit::RateLimiter;
 use crate::{BackupError, fail, for_all};
 
 /// The sums of the first check leave out the rows that expire within this time.
@@ -346,7 +346,7 @@ impl<C: Cluster> Run<'_, C> {
         let job = self.job;
         job.progress.begin("restore", steps.len());
         self.cut_regions().await;
-        let pace = &Pace::new(job.options.bytes_a_second, &job.runtime);
+        let pace = &RateLimiter::new(job.options.bytes_a_second, &job.runtime);
         let load = |(step, sum): (Step, Sum)| async move {
             pace.spend(sum.bytes).await;
             job.load(self.chain, &step).await.inspect(|_| job.progress.step())

@@ -14,12 +14,12 @@ use super::lock::Claim;
 use super::read::Wanted;
 use super::{Cluster, Job, Keys, plan, scope_of};
 use crate::chain::Chain;
-use crate::destination::Place;
+use crate::destination::Destination;
 use crate::format::{
     Archive, FORMAT, Head, Kind, Listed, Manifest, MasterKey, Piece, Scope, Since, Span, Sum,
     version_name,
 };
-use crate::rate_limit::Pace;
+use crate::rate_limit::RateLimiter;
 use crate::{BackupError, fail, for_all};
 
 /// Regions asked for at once.
@@ -28,7 +28,7 @@ const REGIONS_A_PAGE: i32 = 1_024;
 /// A backup to take.
 pub struct TakeOrder {
     /// Where to.
-    pub place: Place,
+    pub place: Destination,
     /// Only the changes since this chain's newest backup are written.
     pub since: Option<Chain>,
     /// The keys to back up.
@@ -61,7 +61,7 @@ struct Run<'a, C> {
     earlier: Option<&'a Chain>,
     /// The timestamp of the earlier backup, if the versions since then are still there.
     since: Option<TimeStamp>,
-    pace: Pace,
+    pace: RateLimiter,
 }
 
 /// The outcome of a walk over a span.
@@ -123,7 +123,7 @@ impl<C: Cluster> Job<C> {
             key_check: cipher.as_ref().map(|cipher| cipher.check()),
             half_restored: self.description.unfinished_restores > 0,
         };
-        let pace = Pace::new(self.options.bytes_a_second, &self.runtime);
+        let pace = RateLimiter::new(self.options.bytes_a_second, &self.runtime);
         let run = Run {
             job: self,
             claim,

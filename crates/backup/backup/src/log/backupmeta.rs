@@ -10,21 +10,21 @@ use proto::backup::BackupMeta;
 
 use super::full_backups::{self, Full};
 use crate::BackupError;
-use crate::destination::{Place, Places};
+use crate::destination::{Destination, Destinations};
 
 /// The folder of the log, in the place of a schedule.
 pub const LOG: &str = "log";
 pub const NOTE: &str = "backupmeta";
 
-pub(super) async fn read(log: &Place) -> Result<Option<BackupMeta>, BackupError> {
+pub(super) async fn read(log: &Destination) -> Result<Option<BackupMeta>, BackupError> {
     let note = log.peek(NOTE).await?.map(|note| BackupMeta::decode(note.bytes));
     note.transpose().map_err(|_| log.failed(format_args!("{NOTE} is damaged")))
 }
 
 /// The note. One that is gone or unreadable is replaced by `own`, if the place is of that cluster.
 pub async fn read_or_mend(
-    root: &Place,
-    log: &Place,
+    root: &Destination,
+    log: &Destination,
     own: BackupMeta,
 ) -> Result<Option<BackupMeta>, BackupError> {
     let found = read(log).await;
@@ -45,7 +45,7 @@ pub async fn read_or_mend(
 }
 
 /// Writes the note as it is, so that its age begins anew. Returns whether there is a note.
-pub async fn renew(log: &Place) -> Result<bool, BackupError> {
+pub async fn renew(log: &Destination) -> Result<bool, BackupError> {
     let Some(note) = log.peek(NOTE).await? else { return Ok(false) };
     log.put(NOTE, note.bytes).await.map(|()| true)
 }
@@ -53,8 +53,8 @@ pub async fn renew(log: &Place) -> Result<bool, BackupError> {
 /// Makes a place ready for the schedule of a cluster: an empty place, or one that the cluster has
 /// used before.
 pub async fn prepare(
-    places: &dyn Places,
-    root: &Place,
+    places: &dyn Destinations,
+    root: &Destination,
     cluster_id: u64,
     now: TimeStamp,
 ) -> Result<(), BackupError> {

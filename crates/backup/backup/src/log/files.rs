@@ -13,7 +13,7 @@ use base::TimeStamp;
 use bytes::Bytes;
 
 use super::index::{INDEXES, Index, IndexName};
-use crate::destination::Place;
+use crate::destination::Destination;
 use crate::{BackupError, for_all};
 
 const CHECKPOINTS: &str = "v1/global_checkpoint";
@@ -26,7 +26,7 @@ pub const NODE_REQUESTS: usize = 16;
 
 /// Uploads the objects of a segment, and then its index.
 pub async fn put_segment(
-    log: &Place,
+    log: &Destination,
     objects: Vec<(String, Bytes)>,
     index: &Index,
 ) -> Result<(), BackupError> {
@@ -36,13 +36,19 @@ pub async fn put_segment(
     log.put(&index.name().path(), index.encode()).await
 }
 
-pub async fn put_checkpoint(log: &Place, store: u64, until: TimeStamp) -> Result<(), BackupError> {
+pub async fn put_checkpoint(
+    log: &Destination,
+    store: u64,
+    until: TimeStamp,
+) -> Result<(), BackupError> {
     log.put(&format!("{CHECKPOINTS}/{store}.ts"), until.0.to_le_bytes().to_vec().into()).await
 }
 
 /// The paths and timestamps of the stores' checkpoints. One that is archived or damaged has no
 /// timestamp.
-pub async fn checkpoints(log: &Place) -> Result<Vec<(String, Option<TimeStamp>)>, BackupError> {
+pub async fn checkpoints(
+    log: &Destination,
+) -> Result<Vec<(String, Option<TimeStamp>)>, BackupError> {
     let mut entries = log.entries_between(CHECKPOINTS, "", None).await?;
     entries.retain(|entry| entry.name.ends_with(".ts"));
     let paths = entries.iter().map(|entry| format!("{CHECKPOINTS}/{}", entry.name)).collect();
@@ -58,14 +64,14 @@ pub async fn checkpoints(log: &Place) -> Result<Vec<(String, Option<TimeStamp>)>
 }
 
 /// How far any store has written the log.
-pub async fn checkpoint(log: &Place) -> Result<TimeStamp, BackupError> {
+pub async fn checkpoint(log: &Destination) -> Result<TimeStamp, BackupError> {
     Ok(checkpoints(log).await?.into_iter().filter_map(|(_, ts)| ts).max().unwrap_or_default())
 }
 
 /// The indexes that end at `from` or later, in the order of their beginnings. With `until`, the
 /// listing stops soon after the first index that reaches so far.
 pub async fn indexes(
-    log: &Place,
+    log: &Destination,
     from: TimeStamp,
     until: Option<TimeStamp>,
 ) -> Result<Vec<IndexName>, BackupError> {

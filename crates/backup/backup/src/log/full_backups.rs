@@ -4,7 +4,7 @@ use base::TimeStamp;
 use external::Entry;
 
 use crate::BackupError;
-use crate::destination::Place;
+use crate::destination::Destination;
 use crate::format::{Head, MANIFEST};
 
 const FULL: &str = "full-";
@@ -42,7 +42,7 @@ pub enum Full {
 }
 
 impl Full {
-    pub async fn read(root: &Place, folder: &str) -> Self {
+    pub async fn read(root: &Destination, folder: &str) -> Self {
         let path = format!("{folder}/{MANIFEST}");
         match root.peek(&path).await.map(|first| first.map(|it| Head::decode(&it.bytes))) {
             Ok(Some(Ok(head))) => Self::Finished(head),

@@ -15,7 +15,7 @@ use super::files::{self, COMMAND_REQUESTS, runs};
 use super::full_backups::{self, Full};
 use super::index::IndexName;
 use super::time_of;
-use crate::destination::{Place, Places};
+use crate::destination::{Destination, Destinations};
 use crate::format::{GivenKeys, Head};
 use crate::{BackupError, for_all};
 
@@ -24,8 +24,8 @@ const GAP_CAUSES: &str = "rows were imported or restored then, the log was stopp
 
 /// The backups and the log in the place of a schedule.
 pub struct History {
-    pub(crate) root: Place,
-    pub(crate) log: Place,
+    pub(crate) root: Destination,
+    pub(crate) log: Destination,
     pub(crate) cluster_id: u64,
     is_encrypted: bool,
     /// The timestamps and folders of the whole backups, the oldest first.
@@ -59,7 +59,7 @@ struct Manifests {
 
 impl Manifests {
     /// `None` if the place has no log.
-    async fn of(root: &Place, extent: Extent) -> Result<Option<Self>, BackupError> {
+    async fn of(root: &Destination, extent: Extent) -> Result<Option<Self>, BackupError> {
         let (after, at, wanted) = match extent {
             Extent::Whole => (String::new(), None, usize::MAX),
             Extent::Newest(since) => (full_backups::folder_at(since), None, 1),
@@ -97,14 +97,14 @@ impl Manifests {
 
 impl History {
     /// Reads the names of all files. `None` if no schedule has used the place.
-    pub async fn open(places: &dyn Places, name: &str) -> Result<Option<Self>, BackupError> {
+    pub async fn open(places: &dyn Destinations, name: &str) -> Result<Option<Self>, BackupError> {
         Self::read(places, name, Extent::Whole).await
     }
 
     /// Reads as much as a restore of `at`, or of the latest time, needs, and leaves out what lacks
     /// a file. Only a time that cannot be restored has the whole place read, for its message.
     pub async fn leading_to(
-        places: &dyn Places,
+        places: &dyn Destinations,
         name: &str,
         at: Option<TimeStamp>,
         keys: &GivenKeys,
@@ -122,7 +122,7 @@ impl History {
     }
 
     pub async fn read(
-        places: &dyn Places,
+        places: &dyn Destinations,
         name: &str,
         extent: Extent,
     ) -> Result<Option<Self>, BackupError> {

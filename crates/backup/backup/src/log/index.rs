@@ -20,7 +20,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::keys::{LogKey, LogKeys};
 use crate::BackupError;
-use crate::destination::Place;
+use crate::destination::Destination;
 
 /// The folder of the indexes, within a log.
 pub(super) const INDEXES: &str = "v1/backupmeta";
@@ -149,7 +149,7 @@ impl Index {
     }
 
     /// Reads an index of the log at `log`.
-    pub async fn read(log: &Place, name: IndexName) -> Result<Self, BackupError> {
+    pub async fn read(log: &Destination, name: IndexName) -> Result<Self, BackupError> {
         let path = name.path();
         let failed = |why: &dyn fmt::Display| log.failed(format_args!("{path}: {why}"));
         let bytes = log.whole(&path, BYTES_MAX).await.map_err(|why| failed(&why))?;
@@ -163,7 +163,7 @@ impl Index {
     }
 
     /// Fails if the index has a seal that none of the keys made, or lacks a seal that is required.
-    pub fn check_seal(&self, log: &Place, keys: &LogKeys) -> Result<(), BackupError> {
+    pub fn check_seal(&self, log: &Destination, keys: &LogKeys) -> Result<(), BackupError> {
         let tail = IndexTail { seal: Bytes::new(), checksum: 0, ..self.tail.clone() };
         let signed = [self.metadata.encode_to_vec(), tail.encode_to_vec()].concat();
         let why = match self.tail.seal.is_empty() {
@@ -189,7 +189,7 @@ impl Index {
     /// `keys` is tried. Damage to the other parts of a merged segment does no harm.
     pub async fn changes(
         &self,
-        log: &Place,
+        log: &Destination,
         keys: &LogKeys,
         times: &RangeInclusive<TimeStamp>,
     ) -> Result<Vec<LoggedChange>, BackupError> {
@@ -220,7 +220,7 @@ impl Index {
 }
 
 /// The bytes of a group's object, unchecked.
-pub async fn object_of(log: &Place, group: &DataFileGroup) -> Result<Bytes, BackupError> {
+pub async fn object_of(log: &Destination, group: &DataFileGroup) -> Result<Bytes, BackupError> {
     let object = log.patient().get(&group.path, 0..group.length.max(1)).await;
     Ok(object.map_err(|why| log.failed(format_args!("{}: {why}", group.path)))?.bytes)
 }

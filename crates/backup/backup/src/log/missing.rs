@@ -7,7 +7,7 @@ use super::history::History;
 use super::index::{Index, IndexName};
 use super::segment::{SCHEMAS, folder_of, until_of};
 use crate::chain::Chain;
-use crate::destination::Places;
+use crate::destination::Destinations;
 use crate::format::GivenKeys;
 use crate::{BackupError, for_all};
 
@@ -19,7 +19,7 @@ impl History {
     /// Returns the number of the files that were looked for.
     pub async fn leave_out_missing(
         &mut self,
-        places: &dyn Places,
+        places: &dyn Destinations,
         keys: &GivenKeys,
     ) -> Result<usize, BackupError> {
         let (mut files, keys) = (self.indexes.len(), &keys.clone().allowing_plain(true));

@@ -13,7 +13,7 @@ use super::files::{self, COMMAND_REQUESTS, covers, runs};
 use super::history::History;
 use super::index::{Index, IndexName, LoggedChange};
 use super::keys::LogKeys;
-use crate::destination::Place;
+use crate::destination::Destination;
 use crate::{BackupError, for_all};
 
 /// Segments are read together up to so many bytes.
@@ -30,7 +30,7 @@ pub enum Step {
 type Leg = (IndexName, RangeInclusive<TimeStamp>);
 
 pub struct Reader<'a> {
-    log: &'a Place,
+    log: &'a Destination,
     keys: &'a LogKeys,
     until: TimeStamp,
     /// The legs that are left to read, and the indexes of the first legs.
@@ -125,7 +125,7 @@ impl<'a> Reader<'a> {
 }
 
 async fn steps(
-    log: &Place,
+    log: &Destination,
     keys: &LogKeys,
     index: &Index,
     times: &RangeInclusive<TimeStamp>,

@@ -26,7 +26,7 @@ const SYNC_BYTES: usize = 1 << 20;
 const PAGE_ENTRIES: usize = 5_000;
 
 /// Files below a folder, which is made by the first write.
-pub struct Folder {
+pub struct Directory {
     disk: Arc<dyn Disk>,
     runtime: Runtime,
     path: PathBuf,
@@ -34,7 +34,7 @@ pub struct Folder {
     own: Option<Reserve>,
 }
 
-impl Folder {
+impl Directory {
     /// The folder at `path` of the disk.
     pub fn new(disk: Arc<dyn Disk>, runtime: Runtime, path: &Path) -> Self {
         Self { disk, runtime, path: path.to_owned(), own: None }
@@ -74,7 +74,7 @@ impl Folder {
     }
 }
 
-impl Storage for Folder {
+impl Storage for Directory {
     fn get<'a>(&'a self, name: &'a str, range: Range<u64>) -> Answer<'a, Part> {
         self.on_file(name, move |disk, path| {
             let file = disk.open_to_read(path)?;

@@ -24,12 +24,12 @@ pub type OnWait = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// How long a caller waits for a storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Patience {
+pub struct RetryPolicy {
     failures: Duration,
     wait_max: Option<Duration>,
 }
 
-impl Patience {
+impl RetryPolicy {
     /// Failures are waited out for so long, and a try gets further time for its bytes.
     pub const fn of(failures: Duration) -> Self {
         Self { failures, wait_max: None }
@@ -57,12 +57,17 @@ impl Patience {
         self.wait_max.unwrap_or(WAIT_MAX).min(WAIT_MAX)
     }
 
-    pub(crate) fn to_wire(self) -> pontoonpb::Patience {
+    pub(crate) fn to_wire(self) -> pontoonpb::RetryPolicy {
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        pontoonpb::Patience { failures_ms: ms(self.failures), wait_ms: self.wait_max.map_or(0, ms) }
+        pontoonpb::RetryPolicy {
+            failures_ms: ms(self.failures),
+            wait_ms: self.wait_max.map_or(0, ms),
+        }
     }
 
-    pub fn from_wire(pontoonpb::Patience { failures_ms, wait_ms }: pontoonpb::Patience) -> Self {
+    pub fn from_wire(
+        pontoonpb::RetryPolicy { failures_ms, wait_ms }: pontoonpb::RetryPolicy,
+    ) -> Self {
         let wait_max = (wait_ms > 0).then(|| Duration::from_millis(wait_ms));
         Self { failures: Duration::from_millis(failures_ms), wait_max }
     }
@@ -72,18 +77,18 @@ impl Patience {
 ///
 /// Each page of a listing has its own patience.
 /// [`Storage::put_new`] may find the object that an earlier try wrote.
-pub struct Patient {
+pub struct Retrying {
     /// The storage that is tried.
     pub storage: Arc<dyn Storage>,
     /// The clock.
     pub runtime: Runtime,
     /// How long a call may fail.
-    pub patience: Patience,
+    pub patience: RetryPolicy,
     /// Told of each failed try.
     pub on_wait: OnWait,
 }
 
-impl Patient {
+impl Retrying {
     pub fn again<'a, T: Send + 'a>(
         &'a self,
         bytes: u64,
@@ -111,7 +116,7 @@ impl Patient {
     }
 }
 
-impl Storage for Patient {
+impl Storage for Retrying {
     fn get<'a>(&'a self, name: &'a str, range: Range<u64>) -> Answer<'a, Part> {
         self.again(range.end - range.start, move || self.storage.get(name, range.clone()))
     }

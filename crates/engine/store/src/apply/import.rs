@@ -4,7 +4,7 @@ use base::RegionId;
 use storage::engine::EngineErrorKind;
 
 use super::{Applier, ApplyOutbox, ApplyRegion};
-use crate::import::{self, ImportFolder, ImportedFile};
+use crate::import::{self, ImportDir, ImportedFile};
 use crate::{Fatal, RegionError};
 
 /// The files that an entry names.
@@ -25,7 +25,7 @@ impl ApplyRegion {
 
 impl Applier {
     /// Takes files in that lie in `folder`. Without it entries with files cannot be applied.
-    pub fn with_imports(self, folder: ImportFolder) -> Self {
+    pub fn with_imports(self, folder: ImportDir) -> Self {
         Self { folder: Some(folder), ..self }
     }
 

@@ -44,7 +44,7 @@ use self::merge::Paused;
 use crate::applied::{Applied, Milestone};
 use crate::codec::states::ApplyState;
 use crate::command::{Merge, is_writes};
-use crate::import::{ImportFolder, ImportedFile};
+use crate::import::{ImportDir, ImportedFile};
 use crate::job::Job;
 use crate::layout::{Divided, Part};
 use crate::merge::{Absorbed, MergeState};
@@ -259,7 +259,7 @@ pub struct Applier {
     /// Ends of regions that others of this batch have taken over: these are told first.
     taken: Vec<Applied>,
     /// Where files lie that entries name.
-    folder: Option<ImportFolder>,
+    folder: Option<ImportDir>,
     /// Files that go when the engine is synced.
     spent: Vec<ImportedFile>,
     /// Members changed in this turn: nobody is told before the engine is synced.

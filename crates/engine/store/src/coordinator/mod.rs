@@ -296,7 +296,7 @@ impl Coordinator {
             }
             ShardInput::Damage(files) => self.take_damage(files, out),
             ShardInput::DamageRemoved(file, is_gone) => self.damage_removed(&file, is_gone, out),
-            ShardInput::DiskRoom(room) => self.wide.disks.set_room(room),
+            ShardInput::DiskSpace(room) => self.wide.disks.set_room(room),
         }
     }
 

@@ -36,7 +36,7 @@ pub enum SnapshotName {
 
 /// A folder with the files of snapshots that come and go. Clones are the same folder.
 #[derive(Clone)]
-pub struct SnapshotFolder {
+pub struct SnapshotDir {
     shared: Arc<Shared>,
 }
 
@@ -65,7 +65,7 @@ pub struct KeptFree {
 
 /// Room for a snapshot that is being made or received.
 pub(super) struct SetAside {
-    folder: SnapshotFolder,
+    folder: SnapshotDir,
     bytes: u64,
 }
 
@@ -85,7 +85,7 @@ enum Part {
     Unfinished,
 }
 
-impl SnapshotFolder {
+impl SnapshotDir {
     /// Opens the folder `dir`, making it if need be, and removes what earlier processes left in it:
     /// everything of ours but the received snapshots named by `keep`, those of regions that are
     /// [`Applying`](crate::LocalState). Files with other names are left alone.

@@ -18,7 +18,7 @@ use storage::engine::{
 use storage::keys;
 
 use super::{
-    CHUNK_BYTES_MAX, CancelToken, SnapshotData, SnapshotError, SnapshotFile, SnapshotFolder,
+    CHUNK_BYTES_MAX, CancelToken, SnapshotData, SnapshotDir, SnapshotError, SnapshotFile,
     SnapshotKey, SnapshotName,
 };
 use crate::Absorbed;
@@ -55,7 +55,7 @@ impl fmt::Debug for BuildSnapshot {
     }
 }
 
-/// Files that were made, for [`SnapshotFolder::reader`].
+/// Files that were made, for [`SnapshotDir::reader`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotFiles {
     /// The region and log position of the files.
@@ -89,7 +89,7 @@ impl BuildSnapshot {
     pub fn run(
         self,
         engine: &dyn Engine,
-        folder: &SnapshotFolder,
+        folder: &SnapshotDir,
     ) -> Result<SnapshotFiles, SnapshotError> {
         // It may have waited for long, and whatever is there may be somebody's.
         self.check_wish()?;
@@ -132,7 +132,7 @@ impl BuildSnapshot {
     fn write_tables(
         &self,
         engine: &dyn Engine,
-        folder: &SnapshotFolder,
+        folder: &SnapshotDir,
         name: SnapshotName,
     ) -> Result<Vec<SnapshotFile>, SnapshotError> {
         let mut files = Vec::with_capacity(Cf::DATA.len());
@@ -196,7 +196,7 @@ impl InstallSnapshot {
     ///
     /// Not durable as a whole before the next sync of the engine; the batch that says Normal
     /// belongs before that sync.
-    pub fn run(&self, engine: &dyn Engine, folder: &SnapshotFolder) -> Result<(), SnapshotError> {
+    pub fn run(&self, engine: &dyn Engine, folder: &SnapshotDir) -> Result<(), SnapshotError> {
         assert_eq!(self.region.id, self.key.region, "the snapshot is of this region");
         let data = folder.data(self.key)?;
         if data.region != *self.region {
@@ -251,7 +251,7 @@ impl DiscardSnapshot {
     }
 
     /// May be run again. Files that cannot be removed are swept at the next start.
-    pub fn run(&self, folder: &SnapshotFolder) -> Result<(), SnapshotError> {
+    pub fn run(&self, folder: &SnapshotDir) -> Result<(), SnapshotError> {
         match self.kept.load(Ordering::Relaxed) {
             true => Ok(()),
             false => folder.remove(self.name),

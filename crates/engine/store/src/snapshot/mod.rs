@@ -55,7 +55,7 @@ use raft::LogPos;
 pub use self::cancel::{CancelOnDrop, CancelToken};
 pub use self::data::{SnapshotData, SnapshotFile};
 pub(crate) use self::directory::KeptImport;
-pub use self::directory::{KeptFree, SnapshotFolder, SnapshotName};
+pub use self::directory::{KeptFree, SnapshotDir, SnapshotName};
 pub use self::error::SnapshotError;
 pub use self::jobs::{BuildSnapshot, DestroyData, DiscardSnapshot, InstallSnapshot, SnapshotFiles};
 pub(crate) use self::jobs::{Doomed, holds_keys};

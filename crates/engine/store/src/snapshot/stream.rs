@@ -21,9 +21,7 @@ use crc32fast::Hasher;
 use storage::disk::{DiskFile, LONG_FILE_SYNC_BYTES};
 
 use super::directory::SetAside;
-use super::{
-    CHUNK_BYTES_MAX, SnapshotData, SnapshotError, SnapshotFolder, SnapshotKey, SnapshotName,
-};
+use super::{CHUNK_BYTES_MAX, SnapshotData, SnapshotDir, SnapshotError, SnapshotKey, SnapshotName};
 
 /// Reads a snapshot that was made here, for sending. The files have lost their names, so they are
 /// gone once the reader and all that [begin again](Self::rewound) are dropped.
@@ -41,7 +39,7 @@ struct Source {
     size: u64,
 }
 
-impl SnapshotFolder {
+impl SnapshotDir {
     /// Opens the files that were made for `to`. Works once. Nothing is left of them if it fails:
     /// one is [missing](SnapshotError::Missing) or has another size.
     pub fn reader(
@@ -139,7 +137,7 @@ impl SnapshotReader {
 /// The right to write the files of a received snapshot. When it goes they go too, unless they are
 /// to be kept.
 struct Claim {
-    folder: SnapshotFolder,
+    folder: SnapshotDir,
     key: SnapshotKey,
     keep: bool,
 }

@@ -37,7 +37,7 @@ const KINDS: [Kind; 2] = [Kind::Memory, Kind::Rocks];
 /// One store's engine and folder of snapshots.
 struct Site {
     engine: Arc<dyn Engine>,
-    folder: SnapshotFolder,
+    folder: SnapshotDir,
     dir: TempDir,
 }
 
@@ -112,8 +112,8 @@ impl Site {
     }
 }
 
-fn open_folder(dir: &Path, keep: &[SnapshotKey]) -> SnapshotFolder {
-    SnapshotFolder::open(Arc::new(RealDisk::new()), &dir.join("snap"), keep).expect("a folder")
+fn open_folder(dir: &Path, keep: &[SnapshotKey]) -> SnapshotDir {
+    SnapshotDir::open(Arc::new(RealDisk::new()), &dir.join("snap"), keep).expect("a folder")
 }
 
 fn installation(region: &Region) -> InstallSnapshot {

@@ -3,8 +3,8 @@
 //! | | writes that add data | deletions | writes that end a transaction |
 //! | --- | --- | --- | --- |
 //! | the voters with room are no majority | refused | taken | taken |
-//! | this disk is [short](DiskRoom::Short) | refused | taken | taken |
-//! | this disk has [no room](DiskRoom::None) | refused | a few | taken |
+//! | this disk is [short](DiskSpace::Short) | refused | taken | taken |
+//! | this disk has [no room](DiskSpace::None) | refused | a few | taken |
 //!
 //! A follower takes entries in order, so deletions cannot pass earlier writes that do not fit. The
 //! leader must therefore stop while its followers still have their reserve: a store that is short
@@ -19,7 +19,7 @@ use raft::Body;
 use storage::engine::Cf;
 
 use crate::command::{self, Admin, Command, Write};
-use crate::input::DiskRoom;
+use crate::input::DiskSpace;
 use crate::messages::{RaftMessage, StoreAlive};
 use crate::read::RegionViews;
 use crate::request::Proposal;
@@ -36,7 +36,7 @@ const LAST_DELETIONS_BYTES: usize = 1 << 20;
 pub(crate) struct Disks {
     /// Where the short disks are published, and the members of regions are found.
     views: Arc<RegionViews>,
-    own: DiskRoom,
+    own: DiskSpace,
     /// The tick of the last word from each remote store whose disk is short.
     others: BTreeMap<StoreId, u64>,
     /// The other stores have not heard of the last change.
@@ -85,16 +85,16 @@ fn take_last(taken: &mut usize, bytes: usize) -> bool {
 
 impl Disks {
     pub(crate) fn new(views: Arc<RegionViews>) -> Self {
-        let (own, others) = (DiskRoom::Enough, BTreeMap::new());
+        let (own, others) = (DiskSpace::Enough, BTreeMap::new());
         Self { views, own, others, is_untold: false, deletions_bytes: 0, records_bytes: 0 }
     }
 
     /// Whether this store's disk is below its reserve.
     pub(crate) fn is_short(&self) -> bool {
-        self.own != DiskRoom::Enough
+        self.own != DiskSpace::Enough
     }
 
-    pub(crate) fn set_room(&mut self, room: DiskRoom) {
+    pub(crate) fn set_room(&mut self, room: DiskSpace) {
         let was_short = self.is_short();
         self.own = room;
         self.is_untold |= was_short != self.is_short();
@@ -123,14 +123,14 @@ impl Disks {
             return self.views.full_disk_of(header.region_id);
         }
         let is_taken =
-            self.own != DiskRoom::None || take_last(&mut self.deletions_bytes, writes.byte_size());
+            self.own != DiskSpace::None || take_last(&mut self.deletions_bytes, writes.byte_size());
         (!is_taken).then_some(self.views.store_id())
     }
 
     /// Whether the disk takes the entries of a message. If not, the message counts as lost, and the
     /// leader sends the entries again until there is room.
     pub(crate) fn has_room_for(&mut self, message: &RaftMessage) -> bool {
-        if self.own != DiskRoom::None || message.region_id.is_system() {
+        if self.own != DiskSpace::None || message.region_id.is_system() {
             return true;
         }
         let Body::Append { entries, .. } = &message.message.body else { return true };

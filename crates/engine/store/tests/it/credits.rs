@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use crate::common::{Cluster, REGION};
 use base::{PeerId, Prng, RegionId, StoreId};
 use raft::Body;
-use store::{DiskRoom, Job, ShardConfig, ShardInput, SnapshotCredit};
+use store::{DiskSpace, Job, ShardConfig, ShardInput, SnapshotCredit};
 
 const LIMIT: u64 = 10;
 const LEFT: RegionId = RegionId(20);
@@ -103,10 +103,10 @@ fn every_region_eventually_gets_a_credit() {
 #[test]
 fn nothing_is_made_for_a_store_whose_disk_is_full() {
     let mut cluster = behind(8, 1);
-    cluster.node(3).inbox.push(ShardInput::DiskRoom(DiskRoom::Short));
+    cluster.node(3).inbox.push(ShardInput::DiskSpace(DiskSpace::Short));
     cluster.ticks(60);
     assert_eq!(cluster.snapshots, [], "nobody asked for files that find no room");
-    cluster.node(3).inbox.push(ShardInput::DiskRoom(DiskRoom::Enough));
+    cluster.node(3).inbox.push(ShardInput::DiskSpace(DiskSpace::Enough));
     cluster.ticks(60);
     assert_eq!(cluster.snapshots.len(), 3);
     for region in [REGION, LEFT, MIDDLE] {

@@ -7,7 +7,7 @@ use crate::common::{
 };
 use base::{PeerId, RegionId, StoreId};
 use raft::Body;
-use store::{DiskRoom, ShardConfig, ShardInput};
+use store::{DiskSpace, ShardConfig, ShardInput};
 
 /// A cluster of `size` stores whose group sleeps, and the place of its leader.
 fn sleeping(size: u64) -> (Cluster, usize) {
@@ -340,11 +340,11 @@ fn a_replica_removed_in_its_sleep_makes_room_for_a_part_of_the_region() {
 fn a_group_reports_caught_up_members_before_it_sleeps() {
     let mut cluster = Cluster::with(2, 1, ShardConfig::default());
     cluster.leader();
-    cluster.node(2).inbox.push(ShardInput::DiskRoom(DiskRoom::Short));
+    cluster.node(2).inbox.push(ShardInput::DiskSpace(DiskSpace::Short));
     cluster.change(REGION, &[learner(202, 2)]);
     cluster.ticks(60);
     assert_eq!(cluster.node(1).led[&REGION].pending, [PeerId(202)], "its snapshot finds no room");
-    cluster.node(2).inbox.push(ShardInput::DiskRoom(DiskRoom::Enough));
+    cluster.node(2).inbox.push(ShardInput::DiskSpace(DiskSpace::Enough));
     cluster.ticks(40);
     assert_eq!(cluster.node(1).led[&REGION].pending, []);
     cluster.ticks(40);

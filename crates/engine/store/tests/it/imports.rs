@@ -7,8 +7,8 @@ use base::{Epoch, Prng, TimeStamp, codec};
 use bytes::Bytes;
 use storage::engine::{Cf, Engine};
 use storage::keys;
-use store::import::{ImportFolder, ImportedFile};
-use store::snapshot::SnapshotFolder;
+use store::import::{ImportDir, ImportedFile};
+use store::snapshot::SnapshotDir;
 use store::{ImportRequest, RegionError, ShardInput};
 
 const TS: u64 = 70;
@@ -20,11 +20,11 @@ fn encoded(key: &[u8]) -> Vec<u8> {
 /// Makes a client's files on one store: records of `keys`, and a long value of the first.
 fn make(
     machine: &Machine,
-    folder: &SnapshotFolder,
+    folder: &SnapshotDir,
     epoch: Epoch,
     keys: &[&[u8]],
 ) -> [ImportedFile; 2] {
-    let folder = ImportFolder::new(folder);
+    let folder = ImportDir::new(folder);
     [Cf::Default, Cf::Write].map(|cf| {
         let path = folder.begin();
         let mut writer = machine.engine.sst_writer(cf, &path).expect("a table");
@@ -71,8 +71,8 @@ fn import_at(cluster: &mut Cluster, at: usize, files: &[ImportedFile]) -> Slot {
 
 /// Stores on which one of the files lies.
 fn holders(cluster: &Cluster, files: &[ImportedFile]) -> usize {
-    let has = |folder: &ImportFolder| files.iter().any(|file| folder.has(file).expect("a look"));
-    cluster.nodes.iter().filter(|node| has(&ImportFolder::new(&node.folder))).count()
+    let has = |folder: &ImportDir| files.iter().any(|file| folder.has(file).expect("a look"));
+    cluster.nodes.iter().filter(|node| has(&ImportDir::new(&node.folder))).count()
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn an_entry_with_files_may_be_applied_again_after_a_crash() {
     cluster.put(REGION, b"before", b"1");
     // The engine is as in the middle of the turn that applies the entry.
     let node = &cluster.nodes[victim];
-    let path = ImportFolder::new(&node.folder).begin();
+    let path = ImportDir::new(&node.folder).begin();
     let mut writer = node.machine.engine.sst_writer(Cf::Default, &path).expect("a table");
     let place = [&encoded(b"a")[..], &(!TS).to_be_bytes()].concat();
     writer.put(&keys::data_key(&place), b"default").expect("in order");

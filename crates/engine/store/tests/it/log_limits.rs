@@ -14,7 +14,7 @@ use proto::raft_cmdpb;
 use storage::engine::{Cf, Engine};
 use storage::log::LogBatch;
 use store::{
-    Applier, ApplyInput, ApplyOutbox, ApplyState, ApplyTask, DiskRoom, LogOutbox, LogWriter,
+    Applier, ApplyInput, ApplyOutbox, ApplyState, ApplyTask, DiskSpace, LogOutbox, LogWriter,
     RegionError, ShardConfig, ShardInput, Writes,
 };
 
@@ -290,7 +290,7 @@ fn a_cut_gets_a_flush_of_its_own_when_it_is_overdue_or_the_room_is_needed() {
     assert!(is_cut(&node), "overdue");
 
     let (mut node, now) = waiting_for_a_flush(ShardConfig::default());
-    node.inbox.push(ShardInput::DiskRoom(DiskRoom::Short));
+    node.inbox.push(ShardInput::DiskSpace(DiskSpace::Short));
     node.settle(now + TICK);
     assert!(is_cut(&node), "the disk is short");
 

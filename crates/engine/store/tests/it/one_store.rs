@@ -8,7 +8,7 @@ use prost::Message;
 use proto::raft_serverpb::RaftApplyState;
 use storage::engine::{Cf, Engine};
 use storage::keys;
-use store::{DiskRoom, RegionError, RequestHeader, ShardConfig, ShardInput, SplitRequest, Writes};
+use store::{DiskSpace, RegionError, RequestHeader, ShardConfig, ShardInput, SplitRequest, Writes};
 
 fn founded() -> Machine {
     let machine = Machine::new(1);
@@ -134,7 +134,7 @@ fn a_full_disk_refuses_writes_and_nothing_else() {
         node.settle(Instant(2));
         slot.is_ok()
     });
-    node.inbox.push(ShardInput::DiskRoom(DiskRoom::Short));
+    node.inbox.push(ShardInput::DiskSpace(DiskSpace::Short));
     let put = node.put(b"k", b"w");
     let read = node.read_index();
     node.settle(Instant(3));
@@ -149,7 +149,7 @@ fn a_full_disk_refuses_writes_and_nothing_else() {
     node.settle(Instant(4));
     assert!(last.is_ok(), "what ends something is taken");
     assert_eq!(node.get(b"k"), None);
-    node.inbox.push(ShardInput::DiskRoom(DiskRoom::Enough));
+    node.inbox.push(ShardInput::DiskSpace(DiskSpace::Enough));
     let put = node.put(b"k", b"w");
     node.settle(Instant(5));
     assert!(put.is_ok());

@@ -6,7 +6,7 @@ use pontoon_store as store;
 use crate::common::{Cluster, REGION, Slot, TICK, header_of};
 use base::{PeerId, Prng};
 use storage::engine::Cf;
-use store::{DiskRoom, RegionError, ShardInput, Writes};
+use store::{DiskSpace, RegionError, ShardInput, Writes};
 
 fn put(cluster: &mut Cluster, at: usize, key: &[u8], value: &[u8]) -> Slot {
     let slot = cluster.nodes[at].put(key, value);
@@ -144,7 +144,7 @@ fn a_follower_with_a_full_disk_waits_for_room() {
     let full = (leader + 1) % 3;
     cluster.put(REGION, b"before", b"v");
     cluster.ticks(3);
-    cluster.nodes[full].inbox.push(ShardInput::DiskRoom(DiskRoom::None));
+    cluster.nodes[full].inbox.push(ShardInput::DiskSpace(DiskSpace::None));
     for i in 0..20u8 {
         cluster.put(REGION, &[i], b"meanwhile");
     }
@@ -154,7 +154,7 @@ fn a_follower_with_a_full_disk_waits_for_room() {
     let log = cluster.nodes[full].machine.open_log_reader().last_index(REGION);
     let whole = cluster.nodes[leader].machine.open_log_reader().last_index(REGION);
     assert!(log + 20 <= whole, "it holds {log} entries of {whole}");
-    cluster.nodes[full].inbox.push(ShardInput::DiskRoom(DiskRoom::Enough));
+    cluster.nodes[full].inbox.push(ShardInput::DiskSpace(DiskSpace::Enough));
     cluster.ticks(10);
     cluster.check_equal(REGION);
     assert_eq!(cluster.snapshots, []);
@@ -167,7 +167,7 @@ fn a_group_lives_on_when_all_its_disks_are_short_of_room() {
     let heir = (cluster.leader() + 1) % 3;
     cluster.put(REGION, b"k", b"v");
     for node in &mut cluster.nodes {
-        node.inbox.push(ShardInput::DiskRoom(DiskRoom::Short));
+        node.inbox.push(ShardInput::DiskSpace(DiskSpace::Short));
     }
     cluster.tick();
     let mut last = Writes::new();
@@ -194,10 +194,10 @@ fn a_leader_with_room_takes_only_deletions_while_the_voters_with_room_are_no_maj
     let mut cluster = Cluster::new(3);
     let leader = cluster.leader();
     let followers = [(leader + 1) % 3, (leader + 2) % 3];
-    cluster.nodes[followers[0]].inbox.push(ShardInput::DiskRoom(DiskRoom::Short));
+    cluster.nodes[followers[0]].inbox.push(ShardInput::DiskSpace(DiskSpace::Short));
     cluster.ticks(2);
     cluster.put(REGION, b"k", b"a minority stops nothing");
-    cluster.nodes[followers[1]].inbox.push(ShardInput::DiskRoom(DiskRoom::Short));
+    cluster.nodes[followers[1]].inbox.push(ShardInput::DiskSpace(DiskSpace::Short));
     // Longer than a single word of a store holds.
     cluster.ticks(150);
     let refused = put(&mut cluster, leader, b"k", b"v");
@@ -207,7 +207,7 @@ fn a_leader_with_room_takes_only_deletions_while_the_voters_with_room_are_no_maj
     assert!(delete(&mut cluster, leader, b"k").is_ok());
     cluster.ticks(3);
     assert!(cluster.nodes.iter().all(|node| node.get(b"k").is_none()));
-    cluster.nodes[followers[0]].inbox.push(ShardInput::DiskRoom(DiskRoom::Enough));
+    cluster.nodes[followers[0]].inbox.push(ShardInput::DiskSpace(DiskSpace::Enough));
     cluster.ticks(2);
     assert_eq!(cluster.nodes[leader].views.full_disk_of(REGION), None);
 }
@@ -216,11 +216,11 @@ fn a_leader_with_room_takes_only_deletions_while_the_voters_with_room_are_no_maj
 fn a_disk_without_any_room_takes_only_a_few_deletions() {
     let mut cluster = Cluster::new(3);
     let leader = cluster.leader();
-    cluster.nodes[leader].inbox.push(ShardInput::DiskRoom(DiskRoom::None));
+    cluster.nodes[leader].inbox.push(ShardInput::DiskSpace(DiskSpace::None));
     let key = [b'k'; 400 << 10];
     let taken = [(); 3].map(|()| delete(&mut cluster, leader, &key).is_ok());
     assert_eq!(taken, [true, true, false]);
-    cluster.nodes[leader].inbox.push(ShardInput::DiskRoom(DiskRoom::Short));
+    cluster.nodes[leader].inbox.push(ShardInput::DiskSpace(DiskSpace::Short));
     assert!((0..5).all(|_| delete(&mut cluster, leader, &key).is_ok()));
 }
 
@@ -231,7 +231,7 @@ fn a_follower_without_any_room_takes_deletions_up_to_the_first_value() {
     let full = (leader + 1) % 3;
     [b"a", b"b"].iter().for_each(|key| cluster.put(REGION, *key, b"v"));
     cluster.ticks(3);
-    cluster.nodes[full].inbox.push(ShardInput::DiskRoom(DiskRoom::None));
+    cluster.nodes[full].inbox.push(ShardInput::DiskSpace(DiskSpace::None));
     assert!(delete(&mut cluster, leader, b"a").is_ok());
     cluster.put(REGION, b"c", b"v");
     assert!(delete(&mut cluster, leader, b"b").is_ok());
@@ -249,7 +249,7 @@ fn a_full_disk_shortens_the_log_but_leaves_what_a_silent_member_lacks() {
         |cluster: &Cluster| cluster.nodes[full].machine.open_log_reader().live_bytes_of(REGION);
     cluster.stop(silent as u64 + 1, None);
     (0..12u8).for_each(|key| cluster.put(REGION, &[key], &[0; 256 << 10]));
-    cluster.nodes[full].inbox.push(ShardInput::DiskRoom(DiskRoom::Short));
+    cluster.nodes[full].inbox.push(ShardInput::DiskSpace(DiskSpace::Short));
     cluster.ticks(60);
     assert!(log_bytes(&cluster) > 3 << 20);
     cluster.start(silent as u64 + 1);

@@ -27,7 +27,7 @@ use node::StoreHandle;
 use node::metrics::jobs::BackgroundJob;
 use storage::disk::RealDisk;
 use storage::encrypted::{Census, CountedFile};
-use store::import::ImportFolder;
+use store::import::ImportDir;
 
 use self::keys::Keys;
 pub(crate) use self::start::Unlocked;
@@ -206,7 +206,7 @@ impl Encryption {
         files.retain(|file| file.key != current);
         counted.left_files = files.len() as u64;
         counted.left_bytes = files.iter().map(|file| file.bytes).sum();
-        counted.importing = files.iter().find_map(|file| ImportFolder::region_of(&file.path));
+        counted.importing = files.iter().find_map(|file| ImportDir::region_of(&file.path));
         *lock(&self.0.counted) = counted;
         Ok(files)
     }

@@ -79,13 +79,13 @@ pub(super) enum Verdict {
 }
 
 /// The rounds of one ticket. A round begins after the last round was judged.
-pub(super) struct RollCall {
+pub(super) struct DiscoveryRounds {
     own: Empty,
     /// The tickets of the last round, if that round allowed a founding.
     agreed: Option<Vec<Ticket>>,
 }
 
-impl RollCall {
+impl DiscoveryRounds {
     pub(super) fn new(ticket: Ticket, join: &[String], api_version: &str) -> Self {
         assert!(!join.is_empty(), "a roll call needs names");
         let (join, api_version) = (named_nodes(join), api_version.to_owned());

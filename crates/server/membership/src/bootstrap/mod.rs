@@ -28,7 +28,7 @@ use net::Acceptor;
 use store::StoreIdent;
 use tokio::sync::watch;
 
-use self::decision::{Answer, Empty, RollCall, Ticket, Verdict};
+use self::decision::{Answer, DiscoveryRounds, Empty, Ticket, Verdict};
 pub(crate) use self::endpoint::{refusal, request};
 use crate::{JoinError, Joiner};
 
@@ -46,7 +46,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(5);
 const BACKLOG: u32 = 128;
 
 /// An empty node among the nodes that its joiner names.
-pub struct Gathering<'a> {
+pub struct Discovery<'a> {
     joiner: &'a Joiner<'a>,
     next_log: Instant,
 }
@@ -59,7 +59,7 @@ pub enum Failure {
     Join(JoinError),
 }
 
-impl<'a> Gathering<'a> {
+impl<'a> Discovery<'a> {
     pub fn new(joiner: &'a Joiner<'a>) -> Self {
         Self { joiner, next_log: Instant::now() + FIRST_LOG }
     }
@@ -125,7 +125,7 @@ impl<'a> Gathering<'a> {
         own: &watch::Sender<Option<Empty>>,
     ) -> (Option<(ClusterId, String)>, bool) {
         let Joiner { dialer, advertise, targets, api_version, .. } = *self.joiner;
-        let mut call = RollCall::new(ticket, targets, api_version.name());
+        let mut call = DiscoveryRounds::new(ticket, targets, api_version.name());
         own.send_replace(Some(call.own().clone()));
         loop {
             let round = join_all(call.own().join.iter().map(|at| endpoint::ask(dialer, at)));

@@ -3,7 +3,7 @@
 
 use base::{ClusterId, Prng};
 
-use super::decision::{Answer, Member, RollCall, Ticket, Verdict};
+use super::decision::{Answer, DiscoveryRounds, Member, Ticket, Verdict};
 
 /// Node N has the address "N". The last node is a twin: it takes the address "0" for its own.
 const NODES: usize = 5;
@@ -14,7 +14,7 @@ const FOREIGN: ClusterId = ClusterId(u64::MAX);
 
 enum Process {
     Down,
-    Calling(RollCall, Vec<Option<Answer>>),
+    Calling(DiscoveryRounds, Vec<Option<Answer>>),
     /// Asks the cluster for a store id.
     Joining(ClusterId),
     /// The identity is chosen, and not yet on the disk.
@@ -85,7 +85,7 @@ impl World {
 
     fn start(&mut self, number: usize) -> Process {
         let node = &self.nodes[number];
-        let call = RollCall::new(Ticket(self.random.next_u64()), &node.join, "V1");
+        let call = DiscoveryRounds::new(Ticket(self.random.next_u64()), &node.join, "V1");
         match node.disk {
             Some(_) => Process::Serving,
             None => Process::Calling(call, vec![None; node.join.len()]),
@@ -191,14 +191,15 @@ fn nodes_that_keep_their_disks_end_in_one_cluster() {
 #[test]
 fn a_node_that_waits_names_the_obstacle() {
     let empty = |ticket, names| {
-        let mut own = RollCall::new(Ticket(ticket), &list(names), "V1").own().clone();
+        let mut own = DiscoveryRounds::new(Ticket(ticket), &list(names), "V1").own().clone();
         own.first = Some(Ticket(1));
         Answer::Empty(own)
     };
-    let of_version_2 = Answer::Empty(RollCall::new(Ticket(2), &list("ab"), "V2").own().clone());
+    let of_version_2 =
+        Answer::Empty(DiscoveryRounds::new(Ticket(2), &list("ab"), "V2").own().clone());
     let of = |cluster, advertise| member(ClusterId(cluster), advertise, "ab");
     let judge = |ticket, rounds: &[[Answer; 2]]| {
-        let mut call = RollCall::new(Ticket(ticket), &list("Ba"), "V1");
+        let mut call = DiscoveryRounds::new(Ticket(ticket), &list("Ba"), "V1");
         rounds.iter().map(|round| call.judge(round)).collect::<Vec<_>>().pop().unwrap()
     };
     let both = [empty(1, "ab"), empty(2, "ab")];
@@ -229,7 +230,7 @@ fn a_node_that_waits_names_the_obstacle() {
 fn two_stores_of_an_earlier_release_are_joined_under_other_names() {
     let (cluster, silent) = (ClusterId(7), Answer::Silent("no answer".to_owned()));
     let old = |name: &str| Answer::Member(Member { cluster, advertise: name.into(), join: None });
-    let judge = |answers| RollCall::new(Ticket(1), &list("abc"), "1").judge(answers);
+    let judge = |answers| DiscoveryRounds::new(Ticket(1), &list("abc"), "1").judge(answers);
     let (one, two) = ([silent.clone(), old("x"), silent.clone()], [silent, old("x"), old("y")]);
     assert!(matches!(judge(&one), Verdict::Wait(_)));
     assert_eq!(judge(&two), Verdict::Join(cluster, "b".to_owned()));

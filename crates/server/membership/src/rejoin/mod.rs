@@ -29,7 +29,7 @@ use std::time::{Duration, Instant};
 
 use config::data_files::{IDENTITY, MEMBERS, REJOIN, is_rejoining};
 use config::{Config, Setup};
-use data_dir::{DataFolder, aside};
+use data_dir::{DataDir, aside};
 use net::Dialer;
 use store::StoreIdent;
 
@@ -128,7 +128,7 @@ impl Damage {
         let mut addresses = [self.others.clone(), known.addresses()].concat();
         addresses.retain(|address| *address != advertise);
         let identity = check_directory(path, &addresses)?;
-        let folder = DataFolder::open(config).await.map_err(Refusal::local)?;
+        let folder = DataDir::open(config).await.map_err(Refusal::local)?;
         let (certificates, _) = config.security.open(&advertise).map_err(Refusal::local)?;
         let dialer = Dialer::new(certificates);
         log_in(&dialer, config, &folder, &identity);
@@ -188,7 +188,7 @@ pub fn unknown_store(folder: &Path) -> String {
 }
 
 /// A node shows its proof, as it did before. Without a proof a login may serve, or a certificate.
-fn log_in(dialer: &Dialer, config: &Config, folder: &DataFolder, identity: &Identity) {
+fn log_in(dialer: &Dialer, config: &Config, folder: &DataDir, identity: &Identity) {
     if let Some(proof) = identity.proof(folder.encryption.keyring().as_deref()) {
         dialer.credential().set(proof);
     } else if let Ok(Some((user, password))) = config.security.join_login() {
@@ -224,7 +224,7 @@ pub fn has_left(folder: &Path) -> io::Result<bool> {
 
 /// The identity of a new store in the cluster of the `old` store.
 pub async fn join(
-    (config, folder): (&Config, &DataFolder),
+    (config, folder): (&Config, &DataDir),
     old: &Identity,
     joiner: Joiner<'_>,
 ) -> Result<StoreIdent, JoinError> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::is_shown_proof;
-use data_dir::DataFolder;
+use data_dir::DataDir;
 use encryption::Keyring;
 use node::StoreHandle;
 use store::StoreIdent;
@@ -30,7 +30,7 @@ pub struct Watch {
 }
 
 impl Watch {
-    pub fn new(folder: &DataFolder, store: &StoreHandle, remote: &Remote) -> Self {
+    pub fn new(folder: &DataDir, store: &StoreHandle, remote: &Remote) -> Self {
         let (folder, keys) = (folder.path().to_owned(), folder.encryption.keyring());
         Self { folder, keys, store: store.clone(), remote: remote.clone() }
     }

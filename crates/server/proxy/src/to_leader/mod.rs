@@ -34,7 +34,7 @@ use membership::LocalMembers;
 use net::Dialer;
 use node::PlacementHost;
 use node::pd::members::Membership;
-use node::users::{self, Caller};
+use node::users::{self, AuthInfo};
 use placement::Members;
 use placement::etcd::only_reads;
 use proto::etcdserverpb::lease_client::LeaseClient;
@@ -226,7 +226,7 @@ impl Forwarder {
             .map(|leader| Route::There(Way { link: link.clone(), leader }))
     }
 
-    fn sign(&self, caller: Option<&Caller>, headers: &mut HeaderMap) {
+    fn sign(&self, caller: Option<&AuthInfo>, headers: &mut HeaderMap) {
         headers.insert(PASSED_ON, HeaderValue::from_static("1"));
         users::pass_on(caller, self.members.dialer().credential(), headers);
     }
@@ -254,7 +254,7 @@ impl Forwarder {
         mut request: hyper::Request<Body>,
         lost: fn() -> Status,
     ) -> Option<Response> {
-        let caller = Caller::of(request.extensions()).cloned();
+        let caller = AuthInfo::of(request.extensions()).cloned();
         if let Some(write) = peek::operation(&mut request).await.filter(fits_bundle) {
             let mut signed = HeaderMap::new();
             self.sign(caller.as_ref(), &mut signed);
@@ -310,7 +310,7 @@ impl Membership for Forwarder {
     fn keep_alive(
         &self,
         request: LeaseKeepAliveRequest,
-        caller: Option<Caller>,
+        caller: Option<AuthInfo>,
     ) -> BoxFuture<'_, Result<LeaseKeepAliveResponse, Status>> {
         Box::pin(async move {
             let Some(Route::There(Way { leader, .. })) = self.leader().await else {

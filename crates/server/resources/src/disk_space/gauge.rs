@@ -8,9 +8,9 @@ use node::StoreHandle;
 use node::local_store::GcTask;
 use storage::engine::RocksEngine;
 use store::snapshot::KeptFree;
-use store::{DiskRoom, ShardInput};
+use store::{DiskSpace, ShardInput};
 
-use super::{DiskWatch, Stop};
+use super::{DiskMonitor, Stop};
 
 /// The bounds of the time between two looks.
 const LOOK_INTERVAL_MIN: Duration = Duration::from_millis(10);
@@ -27,7 +27,7 @@ const LOG_PAUSE: Duration = Duration::from_secs(5);
 /// Measures the disk of a store.
 #[derive(Clone)]
 pub(super) struct Gauge {
-    pub(super) disk: DiskWatch,
+    pub(super) disk: DiskMonitor,
     pub(super) engine: RocksEngine,
     pub(super) store: StoreHandle,
     pub(super) signals: Arc<Signals>,
@@ -67,7 +67,7 @@ impl Gauge {
     /// Tells the store whenever it has another kind of room, until the node stops.
     pub(super) fn run(self, stop: &Stop) {
         let reserve = self.disk.reserve;
-        let mut known = DiskRoom::Enough;
+        let mut known = DiskSpace::Enough;
         let mut logged = (known, None::<Instant>);
         let began = Instant::now();
         loop {
@@ -75,8 +75,8 @@ impl Gauge {
             let free = self.free();
             self.store.gc().set_out_of_room(free < reserve.floor);
             let room = reserve.room(free, known);
-            self.signals.was_short.fetch_or(room != DiskRoom::Enough, Ordering::Relaxed);
-            self.engine.fit_log(base::Instant::ZERO + began.elapsed(), room == DiskRoom::Enough);
+            self.signals.was_short.fetch_or(room != DiskSpace::Enough, Ordering::Relaxed);
+            self.engine.fit_log(base::Instant::ZERO + began.elapsed(), room == DiskSpace::Enough);
             if room != known {
                 self.tell(room);
                 known = room;
@@ -93,27 +93,27 @@ impl Gauge {
         }
     }
 
-    fn log(&self, room: DiskRoom, free: u64) {
+    fn log(&self, room: DiskSpace, free: u64) {
         let folder = self.disk.folder.as_deref().unwrap_or("".as_ref()).display();
         let (free_mib, reserve_mib) = (free >> 20, self.disk.reserve.writes >> 20);
         match room {
-            DiskRoom::Enough => tracing::info!(%folder, free_mib, "disk has space again"),
-            DiskRoom::Short => tracing::error!(
+            DiskSpace::Enough => tracing::info!(%folder, free_mib, "disk has space again"),
+            DiskSpace::Short => tracing::error!(
                 %folder,
                 free_mib,
                 reserve_mib,
                 "disk full, writes are refused; deletions are taken (docs/full-disk.md)"
             ),
-            DiskRoom::None => {
+            DiskSpace::None => {
                 tracing::error!(%folder, free_mib, "disk full, no new data are replicated here");
             }
         }
     }
 
-    fn tell(&self, room: DiskRoom) {
+    fn tell(&self, room: DiskSpace) {
         // A store that has stopped need not know.
-        let _ = self.store.tell(ShardInput::DiskRoom(room));
-        if room != DiskRoom::Enough {
+        let _ = self.store.tell(ShardInput::DiskSpace(room));
+        if room != DiskSpace::Enough {
             // Garbage that was too little for a sweep counts now.
             self.store.gc().ask(GcTask::Sweep);
         }

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use config::{Config, StorageConfig};
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
-use data_dir::DataFolder;
+use data_dir::DataDir;
 use node::StoreHandle;
 use storage::engine::{RocksEngine, RocksOptions};
 use storage::log::LogOptions;
@@ -38,7 +38,7 @@ const SPARE_PARTS: u64 = 64;
 
 /// Looks at the file system of one folder.
 #[derive(Clone, Debug)]
-pub struct DiskWatch {
+pub struct DiskMonitor {
     /// None for a node in memory, which reports no end of space.
     folder: Option<PathBuf>,
     reserve: Reserve,
@@ -63,9 +63,9 @@ impl Stop {
     }
 }
 
-impl DiskWatch {
+impl DiskMonitor {
     /// The watch of a node's data folder.
-    pub fn of(config: &Config, folder: &DataFolder) -> Self {
+    pub fn of(config: &Config, folder: &DataDir) -> Self {
         if folder.is_in_memory() {
             let space = Arc::new(Mutex::new((MEMORY_BYTES, MEMORY_BYTES)));
             return Self { folder: None, reserve: Reserve::default(), space };
@@ -145,7 +145,7 @@ impl DiskWatch {
         &self,
         engine: Option<RocksEngine>,
         store: &StoreHandle,
-        folder: &DataFolder,
+        folder: &DataDir,
     ) -> std::io::Result<Option<DiskThreads>> {
         let Some(engine) = engine else { return Ok(None) };
         let (stop, stopped) = crossbeam_channel::bounded(0);
@@ -171,7 +171,7 @@ mod tests {
     fn a_small_disk_has_fewer_spare_files_of_the_log() {
         let spares = |mib: u64| {
             let space = Arc::new(Mutex::new((mib << 20, 0)));
-            let disk = DiskWatch { folder: None, reserve: Reserve::default(), space };
+            let disk = DiskMonitor { folder: None, reserve: Reserve::default(), space };
             disk.fit_log(LogOptions::default()).spare_segments_max
         };
         assert_eq!([160, 1_000, 1_024, 100_000, 0].map(spares), [1, 1, 2, 4, 4]);

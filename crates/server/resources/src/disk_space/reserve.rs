@@ -10,7 +10,7 @@
 //!
 //! Each kind of work stops while the work that undoes it still has room.
 
-use store::DiskRoom;
+use store::DiskSpace;
 
 /// Two segments of the raft log.
 const FLOOR_BYTES: u64 = 16 << 20;
@@ -37,10 +37,10 @@ impl Reserve {
     }
 
     /// The state of a disk that has `free` bytes, and had the state `before`.
-    pub(super) fn room(&self, free: u64, before: DiskRoom) -> DiskRoom {
+    pub(super) fn room(&self, free: u64, before: DiskSpace) -> DiskSpace {
         let spare = |is_below| if is_below { self.writes / SPARE_PARTS } else { 0 };
-        let writes = self.writes + spare(before != DiskRoom::Enough);
-        DiskRoom::of(free, writes, self.deletions + spare(before == DiskRoom::None))
+        let writes = self.writes + spare(before != DiskSpace::Enough);
+        DiskSpace::of(free, writes, self.deletions + spare(before == DiskSpace::None))
     }
 
     /// The room for a rewrite. Below the floor, half of the rest lets a dead file go.
@@ -74,11 +74,11 @@ mod tests {
     #[test]
     fn a_short_disk_has_room_again_only_with_some_to_spare() {
         let reserve = Reserve::of(6_144 * MIB, 256 * MIB, 32 * MIB);
-        assert_eq!(reserve.room(257 * MIB, DiskRoom::Enough), DiskRoom::Enough);
-        assert_eq!(reserve.room(255 * MIB, DiskRoom::Enough), DiskRoom::Short);
-        assert_eq!(reserve.room(257 * MIB, DiskRoom::Short), DiskRoom::Short);
-        assert_eq!(reserve.room(261 * MIB, DiskRoom::Short), DiskRoom::Enough);
-        assert_eq!(reserve.room(95 * MIB, DiskRoom::Short), DiskRoom::None);
-        assert_eq!(reserve.room(97 * MIB, DiskRoom::None), DiskRoom::None);
+        assert_eq!(reserve.room(257 * MIB, DiskSpace::Enough), DiskSpace::Enough);
+        assert_eq!(reserve.room(255 * MIB, DiskSpace::Enough), DiskSpace::Short);
+        assert_eq!(reserve.room(257 * MIB, DiskSpace::Short), DiskSpace::Short);
+        assert_eq!(reserve.room(261 * MIB, DiskSpace::Short), DiskSpace::Enough);
+        assert_eq!(reserve.room(95 * MIB, DiskSpace::Short), DiskSpace::None);
+        assert_eq!(reserve.room(97 * MIB, DiskSpace::None), DiskSpace::None);
     }
 }

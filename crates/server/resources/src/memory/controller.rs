@@ -9,7 +9,7 @@ const TICKS_REFUSED_MAX: u32 = 20;
 
 /// The latest decision: the cache size, and whether to refuse work.
 #[derive(Debug)]
-pub(super) struct Keeper {
+pub(super) struct MemoryController {
     /// The size of the cache while there is room.
     wanted: u64,
     cache: u64,
@@ -22,7 +22,7 @@ pub(super) struct Keeper {
     shared: u64,
 }
 
-impl Keeper {
+impl MemoryController {
     pub(super) fn new(cache: u64) -> Self {
         Self {
             wanted: cache,
@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn the_cache_gives_way_and_comes_back() {
-        let mut keeper = Keeper::new(600 * MIB);
+        let mut keeper = MemoryController::new(600 * MIB);
         keeper.look(900 * MIB, 500 * MIB, 1_000 * MIB);
         assert_eq!(keeper.cache(0), 600 * MIB, "there is room");
         keeper.look(1_037 * MIB, 500 * MIB, 1_000 * MIB);
@@ -120,7 +120,7 @@ mod tests {
 
     #[test]
     fn the_cache_follows_a_new_size() {
-        let mut keeper = Keeper::new(600 * MIB);
+        let mut keeper = MemoryController::new(600 * MIB);
         for wanted in [100 * MIB, 700 * MIB] {
             keeper.want(wanted);
             (0..10).for_each(|_| keeper.look(200 * MIB, 100 * MIB, 1_000 * MIB));
@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn the_cache_lends_what_claims_need_beyond_the_free_memory() {
-        let mut keeper = Keeper::new(900 * MIB);
+        let mut keeper = MemoryController::new(900 * MIB);
         keeper.look(1_100 * MIB, 900 * MIB, 1_600 * MIB);
         let cache = [0, 400, 500, 2_000].map(|claimed| keeper.cache(claimed * MIB));
         assert_eq!(cache, [900 * MIB, 900 * MIB, 800 * MIB, CACHE_MIN]);
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn calls_are_refused_only_when_the_cache_has_nothing_left_to_give() {
-        let mut keeper = Keeper::new(600 * MIB);
+        let mut keeper = MemoryController::new(600 * MIB);
         keeper.look(1_500 * MIB, 600 * MIB, 1_000 * MIB);
         assert!(!keeper.refuses() && keeper.cache(0) < 100 * MIB);
         keeper.look(1_500 * MIB, keeper.cache(0), 1_000 * MIB);
@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     fn a_refusal_that_frees_nothing_ends_within_an_eighth_above_the_limit() {
-        let mut keeper = Keeper::new(CACHE_MIN);
+        let mut keeper = MemoryController::new(CACHE_MIN);
         let mut refusals = |mib: u64, ticks: usize| {
             let look = |_: &usize| {
                 keeper.tick();

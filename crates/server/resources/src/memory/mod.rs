@@ -22,7 +22,7 @@ use config::{ByteSize, Config, Cores, MemoryLimit, StorageConfig};
 use node::memory::MemoryBudget;
 use storage::engine::BlockCache;
 
-use self::controller::{Keeper, is_far_above};
+use self::controller::{MemoryController, is_far_above};
 
 /// Time between two measurements.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
@@ -97,7 +97,7 @@ struct Cache {
     /// None for data in memory.
     blocks: Option<BlockCache>,
     capacity: u64,
-    keeper: Keeper,
+    keeper: MemoryController,
     limit: u64,
 }
 
@@ -173,7 +173,12 @@ impl MemoryWatch {
             BEGAN_SMALL.store(false, Ordering::Relaxed);
         }
         let capacity = u64::from(config.storage.block_cache_mib) << 20;
-        let cache = Cache { blocks, capacity, keeper: Keeper::new(capacity), limit: u64::MAX / 2 };
+        let cache = Cache {
+            blocks,
+            capacity,
+            keeper: MemoryController::new(capacity),
+            limit: u64::MAX / 2,
+        };
         let cache = Arc::new(Mutex::new(cache));
         let lender = Arc::downgrade(&cache);
         budget.lend_from(move |claimed| {

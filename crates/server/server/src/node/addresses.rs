@@ -9,7 +9,7 @@ use tokio::net::TcpSocket;
 use super::{StartError, listen_error};
 
 /// The addresses of a node, and its certificates.
-pub(super) struct Reach {
+pub(super) struct NodeAddresses {
     pub(super) listen: SocketAddr,
     /// `host:port`.
     pub(super) advertise: String,
@@ -30,7 +30,7 @@ pub(super) struct Port {
     pub(super) takes_recorded_version: bool,
 }
 
-impl Reach {
+impl NodeAddresses {
     pub(super) fn has_port(&self) -> bool {
         self.listen.port() != 0
     }

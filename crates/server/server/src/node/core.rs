@@ -25,7 +25,7 @@ use threads::{OnFatal, OnReport, Parts, Peers, SweeperThread, Threads, processor
 use tokio::sync::{mpsc, watch};
 
 use super::disk::Opened;
-use super::{Reach, StartError};
+use super::{NodeAddresses, StartError};
 use crate::network::GrpcNetwork;
 
 /// Locks in memory are handed over within this time, or lost, before a region is cut, merges or is
@@ -53,7 +53,7 @@ impl Core {
         ident: &StoreIdent,
         opened: Opened,
         known: KnownMembers,
-        reach: &Reach,
+        reach: &NodeAddresses,
     ) -> Result<Self, StartError> {
         let Opened { engine, gc, log, recovered, snapshots } = opened;
         let (metrics, views) = (metrics(config), Arc::new(RegionViews::new(ident.store_id)));
@@ -240,7 +240,7 @@ fn remote(
     engine: &Arc<dyn Engine>,
     views: &Arc<RegionViews>,
     known: &KnownMembers,
-    reach: &Reach,
+    reach: &NodeAddresses,
 ) -> Remote {
     let engine = engine.clone();
     let views = views.clone();

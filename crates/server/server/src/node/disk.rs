@@ -7,12 +7,12 @@ use std::time::Duration;
 use base::limits::RAFT_INIT_LOG_INDEX;
 use base::{ClusterId, Prng, RegionId, StoreId};
 use config::{ApiVersionName, Config, Cores, join_login_warning};
-use data_dir::DataFolder;
-use membership::bootstrap::{Failure, Gathering};
+use data_dir::DataDir;
+use membership::bootstrap::{Discovery, Failure};
 use membership::{Joiner, KnownMembers};
 use node::lifecycle::bootstrap::{founder, identity, system_region};
 use node::local_store::Gc;
-use resources::disk_space::DiskWatch;
+use resources::disk_space::DiskMonitor;
 use resources::open_files::OpenFiles;
 use runtime::clock::Clock;
 use storage::disk::{Disk as Medium, MemoryDisk, RealDisk};
@@ -21,11 +21,11 @@ use storage::engine::{
     BlockCache, Engine, EngineError, EngineErrorKind, MemoryEngine, RocksEngine, RocksOptions,
 };
 use storage::log::{LogOptions, RaftLog};
-use store::snapshot::SnapshotFolder;
+use store::snapshot::SnapshotDir;
 use store::{LocalState, RecoverError, Recovered, ReplicaStart, StoreIdent, bootstrap};
 use threads::step_aside;
 
-use super::{Reach, StartError, listen_error};
+use super::{NodeAddresses, StartError, listen_error};
 
 /// Engine and log, open.
 pub(super) struct Disk {
@@ -46,7 +46,7 @@ pub(super) struct Opened {
     pub(super) gc: Gc,
     pub(super) log: RaftLog,
     pub(super) recovered: Recovered,
-    pub(super) snapshots: SnapshotFolder,
+    pub(super) snapshots: SnapshotDir,
 }
 
 impl Opened {
@@ -68,14 +68,14 @@ impl Disk {
     pub(super) fn open(
         config: &Config,
         cores: Cores,
-        folder: &DataFolder,
+        folder: &DataDir,
         clock: &Clock,
     ) -> Result<Self, StartError> {
         let gc = Gc::new();
         let (disk, engine, rocks) = Self::media(config, cores, folder, &gc)?;
         gc.state().recall(&*engine)?;
         let log_options = LogOptions { salt: random(clock), ..LogOptions::default() };
-        let log_options = DiskWatch::of(config, folder).fit_log(log_options);
+        let log_options = DiskMonitor::of(config, folder).fit_log(log_options);
         let keys = folder.encryption.keyring().unwrap_or_default();
         let log = RaftLog::open_with_keys(disk.clone(), keys, &folder.log(), log_options)?;
         let disk = Self { engine, rocks, gc, disk, log };
@@ -130,14 +130,14 @@ impl Disk {
     fn media(
         config: &Config,
         cores: Cores,
-        folder: &DataFolder,
+        folder: &DataDir,
         gc: &Gc,
     ) -> Result<Media, StartError> {
         if folder.is_in_memory() {
             let disk = Arc::new(MemoryDisk::new());
             return Ok((disk.clone(), Arc::new(MemoryEngine::with_disk(disk)), None));
         }
-        let options = DiskWatch::of(config, folder).fit(rocks(config, gc));
+        let options = DiskMonitor::of(config, folder).fit(rocks(config, gc));
         let keys = folder.encryption.keyring();
         let disk: Arc<dyn Medium> = match keys.clone() {
             Some(keys) => {
@@ -166,9 +166,9 @@ impl Disk {
     pub(super) async fn identity(
         &self,
         config: &mut Config,
-        folder: &DataFolder,
+        folder: &DataDir,
         clock: &Clock,
-        reach: &Reach,
+        reach: &NodeAddresses,
     ) -> Result<(StoreIdent, bool), StartError> {
         if reach.takes_recorded_version {
             self.adopt_version(config)?;
@@ -196,7 +196,7 @@ impl Disk {
         }
         let joined = match (reach.gathers, config.join.is_empty()) {
             (true, _) => {
-                let gathered = Box::pin(Gathering::new(&joiner).run(|| random(clock))).await;
+                let gathered = Box::pin(Discovery::new(&joiner).run(|| random(clock))).await;
                 gathered.map_err(|failure| match failure {
                     Failure::Listen(cause) => listen_error(reach.listen, cause),
                     Failure::Join(error) => error.into(),
@@ -214,7 +214,7 @@ impl Disk {
     /// Brings engine and log together.
     pub(super) fn recover(
         mut self,
-        folder: &DataFolder,
+        folder: &DataDir,
         ident: &StoreIdent,
     ) -> Result<Opened, StartError> {
         system_region(&*self.engine, &mut self.log, ident)?;
@@ -233,7 +233,7 @@ impl Disk {
         }
         let Self { engine, gc, disk, mut log, .. } = self;
         recovered.repair(&mut log)?;
-        let snapshots = SnapshotFolder::open(disk, &folder.snapshots(), &recovered.installing())?;
+        let snapshots = SnapshotDir::open(disk, &folder.snapshots(), &recovered.installing())?;
         Ok(Opened { engine, gc, log, recovered, snapshots })
     }
 }

@@ -3,21 +3,21 @@
 use std::path::Path;
 
 use config::{ApiVersionName, Config};
-use data_dir::{DataFolder, FolderError, unusable};
+use data_dir::{DataDir, FolderError, unusable};
 use membership::Joiner;
 use membership::rejoin::{self, Identity};
 use runtime::clock::Clock;
 use storage::engine::{EngineError, EngineErrorKind};
 use store::{StoreIdent, bootstrap};
 
-use super::{Disk, Reach, StartError, join_timeout};
+use super::{Disk, NodeAddresses, StartError, join_timeout};
 
 /// Also returns whether the store has just joined.
 pub(super) async fn identify(
     disk: &Disk,
     config: &mut Config,
-    folder: &DataFolder,
-    (clock, reach): (&Clock, &Reach),
+    folder: &DataDir,
+    (clock, reach): (&Clock, &NodeAddresses),
 ) -> Result<(StoreIdent, bool), StartError> {
     let path = folder.path();
     let io = |cause| FolderError::Io { path: path.to_owned(), cause };
@@ -44,8 +44,8 @@ pub(super) async fn identify(
 
 async fn join_anew(
     config: &Config,
-    folder: &DataFolder,
-    reach: &Reach,
+    folder: &DataDir,
+    reach: &NodeAddresses,
 ) -> Result<StoreIdent, StartError> {
     if !reach.has_port() {
         return Err(StartError::Shared);

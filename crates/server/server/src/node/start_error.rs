@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use config::ConfigError;
 use data_dir::FolderError;
 use membership::{JoinError, LinkError};
-use node::lifecycle::bootstrap::FoundingError;
-use node::lifecycle::startup::StartUpError;
+use node::lifecycle::bootstrap::ClusterBootstrapError;
+use node::lifecycle::startup::StartupError;
 use storage::engine::{EngineError, EngineErrorKind};
 use storage::log::LogError;
 use store::RecoverError;
@@ -114,25 +114,25 @@ impl StartError {
     }
 }
 
-impl From<StartUpError> for StartError {
-    fn from(error: StartUpError) -> Self {
+impl From<StartupError> for StartError {
+    fn from(error: StartupError) -> Self {
         match error {
-            StartUpError::Founding(error) => error.into(),
-            StartUpError::Placement(error) => Self::Placement(error),
+            StartupError::Bootstrap(error) => error.into(),
+            StartupError::Placement(error) => Self::Placement(error),
         }
     }
 }
 
-impl From<FoundingError> for StartError {
-    fn from(error: FoundingError) -> Self {
+impl From<ClusterBootstrapError> for StartError {
+    fn from(error: ClusterBootstrapError) -> Self {
         match error {
-            FoundingError::Engine(error) => Self::Engine(error),
-            FoundingError::Log(error) => Self::Log(error),
-            FoundingError::Identity(error) => Self::Identity(error),
-            FoundingError::ApiVersion { found, asked } => Self::ApiVersion { found, asked },
-            FoundingError::UnknownApiVersion(version) => Self::UnknownApiVersion(version),
-            FoundingError::Bootstrap(cause) => Self::Bootstrap(cause),
-            FoundingError::Stopped => Self::Stopped,
+            ClusterBootstrapError::Engine(error) => Self::Engine(error),
+            ClusterBootstrapError::Log(error) => Self::Log(error),
+            ClusterBootstrapError::Identity(error) => Self::Identity(error),
+            ClusterBootstrapError::ApiVersion { found, asked } => Self::ApiVersion { found, asked },
+            ClusterBootstrapError::UnknownApiVersion(version) => Self::UnknownApiVersion(version),
+            ClusterBootstrapError::Bootstrap(cause) => Self::Bootstrap(cause),
+            ClusterBootstrapError::Stopped => Self::Stopped,
         }
     }
 }

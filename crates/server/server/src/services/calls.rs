@@ -70,7 +70,7 @@ impl Calls {
     ) -> Task {
         let (kv, pd, backups) = (self.kv.clone(), self.pd.clone(), self.backups.clone());
         let node = log::Node { link: link.clone(), kv, pd, backups, etcd: etcd.clone() };
-        log::task(node, log::Pace::default(), closed.clone())
+        log::task(node, log::Intervals::default(), closed.clone())
     }
 
     /// The cluster.

@@ -34,7 +34,7 @@ mod tests;
 
 use std::sync::Arc;
 
-use auth::Gate;
+use auth::Authenticator;
 use auth::restricted::StoreServer;
 use config::{Config, Queues};
 use kv::{KvService, deadlock};
@@ -89,7 +89,7 @@ pub(crate) fn router(
     link: &PlacementLink,
     dialer: &Dialer,
     etcd: &etcd_api::Etcd,
-    gate: &Gate,
+    gate: &Authenticator,
     config: &Config,
     closed: &watch::Receiver<bool>,
 ) -> Routes {

@@ -28,7 +28,7 @@ use runtime::clock::Clock;
 use storage::disk::MemoryDisk;
 use storage::engine::{Engine, MemoryEngine};
 use storage::log::{LogBatch, LogOptions, RaftLog};
-use store::snapshot::SnapshotFolder;
+use store::snapshot::SnapshotDir;
 use store::{
     LogWriter, RegionViews, Report, Shard, ShardConfig, ShardInput, StoreIdent, bootstrap,
 };
@@ -81,7 +81,7 @@ impl Node {
         let config = ShardConfig { tick: Duration::from_millis(10), ..ShardConfig::default() };
         let (leads, mut leading) = mpsc::unbounded_channel();
         let disk = Arc::new(MemoryDisk::new());
-        let snapshots = SnapshotFolder::open(disk, Path::new("snap"), &[]).expect("empty");
+        let snapshots = SnapshotDir::open(disk, Path::new("snap"), &[]).expect("empty");
         let resolver: Resolver = Arc::new(|_| Box::pin(async { None }));
         let parts = Parts {
             queues: <_>::default(),

@@ -22,7 +22,7 @@ use proto::tikvpb::tikv_client::TikvClient;
 use proto::tikvpb::tikv_server::{Tikv, TikvServer};
 use raft::{Body, Message};
 use storage::disk::RealDisk;
-use store::snapshot::SnapshotFolder;
+use store::snapshot::SnapshotDir;
 use store::{RaftMessage, ShardInput};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -105,7 +105,7 @@ impl Addresses {
         let addresses = self.clone();
         Arc::new(move |store| {
             let address = addresses.0.lock().unwrap().get(&store).map(SocketAddr::to_string);
-            let place = address.map(|address| Place { address, dialer: Dialer::default() });
+            let place = address.map(|address| StoreAddress { address, dialer: Dialer::default() });
             Box::pin(async move { place })
         })
     }
@@ -255,7 +255,7 @@ struct Site {
     inbox: Arc<FakeInbox>,
     metrics: Arc<Metrics>,
     callers: Callers,
-    snapshots: SnapshotFolder,
+    snapshots: SnapshotDir,
     memory: MemoryBudget,
     knows_wires: bool,
     dir: TempDir,
@@ -275,7 +275,7 @@ impl Site {
     fn with(id: u64, cluster: ClusterId, addresses: &Addresses, limits: Limits) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let disk = Arc::new(RealDisk::new());
-        let snapshots = SnapshotFolder::open(disk, &dir.path().join("snap"), &[]).unwrap();
+        let snapshots = SnapshotDir::open(disk, &dir.path().join("snap"), &[]).unwrap();
         let inbox = Arc::<FakeInbox>::default();
         let metrics = Arc::<Metrics>::default();
         let parts = TransportParts {

@@ -326,7 +326,7 @@ async fn a_snapshot_that_is_here_is_told_of_without_its_caller() {
     let (asks, asked) = mpsc::channel();
     let (allow, may) = mpsc::channel();
     let disk = Arc::new(Hesitant { asks, may: Mutex::new(may) });
-    two.snapshots = SnapshotFolder::open(disk, &two.dir.path().join("snap"), &[]).unwrap();
+    two.snapshots = SnapshotDir::open(disk, &two.dir.path().join("snap"), &[]).unwrap();
     let server = two.serve().await;
     let (built, message) = build(&one, &engine(2), 2);
     let chunks = chunks(&one, &built, message.clone());

@@ -141,27 +141,27 @@ impl Step {
 }
 
 /// The points of both spans.
-pub(super) struct Curves {
+pub(super) struct Charts {
     points: Vec<Point>,
     steps: [Option<Step>; 2],
 }
 
 /// A span's points, the oldest first. A value that is not known is null.
 #[derive(Serialize)]
-pub(super) struct CurvesPage {
+pub(super) struct ChartsPage {
     now_s: u64,
     step_s: u64,
     times_s: Vec<u32>,
     curves: BTreeMap<&'static str, Vec<f32>>,
 }
 
-impl Default for Curves {
+impl Default for Charts {
     fn default() -> Self {
         Self::decode(&[])
     }
 }
 
-impl Curves {
+impl Charts {
     /// Reads slots as [`Point::encode`] wrote them. Missing slots are empty.
     pub(super) fn decode(bytes: &[u8]) -> Self {
         let mut points = Vec::with_capacity(SLOTS);
@@ -200,7 +200,7 @@ impl Curves {
 
     /// A slot may hold a point of an earlier day, of a clock that was set back, or damage: only a
     /// point with just the slot's time counts.
-    pub(super) fn page(&self, span: Span, now_s: u64) -> CurvesPage {
+    pub(super) fn page(&self, span: Span, now_s: u64) -> ChartsPage {
         let (step_s, count) = (span.step_s(), span.slots().len() as u64);
         let times = (0..count).rev().filter_map(|age| (now_s / step_s).checked_sub(age));
         let point = |number: u64| {
@@ -209,7 +209,7 @@ impl Curves {
         };
         let points: Vec<&Point> = times.filter_map(point).collect();
         let curve = |at: usize| points.iter().map(|point| point.values[at]).collect();
-        CurvesPage {
+        ChartsPage {
             now_s,
             step_s,
             times_s: points.iter().map(|point| point.at_s).collect(),
@@ -225,7 +225,7 @@ mod tests {
     const NOON: u64 = 1_800_000_000 / 60 * 60;
 
     /// A node that uses half a core and has three errors a second, with a peak of memory at 20 s.
-    fn run(curves: &mut Curves, from_s: u64, seconds: u64) -> Vec<(usize, Point)> {
+    fn run(curves: &mut Charts, from_s: u64, seconds: u64) -> Vec<(usize, Point)> {
         let look = |uptime: u64| {
             let memory = if uptime == 20 { 900.0 } else { 100.0 };
             let reading = Reading {
@@ -241,7 +241,7 @@ mod tests {
 
     #[test]
     fn a_point_has_the_rates_and_the_peaks_of_its_step() {
-        let mut curves = Curves::default();
+        let mut curves = Charts::default();
         run(&mut curves, NOON, 120);
         let day = curves.page(Span::Day, NOON + 125);
         assert_eq!(day.times_s, [NOON + 60, NOON + 120].map(|at| at as u32));
@@ -255,17 +255,17 @@ mod tests {
     #[test]
     fn only_the_points_of_the_span_are_shown_also_after_a_restart() {
         let mut file = vec![0; SLOTS * POINT_BYTES];
-        for (slot, point) in run(&mut Curves::default(), NOON, 90_000) {
+        for (slot, point) in run(&mut Charts::default(), NOON, 90_000) {
             file[slot * POINT_BYTES..][..POINT_BYTES].copy_from_slice(&point.encode());
         }
-        let (curves, end) = (Curves::decode(&file), NOON + 90_000);
+        let (curves, end) = (Charts::decode(&file), NOON + 90_000);
         let count = |span, now_s| curves.page(span, now_s).times_s.len();
         assert_eq!((count(Span::Hour, end), count(Span::Day, end)), (360, 1_440));
         assert_eq!((count(Span::Hour, end + 3_600), count(Span::Day, end + 3_600)), (0, 1_380));
         assert_eq!(count(Span::Day, end - 600), 1_430, "the clock was set back");
         assert_eq!(curves.latest_s(), Some(end));
         for damaged in [&file[..100], &[0xff; 200_000][..]] {
-            assert!(Curves::decode(damaged).page(Span::Day, end).times_s.is_empty());
+            assert!(Charts::decode(damaged).page(Span::Day, end).times_s.is_empty());
         }
     }
 }

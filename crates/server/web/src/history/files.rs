@@ -12,7 +12,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use super::History;
-use super::charts::{Curves, POINT_BYTES, Point, SLOTS};
+use super::charts::{Charts, POINT_BYTES, Point, SLOTS};
 use super::events::Events;
 
 /// Other measures or slots need another name.
@@ -41,7 +41,7 @@ impl Files {
     pub(super) async fn open(folder: PathBuf) -> (Self, History) {
         let path = folder.clone();
         let history = tokio::task::spawn_blocking(move || History {
-            curves: Curves::decode(&read(&path.join(CURVES))),
+            curves: Charts::decode(&read(&path.join(CURVES))),
             events: Events::decode(&read(&path.join(EVENTS))),
         });
         (Self { folder, unsaved: None, is_failing: false }, history.await.unwrap_or_default())

@@ -26,7 +26,7 @@ use serde_json::{Value, json};
 use storage::engine::EngineProperties;
 use tokio::sync::watch;
 
-use self::charts::{Curves, CurvesPage, Levels, Reading, Span};
+use self::charts::{Charts, ChartsPage, Levels, Reading, Span};
 use self::events::{ClusterSeen, Events, Seen, Standing, StoreSeen};
 use self::files::Files;
 use crate::error::HttpError;
@@ -36,7 +36,7 @@ use crate::{Node, ShownNode, dashboards};
 /// The node's curves and events.
 #[derive(Default)]
 pub(crate) struct History {
-    curves: Curves,
+    curves: Charts,
     events: Events,
 }
 
@@ -48,7 +48,7 @@ fn lock(history: &Mutex<History>) -> MutexGuard<'_, History> {
     history.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-async fn curves(State(node): Node, query: Query) -> Result<Json<CurvesPage>, HttpError> {
+async fn curves(State(node): Node, query: Query) -> Result<Json<ChartsPage>, HttpError> {
     let span = match query.text("span")? {
         "hour" => Span::Hour,
         "" | "day" => Span::Day,

@@ -21,7 +21,7 @@ mod tables;
 
 use std::sync::Arc;
 
-use backup::rate_limit::Pace;
+use backup::rate_limit::RateLimiter;
 use base::KeyRange;
 use futures_util::{StreamExt, stream};
 use node::PlacementLink;
@@ -85,7 +85,7 @@ impl ExportService {
         let views = store.views().all();
         let here = views.iter().filter(|view| order.context.replica_read || view.is_leader());
         let regions: Vec<_> = here.map(|view| view.region.clone()).collect();
-        let pace = &Pace::new(order.bytes_a_second, store.runtime());
+        let pace = &RateLimiter::new(order.bytes_a_second, store.runtime());
         let pieces = stream::iter(pieces::cut(&regions, &order.ranges, order.form));
         let write = |piece| async move {
             if let Err(error) = self.write(order, piece, pace, answers).await {
@@ -101,7 +101,7 @@ impl ExportService {
         &self,
         order: &Arc<Order>,
         mut piece: Piece,
-        pace: &Pace,
+        pace: &RateLimiter,
         answers: &Answers,
     ) -> Result<(), wire::Error> {
         let store = self.regions.store();

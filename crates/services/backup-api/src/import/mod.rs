@@ -29,14 +29,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use backup::storage::Patience;
+use backup::storage::RetryPolicy;
 use external::Storage;
 use kv::txn::TxnService;
 use node::{PlacementLink, StoreHandle};
 use proto::backup::StorageBackend;
 use proto::import_sstpb as wire;
 use proto::import_sstpb::import_sst_server::{ImportSst, ImportSstServer};
-use store::import::ImportFolder;
+use store::import::ImportDir;
 use tokio::sync::{Semaphore, watch};
 use tonic::codec::CompressionEncoding;
 use tonic::codegen::BoxStream;
@@ -53,7 +53,7 @@ use crate::storage;
 pub const DOWNLOADS_MAX: usize = 8;
 
 /// How long a store goes on with a bucket that fails for BR. TiKV tries for about five minutes.
-pub(crate) const STORAGE_PATIENCE: Patience = Patience::of(Duration::from_secs(300));
+pub(crate) const STORAGE_PATIENCE: RetryPolicy = RetryPolicy::of(Duration::from_secs(300));
 
 /// The end of the names of folders that [`Backups::new_folder`](crate::Backups::new_folder) makes.
 pub(crate) const OUTGOING: &str = "outgoing";
@@ -73,7 +73,7 @@ pub struct ImportService {
 struct Shared {
     txn: TxnService,
     link: PlacementLink,
-    folder: ImportFolder,
+    folder: ImportDir,
     /// The numbers of files that are being taken in.
     claimed: Mutex<BTreeSet<[u8; 16]>>,
     guards: Guards,
@@ -89,7 +89,7 @@ pub fn server(txn: &TxnService, link: &PlacementLink) -> ImportSstServer<ImportS
 
 /// Removes files that nobody will take in any more, until `closed` turns true.
 pub async fn sweep(store: StoreHandle, mut closed: watch::Receiver<bool>) {
-    let folder = ImportFolder::new(store.snapshots());
+    let folder = ImportDir::new(store.snapshots());
     loop {
         tokio::select! {
             () = store.runtime().sleep(SWEEP_INTERVAL) => {}
@@ -110,7 +110,7 @@ pub async fn sweep(store: StoreHandle, mut closed: watch::Receiver<bool>) {
 impl ImportService {
     /// A store has one such service, which removes what earlier processes left half written.
     pub(crate) fn new(txn: &TxnService, link: &PlacementLink) -> Self {
-        let folder = ImportFolder::new(link.host().store().snapshots());
+        let folder = ImportDir::new(link.host().store().snapshots());
         if let Err(error) = folder.drop_all_unfinished() {
             tracing::warn!(%error, "half-written files of imports stay for now");
         }
@@ -142,7 +142,7 @@ impl ImportService {
         self.shared.link.host().store()
     }
 
-    pub(crate) fn folder(&self) -> &ImportFolder {
+    pub(crate) fn folder(&self) -> &ImportDir {
         &self.shared.folder
     }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use node::StoreHandle;
 use storage::engine::{Cf, EngineError, EngineErrorKind, SstWriter};
 use storage::keys;
-use store::import::{ImportFolder, ImportedFile};
+use store::import::{ImportDir, ImportedFile};
 use store::snapshot::SnapshotError;
 use txn::mvcc::{SHORT_VALUE_MAX, Write, WriteKind};
 
@@ -24,14 +24,14 @@ struct Table {
 /// Unfinished tables are removed soon after a drop. Errors are texts for clients.
 pub(crate) struct Staging {
     store: StoreHandle,
-    folder: ImportFolder,
+    folder: ImportDir,
     tables: Vec<Table>,
     /// The key of the last entry, in engine form.
     key: Vec<u8>,
 }
 
 impl Staging {
-    pub(crate) fn new(store: &StoreHandle, folder: &ImportFolder) -> Self {
+    pub(crate) fn new(store: &StoreHandle, folder: &ImportDir) -> Self {
         Self { store: store.clone(), folder: folder.clone(), tables: Vec::new(), key: Vec::new() }
     }
 
@@ -93,7 +93,7 @@ impl Drop for Staging {
     }
 }
 
-fn give_up(folder: &ImportFolder, path: &Path) {
+fn give_up(folder: &ImportDir, path: &Path) {
     if let Err(error) = folder.give_up(path) {
         tracing::warn!(%error, "a file of an import stays until the next start");
     }

@@ -8,7 +8,7 @@ use std::future::pending;
 
 use backup::log::files;
 use backup::log::keys::LogKey;
-use backup::{BackupError, Places};
+use backup::{BackupError, Destinations};
 use base::{KeyRange, TimeStamp};
 use bytes::Bytes;
 use prost::Message;
@@ -22,7 +22,7 @@ use proto::mvccpb::KeyValue;
 use proto::pontoonpb::LogStatus;
 use tonic::Request;
 
-use super::Pace;
+use super::Intervals;
 use super::local_cluster::{Below, Node};
 use super::writer::{Ended, Owner, Writer};
 
@@ -75,7 +75,7 @@ fn current(node: &Node) -> Option<Option<Task>> {
 }
 
 /// Carries out whichever task there is. Runs until it is dropped.
-pub(super) async fn follow(node: &Node, pace: Pace) {
+pub(super) async fn follow(node: &Node, pace: Intervals) {
     loop {
         let task = current(node);
         let changed = async {
@@ -112,7 +112,7 @@ fn checkpoint_of(node: &Node, info: &StreamBackupTaskInfo) -> TimeStamp {
 }
 
 /// Tries until the task is paused for an error that does not pass.
-async fn keep_log(node: &Node, pace: Pace, task: &Task) {
+async fn keep_log(node: &Node, pace: Intervals, task: &Task) {
     let name = format!("the storage of task {}", task.info.name);
     let places = Below::new(&node.link, &name, task.info.storage.clone());
     loop {
@@ -133,7 +133,11 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    async fn write_log(&self, places: &dyn Places, pace: Pace) -> Result<Infallible, Ended> {
+    async fn write_log(
+        &self,
+        places: &dyn Destinations,
+        pace: Intervals,
+    ) -> Result<Infallible, Ended> {
         let log = places.open("/").map_err(|error| Ended::Lost(error.0))?;
         let key = match self.task.info.security_config.clone().and_then(|it| it.encryption) {
             None => None,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use backup::log::backupmeta::{self, LOG};
-use backup::{BackupError, Places};
+use backup::{BackupError, Destinations};
 use node::PlacementLink;
 use proto::backup::storage_backend::Backend;
 use proto::pontoonpb::Schedule;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use backup::job::Cluster;
-use backup::storage::Patience;
-use backup::{BackupError, Place, Places};
+use backup::storage::RetryPolicy;
+use backup::{BackupError, Destination, Destinations};
 use base::{Instant, StoreId, TimeStamp};
 use client::{Link, LinkError, PlacementReply, PlacementRequest, StoreReply, StoreRequest, Task};
 use etcd_api::Etcd;
@@ -30,7 +30,7 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 const WORK_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A storage that fails for longer is reported, and tried again from the last index on.
-const STORAGE_PATIENCE: Patience = Patience::of(Duration::from_secs(10));
+const STORAGE_PATIENCE: RetryPolicy = RetryPolicy::of(Duration::from_secs(10));
 
 /// The services of a node. Cheap to clone.
 #[derive(Clone)]
@@ -154,8 +154,8 @@ impl Below {
     }
 }
 
-impl Places for Below {
-    fn open(&self, address: &str) -> Result<Place, BackupError> {
+impl Destinations for Below {
+    fn open(&self, address: &str) -> Result<Destination, BackupError> {
         let path = address.trim_end_matches('/');
         let name = format!("{}{path}", self.name);
         let failed = |why: &str| BackupError(format!("{name}: {why}"));
@@ -175,6 +175,14 @@ impl Places for Below {
         let storage = storage::at(&self.link, &backend).map_err(|why| failed(&why))?;
         let (backend, address) = (StorageBackend { backend: Some(backend) }, format!("{path}/"));
         let on_wait = Arc::new(|_: &str| {});
-        Ok(Place { name, address, storage, backend, runtime, patience: STORAGE_PATIENCE, on_wait })
+        Ok(Destination {
+            name,
+            address,
+            storage,
+            backend,
+            runtime,
+            patience: STORAGE_PATIENCE,
+            on_wait,
+        })
     }
 }

@@ -55,7 +55,7 @@ const HOLD_TIME: Duration = Duration::from_secs(24 * 3_600);
 
 /// The times and sizes of the continuous backup.
 #[derive(Clone, Copy, Debug)]
-pub struct Pace {
+pub struct Intervals {
     /// Between two indexes, and between two tries after a failure.
     pub flush: Duration,
     /// Between two looks at the schedule and at BR's task.
@@ -66,7 +66,7 @@ pub struct Pace {
     pub segment_bytes: usize,
 }
 
-impl Default for Pace {
+impl Default for Intervals {
     fn default() -> Self {
         let [flush, look, quiet] = [5, 1, 10].map(Duration::from_secs);
         Self { flush, look, quiet, segment_bytes: 16 << 20 }
@@ -74,7 +74,7 @@ impl Default for Pace {
 }
 
 /// The task that keeps the logs while the placement driver runs here, until `closed` turns true.
-pub fn task(node: Node, pace: Pace, mut closed: watch::Receiver<bool>) -> Task {
+pub fn task(node: Node, pace: Intervals, mut closed: watch::Receiver<bool>) -> Task {
     Box::pin(async move {
         let host = node.link.host().clone();
         let lead = async {

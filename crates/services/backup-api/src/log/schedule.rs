@@ -10,25 +10,25 @@ use backup::job::{Job, JobOptions, Keys, TakeOrder};
 use backup::log::backupmeta::{LOG, NOTE};
 use backup::log::keys::LogKey;
 use backup::log::{files, full_backups, time_of};
-use backup::{BackupError, Places};
+use backup::{BackupError, Destinations};
 use base::{Instant, TimeStamp};
 use client::Link;
 use futures_util::future::join3;
 use proto::pontoonpb::{LogStatus, Schedule};
 
-use super::Pace;
+use super::Intervals;
 use super::local_cluster::{Below, Node};
-use super::maintenance::{Merger, Survey, Upkeep};
+use super::maintenance::{Maintenance, Merger, Survey};
 use super::writer::{Ended, Owner, Writer, memory_part};
 
 /// The name of the log's hold on garbage collection.
 const HOLD: &str = "pontoon-log";
 
-/// A full backup that has failed is tried again after so many times [`Pace::flush`].
+/// A full backup that has failed is tried again after so many times [`Intervals::flush`].
 const RETRY_FLUSHES: u32 = 6;
 
 /// Carries out whichever schedule is set. Runs until it is dropped.
-pub(super) async fn follow(node: &Node, pace: Pace) {
+pub(super) async fn follow(node: &Node, pace: Intervals) {
     let current = || node.host().read(placement::Placement::backup_schedule).ok().flatten();
     loop {
         let schedule = current();
@@ -68,7 +68,7 @@ struct Known {
 /// A schedule at work.
 struct Run<'a> {
     node: &'a Node,
-    pace: Pace,
+    pace: Intervals,
     schedule: &'a Schedule,
     places: Below,
     /// Since when the log has no gap, once the log is being written.
@@ -78,14 +78,14 @@ struct Run<'a> {
 }
 
 impl<'a> Run<'a> {
-    fn new(node: &'a Node, pace: Pace, schedule: &'a Schedule) -> Self {
+    fn new(node: &'a Node, pace: Intervals, schedule: &'a Schedule) -> Self {
         let places = Below::new(&node.link, &schedule.name, schedule.backend.clone());
         let (whole_since, begun) = (Mutex::default(), AtomicU64::new(schedule.timestamp));
         Self { node, pace, schedule, places, whole_since, begun }
     }
 
-    fn upkeep(&self) -> Result<Upkeep<'_>, BackupError> {
-        Upkeep::new(&self.places, self.schedule, self.node.cluster_id(), self.pace)
+    fn upkeep(&self) -> Result<Maintenance<'_>, BackupError> {
+        Maintenance::new(&self.places, self.schedule, self.node.cluster_id(), self.pace)
     }
 
     fn whole_since(&self) -> MutexGuard<'_, Option<TimeStamp>> {
@@ -229,7 +229,7 @@ impl<'a> Run<'a> {
         let segment_bytes = memory_part(self.node, self.pace.segment_bytes);
         let every = Duration::from_millis(self.schedule.every_ms);
         let mut merger =
-            Merger::new(self.node.store_id().0, Pace { segment_bytes, ..self.pace }, every);
+            Merger::new(self.node.store_id().0, Intervals { segment_bytes, ..self.pace }, every);
         loop {
             self.node.runtime().sleep(merger.rest()).await;
             // The writer has found the place to be this cluster's.

@@ -5,12 +5,12 @@ use std::convert::Infallible;
 use backup::log::files;
 use backup::log::keys::LogKey;
 use backup::log::segment::Segment;
-use backup::{BackupError, Place};
+use backup::{BackupError, Destination};
 use base::{Instant, TimeStamp};
 use client::{Db, DbOptions, Link, WatchEvent};
 use proto::pontoonpb::Rewrite;
 
-use super::Pace;
+use super::Intervals;
 use super::doubts::Doubts;
 use super::local_cluster::Node;
 
@@ -67,8 +67,8 @@ impl From<BackupError> for Ended {
 
 pub(super) struct Writer<'a, O> {
     node: &'a Node,
-    pace: Pace,
-    log: Place,
+    pace: Intervals,
+    log: Destination,
     key: Option<LogKey>,
     owner: &'a O,
     /// The name of the hold on garbage collection.
@@ -84,8 +84,8 @@ pub(super) struct Writer<'a, O> {
 impl<'a, O: Owner> Writer<'a, O> {
     pub(super) fn new(
         node: &'a Node,
-        pace: Pace,
-        log: Place,
+        pace: Intervals,
+        log: Destination,
         key: Option<LogKey>,
         owner: &'a O,
         hold: &'a str,

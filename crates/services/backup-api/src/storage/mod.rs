@@ -7,7 +7,7 @@ mod bucket;
 use std::path::Path;
 use std::sync::Arc;
 
-use backup::storage::{Folder, Patience, Patient};
+use backup::storage::{Directory, RetryPolicy, Retrying};
 use external::{Storage, StorageError};
 use node::PlacementLink;
 use proto::backup::StorageBackend;
@@ -15,14 +15,14 @@ use proto::backup::storage_backend::Backend;
 
 use self::bucket::Bucket;
 
-fn folder(link: &PlacementLink, path: &str) -> Result<Folder, String> {
+fn folder(link: &PlacementLink, path: &str) -> Result<Directory, String> {
     let path = Path::new(path);
     if !path.is_absolute() {
         return Err(unseen(path));
     }
     let store = link.host().store();
     let snapshots = store.snapshots().clone();
-    let folder = Folder::new(snapshots.shared_disk(), store.runtime().clone(), path);
+    let folder = Directory::new(snapshots.shared_disk(), store.runtime().clone(), path);
     Ok(folder.leaving(Arc::new(move |device| snapshots.kept_on(device))))
 }
 
@@ -43,9 +43,9 @@ pub(crate) fn at(link: &PlacementLink, backend: &Backend) -> Result<Arc<dyn Stor
 pub(crate) async fn open(
     link: &PlacementLink,
     backend: Option<&StorageBackend>,
-    patience: Patience,
+    patience: RetryPolicy,
 ) -> Result<Option<Arc<dyn Storage>>, String> {
-    let patient = |storage| Patient {
+    let patient = |storage| Retrying {
         storage,
         runtime: link.host().runtime().clone(),
         patience,
@@ -77,7 +77,7 @@ pub(crate) async fn open(
 pub(crate) async fn open_files(
     link: &PlacementLink,
     backend: Option<&StorageBackend>,
-    patience: Patience,
+    patience: RetryPolicy,
 ) -> Result<Arc<dyn Storage>, String> {
     let storage = open(link, backend, patience).await?;
     storage.ok_or_else(|| "bad storage backend: noop:// has no files".to_owned())

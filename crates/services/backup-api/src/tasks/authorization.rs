@@ -2,7 +2,7 @@
 
 use access::{Need, Right};
 use backup::job::USERS_NEED_ROOT;
-use node::users::Caller;
+use node::users::AuthInfo;
 use placement::backup::{Subject, row_subject};
 use proto::pontoonpb::{ControlRequest, WorkRequest, control_request, work_request};
 use tonic::{Extensions, Request, Status};
@@ -54,7 +54,7 @@ pub(super) fn check_control(
     if !page.rows.iter().any(|row| is_of_users(&row.key)) {
         return Ok(None);
     }
-    if !Caller::may(extensions, Right::Root) {
+    if !AuthInfo::may(extensions, Right::Root) {
         page.rows.retain(|row| !is_of_users(&row.key));
         return Ok(Some(USERS_NEED_ROOT.to_owned()));
     }
@@ -72,13 +72,13 @@ pub(super) fn note_added_users(extensions: &Extensions, notices: &[String]) {
 }
 
 fn note(extensions: &Extensions, act: &str) {
-    if let Some(caller) = Caller::of(extensions).filter(|it| it.copy().table().is_on()) {
+    if let Some(caller) = AuthInfo::of(extensions).filter(|it| it.copy().table().is_on()) {
         caller.witness().acted(caller.identity(), act, "allowed");
     }
 }
 
 fn check_restore(extensions: &Extensions, call: &str) -> Result<(), Status> {
-    let Some(caller) = Caller::of(extensions) else { return Ok(()) };
+    let Some(caller) = AuthInfo::of(extensions) else { return Ok(()) };
     caller.grant().meets(Need::Right(Right::Restore)).map_err(|denied| {
         caller.witness().refused(call, &denied);
         Status::permission_denied(denied.to_string())

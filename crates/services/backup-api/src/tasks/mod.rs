@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use backup::format::{Archive, Cipher, Kind, Layer, Layers, Listed, Scope, Span, Unread};
 use backup::job::PAGES_MAX;
-use backup::storage::Patience;
+use backup::storage::RetryPolicy;
 use base::{Region, RegionId, TimeStamp};
 use kv::txn::TxnService;
 use node::errors::{Refusal, check_cluster};
@@ -48,7 +48,7 @@ const PAGE_WEIGHT: u32 = 3;
 const REQUEST_BYTES_MAX: usize = 256 << 20;
 
 /// For a command of an earlier release, which names no patience.
-const PATIENCE: Patience = Patience::of(Duration::from_secs(10));
+const PATIENCE: RetryPolicy = RetryPolicy::of(Duration::from_secs(10));
 
 /// The services of a store for backups. Cheap to clone.
 #[derive(Clone)]
@@ -103,7 +103,7 @@ struct Work {
     /// With the span of the task.
     layers: Layers,
     horizon_s: u64,
-    patience: Patience,
+    patience: RetryPolicy,
 }
 
 impl BackupService {
@@ -173,7 +173,7 @@ impl BackupService {
     async fn understand(&self, request: WorkRequest) -> Result<Work, Undone> {
         let WorkRequest { context, kind, start, end, layers, prefix, horizon_s, patience, .. } =
             request;
-        let patience = patience.map_or(PATIENCE, Patience::from_wire);
+        let patience = patience.map_or(PATIENCE, RetryPolicy::from_wire);
         let context = context.unwrap_or_default();
         check_cluster(&context, self.store().cluster_id())?;
         let span = Kind::named(&kind).map(|kind| Span { kind, start, end });
@@ -197,7 +197,7 @@ impl BackupService {
     async fn archive(
         &self,
         archive: Option<wire::Archive>,
-        patience: Patience,
+        patience: RetryPolicy,
     ) -> Result<Archive, Undone> {
         let wire::Archive { backend, key } = archive.unwrap_or_default();
         let storage = storage::open_files(&self.link, backend.as_ref(), patience).await;

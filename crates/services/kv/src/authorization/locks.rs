@@ -40,12 +40,12 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Answers the requests whose verdict is [`Doubted`](access::tikv::Verdict::Doubted).
 #[derive(Clone)]
-pub(crate) struct Doubter {
+pub(crate) struct LockAuthorizer {
     pub(crate) link: PlacementLink,
     pub(crate) txn: TxnService,
 }
 
-impl Doubter {
+impl LockAuthorizer {
     pub(crate) async fn answer(
         self,
         grant: Arc<Grant>,
@@ -213,7 +213,7 @@ impl Pages {
         Self { request: Some(request), keys }
     }
 
-    async fn next(&mut self, store: &Doubter) -> Result<Option<Vec<LockInfo>>, Refusal> {
+    async fn next(&mut self, store: &LockAuthorizer) -> Result<Option<Vec<LockInfo>>, Refusal> {
         let Some(request) = self.request.take() else { return Ok(None) };
         let reply = store.call(StoreRequest::KvScanLock(request.clone())).await?;
         let StoreReply::KvScanLock(page) = reply else {

@@ -12,12 +12,12 @@ use std::sync::Arc;
 
 use access::tikv::{Verdict, judge};
 use access::{Denied, Grant};
-use node::users::Caller;
+use node::users::AuthInfo;
 use proto::calls::{AnswersValues, ByValue, Called, StoreReply, StoreRequest, final_error};
 use proto::tikvpb::tikv_server::Tikv;
 use tonic::{Extensions, Status};
 
-pub(crate) use self::locks::Doubter;
+pub(crate) use self::locks::LockAuthorizer;
 use crate::old_rust_client::{OldRustClient, scan_reply};
 
 /// Marks a call of TiKV's client in Java, which repeats a call for up to 40 s after an error of a
@@ -26,20 +26,20 @@ use crate::old_rust_client::{OldRustClient, scan_reply};
 pub struct JavaClient;
 
 /// A request after its judgement.
-pub(crate) enum Judged {
+pub(crate) enum Authorized {
     Allowed(StoreRequest),
-    /// For the [`Doubter`].
+    /// For the [`LockAuthorizer`].
     Doubted(StoreRequest),
     Refused(StoreRequest, Denied),
 }
 
-pub(crate) fn judged(caller: &Caller, grant: &Grant, mut request: StoreRequest) -> Judged {
+pub(crate) fn judged(caller: &AuthInfo, grant: &Grant, mut request: StoreRequest) -> Authorized {
     match judge(grant, &mut request) {
-        Ok(Verdict::Allowed) => Judged::Allowed(request),
-        Ok(Verdict::Doubted) => Judged::Doubted(request),
+        Ok(Verdict::Allowed) => Authorized::Allowed(request),
+        Ok(Verdict::Doubted) => Authorized::Doubted(request),
         Err(denied) => {
             caller.witness().refused(request.name(), &denied);
-            Judged::Refused(request, denied)
+            Authorized::Refused(request, denied)
         }
     }
 }
@@ -64,21 +64,22 @@ fn refusal_for_java(request: &StoreRequest, denied: &Denied) -> Result<StoreRepl
 /// Judges single calls, and hands the allowed calls to the store.
 struct Judge {
     store: Arc<dyn Tikv>,
-    doubter: Doubter,
+    doubter: LockAuthorizer,
 }
 
-pub(crate) fn service(store: Arc<dyn Tikv>, doubter: Doubter) -> ByValue {
+pub(crate) fn service(store: Arc<dyn Tikv>, doubter: LockAuthorizer) -> ByValue {
     ByValue(Box::new(Judge { store, doubter }))
 }
 
 impl AnswersValues for Judge {
     fn answer(&self, extensions: Extensions, request: StoreRequest) -> Called<'_> {
-        let caller = Caller::of(&extensions).expect("the host sends only restricted callers here");
+        let caller =
+            AuthInfo::of(&extensions).expect("the host sends only restricted callers here");
         let grant = caller.grant();
         let called: Called<'_> = match judged(caller, &grant, request) {
-            Judged::Allowed(request) => request.call_for_the_wire(&*self.store),
-            Judged::Doubted(request) => Box::pin(self.doubter.clone().answer(grant, request)),
-            Judged::Refused(request, denied) => Box::pin(ready(match extensions.get() {
+            Authorized::Allowed(request) => request.call_for_the_wire(&*self.store),
+            Authorized::Doubted(request) => Box::pin(self.doubter.clone().answer(grant, request)),
+            Authorized::Refused(request, denied) => Box::pin(ready(match extensions.get() {
                 Some(JavaClient) => refusal_for_java(&request, &denied),
                 None => Ok(refusal(&request, &denied)),
             })),

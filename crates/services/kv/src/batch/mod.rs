@@ -36,7 +36,7 @@ use futures_util::{FutureExt, Stream, StreamExt, stream};
 use node::errors::Refusal;
 use node::memory::{AdmissionSlot, COUNTED_BYTES, MemoryBudget, Unsent};
 use node::metrics::calls::Awaited;
-use node::users::Caller;
+use node::users::AuthInfo;
 use proto::calls::{OtherCommand, StoreRequest};
 use proto::kvrpcpb;
 use proto::tikvpb::batch_commands_request::request::Cmd as Command;
@@ -56,7 +56,7 @@ pub(crate) use self::health::Health;
 use self::large::LargeMessages;
 use self::misses::{MISSED_TOGETHER, Misses};
 use self::ready::Ready;
-use crate::authorization::Doubter;
+use crate::authorization::LockAuthorizer;
 use crate::raw::{RawService, Write, WriteGroup, WriteKind};
 use crate::txn::{Asked, Job, TxnService};
 
@@ -78,8 +78,8 @@ pub(crate) struct Batch {
     /// The service as a trait object, for dispatching calls by name.
     service: Arc<dyn Tikv>,
     /// `None`: the stream comes from this process.
-    caller: Option<Caller>,
-    doubter: Doubter,
+    caller: Option<AuthInfo>,
+    doubter: LockAuthorizer,
     health: Health,
     /// When a message told of the store's health last; `None`: the next one does.
     told: Option<Instant>,
@@ -136,11 +136,11 @@ impl Batch {
     /// A stream that hands commands which are not joined to `service`.
     pub(crate) fn new(
         raw: RawService,
-        doubter: Doubter,
+        doubter: LockAuthorizer,
         service: Arc<dyn Tikv>,
         health: Health,
         admitted: AdmissionSlot,
-        caller: Option<Caller>,
+        caller: Option<AuthInfo>,
     ) -> Self {
         let (sender, done) = mpsc::unbounded_channel();
         let queue = Arc::new(Queue { sender, memory: raw.store().memory().clone() });
@@ -303,7 +303,7 @@ impl Batch {
         }
         self.ready.reserve(requests.len());
         let mut sorted = Sorted::default();
-        let restriction = self.caller.as_ref().and_then(Caller::restriction);
+        let restriction = self.caller.as_ref().and_then(AuthInfo::restriction);
         for (at, (id, request)) in request_ids.into_iter().zip(requests).enumerate() {
             match (request.cmd, left_out.next_if(|left_out| left_out.command == at)) {
                 (Some(command), None) => match &restriction {

@@ -10,7 +10,7 @@ use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
 use tonic::Status;
 
 use super::{Batch, Sorted};
-use crate::authorization::{Judged, judged, refusal};
+use crate::authorization::{Authorized, judged, refusal};
 
 impl Batch {
     pub(super) fn judge_and_sort(
@@ -25,15 +25,15 @@ impl Batch {
         }
         let caller = self.caller.as_ref().expect("a grant is a caller's");
         match StoreRequest::from_command(command).map(|request| judged(caller, grant, request)) {
-            Ok(Judged::Allowed(request)) => {
+            Ok(Authorized::Allowed(request)) => {
                 let command = request.into_command().expect("the request was a command");
                 return self.sort(id, command, sorted);
             }
-            Ok(Judged::Doubted(request)) => {
+            Ok(Authorized::Doubted(request)) => {
                 let reply = self.doubter.clone().answer(grant.clone(), request);
                 self.later(id, async move { reply.await.map(answer) });
             }
-            Ok(Judged::Refused(request, denied)) => {
+            Ok(Authorized::Refused(request, denied)) => {
                 self.ready.push(id, Some(answer(refusal(&request, &denied))));
             }
             Err(other) => self.answer_other(id, other),

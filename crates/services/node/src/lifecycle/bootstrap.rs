@@ -1,5 +1,5 @@
 //! The first start: a cluster is founded, its first region made. [`FirstRegion`] decides, and
-//! [`Founding`] carries it out.
+//! [`Bootstrap`] carries it out.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ const CALL_BUDGET: Duration = Duration::from_secs(10);
 
 /// Why a store does not get through its first start.
 #[derive(Debug, thiserror::Error)]
-pub enum FoundingError {
+pub enum ClusterBootstrapError {
     /// The engine fails.
     #[error(transparent)]
     Engine(#[from] EngineError),
@@ -54,7 +54,7 @@ pub enum FoundingError {
 pub fn identity(
     engine: &dyn Engine,
     api_version: txn::ApiVersion,
-) -> Result<Option<StoreIdent>, FoundingError> {
+) -> Result<Option<StoreIdent>, ClusterBootstrapError> {
     let Some(ident) = bootstrap::store_ident(engine)? else {
         return Ok(None);
     };
@@ -64,9 +64,9 @@ pub fn identity(
         Some(found) => {
             let found = found.name();
             let asked = api_version.name();
-            Err(FoundingError::ApiVersion { found, asked })
+            Err(ClusterBootstrapError::ApiVersion { found, asked })
         }
-        None => Err(FoundingError::UnknownApiVersion(ident.api_version)),
+        None => Err(ClusterBootstrapError::UnknownApiVersion(ident.api_version)),
     }
 }
 
@@ -82,7 +82,7 @@ pub fn system_region(
     engine: &dyn Engine,
     log: &mut RaftLog,
     ident: &StoreIdent,
-) -> Result<(), FoundingError> {
+) -> Result<(), ClusterBootstrapError> {
     if ident.store_id != StoreId::FOUNDER || bootstrap::has_system_region(engine)? {
         return Ok(());
     }
@@ -95,7 +95,7 @@ pub fn system_region(
 }
 
 /// The first region's bootstrap, and the components that it acts on.
-pub struct Founding<'a> {
+pub struct Bootstrap<'a> {
     /// The way to the placement driver.
     pub link: &'a PlacementLink,
     /// The way in to the store.
@@ -104,10 +104,13 @@ pub struct Founding<'a> {
     pub store: metapb::Store,
 }
 
-impl Founding<'_> {
+impl Bootstrap<'_> {
     /// Runs the remaining steps of the first region's bootstrap. If the region belongs to this
     /// store, the region is created and its id is returned.
-    pub async fn run(&self, recovered: &Recovered) -> Result<Option<RegionId>, FoundingError> {
+    pub async fn run(
+        &self,
+        recovered: &Recovered,
+    ) -> Result<Option<RegionId>, ClusterBootstrapError> {
         let mut decision = FirstRegion::new(StoreId(self.store.id));
         let mut event = Event::Started { prepared: recovered.prepared.clone() };
         loop {
@@ -120,7 +123,7 @@ impl Founding<'_> {
                 }
                 Action::Finish(Outcome::Others) => return Ok(None),
                 Action::Finish(Outcome::GaveUp(cause)) => {
-                    return Err(FoundingError::Bootstrap(cause));
+                    return Err(ClusterBootstrapError::Bootstrap(cause));
                 }
                 Action::WaitUntil(instant) => {
                     let wait = instant.since(self.now()).max(Duration::from_millis(1));
@@ -143,14 +146,14 @@ impl Founding<'_> {
         }
     }
 
-    async fn prepare(&self, region: &Region) -> Result<Event, FoundingError> {
+    async fn prepare(&self, region: &Region) -> Result<Event, ClusterBootstrapError> {
         bootstrap::prepare_region(self.engine(), region)?;
         let mut batch = LogBatch::new();
         bootstrap::initial_log(&mut batch, region.id);
         self.write_log(batch).await
     }
 
-    async fn remove(&self, region: RegionId) -> Result<Event, FoundingError> {
+    async fn remove(&self, region: RegionId) -> Result<Event, ClusterBootstrapError> {
         let mut batch = LogBatch::new();
         batch.remove(region);
         let written = self.write_log(batch).await?;
@@ -158,19 +161,19 @@ impl Founding<'_> {
         Ok(written)
     }
 
-    async fn write_log(&self, batch: LogBatch) -> Result<Event, FoundingError> {
+    async fn write_log(&self, batch: LogBatch) -> Result<Event, ClusterBootstrapError> {
         let (send, receive) = oneshot::channel();
         let done = Box::new(move || {
             // The waiter may have given up.
             let _ = send.send(());
         });
         self.tell(ShardInput::Log(batch, done))?;
-        receive.await.map_err(|_| FoundingError::Stopped)?;
+        receive.await.map_err(|_| ClusterBootstrapError::Stopped)?;
         Ok(Event::Written)
     }
 
-    fn tell(&self, input: ShardInput) -> Result<(), FoundingError> {
-        self.mailbox.tell(input).map_err(|_| FoundingError::Stopped)
+    fn tell(&self, input: ShardInput) -> Result<(), ClusterBootstrapError> {
+        self.mailbox.tell(input).map_err(|_| ClusterBootstrapError::Stopped)
     }
 
     /// The calls to placement.

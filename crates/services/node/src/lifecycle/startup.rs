@@ -15,7 +15,7 @@ use store::{LocalState, Recovered, ReplicaStart};
 use tokio::sync::watch;
 use txn::ApiVersion;
 
-use crate::lifecycle::bootstrap::{Founding, FoundingError};
+use crate::lifecycle::bootstrap::{Bootstrap, ClusterBootstrapError};
 use crate::lifecycle::keyspace_boundaries::split_at_borders;
 use crate::pd::link::{LinkError, PlacementLink};
 
@@ -31,17 +31,17 @@ const ASK_BUDGET: Duration = Duration::from_secs(1);
 
 /// Why a node does not get ready.
 #[derive(Debug, thiserror::Error)]
-pub enum StartUpError {
+pub enum StartupError {
     /// The cluster has no first region, and this node cannot make it.
     #[error(transparent)]
-    Founding(#[from] FoundingError),
+    Bootstrap(#[from] ClusterBootstrapError),
     /// The placement driver refuses the store, or did not answer in time.
     #[error(transparent)]
     Placement(#[from] LinkError),
 }
 
 /// The start-up steps that remain once the store's actors run.
-pub struct StartUp {
+pub struct Startup {
     /// The way to the placement driver.
     pub link: PlacementLink,
     /// The store's record, as announced to the placement driver.
@@ -54,10 +54,10 @@ pub struct StartUp {
     pub timeout: Duration,
 }
 
-impl StartUp {
+impl Startup {
     /// Returns when the cluster knows the store, every region that lies here alone can be written
     /// to, and every other one has a leader or is not likely to get one soon.
-    pub async fn run(mut self, recovered: &Recovered) -> Result<(), StartUpError> {
+    pub async fn run(mut self, recovered: &Recovered) -> Result<(), StartupError> {
         let live = |start: &&ReplicaStart| {
             start.local != LocalState::Tombstone && !start.region.id.is_system()
         };
@@ -71,13 +71,13 @@ impl StartUp {
         if self.may_found(recovered) {
             let link = &self.link;
             let store = self.record.clone();
-            let founding = Founding { link, mailbox: link.host().store().mailbox(), store };
+            let founding = Bootstrap { link, mailbox: link.host().store().mailbox(), store };
             let founded = founding.run(recovered).await?;
             sole.extend(founded.filter(|id| !sole.contains(id)));
         }
         self.announce().await?;
         let taken = self.accepted.wait_for(|accepted| *accepted).await;
-        taken.map_err(|_| FoundingError::Stopped)?;
+        taken.map_err(|_| ClusterBootstrapError::Stopped)?;
         self.wait_until_served(&sole).await;
         let shared: Vec<_> = shared.iter().map(|start| start.region.id).collect();
         self.wait_for_leaders(&shared).await;
@@ -90,7 +90,7 @@ impl StartUp {
     /// Cuts what is led here at the borders of the default keyspace. Other stores may join
     /// meanwhile: a cut that was begun before a change of members comes to nothing, and is begun
     /// again.
-    async fn cut_at_borders(&self) -> Result<(), StartUpError> {
+    async fn cut_at_borders(&self) -> Result<(), StartupError> {
         let began = self.runtime().now();
         loop {
             match split_at_borders(&self.link, DEFAULT_KEYSPACE_ID).await {

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use runtime::Runtime;
 use storage::engine::{Cached, Cf, Engine, EngineError, Snapshot};
 use storage::keys;
-use store::snapshot::SnapshotFolder;
+use store::snapshot::SnapshotDir;
 use store::{
     Proposal, ReadFrom, ReadPermit, ReadRefusal, ReadRequest, RegionError, RegionView, RegionViews,
     ReplyTo, RequestHeader, ShardInput, WriteResult, Writes,
@@ -66,7 +66,7 @@ pub struct StoreParts {
     /// The way in to these actors.
     pub mailbox: Mailbox,
     /// The same folder that the threads have.
-    pub snapshots: SnapshotFolder,
+    pub snapshots: SnapshotDir,
     /// The node's runtime.
     pub runtime: Runtime,
     /// The node's counters.
@@ -133,7 +133,7 @@ impl StoreHandle {
     }
 
     /// Where the files of snapshots lie.
-    pub fn snapshots(&self) -> &SnapshotFolder {
+    pub fn snapshots(&self) -> &SnapshotDir {
         &self.0.parts.snapshots
     }
 

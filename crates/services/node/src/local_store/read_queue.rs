@@ -95,15 +95,15 @@ impl ReadQueue {
     }
 
     /// Counts a read, which waits for a thread until its place is told that it
-    /// [begins](Place::begin).
-    pub fn enter(&self, is_low: bool) -> Place {
+    /// [begins](ReadSlot::begin).
+    pub fn enter(&self, is_low: bool) -> ReadSlot {
         let mut reads = self.reads();
         reads.places += 1;
         let number = reads.places;
         reads.waiting.insert(number, self.0.runtime.now());
         reads.ordinary += usize::from(!is_low);
         drop(reads);
-        Place { queue: self.clone(), number, is_low, waits: true }
+        ReadSlot { queue: self.clone(), number, is_low, waits: true }
     }
 
     /// Waits until a read of low priority may enter. The read keeps the turn that is returned until
@@ -169,14 +169,14 @@ impl Drop for ReadThread {
 
 /// The place of a read, until it is done.
 #[must_use = "a read counts for as long as it has its place"]
-pub struct Place {
+pub struct ReadSlot {
     queue: ReadQueue,
     number: u64,
     is_low: bool,
     waits: bool,
 }
 
-impl Place {
+impl ReadSlot {
     /// The read has a thread now.
     pub fn begin(&mut self) {
         if std::mem::take(&mut self.waits) {
@@ -186,7 +186,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for ReadSlot {
     fn drop(&mut self) {
         self.begin();
         self.queue.reads().ordinary -= usize::from(!self.is_low);
@@ -264,7 +264,7 @@ mod tests {
         let mut low = Box::pin(queue.wait_behind_others());
         let early = tokio::time::timeout(2 * LOW_WAIT_MAX, &mut low).await;
         assert!(early.is_err(), "others wait for a thread");
-        others.iter_mut().for_each(Place::begin);
+        others.iter_mut().for_each(ReadSlot::begin);
         let _turn = low.await;
     }
 
@@ -272,7 +272,7 @@ mod tests {
     async fn a_read_of_low_priority_begins_at_once_when_a_core_is_free() {
         let queue = new_queue();
         let mut others: Vec<_> = (0..queue.0.cores).map(|_| queue.enter(false)).collect();
-        others.iter_mut().for_each(Place::begin);
+        others.iter_mut().for_each(ReadSlot::begin);
         let mut low = Box::pin(queue.wait_behind_others());
         assert!((&mut low).now_or_never().is_none(), "all cores are busy");
         others.pop();

@@ -8,7 +8,7 @@ use placement::Members;
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use tonic::Status;
 
-use crate::users::Caller;
+use crate::users::AuthInfo;
 
 /// The members as this node sees them, and the way to the one that leads.
 pub trait Membership: Send + Sync {
@@ -29,6 +29,6 @@ pub trait Membership: Send + Sync {
     fn keep_alive(
         &self,
         request: LeaseKeepAliveRequest,
-        caller: Option<Caller>,
+        caller: Option<AuthInfo>,
     ) -> BoxFuture<'_, Result<LeaseKeepAliveResponse, Status>>;
 }

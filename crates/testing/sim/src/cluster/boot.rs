@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use base::{ClusterId, Peer, Region, RegionId, StoreId};
 use node::COMPATIBLE_VERSION;
-use node::lifecycle::bootstrap::FoundingError;
-use node::lifecycle::startup::StartUpError;
+use node::lifecycle::bootstrap::ClusterBootstrapError;
+use node::lifecycle::startup::StartupError;
 use node::local_store::Gc;
 use node::network::{PlacementAnswer, PlacementCall};
 use node::pd::link::LinkError;
@@ -206,7 +206,7 @@ impl World {
     fn go_on(&mut self, slot: Slot, recovered: Recovered) {
         let life = self.nodes[slot].life;
         let record = self.store_record(slot);
-        self.queue.after(ms(1_000), Event::Timer(slot, life, Timer::DiskWatch));
+        self.queue.after(ms(1_000), Event::Timer(slot, life, Timer::DiskMonitor));
         self.gc_later(slot);
         self.set_boot(slot, Boot::Starting);
         let port = self.executor.port(Owner::Node(slot));
@@ -306,12 +306,12 @@ impl World {
 }
 
 /// Why a start ends before the node is ready.
-fn ending(error: &StartUpError) -> News {
-    use FoundingError::{Engine, Identity, Log};
+fn ending(error: &StartupError) -> News {
+    use ClusterBootstrapError::{Engine, Identity, Log};
     let reason = error.to_string();
     match error {
-        StartUpError::Founding(Engine(_) | Identity(_) | Log(_))
-        | StartUpError::Placement(LinkError::Engine(_)) => News::Broken(reason),
+        StartupError::Bootstrap(Engine(_) | Identity(_) | Log(_))
+        | StartupError::Placement(LinkError::Engine(_)) => News::Broken(reason),
         _ => News::GivesUp(reason),
     }
 }

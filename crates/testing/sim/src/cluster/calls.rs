@@ -15,7 +15,7 @@ use kv::txn::{LockWaits, TxnService};
 use kv::{KvService, safe_ts};
 use node::background::heartbeat::Reporter;
 use node::background::{repair, user_sync};
-use node::lifecycle::startup::StartUp;
+use node::lifecycle::startup::Startup;
 use node::local_store::{Gc, Mailbox, StoreParts};
 use node::network::PlacementCall;
 use node::testing::NoMembers;
@@ -29,7 +29,7 @@ use proto::tikvpb::tikv_server::Tikv;
 use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
 use proto::{kvrpcpb, metapb};
 use runtime::{Cores, OnFatal, Runtime, Task};
-use store::snapshot::SnapshotFolder;
+use store::snapshot::SnapshotDir;
 use store::{
     LeaderEvent, Proposal, ReadFrom, RegionViews, Report, RequestHeader, ShardInput, Write,
 };
@@ -115,7 +115,7 @@ impl Calls {
     fn start(
         machine: &Machine,
         record: metapb::Store,
-        snapshots: &SnapshotFolder,
+        snapshots: &SnapshotDir,
         gc: Gc,
         node: NodeMachine,
         ServicePlan { txn: plan, backups, settings }: ServicePlan,
@@ -181,7 +181,7 @@ impl Calls {
     }
 
     /// The task that takes the cluster's own backups.
-    fn keep_backups(&self, pace: log::Pace) -> Task {
+    fn keep_backups(&self, pace: log::Intervals) -> Task {
         let Services { kv, pd, api: etcd, backups, .. } = self.services();
         log::task(
             log::Node { link: self.link.clone(), kv, pd, backups, etcd },
@@ -209,10 +209,10 @@ impl Calls {
     }
 
     /// The steps of the start that remain once the replicas run.
-    pub(crate) fn start_up(&self, record: metapb::Store) -> StartUp {
+    pub(crate) fn start_up(&self, record: metapb::Store) -> Startup {
         let link = self.link.clone();
         let accepted = self.accepted.clone();
-        StartUp { link, record, joins: false, accepted, timeout: Duration::ZERO }
+        Startup { link, record, joins: false, accepted, timeout: Duration::ZERO }
     }
 
     /// The placement driver, should it run here.
@@ -260,7 +260,7 @@ impl World {
         &mut self,
         slot: Slot,
         machine: &Machine,
-        snapshots: &SnapshotFolder,
+        snapshots: &SnapshotDir,
         gc: Gc,
     ) -> Calls {
         let port = self.executor.port(Owner::Node(slot));

@@ -55,7 +55,7 @@ pub(crate) enum Timer {
     /// Go on with the start.
     Boot,
     /// Check the free space on the disk.
-    DiskWatch,
+    DiskMonitor,
     /// Check for garbage to collect.
     Garbage,
     /// Run a step of garbage collection.

@@ -11,10 +11,10 @@ use storage::disk::MemoryDisk;
 use storage::encrypted::EncryptedDisk;
 use storage::engine::{GarbageRule, MemoryEngine};
 use storage::log::{LogError, LogOptions, LogReader, Preparer, RaftLog};
-use store::import::ImportFolder;
-use store::snapshot::SnapshotFolder;
+use store::import::ImportDir;
+use store::snapshot::SnapshotDir;
 use store::{
-    Applier, DiskRoom, Job, LogWrite, LogWriter, Recovered, RegionViews, Shard, ShardConfig,
+    Applier, DiskSpace, Job, LogWrite, LogWriter, Recovered, RegionViews, Shard, ShardConfig,
     WriteResult,
 };
 
@@ -87,8 +87,8 @@ impl Machine {
     pub(crate) fn open_folder(
         &self,
         recovered: &Recovered,
-    ) -> Result<SnapshotFolder, store::snapshot::SnapshotError> {
-        SnapshotFolder::open(self.files.clone(), Path::new("snap"), &recovered.installing())
+    ) -> Result<SnapshotDir, store::snapshot::SnapshotError> {
+        SnapshotDir::open(self.files.clone(), Path::new("snap"), &recovered.installing())
     }
 
     /// The process ends; the power may go too.
@@ -189,7 +189,7 @@ pub(crate) struct Core {
     /// Key ranges that were removed or replaced under their readers, in order.
     pub(crate) cleared: Vec<KeyRange>,
     pub(crate) preparing: bool,
-    pub(crate) folder: SnapshotFolder,
+    pub(crate) folder: SnapshotDir,
     pub(crate) log_inbox: Vec<LogWrite>,
     /// The queue of each actor that stands for a lane.
     pub(crate) chores: [VecDeque<Chore>; Actor::ALL.len()],
@@ -201,7 +201,7 @@ pub(crate) struct Core {
     pub(crate) placement_term: Option<Term>,
     /// The services that clients call.
     pub(crate) calls: Calls,
-    pub(crate) disk_room: DiskRoom,
+    pub(crate) disk_room: DiskSpace,
     pub(crate) collecting: Collecting,
 }
 
@@ -209,7 +209,7 @@ impl Core {
     pub(crate) fn new(
         machine: &Machine,
         log: RaftLog,
-        folder: SnapshotFolder,
+        folder: SnapshotDir,
         config: ShardConfig,
         plan: &Plan,
         calls: Calls,
@@ -219,7 +219,7 @@ impl Core {
         let applier = |_| {
             let applier = Applier::new(Arc::new(machine.engine.clone()));
             let applier = applier.with_taps(views.taps().clone());
-            applier.with_imports(ImportFolder::new(&folder)).with_feed(views.system_feed().clone())
+            applier.with_imports(ImportDir::new(&folder)).with_feed(views.system_feed().clone())
         };
         let reader = log.reader();
         let writer = LogWriter::new(log);
@@ -239,7 +239,7 @@ impl Core {
             last_wakes: [None; Actor::ALL.len()],
             placement_term: None,
             calls,
-            disk_room: DiskRoom::Enough,
+            disk_room: DiskSpace::Enough,
             collecting: Collecting::default(),
         }
     }

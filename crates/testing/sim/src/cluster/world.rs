@@ -246,7 +246,7 @@ impl World {
         }
         match timer {
             Timer::Boot => self.boot_call(slot),
-            Timer::DiskWatch => self.disk_watch(slot),
+            Timer::DiskMonitor => self.disk_watch(slot),
             Timer::Garbage => self.look_for_garbage(slot),
             Timer::Sweep => self.sweep_on(slot),
         }

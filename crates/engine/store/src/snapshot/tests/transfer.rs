@@ -23,8 +23,8 @@ fn made_up() -> (raft::Snapshot, Vec<u8>) {
     (raft::Snapshot { pos: POS, conf: ConfState::default(), data }, [a, b].concat())
 }
 
-pub(super) fn memory_folder(disk: &MemoryDisk, keep: &[SnapshotKey]) -> SnapshotFolder {
-    SnapshotFolder::open(Arc::new(disk.clone()), Path::new("/snap"), keep).expect("a folder")
+pub(super) fn memory_folder(disk: &MemoryDisk, keep: &[SnapshotKey]) -> SnapshotDir {
+    SnapshotDir::open(Arc::new(disk.clone()), Path::new("/snap"), keep).expect("a folder")
 }
 
 fn names(disk: &MemoryDisk) -> Vec<String> {

@@ -24,7 +24,7 @@ use storage::engine::{Cf, Engine, IterOptions, MemoryEngine};
 use storage::keys;
 use storage::log::{LogBatch, LogOptions, LogReader, RaftLog};
 use store::bootstrap;
-use store::snapshot::SnapshotFolder;
+use store::snapshot::SnapshotDir;
 use store::split_check::SplitWanted;
 use store::{
     Applier, ApplyInput, ApplyOutbox, Effect, Host, Job, LogOutbox, LogWrite, LogWriter, Outbox,
@@ -116,7 +116,7 @@ pub(crate) struct Node {
     pub log_inbox: Vec<LogWrite>,
     pub apply_inbox: Vec<ApplyInput>,
     pub jobs: VecDeque<Job>,
-    pub folder: SnapshotFolder,
+    pub folder: SnapshotDir,
     pub sent: VecDeque<RaftMessage>,
     /// Signs of life that leave.
     pub alive: VecDeque<StoreAlive>,
@@ -143,11 +143,11 @@ impl Node {
         recovered.repair(&mut log).expect("the log works");
         let disk = Arc::new(machine.disk.clone());
         let keep = recovered.installing();
-        let folder = SnapshotFolder::open(disk, Path::new("snap"), &keep).expect("it opens");
+        let folder = SnapshotDir::open(disk, Path::new("snap"), &keep).expect("it opens");
         let views = Arc::new(RegionViews::new(machine.store_id));
         let shard = Shard::new(config, log.reader(), views.clone());
         let applier = Applier::new(Arc::new(machine.engine.clone()));
-        let applier = applier.with_imports(store::import::ImportFolder::new(&folder));
+        let applier = applier.with_imports(store::import::ImportDir::new(&folder));
         let inbox = recovered.starts.into_iter().map(ShardInput::Create).collect();
         Self {
             machine,

@@ -8,7 +8,7 @@ use std::time::Instant;
 use storage::engine::Cf;
 use storage::log::LogBatch;
 use store::ShardInput;
-use store::import::ImportFolder;
+use store::import::ImportDir;
 
 use super::{Break, FLUSH_ROOM_MIN, MERGE_TIME, Reclaimer, TICK};
 
@@ -30,10 +30,10 @@ impl Reclaimer {
                 return Ok(());
             }
         };
-        if left.iter().any(|file| ImportFolder::region_of(&file.path).is_some()) {
+        if left.iter().any(|file| ImportDir::region_of(&file.path).is_some()) {
             let store = &self.gauge.store;
             // The regular sweep tries again, and logs a failure.
-            let _ = ImportFolder::new(store.snapshots()).sweep(&**store.engine());
+            let _ = ImportDir::new(store.snapshots()).sweep(&**store.engine());
         }
         let names = left.iter().filter_map(|file| file.path.file_name()?.to_str());
         let names: BTreeSet<&str> = names.collect();

@@ -19,14 +19,14 @@ use proto::backup::DataFileGroup;
 use proto::pontoonpb::IndexTail;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{Upkeep, before};
-use crate::log::{HOLD_TIME, Pace};
+use super::{Maintenance, before};
+use crate::log::{HOLD_TIME, Intervals};
 
 /// A merged segment spans at most so long, and no longer than the time between two full backups:
 /// the log is deleted by whole segments.
 const SPAN_MAX: Duration = Duration::from_hours(1);
 
-/// Two rounds are at least so many times [`Pace::flush`] apart.
+/// Two rounds are at least so many times [`Intervals::flush`] apart.
 const REST_FLUSHES: u32 = 12;
 
 /// A segment is small up to one part in so many of the largest. Others are not worth copying.
@@ -46,7 +46,7 @@ pub(crate) struct Merger {
 
 impl Merger {
     /// `every` is the time between two full backups.
-    pub(crate) fn new(store: u64, pace: Pace, every: Duration) -> Self {
+    pub(crate) fn new(store: u64, pace: Intervals, every: Duration) -> Self {
         Self {
             store,
             span: every.clamp(Duration::from_millis(1), SPAN_MAX),
@@ -65,7 +65,7 @@ impl Merger {
     /// Goes on after a failure, and returns the first. A failed step is repeated for a day.
     pub(crate) async fn round(
         &mut self,
-        upkeep: &Upkeep<'_>,
+        upkeep: &Maintenance<'_>,
         now: TimeStamp,
     ) -> Result<(), BackupError> {
         let may_delete = !std::mem::take(&mut self.is_first_round);
@@ -92,7 +92,7 @@ impl Merger {
 
     async fn merge_period(
         &self,
-        upkeep: &Upkeep<'_>,
+        upkeep: &Maintenance<'_>,
         keys: &LogKeys,
         names: &[IndexName],
     ) -> Result<(), BackupError> {
@@ -121,7 +121,7 @@ impl Merger {
     /// Writes one segment in place of adjacent segments.
     async fn merge(
         &self,
-        upkeep: &Upkeep<'_>,
+        upkeep: &Maintenance<'_>,
         keys: &LogKeys,
         sources: &[Index],
     ) -> Result<(), BackupError> {
@@ -172,7 +172,7 @@ fn join(groups: &[&DataFileGroup], objects: &[Bytes]) -> Option<(DataFileGroup, 
 }
 
 async fn delete_covered(
-    upkeep: &Upkeep<'_>,
+    upkeep: &Maintenance<'_>,
     keys: &LogKeys,
     cover: IndexName,
     covered: Vec<IndexName>,
@@ -200,7 +200,10 @@ async fn delete_covered(
 }
 
 /// Each flush reads the checkpoints of all stores that have ever written the log.
-async fn delete_old_checkpoints(upkeep: &Upkeep<'_>, age: Duration) -> Result<(), BackupError> {
+async fn delete_old_checkpoints(
+    upkeep: &Maintenance<'_>,
+    age: Duration,
+) -> Result<(), BackupError> {
     let checkpoints = files::checkpoints(&upkeep.log).await?;
     let Some(newest) = checkpoints.iter().filter_map(|(_, ts)| *ts).max() else { return Ok(()) };
     let old = checkpoints.into_iter().filter(|(_, ts)| *ts < Some(before(newest, age)));

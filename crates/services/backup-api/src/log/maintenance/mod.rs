@@ -2,10 +2,10 @@
 //!
 //! | step | reads |
 //! | --- | --- |
-//! | [`Upkeep::last_run`] | the names of a day's indexes |
-//! | [`Upkeep::survey`] | the newest full backup, and the names of the log's files since |
+//! | [`Maintenance::last_run`] | the names of a day's indexes |
+//! | [`Maintenance::survey`] | the newest full backup, and the names of the log's files since |
 //! | [`Merger`] | the names of a day's indexes, and the small segments of the last hour |
-//! | [`Upkeep::prune`] | the oldest and the newest backups, and the names of what it deletes |
+//! | [`Maintenance::prune`] | the oldest and the newest backups, and the names of what it deletes |
 
 mod merge;
 mod prune;
@@ -19,27 +19,27 @@ use backup::format::{GivenKeys, MasterKey};
 use backup::log::backupmeta::{self, LOG};
 use backup::log::files::{self, runs};
 use backup::log::history::{Extent, History};
-use backup::{BackupError, Place, Places};
+use backup::{BackupError, Destination, Destinations};
 use base::TimeStamp;
 use proto::backup::BackupMeta;
 use proto::pontoonpb::Schedule;
 
 pub(super) use self::merge::Merger;
-use super::{HOLD_TIME, Pace};
+use super::{HOLD_TIME, Intervals};
 
-/// The place is read anew after so many times [`Pace::flush`], one more for each [`FILES_A_FLUSH`],
+/// The place is read anew after so many times [`Intervals::flush`], one more for each [`FILES_A_FLUSH`],
 /// and one more for each hour since the full backup, as each hour has a folder.
 const SURVEY_FLUSHES: u32 = 4;
 const FILES_A_FLUSH: usize = 333;
 
 /// The place of a schedule.
-pub(super) struct Upkeep<'a> {
-    places: &'a dyn Places,
-    root: Place,
-    pub(super) log: Place,
+pub(super) struct Maintenance<'a> {
+    places: &'a dyn Destinations,
+    root: Destination,
+    pub(super) log: Destination,
     schedule: &'a Schedule,
     cluster_id: u64,
-    pace: Pace,
+    pace: Intervals,
 }
 
 /// The outcome of a look at the place.
@@ -58,13 +58,13 @@ fn before(ts: TimeStamp, time: Duration) -> TimeStamp {
     TimeStamp::compose(ts.physical_ms().saturating_sub(time.as_millis() as u64), 0)
 }
 
-impl<'a> Upkeep<'a> {
+impl<'a> Maintenance<'a> {
     /// `places` has the schedule's place at `/`.
     pub(super) fn new(
-        places: &'a dyn Places,
+        places: &'a dyn Destinations,
         schedule: &'a Schedule,
         cluster_id: u64,
-        pace: Pace,
+        pace: Intervals,
     ) -> Result<Self, BackupError> {
         let (root, log) = (places.open("/")?, places.open(&format!("/{LOG}"))?);
         Ok(Self { places, root, log, schedule, cluster_id, pace })

@@ -14,12 +14,12 @@ use backup::storage::meant_name;
 use backup::{BackupError, for_all};
 use base::TimeStamp;
 
-use super::{Upkeep, before};
+use super::{Maintenance, before};
 
 /// A backup's timestamp is taken within so long after the time in its folder's name.
 const NAMING_TIME: Duration = Duration::from_secs(600);
 
-impl Upkeep<'_> {
+impl Maintenance<'_> {
     /// To be run after each full backup.
     pub(crate) async fn prune(&self, now: TimeStamp) -> Result<(), BackupError> {
         self.delete_unfinished(now).await?;

@@ -30,7 +30,7 @@ use std::time::Duration;
 use backup::BackupError;
 use backup::format::{GivenKeys, Kind, MasterKey};
 use backup::job::{Job, JobOptions};
-use backup_api::log::Pace;
+use backup_api::log::Intervals;
 use base::{Instant, Prng};
 use bytes::Bytes;
 use client::{Db, DbOptions};
@@ -161,9 +161,9 @@ fn key(kind: Kind, number: u64) -> Bytes {
 
 impl BackupPlan {
     /// The pace of the nodes' own backups, if they take any.
-    pub(crate) fn pace(&self) -> Option<Pace> {
+    pub(crate) fn pace(&self) -> Option<Intervals> {
         let segment_bytes = self.page_bytes as usize;
-        self.has_log.then_some(Pace {
+        self.has_log.then_some(Intervals {
             flush: ms(1_000),
             look: ms(500),
             quiet: ms(1_000),

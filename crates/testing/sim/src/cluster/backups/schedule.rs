@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use backup::Places;
+use backup::Destinations;
 use backup::job::{Point, RestoreOrder};
 use backup::log::History;
 use base::Prng;

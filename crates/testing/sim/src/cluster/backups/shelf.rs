@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use backup::{BackupError, Place, Places};
+use backup::{BackupError, Destination, Destinations};
 use base::{Instant, Prng};
 use bytes::Bytes;
 use external::{Answer, MemoryStorage, Page, Part, Storage, StorageError};
@@ -140,10 +140,10 @@ impl Storage for Remote {
     }
 }
 
-impl Places for Client {
-    fn open(&self, name: &str) -> Result<Place, BackupError> {
+impl Destinations for Client {
+    fn open(&self, name: &str) -> Result<Destination, BackupError> {
         let prefix = name.trim_start_matches("s3://shelf/").to_owned();
-        Ok(Place {
+        Ok(Destination {
             address: format!("s3://shelf/{prefix}"),
             storage: self.plan.shelf.open(&prefix, &self.port),
             backend: StorageBackend {
@@ -151,7 +151,7 @@ impl Places for Client {
             },
             name: prefix,
             runtime: self.runtime(),
-            patience: backup::storage::Patience::of(Duration::from_secs(60)),
+            patience: backup::storage::RetryPolicy::of(Duration::from_secs(60)),
             on_wait: Arc::new(|_| {}),
         })
     }

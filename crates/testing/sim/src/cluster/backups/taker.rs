@@ -3,7 +3,7 @@
 use std::future::pending;
 
 use backup::job::{Keys, Progress, TakeOrder};
-use backup::{BackupError, Chain, Places};
+use backup::{BackupError, Chain, Destinations};
 use base::{Prng, TimeStamp};
 use futures_util::future::join;
 

@@ -12,7 +12,7 @@ use base::{Peer, PeerId, PeerRole, Region, RegionId, StoreId};
 use storage::disk::Disk;
 use store::snapshot::{SnapshotData, SnapshotReader};
 use store::{
-    ApplyInput, ApplyOutbox, DiskRoom, Effect, Host, Job, LogOutbox, RaftMessage, Router,
+    ApplyInput, ApplyOutbox, DiskSpace, Effect, Host, Job, LogOutbox, RaftMessage, Router,
     ShardInput, Stopped,
 };
 
@@ -316,13 +316,13 @@ impl World {
         let life = self.nodes[slot].life;
         let disk = self.nodes[slot].machine.disk.clone();
         let available = disk.available(Path::new("log")).unwrap_or(u64::MAX);
-        let room = DiskRoom::of(available, RESERVE_BYTES, RESERVE_BYTES / 4);
+        let room = DiskSpace::of(available, RESERVE_BYTES, RESERVE_BYTES / 4);
         let Some(core) = self.nodes[slot].core() else { return };
         if core.disk_room != room {
             core.disk_room = room;
-            self.tell(slot, ShardInput::DiskRoom(room));
+            self.tell(slot, ShardInput::DiskSpace(room));
         }
-        self.queue.after(ms(1_000), Event::Timer(slot, life, Timer::DiskWatch));
+        self.queue.after(ms(1_000), Event::Timer(slot, life, Timer::DiskMonitor));
     }
 }
 

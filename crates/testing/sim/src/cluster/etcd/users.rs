@@ -17,7 +17,7 @@ use base::StoreId;
 use bytes::Bytes;
 use node::PlacementHost;
 use node::pd::host::EditError;
-use node::users::{Caller, Identity, Witness};
+use node::users::{AuditSink, Caller, Identity};
 use proto::authpb::Permission;
 use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::kv_server::Kv;
@@ -198,7 +198,7 @@ fn key(at: usize) -> Bytes {
 
 struct Deaf;
 
-impl Witness for Deaf {
+impl AuditSink for Deaf {
     fn refused(&self, _: &str, _: &Denied) {}
 
     fn acted(&self, _: &Identity, _: &str, _: &str) {}

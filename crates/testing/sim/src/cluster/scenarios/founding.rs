@@ -11,7 +11,8 @@ use super::{Plot, Scenario};
 const EFFECTS_ENOUGH: u64 = 220;
 
 pub(super) fn all() -> Vec<Scenario> {
-    let scenario = |name, power| Scenario::story(name, 3, Plot::Founding { power }, EFFECTS_ENOUGH);
+    let scenario =
+        |name, power| Scenario::story(name, 3, Plot::Bootstrap { power }, EFFECTS_ENOUGH);
     vec![
         scenario("founder_stops_after_each_effect_a03_a04", false),
         scenario("founder_loses_power_after_each_effect_a03_a04", true),

@@ -52,7 +52,7 @@ enum Plot {
     Script(fn(&mut Script)),
     /// The founder stops after so many effects of its first start as the seed says, with its power
     /// or alone.
-    Founding { power: bool },
+    Bootstrap { power: bool },
 }
 
 impl fmt::Debug for Story {
@@ -70,7 +70,7 @@ impl Story {
                 tell(&mut script);
                 script.end(seed)
             }
-            Plot::Founding { power } => founding::run(seed, power, options),
+            Plot::Bootstrap { power } => founding::run(seed, power, options),
         }
     }
 }

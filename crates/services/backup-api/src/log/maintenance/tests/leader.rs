@@ -10,7 +10,7 @@ use backup::log::keys::{LogKey, LogKeys};
 use backup::log::reader::{Reader, Step};
 use backup::log::segment::Segment;
 use backup::log::{History, files, full_backups};
-use backup::{BackupError, Places};
+use backup::{BackupError, Destinations};
 use base::TimeStamp;
 use client::{Change, Commit};
 use futures_util::FutureExt;
@@ -19,8 +19,8 @@ use proto::pontoonpb::Schedule;
 use txn::ApiVersion;
 
 use super::world::World;
-use crate::log::Pace;
-use crate::log::maintenance::{Merger, Upkeep};
+use crate::log::Intervals;
+use crate::log::maintenance::{Maintenance, Merger};
 
 pub(super) const DAY: Duration = Duration::from_hours(24);
 const CLUSTER: u64 = 7;
@@ -28,7 +28,7 @@ const CLUSTER: u64 = 7;
 pub(super) struct Leader {
     pub(super) world: World,
     pub(super) schedule: Schedule,
-    pub(super) pace: Pace,
+    pub(super) pace: Intervals,
     store: Cell<u64>,
     pub(super) merges: bool,
     /// The timestamps of all changes, also of those that no index has yet.
@@ -46,12 +46,12 @@ impl Leader {
         world.run(prepare(&world, &root, CLUSTER, set_at)).expect("the place is empty");
         let schedule = Schedule { every_ms, keep_ms, timestamp: set_at.0, ..Schedule::default() };
         let (pace, (store, commits, failures)) =
-            (Pace { flush, ..Pace::default() }, <_>::default());
+            (Intervals { flush, ..Intervals::default() }, <_>::default());
         Self { world, schedule, pace, store, merges: true, commits, failures }
     }
 
-    pub(super) fn upkeep(&self) -> Upkeep<'_> {
-        Upkeep::new(&self.world, &self.schedule, CLUSTER, self.pace).expect("a place")
+    pub(super) fn upkeep(&self) -> Maintenance<'_> {
+        Maintenance::new(&self.world, &self.schedule, CLUSTER, self.pace).expect("a place")
     }
 
     /// Leads as a new store, beside `other`, until that ends.

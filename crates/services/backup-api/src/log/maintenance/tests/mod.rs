@@ -15,7 +15,7 @@ use futures_util::FutureExt;
 
 use self::leader::{DAY, Leader};
 use self::world::REQUEST_TIME;
-use crate::log::Pace;
+use crate::log::Intervals;
 
 const HOUR: Duration = Duration::from_hours(1);
 const SLOW_FLUSH: Duration = Duration::from_mins(5);
@@ -49,7 +49,7 @@ impl Leader {
 /// slow: a merged hour is two files at any pace.
 #[test]
 fn the_365th_day_costs_as_much_as_the_first() {
-    let flush = Pace::default().flush;
+    let flush = Intervals::default().flush;
     let mut leader = Leader::new(flush, 400 * DAY);
     leader.world.state().archives_after = Some(30 * DAY);
     let first_day = leader.requests_an_hour(1);
@@ -85,7 +85,7 @@ fn the_365th_day_costs_as_much_as_the_first() {
 
 #[test]
 fn a_day_of_small_files_of_an_earlier_release_is_read_in_parallel_and_then_merged() {
-    let mut leader = Leader::new(Pace::default().flush, 14 * DAY);
+    let mut leader = Leader::new(Intervals::default().flush, 14 * DAY);
     // Listing these takes three times the patience with one request.
     for number in 0..120_960 {
         let path = format!("log/v1/backupmeta/{number:016X}.meta");

@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use backup::storage::Patience;
-use backup::{BackupError, Place, Places};
+use backup::storage::RetryPolicy;
+use backup::{BackupError, Destination, Destinations};
 use base::{Instant, TimeStamp};
 use bytes::Bytes;
 use external::{Answer, MemoryStorage, Page, Part, Storage, StorageError};
@@ -137,20 +137,20 @@ impl SimulatedMachine for World {
     }
 }
 
-impl Places for World {
-    fn open(&self, address: &str) -> Result<Place, BackupError> {
+impl Destinations for World {
+    fn open(&self, address: &str) -> Result<Destination, BackupError> {
         let path = address.trim_matches('/');
         let (prefix, objects) = match path {
             "" => (String::new(), self.objects.clone()),
             _ => (format!("{path}/"), self.objects.within(path)),
         };
-        Ok(Place {
+        Ok(Destination {
             name: format!("bucket/{path}"),
             address: format!("/{prefix}"),
             storage: Arc::new(Bucket { world: self.clone(), prefix, objects }),
             backend: <_>::default(),
             runtime: self.runtime(),
-            patience: Patience::of(Duration::from_secs(2)),
+            patience: RetryPolicy::of(Duration::from_secs(2)),
             on_wait: Arc::new(|_| {}),
         })
     }
