@@ -5,6 +5,7 @@ use etcd::EtcdError;
 use etcd::backup::PageError;
 use proto::pdpb;
 use proto::pdpb::ErrorType;
+use resource_groups::GroupError;
 
 /// Why placement does not do what was asked. See each variant for how it travels.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -92,6 +93,15 @@ impl From<PageError> for PlacementError {
         match error {
             PageError::BadRow { key, reason } => Self::bad_row(&key, reason),
             PageError::Refused(text) => Self::refused(text),
+        }
+    }
+}
+
+impl From<GroupError> for PlacementError {
+    fn from(error: GroupError) -> Self {
+        match error {
+            GroupError::Invalid(text) => Self::invalid(text),
+            GroupError::NotFound(text) => Self::refused_as(ErrorType::EntryNotFound, text),
         }
     }
 }

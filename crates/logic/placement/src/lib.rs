@@ -2,7 +2,7 @@
 //!
 //! The node that leads the system region *is* the placement driver. [`Placement`] is that node's
 //! in-memory state: a state machine over rows, and the rows are key/value pairs of the system
-//! region's data. It never reads a clock, a disk or a socket. The host (crate `service`) loads it
+//! region's data. It never reads a clock, a disk or a socket. The host (crate `node`) loads it
 //! when its node becomes the leader, drops it when leadership is lost, and runs writes one at a
 //! time:
 //!
@@ -32,7 +32,7 @@
 //! | --- | --- | --- |
 //! | `cluster`, `labels` | `Cluster` | the stores: bootstrap, admission, removal, absence |
 //! | `regions` | [`RegionMap`] | which region holds which keys; load and traffic |
-//! | `ids`, `tso` | `Ids`, `Tso` | numbers that are never given out twice |
+//! | `ids`, crate `tso` | `Ids`, `Tso` | numbers that are never given out twice |
 //! | `config` | `Config` | settings, and which schedulers run |
 //! | `rules` | `Rules` | placement rules and labels of regions |
 //! | `schedule` | `Scheduling` | checkers, schedulers, operators; health and explanations |
@@ -41,10 +41,10 @@
 //! | crate `access` | [`Table`](access::Table) | users, roles and permissions |
 //! | `keyspaces` | `Keyspaces` | the named parts of the key space of API V2 |
 //! | [`etcd`] | [`EtcdKeys`](etcd::EtcdKeys) | etcd's keys, among them the `global_config` |
-//! | `resource_groups` | `Tokens` | limits on what clients spend |
+//! | crate `resource-groups` | `Tokens` | limits on what clients spend |
 //!
-//! Where to start: [`Placement`], then `cluster/bootstrap` for the life of a cluster, `regions`,
-//! `tso` and `schedule`. The tests in `tests/rules` state every rule once.
+//! Where to start: [`Placement`], then `cluster/bootstrap` for the life of a cluster, `regions`
+//! and `schedule`. The tests in `tests/rules` state every rule once.
 
 pub mod backup;
 mod calls;
@@ -61,46 +61,46 @@ mod placement;
 mod recovery;
 mod regions;
 mod release;
-mod resource_groups;
 mod rows;
 mod rules;
 mod schedule;
-mod tso;
 
-pub use calls::{ALARM_ROWS, Borders, REWRITES_MAX, alarm_of_row, no_etcd_keys};
-pub use cluster::absence::{StoreHealth, decides_without};
-pub use cluster::damage::{StoreTroubles, report_failing_disk};
-pub use cluster::{Liveness, Member, Members, Probe, StoreInfo, cluster_info};
-pub use config::schedulers::SchedulerState;
-pub use config::settings::{Section, SettingValue, Settings};
-pub use config::{Checker, Maintenance, RecoveryMark, StoreSettings, default_settings, has_effect};
-pub use error::PlacementError;
 pub use etcd::{self, Change, RowChanges};
-pub use gc::life_time::LifeTime;
-pub use gc::{GC_WORKER, GcReport, GcRound, NATIVE_BR};
-pub use global_config::{ConfigPath, config_changes, config_event, config_values};
-pub use keyspaces::{DEFAULT_KEYSPACE_ID, DEFAULT_KEYSPACE_NAME, KEYSPACE_ID_MAX};
-pub use labels::{API_VERSION_LABEL, GC_LIFE_TIME_LABEL, GC_PAUSED_LABEL, api_version};
-pub use placement::Placement;
-pub use recovery::{Stranded, UnsafeRecoveryState};
-pub use regions::{
+pub use tso::{BATCH_MAX, TsoWait, WINDOW_MS};
+
+pub use self::calls::{ALARM_ROWS, Borders, REWRITES_MAX, alarm_of_row, no_etcd_keys};
+pub use self::cluster::absence::{StoreHealth, decides_without};
+pub use self::cluster::damage::{StoreTroubles, report_failing_disk};
+pub use self::cluster::{Liveness, Member, Members, Probe, StoreInfo, cluster_info};
+pub use self::config::schedulers::SchedulerState;
+pub use self::config::settings::{Section, SettingValue, Settings};
+pub use self::config::{
+    Checker, Maintenance, RecoveryMark, StoreSettings, default_settings, has_effect,
+};
+pub use self::error::PlacementError;
+pub use self::gc::life_time::LifeTime;
+pub use self::gc::{GC_WORKER, GcReport, GcRound, NATIVE_BR};
+pub use self::global_config::{ConfigPath, config_changes, config_event, config_values};
+pub use self::keyspaces::{DEFAULT_KEYSPACE_ID, DEFAULT_KEYSPACE_NAME, KEYSPACE_ID_MAX};
+pub use self::labels::{API_VERSION_LABEL, GC_LIFE_TIME_LABEL, GC_PAUSED_LABEL, api_version};
+pub use self::placement::Placement;
+pub use self::recovery::{Stranded, UnsafeRecoveryState};
+pub use self::regions::{
     Flow, HeatMap, HeatRound, Load, RegionInfo, RegionMap, Repeats, Scan, Scanned, StoreLoad,
     read_requests,
 };
-pub use release::{release, without_level};
-pub use rows::{STORE_ROWS, is_row_of_rules, known_stores};
-pub use rules::fit::RuleFit;
-pub use rules::{
+pub use self::release::{release, without_level};
+pub use self::rows::{STORE_ROWS, is_row_of_rules, known_stores};
+pub use self::rules::fit::RuleFit;
+pub use self::rules::{
     ConstraintOp, LabelConstraint, LabelRange, LabelRule, PlacementRule, PreparedRules,
     RegionLabel, RuleChange, RuleGroup, RulePlan, RuleRole, Rulebook,
 };
-pub use schedule::{
+pub use self::schedule::{
     Diagnosis, Health, HealthStatus, Operator, OperatorCounts, Order, Origin, Planned, Progress,
     Reasons, Record, RecordStatus, RegionCounts, Repair, RepairState, Replication, Step,
     TroubledRegions,
 };
-pub use tso::{BATCH_MAX, TsoWait, WINDOW_MS};
-
 // The names of earlier releases.
 #[doc(hidden)]
 pub use self::{Operator as Goal, OperatorCounts as GoalCounts};

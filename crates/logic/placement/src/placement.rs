@@ -8,6 +8,8 @@ use base::{ClusterId, Instant, RegionId, StoreId, TimeStamp};
 use bytes::Bytes;
 use etcd::EtcdKeys;
 use proto::pdpb;
+use resource_groups::Tokens;
+use tso::{Time, Tso, WINDOW_MS};
 
 use crate::cluster::Cluster;
 use crate::config::Config;
@@ -17,11 +19,9 @@ use crate::ids::Ids;
 use crate::keyspaces::Keyspaces;
 use crate::recovery::{UnsafeRecovery, UnsafeRecoveryState};
 use crate::regions::{RegionInfo, RegionMap, Traffic};
-use crate::resource_groups::Tokens;
 use crate::rows::{self, RowKey};
 use crate::rules::Rules;
 use crate::schedule::{Operator, OperatorCounts, Record, Scheduling};
-use crate::tso::{Time, Tso, WINDOW_MS};
 use crate::{PlacementError, RowChanges, header, no_etcd_keys};
 
 /// The placement driver's memory while its node leads the system region: one value for each
@@ -69,7 +69,7 @@ impl Placement {
             config: Config::default(),
             ids: Ids::new(),
             time: Time::new(0, now),
-            tso: Tso::new(),
+            tso: Tso::default(),
             cluster: Cluster::new(cluster_id, now),
             regions: RegionMap::default(),
             scheduling: Scheduling::default(),

@@ -10,12 +10,15 @@
 //!
 //! The group `default` always exists and starts without limits. The group is stored as a key once a
 //! user changes it. Keys that hold no group are skipped: etcd clients may write any bytes there.
+//!
+//! Touches no clock, disk or network. Start at [`Groups`]. The tests are those of crate
+//! `placement`, which owns the state.
 
 mod bucket;
 mod tokens;
 
 use bytes::Bytes;
-use etcd::EtcdKeys;
+use etcd::{Change, EtcdError, EtcdKeys};
 use prost::Message;
 use proto::mvccpb::KeyValue;
 use proto::resource_manager::keyspace_id_value::Keyspace;
@@ -24,9 +27,26 @@ use proto::resource_manager::{
     TokenLimitSettings,
 };
 
-pub(crate) use self::tokens::Tokens;
-use crate::keyspaces::NULL_KEYSPACE;
-use crate::{Change, PlacementError};
+pub use self::tokens::Tokens;
+
+/// The keyspace of a cluster without keyspaces.
+pub const NULL_KEYSPACE: u32 = u32::MAX;
+
+/// Why a request about a group is refused, in PD's words: clients look for them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum GroupError {
+    /// The request makes no sense.
+    Invalid(String),
+    /// There is no such group.
+    NotFound(String),
+}
+
+/// The group's key cannot be written.
+impl From<EtcdError> for GroupError {
+    fn from(error: EtcdError) -> Self {
+        Self::Invalid(error.to_string())
+    }
+}
 
 /// The group of clients that belong to no other group.
 const DEFAULT: &str = "default";
@@ -81,19 +101,17 @@ fn limits(group: &ResourceGroup) -> Option<TokenLimitSettings> {
 }
 
 /// The groups among etcd's keys, with their consumption.
-pub(crate) struct Groups<'a> {
-    pub(crate) etcd: &'a EtcdKeys,
-    pub(crate) tokens: &'a Tokens,
+pub struct Groups<'a> {
+    /// Where the groups are stored.
+    pub etcd: &'a EtcdKeys,
+    /// What they have spent.
+    pub tokens: &'a Tokens,
 }
 
 impl Groups<'_> {
     /// All groups of a keyspace, by name. With what each has spent since the placement driver runs
     /// here, if that is wanted.
-    pub(crate) fn all(
-        &self,
-        keyspace: Option<&KeyspaceIdValue>,
-        with_stats: bool,
-    ) -> Vec<ResourceGroup> {
+    pub fn all(&self, keyspace: Option<&KeyspaceIdValue>, with_stats: bool) -> Vec<ResourceGroup> {
         let keyspace = keyspace_of(keyspace);
         let prefix = prefix(keyspace);
         let stored = self.etcd.with_prefix(&prefix);
@@ -105,12 +123,12 @@ impl Groups<'_> {
     }
 
     /// The group with this name in a keyspace.
-    pub(crate) fn get(
+    pub fn get(
         &self,
         keyspace: Option<&KeyspaceIdValue>,
         name: &str,
         with_stats: bool,
-    ) -> Result<ResourceGroup, PlacementError> {
+    ) -> Result<ResourceGroup, GroupError> {
         let keyspace = keyspace_of(keyspace);
         let group = find_group(self.etcd, keyspace, name).ok_or_else(|| no_group(name))?;
         Ok(self.shown(group, keyspace, with_stats))
@@ -124,7 +142,7 @@ impl Groups<'_> {
 
     /// Makes a group. One of this name gets new settings: clients ask again when an answer was
     /// lost.
-    pub(crate) fn plan_addition(&self, group: ResourceGroup) -> Result<Change<()>, PlacementError> {
+    pub fn plan_addition(&self, group: ResourceGroup) -> Result<Change<()>, GroupError> {
         if group.name.is_empty() || group.name.len() > NAME_MAX || group.name.contains('/') {
             return Err(invalid("the group name"));
         }
@@ -132,27 +150,27 @@ impl Groups<'_> {
     }
 
     /// Gives a group new settings.
-    pub(crate) fn plan_change(&self, group: ResourceGroup) -> Result<Change<()>, PlacementError> {
+    pub fn plan_change(&self, group: ResourceGroup) -> Result<Change<()>, GroupError> {
         let keyspace = keyspace_of(group.keyspace_id.as_ref());
         let before =
             find_group(self.etcd, keyspace, &group.name).ok_or_else(|| no_group(&group.name))?;
         if before.mode != group.mode {
             let text = "only support reconfigure in same mode, maybe you should delete and \
                         create a new one";
-            return Err(PlacementError::invalid(text));
+            return Err(GroupError::Invalid(text.to_owned()));
         }
         self.put_group(group)
     }
 
     /// Takes a group away. Clients count its members to the default group then.
-    pub(crate) fn plan_deletion(
+    pub fn plan_deletion(
         &self,
         keyspace: Option<&KeyspaceIdValue>,
         name: &str,
-    ) -> Result<Change<()>, PlacementError> {
+    ) -> Result<Change<()>, GroupError> {
         if name == DEFAULT {
             let text = "[PD:resourcemanager:ErrDeleteReservedGroup]cannot delete reserved group";
-            return Err(PlacementError::invalid(text));
+            return Err(GroupError::Invalid(text.to_owned()));
         }
         let keyspace = keyspace_of(keyspace);
         find_group(self.etcd, keyspace, name).ok_or_else(|| no_group(name))?;
@@ -160,7 +178,7 @@ impl Groups<'_> {
         Ok(Change { rows, reply: () })
     }
 
-    fn put_group(&self, mut group: ResourceGroup) -> Result<Change<()>, PlacementError> {
+    fn put_group(&self, mut group: ResourceGroup) -> Result<Change<()>, GroupError> {
         if group.priority > PRIORITY_MAX {
             return Err(invalid("the group priority"));
         }
@@ -195,15 +213,12 @@ fn read(kv: &KeyValue, prefix: &str) -> Option<ResourceGroup> {
     (kv.key.get(prefix.len()..) == Some(group.name.as_bytes())).then_some(group)
 }
 
-fn no_group(name: &str) -> PlacementError {
+fn no_group(name: &str) -> GroupError {
     let text = format!("the {name} resource group does not exist");
-    PlacementError::refused_as(
-        proto::pdpb::ErrorType::EntryNotFound,
-        format!("[PD:resourcemanager:ErrGroupNotExists]{text}"),
-    )
+    GroupError::NotFound(format!("[PD:resourcemanager:ErrGroupNotExists]{text}"))
 }
 
-fn invalid(what: &str) -> PlacementError {
+fn invalid(what: &str) -> GroupError {
     let text = format!("invalid group settings, please check {what}");
-    PlacementError::invalid(format!("[PD:resourcemanager:ErrInvalidGroup]{text}"))
+    GroupError::Invalid(format!("[PD:resourcemanager:ErrInvalidGroup]{text}"))
 }

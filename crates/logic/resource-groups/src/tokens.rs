@@ -38,7 +38,7 @@ const ASKED_MAX: usize = 10_000;
 
 /// The buckets, and what was spent, by keyspace and name of the group.
 #[derive(Debug, Default)]
-pub(crate) struct Tokens {
+pub struct Tokens {
     buckets: BTreeMap<(u32, String), Bucket>,
     spent: BTreeMap<(u32, String), Consumption>,
 }
@@ -50,7 +50,7 @@ impl Tokens {
     }
 
     /// Takes down what was spent, and grants tokens. Groups that are not there get no answer.
-    pub(crate) fn acquire(
+    pub fn acquire(
         &mut self,
         etcd: &EtcdKeys,
         request: &TokenBucketsRequest,

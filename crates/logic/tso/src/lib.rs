@@ -16,13 +16,16 @@
 //! that is larger than a millisecond's supply has to. When the present millisecond has too few
 //! left, the batch waits for the next. While the time is behind, the physical part moves on for
 //! such a batch, by one for each millisecond of the time: it never runs away.
+//!
+//! Touches no clock, disk or network. Start at [`Tso::take`]. The tests are those of crate
+//! `placement`, which saves the bound.
 
 mod time;
 
 use base::TimeStamp;
 use base::rule::{Rule, keep};
 
-pub(crate) use self::time::Time;
+pub use self::time::Time;
 
 /// How far ahead of use the bound is saved, in milliseconds, and so how far a new leader's first
 /// timestamp may lie ahead of the time.
@@ -49,8 +52,9 @@ pub enum TsoWait {
     NextMillisecond,
 }
 
-#[derive(Debug)]
-pub(crate) struct Tso {
+/// The timestamp oracle of one leader.
+#[derive(Debug, Default)]
+pub struct Tso {
     /// The largest that was given out, or might have been by an earlier leader.
     last: TimeStamp,
     /// Saved; all physical parts stay below it.
@@ -62,12 +66,8 @@ pub(crate) struct Tso {
 }
 
 impl Tso {
-    pub(crate) fn new() -> Self {
-        Self { last: TimeStamp(0), bound_ms: 0, moved_at_ms: None, told_of_ms: 0 }
-    }
-
     /// The bound was saved, or read when a leader starts.
-    pub(crate) fn save(&mut self, bound_ms: u64) -> Result<(), &'static str> {
+    pub fn save(&mut self, bound_ms: u64) -> Result<(), &'static str> {
         if bound_ms < self.bound_ms {
             return Err("goes back");
         }
@@ -79,7 +79,7 @@ impl Tso {
     }
 
     /// The rows were read: whatever lies below the bound may have been given out.
-    pub(crate) fn start(&mut self) {
+    pub fn start(&mut self) {
         assert!(self.last.0 == 0, "timestamps were given out before the rows were read");
         if keep(Rule::StampsAboveBound) {
             self.last = TimeStamp::compose(self.bound_ms, 0);
@@ -87,7 +87,7 @@ impl Tso {
     }
 
     /// The largest of a batch of `count`.
-    pub(crate) fn take(&mut self, time_ms: u64, count: u32) -> Result<TimeStamp, TsoWait> {
+    pub fn take(&mut self, time_ms: u64, count: u32) -> Result<TimeStamp, TsoWait> {
         assert!(count > 0, "a batch of no timestamps");
         let (first, moves) = self.first(time_ms, count).ok_or(TsoWait::NextMillisecond)?;
         let last = TimeStamp(first.0 + u64::from(count) - 1);
@@ -105,23 +105,23 @@ impl Tso {
     }
 
     /// Nothing up to `last` is given out any more. The bound above it is saved.
-    pub(crate) fn skip_to(&mut self, last: TimeStamp) {
+    pub fn skip_to(&mut self, last: TimeStamp) {
         assert!(last.physical_ms() < self.bound_ms, "{last} lies beyond the saved bound");
         self.last = self.last.max(last);
     }
 
     /// Whether a bound can be saved there.
-    pub(crate) fn is_time(&self, bound_ms: u64) -> bool {
+    pub fn is_time(&self, bound_ms: u64) -> bool {
         bound_ms < PHYSICAL_END
     }
 
     /// The saved bound.
-    pub(crate) fn bound_ms(&self) -> u64 {
+    pub fn bound_ms(&self) -> u64 {
         self.bound_ms
     }
 
     /// Whether the bound is near; told once for each bound.
-    pub(crate) fn runs_low(&mut self) -> bool {
+    pub fn runs_low(&mut self) -> bool {
         if self.told_of_ms == self.bound_ms || !self.is_low_at(self.last.physical_ms()) {
             return false;
         }
@@ -134,7 +134,7 @@ impl Tso {
     }
 
     /// An upper bound on the timestamps issued so far, and at least the start of `time_ms`.
-    pub(crate) fn present(&self, time_ms: u64) -> TimeStamp {
+    pub fn present(&self, time_ms: u64) -> TimeStamp {
         self.last.max(TimeStamp::compose(time_ms, 0))
     }
 
@@ -154,7 +154,7 @@ impl Tso {
     }
 
     /// The bound to save for a batch of `count`; `None` if the saved one will do for a while.
-    pub(crate) fn next_bound(&self, time_ms: u64, count: u32) -> Option<u64> {
+    pub fn next_bound(&self, time_ms: u64, count: u32) -> Option<u64> {
         let in_next_ms = || TimeStamp::compose(self.last.physical_ms() + 1, 0);
         let first = self.first(time_ms, count).map_or_else(in_next_ms, |(first, _)| first);
         let needed_ms = TimeStamp(first.0 + u64::from(count) - 1).physical_ms();

@@ -19,26 +19,26 @@ const LEFT_OUT: u64 = 100;
 
 /// The latest time that is known, and what the steady clock showed then.
 #[derive(Debug)]
-pub(crate) struct Time {
+pub struct Time {
     known_ms: u64,
     known_at: Instant,
 }
 
 impl Time {
     /// It is `known_ms` (since 1970) or later when the steady clock shows `known_at`.
-    pub(crate) fn new(known_ms: u64, known_at: Instant) -> Self {
+    pub fn new(known_ms: u64, known_at: Instant) -> Self {
         Self { known_ms, known_at }
     }
 
     /// The current time in ms since 1970.
-    pub(crate) fn at(&self, now: Instant, wall_ms: u64) -> u64 {
+    pub fn at(&self, now: Instant, wall_ms: u64) -> u64 {
         let passed = now.since(self.known_at).as_millis();
         let passed = u64::try_from(passed).expect("nanoseconds fit, so do milliseconds");
         wall_ms.max(self.known_ms + passed - passed / LEFT_OUT)
     }
 
     /// Like `at`, and remembers the wall clock's time so that later results never fall behind it.
-    pub(crate) fn follow(&mut self, now: Instant, wall_ms: u64) -> u64 {
+    pub fn follow(&mut self, now: Instant, wall_ms: u64) -> u64 {
         let time_ms = self.at(now, wall_ms);
         if time_ms == wall_ms {
             *self = Self::new(wall_ms, now);

@@ -57,17 +57,12 @@ impl RetryPolicy {
         self.wait_max.unwrap_or(WAIT_MAX).min(WAIT_MAX)
     }
 
-    pub(crate) fn to_wire(self) -> pontoonpb::RetryPolicy {
+    pub(crate) fn to_wire(self) -> pontoonpb::Patience {
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        pontoonpb::RetryPolicy {
-            failures_ms: ms(self.failures),
-            wait_ms: self.wait_max.map_or(0, ms),
-        }
+        pontoonpb::Patience { failures_ms: ms(self.failures), wait_ms: self.wait_max.map_or(0, ms) }
     }
 
-    pub fn from_wire(
-        pontoonpb::RetryPolicy { failures_ms, wait_ms }: pontoonpb::RetryPolicy,
-    ) -> Self {
+    pub fn from_wire(pontoonpb::Patience { failures_ms, wait_ms }: pontoonpb::Patience) -> Self {
         let wait_max = (wait_ms > 0).then(|| Duration::from_millis(wait_ms));
         Self { failures: Duration::from_millis(failures_ms), wait_max }
     }

@@ -7,11 +7,11 @@ use proto::etcdserverpb::{AlarmMember, AlarmType};
 use proto::resource_manager::{
     KeyspaceIdValue, ResourceGroup, TokenBucketsRequest, TokenBucketsResponse,
 };
+use resource_groups::Groups;
 
 use super::{Answer, Plan, of_rows};
 use crate::config::ALARMS;
 use crate::gc::signs;
-use crate::resource_groups::Groups;
 use crate::{Change, Placement};
 
 /// The key of etcd that clients with resource control read and watch.
@@ -113,18 +113,18 @@ impl Placement {
         name: &str,
         with_stats: bool,
     ) -> Answer<ResourceGroup> {
-        self.groups().get(keyspace, name, with_stats)
+        Ok(self.groups().get(keyspace, name, with_stats)?)
     }
 
     /// Makes a group. One of this name gets new settings: clients ask again when an answer was
     /// lost.
     pub fn add_resource_group(&self, group: ResourceGroup) -> Plan<()> {
-        self.groups().plan_addition(group)
+        Ok(self.groups().plan_addition(group)?)
     }
 
     /// Gives a group new settings.
     pub fn modify_resource_group(&self, group: ResourceGroup) -> Plan<()> {
-        self.groups().plan_change(group)
+        Ok(self.groups().plan_change(group)?)
     }
 
     /// Takes a group away. Clients count its members to the default group then.
@@ -133,7 +133,7 @@ impl Placement {
         keyspace: Option<&KeyspaceIdValue>,
         name: &str,
     ) -> Plan<()> {
-        self.groups().plan_deletion(keyspace, name)
+        Ok(self.groups().plan_deletion(keyspace, name)?)
     }
 
     /// Takes down what was spent, and grants tokens. Groups that are not there get no answer.

@@ -27,6 +27,7 @@ pub(crate) mod signs;
 mod states;
 
 use etcd::EtcdKeys;
+use tso::Tso;
 
 pub(crate) use self::of_keyspaces::Scope;
 pub(crate) use self::rounds::plan_founded;
@@ -38,7 +39,6 @@ use crate::PlacementError;
 use crate::cluster::Cluster;
 use crate::config::Config;
 use crate::keyspaces::Keyspaces;
-use crate::tso::Tso;
 
 /// The states of garbage collection, with all that their rules read.
 #[derive(Clone, Copy)]

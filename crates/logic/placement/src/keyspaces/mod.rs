@@ -11,12 +11,10 @@ use bytes::Bytes;
 use prost::Message;
 use proto::keyspacepb::{KeyspaceMeta, KeyspaceState, keyspace_meta};
 use proto::pdpb::ErrorType;
+pub(crate) use resource_groups::NULL_KEYSPACE;
 
 use crate::rows::{self, RowKey};
 use crate::{PlacementError, RowChanges};
-
-/// Stands for data outside keyspaces, and in GC for all keyspaces without a state of their own.
-pub(crate) const NULL_KEYSPACE: u32 = u32::MAX;
 
 /// The keyspace of clients that name none.
 pub const DEFAULT_KEYSPACE_ID: u32 = 0;

@@ -17,7 +17,7 @@ use base::StoreId;
 use bytes::Bytes;
 use node::PlacementHost;
 use node::pd::host::EditError;
-use node::users::{AuditSink, Caller, Identity};
+use node::users::{AuditSink, AuthInfo, Identity};
 use proto::authpb::Permission;
 use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::kv_server::Kv;
@@ -182,7 +182,7 @@ async fn read(node: Services, at: usize) -> Result<(StoreId, Arc<Table>, bool), 
     let (identity, table) = (Identity::Named(READER.into()), host.access().table());
     let mut request =
         Request::new(RangeRequest { key: key(at), serializable: true, ..<_>::default() });
-    request.extensions_mut().insert(Caller::new(identity, host.access().clone(), Arc::new(Deaf)));
+    request.extensions_mut().insert(AuthInfo::new(identity, host.access().clone(), Arc::new(Deaf)));
     let answer = node.api.range(request).await;
     let is_denied = answer.is_err_and(|status| status.code() == Code::PermissionDenied);
     Ok((host.store().store_id(), table, !is_denied))
