@@ -1,5 +1,7 @@
 //! The block ciphers, in counter mode. The counter has 128 bits and is big endian, as in TiKV.
 
+use std::str::FromStr;
+
 use aes::{Aes128Enc, Aes192Enc, Aes256Enc, Block};
 use ctr::CtrCore;
 use ctr::cipher::consts::U16;
@@ -10,9 +12,49 @@ use ctr::cipher::{
 use ctr::flavors::Ctr64BE;
 use sm4::Sm4;
 
-use crate::Method;
-
 const BLOCK_BYTES: usize = 16;
+
+/// The cipher of new files. The numbers are those of TiKV's `EncryptionMethod`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Method {
+    /// No cipher.
+    #[default]
+    Plaintext = 1,
+    /// AES with 128 bits.
+    Aes128Ctr = 2,
+    /// AES with 192 bits.
+    Aes192Ctr = 3,
+    /// AES with 256 bits.
+    Aes256Ctr = 4,
+    /// SM4, which no processor instruction helps here.
+    Sm4Ctr = 5,
+}
+
+impl Method {
+    /// All methods.
+    pub const ALL: [Self; 5] =
+        [Self::Plaintext, Self::Aes128Ctr, Self::Aes192Ctr, Self::Aes256Ctr, Self::Sm4Ctr];
+
+    /// The name in TiKV's settings.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Plaintext => "plaintext",
+            Self::Aes128Ctr => "aes128-ctr",
+            Self::Aes192Ctr => "aes192-ctr",
+            Self::Aes256Ctr => "aes256-ctr",
+            Self::Sm4Ctr => "sm4-ctr",
+        }
+    }
+}
+
+impl FromStr for Method {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let named = Self::ALL.into_iter().find(|it| text.trim().eq_ignore_ascii_case(it.name()));
+        named.ok_or("plaintext, aes128-ctr, aes192-ctr, aes256-ctr or sm4-ctr")
+    }
+}
 
 /// A cipher with its round keys, which are computed once.
 pub struct Cipher(Keyed);

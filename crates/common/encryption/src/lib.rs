@@ -18,7 +18,7 @@ mod key;
 mod key_file;
 mod keyring;
 
-pub use cipher::Cipher;
-pub use key::{KeyId, KeyStream, Method, Seal};
+pub use cipher::{Cipher, Method};
+pub use key::{KeyId, KeyStream, Seal};
 pub use key_file::{KeyFile, KeyFileError, MasterKey};
 pub use keyring::{CurrentKey, KeyList, Keyring, UnknownKey};
