@@ -26,7 +26,8 @@ use txn::changes::raw::{self, RawChanges};
 
 use crate::ChangeFeed;
 use crate::subscriber::Subscriber;
-use crate::subscriptions::{End, News, Options, Wanted, busy};
+use crate::subscription::{End, Options, busy};
+use crate::subscriptions::{News, Wanted};
 
 /// The one feature that a client may name in the header `features`.
 const MULTIPLEXING: &str = "stream-multiplexing";

@@ -18,7 +18,8 @@ use txn::changes::Commit;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::subscriber::Subscriber;
-use crate::subscriptions::{End, News, Options, STEP_BYTES, Wanted, collected};
+use crate::subscription::{End, Options};
+use crate::subscriptions::{News, STEP_BYTES, Wanted, collected};
 use crate::{ChangeFeed, locked};
 
 /// A poll is answered after this time even without news.

@@ -9,7 +9,8 @@ use tokio::sync::watch;
 
 use crate::ChangeFeed;
 use crate::resolved_ts::Round;
-use crate::subscriptions::{News, Options, Subscriptions};
+use crate::subscription::Options;
+use crate::subscriptions::{News, Subscriptions};
 
 /// Listeners of a store. Each has a tap, and may have a snapshot.
 const LISTENERS_MAX: usize = 1_024;

@@ -1,19 +1,57 @@
-//! One subscription: the changes that a scan or an entry has for it.
+//! One subscription: its options, the changes that a scan or an entry has for it, and its end.
 
 use std::sync::Arc;
 
 use base::{Index, KeyRange, Region, Term, TimeStamp, codec};
 use bytes::Bytes;
+use node::errors::region_error;
+use proto::errorpb;
 use proto::pontoonpb::Rewrite;
 use storage::engine::{Cf, Snapshot};
-use store::Write;
 use store::taps::EntryWrites;
+use store::{RegionError, Write};
 use txn::TxnError;
 use txn::changes::raw::RawChanges;
 use txn::changes::{Commit, OpenLocks, Record, sweep, sweep_newer};
 use txn::mvcc::{Reader, split_versioned};
 
-use crate::subscriptions::{End, Options, busy};
+/// The choices of a listener's client.
+#[derive(Clone, Copy)]
+pub(crate) struct Options {
+    pub(crate) old_values: bool,
+    /// Deleted and imported ranges are reported.
+    pub(crate) rewrites: bool,
+    /// Later changes are left out.
+    pub(crate) until: TimeStamp,
+}
+
+/// Why a subscription has ended.
+pub(crate) enum End {
+    /// The client shall subscribe again, perhaps elsewhere.
+    Region(Box<errorpb::Error>),
+    /// The listener has fallen behind, and shall subscribe again.
+    Congested,
+    /// Changes that the client wants are gone for good.
+    TooOld(String),
+}
+
+impl From<RegionError> for End {
+    fn from(error: RegionError) -> Self {
+        Self::Region(Box::new(region_error(&error)))
+    }
+}
+
+/// A value may be missing because its range was just deleted. Lasting damage stalls the client,
+/// which shows the text.
+impl From<TxnError> for End {
+    fn from(error: TxnError) -> Self {
+        busy(error.to_string())
+    }
+}
+
+pub(crate) fn busy(reason: impl Into<String>) -> End {
+    RegionError::ServerIsBusy { reason: reason.into() }.into()
+}
 
 pub(crate) struct Subscription {
     /// As at the cut. Its flashback is kept current.

@@ -15,8 +15,6 @@ use base::rule::{Rule, keep};
 use base::{Epoch, KeyRange, Region, RegionId, Term, TimeStamp};
 use kv::old_locks::OldLocks;
 use node::StoreHandle;
-use node::errors::region_error;
-use proto::errorpb;
 use proto::pontoonpb::{Behind, Rewrite};
 use storage::engine::Cf;
 use storage::keys;
@@ -28,7 +26,7 @@ use txn::changes::{Commit, OpenLocks, Record, sweep};
 use txn::mvcc::Reader;
 
 use crate::resolved_ts::Round;
-use crate::subscription::{Scan, Subscription};
+use crate::subscription::{End, Options, Scan, Subscription, busy};
 
 /// A step ends after so many bytes of changes, ...
 pub(crate) const STEP_BYTES: usize = 1 << 20;
@@ -57,34 +55,6 @@ pub(crate) struct Wanted {
     pub(crate) raw: Option<RawChanges>,
 }
 
-/// Why a subscription has ended.
-pub(crate) enum End {
-    /// The client shall subscribe again, perhaps elsewhere.
-    Region(Box<errorpb::Error>),
-    /// The listener has fallen behind, and shall subscribe again.
-    Congested,
-    /// Changes that the client wants are gone for good.
-    TooOld(String),
-}
-
-impl From<RegionError> for End {
-    fn from(error: RegionError) -> Self {
-        Self::Region(Box::new(region_error(&error)))
-    }
-}
-
-/// A value may be missing because its range was just deleted. Lasting damage stalls the client,
-/// which shows the text.
-impl From<TxnError> for End {
-    fn from(error: TxnError) -> Self {
-        busy(error.to_string())
-    }
-}
-
-pub(crate) fn busy(reason: impl Into<String>) -> End {
-    RegionError::ServerIsBusy { reason: reason.into() }.into()
-}
-
 /// The outcome of steps, to be told in the order of the fields.
 #[derive(Default)]
 pub(crate) struct News {
@@ -105,16 +75,6 @@ impl News {
         self.bytes += commit.bytes();
         self.commits.push((id, commit));
     }
-}
-
-/// The choices of a listener's client.
-#[derive(Clone, Copy)]
-pub(crate) struct Options {
-    pub(crate) old_values: bool,
-    /// Deleted and imported ranges are reported.
-    pub(crate) rewrites: bool,
-    /// Later changes are left out.
-    pub(crate) until: TimeStamp,
 }
 
 pub(crate) struct Subscriptions {
