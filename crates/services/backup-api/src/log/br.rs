@@ -23,8 +23,9 @@ use proto::pontoonpb::LogStatus;
 use tonic::Request;
 
 use super::Intervals;
-use super::local_cluster::{Below, Node};
+use super::local_cluster::Node;
 use super::writer::{Ended, Owner, Writer};
+use crate::storage::Below;
 
 const KEYS: &str = "/tidb/br-stream";
 

@@ -1,11 +1,10 @@
-//! The node of the placement driver as a client of its own cluster, and of a storage.
+//! The node of the placement driver as a client of its own cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use backup::BackupError;
 use backup::job::Cluster;
-use backup::storage::RetryPolicy;
-use backup::{BackupError, Destination, Destinations};
 use base::{Instant, StoreId, TimeStamp};
 use client::{Link, LinkError, PlacementReply, PlacementRequest, StoreReply, StoreRequest, Task};
 use etcd_api::Etcd;
@@ -13,24 +12,19 @@ use kv::KvService;
 use node::pd::control::answer as control;
 use node::{PlacementHost, PlacementLink};
 use pd_api::PdService;
-use proto::backup::StorageBackend;
-use proto::backup::storage_backend::Backend;
 use proto::pontoonpb::backups_server::Backups;
 use proto::pontoonpb::{ControlRequest, ControlResponse, Hold, WorkRequest, WorkResponse};
 use runtime::Runtime;
 use tonic::{Request, Response};
 
 use super::HOLD_TIME;
-use crate::{BackupService, storage};
+use crate::BackupService;
 
 /// A poll of a watch takes a quarter of a second, and a lock is resolved within a few.
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A task may wait for others, and for a few requests to a slow bucket.
 const WORK_TIMEOUT: Duration = Duration::from_secs(120);
-
-/// A storage that fails for longer is reported, and tried again from the last index on.
-const STORAGE_PATIENCE: RetryPolicy = RetryPolicy::of(Duration::from_secs(10));
 
 /// The services of a node. Cheap to clone.
 #[derive(Clone)]
@@ -136,53 +130,5 @@ impl Cluster for Node {
 
     async fn control(&self, request: ControlRequest) -> Result<ControlResponse, LinkError> {
         control(self.host(), request).await.map_err(|status| (&status).into())
-    }
-}
-
-/// The folders below a storage, by paths from `/` on.
-pub(super) struct Below {
-    link: PlacementLink,
-    name: String,
-    root: Option<Backend>,
-}
-
-impl Below {
-    /// `name` is the storage's, for people.
-    pub(super) fn new(link: &PlacementLink, name: &str, root: Option<StorageBackend>) -> Self {
-        let root = root.and_then(|root| root.backend);
-        Self { link: link.clone(), name: name.trim_end_matches('/').to_owned(), root }
-    }
-}
-
-impl Destinations for Below {
-    fn open(&self, address: &str) -> Result<Destination, BackupError> {
-        let path = address.trim_end_matches('/');
-        let name = format!("{}{path}", self.name);
-        let failed = |why: &str| BackupError(format!("{name}: {why}"));
-        let mut backend = self.root.clone().ok_or_else(|| failed("no storage is named"))?;
-        let prefix = match &mut backend {
-            Backend::Local(local) => &mut local.path,
-            Backend::S3(s3) => &mut s3.prefix,
-            Backend::Gcs(gcs) => &mut gcs.prefix,
-            Backend::AzureBlobStorage(azure) => &mut azure.prefix,
-            _ => return Err(failed("a log needs a folder, S3, GCS or Azure")),
-        };
-        *prefix = match prefix.is_empty() {
-            true => path.trim_start_matches('/').to_owned(),
-            false => format!("{}{path}", prefix.trim_end_matches('/')),
-        };
-        let runtime = self.link.host().runtime().clone();
-        let storage = storage::at(&self.link, &backend).map_err(|why| failed(&why))?;
-        let (backend, address) = (StorageBackend { backend: Some(backend) }, format!("{path}/"));
-        let on_wait = Arc::new(|_: &str| {});
-        Ok(Destination {
-            name,
-            address,
-            storage,
-            backend,
-            runtime,
-            patience: STORAGE_PATIENCE,
-            on_wait,
-        })
     }
 }

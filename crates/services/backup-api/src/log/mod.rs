@@ -31,7 +31,6 @@
 //! Two writers at once, as after a change of the leader, write equal changes for equal times.
 
 mod br;
-mod credentials;
 mod doubts;
 mod local_cluster;
 mod maintenance;
@@ -46,7 +45,6 @@ use node::pd::host::LogStatuses;
 use runtime::Task;
 use tokio::sync::watch;
 
-pub(crate) use self::credentials::{prefer_own_credentials, warn_of_expiry};
 pub use self::local_cluster::Node;
 pub use self::service::server;
 

@@ -17,9 +17,10 @@ use futures_util::future::join3;
 use proto::pontoonpb::{LogStatus, Schedule};
 
 use super::Intervals;
-use super::local_cluster::{Below, Node};
+use super::local_cluster::Node;
 use super::maintenance::{Maintenance, Merger, Survey};
 use super::writer::{Ended, Owner, Writer, memory_part};
+use crate::storage::Below;
 
 /// The name of the log's hold on garbage collection.
 const HOLD: &str = "pontoon-log";

@@ -1,7 +1,8 @@
-//! The storages that stores and commands open.
+//! The storages that a store opens.
 //!
 //! Invariant: no call to a storage runs on a thread that serves clients, or reads for them.
 
+mod below;
 mod bucket;
 
 use std::path::Path;
@@ -13,6 +14,7 @@ use node::PlacementLink;
 use proto::backup::StorageBackend;
 use proto::backup::storage_backend::Backend;
 
+pub(crate) use self::below::Below;
 use self::bucket::Bucket;
 
 fn folder(link: &PlacementLink, path: &str) -> Result<Directory, String> {

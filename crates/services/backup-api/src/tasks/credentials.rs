@@ -8,7 +8,7 @@ use node::PlacementLink;
 use proto::backup::storage_backend::Backend;
 use proto::pontoonpb::Schedule;
 
-use super::local_cluster::Below;
+use crate::storage::Below;
 
 /// The command waits meanwhile.
 const TRIAL_TIME: Duration = Duration::from_secs(4);
@@ -31,7 +31,7 @@ fn without_temporary_credentials(schedule: &Schedule) -> Option<Schedule> {
 
 /// Drops temporary credentials from a schedule whose place this node can use without them. Returns
 /// a notice for the user, unless the credentials last.
-pub(crate) async fn prefer_own_credentials(
+pub(super) async fn prefer_own_credentials(
     link: &PlacementLink,
     schedule: &mut Schedule,
 ) -> Option<String> {
@@ -60,7 +60,7 @@ pub(crate) async fn prefer_own_credentials(
 }
 
 /// A warning, if the schedule has temporary credentials.
-pub(crate) fn warn_of_expiry(schedule: &Schedule) -> Option<String> {
+pub(super) fn warn_of_expiry(schedule: &Schedule) -> Option<String> {
     without_temporary_credentials(schedule).map(|_| {
         "warning: the schedule has temporary credentials, and all backups stop when those expire: \
          give the nodes a role, or use lasting keys, and set the schedule again"

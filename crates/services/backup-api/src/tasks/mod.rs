@@ -4,6 +4,7 @@
 //! send any task again, to whichever store has the region by then.
 
 mod authorization;
+mod credentials;
 mod load;
 mod read;
 
@@ -34,7 +35,7 @@ use tonic::{Request, Response, Status};
 use crate::export::ExportService;
 use crate::import::ImportService;
 use crate::regions::{Backups, key_error_text};
-use crate::{log, storage};
+use crate::storage;
 
 /// The pages take at most one part in so many of the node's memory, and their copies as much again.
 const PAGE_PARTS: u64 = 8;
@@ -263,11 +264,11 @@ impl backups_server::Backups for BackupService {
         if let Some(control_request::Task::Schedule(schedule)) = &mut request.task
             && *self.link.host().leads().borrow()
         {
-            notice = log::prefer_own_credentials(&self.link, schedule).await.or(notice);
+            notice = credentials::prefer_own_credentials(&self.link, schedule).await.or(notice);
         }
         let mut answer = control::answer(self.link.host(), request).await?;
         if is_look && let Ok(Some(schedule)) = self.link.host().read(|it| it.backup_schedule()) {
-            answer.notices.extend(log::warn_of_expiry(&schedule));
+            answer.notices.extend(credentials::warn_of_expiry(&schedule));
         }
         if adopts {
             authorization::note_added_users(&extensions, &answer.notices);
