@@ -13,11 +13,11 @@ use proto::mvccpb::KeyValue;
 use proto::pontoonpb::ControlResponse;
 
 use crate::draft::Draft;
-use crate::lease::Terms;
-use crate::rows::{Change, Revision, RowKey};
+use crate::rows::{Change, RESTORED_SUB, Revision, RowKey};
 use crate::span::Span;
 use crate::store::EtcdStore;
-use crate::store::event::{Event, Values};
+use crate::store::event::Event;
+use crate::store::terms::Terms;
 use crate::{EtcdError, EtcdKeys, LEASE_TTL_MAX, LEASE_TTL_MIN, RowChanges};
 
 /// The rows sort behind all others of a backup.
@@ -28,9 +28,6 @@ const VALUE: &[u8] = b"~etcd/value/";
 
 /// Bytes of keys in a page, about. The owner waits while a page is made.
 const PAGE_BYTES: usize = 2 << 20;
-
-/// Restored events count from here within their revision, far above the events of any write.
-pub(crate) const RESTORED_SUB: u32 = 1 << 31;
 
 const NEW_REVISIONS: &str =
     "etcd's keys get new revisions and version 1, as the cluster has or had keys of its own";
@@ -122,7 +119,7 @@ impl EtcdKeys {
         }
         let span = Span::From(start.clone());
         let mut bytes = 0;
-        let values = Values::of(self);
+        let values = self.values();
         for put in store.in_span(&span, page.revision).filter(|put| !is_local(&put.kv.key)) {
             if bytes >= PAGE_BYTES {
                 page.next = put.kv.key.clone();

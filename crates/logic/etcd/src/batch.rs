@@ -13,8 +13,8 @@ use proto::etcdserverpb::{
 };
 
 use crate::draft::Draft;
-use crate::lease::Terms;
 use crate::store::removal::Removal;
+use crate::store::terms::Terms;
 use crate::{
     BATCH_BYTES_MAX, Change, EtcdError, EtcdKeys, LEASE_TTL_MAX, LEASE_TTL_MIN, RowChanges,
     WRITE_BYTES_MAX, txn,

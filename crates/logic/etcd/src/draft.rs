@@ -9,13 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use proto::mvccpb::KeyValue;
 
-use crate::lease::Terms;
 use crate::rows::{Revision, RowKey};
 use crate::space::{LEASES_ALWAYS, OWN_BYTES_MAX};
 use crate::span::Span;
 use crate::store::EtcdStore;
 use crate::store::event::{Event, Values};
 use crate::store::removal::Removal;
+use crate::store::terms::Terms;
 use crate::{DELETION_BYTES, EVENT_BYTES, EtcdError, EtcdKeys, RowChanges, WRITE_BYTES_MAX};
 
 pub(crate) struct Draft<'a> {
@@ -47,7 +47,7 @@ impl<'a> Draft<'a> {
         Self {
             keys,
             store: Cow::Borrowed(&keys.store),
-            values: Values::of(keys),
+            values: keys.values(),
             revision: keys.store.revision,
             compacted: keys.store.compacted,
             sub: 0,

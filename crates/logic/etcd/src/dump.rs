@@ -5,7 +5,7 @@ use prost::Message;
 use proto::mvccpb::KeyValue;
 
 use crate::rows::Revision;
-use crate::store::event::{Event, Values};
+use crate::store::event::Event;
 use crate::{EtcdError, EtcdKeys};
 
 /// A retained event, without its key and value.
@@ -59,7 +59,7 @@ impl EtcdKeys {
     /// The key as an event left it; of a deletion, the key alone.
     pub fn read(&self, event: EventHandle) -> Result<KeyValue, EtcdError> {
         let found = self.store.events.get(&Revision { main: event.main, sub: event.sub });
-        Values::one(self, found.ok_or(EtcdError::Compacted)?).map(stored)
+        self.state_after(found.ok_or(EtcdError::Compacted)?).map(stored)
     }
 
     /// The id of each lease, and its time to live as granted, in seconds.

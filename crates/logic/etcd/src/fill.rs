@@ -9,9 +9,9 @@ use bytes::Bytes;
 use proto::mvccpb::KeyValue;
 use proto::pontoonpb::{ControlResponse, FillBegin};
 
-use crate::backup::{IsLocal, PageError, Places, RESTORED_SUB};
+use crate::backup::{IsLocal, PageError, Places};
 use crate::draft::Draft;
-use crate::rows::RowKey;
+use crate::rows::{RESTORED_SUB, RowKey};
 use crate::store::event::Event;
 use crate::{Change, EVENT_BYTES, EtcdKeys, RowChanges};
 
@@ -47,7 +47,7 @@ impl EtcdKeys {
         }
         let overhead = begin.count.saturating_mul(EVENT_BYTES as u64);
         // The history is about to be swept.
-        let [quota, memory] = self.room_for_keys();
+        let [quota, memory] = self.limits.room_for_keys(&self.store);
         for (bytes, room, what, bound) in [
             (begin.bytes, quota, "the keys need", "the setting etcd.quota"),
             (begin.resident_bytes, memory, "the index of the keys needs", "memory-limit"),

@@ -1,7 +1,7 @@
 //! Fingerprints and sizes: what shows that two members hold the same.
 
 use crate::draft::Draft;
-use crate::store::event::{Event, Values};
+use crate::store::event::Event;
 use crate::{EtcdError, EtcdKeys, EtcdSize};
 
 /// FNV-1a, 64 bits.
@@ -35,7 +35,7 @@ impl EtcdKeys {
             let Some(put) = history.at(revision, &self.store.events).and_then(Event::live) else {
                 continue;
             };
-            let kv = Values::one(self, put)?;
+            let kv = self.state_after(put)?;
             add(key);
             add(&kv.value);
             for number in [kv.create_revision, kv.mod_revision, kv.version, kv.lease] {

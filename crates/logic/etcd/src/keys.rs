@@ -8,8 +8,9 @@ use proto::mvccpb::KeyValue;
 
 use crate::leader::Leader;
 use crate::rows::{self, RowKey};
-use crate::store::EtcdStore;
-use crate::{Limits, Rows};
+use crate::store::event::{Event, Values};
+use crate::store::{EtcdStore, IsOwn};
+use crate::{EtcdError, Limits, Rows, Space};
 
 /// etcd's keys, leases and history as they were at one moment.
 ///
@@ -35,10 +36,6 @@ pub struct EtcdKeys {
 /// argument says that the key is created or deleted. A batch writes the first such row.
 pub type Note = fn(&[u8], bool) -> Option<(Bytes, Bytes)>;
 
-/// Whether the owner depends on a key. The value of such a key stays in memory, and the key can be
-/// written when others have filled the space.
-pub type IsOwn = fn(&[u8]) -> bool;
-
 impl EtcdKeys {
     /// No keys, until rows are applied. The index holds all values.
     pub fn new(cluster_id: ClusterId, note: Note, is_own: IsOwn) -> Self {
@@ -55,7 +52,7 @@ impl EtcdKeys {
     }
 
     /// Leaves large values in `rows`, which answer without waiting or not at all. A call that needs
-    /// more is [deferred](crate::EtcdError::Deferred).
+    /// more is [deferred](EtcdError::Deferred).
     pub fn quick(self, rows: Arc<dyn Rows>) -> Self {
         Self { rows: Some(rows), may_wait: false, ..self }
     }
@@ -94,6 +91,23 @@ impl EtcdKeys {
         let leader = self.leader.clone();
         let before = std::mem::replace(self, Self { leader, ..replica });
         Self { leader: Arc::default(), ..before }
+    }
+
+    /// The bound that is nearest.
+    pub fn space(&self) -> Space {
+        self.limits.nearest(&self.store)
+    }
+
+    /// A reader of values, for one call.
+    pub(crate) fn values(&self) -> Values<'_> {
+        Values::new(self.rows.as_deref(), self.may_wait, self.limits.memory / 4)
+    }
+
+    /// The key's state after an event, for a caller that holds one value at a time.
+    pub(crate) fn state_after(&self, event: &Event) -> Result<KeyValue, EtcdError> {
+        let values = self.values();
+        let kv = values.whole(event);
+        values.check().map(|()| kv)
     }
 
     /// A key of the owner's, as it is.

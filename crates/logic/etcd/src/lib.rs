@@ -58,21 +58,21 @@ mod store;
 mod txn;
 mod watches;
 
+use std::time::Duration;
+
+use base::limits::RAFT_ENTRY_SIZE_MAX;
+
 pub use batch::{EtcdBatch, EtcdReply, EtcdWrite};
 pub use chores::EtcdChores;
 pub use dump::EventHandle;
 pub use error::{EtcdCode, EtcdError};
-pub use keys::{EtcdKeys, IsOwn, Note};
+pub use keys::{EtcdKeys, Note};
 pub use rows::{Change, RowChanges};
 pub use space::{Limits, QUOTA_DEFAULT, QUOTA_MAX, Space};
-pub use store::EtcdSize;
 pub use store::event::{RESIDENT_BYTES_MAX, Rows};
+pub use store::{EtcdSize, IsOwn};
 pub use txn::only_reads;
 pub use watches::{PROGRESS_INTERVAL, Watchers, Watches, Woken};
-
-use std::time::Duration;
-
-use base::limits::RAFT_ENTRY_SIZE_MAX;
 
 /// A request may have so many comparisons, and so many operations in each branch.
 pub const TXN_OPS_MAX: usize = 128;

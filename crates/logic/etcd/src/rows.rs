@@ -131,6 +131,9 @@ impl RowKey {
     }
 }
 
+/// Restored events count from here within their revision, far above the events of any write.
+pub(crate) const RESTORED_SUB: u32 = 1 << 31;
+
 /// Which change: the write's revision, and the number within the write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Revision {

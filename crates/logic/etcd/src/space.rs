@@ -13,7 +13,7 @@
 use std::fmt;
 
 use crate::store::EtcdStore;
-use crate::{EVENT_BYTES, EtcdKeys, EtcdSize};
+use crate::{EVENT_BYTES, EtcdSize};
 
 /// The quota unless another is set, as in etcd.
 pub const QUOTA_DEFAULT: usize = 2 << 30;
@@ -108,21 +108,19 @@ impl Limits {
         .map(|(bound, used, limit)| Space { bound, used: used + leases, limit })
     }
 
-    pub(crate) fn are_reached(&self, store: &EtcdStore) -> bool {
-        self.bounds(store).iter().any(Space::is_full)
-    }
-}
-
-impl EtcdKeys {
     /// The bound that is nearest.
-    pub fn space(&self) -> Space {
-        let bounds = self.limits.bounds(&self.store).into_iter();
+    pub(crate) fn nearest(&self, store: &EtcdStore) -> Space {
+        let bounds = self.bounds(store).into_iter();
         bounds.max_by(|a, b| a.share().total_cmp(&b.share())).expect("there are bounds")
     }
 
     /// The bytes that live keys may still take: of the quota, and of the index's memory.
-    pub(crate) fn room_for_keys(&self) -> [usize; 2] {
-        let [keys, _, index, _] = self.limits.bounds(&self.store);
+    pub(crate) fn room_for_keys(&self, store: &EtcdStore) -> [usize; 2] {
+        let [keys, _, index, _] = self.bounds(store);
         [keys, index].map(|space| space.limit.saturating_sub(space.used))
+    }
+
+    pub(crate) fn are_reached(&self, store: &EtcdStore) -> bool {
+        self.bounds(store).iter().any(Space::is_full)
     }
 }

@@ -11,7 +11,7 @@ use proto::mvccpb::event::EventType;
 use proto::mvccpb::{self, KeyValue};
 
 use crate::rows::{self, Revision, RowKey};
-use crate::{DELETION_BYTES, EVENT_BYTES, EtcdError, EtcdKeys};
+use crate::{DELETION_BYTES, EVENT_BYTES, EtcdError};
 
 /// A value stays in memory if it at most doubles the size of its entry in the index.
 pub const RESIDENT_BYTES_MAX: usize = EVENT_BYTES;
@@ -137,17 +137,8 @@ pub(crate) struct Values<'a> {
 }
 
 impl<'a> Values<'a> {
-    pub(crate) fn of(keys: &'a EtcdKeys) -> Self {
-        let (rows, may_wait) = (keys.rows.as_deref(), keys.may_wait);
-        let bytes_max = keys.limits.memory / 4;
+    pub(crate) fn new(rows: Option<&'a dyn Rows>, may_wait: bool, bytes_max: usize) -> Self {
         Self { rows, may_wait, bytes_max, wanted: Cell::new(0), has_failed: Cell::new(false) }
-    }
-
-    /// The key's state after an event, for a caller that holds one value at a time.
-    pub(crate) fn one(keys: &'a EtcdKeys, event: &Event) -> Result<KeyValue, EtcdError> {
-        let values = Self::of(keys);
-        let kv = values.whole(event);
-        values.check().map(|()| kv)
     }
 
     pub(crate) fn value(&self, event: &Event) -> Bytes {

@@ -1,25 +1,28 @@
 //! The index: every event by revision, and the events of each key. Replicas that have applied the
 //! same rows have equal indexes.
 //!
-//! `tree` makes copies cheap, `event` leads to the values that stay on the disk, and `removal`
-//! makes many events of one row.
+//! `tree` makes copies cheap, `event` leads to the values that stay on the disk, `removal` makes
+//! many events of one row, and `terms` is a lease as its row has it.
 
 pub(crate) mod event;
 pub(crate) mod removal;
+pub(crate) mod terms;
 pub(crate) mod tree;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::backup::RESTORED_SUB;
-use crate::keys::IsOwn;
-use crate::lease::Terms;
-use crate::rows::{self, Revision, RowKey};
+use crate::rows::{self, RESTORED_SUB, Revision, RowKey};
 use crate::span::Span;
 use crate::store::event::Event;
 use crate::store::removal::Removal;
+use crate::store::terms::Terms;
 use crate::store::tree::{Tree, Weigh};
+
+/// Whether the owner depends on a key. The value of such a key stays in memory, and the key can be
+/// written when others have filled the space.
+pub type IsOwn = fn(&[u8]) -> bool;
 
 /// Counts and sizes of keys and events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

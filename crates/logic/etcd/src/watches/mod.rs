@@ -403,7 +403,7 @@ impl Watch {
     /// Collects the watch's matching events from the next whole revisions, or a fragment of them,
     /// and advances the watch. A watch that keeps up gets one revision, unless it `merges`.
     fn see(&mut self, keys: &EtcdKeys, merges: bool) -> Result<Vec<mvccpb::Event>, EtcdError> {
-        let (store, values) = (&*keys.store, Values::of(keys));
+        let (store, values) = (&*keys.store, keys.values());
         let mut found = Vec::new();
         let (mut bytes, mut revision, mut found_in) = (0, 0, 0);
         let mut end = Revision::first(self.stands_at.max(store.revision + 1));
