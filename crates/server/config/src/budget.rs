@@ -46,6 +46,7 @@ impl Config {
     }
 
     /// The sizes that a node on this machine cannot have, each as a warning.
+    #[doc(hidden)]
     pub fn memory_warnings(&self) -> Vec<String> {
         machine::available().map_or_else(Vec::new, |available| adjustments(self, available))
     }

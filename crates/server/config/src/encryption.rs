@@ -21,6 +21,7 @@ pub struct EncryptionConfig {
     pub data_encryption_method: Method,
     /// New files get a new data key after this time.
     pub data_key_rotation_period: Interval,
+    /// The key that encrypts the data keys.
     pub master_key: MasterKeyConfig,
     /// Tried if `master_key` does not open the key file.
     pub previous_master_key: MasterKeyConfig,
@@ -55,7 +56,9 @@ pub enum Source {
     /// There is no master key.
     #[default]
     Plaintext,
+    /// The key is read from `path`.
     File,
+    /// The key stays in a key management service.
     Kms,
 }
 
@@ -77,8 +80,10 @@ impl TryFrom<String> for Source {
 #[serde(rename_all = "kebab-case", default)]
 #[serde(expecting = "{ type = \"file\", path = \"...\" }")]
 pub struct MasterKeyConfig {
+    /// Where the key is kept; `type` in the file.
     #[serde(rename = "type")]
     pub source: Source,
+    /// The key's file. Empty for other sources.
     pub path: PathBuf,
     key_id: String,
     region: String,
@@ -122,6 +127,7 @@ impl MasterKeyConfig {
         Self { key_id: String::new(), ..self.clone() }
     }
 
+    /// How to reach the KMS, and which of its keys to use.
     pub fn kms(&self) -> KmsSettings {
         let Self { key_id, region, endpoint, aws, .. } = self.clone();
         let AwsKeys { access_key, secret_access_key } = aws;

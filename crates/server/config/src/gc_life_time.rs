@@ -20,6 +20,7 @@ pub enum GcLifeTime {
 
 impl GcLifeTime {
     /// As the placement driver has it.
+    #[doc(hidden)]
     pub fn life_time(self) -> LifeTime {
         match self {
             Self::After(Interval(time)) => LifeTime::After(time),

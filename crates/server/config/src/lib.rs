@@ -4,8 +4,41 @@
 //!   file ── own keys ─────────────────────────────▶ Config ──┐
 //!        ├─ keys of TiKV and PD: `aliases` ────────▶          ├─▶ Setup
 //!        ├─ `cluster`, the log ──────────────────────────────┘
-//!        └─ all others: `strays`, `protection` ───▶ a warning, or an error
+//!        └─ all others: `unknown_keys` ───────────▶ a warning, or an error
 //! ```
+//!
+//! | module | what |
+//! | --- | --- |
+//! | this file, `setup` | [`Config`] and its sections; [`Setup`] has the settings beyond it |
+//! | `sources`, `keys` | reading files and environment variables |
+//! | `addresses`, `cluster`, `etcd`, `gc_life_time`, `memory`, `split` | settings, by subject |
+//! | `security`, `encryption` | TLS, and encryption at rest |
+//! | `live` | the settings that can change while a node runs |
+//! | [`machine`], [`budget`], [`queues`] | the available memory, and how it is divided |
+//! | [`data_files`] | the names in a data directory |
+//!
+//! Layer `server`: it may use all lower layers. It uses no crate of its own layer. `server::config`
+//! re-exports the stable part; fields and methods of those types that only the sibling crates need
+//! are `#[doc(hidden)]`.
+//!
+//! Where to start: [`Config`], then [`Setup::from_sources`].
+
+mod addresses;
+pub mod budget;
+mod cluster;
+pub mod data_files;
+mod encryption;
+mod etcd;
+mod gc_life_time;
+mod keys;
+mod live;
+pub mod machine;
+mod memory;
+pub mod queues;
+mod security;
+mod setup;
+mod sources;
+mod split;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,34 +46,10 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
+pub use runtime::Cores;
 use serde::{Deserialize, Serialize};
 use store::ShardConfig;
 use txn::ApiVersion;
-
-mod addresses;
-mod aliases;
-pub mod budget;
-mod cluster;
-pub mod data_files;
-mod encryption;
-mod etcd;
-mod file;
-mod gc_life_time;
-mod keys;
-mod live;
-pub mod machine;
-mod memory;
-mod protection;
-pub mod queues;
-mod security;
-mod setup;
-mod split;
-#[cfg(test)]
-mod tests_of_files;
-mod unknown_keys;
-mod variables;
-
-pub use runtime::Cores;
 
 pub use self::addresses::{listen_address, named_nodes};
 pub use self::encryption::{EncryptionConfig, MasterKeyConfig, Source};
@@ -51,8 +60,8 @@ pub use self::memory::MemoryLimit;
 pub use self::queues::Queues;
 pub use self::security::{SecurityConfig, join_login_warning};
 pub use self::setup::{Ignored, Setup};
+pub use self::sources::Variables;
 pub use self::split::{ByteSize, CoprocessorConfig, Interval, LoadConfig, RaftstoreConfig};
-pub use self::variables::Variables;
 
 /// Everything a node can be told. Absent keys of the file have the defaults given here.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -348,6 +357,7 @@ pub enum ConfigError {
 
 impl Config {
     /// The paths among the settings.
+    #[doc(hidden)]
     pub fn paths(&mut self) -> [&mut PathBuf; 7] {
         let SecurityConfig { ca_path, cert_path, key_path, join_login_path, encryption, .. } =
             &mut self.security;
@@ -437,6 +447,7 @@ impl Config {
     }
 }
 
+/// Whether `text` is `host:port`, without a scheme. The host is not resolved.
 pub fn is_host_and_port(text: &str) -> bool {
     let port = |(host, port): (&str, &str)| !host.is_empty() && port.parse::<u16>().is_ok();
     !text.contains("://") && text.rsplit_once(':').is_some_and(port)
@@ -491,7 +502,7 @@ mod tests {
         let all = keys::leaves(&all).into_iter().map(|(key, _)| key);
         let absent: Vec<_> = all.filter(|key| keys::get(&shown, key).is_none()).collect();
         assert_eq!(absent, Vec::<String>::new());
-        for (key, own, _) in aliases::ALIASES {
+        for (key, own, _) in sources::aliases::ALIASES {
             let is_row =
                 |line: &str| [key, own].iter().all(|key| line.contains(&format!("`{key}`")));
             assert!(page.lines().any(is_row), "{key} has no row");

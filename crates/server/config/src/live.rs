@@ -5,8 +5,8 @@ use serde_json::json;
 use toml::{Table, Value};
 use txn::gc::RATIO_THRESHOLD;
 
-use crate::aliases::{self, ALIASES};
 use crate::setup::SCRUB_INTERVAL;
+use crate::sources::aliases::{self, ALIASES};
 use crate::{Config, EtcdQuota, GcLifeTime, Interval, SecurityConfig, Setup, keys};
 
 const LOG_LEVEL: &str = "log.level";
@@ -29,11 +29,17 @@ const FILTER_BYTES_MAX: usize = 4 << 10;
 pub enum Setting {
     /// A level or a filter. Only the program that keeps the log can judge it.
     LogLevel(String),
+    /// How long old versions are kept.
     GcLifeTime(GcLifeTime),
+    /// `gc.ratio-threshold`, as in TiKV.
     GcRatio(f64),
+    /// Requests that take this long are logged.
     SlowLogThreshold(Interval),
+    /// The size of the block cache; 0 derives it from the memory limit.
     BlockCacheMib(u32),
+    /// Whether and how keys appear in the log.
     RedactLog(KeysInLog),
+    /// The most data that etcd's API may store.
     EtcdQuota(EtcdQuota),
 }
 
@@ -116,7 +122,7 @@ impl Setting {
 }
 
 fn cannot_change(given: &str, own: &str) -> String {
-    let is_known = crate::file::known_keys().iter().any(|known| known == own);
+    let is_known = crate::sources::known_keys().iter().any(|known| known == own);
     let why = match own.split_once('.') {
         Some(("schedule" | "replication" | "pd-server", _)) if is_known => {
             "is a setting of the cluster, which POST /pd/api/v1/config changes"
@@ -129,6 +135,7 @@ fn cannot_change(given: &str, own: &str) -> String {
 
 impl Config {
     /// The settings among these that can change while the node runs.
+    #[doc(hidden)]
     pub fn live_settings(&self) -> Vec<Setting> {
         let always = [
             Setting::SlowLogThreshold(self.slow_log_threshold),
@@ -141,6 +148,7 @@ impl Config {
 
 impl Setup {
     /// The keys that only a start reads, and whose values differ in `other`.
+    #[doc(hidden)]
     pub fn fixed_differences(&self, other: &Self) -> Vec<String> {
         let (ours, theirs) = (self.as_table(), other.as_table());
         let (ours, theirs) = (keys::leaves(&ours), keys::leaves(&theirs));

@@ -30,9 +30,12 @@ pub struct SecurityConfig {
     #[serde(with = "redaction")]
     pub redact_info_log: KeysInLog,
     /// A client may show a password in place of a certificate, while logins are on.
+    #[doc(hidden)]
     pub client_cert_optional: bool,
     /// A file with `USER:PASSWORD`, with which an empty node joins a cluster whose logins are on.
     pub(crate) join_login_path: PathBuf,
+    /// Encryption at rest.
+    #[doc(hidden)]
     pub encryption: EncryptionConfig,
     #[serde(skip_serializing)]
     cacert_path: PathBuf,
@@ -92,6 +95,7 @@ impl SecurityConfig {
 
     /// Opens the node's certificates, if it has some. Wrong names are only warnings: a node that is
     /// alone, and whose clients do not look, works with them.
+    #[doc(hidden)]
     pub fn open(
         &self,
         advertise: &str,
@@ -118,6 +122,7 @@ impl SecurityConfig {
     }
 
     /// The user and the password with which the node joins, if a file is named.
+    #[doc(hidden)]
     pub fn join_login(&self) -> Result<Option<(String, String)>, CertificateError> {
         base::may_wait();
         let path = self.join_login_path.clone();

@@ -31,7 +31,11 @@ pub struct Setup {
     /// The settings of the node.
     pub config: Config,
     pub(crate) bootstrap_expect: Option<NonZeroUsize>,
+    /// The address of a plain-text port for probes and metrics, if there is one.
+    #[doc(hidden)]
     pub status_listen: Option<SocketAddr>,
+    /// The initial settings of a cluster that this node bootstraps.
+    #[doc(hidden)]
     pub cluster: ClusterSettings,
     /// `None`: those of the machine that fit into the memory limit.
     cores: Option<Cores>,
@@ -39,8 +43,12 @@ pub struct Setup {
     pub(crate) names_background_jobs: bool,
     /// A flag, the file or a program has chosen the API version.
     pub(crate) names_api_version: bool,
+    /// `gc.ratio-threshold`, if it is given.
+    #[doc(hidden)]
     pub gc_ratio: Option<f64>,
     etcd_quota: EtcdQuota,
+    /// The interval of progress notifications on etcd's watches, if it is given.
+    #[doc(hidden)]
     pub etcd_progress: Option<Duration>,
     scrub_interval: Option<Duration>,
     log_level: Option<String>,
@@ -94,10 +102,14 @@ impl Setup {
         self.cores.unwrap_or_else(|| self.config.fitting_cores())
     }
 
+    /// The most data that etcd's API may store.
+    #[doc(hidden)]
     pub fn etcd_quota(&self) -> EtcdQuota {
         self.etcd_quota
     }
 
+    /// The time between two scrubs of the store's files, as configured or by default.
+    #[doc(hidden)]
     pub fn scrub_interval(&self) -> Duration {
         self.scrub_interval.unwrap_or(node::background::scrub::INTERVAL_DEFAULT)
     }
@@ -133,6 +145,7 @@ impl Setup {
     }
 
     /// A warning if the node is sized for more cores than it can get.
+    #[doc(hidden)]
     pub fn cores_warning(&self) -> Option<String> {
         let (cores, most) = (self.cores(), Cores::of_machine());
         (cores > most).then(|| {

@@ -189,6 +189,7 @@ fn bounds(max: Option<u64>, piece: Option<u64>, default: (u64, u64)) -> (u64, u6
 
 impl Config {
     /// When regions are cut.
+    #[doc(hidden)]
     pub fn split(&self) -> SplitConfig {
         let sizes = &self.coprocessor;
         let default = SplitConfig::default();

@@ -8,11 +8,12 @@ use base::text;
 use toml::Value;
 use toml::de::{DeTable, DeValue, Error};
 
-use crate::aliases::{self, ALIASES};
+use super::aliases::{self, ALIASES};
+use super::{Variables, protection, unknown_keys};
 use crate::setup::ForeignPlaces;
 use crate::{
     ApiVersionName, Config, ConfigError, CoprocessorConfig, GcConfig, GcLifeTime, Ignored, Setup,
-    Variables, keys, protection, unknown_keys,
+    keys,
 };
 
 /// With API version 1 this key of TiKV's section `storage` says that raw values can expire.

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::*;
+use crate::*;
 
 fn read(text: &str) -> Setup {
     Setup::from_text(text).unwrap_or_else(|error| panic!("{text}: {error}"))

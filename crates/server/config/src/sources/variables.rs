@@ -9,7 +9,8 @@ use std::ffi::{OsStr, OsString};
 
 use toml::{Table, Value};
 
-use crate::{Config, Ignored, Setup, file, keys, unknown_keys};
+use super::{file, unknown_keys};
+use crate::{Config, Ignored, Setup, keys};
 
 const PREFIX: &str = "PONTOON_";
 
