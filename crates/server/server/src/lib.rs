@@ -1,28 +1,31 @@
-//! A node: threads, sockets, configuration. Calls are handled in crate `service`.
+//! A Pontoon node, assembled. This crate only puts together the other crates of its layer and the
+//! services: it starts them in order, connects them to the port, and stops them.
 //!
 //! ```text
-//!   clients ── one port ──> listener ── gRPC ──> services ──> crate `service` ──> runtime: threads
-//!                               │                                   └──> network ──> other nodes
-//!                               └────── HTTP ──> crate `web`: status, metrics, the paths of PD
-//!   other stores ── the same port ──> services/raft ──> runtime ──> transport ──> other stores
+//!   clients ── one port ──> listener ── gRPC ──> services ──> `kv`, `pd-api`, ... ──> `threads`
+//!                               │                                  └──> network ──> other nodes
+//!                               └────── HTTP ──> `web`, `etcd-gateway`
+//!   other stores ── the same port ──> `transport` ──> `threads` ──> `transport` ──> other stores
 //! ```
 //!
-//! | files | what |
+//! | module | what |
 //! | --- | --- |
-//! | `node`, `set_up`, `data_folder`, `layout`, `config`, `gathering` | start and stop |
-//! | `rejoin` | a damaged store is replaced by a new store |
-//! | `settings`, `log` | settings that change meanwhile; the latest lines of the log |
-//! | `runtime` | the store's threads |
-//! | `disk_watch`, `memory`, `open_files` | what it may use of the machine |
-//! | `listener`, `http2`, `services`, `pages` | calls |
-//! | `gate` | who calls, and whether the caller may; the audit log |
-//! | `gateway` | etcd's API as JSON, and its probes |
-//! | `status_port`, `side_port` | probes and metrics without a certificate |
-//! | `placement_link`, `transport`, `network` | other nodes |
+//! | `node`, `setup` | start and stop |
+//! | `listener` | the port; each request passes the crates `connection` and `auth` |
+//! | `services`, `pages` | the list of gRPC services; what crate `web` shows of the process |
+//! | `status_port` | probes and metrics without a certificate |
+//! | `network` | the services' calls to other nodes |
+//! | `settings` | settings that change while the node runs |
+//! | [`mod@config`], [`http2`] | the stable part of `config` and `connection` |
 //!
-//! Where to start: [`Node::open`], which is the page of start-up; then `runtime` for the threads.
+//! It is the top of layer `server`, and may use every crate of that layer and of the lower ones.
+//! Its public items are a stable API; those of the other crates of the layer are not.
+//!
+//! Where to start: [`Node::open`], which lists the steps of a start; then `listener` for a request.
 
-pub mod listener;
+pub mod config;
+pub mod http2;
+mod listener;
 mod network;
 mod node;
 mod pages;
@@ -31,11 +34,6 @@ mod settings;
 mod setup;
 mod status_port;
 
-pub use config::{
-    self, ApiVersionName, Config, ConfigError, GcLifeTime, Interval, MemoryLimit, SecurityConfig,
-    Setup,
-};
-pub use connection::http2;
 pub use data_dir::FolderError;
 pub use diagnostics::log::{keep_log_line, log_begins};
 pub use membership::rejoin::Damage;
@@ -44,5 +42,8 @@ pub use resources::memory::{let_memory_go_back, spare_idle_memory};
 pub use threads::time_locks;
 pub use web::{SetLogLevel, let_log_level_change};
 
+pub use self::config::{
+    ApiVersionName, Config, ConfigError, GcLifeTime, Interval, MemoryLimit, SecurityConfig, Setup,
+};
 pub use self::node::{Node, StartError};
 pub use self::services::Calls;

@@ -1,4 +1,4 @@
-//! Other nodes, as crate `service` calls them: over gRPC. And the buckets of backups.
+//! Other nodes, as the services call them: [`Network`] over gRPC. And the buckets of backups.
 
 mod buckets;
 mod split_keys;

@@ -10,6 +10,12 @@
 //! its groups need the other stores to elect their leaders. An early client is told the leader, or
 //! that there is no leader yet.
 
+mod addresses;
+mod core;
+mod disk;
+mod identity;
+mod start_error;
+
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -44,22 +50,15 @@ use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::listener::{self, Services};
-use crate::services::Calls;
-use crate::settings::LiveSettings;
-use crate::status_port::{Shown, StatusPort};
-
-mod addresses;
-mod core;
-mod disk;
-mod identity;
-mod start_error;
-
 use self::addresses::{NodeAddresses, Port};
 use self::core::Core;
 use self::disk::Disk;
 use self::identity::{damaged, identify};
 pub use self::start_error::StartError;
+use crate::listener::{self, Services};
+use crate::services::Calls;
+use crate::settings::LiveSettings;
+use crate::status_port::{Shown, StatusPort};
 
 /// Calls in progress have so long to end when the node stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(300);

@@ -1,30 +1,29 @@
 //! The gRPC services of the node, all on its one port.
 //!
-//! ```text
-//!   tikvpb.Tikv            kv         data: single calls and the BatchCommands stream
-//!   pdpb.PD                pd_api         the placement driver
-//!   pontoonpb.Backups      backup_api     Pontoon's own backups and restores
-//!   backup.Backup          backup_api     regions as files of BR, written by stores
-//!   logbackup.LogBackup    backup_api     how far the log of BR's task has come
-//!   cdcpb.ChangeData       feed   committed changes, for TiCDC
-//!   debugpb.Debug          debug               metrics, for Lightning
-//!   deadlock.Deadlock      kv::deadlock   waits for locks, told by other stores
-//!   import_sstpb.ImportSST  backup_api    many sorted rows at once, past the log
-//!   keyspacepb.Keyspace    pd_api::keyspace   names of keyspaces
-//!   etcdserverpb.*         etcd_api       etcd's keys, leases and watches, as rows of the
-//!   meta_storagepb.*                           placement driver; the same in other messages
-//!   pontoonpb.EtcdBundles  etcd_api       writes to those keys, from other nodes
-//!   etcdserverpb.Auth, pontoonpb.Access   users   users and roles; their way to each node
-//!   v3lockpb.*, v3electionpb.*   contest       etcd's locks and elections, made of those keys
-//!   resource_manager.*     pd_api::resource_manager   what groups of requests may spend
-//!   diagnosticspb.*        diagnostics         the machine and the log, for TiDB's tables
-//!   resource_usage_agent.*  top_sql            what SQL statements cost
-//!   grpc.health.v1.Health            serving, as long as the node answers at all
-//! ```
+//! | service | implemented in | for |
+//! | --- | --- | --- |
+//! | `tikvpb.Tikv` | `kv` | data: single calls and the BatchCommands stream |
+//! | its Raft calls | `transport::service` | messages and snapshots of other stores |
+//! | `deadlock.Deadlock` | `kv::deadlock` | waits for locks, told by other stores |
+//! | `pdpb.PD` | `pd_api` | the placement driver |
+//! | `keyspacepb.Keyspace` | `pd_api::keyspace` | names of keyspaces |
+//! | `resource_manager.*` | `pd_api::resource_manager` | what groups of requests may spend |
+//! | `pontoonpb.Backups` | `backup_api` | Pontoon's own backups and restores |
+//! | `backup.Backup` | `backup_api` | regions as files of BR, written by stores |
+//! | `logbackup.LogBackup` | `backup_api` | how far the log of BR's task has come |
+//! | `import_sstpb.ImportSST` | `backup_api` | many sorted rows at once, past the log |
+//! | `cdcpb.ChangeData` | `feed` | committed changes, for TiCDC |
+//! | `etcdserverpb.*`, `meta_storagepb.*` | `etcd_api` | etcd's keys, leases and watches |
+//! | `pontoonpb.EtcdBundles` | `etcd_api` | writes to those keys, from other nodes |
+//! | `etcdserverpb.Auth`, `pontoonpb.Access` | `auth::service` | users and roles |
+//! | `v3lockpb.*`, `v3electionpb.*` | `etcd_gateway::lock_service` | etcd's locks and elections |
+//! | `diagnosticspb.*` | `diagnostics` | the machine and the log, for TiDB's tables |
+//! | `debugpb.Debug` | `diagnostics::debug` | metrics, for Lightning |
+//! | `resource_usage_agent.*` | `diagnostics::top_sql` | what SQL statements cost |
+//! | `grpc.health.v1.Health` | here | serving, as long as the node answers at all |
 //!
-//! Calls are handled in crate `service`. This module receives messages from other stores (`raft`),
-//! and forwards calls: to the store that a client names (`forward`), and to the leader of the
-//! placement driver (`to_leader`). All services read compressed requests and answer uncompressed.
+//! Crate `proxy` forwards calls: to the store that a client names, and to the leader of the
+//! placement driver. All services read compressed requests and answer uncompressed.
 //!
 //! Where to start: [`router`].
 

@@ -1,5 +1,5 @@
 //! etcd's services over gRPC: on one node, on nodes that do not lead, and through a change of
-//! leader. The rules themselves are tested in the crate `placement`.
+//! leader. The rules themselves are tested in the crate `etcd`.
 
 mod alarms;
 mod contests;
