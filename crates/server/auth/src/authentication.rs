@@ -21,7 +21,7 @@ use ring::hmac;
 use tonic::Status;
 
 use crate::Visit;
-use crate::tokens::USE_GRAIN;
+use crate::tokens::{USE_GRAIN, key_of};
 
 const NODE_SCHEME: &str = "Node ";
 
@@ -80,10 +80,6 @@ pub fn show_proof(credential: &Credential, table: &Table) {
 /// Whether a node's credential is its proof, and not a user's password.
 pub fn is_shown_proof(credential: &HeaderValue) -> bool {
     credential.as_bytes().starts_with(NODE_SCHEME.as_bytes())
-}
-
-pub(crate) fn key_of(table: &Table) -> Option<hmac::Key> {
-    (!table.secret().is_empty()).then(|| hmac::Key::new(hmac::HMAC_SHA256, table.secret()))
 }
 
 impl Visit {

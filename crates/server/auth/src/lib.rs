@@ -1,18 +1,31 @@
-//! The gate: every call and every page passes here before anything reads its body.
+//! Authentication, authorization (RBAC) and the audit log. Every gRPC call and HTTP request passes
+//! here before anything reads its body.
 //!
 //! ```text
-//!   connection ── certificate ──┐
-//!   head ── proof, token, password ── logins ──> Caller ── calls, pages: the need ──┬─> Pass
-//!                                                                           audit <─┴─ refusal
+//!   connection ── certificate ───────┐
+//!   head ── proof, token, password ──┴─> AuthInfo ── required permission ──┬─> AdmittedCall
+//!                                                                  audit <─┴─ refusal
 //! ```
 //!
-//! Crate `access` has the rules, and the services judge the keys of a request. While logins are
-//! off, the gate only notes the caller, so that open streams can be judged when logins go on.
+//! Crate `access` has the rules, and the services check the keys of a request. While authentication
+//! is off, the user is only noted, so that open streams can be checked when it is turned on.
+//!
+//! | module | what |
+//! | --- | --- |
+//! | `authentication`, `passwords`, `tokens` | who calls |
+//! | `grpc_permissions`, `http_permissions` | the permission that each call and path requires |
+//! | `admitted`, `audit` | a call after its admission; the audit log |
+//! | [`restricted`] | routes the calls of users who may access only some keys |
+//! | [`service`] | the gRPC services that manage users and roles |
 //!
 //! Invariants:
-//! 1. While logins are on, a call or page that the tables here do not list is not served.
+//! 1. While authentication is on, a call or path that the tables here do not list is not served.
 //! 2. Only a node that proves to know the table's secret may call in another's name.
-//! 3. A stream ends as soon as its caller lacks the stream's need (`pass`).
+//! 3. A stream ends as soon as its user lacks the stream's permission (`admitted`).
+//!
+//! Layer `server`: it may use all lower layers. Of its own layer it uses `config`.
+//!
+//! Where to start: [`Authenticator::visit`], then [`Visit::admit_call`].
 
 mod admitted;
 mod audit;
@@ -36,16 +49,18 @@ use axum::response::{IntoResponse, Response};
 use node::users::{AuthInfo, Identity, ON_BEHALF, TableCopy};
 use tonic::{Code, Status};
 
-pub use self::admitted::AdmittedCall;
 use self::audit::{Audit, Trail};
-pub(crate) use self::authentication::BadLogin;
 use self::authentication::Proven;
-pub use self::authentication::{is_shown_proof, show_proof};
 use self::grpc_permissions::Rule;
-pub use self::http_permissions::is_listed;
 use self::passwords::Passwords;
-pub(crate) use self::passwords::random_bytes;
 use self::tokens::Tokens;
+
+pub(crate) use self::authentication::BadLogin;
+pub(crate) use self::passwords::random_bytes;
+
+pub use self::admitted::AdmittedCall;
+pub use self::authentication::{is_shown_proof, show_proof};
+pub use self::http_permissions::is_listed;
 
 /// Whether the call at this path is a stream in either direction.
 pub fn is_stream(path: &str) -> bool {
@@ -55,7 +70,7 @@ pub fn is_stream(path: &str) -> bool {
 /// The refusal of a client without a certificate, which only a password would let in.
 const NEEDS_CERTIFICATE: &str = "permission denied: logins are off, so a certificate is needed";
 
-/// A node's gate. Cheap to clone.
+/// Authenticates and authorizes the requests to a node. Cheap to clone.
 #[derive(Clone)]
 pub struct Authenticator(Arc<Shared>);
 
@@ -66,7 +81,7 @@ struct Shared {
     tokens: Tokens,
 }
 
-/// A connection at the gate.
+/// A client's connection, with what it has proved so far.
 pub struct Visit {
     gate: Authenticator,
     address: SocketAddr,

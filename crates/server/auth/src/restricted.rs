@@ -27,6 +27,7 @@ pub struct StoreServer {
 }
 
 impl StoreServer {
+    /// Serves `calls` twice: with checks of keys for restricted users, and without for others.
     pub fn new(calls: Arc<KvService>) -> Self {
         let judged = TikvServer::new(calls.for_restricted_callers())
             .accept_compressed(CompressionEncoding::Gzip)

@@ -13,8 +13,6 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::hmac;
 
-use crate::authentication::key_of;
-
 /// A connection's use of a token is noted this often. The logins of a user within this time get the
 /// same token, so frequent logins take no memory.
 pub(crate) const USE_GRAIN: Duration = Duration::from_secs(10);
@@ -61,6 +59,11 @@ impl Tokens {
         used.insert(key, now_s);
         Some(name)
     }
+}
+
+/// The key that signs tokens and the proofs of nodes; `None` while the table has no secret.
+pub(crate) fn key_of(table: &Table) -> Option<hmac::Key> {
+    (!table.secret().is_empty()).then(|| hmac::Key::new(hmac::HMAC_SHA256, table.secret()))
 }
 
 fn issue_at(table: &Table, name: &str, now_s: u64) -> String {

@@ -1,7 +1,7 @@
 //! Resolves the addresses of other stores for the transport, before a connection is made.
 //!
 //! A store that calls this store sends its own address, and that address is used
-//! (`transport/callers.rs`). The addresses of other stores are looked up.
+//! (`transport::Callers`). The addresses of other stores are looked up.
 //!
 //! The transport must find the members before there is a leader, since they have to talk to elect a
 //! leader. So the local replica of the system region is read first: its rows are on this disk. A
@@ -48,6 +48,7 @@ struct Told {
 }
 
 impl AddressBook {
+    /// Looks addresses up in the local replica of the system region, and else at `remote`.
     pub fn new(engine: Arc<dyn Engine>, views: Arc<RegionViews>, remote: Remote) -> Self {
         let last = Mutex::default();
         let told = tokio::sync::Mutex::default();

@@ -58,6 +58,7 @@ struct LastLeader {
 }
 
 impl LocalMembers {
+    /// `advertise` is where this node is reached, `host:port`.
     pub fn new(
         engine: &Arc<dyn Engine>,
         views: &Arc<RegionViews>,

@@ -29,7 +29,7 @@ use tokio::time::{Instant, timeout};
 
 use super::error::HttpError;
 use super::query::Query;
-use super::{ShownNode, pd};
+use super::{ShownNode, log_level};
 
 /// A request waits so long for a leader, as at PD.
 const LEADER_WAIT: Duration = Duration::from_secs(3);
@@ -45,6 +45,9 @@ const REFUSAL_BYTES_MAX: usize = 1 << 10;
 /// Where the placement driver tells what the page for people shows.
 pub(super) const PAGE_DATA: &str = "/page/cluster";
 pub(super) const PAGE_REGIONS: &str = "/page/regions";
+
+/// PD's paths that every member answers, below the first version's.
+const ANYWHERE: [&str; 6] = ["members", "leader", "ping", "version", "status", "admin/log"];
 
 /// The beginnings of the paths that take `?store=ID`. The status port serves none of them.
 const OF_A_STORE: [&str; 4] = ["/history/", "/debug/", "/region/", "/store/damage"];
@@ -77,7 +80,7 @@ pub(super) async fn to_leader(
     let is_pds = path.starts_with("/pd/")
         || path.starts_with("/resource-manager/")
         || [PAGE_DATA, PAGE_REGIONS].contains(&path);
-    if !is_pds || pd::members::answers_anywhere(path) {
+    if !is_pds || answers_anywhere(path) {
         return next.run(request).await;
     }
     let request = match is_for_node(request).await {
@@ -94,6 +97,16 @@ pub(super) async fn to_leader(
     answer.unwrap_or_else(IntoResponse::into_response)
 }
 
+/// Whether every member answers this path of PD for itself.
+fn answers_anywhere(path: &str) -> bool {
+    let is_one = |prefix: &str, names: &[&str]| {
+        path.strip_prefix(prefix).is_some_and(|name| names.contains(&name))
+    };
+    path == "/pd/ping"
+        || is_one("/pd/api/v1/", &ANYWHERE)
+        || is_one("/pd/api/v2/", &["ready", "livez", "readyz"])
+}
+
 /// Whether the request changes this node's log. PD's path for settings serves that too, so only
 /// the body tells.
 async fn is_for_node(request: Request) -> Result<(Request, bool), BytesRejection> {
@@ -102,7 +115,7 @@ async fn is_for_node(request: Request) -> Result<(Request, bool), BytesRejection
     }
     let (head, body) = request.into_parts();
     let body = Bytes::from_request(Request::new(body), &()).await?;
-    let is_for_node = serde_json::from_slice(&body).is_ok_and(|it| pd::config::is_for_node(&it));
+    let is_for_node = serde_json::from_slice(&body).is_ok_and(|it| log_level::is_for_node(&it));
     Ok((Request::from_parts(head, body.into()), is_for_node))
 }
 

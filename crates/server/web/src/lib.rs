@@ -3,9 +3,9 @@
 //!
 //! ```text
 //!   /status /ready /config /metrics ...    this node        status, config, metrics
-//!   / /page/...                            the cluster      page, for people with a browser
+//!   / /page/...                            the cluster      console, for people with a browser
 //!   /cluster/health                        the cluster      health, even without a majority
-//!   /history/...                           this node        history: its curves and events
+//!   /history/...                           this node        history: its charts and events
 //!   /debug/...                             this node        debug: profiles, memory, the log
 //!   /store/damage                          this node        damage: files, keys, failing jobs
 //!   /region/{id}                           a replica here   region
@@ -23,6 +23,8 @@
 //! Invariant: nothing is turned into JSON while the placement driver is locked. Pages take out what
 //! they show, which is cheap, and render it afterwards: timestamps do not wait for a list of
 //! regions.
+//!
+//! Layer `server`: it may use all lower layers. Of its own layer it uses `profile`.
 //!
 //! Where to start: [`router`], then the table of `index`.
 
@@ -61,8 +63,9 @@ use placement::Placement;
 use proto::pdpb;
 use serde_json::Value;
 
-pub use self::config::{NodeSettings, NotChanged};
 use self::error::HttpError;
+
+pub use self::config::{NodeSettings, NotChanged};
 pub use self::history::Recorder;
 pub use self::log_level::{SetLogLevel, let_log_level_change, set_log_level};
 

@@ -3,6 +3,8 @@
 
 use std::sync::OnceLock;
 
+use serde_json::{Map, Value};
+
 /// Takes a level such as `debug`, or a filter such as `info,pontoon_store=debug`.
 pub type SetLogLevel = Box<dyn Fn(&str) -> Result<(), String> + Send + Sync>;
 
@@ -16,4 +18,13 @@ pub fn let_log_level_change(set: SetLogLevel) {
 /// Changes the level. An error says what is wrong with it.
 pub fn set_log_level(level: &str) -> Result<(), String> {
     SET.get().ok_or("the program of this node keeps its log by itself")?(level)
+}
+
+/// Whether the body of a change names a setting of the log, which each node has for itself.
+pub(crate) fn is_for_node(body: &Map<String, Value>) -> bool {
+    body.keys().any(|name| is_of_log(name))
+}
+
+pub(crate) fn is_of_log(name: &str) -> bool {
+    name.starts_with("log.") || name == "log-level"
 }

@@ -4,14 +4,14 @@
 //! ```text
 //!   ┌─▶ say "empty", ask all named nodes ─┬─ all are empty, and this is the first ──▶ found
 //!   │                                     ├─ one is a store ──▶ join ──▶ a store
-//!   │                                     │      └─ the address is on record: `succession`
+//!   │                                     │      └─ the address is on record: `replacement`
 //!   └──────────── else, without a time limit ◀───┘
 //! ```
 //!
 //! Nothing is written before the identity, so a node that is killed here begins anew. A founder
 //! that is killed later has its identity, and goes on with the same cluster.
 //!
-//! Where to start: `roll_call`, which decides.
+//! Where to start: `decision`.
 
 mod decision;
 mod endpoint;
@@ -60,6 +60,7 @@ pub enum Failure {
 }
 
 impl<'a> Discovery<'a> {
+    /// Prepares the discovery; no node is asked yet.
     pub fn new(joiner: &'a Joiner<'a>) -> Self {
         Self { joiner, next_log: Instant::now() + FIRST_LOG }
     }

@@ -19,6 +19,7 @@ use store::StoreIdent;
 
 use super::files;
 
+/// The content of the file `identity`: cluster, store, API version and the node's proof.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
     cluster_id: u64,
@@ -79,6 +80,7 @@ impl Identity {
         files::replace(folder, IDENTITY, &format!("{line}\n{}\n", checksum(&line)))
     }
 
+    /// The identity in the form in which the engine records it.
     pub fn ident(&self) -> StoreIdent {
         let (cluster_id, store_id) = (ClusterId(self.cluster_id), StoreId(self.store_id));
         StoreIdent { cluster_id, store_id, api_version: self.api_version }

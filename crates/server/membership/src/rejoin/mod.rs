@@ -4,7 +4,7 @@
 //!   the start fails ──────────────────────┐
 //!   the store fails ──────────────────────┤
 //!   a file cannot be dropped ── `watch` ──┴─> stopped ─> `consent` ─> file `rejoin`
-//!       ─> remove the old store ─> decide to move (`data_folder::aside`) ─> a new process
+//!       ─> remove the old store ─> decide to move (`data_dir::aside`) ─> a new process
 //!       ─> move the data ─> join ─> delete `rejoin` ─> `identity` of the new store
 //! ```
 //!
@@ -183,6 +183,7 @@ fn check_directory(folder: &Path, others: &[String]) -> Result<Identity, Refusal
     identity.ok_or_else(|| Refusal::local(unknown_store(folder)))
 }
 
+/// The error text for a data directory whose file `identity` cannot be read.
 pub fn unknown_store(folder: &Path) -> String {
     format!("{} is missing or damaged", folder.join(IDENTITY).display())
 }

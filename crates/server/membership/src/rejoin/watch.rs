@@ -21,6 +21,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a refusal doubles up to this length: each question probes all stores.
 const PAUSE_MAX: Duration = Duration::from_secs(8);
 
+/// Keeps the files for a rejoin current, and watches for damage that needs one.
 #[derive(Clone)]
 pub struct Watch {
     folder: PathBuf,
@@ -30,6 +31,7 @@ pub struct Watch {
 }
 
 impl Watch {
+    /// Prepares the watch of a running store; nothing is written yet.
     pub fn new(folder: &DataDir, store: &StoreHandle, remote: &Remote) -> Self {
         let (folder, keys) = (folder.path().to_owned(), folder.encryption.keyring());
         Self { folder, keys, store: store.clone(), remote: remote.clone() }

@@ -24,6 +24,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use crate::error::HttpError;
+use crate::log_level::{is_for_node, is_of_log};
 use crate::query::{Query, json as read_json};
 use crate::{Node, ShownNode};
 
@@ -193,15 +194,6 @@ pub(crate) fn shortest(number: f64) -> Value {
         true => json!(number as u64),
         false => json!(number),
     }
-}
-
-/// Whether the body of a change names a setting of the log, which each node has for itself.
-pub(crate) fn is_for_node(body: &Map<String, Value>) -> bool {
-    body.keys().any(|name| is_of_log(name))
-}
-
-fn is_of_log(name: &str) -> bool {
-    name.starts_with("log.") || name == "log-level"
 }
 
 async fn change(

@@ -48,19 +48,6 @@ pub(crate) fn routes() -> Router<Arc<ShownNode>> {
         .route("/pd/api/v2/readyz", get(lives))
 }
 
-/// Paths that every member answers, below the first version's.
-const ANYWHERE: [&str; 6] = ["members", "leader", "ping", "version", "status", "admin/log"];
-
-/// Whether every member answers this path of PD for itself.
-pub(crate) fn answers_anywhere(path: &str) -> bool {
-    let is_one = |prefix: &str, names: &[&str]| {
-        path.strip_prefix(prefix).is_some_and(|name| names.contains(&name))
-    };
-    path == "/pd/ping"
-        || is_one("/pd/api/v1/", &ANYWHERE)
-        || is_one("/pd/api/v2/", &["ready", "livez", "readyz"])
-}
-
 async fn members(State(node): Node) -> Result<Json<Value>, HttpError> {
     let members = known_members(&node).await?.get_members();
     // Only the leader knows the members' priorities.
