@@ -17,6 +17,7 @@ pub struct Answer {
 }
 
 impl Answer {
+    /// Wraps the response body of the slow `call`.
     pub fn new(body: Body, store: StoreHandle, call: LongCall) -> Self {
         Self { body, store, call: Some(call) }
     }

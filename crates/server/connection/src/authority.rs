@@ -64,6 +64,7 @@ pub struct Mended<S> {
 }
 
 impl<S> Mended<S> {
+    /// Wraps a connection from which nothing has been read yet.
     pub fn new(stream: S) -> Self {
         Self { stream, filter: Filter::default(), ready: Vec::new(), taken: 0 }
     }

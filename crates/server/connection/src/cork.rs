@@ -42,6 +42,7 @@ impl<S> Clone for Cork<S> {
 }
 
 impl<S> Cork<S> {
+    /// Wraps `stream`. Writes pass through until [`Cork::drive`] runs.
     pub fn new(stream: S) -> Self {
         let held = Vec::new();
         let corked = Corked { stream, is_in_turn: false, held, sent: 0, owes_flush: false };

@@ -54,6 +54,7 @@ enum Stage {
 const AT_HEAD: Stage = Stage::Head([0; HEAD_BYTES], 0);
 
 impl<B> Intake<B> {
+    /// Wraps a request body from which nothing has been read yet.
     pub fn new(body: B, call: Call, parcel: Parcel) -> Self {
         Self { body, call, parcel, rest: Bytes::new(), stage: AT_HEAD }
     }

@@ -18,6 +18,7 @@ pub const UNREAD_MAX: Duration = Duration::from_secs(30);
 
 /// The node's budget, for one connection.
 pub struct Memory {
+    /// Shared by all connections of the node.
     pub budget: MemoryBudget,
     pub(crate) runtime: Runtime,
     /// Shared with each counted frame that was made since the last look at unread frames.
@@ -25,6 +26,7 @@ pub struct Memory {
 }
 
 impl Memory {
+    /// The account of a new connection.
     pub fn new(budget: MemoryBudget, runtime: Runtime) -> Arc<Self> {
         Arc::new(Self { budget, runtime, period: Mutex::default() })
     }
@@ -57,7 +59,9 @@ impl Memory {
 
 /// The body of an answer.
 pub struct Counted {
+    /// The frames, as the service produces them.
     pub body: Body,
+    /// The account that large frames are charged to.
     pub memory: Arc<Memory>,
     /// Counts a heavy reply until its frame does: further reads would begin while it is encoded.
     pub encoding: Option<Unsent>,

@@ -30,9 +30,13 @@ const HEAVY_PACKED_BYTES: usize = 256 << 10;
 /// The state that the messages of a call share. Cheap to clone.
 #[derive(Clone)]
 pub struct Call {
+    /// The memory account of the call's connection.
     pub memory: Arc<Memory>,
+    /// Names the gRPC method.
     pub uri: Uri,
+    /// Compressed messages of this call use gzip.
     pub is_gzip: bool,
+    /// Hands the admission of a message over to the service.
     pub slot: AdmissionSlot,
 }
 

@@ -1,14 +1,14 @@
-//! The node's folder: its format, and the lock that keeps other processes out.
+//! A node's data directory: its format, the lock that keeps other processes out, and its keys.
 //!
 //! ```text
 //!   pontoon-data/
-//!     PONTOON      "pontoon data format 1": what the folder is; locked while a node runs on it
+//!     PONTOON      "pontoon data format 1": the format; locked while a node runs on it
 //!     KEYS         the data keys, under the master key; only where files are encrypted
 //!     engine/      RocksDB
 //!     log/         the raft log
 //!     snap/        snapshots of regions, coming and going; files of imports, for a while
 //!     members      addresses of the cluster's members as last heard, one a line
-//!     history/     curves and events for the web page; may be deleted
+//!     history/     charts and events for the console; may be deleted
 //!     audit/       administrative acts and refusals
 //!     other-cluster   why the node stopped for another cluster at its address; rare
 //!     identity     cluster, store and API version, for a start that cannot read the engine
@@ -17,8 +17,16 @@
 //!     damaged-4/   the data of store 4, set aside; may be deleted
 //! ```
 //!
-//! A node in memory has the same folders on a disk in memory, and no marker and no members: it
+//! A node in memory has the same directories on a disk in memory, and no marker and no members: it
 //! begins and ends with its process.
+//!
+//! Layer `server`: it may use all lower layers. Of its own layer it uses `config`.
+//!
+//! Where to start: [`DataDir::open`]; [`key_manager`] for encryption at rest, [`aside`] for the
+//! data of a damaged store.
+
+pub mod aside;
+pub mod key_manager;
 
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, ErrorKind, Read};
@@ -32,9 +40,6 @@ use storage::disk::{Disk, RealDisk};
 use storage::encrypted::Census;
 
 use crate::key_manager::{Encryption, Unlocked};
-
-pub mod aside;
-pub mod key_manager;
 
 /// The format this program writes.
 const FORMAT: u32 = 1;
@@ -140,6 +145,7 @@ pub struct DataDir {
     path: PathBuf,
     /// A folder in memory has no lock.
     lock: Option<File>,
+    /// The keys of this directory's files, if they are encrypted.
     pub encryption: Encryption,
 }
 

@@ -13,11 +13,13 @@ const MODE: &str =
 /// RocksDB's default for that limit.
 const NORMAL_LIMIT: u64 = 256 << 30;
 
+/// Answers the calls of `debugpb.Debug` that import tools make.
 pub struct DebugService {
     store: StoreHandle,
     import: ImportService,
 }
 
+/// The service, ready to be added to a router.
 pub fn server(store: &StoreHandle, import: &ImportService) -> DebugServer<DebugService> {
     DebugServer::new(DebugService { store: store.clone(), import: import.clone() })
 }

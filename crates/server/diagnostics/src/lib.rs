@@ -1,9 +1,19 @@
-//! The service `diagnosticspb.Diagnostics`, from which TiDB fills `CLUSTER_HARDWARE`,
+//! The gRPC services through which TiDB and its tools inspect a node, and the latest log lines.
+//!
+//! This file has `diagnosticspb.Diagnostics`, from which TiDB fills `CLUSTER_HARDWARE`,
 //! `CLUSTER_SYSTEMINFO`, `CLUSTER_LOAD` and `CLUSTER_LOG`. Each node answers for itself, whether it
 //! is asked as a store or as a member of the placement driver.
 //!
 //! `machine` has what stays the same, `load` what is measured for a second, and `search` the log.
 //! A figure that the system does not give is left out.
+//!
+//! [`mod@log`] keeps the lines, [`top_sql`] feeds TiDB's Top SQL, and
+//! [`mod@debug`] answers import tools.
+//!
+//! Layer `server`: it may use all lower layers. Of its own layer it uses `config`, `threads` and
+//! `web`.
+//!
+//! Where to start: [`DiagnosticsService`].
 
 pub mod debug;
 mod item;
@@ -35,10 +45,12 @@ const LOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// The threads that these calls may take from the reads of the process.
 static THREADS: Semaphore = Semaphore::const_new(2);
 
+/// Answers with this machine's hardware, load and log.
 pub struct DiagnosticsService {
     data_dir: PathBuf,
 }
 
+/// The service, ready to be added to a router.
 pub fn server(data_dir: &Path) -> DiagnosticsServer<DiagnosticsService> {
     DiagnosticsServer::new(DiagnosticsService { data_dir: data_dir.to_owned() })
         .accept_compressed(CompressionEncoding::Gzip)

@@ -47,6 +47,7 @@ pub fn keep_log_line(about: &Metadata<'_>, fields: &str) {
     lock(&KEPT).push(line);
 }
 
+/// The level or filter that `setup` asks for; `info` by default.
 pub fn level_of(setup: &Setup) -> &str {
     setup.log_level().unwrap_or("info")
 }
@@ -56,10 +57,12 @@ pub fn level() -> Option<String> {
     lock(&LEVEL).clone()
 }
 
+/// `json` or `text`; `None` before [`log_begins`].
 pub fn format() -> Option<&'static str> {
     *lock(&FORMAT)
 }
 
+/// Puts a level or filter in force for the whole process.
 pub fn set_level(level: &str) -> Result<(), String> {
     web::set_log_level(level)?;
     *lock(&LEVEL) = Some(level.to_owned());

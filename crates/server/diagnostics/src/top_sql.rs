@@ -14,6 +14,7 @@ use tonic::codec::CompressionEncoding;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
+/// Streams the resource usage of SQL statements to subscribers.
 pub struct TopSql {
     metering: Metering,
     closed: watch::Receiver<bool>,

@@ -1,4 +1,5 @@
-//! etcd's API over plain HTTP: the JSON gateway, and the paths of probes.
+//! The parts of etcd's API that are clients of its gRPC services: the JSON gateway, the paths of
+//! probes, and the lock and election services ([`lock_service`]).
 //!
 //! ```text
 //!   POST /v3/kv/put ── paths ── requests: JSON to protobuf ──▶ loopback: the way of a gRPC call
@@ -9,6 +10,10 @@
 //! The gateway knows no call by name, and decides nothing about keys: the descriptors give the
 //! shape of a call, and the services answer. This file gives answers and refusals their form in
 //! HTTP.
+//!
+//! Layer `server`: it may use all lower layers. It uses no crate of its own layer.
+//!
+//! Where to start: [`answer`], then [`loopback`].
 
 pub mod lock_service;
 pub mod loopback;

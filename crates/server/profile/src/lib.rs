@@ -1,4 +1,4 @@
-//! Profiles of the processor time of this process, taken by a second process.
+//! CPU profiles of this process, taken by a second process.
 //!
 //! ```text
 //!   the node                                       the sampler: the same program, started anew
@@ -11,6 +11,8 @@
 //! The node runs no signal handler and loads no table of symbols, so a profile cannot deadlock the
 //! node, and its memory ends with the sampler. SIGURG is ignored unless a tracer looks on, and the
 //! system resumes all threads when a tracer ends: a killed sampler leaves nothing behind.
+//!
+//! Layer `server`: it may use all lower layers. It uses no crate of its own layer.
 //!
 //! Where to start: [`take`] in the node, [`serve`] in the sampler.
 

@@ -50,6 +50,7 @@ pub struct Forwarding<S> {
 }
 
 impl<S> Forwarding<S> {
+    /// `here` serves the calls that name no other store.
     pub fn new(here: S, link: PlacementLink, dialer: Dialer) -> Self {
         Self { here, link, dialer, channels: Arc::default() }
     }

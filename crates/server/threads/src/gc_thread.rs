@@ -24,6 +24,7 @@ impl Drop for StopOnDrop {
 }
 
 impl SweeperThread {
+    /// Runs `sweeper` until the returned value is dropped.
     pub fn start(sweeper: Sweeper) -> std::io::Result<Self> {
         let gc = sweeper.gc.clone();
         let thread = spawn_aside("gc", move || sweeper.run())?;

@@ -21,6 +21,17 @@
 //!
 //! Applied notices do not wake a store thread unless somebody waits for them: with one client a
 //! wake-up more would be a good part of a put's price.
+//!
+//! Layer `server`: it may use all lower layers. Of its own layer it uses `config` and `transport`.
+//!
+//! Where to start: [`Threads::start`], then `store_thread`. Each kind of thread has a module.
+
+mod apply_thread;
+mod gc_thread;
+mod job_threads;
+mod log_thread;
+mod store_thread;
+mod thread_pool;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,10 +40,8 @@ use std::thread::{self, JoinHandle};
 use base::{ClusterId, StoreId};
 use config::Queues;
 use node::local_store::Gc;
-pub use node::local_store::Mailbox;
 use node::local_store::mailbox::channel::channel;
 use node::metrics::Metrics;
-pub use runtime::OnFatal;
 use runtime::clock::Clock;
 use storage::engine::Engine;
 use store::import::ImportDir;
@@ -47,14 +56,9 @@ use self::log_thread::{Log, LogThread};
 use self::store_thread::{LogWay, Shards, StoreThread};
 use self::thread_pool::ThreadPool;
 
-mod apply_thread;
-mod gc_thread;
-mod job_threads;
-mod log_thread;
-mod store_thread;
-mod thread_pool;
-
 pub use self::gc_thread::{SweeperThread, processor_time};
+pub use node::local_store::Mailbox;
+pub use runtime::OnFatal;
 
 /// From now on new locks count how long they are held, and `/metrics` shows the times.
 pub fn time_locks() {
@@ -79,6 +83,7 @@ pub struct Threads {
     _stop: StopOnDrop,
     _running: Running,
     mailbox: Mailbox,
+    /// Tells of other stores that have just come back.
     pub returns: Returns,
 }
 
@@ -111,28 +116,41 @@ impl Drop for StopOnDrop {
 
 /// The components that the threads run.
 pub struct Parts {
+    /// Where the system region's changes go, for the placement driver.
     pub feed: store::SystemFeed,
     /// Where the entries of other regions go, for listeners to changes.
     pub taps: store::taps::Taps,
     /// Each gets a thread, and there are as many appliers.
     pub shards: Vec<Shard>,
+    /// The one writer of the Raft log, for all shards.
     pub log_writer: LogWriter,
+    /// Holds the data of all regions.
     pub engine: Arc<dyn Engine>,
     /// Opened after recovery: it must know which received snapshots are still to be installed.
     pub snapshots: SnapshotDir,
+    /// The GC state that the node's parts share.
     pub gc: Gc,
+    /// How other stores are reached.
     pub peers: Peers,
+    /// The bounds of the queues, in bytes.
     pub queues: Queues,
+    /// The time that the actors are given.
     pub clock: Clock,
+    /// Where the threads count their work.
     pub metrics: Arc<Metrics>,
+    /// Takes the store's reports to the placement driver.
     pub on_report: OnReport,
+    /// Told of changes of leadership. Runs on a store thread and must not block.
     pub on_leading: OnLeading,
+    /// Told of a failure after which the node must stop.
     pub on_fatal: OnFatal,
 }
 
 /// Settings of the transport to other stores.
 pub struct Peers {
+    /// Sent with each call, so that a store of another cluster refuses it.
     pub cluster_id: ClusterId,
+    /// This store.
     pub store_id: StoreId,
     /// The store's advertised address, `host:port`.
     pub advertise: String,

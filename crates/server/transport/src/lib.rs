@@ -1,10 +1,10 @@
 //! From store to store: raft messages and snapshots.
 //!
 //! ```text
-//!   shards ─────── send ───┬─ a queue a lane ─── wire, or BatchRaft stream ────> its services/raft
+//!   shards ─────── send ───┬─ a queue a lane ─── wire, or BatchRaft stream ────> its `service`
 //!                          └─ snapshots ── SnapshotSender ── Snapshot stream ───>      │
 //!   shards <──────── Unreachable, SnapshotSent ─── (Inbox)                              ▼
-//!   shards <──────── messages ──────────────────── (Inbox) <── services/raft <── other stores
+//!   shards <──────── messages ──────────────────── (Inbox) <── `service` <────── other stores
 //! ```
 //!
 //! Raft needs no delivery guarantee, so the transport gives none: a message arrives once or never,
@@ -20,9 +20,23 @@
 //! after a pause. The caller also sends its own address ([`Callers`]).
 //!
 //! Bounds: [`QueueLimits`] a destination, [`SnapshotLimits`] for snapshots on their way out, and
-//! the credits of `services/raft` on the way in.
+//! the credits of [`service`] on the way in.
+//!
+//! Layer `server`: it may use all lower layers. Of its own layer it uses `config`.
 //!
 //! Where to start: [`Transport::send`], then `outlet`, and `link` for the life of a connection.
+
+mod callers;
+mod connect;
+mod link;
+mod outlet;
+mod queue;
+mod returns;
+pub mod service;
+mod snapshot_sender;
+#[cfg(test)]
+pub(crate) mod tests;
+mod wire;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -39,28 +53,16 @@ use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinSet;
 
-mod callers;
-mod connect;
-mod link;
-mod outlet;
-mod queue;
-mod returns;
-pub mod service;
-mod snapshot_sender;
-#[cfg(test)]
-pub(crate) mod tests;
-mod wire;
-
+pub(crate) use self::queue::weight;
+pub(crate) use self::wire::{Frames, GATHERING_TURNS};
 pub(crate) use node::network::CLUSTER_ID;
 
 pub use self::callers::Callers;
 pub use self::connect::{channel_at, channel_to, sign};
 pub use self::queue::QueueLimits;
-pub(crate) use self::queue::weight;
 pub use self::returns::Returns;
 pub use self::snapshot_sender::SnapshotLimits;
 pub use self::wire::Offer;
-pub(crate) use self::wire::{Frames, GATHERING_TURNS};
 
 /// Where a store is reached; nothing if nobody knows. Asked before each connection.
 pub type Resolver = Arc<dyn Fn(StoreId) -> BoxFuture<'static, Option<StoreAddress>> + Send + Sync>;
@@ -70,6 +72,7 @@ pub type Resolver = Arc<dyn Fn(StoreId) -> BoxFuture<'static, Option<StoreAddres
 pub struct StoreAddress {
     /// `host:port`.
     pub address: String,
+    /// Opens connections to the address, with TLS if that is configured.
     pub dialer: Dialer,
 }
 
@@ -101,16 +104,21 @@ pub struct TransportParts {
     pub store_id: StoreId,
     /// The store's advertised address, `host:port`.
     pub advertise: String,
+    /// Finds a store's address before each connection.
     pub resolver: Resolver,
+    /// Told of unreachable stores and of sent snapshots.
     pub inbox: Arc<dyn Inbox>,
     /// Where the files lie that snapshot messages speak of.
     pub snapshots: SnapshotDir,
+    /// Where sent and dropped messages are counted.
     pub metrics: Arc<Metrics>,
     /// Connections to each store, among which the regions are divided.
     pub lanes: usize,
     /// Limits of a lane's queue.
     pub queue_limits: QueueLimits,
+    /// Limits of outgoing snapshots.
     pub snapshot_limits: SnapshotLimits,
+    /// Told when another store comes back.
     pub returns: Returns,
 }
 

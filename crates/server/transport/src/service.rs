@@ -90,15 +90,19 @@ pub struct RaftParts {
     pub cluster_id: ClusterId,
     /// This store.
     pub store_id: StoreId,
+    /// Where received messages go.
     pub inbox: Arc<dyn Inbox>,
     /// Where the files of snapshots go.
     pub snapshots: SnapshotDir,
+    /// Where received messages are counted.
     pub metrics: Arc<Metrics>,
+    /// The node's budget, from which large messages take their memory.
     pub memory: MemoryBudget,
     /// Records the addresses of calling stores.
     pub callers: Callers,
     /// Streams end when it turns true.
     pub closed: watch::Receiver<bool>,
+    /// Bounds on incoming messages and snapshots.
     pub limits: RaftLimits,
 }
 
@@ -114,6 +118,7 @@ pub struct RaftService {
 }
 
 impl RaftService {
+    /// All streams of the service share the limits of `parts`.
     pub fn new(parts: RaftParts) -> Self {
         let credit = Arc::new(Semaphore::new(parts.limits.waiting_kib_max as usize));
         let receiving = Arc::new(Semaphore::new(parts.limits.snapshots_max));

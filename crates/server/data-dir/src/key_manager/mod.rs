@@ -216,6 +216,7 @@ impl Encryption {
         self.0.is_rewriting.load(Ordering::Relaxed)
     }
 
+    /// Starts or ends the rewrite of files that lack the current data key.
     pub fn set_rewriting(&self, is_rewriting: bool) {
         self.0.is_rewriting.store(is_rewriting, Ordering::Relaxed);
     }

@@ -14,6 +14,7 @@ use super::{Encryption, lock};
 type Answer = Result<Json<Value>, (StatusCode, Json<String>)>;
 
 impl Encryption {
+    /// `/encryption`, and the paths below it that rotate keys and rewrite files.
     pub fn routes(&self) -> Router {
         Router::new()
             .route("/encryption", get(report))

@@ -9,7 +9,7 @@
 //! The node that a client came to acts as etcd's client for it (`keys`), and holds no state of the
 //! contest. So a waiting call keeps its place through a change of leader.
 //!
-//! Where to start: `line`, which has the rules that `lock` and `election` share.
+//! Where to start: `queue`, which has the rules that `lock` and `election` share.
 
 mod election;
 mod keys;

@@ -111,12 +111,16 @@ pub struct Way {
 
 /// Where a call is answered.
 pub enum Route {
+    /// At this node.
     Here,
+    /// At the leader of the placement driver, on another node.
     There(Way),
+    /// Nowhere: the call fails with this status.
     Nowhere(Status),
 }
 
 impl Forwarder {
+    /// Connects to the leader only when a call needs it.
     pub fn new(host: PlacementHost, members: LocalMembers, config: &Config) -> Self {
         // The leader is taken to have this node's limit. Streams that end free their place late.
         let streams_max = config.server.streams_max.div_ceil(2) as usize;

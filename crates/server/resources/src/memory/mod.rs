@@ -2,14 +2,15 @@
 //!
 //! ```text
 //!   machine, container, `memory-limit` ──► limit ──► shares: cache, write buffers
-//!   claims of calls ──► keeper ──► the cache shrinks before the calls allocate
-//!   memory in use ──► keeper ──► the cache shrinks; then calls are refused as busy
+//!   claims of calls ──► controller ──► the cache shrinks before the calls allocate
+//!   memory in use ──► controller ──► the cache shrinks; then calls are refused as busy
 //! ```
 //!
 //! The cache takes memory only as it fills, so a high limit costs an idle node nothing. Large
 //! requests and answers claim their memory: see [`node::memory`].
 //!
-//! Files: `machine` reads the system's figures, `shares`, `queues` and `keeper` decide.
+//! `config::machine` reads the system's figures, `config::budget` and `config::queues` divide the
+//! limit, and `controller` decides while the node runs.
 
 mod controller;
 
@@ -189,6 +190,7 @@ impl MemoryWatch {
         Self { cache, limit: config.memory_limit, budget }
     }
 
+    /// A handle for resizing the block cache, which does not keep the cache alive.
     pub fn cache_size(&self) -> CacheSize {
         CacheSize(Arc::downgrade(&self.cache))
     }
