@@ -1,7 +1,7 @@
 //! A thread that serves clients never waits for a file system: a dead mount would stop the node.
 //!
-//! Each function that touches files calls [`may_wait`] first, which `crates/testing/tidy` checks. The
-//! tests' program then panics on the wrong thread, so every test of a real node keeps the rule.
+//! Each function that touches files calls [`may_wait`] first, which `crates/testing/tidy` checks.
+//! The tests' program then panics on the wrong thread, so every test of a real node keeps the rule.
 
 use std::sync::OnceLock;
 

@@ -11,7 +11,7 @@
 //! ```
 //!
 //! Shard, log writer and applier are each a struct with an inbox and one method, `turn`, and use no
-//! clock and no thread. The [`Router`] delivers their outboxes to a [`Host`] (crate `server` in
+//! clock and no thread. The [`Router`] delivers their outboxes to a [`Host`] (crate `threads` in
 //! production), which provides the queues and runs each [`Job`] on a thread that may wait for the
 //! disk. Readers on other threads share two tables with the shard, [`RegionViews`] and
 //! [`SafeTimes`].

@@ -3,7 +3,7 @@
 //! A command here is a pure function: it is given a snapshot of a region and the pieces of a
 //! request, and returns the pieces of a reply and the [`Mutation`]s to apply. It knows nothing of
 //! Raft or of threads: which snapshot is fresh enough, how mutations become durable and who runs
-//! what when is the caller's business (crate `server`). Time is an argument.
+//! what when is the caller's business (crate `kv`). Time is an argument.
 //!
 //! ```text
 //!   request ──► api_version   may a store in this mode serve it? which form do its keys take?

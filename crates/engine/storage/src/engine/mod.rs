@@ -30,7 +30,7 @@
 //!
 //! Where to start: [`WriteBatch`] for how data goes in, [`Snapshot`] and [`Cursor`] for how it
 //! comes out, `rocks.rs` for what of this RocksDB does by itself, `memory.rs` for a model of it in
-//! a few hundred lines, `room` for how disk space comes back.
+//! a few hundred lines, `disk_space` for how disk space comes back.
 
 mod batch;
 mod cursor;

@@ -270,7 +270,7 @@ impl RocksOptions {
             shim::note_newest_version(&mut options);
         }
         if cf == Cf::Default {
-            // RocksDB's own collection stays off: `room::collect` says why, and does that work.
+            // RocksDB's own collection stays off: see `disk_space::collect`, which replaces it.
             options.set_enable_blob_files(true);
             options.set_min_blob_size(BLOB_BYTES_MIN);
             options.set_blob_file_size(self.file_bytes);

@@ -34,7 +34,7 @@
 //! Checksums are CRC-32. Only one reception of a key runs at a time ([`SnapshotError::Taken`]).
 //!
 //! Where to start: `jobs.rs` for what runs on the pool, `stream.rs` for the transport's two ends,
-//! `folder.rs` for names and for what a start sweeps away, `cancel.rs` for cancellation.
+//! `directory.rs` for names and for what a start sweeps away, `cancel.rs` for cancellation.
 //! `store_wide/credits.rs` decides when a snapshot may be made.
 
 mod cancel;

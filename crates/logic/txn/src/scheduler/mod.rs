@@ -11,7 +11,7 @@
 //! ```
 //!
 //! It is a plain structure, for all regions of a store or for some: no clock, no thread, no lock.
-//! Its driver (crate `server` behind a mutex, the simulator directly) takes snapshots, runs actions
+//! Its driver (crate `kv` behind a mutex, the simulator directly) takes snapshots, runs actions
 //! and proposes writes *outside* of it, and tells it what came of that; each call here takes a few
 //! map look-ups. The driver keeps the [`Command`] and its caller under the command's id while it
 //! waits; what must not be lost is a value: [`Ticket`] while latches are held or waited for,
