@@ -23,7 +23,7 @@ const LINE_BYTES_MAX: usize = 4 << 10;
 const LINE_OVERHEAD: usize = 96;
 
 /// The module that writes the lines of slow requests.
-const SLOW_TARGET: &str = "pontoon_service::metrics::slow";
+const SLOW_TARGET: &str = "pontoon_node::metrics::slow";
 
 static LEVEL: Mutex<Option<String>> = Mutex::new(None);
 static FORMAT: Mutex<Option<&'static str>> = Mutex::new(None);

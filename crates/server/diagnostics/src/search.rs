@@ -96,7 +96,7 @@ mod tests {
     fn found(request: SearchLogRequest) -> Vec<i64> {
         let lines = [
             Line::new(10, Level::INFO, "pontoon_store", "became leader region=2"),
-            Line::new(20, Level::WARN, "pontoon_service::metrics::slow", "slow request region=2"),
+            Line::new(20, Level::WARN, "pontoon_node::metrics::slow", "slow request region=2"),
             Line::new(30, Level::WARN, "pontoon_store", "Leader lost region=3"),
         ];
         let search = Search::new(request).expect("valid");
