@@ -32,7 +32,7 @@ use proto::mvccpb;
 use crate::rows::Revision;
 use crate::span::Span;
 use crate::store::EtcdStore;
-use crate::store::event::{Event, Values};
+use crate::store::event::Event;
 use crate::{EtcdError, EtcdKeys};
 
 pub use watchers::{Watchers, Woken};
