@@ -1,4 +1,4 @@
-//! A client of raw keys and transactions, without a runtime of its own.
+//! A client of raw keys and transactions, for Pontoon and TiKV.
 //!
 //! ```text
 //!   Db ─┬─ raw ──────────────── Raw                          one call a key
@@ -10,11 +10,14 @@
 //!                    ▼                     │
 //!                  core: which region? send, learn from errors, wait, send again
 //!                    │
-//!                  Link: gRPC, a node in this process, or a simulated network
+//!                  Link: gRPC (remote), a node in this process, or a simulated network
 //! ```
 //!
 //! The same code runs over any [`Link`], which is all that it knows of the world: it has no clock,
-//! no threads, no sockets and no chance but what the link gives it.
+//! no threads, no sockets and no randomness but what the link gives it. The module `remote` is the
+//! link over gRPC and TLS, on tokio. It is behind the feature `grpc`, which is on by default.
+//!
+//! Layer `client`: may use `common` alone, so a program that only connects compiles no engine.
 //!
 //! Invariants:
 //! 1. Keys are encoded once, in `keys`: what goes to a store is a *data key*, what the placement
@@ -26,8 +29,8 @@
 //! 4. An error of a commit, unless undetermined, means that the transaction will never be
 //!    committed: a record blocks the requests still in flight before the error is returned.
 //!
-//! Where to start: [`Db`], then [`Txn`]; `core` for how a request finds its region, `resolver` for
-//! other transactions' locks, `txn::commit` for the two phases.
+//! Where to start: `remote::connect` gives a [`Db`]; then [`Txn`]. Read `core` for how a request
+//! finds its region, `resolver` for other transactions' locks, `txn::commit` for the two phases.
 
 mod backoff;
 mod calls;

@@ -8,7 +8,7 @@
 //!                                             └─► two phases: commit_ts, then the primary decides
 //! ```
 //!
-//! The files: `buffer` what was written; `lock` pessimistic locks; `heart` keeps them alive;
+//! The files: `buffer` what was written; `lock` pessimistic locks; `heartbeat` keeps them alive;
 //! `commit` and `prewrite` the two phases; `options`.
 
 mod buffer;

@@ -1,16 +1,18 @@
-//! Tools for a running cluster: the commands of the binary that need no node in their process, and
-//! their shared network client.
+//! Tools for a running cluster: the commands of the binary that need no node in their process.
 //!
 //! ```text
-//!   shell ─┐
-//!   bench ─┴─▶ client over remote ── gRPC ──▶ any node, this one or TiKV
-//!   ctl ─────▶ remote ── HTTP ──▶ the nodes of a cluster
+//!   shell, watch, bench ──▶ client ── gRPC ──▶ any node, of Pontoon or TiKV
+//!   ctl ─────▶ client::remote ── HTTP ──▶ the nodes of a cluster
 //!     ├─ etcd ── gRPC ──▶ the placement driver's leader
-//!     └─ backup ─┬─▶ backup_api ── gRPC ──▶ stores
-//!   data ────────┘
+//!     └─ backup ─┬─▶ the jobs of crate backup ── gRPC ──▶ stores
+//!   data ────────┘   (import and export)
 //! ```
 //!
-//! A change of crate `server` does not compile this crate anew.
+//! Layer `tools`: may use `common`, `client`, `engine`, `logic` and `backup`. So a change of
+//! `services` or `server` does not compile this crate anew.
+//!
+//! Where to start: the module of a command, such as [`shell`] or [`ctl`]. The network client is
+//! [`client::remote`], which this crate re-exports.
 
 mod backup;
 pub mod bench;

@@ -64,6 +64,7 @@ impl Destination {
         }
     }
 
+    /// An error that names this destination.
     pub fn failed(&self, why: impl fmt::Display) -> BackupError {
         BackupError(format!("{self}: {why}"))
     }
@@ -86,6 +87,7 @@ impl Destination {
         }
     }
 
+    /// As [`Storage::list`], with retries.
     pub async fn entries(&self) -> Result<Vec<Entry>, BackupError> {
         self.patient().list().await.map_err(|why| self.failed(why))
     }
@@ -103,11 +105,13 @@ impl Destination {
         })
     }
 
+    /// Writes an object, with retries.
     pub async fn put(&self, name: &str, bytes: Bytes) -> Result<(), BackupError> {
         let put = self.patient().put(name, vec![bytes]).await;
         put.map_err(|why| self.failed(format_args!("{name}: {why}")))
     }
 
+    /// Deletes an object, with retries.
     pub async fn delete(&self, name: &str) -> Result<(), BackupError> {
         let deleted = self.patient().delete(name).await;
         deleted.map_err(|why| self.failed(format_args!("{name}: {why}")))

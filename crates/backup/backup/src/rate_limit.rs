@@ -9,6 +9,7 @@ use runtime::Runtime;
 /// A task that was slow may catch up by this much, so that the time of the work itself counts.
 const CREDIT: Duration = Duration::from_secs(1);
 
+/// A limit on bytes a second, which many tasks share.
 pub struct RateLimiter {
     /// 0: no limit.
     bytes_a_second: u64,
@@ -18,6 +19,7 @@ pub struct RateLimiter {
 }
 
 impl RateLimiter {
+    /// A rate of 0 means no limit.
     pub fn new(bytes_a_second: u64, runtime: &Runtime) -> Self {
         Self { bytes_a_second, runtime: runtime.clone(), due: Mutex::new(runtime.now()) }
     }

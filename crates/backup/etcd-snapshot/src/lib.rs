@@ -10,8 +10,12 @@
 //!   meta    finishedCompactRev, scheduledCompactRev                       a revision, as in `key`
 //! ```
 //!
-//! These numbers are big endian. `bolt` has the pages, `write` and `read` the rows, and `serve`
-//! the stream.
+//! These numbers are big endian. Crate `etcd-api` streams the file to a client.
+//!
+//! Layer `backup`: may use `common`, `client`, `engine` and `logic`, but no service. So `tools` and
+//! the nodes share it.
+//!
+//! Where to start: [`SnapshotFile`] reads, [`write`](mod@write) writes; `bolt` has the pages.
 
 mod bolt;
 mod read;

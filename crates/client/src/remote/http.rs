@@ -19,6 +19,7 @@ pub struct Answer {
 }
 
 impl Answer {
+    /// Parses the body as JSON; any other body becomes `null`.
     pub fn of(RawAnswer { status, location, body, .. }: RawAnswer) -> Self {
         Self { status, location, body: serde_json::from_slice(&body).unwrap_or(Value::Null) }
     }

@@ -249,6 +249,7 @@ impl Placement {
         Ok(TimeStamp(reply.min_safe_point))
     }
 
+    /// The header of a request to the placement driver, which names the cluster.
     pub fn header(&self) -> Option<pdpb::RequestHeader> {
         proto::request_header(base::ClusterId(self.cluster_id))
     }

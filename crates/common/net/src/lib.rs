@@ -10,12 +10,15 @@
 //! without this crate. With them, both sides show a certificate that the same authority has signed,
 //! and the server looks whether the client's name is among those that it allows.
 //!
-//! [`http`] asks a node's pages over such a connection. [`bucket`] is the way to object stores,
-//! and [`kms`] to a master key.
+//! [`http`] asks a node's pages over such a connection. Crate `cloud` has object storage and KMS.
 //!
 //! Invariant: a connection uses the files as they were when it was opened. A change of the files is
 //! seen by the next connection. Files that make no sense are told in the log, and the ones before
 //! them stay in use until a later try succeeds.
+//!
+//! Layer `common`: may use only crates of that layer.
+//!
+//! Where to start: [`Dialer`] and [`Acceptor`], then [`Certificates`].
 
 mod accept;
 pub mod address;

@@ -1,7 +1,11 @@
 //! The runtime of a node: clocks, timers, tasks, and threads that may wait for the disk.
 //!
-//! This crate takes all of these from a [`Runtime`] and from nowhere else. A server's is tokio; the
-//! simulator has one for each of its nodes, on simulated time.
+//! Services and backup jobs take all of these from a [`Runtime`] and from nowhere else. A server's
+//! is tokio; the simulator has one for each of its nodes, on simulated time.
+//!
+//! Layer `common`: may use only crates of that layer.
+//!
+//! Where to start: [`Runtime`]. [`Cores`] sizes thread pools, and [`backoff`] spaces retries.
 
 pub mod backoff;
 pub mod clock;

@@ -17,8 +17,10 @@
 //! left, the batch waits for the next. While the time is behind, the physical part moves on for
 //! such a batch, by one for each millisecond of the time: it never runs away.
 //!
-//! Touches no clock, disk or network. Start at [`Tso::take`]. The tests are those of crate
-//! `placement`, which saves the bound.
+//! Layer `logic`: may use `common` and `engine`, and needs only `base`. Touches no clock, disk or
+//! network. The tests are those of crate `placement`, which saves the bound.
+//!
+//! Where to start: [`Tso::take`].
 
 mod time;
 

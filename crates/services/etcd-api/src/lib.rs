@@ -12,11 +12,22 @@
 //!                       └─ it does not ──> the node where it does, and back
 //! ```
 //!
-//! Unlike the calls of [`pd_api`], these are passed on: a client of etcd takes any member for as
-//! good as any other, and never looks for the leader.
+//! Unlike the calls of crate `pd-api`, these are passed on: a client of etcd takes any member for
+//! as good as any other, and never looks for the leader.
 //!
-//! Crate `etcd` has the rules; this module adds threads, headers and gRPC status codes. Where to
-//! start: [`add`], then `kv`, `read` and `queue`; `driver::etcd_replica` has the index.
+//! | module | subject |
+//! | --- | --- |
+//! | `kv`, `range_stream`, `read` | KV, and reads at any replica |
+//! | `queue`, `bundles` | the write queue; writes that another node passes on together |
+//! | `watch`, `lease`, `cluster`, `meta_storage` | the services of these names |
+//! | `maintenance`, `alarms`, `move_leader`, `snapshot` | Maintenance |
+//! | `authorization`, `status` | users that may not use all keys; etcd's error codes and texts |
+//!
+//! Layer `services`: may use `common`, `client`, `engine`, `logic`, `backup` and other services,
+//! but nothing of `server`. Of the services it uses `node` alone. Crate `etcd` has the rules, and
+//! [`node::pd::etcd_replica`] the index; this crate adds threads, headers and gRPC status codes.
+//!
+//! Where to start: [`add`], then `kv`, `read` and `queue`.
 
 mod alarms;
 mod authorization;

@@ -110,7 +110,7 @@ impl Leaders {
         };
         let led = self.claims.iter().filter(has_quorum).map(|open| open.claim);
         let led = Arc::new(led.map(|it| (it.region_id, (it.term, it.epoch.version))).collect());
-        // Listeners tell by the pointer that nothing has changed.
+        // Subscribers tell by the pointer that nothing has changed.
         let led = self.confirmed.values().find(|known| **known == led).cloned().unwrap_or(led);
         // Answers come in any order, so many stores make many sets.
         if self.confirmed.len() > 4 * (self.others.len() + 1) {

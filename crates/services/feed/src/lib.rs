@@ -1,27 +1,30 @@
 //! The change feed of a store: committed changes, and how far they are complete.
 //!
 //! ```text
-//!   applier ── tap ──▶ listener: scan, then live changes, from one cut ──┬─▶ polls  our watches
-//!                         ▲  tracks the locks of its subscriptions       └─▶ cdc    TiCDC
-//!   rounds: timestamp ─ close ─ confirm leaders ──▶ resolved below the oldest lock
+//!   applier ── tap ──▶ subscriber: scan, then live changes, from one cut ──┬─▶ polls  our watches
+//!                         ▲  tracks the locks of its subscriptions         └─▶ cdc    TiCDC
+//!   resolved_ts: timestamp ─ close ─ confirm leaders ──▶ resolved below the oldest lock
 //! ```
 //!
-//! | file | subject |
+//! | module | subject |
 //! | --- | --- |
-//! | `listener`, `subscriptions`, `subscription` | a client's wishes at this store, and its news |
-//! | `rounds`, `leaders` | timestamps up to which the regions led here are complete |
-//! | `overdue` | old locks, which would hold a listener back |
+//! | `subscriber`, `subscriptions`, `subscription` | what a client follows here, and its events |
+//! | `resolved_ts`, `leaders` | timestamps up to which the regions led here are complete |
+//! | `overdue` | old locks, which would hold a subscriber back |
 //! | `polls`, `cdc` | the two protocols |
 //!
 //! Invariants:
 //! 1. No change comes at or below a timestamp that its subscription was told as resolved.
 //! 2. A subscription ends with its leader's term, with its region's range, and wherever changes
 //!    could be missing. The client subscribes again from its resolved timestamp.
-//! 3. Without a listener nothing runs, and no write ever waits for a listener.
+//! 3. Without a subscriber nothing runs, and no write ever waits for a subscriber.
 //!
-//! Deleted and imported ranges come with the rounds, from `driver::rewrites`.
+//! Deleted and imported ranges come with the resolved timestamps, from [`node::pd::rewrites`].
 //!
-//! Where to start: `subscriptions`, then `rounds`.
+//! Layer `services`: may use `common`, `client`, `engine`, `logic`, `backup` and other services,
+//! but nothing of `server`. Of the services it uses `node` and `kv`.
+//!
+//! Where to start: [`ChangeFeed`], then `subscriptions` and `resolved_ts`.
 
 pub mod cdc;
 mod leaders;
@@ -67,7 +70,7 @@ struct Shared {
 }
 
 impl ChangeFeed {
-    /// Listeners end when `closed` turns true.
+    /// Subscribers end when `closed` turns true.
     pub fn new(link: PlacementLink, txn: TxnService, closed: watch::Receiver<bool>) -> Self {
         let life = txn.runtime().wall_ms() << 20;
         let (rounds, parked, overdue) = Default::default();

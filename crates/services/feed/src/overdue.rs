@@ -1,4 +1,4 @@
-//! Has the old locks that hold listeners back pushed or ended, once for all listeners.
+//! Has the old locks that hold subscribers back pushed or ended, once for all subscribers.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

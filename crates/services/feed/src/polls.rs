@@ -1,4 +1,4 @@
-//! Our own watches: a client polls its listener, which is parked between two polls.
+//! Our own watches: a client polls its subscriber, which is parked between two polls.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,7 +25,7 @@ use crate::{ChangeFeed, locked};
 /// A poll is answered after this time even without news.
 const POLL_TIME: Duration = Duration::from_millis(250);
 
-/// A listener that is not polled for so long is given up.
+/// A subscriber that is not polled for so long is given up.
 const PARK_TIME: Duration = Duration::from_secs(10);
 
 /// The name of a watch's hold is this and the watch's name.
@@ -39,10 +39,10 @@ const NAME_BYTES_MAX: usize = 128;
 /// One try to reach the placement driver.
 const HOLD_BUDGET: Duration = Duration::from_secs(1);
 
-/// The client's number for a listener, the range that the client may read, and its next poll.
+/// The client's number for a subscriber, the range that the client may read, and its next poll.
 type Ticket = (u64, Bytes, Bytes, u64);
 
-/// The listeners between two polls, with the times when they were parked.
+/// The subscribers between two polls, with the times when they were parked.
 #[derive(Default)]
 pub(crate) struct Parked(BTreeMap<Ticket, (Subscriber, Instant)>);
 
@@ -129,7 +129,7 @@ impl ChangeFeed {
             }
         };
         let mut parked = locked(&self.0.parked);
-        // A listener that was parked after the last round would keep the engine open.
+        // A subscriber that was parked after the last round would keep the engine open.
         if !*self.0.closed.borrow() && self.0.closed.has_changed().is_ok() {
             parked.0.insert(ticket(poll.number.wrapping_add(1)), (listener, runtime.now()));
         }

@@ -4,7 +4,7 @@
 //! 1. The placement driver gives a timestamp, and all rewrites up to that timestamp.
 //! 2. The store computes no commit timestamp at or below that one any more.
 //! 3. A quorum confirms each leader.
-//! 4. Each listener takes the entries in its tap, and only then looks at its locks.
+//! 4. Each subscriber takes the entries in its tap, and only then looks at its locks.
 
 use std::sync::Arc;
 use std::time::Duration;

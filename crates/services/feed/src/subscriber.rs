@@ -1,4 +1,4 @@
-//! A listener: the subscriptions of one client, and when they take their steps.
+//! A subscriber: the subscriptions of one client, and when they take their steps.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use crate::resolved_ts::Round;
 use crate::subscription::Options;
 use crate::subscriptions::{News, Subscriptions};
 
-/// Listeners of a store. Each has a tap, and may have a snapshot.
+/// Subscribers of a store. Each has a tap, and may have a snapshot.
 const LISTENERS_MAX: usize = 1_024;
 
-/// Without rounds a listener still looks so often whether its regions are led here.
+/// Without rounds a subscriber still looks so often whether its regions are led here.
 const LOOK_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Entries are gathered for so long: a message costs far more than a change in it.

@@ -15,7 +15,7 @@ use txn::changes::raw::RawChanges;
 use txn::changes::{Commit, OpenLocks, Record, sweep, sweep_newer};
 use txn::mvcc::{Reader, split_versioned};
 
-/// The choices of a listener's client.
+/// The choices of a subscriber's client.
 #[derive(Clone, Copy)]
 pub(crate) struct Options {
     pub(crate) old_values: bool,
@@ -29,7 +29,7 @@ pub(crate) struct Options {
 pub(crate) enum End {
     /// The client shall subscribe again, perhaps elsewhere.
     Region(Box<errorpb::Error>),
-    /// The listener has fallen behind, and shall subscribe again.
+    /// The subscriber has fallen behind, and shall subscribe again.
     Congested,
     /// Changes that the client wants are gone for good.
     TooOld(String),

@@ -1,12 +1,12 @@
-//! The subscriptions of one listener: each wants the changes of a part of a region.
+//! The subscriptions of one subscriber: each wants the changes of a part of a region.
 //!
 //! ```text
 //!   waits ──▶ tap follows, snapshot, locks ──▶ scan, page by page ──▶ caught up: gets resolved
 //!                        └─ from here on, entries behind the snapshot give live changes
 //! ```
 //!
-//! A step does a bounded amount of work, and may wait for the disk. A listener that takes no steps
-//! costs the store its tap and one snapshot.
+//! A step does a bounded amount of work, and may wait for the disk. A subscriber that takes no
+//! steps costs the store its tap and one snapshot.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub(crate) const STEP_BYTES: usize = 1 << 20;
 const STEP_ROWS: usize = 1 << 16;
 const BEGIN_ROWS: usize = 1 << 8;
 
-/// The locks that a listener tracks, and its raw changes that wait for a timestamp. A larger
+/// The locks that a subscriber tracks, and its raw changes that wait for a timestamp. A larger
 /// transaction is followed once it has ended.
 const HELD_BYTES_MAX: usize = 64 << 20;
 const HELD_PARTS: u64 = 8;

@@ -1,4 +1,4 @@
-//! GC on a node: when it learns of safe points, and what then collects.
+//! Garbage collection (GC) on a node: when it learns of safe points, and what then collects.
 //!
 //! ```text
 //!   placement ── safe points, every gc.poll-interval ──> GcState ──> RocksDB's compactions ask it
@@ -12,7 +12,12 @@
 //! `txn::gc` defines garbage and explains why each replica may drop it independently. The threads
 //! of a node follow one rule: a sweep step reads the engine and then deletes the garbage found, and
 //! a region's data must not be replaced in between. Code that replaces or removes the data of
-//! ranges holds [`Gc::replacing`], and so does a step.
+//! ranges holds [`Gc::replacing`](node::local_store::Gc::replacing), and so does a step.
+//!
+//! Layer `services`: may use `common`, `client`, `engine`, `logic`, `backup` and other services,
+//! but nothing of `server`. Of the services it uses `node`, which holds the safe points, and `kv`.
+//!
+//! Where to start: [`poll()`] for safe points, [`Sweeper`] for the "gc" thread, then [`rounds()`].
 
 mod pause;
 pub mod poll;

@@ -4,15 +4,22 @@
 //! stores go to the host, which hands them to the store's actors. Calls that are not here answer
 //! UNIMPLEMENTED.
 //!
-//! | module | calls |
+//! | module | subject |
 //! | --- | --- |
-//! | `request`, `pool` | what all calls share: target, deadline, mutations; threads for reads |
-//! | `raw`, `txn`, `batch` | raw calls; transactions and TiDB's plans; many calls in one message |
-//! | `judge`, `node_link` | callers that may not use all keys; the node as a client |
-//! | `old_rust` | raw scans of clients that read no error in the reply |
-//! | `feed` | committed changes, for watches and TiCDC |
-//! | `split`, `splitter` | splits of regions |
+//! | `raw`, `txn` | raw calls; transactions and coprocessor requests |
+//! | `batch` | `BatchCommands`: many calls in one message |
+//! | `request`, `read_pool` | shared by all calls: target, deadline, mutations; threads for reads |
+//! | `authorization` | users that may not use all keys |
+//! | `split` | `SplitRegion` |
 //! | `deadlock`, `safe_ts` | calls between stores: cycles of waits; timestamps for stale reads |
+//! | `node_link`, `old_locks` | the node as a client; locks that hold resolved timestamps back |
+//! | `old_rust_client` | raw scans of clients that read no error in the reply |
+//!
+//! Layer `services`: may use `common`, `client`, `engine`, `logic`, `backup` and other services,
+//! but nothing of `server`. Of the services it uses `node` alone; the change feed comes in through
+//! [`FeedCalls`]. Crate `txn` has the rules of transactions.
+//!
+//! Where to start: [`KvService`], then `raw` for the shortest way of a request.
 
 mod authorization;
 mod batch;
@@ -22,7 +29,7 @@ pub mod old_locks;
 mod old_rust_client;
 pub mod raw;
 mod read_pool;
-pub(crate) mod request;
+mod request;
 pub mod safe_ts;
 mod split;
 pub mod txn;
@@ -97,7 +104,7 @@ impl KvService {
         &*self.feed
     }
 
-    /// The single calls that go to a region, for a [`AuthInfo`] that may not use all keys.
+    /// The single calls that go to a region, for an [`AuthInfo`] that may not use all keys.
     pub fn for_restricted_callers(&self) -> ByValue {
         authorization::service(Arc::new(self.clone()), self.doubter())
     }

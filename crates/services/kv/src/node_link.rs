@@ -26,6 +26,7 @@ pub struct NodeLink {
 }
 
 impl NodeLink {
+    /// A link that reaches this store through `txn`, and all else through `placement`.
     pub fn new(placement: PlacementLink, txn: TxnService) -> Self {
         Self { placement, txn }
     }

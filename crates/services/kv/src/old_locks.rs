@@ -44,6 +44,7 @@ pub fn horizon(now: TimeStamp) -> TimeStamp {
 pub struct Pushes(BTreeMap<TimeStamp, TimeStamp>);
 
 impl Pushes {
+    /// The timestamp at or below which a transaction does not commit: at least its start.
     pub fn of(&self, start_ts: TimeStamp) -> TimeStamp {
         self.0.get(&start_ts).map_or(start_ts, |pushed| start_ts.max(*pushed))
     }
@@ -59,10 +60,12 @@ pub struct OldLocks {
 }
 
 impl OldLocks {
+    /// Knows of no push yet.
     pub fn new(link: PlacementLink, txn: TxnService) -> Self {
         Self { link, txn, pushes: Arc::default(), pages: Arc::new(Semaphore::new(PAGES)) }
     }
 
+    /// How far transactions have been pushed. The guard holds a lock.
     pub fn pushes(&self) -> MutexGuard<'_, Pushes> {
         self.pushes.lock().unwrap_or_else(PoisonError::into_inner)
     }

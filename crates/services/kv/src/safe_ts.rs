@@ -229,6 +229,7 @@ pub fn check_leaders(
     kvrpcpb::CheckLeaderResponse { regions, ts: request.ts }
 }
 
+/// A leader's claim as `CheckLeader` carries it.
 pub fn claim_to_proto(claim: &LeaderClaim) -> kvrpcpb::LeaderInfo {
     let SafePoint { ts, applied } = claim.safe;
     kvrpcpb::LeaderInfo {

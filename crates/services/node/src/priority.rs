@@ -22,8 +22,10 @@ impl Default for Priority {
 }
 
 impl Priority {
+    /// The lowest of the protocol's priorities, 1 to 16.
     pub const LOW: Self = Self(1);
     pub(crate) const MEDIUM: Self = Self(8);
+    /// The highest.
     pub const HIGH: Self = Self(16);
 
     /// The priority that a request names, or else the medium one.
@@ -64,6 +66,7 @@ impl<T> Default for Waiters<T> {
 }
 
 impl<T> Waiters<T> {
+    /// Adds a waiter behind all others of its priority. The ticket names it from now on.
     pub fn push(&mut self, priority: Priority, waiter: T) -> Ticket {
         self.tickets += 1;
         self.by_arrival.insert(self.tickets, (priority, waiter));
@@ -87,10 +90,12 @@ impl<T> Waiters<T> {
         Some(waiter)
     }
 
+    /// Whether the holder of the ticket still waits.
     pub fn contains(&self, ticket: Ticket) -> bool {
         self.by_arrival.contains_key(&ticket)
     }
 
+    /// How many wait, of all priorities.
     pub fn len(&self) -> usize {
         self.by_arrival.len()
     }

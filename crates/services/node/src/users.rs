@@ -1,7 +1,7 @@
 //! The caller of a call, and the node's copy of the table by which callers are judged.
 //!
-//! The host finds out a caller's name, and puts a [`AuthInfo`] among the extensions of each call. A
-//! call without a caller comes from this process, and may do everything.
+//! The host finds out a caller's name, and puts an [`AuthInfo`] among the extensions of each call.
+//! A call without a caller comes from this process, and may do everything.
 //!
 //! A caller keeps the name, not the permissions, so an open stream follows each edit of the table.
 

@@ -15,6 +15,15 @@
 //! these words, asks the members who leads, and goes there at once, while a call that was passed on
 //! unasked would only hide a detour that each later call makes again.
 //! Streams end with the same words when the placement driver leaves.
+//!
+//! `calls` and `streams` answer, `answer` says how errors travel, `local` serves a client in this
+//! process. `keyspace` and `resource_manager` are further services on the same address.
+//!
+//! Layer `services`: may use `common`, `client`, `engine`, `logic`, `backup` and other services,
+//! but nothing of `server`. Of the services it uses `node`, which hosts the placement driver, and
+//! `etcd-api`. Crate `placement` makes the decisions.
+//!
+//! Where to start: [`PdService`], then `calls`.
 
 mod answer;
 mod calls;

@@ -1,5 +1,5 @@
-//! `pontoon ctl backup` and `pontoon ctl restore`. The work is that of [`backup_api`]; here
-//! are the flags, the real network, disk and clock, and the output.
+//! `pontoon ctl backup` and `pontoon ctl restore`. The work is that of crate `backup`; here are the
+//! flags, the real network, disk and clock, and the output.
 
 mod cluster;
 mod destinations;

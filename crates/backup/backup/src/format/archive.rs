@@ -33,10 +33,13 @@ pub enum Unread {
 /// The files of one backup.
 #[derive(Clone)]
 pub struct Archive {
+    /// Where the files lie.
     pub storage: Arc<dyn Storage>,
     /// The storage as a store is told of it.
     pub backend: StorageBackend,
+    /// `None`: the files are not encrypted.
     pub cipher: Option<Cipher>,
+    /// Has the threads for work on files.
     pub runtime: Runtime,
     /// Stands before the name of a file in messages.
     pub label: String,
@@ -45,16 +48,20 @@ pub struct Archive {
 /// Rows of a span, or what is left of them once they are summed or written.
 #[derive(Clone, Debug, Default)]
 pub struct Page {
+    /// The rows that travel with the page.
     pub rows: Rows,
+    /// The sums of the rows.
     pub tally: Tally,
     /// The sum of the rows as of an earlier backup.
     pub before: Sum,
+    /// The manifest's entry for the file, if one was written.
     pub file: Option<Listed>,
     /// The first key behind the page; `None` if the page reaches the span's end.
     pub next: Option<Bytes>,
 }
 
 impl Page {
+    /// The page as a store's answer to a task.
     pub fn into_wire(self) -> WorkResponse {
         WorkResponse {
             next: self.next.unwrap_or_default(),
@@ -137,7 +144,9 @@ impl Archive {
 
 /// Files of a backup in a chain.
 pub struct Layer {
+    /// Where that backup lies, and its key.
     pub archive: Archive,
+    /// The entries of its manifest that are to be read.
     pub files: Vec<Listed>,
 }
 
@@ -149,6 +158,7 @@ pub struct Layers {
     pub prefix: Bytes,
     /// The oldest backup first.
     pub layers: Vec<Layer>,
+    /// Has the threads for work on files.
     pub runtime: Runtime,
 }
 

@@ -46,6 +46,7 @@ impl MasterKey {
         self.0.clone().into()
     }
 
+    /// Takes the bytes as they are; the keys of backups are derived from them.
     pub fn of_secret(secret: &[u8]) -> Self {
         Self(secret.to_vec())
     }

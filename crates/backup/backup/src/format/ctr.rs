@@ -7,6 +7,7 @@ use encryption::{Cipher, Method};
 use proto::backup::CipherInfo;
 use proto::encryptionpb::EncryptionMethod;
 
+/// The length of a file's initialization vector: one block of AES.
 pub const IV_BYTES: usize = 16;
 
 /// A key of 16, 24 or 32 bytes.
@@ -30,6 +31,7 @@ impl CtrKey {
         Ok(Some(Self(Arc::new(cipher))))
     }
 
+    /// The cipher that a request names; `None` for plain text.
     pub fn of(cipher: Option<&CipherInfo>) -> Result<Option<Self>, String> {
         cipher.map_or(Ok(None), |cipher| Self::new(cipher.cipher_type, &cipher.cipher_key))
     }

@@ -64,9 +64,12 @@ pub struct Piece {
     pub(crate) sum: Sum,
 }
 
+/// The table of contents of a backup. It is written last.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
+    /// The first line, which can be read alone.
     pub head: Head,
+    /// The keys that the backup covers.
     pub scope: Scope,
     /// By kind and first key. No two overlap.
     pub files: Vec<Listed>,
@@ -168,6 +171,7 @@ impl Manifest {
         &rest[..rest.partition_point(|file| file.about.kind == span.kind && file.touches(&range))]
     }
 
+    /// The file's bytes: lines of JSON, with the totals and a checksum behind the entries.
     pub fn encode(&self, cipher: Option<&Cipher>) -> Bytes {
         let mut text = line(&self.head);
         let head = text.len();

@@ -26,6 +26,7 @@ pub struct Row<'a> {
 }
 
 impl<'a> Row<'a> {
+    /// The row that marks a key as deleted since the earlier backup.
     pub fn deleted(key: &'a [u8]) -> Self {
         Self { key, value: &[], expiry_s: DELETED_S }
     }
@@ -77,6 +78,7 @@ impl Rows {
         Some(Self(bytes))
     }
 
+    /// The encoded rows.
     pub fn bytes(&self) -> &Bytes {
         &self.0
     }
@@ -85,6 +87,7 @@ impl Rows {
         self.0
     }
 
+    /// The rows in key order, without a copy.
     pub fn iter(&self) -> impl Iterator<Item = Row<'_>> {
         let mut rest = &self.0[..];
         std::iter::from_fn(move || Row::take(&mut rest))
@@ -110,6 +113,7 @@ impl Rows {
         }
     }
 
+    /// The rows with keys in `range`, without a copy.
     pub fn within(&self, range: &KeyRange) -> Self {
         let rest = Self(self.0.slice(self.find(|row, _| row.key >= &range.start[..])..));
         if range.end.is_empty() {
@@ -207,6 +211,7 @@ pub struct Sum {
 }
 
 impl Sum {
+    /// The sum of one row: covers its key, value and expiry.
     pub fn of(row: &Row<'_>) -> Self {
         let xxh3 = xxh3_64_with_seed(row.key, xxh3_64(row.value) ^ row.expiry_s);
         Self { rows: 1, bytes: (row.key.len() + row.value.len()) as u64, xxh3 }
@@ -249,12 +254,14 @@ impl std::iter::Sum for Sum {
 pub struct Tally {
     pub(crate) lasting: Sum,
     pub(crate) fleeting: Sum,
+    /// The key of the first row that was added.
     pub first_key: Option<Bytes>,
     /// Filled by a check of files alone.
     pub(crate) keyspaces: BTreeSet<u32>,
 }
 
 impl Tally {
+    /// Counts a row, by whether it outlasts `horizon_s`, and returns its sum.
     pub fn add(&mut self, row: &Row<'_>, horizon_s: u64) -> Sum {
         let sum = Sum::of(row);
         *(if row.outlasts(horizon_s) { &mut self.lasting } else { &mut self.fleeting }) += sum;

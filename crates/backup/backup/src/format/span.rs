@@ -38,6 +38,7 @@ impl Kind {
         }
     }
 
+    /// The kind with this name, if there is one.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.name() == name)
     }
@@ -78,7 +79,9 @@ pub fn keyspace_prefix(kind: Kind, keyspace: u32) -> Bytes {
 /// Keys of one kind, as clients have them.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Span {
+    /// Which rows the keys name.
     pub kind: Kind,
+    /// Inclusive.
     #[serde(with = "hex")]
     pub start: Bytes,
     /// Empty: open.
@@ -87,10 +90,12 @@ pub struct Span {
 }
 
 impl Span {
+    /// The keys of one kind in `range`.
     pub fn new(kind: Kind, range: KeyRange) -> Self {
         Self { kind, start: range.start, end: range.end }
     }
 
+    /// The bounds without the kind.
     pub fn range(&self) -> KeyRange {
         KeyRange::new(self.start.clone(), self.end.clone())
     }
@@ -214,6 +219,7 @@ impl Scope {
         !self.intersect(&Self::of_keyspace(keyspace, &KeyRange::all())).0.is_empty()
     }
 
+    /// Whether one span of the scope contains all of `span`.
     pub fn covers(&self, span: &Span) -> bool {
         self.0.iter().any(|own| own.kind == span.kind && own.range().covers(&span.range()))
     }

@@ -1,12 +1,12 @@
 //! The command's side of a backup or a restore: plans tasks, gives them to the stores, and checks
 //! the outcome. A store that cannot use the storage leaves that part of its tasks to the command.
 //!
-//! | files | subject |
+//! | module | subject |
 //! | --- | --- |
-//! | `place`, `chain`, `list` | where backups lie, and which backup goes on from which |
+//! | `list` | the backups at a destination |
 //! | `calls`, `read`, `load` | tasks at stores, tried until they are done |
-//! | `older` | reads at stores of an earlier release, for a backup before an upgrade |
-//! | `take`, `claim`, `hold` | a backup |
+//! | `old_stores` | reads at stores of an earlier release, for a backup before an upgrade |
+//! | `take`, `lock`, `safe_point` | a backup; its lock on the destination; its hold on GC |
 //! | `check`, `restore`, `plan` | a restore, and the check of files that also stands alone |
 //! | `replay` | a restore of a point in time |
 //! | `state` | the cluster's state, both ways |

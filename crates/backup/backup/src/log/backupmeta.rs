@@ -14,6 +14,7 @@ use crate::destination::{Destination, Destinations};
 
 /// The folder of the log, in the place of a schedule.
 pub const LOG: &str = "log";
+/// The file's name, in the directory of the log.
 pub const NOTE: &str = "backupmeta";
 
 pub(super) async fn read(log: &Destination) -> Result<Option<BackupMeta>, BackupError> {

@@ -36,6 +36,7 @@ pub async fn put_segment(
     log.put(&index.name().path(), index.encode()).await
 }
 
+/// Records how far the log is complete, in the file where BR looks for that.
 pub async fn put_checkpoint(
     log: &Destination,
     store: u64,

@@ -34,6 +34,7 @@ pub fn folders(entries: Vec<Entry>) -> Vec<String> {
 
 /// The state of a folder, by the first line of its manifest.
 pub enum Full {
+    /// The manifest is there, with this first line.
     Finished(Head),
     /// There is no manifest.
     Unfinished,
@@ -42,6 +43,7 @@ pub enum Full {
 }
 
 impl Full {
+    /// Reads no more than the beginning of the manifest.
     pub async fn read(root: &Destination, folder: &str) -> Self {
         let path = format!("{folder}/{MANIFEST}");
         match root.peek(&path).await.map(|first| first.map(|it| Head::decode(&it.bytes))) {

@@ -43,6 +43,7 @@ pub struct History {
 /// The part of a place that is read.
 #[derive(Clone, Copy)]
 pub enum Extent {
+    /// All full backups, and the whole log.
     Whole,
     /// The newest full backup, which is likely to be later than this time, and the log since.
     Newest(TimeStamp),
@@ -121,6 +122,7 @@ impl History {
         Ok(found)
     }
 
+    /// Reads `extent` of the destination `name`; `None` if no schedule has written there.
     pub async fn read(
         places: &dyn Destinations,
         name: &str,

@@ -35,7 +35,9 @@ const NO_PARTS: u64 = 2;
 /// The facts in the name of an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct IndexName {
+    /// The span begins above this timestamp, ...
     pub after: TimeStamp,
+    /// ... and ends with this one.
     pub until: TimeStamp,
     pub(super) store: u64,
     least_start_ts: u64,
@@ -98,12 +100,16 @@ pub struct LoggedChange {
     pub value: Option<Bytes>,
 }
 
+/// The list of a segment's parts. A segment exists once its index does.
 pub struct Index {
+    /// What BR reads.
     pub metadata: Metadata,
+    /// What only Pontoon reads.
     pub tail: IndexTail,
 }
 
 impl Index {
+    /// The index of parts that `store` wrote, sealed with `key` if there is one.
     pub fn new(
         store: u64,
         file_groups: Vec<DataFileGroup>,
@@ -133,6 +139,7 @@ impl Index {
         self.metadata.file_groups.iter().flat_map(|group| &group.data_files_info)
     }
 
+    /// The name under which the index is stored, which tells its span.
     pub fn name(&self) -> IndexName {
         let IndexTail { after, until, .. } = self.tail;
         let has_notes = !self.tail.deletions.is_empty() || !self.tail.doubts.is_empty();

@@ -61,11 +61,13 @@ impl LogKey {
 /// The keys with which a log is read.
 #[derive(Clone)]
 pub struct LogKeys {
+    /// One for each master key that was given.
     pub keys: Vec<LogKey>,
     pub(super) refuses_plain: bool,
 }
 
 impl LogKeys {
+    /// Derives the keys of a cluster's log from the master keys.
     pub fn of_schedule(given: &GivenKeys, cluster_id: u64) -> Self {
         let keys = given.iter().map(|key| LogKey::of_schedule(key, cluster_id)).collect();
         Self { keys, refuses_plain: given.refuses_plain() }

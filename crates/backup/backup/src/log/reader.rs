@@ -22,13 +22,16 @@ const BATCH_BYTES: usize = 64 << 20;
 /// An event in a log.
 #[derive(Clone)]
 pub enum Step {
+    /// A committed put or deletion of one key.
     Change(LoggedChange),
+    /// A range was deleted, with all its versions.
     Deletion(KeyRange),
 }
 
 /// An index, and the times that only this index is read for.
 type Leg = (IndexName, RangeInclusive<TimeStamp>);
 
+/// Reads the changes of a span of time from the segments of a log.
 pub struct Reader<'a> {
     log: &'a Destination,
     keys: &'a LogKeys,

@@ -122,22 +122,29 @@ impl Part {
 
 /// The changes above a timestamp that are gathered so far.
 pub struct Segment {
+    /// All changes were committed above this timestamp.
     pub after: TimeStamp,
     parts: BTreeMap<Subject, Part>,
+    /// The ranges that were deleted.
     pub deletions: Vec<Rewrite>,
+    /// Spans of time in which the log may lack the changes of a deleted range.
     pub doubts: Vec<Doubt>,
+    /// Of the keys and values added.
     pub bytes: usize,
 }
 
 impl Segment {
+    /// An empty segment for the changes above `after`.
     pub fn new(after: TimeStamp) -> Self {
         Self { after, parts: BTreeMap::new(), deletions: Vec::new(), doubts: Vec::new(), bytes: 0 }
     }
 
+    /// Whether there is no change, deletion or doubt.
     pub fn is_empty(&self) -> bool {
         self.parts.is_empty() && self.deletions.is_empty() && self.doubts.is_empty()
     }
 
+    /// Adds a transaction's changes, which must be committed above `after`.
     pub fn add(&mut self, Commit { start_ts, commit_ts, changes }: Commit) {
         assert!(commit_ts > self.after, "a watch hands out changes in order");
         for Change { key, value, .. } in changes {

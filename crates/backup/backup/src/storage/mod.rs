@@ -1,4 +1,5 @@
-//! TODO
+//! Storage for backups: a `directory` as an [`external::Storage`], the disk `space` that it leaves
+//! free, and `retry` for any storage. Crate `cloud` has the buckets.
 
 pub mod directory;
 pub mod retry;

@@ -62,6 +62,7 @@ impl RetryPolicy {
         pontoonpb::Patience { failures_ms: ms(self.failures), wait_ms: self.wait_max.map_or(0, ms) }
     }
 
+    /// The policy that a command has sent along with a task.
     pub fn from_wire(pontoonpb::Patience { failures_ms, wait_ms }: pontoonpb::Patience) -> Self {
         let wait_max = (wait_ms > 0).then(|| Duration::from_millis(wait_ms));
         Self { failures: Duration::from_millis(failures_ms), wait_max }
@@ -84,6 +85,7 @@ pub struct Retrying {
 }
 
 impl Retrying {
+    /// Repeats `call` while it fails transiently. `bytes` is how much one try transfers.
     pub fn again<'a, T: Send + 'a>(
         &'a self,
         bytes: u64,

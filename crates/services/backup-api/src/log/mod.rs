@@ -6,18 +6,15 @@
 //!   pontoon ctl restore --at:     history ──▶ a full backup, then the segments up to that time
 //! ```
 //!
-//! | file | subject |
+//! | module | subject |
 //! | --- | --- |
-//! | `segment`, `index`, `files` | the files of a span of time; their names; where they lie |
 //! | `writer`, `doubts` | from a watch to segments; deletions that have overtaken the watch |
-//! | `reader` | from segments to changes |
 //! | `schedule`, `br` | the cluster's own task, and a task that BR has put into etcd |
-//! | `upkeep` | a schedule's routine work on its place: surveys, merges, deletions |
-//! | `history`, `missing` | the backups and the log in a place, and the spans they can restore |
-//! | `fulls`, `note` | the folders of full backups; the file that names the place's cluster |
-//! | `keys`, `credentials` | encryption and seals; access to the bucket |
-//! | `node` | the node as a client of its cluster and of the storage |
+//! | `maintenance` | a schedule's routine work on its destination: surveys, merges, deletions |
+//! | `local_cluster` | the node as a client of its cluster |
 //! | `service` | `logbackup.LogBackup`, for TiDB's advancer |
+//!
+//! [`backup::log`] has the files, and reads them for a restore.
 //!
 //! Invariants:
 //! 1. An index has all changes of its span, which its name tells, and is written after its parts.

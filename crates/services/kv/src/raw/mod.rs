@@ -55,6 +55,7 @@ struct Point {
 }
 
 impl RawService {
+    /// The raw calls of this store.
     pub fn new(store: StoreHandle) -> Self {
         Self { store }
     }

@@ -19,10 +19,11 @@
 //! - `steps`: commands that go through a region in steps.
 //! - `gets`, `reads`: at a timestamp. `inspect`: calls for people and for those who resolve locks.
 //! - `details`: what clients are told of how a request went.
-//! - `imports`: what comes into regions past this service.
-//! - `leadership`: what follows from regions being led here or no longer. `joined`: one question
-//!   for many of them. `timing`: what happens because time passes. `deadlocks`: waits are reported
-//!   to the detector.
+//! - `source`: the data that a read gets, and its thread. `coprocessor`: coprocessor requests.
+//! - `ranges`, `changes`: reads for backups. `imports`: what comes into regions past this service.
+//! - `leadership`: what follows from regions being led here or no longer. `single_flight`: one
+//!   question for many of them. `timing`: what happens because time passes. `deadlocks`: waits are
+//!   reported to the detector.
 //!
 //! Where to start: `run_command`.
 
@@ -253,10 +254,12 @@ impl TxnService {
         }
     }
 
+    /// The store whose regions this service reads and writes.
     pub fn store(&self) -> &StoreHandle {
         &self.shared.store
     }
 
+    /// The clock and the tasks of this node.
     pub fn runtime(&self) -> &Runtime {
         self.store().runtime()
     }

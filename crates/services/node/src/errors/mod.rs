@@ -1,6 +1,6 @@
 //! All refusals, in the words of the protocol.
 //!
-//! Below this crate a refusal is a typed error that says which party must act. On the wire a
+//! In the lower layers a refusal is a typed error that says which party must act. On the wire a
 //! refusal takes one of four forms, and the form decides the client's next step:
 //!
 //! | here | on the wire | the client |
@@ -14,6 +14,9 @@
 //! Such a reply has the text in a region error too: see [`proto::calls::final_error`].
 //!
 //! Every `errorpb.Error` has a message, because old clients print that, and at most one detail.
+
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -226,6 +229,3 @@ pub fn refuse<R: ReplyFields + Default>(refusal: Refusal) -> Result<R, Status> {
 pub fn to_response<R: ReplyFields + Default>(outcome: Result<R, Refusal>) -> Result<R, Status> {
     outcome.or_else(refuse)
 }
-
-#[cfg(test)]
-mod tests;

@@ -1,5 +1,5 @@
-//! The steps of a node's start (`start_up`, which includes `founding` and `keyspace_borders`) and
-//! of its stop (`hand_over`).
+//! The steps of a node's start (`startup`, which includes `bootstrap` and `keyspace_boundaries`)
+//! and of its stop (`transfer_leaders`).
 
 pub mod bootstrap;
 pub mod keyspace_boundaries;

@@ -1,5 +1,4 @@
-//! The safe points of a store, and the queue of its "gc" thread. [`gc`] does the
-//! work.
+//! The safe points of a store, and the queue of its "gc" thread. Crate `gc` does the work.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -38,8 +37,10 @@ fn refused(error: Abort) -> Refusal {
 pub struct Gc {
     state: Arc<GcState>,
     replacing: Arc<Mutex<()>>,
+    /// Both ends of the queue of the "gc" thread.
     pub tasks: (Sender<GcTask>, Receiver<GcTask>),
     stopping: Arc<AtomicBool>,
+    /// Counts the completed sweeps of all regions.
     pub sweeps: Arc<AtomicU64>,
     removals: Arc<AtomicU64>,
     is_out_of_room: Arc<AtomicBool>,
@@ -125,6 +126,7 @@ impl Gc {
         self.removals.load(Ordering::Relaxed)
     }
 
+    /// Counts one for [`removals`](Self::removals).
     pub fn count_removal(&self) {
         self.removals.fetch_add(1, Ordering::Relaxed);
     }
@@ -134,10 +136,12 @@ impl Gc {
         self.is_out_of_room.store(is_out, Ordering::Relaxed);
     }
 
+    /// Whether the disk is too full for the deletions that a sweep writes.
     pub fn is_out_of_room(&self) -> bool {
         self.is_out_of_room.load(Ordering::Relaxed)
     }
 
+    /// Whether [`stop`](Self::stop) was called.
     pub fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::Relaxed)
     }

@@ -6,6 +6,18 @@
 //! Names that begin with `pontoon` are ours. Those that the usual boards of TiKV ask for are there
 //! beside them, as far as they are true of this store.
 
+pub mod calls;
+pub mod jobs;
+mod remembered;
+pub mod rounds;
+pub mod series;
+pub mod slow;
+pub mod slowest;
+pub mod totals;
+pub mod transport;
+pub mod work;
+pub mod writes;
+
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -28,18 +40,6 @@ use self::totals::EtcdCalls;
 use self::transport::TransportCounters;
 use self::work::Work;
 use crate::admission::WriteWatch;
-
-pub mod calls;
-pub mod jobs;
-mod remembered;
-pub mod rounds;
-pub mod series;
-pub mod slow;
-pub mod slowest;
-pub mod totals;
-pub mod transport;
-pub mod work;
-pub mod writes;
 
 /// The metrics of a running node.
 #[derive(Debug, Default)]

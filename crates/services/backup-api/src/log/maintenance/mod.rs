@@ -1,4 +1,4 @@
-//! The routine work on the place of a schedule. No step lists or reads more as the place ages.
+//! The routine work on a schedule's destination. No step lists or reads more as the backup ages.
 //!
 //! | step | reads |
 //! | --- | --- |
@@ -27,8 +27,8 @@ use proto::pontoonpb::Schedule;
 pub(super) use self::merge::Merger;
 use super::{HOLD_TIME, Intervals};
 
-/// The place is read anew after so many times [`Intervals::flush`], one more for each [`FILES_A_FLUSH`],
-/// and one more for each hour since the full backup, as each hour has a folder.
+/// The destination is read anew after so many times [`Intervals::flush`], one more for each
+/// [`FILES_A_FLUSH`], and one more for each hour since the full backup, as each has a directory.
 const SURVEY_FLUSHES: u32 = 4;
 const FILES_A_FLUSH: usize = 333;
 

@@ -22,23 +22,22 @@
 //! `damage` the damaged replicas, whose changes are reported within a second, and `recovery` what a
 //! store does for regions whose majority is lost for ever.
 
+mod damage;
+mod flow;
+mod recovery;
+mod regions;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::{Peer, PeerRole, RegionId, StoreId};
 use proto::{metapb, pdpb};
+use runtime::backoff::Backoff;
+use runtime::{OnFatal, Task, Tasks};
 use storage::engine::EngineError;
 use store::{Report, ShardInput};
 use tokio::sync::{Notify, mpsc, watch};
-
-mod damage;
-mod flow;
-mod recovery;
-mod regions;
-
-use runtime::backoff::Backoff;
-use runtime::{OnFatal, Task, Tasks};
 
 use self::damage::Damage;
 use self::flow::Unreported;

@@ -1,5 +1,7 @@
 //! The way in to the store: requests wait here until the store's actors take them.
 
+pub mod channel;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -8,8 +10,6 @@ use store::{RaftMessage, ShardInput};
 use tokio::sync::OwnedSemaphorePermit;
 
 use self::channel::{Sender, Sleep, Taker, Woken, channel};
-
-pub mod channel;
 
 /// Requests that may wait for one shard; beyond that those of clients are refused as busy.
 const REQUESTS_MAX: usize = 65_536;

@@ -64,8 +64,11 @@ struct Published {
 
 /// The replica as a stream of watches sees it, under the lock.
 pub struct Moment<'a> {
+    /// The keys as last published, or why there are none.
     pub keys: &'a Result<EtcdKeys, NoKeys>,
+    /// Which watches a write concerns.
     pub watchers: &'a mut Watchers,
+    /// Grows when all streams have to look at their progress.
     pub round: u64,
 }
 
@@ -174,6 +177,7 @@ impl EtcdReplica {
         self.0.published.lock().progress_interval = interval;
     }
 
+    /// After how long a silence the watches of new streams hear of progress, if they ask.
     pub fn progress_interval(&self) -> Duration {
         self.0.published.lock().progress_interval
     }
@@ -194,10 +198,12 @@ impl EtcdReplica {
         stream
     }
 
+    /// Forgets a stream of watches, which is not woken any more.
     pub fn close_stream(&self, stream: u64) {
         self.0.published.lock().streams.remove(&stream);
     }
 
+    /// Runs `look` under the lock, so that no state is published meanwhile.
     pub fn look<T>(&self, look: impl FnOnce(Moment<'_>) -> T) -> T {
         let Published { keys, watchers, round, .. } = &mut *self.0.published.lock();
         look(Moment { keys, watchers, round: *round })

@@ -16,21 +16,6 @@
 //! the system region, or when the group was asked after they were taken: no other leader has given
 //! out larger ones before.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::time::Duration;
-
-use base::lock::{Lock, Locked};
-use base::{ClusterId, Instant, KeyRange, RegionId, StoreId, Term, TimeStamp};
-use bytes::Bytes;
-use placement::etcd::{self, EtcdKeys};
-use placement::{Change, Placement, PlacementError, RowChanges, Settings, TsoWait};
-use proto::region_to_proto;
-use storage::engine::{Cf, Engine, EngineError, IterOptions};
-use storage::keys;
-use store::{ReadRequest, RegionError, RegionReport, RequestHeader, ShardInput, Writes};
-use tokio::sync::watch;
-
 mod changes;
 mod etcd_keys;
 mod lost_writes;
@@ -41,7 +26,21 @@ mod rules;
 mod tests;
 mod users;
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Duration;
+
+use base::lock::{Lock, Locked};
+use base::{ClusterId, Instant, KeyRange, RegionId, StoreId, Term, TimeStamp};
+use bytes::Bytes;
+use placement::etcd::{self, EtcdKeys};
+use placement::{Change, Placement, PlacementError, RowChanges, Settings, TsoWait};
+use proto::region_to_proto;
 use runtime::Runtime;
+use storage::engine::{Cf, Engine, EngineError, IterOptions};
+use storage::keys;
+use store::{ReadRequest, RegionError, RegionReport, RequestHeader, ShardInput, Writes};
+use tokio::sync::watch;
 
 pub use self::changes::LogStatuses;
 pub use self::users::{EditError, FOLLOW_WAIT};
@@ -155,6 +154,7 @@ impl PlacementHost {
         self.runtime().now()
     }
 
+    /// The clock and the tasks of this node.
     pub fn runtime(&self) -> &Runtime {
         self.0.store.runtime()
     }
@@ -438,6 +438,7 @@ impl PlacementHost {
         }
     }
 
+    /// As [`lead`](Self::lead), with the index of etcd's keys at hand: loads the other rows.
     pub fn lead_with(&self, report: &RegionReport, keys: EtcdKeys) -> Result<(), HostError> {
         // Without the lock: to read many rows takes long, and whoever asks meanwhile would hold up
         // a thread that serves others. There is one caller, so no other term begins here.

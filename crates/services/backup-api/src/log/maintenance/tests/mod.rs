@@ -1,6 +1,6 @@
 //! A schedule as it ages, in simulated time.
 //!
-//! `./x test upkeep::tests::the_365th -- --nocapture` prints the figures of a year.
+//! `./x test maintenance::tests::the_365th -- --nocapture` prints the figures of a year.
 
 mod leader;
 mod world;
