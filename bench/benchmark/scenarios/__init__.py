@@ -1,0 +1,1 @@
+"""The measurements. Each public function is a row of `benchmark.table`."""
