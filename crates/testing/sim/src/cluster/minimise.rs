@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use super::{Options, run_caught};
+use super::plan::options::Options;
+use super::run::run_caught;
 use crate::Broken;
 
 /// The smallest run that was found, and how it fails.

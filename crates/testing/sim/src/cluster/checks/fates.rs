@@ -11,7 +11,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::Arc;
 
 use base::TimeStamp;
 use client::StoreReply;
@@ -22,8 +21,8 @@ use store::RegionView;
 use txn::mvcc::{Key, Write, WriteKind, split_versioned};
 use txn::scheduler::Command;
 
-use crate::cluster::event::Slot;
-use crate::cluster::world::World;
+use super::floors::Floors;
+use crate::cluster::platform::machine::Machine;
 
 /// The outcome of a transaction, as far as stores reported it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,7 +68,7 @@ pub(crate) struct Fates {
 
 impl Fates {
     /// A store answers a command, whose writes are applied.
-    pub(super) fn answered(&mut self, command: &Command, reply: &StoreReply) {
+    pub(crate) fn answered(&mut self, command: &Command, reply: &StoreReply) {
         if let Some((start_ts, fate, by)) = told(command, reply) {
             self.learn(start_ts, fate, by);
         }
@@ -82,7 +81,7 @@ impl Fates {
     }
 
     /// Versions below this timestamp may already be collected on some store.
-    pub(super) fn safe_point(&self) -> TimeStamp {
+    pub(crate) fn safe_point(&self) -> TimeStamp {
         self.safe_point
     }
 
@@ -190,53 +189,41 @@ fn name(command: &Command) -> &'static str {
     }
 }
 
-impl World {
+impl Fates {
     /// Checks that the records on the region leaders agree with the reported fates.
-    pub(super) fn check_fates(&mut self, leaders: &[(Slot, Arc<RegionView>)]) {
+    pub(crate) fn check(&mut self, floors: &mut Floors, leaders: &[(&Machine, &RegionView)]) {
         let mut rollbacks = BTreeSet::new();
-        for (slot, view) in leaders {
-            self.read_records(*slot, view, &mut rollbacks);
+        for (key, at, write) in leaders.iter().flat_map(|(machine, view)| records_of(machine, view))
+        {
+            if write.rolls_back(at, at) {
+                rollbacks.insert((key, at));
+            }
+            self.read(at, &write);
+            if write.kind != WriteKind::Rollback {
+                floors.committed(write.start_ts, at);
+            }
         }
-        let safe_point = self.fates.safe_point;
-        for (start_ts, keys) in self.fates.recorded.iter().filter(|(ts, _)| *ts > safe_point) {
+        for (start_ts, keys) in self.recorded.iter().filter(|(ts, _)| *ts > self.safe_point) {
             let is_there = keys.iter().any(|key| rollbacks.contains(&(key.clone(), *start_ts)));
             assert!(is_there, "a rollback stays: that of {start_ts} is on none of {keys:?}");
         }
     }
+}
 
-    /// Finds where which transaction was rolled back.
-    fn read_records(
-        &mut self,
-        slot: Slot,
-        view: &RegionView,
-        rollbacks: &mut BTreeSet<(Key, TimeStamp)>,
-    ) {
-        for (key, at, write) in self.records_of(slot, view) {
-            if write.rolls_back(at, at) {
-                rollbacks.insert((key, at));
-            }
-            self.fates.read(at, &write);
-            if write.kind != WriteKind::Rollback {
-                self.floors.committed(write.start_ts, at);
-            }
-        }
+/// All records of a region, those of a key together and the newest of them first.
+pub(super) fn records_of(machine: &Machine, view: &RegionView) -> Vec<(Key, TimeStamp, Write)> {
+    let snapshot = machine.engine.snapshot();
+    let (start, end) = keys::data_range(view.region.id, &view.region.range);
+    let options = IterOptions::within(base::KeyRange::new(start, end));
+    let mut cursor = snapshot.iter(Cf::Write, options).expect("readable");
+    let mut valid = cursor.seek_to_first().expect("readable");
+    let mut found = Vec::new();
+    while valid {
+        let (key, at) = split_versioned(cursor.key()).expect("keys are sound");
+        let key = Key::from_data(key).expect("keys are sound");
+        let write = Write::decode(cursor.value()).expect("records are sound");
+        found.push((key, at, write));
+        valid = cursor.next().expect("readable");
     }
-
-    /// All records of a region, those of a key together and the newest of them first.
-    pub(super) fn records_of(&self, slot: Slot, view: &RegionView) -> Vec<(Key, TimeStamp, Write)> {
-        let snapshot = self.nodes[slot].machine.engine.snapshot();
-        let (start, end) = keys::data_range(view.region.id, &view.region.range);
-        let options = IterOptions::within(base::KeyRange::new(start, end));
-        let mut cursor = snapshot.iter(Cf::Write, options).expect("readable");
-        let mut valid = cursor.seek_to_first().expect("readable");
-        let mut found = Vec::new();
-        while valid {
-            let (key, at) = split_versioned(cursor.key()).expect("keys are sound");
-            let key = Key::from_data(key).expect("keys are sound");
-            let write = Write::decode(cursor.value()).expect("records are sound");
-            found.push((key, at, write));
-            valid = cursor.next().expect("readable");
-        }
-        found
-    }
+    found
 }

@@ -45,12 +45,12 @@ pub(crate) struct Floors {
 
 impl Floors {
     /// Records a read of the key at `at`.
-    pub(super) fn seen(&mut self, key: &Key, at: TimeStamp) {
+    pub(crate) fn seen(&mut self, key: &Key, at: TimeStamp) {
         self.look(key.region(), (at, "a read"));
     }
 
     /// Records a look at a whole range.
-    pub(super) fn seen_all(&mut self, range: KeyRange, look: Look) {
+    pub(crate) fn seen_all(&mut self, range: KeyRange, look: Look) {
         if look.0 != TimeStamp::MAX {
             self.ranges.retain(|(known, before)| *known != range || before.0 > look.0);
             self.ranges.push((range, look));
@@ -67,7 +67,7 @@ impl Floors {
     }
 
     /// A command was answered.
-    pub(super) fn answered(&mut self, command: &Command, reply: &StoreReply) {
+    pub(crate) fn answered(&mut self, command: &Command, reply: &StoreReply) {
         match (command, reply) {
             (Command::CheckTxnStatus(check), StoreReply::KvCheckTxnStatus(reply))
                 if reply.error.is_none() =>
@@ -157,7 +157,7 @@ impl Floors {
     }
 
     /// A transaction is committed.
-    pub(super) fn committed(&self, start_ts: TimeStamp, at: TimeStamp) {
+    pub(crate) fn committed(&self, start_ts: TimeStamp, at: TimeStamp) {
         let above = self.pushed.get(&start_ts).copied().unwrap_or_default();
         assert!(
             at > above,

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Instant, TimeStamp};
 use bytes::Bytes;
-use checkers::linear::{self, Act, Call};
+use checkers::linear;
+use checkers::linear::{Act, Call};
 
 /// Steps of the search for one key before it is given up.
 const SEARCH_STEPS_MAX: u64 = 400_000;

@@ -12,24 +12,36 @@
 //! running, restarted, after a power loss, from a snapshot. While a region merges, all members have
 //! the log that the merge counts on and keep the end of that log, and the region is not copied.
 
+pub(crate) mod damage;
+pub(crate) mod fates;
+pub(crate) mod floors;
+pub(crate) mod history;
+mod model;
+mod promises;
+pub(crate) mod reads;
+pub(crate) mod recorder;
+pub(crate) mod seen;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use base::{Entry, Index, Instant, KeyRange, PeerId, Region, RegionId, StoreId, Term};
+use base::{Entry, Index, Instant, KeyRange, PeerId, Region, RegionId, StoreId, Term, TimeStamp};
 use prost::Message;
 use proto::{raft_cmdpb, raft_serverpb};
-use storage::engine::{Cf, Engine, Snapshot};
+use storage::engine::{Cf, Engine, Fate, IterOptions, Snapshot};
 use storage::keys;
 use storage::log::LogReader;
 use store::{
     Applied, ApplyInput, ApplyOutbox, Job, LocalState, Milestone, Outbox, Recovered, RegionView,
     RegionViews,
 };
+use txn::gc::{SafePoints, Walk};
 
-use super::event::Slot;
-use super::model::{End, Model, hash_descriptor, hash_pair};
-use super::process::{Machine, Node};
-use super::promises::Promises;
+use self::model::{End, Model, hash_descriptor, hash_pair};
+use self::promises::Promises;
+use super::nodes::Node;
+use super::platform::Slot;
+use super::platform::machine::Machine;
 
 /// Of so many turns of a shard one has its leases compared with everybody's.
 const LEASE_TURNS: u64 = 8;
@@ -481,4 +493,37 @@ pub(crate) fn hash_region(machine: &Machine, region: &Region, collects: bool) ->
         });
     }
     sum
+}
+
+/// The hash of a region's transactional data, without the garbage.
+pub(crate) fn hash_live(machine: &Machine, region: &Region, safe_point: TimeStamp) -> u64 {
+    let mut walk = Walk::new(Arc::new(SafePoints::of_all(safe_point)));
+    let (start, end) = keys::data_range(region.id, &region.range);
+    let snapshot = machine.engine.snapshot();
+    let mut hash = region.id.0;
+    let mut values_gone = std::collections::BTreeSet::new();
+    for cf in [Cf::Write, Cf::Default] {
+        let options = IterOptions::within(KeyRange::new(start.clone(), end.clone()));
+        let mut cursor = snapshot.iter(cf, options).expect("readable");
+        let mut valid = cursor.seek_to_first().expect("readable");
+        while valid {
+            let key = cursor.key();
+            let value = cursor.value();
+            let stays = match cf {
+                Cf::Write => match walk.fate(key, value) {
+                    Fate::Stays => true,
+                    Fate::Goes(gone) => {
+                        values_gone.extend(gone.value);
+                        false
+                    }
+                },
+                _ => !values_gone.contains(key),
+            };
+            if stays {
+                hash = mix(mix(hash, key), value);
+            }
+            valid = cursor.next().expect("readable");
+        }
+    }
+    hash
 }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use prost::Message;
 use proto::{eraftpb, raft_cmdpb};
 
-use super::checks::mix;
+use super::mix;
 
 /// The hash of one pair; the hashes of a region's pairs are added up. Data that stores
 /// garbage-collect at their own pace hashes to zero.

@@ -16,8 +16,9 @@ use storage::keys;
 use storage::log::LogReader;
 use store::{ApplyOutbox, Milestone, RaftMessage, Recovered};
 
-use super::checks::{mix, takes_part};
-use super::process::{Machine, Node};
+use super::{mix, takes_part};
+use crate::cluster::nodes::Node;
+use crate::cluster::platform::machine::Machine;
 
 #[derive(Default)]
 pub(crate) struct Promises {

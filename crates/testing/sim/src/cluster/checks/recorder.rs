@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use base::Instant;
 
-use crate::check::bank::{self, Balances, Bank, Transfer};
-use crate::check::{Act, Anomaly, ListId, Outcome, Style, Txn, lists};
+use crate::check::bank::{Balances, Bank, Transfer};
+use crate::check::{Act, Anomaly, ListId, Outcome, Style, Txn, bank, lists};
 
 /// Numbers after which a list is long enough and another one takes its place.
 const LIST_MAX: usize = 30;

@@ -13,7 +13,6 @@
 //! | read committed | not checked: the level gives no guarantee |
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use base::TimeStamp;
 use bytes::Bytes;
@@ -21,8 +20,8 @@ use storage::engine::{Cf, Engine, Snapshot};
 use store::RegionView;
 use txn::mvcc::{Isolation, Key, ReadOptions, Value, Write, WriteKind};
 
-use crate::cluster::event::Slot;
-use crate::cluster::world::World;
+use super::fates::records_of;
+use crate::cluster::platform::machine::Machine;
 
 /// A value that a read found, or none. Where it was taken out of a lock its commit timestamp is 0.
 type Found = Option<Value>;
@@ -30,8 +29,8 @@ type Found = Option<Value>;
 /// The result of a read for one key.
 #[derive(Clone, Debug)]
 pub(crate) struct Sight {
-    pub(super) key: Key,
-    pub(super) found: Found,
+    pub(crate) key: Key,
+    pub(crate) found: Found,
 }
 
 /// The results of every read so far.
@@ -46,7 +45,7 @@ pub(crate) struct Seen {
 impl Seen {
     /// Records an answered read. Versions below `safe_point` may be collected already, and a
     /// replica that got its data from a store that collected them may not know.
-    pub(super) fn answered(
+    pub(crate) fn answered(
         &mut self,
         read: &ReadOptions,
         sights: Vec<Sight>,
@@ -91,23 +90,23 @@ fn is_same(one: &Found, other: &Found) -> bool {
 /// All records of a key, the newest first.
 type Versions = Vec<(TimeStamp, Write)>;
 
-impl World {
+impl Seen {
     /// Checks the recorded reads against the versions on the region leaders.
-    pub(super) fn check_seen(&self, leaders: &[(Slot, Arc<RegionView>)]) {
-        for (slot, view) in leaders {
+    pub(crate) fn check(&self, safe_point: TimeStamp, leaders: &[(&Machine, &RegionView)]) {
+        for (machine, view) in leaders {
             let mut all: BTreeMap<Key, Versions> = BTreeMap::new();
-            for (key, at, write) in self.records_of(*slot, view) {
+            for (key, at, write) in records_of(machine, view) {
                 all.entry(key).or_default().push((at, write));
             }
-            let snapshot = self.nodes[*slot].machine.engine.snapshot();
+            let snapshot = machine.engine.snapshot();
             let nothing = Versions::new();
             let is_here = |key: &Key| view.region.range.contains(key.region_slice());
-            for (key, sights) in self.seen.at.iter().filter(|(key, _)| is_here(key)) {
+            for (key, sights) in self.at.iter().filter(|(key, _)| is_here(key)) {
                 let versions = all.get(key).unwrap_or(&nothing);
-                self.check_key(&*snapshot, key, versions, sights);
+                check_key(&*snapshot, key, versions, sights, safe_point);
             }
-            for (key, values) in self.seen.newest.iter().filter(|(key, _)| is_here(key)) {
-                for (at, value) in values.range(self.fates.safe_point()..) {
+            for (key, values) in self.newest.iter().filter(|(key, _)| is_here(key)) {
+                for (at, value) in values.range(safe_point..) {
                     let sight = Some(Value { value: value.clone(), commit_ts: *at });
                     let versions = all.get(key).unwrap_or(&nothing);
                     let shown = shown(&*snapshot, key, versions, *at);
@@ -118,23 +117,6 @@ impl World {
                     );
                 }
             }
-        }
-    }
-
-    fn check_key(
-        &self,
-        snapshot: &dyn Snapshot,
-        key: &Key,
-        versions: &Versions,
-        sights: &BTreeMap<TimeStamp, Found>,
-    ) {
-        for (at, found) in sights.range(self.fates.safe_point()..) {
-            let shown = shown(snapshot, key, versions, *at);
-            assert!(
-                is_same(found, &shown),
-                "what was read is so for ever: {key:?} at {at} was {found:?}, and in the end it \
-                 is {shown:?}"
-            );
         }
     }
 }
@@ -152,4 +134,21 @@ fn shown(snapshot: &dyn Snapshot, key: &Key, versions: &Versions, at: TimeStamp)
         None => long().expect("readable").expect("a value lies where its record says"),
     };
     Some(Value { value, commit_ts: *commit_ts })
+}
+
+fn check_key(
+    snapshot: &dyn Snapshot,
+    key: &Key,
+    versions: &Versions,
+    sights: &BTreeMap<TimeStamp, Found>,
+    safe_point: TimeStamp,
+) {
+    for (at, found) in sights.range(safe_point..) {
+        let shown = shown(snapshot, key, versions, *at);
+        assert!(
+            is_same(found, &shown),
+            "what was read is so for ever: {key:?} at {at} was {found:?}, and in the end it \
+             is {shown:?}"
+        );
+    }
 }

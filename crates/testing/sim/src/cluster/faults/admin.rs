@@ -3,76 +3,33 @@
 
 use std::sync::Arc;
 
-use base::{Peer, PeerChange, PeerId, PeerRole, Region, RegionId, StoreId, TimeStamp, codec};
+use base::{Peer, PeerChange, PeerId, PeerRole, Region, RegionId, StoreId};
 use bytes::Bytes;
-use store::split_check::{SplitReason, SplitWanted};
-use store::{
-    ChangePeersRequest, FlashbackRequest, MergeRequest, RegionRequest, RegionView, ReplyTo, Report,
-    RequestHeader, ShardInput, SplitRequest, TransferRequest,
-};
+use store::{RegionRequest, RegionView, ShardInput};
 
-use super::event::{Event, Slot};
-use super::faults::Fault;
-use super::txn::some_key;
-use super::workload::split_key;
-use super::world::{World, ms};
+use crate::cluster::plan::kinds::AdminKind;
+use crate::cluster::platform::{Slot, ms};
+use crate::cluster::workloads::raw::operations::split_key;
+use crate::cluster::workloads::txn::clients::some_key;
+use crate::cluster::world::World;
+use crate::cluster::world::admin::{REGIONS_MAX, header_of};
+use crate::cluster::world::event::FaultEvent;
 
 /// Ids of peers that are not the placement driver's begin here.
 const PEER_IDS: u64 = 1 << 60;
 
-/// Regions that a run makes at most.
-const REGIONS_MAX: usize = 24;
-
 /// Keys that are drawn until one lies in a region.
 const KEY_DRAWS: usize = 8;
 
-/// The kinds of admin request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum AdminKind {
-    /// A region is cut.
-    Split,
-    /// The members of a region change.
-    Change,
-    /// Leadership moves to another replica.
-    Transfer,
-    /// A region is merged into its neighbour.
-    Merge,
-    /// The replicas of a region are compared.
-    Check,
-    /// A region is closed for a flashback, for a while.
-    Flashback,
-}
-
-impl AdminKind {
-    /// Every kind of request.
-    pub const ALL: [Self; 6] =
-        [Self::Split, Self::Change, Self::Transfer, Self::Merge, Self::Check, Self::Flashback];
-
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Split => "split",
-            Self::Change => "change",
-            Self::Transfer => "transfer",
-            Self::Merge => "merge",
-            Self::Check => "check",
-            Self::Flashback => "flashback",
-        }
-    }
-}
-
-fn header_of(view: &RegionView) -> RequestHeader {
-    RequestHeader::new(view.region.id, view.peer, view.region.epoch)
-}
-
 impl World {
     /// The next admin request.
-    pub(crate) fn admin(&mut self) {
+    pub(super) fn admin(&mut self) {
         if self.healing {
             return;
         }
         let pause = self.plan.admin_interval;
         let jitter = self.prng.below(pause.as_nanos() as u64);
-        self.queue.after(pause / 2 + std::time::Duration::from_nanos(jitter), Event::Admin);
+        self.later(pause / 2 + std::time::Duration::from_nanos(jitter), FaultEvent::Admin);
         self.open_regions();
         if self.prng.one_in(6) {
             return self.burst();
@@ -99,7 +56,7 @@ impl World {
     }
 
     /// Something is done to a region that is led on a node.
-    pub(crate) fn something_on(&mut self, slot: Slot) {
+    pub(super) fn something_on(&mut self, slot: Slot) {
         match self.prng.one_in(2) {
             _ if self.healing => {}
             true => self.change_on(slot),
@@ -117,7 +74,7 @@ impl World {
 
     /// A region that is led on a node is cut now, or becomes a part of another one, if that may be
     /// done.
-    pub(crate) fn admin_on(&mut self, slot: Slot) {
+    pub(super) fn admin_on(&mut self, slot: Slot) {
         let Some(view) = self.some_region_led_on(slot) else { return };
         let may = |kind| self.plan.options.admin.contains(&kind);
         let split = may(AdminKind::Split);
@@ -140,7 +97,7 @@ impl World {
     }
 
     /// A region that a running store believes to lead, and where.
-    pub(crate) fn some_leader(&mut self) -> Option<(Slot, Arc<RegionView>)> {
+    pub(super) fn some_leader(&mut self) -> Option<(Slot, Arc<RegionView>)> {
         let mut led = Vec::new();
         for (slot, node) in self.nodes.iter().enumerate() {
             let Some(views) = node.views() else { continue };
@@ -155,7 +112,7 @@ impl World {
         self.split_somewhere(slot, &view);
     }
 
-    pub(crate) fn split_somewhere(&mut self, slot: Slot, view: &RegionView) {
+    pub(super) fn split_somewhere(&mut self, slot: Slot, view: &RegionView) {
         let count = self.nodes[slot].views().map_or(0, |views| views.all().len());
         if view.region.id.is_system() || count > REGIONS_MAX {
             return;
@@ -177,45 +134,6 @@ impl World {
         self.ask_split(slot, view, cuts);
     }
 
-    /// A store wants to cut a region. `None`: there are enough.
-    pub(crate) fn may_split(&mut self, slot: Slot, wanted: SplitWanted) -> Option<SplitWanted> {
-        let views = self.nodes[slot].views()?;
-        let view = views.get(wanted.region.id)?;
-        if views.all().len() > REGIONS_MAX || view.region != wanted.region {
-            return None;
-        }
-        self.totals.split_wishes += 1;
-        let mut keys: Vec<Bytes> = wanted.keys.iter().map(apart_from_pairs).collect();
-        keys.retain(|key| *key > view.region.range.start);
-        keys.dedup();
-        (!keys.is_empty()).then_some(SplitWanted { keys, ..wanted })
-    }
-
-    /// Cuts the region at these keys, as if its store wanted that.
-    pub(crate) fn ask_split(&mut self, slot: Slot, view: &RegionView, keys: Vec<Bytes>) {
-        if keys.is_empty() {
-            return;
-        }
-        let region = view.region.clone();
-        let peer = view.peer;
-        let reason = SplitReason::Size;
-        if let Some(core) = self.nodes[slot].core() {
-            core.calls.report(Report::WantsSplit(SplitWanted { region, peer, keys, reason }));
-        }
-    }
-
-    /// The service splits a region; what comes of it is counted.
-    pub(crate) fn note_split(&mut self, slot: Slot, split: SplitRequest) -> SplitRequest {
-        let region = Some(split.header.region_id);
-        let counted = self.reply_to(slot, region, AdminKind::Split);
-        let SplitRequest { header, cuts, reply: inner } = split;
-        let reply = ReplyTo::new(move |result| {
-            counted.answer(result.clone());
-            inner.answer(result);
-        });
-        SplitRequest { header, cuts, reply }
-    }
-
     fn change(&mut self) {
         let Some((slot, view)) = self.some_leader() else { return };
         if view.region.id.is_system() && self.prng.one_in(2) {
@@ -224,7 +142,7 @@ impl World {
         self.change_somehow(slot, &view);
     }
 
-    pub(crate) fn change_somehow(&mut self, slot: Slot, view: &RegionView) {
+    pub(super) fn change_somehow(&mut self, slot: Slot, view: &RegionView) {
         let careful = self.is_careful();
         let count = 1 + self.prng.below(3) / 2 + self.prng.below(2);
         let changes: Vec<_> = (0..count).filter_map(|_| self.some_change(view, careful)).collect();
@@ -233,13 +151,13 @@ impl World {
 
     /// Whether the run may lose a store for good. Membership changes must then leave enough
     /// replicas on other stores.
-    pub(crate) fn is_careful(&self) -> bool {
+    pub(super) fn is_careful(&self) -> bool {
         self.plan.faults.iter().any(|fault| fault.loses_stores())
     }
 
     /// Called when a reader stalls for long. Often removes the replica being read, or transfers its
     /// leadership.
-    pub(crate) fn meanwhile(&mut self, slot: Slot, read: &RegionView) {
+    pub(super) fn meanwhile(&mut self, slot: Slot, read: &RegionView) {
         let may = |kind| self.plan.options.admin.contains(&kind);
         let change = may(AdminKind::Change);
         let transfer = may(AdminKind::Transfer);
@@ -251,15 +169,6 @@ impl World {
         } else if at != slot && change && (peer.role == PeerRole::Learner || !self.is_careful()) {
             self.change_peers(at, &view, vec![PeerChange::Remove(peer.id)]);
         }
-    }
-
-    pub(crate) fn change_peers(&mut self, slot: Slot, view: &RegionView, changes: Vec<PeerChange>) {
-        let now = self.now();
-        let region = Some(view.region.id);
-        self.trace.line(now, Some(slot), region, "admin", || format!("{changes:?}"));
-        let reply = self.reply_to(slot, region, AdminKind::Change);
-        let request = ChangePeersRequest { header: header_of(view), changes, reply };
-        self.tell(slot, ShardInput::ChangePeers(request));
     }
 
     fn some_change(&mut self, view: &RegionView, careful: bool) -> Option<PeerChange> {
@@ -287,14 +196,14 @@ impl World {
     }
 
     /// A store without a replica of the region.
-    pub(crate) fn some_free_store(&mut self, view: &RegionView) -> Option<StoreId> {
+    pub(super) fn some_free_store(&mut self, view: &RegionView) -> Option<StoreId> {
         let free = self.stores.keys().filter(|id| view.region.peer_on(**id).is_none());
         let mut free: Vec<StoreId> = free.copied().collect();
         (!free.is_empty()).then(|| free.swap_remove(self.prng.below(free.len() as u64) as usize))
     }
 
     /// The name of a new peer.
-    pub(crate) fn next_peer(&mut self) -> PeerId {
+    pub(super) fn next_peer(&mut self) -> PeerId {
         PeerId(PEER_IDS + self.next_number())
     }
 
@@ -308,7 +217,7 @@ impl World {
     }
 
     /// A neighbour as the store that is ahead knows it.
-    pub(crate) fn some_neighbour(&mut self, region: &Region) -> Option<Region> {
+    pub(super) fn some_neighbour(&mut self, region: &Region) -> Option<Region> {
         let mut found: Vec<Arc<Region>> = Vec::new();
         for node in &self.nodes {
             let views = node.views().map(|views| views.all()).unwrap_or_default();
@@ -331,48 +240,12 @@ impl World {
         Some((*found.swap_remove(at)).clone())
     }
 
-    /// The region shall become a part of `target`.
-    pub(crate) fn merge_into(&mut self, slot: Slot, view: &RegionView, target: Region) {
-        let now = self.now();
-        let region = Some(view.region.id);
-        self.trace.line(now, Some(slot), region, "admin", || format!("merge into {target:?}"));
-        let reply = self.reply_to(slot, region, AdminKind::Merge);
-        let request = MergeRequest { header: header_of(view), target, reply };
-        self.tell(slot, ShardInput::Merge(request));
-    }
-
     /// A region lets nothing in until the next admin request.
     fn close_region(&mut self) {
         let Some((slot, view)) = self.some_leader() else { return };
         if !view.region.id.is_system() {
             self.close(slot, &view);
         }
-    }
-
-    pub(crate) fn close(&mut self, slot: Slot, view: &RegionView) {
-        let began = TimeStamp(self.next_number());
-        self.flashback(slot, view, Some(began));
-    }
-
-    /// All regions that were closed are to be opened.
-    pub(crate) fn open_regions(&mut self) {
-        for slot in 0..self.nodes.len() {
-            let views = self.nodes[slot].views().map(|views| views.all()).unwrap_or_default();
-            for view in views.into_iter().filter(|view| view.is_leader()) {
-                if view.region.flashback.is_some() {
-                    self.flashback(slot, &view, None);
-                }
-            }
-        }
-    }
-
-    fn flashback(&mut self, slot: Slot, view: &RegionView, began: Option<TimeStamp>) {
-        let now = self.now();
-        let region = Some(view.region.id);
-        self.trace.line(now, Some(slot), region, "admin", || format!("flashback {began:?}"));
-        let reply = self.reply_to(slot, region, AdminKind::Flashback);
-        let request = FlashbackRequest { header: header_of(view), began, reply };
-        self.tell(slot, ShardInput::Flashback(request));
     }
 
     fn check_replicas(&mut self) {
@@ -395,12 +268,12 @@ impl World {
         if self.prng.one_in(2) {
             // Hand leadership back: the old leader has missed the events in between.
             let soon = ms(20 + self.prng.below(400));
-            self.queue.after(soon, Event::HandOver(view.region.id, view.peer.id));
+            self.later(soon, FaultEvent::HandOver(view.region.id, view.peer.id));
         }
     }
 
     /// Makes the region's current leader hand over to `to`, if that peer is a member.
-    pub(crate) fn hand_over(&mut self, region: RegionId, to: PeerId) {
+    pub(super) fn hand_over(&mut self, region: RegionId, to: PeerId) {
         let led = self.nodes.iter().enumerate().find_map(|(slot, node)| {
             let view = node.views()?.get(region)?;
             (view.is_leader() && view.region.peer(to).is_some()).then_some((slot, view))
@@ -408,28 +281,5 @@ impl World {
         if let Some((slot, view)) = led.filter(|_| !self.healing) {
             self.transfer_to(slot, &view, to);
         }
-    }
-
-    pub(crate) fn transfer_to(&mut self, slot: Slot, view: &RegionView, to: PeerId) {
-        let reply = self.reply_to(slot, Some(view.region.id), AdminKind::Transfer);
-        let request = TransferRequest { header: header_of(view), to, reply };
-        self.tell(slot, ShardInput::TransferLeader(request));
-    }
-}
-
-impl Fault {
-    /// Whether a store may be gone for good after it.
-    pub(crate) fn loses_stores(self) -> bool {
-        matches!(self, Self::Wipe | Self::BitFlip | Self::FileDamage)
-    }
-}
-
-/// A border between the two keys of a pair, which is written as one, goes before them.
-fn apart_from_pairs(border: &Bytes) -> Bytes {
-    match codec::decode_bytes(border) {
-        Some((key, _)) if key.starts_with(b"p") => {
-            Bytes::copy_from_slice(key.strip_suffix(b"+").unwrap_or(&key))
-        }
-        _ => border.clone(),
     }
 }

@@ -24,10 +24,11 @@ use proto::raft_cmdpb;
 use raft::Body;
 use store::{RaftMessage, RegionView, ShardInput};
 
-use super::admin::AdminKind;
-use super::event::{Actor, Event, Slot};
-use super::faults::{Fault, Mend};
-use super::world::{World, ms};
+use crate::cluster::nodes::Actor;
+use crate::cluster::plan::kinds::{AdminKind, Fault};
+use crate::cluster::platform::{Slot, ms};
+use crate::cluster::world::World;
+use crate::cluster::world::event::{FaultEvent, Mend};
 
 /// Tries of a merge that is to be done in the end.
 const TRIES: u8 = 8;
@@ -46,7 +47,7 @@ const MEANWHILE: u64 = 3;
 
 impl World {
     /// Several requests instead of one.
-    pub(crate) fn burst(&mut self) {
+    pub(super) fn burst(&mut self) {
         let Some((slot, view)) = self.some_leader() else { return };
         if view.region.id.is_system() {
             return;
@@ -79,7 +80,7 @@ impl World {
         if admin.contains(&AdminKind::Split) && admin.contains(&AdminKind::Merge) {
             self.split_somewhere(slot, view);
             let soon = ms(10 + self.prng.below(300));
-            self.queue.after(soon, Event::MergeAgain(view.region.id, 2));
+            self.later(soon, FaultEvent::MergeAgain(view.region.id, 2));
         }
     }
 
@@ -92,19 +93,19 @@ impl World {
         let led: Vec<_> = led.map(|view| view.region.id).filter(|id| !id.is_system()).collect();
         for region in led {
             let soon = ms(self.prng.below(400));
-            self.queue.after(soon, Event::MergeAgain(region, 2));
+            self.later(soon, FaultEvent::MergeAgain(region, 2));
         }
     }
 
     fn crowd_at(&mut self, region: RegionId) {
         for _ in 0..2 + self.prng.below(4) {
             let soon = ms(self.prng.below(60));
-            self.queue.after(soon, Event::AdminOf(region));
+            self.later(soon, FaultEvent::AdminOf(region));
         }
     }
 
     /// A node hears what shall change a region, but perhaps not that it is committed, for long.
-    pub(crate) fn in_doubt(&mut self, slot: Slot, message: &RaftMessage) {
+    pub(super) fn in_doubt(&mut self, slot: Slot, message: &RaftMessage) {
         let Body::Append { entries, .. } = &message.message.body else { return };
         let changes = entries.iter().filter_map(change_of).min();
         let Some(times) = changes.filter(|_| !message.region_id.is_system()) else { return };
@@ -121,7 +122,7 @@ impl World {
     }
 
     /// Sometimes sends a crowd of admin requests to a region while members wait for a snapshot.
-    pub(crate) fn job_done(&mut self, result: &ShardInput) {
+    pub(super) fn job_done(&mut self, result: &ShardInput) {
         let (region, times) = match result {
             ShardInput::SnapshotBuilt { region_id, .. } => (*region_id, MADE),
             ShardInput::SnapshotInstalled { region_id, result: Err(_) } => (*region_id, DAMAGED),
@@ -134,7 +135,7 @@ impl World {
     }
 
     /// Something is asked for a region, or for a neighbour of it.
-    pub(crate) fn admin_of(&mut self, region: RegionId) {
+    pub(super) fn admin_of(&mut self, region: RegionId) {
         let Some((slot, view)) = self.leader_of(region).filter(|_| !self.healing) else { return };
         let neighbour = self.some_neighbour(&view.region);
         let (slot, view) = match neighbour.filter(|_| self.prng.one_in(3)) {
@@ -187,19 +188,19 @@ impl World {
         {
             // It hears of the merge, and not that it is off.
             let soon = ms(2 + self.prng.below(150));
-            self.queue.after(soon, Event::CutOff(away));
+            self.later(soon, FaultEvent::CutOff(away));
         }
         self.merge_later(view.region.id, TRIES);
     }
 
     fn merge_later(&mut self, region: RegionId, tries: u8) {
         let after = ms(50 + self.prng.below(600));
-        self.queue.after(after, Event::MergeAgain(region, tries));
+        self.later(after, FaultEvent::MergeAgain(region, tries));
     }
 
     /// A member waits for a snapshot of a region that is led here. It may have lost what it had,
     /// when its log counts still: the region merges all the same, or a neighbour merges into it.
-    pub(crate) fn merge_meanwhile(&mut self, slot: Slot, region: RegionId) {
+    pub(super) fn merge_meanwhile(&mut self, slot: Slot, region: RegionId) {
         let may = self.plan.options.admin.contains(&AdminKind::Merge) && !region.is_system();
         let wanted = may && self.plan.merges_meanwhile && !self.healing;
         if !wanted || !self.prng.one_in(MEANWHILE) {
@@ -209,7 +210,7 @@ impl World {
         let Some(other) = view.and_then(|view| self.some_neighbour(&view.region)) else { return };
         let merges = if self.prng.one_in(4) { other.id } else { region };
         let soon = ms(self.prng.below(40));
-        self.queue.after(soon, Event::MergeAgain(merges, 2));
+        self.later(soon, FaultEvent::MergeAgain(merges, 2));
         let led = self.leader_of(other.id).filter(|(at, _)| *at != slot);
         if let Some((at, _)) = led.filter(|_| self.plan.faults.contains(&Fault::Stall)) {
             self.stall_applier(at);
@@ -217,7 +218,7 @@ impl World {
     }
 
     /// The region is to become a part of a neighbour, if it has not.
-    pub(crate) fn merge_again(&mut self, region: RegionId, tries: u8) {
+    pub(super) fn merge_again(&mut self, region: RegionId, tries: u8) {
         if self.healing {
             return;
         }
@@ -253,15 +254,15 @@ impl World {
             self.nodes[slot].stalled = Some((Actor::Build, until));
         }
         let cut = ms(10 + self.prng.below(400));
-        self.queue.after(cut, Event::CutRegion(region.id));
+        self.later(cut, FaultEvent::CutRegion(region.id));
         for _ in 0..2 {
             let soon = cut + ms(20 + self.prng.below(1_500));
-            self.queue.after(soon, Event::Withdraw(region.id, region.range.clone(), store));
+            self.later(soon, FaultEvent::Withdraw(region.id, region.range.clone(), store));
         }
     }
 
     /// The region is to be cut.
-    pub(crate) fn cut_region(&mut self, region: RegionId) {
+    pub(super) fn cut_region(&mut self, region: RegionId) {
         let may = !self.healing && self.plan.options.admin.contains(&AdminKind::Split);
         if let Some((slot, view)) = self.leader_of(region).filter(|_| may) {
             self.split_somewhere(slot, &view);
@@ -269,7 +270,7 @@ impl World {
     }
 
     /// Parts of the region, which had this range, are to have no learner on the store any more.
-    pub(crate) fn withdraw(&mut self, whole: RegionId, range: &KeyRange, store: StoreId) {
+    pub(super) fn withdraw(&mut self, whole: RegionId, range: &KeyRange, store: StoreId) {
         if self.healing {
             return;
         }
@@ -290,7 +291,7 @@ impl World {
     }
 
     /// Cuts the node off in both directions for a while.
-    pub(crate) fn cut_off(&mut self, slot: Slot) {
+    pub(super) fn cut_off(&mut self, slot: Slot) {
         if self.healing {
             return;
         }
@@ -301,15 +302,7 @@ impl World {
     fn cut_links(&mut self, links: Vec<(Slot, Slot)>) {
         self.network.cut.extend(links.iter().copied());
         let after = ms(500 + self.prng.below(4_000));
-        self.queue.after(after, Event::Mend(Mend::Cut(links)));
-    }
-
-    /// The node and the view of the region's leader.
-    pub(crate) fn leader_of(&self, region: RegionId) -> Option<(Slot, Arc<RegionView>)> {
-        self.nodes.iter().enumerate().find_map(|(slot, node)| {
-            let view = node.views()?.get(region)?;
-            view.is_leader().then_some((slot, view))
-        })
+        self.later(after, FaultEvent::Mend(Mend::Cut(links)));
     }
 }
 

@@ -7,48 +7,20 @@
 //! A flipped bit and EIO are the same here: the engine reports both as a damaged file. A file that
 //! cannot be removed ends in a wipe, which stands for the node's rejoining as a new store.
 
-mod checks;
-mod loss;
-
-use std::collections::{BTreeMap, BTreeSet};
-
 use base::{KeyRange, PeerRole, Prng};
-use storage::engine::{Cf, Engine, IterOptions, Removal};
+use storage::engine::{Cf, Engine, Removal};
 use storage::keys;
-use store::{Condition, RegionView};
+use store::RegionView;
 
-pub(crate) use self::checks::{failure, names_damage};
-use super::event::{CallId, Slot};
-use super::faults::Fault;
-use super::world::World;
+use crate::cluster::plan::kinds::Fault;
+use crate::cluster::platform::Slot;
+use crate::cluster::world::World;
 
 /// Damaged files that a node may have at once.
 const FILES_MAX: usize = 3;
 
 /// Of so many looks at a disk, one a second, one is a compaction that reads all files.
 const COMPACTIONS: u64 = 6;
-
-/// The damage of a run.
-#[derive(Default)]
-pub(crate) struct FileDamage {
-    /// The nodes that had a file damaged, and are not repaired yet.
-    nodes: BTreeSet<Slot>,
-    /// The files that were removed, each with a number above those of all earlier calls.
-    removed: BTreeMap<(Slot, String), CallId>,
-}
-
-impl FileDamage {
-    /// Whether some node is not repaired yet.
-    pub(crate) fn lasts(&self) -> bool {
-        !self.nodes.is_empty()
-    }
-
-    /// The node has a new disk.
-    pub(crate) fn wiped(&mut self, slot: Slot) {
-        self.nodes.remove(&slot);
-        self.removed.retain(|(at, _), _| *at != slot);
-    }
-}
 
 impl World {
     /// Damages some file of the node, or of the node that has damage already.
@@ -84,22 +56,6 @@ impl World {
         true
     }
 
-    /// Damages a file of the node's engine, without regard to the bounds.
-    pub(crate) fn damage_file(
-        &mut self,
-        slot: Slot,
-        cf: Cf,
-        covers: KeyRange,
-        unreadable: KeyRange,
-        removal: Removal,
-    ) {
-        let now = self.now();
-        let words = || format!("{removal:?} in {cf:?}: {unreadable:?} of {covers:?}");
-        self.trace.line(now, Some(slot), None, "damage", words);
-        self.nodes[slot].machine.engine.damage_file(cf, covers, unreadable, removal);
-        self.damage.nodes.insert(slot);
-    }
-
     /// Whether all nodes run, and every region has three voters with data on them.
     fn has_spares(&self) -> bool {
         let running: Option<Vec<_>> = self.nodes.iter().map(|node| node.views()).collect();
@@ -117,34 +73,8 @@ impl World {
         })
     }
 
-    /// Reads every damaged file of the node, as a check of the replicas or a compaction would.
-    pub(crate) fn read_files(&mut self, slot: Slot) {
-        let engine = &self.nodes[slot].machine.engine;
-        let snapshot = engine.snapshot();
-        for file in engine.damaged_files() {
-            for range in file.covers {
-                let options = IterOptions::within(range);
-                let mut cursor = snapshot.iter(file.cf, options).expect("a cursor reads nothing");
-                let mut step = cursor.seek_to_first();
-                while step == Ok(true) {
-                    step = cursor.next();
-                }
-            }
-        }
-    }
-
-    /// Reads the files of every node. A sync comes first, so that replaced values stay replaced.
-    pub(crate) fn read_all_files(&mut self) {
-        for slot in self.damage.nodes.clone() {
-            if self.nodes[slot].views().is_some() && self.nodes[slot].machine.engine.sync().is_ok()
-            {
-                self.read_files(slot);
-            }
-        }
-    }
-
     /// A look at the disk of a running node.
-    pub(crate) fn look_at_damage(&mut self, slot: Slot) {
+    pub(super) fn look_at_damage(&mut self, slot: Slot) {
         if !self.damage.nodes.contains(&slot) {
             return;
         }
@@ -162,28 +92,6 @@ impl World {
             }
         } else if self.is_node_repaired(slot).is_ok() {
             self.damage.nodes.remove(&slot);
-        }
-    }
-
-    /// Whether no node has a damaged file, or a replica that suffers from one.
-    pub(crate) fn is_repaired(&self) -> Result<(), String> {
-        self.damage.nodes.iter().try_for_each(|slot| self.is_node_repaired(*slot))
-    }
-
-    fn is_node_repaired(&self, slot: Slot) -> Result<(), String> {
-        let node = &self.nodes[slot];
-        let views = node.views().ok_or_else(|| format!("node {slot} does not run"))?.all();
-        let unsound = views.iter().find(|view| view.condition != Condition::Sound);
-        if let Some(file) = node.machine.engine.damaged_files().first() {
-            return Err(format!("node {slot} keeps {file:?}, and {unsound:?}"));
-        }
-        if let Some(view) = unsound {
-            return Err(format!("node {slot} has not repaired {view:?}"));
-        }
-        // A process that has just started has no views yet.
-        match self.checks.regions().find(|id| checks::lacks_data(&node.machine, *id)) {
-            Some(id) => Err(format!("node {slot} lacks the data of region {id}")),
-            None => Ok(()),
         }
     }
 }

@@ -6,13 +6,13 @@ use std::path::Path;
 use base::{PeerRole, RegionId, StoreId};
 use storage::disk::Disk;
 
-use crate::cluster::event::Slot;
+use crate::cluster::platform::Slot;
 use crate::cluster::world::World;
 
 impl World {
     /// Whether the node's data may go: every region has three voters, none of them on a store that
     /// is lost, everybody agrees on that, and nothing is going on.
-    pub(crate) fn may_lose(&mut self, slot: Slot) -> bool {
+    pub(super) fn may_lose(&mut self, slot: Slot) -> bool {
         let others_run =
             self.nodes.iter().all(|node| node.process.is_some() && node.views().is_some());
         if !others_run || !self.network.cut.is_empty() || self.nodes[slot].store_id.is_none() {
@@ -45,7 +45,7 @@ impl World {
     }
 
     /// Stops the node in order, then flips a bit of its log, or zeroes the tail of a segment.
-    pub(crate) fn damage_log(&mut self, slot: Slot) -> bool {
+    pub(super) fn damage_log(&mut self, slot: Slot) -> bool {
         let Some(core) = self.nodes[slot].core() else { return false };
         let mut out = store::LogOutbox::default();
         core.writer.turn(&mut core.log_inbox, &mut out);

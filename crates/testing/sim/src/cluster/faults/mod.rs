@@ -12,175 +12,70 @@
 //!   engine are damaged within the bounds of `damage`.
 //! - Clocks: monotonic ones run up to two per cent fast or slow and may jump ahead, but never stop
 //!   or go back: leases rest on that. Wall clocks may do anything.
+//!
+//! Admin traffic (`admin`, `bursts`) disturbs a run as faults do. `moments` aims both.
+//!
+//! The methods of [`World`] in this directory are private to it, so the world cannot call them.
 
-use std::collections::BTreeSet;
-use std::path::Path;
+mod admin;
+mod bursts;
+mod damage;
+mod loss;
+mod moments;
+
 use std::time::Duration;
 
-use base::Prng;
 use storage::disk::Disk;
 
-use super::damage::names_damage;
-use super::event::{Actor, Event, Slot};
-use super::network::{Damage, Kind};
-use super::process::Machine;
-use super::txn::Owner;
-use super::world::{World, ms};
+pub(crate) use self::moments::on_moment;
+use super::nodes::Actor;
+use super::plan::kinds::Fault;
+use super::platform::network::{Damage, Kind};
+use super::platform::{Slot, ms};
+use super::world::World;
+use super::world::event::{Event, FaultEvent, Mend};
 
-/// A kind of fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Fault {
-    /// Messages and calls are lost.
-    Loss,
-    /// Messages come twice.
-    Duplicates,
-    /// Messages come very late, after those that were sent later.
-    Stragglers,
-    /// The link between two nodes is cut in one direction.
-    CutOneWay,
-    /// Two groups of nodes do not hear each other.
-    Partition,
-    /// A node is cut off from the other nodes in both directions.
-    Isolate,
-    /// Messages between two nodes are slow.
-    SlowLink,
-    /// One kind of message does not reach a node.
-    Filter,
-    /// The files of snapshots are cut short on their way, or a bit of them flips, on their way or
-    /// once they are there.
-    SnapshotDamage,
-    /// A process stands still.
-    Pause,
-    /// One thread of a process stands still.
-    Stall,
-    /// A process ends.
-    Kill,
-    /// A process ends between two effects of a turn.
-    KillMidTurn,
-    /// A machine loses power.
-    PowerLoss,
-    /// A machine loses power between two effects of a turn.
-    PowerLossMidTurn,
-    /// All machines lose power.
-    Blackout,
-    /// A disk is a hundred times slower.
-    SlowDisk,
-    /// A sync of the log fails.
-    FailedSync,
-    /// A write or a sync of the engine fails, and so do all after it.
-    FailedEngine,
-    /// A disk is full: there is no room for the log, or for the engine.
-    FullDisk,
-    /// A bit flips in the raft log while its node does not run, or a segment's tail is zeroed.
-    BitFlip,
-    /// A part of a file of the engine cannot be read: a bit has flipped, or the disk returns EIO.
-    FileDamage,
-    /// A machine is lost with its data, and a new machine takes its place.
-    Wipe,
-    /// A monotonic clock jumps ahead.
-    ClockJump,
-    /// A wall clock is set.
-    WallJump,
-    /// A wall clock stops.
-    WallStop,
-}
-
-impl Fault {
-    /// Every kind of fault.
-    pub const ALL: [Self; 26] = [
-        Self::Loss,
-        Self::Duplicates,
-        Self::Stragglers,
-        Self::CutOneWay,
-        Self::Partition,
-        Self::Isolate,
-        Self::SlowLink,
-        Self::Filter,
-        Self::SnapshotDamage,
-        Self::Pause,
-        Self::Stall,
-        Self::Kill,
-        Self::KillMidTurn,
-        Self::PowerLoss,
-        Self::PowerLossMidTurn,
-        Self::Blackout,
-        Self::SlowDisk,
-        Self::FailedSync,
-        Self::FailedEngine,
-        Self::FullDisk,
-        Self::BitFlip,
-        Self::FileDamage,
-        Self::Wipe,
-        Self::ClockJump,
-        Self::WallJump,
-        Self::WallStop,
-    ];
-
-    /// As it is written in lists.
-    pub fn name(self) -> String {
-        let mut name = String::new();
-        for letter in format!("{self:?}").chars() {
-            if letter.is_uppercase() && !name.is_empty() {
-                name.push('-');
-            }
-            name.extend(letter.to_lowercase());
-        }
-        name
+/// Plans the first fault and the first admin request.
+pub(crate) fn begin(world: &mut World) {
+    if !world.plan.faults.is_empty() {
+        // Some runs are disturbed during the bootstrap.
+        let at = if world.prng.one_in(4) { 10 } else { 4_000 };
+        world.later(ms(at), FaultEvent::Next);
     }
-
-    /// The kind of that name.
-    pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|fault| fault.name() == name)
+    if !world.plan.options.admin.is_empty() {
+        world.later(Duration::from_secs(2), FaultEvent::Admin);
     }
 }
 
-/// The end of a fault.
-#[derive(Clone, Debug)]
-pub(crate) enum Mend {
-    Loss,
-    Duplicates,
-    Stragglers,
-    Cut(Vec<(Slot, Slot)>),
-    SlowLink(Slot, Slot),
-    Filter,
-    Damage,
-    Disk(Slot),
-    Wipe(Slot),
-    Wall(Slot),
-}
-
-pub(crate) struct Faults {
-    pub(super) prng: Prng,
-    /// A sync was told to fail, or the disk is full, so the process may end by itself.
-    expected: BTreeSet<Slot>,
-    /// A bit was flipped.
-    pub(super) flipped: BTreeSet<Slot>,
-}
-
-impl Faults {
-    pub(crate) fn new(prng: Prng) -> Self {
-        Self { prng, expected: BTreeSet::new(), flipped: BTreeSet::new() }
-    }
-
-    /// Whether the process may end by itself.
-    pub(crate) fn is_expected(&self, slot: Slot) -> bool {
-        self.expected.contains(&slot)
-    }
-
-    pub(crate) fn may_be_damaged(&self, slot: Slot) -> bool {
-        self.flipped.contains(&slot)
+/// An event of the faults is due.
+pub(crate) fn happen(world: &mut World, event: FaultEvent) {
+    match event {
+        FaultEvent::Next => world.fault(),
+        FaultEvent::Mend(mend) => world.mend(mend),
+        FaultEvent::Admin => world.admin(),
+        FaultEvent::AdminOn(slot) => world.something_on(slot),
+        FaultEvent::AdminOf(region) => world.admin_of(region),
+        FaultEvent::MergeAgain(region, tries) => world.merge_again(region, tries),
+        FaultEvent::CutRegion(region) => world.cut_region(region),
+        FaultEvent::Withdraw(whole, range, store) => world.withdraw(whole, &range, store),
+        FaultEvent::CutOff(slot) => world.cut_off(slot),
+        FaultEvent::HandOver(region, to) => world.hand_over(region, to),
     }
 }
 
 impl World {
+    fn later(&mut self, delay: Duration, event: FaultEvent) {
+        self.queue.after(delay, Event::Fault(event));
+    }
+
     /// The next fault.
-    pub(crate) fn fault(&mut self) {
+    fn fault(&mut self) {
         if self.healing || self.plan.faults.is_empty() {
             return;
         }
         let pause = self.plan.fault_interval;
         let jitter = self.faults.prng.below(pause.as_nanos() as u64);
-        self.queue.after(pause / 2 + Duration::from_nanos(jitter), Event::Fault);
+        self.later(pause / 2 + Duration::from_nanos(jitter), FaultEvent::Next);
         let at = self.faults.prng.below(self.plan.faults.len() as u64) as usize;
         let fault = self.plan.faults[at];
         if self.inflict(fault) {
@@ -194,20 +89,14 @@ impl World {
         self.faults.prng.below(self.nodes.len() as u64) as usize
     }
 
-    /// How long a fault lasts.
-    fn some_time(&mut self) -> Duration {
-        let most = [300, 1_500, 4_000, 12_000][self.faults.prng.below(4) as usize];
-        ms(1 + self.faults.prng.below(most))
-    }
-
     fn mend_later(&mut self, mend: Mend) -> bool {
         let after = self.some_time();
-        self.queue.after(after, Event::Mend(mend));
+        self.later(after, FaultEvent::Mend(mend));
         true
     }
 
     /// Does it, if it can be done now.
-    pub(crate) fn inflict(&mut self, fault: Fault) -> bool {
+    fn inflict(&mut self, fault: Fault) -> bool {
         let slot = self.some_node();
         let runs = self.nodes[slot].process.is_some();
         match fault {
@@ -274,7 +163,7 @@ impl World {
             Fault::ClockJump => {
                 let by = self.some_time();
                 self.nodes[slot].clock.jump(by);
-                self.etcd.iter().for_each(|etcd| etcd.clock_jumped(by));
+                self.faults.clock_jumps += by;
                 true
             }
             Fault::WallJump => {
@@ -367,7 +256,7 @@ impl World {
     fn admin_soon(&mut self, slot: Slot) {
         self.admin_on(slot);
         let soon = ms(5 + self.faults.prng.below(60));
-        self.queue.after(soon, Event::AdminOn(slot));
+        self.later(soon, FaultEvent::AdminOn(slot));
     }
 
     /// Where much is not synced a loss of power takes much, now and then.
@@ -417,97 +306,8 @@ impl World {
         }
     }
 
-    /// After so many more writes the node's engine fails, and it stops.
-    pub(crate) fn fail_engine(&mut self, slot: Slot, writes: u64) {
-        self.faults.expected.insert(slot);
-        self.nodes[slot].machine.engine.fail_after(writes);
-    }
-
-    /// Nodes like to end right after they promised something, or where something is half done: one
-    /// time in so many.
-    pub(crate) fn tempted(&mut self, slot: Slot, times: u64) {
-        let power = self.plan.faults.contains(&Fault::PowerLossMidTurn);
-        let may = power || self.plan.faults.contains(&Fault::KillMidTurn);
-        if may && !self.healing && self.faults.prng.one_in(times) {
-            let effects = self.faults.prng.below(4) as u32;
-            self.nodes[slot].doomed.get_or_insert((effects, power));
-        }
-    }
-
-    /// The process ends; the power may go too. It starts again after a while.
-    pub(crate) fn crash(&mut self, slot: Slot, power: bool) {
-        let now = self.now();
-        self.trace.line(now, Some(slot), None, "crash", || format!("power loss: {power}"));
-        let node = &mut self.nodes[slot];
-        node.life += 1;
-        node.doomed = None;
-        node.stalled = None;
-        node.paused_until = base::Instant::ZERO;
-        self.executor.kill(Owner::Node(slot));
-        if let Some(mut process) = node.process.take() {
-            let writes = process.core.as_mut().filter(|core| !core.log_inbox.is_empty());
-            if let Some(core) = writes.filter(|_| power && self.faults.prng.one_in(2)) {
-                // A write was pending: part of the data may reach the disk, but without a sync.
-                node.machine.disk.fail_syncs_after(0);
-                core.writer.turn(&mut core.log_inbox, &mut store::LogOutbox::default());
-            }
-        }
-        node.machine.disk.repair_syncs();
-        node.machine.end(power.then_some(&mut self.faults.prng));
-        self.faults.expected.remove(&slot);
-        self.restart_later(slot);
-    }
-
-    /// The process starts again after a while.
-    pub(crate) fn restart_later(&mut self, slot: Slot) {
-        self.executor.kill(Owner::Node(slot));
-        let node = &mut self.nodes[slot];
-        if node.process.take().is_some() {
-            node.life += 1;
-            node.machine.end(None);
-        }
-        let life = node.life;
-        if node.held {
-            return;
-        }
-        let after = match self.faults.prng.one_in(4) {
-            _ if self.healing => ms(200),
-            // Before anybody has noticed.
-            true => ms(1 + self.faults.prng.below(60)),
-            false => self.some_time(),
-        };
-        self.queue.after(after, Event::Start(slot, life));
-    }
-
-    /// The node says that it cannot go on.
-    pub(crate) fn stop_on(&mut self, slot: Slot, text: &str) {
-        let now = self.now();
-        self.trace.line(now, Some(slot), None, "stop", || text.to_owned());
-        assert!(!names_damage(text), "no node stops for a damaged file: node {slot}: {text}");
-        let room = self.nodes[slot].machine.disk.available(Path::new("log"));
-        let expected = self.faults.expected.contains(&slot)
-            || self.faults.flipped.contains(&slot)
-            || room.is_ok_and(|room| room < u64::MAX);
-        assert!(expected, "no node fails by itself: node {slot}: {text}");
-        // After a failed sync nobody knows what is on the disk.
-        self.crash(slot, true);
-    }
-
-    /// Marks the node's disk as unusable: a new machine will take the node's place.
-    pub(crate) fn is_damaged(&mut self, slot: Slot) {
-        self.executor.kill(Owner::Node(slot));
-        let node = &mut self.nodes[slot];
-        if node.process.take().is_some() {
-            node.life += 1;
-        }
-        node.damaged = true;
-        self.faults.flipped.remove(&slot);
-        let after = if self.healing { ms(100) } else { self.some_time() };
-        self.queue.after(after, Event::Mend(Mend::Wipe(slot)));
-    }
-
     /// A fault ends.
-    pub(crate) fn mend(&mut self, mend: Mend) {
+    fn mend(&mut self, mend: Mend) {
         match mend {
             Mend::Loss => self.network.loss = None,
             Mend::Duplicates => self.network.duplicates = None,
@@ -524,21 +324,5 @@ impl World {
             Mend::Wipe(slot) => self.wipe(slot),
             Mend::Wall(slot) => self.nodes[slot].clock.set_wall(0),
         }
-    }
-
-    fn wipe(&mut self, slot: Slot) {
-        let node = &mut self.nodes[slot];
-        if !node.damaged {
-            return;
-        }
-        node.damaged = false;
-        node.machine = Machine::new();
-        node.disk_factor = 1;
-        self.damage.wiped(slot);
-        if let Some(store) = node.store_id.take() {
-            self.stores.remove(&store);
-            self.lost_stores.insert(store);
-        }
-        self.start(slot);
     }
 }

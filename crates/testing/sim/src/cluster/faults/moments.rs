@@ -1,4 +1,4 @@
-//! Disturbances that hit transactions at the worst moment, in some of the rough runs.
+//! Disturbances that hit at the worst moment. Those of transactions come in some of the rough runs:
 //!
 //! | moment | disturbance |
 //! | --- | --- |
@@ -8,32 +8,40 @@
 //! In the second case the commit's locks stay in memory for long, and replica reads arrive
 //! meanwhile.
 
-use std::time::Duration;
-
 use base::RegionId;
 
-use crate::cluster::admin::AdminKind;
-use crate::cluster::event::{Actor, Slot};
-use crate::cluster::faults::Fault;
-use crate::cluster::world::{World, ms};
+use crate::cluster::nodes::Actor;
+use crate::cluster::plan::kinds::{AdminKind, Fault};
+use crate::cluster::platform::{Slot, ms};
+use crate::cluster::world::World;
+use crate::cluster::world::event::Moment;
 
 /// Of so many commits that need no second phase one is shown for long.
 const SHOWN: u64 = 6;
 
+/// Of so many granted votes one is followed by an end of the process, where there may be one; and
+/// the same for operations that are half done, and for files that are dropped.
+const VOTES: u64 = 24;
+const HALVES: u64 = 16;
+const DROPS: u64 = 3;
+
+/// What may go wrong at each moment.
+pub(crate) fn on_moment(world: &mut World, slot: Slot, moment: Moment<'_>) {
+    match moment {
+        Moment::Voted => world.tempted(slot, VOTES),
+        Moment::HalfDone => world.tempted(slot, HALVES),
+        Moment::FileDropped => world.tempted(slot, DROPS),
+        Moment::Arrives(message) => world.in_doubt(slot, message),
+        Moment::JobDone(result) => world.job_done(result),
+        Moment::AsksForSpace(region) => world.merge_meanwhile(slot, region),
+        Moment::ReaderStalls(view) => world.meanwhile(slot, view),
+        Moment::Read(region) => world.looked_at(slot, region),
+        Moment::CommitComputed => world.shows_locks(slot),
+        Moment::DiskChecked => world.look_at_damage(slot),
+    }
+}
+
 impl World {
-    /// After how many looks one is followed by another leader; never if zero.
-    fn restless(&self) -> u64 {
-        self.plan.txn.filter(|_| !self.healing).map_or(0, |plan| plan.restless)
-    }
-
-    /// How late a new leader asks the placement driver what anybody may have read.
-    pub(crate) fn late_to_sync(&mut self) -> Duration {
-        match self.restless() {
-            0 => Duration::ZERO,
-            _ => ms(self.prng.below(400)),
-        }
-    }
-
     /// Called after a client has read from a region led here and may rely on the result. Often
     /// transfers leadership to a replica that does not know of the read.
     pub(super) fn looked_at(&mut self, slot: Slot, region: RegionId) {
@@ -53,7 +61,7 @@ impl World {
     }
 
     /// Somebody shows locks from now on until they are applied: often that takes long.
-    pub(crate) fn shows_locks(&mut self, slot: Slot) {
+    pub(super) fn shows_locks(&mut self, slot: Slot) {
         let anywhere = self.plan.txn.is_some_and(|plan| plan.anywhere > 0);
         let may = anywhere && !self.healing && self.plan.faults.contains(&Fault::Stall);
         if !may || !self.prng.one_in(SHOWN) {
@@ -62,6 +70,17 @@ impl World {
         let until = self.now() + ms(10 + self.prng.below(150));
         for other in (0..self.nodes.len()).filter(|other| *other != slot) {
             self.nodes[other].stalled = Some((Actor::Log, until));
+        }
+    }
+
+    /// Nodes like to end right after they promised something, or where something is half done: one
+    /// time in so many.
+    pub(super) fn tempted(&mut self, slot: Slot, times: u64) {
+        let power = self.plan.faults.contains(&Fault::PowerLossMidTurn);
+        let may = power || self.plan.faults.contains(&Fault::KillMidTurn);
+        if may && !self.healing && self.faults.prng.one_in(times) {
+            let effects = self.faults.prng.below(4) as u32;
+            self.nodes[slot].doomed.get_or_insert((effects, power));
         }
     }
 }

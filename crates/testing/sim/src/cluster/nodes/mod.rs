@@ -1,110 +1,27 @@
-//! The process on a node: the actors of a store with their inboxes, and the node's service, which
-//! surrounds the actors in production.
+//! The process on a node: the actors of a store with their inboxes, and the node's services, which
+//! surround the actors in production.
+
+pub(crate) mod actors;
+pub(crate) mod network;
+pub(crate) mod runtime;
+pub(crate) mod services;
 
 use std::collections::{BTreeSet, VecDeque};
-use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use base::{Instant, KeyRange, Prng, StoreId, Term};
-use encryption::Keyring;
-use storage::disk::MemoryDisk;
-use storage::encrypted::EncryptedDisk;
-use storage::engine::{GarbageRule, MemoryEngine};
-use storage::log::{LogError, LogOptions, LogReader, Preparer, RaftLog};
+use base::{Instant, KeyRange, RegionId, StoreId, Term};
+use storage::log::{LogReader, Preparer, RaftLog};
 use store::import::ImportDir;
 use store::snapshot::SnapshotDir;
-use store::{
-    Applier, DiskSpace, Job, LogWrite, LogWriter, Recovered, RegionViews, Shard, ShardConfig,
-    WriteResult,
-};
+use store::{Applier, DiskSpace, Job, Lane, LogWrite, LogWriter, RegionViews, Shard, ShardConfig};
+use txn::gc::Sweep;
 
-use super::boot::Boot;
-use super::calls::Calls;
-use super::clock::Clock;
-use super::drive::crew::{Appliers, Shards};
-use super::event::{Actor, Slot};
+use self::actors::{Appliers, Shards};
+use self::services::Calls;
 use super::plan::Plan;
-use super::txn::Collecting;
-
-/// Length of a segment of the raft log: short, so that segments come and go.
-const SEGMENT_BYTES: u64 = 16 << 10;
-
-/// Answers of the store that somebody waits for, by number.
-#[derive(Clone, Default)]
-pub(crate) struct Results(Arc<Mutex<Vec<(u64, WriteResult)>>>);
-
-impl Results {
-    pub(crate) fn push(&self, number: u64, result: WriteResult) {
-        self.0.lock().expect("one thread").push((number, result));
-    }
-
-    /// All that came since the last time.
-    pub(crate) fn take(&self) -> Vec<(u64, WriteResult)> {
-        std::mem::take(&mut *self.0.lock().expect("one thread"))
-    }
-}
-
-/// The state that outlives a process: the disk and the engine.
-#[derive(Clone)]
-pub(crate) struct Machine {
-    pub(crate) disk: MemoryDisk,
-    pub(crate) engine: MemoryEngine,
-    /// Empty, unless the seed has encrypted disks.
-    pub(crate) keys: Arc<Keyring>,
-    /// The disk as snapshots and imports see it.
-    files: Arc<EncryptedDisk>,
-}
-
-impl Machine {
-    pub(crate) fn new() -> Self {
-        let (disk, keys) = (MemoryDisk::new(), Arc::new(Keyring::seeded(0)));
-        let files =
-            Arc::new(EncryptedDisk::new(Arc::new(disk.clone()), Path::new("snap"), keys.clone()));
-        Self { disk, engine: MemoryEngine::with_disk(files.clone()), keys, files }
-    }
-
-    /// The same with a copy of the disk, from which to open a second log.
-    pub(crate) fn with_copied_disk(&self) -> Self {
-        Self { disk: self.disk.image(), ..self.clone() }
-    }
-
-    /// The same, where this may be dropped.
-    pub(crate) fn with_garbage(self, garbage: Arc<dyn GarbageRule>) -> Self {
-        Self { engine: self.engine.with_garbage(garbage), ..self }
-    }
-
-    pub(crate) fn open_log(&self, salt: u64) -> Result<RaftLog, LogError> {
-        let options = LogOptions { segment_bytes: SEGMENT_BYTES, salt, ..LogOptions::default() };
-        RaftLog::open_with_keys(
-            Arc::new(self.disk.clone()),
-            self.keys.clone(),
-            Path::new("log"),
-            options,
-        )
-    }
-
-    /// The folder of snapshots, swept but for those that are still to be installed.
-    pub(crate) fn open_folder(
-        &self,
-        recovered: &Recovered,
-    ) -> Result<SnapshotDir, store::snapshot::SnapshotError> {
-        SnapshotDir::open(self.files.clone(), Path::new("snap"), &recovered.installing())
-    }
-
-    /// The process ends; the power may go too.
-    pub(crate) fn end(&self, power: Option<&mut Prng>) {
-        match power {
-            Some(prng) => {
-                self.disk.power_loss(prng);
-                self.engine.power_loss(prng);
-            }
-            None => {
-                self.disk.kill();
-                self.engine.kill();
-            }
-        }
-    }
-}
+use super::platform::Slot;
+use super::platform::clock::Clock;
+use super::platform::machine::Machine;
 
 /// A place with a machine, on which a process runs or does not.
 pub(crate) struct Node {
@@ -255,4 +172,62 @@ impl Core {
             }
         }
     }
+}
+
+/// The parts of a node that take turns, each on a thread of its own in production.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Actor {
+    Shard,
+    Log,
+    Applier,
+    Disk,
+    Build,
+    Check,
+    Range,
+}
+
+impl Actor {
+    pub(crate) const ALL: [Self; 7] =
+        [Self::Shard, Self::Log, Self::Applier, Self::Disk, Self::Build, Self::Check, Self::Range];
+
+    pub(crate) fn of(lane: Lane) -> Self {
+        match lane {
+            Lane::Disk => Self::Disk,
+            Lane::Build => Self::Build,
+            Lane::Check => Self::Check,
+            Lane::Range => Self::Range,
+        }
+    }
+}
+
+/// How far the start is.
+pub(crate) enum Boot {
+    /// It asks whether there is a cluster to join.
+    Looking,
+    /// It asks for a store id.
+    Joining,
+    /// The replicas run, and the service goes through what is left of the start.
+    Starting,
+    /// It runs.
+    Ready,
+}
+
+impl Boot {
+    /// For people.
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Self::Looking => "looking",
+            Self::Joining => "joining",
+            Self::Starting => "starting",
+            Self::Ready => "ready",
+        }
+    }
+}
+
+/// The garbage collection in progress on a store.
+#[derive(Default)]
+pub(crate) struct Collecting {
+    /// Regions that are still to be swept.
+    pub(crate) rest: VecDeque<RegionId>,
+    pub(crate) sweep: Option<Sweep>,
 }

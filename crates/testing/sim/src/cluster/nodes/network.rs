@@ -8,8 +8,8 @@ use base::StoreId;
 use client::{LinkError, StoreReply, StoreRequest};
 use external::Storage;
 use futures_util::future::{BoxFuture, ready};
-use futures_util::stream::{self, BoxStream};
-use futures_util::{Stream, StreamExt};
+use futures_util::stream::BoxStream;
+use futures_util::{Stream, StreamExt, stream};
 use node::Network;
 use node::network::{Failure, Inbound, PlacementAnswer, PlacementCall};
 use proto::backup::storage_backend::Backend;
@@ -20,9 +20,10 @@ use proto::pontoonpb::{FollowRequest, FollowResponse, WorkRequest, WorkResponse}
 use proto::{import_sstpb, kvrpcpb, metapb, pdpb};
 use tokio::sync::mpsc;
 
-use super::backups::{Errand, Shelf};
-use super::event::{Reply, Reports, Request};
-use super::txn::{News, Port};
+use crate::cluster::platform::bucket::Bucket;
+use crate::cluster::platform::errand::Errand;
+use crate::cluster::platform::executor::{News, Port};
+use crate::cluster::platform::messages::{Reply, Reports, Request};
 
 /// A call to the placement driver that is not answered in this time is sent again.
 const CALL_PATIENCE: Duration = Duration::from_millis(1_500);
@@ -43,7 +44,7 @@ const STREAM_PATIENCE: Duration = Duration::from_secs(2);
 pub(crate) struct NodeNetwork {
     pub(crate) port: Port,
     /// The bucket of a run with backups.
-    pub(crate) shelf: Option<Shelf>,
+    pub(crate) bucket: Option<Bucket>,
 }
 
 /// Carries messages to a store, in their order, until one is lost or nobody takes them there.
@@ -136,8 +137,8 @@ impl Network for NodeNetwork {
     }
 
     fn storage(&self, backend: &Backend) -> Result<Arc<dyn Storage>, String> {
-        match (&self.shelf, backend) {
-            (Some(shelf), Backend::S3(s3)) => Ok(shelf.open(&s3.prefix, &self.port)),
+        match (&self.bucket, backend) {
+            (Some(bucket), Backend::S3(s3)) => Ok(bucket.open(&s3.prefix, &self.port)),
             _ => Err("the run has no such storage".to_owned()),
         }
     }

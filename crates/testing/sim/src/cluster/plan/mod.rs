@@ -1,115 +1,25 @@
 //! The parameters that a seed decides before the run: sizes, counts and fault conditions.
 
-use std::collections::BTreeSet;
+pub(crate) mod backups;
+pub(crate) mod kinds;
+#[cfg(feature = "mutations")]
+pub(crate) mod mutation;
+pub(crate) mod options;
+pub(crate) mod totals;
+pub(crate) mod txn;
+
 use std::time::Duration;
 
+use ::txn::ApiVersion;
 use base::Prng;
+use placement::etcd::Limits;
 use store::ShardConfig;
 use store::split_check::SplitConfig;
-use txn::ApiVersion;
 
-use super::admin::AdminKind;
-use super::backups::BackupPlan;
-use super::faults::Fault;
-use super::scenarios::Story;
-use super::txn::TxnPlan;
-
-/// How a run goes, beside its seed.
-#[derive(Clone, Debug)]
-pub struct Options {
-    /// Virtual time of clients and faults; healing comes after it.
-    pub duration: Duration,
-    /// Nodes; `None`: the seed decides.
-    pub nodes: Option<usize>,
-    /// Clients; `None`: the seed decides.
-    pub clients: Option<usize>,
-    /// Kinds of faults that may happen. Empty: none.
-    pub faults: BTreeSet<Fault>,
-    /// Kinds of admin request made in addition to the placement driver's orders.
-    pub admin: BTreeSet<AdminKind>,
-    /// Entries after which a log shrinks; `None`: the seed decides.
-    pub log_entries_max: Option<u64>,
-    /// Ticks after which an idle group sleeps, zero: never; `None`: the seed decides.
-    pub sleep_ticks: Option<u32>,
-    /// Time between two calls of a client; `None`: the seed decides.
-    pub think: Option<Duration>,
-    /// One message in so many is lost from the first to the last fault; `None`: only while
-    /// [`Fault::Loss`] lasts.
-    pub loss: Option<u64>,
-    /// Whether there are transactional clients; `None`: the seed decides.
-    pub transactions: Option<bool>,
-    /// Whether there are clients of etcd; `None`: the seed decides.
-    pub etcd: Option<bool>,
-    /// Whether the disks are encrypted; `None`: the seed decides.
-    pub encryption: Option<bool>,
-    /// Whether the engines' write-ahead logs go off now and then; `None`: the seed decides.
-    pub unlogged: Option<bool>,
-    /// The clients are those of backups, and a second cluster is restored.
-    pub backups: bool,
-    /// The clients watch changes, and a second cluster is restored to a point in time.
-    pub changes: bool,
-    /// Whether each applied state is compared, or one in eight.
-    pub thorough: bool,
-    /// A story that replaces the seeded clients, admin traffic and faults; `None`: no story.
-    pub story: Option<Story>,
-    /// Which lines to print.
-    pub trace: Option<super::TraceFilter>,
-    /// The rule that is broken, to see that the checks find it.
-    #[cfg(feature = "mutations")]
-    pub breaks: Option<super::Mutation>,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self {
-            duration: Duration::from_secs(60),
-            nodes: None,
-            clients: None,
-            faults: Fault::ALL.into_iter().collect(),
-            admin: AdminKind::ALL.into_iter().collect(),
-            log_entries_max: None,
-            sleep_ticks: None,
-            think: None,
-            loss: None,
-            transactions: None,
-            etcd: None,
-            encryption: None,
-            unlogged: None,
-            backups: false,
-            changes: false,
-            thorough: true,
-            story: None,
-            trace: None,
-            #[cfg(feature = "mutations")]
-            breaks: None,
-        }
-    }
-}
-
-impl Options {
-    /// Clients of etcd, and little else to spend time on.
-    pub fn etcd() -> Self {
-        Self { etcd: Some(true), transactions: Some(false), clients: Some(1), ..Self::default() }
-    }
-
-    /// Five nodes as they are configured by themselves (idle groups sleep after two seconds), with
-    /// twenty clients; nothing fails, and regions change as the cluster wants it alone: what the
-    /// speed of the simulator is told by.
-    pub fn calm() -> Self {
-        Self {
-            nodes: Some(5),
-            clients: Some(20),
-            faults: BTreeSet::new(),
-            sleep_ticks: Some(20),
-            think: Some(Duration::from_secs(1)),
-            transactions: Some(false),
-            etcd: Some(false),
-            admin: BTreeSet::new(),
-            thorough: false,
-            ..Self::default()
-        }
-    }
-}
+use self::backups::BackupPlan;
+use self::kinds::Fault;
+use self::options::Options;
+use self::txn::TxnPlan;
 
 /// The parameters derived from the seed and the options.
 #[derive(Clone, Debug)]
@@ -158,6 +68,8 @@ pub(crate) struct Plan {
     /// Transactional clients, where the options want them.
     pub(crate) txn: Option<TxnPlan>,
     pub(crate) backups: Option<BackupPlan>,
+    /// The limits of etcd's API on every node, where it has clients.
+    pub(crate) etcd: Option<Limits>,
 }
 
 /// Patience with one call.
@@ -233,6 +145,7 @@ impl Plan {
             shards: pick(prng, &[1, 2, 3, 8]) as usize,
             appliers: pick(prng, &[1, 2, 3, 8]) as usize,
             backups: None,
+            etcd: None,
             options: options.clone(),
         };
         let calm = options.faults.is_empty();
@@ -275,6 +188,11 @@ impl Plan {
             // Half of the stores have room for a few entries.
             backlog_bytes_max: if seed.is_multiple_of(2) { 64 << 20 } else { 1 << 10 },
             catch_up_bytes_max: if seed.is_multiple_of(2) { 16 << 20 } else { 1 << 10 },
+            #[cfg(feature = "mutations")]
+            breaks: match self.options.breaks {
+                Some(mutation::Mutation::Raft(broken)) => Some(broken),
+                _ => None,
+            },
             seed,
             ..ShardConfig::default()
         }

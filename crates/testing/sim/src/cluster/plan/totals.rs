@@ -5,9 +5,7 @@ use std::fmt;
 
 use store::ShardInput;
 
-use super::admin::AdminKind;
-use super::etcd::EtcdCounts;
-use super::faults::Fault;
+use super::kinds::{AdminKind, Fault};
 
 /// Counts of one run, or of many.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -348,5 +346,62 @@ impl fmt::Display for Totals {
         writeln!(f, "admin: {}", admin.collect::<Vec<_>>().join(", "))?;
         let faults = self.faults.iter().map(|(fault, count)| format!("{} {count}", fault.name()));
         write!(f, "faults: {}", faults.collect::<Vec<_>>().join(", "))
+    }
+}
+
+/// Counts of runs with etcd's clients.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct EtcdCounts {
+    /// Revisions that the model computed.
+    pub revisions: u64,
+    /// Those that were written by a call without an answer.
+    pub unanswered: u64,
+    /// Answers that were compared with the model.
+    pub answers: u64,
+    /// Reads that a node answered while it did not lead.
+    pub follower_reads: u64,
+    /// Events of watches that were compared with the model.
+    pub events: u64,
+    /// Watches that ended for a compaction.
+    pub cancelled: u64,
+    /// Idle watches that outlived a compaction.
+    pub outlived: u64,
+    /// Renewals of leases.
+    pub renewals: u64,
+    /// Leases that ran out with keys.
+    pub expired: u64,
+    /// Reads of a user that were judged, and compared with the model of permissions.
+    pub judged: u64,
+    /// Times that logins were switched on.
+    pub enabled: u64,
+}
+
+impl EtcdCounts {
+    pub(crate) fn add(&mut self, other: &Self) {
+        self.revisions += other.revisions;
+        self.unanswered += other.unanswered;
+        self.answers += other.answers;
+        self.follower_reads += other.follower_reads;
+        self.events += other.events;
+        self.cancelled += other.cancelled;
+        self.outlived += other.outlived;
+        self.renewals += other.renewals;
+        self.expired += other.expired;
+        self.judged += other.judged;
+        self.enabled += other.enabled;
+    }
+}
+
+impl fmt::Display for EtcdCounts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { revisions, unanswered, answers, follower_reads, events, .. } = self;
+        let Self { cancelled, outlived, renewals, expired, judged, enabled, .. } = self;
+        write!(
+            f,
+            "etcd: revisions {revisions} ({unanswered} without an answer), answers {answers} \
+             ({follower_reads} of followers); watch events {events}, watches compacted \
+             {cancelled}, idle across a compaction {outlived}; leases renewed {renewals}, \
+             expired {expired}; logins switched on {enabled}, reads judged {judged}"
+        )
     }
 }

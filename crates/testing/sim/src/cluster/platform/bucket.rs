@@ -6,16 +6,12 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use backup::{BackupError, Destination, Destinations};
 use base::{Instant, Prng};
 use bytes::Bytes;
 use external::{Answer, MemoryStorage, Page, Part, Storage, StorageError};
-use proto::backup::storage_backend::Backend;
-use proto::backup::{S3, StorageBackend};
 
-use super::Client;
-use crate::cluster::txn::Port;
-use crate::cluster::world::ms;
+use super::executor::Port;
+use super::ms;
 
 /// One call in so many begins an outage, where there are faults at all.
 const OUTAGES: u64 = 300;
@@ -25,7 +21,7 @@ const PAGE_ENTRIES: usize = 10;
 
 /// The places of a run, by prefix. Clones are the same bucket.
 #[derive(Clone)]
-pub(crate) struct Shelf(Arc<Mutex<State>>);
+pub(crate) struct Bucket(Arc<Mutex<State>>);
 
 struct State {
     places: BTreeMap<String, MemoryStorage>,
@@ -35,14 +31,14 @@ struct State {
     away_until: Instant,
 }
 
-impl fmt::Debug for Shelf {
+impl fmt::Debug for Bucket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Shelf")
+        f.write_str("Bucket")
     }
 }
 
-impl Shelf {
-    pub(super) fn new(mut prng: Prng) -> Self {
+impl Bucket {
+    pub(crate) fn new(mut prng: Prng) -> Self {
         let faults = [0, 10, 50][prng.below(3) as usize];
         Self(Arc::new(Mutex::new(State {
             places: BTreeMap::new(),
@@ -57,11 +53,11 @@ impl Shelf {
     }
 
     /// The time of the next cluster begins anew.
-    pub(super) fn end_outage(&self) {
+    pub(crate) fn end_outage(&self) {
         self.state().away_until = Instant::ZERO;
     }
 
-    pub(super) fn prefixes(&self) -> Vec<String> {
+    pub(crate) fn prefixes(&self) -> Vec<String> {
         self.state().places.keys().cloned().collect()
     }
 
@@ -75,7 +71,7 @@ impl Shelf {
             objects
         });
         let objects = if folder.is_empty() { objects.clone() } else { objects.within(folder) };
-        Arc::new(Remote { objects, shelf: self.clone(), port: port.clone() })
+        Arc::new(Remote { objects, bucket: self.clone(), port: port.clone() })
     }
 
     /// How long a message takes, and whether the bucket is there.
@@ -91,7 +87,7 @@ impl Shelf {
 
 struct Remote {
     objects: MemoryStorage,
-    shelf: Shelf,
+    bucket: Bucket,
     port: Port,
 }
 
@@ -101,7 +97,7 @@ impl Remote {
         call: impl FnOnce() -> Answer<'a, T> + Send + 'a,
     ) -> Answer<'a, T> {
         Box::pin(async move {
-            let (delay, is_there) = self.shelf.weather(self.port.now());
+            let (delay, is_there) = self.bucket.weather(self.port.now());
             self.port.sleep(delay).await;
             if !is_there {
                 return Err(StorageError::Passing("the bucket is away".to_owned()));
@@ -137,22 +133,5 @@ impl Storage for Remote {
 
     fn delete<'a>(&'a self, name: &'a str) -> Answer<'a, ()> {
         self.travel(move || self.objects.delete(name))
-    }
-}
-
-impl Destinations for Client {
-    fn open(&self, name: &str) -> Result<Destination, BackupError> {
-        let prefix = name.trim_start_matches("s3://shelf/").to_owned();
-        Ok(Destination {
-            address: format!("s3://shelf/{prefix}"),
-            storage: self.plan.shelf.open(&prefix, &self.port),
-            backend: StorageBackend {
-                backend: Some(Backend::S3(S3 { prefix: prefix.clone(), ..S3::default() })),
-            },
-            name: prefix,
-            runtime: self.runtime(),
-            patience: backup::storage::RetryPolicy::of(Duration::from_secs(60)),
-            on_wait: Arc::new(|_| {}),
-        })
     }
 }

@@ -14,9 +14,10 @@ use std::time::Duration;
 
 use base::{Instant, StoreId};
 use client::StoreRequest;
+use futures_util::StreamExt;
 
-use crate::cluster::calls::Work;
-use crate::cluster::event::{CallId, Caller, Reply, Request, Slot};
+use super::Slot;
+use super::messages::{CallId, Caller, Reply, Request};
 
 /// A task, by number.
 pub(crate) type TaskId = u64;
@@ -379,3 +380,6 @@ impl Executor {
         waker.wake();
     }
 }
+
+/// Work for a thread that may wait for the disk.
+pub(crate) type Work = Box<dyn FnOnce() + Send>;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use base::Prng;
 use raft::Body;
 
-use super::event::Slot;
+use super::Slot;
 
 /// Kinds of raft messages that a filter can take out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use base::{Instant, RegionId};
 use store::{ApplyInput, ApplyOutbox, Job, LogStep, Outbox, RaftMessage, Report};
 
-use super::event::Slot;
+use super::Slot;
 use crate::raft::Said;
 
 /// Which lines are printed.

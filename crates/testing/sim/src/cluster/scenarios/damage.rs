@@ -9,8 +9,8 @@ use store::Condition;
 
 use super::script::{Script, view_on};
 use super::{Scenario, Told};
-use crate::cluster::event::Slot;
-use crate::cluster::world::{World, ms};
+use crate::cluster::platform::{Slot, ms};
+use crate::cluster::world::World;
 
 const STORIES: [Told; 10] = [
     ("a_damaged_leader_hands_over_and_is_repaired", 3, damaged_leader),
@@ -56,7 +56,7 @@ fn damage(script: &mut Script, slot: Slot, [start, key, end]: [&str; 3], removal
         KeyRange::new(keys::data_key(start.as_bytes()), keys::data_key(end.as_bytes()))
     };
     let unreadable = range(key, &format!("{key}\0"));
-    script.world.damage_file(slot, Cf::Default, range(start, end), unreadable, removal);
+    script.sim.world.damage_file(slot, Cf::Default, range(start, end), unreadable, removal);
 }
 
 /// How far the node is with the only damaged file of the region of `key`.
@@ -73,12 +73,12 @@ fn step(world: &World, slot: Slot, key: &str) -> Step {
 
 /// Has the node meet its damage, and returns within microseconds of the step.
 fn repair_until(script: &mut Script, slot: Slot, key: &str, wanted: Step) {
-    script.world.read_files(slot);
-    let limit = script.world.now() + ms(30_000);
-    while step(&script.world, slot, key) < wanted {
-        let now = script.world.now();
+    script.sim.world.read_files(slot);
+    let limit = script.sim.world.now() + ms(30_000);
+    while step(&script.sim.world, slot, key) < wanted {
+        let now = script.sim.world.now();
         assert!(now < limit, "liveness: no repair gets to {wanted:?}");
-        script.world.run_until(now + Duration::from_micros(50));
+        script.sim.run_until(now + Duration::from_micros(50));
     }
 }
 
@@ -91,7 +91,7 @@ fn until_repaired(script: &mut Script) {
 fn meet_damage(script: &mut Script, slot: Slot, value: &str) {
     for _ in 0..100 {
         assert_eq!(script.get("b").as_deref(), Some(value));
-        let engine = &script.world.nodes[slot].machine.engine;
+        let engine = &script.sim.world.nodes[slot].machine.engine;
         if !engine.damage().is_empty() || engine.damaged_files().is_empty() {
             return;
         }
@@ -102,7 +102,7 @@ fn meet_damage(script: &mut Script, slot: Slot, value: &str) {
 /// Reads all keys from the replicas on this node.
 fn read_on(script: &mut Script, slot: Slot, value: &str) {
     for key in KEYS {
-        let peer = view_on(&script.world, slot, key).expect("the node has all regions").peer;
+        let peer = view_on(&script.sim.world, slot, key).expect("the node has all regions").peer;
         script.transfer(key, peer.id);
         assert_eq!(script.get(key).as_deref(), Some(value), "key {key} on node {slot}");
     }
@@ -114,9 +114,9 @@ fn damaged_leader(script: &mut Script) {
         write(script, &value);
         let (slot, _) = script.leader("b");
         damage(script, slot, ["a", "b", "z"], removal);
-        let began = script.world.now();
+        let began = script.sim.world.now();
         meet_damage(script, slot, &value);
-        let took = script.world.now().since(began);
+        let took = script.sim.world.now().since(began);
         assert!(took <= ms(2_000), "a damaged key is read again within 2 s: {took:?}");
         until_repaired(script);
         read_on(script, slot, &value);
@@ -142,7 +142,8 @@ fn several_regions(script: &mut Script) {
     script.split("p");
     write(script, "v");
     let (slot, _) = script.leader("b");
-    let data = |script: &Script, key| view_on(&script.world, slot, key).map(|view| view.generation);
+    let data =
+        |script: &Script, key| view_on(&script.sim.world, slot, key).map(|view| view.generation);
     let before = ["b", "h", "x"].map(|key| data(script, key));
     damage(script, slot, ["b", "b", "i"], Removal::Drop);
     meet_damage(script, slot, "v");
@@ -175,7 +176,7 @@ fn two_replicas(script: &mut Script) {
         let slots = [script.leader("b").0, script.follower("b").0];
         damage(script, slots[0], ["a", "b", "z"], removal);
         damage(script, slots[1], ["a", "x", "z"], Removal::Drop);
-        script.world.read_all_files();
+        script.sim.world.read_all_files();
         until_repaired(script);
         slots.into_iter().for_each(|slot| read_on(script, slot, &value));
     }
@@ -188,16 +189,16 @@ fn sole_copy(script: &mut Script) {
     for peer in view.region.peers.iter().filter(|peer| peer.id != view.peer.id) {
         script.remove("b", peer.store_id);
     }
-    let life = script.world.nodes[slot].life;
+    let life = script.sim.world.nodes[slot].life;
     damage(script, slot, ["a", "b", "z"], Removal::Drop);
     assert!(!script.is_readable("b"), "the read of a damaged key fails");
     script.run(5_000);
-    assert_eq!(step(&script.world, slot, "b"), Step::Damaged, "a sole copy is kept");
+    assert_eq!(step(&script.sim.world, slot, "b"), Step::Damaged, "a sole copy is kept");
     assert_eq!(script.get("a").as_deref(), Some("v"));
     script.put("x", "written beside the damage");
-    assert_eq!(script.world.nodes[slot].life, life, "the node stays up");
+    assert_eq!(script.sim.world.nodes[slot].life, life, "the node stays up");
     // The errors were those of a loose cable.
-    script.world.nodes[slot].machine.engine.undo_damage();
+    script.sim.world.nodes[slot].machine.engine.undo_damage();
     until_repaired(script);
     assert_eq!(script.get("b").as_deref(), Some("v"));
     script.rule_members(false);
@@ -209,7 +210,7 @@ fn during_splits(script: &mut Script) {
         let ((led, view), (slot, _)) = (script.leader("b"), script.follower("b"));
         damage(script, slot, ["a", "b", "z"], Removal::Drop);
         repair_until(script, slot, "b", wanted);
-        script.world.ask_split(led, &view, vec![border.into()]);
+        script.sim.world.ask_split(led, &view, vec![border.into()]);
         script.split(border);
         script.well();
         read_on(script, slot, border);
@@ -240,14 +241,14 @@ fn system_region(script: &mut Script) {
     let (start, end) = keys::data_range(RegionId::SYSTEM, &KeyRange::all());
     let all = KeyRange::new(start, end);
     for removal in IN_PLACE {
-        let (slot, _) = script.world.leader_of(RegionId::SYSTEM).expect("all is well");
-        let life = script.world.nodes[slot].life;
-        script.world.damage_file(slot, Cf::Default, all.clone(), all.clone(), removal);
-        script.world.read_files(slot);
+        let (slot, _) = script.sim.world.leader_of(RegionId::SYSTEM).expect("all is well");
+        let life = script.sim.world.nodes[slot].life;
+        script.sim.world.damage_file(slot, Cf::Default, all.clone(), all.clone(), removal);
+        script.sim.world.read_files(slot);
         until_repaired(script);
         script.time();
         script.well();
-        assert_eq!(script.world.nodes[slot].life, life, "the node stays up");
+        assert_eq!(script.sim.world.nodes[slot].life, life, "the node stays up");
     }
 }
 

@@ -9,9 +9,9 @@ use proto::pdpb;
 
 use super::script::{Script, region_on};
 use super::{Scenario, Told};
-use crate::cluster::boot::header;
-use crate::cluster::event::Slot;
-use crate::cluster::txn::Owner;
+use crate::cluster::platform::Slot;
+use crate::cluster::platform::executor::Owner;
+use crate::cluster::platform::messages::header;
 use crate::cluster::world::World;
 
 const STORIES: [Told; 2] = [
@@ -50,10 +50,10 @@ fn recovery(script: &mut Script) {
     script.rule_members(true);
     script.split("g");
     script.split("p");
-    let (slot, _) = driver(&script.world).expect("all is well");
-    let system = script.world.nodes[slot].views().and_then(|views| views.get(RegionId::SYSTEM));
+    let (slot, _) = driver(&script.sim.world).expect("all is well");
+    let system = script.sim.world.nodes[slot].views().and_then(|views| views.get(RegionId::SYSTEM));
     let system = system.expect("the placement driver has a replica").region.clone();
-    let stores = script.world.stores.keys().copied();
+    let stores = script.sim.world.stores.keys().copied();
     let (left, lost): (Vec<_>, Vec<_>) = stores.partition(|id| system.peer_on(*id).is_some());
     place(script, "a", &left);
     place(script, "h", &[lost[0], lost[1], left[2]]);
@@ -63,12 +63,12 @@ fn recovery(script: &mut Script) {
     // The history allows no lost write, so the survivor gets all entries first.
     script.run(2_000);
     for store in &lost {
-        script.world.is_damaged(script.world.stores[store]);
+        script.sim.world.is_damaged(script.sim.world.stores[store]);
     }
     script.rule_members(false);
     script.run(21_000);
 
-    let (slot, host) = driver(&script.world).expect("it has lost no member");
+    let (slot, host) = driver(&script.sim.world).expect("it has lost no member");
     let begin = async move {
         let ids = pdpb::AllocIdRequest { header: header(), count: 100 };
         let end = host.write(|p| p.alloc_id(&ids)).await.expect("it has a majority").id + 1;
@@ -80,13 +80,13 @@ fn recovery(script: &mut Script) {
         });
         begun.expect("it still leads").expect("the stores are silent");
     };
-    script.world.executor.spawn(Owner::Node(slot), Box::pin(begin));
+    script.sim.world.executor.spawn(Owner::Node(slot), Box::pin(begin));
     let founder = |world: &World| {
         let mut slots = 0..world.nodes.len();
         slots.find(|slot| region_on(world, *slot, "x").is_some())
     };
     script.until("an empty region", |world| founder(world).is_some());
-    script.restart(founder(&script.world).expect("just seen"), true);
+    script.restart(founder(&script.sim.world).expect("just seen"), true);
     assert_eq!(script.get("x"), None);
     script.put("x", "new");
     assert_eq!(script.get("h").as_deref(), Some("rescued"));
@@ -109,10 +109,10 @@ fn growth(script: &mut Script) {
     };
     let store = (0..60_000).find_map(|_| {
         script.run(1);
-        promoted(&script.world)
+        promoted(&script.sim.world)
     });
-    let slot = script.world.stores[&store.expect("liveness: no learner is promoted")];
-    script.world.nodes[slot].held = true;
-    script.world.crash(slot, false);
+    let slot = script.sim.world.stores[&store.expect("liveness: no learner is promoted")];
+    script.sim.world.nodes[slot].held = true;
+    script.sim.world.crash(slot, false);
     script.put("k", "written without that store");
 }

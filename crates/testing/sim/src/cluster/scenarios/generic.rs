@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Scenario;
-use crate::cluster::{AdminKind, Fault, Options};
+use crate::cluster::plan::kinds::{AdminKind, Fault};
+use crate::cluster::plan::options::Options;
 
 /// Virtual seconds of clients and faults: three rounds of five.
 const SECONDS: u64 = 15;

@@ -3,15 +3,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::Scenario;
-use crate::cluster::{AdminKind, Fault, Options};
-
 use AdminKind::{Change, Merge, Split, Transfer};
 use Fault::{
     Blackout, ClockJump, CutOneWay, Duplicates, FailedEngine, FailedSync, Filter, Isolate, Kill,
     KillMidTurn, Loss, Partition, Pause, PowerLoss, PowerLossMidTurn, SlowDisk, SlowLink,
     SnapshotDamage, Stall, Stragglers,
 };
+
+use super::Scenario;
+use crate::cluster::plan::kinds::{AdminKind, Fault};
+use crate::cluster::plan::options::Options;
 
 /// Seeds per bug.
 const SEEDS: u64 = 4;

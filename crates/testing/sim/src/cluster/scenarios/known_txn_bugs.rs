@@ -3,14 +3,15 @@
 
 use std::time::Duration;
 
-use super::Scenario;
-use crate::cluster::{AdminKind, Fault, Options};
-
 use AdminKind::{Change, Merge, Split, Transfer};
 use Fault::{
     CutOneWay, Duplicates, Isolate, Kill, Loss, Partition, Pause, PowerLoss, PowerLossMidTurn,
     SlowDisk, Stall, Stragglers, WallJump,
 };
+
+use super::Scenario;
+use crate::cluster::plan::kinds::{AdminKind, Fault};
+use crate::cluster::plan::options::Options;
 
 /// Seeds per bug.
 const SEEDS: u64 = 4;

@@ -7,9 +7,9 @@ use store::{ReadFrom, RequestHeader};
 
 use super::script::{Script, region_on};
 use super::{Scenario, Told};
-use crate::cluster::event::{Actor, Slot};
-use crate::cluster::network::Kind;
-use crate::cluster::world::ms;
+use crate::cluster::nodes::Actor;
+use crate::cluster::platform::network::Kind;
+use crate::cluster::platform::{Slot, ms};
 
 const STORIES: [Told; 14] = [
     ("bug_07_a_source_that_knows_last_of_its_merge_8034", 3, known_last_at_home),
@@ -70,8 +70,8 @@ fn lead_x_on(script: &mut Script, slot: Slot) {
 
 /// The node applies nothing for so long. Returns when that ends.
 fn stall_applier(script: &mut Script, slot: Slot, milliseconds: u64) -> Instant {
-    let until = script.world.now() + ms(milliseconds);
-    script.world.nodes[slot].stalled = Some((Actor::Applier, until));
+    let until = script.sim.world.now() + ms(milliseconds);
+    script.sim.world.nodes[slot].stalled = Some((Actor::Applier, until));
     until
 }
 
@@ -85,10 +85,10 @@ fn known_last_at_home(script: &mut Script) {
     assert_eq!(script.get_by(1, "a").as_deref(), Some("v"), "a client knows where it was");
     let target = script.leader("x").1.region.clone();
     stall_applier(script, home, 3_000);
-    script.world.merge_into(home, &view, (*target).clone());
+    script.sim.world.merge_into(home, &view, (*target).clone());
     script
         .until("the target takes it over", |world| region_on(world, away, "a") == Some(target.id));
-    assert_ne!(region_on(&script.world, home, "a"), Some(target.id), "home does not know yet");
+    assert_ne!(region_on(&script.sim.world, home, "a"), Some(target.id), "home does not know yet");
     script.put("a", "later");
     assert_eq!(script.get_by(1, "a").as_deref(), Some("later"), "nobody reads what was before");
     script.well();
@@ -104,10 +104,10 @@ fn led_where_it_lags(script: &mut Script) {
     lead_x_on(script, away);
     let target = script.leader("x").1.region.clone();
     let until = stall_applier(script, away, 20_000);
-    script.world.merge_into(home, &view, (*target).clone());
+    script.sim.world.merge_into(home, &view, (*target).clone());
     script
         .until("another one takes it over", |world| region_on(world, home, "a") == Some(target.id));
-    assert!(script.world.now() < until, "nobody waits for whoever lags");
+    assert!(script.sim.world.now() < until, "nobody waits for whoever lags");
     script.put("a", "later");
     script.well();
     check_merged(script, &[("a", "later"), ("x", "v")]);
@@ -155,12 +155,15 @@ fn restart_between_merges(script: &mut Script) {
             let view = world.nodes[slow].views().and_then(|views| views.get(source.id));
             view.is_some_and(|view| view.region.epoch.version > source.epoch.version)
         });
-        script.world.nodes[slow].machine.engine.sync().expect("the disk works");
+        script.sim.world.nodes[slow].machine.engine.sync().expect("the disk works");
         let stalled_until = stall_applier(script, slow, 8_000);
         script.run(2_000);
         let value = format!("v{round}");
         script.put("b", &value);
-        assert!(script.world.now() < stalled_until, "a node that applies nothing took the lead");
+        assert!(
+            script.sim.world.now() < stalled_until,
+            "a node that applies nothing took the lead"
+        );
         script.merge("a", "x");
         // The log records the commit of the merge with the next entry.
         script.put("y", &value);
@@ -182,14 +185,14 @@ fn led_with_a_short_log(script: &mut Script) {
     let learner = add_learners(script);
     let (home, _) = script.leader("a");
     let (heir, _) = script.follower("a");
-    let mut voters = view.region.peers.iter().map(|peer| script.world.stores[&peer.store_id]);
+    let mut voters = view.region.peers.iter().map(|peer| script.sim.world.stores[&peer.store_id]);
     let third = voters.find(|slot| ![home, heir].contains(slot)).expect("three replicas");
     lead_x_on(script, third);
-    script.world.network.filter = Some((heir, Kind::Append));
+    script.sim.world.network.filter = Some((heir, Kind::Append));
     write_much(script);
     script.part(&[learner]);
     script.put("b", "the learner lacks this");
-    script.world.network.filter = None;
+    script.sim.world.network.filter = None;
     let view = script.leader("a").1;
     script.until("the snapshot is in", |world| {
         let theirs = world.nodes[heir].views().and_then(|views| views.get(view.region.id));
@@ -197,14 +200,14 @@ fn led_with_a_short_log(script: &mut Script) {
     });
     script.run(200);
     // The target's leader hears nothing of the merge, and cannot become the source's leader.
-    script.world.network.filter = Some((third, Kind::Append));
+    script.sim.world.network.filter = Some((third, Kind::Append));
     let target = script.leader("x").1.region.clone();
-    script.world.merge_into(home, &view, (*target).clone());
+    script.sim.world.merge_into(home, &view, (*target).clone());
     script.run(100);
     script.join();
     script.part(&[home]);
     script.run(4_000);
-    script.world.network.filter = None;
+    script.sim.world.network.filter = None;
     script.join();
     script.rule_members(false);
     script.well();
@@ -233,13 +236,13 @@ fn woken_by_a_write(script: &mut Script) {
     script.sleep_after(3);
     script.run(4_000);
     let (slow, _) = script.follower("a");
-    script.world.network.filter = Some((slow, Kind::Append));
+    script.sim.world.network.filter = Some((slow, Kind::Append));
     script.put("a", "later");
     script.run(100);
-    script.world.network.filter = None;
+    script.sim.world.network.filter = None;
     script.run(1_000);
     let led = script.leader("a").1;
-    let view = script.world.nodes[slow].views().and_then(|views| views.get(led.region.id));
+    let view = script.sim.world.nodes[slow].views().and_then(|views| views.get(led.region.id));
     assert_eq!(view.map(|view| view.applied), Some(led.applied), "the follower catches up");
 }
 
@@ -253,10 +256,10 @@ fn removed_while_asleep(script: &mut Script) {
     script.transfer("x", other.expect("each store has each region"));
     script.run(4_000);
     let (deaf, peer) = script.follower("a");
-    script.world.network.cut.insert((home, deaf));
+    script.sim.world.network.cut.insert((home, deaf));
     script.change("a", &[PeerChange::Remove(peer)]);
     script.join();
-    assert!(region_on(&script.world, deaf, "a").is_some(), "the follower has heard nothing");
+    assert!(region_on(&script.sim.world, deaf, "a").is_some(), "the follower has heard nothing");
     script.until("the follower leaves", |world| region_on(world, deaf, "a").is_none());
     script.rule_members(false);
     script.well();
@@ -267,14 +270,14 @@ fn reader_stands_still(script: &mut Script) {
     script.put("a", "v");
     let (home, view) = script.leader("a");
     let header = RequestHeader::new(view.region.id, view.peer, view.region.epoch);
-    let now = script.world.local(home);
-    let core = script.world.nodes[home].core().expect("the leader runs");
+    let now = script.sim.world.local(home);
+    let core = script.sim.world.nodes[home].core().expect("the leader runs");
     let permit = core.views.permit(&header, ReadFrom::Leader, now);
     let first = core.first_look(permit.expect("the write has renewed the lease"));
     let (_, successor) = script.follower("a");
     script.transfer("a", successor);
     script.remove("a", script.store(home));
-    let core = script.world.nodes[home].core().expect("the node runs on");
+    let core = script.sim.world.nodes[home].core().expect("the node runs on");
     assert!(core.look_again(&first, now).is_err(), "the reader's data are gone");
     script.rule_members(false);
 }
@@ -313,7 +316,7 @@ fn away_for_it_all(script: &mut Script) {
     write_much(script);
     script.join();
     script.well();
-    let left = script.world.nodes[away].views().and_then(|views| views.get(source));
+    let left = script.sim.world.nodes[away].views().and_then(|views| views.get(source));
     assert!(left.is_none(), "the source is gone: {left:?}");
     check_merged(script, &[("a", "v"), ("x", "v"), ("c039", "value")]);
 }
@@ -326,7 +329,7 @@ fn add_learners(script: &mut Script) -> Slot {
         let learner = script.new_learner(store_id);
         script.change(key, &[PeerChange::AddLearner(learner)]);
     }
-    script.world.stores[&store_id]
+    script.sim.world.stores[&store_id]
 }
 
 /// Learners of both regions on a store that is cut off then: they lack what is written since.
@@ -352,13 +355,13 @@ fn stops_while_it_learns(script: &mut Script) {
     two_regions(script);
     for i in 0..6 {
         let slow = follower_of_both(script);
-        script.world.network.filter = Some((slow, Kind::Append));
+        script.sim.world.network.filter = Some((slow, Kind::Append));
         let value = format!("v{i}");
         script.put("a", &value);
         let target = script.leader("x").1.region.clone();
         script.ask_merge("a", &target);
         script.run(400);
-        script.world.network.filter = None;
+        script.sim.world.network.filter = None;
         script.run(20 + 23 * i);
         script.restart(slow, i % 2 == 0);
         script.well();
@@ -383,7 +386,7 @@ fn step_by_step_while_asleep(script: &mut Script) {
         let pairs = [(a, b), (a, c), (b, c)];
         for step in 0..3 {
             let (one, other) = pairs[(order + step) % 3];
-            script.world.network.cut.extend([(one, other), (other, one)]);
+            script.sim.world.network.cut.extend([(one, other), (other, one)]);
             script.run(850);
         }
         script.join();

@@ -8,11 +8,13 @@ use storage::engine::Cf;
 use storage::keys;
 use store::RegionView;
 
-use crate::cluster::client::TRIES_MAX;
-use crate::cluster::event::Slot;
-use crate::cluster::history::{Done, Op};
-use crate::cluster::world::{World, ms};
-use crate::cluster::{Options, RunReport};
+use crate::cluster::checks::history::{Done, Op};
+use crate::cluster::plan::options::Options;
+use crate::cluster::platform::{Slot, ms};
+use crate::cluster::run::Simulation;
+use crate::cluster::run::heal::HEAL_LIMIT;
+use crate::cluster::workloads::raw::TRIES_MAX;
+use crate::cluster::world::World;
 
 /// Virtual time after which a step that does not come about has failed.
 const STEP_MS: u64 = 30_000;
@@ -21,7 +23,7 @@ const STEP_MS: u64 = 30_000;
 const LOOK_MS: u64 = 10;
 
 pub(crate) struct Script {
-    pub(crate) world: World,
+    pub(crate) sim: Simulation,
     /// Ids that the story gave to peers.
     peers: u64,
 }
@@ -34,14 +36,14 @@ impl Script {
     pub(crate) fn new(seed: u64, options: &Options) -> Self {
         let options =
             Options { log_entries_max: Some(10), sleep_ticks: Some(0), ..options.clone() };
-        let mut world = World::new(seed, &options);
+        let mut sim = Simulation::new(seed, &options);
         // Regions are cut when the story says so.
-        world.plan.region_max_keys = 1_000_000;
+        sim.world.plan.region_max_keys = 1_000_000;
         // Replicas and leaders stay where the story has them.
-        world.plan.balances = false;
-        world.add_client();
-        world.begin();
-        let mut script = Self { world, peers: 0 };
+        sim.world.plan.balances = false;
+        sim.workloads.raw.add_up_to(&mut sim.world, 0);
+        sim.begin();
+        let mut script = Self { sim, peers: 0 };
         script.run(2_000);
         script.well();
         script
@@ -49,46 +51,39 @@ impl Script {
 
     /// Time passes.
     pub(crate) fn run(&mut self, milliseconds: u64) {
-        let end = self.world.now() + ms(milliseconds);
-        self.world.run_until(end);
+        let end = self.sim.world.now() + ms(milliseconds);
+        self.sim.run_until(end);
     }
 
     fn limit(&self) -> Instant {
-        self.world.now() + ms(STEP_MS)
+        self.sim.world.now() + ms(STEP_MS)
     }
 
     /// Until all is well.
     pub(crate) fn well(&mut self) {
-        let limit = self.world.now() + crate::cluster::heal::HEAL_LIMIT;
-        self.world.until_well(limit);
+        let limit = self.sim.world.now() + HEAL_LIMIT;
+        self.sim.until_well(limit);
     }
 
     /// Until `holds`.
     pub(crate) fn until(&mut self, what: &str, holds: impl Fn(&World) -> bool) {
-        self.until_before(self.limit(), what, holds);
+        self.until_before(self.limit(), what, |sim| holds(&sim.world));
     }
 
-    fn until_before(&mut self, limit: Instant, what: &str, holds: impl Fn(&World) -> bool) {
-        while !holds(&self.world) {
-            assert!(self.world.now() < limit, "liveness: {what} does not come about");
+    fn until_before(&mut self, limit: Instant, what: &str, holds: impl Fn(&Simulation) -> bool) {
+        while !holds(&self.sim) {
+            assert!(self.sim.world.now() < limit, "liveness: {what} does not come about");
             self.run(LOOK_MS);
         }
     }
 
-    /// Everything is healed, compared and checked.
-    pub(crate) fn end(mut self, seed: u64) -> RunReport {
-        self.world.heal();
-        self.world.into_report(seed)
-    }
-
     fn op(&mut self, client: usize, op: Op) -> Option<Done> {
-        self.world.clients[client].say(op);
-        self.world.client_step(client);
+        self.sim.workloads.raw.say(&mut self.sim.world, client, op);
         // Each lost message costs the client a whole timeout, whatever the cluster does.
-        let lost = if self.world.network.loss.is_some() { TRIES_MAX } else { 0 };
-        let limit = self.limit() + self.world.plan.call_timeout * lost;
-        self.until_before(limit, "an answer", |world| world.clients[client].is_done());
-        self.world.history.last().cloned()
+        let lost = if self.sim.world.network.loss.is_some() { TRIES_MAX } else { 0 };
+        let limit = self.limit() + self.sim.world.plan.call_timeout * lost;
+        self.until_before(limit, "an answer", |sim| sim.workloads.raw.busy().is_none());
+        self.sim.workloads.raw.history.last().cloned()
     }
 
     /// Writes until it is acknowledged.
@@ -122,9 +117,7 @@ impl Script {
 
     /// One more client reads, who remembers where it last found the key. The first one is 0.
     pub(crate) fn get_by(&mut self, client: usize, key: &str) -> Option<String> {
-        while self.world.clients.len() <= client {
-            self.world.add_client();
-        }
+        self.sim.workloads.raw.add_up_to(&mut self.sim.world, client);
         for _ in 0..20 {
             let found = self.op(client, Op::Get(Bytes::from(key.to_owned())));
             if let Some(Done::Value(value)) = found {
@@ -149,7 +142,7 @@ impl Script {
     pub(crate) fn time(&mut self) -> u64 {
         for _ in 0..20 {
             if self.stamp() {
-                return self.world.history.timestamp_floor.physical_ms();
+                return self.sim.workloads.raw.history.timestamp_floor.physical_ms();
             }
         }
         panic!("liveness: nobody gives timestamps");
@@ -159,26 +152,26 @@ impl Script {
     pub(crate) fn leader(&mut self, key: &str) -> (Slot, Arc<RegionView>) {
         let key = key.to_owned();
         self.until("a leader", |world| find(world, &key).is_some());
-        find(&self.world, &key).expect("just seen")
+        find(&self.sim.world, &key).expect("just seen")
     }
 
     /// Partitions these nodes from the rest of the cluster.
     pub(crate) fn part(&mut self, nodes: &[Slot]) {
-        let all = 0..self.world.nodes.len();
+        let all = 0..self.sim.world.nodes.len();
         for (a, b) in all.clone().flat_map(|a| all.clone().map(move |b| (a, b))) {
             if nodes.contains(&a) != nodes.contains(&b) {
-                self.world.network.cut.insert((a, b));
+                self.sim.world.network.cut.insert((a, b));
             }
         }
     }
 
     pub(crate) fn join(&mut self) {
-        self.world.network.cut.clear();
+        self.sim.world.network.cut.clear();
     }
 
     /// The process ends, with the power or alone, and starts again.
     pub(crate) fn restart(&mut self, slot: Slot, power: bool) {
-        self.world.crash(slot, power);
+        self.sim.world.crash(slot, power);
         self.until("a restart", |world| world.nodes[slot].views().is_some());
     }
 
@@ -189,7 +182,7 @@ impl Script {
             if view.peer.id == to {
                 return;
             }
-            self.world.transfer_to(slot, &view, to);
+            self.sim.world.transfer_to(slot, &view, to);
             self.run(1_000);
         }
         panic!("liveness: {to} does not lead");
@@ -206,7 +199,7 @@ impl Script {
             if view.region.epoch.conf_ver > before {
                 return;
             }
-            self.world.change_peers(slot, &view, changes.to_vec());
+            self.sim.world.change_peers(slot, &view, changes.to_vec());
             self.run(300);
         }
         panic!("liveness: nobody does {changes:?}");
@@ -214,13 +207,13 @@ impl Script {
 
     /// From now on only the story says who is a member, or (`false`) only the placement driver.
     pub(crate) fn rule_members(&mut self, ours: bool) {
-        self.world.plan.members_stay = ours;
-        (0..self.world.nodes.len()).for_each(|slot| self.world.pause_checker(slot));
+        self.sim.world.plan.members_stay = ours;
+        (0..self.sim.world.nodes.len()).for_each(|slot| self.sim.world.pause_checker(slot));
     }
 
     /// The first store without a replica of `region`.
     pub(crate) fn free_store(&self, region: &base::Region) -> StoreId {
-        let free = self.world.stores.keys().find(|store| region.peer_on(**store).is_none());
+        let free = self.sim.world.stores.keys().find(|store| region.peer_on(**store).is_none());
         *free.expect("the story has more nodes than replicas")
     }
 
@@ -235,7 +228,7 @@ impl Script {
         let learner = self.new_learner(store_id);
         self.change(key, &[PeerChange::AddLearner(learner)]);
         self.change(key, &[PeerChange::AddVoter(Peer { role: PeerRole::Voter, ..learner })]);
-        let slot = self.world.stores[&store_id];
+        let slot = self.sim.world.stores[&store_id];
         let view = self.leader(key).1;
         self.until("the new voter has everything", |world| {
             let theirs = world.nodes[slot].views().and_then(|views| views.get(view.region.id));
@@ -249,7 +242,7 @@ impl Script {
     /// The leader does not do it.
     pub(crate) fn refuses(&mut self, key: &str, change: PeerChange) {
         let (slot, view) = self.leader(key);
-        self.world.change_peers(slot, &view, vec![change]);
+        self.sim.world.change_peers(slot, &view, vec![change]);
         self.run(500);
         assert_eq!(self.leader(key).1.region.epoch, view.region.epoch, "refused: {change:?}");
     }
@@ -266,7 +259,7 @@ impl Script {
             self.change(key, &[PeerChange::AddLearner(learner)]);
         }
         self.change(key, &[PeerChange::Remove(peer.id)]);
-        let slot = self.world.stores[&store_id];
+        let slot = self.sim.world.stores[&store_id];
         self.until("a store that is left is empty", |world| !has_any(world, slot, &region));
     }
 
@@ -277,7 +270,7 @@ impl Script {
             if view.region.range.start == key.as_bytes() {
                 return;
             }
-            self.world.ask_split(slot, &view, vec![Bytes::from(key.to_owned())]);
+            self.sim.world.ask_split(slot, &view, vec![Bytes::from(key.to_owned())]);
             self.run(500);
         }
         panic!("liveness: no cut at {key}");
@@ -286,7 +279,7 @@ impl Script {
     /// Asks the region of `key` to become a part of `target`, once.
     pub(crate) fn ask_merge(&mut self, key: &str, target: &Region) {
         let (slot, view) = self.leader(key);
-        self.world.merge_into(slot, &view, target.clone());
+        self.sim.world.merge_into(slot, &view, target.clone());
     }
 
     /// Until the region of `key` is a part of that of `target`.
@@ -305,8 +298,8 @@ impl Script {
 
     /// From now on idle groups sleep after so many ticks.
     pub(crate) fn sleep_after(&mut self, ticks: u32) {
-        self.world.plan.sleep_ticks = ticks;
-        for slot in 0..self.world.nodes.len() {
+        self.sim.world.plan.sleep_ticks = ticks;
+        for slot in 0..self.sim.world.nodes.len() {
             self.restart(slot, false);
         }
         self.well();
@@ -318,11 +311,11 @@ impl Script {
         let voters = view.region.peers.iter().filter(|peer| peer.role == PeerRole::Voter);
         let mut others = voters.filter(|peer| peer.id != view.peer.id);
         let peer = others.next().expect("it is not alone");
-        (self.world.stores[&peer.store_id], peer.id)
+        (self.sim.world.stores[&peer.store_id], peer.id)
     }
 
     pub(crate) fn store(&self, slot: Slot) -> StoreId {
-        self.world.nodes[slot].store_id.expect("it has its name")
+        self.sim.world.nodes[slot].store_id.expect("it has its name")
     }
 }
 

@@ -12,8 +12,10 @@ use store::{
 
 use super::script::{Script, region_on};
 use super::{Scenario, Told};
-use crate::cluster::event::{Actor, Slot};
-use crate::cluster::world::{World, ms};
+use crate::cluster::nodes::Actor;
+use crate::cluster::platform::{Slot, ms};
+use crate::cluster::workloads::etcd;
+use crate::cluster::world::World;
 
 const STORIES: [Told; 17] = [
     ("test_different_db_path_2b", 5, different_disks),
@@ -42,7 +44,7 @@ pub(super) fn all() -> Vec<Scenario> {
 /// Each store has a disk of its own, with its own name on it.
 fn different_disks(script: &mut Script) {
     script.put("k", "v");
-    let nodes = &script.world.nodes;
+    let nodes = &script.sim.world.nodes;
     let names: BTreeSet<_> = nodes
         .iter()
         .map(|node| {
@@ -61,7 +63,7 @@ fn one_partition(script: &mut Script) {
     let (leader, view) = script.leader("k1");
     let (follower, _) = script.follower("k1");
     let slots: Vec<_> =
-        view.region.peers.iter().map(|p| script.world.stores[&p.store_id]).collect();
+        view.region.peers.iter().map(|p| script.sim.world.stores[&p.store_id]).collect();
     let alone = slots.iter().copied().find(|slot| ![leader, follower].contains(slot));
     let alone = alone.expect("there are three");
     script.part(&[alone]);
@@ -96,10 +98,10 @@ fn one_snapshot(script: &mut Script) {
     }
     script.delete("k2");
     script.run(3_000);
-    let before = script.world.totals.installed;
+    let before = script.sim.world.totals.installed;
     script.join();
     script.well();
-    assert!(script.world.totals.installed > before, "it came by snapshot");
+    assert!(script.sim.world.totals.installed > before, "it came by snapshot");
     script.restart(follower, true);
     script.well();
     assert_eq!(script.get("k2"), None, "what was deleted is gone");
@@ -162,7 +164,7 @@ fn remove_leader(script: &mut Script) {
     for round in 0..6 {
         let value = format!("v{round}");
         script.put("k", &value);
-        script.world.network.loss = (round >= 3).then_some(4);
+        script.sim.world.network.loss = (round >= 3).then_some(4);
         let mut gone = Vec::new();
         let members = script.leader("k").1.region.peers.len();
         for left in (1..members).rev() {
@@ -179,7 +181,7 @@ fn remove_leader(script: &mut Script) {
         for store in gone {
             script.add("k", store);
         }
-        script.world.network.loss = None;
+        script.sim.world.network.loss = None;
     }
     script.rule_members(false);
     script.well();
@@ -198,44 +200,47 @@ fn one_split(script: &mut Script) {
     assert_eq!(left.region.range.end, right.region.range.start, "neighbours");
     assert_ne!(left.region.id, right.region.id, "two of them");
     assert!(left.check_key(b"k020").is_err(), "a key of the other one is refused");
-    assert_eq!(region_on(&script.world, away, "k000"), region_on(&script.world, away, "k020"));
+    assert_eq!(
+        region_on(&script.sim.world, away, "k000"),
+        region_on(&script.sim.world, away, "k020")
+    );
     assert_eq!(script.get("k000").as_deref(), Some("value"));
     assert_eq!(script.get("k020").as_deref(), Some("value"));
     script.join();
     script.well();
     let store = script.store(away);
     let (_, left) = script.leader("k000");
-    let here =
-        left.region.peer_on(store).is_none() || region_on(&script.world, away, "k000").is_some();
+    let here = left.region.peer_on(store).is_none()
+        || region_on(&script.sim.world, away, "k000").is_some();
     assert!(here, "who was away knows of the split");
 }
 
 /// The leader has no lease while the members of its group change. Timestamps come all the same, and
 /// nobody asks the group again and again when there will be one.
 fn stamps_without_lease(script: &mut Script) {
-    script.world.plan.think = ms(5);
+    script.sim.world.plan.think = ms(5);
     // Longer than what was saved ahead lasts: it is saved anew now, and not while logs stand still.
     script.run(4_000);
     assert!(script.stamp(), "the placement driver runs");
     let (slot, view) = placement_leader(script);
     let store_id = script.free_store(&view.region);
-    let until = script.world.now() + ms(1_500);
-    for node in &mut script.world.nodes {
+    let until = script.sim.world.now() + ms(1_500);
+    for node in &mut script.sim.world.nodes {
         node.stalled = Some((Actor::Log, until));
     }
     let learner = script.new_learner(store_id);
-    script.world.change_peers(slot, &view, vec![PeerChange::AddLearner(learner)]);
+    script.sim.world.change_peers(slot, &view, vec![PeerChange::AddLearner(learner)]);
     script.run(30);
-    let view = script.world.nodes[slot].views().and_then(|views| views.get(view.region.id));
-    let leased = view.is_some_and(|view| view.has_lease(script.world.local(slot)));
+    let view = script.sim.world.nodes[slot].views().and_then(|views| views.get(view.region.id));
+    let leased = view.is_some_and(|view| view.has_lease(script.sim.world.local(slot)));
     assert!(!leased, "the change is on its way");
-    let before = script.world.totals.messages;
+    let before = script.sim.world.totals.messages;
     for _ in 0..6 {
         assert!(script.stamp(), "timestamps need no lease");
         script.run(5);
     }
-    assert!(script.world.now() < until, "they did not wait for it");
-    let messages = script.world.totals.messages - before;
+    assert!(script.sim.world.now() < until, "they did not wait for it");
+    let messages = script.sim.world.totals.messages - before;
     assert!(messages < 1_000, "{messages} messages for six timestamps");
     script.well();
 }
@@ -245,12 +250,12 @@ fn stamps_without_lease(script: &mut Script) {
 fn deposed_leader(script: &mut Script) {
     let (old, view) = placement_leader(script);
     let heir = view.region.peers.iter().find(|peer| peer.id != view.peer.id).expect("three");
-    let new = script.world.stores[&heir.store_id];
-    let others = (0..script.world.nodes.len()).filter(|slot| *slot != old);
-    script.world.network.cut.extend(others.map(|slot| (slot, old)));
-    script.world.transfer_to(old, &view, heir.id);
-    script.world.write_then_ask(new, old);
-    script.until("both answers", |world| world.are_etcd_callers_done());
+    let new = script.sim.world.stores[&heir.store_id];
+    let others = (0..script.sim.world.nodes.len()).filter(|slot| *slot != old);
+    script.sim.world.network.cut.extend(others.map(|slot| (slot, old)));
+    script.sim.world.transfer_to(old, &view, heir.id);
+    etcd::write_then_ask(&mut script.sim.world, new, old);
+    script.until("both answers", etcd::are_callers_done);
     script.join();
 }
 
@@ -258,6 +263,7 @@ fn deposed_leader(script: &mut Script) {
 fn placement_leader(script: &Script) -> (Slot, Arc<RegionView>) {
     let led = |view: &Arc<RegionView>| view.is_leader() && view.region.id.is_system();
     let led = script
+        .sim
         .world
         .nodes
         .iter()
@@ -270,14 +276,14 @@ fn placement_leader(script: &Script) -> (Slot, Arc<RegionView>) {
 /// issued then still ages at the normal rate, on that node and under another leader.
 fn clock_put_right(script: &mut Script) {
     let (slot, _) = placement_leader(script);
-    script.world.nodes[slot].clock.set_wall(2 * 3_600_000);
+    script.sim.world.nodes[slot].clock.set_wall(2 * 3_600_000);
     let locked_at = script.time();
-    script.world.nodes[slot].clock.set_wall(0);
+    script.sim.world.nodes[slot].clock.set_wall(0);
     script.run(20_000);
     let age = script.time() - locked_at;
     assert!((19_000..=21_000).contains(&age), "{age} ms after 20 seconds");
 
-    script.world.crash(slot, true);
+    script.sim.world.crash(slot, true);
     script.well();
     let locked_at = script.time();
     script.run(20_000);
@@ -290,19 +296,19 @@ fn clock_put_right(script: &mut Script) {
 fn log_stands_still(script: &mut Script) {
     script.put("k", "v");
     let (slot, view) = script.leader("k");
-    let until = script.world.now() + ms(15_000);
-    script.world.nodes[slot].stalled = Some((Actor::Log, until));
+    let until = script.sim.world.now() + ms(15_000);
+    script.sim.world.nodes[slot].stalled = Some((Actor::Log, until));
     let mut most = 0;
-    while script.world.now() < until {
+    while script.sim.world.now() < until {
         let header = RequestHeader::new(view.region.id, view.peer, view.region.epoch);
         let mut writes = Writes::new();
         writes.put(Cf::Default, b"l", b"of nobody");
         let only_in_term = None;
         let reply = ReplyTo::new(|_| {});
         let proposal = Proposal { header, writes, only_in_term, reply };
-        script.world.tell(slot, ShardInput::Propose(proposal));
+        script.sim.world.tell(slot, ShardInput::Propose(proposal));
         script.run(1);
-        let core = script.world.nodes[slot].core().expect("it runs");
+        let core = script.sim.world.nodes[slot].core().expect("it runs");
         most = core.log_inbox.len().max(most);
     }
     assert!((1_000..3_000).contains(&most), "bounded queues: {most} writes waited for the log");
@@ -317,9 +323,9 @@ fn cut_while_looked_at(script: &mut Script) {
     for i in 1..20 {
         let (slot, view) = script.leader("k");
         let cut = Bytes::from(format!("k{:03}", 20 - i));
-        script.world.ask_split(slot, &view, vec![cut]);
+        script.sim.world.ask_split(slot, &view, vec![cut]);
         script.run(i);
-        script.world.compare_all();
+        script.sim.compare_all();
     }
 }
 
@@ -329,7 +335,7 @@ fn cut_while_looked_at(script: &mut Script) {
 fn founder_leaves(script: &mut Script) {
     script.put("k", "v");
     script.rule_members(true);
-    let founder = script.world.stores[&StoreId::FOUNDER];
+    let founder = script.sim.world.stores[&StoreId::FOUNDER];
     if script.leader("k").1.region.peer_on(StoreId::FOUNDER).is_some() {
         leaves(script, &|world| region_of(world, "k"), StoreId::FOUNDER, &|script| script.run(100));
     }
@@ -337,13 +343,13 @@ fn founder_leaves(script: &mut Script) {
     leaves(script, &system, StoreId::FOUNDER, &|script| ends_as_it_leaves(script, founder));
     for power in [true, false] {
         script.until("a leader", |world| system(world).is_some());
-        let (_, view) = system(&script.world).expect("just seen");
+        let (_, view) = system(&script.sim.world).expect("just seen");
         leaves(script, &system, view.region.peers[0].store_id, &|script| script.run(100));
         script.until("the founder finds the placement driver", |world| {
             let core = world.nodes[founder].process.as_ref().and_then(|p| p.core.as_ref());
             core.is_some_and(|core| core.calls.is_accepted())
         });
-        script.world.crash(founder, power);
+        script.sim.world.crash(founder, power);
     }
     script.rule_members(false);
     script.well();
@@ -353,11 +359,11 @@ fn founder_leaves(script: &mut Script) {
 /// stores is cleared, as if its last heartbeat had come before those stores existed.
 fn ends_as_it_leaves(script: &mut Script, node: Slot) {
     for _ in 0..100 {
-        script.world.nodes[node].known.clear();
+        script.sim.world.nodes[node].known.clear();
         script.run(1);
-        let views = script.world.nodes[node].views();
+        let views = script.sim.world.nodes[node].views();
         if views.is_some_and(|views| views.get(RegionId::SYSTEM).is_none()) {
-            return script.world.crash(node, false);
+            return script.sim.world.crash(node, false);
         }
     }
 }
@@ -373,8 +379,8 @@ fn late_report(script: &mut Script) {
     script.add("k", script.free_store(&old.region));
     assert_eq!(script.get_by(1, "k").as_deref(), Some("v"));
     let late = RegionReport::new(old.region.clone(), old.peer, old.term, old.applied);
-    script.world.report(former, Report::Leads(late));
-    script.world.report(former, Report::Lost(old.region.id));
+    script.sim.world.report(former, Report::Leads(late));
+    script.sim.world.report(former, Report::Lost(old.region.id));
     script.run(100);
     assert_eq!(script.get_by(2, "k").as_deref(), Some("v"));
     script.rule_members(false);
@@ -406,7 +412,7 @@ fn leaves(
     after: &dyn Fn(&mut Script),
 ) {
     for _ in 0..100 {
-        let Some((slot, view)) = find(&script.world) else {
+        let Some((slot, view)) = find(&script.sim.world) else {
             script.run(50);
             continue;
         };
@@ -415,20 +421,20 @@ fn leaves(
         let learner = peers.iter().find(|peer| peer.role == PeerRole::Learner);
         let is_free =
             |id: &&StoreId| **id != StoreId::FOUNDER && view.region.peer_on(**id).is_none();
-        let free = script.world.stores.keys().find(is_free);
+        let free = script.sim.world.stores.keys().find(is_free);
         if let Some(learner) = learner {
             let voter = Peer { role: PeerRole::Voter, ..*learner };
-            script.world.change_peers(slot, &view, vec![PeerChange::AddVoter(voter)]);
+            script.sim.world.change_peers(slot, &view, vec![PeerChange::AddVoter(voter)]);
         } else if let Some(free) = free.copied() {
             let learner = script.new_learner(free);
-            script.world.change_peers(slot, &view, vec![PeerChange::AddLearner(learner)]);
+            script.sim.world.change_peers(slot, &view, vec![PeerChange::AddLearner(learner)]);
         } else if view.peer.store_id == store {
             let heir = peers.iter().find(|peer| peer.id != leaving.id).expect("it is not alone");
-            script.world.transfer_to(slot, &view, heir.id);
+            script.sim.world.transfer_to(slot, &view, heir.id);
             // The store reports to the new leader.
             script.run(1_000);
         } else {
-            script.world.change_peers(slot, &view, vec![PeerChange::Remove(leaving.id)]);
+            script.sim.world.change_peers(slot, &view, vec![PeerChange::Remove(leaving.id)]);
             after(script);
             continue;
         }
@@ -445,8 +451,8 @@ fn delete_over_a_border(script: &mut Script) {
     script.split("m");
     script.delete_range("b", "z");
     script.put("x", "later");
-    for slot in 0..script.world.nodes.len() {
-        script.world.crash(slot, true);
+    for slot in 0..script.sim.world.nodes.len() {
+        script.sim.world.crash(slot, true);
     }
     script.well();
     let left = keys.iter().filter_map(|key| Some((*key, script.get(key)?)));
@@ -460,8 +466,8 @@ fn delete_over_a_border(script: &mut Script) {
 fn engine_fails(script: &mut Script) {
     for writes in 0..8 {
         let (slot, _) = script.leader("k");
-        let life = script.world.nodes[slot].life;
-        script.world.fail_engine(slot, writes);
+        let life = script.sim.world.nodes[slot].life;
+        script.sim.world.fail_engine(slot, writes);
         let value = format!("v{writes}");
         (0..=writes).for_each(|key| script.put(&format!("k{key}"), &value));
         script.until("the node stops", |world| world.nodes[slot].life > life);
@@ -476,8 +482,8 @@ fn restart_of_everybody(script: &mut Script) {
     for i in 0..20 {
         script.put(&format!("k{i:03}"), "value");
     }
-    for slot in 0..script.world.nodes.len() {
-        script.world.crash(slot, true);
+    for slot in 0..script.sim.world.nodes.len() {
+        script.sim.world.crash(slot, true);
     }
     script.well();
     for i in 0..20 {

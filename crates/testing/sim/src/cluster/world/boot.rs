@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use base::{ClusterId, Peer, Region, RegionId, StoreId};
+use base::{RegionId, StoreId};
 use node::COMPATIBLE_VERSION;
 use node::lifecycle::bootstrap::ClusterBootstrapError;
 use node::lifecycle::startup::StartupError;
@@ -17,43 +17,13 @@ use proto::{metapb, pdpb};
 use storage::log::{LogBatch, LogError};
 use store::{LocalState, Recovered, ShardInput, StoreIdent, bootstrap};
 
-use super::backups::LIFE_TIME;
-use super::event::{Actor, Event, Reply, Slot, Timer};
-use super::process::{Core, Process};
-use super::txn::{News, Owner};
-use super::world::{World, ms};
-
-/// The only cluster there is.
-pub(crate) const CLUSTER: ClusterId = ClusterId(7);
-
-/// The header of what is asked of the placement driver.
-pub(crate) fn header() -> Option<pdpb::RequestHeader> {
-    Some(pdpb::RequestHeader { cluster_id: CLUSTER.0, ..Default::default() })
-}
-
-/// How far the start is.
-pub(crate) enum Boot {
-    /// It asks whether there is a cluster to join.
-    Looking,
-    /// It asks for a store id.
-    Joining,
-    /// The replicas run, and the service goes through what is left of the start.
-    Starting,
-    /// It runs.
-    Ready,
-}
-
-impl Boot {
-    /// For people.
-    pub(crate) fn name(&self) -> &'static str {
-        match self {
-            Self::Looking => "looking",
-            Self::Joining => "joining",
-            Self::Starting => "starting",
-            Self::Ready => "ready",
-        }
-    }
-}
+use super::World;
+use super::event::{Event, Timer};
+use crate::cluster::nodes::{Actor, Boot, Core, Process};
+use crate::cluster::plan::backups::LIFE_TIME;
+use crate::cluster::platform::executor::{News, Owner};
+use crate::cluster::platform::messages::{CLUSTER, Reply, header};
+use crate::cluster::platform::{Slot, ms};
 
 impl World {
     /// The process of a node begins.
@@ -129,10 +99,7 @@ impl World {
         }
         let Ok(folder) = machine.open_folder(&recovered) else { return self.crash(slot, true) };
         let seed = self.prng.next_u64();
-        #[allow(unused_mut, reason = "only a mutated build changes it")]
-        let mut config = self.plan.shard_config(seed);
-        #[cfg(feature = "mutations")]
-        super::mutations::prepare(&self.plan, &mut config);
+        let config = self.plan.shard_config(seed);
         self.checks.promises.recovered(store_id, &machine, &log.reader(), &recovered);
         self.checks.ends_are_there(store_id, &recovered, &log.reader());
         let gc = Gc::new();
@@ -314,10 +281,4 @@ fn ending(error: &StartupError) -> News {
         | StartupError::Placement(LinkError::Engine(_)) => News::Broken(reason),
         _ => News::GivesUp(reason),
     }
-}
-
-/// A region and its leader, as the placement driver answers.
-pub(crate) fn known_region(answer: &pdpb::GetRegionResponse) -> Option<(Region, Option<Peer>)> {
-    let region = proto::region_from_proto(answer.region.as_ref()?);
-    Some((region, answer.leader.as_ref().map(proto::peer_from_proto)))
 }

@@ -1,59 +1,25 @@
-//! The promises of a repair.
+//! Damaged files of engines, and the promises of their repair.
 //!
 //! - A file is dropped only when no power loss can bring back a replica that takes part with it.
 //! - Of the voters of a region one at a time is lost.
 //! - A call fails for damage only on a node that has the file, and no node stops for it.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use base::{KeyRange, PeerRole, RegionId};
 use client::StoreReply;
 use prost::Message;
-use proto::calls::ErrorField;
-use proto::kvrpcpb::{KeyError, KvPair};
-use proto::raft_serverpb::{PeerState, RegionLocalState};
-use storage::engine::{Cf, DamagedFile, Engine, Removal};
+use proto::raft_serverpb::RegionLocalState;
+use storage::engine::{Cf, DamagedFile, Engine, IterOptions, Removal};
 use storage::keys;
 use store::Condition;
 
-use crate::cluster::checks::{PARTICIPANTS, region_on_disk};
-use crate::cluster::event::{CallId, Slot};
-use crate::cluster::process::Machine;
-use crate::cluster::world::World;
-
-/// Of so many drops of files one is followed by an end of the process, where there may be one.
-const DROPS: u64 = 3;
-
-/// Whether the text of an error names a damaged file. Other errors name the engine's directory.
-pub(crate) fn names_damage(text: &str) -> bool {
-    text.contains("memory/")
-}
-
-/// The error in a reply that names a damaged file.
-pub(crate) fn failure(reply: &mut StoreReply) -> Option<String> {
-    let text = |text: &String| names_damage(text).then(|| text.clone());
-    let of_key = |error: &KeyError| text(&error.abort);
-    let of_pairs = |pairs: &[KvPair]| pairs.iter().find_map(|pair| of_key(pair.error.as_ref()?));
-    if let Some(error) = reply.region_error() {
-        return text(&error.message);
-    }
-    match reply.fields().error() {
-        ErrorField::Text(error) => text(error),
-        ErrorField::Key(error) => error.as_ref().and_then(of_key),
-        ErrorField::Keys(errors) => errors.iter().find_map(of_key),
-        ErrorField::Pairs(pairs) => of_pairs(pairs),
-        ErrorField::KeyAndPairs(error, pairs) => {
-            error.as_ref().and_then(of_key).or_else(|| of_pairs(pairs))
-        }
-        ErrorField::Locked(_) | ErrorField::None => None,
-    }
-}
-
-/// Whether the store has a replica of the region that waits for a snapshot, or installs one.
-pub(super) fn lacks_data(machine: &Machine, id: RegionId) -> bool {
-    let record = machine.engine.get(Cf::Raft, &keys::region_state_key(id)).expect("readable");
-    let state = record.map(|record| RegionLocalState::decode(record).expect("sound").state());
-    state.is_some_and(|state| state != PeerState::Tombstone)
-        && region_on_disk(machine, id).is_none()
-}
+use super::World;
+use super::event::Moment;
+use crate::cluster::checks::PARTICIPANTS;
+use crate::cluster::checks::damage::{failure, lacks_data};
+use crate::cluster::platform::Slot;
+use crate::cluster::platform::messages::CallId;
 
 fn name(file: &DamagedFile) -> String {
     file.error.path.display().to_string()
@@ -82,7 +48,7 @@ impl World {
             self.totals.files_removed += 1;
             if file.removal == Removal::Drop {
                 file.covers.iter().for_each(|covers| self.check_drop(slot, covers));
-                self.tempted(slot, DROPS);
+                self.moment(slot, Moment::FileDropped);
             }
         }
     }
@@ -131,5 +97,91 @@ impl World {
                 "one voter at a time is lost: {view:?} and {second:?}"
             );
         }
+    }
+
+    /// Damages a file of the node's engine, without regard to the bounds.
+    pub(crate) fn damage_file(
+        &mut self,
+        slot: Slot,
+        cf: Cf,
+        covers: KeyRange,
+        unreadable: KeyRange,
+        removal: Removal,
+    ) {
+        let now = self.now();
+        let words = || format!("{removal:?} in {cf:?}: {unreadable:?} of {covers:?}");
+        self.trace.line(now, Some(slot), None, "damage", words);
+        self.nodes[slot].machine.engine.damage_file(cf, covers, unreadable, removal);
+        self.damage.nodes.insert(slot);
+    }
+
+    /// Reads every damaged file of the node, as a check of the replicas or a compaction would.
+    pub(crate) fn read_files(&mut self, slot: Slot) {
+        let engine = &self.nodes[slot].machine.engine;
+        let snapshot = engine.snapshot();
+        for file in engine.damaged_files() {
+            for range in file.covers {
+                let options = IterOptions::within(range);
+                let mut cursor = snapshot.iter(file.cf, options).expect("a cursor reads nothing");
+                let mut step = cursor.seek_to_first();
+                while step == Ok(true) {
+                    step = cursor.next();
+                }
+            }
+        }
+    }
+
+    /// Reads the files of every node. A sync comes first, so that replaced values stay replaced.
+    pub(crate) fn read_all_files(&mut self) {
+        for slot in self.damage.nodes.clone() {
+            if self.nodes[slot].views().is_some() && self.nodes[slot].machine.engine.sync().is_ok()
+            {
+                self.read_files(slot);
+            }
+        }
+    }
+
+    /// Whether no node has a damaged file, or a replica that suffers from one.
+    pub(crate) fn is_repaired(&self) -> Result<(), String> {
+        self.damage.nodes.iter().try_for_each(|slot| self.is_node_repaired(*slot))
+    }
+
+    pub(crate) fn is_node_repaired(&self, slot: Slot) -> Result<(), String> {
+        let node = &self.nodes[slot];
+        let views = node.views().ok_or_else(|| format!("node {slot} does not run"))?.all();
+        let unsound = views.iter().find(|view| view.condition != Condition::Sound);
+        if let Some(file) = node.machine.engine.damaged_files().first() {
+            return Err(format!("node {slot} keeps {file:?}, and {unsound:?}"));
+        }
+        if let Some(view) = unsound {
+            return Err(format!("node {slot} has not repaired {view:?}"));
+        }
+        // A process that has just started has no views yet.
+        match self.checks.regions().find(|id| lacks_data(&node.machine, *id)) {
+            Some(id) => Err(format!("node {slot} lacks the data of region {id}")),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The damage of a run.
+#[derive(Default)]
+pub(crate) struct FileDamage {
+    /// The nodes that had a file damaged, and are not repaired yet.
+    pub(crate) nodes: BTreeSet<Slot>,
+    /// The files that were removed, each with a number above those of all earlier calls.
+    removed: BTreeMap<(Slot, String), CallId>,
+}
+
+impl FileDamage {
+    /// Whether some node is not repaired yet.
+    pub(crate) fn lasts(&self) -> bool {
+        !self.nodes.is_empty()
+    }
+
+    /// The node has a new disk.
+    pub(crate) fn wiped(&mut self, slot: Slot) {
+        self.nodes.remove(&slot);
+        self.removed.retain(|(at, _), _| *at != slot);
     }
 }

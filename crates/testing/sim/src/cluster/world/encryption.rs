@@ -9,10 +9,10 @@ use encryption::{MasterKey, Method};
 use storage::disk::Disk;
 use storage::encrypted::key_file;
 
-use crate::cluster::event::Slot;
-use crate::cluster::plan::Options;
-use crate::cluster::process::Machine;
-use crate::cluster::world::World;
+use super::World;
+use crate::cluster::plan::options::Options;
+use crate::cluster::platform::Slot;
+use crate::cluster::platform::machine::Machine;
 
 /// Earlier seeds stay as they were: scenarios and the hunts of mutations name them.
 const FIRST_DRAWN_SEED: u64 = 400;

@@ -1,53 +1,15 @@
-//! The events of a run, and the messages between nodes and clients.
+//! The events of a run.
 
-use std::any::Any;
-
-use base::{KeyRange, RegionId, StoreId, TimeStamp};
-use bytes::Bytes;
-use client::{PlacementReply, PlacementRequest, StoreReply, StoreRequest};
-use node::network::{Failure, PlacementAnswer, PlacementCall};
-use proto::deadlock::{DeadlockRequest, DeadlockResponse};
-use proto::{kvrpcpb, pdpb};
+use base::{KeyRange, RegionId, StoreId};
 use store::snapshot::SnapshotReader;
-use store::{Lane, RaftMessage, SnapshotCredit, StoreAlive};
-use tokio::sync::mpsc;
+use store::{RaftMessage, RegionView, ShardInput, SnapshotCredit, StoreAlive};
 
-use super::backups::Errand;
-use super::calls::Work;
-use super::read_checks::FirstLook;
-use super::txn::{LeafId, TaskId};
-
-/// A place where a node runs: an address. The stores that live there come and go.
-pub(crate) type Slot = usize;
-
-/// A call, by number.
-pub(crate) type CallId = u64;
-
-/// The parts of a node that take turns, each on a thread of its own in production.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Actor {
-    Shard,
-    Log,
-    Applier,
-    Disk,
-    Build,
-    Check,
-    Range,
-}
-
-impl Actor {
-    pub(crate) const ALL: [Self; 7] =
-        [Self::Shard, Self::Log, Self::Applier, Self::Disk, Self::Build, Self::Check, Self::Range];
-
-    pub(crate) fn of(lane: Lane) -> Self {
-        match lane {
-            Lane::Disk => Self::Disk,
-            Lane::Build => Self::Build,
-            Lane::Check => Self::Check,
-            Lane::Range => Self::Range,
-        }
-    }
-}
+use super::World;
+use crate::cluster::checks::reads::FirstLook;
+use crate::cluster::nodes::Actor;
+use crate::cluster::platform::Slot;
+use crate::cluster::platform::executor::{LeafId, TaskId, Work};
+use crate::cluster::platform::messages::{CallId, Caller, Reply, Request};
 
 /// The timers of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,17 +22,6 @@ pub(crate) enum Timer {
     Garbage,
     /// Run a step of garbage collection.
     Sweep,
-}
-
-/// The origin of a call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Caller {
-    Node(Slot, u64),
-    Client(usize),
-    /// A task of a transactional client.
-    Task(usize),
-    /// A task of a node.
-    NodeTask(Slot),
 }
 
 /// An event scheduled for a point in time.
@@ -96,11 +47,22 @@ pub(crate) enum Event {
     Work(Slot, u64, Work),
     /// A reader that stood still looks again whether it may read.
     LookAgain(Slot, u64, Box<FirstLook>),
-    Client(usize),
+    Client(ClientEvent),
     Start(Slot, u64),
-    Fault,
+    Fault(FaultEvent),
+    /// A task of a transactional client goes on.
+    Task(TaskId),
+    /// A task's sleep is over.
+    Slept(LeafId),
+}
+
+/// A step of the faults, or of admin traffic. The world only keeps it until its time.
+pub(crate) enum FaultEvent {
+    /// The next fault.
+    Next,
     /// The effect of a fault ends.
-    Mend(super::faults::Mend),
+    Mend(Mend),
+    /// The next admin request.
     Admin,
     /// An admin request for a region led on this node.
     AdminOn(Slot),
@@ -115,87 +77,63 @@ pub(crate) enum Event {
     /// Cut the node off for a while.
     CutOff(Slot),
     /// The region's current leader hands over to this peer.
-    HandOver(base::RegionId, base::PeerId),
-    /// A task of a transactional client goes on.
-    Task(TaskId),
-    /// A task's sleep is over.
-    Slept(LeafId),
+    HandOver(RegionId, base::PeerId),
+}
+
+/// A step of a workload. The world only keeps it until its time.
+pub(crate) enum ClientEvent {
+    /// A raw client does the next thing.
+    Step(usize),
+    /// A raw client gets the reply to the call of its step, or none.
+    Reply { client: usize, step: u64, from: Slot, reply: Option<Box<Reply>> },
     /// A transactional client ends.
-    KillClient,
+    Kill,
 }
 
-/// A stream of reports, and of the orders that answer them.
-#[derive(Debug)]
-pub(crate) struct Reports {
-    pub(crate) heartbeats: mpsc::Receiver<pdpb::RegionHeartbeatRequest>,
-    pub(crate) orders: mpsc::Sender<pdpb::RegionHeartbeatResponse>,
+/// An event that is not the world's own.
+pub(crate) enum External {
+    Fault(FaultEvent),
+    Client(ClientEvent),
 }
 
-/// A request to a node.
-#[derive(Debug)]
-pub(crate) enum Request {
-    /// Of nodes, for the placement driver.
-    Placement(Box<PlacementCall>),
-    /// Of a node, which reports its regions to the placement driver from now on.
-    Reports(Reports),
-    /// Moves the safe point: no client reads below this timestamp any more.
-    MoveSafePoint(TimeStamp),
-    /// Of raw clients, for a store.
-    Raw(Box<StoreRequest>),
-    /// Of transactional clients, for a store.
-    Store(Box<StoreRequest>),
-    /// Of clients, for the placement driver.
-    Driver(Box<PlacementRequest>),
-    /// Claims of leadership, for the receiving store to confirm.
-    Claims(Box<kvrpcpb::CheckLeaderRequest>),
-    /// Waits for locks, for the detector.
-    Detect(Box<DeadlockRequest>),
-    /// Work on the node's services.
-    Errand(Errand),
+/// A point within an event at which a fault does the most harm.
+pub(crate) enum Moment<'a> {
+    /// The node has granted a vote.
+    Voted,
+    /// A snapshot begins to be installed, or a region is split.
+    HalfDone,
+    /// A damaged file was dropped.
+    FileDropped,
+    /// A message is about to reach its shard.
+    Arrives(&'a RaftMessage),
+    /// The result of a job is about to reach its shard.
+    JobDone(&'a ShardInput),
+    /// The node asks another store for space for a snapshot of the region.
+    AsksForSpace(RegionId),
+    /// A reader stalls for long.
+    ReaderStalls(&'a RegionView),
+    /// A client has read from the region, and may rely on the result.
+    Read(RegionId),
+    /// A commit without a second phase is about to be proposed.
+    CommitComputed,
+    /// The node looks at its disk, once a second.
+    DiskChecked,
 }
 
-/// The answer.
-#[derive(Debug)]
-pub(crate) enum Reply {
-    /// The placement driver, or the requested service, does not run here.
-    NotLeader,
-    Placement(Box<Result<PlacementAnswer, Failure>>),
-    /// The store here takes reports.
-    Connected(StoreId),
-    Done,
-    Store(Box<StoreReply>),
-    Driver(Box<PlacementReply>),
-    /// Which claims are true.
-    Agreed(Box<kvrpcpb::CheckLeaderResponse>),
-    /// The cycles that the waits close. `None`: the detector is elsewhere.
-    Detected(Option<Vec<DeadlockResponse>>),
-    /// The outcome of an errand.
-    Ran(Box<dyn Any + Send>),
-}
+/// Told of each [`Moment`] and its node. By this the faults act on a world that does not know them.
+pub(crate) type OnMoment = fn(&mut World, Slot, Moment<'_>);
 
-/// The result that a raw client receives.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum KvAnswer {
-    Value(Option<Bytes>),
-    /// The pairs found, and the end of the scanned range (exclusive; empty means unbounded).
-    Pairs(Vec<(Bytes, Bytes)>, Bytes),
-    Done,
-    /// The keys up to there are gone.
-    Deleted(Bytes),
-    Swapped {
-        previous: Option<Bytes>,
-        succeeded: bool,
-    },
-}
-
-/// The purpose of a call, kept until the reply comes.
+/// The end of a fault.
 #[derive(Clone, Debug)]
-pub(crate) enum Purpose {
-    Boot,
-    /// A call of a client, with the client's step number.
-    Client(u64),
-    /// Of a task.
-    Leaf(LeafId),
-    /// Of a task that asks the placement driver.
-    Placement(LeafId),
+pub(crate) enum Mend {
+    Loss,
+    Duplicates,
+    Stragglers,
+    Cut(Vec<(Slot, Slot)>),
+    SlowLink(Slot, Slot),
+    Filter,
+    Damage,
+    Disk(Slot),
+    Wipe(Slot),
+    Wall(Slot),
 }

@@ -6,35 +6,22 @@
 //!   a store   ── asks at intervals ── refuses what is below ── the next time: sweeps, compacts
 //! ```
 
-use std::collections::VecDeque;
-use std::sync::Arc;
-use std::time::Duration;
-
-use base::{KeyRange, Prng, Region, RegionId, TimeStamp};
+use base::{KeyRange, TimeStamp};
 use node::local_store::GcTask;
-use storage::engine::{Cf, Engine, Fate, IterOptions};
+use storage::engine::{Cf, Engine};
 use storage::keys;
-use txn::gc::{SafePoints, Sweep, Walk};
+use txn::gc::Sweep;
 
-use crate::cluster::checks::mix;
-use crate::cluster::damage::names_damage;
-use crate::cluster::event::{Event, Slot, Timer};
-use crate::cluster::process::Machine;
-use crate::cluster::world::{World, ms};
+use super::World;
+use super::event::{Event, Timer};
+use crate::cluster::checks::damage::names_damage;
+use crate::cluster::platform::{Slot, ms};
 
 /// Between two looks whether there is something to collect.
 const LOOK_MS: u64 = 200;
 
 /// Records that a step looks at: few, so that much comes between two.
 const STEP_RECORDS: u64 = 40;
-
-/// The garbage collection in progress on a store.
-#[derive(Default)]
-pub(crate) struct Collecting {
-    /// Regions that are still to be swept.
-    rest: VecDeque<RegionId>,
-    sweep: Option<Sweep>,
-}
 
 impl World {
     /// Schedules the node's next check for garbage.
@@ -113,43 +100,4 @@ impl World {
         let cores = self.nodes.iter_mut().filter_map(|node| node.core());
         cores.map(|core| core.calls.gc().state().told().all).max().unwrap_or_default()
     }
-}
-
-/// The hash of a region's transactional data, without the garbage.
-pub(crate) fn hash_live(machine: &Machine, region: &Region, safe_point: TimeStamp) -> u64 {
-    let mut walk = Walk::new(Arc::new(SafePoints::of_all(safe_point)));
-    let (start, end) = keys::data_range(region.id, &region.range);
-    let snapshot = machine.engine.snapshot();
-    let mut hash = region.id.0;
-    let mut values_gone = std::collections::BTreeSet::new();
-    for cf in [Cf::Write, Cf::Default] {
-        let options = IterOptions::within(KeyRange::new(start.clone(), end.clone()));
-        let mut cursor = snapshot.iter(cf, options).expect("readable");
-        let mut valid = cursor.seek_to_first().expect("readable");
-        while valid {
-            let key = cursor.key();
-            let value = cursor.value();
-            let stays = match cf {
-                Cf::Write => match walk.fate(key, value) {
-                    Fate::Stays => true,
-                    Fate::Goes(gone) => {
-                        values_gone.extend(gone.value);
-                        false
-                    }
-                },
-                _ => !values_gone.contains(key),
-            };
-            if stays {
-                hash = mix(mix(hash, key), value);
-            }
-            valid = cursor.next().expect("readable");
-        }
-    }
-    hash
-}
-
-/// How long a version lives at least, in a run; zero: for ever. Nothing that a client has begun is
-/// under way for half as long.
-pub(super) fn draw_life(prng: &mut Prng) -> Duration {
-    ms([0, 0, 25_000][prng.below(3) as usize])
 }

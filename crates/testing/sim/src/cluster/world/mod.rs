@@ -1,37 +1,59 @@
-//! The whole: nodes, network, clients and time, and what happens next.
+//! The world: nodes, network and time, and what happens next. It runs the checks of each step, and
+//! knows neither faults nor workloads: their events it hands back, and it tells of [`Moment`]s.
+//!
+//! | subject | modules |
+//! | --- | --- |
+//! | events and time | `event`, `queue`, `tasks` |
+//! | a node's start and end | `boot`, `crash` |
+//! | its actors' turns, and its disk | `turns`, `gc`, `encryption`, `unlogged`, `damage` |
+//! | calls | `serve`, `placement`, `admin`, `reads`, `observe` |
+//! | who leads what | `leaders` |
+
+pub(crate) mod admin;
+mod boot;
+pub(crate) mod crash;
+pub(crate) mod damage;
+mod encryption;
+pub(crate) mod event;
+mod gc;
+mod leaders;
+mod observe;
+mod placement;
+mod queue;
+mod reads;
+mod serve;
+mod tasks;
+mod turns;
+mod unlogged;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use base::{Instant, Prng, RegionId, StoreId};
-use store::{Outbox, RaftMessage, ReplyTo, ShardInput, SnapshotCredit, StoreAlive};
+use store::{Outbox, RaftMessage, ReplyTo, ShardInput, SnapshotCredit, StoreAlive, WriteResult};
 
-use super::admin::AdminKind;
-use super::calls::Served;
+use self::crash::Faults;
+use self::damage::FileDamage;
+use self::event::{ClientEvent, Event, External, Moment, OnMoment, Timer};
+use self::queue::Queue;
+use self::serve::Served;
 use super::checks::Checks;
-use super::client::Client;
-use super::damage::FileDamage;
-use super::etcd::EtcdClients;
-use super::event::{Actor, CallId, Caller, Event, Purpose, Reply, Request, Slot, Timer};
-use super::faults::Faults;
-use super::history::History;
-use super::network::Network;
-use super::plan::{Options, Plan};
-use super::process::{Node, Results};
-use super::queue::Queue;
-use super::totals::Totals;
-use super::trace::Trace;
-use super::txn::{Executor, Fates, Floors, Recorder, Seen};
-
-pub(crate) fn ms(milliseconds: u64) -> Duration {
-    Duration::from_millis(milliseconds)
-}
+use super::checks::fates::Fates;
+use super::checks::floors::Floors;
+use super::checks::seen::Seen;
+use super::nodes::{Actor, Node};
+use super::plan::Plan;
+use super::plan::kinds::AdminKind;
+use super::plan::totals::Totals;
+use super::platform::executor::Executor;
+use super::platform::messages::{CallId, Caller, Purpose, Reply, Request, region_of};
+use super::platform::network::{Kind, Network};
+use super::platform::trace::Trace;
+use super::platform::{Slot, ms};
 
 /// Events that may wait. Far more than a run ever has.
 const EVENTS_MAX: usize = 200_000;
-
-/// Of so many promised votes one is followed by an end of the process, where there may be one.
-const PROMISES: u64 = 24;
 
 /// Something was asked of a store, in a life of its node.
 struct Waiting {
@@ -51,6 +73,14 @@ pub(crate) struct Pending {
     region: Option<RegionId>,
 }
 
+/// The generators of a world, one for each purpose, so that one purpose does not disturb another.
+pub(crate) struct Seeds {
+    pub(crate) clocks: Prng,
+    pub(crate) network: Prng,
+    pub(crate) faults: Prng,
+    pub(crate) rest: Prng,
+}
+
 pub(crate) struct World {
     pub(crate) plan: Plan,
     pub(crate) prng: Prng,
@@ -59,22 +89,19 @@ pub(crate) struct World {
     /// Where each store lives.
     pub(crate) stores: BTreeMap<StoreId, Slot>,
     pub(crate) network: Network,
-    pub(crate) clients: Vec<Client>,
-    pub(crate) etcd: Option<EtcdClients>,
     /// `None`: the disks are plain.
     pub(crate) key_prng: Option<Prng>,
     /// `None`: the engines' write-ahead logs stay on.
     pub(crate) unlogged_prng: Option<Prng>,
-    pub(crate) history: History,
     pub(crate) checks: Checks,
     pub(crate) faults: Faults,
+    on_moment: OnMoment,
     pub(crate) damage: FileDamage,
     pub(crate) trace: Trace,
     pub(crate) totals: Totals,
     pub(crate) results: Results,
     pub(crate) executor: Executor,
     pub(crate) served: Served,
-    pub(crate) recorder: Recorder,
     pub(crate) fates: Fates,
     pub(crate) floors: Floors,
     pub(crate) seen: Seen,
@@ -94,28 +121,21 @@ pub(crate) struct World {
 }
 
 impl World {
-    pub(crate) fn new(seed: u64, options: &Options) -> Self {
-        let mut prng = Prng::new(seed);
-        let plan = Plan::new(options, &mut prng.fork()).for_seed(seed);
-        let mut clocks = prng.fork();
+    pub(crate) fn new(seed: u64, plan: Plan, seeds: Seeds, on_moment: OnMoment) -> Self {
+        let Seeds { mut clocks, network, faults, rest } = seeds;
         let mut drift = || match plan.drift_ppm {
             0 => 0,
             most => most - clocks.below(2 * most as u64 + 1) as i64,
         };
-        let nodes = (0..plan.nodes).map(|_| Node::new(drift())).collect();
-        let network = Network::new(prng.fork(), plan.message_delay);
-        let mut seeds = prng.fork();
-        let clients = (0..plan.clients).map(|id| Client::new(id, &plan, seeds.fork())).collect();
+        let options = &plan.options;
         Self {
-            nodes,
-            network,
-            clients,
-            etcd: EtcdClients::draw(seed, options),
-            key_prng: super::drive::keys::draw(seed, options),
-            unlogged_prng: super::drive::unlogged::draw(seed, options),
-            history: History::default(),
+            nodes: (0..plan.nodes).map(|_| Node::new(drift())).collect(),
+            network: Network::new(network, plan.message_delay),
+            key_prng: encryption::draw(seed, options),
+            unlogged_prng: unlogged::draw(seed, options),
             checks: Checks::new(options.thorough, plan.collects()),
-            faults: Faults::new(prng.fork()),
+            faults: Faults::new(faults),
+            on_moment,
             damage: FileDamage::default(),
             trace: Trace::new(options.trace.clone()),
             queue: Queue::default(),
@@ -124,7 +144,6 @@ impl World {
             results: Results::default(),
             executor: Executor::default(),
             served: Served::default(),
-            recorder: Recorder::default(),
             fates: Fates::default(),
             floors: Floors::default(),
             seen: Seen::default(),
@@ -136,18 +155,9 @@ impl World {
             founded: false,
             lost_stores: BTreeSet::new(),
             healing: false,
-            prng: prng.fork(),
+            prng: rest,
             plan,
         }
-    }
-
-    /// Adds a client that only runs scripted operations.
-    pub(crate) fn add_client(&mut self) {
-        let id = self.clients.len();
-        let prng = self.prng.fork();
-        let mut client = Client::new(id, &self.plan, prng);
-        client.rest_until_told();
-        self.clients.push(client);
     }
 
     pub(crate) fn now(&self) -> Instant {
@@ -159,20 +169,36 @@ impl World {
         self.nodes[slot].clock.local(self.now())
     }
 
-    /// Runs the events up to `end`.
-    pub(crate) fn run_until(&mut self, end: Instant) {
-        while let Some(event) = self.queue.next(end) {
-            self.totals.events += 1;
-            assert!(self.queue.len() < EVENTS_MAX, "bounded queues: too many events wait");
-            self.executor.set_time(self.queue.now());
-            self.happen(event);
-            self.settle();
-            self.send_served();
-            self.tasks_go_on();
+    /// The nodes start, one after the other.
+    pub(crate) fn begin(&mut self) {
+        self.network.loss = self.plan.options.loss;
+        for slot in 0..self.nodes.len() {
+            self.queue.after(ms(30 * slot as u64), Event::Start(slot, 0));
         }
     }
 
-    fn happen(&mut self, event: Event) {
+    /// The next event up to `end`; time goes on to it.
+    pub(crate) fn next_event(&mut self, end: Instant) -> Option<Event> {
+        let event = self.queue.next(end)?;
+        self.totals.events += 1;
+        assert!(self.queue.len() < EVENTS_MAX, "bounded queues: too many events wait");
+        self.executor.set_time(self.queue.now());
+        Some(event)
+    }
+
+    /// What an event has left to do goes on its way.
+    pub(crate) fn finish_event(&mut self) {
+        self.settle();
+        self.send_served();
+        self.tasks_go_on();
+    }
+
+    fn moment(&mut self, slot: Slot, moment: Moment<'_>) {
+        (self.on_moment)(self, slot, moment);
+    }
+
+    /// Lets an event happen, or returns it if it is for the faults or the workloads.
+    pub(crate) fn happen(&mut self, event: Event) -> Option<External> {
         match event {
             Event::Wake(slot, life, actor) => {
                 if self.nodes[slot].life == life {
@@ -203,39 +229,30 @@ impl World {
                 }
             }
             Event::Call(slot, id, caller, request) => self.called(slot, id, caller, request),
-            Event::Reply(id, reply) => self.replied(id, Some(*reply)),
-            Event::Timeout(id) => self.replied(id, None),
+            Event::Reply(id, reply) => return self.replied(id, Some(reply)).map(External::Client),
+            Event::Timeout(id) => return self.replied(id, None).map(External::Client),
             Event::Timer(slot, life, timer) => {
                 if self.nodes[slot].life == life && self.nodes[slot].process.is_some() {
                     self.timer(slot, timer);
                 }
             }
-            Event::Client(client) => self.client_step(client),
             Event::Start(slot, life) => {
                 if self.nodes[slot].life == life && self.nodes[slot].process.is_none() {
                     self.start(slot);
                 }
             }
-            Event::Fault => self.fault(),
-            Event::Mend(mend) => self.mend(mend),
             Event::Serve(slot, life) if self.nodes[slot].life == life => self.serve_waiting(slot),
             Event::Work(slot, life, work) if self.nodes[slot].life == life => self.work(slot, work),
             Event::LookAgain(slot, life, first) if self.nodes[slot].life == life => {
                 self.looks_again(slot, &first);
             }
             Event::Serve(..) | Event::Work(..) | Event::LookAgain(..) => {}
-            Event::Admin => self.admin(),
-            Event::AdminOn(slot) => self.something_on(slot),
-            Event::AdminOf(region) => self.admin_of(region),
-            Event::MergeAgain(region, tries) => self.merge_again(region, tries),
-            Event::CutRegion(region) => self.cut_region(region),
-            Event::Withdraw(whole, range, store) => self.withdraw(whole, &range, store),
-            Event::CutOff(slot) => self.cut_off(slot),
-            Event::HandOver(region, to) => self.hand_over(region, to),
             Event::Task(task) => self.poll_task(task),
             Event::Slept(leaf) => self.executor.answer(leaf, None),
-            Event::KillClient => self.kill_client(),
+            Event::Fault(event) => return Some(External::Fault(event)),
+            Event::Client(event) => return Some(External::Client(event)),
         }
+        None
     }
 
     fn timer(&mut self, slot: Slot, timer: Timer) {
@@ -322,7 +339,7 @@ impl World {
     ) -> CallId {
         let id = self.next_number();
         let region = match &mut request {
-            Request::Store(request) => super::txn::region_of(request),
+            Request::Store(request) => region_of(request),
             _ => None,
         };
         self.calls.insert(id, Pending { caller, to, purpose, region });
@@ -377,32 +394,29 @@ impl World {
         }
     }
 
-    fn replied(&mut self, id: CallId, reply: Option<Reply>) {
-        let Some(call) = self.calls.remove(&id) else { return };
-        let Pending { caller, to, purpose, .. } = call;
-        let (slot, life) = match caller {
-            Caller::Client(client) => {
-                let Purpose::Client(step) = purpose else { unreachable!("clients have one") };
-                return self.client_reply(client, step, to, reply);
+    /// A call ends. The reply to a raw client is returned.
+    fn replied(&mut self, id: CallId, reply: Option<Box<Reply>>) -> Option<ClientEvent> {
+        let Pending { caller, to, purpose, .. } = self.calls.remove(&id)?;
+        match (caller, purpose) {
+            (Caller::Client(client), Purpose::Client(step)) => {
+                return Some(ClientEvent::Reply { client, step, from: to, reply });
             }
-            Caller::Task(_) | Caller::NodeTask(_) => {
-                let leaf = match (purpose, caller) {
-                    (Purpose::Leaf(leaf), _) => leaf,
-                    (Purpose::Placement(leaf), Caller::NodeTask(slot)) => {
-                        self.found_placement(slot, to, reply.as_ref());
-                        leaf
-                    }
-                    _ => unreachable!("tasks have one"),
-                };
-                return self.executor.answer(leaf, reply);
+            (Caller::Task(_) | Caller::NodeTask(_), Purpose::Leaf(leaf)) => {
+                self.executor.answer(leaf, reply.map(|reply| *reply));
             }
-            Caller::Node(slot, life) => (slot, life),
-        };
-        if self.nodes[slot].life != life || self.nodes[slot].process.is_none() {
-            return;
+            (Caller::NodeTask(slot), Purpose::Placement(leaf)) => {
+                self.found_placement(slot, to, reply.as_deref());
+                self.executor.answer(leaf, reply.map(|reply| *reply));
+            }
+            (Caller::Node(slot, life), Purpose::Boot) => {
+                if self.nodes[slot].life == life && self.nodes[slot].process.is_some() {
+                    self.found_placement(slot, to, reply.as_deref());
+                    self.boot_reply(slot, reply.map(|reply| *reply));
+                }
+            }
+            (caller, purpose) => unreachable!("{caller:?} does not call for {purpose:?}"),
         }
-        self.found_placement(slot, to, reply.as_ref());
-        self.boot_reply(slot, reply);
+        None
     }
 
     /// A raft message leaves a store.
@@ -425,7 +439,7 @@ impl World {
         self.trace.sent(now, from, to, &message);
         let Some(to) = to else { return };
         let filtered = self.network.filter.is_some_and(|(slot, kind)| {
-            slot == to && super::network::Kind::of(&message.message.body) == Some(kind)
+            slot == to && Kind::of(&message.message.body) == Some(kind)
         });
         let (first, second) = match filtered {
             true => (None, None),
@@ -434,7 +448,7 @@ impl World {
         self.totals.messages += 1;
         self.checks.promises.sent(life, &message);
         if matches!(message.message.body, raft::Body::VoteResponse { granted: true }) {
-            self.tempted(from, PROMISES);
+            self.moment(from, Moment::Voted);
         }
         let Some(first) = first else {
             if files.is_some() {
@@ -475,7 +489,7 @@ impl World {
         let now = self.now();
         self.trace.line(now, Some(from), Some(credit.region_id), "room", || format!("{credit:?}"));
         if credit.asks {
-            self.merge_meanwhile(from, credit.region_id);
+            self.moment(from, Moment::AsksForSpace(credit.region_id));
         }
         let (first, second) = self.network.between(from, to);
         for delay in [first, second].into_iter().flatten() {
@@ -510,5 +524,20 @@ impl World {
             }
             None => true,
         }
+    }
+}
+
+/// Answers of the store that somebody waits for, by number.
+#[derive(Clone, Default)]
+pub(crate) struct Results(Arc<Mutex<Vec<(u64, WriteResult)>>>);
+
+impl Results {
+    pub(crate) fn push(&self, number: u64, result: WriteResult) {
+        self.0.lock().expect("one thread").push((number, result));
+    }
+
+    /// All that came since the last time.
+    pub(crate) fn take(&self) -> Vec<(u64, WriteResult)> {
+        std::mem::take(&mut *self.0.lock().expect("one thread"))
     }
 }

@@ -3,15 +3,18 @@
 
 use base::{KeyRange, RegionId, TimeStamp};
 use client::{StoreReply, StoreRequest};
-use proto::kvrpcpb::KvPair;
+use proto::kvrpcpb as kv;
+use proto::kvrpcpb::{Context, KvPair};
 use store::{Proposal, ReadFrom, ReplyTo};
+use txn::ApiVersion;
 use txn::mvcc::{Isolation, Key, ReadOptions, Value};
 use txn::scheduler::Command;
+use txn::wire::requests::{BadRequest, Requests};
 
-use super::seen::Sight;
-use super::{Parsed, parse};
-use crate::cluster::event::Slot;
-use crate::cluster::world::World;
+use super::World;
+use super::event::Moment;
+use crate::cluster::checks::seen::Sight;
+use crate::cluster::platform::Slot;
 
 /// The target of a read.
 #[derive(Clone, Debug)]
@@ -51,7 +54,7 @@ impl World {
                 self.fates.answered(&command, reply);
                 self.floors.answered(&command, reply);
                 if matches!(command, Command::CheckTxnStatus(_)) {
-                    self.looked_at(slot, region);
+                    self.moment(slot, Moment::Read(region));
                 }
             }
             Parsed::Read(from, read, wanted) => {
@@ -62,7 +65,7 @@ impl World {
                 let view = view.filter(|view| Some(view.region.epoch.version) == version);
                 let range = view.map(|view| view.region.range.clone());
                 self.note_read(&read, &wanted, range.as_ref(), reply);
-                self.looked_at(slot, region);
+                self.moment(slot, Moment::Read(region));
             }
         }
     }
@@ -101,7 +104,7 @@ impl World {
         let (is_computed, wrong) = self.floors.computed(&changes);
         drop(changes);
         if is_computed {
-            self.shows_locks(slot);
+            self.moment(slot, Moment::CommitComputed);
         }
         let Some(wrong) = wrong else { return proposal };
         let Proposal { reply: inner, .. } = proposal;
@@ -141,4 +144,70 @@ fn sights(wanted: &ReadKeys, reply: &StoreReply) -> Vec<Sight> {
         }
         _ => Vec::new(),
     }
+}
+
+const REQUESTS: Requests = Requests { api: ApiVersion::V1 };
+
+/// A parsed request.
+enum Parsed {
+    Command(Command),
+    Read(ReadFrom, txn::mvcc::ReadOptions, ReadKeys),
+}
+
+fn parse(
+    context: &Context,
+    request: StoreRequest,
+    now: base::Instant,
+) -> Result<Parsed, BadRequest> {
+    let command = match request {
+        StoreRequest::KvPrewrite(request) => REQUESTS.prewrite(context, request)?,
+        StoreRequest::KvPessimisticLock(request) => {
+            Command::Lock(REQUESTS.lock(context, request, now)?)
+        }
+        StoreRequest::KvPessimisticRollback(request) => {
+            Command::Unlock(REQUESTS.unlock(context, request)?)
+        }
+        StoreRequest::KvTxnHeartBeat(request) => REQUESTS.heart_beat(context, request)?,
+        StoreRequest::KvCheckTxnStatus(request) => REQUESTS.check_txn_status(context, request)?,
+        StoreRequest::KvCheckSecondaryLocks(request) => {
+            REQUESTS.check_secondary_locks(context, request)?
+        }
+        StoreRequest::KvCommit(request) => REQUESTS.commit(context, request)?,
+        StoreRequest::KvBatchRollback(request) => REQUESTS.rollback(context, request)?,
+        StoreRequest::KvResolveLock(request) => {
+            Command::Resolve(REQUESTS.resolve(context, request)?)
+        }
+        request => return parse_read(context, request),
+    };
+    Ok(Parsed::Command(command))
+}
+
+fn parse_read(context: &Context, request: StoreRequest) -> Result<Parsed, BadRequest> {
+    let (ts, wanted) = match request {
+        StoreRequest::KvGet(kv::GetRequest { key, version, .. }) => {
+            (version, ReadKeys::Key(REQUESTS.key(context, key)?))
+        }
+        StoreRequest::KvBatchGet(kv::BatchGetRequest { keys, version, .. }) => {
+            (version, ReadKeys::Keys(REQUESTS.keys(context, keys)?))
+        }
+        StoreRequest::KvScan(request) => {
+            let version = request.version;
+            let (_, range) = REQUESTS.scan(context, request)?;
+            (version, ReadKeys::Range(range))
+        }
+        StoreRequest::Coprocessor(request) => {
+            let [range] = &request.ranges[..] else { unreachable!("clients ask for one range") };
+            let range = REQUESTS.range(context, &range.start, &range.end)?;
+            (request.start_ts, ReadKeys::Range(range))
+        }
+        StoreRequest::KvScanLock(request) => {
+            let start = request.start_key;
+            let end = request.end_key;
+            let max_ts = TimeStamp(request.max_version);
+            (request.max_version, ReadKeys::Locks { start, end, max_ts })
+        }
+        other => unreachable!("{} is not served here", other.name()),
+    };
+    let read = REQUESTS.read_options(context, ts);
+    Ok(Parsed::Read(ReadFrom::of(context, TimeStamp(ts)), read, wanted))
 }

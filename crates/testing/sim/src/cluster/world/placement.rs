@@ -1,5 +1,5 @@
 //! The placement driver in a simulated cluster. Its home, the reports to it and its orders are
-//! those of production: tasks of each node, in crate `service`.
+//! those of production: tasks of each node, in crate `node`.
 //!
 //! ```text
 //!   shard ── Report ──> the node's reporter ──┬─ the placement driver runs here
@@ -22,11 +22,13 @@ use placement::{Checker, Placement, known_stores};
 use proto::pdpb;
 use store::Report;
 
-use super::boot::{header, known_region};
-use super::event::{CallId, Caller, Purpose, Reply, Reports, Request, Slot};
-use super::node_network::{carry, received};
-use super::txn::{News, Owner};
-use super::world::{World, ms};
+use super::World;
+use crate::cluster::nodes::network::{carry, received};
+use crate::cluster::platform::executor::{News, Owner};
+use crate::cluster::platform::messages::{
+    CallId, Caller, Purpose, Reply, Reports, Request, header, known_region,
+};
+use crate::cluster::platform::{Slot, ms};
 
 /// Longer than any story.
 const STORY: Duration = Duration::from_secs(3_600);

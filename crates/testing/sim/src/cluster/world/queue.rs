@@ -136,13 +136,13 @@ mod tests {
                 let delay = prng.next_u64() >> (29 + prng.below(35));
                 let at = Instant(queue.now().0 + delay / 1_000 * 1_000);
                 planned += 1;
-                queue.at(at, Event::Client(planned));
+                queue.at(at, Event::Start(planned, 0));
                 list.push((at, planned));
             }
             let end = queue.now() + Duration::from_nanos(prng.next_u64() >> (34 + prng.below(30)));
             let first = list.iter().copied().min().filter(|(at, _)| *at <= end);
             let found = queue.next(end).map(|event| match event {
-                Event::Client(number) => (queue.now(), number),
+                Event::Start(number, _) => (queue.now(), number),
                 _ => unreachable!("there are no others"),
             });
             assert_eq!(found, first);

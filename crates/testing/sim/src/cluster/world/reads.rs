@@ -1,33 +1,14 @@
-//! A reader looks at its replica before and after the read. The two looks guarantee that the data
-//! was not removed in between.
-//!
-//! Skipping the second look is usually harmless: the data read is at least as new as when the
-//! reader was admitted. A reader misses data only if existing keys are removed or replaced
-//! meanwhile. So the guarantee is checked directly.
+//! Readers that stall between their two looks at a replica.
 
-use base::Instant;
-use store::{Job, ReadFrom, ReadPermit, RegionError, RegionView, RequestHeader};
+use store::{ReadFrom, RequestHeader};
 
-use super::event::{Event, Slot};
-use super::process::Core;
-use super::world::World;
+use super::World;
+use super::event::{Event, Moment};
+use crate::cluster::checks::reads::FirstLook;
+use crate::cluster::platform::Slot;
 
 /// Of so many raw reads one is accompanied by a reader that stands still between its looks.
 const ACCOMPANIED: u64 = 2;
-
-/// The permit of a reader, and the state of the store when the permit was given.
-#[derive(Clone, Debug)]
-pub(crate) struct FirstLook {
-    permit: ReadPermit,
-    /// How often keys were cleared on this store before.
-    cleared: usize,
-}
-
-impl FirstLook {
-    pub(crate) fn view(&self) -> &RegionView {
-        self.permit.view()
-    }
-}
 
 impl World {
     /// Somebody reads what a client reads, and stands still between the two looks.
@@ -41,7 +22,7 @@ impl World {
         let Ok(permit) = core.views.permit(header, from, local) else { return };
         let first = core.first_look(permit);
         if self.prng.one_in(32) {
-            self.meanwhile(slot, first.view());
+            self.moment(slot, Moment::ReaderStalls(first.view()));
         }
         let delay = self.interruption();
         self.queue.after(delay, Event::LookAgain(slot, life, Box::new(first)));
@@ -52,40 +33,6 @@ impl World {
         let local = self.local(slot);
         if let Some(core) = self.nodes[slot].core() {
             let _ = core.look_again(first, local);
-        }
-    }
-}
-
-impl Core {
-    /// The first look is done.
-    pub(crate) fn first_look(&self, permit: ReadPermit) -> FirstLook {
-        FirstLook { permit, cleared: self.cleared.len() }
-    }
-
-    /// The second look.
-    pub(crate) fn look_again(&self, first: &FirstLook, now: Instant) -> Result<(), RegionError> {
-        self.views.recheck(&first.permit, now)?;
-        let range = &first.view().region.range;
-        let lost = self.cleared[first.cleared..].iter().find(|cleared| cleared.overlaps(range));
-        assert!(
-            lost.is_none(),
-            "who is let in twice has read whole data: {:?} lost {lost:?}",
-            first.view()
-        );
-        Ok(())
-    }
-
-    /// The job begins: it may clear keys.
-    pub(crate) fn clears(&mut self, job: &Job) {
-        match job {
-            Job::DestroyData(destroy) if !destroy.region.is_system() => {
-                self.cleared.push(destroy.range.clone());
-            }
-            Job::InstallSnapshot(install) if !install.region.id.is_system() => {
-                self.cleared.push(install.region.range.clone());
-                self.cleared.extend(install.old_range.clone());
-            }
-            _ => {}
         }
     }
 }

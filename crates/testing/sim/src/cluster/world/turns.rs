@@ -1,10 +1,6 @@
 //! The turns of a node's actors, and the simulator as the host to which `store::Router` delivers
 //! their outboxes.
 
-pub(super) mod crew;
-pub(super) mod keys;
-pub(super) mod unlogged;
-
 use std::path::Path;
 use std::time::Duration;
 
@@ -16,10 +12,11 @@ use store::{
     ShardInput, Stopped,
 };
 
-use super::event::{Actor, Event, Slot, Timer};
-use super::network::Damage;
-use super::process::{Chore, Core};
-use super::world::{World, ms};
+use super::World;
+use super::event::{Event, Moment, Timer};
+use crate::cluster::nodes::{Actor, Chore, Core};
+use crate::cluster::platform::network::Damage;
+use crate::cluster::platform::{Slot, ms};
 
 /// Inputs that may wait for an actor.
 const INBOX_MAX: usize = 20_000;
@@ -31,10 +28,6 @@ const MESSAGES_MAX: usize = 10_000;
 /// Writes that may wait for the log before a shard waits with them. In production no shard
 /// takes a turn while the log stalls.
 const LOG_WRITES_MAX: usize = 2_000;
-
-/// Of so many snapshots that begin to be installed, and splits, one is followed by an end of the
-/// process, where there may be one.
-const HALVES: u64 = 16;
 
 /// Room on the disk below which writes are refused.
 const RESERVE_BYTES: u64 = 64 << 10;
@@ -205,7 +198,7 @@ impl World {
             Ok(Some(result)) => {
                 if self.effect(slot) {
                     self.totals.job(&result);
-                    self.job_done(&result);
+                    self.moment(slot, Moment::JobDone(&result));
                     self.tell(slot, result);
                 }
             }
@@ -244,7 +237,7 @@ impl World {
         } else if !is_up {
             return self.unreachable(slot, message.from.store_id, message.to.store_id);
         }
-        self.in_doubt(slot, &message);
+        self.moment(slot, Moment::Arrives(&message));
         self.tell(slot, ShardInput::Message(message));
     }
 
@@ -312,7 +305,7 @@ impl World {
     pub(crate) fn disk_watch(&mut self, slot: Slot) {
         self.look_at_key(slot);
         self.look_at_engine_log(slot);
-        self.look_at_damage(slot);
+        self.moment(slot, Moment::DiskChecked);
         let life = self.nodes[slot].life;
         let disk = self.nodes[slot].machine.disk.clone();
         let available = disk.available(Path::new("log")).unwrap_or(u64::MAX);
@@ -352,7 +345,7 @@ impl Host for NodeHost<'_> {
             _ => false,
         };
         if is_halfway {
-            world.tempted(slot, HALVES);
+            world.moment(slot, Moment::HalfDone);
         }
         match effect {
             Effect::Fatal(fatal) => world.stop_on(slot, &fatal.to_string()),

@@ -3,9 +3,9 @@
 
 use base::Prng;
 
-use crate::cluster::event::Slot;
-use crate::cluster::plan::Options;
-use crate::cluster::world::World;
+use super::World;
+use crate::cluster::plan::options::Options;
+use crate::cluster::platform::Slot;
 
 /// Earlier seeds stay as they were: scenarios and the hunts of mutations name them.
 const FIRST_DRAWN_SEED: u64 = 400;

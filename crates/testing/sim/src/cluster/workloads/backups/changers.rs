@@ -11,7 +11,7 @@ use client::{Db, TxnOptions};
 use super::link::ErrandLink;
 use super::writers::Writer;
 use super::{Client, KEYS, importer, key};
-use crate::cluster::world::ms;
+use crate::cluster::platform::ms;
 
 /// Keys and their new values; none for a deletion.
 pub(super) type Changes = BTreeMap<Bytes, Option<Bytes>>;

@@ -1,95 +1,30 @@
-//! The way of backups' clients to the nodes. A call is an errand: work that runs on a node's
-//! services, and travels as any message does.
+//! The way of backups' clients to the nodes: each call is an errand.
 
-use std::any::Any;
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::Duration;
 
 use backup::job::Cluster;
-use backup_api::BackupService;
+use backup::{BackupError, Destination, Destinations};
 use base::{Instant, StoreId};
 use client::{Link, LinkError, PlacementReply, PlacementRequest, StoreReply, StoreRequest, Task};
-use etcd_api::{Etcd, EtcdQueue};
-use futures_util::future::BoxFuture;
-use kv::KvService;
-use pd_api::PdService;
+use proto::backup::storage_backend::Backend;
+use proto::backup::{S3, StorageBackend};
 use proto::pontoonpb::backups_server::Backups;
 use proto::pontoonpb::{ControlRequest, ControlResponse, WorkRequest, WorkResponse};
 use runtime::SimulatedMachine;
-use tonic::{Response, Status};
+use tonic::Response;
 
-use crate::cluster::boot::CLUSTER;
-use crate::cluster::clock::Clock;
-use crate::cluster::event::{CallId, Caller, Reply, Request, Slot};
-use crate::cluster::txn::{News, Owner, Port};
-use crate::cluster::world::World;
+use super::Client;
+use crate::cluster::platform::clock::Clock;
+use crate::cluster::platform::errand::Errand;
+use crate::cluster::platform::executor::Port;
+use crate::cluster::platform::messages::{CLUSTER, Request};
 
 /// Patience with one call, and with a task that uses the bucket.
 const PATIENCE: Duration = Duration::from_millis(1_500);
 const WORK_PATIENCE: Duration = Duration::from_secs(3);
-
-/// The services of a node.
-#[derive(Clone)]
-pub(crate) struct Services {
-    pub(crate) kv: Arc<KvService>,
-    pub(crate) pd: Arc<PdService>,
-    pub(crate) etcd: EtcdQueue,
-    /// The gRPC services of etcd.
-    pub(crate) api: Etcd,
-    pub(crate) backups: BackupService,
-}
-
-type Outcome = Box<dyn Any + Send>;
-
-/// Work for a node.
-pub(crate) struct Errand(Box<dyn FnOnce(Services) -> BoxFuture<'static, Outcome> + Send>);
-
-impl fmt::Debug for Errand {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Errand")
-    }
-}
-
-impl Errand {
-    pub(crate) fn request<T: Send + 'static, F>(
-        work: impl FnOnce(Services) -> F + Send + 'static,
-    ) -> Request
-    where
-        F: Future<Output = Result<T, Status>> + Send + 'static,
-    {
-        let run = |services| -> BoxFuture<'static, Outcome> {
-            Box::pin(async move { Box::new(work(services).await) as Outcome })
-        };
-        Request::Errand(Self(Box::new(run)))
-    }
-
-    /// The outcome in the reply to a [`request`](Self::request).
-    pub(crate) fn outcome<T: 'static>(reply: Option<Reply>) -> Result<T, LinkError> {
-        match reply {
-            Some(Reply::Ran(outcome)) => {
-                let outcome: Box<Result<T, Status>> = outcome.downcast().expect("of its request");
-                outcome.map_err(|status| LinkError::from(&status))
-            }
-            Some(_) => Err(LinkError::Unsent("no connection".to_owned())),
-            None => Err(LinkError::Lost("no answer".to_owned())),
-        }
-    }
-}
-
-impl World {
-    /// A task of the node runs an errand.
-    pub(crate) fn run_errand(&mut self, slot: Slot, call: (CallId, Caller), errand: Errand) {
-        let port = self.executor.port(Owner::Node(slot));
-        let Some(core) = self.nodes[slot].core() else { return };
-        let outcome = errand.0(core.calls.services());
-        let answer =
-            async move { port.tell(News::Answer(call, Box::new(Reply::Ran(outcome.await)))) };
-        self.executor.spawn(Owner::Node(slot), Box::pin(answer));
-    }
-}
 
 pub(super) struct ErrandLink {
     port: Port,
@@ -215,5 +150,22 @@ impl SimulatedMachine for ClientMachine {
 
     fn block(&self, work: Box<dyn FnOnce() + Send>) {
         work();
+    }
+}
+
+impl Destinations for Client {
+    fn open(&self, name: &str) -> Result<Destination, BackupError> {
+        let prefix = name.trim_start_matches("s3://shelf/").to_owned();
+        Ok(Destination {
+            address: format!("s3://shelf/{prefix}"),
+            storage: self.plan.bucket.open(&prefix, &self.port),
+            backend: StorageBackend {
+                backend: Some(Backend::S3(S3 { prefix: prefix.clone(), ..S3::default() })),
+            },
+            name: prefix,
+            runtime: self.runtime(),
+            patience: backup::storage::RetryPolicy::of(Duration::from_secs(60)),
+            on_wait: Arc::new(|_| {}),
+        })
     }
 }

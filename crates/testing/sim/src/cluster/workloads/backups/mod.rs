@@ -2,10 +2,10 @@
 //!
 //! ```text
 //!   first cluster    writers: transactions, raw keys, deleted ranges, imports ──▶ model
-//!                    taker: full and incremental backups, rivals, kills ──▶ shelf
+//!                    taker: full and incremental backups, rivals, kills ──▶ bucket
 //!                    importer: files in and out, beside transactions on their keys
 //!                    historian: a TiDB that goes away, and reads its old versions
-//!   second cluster   restorer: shelf ──▶ cluster, killed and resumed ──▶ compared with the model
+//!   second cluster   restorer: bucket ──▶ cluster, killed and resumed ──▶ compared with the model
 //! ```
 //!
 //! A run with `--changes` has other clients in both clusters: `changers` and `watchers` in the
@@ -19,18 +19,15 @@ mod link;
 mod model;
 mod restorer;
 mod schedule;
-mod shelf;
 mod taker;
 mod watchers;
 mod writers;
 
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
 
 use backup::BackupError;
 use backup::format::{GivenKeys, Kind, MasterKey};
 use backup::job::{Job, JobOptions};
-use backup_api::log::Intervals;
 use base::{Instant, Prng};
 use bytes::Bytes;
 use client::{Db, DbOptions};
@@ -38,30 +35,17 @@ use runtime::Runtime;
 use txn::ApiVersion;
 
 use self::link::{ClientMachine, ErrandLink};
-pub(crate) use self::link::{Errand, Services};
 use self::model::Model;
-pub(crate) use self::shelf::Shelf;
-use super::checks::Checks;
-use super::txn::{Owner, Port};
-use super::world::{World, ms};
-use super::{Fault, Options, RunReport};
+use crate::cluster::plan::backups::BackupPlan;
+use crate::cluster::plan::options::Options;
+use crate::cluster::plan::totals::BackupCounts;
+use crate::cluster::platform::bucket::Bucket;
+use crate::cluster::platform::executor::{Owner, Port};
+use crate::cluster::platform::ms;
+use crate::cluster::world::World;
 
 /// Keys of each kind that the writers change.
 const KEYS: u64 = 24;
-
-/// How long old versions stay: backups meet both kept and collected history.
-pub(crate) const LIFE_TIME: Duration = Duration::from_secs(6);
-
-/// The part of a cluster's plan that is about backups.
-#[derive(Clone, Debug)]
-pub(crate) struct BackupPlan {
-    pub(crate) api: ApiVersion,
-    pub(crate) shelf: Shelf,
-    page_bytes: u64,
-    is_encrypted: bool,
-    /// The nodes follow a schedule of backups.
-    has_log: bool,
-}
 
 /// A client of one cluster. Clones are parts of the same process.
 #[derive(Clone)]
@@ -74,84 +58,84 @@ struct Client {
     calm_from: Instant,
 }
 
-/// One run: a cluster that is backed up, then a cluster that is restored.
-pub(crate) fn run(seed: u64, options: &Options) -> RunReport {
-    let mut prng = Prng::new(!seed);
-    let versions = [ApiVersion::V1, ApiVersion::V1, ApiVersion::V1Ttl, ApiVersion::V2];
-    let plan = BackupPlan {
-        api: versions[prng.below(4) as usize],
-        shelf: Shelf::new(prng.fork()),
-        page_bytes: [200, 1_000, 60_000][prng.below(3) as usize],
-        is_encrypted: prng.one_in(3),
-        has_log: options.changes,
-    };
-    if options.changes {
-        return run_with_changes(seed, options, plan, prng);
+/// The clients of both clusters of a run.
+pub(crate) struct BackupClients {
+    /// Of the cluster whose turn it is.
+    pub(crate) plan: BackupPlan,
+    model: Arc<Mutex<Model>>,
+    prng: Prng,
+}
+
+impl BackupClients {
+    pub(crate) fn draw(seed: u64, options: &Options) -> Self {
+        let mut prng = Prng::new(!seed);
+        let versions = [ApiVersion::V1, ApiVersion::V1, ApiVersion::V1Ttl, ApiVersion::V2];
+        let api = match versions[prng.below(4) as usize] {
+            ApiVersion::V1Ttl if options.changes => ApiVersion::V2,
+            api => api,
+        };
+        let plan = BackupPlan {
+            api,
+            bucket: Bucket::new(prng.fork()),
+            page_bytes: [200, 1_000, 60_000][prng.below(3) as usize],
+            is_encrypted: prng.one_in(3),
+            has_log: options.changes,
+        };
+        Self { plan, model: Arc::default(), prng }
     }
-    let model = Arc::default();
-    let first = live(seed, options, &plan, &model, |client| {
-        writers::begin(&client, &mut prng);
-        client.port.spawn(Box::pin(taker::live(client.clone(), prng.fork())));
-        if plan.api != ApiVersion::V1Ttl {
-            importer::begin(&client, &mut prng);
+
+    fn client(&self, world: &World) -> Client {
+        Client {
+            plan: self.plan.clone(),
+            port: world.executor.port(Owner::Client(0)),
+            nodes: world.nodes.len(),
+            model: self.model.clone(),
+            calm_from: Instant::ZERO + world.plan.options.duration,
         }
-    });
-    let api = if prng.one_in(3) { ApiVersion::V2 } else { plan.api };
-    let options = Options { duration: options.duration / 3, ..options.clone() };
-    plan.shelf.end_outage();
-    let second = live(prng.next_u64(), &options, &BackupPlan { api, ..plan }, &model, |client| {
-        client.port.spawn(Box::pin(restorer::live(client.clone(), prng.fork())));
-    });
-    let mut totals = first.totals;
-    totals.add(&second.totals);
-    totals.backups = model.lock().expect("one thread").counts;
-    assert_eq!(totals.backups.restored, 1, "liveness: a backup is restored");
-    RunReport { seed, hash: first.hash ^ second.hash, totals }
-}
+    }
 
-/// A cluster that is watched and takes its own backups, then a cluster that gets a point in time.
-fn run_with_changes(seed: u64, options: &Options, plan: BackupPlan, mut prng: Prng) -> RunReport {
-    let api = if plan.api == ApiVersion::V1Ttl { ApiVersion::V2 } else { plan.api };
-    let (plan, model) = (BackupPlan { api, ..plan }, Arc::default());
-    let first = live(seed, options, &plan, &model, |client| {
-        changers::begin(&client, &mut prng);
-        watchers::begin(&client, &mut prng);
-        client.port.spawn(Box::pin(schedule::keep(client.clone(), prng.fork())));
-    });
-    let options = Options { duration: options.duration / 6, ..options.clone() };
-    plan.shelf.end_outage();
-    let second = live(prng.next_u64(), &options, &plan, &model, |client| {
-        client.port.spawn(Box::pin(schedule::restore(client.clone(), prng.fork())));
-    });
-    let mut totals = first.totals;
-    totals.add(&second.totals);
-    totals.backups = model.lock().expect("one thread").counts;
-    assert_eq!(totals.backups.restored, 1, "liveness: a point in time is restored");
-    RunReport { seed, hash: first.hash ^ second.hash, totals }
-}
+    /// The clients of the first cluster begin.
+    pub(crate) fn begin_backups(&mut self, world: &World) {
+        let (client, prng) = (self.client(world), &mut self.prng);
+        if client.plan.has_log {
+            changers::begin(&client, prng);
+            watchers::begin(&client, prng);
+            client.port.spawn(Box::pin(schedule::keep(client.clone(), prng.fork())));
+        } else {
+            writers::begin(&client, prng);
+            client.port.spawn(Box::pin(taker::live(client.clone(), prng.fork())));
+            if client.plan.api != ApiVersion::V1Ttl {
+                importer::begin(&client, prng);
+            }
+        }
+    }
 
-/// The life of one cluster with the clients that `begin` starts.
-fn live(
-    seed: u64,
-    options: &Options,
-    plan: &BackupPlan,
-    model: &Arc<Mutex<Model>>,
-    begin: impl FnOnce(Client),
-) -> RunReport {
-    let mut options = Options { clients: Some(0), transactions: Some(false), ..options.clone() };
-    options.etcd = Some(false);
-    // Holds and life times are promises in wall time.
-    options.faults.remove(&Fault::WallJump);
-    let mut world = World::new(seed, &options);
-    world.plan.backups = Some(plan.clone());
-    world.checks = Checks::new(options.thorough, true);
-    world.begin();
-    let calm_from = Instant::ZERO + options.duration;
-    let (port, nodes) = (world.executor.port(Owner::Client(0)), world.nodes.len());
-    begin(Client { plan: plan.clone(), port, nodes, model: model.clone(), calm_from });
-    world.run_until(calm_from);
-    world.heal();
-    world.into_report(seed)
+    /// Turns to the second cluster, and returns its seed and options.
+    pub(crate) fn next_cluster(&mut self, options: &Options) -> (u64, Options) {
+        if !self.plan.has_log && self.prng.one_in(3) {
+            self.plan.api = ApiVersion::V2;
+        }
+        self.plan.bucket.end_outage();
+        let duration = options.duration / if self.plan.has_log { 6 } else { 3 };
+        (self.prng.next_u64(), Options { duration, ..options.clone() })
+    }
+
+    /// The client of the second cluster begins.
+    pub(crate) fn begin_restore(&mut self, world: &World) {
+        let (client, prng) = (self.client(world), self.prng.fork());
+        match client.plan.has_log {
+            true => client.port.spawn(Box::pin(schedule::restore(client.clone(), prng))),
+            false => client.port.spawn(Box::pin(restorer::live(client.clone(), prng))),
+        }
+    }
+
+    /// The counts of both clusters, after the restore.
+    pub(crate) fn check(&self) -> BackupCounts {
+        let counts = self.model.lock().expect("one thread").counts;
+        let what = if self.plan.has_log { "a point in time" } else { "a backup" };
+        assert_eq!(counts.restored, 1, "liveness: {what} is restored");
+        counts
+    }
 }
 
 /// The user's key of this number. Keys of transactions begin with `x` in every API version.
@@ -160,17 +144,6 @@ fn key(kind: Kind, number: u64) -> Bytes {
 }
 
 impl BackupPlan {
-    /// The pace of the nodes' own backups, if they take any.
-    pub(crate) fn pace(&self) -> Option<Intervals> {
-        let segment_bytes = self.page_bytes as usize;
-        self.has_log.then_some(Intervals {
-            flush: ms(1_000),
-            look: ms(500),
-            quiet: ms(1_000),
-            segment_bytes,
-        })
-    }
-
     /// A border among the keys of the writers.
     pub(crate) fn some_border(&self, prng: &mut Prng) -> Bytes {
         let kind = if prng.one_in(2) { Kind::Txn } else { Kind::Raw };

@@ -7,7 +7,7 @@ use backup::format::Kind;
 use base::{Instant, TimeStamp};
 use bytes::Bytes;
 
-use crate::cluster::totals::BackupCounts;
+use crate::cluster::plan::totals::BackupCounts;
 
 /// When a change took effect.
 #[derive(Clone, Debug)]

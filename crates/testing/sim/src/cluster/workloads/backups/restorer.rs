@@ -15,12 +15,13 @@ use proto::mvccpb::KeyValue;
 use tonic::Status;
 use txn::ApiVersion;
 
-use super::link::{Errand, ErrandLink};
+use super::link::ErrandLink;
 use super::model::Backup;
 use super::taker::whole;
 use super::writers::Writer;
 use super::{Client, KEYS, key};
-use crate::cluster::world::ms;
+use crate::cluster::platform::errand::Errand;
+use crate::cluster::platform::ms;
 
 pub(super) async fn live(client: Client, mut prng: Prng) {
     let backups = client.model().backups.clone();

@@ -11,7 +11,7 @@ use base::Prng;
 use super::Client;
 use super::changers::is_doomed;
 use super::taker::whole;
-use crate::cluster::world::ms;
+use crate::cluster::platform::ms;
 
 const PLACE: &str = "plan";
 

@@ -9,7 +9,7 @@ use futures_util::future::join;
 
 use super::model::Backup;
 use super::{Client, is_collected};
-use crate::cluster::world::ms;
+use crate::cluster::platform::ms;
 
 pub(super) async fn live(client: Client, mut prng: Prng) {
     let mut number = 0;
@@ -36,7 +36,7 @@ pub(super) async fn live(client: Client, mut prng: Prng) {
         number += u64::from(taken.is_some() || prng.one_in(3));
         client.model().backups.extend(taken);
     }
-    check_shelf(&client).await;
+    check_bucket(&client).await;
 }
 
 /// One run, which may be cut short.
@@ -77,7 +77,7 @@ pub(super) fn whole<T>(outcome: Result<T, BackupError>) -> T {
 }
 
 /// Each backup that was reported done is there, and each place with a manifest is whole.
-async fn check_shelf(client: &Client) {
+async fn check_bucket(client: &Client) {
     let check = |place: String| async move {
         let done =
             client.model().backups.iter().find(|it| it.place == place).map(|it| it.id.clone());
@@ -89,5 +89,5 @@ async fn check_shelf(client: &Client) {
         assert!(done.is_none_or(|id| id == chain.head().id), "a place holds one backup: {place}");
         whole(chain.verify(&Progress::default()).await);
     };
-    futures_util::future::join_all(client.plan.shelf.prefixes().into_iter().map(check)).await;
+    futures_util::future::join_all(client.plan.bucket.prefixes().into_iter().map(check)).await;
 }

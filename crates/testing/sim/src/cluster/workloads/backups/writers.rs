@@ -14,11 +14,12 @@ use proto::{kvrpcpb, metapb, pdpb};
 use tonic::{Request, Status};
 use txn::ApiVersion;
 
-use super::link::{Errand, ErrandLink};
+use super::link::ErrandLink;
 use super::model::{Effect, Value};
 use super::{Client, KEYS, is_collected, key};
-use crate::cluster::boot::header;
-use crate::cluster::world::ms;
+use crate::cluster::platform::errand::Errand;
+use crate::cluster::platform::messages::header;
+use crate::cluster::platform::ms;
 
 /// Longer than any run.
 const TTL_S: u64 = 1_000_000;

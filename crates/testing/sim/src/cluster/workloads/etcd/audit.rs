@@ -11,7 +11,7 @@ use super::callers::range;
 use super::link::{Client, only, revision_of};
 use super::model::Span;
 use super::watchers::{Stream, Watch};
-use crate::cluster::backups::Services;
+use crate::cluster::platform::errand::Services;
 
 /// The pause between two tries.
 const PAUSE: Duration = Duration::from_millis(200);

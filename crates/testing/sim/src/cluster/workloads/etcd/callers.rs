@@ -18,8 +18,8 @@ use tonic::Request;
 
 use super::link::{Client, Failure, branch, only, revision_of};
 use super::model::Span;
-use crate::cluster::backups::Services;
-use crate::cluster::event::Slot;
+use crate::cluster::platform::Slot;
+use crate::cluster::platform::errand::Services;
 
 /// Keys below each of the shared prefixes.
 const KEYS: u64 = 6;

@@ -8,9 +8,9 @@ use base::Instant;
 use proto::etcdserverpb::TxnRequest;
 use proto::mvccpb::Event;
 
-use super::EtcdCounts;
 use super::model::{Answer, Model, Span, pair};
 use crate::cluster::plan::DRIFT_PPM_MAX;
+use crate::cluster::plan::totals::EtcdCounts;
 
 /// All that the clients of a run know together.
 #[derive(Default)]

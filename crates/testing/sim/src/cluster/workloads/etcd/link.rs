@@ -18,11 +18,10 @@ use tonic::{Code, Request, Status};
 
 use super::history::{Answered, History};
 use super::model::Answer;
-use crate::cluster::backups::{Errand, Services};
-use crate::cluster::damage::names_damage;
-use crate::cluster::event::Slot;
-use crate::cluster::txn::Port;
-use crate::cluster::world::ms;
+use crate::cluster::checks::damage::names_damage;
+use crate::cluster::platform::errand::{Errand, Services};
+use crate::cluster::platform::executor::Port;
+use crate::cluster::platform::{Slot, ms};
 
 /// Patience with one call.
 pub(super) const PATIENCE: Duration = Duration::from_millis(1_500);

@@ -24,8 +24,8 @@ use proto::etcdserverpb::kv_server::Kv;
 use tonic::{Code, Request};
 
 use super::link::{Client, Failure};
-use crate::cluster::backups::Services;
-use crate::cluster::event::Slot;
+use crate::cluster::platform::Slot;
+use crate::cluster::platform::errand::Services;
 
 const READER: &str = "reader";
 

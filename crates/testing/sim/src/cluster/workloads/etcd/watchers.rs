@@ -15,9 +15,8 @@ use super::callers::RARE_KEY;
 use super::history::Heard;
 use super::link::{Client, PATIENCE, revision_of};
 use super::model::{Span, pair};
-use crate::cluster::backups::Errand;
-use crate::cluster::event::Slot;
-use crate::cluster::world::ms;
+use crate::cluster::platform::errand::Errand;
+use crate::cluster::platform::{Slot, ms};
 
 /// A watcher looks up from a silent stream this often.
 const LOOK: Duration = Duration::from_millis(500);

@@ -3,12 +3,11 @@
 use base::KeyRange;
 use bytes::Bytes;
 use client::{StoreReply, StoreRequest};
-use proto::errorpb;
-use proto::kvrpcpb::{self as kv, Context, KvPair};
+use proto::kvrpcpb::{Context, KvPair};
+use proto::{errorpb, kvrpcpb as kv};
 use store::{ReadFrom, RequestHeader};
 
-use super::event::KvAnswer;
-use super::history::Op;
+use crate::cluster::checks::history::Op;
 
 /// Pairs of a scan.
 const SCAN_MAX: u32 = 10_000;
@@ -99,4 +98,19 @@ pub(crate) fn answer(
     };
     assert!(error.is_empty(), "the client's requests are sound: {op:?}: {error}");
     Ok(answer)
+}
+
+/// The result that a raw client receives.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum KvAnswer {
+    Value(Option<Bytes>),
+    /// The pairs found, and the end of the scanned range (exclusive; empty means unbounded).
+    Pairs(Vec<(Bytes, Bytes)>, Bytes),
+    Done,
+    /// The keys up to there are gone.
+    Deleted(Bytes),
+    Swapped {
+        previous: Option<Bytes>,
+        succeeded: bool,
+    },
 }

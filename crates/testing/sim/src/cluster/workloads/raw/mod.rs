@@ -1,5 +1,8 @@
-//! Clients: they ask the placement driver where a key is, remember it, try again when they are
+//! Raw clients: they ask the placement driver where a key is, remember it, try again when they are
 //! refused, and give up when nobody answers, not knowing what became of a write.
+
+mod calls;
+pub(crate) mod operations;
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -10,14 +13,15 @@ use client::{PlacementReply, PlacementRequest, StoreReply};
 use proto::{errorpb, pdpb};
 use store::{ReadFrom, RequestHeader};
 
-use super::boot::{header, known_region};
-use super::damage;
-use super::event::{Caller, Event, KvAnswer, Purpose, Reply, Request, Slot};
-use super::history::{Done, Op, OpId};
-use super::plan::Plan;
-use super::raw_calls;
-use super::workload::{Task, Workload};
-use super::world::{World, ms};
+use self::calls::KvAnswer;
+use self::operations::{Task, Workload};
+use crate::cluster::checks::damage::failure;
+use crate::cluster::checks::history::{Done, History, Op, OpId};
+use crate::cluster::plan::Plan;
+use crate::cluster::platform::messages::{Caller, Purpose, Reply, Request, header, known_region};
+use crate::cluster::platform::{Slot, ms};
+use crate::cluster::world::World;
+use crate::cluster::world::event::{ClientEvent, Event};
 
 /// Tries of one operation.
 pub(crate) const TRIES_MAX: u32 = 40;
@@ -36,14 +40,14 @@ enum State {
     Finished,
 }
 
-pub(crate) struct Client {
+struct Client {
     prng: Prng,
     state: State,
     /// Incremented for every wait, so that a late reply is recognised by its number.
     step: u64,
     cache: BTreeMap<Bytes, (Region, Peer)>,
     ask: usize,
-    pub(crate) workload: Workload,
+    workload: Workload,
     current: Option<Current>,
 }
 
@@ -86,25 +90,25 @@ impl Current {
 }
 
 impl Client {
-    pub(crate) fn new(id: usize, plan: &Plan, mut prng: Prng) -> Self {
+    fn new(id: usize, plan: &Plan, mut prng: Prng) -> Self {
         let workload = Workload::new(id, plan, prng.fork());
         let cache = BTreeMap::new();
         let state = State::Idle;
         Self { prng, state, step: 0, cache, ask: id % plan.nodes, workload, current: None }
     }
 
-    pub(crate) fn is_done(&self) -> bool {
+    fn is_done(&self) -> bool {
         self.state == State::Finished
     }
 
     /// Makes the client run only the operations that a script gives.
-    pub(crate) fn rest_until_told(&mut self) {
+    fn rest_until_told(&mut self) {
         self.workload.be_told();
         self.state = State::Finished;
     }
 
     /// Sets the client's next operation.
-    pub(crate) fn say(&mut self, op: Op) {
+    fn say(&mut self, op: Op) {
         assert!(self.current.is_none(), "one thing after the other");
         self.workload.say(op);
         self.state = State::Idle;
@@ -127,25 +131,63 @@ impl Client {
     }
 }
 
-impl World {
+/// The raw clients of a run, and what they have seen.
+pub(crate) struct RawClients {
+    clients: Vec<Client>,
+    pub(crate) history: History,
+}
+
+impl RawClients {
+    pub(crate) fn new(plan: &Plan, mut seeds: Prng) -> Self {
+        let clients = (0..plan.clients).map(|id| Client::new(id, plan, seeds.fork())).collect();
+        Self { clients, history: History::default() }
+    }
+
+    /// Adds clients that only run scripted operations, until there is one with this id.
+    pub(crate) fn add_up_to(&mut self, world: &mut World, id: usize) {
+        for id in self.clients.len()..=id {
+            let mut client = Client::new(id, &world.plan, world.prng.fork());
+            client.rest_until_told();
+            self.clients.push(client);
+        }
+    }
+
+    /// Each client takes a step after the delay that its id gives.
+    pub(crate) fn wake(&self, world: &mut World, delay_ms: impl Fn(u64) -> u64) {
+        for id in 0..self.clients.len() {
+            world.queue.after(ms(delay_ms(id as u64)), Event::Client(ClientEvent::Step(id)));
+        }
+    }
+
+    /// A scripted client begins this operation.
+    pub(crate) fn say(&mut self, world: &mut World, id: usize, op: Op) {
+        self.clients[id].say(op);
+        self.step(world, id);
+    }
+
+    /// A client that has anything left to do.
+    pub(crate) fn busy(&self) -> Option<usize> {
+        self.clients.iter().position(|client| !client.is_done())
+    }
+
     /// A client does the next thing.
-    pub(crate) fn client_step(&mut self, id: usize) {
+    pub(crate) fn step(&mut self, world: &mut World, id: usize) {
         match self.clients[id].state {
-            State::Idle => self.begin_task(id),
-            State::Trying => self.try_now(id),
+            State::Idle => self.begin_task(world, id),
+            State::Trying => self.try_now(world, id),
             _ => {}
         }
     }
 
-    fn begin_task(&mut self, id: usize) {
-        let now = self.now();
-        let healing = self.healing;
+    fn begin_task(&mut self, world: &mut World, id: usize) {
+        let now = world.now();
+        let healing = world.healing;
         let client = &mut self.clients[id];
         let Some(task) = client.workload.next(healing) else {
             client.state = State::Finished;
             return;
         };
-        let one_in = self.plan.replica_reads;
+        let one_in = world.plan.replica_reads;
         let reads = matches!(task.op, Op::Get(_) | Op::Scan { .. });
         let anywhere = reads && one_in > 0 && client.prng.one_in(one_in);
         let op = self.history.begin(now, id, &task.op, anywhere);
@@ -161,25 +203,25 @@ impl World {
         client.current =
             Some(Current { task, op, tries, unsure, anywhere, floor, pairs, from, sent });
         client.state = State::Trying;
-        self.try_now(id);
+        self.try_now(world, id);
     }
 
-    fn again(&mut self, id: usize, delay_ms: u64) {
+    fn again(&mut self, world: &mut World, id: usize, delay_ms: u64) {
         let client = &mut self.clients[id];
         client.state = State::Trying;
         client.step += 1;
         let jitter = client.prng.below(20);
-        self.queue.after(ms(delay_ms + jitter), Event::Client(id));
+        world.queue.after(ms(delay_ms + jitter), Event::Client(ClientEvent::Step(id)));
     }
 
     /// Sends the operation, or asks where to.
-    fn try_now(&mut self, id: usize) {
-        let count = self.nodes.len();
+    fn try_now(&mut self, world: &mut World, id: usize) {
+        let count = world.nodes.len();
         let client = &mut self.clients[id];
         let Some(current) = &mut client.current else { return };
         current.tries += 1;
-        if current.tries > TRIES_MAX && !self.healing {
-            return self.give_up(id);
+        if current.tries > TRIES_MAX && !world.healing {
+            return self.give_up(world, id);
         }
         client.step += 1;
         let purpose = Purpose::Client(client.step);
@@ -189,12 +231,12 @@ impl World {
             let to = client.ask;
             let request = pdpb::TsoRequest { count, ..Default::default() };
             let request = Request::Driver(Box::new(PlacementRequest::Tso(request)));
-            self.call(caller, to, request, purpose, self.plan.call_timeout);
+            world.call(caller, to, request, purpose, world.plan.call_timeout);
             return;
         }
         let key = current.key().clone();
         let found = client.region_of(&key).cloned();
-        let place = found.map(|(region, leader)| (self.slot_of(leader.store_id), region, leader));
+        let place = found.map(|(region, leader)| (world.slot_of(leader.store_id), region, leader));
         let client = &mut self.clients[id];
         let Some((Some(slot), region, leader)) = place else {
             client.state = State::Asking;
@@ -202,7 +244,7 @@ impl World {
             let request =
                 pdpb::GetRegionRequest { header: header(), region_key: key, ..Default::default() };
             let request = Request::Driver(Box::new(PlacementRequest::GetRegion(request)));
-            self.call(caller, to, request, purpose, self.plan.call_timeout);
+            world.call(caller, to, request, purpose, world.plan.call_timeout);
             return;
         };
         let current = client.current.as_mut().expect("seen above");
@@ -212,7 +254,7 @@ impl World {
             true => {
                 let at = client.prng.below(region.peers.len() as u64) as usize;
                 let peer = region.peers[at];
-                let slot = self.stores.get(&peer.store_id).copied().unwrap_or(slot);
+                let slot = world.stores.get(&peer.store_id).copied().unwrap_or(slot);
                 (slot, RequestHeader { peer, ..header }, ReadFrom::Replica)
             }
             false => (slot, header, ReadFrom::Leader),
@@ -221,73 +263,80 @@ impl World {
         current.unsure |= current.task.op.writes();
         current.sent = Some((op.clone(), region.range));
         client.state = State::Sent;
-        let request = Request::Raw(Box::new(raw_calls::request(&header, from, op)));
-        self.call(caller, slot, request, purpose, self.plan.call_timeout);
+        let request = Request::Raw(Box::new(calls::request(&header, from, op)));
+        world.call(caller, slot, request, purpose, world.plan.call_timeout);
     }
 
     /// An answer, or none.
-    pub(crate) fn client_reply(&mut self, id: usize, step: u64, from: Slot, reply: Option<Reply>) {
+    pub(crate) fn reply(
+        &mut self,
+        world: &mut World,
+        id: usize,
+        step: u64,
+        from: Slot,
+        reply: Option<Reply>,
+    ) {
         let client = &mut self.clients[id];
         if client.step != step {
             return;
         }
         match (client.state.clone(), reply) {
-            (State::Asking | State::Sent, Some(Reply::Driver(told))) => self.told(id, *told),
-            (State::Asking, _) => self.ask_another(id),
-            (State::Sent, Some(Reply::Store(reply))) => self.raw_reply(id, *reply),
+            (State::Asking | State::Sent, Some(Reply::Driver(told))) => self.told(world, id, *told),
+            (State::Asking, _) => self.ask_another(world, id),
+            (State::Sent, Some(Reply::Store(reply))) => self.raw_reply(world, id, *reply),
             (State::Sent, Some(Reply::NotLeader)) => {
                 // No placement driver, or nobody, runs there: nothing happened.
                 let client = &mut self.clients[id];
-                client.ask = (client.ask + 1) % self.nodes.len();
-                self.refused(id, 30);
+                client.ask = (client.ask + 1) % world.nodes.len();
+                self.refused(world, id, 30);
             }
             (State::Sent, _) => {
-                self.clients[id].ask = (from + 1) % self.nodes.len();
-                self.failed(id);
+                self.clients[id].ask = (from + 1) % world.nodes.len();
+                self.failed(world, id);
             }
             _ => {}
         }
     }
 
     /// The last try may have had an effect. A read is repeated, and a write is not.
-    fn failed(&mut self, id: usize) {
+    fn failed(&mut self, world: &mut World, id: usize) {
         let client = &mut self.clients[id];
         let current = client.current.as_ref().expect("it was sent");
         let unsure = current.unsure;
         if !matches!(current.task.op, Op::Timestamps(_)) {
             client.forget(&KeyRange::all());
         }
-        if unsure { self.give_up(id) } else { self.again(id, 30) }
+        if unsure { self.give_up(world, id) } else { self.again(world, id, 30) }
     }
 
     /// The placement driver answered.
-    fn told(&mut self, id: usize, told: PlacementReply) {
+    fn told(&mut self, world: &mut World, id: usize, told: PlacementReply) {
         match told {
             PlacementReply::GetRegion(region) => match known_region(&region) {
                 Some((region, Some(leader))) => {
                     self.clients[id].learn(region, leader);
-                    self.try_now(id);
+                    self.try_now(world, id);
                 }
-                Some((_, None)) => self.again(id, 50),
-                None => self.ask_another(id),
+                Some((_, None)) => self.again(world, id, 50),
+                None => self.ask_another(world, id),
             },
             PlacementReply::Tso(answer) => {
                 let last = answer.timestamp.expect("timestamps are in the answer");
                 let last = TimeStamp::compose(last.physical as u64, last.logical as u64);
-                self.stamped(id, last);
+                self.stamped(world, id, last);
             }
             other => unreachable!("{other:?} was not asked for"),
         }
     }
 
     /// The next question goes to the next node.
-    fn ask_another(&mut self, id: usize) {
-        self.clients[id].ask = (self.clients[id].ask + 1) % self.nodes.len();
-        self.again(id, 30);
+    fn ask_another(&mut self, world: &mut World, id: usize) {
+        self.clients[id].ask = (self.clients[id].ask + 1) % world.nodes.len();
+        self.again(world, id, 30);
     }
 
     /// The last try certainly had no effect.
-    fn refused(&mut self, id: usize, delay_ms: u64) {
+    fn refused(&mut self, world: &mut World, id: usize, delay_ms: u64) {
         let client = &mut self.clients[id];
         if let Some(current) = &mut client.current {
             current.had_no_effect();
@@ -295,21 +344,25 @@ impl World {
                 client.forget(&KeyRange::all());
             }
         }
-        self.again(id, delay_ms);
+        self.again(world, id, delay_ms);
     }
 
     /// The region did not take the last try.
-    fn region_refused(&mut self, id: usize, error: errorpb::Error) {
+    fn region_refused(&mut self, world: &mut World, id: usize, error: errorpb::Error) {
         let client = &mut self.clients[id];
         let current = client.current.as_mut().expect("it was sent");
         if error.undetermined_result.is_some() {
-            return if current.unsure { self.give_up(id) } else { self.refused(id, 20) };
+            return if current.unsure {
+                self.give_up(world, id)
+            } else {
+                self.refused(world, id, 20)
+            };
         }
         if let Some(changed) = error.epoch_not_match {
             for region in changed.current_regions.iter().map(proto::region_from_proto) {
                 client.forget(&region.range);
             }
-            return self.refused(id, 5);
+            return self.refused(world, id, 5);
         }
         if let Some(leader) = error.not_leader.and_then(|refusal| refusal.leader) {
             current.had_no_effect();
@@ -317,21 +370,21 @@ impl World {
             if let Some((region, _)) = client.region_of(&key).cloned() {
                 client.learn(region, proto::peer_from_proto(&leader));
             }
-            return self.again(id, 10);
+            return self.again(world, id, 10);
         }
         let waits = error.server_is_busy.is_some() || error.disk_full.is_some();
-        self.refused(id, if waits { 60 } else { 20 });
+        self.refused(world, id, if waits { 60 } else { 20 });
     }
 
-    fn raw_reply(&mut self, id: usize, mut reply: StoreReply) {
+    fn raw_reply(&mut self, world: &mut World, id: usize, mut reply: StoreReply) {
         let sent = self.clients[id].current.as_mut().and_then(|current| current.sent.take());
         let (op, region) = sent.expect("it was sent");
-        if damage::failure(&mut reply).is_some() {
-            return self.failed(id);
+        if failure(&mut reply).is_some() {
+            return self.failed(world, id);
         }
-        let answer = match raw_calls::answer(reply, &op, &region) {
+        let answer = match calls::answer(reply, &op, &region) {
             Ok(answer) => answer,
-            Err(error) => return self.region_refused(id, *error),
+            Err(error) => return self.region_refused(world, id, *error),
         };
         let client = &mut self.clients[id];
         let current = client.current.as_mut().expect("it was sent");
@@ -344,24 +397,24 @@ impl World {
             let whole = up_to.is_empty() || (!end.is_empty() && up_to >= end);
             if !whole {
                 current.from = up_to.clone();
-                return self.again(id, 0);
+                return self.again(world, id, 0);
             }
         }
-        self.finish(id, answer);
+        self.finish(world, id, answer);
     }
 
-    fn stamped(&mut self, id: usize, timestamp: TimeStamp) {
+    fn stamped(&mut self, world: &mut World, id: usize, timestamp: TimeStamp) {
         let current = self.clients[id].current.as_ref().expect("it was sent");
         let Op::Timestamps(count) = current.task.op else { unreachable!("nobody else gets them") };
         let first = timestamp.0 + 1 - u64::from(count);
         let floor = current.floor;
         self.history.stamped(first, timestamp, floor);
-        self.finish(id, KvAnswer::Done);
+        self.finish(world, id, KvAnswer::Done);
     }
 
     /// The operation is done.
-    fn finish(&mut self, id: usize, answer: KvAnswer) {
-        let now = self.now();
+    fn finish(&mut self, world: &mut World, id: usize, answer: KvAnswer) {
+        let now = world.now();
         let client = &mut self.clients[id];
         let Current { task, op, pairs, .. } = client.current.take().expect("it was sent");
         let done = match answer {
@@ -371,33 +424,35 @@ impl World {
             KvAnswer::Swapped { previous, succeeded } => Done::Swapped { previous, succeeded },
         };
         client.workload.done(&task, &done);
-        self.totals.ranges_deleted += u64::from(matches!(task.op, Op::DeleteRange { .. }));
-        self.trace.line(now, None, None, "client", || format!("{id} {:?} -> {done:?}", task.op));
+        world.totals.ranges_deleted += u64::from(matches!(task.op, Op::DeleteRange { .. }));
+        world.trace.line(now, None, None, "client", || format!("{id} {:?} -> {done:?}", task.op));
         self.history.end(now, op, done);
-        self.totals.operations += 1;
-        self.rest(id);
+        world.totals.operations += 1;
+        self.rest(world, id);
     }
 
     /// Abandons the operation with an unknown outcome.
-    fn give_up(&mut self, id: usize) {
-        let now = self.now();
+    fn give_up(&mut self, world: &mut World, id: usize) {
+        let now = world.now();
         let client = &mut self.clients[id];
         let Current { task, op, unsure, .. } = client.current.take().expect("one is in progress");
         client.workload.lost(&task, unsure);
-        self.trace.line(now, None, None, "client", || format!("{id} {:?} unknown", task.op));
+        world.trace.line(now, None, None, "client", || format!("{id} {:?} unknown", task.op));
         self.history.give_up(op, unsure);
-        self.totals.unknown += 1;
-        self.rest(id);
+        world.totals.unknown += 1;
+        self.rest(world, id);
     }
 
-    fn rest(&mut self, id: usize) {
-        let think = self.plan.think.as_micros() as u64;
+    fn rest(&mut self, world: &mut World, id: usize) {
+        let think = world.plan.think.as_micros() as u64;
         let client = &mut self.clients[id];
         client.state = State::Idle;
         client.step += 1;
         let pause = think / 2 + client.prng.below(think + 1);
-        let pause = if self.healing { 1_000 } else { pause };
-        self.queue.after(std::time::Duration::from_micros(pause), Event::Client(id));
+        let pause = if world.healing { 1_000 } else { pause };
+        world
+            .queue
+            .after(std::time::Duration::from_micros(pause), Event::Client(ClientEvent::Step(id)));
     }
 }
 

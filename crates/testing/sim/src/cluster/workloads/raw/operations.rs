@@ -4,8 +4,8 @@
 use base::Prng;
 use bytes::Bytes;
 
-use super::history::{Done, Op};
-use super::plan::Plan;
+use crate::cluster::checks::history::{Done, Op};
+use crate::cluster::plan::Plan;
 
 /// Puts per list, few enough for a single scan.
 const LIST_MAX: u64 = 100;

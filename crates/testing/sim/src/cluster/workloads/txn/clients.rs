@@ -9,14 +9,15 @@ use std::time::Duration;
 use base::{Instant, Prng, TimeStamp};
 use bytes::Bytes;
 use client::{ClientError, Db, Link, Txn, TxnOptions};
-use proto::kvrpcpb::{self, LockInfo};
+use proto::kvrpcpb;
+use proto::kvrpcpb::LockInfo;
 
-use super::WorkMix;
-use super::executor::Route;
 use super::link::SimLink;
-use super::recorder::{BALANCE, NoteId, Recorder, TxnId};
 use crate::check::bank::{Balances, Bank};
 use crate::check::{Act, ListId, Outcome, Style};
+use crate::cluster::checks::recorder::{BALANCE, NoteId, Recorder, TxnId};
+use crate::cluster::plan::txn::WorkMix;
+use crate::cluster::platform::executor::Route;
 
 /// Lists that are in use at once.
 pub(crate) const PLACES: u64 = 4;

@@ -4,12 +4,11 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use base::{Instant, RegionId, StoreId, TimeStamp};
+use base::{Instant, StoreId, TimeStamp};
 use client::{Link, LinkError, PlacementReply, PlacementRequest, StoreReply, StoreRequest, Task};
 
-use super::executor::{Port, Route};
-use crate::cluster::boot::CLUSTER;
-use crate::cluster::event::{Reply, Request};
+use crate::cluster::platform::executor::{Port, Route};
+use crate::cluster::platform::messages::{CLUSTER, Reply, Request, is_read};
 
 /// Patience with one call.
 const PATIENCE: Duration = Duration::from_millis(1_500);
@@ -98,14 +97,4 @@ impl Link for SimLink {
     fn spawn(&self, task: Task) {
         self.port.spawn(task);
     }
-}
-
-pub(super) fn is_read(request: &StoreRequest) -> bool {
-    use StoreRequest::{Coprocessor, KvBatchGet, KvGet, KvScan};
-    matches!(request, KvGet(_) | KvBatchGet(_) | KvScan(_) | Coprocessor(_))
-}
-
-/// The region that the request is about.
-pub(crate) fn region_of(request: &mut StoreRequest) -> Option<RegionId> {
-    Some(RegionId(request.context_mut().region_id))
 }

@@ -7,13 +7,14 @@ use std::sync::LazyLock;
 use base::Prng;
 use bytes::Bytes;
 use client::{ClientError, Link, Snapshot, Txn};
-use coprocessor::tipb::{self, EncodeType, ExecType};
+use coprocessor::tipb;
+use coprocessor::tipb::{EncodeType, ExecType};
 use coprocessor::types::tp;
 use prost::Message;
 
 use super::Worker;
 use crate::check::Style;
-use crate::cluster::txn::link::SimLink;
+use crate::cluster::workloads::txn::link::SimLink;
 
 /// Rows that there may be.
 const ROWS: u64 = 6;
