@@ -1,9 +1,11 @@
 //! Our consensus core beside the crate `raft` (the one that TiKV uses), in one process.
 //!
+//! In `bench/raft`:
+//!
 //! ```text
-//!   ./x bench raft                            both tables
-//!   ./x bench raft ours 3 256 256 1000000     one side alone, for a profiler: voters, size of a
-//!   ./x bench raft theirs 1 16 1 1000000      command, depth of the pipeline, commands
+//!   cargo run --release                          both tables
+//!   cargo run --release ours 3 256 256 1000000   one side alone, for a profiler: voters, size of a
+//!   cargo run --release theirs 1 16 1 1000000    command, depth of the pipeline, commands
 //! ```
 //!
 //! | module | purpose |
@@ -51,7 +53,7 @@ fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         _ => {
-            eprintln!("usage: ./x bench raft [ours|theirs VOTERS SIZE DEPTH COMMANDS]");
+            eprintln!("usage: cargo run --release [ours|theirs VOTERS SIZE DEPTH COMMANDS]");
             ExitCode::from(2)
         }
     }

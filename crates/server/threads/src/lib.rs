@@ -74,7 +74,7 @@ pub type OnReport = Box<dyn Fn(Report) + Send + Sync>;
 
 /// Callback for leadership events, for components that keep in-memory state of regions led here.
 /// Called on a store thread, so the callback must be quick and must not block.
-pub(crate) type OnLeading = Box<dyn Fn(LeaderEvent) + Send + Sync>;
+pub type OnLeading = Box<dyn Fn(LeaderEvent) + Send + Sync>;
 
 /// The running threads of a store. They end in order when this is dropped, which waits for that:
 /// what was proposed before is written, what was committed is applied.

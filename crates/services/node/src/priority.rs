@@ -99,6 +99,11 @@ impl<T> Waiters<T> {
     pub fn len(&self) -> usize {
         self.by_arrival.len()
     }
+
+    /// Whether nobody waits.
+    pub fn is_empty(&self) -> bool {
+        self.by_arrival.is_empty()
+    }
 }
 
 #[cfg(test)]

@@ -37,7 +37,6 @@ use std::time::Duration;
 
 use base::{Instant, KeyRange, TimeStamp};
 use client::{Link, LinkError};
-use futures_util::{StreamExt, TryStreamExt};
 use proto::pontoonpb::control_request::Task;
 use proto::pontoonpb::{self as wire, ControlRequest, ControlResponse, WorkRequest, WorkResponse};
 use runtime::Runtime;

@@ -1,7 +1,7 @@
 //! Recovery at a restart: one replica for each region state in the engine.
 //!
 //! The raft log and the engine are synced at different times, so after a power loss the engine may
-//! be behind what was applied, never behind what left the log (rules in docs/ARCHITECTURE.md).
+//! be behind what was applied, never behind what left the log (rules in docs/internals.md).
 //! Recovery brings the two together: the commit index is the larger of the two that were written,
 //! and the entries between `applied` and `commit` go through the ordinary applier again. There is
 //! no second code path that replays.

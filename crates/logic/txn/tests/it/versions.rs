@@ -1,7 +1,7 @@
 //! Benchmarks of many versions on RocksDB. They print figures and do not pass or fail on them:
 //!
 //! `cargo test --release -p pontoon-txn --test it versions -- --ignored --nocapture
-//! --test-threads 1`, or `./x bench versions`.
+//! --test-threads 1`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -144,7 +144,7 @@ fn scan(from: &str, to: &str, rows: usize, reverse: bool) -> impl FnMut(&mut Rea
 }
 
 #[test]
-#[ignore = "it measures: ./x bench versions"]
+#[ignore = "it measures"]
 fn versions_of_one_key() {
     let bench = Bench::new(false);
     bench.load(fresh("fresh", 100_000).chain(versions("hot", MANY)).chain(fresh("other", 100_000)));
@@ -160,7 +160,7 @@ fn versions_of_one_key() {
 }
 
 #[test]
-#[ignore = "it measures: ./x bench versions"]
+#[ignore = "it measures"]
 fn versions_that_change_nothing() {
     for hints in [true, false] {
         let bench = Bench::new(false);
@@ -181,7 +181,7 @@ fn versions_that_change_nothing() {
 }
 
 #[test]
-#[ignore = "it measures: ./x bench versions"]
+#[ignore = "it measures"]
 fn versions_in_scans() {
     let bench = Bench::new(false);
     let many = (0..100).flat_map(|i| versions(&format!("many{i:03}"), MANY / 100));
@@ -196,7 +196,7 @@ fn versions_in_scans() {
 }
 
 #[test]
-#[ignore = "it measures: ./x bench versions"]
+#[ignore = "it measures"]
 fn versions_deleted() {
     let bench = Bench::new(false);
     let name = |i: u64| Key::new(format!("key{i:08}"));
@@ -218,7 +218,7 @@ fn versions_deleted() {
 }
 
 #[test]
-#[ignore = "it measures: ./x bench versions"]
+#[ignore = "it measures"]
 fn versions_collected() {
     for filters in [true, false] {
         let bench = Bench::new(filters);

@@ -77,7 +77,7 @@ async fn ten_thousand_wait_and_each_is_answered() {
 /// Measures the cost of a lock hand-over to this process, client and server, by queue length.
 /// Prints figures.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "it measures: ./x bench waiters"]
+#[ignore = "it measures"]
 async fn measure_what_a_hand_over_costs() {
     const HAND_OVERS: u64 = 90;
     for waiters in [100, 1_000, 10_000] {

@@ -8,7 +8,7 @@
 //! cannot be removed ends in a wipe, which stands for the node's rejoining as a new store.
 
 use base::{KeyRange, PeerRole, Prng};
-use storage::engine::{Cf, Engine, Removal};
+use storage::engine::{Cf, Removal};
 use storage::keys;
 use store::RegionView;
 

@@ -25,8 +25,6 @@ mod moments;
 
 use std::time::Duration;
 
-use storage::disk::Disk;
-
 pub(crate) use self::moments::on_moment;
 use super::nodes::Actor;
 use super::plan::kinds::Fault;

@@ -9,7 +9,6 @@ use base::StoreId;
 use client::StoreRequest;
 use etcd_api::{Etcd, EtcdQueue};
 use feed::ChangeFeed;
-use futures_util::StreamExt;
 use kv::txn::{LockWaits, TxnService};
 use kv::{KvService, safe_ts};
 use node::background::heartbeat::Reporter;
@@ -106,13 +105,8 @@ impl Calls {
             metrics: Arc::default(),
         });
         let host = PlacementHost::new(store.clone(), settings);
-        let link = PlacementLink::new(
-            host.clone(),
-            Arc::new(NodeNetwork {
-                port,
-                bucket: backups.as_ref().map(|plan| plan.bucket.clone()),
-            }),
-        );
+        let bucket = backups.as_ref().map(|plan| plan.bucket.clone());
+        let link = PlacementLink::new(host.clone(), Arc::new(NodeNetwork { port, bucket }));
         let region_locks_bytes = plan.map_or(0, |plan| plan.memory_bytes);
         let limits = Limits { region_locks_bytes, ..Limits::default() };
         let txn = TxnService::with_limits(store.clone(), link.clone(), limits);
@@ -127,14 +121,8 @@ impl Calls {
         tasks.extend(reporting.into_iter().chain([host.scheduler(), clerk, repairs]));
         tasks.extend(chores(&link, &txn, plan, backups.is_some(), on_fatal));
         let feed = Arc::new(ChangeFeed::new(link.clone(), txn.clone(), closed.clone()));
-        let service = KvService::new(
-            store.clone(),
-            link.clone(),
-            txn.clone(),
-            feed,
-            Arc::new(Nobody),
-            closed,
-        );
+        let peers = Arc::new(Nobody);
+        let service = KvService::new(store.clone(), link.clone(), txn.clone(), feed, peers, closed);
         let calls = Self {
             service: Arc::new(service),
             backups: BackupService::new(&txn, &link),

@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use base::{Instant, StoreId};
 use client::StoreRequest;
-use futures_util::StreamExt;
 
 use super::Slot;
 use super::messages::{CallId, Caller, Reply, Request};

@@ -9,7 +9,7 @@ use crate::cluster::platform::ms;
 use crate::cluster::run::Simulation;
 use crate::cluster::run::heal::HEAL_LIMIT;
 
-/// Effects after the founding after which nothing new is met. A step of a task is one, too.
+/// Effects after the bootstrap after which nothing new is met. A step of a task is one, too.
 const EFFECTS_ENOUGH: u64 = 220;
 
 pub(super) fn all() -> Vec<Scenario> {

@@ -1,5 +1,5 @@
-//! Directed scenarios: those of the teaching store's suite under their own names, the bootstrap of a
-//! cluster interrupted everywhere, and known bugs of the reference system.
+//! Directed scenarios: those of the teaching store's suite under their own names, the bootstrap of
+//! a cluster interrupted everywhere, and known bugs of the reference system.
 //!
 //! | kind | file |
 //! | --- | --- |

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use base::{KeyRange, RegionId};
 use bytes::Bytes;
-use storage::engine::Engine;
 use store::RegionView;
 
 use super::World;

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use base::{StoreId, TimeStamp};
-use client::{Link, StoreReply, StoreRequest};
+use client::{StoreReply, StoreRequest};
 use futures_util::future::ready;
 use futures_util::{StreamExt, stream};
 use node::local_store::Gc;
