@@ -51,6 +51,7 @@ impl GrpcLink {
     }
 
     /// Where a store is reached: at an address that the user gave, else where the store says.
+    #[doc(hidden)]
     pub async fn address_of(&self, store_id: u64) -> Result<String, ClientError> {
         let placement = &self.placement;
         let advertised = placement.store(store_id).await?.address;
@@ -67,6 +68,7 @@ impl GrpcLink {
 
     /// Waits for the commits and rollbacks that go on in the background. If a program ends before
     /// them, their locks hold the next reader up.
+    #[doc(hidden)]
     pub async fn finish_tasks(&self) {
         let _ = tokio::time::timeout(FINISH_TIMEOUT, self.tasks.closed()).await;
     }

@@ -20,12 +20,14 @@ pub struct Answer {
 
 impl Answer {
     /// Parses the body as JSON; any other body becomes `null`.
+    #[doc(hidden)]
     pub fn of(RawAnswer { status, location, body, .. }: RawAnswer) -> Self {
         Self { status, location, body: serde_json::from_slice(&body).unwrap_or(Value::Null) }
     }
 }
 
 /// Why a node does not answer now.
+#[doc(hidden)]
 pub fn refusal(address: &str, answer: &Answer) -> String {
     let why = answer.body.as_str().unwrap_or("it does not say why");
     format!("{address}: {why}")
@@ -55,9 +57,11 @@ pub async fn request_over(
 }
 
 /// A method, a path and a body.
+#[doc(hidden)]
 pub type Asked<'a> = (&'a str, &'a str, Option<&'a Value>);
 
 /// Sends a request to a cluster or a store. A wrong node at the address counts as unreachable.
+#[doc(hidden)]
 pub async fn request_of(
     dialer: &Dialer,
     (address, meant): (&str, Meant),
@@ -108,6 +112,7 @@ async fn send(
 }
 
 /// A user's text as one segment of a path.
+#[doc(hidden)]
 pub fn segment(text: &str) -> String {
     let escaped = |byte: u8| match byte {
         b'-' | b'_' | b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' => char::from(byte).to_string(),

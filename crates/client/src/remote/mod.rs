@@ -23,6 +23,7 @@ use proto::SignedChannel;
 use tonic::Status;
 
 pub use self::grpc::GrpcLink;
+#[doc(hidden)]
 pub use self::identity::{clusters_at, get_all, one_cluster, store_at};
 pub use self::placement::{Placement, RegionInfo};
 use crate::{ApiVersion, ClientError, Db, DbOptions, LinkError};

@@ -102,6 +102,7 @@ impl Placement {
     }
 
     /// How the cluster is connected to.
+    #[doc(hidden)]
     pub fn dialer(&self) -> &Dialer {
         &self.dialer
     }
@@ -112,6 +113,7 @@ impl Placement {
     }
 
     /// The given address that answered first.
+    #[doc(hidden)]
     pub fn answered(&self) -> &str {
         &self.answered
     }
@@ -250,21 +252,25 @@ impl Placement {
     }
 
     /// The header of a request to the placement driver, which names the cluster.
+    #[doc(hidden)]
     pub fn header(&self) -> Option<pdpb::RequestHeader> {
         proto::request_header(base::ClusterId(self.cluster_id))
     }
 
     /// The given addresses, then those of the members.
+    #[doc(hidden)]
     pub fn known(&self) -> Vec<String> {
         self.known.lock().expect("no holder of this lock panics").clone()
     }
 
     /// A connection to the leader, as far as it is known.
+    #[doc(hidden)]
     pub fn leader(&self) -> PdClient<Channel> {
         self.member().client
     }
 
     /// The same connection, for other services of the leader.
+    #[doc(hidden)]
     pub fn leader_channel(&self) -> SignedChannel {
         self.member().channel
     }
@@ -302,6 +308,7 @@ impl Placement {
     }
 
     /// A call that only reads: lost and not sent are the same.
+    #[doc(hidden)]
     pub async fn try_once<T>(
         &self,
         call: impl Future<Output = Result<T, Status>>,
@@ -351,6 +358,7 @@ impl Placement {
     }
 
     /// Turns to the present leader, if a member can be asked for it.
+    #[doc(hidden)]
     pub async fn find_leader(&self) {
         let ours = Some(self.cluster_id);
         let Ok(answer) = first_answer(&self.dialer, &self.known(), ours).await else { return };

@@ -13,6 +13,7 @@ impl Cores {
     const MAX: usize = 1_024;
 
     /// The most [`places`](Self::places).
+    #[doc(hidden)]
     pub const PLACES_MAX: usize = 32;
 
     /// `None` unless the count is 1 to 1,024.

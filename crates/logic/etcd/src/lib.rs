@@ -36,7 +36,8 @@
 //! Texts and codes of refusals are etcd's, since clients compare them.
 //!
 //! Where to start: [`EtcdKeys`], then [`EtcdWrite`] and `batch`, then `draft`; `store` for the
-//! index and the values on the disk, `space` for the quota.
+//! index and the values on the disk, `space` for the quota (crate `node` warns of it, in
+//! `pd/etcd_replica`).
 
 pub mod backup;
 mod batch;

@@ -16,7 +16,7 @@
 //!           ──► scheduler     the order of all that: one command's way from arrival to answer
 //!           ──► gc            which versions nobody misses, and how each replica drops them
 //!           ──► latches       commands that read before they write wait for each other here
-//!           ──► wire          errors and locks as protobuf
+//!           ──► wire          requests from protobuf, with defaults and limits; replies, errors
 //! ```
 //!
 //! Three forms of a key:

@@ -115,8 +115,13 @@ fn after(moves: Moves, text: &str) -> String {
     let mut directives: Vec<_> = text.split(',').map(parts).collect();
     // Two directives may lead to one path. The last wins, and that must be the more specific one.
     directives.sort_by_key(|(target, _)| target.matches("::").count());
-    let moved = |(target, rest): (&str, &str)| match target.strip_prefix("pontoon_") {
-        Some(ours) => paths(moves, ours).iter().map(|it| format!("pontoon_{it}{rest}")).collect(),
+    let ours = |(target, _): &(&str, &str)| Some(target.strip_prefix("pontoon_")?.to_owned());
+    let written: Vec<_> = directives.iter().filter_map(ours).collect();
+    let moved = |directive @ (target, rest): (&str, &str)| match ours(&directive) {
+        Some(target) => {
+            let paths = paths(moves, &target, &written);
+            paths.iter().map(|path| format!("pontoon_{path}{rest}")).collect()
+        }
         None => vec![format!("{target}{rest}")],
     };
     directives.into_iter().flat_map(moved).collect::<Vec<_>>().join(",")
@@ -127,8 +132,9 @@ fn parts(directive: &str) -> (&str, &str) {
     directive.split_at(directive.find(['=', '[']).unwrap_or(directive.len()))
 }
 
-/// The later path of `target`, and the paths of the modules that have left it.
-fn paths(moves: Moves, target: &str) -> Vec<String> {
+/// The later path of `target`, and the paths of the modules that have left it, unless another
+/// of the `written` targets names their new place.
+fn paths(moves: Moves, target: &str, written: &[String]) -> Vec<String> {
     let moved = moves.iter().filter_map(|(old, new)| Some((below(target, old)?, new)));
     let own = match moved.min_by_key(|(tail, _)| tail.len()) {
         Some((tail, new)) => format!("{new}{tail}"),
@@ -136,8 +142,10 @@ fn paths(moves: Moves, target: &str) -> Vec<String> {
     };
     let mut paths = vec![own];
     for (_, new) in moves.iter().filter(|(old, _)| below(old, target).is_some()) {
+        let names_it =
+            |other: &String| below(new, other).is_some() && below(target, other).is_none();
         // A path below another would override a more specific directive for its parent.
-        if paths.iter().all(|path| below(new, path).is_none()) {
+        if !written.iter().any(names_it) && paths.iter().all(|path| below(new, path).is_none()) {
             paths.retain(|path| below(path, new).is_none());
             paths.push((*new).to_owned());
         }
@@ -182,6 +190,16 @@ mod tests {
             assert!(enabled!(target: "pontoon_kv::txn", Level::WARN));
             assert!(!enabled!(target: "pontoon_kv::txn", Level::INFO));
             assert!(!enabled!(target: "pontoon_transport", Level::WARN));
+        });
+    }
+
+    #[test]
+    fn a_directive_for_a_new_crate_wins_over_that_for_server() {
+        let filter = parse("pontoon_resources=debug,pontoon_server=warn").unwrap();
+        let subscriber = tracing_subscriber::registry().with(filter);
+        tracing::subscriber::with_default(subscriber, || {
+            assert!(enabled!(target: "pontoon_resources::memory", Level::DEBUG));
+            assert!(enabled!(target: "pontoon_transport", Level::WARN));
         });
     }
 

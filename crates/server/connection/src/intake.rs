@@ -47,7 +47,7 @@ enum Stage {
     /// Within a message that tonic reads, and that lacks so many bytes.
     Passing(usize),
     Admitting(BoxFuture<'static, Result<Box<Message>, Status>>),
-    Discovery(Box<Message>),
+    Gathering(Box<Message>),
     Opening(BoxFuture<'static, Result<(Bytes, bool), Status>>),
 }
 
@@ -81,7 +81,7 @@ impl<B> Intake<B> {
                 }
                 Some(part)
             }
-            Stage::Discovery(message) => {
+            Stage::Gathering(message) => {
                 message.gather(&mut self.rest);
                 None
             }
@@ -115,10 +115,10 @@ impl<B> Intake<B> {
                 Stage::Admitting(admit) => {
                     let admitted = ready!(admit.poll_unpin(context));
                     self.stage = AT_HEAD;
-                    self.stage = Stage::Discovery(admitted?);
+                    self.stage = Stage::Gathering(admitted?);
                 }
-                Stage::Discovery(message) if message.is_whole() => {
-                    if let Stage::Discovery(message) = std::mem::replace(&mut self.stage, AT_HEAD) {
+                Stage::Gathering(message) if message.is_whole() => {
+                    if let Stage::Gathering(message) = std::mem::replace(&mut self.stage, AT_HEAD) {
                         self.stage = Stage::Opening(message.open().boxed());
                     }
                 }
@@ -158,7 +158,7 @@ impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Unpin> Body for Intake<B> {
             let frame = ready!(Pin::new(&mut self.body).poll_frame(context)).transpose();
             match frame.map_err(|error| Status::from_error(error.into()))? {
                 Some(frame) if frame.is_data() => self.rest = frame.into_data().unwrap_or_default(),
-                _ if matches!(self.stage, Stage::Discovery(_) | Stage::Head(_, 1..)) => {
+                _ if matches!(self.stage, Stage::Gathering(_) | Stage::Head(_, 1..)) => {
                     self.stage = AT_HEAD;
                     let cut = Status::internal("the request ends within a message");
                     return Poll::Ready(Some(Err(cut)));

@@ -11,7 +11,7 @@
 //! | `subscriber`, `subscriptions`, `subscription` | what a client follows here, and its events |
 //! | `resolved_ts`, `leaders` | timestamps up to which the regions led here are complete |
 //! | `overdue` | old locks, which would hold a subscriber back |
-//! | `polls`, `cdc` | the two protocols |
+//! | `polls`, `cdc` | the two protocols; the holds of named watches |
 //!
 //! Invariants:
 //! 1. No change comes at or below a timestamp that its subscription was told as resolved.

@@ -1,4 +1,5 @@
-//! Our own watches: a client polls its subscriber, which is parked between two polls.
+//! Our own watches: a client polls its subscriber, which is parked between two polls. A named
+//! watch also holds garbage collection back, and the time of that hold is set here.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -5,7 +5,8 @@
 //!   export:  file ◀─ output ◀─ write ◀────────────────── pages ── backup_api ◀── stores
 //! ```
 //!
-//! `form` says how bytes stand in text, both ways.
+//! `form` encodes bytes as text, hex or base64. `write` quotes cells, and guards them against
+//! spreadsheets.
 //!
 //! Invariants:
 //! 1. An import writes nothing before it has read and checked the whole file.

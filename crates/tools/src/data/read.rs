@@ -1,4 +1,5 @@
-//! Finds the keys and values in the lines of a file, whose format and header it makes out.
+//! Finds the keys and values in the lines of a file, whose format and header it makes out. Stops
+//! at the first bad row.
 
 #[cfg(test)]
 mod tests;

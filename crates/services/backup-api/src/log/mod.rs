@@ -14,7 +14,8 @@
 //! | `local_cluster` | the node as a client of its cluster |
 //! | `service` | `logbackup.LogBackup`, for TiDB's advancer |
 //!
-//! [`backup::log`] has the files, and reads them for a restore.
+//! [`backup::log`] has the files, and reads them for a restore. [`Intervals`], in this file, has
+//! the times and sizes.
 //!
 //! Invariants:
 //! 1. An index has all changes of its span, which its name tells, and is written after its parts.

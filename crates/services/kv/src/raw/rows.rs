@@ -1,5 +1,6 @@
-//! `RawCoprocessor`: the calls of plug-ins. There is one, which reads rows for backups: unlike
-//! scans it also says when values expire, and its answers have a size instead of a number of rows.
+//! `RawCoprocessor`: the plug-in that reads rows for backups; the others are in crate `feed`.
+//! Unlike scans it also says when values expire, and its answers have a size instead of a number of
+//! rows.
 
 use base::ROWS_PLUGIN;
 use bytes::Bytes;

@@ -63,7 +63,7 @@ const RETRY_LONGEST: Duration = Duration::from_millis(200);
 const HEARTBEAT_BUDGET: Duration = Duration::from_secs(2);
 
 /// Tells how many bytes the disk has, and how many of them are free.
-pub type DiskUsage = Arc<dyn Fn() -> (u64, u64) + Send + Sync>;
+pub type DiskSizes = Arc<dyn Fn() -> (u64, u64) + Send + Sync>;
 
 /// Reports to the placement driver.
 #[derive(Clone)]
@@ -71,14 +71,14 @@ pub struct Reporter {
     link: PlacementLink,
     /// The store's record, as announced to the placement driver.
     store: metapb::Store,
-    disk_space: DiskUsage,
+    disk_space: DiskSizes,
     /// Whether the node is about to stop: the placement driver gives it nothing to lead then.
     stopping: watch::Sender<bool>,
 }
 
 impl Reporter {
     /// Creates a reporter; `store` is the local store's record, as announced.
-    pub fn new(link: PlacementLink, store: metapb::Store, disk_space: DiskUsage) -> Self {
+    pub fn new(link: PlacementLink, store: metapb::Store, disk_space: DiskSizes) -> Self {
         Self { link, store, disk_space, stopping: watch::Sender::new(false) }
     }
 

@@ -7,7 +7,8 @@
 //! ```
 //!
 //! The indexer is the only writer of the index, and takes whole entries, so every published state
-//! is one that the log has had. A new leader has nothing to load.
+//! is one that the log has had. A new leader has nothing to load. The indexer also logs the
+//! warnings that the space for etcd's keys runs out.
 
 mod indexer;
 mod rows;
