@@ -6,6 +6,8 @@
 //!                              │                          v
 //!        the region changed: over <── operators ───── start_orders ──> to the leaders
 //! ```
+//!
+//! A round also ends the eviction of leaders from a store that has restarted.
 
 use std::time::Duration;
 
