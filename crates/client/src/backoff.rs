@@ -1,4 +1,4 @@
-//! How long to wait before trying again, and when to stop.
+//! How long to wait before trying again, and when to stop. The default timeout is in `db.rs`.
 
 use std::time::Duration;
 

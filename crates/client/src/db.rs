@@ -1,4 +1,4 @@
-//! The way in: one value for one cluster.
+//! The way in: one value for one cluster. `DbOptions` has the default timeout for a call's retries.
 
 use std::sync::Arc;
 use std::time::Duration;

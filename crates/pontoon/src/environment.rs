@@ -1,4 +1,5 @@
 //! Flags from the environment: `PONTOON_DATA_DIR` stands for `--data-dir`, unless that is given.
+//! Also warns of `PONTOON_*` variables that a tool does not read.
 //!
 //! A node takes all its flags so. The tools take only the address, the certificates and the user,
 //! because one environment often serves a node and its tools, and `--api-version` means something

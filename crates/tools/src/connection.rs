@@ -1,4 +1,5 @@
 //! The way from a command to a cluster, in the version of the API that the cluster serves.
+//! Addresses of different clusters are refused in `client/remote/identity.rs`.
 
 use client::remote::{self, GrpcLink};
 use client::{ApiVersion, ClientError, Db};

@@ -1,4 +1,5 @@
-//! The user and password of a command.
+//! The user and password of a command. Also prompts for new passwords, whose maximum length the
+//! server checks (`auth/passwords.rs`).
 //!
 //! The login belongs to the process, and not to a command's flags: their structs were released, and
 //! programs may build them field by field.

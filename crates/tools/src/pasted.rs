@@ -1,5 +1,6 @@
 //! Marks that a text picks up when it is copied from a page or a terminal, and that are easy to
-//! overlook.
+//! overlook. Errors and the shell's warning (`shell/command.rs`) name them: curly quotes, for
+//! example.
 
 /// Names the first such mark in `text`.
 pub(crate) fn mark_in(text: &str) -> Option<&'static str> {

@@ -1,4 +1,5 @@
-//! `pontoon watch`: prints the committed changes of a prefix, in the order of their timestamps.
+//! `pontoon watch`: prints the committed changes of a prefix, in the order of their timestamps. The
+//! stall timeout and the default memory limit are in `client/watch/mod.rs`.
 
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::time::{Duration, Instant};

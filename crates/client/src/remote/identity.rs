@@ -1,4 +1,5 @@
-//! Asks nodes over HTTP for their identity: the store id and the API version.
+//! Asks nodes over HTTP for their identity: the store id and the API version. Refuses addresses
+//! that belong to different clusters.
 
 use std::time::Duration;
 

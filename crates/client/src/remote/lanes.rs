@@ -1,4 +1,5 @@
-//! Commands over `BatchCommands` streams: many callers share a few connections.
+//! Commands over `BatchCommands` streams: many callers share a few connections. Has the timeout of
+//! a command.
 //!
 //! ```text
 //!   call ──▶ queue ──▶ one message of all that waits ──▶ stream ──▶ store

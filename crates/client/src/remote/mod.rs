@@ -1,4 +1,5 @@
 //! A cluster over the network: what the client needs of the world, by gRPC and the system's clock.
+//! This file has the timeouts of connecting and of single calls.
 //!
 //! ```text
 //!   client ──▶ GrpcLink ─┬─ placement ── single calls ──────────▶ the placement driver's leader

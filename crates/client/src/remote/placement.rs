@@ -1,4 +1,5 @@
 //! Client of the placement driver, which knows the stores of regions and the addresses of stores.
+//! Has the timeout of the wait for PD's leader.
 //!
 //! Any given address, and any member learned of since, may be asked for the leader: the node that
 //! was named first may be down.

@@ -1,4 +1,5 @@
-//! Keeps a transaction's primary lock alive while its owner takes its time.
+//! Keeps a transaction's primary lock alive while its owner takes its time. Also limits the
+//! lifetime of a transaction.
 
 use std::sync::Arc;
 use std::time::Duration;

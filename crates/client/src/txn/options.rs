@@ -1,4 +1,5 @@
-//! How a transaction behaves.
+//! How a transaction behaves. Has the defaults of lock TTLs and of the lock wait timeout; the
+//! limits of async commit are in `prewrite`, the maximum lifetime in `heartbeat`.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The first phase: every key gets a lock with its new value, or the commit fails.
+//! The first phase: every key gets a lock with its new value, or the commit fails. Has the limits
+//! on the keys of an async commit.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! A watch: the committed changes of a range, in the order of their timestamps.
+//! A watch: the committed changes of a range, in the order of their timestamps. This file has the
+//! timeout after which a watch reports a stall, and its default memory limit.
 //!
 //! ```text
 //!   pieces of the range ── located ──▶ a listener at each store ── polls ──▶ Pending ──▶ events

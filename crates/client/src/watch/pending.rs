@@ -1,4 +1,5 @@
-//! Changes that wait until the whole range is complete up to their timestamps.
+//! Changes that wait until the whole range is complete up to their timestamps. The default memory
+//! limit is in `mod.rs`.
 //!
 //! If they outgrow their memory, the latest go, and the pass gets an end: the watch then
 //! reads the range once more, from that end on.

@@ -1,4 +1,4 @@
-//! Takes connections.
+//! Takes connections. Has the timeout of the TLS handshake, and logs clients that fail it.
 
 use std::io;
 use std::net::SocketAddr;

@@ -1,4 +1,5 @@
-//! One HTTP request a connection. Answers have a length or come in chunks.
+//! One HTTP request a connection. Answers have a length or come in chunks. The client's side, with
+//! its connect timeout and the size limit of responses.
 
 use std::io::ErrorKind;
 use std::time::Duration;

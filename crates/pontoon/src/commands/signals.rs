@@ -1,5 +1,6 @@
 //! SIGTERM and SIGINT while no node serves. The handler itself ends the process: the main thread
-//! may be stuck in a system call, and PID 1 gets no signal for which it has no handler.
+//! may be stuck in a system call, and PID 1 gets no signal for which it has no handler. The signals
+//! of a serving node, SIGHUP too, are handled in `start`.
 //!
 //! The exit runs no destructor, so RocksDB cannot abort. For the data it is a crash, which every
 //! step of a start survives.

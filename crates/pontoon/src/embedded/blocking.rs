@@ -1,4 +1,5 @@
-//! The same store for programs that do not use async: every call returns when it is done.
+//! The same store for programs that do not use async: every call returns when it is done. Also sets
+//! how long `transaction` retries after conflicts.
 //!
 //! ```
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {

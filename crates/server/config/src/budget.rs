@@ -1,4 +1,5 @@
-//! How much memory a node may use, and how it is divided.
+//! How much memory a node may use, and how it is divided. Also the warnings about sizes that the
+//! machine does not have.
 
 use crate::{ByteSize, Config, Cores, MemoryLimit, StorageConfig, machine};
 

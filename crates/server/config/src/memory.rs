@@ -1,4 +1,5 @@
-//! How much memory a node may use: a size, or a share of what the machine has.
+//! How much memory a node may use: a size, or a share of what the machine has. The upper bound and
+//! its warning are in `budget`.
 
 use std::fmt;
 use std::str::FromStr;

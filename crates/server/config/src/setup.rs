@@ -1,4 +1,4 @@
-//! Everything that a node is started with.
+//! Everything that a node is started with. Also the warning about the configured number of cores.
 
 use std::fmt;
 use std::net::SocketAddr;

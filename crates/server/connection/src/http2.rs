@@ -1,4 +1,5 @@
-//! Limits of an HTTP/2 connection, on the server side and the client side.
+//! Limits of an HTTP/2 connection, on the server side and the client side. The limit of connections
+//! and their idle timeouts are in `server/listener.rs`.
 //!
 //! The h2 library closes a whole connection, with all its calls, as soon as a limit is exceeded
 //! (`GOAWAY`, `ENHANCE_YOUR_CALM`). The limits guard against floods, and some defaults are so low

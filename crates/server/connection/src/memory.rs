@@ -1,5 +1,6 @@
 //! The node's memory, as a connection uses it. The large frames of an answer count until the
-//! connection has sent them.
+//! connection has sent them. Has the timeout after which a client that leaves responses unread is
+//! disconnected.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

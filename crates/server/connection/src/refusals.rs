@@ -1,4 +1,5 @@
-//! The last touches to the status of a refused call.
+//! The last touches to the status of a refused call. Truncates long error messages, and sets the
+//! status code for an etcd request that is too large.
 
 use hyper::Uri;
 use hyper::header::{HeaderMap, HeaderValue};

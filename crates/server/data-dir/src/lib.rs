@@ -1,4 +1,5 @@
 //! A node's data directory: its format, the lock that keeps other processes out, and its keys.
+//! Warns if all users can read the directory.
 //!
 //! ```text
 //!   pontoon-data/

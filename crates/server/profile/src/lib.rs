@@ -1,4 +1,5 @@
-//! CPU profiles of this process, taken by a second process.
+//! CPU profiles of this process, taken by a second process. This file has the limits of a profile's
+//! duration and frequency.
 //!
 //! ```text
 //!   the node                                       the sampler: the same program, started anew

@@ -1,5 +1,6 @@
 //! How the files that this process may have open are shared out. Connections are files, too, and
-//! an engine that cannot open one of its own stops the node.
+//! an engine that cannot open one of its own stops the node. `pontoon/commands/start.rs` raises the
+//! limit, and `server/listener.rs` warns if it allows too few connections.
 
 use rustix::process::{Resource, getrlimit};
 

@@ -1,4 +1,5 @@
-//! The port: one listener for gRPC and HTTP, told apart by content type.
+//! The port: one listener for gRPC and HTTP, told apart by content type. Enforces the limit of
+//! connections, and the timeouts of new and idle HTTP/1 connections.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;

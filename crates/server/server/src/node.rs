@@ -1,4 +1,5 @@
-//! A node, assembled: the page of start-up.
+//! A node, assembled: the page of start-up. Also shutdown, with the grace period for calls in
+//! progress.
 //!
 //! ```text
 //!   bind ─ folder ─ engine ─ log ─ identity: found, or join ─ recover ─ listen ─ threads

@@ -1,4 +1,5 @@
-//! The owner of the settings that change while the node runs.
+//! The owner of the settings that change while the node runs. The warning that a reloaded setting
+//! needs a restart is in `setup`.
 //!
 //! ```text
 //!   POST /config ◄── pontoon ctl set ─┐

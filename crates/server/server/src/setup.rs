@@ -1,5 +1,5 @@
 //! Starts a node with the settings of a [`Setup`] that are not in its `Config`, and gives a running
-//! node a new `Setup`.
+//! node a new `Setup`. Warns of settings that need a restart, or that differ from the cluster's.
 
 use std::collections::BTreeMap;
 

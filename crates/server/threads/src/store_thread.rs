@@ -1,5 +1,5 @@
 //! The store threads: each drives a shard, and takes the joint turns that its shard needs. The
-//! first also takes those of the ticks.
+//! first also takes those of the ticks. Logs the warning that the node "stood still".
 
 use std::sync::Arc;
 use std::time::Duration;

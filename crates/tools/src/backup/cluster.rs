@@ -1,4 +1,5 @@
-//! The way of a backup or a restore to its cluster, over gRPC.
+//! The way of a backup or a restore to its cluster, over gRPC. Has the timeouts of connecting and
+//! of a store's task.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,5 @@
-//! Which folder or bucket a name means. `docs/backup.md` lists the settings.
+//! Which folder or bucket a name means. `docs/backup.md` lists the settings. Refuses archive
+//! storage classes, such as Glacier.
 
 use std::path::{Component, Path, PathBuf};
 use std::sync::{Arc, mpsc};

@@ -1,4 +1,5 @@
 //! `pontoon ctl backup schedule`: sets, ends and shows the backups that the cluster takes itself.
+//! Has the default interval and retention.
 
 use std::time::Duration;
 

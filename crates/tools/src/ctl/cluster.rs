@@ -1,5 +1,5 @@
 //! The cluster as `pontoon ctl` reaches it: through any address that answers, from which the other
-//! nodes are discovered.
+//! nodes are discovered. Has the timeout of a single request, and the wait for a lost majority.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;

@@ -1,4 +1,5 @@
-//! `pontoon import`: reads, checks and sorts the whole file, then writes its rows.
+//! `pontoon import`: reads, checks and sorts the whole file, then writes its rows. The warnings
+//! about a file's contents are in `read.rs`.
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Read};

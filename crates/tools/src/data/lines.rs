@@ -1,4 +1,4 @@
-//! The lines of an imported file: unpacked, in UTF-8, and counted.
+//! The lines of an imported file: unpacked, in UTF-8, and counted. Limits the length of a line.
 
 use std::io::{self, BufRead, BufReader, Cursor, ErrorKind, Read};
 

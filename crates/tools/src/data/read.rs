@@ -1,5 +1,6 @@
 //! Finds the keys and values in the lines of a file, whose format and header it makes out. Stops
-//! at the first bad row.
+//! at the first bad row. Has the warnings and refusals about nulls, blanks around cells, and
+//! truncated files.
 
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,5 @@
-//! The shell's commands: the command table, and the parser for a line.
+//! The shell's commands: the command table, and the parser for a line. Also the default row limit
+//! of scans, and the warning about pasted curly quotes (see `pasted.rs`).
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! Keys and values as text, both ways.
+//! Keys and values as text, both ways. The warning about pasted curly quotes is in `command.rs`.
 //!
 //! A line is split into words at blanks. A word may stand in double quotes. Inside and outside of
 //! quotes `\xNN`, `\n`, `\t`, `\r`, `\0`, `\\`, `\"` and `\ ` (a blank) stand for a byte. The

@@ -1,4 +1,5 @@
-//! Reads and writes of keys: raw keys, or those of the transaction in progress.
+//! Reads and writes of keys: raw keys, or those of the transaction in progress. The default row
+//! limit of scans is in `command.rs`.
 
 use std::fs::File;
 use std::io::{self, Read};

@@ -1,4 +1,5 @@
-//! The list of a backup's files, written when all files are there.
+//! The list of a backup's files, written when all files are there. Refuses an unencrypted backup
+//! when a key is given (`--allow-plain`).
 //!
 //! Each line is JSON: what the backup is of; its scope; a line for each file; a line for each
 //! piece; last the totals and the checksum of all lines before. So a list that was cut off is no

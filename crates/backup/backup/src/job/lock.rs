@@ -1,4 +1,5 @@
-//! A backup's claim on its place, from the first file to the manifest.
+//! A backup's claim on its place, from the first file to the manifest. The timeout after which a
+//! run counts as dead is in `safe_point`.
 //!
 //! A claim is an object `claim-N`, made only if that name is free. A run that finds the claim of a
 //! dead run makes the next. Two runs may still both believe that the place is theirs; they write

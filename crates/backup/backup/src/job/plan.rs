@@ -1,4 +1,5 @@
-//! Plans the spans to read and write, without I/O.
+//! Plans the spans to read and write, without I/O. Also refuses a restore for which the stores lack
+//! disk space (`--skip-space-check`).
 
 use base::border_from;
 use bytes::Bytes;

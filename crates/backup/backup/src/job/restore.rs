@@ -1,4 +1,4 @@
-//! Restores a backup.
+//! Restores a backup. The check of the stores' disk space is in `plan`.
 //!
 //! ```text
 //!   files ──check──▶ sums of the steps ──survey──▶ steps to load ──load──▶ compare with the sums

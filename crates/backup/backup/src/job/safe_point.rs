@@ -1,4 +1,5 @@
-//! Keeps the versions that a backup reads. The renewals also show that the backup's run lives.
+//! Keeps the versions that a backup reads. The renewals also show that the backup's run lives. Sets
+//! how long a killed backup holds back GC, and when its lock on the destination counts as stale.
 
 use std::time::Duration;
 

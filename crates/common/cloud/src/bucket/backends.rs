@@ -1,4 +1,5 @@
-//! Clients of `object_store` for the backends that requests name.
+//! Clients of `object_store` for the backends that requests name. Has the timeouts of connecting
+//! and of requests.
 //!
 //! Credentials come from the request, else from the environment. A metadata service is asked only
 //! for the provider's own servers: another server could not use what the service hands out.

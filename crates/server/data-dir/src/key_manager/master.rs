@@ -1,4 +1,5 @@
-//! Master keys, from a file or from a KMS. An error is a line that names the key.
+//! Master keys, from a file or from a KMS. An error is a line that names the key. The warning about
+//! a key inside the data directory is in `config/encryption.rs`.
 
 use cloud::kms::{Kms, KmsError};
 use config::{MasterKeyConfig, Source};

@@ -1,4 +1,5 @@
-//! etcd's keys as a contender uses them: calls and watches that outlast a change of leader.
+//! etcd's keys as a contender uses them: calls and watches that outlast a change of leader. Has the
+//! TTL of the lease for a caller that brings none.
 
 use std::collections::VecDeque;
 use std::time::Instant;

@@ -1,4 +1,5 @@
-//! The history of a disk: a line for each repair and each rejoin, with its time.
+//! The history of a disk: a line for each repair and each rejoin, with its time. Sets how many of
+//! these mark a disk as failing.
 //!
 //! A disk is failing once enough lines lie within one day. The lines are kept from then on, so only
 //! an operator takes the verdict back. A damaged line does not count.

@@ -1,4 +1,5 @@
-//! How the last free space of a disk is divided.
+//! How the last free space of a disk is divided. The warning about an adjusted
+//! `storage.reserve-mib` is in `mod.rs`.
 //!
 //! ```text
 //!   free space ─┬─ writes ──── below: writes that add data, imports and snapshots are refused

@@ -1,4 +1,5 @@
-//! `/debug/pprof/profile?seconds=10&frequency=99&format=svg|pprof|folded`.
+//! `/debug/pprof/profile?seconds=10&frequency=99&format=svg|pprof|folded`. The defaults are here,
+//! the limits in crate `profile`.
 //!
 //! Without a format the answer is a flame graph, as at TiKV, unless the caller is a tool: TiDB's
 //! dashboard names protobuf as the content type, and `go tool pprof` is known by its user agent.

@@ -1,5 +1,6 @@
 //! `ctl auth`, `users`, `roles` and `audit`. A command shows its part of the table, and a
-//! subcommand makes a change first, through etcd's gateway.
+//! subcommand makes a change first, through etcd's gateway. This file has the warning that
+//! `auth enable` locks clients out.
 
 mod audit;
 mod roles;

@@ -1,4 +1,4 @@
-//! `ctl roles`.
+//! `ctl roles`. Warns of a grant that reaches into keyspaces.
 
 use std::collections::BTreeMap;
 

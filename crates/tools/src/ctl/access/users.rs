@@ -1,4 +1,4 @@
-//! `ctl users`.
+//! `ctl users`. The server limits the length of passwords, in `auth/passwords.rs`.
 
 use serde_json::json;
 

@@ -1,5 +1,6 @@
 //! The placement driver's records: rules, labels, keyspaces, safe points, and the region of a key.
-//! A command lists records, and a subcommand makes a change first.
+//! A command lists records, and a subcommand makes a change first. This file reads the JSON files
+//! of rules, and limits their size.
 
 mod keyspaces;
 mod labels;
