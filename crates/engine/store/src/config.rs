@@ -1,4 +1,7 @@
 //! How a store behaves.
+//!
+//! Has the defaults of Raft's ticks and election timeout, of the Raft log's size limits, of the
+//! idle time before hibernation, and of the interval of region heartbeats.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,7 @@
 //! The table of users and roles, and its stored form.
+//!
+//! The limits on the table's size and on the length of names are here; the limit on the length of
+//! passwords is in `passwords.rs` of crate `auth`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

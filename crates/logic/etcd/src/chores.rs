@@ -9,6 +9,8 @@
 //! An event can be swept if a newer one of its key is not above `compacted`: no read and no watch
 //! that is still served can ask for it. A deletion is swept when the key was gone before that. The
 //! sweep goes from old to new, so a put never outlives the deletion that came after it.
+//!
+//! The retention of history, by age and by size, is set in `lib.rs`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -4,6 +4,8 @@
 //! The row holds the time that a new leader grants: the whole time to live or, for a long lease,
 //! the remaining time as last saved (a *checkpoint*). So a leader change does not extend a one-hour
 //! lease by an hour, and a one-minute lease costs no writes.
+//!
+//! The shortest and the longest TTL are in `lib.rs`, and `batch` applies them to a grant.
 
 use std::time::Duration;
 

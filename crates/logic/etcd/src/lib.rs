@@ -35,6 +35,9 @@
 //!
 //! Texts and codes of refusals are etcd's, since clients compare them.
 //!
+//! This file has the limits: a request's size, a Txn's operations, a lease's TTL, and the retention
+//! of history.
+//!
 //! Where to start: [`EtcdKeys`], then [`EtcdWrite`] and `batch`, then `draft`; `store` for the
 //! index and the values on the disk, `space` for the quota (crate `node` warns of it, in
 //! `pd/etcd_replica`).

@@ -9,6 +9,8 @@
 //!
 //! A put is refused once a bound is reached, and not before. So any replica can tell from its index
 //! whether puts are refused, and the last batch may pass a bound by its own size.
+//!
+//! The log's warning of a nearly full quota is in `pd/etcd_replica/indexer.rs` of crate `node`.
 
 use std::fmt;
 

@@ -6,6 +6,8 @@
 //!           ── admit: what was chosen, on the same keys      the last point of a refusal
 //!           ── carry out, operation by operation             each sees those before it
 //! ```
+//!
+//! The limits on a request's operations and size are in `lib.rs`.
 
 use std::collections::BTreeSet;
 

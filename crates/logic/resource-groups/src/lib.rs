@@ -11,6 +11,8 @@
 //! The group `default` always exists and starts without limits. The group is stored as a key once a
 //! user changes it. Keys that hold no group are skipped: etcd clients may write any bytes there.
 //!
+//! This file checks a group's name and priority.
+//!
 //! Layer `logic`: may use `common`, `engine` and other logic, of which it needs `etcd`. Touches no
 //! clock, disk or network. The tests are those of crate `placement`, which owns the state.
 //!

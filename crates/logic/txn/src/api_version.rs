@@ -10,6 +10,8 @@
 //!
 //! In V2 raw keys begin with `r`, and all keys are encoded because transactions share the key
 //! space; so region bounds are encoded keys too. How values are laid out is in [`crate::raw`].
+//!
+//! Keys that are too large are refused here and in `txn_mode`; the limit is in crate `base`.
 
 use std::borrow::Cow;
 

@@ -23,6 +23,9 @@
 //! | `maintenance`, `alarms`, `move_leader`, `snapshot` | Maintenance |
 //! | `authorization`, `status` | users that may not use all keys; etcd's error codes and texts |
 //!
+//! The size limit of a gRPC message is in this file; the timeout of a call that waits for a leader
+//! is in `lease`.
+//!
 //! Layer `services`: may use `common`, `client`, `engine`, `logic`, `backup` and other services,
 //! but nothing of `server`. Of the services it uses `node` alone. Crate `etcd` has the rules, and
 //! [`node::pd::etcd_replica`] the index; this crate adds threads, headers and gRPC status codes.

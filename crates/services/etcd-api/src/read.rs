@@ -4,6 +4,8 @@
 //!   few keys, values in memory or cached ──> answered on the caller's thread
 //!   deferred ──> the values' bytes are claimed ──> read again on a thread that may wait
 //! ```
+//!
+//! The timeout of the wait for a leader is in `lease`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! The stream of `Maintenance.Snapshot`. A piece is made when the client has taken the one before.
+//!
+//! Limits the concurrent snapshots, and sets the timeout for a client that stops reading.
 
 use std::sync::Arc;
 use std::time::Duration;

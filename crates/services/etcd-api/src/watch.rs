@@ -3,6 +3,8 @@
 //! A stream outlives changes of the leader. It ends with an error that clients come again after:
 //! when the node stops or loses its replica, and when a client that requires a leader has none.
 //! Clients go on at the revision after the last that they heard.
+//!
+//! Progress notifications and fragments are decided in `watches` of crate `etcd`.
 
 use std::future::{pending, ready};
 use std::pin::Pin;

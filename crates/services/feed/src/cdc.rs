@@ -2,6 +2,8 @@
 //!
 //! Every change is sent as a row of the type COMMITTED, with its value and the value before. The
 //! clients take such rows at any time, and no prewrite can be lost, repeated or left over.
+//!
+//! The timeout for a stream that its client does not read is set here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! A subscriber: the subscriptions of one client, and when they take their steps.
+//!
+//! The limit on the subscribers of a store is set here.
 
 use std::future::poll_fn;
 use std::sync::Arc;

@@ -1,5 +1,7 @@
 //! Runs reads on the threads that may wait for the disk, each in its turn for a thread and for
 //! memory.
+//!
+//! The timeout of a read's wait for memory is set here.
 
 use std::time::Duration;
 

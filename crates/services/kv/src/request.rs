@@ -1,4 +1,6 @@
 //! The parts that raw and transactional requests share: the target, and mutations for the log.
+//!
+//! A read is refused here if it would wait longer than its `busy_threshold_ms`.
 
 use std::time::Duration;
 

@@ -12,6 +12,8 @@
 //!   is needed;
 //! - cheap point reads: bloom filters, so that a file without the key costs no block read, and
 //!   filters and indexes in the form that suits the size of the store ([`Indexes`]).
+//!
+//! The thresholds of write stalls, and the size from which values go to blob files, are set here.
 
 use std::fmt;
 use std::sync::Arc;

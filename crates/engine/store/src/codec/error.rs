@@ -1,6 +1,8 @@
 //! Why a region refuses a request, in the words of the protocol.
 //!
 //! Every `errorpb.Error` has a message, because old clients print that, and at most one detail.
+//!
+//! The default backoff that `ServerIsBusy` suggests is set here.
 
 use base::KeyRange;
 use proto::errorpb;

@@ -1,5 +1,8 @@
 //! Requests that become entries of a replica's log (writes, splits, flashbacks, imports), from the
 //! check to the hand-over to the applier.
+//!
+//! Refuses a write that is too large (`RaftEntryTooLarge`), and writes while too many wait to be
+//! applied (`ServerIsBusy`).
 
 mod deleted_ranges;
 

@@ -3,6 +3,8 @@
 //! The leader puts it to sleep once everybody has everything and nobody wanted anything for a
 //! while; from then on nobody ticks. Any request and any message wakes it, and so does the store
 //! when another store that matters to it is silent (`store_wide/liveness.rs`).
+//!
+//! The idle time before this hibernation is set in `config.rs`.
 
 use base::StoreId;
 use raft::Body;

@@ -3,6 +3,8 @@
 //! A snapshot is built once the member's store has granted a credit for it. The leader repeats the
 //! credit request: before the grant, to tolerate lost messages, and after the grant, to show that
 //! the credit is still in use. A credit lapses when the requests stop (`store_wide/credits.rs`).
+//!
+//! The pause before a snapshot that has met a damaged file is tried again is set here.
 
 use base::{Index, Peer, PeerId, Term};
 use raft::{FlowStatus, Snapshot, SnapshotError, SnapshotWanted};

@@ -13,6 +13,8 @@
 //!
 //! Only watches that are *behind* are looked at. All others stand behind the newest revision: see
 //! `watchers`. A stream is read only as fast as its client takes the answers, so nothing piles up.
+//!
+//! The default interval of progress notifications, and the size of fragments, are set here.
 
 mod intervals;
 mod watchers;

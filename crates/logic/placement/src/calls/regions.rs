@@ -1,4 +1,6 @@
 //! Calls about regions: heartbeats, look-ups and splits.
+//!
+//! The limit on the keys of one `QueryRegion` is set here.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

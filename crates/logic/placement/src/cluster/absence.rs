@@ -3,6 +3,8 @@
 //!
 //! Heartbeats tell of a dead store only after 20 seconds; the host probes the stores to know
 //! sooner. Probes change explanations only: schedulers go by heartbeats.
+//!
+//! The timeouts for the states Disconnected and Down are in `cluster/mod.rs`.
 
 use std::time::Duration;
 

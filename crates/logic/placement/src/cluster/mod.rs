@@ -9,6 +9,8 @@
 //! | `damage` | damaged replicas, failing disks and failing background jobs |
 //! | `transactions` | signs of clients that need encoded borders |
 //! | `members` | the nodes that may become the placement driver |
+//!
+//! This file sets when an unresponsive store counts as disconnected, and as down.
 
 pub(crate) mod absence;
 mod admission;

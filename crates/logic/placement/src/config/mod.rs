@@ -19,6 +19,8 @@
 //! | `changes` | checks and plans of new values |
 //! | `schedulers`, `pauses` | which schedulers and checkers run |
 //! | `scheduler_settings`, `marks` | further rows that tools set and read back |
+//!
+//! The defaults of a store's weights and of its store limit are in this file.
 
 mod changes;
 mod marks;

@@ -2,6 +2,8 @@
 //!
 //! A new setting is a field of [`Settings`] and a row of [`ITEMS`]. PD's other settings, which have
 //! no meaning here, are in [`remembered`](crate::remembered).
+//!
+//! The defaults of a store's weights and of its store limit are in `config/mod.rs`.
 
 use std::time::Duration;
 

@@ -5,6 +5,8 @@
 //! leader. A label stays when its node starts without the setting, and when its store is removed.
 //! If no life time was ever chosen, the row from the cluster's foundation holds. Clusters of
 //! earlier releases have no such row, and keep all versions.
+//!
+//! The default life time (the retention of old versions) is in `rounds`.
 
 use std::fmt;
 use std::time::Duration;

@@ -2,6 +2,8 @@
 //!
 //! `DEFAULT` has id 0 and is there from the start, also before its row is written (at bootstrap). A
 //! keyspace never goes away, it becomes a tombstone, so the next id is one above the largest.
+//!
+//! The valid names, and the limit on a keyspace's config, are in `changes`.
 
 mod changes;
 

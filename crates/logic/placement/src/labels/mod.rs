@@ -2,6 +2,8 @@
 //!
 //! Keys follow PD's rule. Values are freer than in PD, because places have names in every script;
 //! a value only has to stay one item of a list and one line of a table.
+//!
+//! The limit on the number of a store's labels is in `cluster/admission.rs`.
 
 mod location;
 

@@ -3,6 +3,8 @@
 //!
 //! Only changes that add something are checked, so a cluster with more from an earlier release
 //! loads them, and can delete them.
+//!
+//! The limit on the labels and values in one rule is in `changes`.
 
 use base::limits::check_borders;
 use prost::Message;

@@ -4,6 +4,8 @@
 //! on the way: each step follows from the region as it is now, so the next step fits whatever
 //! became of the last. Afterwards the checker sees the region again, and may undo the change: a
 //! fourth voter goes, a third voter that was removed comes back.
+//!
+//! The timeouts of operators are in `controller`.
 
 use base::{Epoch, Peer, PeerId, PeerRole, RegionId, StoreId};
 use bytes::Bytes;

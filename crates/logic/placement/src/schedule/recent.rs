@@ -1,4 +1,6 @@
 //! The recent past of regions, by which schedulers avoid undoing or repeating a change.
+//!
+//! Sets how long a region is left alone after a move, a failed operator or a manual change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! PD's store limit: how many replicas a store may get, and give away, in a minute.
+//!
+//! The default rate is in `config/mod.rs`, the limit on concurrent new replicas in `stores`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

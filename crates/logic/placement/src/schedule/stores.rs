@@ -1,4 +1,7 @@
 //! Stores as schedulers see them.
+//!
+//! Decides whether a store may get replicas: the free space that it needs, how many it may receive
+//! at once, and the delay of balancing after its start.
 
 use std::sync::Arc;
 use std::time::Duration;

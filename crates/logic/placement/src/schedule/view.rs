@@ -3,6 +3,8 @@
 //!
 //! A scheduler that wants several things at once works on a copy and takes down there what it has
 //! planned so far, so that its second operator knows of the first.
+//!
+//! The delay of hot-region balancing after a change of PD's leader is set here.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};

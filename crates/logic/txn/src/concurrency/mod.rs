@@ -31,6 +31,8 @@
 //!    timestamp must not push the commits of all others into the future.
 //! 2. A lock that is shown has a `min_commit_ts` above `max_ts` at the moment it appeared.
 //! 3. A key has at most one lock here; its writer holds the key's latch.
+//!
+//! How far a timestamp may be ahead of PD's is set in `txn/timing.rs` of crate `kv`.
 
 mod pessimistic;
 

@@ -20,6 +20,8 @@
 //! Invariants:
 //! 1. Nothing is inserted unless Open, for the term and version it was opened for.
 //! 2. The bytes of all locks stay below the limit; above it locks go through the log.
+//!
+//! The limit on a region's locks in memory is in `Limits` of `scheduler/mod.rs`.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,6 @@
 //! Safe points, and what a store knows of them.
+//!
+//! The default of `gc.ratio-threshold` is set here.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -10,6 +10,8 @@
 //! so a command finds its own lock in there, changes it, and writes the whole back.
 //!
 //! While somebody waits for the key alone, the lock is *closing*: no new holder gets in.
+//!
+//! The limit on the number of holders is set here.
 
 use std::sync::Arc;
 

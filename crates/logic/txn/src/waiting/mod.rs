@@ -10,6 +10,8 @@
 //! ```
 //!
 //! Both are plain structures: time is an argument, and what they decide is returned.
+//!
+//! The default and the maximum of the lock wait timeout are in `wire/requests.rs`.
 
 mod deadlock;
 mod line;

@@ -1,5 +1,7 @@
 //! From requests to commands: what the context demands, and what is wrong with a request before
 //! anything is looked up.
+//!
+//! The default and the maximum of the lock wait timeout are set here.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

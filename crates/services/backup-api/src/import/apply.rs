@@ -2,6 +2,8 @@
 //!
 //! A file has changes of one family, and either puts or deletions. Of several versions of a key the
 //! newest is enough, as the restore wants the last state.
+//!
+//! The limit on the size of such a file is set here.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,6 @@
 //! Operator settings for a store's imports: a speed limit and a pause.
+//!
+//! The wait of imports for level 0 is in `ingest`, the limit on concurrent downloads in `mod.rs`.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,6 @@
 //! Files that lie ready on all stores of a region become a part of it.
+//!
+//! Imports and restores are refused as busy here while level 0 has too many SST files.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;

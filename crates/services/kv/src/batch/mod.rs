@@ -18,6 +18,8 @@
 //! 2. No command waits for another: nothing here waits while it handles a message.
 //! 3. A stream that is cut leaves nothing behind: its work ends by itself, and its answers go
 //!    nowhere.
+//!
+//! The limit on the unanswered commands of a stream is set here.
 
 mod gets;
 mod health;

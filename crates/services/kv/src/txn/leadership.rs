@@ -1,5 +1,7 @@
 //! Regions begin and cease to be led here: then `max_ts` is synced, and locks in memory are handed
 //! over.
+//!
+//! Sets how long a request waits for that sync before it gets `MaxTimestampNotSynced`.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! Timers: lines of waiting commands move on, and the limit of timestamps that are believed grows.
+//!
+//! That limit is the maximum drift of `max_ts`: a timestamp further ahead of PD's is refused.
 
 use std::time::Duration;
 

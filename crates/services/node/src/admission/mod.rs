@@ -1,6 +1,9 @@
 //! Whether the store's disk keeps up: a `stall` refuses writes, and a high `slow_score` sends
 //! readers and leaders to other stores. The threads that write tell when each write begins and
 //! ends.
+//!
+//! `ServerIsBusy` also comes from `memory`, from a full `local_store/mailbox`, and from
+//! `replica/proposals.rs` of crate `store`.
 
 mod slow_score;
 mod stall;

@@ -4,6 +4,8 @@
 //!   first region, if there is none ─ announce ─ heartbeat taken ─ own regions served ─ leaders
 //!                                                                    ─ borders of keyspaces cut
 //! ```
+//!
+//! The timeout after which a node is ready in spite of regions without a leader is set here.
 
 use std::time::Duration;
 

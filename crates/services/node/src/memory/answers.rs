@@ -2,6 +2,8 @@
 //!
 //! A read does not know its size beforehand, and never waits on its thread. A read that finds no
 //! room drops what it has, waits in its old place for a larger claim, and begins again.
+//!
+//! The timeout of that wait is in `read_pool.rs` of crate `kv`.
 
 use std::cell::{Cell, OnceCell};
 use std::sync::atomic::Ordering;

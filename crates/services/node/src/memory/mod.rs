@@ -11,6 +11,8 @@
 //! lends the memory: the host hears of growing claims [before](MemoryBudget::lend_from) the memory
 //! is allocated. The host also measures the process, and [sets](MemoryBudget::set) the figures
 //! several times a second.
+//!
+//! The size limits of one request and of one answer, as parts of `memory-limit`, are in this file.
 
 mod answers;
 mod queue;

@@ -2,6 +2,8 @@
 //!
 //! RocksDB spreads the bytes of blob files evenly over the bytes of the tables, so a range with few
 //! large values would look empty. Instead each table has a note of where its blobs lie.
+//!
+//! The size from which a value is a blob is in `engine/rocks_options.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

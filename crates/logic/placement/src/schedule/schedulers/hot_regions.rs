@@ -8,6 +8,8 @@
 //!
 //! A move is made if the other store does clearly less afterwards than the one did before. So none
 //! is taken back while the load stays what it is.
+//!
+//! The delay after a change of PD's leader is in `schedule/view.rs`.
 
 use base::{RegionId, StoreId};
 

@@ -1,5 +1,7 @@
 //! Leaders: each store leads its share of the regions, and a store that is to lead nothing gives
 //! its leaders away.
+//!
+//! The eviction of leaders from a restarted store ends in `schedule/round.rs`.
 
 use std::collections::BTreeSet;
 

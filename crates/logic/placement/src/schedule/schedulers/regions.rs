@@ -7,6 +7,8 @@
 //! Oversized regions move first, and once: one such move does the work of a hundred others.
 //!
 //! Stores that have a label of their own are evened among themselves.
+//!
+//! The free space that a store needs to get replicas is in `schedule/stores.rs`.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,6 @@
 //! The memory and the time that a running plan may use, and why a plan was stopped.
+//!
+//! The default timeout of a request without a deadline is in `mod.rs`.
 
 use std::cell::RefCell;
 use std::sync::LazyLock;

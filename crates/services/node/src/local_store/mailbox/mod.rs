@@ -1,4 +1,6 @@
 //! The way in to the store: requests wait here until the store's actors take them.
+//!
+//! Beyond a limit on the waiting requests, those of clients are refused as `ServerIsBusy`.
 
 pub mod channel;
 

@@ -1,4 +1,6 @@
 //! The task that keeps the index of etcd's keys in step with the replica's rows.
+//!
+//! It also logs the warning that etcd's space quota is nearly used up.
 
 use std::future::poll_fn;
 use std::sync::Arc;
