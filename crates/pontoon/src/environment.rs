@@ -1,5 +1,6 @@
 //! Flags from the environment: `PONTOON_DATA_DIR` stands for `--data-dir`, unless that is given.
-//! Also warns of `PONTOON_*` variables that a tool does not read.
+//! Also warns of `PONTOON_*` variables that a tool does not read. The variables for a node's
+//! settings, and its warnings, are in crate `config` (`sources/variables`).
 //!
 //! A node takes all its flags so. The tools take only the address, the certificates and the user,
 //! because one environment often serves a node and its tools, and `--api-version` means something

@@ -1,5 +1,5 @@
-//! `pontoon start`: a node in this process, until a signal ends it. Also reloads the configuration
-//! on SIGHUP, and raises the limit of open files.
+//! `pontoon start`: a node in this process, until a signal ends it. Also hands the configuration
+//! to crate `server` (`setup`) again on SIGHUP, and raises the limit of open files.
 //!
 //! One line goes to standard output, when the node serves; everything else goes to standard error.
 

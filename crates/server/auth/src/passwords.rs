@@ -1,5 +1,6 @@
 //! Passwords: hashed with bcrypt as in etcd, so users move between the two with their passwords.
-//! Has the maximum length of a password, and the rate limit of failed logins.
+//! Has the maximum length of a password, and the rate limit of failed logins. Reads the file with
+//! a spare password for root.
 //!
 //! A hash takes a twentieth of a second, on one thread at most. A right password is remembered as a
 //! keyed digest, so clients that log in often cost nothing. Each new guess at a user makes further

@@ -9,7 +9,8 @@
 //! ```
 //!
 //! The page loads nothing from elsewhere, and its policy lets the browser run nothing but its own
-//! script: whatever a key or a label holds, it stays text.
+//! script: whatever a key or a label holds, it stays text. The scripts are in `files`, each with a
+//! header; the search for a key is in `details.js`.
 
 mod data;
 mod regions;
