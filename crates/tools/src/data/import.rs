@@ -1,5 +1,7 @@
 //! `pontoon import`: reads, checks and sorts the whole file, then writes its rows. The warnings
 //! about a file's contents are in `read.rs`.
+//!
+//! The expiry times of rows are parsed here.
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Read};

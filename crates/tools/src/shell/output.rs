@@ -1,4 +1,6 @@
 //! Writes the shell's answers: for people, as plain bytes, or as lines of JSON.
+//!
+//! Also decides which results make the command fail, such as a key that is not found.
 
 use std::io::{self, Write};
 

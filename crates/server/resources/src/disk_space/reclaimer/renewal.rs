@@ -1,5 +1,7 @@
 //! Writes the files again that lack the current data key, when an operator has asked for that. The
 //! "reclaim" thread does so because it knows the disk's room, and runs all rewrites.
+//!
+//! The pauses between rewrites are set in `mod.rs`.
 
 use std::collections::BTreeSet;
 use std::sync::mpsc;
