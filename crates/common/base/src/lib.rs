@@ -15,6 +15,7 @@
 //!    border ── the keys at which regions may be cut     lock ── how long a lock is held
 //!    rule ── what a test may break                      text ── files in any common encoding
 //!    raw_rows ── raw keys with all that is stored of them, as backups have them
+//!    readable ── keys in messages, as people wrote them
 //! ```
 //!
 //! Where to start: [`Region`], because every flow of the system carries one.
@@ -30,6 +31,7 @@ pub mod lock;
 mod plugins;
 mod prng;
 mod raw_rows;
+mod readable;
 mod region;
 pub mod rule;
 pub mod text;
@@ -42,9 +44,10 @@ pub use entry::{Entry, EntryKind};
 pub use held_records::HeldRecords;
 pub use ids::{ClusterId, Index, PeerId, RegionId, StoreId, Term};
 pub use key_range::KeyRange;
-pub use plugins::{HOLD_PLUGIN, RESOLVED_PLUGIN, WATCH_PLUGIN};
+pub use plugins::{HOLD_PLUGIN, RESOLVED_PLUGIN, VALIDATE_PLUGIN, WATCH_PLUGIN};
 pub use prng::Prng;
 pub use raw_rows::{CHANGES_PLUGIN, DELETED_S, ROWS_PLUGIN, RawRow};
+pub use readable::Readable;
 pub use region::{Cut, Epoch, INIT_EPOCH, Peer, PeerChange, PeerRole, Region};
 pub use time::{Instant, parse_duration};
 pub use timestamp::TimeStamp;

@@ -191,6 +191,10 @@ pub enum Rule {
     SyncCopyOfUsers,
     /// A data key is used only when the name of its key file is synced.
     SyncKeyFile,
+    /// A serializable commit validates the ranges that it has read, not only the keys.
+    ValidateRanges,
+    /// The validation of a serializable commit raises `max_ts` to the commit timestamp.
+    ValidationRaisesMaxTs,
 }
 
 #[cfg(feature = "mutations")]
@@ -232,6 +236,8 @@ impl Rule {
         Self::SecretBeforeLogins,
         Self::SyncCopyOfUsers,
         Self::SyncKeyFile,
+        Self::ValidateRanges,
+        Self::ValidationRaisesMaxTs,
     ];
 
     /// Whether this build has the switch of the rule.
@@ -318,6 +324,9 @@ impl Rule {
     /// The rules of users and of encryption at rest.
     pub const OF_SECURITY: &[Self] =
         &[Self::SecretBeforeLogins, Self::SyncCopyOfUsers, Self::SyncKeyFile];
+
+    /// The rules of serializable transactions.
+    pub const OF_SERIALIZABLE: &[Self] = &[Self::ValidateRanges, Self::ValidationRaisesMaxTs];
 
     /// The rules of crate `txn`.
     pub const OF_TXN: &[Self] = &[
